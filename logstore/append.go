@@ -84,7 +84,7 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 		// durable yet.
 		return AppendResult{Base: v.Base, Last: v.Last, TimestampMs: v.TimestampMs, Duplicate: true, FlushDue: l.NeedsFlushByMessageCount()}, nil
 	}
-	b.SetBaseOffset(l.EndPosition().Offset)
+	b.SetBaseOffset(l.EndOffset())
 	b.SetLeaderEpoch(epoch)
 	if err := l.writeBatches(now, b, summarizeBatch(b)); err != nil {
 		return AppendResult{}, err
@@ -120,7 +120,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		return err
 	}
 	batches = batches[:x.sizeBytes] // The next fetch returns the incomplete batch again.
-	start, end := l.StartOffset(), l.EndPosition().Offset
+	start, end := l.StartOffset(), l.EndOffset()
 	if x.first < end {
 		if end != start || x.last < end {
 			return &UnexpectedAppendOffsetError{x.first, end}
@@ -148,7 +148,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 	if l.StartOffset() < start {
 		l.publishLocked(func(s *logState) {
 			s.start = start
-			s.hw = LogPosition{start, s.end.Segment, 0}
+			s.hw = logPosition{start, s.end.Segment, 0}
 		})
 	}
 	return l.Err()
@@ -223,7 +223,7 @@ func (l *Log) writeBatches(now time.Time, batches []byte, x batchSummary) error 
 	case refused == l.writer.refused:
 	case refused:
 		l.logger.Error("appends to a log fail; check the disk and its free space", slog.String("dir", l.Dir()),
-			slog.Int64("end_offset", l.EndPosition().Offset), slog.Any("err", err))
+			slog.Int64("end_offset", l.EndOffset()), slog.Any("err", err))
 	default:
 		l.logger.Info("appends to a log succeed again", slog.String("dir", l.Dir()))
 	}
@@ -271,11 +271,11 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.TxnMarker) {
 	st := l.state.Load()
 	active := st.activeSegment()
-	at := LogPosition{b.BaseOffset(), active.BaseOffset(), st.end.Position}
+	at := logPosition{b.BaseOffset(), active.BaseOffset(), st.end.Position}
 	if st.end.Segment != active.BaseOffset() {
 		at.Position = 0
 	}
-	end := LogPosition{b.NextOffset(), active.BaseOffset(), at.Position + int64(b.Size())}
+	end := logPosition{b.NextOffset(), active.BaseOffset(), at.Position + int64(b.Size())}
 	l.writer.tail = end.Offset
 
 	l.mu.Lock()

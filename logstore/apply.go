@@ -3,6 +3,7 @@ package logstore
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
@@ -69,9 +70,13 @@ func (l *Log) applyLocked(e edit) error {
 	default:
 	}
 
+	old := l.state.Load()
 	hadHoles := e.kind == repairEdit && l.Damage() != nil
 	l.publishLocked(func(s *logState) {
 		s.segments = e.applyTo(s.segments)
+		if len(e.drop) > 0 {
+			s.views = new(atomic.Int32)
+		}
 		if e.kind.overwrites() {
 			s.overwrites++
 		}
@@ -79,6 +84,9 @@ func (l *Log) applyLocked(e edit) error {
 			e.adjust(s)
 		}
 	})
+	if len(e.drop) > 0 {
+		l.rememberViews(old)
+	}
 
 	switch e.kind {
 	case retentionEdit:
@@ -101,9 +109,8 @@ func (l *Log) isStale(e edit) bool {
 	if e.from == nil {
 		return false
 	}
-	st := l.state.Load()
-	lost := slices.ContainsFunc(e.drop, func(seg *segment.Segment) bool { return !st.has(seg) })
-	return lost || st.overwrites != e.from.overwrites || l.jobs.isOutranked(e.kind.job())
+	lost := slices.ContainsFunc(e.drop, func(seg *segment.Segment) bool { return !l.state.Load().has(seg) })
+	return lost || l.staleOr(e.from, nil) != nil || l.jobs.isOutranked(e.kind.job())
 }
 
 // applyTo returns the list after the edit. It overwrites no element of the old list, which readers may still have.

@@ -53,10 +53,11 @@ func (l *Log) dropSegments(now time.Time, doomed []*segment.Segment) error {
 	return l.removeProducerSnapshots(func(offset int64) bool { return segmentAt(doomed, offset) != nil })
 }
 
-// dropFiles gives the files of a segment names of their own, and removes them after Config.FileDeleteDelay.
+// dropFiles gives the files of a segment names of their own, and removes them after Config.FileDeleteDelay and
+// their last View.
 func (l *Log) dropFiles(now time.Time, seg *segment.Segment) error {
 	err := seg.Files().Drop()
-	l.Store().scheduleDeletion(now.Add(l.config.Load().FileDeleteDelay), seg.Files().Purge)
+	l.Store().scheduleDeletion(now.Add(l.config.Load().FileDeleteDelay), func() error { return l.purge(seg) })
 	return err
 }
 

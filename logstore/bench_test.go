@@ -34,7 +34,7 @@ func BenchmarkReadTail(b *testing.B) {
 	appendCopies(b, l, 100, plainBatch(10, t0, "value"))
 	b.ReportAllocs()
 	for b.Loop() {
-		span, err := l.Read(l.EndPosition().Offset-5, 1<<20, l.EndPosition(), true)
+		span, err := readSpan(l, l.EndOffset()-5, 1<<20, ToEnd)
 		if err != nil || span.Len() == 0 {
 			b.Fatal(err)
 		}
@@ -49,10 +49,10 @@ func BenchmarkReadRandom(b *testing.B) {
 		b.Run(fmt.Sprintf("%d_segments", segments), func(b *testing.B) {
 			l := newLogWithSegments(b, segments)
 			rng := rand.New(rand.NewPCG(1, 2))
-			end := l.EndPosition().Offset
+			end := l.EndOffset()
 			b.ReportAllocs()
 			for b.Loop() {
-				span, err := l.Read(rng.Int64N(end), 4096, l.EndPosition(), true)
+				span, err := readSpan(l, rng.Int64N(end), 4096, ToEnd)
 				if err != nil || span.Len() == 0 {
 					b.Fatal(err)
 				}
@@ -82,7 +82,7 @@ func BenchmarkLocate(b *testing.B) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	b.ReportAllocs()
 	for b.Loop() {
-		span, err := l.Read(rng.Int64N(199_000), 4096, l.EndPosition(), true)
+		span, err := readSpan(l, rng.Int64N(199_000), 4096, ToEnd)
 		if err != nil {
 			b.Fatal(err)
 		}

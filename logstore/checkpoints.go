@@ -98,7 +98,7 @@ func (s *Store) writeHighWatermarks() error {
 
 func (s *Store) writeHighWatermarksLocked() error {
 	// An entry tells the next start that the log's topic id was synced.
-	return s.highWatermarks.write(s, func(l *Log) (int64, bool) { return l.HighWatermark().Offset, !l.sync.isNew.Load() },
+	return s.highWatermarks.write(s, func(l *Log) (int64, bool) { return l.HighWatermark(), !l.sync.isNew.Load() },
 		func(p checkpointOffsets) int64 { return p.hw })
 }
 
@@ -129,7 +129,7 @@ func (s *Store) writeRecoveryPointsLocked() error {
 // watermark higher than its end, it rewrites that file immediately.
 func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
-	if !s.pointsFile.starts.mayExceed(key, l.StartOffset()) && !s.highWatermarks.mayExceed(key, l.EndPosition().Offset) &&
+	if !s.pointsFile.starts.mayExceed(key, l.StartOffset()) && !s.highWatermarks.mayExceed(key, l.EndOffset()) &&
 		!s.pointsFile.recovery.mayExceed(key, l.recoveryPoint()) && !s.cleaned.mayExceed(key, l.cleaned.Load()) {
 		return nil // Do not take the lock, which maintenance holds during its syncs.
 	}
@@ -140,7 +140,7 @@ func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 			return err
 		}
 	}
-	if s.highWatermarks.most[key] > l.EndPosition().Offset { // The next start would think that records are missing.
+	if s.highWatermarks.most[key] > l.EndOffset() { // The next start would think that records are missing.
 		if err := s.writeHighWatermarksLocked(); err != nil {
 			return err
 		}

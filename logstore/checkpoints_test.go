@@ -96,8 +96,8 @@ func TestUnsyncedLogStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
-	if l.StartOffset() != 5 || l.EndPosition().Offset != 8 || len(batchesOf(t, l)) != 3 {
-		t.Errorf("after a power cut: log [%d, %d), want [5, 8)", l.StartOffset(), l.EndPosition().Offset)
+	if l.StartOffset() != 5 || l.EndOffset() != 8 || len(batchesOf(t, l)) != 3 {
+		t.Errorf("after a power cut: log [%d, %d), want [5, 8)", l.StartOffset(), l.EndOffset())
 	}
 }
 
@@ -114,7 +114,7 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		l.SetHighWatermark(l.EndPosition().Offset)
+		l.SetHighWatermark(l.EndOffset())
 		failNextDirSync(fs)
 		if err := s.RunMaintenance(time.Now()); err == nil {
 			t.Fatal("retention without a sync of the directory")

@@ -72,7 +72,7 @@ func (m *compactionModel) appendRandomBatch(t testing.TB, l *Log, pick randIntFu
 	}
 	bl := batch.NewBuilder(meta)
 	for i := range 1 + pick(4) {
-		r := modelRecord{l.EndPosition().Offset + int64(i), fmt.Sprint("k", pick(6)), value, ""}
+		r := modelRecord{l.EndOffset() + int64(i), fmt.Sprint("k", pick(6)), value, ""}
 		if pick(4) == 0 {
 			r.value = ""
 		}
@@ -97,7 +97,7 @@ func checkEmptyBatches(t testing.TB, l *Log) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b.RecordCount() > 0 || b.NextOffset() == l.HighWatermark().Offset {
+		if b.RecordCount() > 0 || b.NextOffset() == l.HighWatermark() {
 			continue
 		}
 		needed := slices.ContainsFunc(l.ProducerStates(), func(e producer.SnapshotEntry) bool {
@@ -106,7 +106,7 @@ func checkEmptyBatches(t testing.TB, l *Log) {
 		})
 		if !needed {
 			t.Fatalf("batch [%d, %d) of producer %d is there without records; compacted up to %d, high watermark %d",
-				b.BaseOffset(), b.NextOffset(), b.ProducerID(), l.cleaned.Load(), l.HighWatermark().Offset)
+				b.BaseOffset(), b.NextOffset(), b.ProducerID(), l.cleaned.Load(), l.HighWatermark())
 		}
 	}
 }
@@ -159,7 +159,7 @@ func TestCompactModel(t *testing.T) {
 				}
 			},
 			"delete records": func(*rapid.T) {
-				if hw := l.HighWatermark().Offset; pick(4) == 0 {
+				if hw := l.HighWatermark(); pick(4) == 0 {
 					if err := l.AdvanceStartOffset(l.StartOffset() + int64(pick(int(hw-l.StartOffset())+1))); err != nil {
 						rt.Fatal(err)
 					}
@@ -223,7 +223,7 @@ func TestCrashWhileCompacting(t *testing.T) {
 				t.Fatal(err)
 			}
 			commitAll(l)
-			want, producers, end := m.latestValues(0), clearMarkerFields(l.ProducerStates()), l.EndPosition().Offset
+			want, producers, end := m.latestValues(0), clearMarkerFields(l.ProducerStates()), l.EndOffset()
 			fault.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 				// Test only a sample of the many opens and writes, because none of them is synced
 				// yet.
@@ -246,8 +246,8 @@ func TestCrashWhileCompacting(t *testing.T) {
 			}
 			fault.SetBeforeCallHook(nil)
 			// An open transaction in the first segment leaves nothing to compact.
-			if got := l.cleaned.Load(); got == 0 && l.LastStablePosition().Segment > 0 || got > l.LastStablePosition().Offset {
-				t.Errorf("compacted up to %d of %d", got, l.LastStablePosition().Offset)
+			if got := l.cleaned.Load(); got == 0 && l.state.Load().stable.Segment > 0 || got > l.LastStableOffset() {
+				t.Errorf("compacted up to %d of %d", got, l.LastStableOffset())
 			}
 		}
 		closeStore(t, s)
@@ -292,8 +292,8 @@ func checkCompactedLogAfterCrash(t *testing.T, where string, disk *vfs.MemFS, cf
 		t.Fatalf("%s: %v", where, err)
 	}
 	l, ok := s.Log("t", 0)
-	if !ok || l.EndPosition().Offset != end || l.StartOffset() != 0 {
-		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.StartOffset(), l.EndPosition().Offset, end)
+	if !ok || l.EndOffset() != end || l.StartOffset() != 0 {
+		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.StartOffset(), l.EndOffset(), end)
 	}
 	for i, segs := 0, l.state.Load().segments; i+1 < len(segs); i++ {
 		// Only this check finds an old segment that exists next to its compacted replacement, because

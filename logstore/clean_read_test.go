@@ -16,7 +16,7 @@ import (
 // firstBatch returns the first batch that a fetch at offset gets.
 func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 	t.Helper()
-	span, err := l.Read(offset, 1, l.EndPosition(), true)
+	span, err := readSpan(l, offset, 1, ToEnd)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestFetchAtGap(t *testing.T) {
 	commitAll(l)
 	compactNow(s)
 	gaps := 0
-	for offset := range l.EndPosition().Offset {
+	for offset := range l.EndOffset() {
 		b := firstBatch(t, l, offset)
 		if b.NextOffset() <= offset {
 			t.Errorf("fetch at %d gave a batch that ends at %d", offset, b.NextOffset())
@@ -63,7 +63,7 @@ func TestPinnedReaderSurvives(t *testing.T) {
 		mustAppend(t, l, keyedBatch(t0, 0, fmt.Sprint(i), "k"))
 	}
 	commitAll(l)
-	span, err := l.Read(0, 300, l.EndPosition(), true)
+	span, err := readSpan(l, 0, 300, ToEnd)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestReadWhileCompacted(t *testing.T) {
 				}
 				commitAll(l)
 				read, last := 0, int64(-1)
-				for b, err := range l.Batches(0, l.EndPosition().Offset) {
+				for b, err := range l.Batches(0, l.EndOffset()) {
 					if err != nil {
 						t.Fatalf("after %d batches: %v", read, err)
 					}
@@ -117,39 +117,48 @@ func TestReadWhileCompacted(t *testing.T) {
 						t.Errorf("replaced files are there: %v, %v", unsettled, err)
 					}
 				}
-				if last+1 != l.EndPosition().Offset {
-					t.Errorf("read %d batches up to offset %d of %d", read, last, l.EndPosition().Offset)
+				if last+1 != l.EndOffset() {
+					t.Errorf("read %d batches up to offset %d of %d", read, last, l.EndOffset())
 				}
 			})
 		})
 	}
 }
 
-func TestAbortedTxnsOfRemovedSegment(t *testing.T) {
+// TestViewKeepsARemovedSegment checks that a view has the aborted transactions of its records until it is released, also
+// after Config.FileDeleteDelay.
+func TestViewKeepsARemovedSegment(t *testing.T) {
 	deleted := compacted
 	deleted.Compact, deleted.Delete, deleted.RetentionAge = false, true, time.Hour
 	for name, cfg := range map[string]Config{"by retention": deleted, "by compaction": compacted} {
 		t.Run(name, func(t *testing.T) {
 			s, l := openLog(t, vfs.NewMemFS(), cfg)
 			defer closeStore(t, s)
-			mustAppend(t, l, keyedBatchWithHeader(batch.HeaderFields{ProducerID: 1, Transactional: true}, t0, "aborted", "k"))
-			mustAppend(t, l, markerBatch(1, 0, false, t0))
-			appendCopies(t, l, 20, keyedBatch(t0, 0, "new", "k"))
+			now := time.Now() // Compaction reads the clock.
+			mustAppend(t, l, keyedBatchWithHeader(batch.HeaderFields{ProducerID: 1, Transactional: true}, now, "aborted", "k"))
+			mustAppend(t, l, markerBatch(1, 0, false, now))
+			appendCopies(t, l, 20, keyedBatch(now, 0, "new", "k"))
 			commitAll(l)
-			span, err := l.Read(0, 1, l.EndPosition(), true)
+			v := l.View()
+			compactNow(s)
+			later := now.Add(2 * time.Hour)
+			if err := errors.Join(s.ApplyRetention(later), s.RunMaintenance(later.Add(time.Hour))); err != nil || l.state.Load().has(v.st.segments[0]) {
+				t.Fatalf("the segment is still in the log: %v", err)
+			}
+			span, err := v.Read(ReadRequest{UpTo: ToEnd, MinOne: true})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer span.Release()
-			if list, err := l.AbortedTxnsInSpan(span); len(list) != 1 || err != nil {
-				t.Fatalf("before the removal: got %v, %v, want one transaction", list, err)
+			if list, err := v.AbortedTxnsInSpan(span); len(list) != 1 || err != nil {
+				t.Errorf("got %v, %v, want one transaction", list, err)
 			}
-			compactNow(s)
-			if _, err := l.ApplyRetention(t0.Add(2 * time.Hour)); err != nil {
+			v.Release()
+			if err := s.RunMaintenance(later.Add(time.Hour)); err != nil {
 				t.Fatal(err)
 			}
-			if list, err := l.AbortedTxnsInSpan(span); !errors.Is(err, ErrSegmentRemoved) {
-				t.Errorf("got %v, %v, want ErrSegmentRemoved", list, err)
+			if _, kept, err := listFiles(s.fs, l.Dir()); kept || err != nil {
+				t.Errorf("the files are still there after the release: %v", err)
 			}
 		})
 	}

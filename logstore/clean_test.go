@@ -47,7 +47,7 @@ func keyedBatchWithHeader(m batch.HeaderFields, at time.Time, value string, keys
 }
 
 // commitAll moves the high watermark to the end of the log.
-func commitAll(l *Log) { l.SetHighWatermark(l.EndPosition().Offset) }
+func commitAll(l *Log) { l.SetHighWatermark(l.EndOffset()) }
 
 // compactNow runs all compaction rounds that are due.
 func compactNow(s *Store) { s.compactAll(context.Background(), CleanerConfig{}.withDefaults()) }
@@ -100,7 +100,7 @@ func isAborted(t testing.TB, l *Log, b batch.Batch) bool {
 	if !b.IsTransactional() {
 		return false
 	}
-	list, err := l.AbortedTxns(b.BaseOffset(), b.NextOffset())
+	list, err := abortedTxns(l, b.BaseOffset(), b.NextOffset())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,10 +119,10 @@ func TestCompact(t *testing.T) {
 		want[k], want["common"] = v, v
 	}
 	commitAll(l)
-	before, end := l.Size(), l.EndPosition()
+	before, end := l.Size(), l.state.Load().end
 	compactNow(s)
-	if l.Size() > before/2 || l.EndPosition() != end || l.StartOffset() != 0 {
-		t.Errorf("%d of %d bytes, end %v", l.Size(), before, l.EndPosition())
+	if l.Size() > before/2 || l.state.Load().end != end || l.StartOffset() != 0 {
+		t.Errorf("%d of %d bytes, end %v", l.Size(), before, l.state.Load().end)
 	}
 	if got := readLatestValues(t, l); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
@@ -168,8 +168,8 @@ func TestCompactSmallMap(t *testing.T) {
 	if got := readLatestValues(t, l); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if got := l.cleaned.Load(); got != l.EndPosition().Segment {
-		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.EndPosition().Segment)
+	if got := l.cleaned.Load(); got != l.ActiveBaseOffset() {
+		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.ActiveBaseOffset())
 	}
 }
 
@@ -274,15 +274,15 @@ func TestCompactedByAnother(t *testing.T) {
 	appendCopies(t, l, 60, keyedBatch(t0, 0, "v", "k"))
 	commitAll(l)
 	compactNow(s)
-	end := l.EndPosition().Offset
+	end := l.EndOffset()
 	closeWithoutFlush(t, s)
 	if err := disk.Remove(dataDir + "/" + checkpoint.RecoveryPoints); err != nil {
 		t.Fatal(err)
 	}
 	s, l = openLog(t, disk, Config{SegmentBytes: 600, Delete: true, RetentionAge: -1})
 	defer closeStore(t, s)
-	if l.EndPosition().Offset != end {
-		t.Errorf("log ends at %d, was %d", l.EndPosition().Offset, end)
+	if l.EndOffset() != end {
+		t.Errorf("log ends at %d, was %d", l.EndOffset(), end)
 	}
 }
 
@@ -308,8 +308,8 @@ func TestTruncateIntoGap(t *testing.T) {
 	far.SetLeaderEpoch(firstBatch(t, l, 20).LeaderEpoch())
 	mustReplicate(t, l, far)
 	for range 2 {
-		if b := firstBatch(t, l, 5); b.BaseOffset() != 20 || l.EndPosition().Offset != 71 {
-			t.Errorf("batch at %d, end %d", b.BaseOffset(), l.EndPosition().Offset)
+		if b := firstBatch(t, l, 5); b.BaseOffset() != 20 || l.EndOffset() != 71 {
+			t.Errorf("batch at %d, end %d", b.BaseOffset(), l.EndOffset())
 		}
 		if b := firstBatch(t, l, 21); b.BaseOffset() != 70 {
 			t.Errorf("batch at %d", b.BaseOffset())
@@ -349,7 +349,7 @@ func TestCompactLeavesUndecided(t *testing.T) {
 	if b := firstBatch(t, l, open); b.BaseOffset() != open || b.RecordCount() != 0 || b.ProducerID() != 1 {
 		t.Errorf("aborted batch: %d at %d", b.RecordCount(), b.BaseOffset())
 	}
-	if list, err := l.AbortedTxns(0, l.EndPosition().Offset); err != nil || len(list) != 1 || list[0].First != open {
+	if list, err := abortedTxns(l, 0, l.EndOffset()); err != nil || len(list) != 1 || list[0].First != open {
 		t.Errorf("aborted %v, %v", list, err)
 	}
 	if got := readLatestValues(t, l); !maps.Equal(got, map[string]string{"k": "newer"}) {
@@ -402,14 +402,14 @@ func TestStartInOpenSegment(t *testing.T) {
 		commitAll(l)
 	}
 	fill()
-	if err := l.AdvanceStartOffset(l.EndPosition().Offset - 1); err != nil {
+	if err := l.AdvanceStartOffset(l.EndOffset() - 1); err != nil {
 		t.Fatal(err)
 	}
 	compactNow(s)
 	fill()
 	compactNow(s)
-	if got := l.cleaned.Load(); got != l.EndPosition().Segment || l.damaged.Load() {
-		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.EndPosition().Segment)
+	if got := l.cleaned.Load(); got != l.ActiveBaseOffset() || l.damaged.Load() {
+		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.ActiveBaseOffset())
 	}
 	if got := readLatestValues(t, l); got["k"] != "v" {
 		t.Error(got)
@@ -509,7 +509,7 @@ func TestCompactLoop(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		if l.cleaned.Load() != l.EndPosition().Segment {
+		if l.cleaned.Load() != l.ActiveBaseOffset() {
 			t.Error("the cleaner did not see the log")
 		}
 		stop()

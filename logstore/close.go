@@ -170,5 +170,5 @@ func (l *Log) markAllFilesSynced() {
 	l.sync.mu.sealed, l.sync.mu.snapshots = nil, nil
 	l.sync.names.synced.Store(l.sync.names.changed.Load())
 	l.sync.isNew.Store(false)
-	l.sync.flushed.Store(l.EndPosition().Offset)
+	l.sync.flushed.Store(l.EndOffset())
 }

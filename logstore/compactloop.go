@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"log/slog"
 	"math"
 	"time"
@@ -122,7 +121,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 		p, list, err := l.planCompaction(now, st, hold)
 		if err != nil {
 			except[l] = true
-			if !errors.Is(err, fs.ErrNotExist) || l.state.Load() == st { // Ignore a file that retention has just removed.
+			if !errors.Is(l.staleOr(st, err), ErrStale) { // Ignore a file that retention has just removed.
 				l.logger.Warn("log cannot be compacted, trying again later", slog.String("dir", l.Dir()), slog.Any("err", err))
 			}
 			continue
@@ -165,13 +164,13 @@ func (l *Log) compact(r *plannedCompaction) error {
 	}
 	switch {
 	case err == nil:
-		l.advanceCompactedOffset(end, r.st.overwrites)
+		l.advanceCompactedOffset(r.st, end)
 		l.writeSegmentList(false)
 		l.logger.Info("log compacted", slog.String("dir", l.Dir()), slog.Int64("from", r.plan.From), slog.Int64("to", end),
 			slog.Int64("records", stats.Records), slog.Int64("records_kept", stats.RecordsKept),
 			slog.Int64("bytes", stats.Bytes), slog.Int64("bytes_kept", stats.BytesKept),
 			slog.Int64("took_ms", l.store.now().Sub(began).Milliseconds()))
-	case errors.Is(err, ErrStale), r.errIfStopped() != nil:
+	case errors.Is(l.staleOr(r.st, err), ErrStale), r.errIfStopped() != nil:
 		l.logger.Info("compaction interrupted", slog.String("dir", l.Dir()))
 	case corrupt && l.findHolesInSealedSegments(): // The replica repairs or skips them.
 	case corrupt:
@@ -186,10 +185,10 @@ func (l *Log) compact(r *plannedCompaction) error {
 
 // advanceCompactedOffset records that the log is compacted up to offset, unless the log was
 // truncated during the compaction round.
-func (l *Log) advanceCompactedOffset(offset, overwrites int64) {
+func (l *Log) advanceCompactedOffset(from *logState, offset int64) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if l.state.Load().overwrites == overwrites {
+	if l.staleOr(from, nil) == nil {
 		l.cleaned.Store(offset)
 	}
 }

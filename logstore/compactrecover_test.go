@@ -100,8 +100,8 @@ func TestSettleCompletesCompaction(t *testing.T) {
 		}
 	}
 	s, l = openLog(t, disk, Config{SegmentBytes: 200})
-	if l.StartOffset() != 0 || l.EndPosition().Offset != 12 {
-		t.Errorf("log [%d, %d)", l.StartOffset(), l.EndPosition().Offset)
+	if l.StartOffset() != 0 || l.EndOffset() != 12 {
+		t.Errorf("log [%d, %d)", l.StartOffset(), l.EndOffset())
 	}
 	readToEnd(t, l, 0, 100)
 	closeStore(t, s)

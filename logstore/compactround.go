@@ -382,9 +382,9 @@ func (c *compactionRound) install(sources, fresh []*segment.Segment, end int64) 
 // moveToNextSegment returns the position m, corrected for a compaction that has replaced the source
 // segments. If m is at the very end of these segments, the result is the start of the next segment,
 // whose base offset is end. Otherwise the result is m.
-func (m LogPosition) moveToNextSegment(sources []*segment.Segment, end int64) LogPosition {
+func (m logPosition) moveToNextSegment(sources []*segment.Segment, end int64) logPosition {
 	if m.Offset >= end && m.Segment >= sources[0].BaseOffset() && m.Segment < end {
-		return LogPosition{m.Offset, end, 0}
+		return logPosition{m.Offset, end, 0}
 	}
 	return m
 }

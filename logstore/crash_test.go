@@ -94,17 +94,17 @@ func (c *crashTester) runRandomOp() {
 	case p < 78:
 		c.truncate()
 	case p < 84:
-		hw := c.log.HighWatermark().Offset
+		hw := c.log.HighWatermark()
 		c.start = max(c.start, c.log.StartOffset()+c.rng.Int64N(hw-c.log.StartOffset()+1))
 		c.must(c.log.AdvanceStartOffset(c.start))
 	case p < 90:
 		// Retention may move the start offset to any point up to the high watermark.
-		c.start = c.log.HighWatermark().Offset
+		c.start = c.log.HighWatermark()
 		_, err := c.log.ApplyRetention(c.now)
 		c.must(err)
 		c.start = c.log.StartOffset()
 	case p < 98:
-		c.start = c.log.HighWatermark().Offset // Maintenance also applies retention.
+		c.start = c.log.HighWatermark() // Maintenance also applies retention.
 		c.runMaintenance()
 		c.start = c.log.StartOffset()
 	default:
@@ -171,7 +171,7 @@ func (c *crashTester) append() {
 	// Record the batch before the append, with the offset and leader epoch that it will get, because
 	// a crash during the append may already leave it on disk.
 	stamped := bytes.Clone(b)
-	batch.Batch(stamped).SetBaseOffset(c.log.EndPosition().Offset)
+	batch.Batch(stamped).SetBaseOffset(c.log.EndOffset())
 	batch.Batch(stamped).SetLeaderEpoch(int32(len(c.op)))
 	*c.currentBatches() = append(*c.currentBatches(), stamped)
 	a, err := c.log.Append(c.now, b, int32(len(c.op)), o)
@@ -185,7 +185,7 @@ func (c *crashTester) append() {
 }
 
 func (c *crashTester) truncate() {
-	end := c.log.EndPosition().Offset
+	end := c.log.EndOffset()
 	to := max(end-c.rng.Int64N(8), c.log.StartOffset())
 	cut := *c.currentBatches()
 	for len(cut) > 0 && cut[len(cut)-1].LastOffset() >= to {
@@ -241,14 +241,14 @@ func (c *crashTester) checkRecoveredLog(where string, s *Store) {
 		}
 		got = append(got, bytes.Clone(b))
 	}
-	if end := l.EndPosition().Offset; end < c.acked {
+	if end := l.EndOffset(); end < c.acked {
 		c.t.Fatalf("%s: log ends at %d, %d was acknowledged", where, end, c.acked)
 	}
 	if l.StartOffset() > c.start && l.StartOffset() > 0 {
 		c.t.Fatalf("%s: log starts at %d, nothing above %d was removed", where, l.StartOffset(), c.start)
 	}
 	if !c.matchesTimeline(got, l.StartOffset()) {
-		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.StartOffset(), l.EndPosition().Offset, len(got))
+		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.StartOffset(), l.EndOffset(), len(got))
 	}
 	c.checkProducerState(where, l, got)
 	// The log must accept new writes.
@@ -300,7 +300,7 @@ func (c *crashTester) checkProducerState(where string, l *Log, got []batch.Batch
 		if diff := cmp.Diff(p.ListProducers(), l.ProducerStates()); diff != "" {
 			c.t.Fatalf("%s: producers (-batches +log)\n%s", where, diff)
 		}
-		have, err := l.AbortedTxns(0, math.MaxInt64)
+		have, err := abortedTxns(l, 0, math.MaxInt64)
 		c.must(err)
 		if diff := cmp.Diff(aborted, have); diff != "" {
 			c.t.Fatalf("%s: aborted transactions (-batches +log)\n%s", where, diff)
@@ -341,7 +341,7 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 			t.Errorf("flush: %v", err)
 		}
 		_, after := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{SegmentBytes: 300})
-		if got := after.EndPosition().Offset; got < to {
+		if got := after.EndOffset(); got < to {
 			t.Errorf("a power cut after the flush left a log up to %d, want %d", got, to)
 		}
 	})
@@ -363,7 +363,7 @@ func TestFlushAndReadDuringTruncateFully(t *testing.T) {
 			fs := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fs, Config{SegmentBytes: 300})
 			fillSegments(t, l, 4)
-			end, flushed := l.EndPosition().Offset, make(chan error)
+			end, flushed := l.EndOffset(), make(chan error)
 			fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {
 				fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {})
 				go func() { flushed <- l.flushTo(end, true) }() // It has read the end before the truncation.
@@ -378,7 +378,7 @@ func TestFlushAndReadDuringTruncateFully(t *testing.T) {
 			mustAppend(t, l, plainBatch(1, t0, "value"))
 			closeStore(t, s)
 			s, l = openLog(t, disk, Config{SegmentBytes: 300})
-			if got := l.EndPosition().Offset; got != start+1 {
+			if got := l.EndOffset(); got != start+1 {
 				t.Errorf("at %d: the log ends at %d after one record and a restart", start, got)
 			}
 			closeStore(t, s)
@@ -434,7 +434,7 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{SegmentBytes: 600, IndexIntervalBytes: 1})
 	add := func() {
-		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndPosition().Offset)*time.Second), "value"))
+		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndOffset())*time.Second), "value"))
 	}
 	for l.SegmentCount() < 2 {
 		add()
@@ -538,7 +538,7 @@ func TestStopSyncsSealedIndexes(t *testing.T) {
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndPosition().Offset)), "value"))
+		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndOffset())), "value"))
 	}
 	if err := l.Truncate(l.state.Load().activeSegment().BaseOffset()); err != nil {
 		t.Fatal(err)
@@ -558,7 +558,7 @@ func TestStopSyncsRepairedIndexes(t *testing.T) {
 	cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
 	s, l := openLog(t, disk, cfg)
 	for l.SegmentCount() < 3 {
-		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndPosition().Offset)), "value"))
+		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndOffset())), "value"))
 	}
 	closeStore(t, s)
 	for _, name := range []string{"00000000000000000000.index", "00000000000000000000.timeindex"} {

@@ -75,7 +75,7 @@ func TestDamagedFiles(t *testing.T) {
 				}
 			}
 		}
-		l.SetHighWatermark(l.EndPosition().Offset)
+		l.SetHighWatermark(l.EndOffset())
 		if stop == "clean stop" {
 			closeStore(t, s)
 		} else {
@@ -172,7 +172,7 @@ type fetchedBatch struct {
 func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 	t.Helper()
 	for from := l.StartOffset(); ; {
-		span, err := l.Read(from, 500, l.EndPosition(), true)
+		span, err := readSpan(l, from, 500, ToEnd)
 		if d, ok := errors.AsType[*DamagedError](err); ok {
 			if err := l.SkipDamage(d.From, d.To); err != nil {
 				t.Fatal(err)
@@ -183,7 +183,7 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 			t.Fatalf("read at %d: %v", from, err)
 		}
 		buf := spanBytes(t, span)
-		at, position, next := span.StartPosition(), span.StartPosition().Position, from
+		at, position, next := spanStart(span), spanStart(span).Position, from
 		span.Release()
 		for rest := buf; ; {
 			b, after, err := batch.ParseFirstBatch(rest)
@@ -194,7 +194,7 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 				t.Fatalf("a reader got damaged bytes: %v", err)
 			}
 			if b.NextOffset() > next {
-				aborted, err := l.AbortedTxns(b.BaseOffset(), b.NextOffset())
+				aborted, err := abortedTxns(l, b.BaseOffset(), b.NextOffset())
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -203,8 +203,8 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 			position, next, rest = position+int64(len(b)), max(next, b.NextOffset()), after
 		}
 		if next == from {
-			if from < l.EndPosition().Offset && len(buf) > 0 {
-				t.Fatalf("a reader does not get further than %d of %d", from, l.EndPosition().Offset)
+			if from < l.EndOffset() && len(buf) > 0 {
+				t.Fatalf("a reader does not get further than %d of %d", from, l.EndOffset())
 			}
 			return all
 		}

@@ -44,7 +44,7 @@ func TestLoadUnusualDirectories(t *testing.T) {
 	s = load()
 	defer closeStore(t, s)
 	for _, topic := range []string{".dotted", "linked"} {
-		if l, ok := s.Log(topic, 0); !ok || l.EndPosition().Offset != 1 {
+		if l, ok := s.Log(topic, 0); !ok || l.EndOffset() != 1 {
 			t.Errorf("the record of %s was not loaded", topic)
 		}
 	}

@@ -18,7 +18,7 @@
 // # Log state and positions
 //
 // Readers see an immutable snapshot of a Log. The snapshot holds the segments, the log start offset,
-// and three positions: the log end, the high watermark and the last stable offset. A LogPosition is
+// and three positions: the log end, the high watermark and the last stable offset. A logPosition is
 // an offset and its position on disk. A reader uses one snapshot for a whole read, so appends and
 // reads never wait for each other.
 //

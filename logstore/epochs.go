@@ -20,7 +20,7 @@ import (
 func (l *Log) AssignEpoch(epoch int32) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	end := l.EndPosition().Offset
+	end := l.EndOffset()
 	l.mu.Lock()
 	if l.mu.epochs.Assign(epoch, end) {
 		l.mu.epochWaits = true

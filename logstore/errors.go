@@ -8,12 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// ErrSegmentRemoved means that retention or compaction has removed the segment that a BatchSpan
-// refers to. The caller must release the BatchSpan and read again.
-var ErrSegmentRemoved = errors.New("the segment was removed during the read")
-
-// ErrStale means that the log has changed under a job, so that its work no longer fits. The log is unchanged, and the
-// caller may begin again.
+// ErrStale means that the log has changed under a View or a job, so that the result no longer fits. The call has
+// changed nothing, and the caller may begin again.
 var ErrStale = errors.New("the log has changed meanwhile")
 
 // ErrNoRoomForMarkers means that Log.SkipDamage has left a hole as it is, because the transaction markers

@@ -27,8 +27,8 @@ func TestFullDisk(t *testing.T) {
 	if !errors.As(err, &storage) || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("append on a full disk: %v", err)
 	}
-	if l.EndPosition().Offset != 3 || l.Err() != nil {
-		t.Fatalf("end %d, failed: %v", l.EndPosition().Offset, l.Err())
+	if l.EndOffset() != 3 || l.Err() != nil {
+		t.Fatalf("end %d, failed: %v", l.EndOffset(), l.Err())
 	}
 	if a := mustAppend(t, l, plainBatch(1, t0, "third")); a.Base != 3 {
 		t.Errorf("append after the disk was full at %d", a.Base)
@@ -84,8 +84,8 @@ func TestTornWrite(t *testing.T) {
 		t.Error("a store with a failed log was closed as if it were clean")
 	}
 	s, l = openLog(t, disk, Config{})
-	if _, clean := s.WasCleanShutdown(); clean || l.EndPosition().Offset != want.Last+1 {
-		t.Errorf("after restart: clean %v, end %d", clean, l.EndPosition().Offset)
+	if _, clean := s.WasCleanShutdown(); clean || l.EndOffset() != want.Last+1 {
+		t.Errorf("after restart: clean %v, end %d", clean, l.EndOffset())
 	}
 }
 
@@ -206,7 +206,7 @@ func TestReadersDoNotWait(t *testing.T) {
 		if got := readToEnd(t, l, 0, 1000); !bytes.Equal(got, b) {
 			t.Error("read while a write hangs differs")
 		}
-		if l.SetHighWatermark(3) || l.HighWatermark().Offset != 3 || l.EndPosition().Offset != 3 {
+		if l.SetHighWatermark(3) || l.HighWatermark() != 3 || l.EndOffset() != 3 {
 			t.Error("the offsets have changed")
 		}
 		close(release)

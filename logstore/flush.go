@@ -95,7 +95,7 @@ func (l *Log) recoveryPoint() int64 {
 //
 // If a sync fails, Flush returns a *LogFailedError, and the log refuses writes until the broker
 // restarts.
-func (l *Log) Flush() error { return l.flushTo(l.EndPosition().Offset, true) }
+func (l *Log) Flush() error { return l.flushTo(l.EndOffset(), true) }
 
 // flushSealedSegments syncs the data and the indexes of all rolled (no longer active) segments.
 func (l *Log) flushSealedSegments() error {
@@ -245,7 +245,7 @@ func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, s
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	// After a truncation, the same offsets may hold newer records that this sync has not covered.
-	if l.state.Load().overwrites != st.overwrites {
+	if l.staleOr(st, nil) != nil {
 		return
 	}
 	l.sync.flushed.Store(max(l.sync.flushed.Load(), end))

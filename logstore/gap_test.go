@@ -47,10 +47,10 @@ func TestFailedAppendOverGap(t *testing.T) {
 	next := map[string]func(*testing.T, *Log) batch.Batch{
 		"the same batch": func(t *testing.T, l *Log) batch.Batch { return mustReplicate(t, l, leaderBatch(farOffset, 1, "far")) },
 		"another leader's": func(t *testing.T, l *Log) batch.Batch {
-			return mustReplicate(t, l, leaderBatch(l.EndPosition().Offset, 2, "other"))
+			return mustReplicate(t, l, leaderBatch(l.EndOffset(), 2, "other"))
 		},
 		"another leader's, inside the gap": func(t *testing.T, l *Log) batch.Batch {
-			return mustReplicate(t, l, leaderBatch(l.EndPosition().Offset+100, 2, "other"))
+			return mustReplicate(t, l, leaderBatch(l.EndOffset()+100, 2, "other"))
 		},
 		"its own as a leader": func(t *testing.T, l *Log) batch.Batch {
 			b := producerBatch(7, 0, 1, 2, false, t0)
@@ -105,14 +105,14 @@ func TestFailedAppendOverGap(t *testing.T) {
 					if err := l.AppendAsFollower(t0, leaderBatch(farOffset, 1, "far")); !errors.Is(err, syscall.ENOSPC) {
 						t.Fatalf("append on a full disk: %v", err)
 					}
-					if l.EndPosition().Offset != 4 || l.Err() != nil {
-						t.Fatalf("end %d, failed: %v", l.EndPosition().Offset, l.Err())
+					if l.EndOffset() != 4 || l.Err() != nil {
+						t.Fatalf("end %d, failed: %v", l.EndOffset(), l.Err())
 					}
 					if err := s.RunMaintenance(t0); err != nil { // Syncs the segments that were rolled.
 						t.Fatal(err)
 					}
-					if l.FlushedOffset() > l.EndPosition().Offset || l.recoveryPoint() > l.EndPosition().Offset {
-						t.Errorf("flushed up to %d, recovery point %d, end %d", l.FlushedOffset(), l.recoveryPoint(), l.EndPosition().Offset)
+					if l.FlushedOffset() > l.EndOffset() || l.recoveryPoint() > l.EndOffset() {
+						t.Errorf("flushed up to %d, recovery point %d, end %d", l.FlushedOffset(), l.recoveryPoint(), l.EndOffset())
 					}
 					if b := appendNext(t, l); b != nil {
 						want = append(want, b)
@@ -159,8 +159,8 @@ func lastSequence(bs []batch.Batch) (seq int32) {
 func compareBatches(t *testing.T, l *Log, want []batch.Batch) {
 	t.Helper()
 	got := batchesOf(t, l)
-	if len(got) != len(want) || l.EndPosition().Offset != want[len(want)-1].NextOffset() {
-		t.Fatalf("%d batches up to %d, want %d up to %d", len(got), l.EndPosition().Offset, len(want), want[len(want)-1].NextOffset())
+	if len(got) != len(want) || l.EndOffset() != want[len(want)-1].NextOffset() {
+		t.Fatalf("%d batches up to %d, want %d up to %d", len(got), l.EndOffset(), len(want), want[len(want)-1].NextOffset())
 	}
 	for i, b := range want {
 		if !bytes.Equal(got[i], b) {
@@ -259,7 +259,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		mustReplicate(t, l, leaderBatch(farOffset, 1, "far"))
 		s, l := openLog(t, after, cfg)
 		// A compacted log may end at the empty segment, because no record is missing in the gap.
-		if end := l.EndPosition().Offset; end != near.NextOffset() && (end != farOffset || !compacts) {
+		if end := l.EndOffset(); end != near.NextOffset() && (end != farOffset || !compacts) {
 			t.Errorf("log ends at %d", end)
 		}
 		next := mustReplicate(t, l, leaderBatch(farOffset, 1, "far"))
@@ -281,15 +281,15 @@ func TestSpreadAppend(t *testing.T) {
 		if !empty {
 			want = append(want, mustReplicate(t, l, leaderBatch(0, 1, "near")))
 		}
-		end := l.EndPosition().Offset
+		end := l.EndOffset()
 		fits := append(bytes.Clone(leaderBatch(end, 1, "a")), leaderBatch(end+maxRelative-2, 1, "b")...)
 		spread := append(bytes.Clone(leaderBatch(end, 1, "a")), leaderBatch(end+maxRelative-1, 1, "b")...)
 		var corrupt *batch.CorruptError
 		if err := l.AppendAsFollower(t0, spread); !errors.As(err, &corrupt) || corrupt.Offset != end+maxRelative-1 {
 			t.Errorf("append over 2^31 offsets: %v", err)
 		}
-		if l.EndPosition().Offset != end {
-			t.Fatalf("end %d, was %d", l.EndPosition().Offset, end)
+		if l.EndOffset() != end {
+			t.Fatalf("end %d, was %d", l.EndOffset(), end)
 		}
 		if err := l.AppendAsFollower(t0, fits); err != nil {
 			t.Fatal(err)
@@ -315,12 +315,12 @@ func TestCutBelowGapKeepsMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustReplicate(t, l, leaderBatch(7, 2, "other"))
-	for _, upTo := range []LogPosition{l.HighWatermark(), l.LastStablePosition()} {
-		span, err := l.Read(0, 1000, upTo, true)
+	for _, upTo := range []ReadLimit{ToHighWatermark, ToLastStable} {
+		span, err := readSpan(l, 0, 1000, upTo)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if upTo.Offset != 5 || span.Len() != len(near) {
+		if l.HighWatermark() != 5 || l.LastStableOffset() != 5 || span.Len() != len(near) {
 			t.Errorf("%d bytes are read up to %+v, want %d", span.Len(), upTo, len(near))
 		}
 		span.Release()

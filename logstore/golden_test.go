@@ -188,7 +188,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		want.Segments[0].TimeIndex = want.Segments[0].TimeIndex[:4]
 	}
 	check("start", l.StartOffset(), want.Start)
-	check("end", l.EndPosition().Offset, want.End)
+	check("end", l.EndOffset(), want.End)
 	var epochs [][2]int64
 	for _, e := range l.mu.epochs {
 		epochs = append(epochs, [2]int64{int64(e.Epoch), e.Start})
@@ -212,7 +212,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		wantSegments = append(wantSegments, [2]int64{s.Base, s.Bytes})
 	}
 	check("segments", segments, wantSegments)
-	aborted, err := l.AbortedTxns(l.StartOffset(), math.MaxInt64)
+	aborted, err := abortedTxns(l, l.StartOffset(), math.MaxInt64)
 	if err != nil {
 		t.Error(err)
 	}
@@ -267,11 +267,11 @@ func readAsGoldenBatches(t *testing.T, l *Log) []goldenBatch {
 			CRC: b.CRC(), Max: b.MaxTimestamp(), Count: b.RecordCount(), Records: []goldenRecord{},
 		}
 		// Look up the position separately, so that the index is tested too.
-		span, err := l.Read(max(g.Base, l.StartOffset()), len(b), l.EndPosition(), true)
+		span, err := readSpan(l, max(g.Base, l.StartOffset()), len(b), ToEnd)
 		if err != nil {
 			t.Fatal(err)
 		}
-		g.Segment, g.Position = span.StartPosition().Segment, span.StartPosition().Position
+		g.Segment, g.Position = spanStart(span).Segment, spanStart(span).Position
 		span.Release()
 		it := b.Records(1 << 20)
 		for it.Next() {

@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -139,7 +140,7 @@ func spanBytes(t testing.TB, span BatchSpan) []byte {
 func readToEnd(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
 	t.Helper()
 	for {
-		span, err := l.Read(from, maxBytes, l.EndPosition(), true)
+		span, err := readSpan(l, from, maxBytes, ToEnd)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -180,4 +181,38 @@ func closeWithoutFlush(t testing.TB, s *Store) {
 	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// readSpan reads at least one batch with a view of its own.
+func readSpan(l *Log, from int64, maxBytes int, upTo ReadLimit) (BatchSpan, error) {
+	return readWithView(l, ReadRequest{From: from, UpTo: upTo, MaxBytes: maxBytes, MinOne: true})
+}
+
+// readChecked is like readSpan up to the end of the log, but checks all batches.
+func readChecked(l *Log, from int64, maxBytes int) (BatchSpan, error) {
+	return readWithView(l, ReadRequest{From: from, UpTo: ToEnd, MaxBytes: maxBytes, MinOne: true, Check: true})
+}
+
+func readWithView(l *Log, q ReadRequest) (BatchSpan, error) {
+	for {
+		v := l.View()
+		span, err := v.Read(q)
+		if v.Release(); !errors.Is(err, ErrStale) {
+			return span, err
+		}
+	}
+}
+
+func abortedTxns(l *Log, from, upTo int64) ([]producer.AbortedTxn, error) {
+	v := l.View()
+	defer v.Release()
+	return v.AbortedTxns(from, upTo)
+}
+
+// spanStart returns the offset at which a read began, and the position of its first batch.
+func spanStart(span BatchSpan) logPosition {
+	if span.r == nil {
+		return logPosition{}
+	}
+	return span.r.at
 }

@@ -42,20 +42,21 @@ func (l *Log) damageIn(st *logState, from, to int64) *DamagedError {
 
 // checkRead checks a read that has found n bytes at the batch p of seg. seg is nil if the read has found
 // nothing. The result is errNewHole, a *DamagedError or a *StorageError, or nil if the read may go on.
-func (l *Log) checkRead(st *logState, q readRequest, seg *segment.Segment, p segment.BatchPosition, n int64) error {
+func (v View) checkRead(q ReadRequest, seg *segment.Segment, p segment.BatchPosition, n int64) error {
+	l, st := v.log, v.st
 	if l.topic == metadataTopic {
 		return nil // It is read completely at each start, and its owner handles damage.
 	}
 	if seg == nil {
-		return l.checkGap(st, q.from, q.upTo.Offset)
+		return l.checkGap(st, q.From, v.Offset(q.UpTo))
 	}
-	if err := l.checkGap(st, q.from, p.Base); err != nil {
+	if err := l.checkGap(st, q.From, p.Base); err != nil {
 		return err
 	}
-	if q.sizeOnly || !q.check && !seg.NeedsCheck(p.Position, p.Position+n) {
+	if q.sizeOnly || !q.Check && !seg.NeedsCheck(p.Position, p.Position+n) {
 		return nil
 	}
-	return l.checkSegment(st, st.segmentIndexOf(seg.BaseOffset()), q.from, p.Position+n)
+	return l.checkSegment(st, st.segmentIndexOf(seg.BaseOffset()), q.From, p.Position+n)
 }
 
 // checkGap decides whether a reader may pass the offsets [from, to), for which it has found no batch. The
@@ -100,7 +101,7 @@ func (l *Log) checkSegment(st *logState, i int, from, stop int64) error {
 	if err != nil {
 		return l.wrapIOError("read", err)
 	}
-	if l.state.Load().overwrites != st.overwrites {
+	if l.staleOr(st, nil) != nil {
 		return nil // The bytes were being truncated, which looks like damage.
 	}
 	var found []segment.Hole

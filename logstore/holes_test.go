@@ -49,7 +49,7 @@ func newStoppedLog(t *testing.T, clean bool) stoppedLog {
 			}
 		}
 	}
-	l.SetHighWatermark(l.EndPosition().Offset)
+	l.SetHighWatermark(l.EndOffset())
 	out.batches = readValidBatches(t, l)
 	if clean {
 		closeStore(t, s)
@@ -78,7 +78,7 @@ func (s stoppedLog) open(t *testing.T, base int64, harm func([]byte) []byte, del
 func copyLog(t *testing.T, leader, follower *Log) error {
 	t.Helper()
 	for {
-		span, err := leader.ReadChecked(follower.EndPosition().Offset, 300, leader.EndPosition(), true)
+		span, err := readChecked(leader, follower.EndOffset(), 300)
 		if err != nil || span.Len() == 0 {
 			return err
 		}
@@ -88,7 +88,7 @@ func copyLog(t *testing.T, leader, follower *Log) error {
 		if err := errors.Join(err, follower.AppendAsFollower(t0, buf)); err != nil {
 			t.Fatal(err)
 		}
-		follower.SetHighWatermark(follower.EndPosition().Offset)
+		follower.SetHighWatermark(follower.EndOffset())
 	}
 }
 
@@ -97,11 +97,11 @@ func committedBatches(t *testing.T, l *Log) (bases []int64) {
 	t.Helper()
 	for _, f := range readValidBatches(t, l) {
 		b := batch.Batch(f.bytes)
-		aborted, err := l.AbortedTxns(b.BaseOffset(), b.NextOffset())
+		aborted, err := abortedTxns(l, b.BaseOffset(), b.NextOffset())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !b.IsControl() && f.base < l.LastStablePosition().Offset &&
+		if !b.IsControl() && f.base < l.LastStableOffset() &&
 			!slices.ContainsFunc(aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == b.ProducerID() }) {
 			bases = append(bases, f.base)
 		}
@@ -118,7 +118,7 @@ func TestFlippedLastEpochIsNoticedAfterAnIndexRepair(t *testing.T) {
 	if err := l.CheckEnd(3); err != nil {
 		t.Fatal(err)
 	}
-	if end := l.EndPosition().Offset; !l.LostEnd() || end != last.base {
+	if end := l.EndOffset(); !l.LostEnd() || end != last.base {
 		t.Errorf("the log ends at %d, want a reported loss from %d on", end, last.base)
 	}
 }
@@ -130,7 +130,7 @@ func TestNegativeEpochIsNoticedAfterAPowerCut(t *testing.T) {
 	disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(last.segment, logfiles.LogSuffix), func(b []byte) []byte { b[last.position+12] ^= 0x80; return b })
 	if _, l := openLog(t, disk, holesConfig); !l.LostEnd() {
-		t.Errorf("the log ends at %d and reports no loss", l.EndPosition().Offset)
+		t.Errorf("the log ends at %d and reports no loss", l.EndOffset())
 	}
 }
 
@@ -147,8 +147,8 @@ func TestFlippedBitAndPowerCutKeepLaterBatches(t *testing.T) {
 			if err := disk.Remove(stopped.dir[:strings.LastIndex(stopped.dir, "/")] + "/recovery-point-offset-checkpoint"); err != nil {
 				t.Fatal(err)
 			}
-			if _, l := openLog(t, disk, holesConfig); l.EndPosition().Offset != last.base+1 || l.LastEpoch() != 3 {
-				t.Errorf("batch %d, byte %d, bit %#x: the log ends at %d in epoch %d, want %d in epoch 3", harmed.base, at, bit, l.EndPosition().Offset, l.LastEpoch(), last.base+1)
+			if _, l := openLog(t, disk, holesConfig); l.EndOffset() != last.base+1 || l.LastEpoch() != 3 {
+				t.Errorf("batch %d, byte %d, bit %#x: the log ends at %d in epoch %d, want %d in epoch 3", harmed.base, at, bit, l.EndOffset(), l.LastEpoch(), last.base+1)
 			}
 		}
 	}
@@ -223,7 +223,7 @@ func TestLostMarkers(t *testing.T) {
 					if _, err := l.EndLostTransactions(t0, 9); err != nil {
 						t.Fatal(err)
 					}
-					end := l.EndPosition().Offset
+					end := l.EndOffset()
 					for id := range int64(2) {
 						if _, err := l.AppendMarker(t0, markerBatch(id, 0, true, t0), 9, 0); err != nil {
 							t.Fatal(err)
@@ -264,7 +264,7 @@ func TestFlippedMagicIsNoOldFormat(t *testing.T) {
 			return l
 		}
 		l := open()
-		_, read := l.Read(harmed.base, 1, l.EndPosition(), true)
+		_, read := readSpan(l, harmed.base, 1, ToEnd)
 		var replay error
 		for _, replay = range open().Batches(0, math.MaxInt64) {
 		}
@@ -316,7 +316,7 @@ func TestFlippedBitAfterReboot(t *testing.T) {
 			if err := l.CheckEnd(3); err != nil {
 				t.Fatal(err)
 			}
-			if got := len(readValidBatches(t, l)); got < len(stopped.batches)-1 || l.EndPosition().Offset < 50 != l.LostEnd() {
+			if got := len(readValidBatches(t, l)); got < len(stopped.batches)-1 || l.EndOffset() < 50 != l.LostEnd() {
 				t.Errorf("batch %d, byte %d: %d of %d batches are left, the end is lost: %t", harmed.base, at, got, len(stopped.batches), l.LostEnd())
 			}
 		}
@@ -333,7 +333,7 @@ func TestLostSegmentsAreNoticed(t *testing.T) {
 				continue
 			}
 			_, l := stopped.open(t, first.segment, nil)
-			if d := l.Damage(); l.StartOffset() != 0 || (d == nil || d.From != first.base) && !(l.LostEnd() && l.EndPosition().Offset == first.base) {
+			if d := l.Damage(); l.StartOffset() != 0 || (d == nil || d.From != first.base) && !(l.LostEnd() && l.EndOffset() == first.base) {
 				t.Errorf("clean %t, segment %d: the log begins at %d, its damage is %v", clean, first.segment, l.StartOffset(), d)
 			}
 		}
@@ -372,7 +372,7 @@ func TestTxnIndexChangesWhileOpen(t *testing.T) {
 		_, err := f.WriteAt([]byte{3}, 9) // The producer id.
 		return err
 	})
-	if found, err := l.AbortedTxns(0, 3); !errors.Is(err, errAbortSum) || !l.NeedsRewrite() {
+	if found, err := abortedTxns(l, 0, 3); !errors.Is(err, errAbortSum) || !l.NeedsRewrite() {
 		t.Errorf("got %v, %v", found, err)
 	}
 }
@@ -417,8 +417,8 @@ func TestKillDuringRecoveryFromPowerCut(t *testing.T) {
 	damageFile(t, rebooted, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { clear(b[len(b)/3 : len(b)/2]); return b })
 	killed := mustOpen(t, Options{Dir: s.Dir(), FS: rebooted})
 	closeWithoutFlush(t, killed)
-	if _, l = openLog(t, rebooted, Config{}); l.EndPosition().Offset != 1 {
-		t.Errorf("the log ends at %d, its damage is %v", l.EndPosition().Offset, l.Damage())
+	if _, l = openLog(t, rebooted, Config{}); l.EndOffset() != 1 {
+		t.Errorf("the log ends at %d, its damage is %v", l.EndOffset(), l.Damage())
 	}
 }
 
@@ -439,10 +439,10 @@ func TestMoreOpenTxnsThanLostOffsets(t *testing.T) {
 			for id := range int64(3) {
 				mustAppend(t, l, producerBatch(id, 0, 0, 1, true, t0))
 			}
-			from := l.EndPosition().Position
+			from := l.state.Load().end.Position
 			end(aborter, false)
 			appendCopies(t, l, int(lostOffsets)-1, plainBatch(1, t0, strings.Repeat("x", markerBytes)))
-			to := l.EndPosition().Position
+			to := l.state.Load().end.Position
 			mustAppend(t, l, producerBatch(aborter, 0, 1, 1, true, t0))
 			for id := range int64(3) {
 				end(id, true)
@@ -495,7 +495,7 @@ func TestKnownHoleIsNeverServed(t *testing.T) {
 				l.mu.recent.clear()
 			}
 			for offset := range int64(6) {
-				span, err := l.Read(offset, 1, l.EndPosition(), true)
+				span, err := readSpan(l, offset, 1, ToEnd)
 				_, refused := errors.AsType[*DamagedError](err)
 				if want := offset == 2 || offset == 3; refused != want || want != (span.Len() == 0) {
 					t.Errorf("a read at offset %d returns %d bytes and the error %v", offset, span.Len(), err)
@@ -520,7 +520,7 @@ func TestReadLooksAtSealedSegment(t *testing.T) {
 		_, err := file.WriteAt(make([]byte, 4), 8)
 		return err
 	})
-	span, err := l.Read(0, 1<<20, l.EndPosition(), true)
+	span, err := readSpan(l, 0, 1<<20, ToEnd)
 	defer span.Release()
 	if _, refused := errors.AsType[*DamagedError](err); !refused {
 		t.Errorf("the read returns %d bytes and the error %v", span.Len(), err)
@@ -542,7 +542,7 @@ func TestHoleStaysKnownAfterATruncationAndARoll(t *testing.T) {
 	l.closeIdleFiles() // damageFile has made a new file.
 	wantDamage := func(when string) {
 		t.Helper()
-		span, err := l.ReadChecked(damaged, 1000, l.EndPosition(), true)
+		span, err := readChecked(l, damaged, 1000)
 		defer span.Release()
 		if _, is := errors.AsType[*DamagedError](err); !is {
 			t.Errorf("%s: a read of the damaged batch got %d bytes and the error %v", when, span.Len(), err)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -66,12 +67,13 @@ var operations = []operation{
 type scenario struct {
 	kind       logKind
 	maxFiles   int // With few, most uses of a file open it by its name.
+	padding    int // Records before the others, which shift the borders of the segments.
 	operations []operation
 }
 
 func drawScenario(random *rand.Rand) scenario {
 	kinds := []logKind{plainLog, compactedLog, compactedLog, holedLog, expiredLog}
-	s := scenario{kind: kinds[random.IntN(len(kinds))], maxFiles: []int{1, 100}[random.IntN(2)]}
+	s := scenario{kind: kinds[random.IntN(len(kinds))], maxFiles: []int{1, 100}[random.IntN(2)], padding: random.IntN(5)}
 	for n := 3 + random.IntN(3); len(s.operations) < n; {
 		op := operations[random.IntN(len(operations))]
 		busy := slices.ContainsFunc(s.operations, func(other operation) bool { return other.actor == op.actor })
@@ -84,7 +86,7 @@ func drawScenario(random *rand.Rand) scenario {
 
 // play returns the turns that the threads took, and the first difference between the log and its model.
 func (s scenario) play(t *testing.T, choose chooser) (turns []turn, problem string) {
-	w := newWorld(t, s.kind, s.maxFiles)
+	w := newWorld(t, s)
 	for _, op := range s.operations {
 		w.threads.add(op.name, func() {
 			defer func() {
@@ -92,7 +94,10 @@ func (s scenario) play(t *testing.T, choose chooser) (turns []turn, problem stri
 					w.report("%q panics: %v", op.name, p)
 				}
 			}()
-			_ = op.run(w) // An operation may fail because of another.
+			// An operation may fail because of another, but only the deletion of its log may take a file away from it.
+			if l, err := w.log(), op.run(w); errors.Is(err, fs.ErrNotExist) && !l.closed.Load() {
+				w.report("%q misses a file: %v", op.name, err)
+			}
 		})
 	}
 	turns, ok := w.threads.run(choose)
@@ -122,7 +127,7 @@ func (s scenario) shorten(t *testing.T, turns []turn, problem string) string {
 }
 
 func (s scenario) describe(turns []turn) string {
-	lines := []string{fmt.Sprintf("the log is %s, and %d files stay open", s.kind, s.maxFiles)}
+	lines := []string{fmt.Sprintf("the log is %s, has %d records of padding, and keeps %d files open", s.kind, s.padding, s.maxFiles)}
 	for _, t := range turns {
 		lines = append(lines, fmt.Sprintf("%q passes %d points and %s", t.thread, t.stops, t.until))
 	}

@@ -34,11 +34,11 @@ func TestAppendReadReopen(t *testing.T) {
 						t.Fatalf("read %d bytes, want %d", len(got), len(want))
 					}
 				}
-				end, epoch := l.EndPosition(), l.LastEpoch()
+				end, epoch := l.state.Load().end, l.LastEpoch()
 				closeStore(t, s)
 				s, l = openLog(t, fs, cfg)
-				if l.EndPosition() != end || l.LastEpoch() != epoch || l.TopicID() != testID {
-					t.Fatalf("end %+v epoch %d id %v", l.EndPosition(), l.LastEpoch(), l.TopicID())
+				if l.state.Load().end != end || l.LastEpoch() != epoch || l.TopicID() != testID {
+					t.Fatalf("end %+v epoch %d id %v", l.state.Load().end, l.LastEpoch(), l.TopicID())
 				}
 				if n, clean := s.WasCleanShutdown(); n != 7 || !clean {
 					t.Fatalf("clean shutdown %d %v", n, clean)
@@ -52,10 +52,10 @@ func TestRefusals(t *testing.T) {
 	_, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 1000})
 	mustAppend(t, l, plainBatch(3, t0, "x"))
 	var offset *OffsetOutOfRangeError
-	if _, err := l.Read(4, 1, l.EndPosition(), true); !errors.As(err, &offset) || *offset != (OffsetOutOfRangeError{4, 0, 3}) {
+	if _, err := readSpan(l, 4, 1, ToEnd); !errors.As(err, &offset) || *offset != (OffsetOutOfRangeError{4, 0, 3}) {
 		t.Errorf("read above the end: %v", err)
 	}
-	if span, err := l.Read(3, 1, l.EndPosition(), true); err != nil || span.Len() != 0 {
+	if span, err := readSpan(l, 3, 1, ToEnd); err != nil || span.Len() != 0 {
 		t.Errorf("read at the end: %v, %d bytes", err, span.Len())
 	}
 	var large *BatchTooLargeError
@@ -75,7 +75,7 @@ func TestRefusals(t *testing.T) {
 	if err := l.AppendAsFollower(t0, b); !errors.As(err, &corrupt) {
 		t.Errorf("damaged replica append: %v", err)
 	}
-	if l.EndPosition().Offset != 3 {
-		t.Errorf("end is %d", l.EndPosition().Offset)
+	if l.EndOffset() != 3 {
+		t.Errorf("end is %d", l.EndOffset())
 	}
 }

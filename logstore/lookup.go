@@ -11,7 +11,7 @@ type TimestampAndOffset = segment.TimestampAndOffset
 // such record. The search also works if the timestamps in the log are out of order. The result is
 // exact, even inside a compressed batch.
 func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error) {
-	err = l.retryIfSegmentRemoved(func(st *logState) error {
+	err = l.withView(func(st *logState) error {
 		f, ok, err = l.offsetByTime(st, tsMs)
 		return err
 	})
@@ -43,7 +43,7 @@ func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, 
 // OffsetOfMaxTimestamp finds the record with the highest timestamp in the log. If several records
 // have that timestamp, it returns the first one. ok is false if the log is empty.
 func (l *Log) OffsetOfMaxTimestamp() (f TimestampAndOffset, ok bool, err error) {
-	err = l.retryIfSegmentRemoved(func(st *logState) error {
+	err = l.withView(func(st *logState) error {
 		f, ok, err = l.offsetOfMaxTimestamp(st)
 		return err
 	})

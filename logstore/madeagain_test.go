@@ -22,7 +22,7 @@ func TestNewLogDoesNotInheritAHighWatermark(t *testing.T) {
 	if err := errors.Join(l.AppendAsFollower(time.Now(), plainBatch(2, time.Now(), "new")), s.CloseWithoutFlush()); err != nil {
 		t.Fatal(err)
 	}
-	if _, l = openLog(t, fs, Config{}); l.EndPosition().Offset != 2 || l.HighWatermark().Offset != 0 {
-		t.Errorf("end %d and high watermark %d, want 2 and 0", l.EndPosition().Offset, l.HighWatermark().Offset)
+	if _, l = openLog(t, fs, Config{}); l.EndOffset() != 2 || l.HighWatermark() != 0 {
+		t.Errorf("end %d and high watermark %d, want 2 and 0", l.EndOffset(), l.HighWatermark())
 	}
 }

@@ -126,7 +126,7 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 	if l.Err() != nil {
 		return nil // The log's failure was already reported.
 	}
-	if l.config.Load().FlushInterval > 0 && l.FlushedOffset() < l.EndPosition().Offset {
+	if l.config.Load().FlushInterval > 0 && l.FlushedOffset() < l.EndOffset() {
 		l.requestFlushCheck() // Check the flush interval again in the next call.
 	}
 	if l.isFlushIntervalExceeded(now) {
@@ -166,7 +166,9 @@ func (s *Store) runDueDeletions(now time.Time) {
 	})
 	s.mu.Unlock()
 	for _, d := range due {
-		if err := d.run(); err != nil {
+		if err := d.run(); errors.Is(err, errViewed) {
+			s.scheduleDeletion(d.due, d.run)
+		} else if err != nil {
 			s.logger.Warn("file not removed, the next start tries again", slog.String("dir", s.dir), slog.Any("err", err))
 		}
 	}

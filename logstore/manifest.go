@@ -116,7 +116,7 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return shutdownManifestEntry{
-		topicID: l.mu.topicID, start: l.StartOffset(), hw: l.HighWatermark().Offset, end: l.writer.tail,
+		topicID: l.mu.topicID, start: l.StartOffset(), hw: l.HighWatermark(), end: l.writer.tail,
 		producers: l.mu.producers.ProducerCount() > 0, epochs: l.mu.epochs.Clone(), files: files, holes: holes,
 	}, true
 }
@@ -195,7 +195,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	}
 	segs := found.openSegments(l, now)
 	last := segs[len(segs)-1]
-	st := &logState{segments: segs, start: max(r.start, segs[0].BaseOffset()), end: LogPosition{r.end, last.BaseOffset(), last.Size()}}
+	st := &logState{segments: segs, start: max(r.start, segs[0].BaseOffset()), end: logPosition{r.end, last.BaseOffset(), last.Size()}}
 	var err error
 	st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end))
 	list, _ := l.readSegmentList(r.files)
@@ -224,7 +224,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 		l.mu.producers.Reset(r.end)
 	}
 	l.sync.flushed.Store(r.end)
-	l.publishLocked(func(s *logState) { *s = *st })
+	l.publishLocked(func(s *logState) { st.views = s.views; *s = *st })
 	return nil
 }
 

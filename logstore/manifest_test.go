@@ -38,11 +38,11 @@ func TestManifestTellsTheSame(t *testing.T) {
 		if read := strings.Contains(fault.DrainTrace(), "t-0/"+checkpoint.LeaderEpochs); read != wantReads {
 			t.Errorf("files of the log read: %v", read)
 		}
-		list, err := l.AbortedTxns(0, 100)
+		list, err := abortedTxns(l, 0, 100)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := [6]any{l.StartOffset(), [3]LogPosition{l.LastStablePosition(), l.HighWatermark(), l.EndPosition()}, l.mu.epochs, l.ProducerStates(), list, readToEnd(t, l, l.StartOffset(), 1000)}
+		got := [6]any{l.StartOffset(), [3]logPosition{l.state.Load().stable, l.state.Load().hw, l.state.Load().end}, l.mu.epochs, l.ProducerStates(), list, readToEnd(t, l, l.StartOffset(), 1000)}
 		mustAppend(t, l, plainBatch(1, t0, "after"))
 		closeStore(t, s)
 		if err := VerifyPartitionDir(fs, l.Dir(), true); err != nil {

@@ -187,8 +187,8 @@ func (m *logModel) truncate(rt *rapid.T) {
 }
 
 func (m *logModel) advanceStartOffset(rt *rapid.T) {
-	m.log.SetHighWatermark(rapid.Int64Range(m.log.HighWatermark().Offset, m.end).Draw(rt, "high watermark"))
-	m.start = rapid.Int64Range(m.start, m.log.HighWatermark().Offset).Draw(rt, "start")
+	m.log.SetHighWatermark(rapid.Int64Range(m.log.HighWatermark(), m.end).Draw(rt, "high watermark"))
+	m.start = rapid.Int64Range(m.start, m.log.HighWatermark()).Draw(rt, "start")
 	if err := m.log.AdvanceStartOffset(m.start); err != nil {
 		rt.Fatal(err)
 	}
@@ -200,8 +200,8 @@ func (m *logModel) applyRetention(rt *rapid.T) {
 	if _, err := m.log.ApplyRetention(m.now); err != nil {
 		rt.Fatal(err)
 	}
-	if s := m.log.StartOffset(); s < m.start || s > m.log.HighWatermark().Offset {
-		rt.Fatalf("start went from %d to %d, high watermark %d", m.start, s, m.log.HighWatermark().Offset)
+	if s := m.log.StartOffset(); s < m.start || s > m.log.HighWatermark() {
+		rt.Fatalf("start went from %d to %d, high watermark %d", m.start, s, m.log.HighWatermark())
 	}
 	m.start = m.log.StartOffset()
 	if rapid.Bool().Draw(rt, "maintain") {
@@ -215,7 +215,7 @@ func (m *logModel) applyRetention(rt *rapid.T) {
 
 // reopen closes the store cleanly, or not, and opens it again.
 func (m *logModel) reopen(rt *rapid.T) {
-	hw := m.log.HighWatermark().Offset
+	hw := m.log.HighWatermark()
 	if rapid.Bool().Draw(rt, "clean") {
 		if err := m.store.Close(1); err != nil {
 			rt.Fatal(err)
@@ -240,7 +240,7 @@ func (m *logModel) reopen(rt *rapid.T) {
 	if base := m.log.state.Load().activeSegment().BaseOffset(); base <= was {
 		m.end = max(m.end, base)
 	}
-	if got := m.log.HighWatermark().Offset; got < min(hw, m.end) {
+	if got := m.log.HighWatermark(); got < min(hw, m.end) {
 		rt.Fatalf("high watermark fell from %d to %d", hw, got)
 	}
 }
@@ -260,8 +260,8 @@ func (m *logModel) truncateFully(rt *rapid.T) {
 // model.
 func (m *logModel) compare(rt *rapid.T) {
 	l := m.log
-	if l.StartOffset() != m.start || l.EndPosition().Offset != m.end {
-		rt.Fatalf("log [%d, %d), want [%d, %d)", l.StartOffset(), l.EndPosition().Offset, m.start, m.end)
+	if l.StartOffset() != m.start || l.EndOffset() != m.end {
+		rt.Fatalf("log [%d, %d), want [%d, %d)", l.StartOffset(), l.EndOffset(), m.start, m.end)
 	}
 	i := slices.IndexFunc(m.batches, func(b batch.Batch) bool { return b.LastOffset() >= m.start })
 	want := m.batches
@@ -294,8 +294,11 @@ func (m *logModel) compareRead(rt *rapid.T, want []batch.Batch) {
 	l := m.log
 	from := rapid.Int64Range(m.start, m.end).Draw(rt, "from")
 	limit := rapid.SampledFrom([]int{0, 1, 100, 500, 1 << 20}).Draw(rt, "max bytes")
-	upTo := rapid.SampledFrom([]LogPosition{l.EndPosition(), l.HighWatermark(), l.LastStablePosition()}).Draw(rt, "up to")
-	span, err := l.Read(from, limit, upTo, true)
+	q := ReadRequest{From: from, MaxBytes: limit, MinOne: true, UpTo: rapid.SampledFrom([]ReadLimit{ToEnd, ToHighWatermark, ToLastStable}).Draw(rt, "up to")}
+	v := l.View()
+	defer v.Release()
+	upTo := v.Offset(q.UpTo)
+	span, err := v.Read(q)
 	if err != nil {
 		rt.Fatal(err)
 	}
@@ -305,9 +308,9 @@ func (m *logModel) compareRead(rt *rapid.T, want []batch.Batch) {
 		rt.Fatal(err)
 	}
 	i := slices.IndexFunc(want, func(b batch.Batch) bool { return b.LastOffset() >= from })
-	if i < 0 || from >= upTo.Offset || want[i].BaseOffset() >= upTo.Offset {
+	if i < 0 || from >= upTo || want[i].BaseOffset() >= upTo {
 		if len(got) > 0 {
-			rt.Fatalf("read at %d up to %d gave %d bytes", from, upTo.Offset, len(got))
+			rt.Fatalf("read at %d up to %d gave %d bytes", from, upTo, len(got))
 		}
 		return
 	}
@@ -315,7 +318,7 @@ func (m *logModel) compareRead(rt *rapid.T, want []batch.Batch) {
 	if !bytes.HasPrefix(all, got) {
 		rt.Fatalf("read at %d is not what was appended", from)
 	}
-	if whole := len(want[i]); want[i].NextOffset() <= upTo.Offset && len(got) < whole || len(got) > max(limit, whole) {
+	if whole := len(want[i]); want[i].NextOffset() <= upTo && len(got) < whole || len(got) > max(limit, whole) {
 		rt.Fatalf("read at %d, limit %d, gave %d bytes; the first batch has %d", from, limit, len(got), whole)
 	}
 }

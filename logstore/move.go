@@ -31,14 +31,14 @@ type Move struct {
 	to  *Store
 	dir *logfiles.Dir // The future directory; nil once Cancel must leave it alone.
 
-	hasJob     bool
-	begun      bool
-	overwrites int64 // Those of the log when the copy began.
-	files      map[string]*movedFile
-	todo       []string // The files that this pass still has to copy, in order.
-	behind     int64    // The bytes of batches that were missing when this pass began.
-	buf        []byte
-	copied     atomic.Int64 // The bytes of batches in the future directory.
+	hasJob bool
+	begun  bool
+	from   *logState // The log when the copy began.
+	files  map[string]*movedFile
+	todo   []string // The files that this pass still has to copy, in order.
+	behind int64    // The bytes of batches that were missing when this pass began.
+	buf    []byte
+	copied atomic.Int64 // The bytes of batches in the future directory.
 }
 
 // movedFile is the state of one file of a Move.
@@ -81,7 +81,7 @@ func (m *Move) Progress() (sizeBytes, offsetLag int64) {
 	if copied >= size {
 		return copied, 0
 	}
-	offsets := m.log.EndPosition().Offset - m.log.StartOffset()
+	offsets := m.log.EndOffset() - m.log.StartOffset()
 	return copied, max(1, int64(float64(offsets)*float64(size-copied)/float64(size)))
 }
 
@@ -91,15 +91,15 @@ func (m *Move) Copy(maxBytes int64) (n int64, caughtUp bool, err error) {
 	l := m.log
 	m.hasJob = m.hasJob || l.jobs.begin(moveJob)
 	l.writer.Lock() // An overwrite counts before it has changed the files.
-	overwrites := l.state.Load().overwrites
+	st := l.state.Load()
 	l.writer.Unlock()
 	switch {
 	case l.closed.Load():
 		return 0, false, &ClosedError{l.Dir()}
 	case !m.hasJob, l.jobs.has(compactionJob): // The other job is about to end.
 		return 0, false, nil
-	case !m.begun || overwrites != m.overwrites:
-		err = m.begin(overwrites)
+	case !m.begun || l.staleOr(m.from, nil) != nil:
+		err = m.begin(st)
 	}
 	if err == nil && len(m.todo) == 0 {
 		err = m.planPass()
@@ -115,7 +115,7 @@ func (m *Move) Copy(maxBytes int64) (n int64, caughtUp bool, err error) {
 }
 
 // begin makes the future directory an empty log.
-func (m *Move) begin(overwrites int64) error {
+func (m *Move) begin(from *logState) error {
 	if err := m.log.CreateFiles(); err != nil { // A start takes a future directory without a log for a loss.
 		return err
 	}
@@ -125,7 +125,7 @@ func (m *Move) begin(overwrites int64) error {
 	if err := errors.Join(m.Empty(), m.to.fs.SyncDir(m.to.dir)); err != nil {
 		return err
 	}
-	m.begun, m.overwrites = true, overwrites
+	m.begun, m.from = true, from
 	return nil
 }
 
@@ -310,7 +310,7 @@ func (m *Move) Finish() (done bool, err error) {
 	defer l.list.Unlock()
 	l.tiered.Lock()
 	defer l.tiered.Unlock()
-	if !m.begun || !l.jobs.isAlone(moveJob) || l.state.Load().overwrites != m.overwrites {
+	if !m.begun || !l.jobs.isAlone(moveJob) || l.staleOr(m.from, nil) != nil {
 		return false, nil
 	}
 	for _, name := range []string{checkpoint.LeaderEpochs, segmentListName, tieredName} {

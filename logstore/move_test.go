@@ -86,13 +86,13 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 				mustAppend(t, l, markerBatch(id, 0, false, t0))
 			},
 			"replace the end": func(rt *rapid.T) {
-				check(l.Truncate(max(l.HighWatermark().Offset, l.EndPosition().Offset-2)))
+				check(l.Truncate(max(l.HighWatermark(), l.EndOffset()-2)))
 				appendOne(rt)
 				appendOne(rt)
 			},
 			"delete records": func(*rapid.T) {
 				commitAll(l)
-				check(l.AdvanceStartOffset(min(l.StartOffset()+3, l.EndPosition().Offset)))
+				check(l.AdvanceStartOffset(min(l.StartOffset()+3, l.EndOffset())))
 				check(l.Store().ApplyRetention(t0))
 			},
 			"compact": func(*rapid.T) { commitAll(l); compactNow(l.Store()) },
@@ -110,7 +110,7 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 		appendOne(rt)
 		check(l.Flush())
 		start, want := l.StartOffset(), readToEnd(t, l, l.StartOffset(), 1000)
-		aborted, err := l.state.Load().abortedTxns(start, l.EndPosition().Offset)
+		aborted, err := l.state.Load().abortedTxns(start, l.EndOffset())
 		check(err)
 
 		after := disk.SimulateCrash(nil, vfs.CrashLoseAll)
@@ -119,7 +119,7 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 		if len(logs) != 1 || logs[0].Dir() != l.Dir() || logs[0].StartOffset() != start || !bytes.Equal(readToEnd(t, logs[0], start, 1000), want) {
 			rt.Fatalf("found %d logs, or not the records of %s from %d", len(logs), l.Dir(), start)
 		}
-		if got, err := logs[0].state.Load().abortedTxns(start, l.EndPosition().Offset); err != nil || !slices.Equal(got, aborted) {
+		if got, err := logs[0].state.Load().abortedTxns(start, l.EndOffset()); err != nil || !slices.Equal(got, aborted) {
 			rt.Fatalf("aborted are %v, want %v: %v", got, aborted, err)
 		}
 	})
@@ -145,7 +145,7 @@ func TestMoveDisturbsNobody(t *testing.T) {
 		},
 		func() error {
 			l.closeIdleFiles()
-			span, err := l.ReadChecked(0, 200, l.EndPosition(), true)
+			span, err := readChecked(l, 0, 200)
 			span.Release()
 			return err
 		},
@@ -168,7 +168,7 @@ func TestMoveDisturbsNobody(t *testing.T) {
 	}
 	stop.Store(true)
 	users.Wait()
-	if got, want := len(readToEnd(t, l, 0, 1<<20)), int(l.EndPosition().Offset)*len(plainBatch(1, t0, "value")); got != want {
+	if got, want := len(readToEnd(t, l, 0, 1<<20)), int(l.EndOffset())*len(plainBatch(1, t0, "value")); got != want {
 		t.Errorf("the log has %d bytes, want %d", got, want)
 	}
 }

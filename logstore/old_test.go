@@ -114,7 +114,7 @@ func TestOldFormatsAreServed(t *testing.T) {
 				t.Error(diff)
 			}
 			for offset := range int64(oldFormatsEnd) {
-				span, err := l.Read(offset, 1, l.EndPosition(), true)
+				span, err := readSpan(l, offset, 1, ToEnd)
 				if _, stored := storedAt(t, want, offset); err != nil || !bytes.Equal(spanBytes(t, span), stored) {
 					t.Errorf("a read at %d returns other bytes than were stored: %v", offset, err)
 				}
@@ -126,8 +126,8 @@ func TestOldFormatsAreServed(t *testing.T) {
 				}
 			}
 			_, follower := openLog(t, vfs.NewMemFS(), oldFormatsConfig)
-			if err := copyLog(t, l, follower); err != nil || follower.EndPosition() != l.EndPosition() {
-				t.Errorf("the follower ends at %v, the leader at %v: %v", follower.EndPosition(), l.EndPosition(), err)
+			if err := copyLog(t, l, follower); err != nil || follower.state.Load().end != l.state.Load().end {
+				t.Errorf("the follower ends at %v, the leader at %v: %v", follower.state.Load().end, l.state.Load().end, err)
 			}
 			closeStore(t, s)
 			if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
@@ -141,8 +141,8 @@ func TestOldFormatsAreTruncatedByMessage(t *testing.T) {
 	for _, to := range []int64{4, 8, 28, 61} {
 		_, l := replicateOldFormats(t, vfs.NewMemFS())
 		pos, _ := storedAt(t, oldFormatsSegment(t), to)
-		if err := l.Truncate(to); err != nil || l.EndPosition().Position != int64(pos) {
-			t.Errorf("after a truncation to %d the log ends at %v, want byte %d: %v", to, l.EndPosition(), pos, err)
+		if err := l.Truncate(to); err != nil || l.state.Load().end.Position != int64(pos) {
+			t.Errorf("after a truncation to %d the log ends at %v, want byte %d: %v", to, l.state.Load().end, pos, err)
 		}
 	}
 }
@@ -159,7 +159,7 @@ func TestCompactionConvertsOldFormats(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, l := openLog(t, vfs.NewMemFS(), oldFormatsConfig)
-			if err := errors.Join(l.AppendAsFollower(t0, c.stored), l.roll(t0, l.EndPosition().Offset)); err != nil {
+			if err := errors.Join(l.AppendAsFollower(t0, c.stored), l.roll(t0, l.EndOffset())); err != nil {
 				t.Fatal(err)
 			}
 			commitAll(l)
@@ -183,13 +183,13 @@ func TestDamagedOldMessageCostsOnlyItself(t *testing.T) {
 			closeWithoutFlush(t, s)
 			damageFile(t, disk, l.state.Load().segments[0].DataFilePath(), func(b []byte) []byte { b[at] ^= 0x11; return b })
 			_, l = openLog(t, disk, oldFormatsConfig)
-			if d := l.Damage(); d == nil || d.From < first-1 || d.To != next || l.EndPosition().Offset != oldFormatsEnd {
-				t.Fatalf("byte %d of message %d: damage %v, end %d", at-pos, first, d, l.EndPosition().Offset)
+			if d := l.Damage(); d == nil || d.From < first-1 || d.To != next || l.EndOffset() != oldFormatsEnd {
+				t.Fatalf("byte %d of message %d: damage %v, end %d", at-pos, first, d, l.EndOffset())
 			}
 			_, follower := openLog(t, vfs.NewMemFS(), oldFormatsConfig)
 			harmed := slices.Clone(stored)
 			harmed[at-pos] ^= 0x11
-			if _ = follower.AppendAsFollower(t0, harmed); follower.EndPosition().Offset != 0 {
+			if _ = follower.AppendAsFollower(t0, harmed); follower.EndOffset() != 0 {
 				t.Fatalf("byte %d of message %d: a follower has copied the damage", at-pos, first)
 			}
 		}

@@ -344,7 +344,7 @@ func (c *segmentCopy) advanceBatches(offset, limit int64, keep bool) error {
 // explain returns ErrStale if the error of a read comes from a change of the log or from a hole that was not
 // known. Otherwise it returns err.
 func (p *Patch) explain(seg *segment.Segment, err error) error {
-	if err != nil && (!p.log.isUnchangedSince(p.st, seg) ||
+	if err != nil && (!p.log.isCurrent(p.st, seg) ||
 		errors.Is(p.log.checkSegment(p.st, p.st.segmentIndexOf(seg.BaseOffset()), seg.BaseOffset(), seg.Size()), errNewHole)) {
 		return ErrStale
 	}

@@ -187,7 +187,7 @@ func TestScrubMendsOtherFiles(t *testing.T) {
 			})
 			when := fmt.Sprintf("byte %d of %s", at, name)
 			scrubAll(t, l)
-			if now, _ := vfs.ReadFile(disk, path); !l.NeedsRewrite() && !slices.Equal(now, before) && !strings.HasPrefix(name, logfiles.FileName(l.EndPosition().Segment, "")) {
+			if now, _ := vfs.ReadFile(disk, path); !l.NeedsRewrite() && !slices.Equal(now, before) && !strings.HasPrefix(name, logfiles.FileName(l.ActiveBaseOffset(), "")) {
 				t.Fatalf("%s is not found", when)
 			}
 			if err := stopped.mend(l); err != nil {
@@ -211,8 +211,8 @@ func TestSkippedEndCanBeCopied(t *testing.T) {
 	})
 	scrubAll(t, l)
 	_, follower := openLog(t, vfs.NewMemFS(), Config{})
-	if err := errors.Join(l.SkipDamage(0, math.MaxInt64), copyLog(t, l, follower)); err != nil || follower.EndPosition().Offset != 6 {
-		t.Errorf("the follower ends at %d: %v", follower.EndPosition().Offset, err)
+	if err := errors.Join(l.SkipDamage(0, math.MaxInt64), copyLog(t, l, follower)); err != nil || follower.EndOffset() != 6 {
+		t.Errorf("the follower ends at %d: %v", follower.EndOffset(), err)
 	}
 	if lost := l.Lost(); len(lost) != 1 || lost[0].From != 4 || lost[0].To != 6 {
 		t.Errorf("lost are %+v", lost)
@@ -266,7 +266,7 @@ func TestHighWatermarkInDamagedEndOfSegment(t *testing.T) {
 	closeStore(t, s)
 	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(c []byte) []byte { c[len(c)-len(b)+10] ^= 1; return c })
 	_, l = openLog(t, disk, cfg)
-	if scrubAll(t, l); l.Damage() == nil || l.EndPosition().Offset != 10 {
-		t.Errorf("the log ends at %d, and its damage is %v", l.EndPosition().Offset, l.Damage())
+	if scrubAll(t, l); l.Damage() == nil || l.EndOffset() != 10 {
+		t.Errorf("the log ends at %d, and its damage is %v", l.EndOffset(), l.Damage())
 	}
 }

@@ -15,7 +15,7 @@ type batchPositionCache struct {
 
 // batchPosition is the position of one batch.
 type batchPosition struct {
-	LogPosition     // The batch's base offset and file position.
+	logPosition     // The batch's base offset and file position.
 	next, sizeBytes int64
 }
 
@@ -61,9 +61,9 @@ func (r *batchPositionCache) findByOffset(offset int64) (batchPosition, bool) {
 }
 
 // logPositionOf returns the position of the batch that contains offset.
-func (r *batchPositionCache) logPositionOf(offset int64) (LogPosition, bool) {
+func (r *batchPositionCache) logPositionOf(offset int64) (logPosition, bool) {
 	p, ok := r.findByOffset(offset)
-	return LogPosition{offset, p.Segment, p.Position}, ok
+	return logPosition{offset, p.Segment, p.Position}, ok
 }
 
 // findEndOfLastWholeBatch returns the last byte position at or below limit where a batch of the segment ends.

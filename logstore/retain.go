@@ -61,7 +61,7 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 			return removed, l.wrapIOError("retention", err)
 		}
 		// Followers may still need the records above the high watermark, whatever their age.
-		n := min(rule.run(segs, cfg, now), countSegmentsBelowHighWatermark(segs, l.HighWatermark().Offset))
+		n := min(rule.run(segs, cfg, now), countSegmentsBelowHighWatermark(segs, l.HighWatermark()))
 		if n == 0 {
 			continue
 		}

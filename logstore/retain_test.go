@@ -117,8 +117,8 @@ func TestDeleteAllRecords(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, fs, Config{ProducerIDExpiry: 1 << 62})
-	if l.StartOffset() != 10 || l.EndPosition().Offset != 11 || len(l.ProducerStates()) != 1 {
-		t.Errorf("start %d, end %d, producers %v", l.StartOffset(), l.EndPosition().Offset, l.ProducerStates())
+	if l.StartOffset() != 10 || l.EndOffset() != 11 || len(l.ProducerStates()) != 1 {
+		t.Errorf("start %d, end %d, producers %v", l.StartOffset(), l.EndOffset(), l.ProducerStates())
 	}
 }
 
@@ -165,13 +165,13 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	s, l := open(fs)
 	for l.SegmentCount() < 6 {
 		b := plainBatch(1, t0, "value")
-		b.SetBaseOffset(l.EndPosition().Offset)
+		b.SetBaseOffset(l.EndOffset())
 		mustReplicate(t, l, b)
 	}
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	end := l.EndPosition().Offset
+	end := l.EndOffset()
 	l.SetHighWatermark(end)
 	if err := l.AdvanceStartOffset(l.state.Load().activeSegment().BaseOffset()); err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 		for seed := range uint64(20) {
 			for _, mode := range vfs.CrashModes() {
 				_, after := open(disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode))
-				if got := after.EndPosition().Offset; got != end {
+				if got := after.EndOffset(); got != end {
 					t.Fatalf("seed %d, %v: the log ends at %d, was flushed up to %d", seed, mode, got, end)
 				}
 			}

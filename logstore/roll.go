@@ -72,7 +72,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 // endIn returns an edit.adjust that moves the end of the log to the end of a segment, and keeps its offset.
 func endIn(seg *segment.Segment) func(*logState) {
 	return func(s *logState) {
-		s.end = LogPosition{s.end.Offset, seg.BaseOffset(), seg.Size()}
+		s.end = logPosition{s.end.Offset, seg.BaseOffset(), seg.Size()}
 		if s.hw.Offset == s.end.Offset {
 			s.hw = s.end
 		}

@@ -102,7 +102,7 @@ func (c rollCase) reopenAndCheck(t *testing.T, disk *vfs.MemFS, cfg Config, want
 		t.Fatalf("%d batches, want %d to %d", len(got), sure, len(want))
 	}
 	want = want[:len(got)]
-	if end := l.EndPosition().Offset; len(got) == 1 && end == c.base && sure == 1 {
+	if end := l.EndOffset(); len(got) == 1 && end == c.base && sure == 1 {
 		// The new segment exists without its batch. No record below it is missing, so this is valid.
 	} else if end != want[len(want)-1].NextOffset() {
 		t.Fatalf("log ends at %d, its last batch at %d", end, want[len(want)-1].NextOffset())

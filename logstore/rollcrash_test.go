@@ -21,7 +21,7 @@ func TestPowerCutAfterRollsLeavesAPrefix(t *testing.T) {
 		for seed := range uint64(100) {
 			after := openStore(t, mem.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), vfs.CrashSubset), cfg)
 			for _, left := range after.Logs() {
-				if end := left.EndPosition().Offset; left.Size() != end*l.Size()/3 {
+				if end := left.EndOffset(); left.Size() != end*l.Size()/3 {
 					t.Fatalf("compact %v, seed %d: the log ends at %d, but has only %d bytes", compact, seed, end, left.Size())
 				}
 			}

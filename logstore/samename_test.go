@@ -49,7 +49,7 @@ func TestRollOfASegmentWithOnlyDamage(t *testing.T) {
 					s, l = openLog(t, disk, cfg)
 				}
 				l.closeIdleFiles()
-				span, err := l.ReadChecked(1, 1000, l.EndPosition(), true)
+				span, err := readChecked(l, 1, 1000)
 				if err == nil && span.Len() > 0 {
 					t.Fatal("the damaged batch was read")
 				}
@@ -61,7 +61,7 @@ func TestRollOfASegmentWithOnlyDamage(t *testing.T) {
 				}
 
 				next := large()
-				next.SetBaseOffset(l.EndPosition().Offset)
+				next.SetBaseOffset(l.EndOffset())
 				next.SetLeaderEpoch(2)
 				must(l.AppendAsFollower(t0, next))
 				commitAll(l)

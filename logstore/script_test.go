@@ -155,7 +155,7 @@ func (s *scriptRunner) run(words []string) string {
 		s.now = s.now.Add(time.Duration(arg(1)) * time.Second)
 		err = s.store.RunMaintenance(s.now)
 	case "aborted": // Arguments: start offset, end offset.
-		list, e := s.log.AbortedTxns(arg(1), arg(2))
+		list, e := abortedTxns(s.log, arg(1), arg(2))
 		answer, err = fmt.Sprintln(list), e
 	case "close":
 		err = s.store.Close(1)
@@ -189,7 +189,7 @@ func (s *scriptRunner) append(b batch.Batch) (string, error) {
 }
 
 func (s *scriptRunner) read(from int64, maxBytes int) (string, error) {
-	span, err := s.log.Read(from, maxBytes, s.log.EndPosition(), true)
+	span, err := readSpan(s.log, from, maxBytes, ToEnd)
 	if err != nil {
 		return "", err
 	}
@@ -199,7 +199,7 @@ func (s *scriptRunner) read(from int64, maxBytes int) (string, error) {
 		return "", err
 	}
 	var out bytes.Buffer
-	fmt.Fprintf(&out, "%d bytes of segment %d at %d:", len(buf), span.StartPosition().Segment, span.StartPosition().Position)
+	fmt.Fprintf(&out, "%d bytes of segment %d at %d:", len(buf), spanStart(span).Segment, spanStart(span).Position)
 	for rest := buf; len(rest) > 0; {
 		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {

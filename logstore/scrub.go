@@ -20,6 +20,9 @@ type ScrubOptions struct {
 	Pace func(bytes int) error
 }
 
+// maxScrubTries bounds how often Scrub begins again because its segment has changed.
+const maxScrubTries = 5
+
 // Scrub reads the segment with the given offset from the disk, past the page cache, and checks its batches and
 // indexes. It returns the base offset of the next segment, or -1 after the newest one. Holes and NeedsRewrite then
 // report what it has found, and a Patch mends it.
@@ -34,19 +37,13 @@ func (l *Log) Scrub(offset int64, o ScrubOptions) (next int64, err error) {
 		switch {
 		case l.closed.Load():
 			return -1, nil
-		case !l.isUnchangedSince(st, st.segments[i]) && try < maxReadTries:
+		case !l.isCurrent(st, st.segments[i]) && try < maxScrubTries:
 		case i+1 < len(st.segments):
 			return st.segments[i+1].BaseOffset(), err
 		default:
 			return -1, errors.Join(err, l.scrubEpochFile())
 		}
 	}
-}
-
-// isUnchangedSince reports whether what was read from a segment of st is still part of the log.
-func (l *Log) isUnchangedSince(st *logState, seg *segment.Segment) bool {
-	now := l.state.Load()
-	return now.overwrites == st.overwrites && now.segments[now.segmentIndexOf(seg.BaseOffset())] == seg && !l.closed.Load()
 }
 
 func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
@@ -60,7 +57,7 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 	cuts := seg.Cuts()
 	in := segment.Inspector{Size: st.maxReadPositionInSegment(i, st.end), Within: l.boundsOf(st, i), Sealed: i+1 < len(st.segments), Pace: o.Pace}
 	found, err := inspectSegment(seg, in, l.MayBeCompacted(), epochs.compare)
-	if !l.isUnchangedSince(st, seg) {
+	if !l.isCurrent(st, seg) {
 		return nil // The files were being changed, which looks like damage.
 	}
 	if err != nil {
@@ -102,7 +99,7 @@ func (l *Log) restoreFiles(st *logState, i int) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	seg := st.segments[i]
-	if !l.isUnchangedSince(st, seg) {
+	if !l.isCurrent(st, seg) {
 		return nil
 	}
 	paths, err := seg.RestoreFiles()

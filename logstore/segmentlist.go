@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -131,8 +130,11 @@ func (l *Log) checkTxnIndex(st *logState, seg *segment.Segment) error {
 	if !seg.HasAbortedTxns() || seg.TxnIndexIsIntact(l.store.now()) {
 		return nil
 	}
-	if now := l.state.Load(); now.overwrites != st.overwrites || !slices.Contains(now.segments, seg) || l.closed.Load() {
-		return nil // The index was truncated or removed on purpose.
+	if l.closed.Load() {
+		return &ClosedError{l.Dir()}
+	}
+	if !l.isCurrent(st, seg) { // The index may have been truncated or removed on purpose.
+		return ErrStale
 	}
 	l.markForRewrite(seg, errAbortSum)
 	return l.wrapIOError("read", fmt.Errorf("segment %d: %w", seg.BaseOffset(), errAbortSum))

@@ -26,19 +26,19 @@ type openSegmentByteRange struct {
 	mapping  *mmap.Mapping // Memory mapping of the file; pinned by BatchSpan.AppendMmapBuffers.
 	bytes    []byte        // The span's bytes within the memory mapping, or within loaded.
 	loaded   *[]byte       // Set by BatchSpan.Load.
-	at       LogPosition   // First offset asked for, and position of the first batch.
+	at       logPosition   // First offset asked for, and position of the first batch.
 	n        int64
 	held     int64 // Size of the omitted partial batch; see OmittedPartialBatchBytes.
 	released atomic.Bool
 }
 
 // NewMemorySpan returns a span of whole batches that are in memory, and that nobody changes. offset is where the read
-// began. Of the methods of Log, only ForEachBatchHeaderInSpan takes such a span.
+// began. Of the methods of View, only ForEachBatchHeaderInSpan takes such a span.
 func NewMemorySpan(batches []byte, offset int64) BatchSpan {
 	if len(batches) == 0 {
 		return BatchSpan{}
 	}
-	return BatchSpan{&openSegmentByteRange{bytes: batches, at: LogPosition{Offset: offset}, n: int64(len(batches))}}
+	return BatchSpan{&openSegmentByteRange{bytes: batches, at: logPosition{Offset: offset}, n: int64(len(batches))}}
 }
 
 // isInMemory reports whether r.bytes has the batches, and may be read by Go code.
@@ -60,15 +60,6 @@ func (s BatchSpan) OmittedPartialBatchBytes() int {
 		return 0
 	}
 	return int(s.r.held)
-}
-
-// StartPosition returns the offset at which the read started, and the file position of the first
-// batch that was read. It returns the zero LogPosition if nothing was read.
-func (s BatchSpan) StartPosition() LogPosition {
-	if s.r == nil {
-		return LogPosition{}
-	}
-	return s.r.at
 }
 
 // ShrinkToByteRange reduces s and all copies of s to the bytes in [from, to). Both positions are

@@ -38,14 +38,14 @@ func TestSpan(t *testing.T) {
 		mustAppend(t, l, b)
 		want = append(want, b...)
 	}
-	span, err := l.Read(20, 1000, l.EndPosition(), true)
+	span, err := readSpan(l, 20, 1000, ToEnd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := int(span.StartPosition().Position)
+	at := int(spanStart(span).Position)
 	size := len(want) / 50
-	if span.StartPosition().Offset != 20 || span.Len() != 1000/size*size || span.Len()+span.OmittedPartialBatchBytes() != 1000 {
-		t.Errorf("span of %d bytes at %+v, %d held back", span.Len(), span.StartPosition(), span.OmittedPartialBatchBytes())
+	if spanStart(span).Offset != 20 || span.Len() != 1000/size*size || span.Len()+span.OmittedPartialBatchBytes() != 1000 {
+		t.Errorf("span of %d bytes at %+v, %d held back", span.Len(), spanStart(span), span.OmittedPartialBatchBytes())
 	}
 	want = want[at : at+span.Len()]
 	got := make([]byte, span.Len())
@@ -116,14 +116,14 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	s, l := openLogOnDisk(t, Options{MaxFiles: 2, MaxMaps: 1}, Config{SegmentBytes: 200, FileDeleteDelay: time.Nanosecond})
 	b := plainBatch(2, t0, "first")
 	mustAppend(t, l, b)
-	span, err := l.Read(0, 1000, l.EndPosition(), true)
+	span, err := readSpan(l, 0, 1000, ToEnd)
 	if err != nil {
 		t.Fatal(err)
 	}
 	bufs, mapped := span.AppendMmapBuffers(nil)
 	appendCopies(t, l, 20, plainBatch(2, t0, "more"))
 	for i := range int64(20) { // Opens more files than MaxFiles allows.
-		other, err := l.Read(i*2, 10, l.EndPosition(), true)
+		other, err := readSpan(l, i*2, 10, ToEnd)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -225,8 +225,8 @@ func TestManyAtOnce(t *testing.T) {
 // readMiddleOfLog reads from the middle of the log. It tolerates the concurrent removal of the offsets that
 // it reads.
 func readMiddleOfLog(l *Log) error {
-	from := (l.StartOffset() + l.HighWatermark().Offset) / 2
-	span, err := l.Read(from, 2000, l.HighWatermark(), true)
+	from := (l.StartOffset() + l.HighWatermark()) / 2
+	span, err := readSpan(l, from, 2000, ToHighWatermark)
 	if err != nil {
 		if _, removed := err.(*OffsetOutOfRangeError); removed { //nolint:errorlint // As Read returns it.
 			return nil
@@ -252,9 +252,9 @@ func TestSpanEndsWithBatch(t *testing.T) {
 	for i := range 100 {
 		mustAppend(t, l, plainBatch(1+i%3, t0, "value"))
 	}
-	for _, from := range []int64{0, 60, l.EndPosition().Offset - 12} {
+	for _, from := range []int64{0, 60, l.EndOffset() - 12} {
 		for limit := range 1000 {
-			span, err := l.Read(from, limit, l.EndPosition(), true)
+			span, err := readSpan(l, from, limit, ToEnd)
 			if err != nil {
 				t.Fatal(err)
 			}

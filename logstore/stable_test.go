@@ -18,7 +18,7 @@ func TestStableAfterReopen(t *testing.T) {
 			mustAppend(t, l, markerBatch(7, 0, true, t0))
 			mustAppend(t, l, producerBatch(7, 1, 0, 1, true, t0))
 			l.SetHighWatermark(3)
-			want := l.LastStablePosition()
+			want := l.state.Load().stable
 			if want.Offset != 2 || want.Position == 0 {
 				t.Fatalf("stable is %+v", want)
 			}
@@ -29,7 +29,7 @@ func TestStableAfterReopen(t *testing.T) {
 			}
 			s, l = openLog(t, fs, Config{})
 			l.SetHighWatermark(3)
-			if got := l.LastStablePosition(); got != want {
+			if got := l.state.Load().stable; got != want {
 				t.Errorf("stable is %+v, was %+v", got, want)
 			}
 			closeStore(t, s)

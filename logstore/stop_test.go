@@ -61,7 +61,7 @@ func TestRestartIsDurable(t *testing.T) {
 	disk := vfs.NewMemFS()
 	_, l := openLog(t, disk, Config{})
 	unled := func() batch.Batch {
-		return mustReplicate(t, l, leaderBatch(l.EndPosition().Offset, batch.NoLeaderEpoch, "value"))
+		return mustReplicate(t, l, leaderBatch(l.EndOffset(), batch.NoLeaderEpoch, "value"))
 	}
 	unled()
 	if err := l.Flush(); err != nil {
@@ -71,8 +71,8 @@ func TestRestartIsDurable(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, after := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
-	if after.StartOffset() != 9 || after.EndPosition().Offset != 9 {
-		t.Errorf("log [%d, %d) after a power cut, want [9, 9)", after.StartOffset(), after.EndPosition().Offset)
+	if after.StartOffset() != 9 || after.EndOffset() != 9 {
+		t.Errorf("log [%d, %d) after a power cut, want [9, 9)", after.StartOffset(), after.EndOffset())
 	}
 	want := unled()
 	if err := l.Flush(); err != nil {
@@ -209,9 +209,9 @@ func (w *shutdownFixture) runRandomOps(n int) {
 			w.must(l.Flush())
 			w.flushed[l.Dir()] = l.writer.tail // End of the last batch. After a truncation, it may be below the end offset.
 		case p < 72:
-			l.SetHighWatermark(l.EndPosition().Offset)
+			l.SetHighWatermark(l.EndOffset())
 		case p < 78:
-			to := max(l.StartOffset(), l.EndPosition().Offset-w.rng.Int64N(12))
+			to := max(l.StartOffset(), l.EndOffset()-w.rng.Int64N(12))
 			if l.topic == metadataTopic { // The quorum truncates only between batches, so its log has no gaps.
 				for b, err := range l.Batches(to, to+1) {
 					w.must(err)
@@ -224,7 +224,7 @@ func (w *shutdownFixture) runRandomOps(n int) {
 			w.flushed[l.Dir()] = 0
 			w.must(l.TruncateFully(l.StartOffset() + w.rng.Int64N(20)))
 		case p < 85 && l.topic != metadataTopic: // The quorum manages the start of the metadata log.
-			w.must(l.AdvanceStartOffset(l.StartOffset() + w.rng.Int64N(l.HighWatermark().Offset-l.StartOffset()+1)))
+			w.must(l.AdvanceStartOffset(l.StartOffset() + w.rng.Int64N(l.HighWatermark()-l.StartOffset()+1)))
 		case p < 89 && p > 84:
 			l.AssignEpoch(l.LastEpoch() + 1)
 		case p < 93:
@@ -267,7 +267,7 @@ func (w *shutdownFixture) append(l *Log) {
 
 func mustAppendWithEpoch(t *testing.T, l *Log, b batch.Batch, epoch int32) {
 	t.Helper()
-	b.SetBaseOffset(l.EndPosition().Offset)
+	b.SetBaseOffset(l.EndOffset())
 	b.SetLeaderEpoch(epoch)
 	mustReplicate(t, l, b)
 }
@@ -288,7 +288,7 @@ func (w *shutdownFixture) captureLogs() map[string]capturedLog {
 		if !l.onDisk.Load() {
 			continue
 		}
-		aborted, err := l.AbortedTxns(l.StartOffset(), math.MaxInt64)
+		aborted, err := abortedTxns(l, l.StartOffset(), math.MaxInt64)
 		w.must(err)
 		producers := ""
 		for _, e := range l.ProducerStates() {
@@ -297,7 +297,7 @@ func (w *shutdownFixture) captureLogs() map[string]capturedLog {
 		// A truncation inside a batch leaves an offset gap at the end, which a restart forgets.
 		end := max(l.writer.tail, l.StartOffset())
 		all[l.Dir()] = capturedLog{
-			l.StartOffset(), end, min(l.HighWatermark().Offset, end), formatBatches(batchesOf(w.t, l)),
+			l.StartOffset(), end, min(l.HighWatermark(), end), formatBatches(batchesOf(w.t, l)),
 			fmt.Sprint(epochsBelow(l, end)), producers, fmt.Sprint(aborted),
 		}
 	}

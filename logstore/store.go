@@ -454,7 +454,7 @@ func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 // initEmpty initializes the log as empty, without creating any files.
 func (l *Log) initEmpty(now time.Time) {
 	first := segment.New(l.dir, 0, "", l.config.Load().IndexIntervalBytes, now)
-	l.state.Store(&logState{segments: []*segment.Segment{first}})
+	l.state.Store(&logState{segments: []*segment.Segment{first}, views: new(atomic.Int32)})
 }
 
 // DeleteLog closes a log and renames its directory immediately. The store deletes the directory after

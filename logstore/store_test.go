@@ -148,8 +148,8 @@ func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	if _, clean := s.WasCleanShutdown(); clean {
 		t.Error("the stop was marked as a clean one")
 	}
-	if l.StartOffset() != 2 || l.HighWatermark().Offset != 4 || l.EndPosition().Offset != 5 {
-		t.Errorf("the log is [%d, %d), committed below %d", l.StartOffset(), l.EndPosition().Offset, l.HighWatermark().Offset)
+	if l.StartOffset() != 2 || l.HighWatermark() != 4 || l.EndOffset() != 5 {
+		t.Errorf("the log is [%d, %d), committed below %d", l.StartOffset(), l.EndOffset(), l.HighWatermark())
 	}
 	closeStore(t, s)
 	if _, clean := openStore(t, fs, Config{}).WasCleanShutdown(); !clean {
@@ -162,7 +162,7 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 	s, l := openLog(t, fs, Config{FileDeleteDelay: time.Minute})
 	want := plainBatch(3, t0, "old")
 	mustAppend(t, l, want)
-	span, err := l.Read(0, 1000, l.EndPosition(), true)
+	span, err := readSpan(l, 0, 1000, ToEnd)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -256,7 +256,7 @@ func TestCreateTouchesNoDisk(t *testing.T) {
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Read(0, 100, l.EndPosition(), true); err != nil {
+	if _, err := readSpan(l, 0, 100, ToEnd); err != nil {
 		t.Fatal(err)
 	}
 	if trace := fs.DrainTrace(); trace != "" {
@@ -286,8 +286,8 @@ func TestDirectoryInTheWay(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, disk, Config{})
-	if l.EndPosition().Offset != 1 || l.TopicID() != [16]byte{9} {
-		t.Errorf("log ends at %d, topic id %v", l.EndPosition().Offset, l.TopicID())
+	if l.EndOffset() != 1 || l.TopicID() != [16]byte{9} {
+		t.Errorf("log ends at %d, topic id %v", l.EndOffset(), l.TopicID())
 	}
 }
 

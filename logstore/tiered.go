@@ -282,7 +282,7 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 		due += countExpiredSegments(segs[due:], c.LocalRetentionAge, now)
 	}
 	due = max(due, l.countUploadedUpToDamage())
-	limit := min(uploaded, l.UploadedEnd(), l.HighWatermark().Offset) // A truncation may have come in between.
+	limit := min(uploaded, l.UploadedEnd(), l.HighWatermark()) // A truncation may have come in between.
 	removed = min(due, countOldestSegmentsWhile(segs, func(r segmentRetentionInfo) bool { return !r.active && r.end <= limit }))
 	// While older segments wait for their upload, a roll would only make small segments.
 	if due == len(segs) && removed == due-1 && segs[removed].bytes > 0 {
@@ -370,7 +370,15 @@ type Backlog struct {
 
 // BacklogFrom returns what a bucket that ends at the offset "from" lacks.
 func (l *Log) BacklogFrom(now time.Time, from int64) (b Backlog, err error) {
-	st, c := l.state.Load(), l.config.Load()
+	err = l.withView(func(st *logState) error {
+		b, err = l.backlogFrom(st, now, from)
+		return err
+	})
+	return b, err
+}
+
+func (l *Log) backlogFrom(st *logState, now time.Time, from int64) (b Backlog, err error) {
+	c := l.config.Load()
 	from = max(from, st.start)
 	segs, first := st.segments, st.segmentIndexOf(from)
 	b.Closed, b.Stable, b.Due = from, from, from

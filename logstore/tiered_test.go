@@ -119,7 +119,7 @@ func TestContinueFromBucketIsWholeAfterACrash(t *testing.T) {
 	})
 	for i, after := range crashed {
 		s, l := openLog(t, after, tieredConfig)
-		if end := l.EndPosition().Offset; end > 9 || i == len(crashed)-1 {
+		if end := l.EndOffset(); end > 9 || i == len(crashed)-1 {
 			if diff := cmp.Diff(producers, l.ProducerStates()) + cmp.Diff(epochs, l.Epochs()); diff != "" || end != 100 || l.TieredStartOffset() != 1 || l.Damage() != nil {
 				t.Fatalf("crash %d: the log goes from %d to %d: %v\n%s", i, l.TieredStartOffset(), end, l.Damage(), diff)
 			}
@@ -139,7 +139,7 @@ func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 		f, _ := disk.OpenFile(st.segments[st.segmentIndexOf(offset)].DataFilePath(), os.O_RDWR, 0)
 		f.WriteAt([]byte("damage"), 80)
 		f.Close()
-		span, _ := l.ReadChecked(offset, 1000, st.end, true)
+		span, _ := readChecked(l, offset, 1000)
 		if span.Release(); l.Damage() == nil {
 			t.Fatal("the log has not found the damage")
 		}

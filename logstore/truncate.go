@@ -70,7 +70,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 	if err != nil {
 		return l.wrapIOError("locate", err)
 	}
-	end := LogPosition{to, seg.BaseOffset(), seg.Size()}
+	end := logPosition{to, seg.BaseOffset(), seg.Size()}
 	if to <= seg.BaseOffset() {
 		end.Position = 0
 	} else if ok {
@@ -81,7 +81,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 		s.end = end
 		s.start = min(s.start, to)
 		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The high watermark can also be in a removed segment if it is in an offset gap.
-			s.hw = LogPosition{min(s.hw.Offset, to), end.Segment, end.Position}
+			s.hw = logPosition{min(s.hw.Offset, to), end.Segment, end.Position}
 		}
 	}})
 	if err != nil {
@@ -146,7 +146,7 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) error {
 	defer l.excludeSyncs()() // The new segment is published before it has a file.
 	fresh := segment.New(l.dir, start, "", l.config.Load().IndexIntervalBytes, now)
-	at := LogPosition{start, start, 0}
+	at := logPosition{start, start, 0}
 	l.writer.tail = start
 	l.mu.Lock()
 	l.mu.recent.clear()

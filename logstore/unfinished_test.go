@@ -42,7 +42,7 @@ func fillWithAbort(t *testing.T, l *Log) {
 	for _, key := range strings.Fields("a a b") {
 		mustAppend(t, l, keyedBatch(t0, 0, "v", key))
 	}
-	h := batch.DefaultHeaderFields(l.EndPosition().Offset, l.LastEpoch())
+	h := batch.DefaultHeaderFields(l.EndOffset(), l.LastEpoch())
 	h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.Transactional = 1, 0, 0, true
 	err := l.AppendAsFollower(t0, keyedBatchWithHeader(h, t0, "aborted", "b"))
 	h.BaseOffset++

@@ -49,13 +49,13 @@ type world struct {
 	problem string
 }
 
-func newWorld(t *testing.T, kind logKind, maxFiles int) *world {
-	w := &world{mem: vfs.NewMemFS(), maxFiles: maxFiles, epoch: 1, kept: map[int64]string{}, written: map[int64]batch.Batch{}}
+func newWorld(t *testing.T, s scenario) *world {
+	w := &world{mem: vfs.NewMemFS(), maxFiles: s.maxFiles, epoch: 1, kept: map[int64]string{}, written: map[int64]batch.Batch{}}
 	var ticks atomic.Int64
 	w.mem.SetClock(func() time.Time { return time.Now().Add(time.Duration(ticks.Add(1))) })
 	w.cfg = Config{
 		SegmentBytes: 400, IndexIntervalBytes: 150, MinCleanableRatio: -1, ProducerIDExpiry: math.MaxInt64, DeleteRetention: time.Hour,
-		Compact: kind == compactedLog, Delete: true, RetentionAge: -1, RetentionBytes: 1500, LocalRetentionAge: -1, LocalRetentionBytes: -1,
+		Compact: s.kind == compactedLog, Delete: true, RetentionAge: -1, RetentionBytes: 1500, LocalRetentionAge: -1, LocalRetentionBytes: -1,
 	}
 	var err error
 	if w.stores, err = w.open(newStoppingFS(w.mem, w.threads.stop)); err != nil {
@@ -63,21 +63,24 @@ func newWorld(t *testing.T, kind logKind, maxFiles int) *world {
 	}
 	l := createLog(t, w.stores[0], "t", 0, testID, w.cfg)
 	w.current.Store(l)
-	err = errors.Join(w.appendAndCommit(), w.appendAndCommit(), l.Flush(), w.appendAndCommit())
+	for range s.padding {
+		err = errors.Join(err, w.put(oldRecord, -1))
+	}
+	err = errors.Join(err, w.appendAndCommit(), w.appendAndCommit(), l.Flush(), w.appendAndCommit())
 	w.epoch++
 	err = errors.Join(err, w.transaction(tailRecord, tailRecord, false), w.put(tailRecord, -1), w.put(tailRecord, -1))
-	if kind == expiredLog {
+	if s.kind == expiredLog {
 		w.cfg.RetentionAge, w.cfg.RetentionBytes = time.Millisecond, -1
 		l.SetConfig(w.cfg)
 		commitAll(l)
 	}
-	if kind == holedLog {
+	if s.kind == holedLog {
 		path := l.filePath(logfiles.FileName(l.state.Load().segments[1].BaseOffset(), logfiles.LogSuffix))
 		damageFile(t, w.mem, path, func(b []byte) []byte { b[70] ^= 0x40; return b })
 		l.closeIdleFiles()
 		scrubAll(t, l)
 	}
-	if l.closeIdleFiles(); err != nil || (l.Damage() != nil) != (kind == holedLog) {
+	if l.closeIdleFiles(); err != nil || (l.Damage() != nil) != (s.kind == holedLog) {
 		t.Fatal(err, l.Damage())
 	}
 	return w
@@ -129,7 +132,7 @@ func recordTime() time.Time { return time.Now().Add(-time.Second) }
 
 // put appends one record. producerID is -1 outside of transactions.
 func (w *world) put(class recordClass, producerID int64) error {
-	value := fmt.Sprintf("%s-%d-%d", class, w.lives, w.log().EndPosition().Offset)
+	value := fmt.Sprintf("%s-%d-%d", class, w.lives, w.log().EndOffset())
 	key, header := value, plainMeta
 	if class == oldRecord {
 		key = string(class)
@@ -164,7 +167,7 @@ func (w *world) appendAndCommit() error {
 
 func (w *world) truncate() error {
 	w.epoch++
-	return errors.Join(w.log().Truncate(w.log().HighWatermark().Offset), w.appendAndCommit())
+	return errors.Join(w.log().Truncate(w.log().HighWatermark()), w.appendAndCommit())
 }
 
 // beginAnew runs a function that removes all records, and then appends others.

@@ -60,13 +60,16 @@ func (c *readerCheck) finish(who string, l *Log, end int64) {
 
 // fetchOnce returns the bytes of one read_committed fetch, and their aborted transactions.
 func (w *world) fetchOnce(l *Log, from int64) (data []byte, aborted []producer.AbortedTxn, err error) {
-	span, err := l.Read(from, 1000, l.LastStablePosition(), true)
+	v := l.View()
+	defer v.Release()
+	w.pause()
+	span, err := v.Read(ReadRequest{From: from, UpTo: ToLastStable, MaxBytes: 1000, MinOne: true})
 	if err != nil {
 		return nil, nil, err
 	}
 	defer span.Release()
 	w.pause()
-	if aborted, err = l.AbortedTxnsInSpan(span); err != nil {
+	if aborted, err = v.AbortedTxnsInSpan(span); err != nil {
 		return nil, nil, err
 	}
 	data = make([]byte, span.Len())
@@ -79,7 +82,7 @@ func (w *world) fetch(l *Log, who string, all bool) error {
 	defer func() { check.finish(who, l, from) }()
 	for l.Damage() == nil {
 		rest, aborted, err := w.fetchOnce(l, from)
-		if errors.Is(err, ErrSegmentRemoved) {
+		if errors.Is(err, ErrStale) {
 			continue
 		}
 		if err != nil || len(rest) == 0 {
@@ -109,7 +112,7 @@ func (w *world) fetch(l *Log, who string, all bool) error {
 // iterate reads as the backup and the coordinators do.
 func (w *world) iterate() error {
 	check, l := w.newReaderCheck(), w.log()
-	next, to := l.StartOffset(), l.HighWatermark().Offset
+	next, to := l.StartOffset(), l.HighWatermark()
 	defer func() { check.finish("Batches", l, next) }()
 	for b, err := range l.Batches(next, to) {
 		if err != nil {
@@ -161,15 +164,15 @@ func (w *world) checkStart(when string, disk vfs.FS) {
 // checkLog compares a log with the model, and with the log that the threads have used.
 func (w *world) checkLog(when string, got *Log) {
 	want := w.log()
-	start, end := want.StartOffset(), want.EndPosition().Offset
+	start, end := want.StartOffset(), want.EndOffset()
 	got.closeIdleFiles() // An open file may have lost its name.
 	commitAll(got)
 	_ = got.AdvanceStartOffset(start) // A power cut may bring deleted records back.
 	switch err := w.fetch(got, when+", a consumer", true); {
 	case err != nil:
 		w.report("%s, a read fails: %v", when, err)
-	case got.StartOffset() != start || got.EndPosition().Offset != end:
-		w.report("%s, the log has the offsets %d to %d, want %d to %d", when, got.StartOffset(), got.EndPosition().Offset, start, end)
+	case got.StartOffset() != start || got.EndOffset() != end:
+		w.report("%s, the log has the offsets %d to %d, want %d to %d", when, got.StartOffset(), got.EndOffset(), start, end)
 	case got.NeedsRewrite() || got.LostEnd():
 		w.report("%s, the log reports damage on a sound disk", when)
 	case got.TopicID() != want.TopicID():

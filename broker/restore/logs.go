@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -132,12 +133,12 @@ func (w *logWriter) writeLog(ctx context.Context, store *logstore.Store, p repli
 	if err := errors.Join(log.SetTopicID(p.topic.ID), log.CreateFiles(), w.claim(ctx, p)); err != nil {
 		return err
 	}
-	if log.EndPosition().Offset <= p.Start {
+	if log.EndOffset() <= p.Start {
 		if err := w.beginLog(ctx, log, p); err != nil {
 			return err
 		}
 	}
-	missing := slices.DeleteFunc(slices.Clone(p.Extents), func(e catalog.Extent) bool { return e.End <= log.EndPosition().Offset })
+	missing := slices.DeleteFunc(slices.Clone(p.Extents), func(e catalog.Extent) bool { return e.End <= log.EndOffset() })
 	w.progress.add(catalog.SizeOf(p.Extents) - catalog.SizeOf(missing))
 	for data, err := range w.readerFor(missing).ReadExtents(ctx, missing) {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
@@ -159,8 +160,8 @@ func appendBatches(log *logstore.Log, data []byte) error {
 		if err != nil {
 			return err
 		}
-		if first.NextOffset() > log.EndPosition().Offset {
-			for first.BaseOffset() >= log.EndPosition().Offset {
+		if first.NextOffset() > log.EndOffset() {
+			for first.BaseOffset() >= log.EndOffset() {
 				b, after, err := batch.ParseFirstBatch(rest)
 				if err != nil || len(data)-len(after) > limit || b.LastOffset()-first.BaseOffset() > 1<<30 {
 					break
@@ -180,7 +181,7 @@ func appendBatches(log *logstore.Log, data []byte) error {
 // replicas stay equal.
 func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 	at := w.cut.Time.UnixMilli()
-	if log.EndPosition().Offset < p.End() { // The last offsets have no batch, but groups may have committed them.
+	if log.EndOffset() < p.End() { // The last offsets have no batch, but groups may have committed them.
 		fields := batch.DefaultHeaderFields(p.End()-1, max(p.Extents[len(p.Extents)-1].Epoch, log.LastEpoch()))
 		if err := log.AppendAsFollower(time.Now(), batch.NewEmptyBatch(fields, 0, at)); err != nil {
 			return err
@@ -190,14 +191,14 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		if producer.TxnFirst < 0 {
 			continue
 		}
-		fields := batch.DefaultHeaderFields(log.EndPosition().Offset, p.epoch)
+		fields := batch.DefaultHeaderFields(log.EndOffset(), p.epoch)
 		fields.ProducerID, fields.ProducerEpoch = producer.ProducerID, producer.Epoch
 		if err := log.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(fields, false, max(producer.CoordinatorEpoch, 0), at)); err != nil {
 			return err
 		}
 		w.aborted.Add(1)
 	}
-	log.SetHighWatermark(log.EndPosition().Offset)
+	log.SetHighWatermark(log.EndOffset())
 	if log.StartOffset() < p.Start { // A restore was killed before the start offset was on disk.
 		return log.AdvanceStartOffset(p.Start)
 	}

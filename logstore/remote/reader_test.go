@@ -198,7 +198,7 @@ func newLog(tb testing.TB, disk vfs.FS, segmentBytes int64) *logstore.Log {
 
 func appendBatches(tb testing.TB, l *logstore.Log, sizes ...int) (all []byte) {
 	for _, size := range sizes {
-		builder := batch.NewBuilder(batch.DefaultHeaderFields(l.EndPosition().Offset, 0))
+		builder := batch.NewBuilder(batch.DefaultHeaderFields(l.EndOffset(), 0))
 		builder.Append(time.Now().UnixMilli(), nil, make([]byte, size))
 		b := builder.Build()
 		if err := l.AppendAsFollower(time.Now(), b); err != nil {
@@ -216,7 +216,7 @@ func TestUploadedSegmentReadsBackWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := slices.Concat(old, appendBatches(t, l, 10, 600<<10, 600<<10, 2<<20, 10))
-	end := l.EndPosition().Offset
+	end := l.EndOffset()
 	appendBatches(t, l, 4<<20)
 	e, err := f.Upload(t.Context(), l, 0, end, ledger.ObjectID{}, time.Now())
 	if err := errors.Join(err, f.PutLedger(t.Context(), &ledger.Ledger{Version: ledger.Version{Number: 1}, End: end, Entries: []ledger.Entry{e}})); err != nil {
@@ -275,7 +275,7 @@ func BenchmarkUpload(b *testing.B) {
 	}
 	b.SetBytes(64 << 20)
 	for b.Loop() {
-		if _, err := (Folder{Store: objectstore.NewMem()}).Upload(b.Context(), l, 0, l.EndPosition().Segment, ledger.ObjectID{}, time.Now()); err != nil {
+		if _, err := (Folder{Store: objectstore.NewMem()}).Upload(b.Context(), l, 0, l.ActiveBaseOffset(), ledger.ObjectID{}, time.Now()); err != nil {
 			b.Fatal(err)
 		}
 	}

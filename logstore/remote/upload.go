@@ -47,36 +47,45 @@ const proofBytes = 4096
 // offset of a later segment, and must not be above the last stable offset. If the batches are damaged, the error
 // is a *logstore.DamagedError, and the log knows of the hole.
 func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64, id ledger.ObjectID, now time.Time) (ledger.Entry, error) {
-	limit := logstore.LogPosition{Offset: upTo, Segment: upTo}
-	span, err := log.Read(from, math.MaxInt32, limit, true)
+	span, aux, err := readSegment(ctx, log, from, upTo)
+	defer span.Release()
 	if err != nil {
 		return ledger.Entry{}, err
 	}
-	defer span.Release()
-	aux := &ledger.Aux{Entry: ledger.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1, UploadedMs: now.UnixMilli(), ID: id}}
+	aux.Entry.UploadedMs, aux.Entry.ID = now.UnixMilli(), id
+	return aux.Entry, f.putSegment(ctx, aux, &checkedBody{span: span, blocks: aux.Blocks, at: -1})
+}
+
+// readSegment takes all that an upload needs from one view of the log. The caller releases the span, also after an error.
+func readSegment(ctx context.Context, log *logstore.Log, from, upTo int64) (span logstore.BatchSpan, aux *ledger.Aux, err error) {
+	view := log.View()
+	defer view.Release()
+	q := logstore.ReadRequest{From: from, UpTo: logstore.ToSegment(upTo), MaxBytes: math.MaxInt32, MinOne: true}
+	if span, err = view.Read(q); err != nil {
+		return span, nil, err
+	}
+	aux = &ledger.Aux{Entry: ledger.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1}}
 	if err := indexBlocks(ctx, span, upTo, aux); err != nil {
 		if ctx.Err() != nil {
-			return ledger.Entry{}, err
+			return span, nil, err
 		}
 		// The log must find the damage itself, so that another replica takes over or the hole is skipped.
-		checked, _ := log.ReadChecked(from, math.MaxInt32, limit, true) // Damage has the result.
+		q.Check = true
+		checked, _ := view.Read(q) // Damage has the result.
 		checked.Release()
 		if hole := log.Damage(); hole != nil {
-			return ledger.Entry{}, hole
+			return span, nil, hole
 		}
-		return ledger.Entry{}, fmt.Errorf("%s from offset %d: %w", log.Dir(), from, err)
+		return span, nil, fmt.Errorf("%s from offset %d: %w", log.Dir(), from, err)
 	}
-	e := aux.Entry
-	if aux.Aborted, err = log.AbortedTxns(from, e.End); err != nil {
-		return ledger.Entry{}, err
+	end := aux.Entry.End
+	if aux.Aborted, err = view.AbortedTxns(from, end); err != nil {
+		return span, nil, err
 	}
-	if aux.Producers, err = log.ProducerSnapshotAt(e.End); err != nil {
-		return ledger.Entry{}, err
+	if aux.Producers, err = log.ProducerSnapshotAt(end); err == nil && log.StartOffset() >= end {
+		err = logstore.ErrStale // Retention has removed the segment, and a view does not keep the producer snapshots.
 	}
-	if log.StartOffset() >= e.End { // Retention has removed the segment, and the aborted transactions with it.
-		return ledger.Entry{}, logstore.ErrSegmentRemoved
-	}
-	return e, f.putSegment(ctx, aux, &checkedBody{span: span, blocks: aux.Blocks, at: -1})
+	return span, aux, err
 }
 
 func (f Folder) putSegment(ctx context.Context, aux *ledger.Aux, body io.ReaderAt) error {

@@ -126,7 +126,7 @@ func (w *snapshotWriter) loadLast() error {
 		return fmt.Errorf("last metadata snapshot: %w", err)
 	}
 	before := w.log.Size()
-	for b, err := range w.log.Batches(offset, w.log.EndPosition().Offset) {
+	for b, err := range w.log.Batches(offset, w.log.EndOffset()) {
 		if err != nil {
 			return err
 		}

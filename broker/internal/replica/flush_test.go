@@ -59,7 +59,7 @@ func TestFlushBeforeCommit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if l, ok := s.Log("t", 0); !ok || l.EndPosition().Offset != 3 {
+	if l, ok := s.Log("t", 0); !ok || l.EndOffset() != 3 {
 		t.Error("records were lost")
 	}
 	if err := s.CloseWithoutFlush(); err != nil {

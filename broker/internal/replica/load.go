@@ -223,7 +223,7 @@ func (l *loader) isShort(key logstore.PartitionDir, at, named int) bool {
 		}
 		expected = max(expected, l.expected[i][key])
 		if log, ok := d.Store.Log(key.Topic, key.Partition); ok {
-			end = log.EndPosition().Offset
+			end = log.EndOffset()
 		}
 	}
 	if end < expected {

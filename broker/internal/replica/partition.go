@@ -107,8 +107,8 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 	p.setThrottledLocked(cfg)
 	p.started.Store(log.TieredStartOffset())
 	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
-		Start: log.TieredStartOffset(), End: log.EndPosition().Offset,
-		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark().Offset, Overtaken: log.IsOvertaken(),
+		Start: log.TieredStartOffset(), End: log.EndOffset(),
+		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark(), Overtaken: log.IsOvertaken(),
 	})
 	p.owner.marks = p.watchedOffsets()
 	p.view.Store(unassigned)
@@ -145,13 +145,13 @@ func (p *Partition) Config() TopicConfig { return *p.config.Load() }
 func (p *Partition) LogStartOffset() int64 { return p.log.TieredStartOffset() }
 
 // LogEndOffset returns the offset of the next record.
-func (p *Partition) LogEndOffset() int64 { return p.log.EndPosition().Offset }
+func (p *Partition) LogEndOffset() int64 { return p.log.EndOffset() }
 
 // HighWatermark returns the first offset that is not committed.
-func (p *Partition) HighWatermark() int64 { return p.log.HighWatermark().Offset }
+func (p *Partition) HighWatermark() int64 { return p.log.HighWatermark() }
 
 // LastStableOffset returns the last stable offset. No record below it belongs to an open transaction.
-func (p *Partition) LastStableOffset() int64 { return p.log.LastStablePosition().Offset }
+func (p *Partition) LastStableOffset() int64 { return p.log.LastStableOffset() }
 
 // SizeBytes returns the size of the log's batches.
 func (p *Partition) SizeBytes() int64 { return p.log.Size() }
@@ -286,14 +286,14 @@ func (p *Partition) notifyWatchersLocked(what partitionChangeFlags) {
 }
 
 func (p *Partition) watchedOffsets() watchedOffsets {
-	return watchedOffsets{p.log.TieredStartOffset(), p.log.EndPosition().Offset, p.log.HighWatermark().Offset, p.log.LastStablePosition().Offset}
+	return watchedOffsets{p.log.TieredStartOffset(), p.log.EndOffset(), p.log.HighWatermark(), p.log.LastStableOffset()}
 }
 
 func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) {
 	if t.BelowHW {
 		p.logger.LogAttrs(context.Background(), slog.LevelError,
 			"committed records were cut off, the leader was elected without having them",
-			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark().Offset), slog.Int64("offset", t.Offset))...)
+			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset))...)
 	}
 	defer p.forgetLedger()
 	var err error

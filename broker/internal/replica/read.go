@@ -84,7 +84,7 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 
 func (p *Partition) read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
-		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) && !p.handleDamage(now, err) {
+		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrStale) && !p.handleDamage(now, err) {
 			p.countFailedRequest(FailedFetches, err)
 			return r, err
 		}
@@ -110,8 +110,12 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	}
 	// Capture the offsets before the read, so that records appended during the read do not
 	// make a follower appear to lag.
-	end, hw, stable := p.log.EndPosition(), p.log.HighWatermark(), p.log.LastStablePosition()
-	r := ReadResult{HighWatermark: hw.Offset, Stable: stable.Offset, LogStart: p.LogStartOffset(), End: end.Offset}
+	log := p.log.View()
+	defer log.Release()
+	r := ReadResult{
+		HighWatermark: log.Offset(logstore.ToHighWatermark), Stable: log.Offset(logstore.ToLastStable),
+		LogStart: p.LogStartOffset(), End: log.Offset(logstore.ToEnd),
+	}
 	if v := p.view.Load(); v.Role == state.Follower && q.Offset > r.End && (!v.InSync || q.Offset <= p.leaderHighWatermark.Load()) {
 		// After OFFSET_OUT_OF_RANGE some clients give up their position, and then skip or repeat records.
 		return ReadResult{}, &FollowerBehindError{Offset: q.Offset, End: r.End}
@@ -130,9 +134,9 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	if err := p.checkNotOvertaken(); err != nil {
 		return ReadResult{}, err
 	}
-	upTo := [...]logstore.LogPosition{Uncommitted: hw, Committed: stable, LogEnd: end}[q.Isolation]
+	upTo := q.Isolation.limit()
 	r.OutOfSync = q.Follower != nil && !slices.Contains(p.view.Load().ISR, q.Follower.ID)
-	span, aborted, err := p.readLogFor(&q, upTo, r.OutOfSync)
+	span, aborted, err := p.readLogFor(log, &q, r.OutOfSync)
 	r.Loading = errors.Is(err, ErrLoading)
 	r.FromBucket = aborted != nil || r.Loading
 	if moved, ok := errors.AsType[*MovedToBucketError](err); ok {
@@ -142,7 +146,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		return ReadResult{}, p.handleLogError(err)
 	}
 	r.Span = span
-	r.HasReadableRecords = q.Offset < upTo.Offset
+	r.HasReadableRecords = q.Offset < log.Offset(upTo)
 	if r.FromBucket {
 		if q.Isolation == Committed {
 			r.Aborted = aborted
@@ -151,7 +155,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	}
 	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.HasReadableRecords // If the first batch does not fit, Kafka lists no aborted transactions.
 	if q.Isolation == Committed && !tooLong {
-		if r.Aborted, err = p.abortedTxns(q.Offset, span, upTo); err != nil {
+		if r.Aborted, err = p.abortedTxns(log, q.Offset, span, upTo); err != nil {
 			span.Release()
 			return ReadResult{}, err
 		}
@@ -167,15 +171,13 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 }
 
 // readLogFor is readLog for a consumer. A follower gets only what is on disk.
-func (p *Partition) readLogFor(q *ReadRequest, upTo logstore.LogPosition, outOfSync bool) (logstore.BatchSpan, []producer.AbortedTxn, error) {
+func (p *Partition) readLogFor(log logstore.View, q *ReadRequest, outOfSync bool) (logstore.BatchSpan, []producer.AbortedTxn, error) {
+	read := logstore.ReadRequest{From: q.Offset, UpTo: q.Isolation.limit(), MaxBytes: q.MaxBytes, MinOne: q.MinOne}
 	if q.Follower == nil {
-		return p.readLog(q.Offset, q.MaxBytes, upTo, q.MinOne)
+		return p.readLog(log, read)
 	}
-	read := p.log.Read
-	if outOfSync { // It copies older records, and could not tell us that they are damaged.
-		read = p.log.ReadChecked
-	}
-	span, err := read(q.Offset, q.MaxBytes, upTo, q.MinOne)
+	read.Check = outOfSync // It copies older records, and could not tell us that they are damaged.
+	span, err := log.Read(read)
 	if _, inBucket := p.bucketEndFor(err); inBucket {
 		err = &MovedToBucketError{Offset: q.Offset}
 	}
@@ -211,11 +213,11 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 
 // abortedTxns returns the aborted transactions that a read_committed consumer must skip in the
 // fetched records. span may be empty, which happens if no batch fitted within the fetch size limit.
-func (p *Partition) abortedTxns(from int64, span logstore.BatchSpan, upTo logstore.LogPosition) (found []producer.AbortedTxn, err error) {
-	if span.Len() == 0 && from < upTo.Offset {
-		found, err = p.log.AbortedTxnsForOversizedBatch(from, upTo)
+func (p *Partition) abortedTxns(log logstore.View, from int64, span logstore.BatchSpan, upTo logstore.ReadLimit) (found []producer.AbortedTxn, err error) {
+	if span.Len() == 0 && from < log.Offset(upTo) {
+		found, err = log.AbortedTxnsForOversizedBatch(from, upTo)
 	} else {
-		found, err = p.log.AbortedTxnsInSpan(span)
+		found, err = log.AbortedTxnsInSpan(span)
 	}
 	if err != nil {
 		return nil, p.handleLogError(err)

@@ -11,8 +11,8 @@ import (
 )
 
 // TestRetentionDuringCommittedRead removes the segment of an aborted transaction while a
-// read_committed fetch reads it. It checks that the fetch starts again and then reports that its
-// offset is out of range.
+// read_committed fetch reads it. That fetch must still get the aborted transaction from its view,
+// and the next one reports that its offset is out of range.
 func TestRetentionDuringCommittedRead(t *testing.T) {
 	for name, read := range map[string]func(*Partition) (foundAborted bool, err error){
 		"a consumer's fetch": func(p *Partition) (bool, error) {
@@ -47,6 +47,9 @@ func TestRetentionDuringCommittedRead(t *testing.T) {
 					t.Error(err)
 				}
 			})
+			if found, err := read(p); !found || err != nil {
+				t.Errorf("during the removal: found the aborted transaction: %v, error: %v", found, err)
+			}
 			found, err := read(p)
 			if _, ok := errors.AsType[*OffsetError](err); !ok {
 				t.Errorf("found the aborted transaction: %v, error: %v, want an *OffsetError", found, err)

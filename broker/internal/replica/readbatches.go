@@ -45,9 +45,10 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	if err := cmp.Or(p.checkNoDamage(), p.checkNotOvertaken()); err != nil {
 		return logstore.BatchSpan{}, nil, err
 	}
-	upTo := p.readableEndPosition(q.Isolation)
-	span, aborted, err := p.readLog(q.Offset, q.MaxBytes, upTo, true)
-	if p.handleDamage(time.Now(), err) {
+	log, upTo := p.log.View(), q.Isolation.limit()
+	defer log.Release()
+	span, aborted, err := p.readLog(log, logstore.ReadRequest{From: q.Offset, UpTo: upTo, MaxBytes: q.MaxBytes, MinOne: true})
+	if errors.Is(err, logstore.ErrStale) || p.handleDamage(time.Now(), err) {
 		return p.ReadBatches(q)
 	}
 	if err != nil {
@@ -55,8 +56,8 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	}
 	var batches []BatchInfo
 	size, end := 0, int64(0)
-	err = p.log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
-		if size+h.Size() > q.MaxBytes && (size > 0 || !q.MinOne) || h.BaseOffset() < end || h.NextOffset() > upTo.Offset {
+	err = log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
+		if size+h.Size() > q.MaxBytes && (size > 0 || !q.MinOne) || h.BaseOffset() < end || h.NextOffset() > log.Offset(upTo) {
 			return false
 		}
 		b := BatchInfo{Base: h.BaseOffset(), End: h.NextOffset(), Position: size, SizeBytes: h.Size(), txnProducerID: batch.NoProducerID}
@@ -70,9 +71,9 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 		span.ShrinkToByteRange(0, size)
 	}
 	if err == nil && q.Isolation == Committed {
-		err = p.markAbortedBatches(span, batches, aborted)
+		err = markAbortedBatches(log, span, batches, aborted)
 	}
-	if errors.Is(err, logstore.ErrSegmentRemoved) {
+	if errors.Is(err, logstore.ErrStale) {
 		span.Release()
 		return p.ReadBatches(q)
 	}
@@ -87,12 +88,12 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 }
 
 // markAbortedBatches looks for the aborted transactions on disk if the caller passes none.
-func (p *Partition) markAbortedBatches(span logstore.BatchSpan, batches []BatchInfo, aborted []producer.AbortedTxn) (err error) {
+func markAbortedBatches(log logstore.View, span logstore.BatchSpan, batches []BatchInfo, aborted []producer.AbortedTxn) (err error) {
 	if !slices.ContainsFunc(batches, func(b BatchInfo) bool { return b.txnProducerID != batch.NoProducerID }) {
 		return nil
 	}
 	if aborted == nil {
-		aborted, err = p.log.AbortedTxnsInSpan(span)
+		aborted, err = log.AbortedTxnsInSpan(span)
 	}
 	for i, b := range batches {
 		batches[i].Aborted = slices.ContainsFunc(aborted, func(t producer.AbortedTxn) bool {
@@ -106,13 +107,15 @@ func (p *Partition) markAbortedBatches(span logstore.BatchSpan, batches []BatchI
 // math.MaxInt32 if the read fails, or if the readable records continue in a later segment. This large
 // value keeps the caller from waiting for more data.
 func (p *Partition) EstimateReadableBytes(offset int64, isolation IsolationLevel) int64 {
-	n, err := p.log.BytesInSegment(offset, p.readableEndPosition(isolation))
+	log := p.log.View()
+	defer log.Release()
+	n, err := log.BytesInSegment(offset, isolation.limit())
 	if err != nil || n < 0 {
 		return math.MaxInt32
 	}
 	return min(n, math.MaxInt32)
 }
 
-func (p *Partition) readableEndPosition(isolation IsolationLevel) logstore.LogPosition {
-	return [...]logstore.LogPosition{Uncommitted: p.log.HighWatermark(), Committed: p.log.LastStablePosition(), LogEnd: p.log.EndPosition()}[isolation]
+func (i IsolationLevel) limit() logstore.ReadLimit {
+	return [...]logstore.ReadLimit{Uncommitted: logstore.ToHighWatermark, Committed: logstore.ToLastStable, LogEnd: logstore.ToEnd}[i]
 }

@@ -1,6 +1,10 @@
 package replica
 
-import "math"
+import (
+	"math"
+
+	"github.com/moldau-broker/moldau/logstore"
+)
 
 // Special results of BatchTimestampAtOffset.
 const (
@@ -19,12 +23,13 @@ const maxSkippedBatches = 32
 // It skips transaction markers, because the committed offset of a consumer that has read all records
 // often points to a marker.
 func (p *Partition) BatchTimestampAtOffset(offset int64) int64 {
-	offset, end := max(offset, p.LogStartOffset()), p.log.HighWatermark()
-	if offset >= end.Offset {
+	log := p.log.View()
+	defer log.Release()
+	if offset = max(offset, p.LogStartOffset()); offset >= log.Offset(logstore.ToHighWatermark) {
 		return NoNextRecord
 	}
 	for range maxSkippedBatches {
-		switch header, err := p.headerAt(offset, end); {
+		switch header, err := p.headerAt(log, offset); {
 		case err != nil: // If the batch is being loaded from the bucket, the next call has it.
 			return UnknownRecordTime
 		case header == nil:

@@ -108,7 +108,9 @@ func (p *Partition) readForRepair(q ReadRequest) (ReadResult, error) {
 			return r, nil
 		}
 	}
-	span, err := p.log.ReadChecked(q.Offset, q.MaxBytes, p.log.EndPosition(), q.MinOne)
+	log := p.log.View()
+	defer log.Release()
+	span, err := log.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: q.MaxBytes, MinOne: q.MinOne, Check: true})
 	if err == nil {
 		if err = span.Load(); err != nil {
 			span.Release()

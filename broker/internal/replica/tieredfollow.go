@@ -58,7 +58,7 @@ func (p *Partition) NextTieredQuestion() (q TieredQuestion, ok bool) {
 			return q, true
 		}
 	}
-	return q, p.config.Load().Log.Tiered && p.log.SegmentCount() > 1 && p.log.UploadedEnd() < p.log.EndPosition().Segment
+	return q, p.config.Load().Log.Tiered && p.log.SegmentCount() > 1 && p.log.UploadedEnd() < p.log.ActiveBaseOffset()
 }
 
 // OnUploadedOffset takes the leader's answer to LatestTiered.

@@ -93,10 +93,10 @@ func (p *Partition) bucketEndFor(err error) (end int64, ok bool) {
 	return out.Start, true
 }
 
-// readLog is logstore.Log.Read for the disk and the bucket. aborted is not nil if the bucket has answered, and then lists
+// readLog is logstore.View.Read for the disk and the bucket. aborted is not nil if the bucket has answered, and then lists
 // the aborted transactions of the span. It never waits for the network, and may return ErrLoading.
-func (p *Partition) readLog(from int64, maxBytes int, upTo logstore.LogPosition, minOne bool) (span logstore.BatchSpan, aborted []producer.AbortedTxn, err error) {
-	span, err = p.log.Read(from, maxBytes, upTo, minOne)
+func (p *Partition) readLog(log logstore.View, q logstore.ReadRequest) (span logstore.BatchSpan, aborted []producer.AbortedTxn, err error) {
+	span, err = log.Read(q)
 	end, inBucket := p.bucketEndFor(err)
 	if !inBucket {
 		return span, nil, err
@@ -105,14 +105,15 @@ func (p *Partition) readLog(from int64, maxBytes int, upTo logstore.LogPosition,
 	switch {
 	case b == nil:
 		return span, nil, errNoStore
-	case maxBytes <= 0 && !minOne:
+	case q.MaxBytes <= 0 && !q.MinOne:
 		return span, []producer.AbortedTxn{}, nil
 	}
-	got, err := b.reader.Read(from, end, maxBytes, minOne)
+	got, err := b.reader.Read(q.From, end, q.MaxBytes, q.MinOne)
 	if got.Gap {
-		return p.readLog(end, maxBytes, upTo, minOne)
+		q.From = end
+		return p.readLog(log, q)
 	}
-	return logstore.NewMemorySpan(got.Batches, from), got.Aborted, err
+	return logstore.NewMemorySpan(got.Batches, q.From), got.Aborted, err
 }
 
 // offsetByTime is logstore.Log.OffsetByTime for the bucket and the disk.
@@ -198,14 +199,14 @@ func (p *Partition) AwaitBucket(ctx context.Context, ask func() error) error {
 	return err
 }
 
-// headerAt returns the header of the batch that a read at offset begins with. It is nil if there is none.
-func (p *Partition) headerAt(offset int64, upTo logstore.LogPosition) (header batch.Batch, err error) {
-	span, _, err := p.readLog(offset, 0, upTo, true)
+// headerAt returns the header of the batch that a consumer at offset gets first. It is nil if there is none.
+func (p *Partition) headerAt(log logstore.View, offset int64) (header batch.Batch, err error) {
+	span, _, err := p.readLog(log, logstore.ReadRequest{From: offset, UpTo: logstore.ToHighWatermark, MinOne: true})
 	if err != nil || span.Len() == 0 {
 		return nil, err
 	}
 	defer span.Release()
-	err = p.log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
+	err = log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
 		header = slices.Clone(h[:batch.HeaderLen])
 		return false
 	})

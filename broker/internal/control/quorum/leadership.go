@@ -70,7 +70,7 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 			err = &coordinator.AppendRejectedError{Err: errors.New("the voters changed while the controller made these records")}
 			return
 		}
-		base = n.log.EndPosition().Offset
+		base = n.log.EndOffset()
 		err = n.appendAsLeader(build(base))
 	})
 	if derr != nil {
@@ -152,7 +152,7 @@ func (l *controllerLog) OnCommit(f func()) {
 // Replay implements coordinator.Log.
 func (l *controllerLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	n := l.node
-	for b, err := range n.batches(l.from, n.log.EndPosition().Offset, false) {
+	for b, err := range n.batches(l.from, n.log.EndOffset(), false) {
 		if err != nil {
 			return firstError(n.onReadFailed(ctx, l.from, true), err)
 		}

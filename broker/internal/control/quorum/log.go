@@ -33,7 +33,7 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 	switch {
 	case err != nil:
 		return out, err
-	case snap == nil && log.EndPosition().Offset == 0:
+	case snap == nil && log.EndOffset() == 0:
 		return out, &UnrecoverableLogError{dir, "it has neither records nor a snapshot (*" + snapshotSuffix + ")"}
 	case snap == nil:
 		ids = []kraft.SnapshotID{bootstrapID} // Apache Kafka writes no bootstrap snapshot here for static voters.
@@ -45,7 +45,7 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 		return out, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d to %d are missing", newest.End, log.StartOffset())}
 	}
 	diverged := log.StartOffset() < newest.End && log.LastEpoch() >= 0 && log.LastEpoch() < newest.Epoch
-	if log.EndPosition().Offset < newest.End || diverged {
+	if log.EndOffset() < newest.End || diverged {
 		// Either the tail of the log was lost, or the node stopped after fetching the snapshot
 		// but before emptying the log. In both cases the snapshot has all committed records of the log.
 		if err := log.TruncateFully(newest.End); err != nil {
@@ -59,7 +59,7 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 	if err := log.AdvanceStartOffset(oldest.End); err != nil {
 		return out, err
 	}
-	out.Start, out.End, out.Flushed = log.StartOffset(), log.EndPosition().Offset, min(log.FlushedOffset(), log.EndPosition().Offset)
+	out.Start, out.End, out.Flushed = log.StartOffset(), log.EndOffset(), min(log.FlushedOffset(), log.EndOffset())
 	out.Newest = newest
 	if out.Start > 0 {
 		out.Oldest = oldest
@@ -88,7 +88,7 @@ func latestVoterSet(log kraft.LogSummary, cfg kraft.Config) []metadata.VoterNode
 
 // listLeaderEpochs lists the leader epochs of a log.
 func listLeaderEpochs(log *logstore.Log) (epochs []kraft.EpochStartOffset) {
-	for at, end := log.StartOffset(), log.EndPosition().Offset; at < end; {
+	for at, end := log.StartOffset(), log.EndOffset(); at < end; {
 		epoch := log.EpochForOffset(at)
 		epochs = append(epochs, kraft.EpochStartOffset{Epoch: epoch, Start: at})
 		if _, next := log.EndOffsetForEpoch(epoch); next > at {

@@ -409,7 +409,7 @@ func (n *Node) persistElectionState() error {
 // records to the log, or a chunk to the snapshot that is being downloaded.
 func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) error {
 	if eff.AppendControl != nil {
-		base, epoch := n.log.EndPosition().Offset, n.state.Epoch()
+		base, epoch := n.log.EndOffset(), n.state.Epoch()
 		n.leadership = &LeaderHandle{node: n, epoch: epoch, begin: base, predecessor: n.state.LastLeader()}
 		if err := n.log.AppendAsFollower(time.Now(), buildControlBatch(time.Now().UnixMilli(), base, epoch, eff.AppendControl...)); err != nil {
 			return err

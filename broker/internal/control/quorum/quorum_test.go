@@ -254,7 +254,7 @@ func TestElectionRecords(t *testing.T) {
 	second := startNode(t, mem)
 	second.waitForLeader(t)
 	var got []string
-	for b, err := range second.log.Batches(0, second.log.EndPosition().Offset) {
+	for b, err := range second.log.Batches(0, second.log.EndOffset()) {
 		if err != nil {
 			t.Fatal(err)
 		}

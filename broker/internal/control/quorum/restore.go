@@ -137,7 +137,7 @@ func (n *Node) answerRestore(req kraft.Request) (resp kraft.Response, records []
 			answer.Snapshot = &ids[len(ids)-1]
 		}
 		// The batches before a damaged one are of use, too.
-		records, _ = n.readRecords(kraft.OffsetRange{From: r.Offset, To: n.log.EndPosition().Offset}, kraft.MaxFetchBytes)
+		records, _ = n.readRecords(kraft.OffsetRange{From: r.Offset, To: n.log.EndOffset()}, kraft.MaxFetchBytes)
 		for _, k := range n.keptLogs() {
 			if len(records) == 0 {
 				records = k.read(r.Offset)

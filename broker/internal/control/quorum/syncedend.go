@@ -81,7 +81,7 @@ func (s *syncedEnd) syncLog() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	end := min(s.log.FlushedOffset(), s.log.EndPosition().Offset)
+	end := min(s.log.FlushedOffset(), s.log.EndOffset())
 	at := kraft.EpochEndOffset{Epoch: s.log.EpochForOffset(end - 1), End: end}
 	if end < s.mu.at.End || end == s.mu.at.End && at.Epoch <= s.mu.at.Epoch {
 		return nil

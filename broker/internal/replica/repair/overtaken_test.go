@@ -22,7 +22,7 @@ func (r testReplica) compact() {
 
 // copyFrom fetches once, as a follower does, and reports whether there were records.
 func (r testReplica) copyFrom(leader testReplica) bool {
-	end := r.EndPosition().Offset
+	end := r.EndOffset()
 	records := leader.answer(Request{Offset: end, Epoch: -1}).Records
 	if CompactedEnd(records, end) > 0 && end > r.StartOffset() {
 		must(r.t, r.SetOvertaken(true))
@@ -36,7 +36,7 @@ func (r testReplica) compareWith(leader testReplica, meanwhile func()) Outcome {
 	p, err := r.BeginPatch()
 	must(r.t, err)
 	defer p.Close()
-	c := Comparison{Log: r, End: r.EndPosition().Offset, Sources: []int32{1}, Replace: p.Replace, Ask: func(q Request) Answer {
+	c := Comparison{Log: r, End: r.EndOffset(), Sources: []int32{1}, Replace: p.Replace, Ask: func(q Request) Answer {
 		meanwhile()
 		return leader.answer(q)
 	}}
@@ -102,8 +102,8 @@ func TestComparisonRevivesNothing(t *testing.T) {
 			}
 			got := follower.table()
 			delete(got, "filler")
-			if delete(want, "filler"); !maps.Equal(got, want) || follower.LastStablePosition() != follower.HighWatermark() {
-				t.Fatalf("seed %d: the follower has\n%v up to %d, want\n%v", seed, got, follower.LastStablePosition().Offset, want)
+			if delete(want, "filler"); !maps.Equal(got, want) || follower.LastStableOffset() != follower.HighWatermark() {
+				t.Fatalf("seed %d: the follower has\n%v up to %d, want\n%v", seed, got, follower.LastStableOffset(), want)
 			}
 		})
 	}

@@ -51,7 +51,7 @@ func newReplicas(t *testing.T, n int, compact bool) (all []testReplica) {
 
 // add appends a batch with records such as "k=v" and, for a tombstone, "k".
 func (r testReplica) add(epoch int32, inTxn bool, records ...string) {
-	meta := batch.DefaultHeaderFields(r.EndPosition().Offset, epoch)
+	meta := batch.DefaultHeaderFields(r.EndOffset(), epoch)
 	if inTxn {
 		meta.ProducerID, meta.ProducerEpoch, meta.BaseSequence, meta.Transactional = 1, 0, int32(meta.BaseOffset), true
 	}
@@ -68,7 +68,7 @@ func (r testReplica) add(epoch int32, inTxn bool, records ...string) {
 }
 
 func (r testReplica) endTxn(epoch int32, commit bool) {
-	meta := batch.DefaultHeaderFields(r.EndPosition().Offset, epoch)
+	meta := batch.DefaultHeaderFields(r.EndOffset(), epoch)
 	meta.ProducerID, meta.ProducerEpoch = 1, 0
 	must(r.t, r.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(meta, commit, 0, time.Now().UnixMilli())))
 }
@@ -104,17 +104,19 @@ func (r testReplica) answer(q Request) Answer {
 	if r.Log == nil {
 		return Answer{Status: Silent}
 	}
-	if epoch, end := r.EndOffsetForEpoch(q.Epoch); q.Epoch >= 0 && (epoch < q.Epoch || end < q.Offset) || q.Offset > r.EndPosition().Offset || q.Offset < r.StartOffset() {
+	if epoch, end := r.EndOffsetForEpoch(q.Epoch); q.Epoch >= 0 && (epoch < q.Epoch || end < q.Offset) || q.Offset > r.EndOffset() || q.Offset < r.StartOffset() {
 		return Answer{Status: Differs}
 	}
-	span, err := r.ReadChecked(q.Offset, 300, r.EndPosition(), true)
+	v := r.View()
+	defer v.Release()
+	span, err := v.Read(logstore.ReadRequest{From: q.Offset, UpTo: logstore.ToEnd, MaxBytes: 300, MinOne: true, Check: true})
 	if _, damaged := errors.AsType[*logstore.DamagedError](err); damaged {
 		return Answer{Status: Damaged}
 	}
 	defer span.Release()
 	records := make([]byte, span.Len())
 	must(r.t, errors.Join(err, span.CopyTo(records)))
-	return Answer{Served, records, r.HighWatermark().Offset}
+	return Answer{Served, records, r.HighWatermark()}
 }
 
 // repairFrom makes one attempt. The first of the others leads.
@@ -125,7 +127,7 @@ func (r testReplica) repairAs(leader int32, others ...testReplica) Result {
 	p, err := r.BeginPatch()
 	must(r.t, err)
 	defer p.Close()
-	job := Job{Log: r, End: r.EndPosition().Offset, Compacted: r.MayBeCompacted(), Replace: p.Replace, Ask: func(q Request) Answer { return others[q.Replica].answer(q) }}
+	job := Job{Log: r, End: r.EndOffset(), Compacted: r.MayBeCompacted(), Replace: p.Replace, Ask: func(q Request) Answer { return others[q.Replica].answer(q) }}
 	job.Leader = leader
 	job.Damaged = func(h Range) (d DamagedBytes) {
 		d.Bytes, d.AtEnd = p.DamagedBytes(h.From)
@@ -148,9 +150,11 @@ func (r testReplica) repairAs(leader int32, others ...testReplica) Result {
 // table returns the keys and values that a read_committed consumer ends up with.
 func (r testReplica) table() map[string]string {
 	table := map[string]string{}
-	aborted, err := r.AbortedTxns(0, math.MaxInt64)
+	v := r.View()
+	defer v.Release()
+	aborted, err := v.AbortedTxns(0, math.MaxInt64)
 	must(r.t, err)
-	for b, err := range r.Batches(0, r.LastStablePosition().Offset) {
+	for b, err := range r.Batches(0, r.LastStableOffset()) {
 		must(r.t, err)
 		if b.IsControl() || b.IsTransactional() && slices.ContainsFunc(aborted, func(a producer.AbortedTxn) bool { return a.First <= b.BaseOffset() && b.BaseOffset() < a.Last }) {
 			continue
@@ -192,7 +196,7 @@ func TestReplicasRepairEachOther(t *testing.T) {
 				}
 				time.Sleep(20 * time.Second)
 			}
-			want, third := all[0].table(), all[0].EndPosition().Offset/3
+			want, third := all[0].table(), all[0].EndOffset()/3
 			var holes []logstore.Hole
 			for i, place := range random.Perm(3) {
 				from := int64(place)*third + random.Int64N(third)
@@ -343,7 +347,9 @@ func TestAbortedTombstoneStaysAborted(t *testing.T) {
 		}
 		all[0].Store().CompactNow(t.Context(), logstore.CleanerConfig{MapBytes: 1 << 16})
 	}
-	if aborted, err := all[0].AbortedTxns(0, math.MaxInt64); len(aborted) > 0 || err != nil {
+	v := all[0].View()
+	defer v.Release()
+	if aborted, err := v.AbortedTxns(0, math.MaxInt64); len(aborted) > 0 || err != nil {
 		t.Fatalf("compaction has left the aborted transactions %v: %v", aborted, err)
 	}
 	all[0].harm(Range{0, 1})

@@ -66,15 +66,15 @@ type verifyCursor struct {
 // advances c. If log has further batches below that offset, compare stores them as committed and
 // calls added for each.
 func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to int64, added func(batch.Batch)) bool {
-	if c.log != log || log.EndPosition().Offset < c.end {
+	if c.log != log || log.EndOffset() < c.end {
 		*c = verifyCursor{log: log}
 	}
 	c.end = max(c.end, min(log.StartOffset(), l.end)) // checkBucket has the records before that.
-	c.end = max(c.end, min(l.skipGaps(c.end), log.EndPosition().Offset))
-	if gap := l.nextGap(c.end, to); gap < to && log.EndPosition().Offset >= to {
+	c.end = max(c.end, min(l.skipGaps(c.end), log.EndOffset()))
+	if gap := l.nextGap(c.end, to); gap < to && log.EndOffset() >= to {
 		return l.verifyAndExtend(c, log, gap, added) && l.verifyAndExtend(c, log, to, added)
 	}
-	if c.end >= to || log.EndPosition().Offset < to {
+	if c.end >= to || log.EndOffset() < to {
 		return c.end >= to
 	}
 	if l.batches == nil {
@@ -149,7 +149,7 @@ func (w *simulation) checkQuorum(p *process) {
 	if q.state.ElectionState() != p.election {
 		failInvariant("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.ElectionState(), p.election)
 	}
-	p.syncedMetadata = min(max(p.syncedMetadata, q.log.FlushedOffset()), q.log.EndPosition().Offset)
+	p.syncedMetadata = min(max(p.syncedMetadata, q.log.FlushedOffset()), q.log.EndOffset())
 	p.metadataEpoch = q.log.LastEpoch()
 	end := h.metadata.end
 	if !h.metadata.verifyAndExtend(&p.checkedMetadata, q.log, q.state.HighWatermark(), w.onMetadataCommitted) {
@@ -257,17 +257,17 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 		w.onHoleGivenUp(p, k, hole)
 	}
 	l, c, a := &w.history.parts[k], &p.checked[k], w.history.assigned[k]
-	if log.FlushedOffset() > log.EndPosition().Offset {
-		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndPosition().Offset)
+	if log.FlushedOffset() > log.EndOffset() {
+		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndOffset())
 	}
 	p.skipFlippedBatch(k, log)
 	if r := p.replica(k); a.Recovering && r != nil && r.LeaderAndISR().Role == state.Leader && r.LeaderAndISR().LeaderEpoch == a.LeaderEpoch {
 		l.reviveLostBatches(log)
-		if log.HighWatermark().Offset > 0 && !l.verifyAndExtend(c, log, l.end, nil) { // Its high watermark may be from before a loss.
+		if log.HighWatermark() > 0 && !l.verifyAndExtend(c, log, l.end, nil) { // Its high watermark may be from before a loss.
 			w.onLeaderLacks(p, k, log)
 		}
 	}
-	if !l.verifyAndExtend(c, log, min(log.HighWatermark().Offset, l.validEnd(log)), func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
+	if !l.verifyAndExtend(c, log, min(log.HighWatermark(), l.validEnd(log)), func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
 		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
 	}
 	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.verifyAndExtend(c, log, l.end, nil) {
@@ -440,7 +440,7 @@ func (w *simulation) checkDisks() {
 		p.checked, p.checkedMetadata = [partCount]verifyCursor{}, verifyCursor{}
 		w.checkInvariants(p)
 		logs := append(p.dirs.Logs(), p.quorum.log)
-		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // Empty logs may have no files.
+		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndOffset() == 0 }) // Empty logs may have no files.
 		p.stopAndScheduleRestart(true)
 		for _, log := range logs {
 			if k := slices.Index(parts[:], log.Topic()); k >= 0 && len(w.history.parts[k].gaps) > 0 {

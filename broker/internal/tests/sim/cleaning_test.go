@@ -201,7 +201,9 @@ func (l *committedLog) tableAt(end int64) table {
 func (w *simulation) tableDifference(p *process, k partitionIndex, end int64) string {
 	l, log, got := &w.history.parts[k], p.replica(k).Log(), table{}
 	end = min(end, l.end)
-	aborted, err := log.AbortedTxns(0, end)
+	view := log.View()
+	aborted, err := view.AbortedTxns(0, end)
+	view.Release()
 	aborted = slices.DeleteFunc(aborted, func(a producer.AbortedTxn) bool { return a.Last >= end })
 	for b, failed := range log.Batches(0, end) {
 		if err != nil || failed != nil {

@@ -84,14 +84,16 @@ func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
 	f := &p.flipped[k]
 	switch {
 	case f.to == 0:
-	case f.topicID != log.TopicID() || log.EndPosition().Offset <= f.from:
+	case f.topicID != log.TopicID() || log.EndOffset() <= f.from:
 		*f = flippedBatch{}
 	case p.checked[k].log != log || p.checked[k].end < f.to:
 		if f.inOffset { // The batch could pass for a later one.
-			span, _ := log.ReadChecked(f.from, 1, log.EndPosition(), true)
+			view := log.View()
+			span, _ := view.Read(logstore.ReadRequest{From: f.from, UpTo: logstore.ToEnd, MaxBytes: 1, MinOne: true, Check: true})
+			view.Release()
 			span.Release()
 		}
-		p.checked[k] = verifyCursor{log, min(log.EndPosition().Offset, p.w.history.parts[k].end, max(f.to, log.HighWatermark().Offset))}
+		p.checked[k] = verifyCursor{log, min(log.EndOffset(), p.w.history.parts[k].end, max(f.to, log.HighWatermark()))}
 	}
 }
 

@@ -281,10 +281,10 @@ func (s metadataSnapshot) newImageBuilder() *controller.ImageBuilder {
 
 // openLog does for a log that begins with this snapshot what quorum.Open does.
 func (s metadataSnapshot) openLog(log *logstore.Log) kraft.LogSummary {
-	if log.EndPosition().Offset < s.End {
+	if log.EndOffset() < s.End {
 		must(log.TruncateFully(s.End))
 	}
-	end := log.EndPosition().Offset
+	end := log.EndOffset()
 	return kraft.LogSummary{Start: s.End, End: end, Flushed: max(s.End, min(log.FlushedOffset(), end)), Newest: s.SnapshotID, Oldest: s.SnapshotID}
 }
 

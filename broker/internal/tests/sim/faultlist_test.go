@@ -22,7 +22,7 @@ const (
 // tieredFaults need the seeds with tiered storage. Package bucketsim has the faults of the ledger's rules.
 var tieredFaults = []injectedBug{
 	{"a segment leaves the disk before its upload", []sourceEdit{
-		{"logstore/tiered.go", "!r.active && r.end <= limit", "!r.active && (r.end <= limit || FAULT && r.end <= l.HighWatermark().Offset)"},
+		{"logstore/tiered.go", "!r.active && r.end <= limit", "!r.active && (r.end <= limit || FAULT && r.end <= l.HighWatermark())"},
 	}},
 	{"a segment is uploaded above the last stable offset", []sourceEdit{
 		{"logstore/tiered.go", "if b.Closed <= stable {", "if b.Closed <= stable || FAULT && b.Closed <= st.hw.Offset {"},
@@ -203,7 +203,7 @@ var faults = []injectedBug{
 		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},
 	}},
 	{"consumers read up to the end of the log", []sourceEdit{
-		{replicaDir + "read.go", "return p.readLog(q.Offset, q.MaxBytes, upTo, q.MinOne)", "if FAULT { upTo = p.log.EndPosition() }; CODE"},
+		{replicaDir + "read.go", "return p.readLog(log, read)", "if FAULT { read.UpTo = logstore.ToEnd }; CODE"},
 	}},
 	{"the offsets of an aborted transaction count", []sourceEdit{
 		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},

@@ -18,7 +18,7 @@ func (w *simulation) checkSynced(k partitionIndex, b batch.Batch) {
 	for _, id := range w.history.assigned[k].ISR {
 		// A process that is starting does not know yet what the one before it has synced.
 		if p := w.nodes[id-1].running; p.replica(k) != nil && p.confirmed {
-			if log, ok := p.log(k); ok && log.FlushedOffset() < min(b.NextOffset(), log.EndPosition().Offset) {
+			if log, ok := p.log(k); ok && log.FlushedOffset() < min(b.NextOffset(), log.EndOffset()) {
 				failInvariant("flushed topics", "offset %d of %s is committed, but node %d has not synced it", b.BaseOffset(), parts[k], id)
 			}
 		}

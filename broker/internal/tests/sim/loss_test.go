@@ -88,7 +88,7 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, log *logstore.L
 	if r == nil || r.LeaderAndISR().Role != state.Leader {
 		return // No follower cuts anything off yet, and a crash may still lead to another election.
 	}
-	l.verifyAndExtend(c, log, min(log.EndPosition().Offset, l.end), nil)
+	l.verifyAndExtend(c, log, min(log.EndOffset(), l.end), nil)
 	from, oldest, point := c.end, time.Now().UnixMilli(), recordsLost
 	for offset := from; offset < l.end; offset = l.batches[offset].NextOffset() {
 		oldest = min(oldest, l.batches[offset].MaxTimestamp())
@@ -248,7 +248,7 @@ func (w *simulation) exposeTransactions(since int64) {
 
 // validEnd returns the offset from which on a log has batches that the history has lost, or else the end of the log.
 func (l *committedLog) validEnd(log *logstore.Log) int64 {
-	end := log.EndPosition().Offset
+	end := log.EndOffset()
 	for _, lost := range l.losses {
 		if lost.from < end && log.EpochForOffset(lost.from) == lost.firstEpoch {
 			end = lost.from
@@ -260,7 +260,7 @@ func (l *committedLog) validEnd(log *logstore.Log) int64 {
 // reviveLostBatches is for a leader that a later unclean election has found with batches that an earlier one has lost.
 func (l *committedLog) reviveLostBatches(log *logstore.Log) {
 	for i, lost := range l.losses {
-		if lost.from < log.EndPosition().Offset && log.EpochForOffset(lost.from) == lost.firstEpoch {
+		if lost.from < log.EndOffset() && log.EpochForOffset(lost.from) == lost.firstEpoch {
 			l.losses[i].firstEpoch = batch.NoLeaderEpoch
 		}
 	}
@@ -279,7 +279,7 @@ func (p *process) livesInThePast(k partitionIndex) bool {
 	}
 	r := p.replica(k)
 	log, ok := p.log(k)
-	return r == nil || !ok || l.isBeforeLoss(r.LeaderAndISR().LeaderEpoch) || l.validEnd(log) < log.EndPosition().Offset
+	return r == nil || !ok || l.isBeforeLoss(r.LeaderAndISR().LeaderEpoch) || l.validEnd(log) < log.EndOffset()
 }
 
 // blackOut takes the replicas of a partition away within a moment. Some lose their power, and the others stop or are killed.

@@ -121,7 +121,7 @@ func (p *process) applyQuorumEffects(eff kraft.Effects, fetched []byte) {
 // appendControlRecords appends one batch to the leader's log, and returns it.
 func (p *process) appendControlRecords(records []metadata.ControlRecord) batch.Batch {
 	q := &p.quorum
-	meta := batch.DefaultHeaderFields(q.log.EndPosition().Offset, q.state.Epoch())
+	meta := batch.DefaultHeaderFields(q.log.EndOffset(), q.state.Epoch())
 	meta.Control = true
 	builder := batch.NewBuilder(meta)
 	for _, r := range records {

@@ -33,7 +33,7 @@ func (a action) rotReplicas(ids []int32) {
 func (a action) rotReplica() {
 	w, k := a.w, a.Part
 	log, ok := a.log(k)
-	if !ok || log.TopicID() != w.history.topicIDs[k] || a.flipped[k].to > 0 || w.isCleaned(k) || a.repairing[k] || log.EndPosition().Offset == 0 {
+	if !ok || log.TopicID() != w.history.topicIDs[k] || a.flipped[k].to > 0 || w.isCleaned(k) || a.repairing[k] || log.EndOffset() == 0 {
 		return
 	}
 	file := pick(a.dice, a.dataFiles(log)...)
