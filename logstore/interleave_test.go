@@ -12,8 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
 
 var (
@@ -51,10 +49,7 @@ var operations = []operation{
 	}},
 	{"compact", "cleaner", compactedLog, func(w *world) error { return w.compact(1) }},
 	{"compact three times", "cleaner", compactedLog, func(w *world) error { return w.compact(3) }},
-	{"delete unfinished files", "person", compactedLog, func(w *world) error {
-		tidyUp(w.mem, "/", logfiles.LogSuffix, false, func(path string) bool { return strings.HasSuffix(path, logfiles.CleanedSuffix) })
-		return nil
-	}},
+	{"delete unfinished files", "person", compactedLog, (*world).deleteUnfinishedFiles},
 	{"move", "mover", "", func(w *world) error { return w.move(w.stores[1]) }},
 	{"move and return", "mover", "", func(w *world) error { return errors.Join(w.move(w.stores[1]), w.move(w.stores[0])) }},
 	{"scrub", "scrubber", "", (*world).scrub},
@@ -65,15 +60,17 @@ var operations = []operation{
 
 // scenario is all that a seed chooses, apart from the turns.
 type scenario struct {
-	kind       logKind
-	maxFiles   int // With few, most uses of a file open it by its name.
-	padding    int // Records before the others, which shift the borders of the segments.
-	operations []operation
+	kind         logKind
+	maxFiles     int // With few, most uses of a file open it by its name.
+	padding      int // Records before the others, which shift the borders of the segments.
+	segmentBytes int64
+	operations   []operation
 }
 
 func drawScenario(random *rand.Rand) scenario {
 	kinds := []logKind{plainLog, compactedLog, compactedLog, holedLog, expiredLog}
 	s := scenario{kind: kinds[random.IntN(len(kinds))], maxFiles: []int{1, 100}[random.IntN(2)], padding: random.IntN(5)}
+	s.segmentBytes = []int64{400, 600}[random.IntN(2)]
 	for n := 3 + random.IntN(3); len(s.operations) < n; {
 		op := operations[random.IntN(len(operations))]
 		busy := slices.ContainsFunc(s.operations, func(other operation) bool { return other.actor == op.actor })
@@ -94,9 +91,8 @@ func (s scenario) play(t *testing.T, choose chooser) (turns []turn, problem stri
 					w.report("%q panics: %v", op.name, p)
 				}
 			}()
-			// An operation may fail because of another, but only the deletion of its log may take a file away from it.
-			if l, err := w.log(), op.run(w); errors.Is(err, fs.ErrNotExist) && !l.closed.Load() {
-				w.report("%q misses a file: %v", op.name, err)
+			if l, err := w.log(), op.run(w); !l.closed.Load() && !s.allows(op, err) {
+				w.report("%q fails: %v", op.name, err)
 			}
 		})
 	}
@@ -106,6 +102,19 @@ func (s scenario) play(t *testing.T, choose chooser) (turns []turn, problem stri
 	}
 	w.checkAfterwards()
 	return turns, w.problem
+}
+
+// allows reports whether an operation on a log that was not deleted may end with err, which may be nil.
+func (s scenario) allows(op operation, err error) bool {
+	_, outOfRange := errors.AsType[*OffsetOutOfRangeError](err)
+	_, damaged := errors.AsType[*DamagedError](err)
+	switch {
+	case damaged:
+		return s.kind == holedLog
+	case op.actor == "consumer", op.actor == "backup":
+		return err == nil || outOfRange
+	}
+	return !errors.Is(err, fs.ErrNotExist) // It may fail because of another operation, but that takes no file away from it.
 }
 
 // shorten leaves out operations and switches as long as the scenario still fails.
@@ -127,7 +136,8 @@ func (s scenario) shorten(t *testing.T, turns []turn, problem string) string {
 }
 
 func (s scenario) describe(turns []turn) string {
-	lines := []string{fmt.Sprintf("the log is %s, has %d records of padding, and keeps %d files open", s.kind, s.padding, s.maxFiles)}
+	lines := []string{fmt.Sprintf("the log is %s, has segments of %d bytes and %d records of padding, and keeps %d files open",
+		s.kind, s.segmentBytes, s.padding, s.maxFiles)}
 	for _, t := range turns {
 		lines = append(lines, fmt.Sprintf("%q passes %d points and %s", t.thread, t.stops, t.until))
 	}

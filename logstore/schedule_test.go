@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -32,7 +33,7 @@ func (p stopPoint) String() string {
 
 // concernsName reports whether the call looks a name up or changes it.
 func (p stopPoint) concernsName() bool {
-	return slices.Contains([]vfs.Op{vfs.OpAny, vfs.OpOpen, vfs.OpRename, vfs.OpRemove}, p.call.Op)
+	return slices.Contains([]vfs.Op{vfs.OpAny, vfs.OpOpen, vfs.OpStat, vfs.OpRename, vfs.OpRemove}, p.call.Op)
 }
 
 // meets reports whether both calls concern one file or its directory.
@@ -193,18 +194,21 @@ func (th *thread) describeLocked() string {
 	return "waits for a lock"
 }
 
-// drawTurns switches at random. It prefers calls that concern names, and most of all a name that a stopped thread is
-// about to use. Each turn has its own rate of switches, because some races need a thread that stands still for long.
+// drawTurns switches at random. It prefers calls that concern names, and most of all one kind of file and a name that a
+// stopped thread is about to use. Each turn has its own rate of switches, because some races need a thread that stands still for long.
 func drawTurns(random *rand.Rand) chooser {
-	patience := 0
+	patience, favourite := 0, []string{logfiles.LogSuffix, logfiles.TxnIndexSuffix, "none"}[random.IntN(3)]
 	return func(stopped []*thread, last *thread) *thread {
 		if last != nil {
 			odds := 4 * patience
 			stopped = slices.DeleteFunc(stopped, func(th *thread) bool { return th == last })
 			if last.at.concernsName() {
 				odds = patience
+				if strings.HasSuffix(last.at.call.Path, favourite) {
+					odds = max(patience/5, 2)
+				}
 				if slices.ContainsFunc(stopped, func(th *thread) bool { return th.at.meets(last.at) }) {
-					odds = min(patience, 4)
+					odds = min(odds, 4)
 				}
 			}
 			if len(stopped) == 0 || random.IntN(odds) > 0 {

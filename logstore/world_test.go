@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,7 +34,7 @@ const (
 type world struct {
 	threads  scheduler
 	mem      *vfs.MemFS
-	maxFiles int
+	scenario scenario
 	stores   [2]*Store
 	current  atomic.Pointer[Log]
 
@@ -41,6 +42,7 @@ type world struct {
 	cfg       Config
 	epoch     int32
 	producers int64
+	olds      int
 	written   map[int64]batch.Batch
 
 	mu      sync.Mutex       // Guards the next fields.
@@ -50,11 +52,11 @@ type world struct {
 }
 
 func newWorld(t *testing.T, s scenario) *world {
-	w := &world{mem: vfs.NewMemFS(), maxFiles: s.maxFiles, epoch: 1, kept: map[int64]string{}, written: map[int64]batch.Batch{}}
+	w := &world{mem: vfs.NewMemFS(), scenario: s, epoch: 1, kept: map[int64]string{}, written: map[int64]batch.Batch{}}
 	var ticks atomic.Int64
 	w.mem.SetClock(func() time.Time { return time.Now().Add(time.Duration(ticks.Add(1))) })
 	w.cfg = Config{
-		SegmentBytes: 400, IndexIntervalBytes: 150, MinCleanableRatio: -1, ProducerIDExpiry: math.MaxInt64, DeleteRetention: time.Hour,
+		SegmentBytes: s.segmentBytes, IndexIntervalBytes: 150, MinCleanableRatio: -1, ProducerIDExpiry: math.MaxInt64, DeleteRetention: time.Hour,
 		Compact: s.kind == compactedLog, Delete: true, RetentionAge: -1, RetentionBytes: 1500, LocalRetentionAge: -1, LocalRetentionBytes: -1,
 	}
 	var err error
@@ -88,7 +90,7 @@ func newWorld(t *testing.T, s scenario) *world {
 
 func (w *world) open(disk vfs.FS) (stores [2]*Store, err error) {
 	for i, dir := range []string{dataDir, "/other"} {
-		if stores[i], err = Open(Options{Dir: dir, FS: disk, Sibling: stores[0], LoadThreads: 1, MaxFiles: w.maxFiles}); err != nil {
+		if stores[i], err = Open(Options{Dir: dir, FS: disk, Sibling: stores[0], LoadThreads: 1, MaxFiles: w.scenario.maxFiles}); err != nil {
 			return stores, err
 		}
 		if err := stores[i].Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return w.cfg, KeepLog }); err != nil {
@@ -135,7 +137,8 @@ func (w *world) put(class recordClass, producerID int64) error {
 	value := fmt.Sprintf("%s-%d-%d", class, w.lives, w.log().EndOffset())
 	key, header := value, plainMeta
 	if class == oldRecord {
-		key = string(class)
+		w.olds++
+		key = fmt.Sprint(class, w.olds%5) // With several keys, each round of compaction changes old segments again.
 	}
 	if producerID >= 0 {
 		header = batch.HeaderFields{ProducerID: producerID, Transactional: true}
@@ -167,7 +170,7 @@ func (w *world) appendAndCommit() error {
 
 func (w *world) truncate() error {
 	w.epoch++
-	return errors.Join(w.log().Truncate(w.log().HighWatermark()), w.appendAndCommit())
+	return errors.Join(w.log().Truncate(w.log().HighWatermark()), w.transaction(abortedRecord, oldRecord, false), w.appendAndCommit())
 }
 
 // beginAnew runs a function that removes all records, and then appends others.
@@ -219,6 +222,17 @@ func (w *world) compact(rounds int) (err error) {
 		compactNow(w.log().Store())
 	}
 	return err
+}
+
+// deleteUnfinishedFiles is a person who makes room on the disk.
+func (w *world) deleteUnfinishedFiles() error {
+	for range 100 {
+		if tidyUp(w.mem, "/", logfiles.LogSuffix, false, func(path string) bool { return strings.HasSuffix(path, logfiles.CleanedSuffix) }) > 0 {
+			break
+		}
+		w.pause()
+	}
+	return nil
 }
 
 func (w *world) move(to *Store) error {
