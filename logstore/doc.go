@@ -8,23 +8,56 @@
 // producer's sequence number. It sets the offsets and the leader epoch in the batch header; the
 // checksum does not cover these fields. It appends the batch to the newest segment with one write.
 // Then it updates the indexes and the producer state in memory, and makes the new end of the log
-// visible to readers. Append syncs nothing. Flush syncs, and concurrent callers share one sync.
+// visible to readers. Append syncs only when it creates or rolls a segment, and then only in rare cases
+// or in a compacted log (create.go, roll.go). Flush syncs, and concurrent callers share one sync.
 //
-// Read finds the segment and the last index entry before the offset, and reads batch headers from
+// View.Read finds the segment and the last index entry before the offset, and reads batch headers from
 // there. It returns a BatchSpan, which is a byte range of the segment file. The broker sends this
 // range from a read-only memory mapping or with sendfile. Go code must not read the mapped memory,
 // because the process would crash if the file were truncated. Use BatchSpan.CopyTo to get the bytes.
 //
-// # Log state and positions
+// # Who may do what
 //
-// Readers see an immutable snapshot of a Log. The snapshot holds the segments, the log start offset,
-// and three positions: the log end, the high watermark and the last stable offset. A logPosition is
-// an offset and its position on disk. A reader uses one snapshot for a whole read, so appends and
-// reads never wait for each other.
+// Any goroutine may call the methods of a Log. Five rules keep the callers apart; the reasons are in
+// docs/internals/adr/0023-one-owner-of-a-logs-files.md.
 //
-// # Concurrency
+//  1. Compaction, a move and a repair are jobs. They prepare files without a lock, and only the highest
+//     that has begun may replace any (job.go).
+//  2. Package logfiles alone renames and removes the files of a log. A segment holds files, not paths.
+//  3. A reader holds a View: the segments, the start, the end, the high watermark and the last stable
+//     offset of one moment (view.go). It does not wait for an append.
+//  4. After the load, only applyLocked changes the list of segments (apply.go).
+//  5. Each change of these offsets, of the list, of the settings or of a segment's batches takes Log.writer.
 //
-// Any goroutine may call the methods of a Log. Each change takes the writer's lock of the log.
+// # The life of a segment's files
+//
+// The first append or a roll creates the data file under its final name. Compaction creates it with the
+// suffix .cleaned, and a repair with .repair.deleted; applyLocked gives these files their final names.
+// A file is opened when it is used, and closed when it is idle. Only the active segment grows by appends.
+//
+// A segment leaves the list by retention, a truncation, a compaction or a repair. After retention, its
+// files keep their names until the new log start offset is durable. A repair renames the new files over
+// the old ones. In all cases but this one, the files get names of their own that end in .deleted.
+// RunMaintenance removes them after Config.FileDeleteDelay, once no View has the segment. A start
+// removes what is left. A BatchSpan keeps its file open, so it can be read even then.
+//
+// A move copies the files and switches the directory; the segments stay the same values. The deletion
+// of a log renames its directory, which is removed after the delay, and does not wait for views.
+//
+// # The order of locks
+//
+// A goroutine that holds one of these takes only those of later lines:
+//
+//	Store.retentionRun
+//	Log.writer
+//	the turn to sync a log (diskSyncState.mu.running)
+//	Log.list, which is held while the file .moldau_segments is written
+//	Log.tiered
+//	Log.sync.snapshots, Log.sync.epochs
+//	Store.pointsFile, then the lock of one checkpoint file
+//	Log.sync.mu
+//	Log.mu, Store.mu
+//	the locks of a segment, then those of package logfiles
 //
 // # Crashes
 //
@@ -70,7 +103,7 @@
 //	log start offset <= last stable offset <= high watermark <= log end offset
 //	there is at least one segment, and base offsets strictly increase
 //	base offset of the first segment <= log start offset
-//	only the last segment is written to
+//	only the last segment is appended to
 //	flushed offset <= log end offset
 //	leader epochs and their start offsets strictly increase
 //	start offset of each leader epoch <= log end offset
@@ -78,6 +111,7 @@
 // # Where to begin
 //
 // log.go defines Log and its state. append.go and read.go contain the write path and the read path.
+// apply.go changes the list of segments, and applyfiles.go their files.
 // load.go opens a log, and store.go opens a data directory. verify.go checks the files of a log
 // independently, for tests.
 //
