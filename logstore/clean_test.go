@@ -408,7 +408,7 @@ func TestStartInOpenSegment(t *testing.T) {
 	compactNow(s)
 	fill()
 	compactNow(s)
-	if got := l.cleaned.Load(); got != l.ActiveBaseOffset() || l.damaged.Load() {
+	if got := l.cleaned.Load(); got != l.ActiveBaseOffset() || l.cleanerGaveUp.Load() {
 		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.ActiveBaseOffset())
 	}
 	if got := readLatestValues(t, l); got["k"] != "v" {

@@ -106,7 +106,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 	now, ratio, damaged := s.now(), 0.0, 0
 	for _, l := range s.Logs() {
 		logConfig := l.config.Load()
-		if l.damaged.Load() {
+		if l.cleanerGaveUp.Load() {
 			damaged++
 			continue
 		}
@@ -114,7 +114,8 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 			damaged++
 			continue
 		}
-		if due := l.mayCompact() && l.onDisk.Load(); !due || l.jobs.isOutranked(compactionJob) || except[l] {
+		allowed := l.mayCompact() && !l.jobs.isOutranked(compactionJob)
+		if !allowed || !l.onDisk.Load() || except[l] {
 			continue
 		}
 		st, hold := l.state.Load(), l.cleanerHold(now)
@@ -174,7 +175,7 @@ func (l *Log) compact(r *plannedCompaction) error {
 		l.logger.Info("compaction interrupted", slog.String("dir", l.Dir()))
 	case corrupt && l.findHolesInSealedSegments(): // The replica repairs or skips them.
 	case corrupt:
-		l.damaged.Store(true)
+		l.cleanerGaveUp.Store(true)
 		l.logger.Error("log is damaged and is not compacted until the broker starts again; find the damage with `moldau dump-log`",
 			slog.String("dir", l.Dir()), slog.Any("err", err))
 	default:

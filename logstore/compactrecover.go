@@ -102,7 +102,8 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 	}
 	for _, e := range entries {
 		base, kind, ok := logfiles.ParseFileName(e.Name())
-		if ok && !e.IsDir() && base >= lo && base < hi && !hasTemporaryFileSuffix(kind) {
+		final := ok && !e.IsDir() && !hasTemporaryFileSuffix(kind)
+		if final && lo <= base && base < hi {
 			plan.remove = append(plan.remove, e.Name())
 		}
 	}

@@ -96,7 +96,7 @@ func (l *Log) isGapOfCompaction(st *logState, from, to int64) bool {
 // errNewHole if it has found a hole that was not known.
 func (l *Log) checkSegment(st *logState, i int, from, stop int64) error {
 	seg := st.segments[i]
-	cuts, size, within := seg.Cuts(), st.maxReadPositionInSegment(i, st.end), l.boundsOf(st, i)
+	truncations, size, within := seg.Truncations(), st.maxReadPositionInSegment(i, st.end), l.boundsOf(st, i)
 	end, intact, err := seg.Check(from, stop, size, within)
 	if err != nil {
 		return l.wrapIOError("read", err)
@@ -106,7 +106,7 @@ func (l *Log) checkSegment(st *logState, i int, from, stop int64) error {
 	}
 	var found []segment.Hole
 	if !intact {
-		found, err = seg.FindHoles(size, cuts, within)
+		found, err = seg.FindHoles(size, truncations, within)
 	} else if stop == size && !l.everCompacted.Load() {
 		var gap error
 		if gap, err = l.checkOffsetGap(st.segments, i, st.start, end); gap != nil {
@@ -201,7 +201,7 @@ func (l *Log) CheckEnd(current int32) error {
 	i := st.segmentIndexOf(from)
 	seg, within := st.segments[i], l.boundsOf(st, i)
 	within.MaxEpoch = current
-	found, err := seg.FindHoles(st.maxReadPositionInSegment(i, st.end), seg.Cuts(), within)
+	found, err := seg.FindHoles(st.maxReadPositionInSegment(i, st.end), seg.Truncations(), within)
 	for _, h := range found {
 		l.logHole(seg, h)
 		// With the batch, the true epoch of the log's end is lost. As a leader, this replica would take

@@ -179,7 +179,8 @@ func (m *Move) planPass() error {
 	}
 	newest := logfiles.FileName(segs[len(segs)-1].BaseOffset(), logfiles.LogSuffix)
 	maps.DeleteFunc(files, func(name string, _ fileSizeAndModTime) bool {
-		return name == checkpoint.PartitionMetadata || strings.HasSuffix(name, ".tmp") || isDataFile(name) && name > newest
+		unpublished := isDataFile(name) && name > newest
+		return unpublished || name == checkpoint.PartitionMetadata || strings.HasSuffix(name, ".tmp")
 	})
 	for _, name := range slices.Sorted(maps.Keys(m.files)) {
 		if _, ok := files[name]; ok {

@@ -65,7 +65,8 @@ func (l *Log) BeginPatch() (*Patch, error) {
 	faulty := active.NeedsRewrite() || len(l.holesOf([]*segment.Segment{active}, st.start)) > 0
 	// The repair of a compacted log compares all later records, so these must be in sealed segments.
 	compares := l.MayBeCompacted() && l.Damage() != nil
-	if faulty || compares && !l.writer.patched || l.IsOvertaken() && !compares {
+	firstAttempt, onlyOvertaken := compares && !l.writer.patched, l.IsOvertaken() && !compares
+	if faulty || firstAttempt || onlyOvertaken {
 		if err := l.sealActiveSegmentLocked(); err != nil {
 			return nil, l.wrapIOError("roll", err)
 		}

@@ -54,7 +54,7 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 	l.mu.Lock()
 	epochs := epochCheck{list: l.mu.epochs.Clone()}
 	l.mu.Unlock()
-	cuts := seg.Cuts()
+	truncations := seg.Truncations()
 	in := segment.Inspector{Size: st.maxReadPositionInSegment(i, st.end), Within: l.boundsOf(st, i), Sealed: i+1 < len(st.segments), Pace: o.Pace}
 	found, err := inspectSegment(seg, in, l.MayBeCompacted(), epochs.compare)
 	if !l.isCurrent(st, seg) {
@@ -63,11 +63,12 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 	if err != nil {
 		return l.wrapIOError("scrub", err)
 	}
-	if len(found.Holes) > 0 || in.Sealed && found.End < in.Within.End && !l.MayBeCompacted() {
+	endsEarly := in.Sealed && found.End < in.Within.End && !l.MayBeCompacted()
+	if len(found.Holes) > 0 || endsEarly {
 		// Look through the page cache, too. If it still has the batches, they need not be copied or given up.
 		switch err := l.checkSegment(st, i, seg.BaseOffset(), in.Size); {
 		case errors.Is(err, syscall.EIO):
-			l.recordHoles(seg, found.Holes, cuts)
+			l.recordHoles(seg, found.Holes, truncations)
 		case err != nil && !errors.Is(err, errNewHole):
 			return err
 		}
@@ -78,7 +79,7 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 		}
 	}
 	if epochs.wrong == 1 && o.Replicated {
-		l.recordHoles(seg, []Hole{epochs.first}, cuts)
+		l.recordHoles(seg, []Hole{epochs.first}, truncations)
 	} else if epochs.wrong > 0 { // One fault of the list is likelier than several of batches.
 		found.Faults = append(found.Faults, &CorruptSegmentError{Path: seg.DataFilePath(), Position: epochs.first.Position, Reason: epochs.first.Reason})
 	}
@@ -88,8 +89,8 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 	return nil
 }
 
-func (l *Log) recordHoles(seg *segment.Segment, holes []Hole, cuts int64) {
-	for _, h := range seg.RecordHoles(holes, cuts) {
+func (l *Log) recordHoles(seg *segment.Segment, holes []Hole, truncations int64) {
+	for _, h := range seg.RecordHoles(holes, truncations) {
 		l.logHole(seg, h)
 	}
 }
@@ -108,7 +109,7 @@ func (l *Log) restoreFiles(st *logState, i int) error {
 		l.sync.names.recordChange()
 		l.logger.Error("files of a segment were cut or deleted; check the disk", slog.Any("paths", paths))
 		seg.MarkForRewrite()
-		l.faulty.Store(true)
+		l.needsRewrite.Store(true)
 	}
 	return err
 }
@@ -118,13 +119,13 @@ func (l *Log) markForRewrite(seg *segment.Segment, fault error) {
 	if seg.MarkForRewrite() {
 		l.logger.Warn("a segment has a fault that costs no records, and is written again; check the disk", slog.String("path", seg.DataFilePath()), slog.Any("err", fault))
 	}
-	l.faulty.Store(true)
+	l.needsRewrite.Store(true)
 }
 
 // NeedsRewrite reports whether a segment has a fault that costs no records, such as a wrong index. An empty Patch
 // mends it.
 func (l *Log) NeedsRewrite() bool {
-	return (l.faulty.Load() || l.dir.HasSeenHoles()) && slices.ContainsFunc(l.state.Load().segments, (*segment.Segment).NeedsRewrite)
+	return (l.needsRewrite.Load() || l.dir.HasSeenHoles()) && slices.ContainsFunc(l.state.Load().segments, (*segment.Segment).NeedsRewrite)
 }
 
 // MayBeCompacted reports whether compaction may have removed records from this log or from its other replicas.

@@ -42,12 +42,15 @@ func (l *Log) writeSegmentList(withActive bool) {
 	segs := l.state.Load().segments
 	for i, seg := range segs {
 		sum, hasAborts, err := seg.TxnIndexChecksum()
-		if closed := i+1 < len(segs); err == nil && (hasAborts && (closed || withActive) || closed && l.config.Load().Compact) {
+		closed := i+1 < len(segs)
+		needsSum, needsSize := hasAborts && (closed || withActive), closed && l.config.Load().Compact
+		if err == nil && (needsSum || needsSize) {
 			lines = fmt.Appendf(lines, segmentLineFormat, seg.BaseOffset(), seg.Size(), sum)
 		}
 	}
 	text := fmt.Sprintf("%d\n%s", l.cleaned.Load(), lines)
-	if len(lines) == 0 || l.list.changing > 0 || text == l.list.written || l.Damage() != nil { // The old list is the evidence of a lost file.
+	hasNews := len(lines) > 0 && text != l.list.written
+	if !hasNews || l.list.changing > 0 || l.Damage() != nil { // The old list is the evidence of a lost file.
 		return
 	}
 	l.list.exists = true

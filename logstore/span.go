@@ -142,12 +142,12 @@ func (s BatchSpan) CheckReadable() {
 		return
 	}
 	if n, _ := io.Copy(io.Discard, io.NewSectionReader(s, 0, s.r.n)); n < s.r.n {
-		s.r.log.unreadable.Store(true)
+		s.r.log.sendFailed.Store(true)
 	}
 }
 
 // TakeUnreadable reports whether BatchSpan.CheckReadable has failed since the last call.
-func (l *Log) TakeUnreadable() bool { return l.unreadable.Swap(false) }
+func (l *Log) TakeUnreadable() bool { return l.sendFailed.Swap(false) }
 
 // CopyTo copies this range of the segment file into p, which must have at least s.Len() bytes.
 func (s BatchSpan) CopyTo(p []byte) error {

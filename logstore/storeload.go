@@ -153,7 +153,8 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		}
 	}
 	c, keep := cfg(key.topic, key.partition, id)
-	if keep == KeepLog && id == [16]byte{} && !s.clean && !s.sameBoot && s.points[key].mayBeUnsynced() {
+	unsynced := s.MayHaveLostWrites() && s.points[key].mayBeUnsynced()
+	if keep == KeepLog && id == [16]byte{} && unsynced {
 		// The records may belong to an earlier topic with this name. No sync has promised to keep them.
 		s.logger.Warn("a power cut has hit a new partition before its first sync, it starts empty", slog.String("path", path))
 		return s.dirAt(path).MoveDurablyTo(s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, straySuffix)))

@@ -17,9 +17,9 @@ type checkedBytes struct {
 	suspect     atomic.Bool  // A reader has passed invalid bytes.
 	rewrite     atomic.Bool  // See MarkForRewrite.
 
-	sync.Mutex             // Also held while SkipHole writes.
-	ranges     []byteRange // Checked bytes below trustedFrom; ascending and apart.
-	cuts       int64       // Counts truncations. A scan that overlaps one has seen false damage.
+	sync.Mutex              // Also held while SkipHole writes.
+	ranges      []byteRange // Checked bytes below trustedFrom; ascending and apart.
+	truncations int64       // Counts truncations. A scan that overlaps one has seen false damage.
 }
 
 type byteRange struct{ from, to int64 }
@@ -73,16 +73,16 @@ func (s *Segment) shorten(pos int64) {
 		return
 	}
 	s.size.Store(pos)
-	s.checks.cuts++
+	s.checks.truncations++
 	s.checks.trustedFrom.Store(min(pos, s.checks.trustedFrom.Load()))
 	s.setHoles(slices.DeleteFunc(slices.Clone(s.Holes()), func(h Hole) bool { return h.Position >= pos }))
 }
 
-// Cuts returns a number that changes whenever the data file is truncated.
-func (s *Segment) Cuts() int64 {
+// Truncations returns a number that changes whenever the data file is truncated.
+func (s *Segment) Truncations() int64 {
 	s.checks.Lock()
 	defer s.checks.Unlock()
-	return s.checks.cuts
+	return s.checks.truncations
 }
 
 // Check reads the batches from the given offset up to the file position stop, and reports whether they
@@ -117,9 +117,9 @@ func (s *Segment) Check(offset, stop, size int64, within Bounds) (end int64, int
 }
 
 // FindHoles reads the first size bytes of the data file, records their holes, and returns those that
-// were not known. within.End must be known. FindHoles records nothing if the result of Cuts is no longer
-// cuts.
-func (s *Segment) FindHoles(size, cuts int64, within Bounds) (found []Hole, err error) {
+// were not known. within.End must be known. FindHoles records nothing if the result of Truncations is no longer
+// truncations.
+func (s *Segment) FindHoles(size, truncations int64, within Bounds) (found []Hole, err error) {
 	f, err := s.data.Pin(false)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (s *Segment) FindHoles(size, cuts int64, within Bounds) (found []Hole, err 
 	if err != nil {
 		return nil, err
 	}
-	return s.RecordHoles(holes, cuts), nil
+	return s.RecordHoles(holes, truncations), nil
 }
 
 // scanForHoles visits the valid batches in the first size bytes of f. It returns the holes, and the offset after the
@@ -151,11 +151,11 @@ func (h Hole) IsWithin(other Hole) bool {
 }
 
 // RecordHoles records the holes that a scan has found, and returns those that were not known. It records nothing if
-// the result of Cuts is no longer cuts.
-func (s *Segment) RecordHoles(scanned []Hole, cuts int64) (found []Hole) {
+// the result of Truncations is no longer truncations.
+func (s *Segment) RecordHoles(scanned []Hole, truncations int64) (found []Hole) {
 	s.checks.Lock()
 	defer s.checks.Unlock()
-	if s.checks.cuts != cuts {
+	if s.checks.truncations != truncations {
 		return nil
 	}
 	holes := slices.Clone(s.Holes())
