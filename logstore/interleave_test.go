@@ -74,7 +74,8 @@ func drawScenario(random *rand.Rand) scenario {
 	for n := 3 + random.IntN(3); len(s.operations) < n; {
 		op := operations[random.IntN(len(operations))]
 		busy := slices.ContainsFunc(s.operations, func(other operation) bool { return other.actor == op.actor })
-		if !busy && (op.only == "" || op.only == s.kind) {
+		fits := op.only == s.kind || op.only == "" && random.IntN(2) == 0 // The kind is there for its own operations.
+		if !busy && fits {
 			s.operations = append(s.operations, op)
 		}
 	}

@@ -194,18 +194,19 @@ func (th *thread) describeLocked() string {
 	return "waits for a lock"
 }
 
-// drawTurns switches at random. It prefers calls that concern names, and most of all one kind of file and a name that a
+// drawTurns switches at random. It prefers calls that concern names, and most of all one kind of call to one kind of file, and a name that a
 // stopped thread is about to use. Each turn has its own rate of switches, because some races need a thread that stands still for long.
 func drawTurns(random *rand.Rand) chooser {
 	patience, favourite := 0, []string{logfiles.LogSuffix, logfiles.TxnIndexSuffix, "none"}[random.IntN(3)]
+	var trigger vfs.Op
 	return func(stopped []*thread, last *thread) *thread {
 		if last != nil {
 			odds := 4 * patience
 			stopped = slices.DeleteFunc(stopped, func(th *thread) bool { return th == last })
 			if last.at.concernsName() {
 				odds = patience
-				if strings.HasSuffix(last.at.call.Path, favourite) {
-					odds = max(patience/5, 2)
+				if last.at.call.Op == trigger && strings.HasSuffix(last.at.call.Path, favourite) {
+					odds = 2
 				}
 				if slices.ContainsFunc(stopped, func(th *thread) bool { return th.at.meets(last.at) }) {
 					odds = min(odds, 4)
@@ -216,6 +217,7 @@ func drawTurns(random *rand.Rand) chooser {
 			}
 		}
 		patience = []int{2, 6, 20, 60, 1000}[random.IntN(5)]
+		trigger = []vfs.Op{vfs.OpOpen, vfs.OpStat, vfs.OpRename, vfs.OpRemove}[random.IntN(4)]
 		return stopped[random.IntN(len(stopped))]
 	}
 }

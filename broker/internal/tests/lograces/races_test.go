@@ -31,14 +31,14 @@ var races = map[string][]edit{
 		{file, "Pin(create bool) (*Handle, error) {", "CODE if FAULT && f.kind == TxnIndex { _, _ = f.pool().fs.Stat(f.Path()) }"},
 	},
 	"a transaction index that is being renamed is read as empty": {
-		{file, "return f.pool().fs.Rename(", "if FAULT { f.mu.Unlock(); defer f.mu.Lock() }; CODE"},
+		{file, "renameLocked(suffix string) error {", "CODE if FAULT { f.mu.Unlock(); defer f.mu.Lock() }"},
 		{txnIndex, "errors.Is(err, logfiles.ErrRemoved) && !s.HasAbortedTxns()", "CODE || FAULT && err != nil"},
 	},
 	"two dropped segments get the same name": {
 		{"logstore/internal/logfiles/names.go", "base >= d.below", "CODE || FAULT"},
 	},
 	"an open ends after another file has taken the name": {
-		{file, "if file, err = f.pool().fs.OpenFile(", "if FAULT && !create { f.mu.Unlock(); defer func() { f.mu.Lock(); f.closeLocked() }() }; CODE"},
+		{file, "file, err := f.openLocked(create)", "if FAULT && !create { f.mu.Unlock() }; CODE; if FAULT && !create { f.mu.Lock(); f.closeLocked() }"},
 	},
 	"a compaction ignores that its output was deleted": {
 		{output, "s.files.Close()", "if FAULT { return nil }; CODE"},
@@ -76,7 +76,7 @@ func TestPlantedRaces(t *testing.T) {
 	fails := regexp.MustCompile(`seed \d+ fails: .*`)
 	for name := range races {
 		t.Run(name, func(t *testing.T) {
-			out, _ := program.Run(t.Context(), name, "-test.run=^TestInterleavings$", "-interleave.seeds=6000")
+			out, _ := program.Run(t.Context(), name, "-test.run=^TestInterleavings$", "-interleave.seeds=20000")
 			if !fails.Match(out) {
 				t.Fatalf("not found:\n%s", out)
 			}
