@@ -17,7 +17,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
