@@ -9,9 +9,9 @@
 //   - grouprecord: shows the records of __consumer_offsets as JSON.
 //   - traffic: the field with which the web console asks a broker for its throughput.
 //   - config: the settings of topics, brokers and groups.
-//   - keystore, jaas, scram, oauthlogin: the parts of TLS and SASL that brokers and tools share.
+//   - scram: the credentials of SCRAM users, as the metadata log stores them.
 //   - pattern: compiles the regular expressions in requests.
-//   - schema: Avro, Protobuf and JSON schemas as a schema registry sees them, and the records that they describe.
+//   - schemaid: the id of a schema in front of a record's key or value.
 //
 // The request and response types come from franz-go's kmsg package. The packages here define no Kafka
 // error codes. They return typed errors, which the broker's API layer maps to error codes.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/auth/keystore"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/keystore"
 )
 
 // A node starts with what this file finds. Only its first connections would fail.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
-	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
 )
 
 func writeTempFile(t *testing.T, content string) string {

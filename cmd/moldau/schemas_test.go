@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
-	"github.com/moldau-broker/moldau/protocol/schema"
+	"github.com/moldau-broker/moldau/internal/schema"
 )
 
 // TestGuideOfSchemas plays the session of docs/guide/schemas.md. A line with "..." stands for any lines.

@@ -20,11 +20,11 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
+	"github.com/moldau-broker/moldau/internal/auth/kerberos"
+	"github.com/moldau-broker/moldau/internal/auth/keystore"
+	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/jaas"
-	"github.com/moldau-broker/moldau/protocol/kerberos"
-	"github.com/moldau-broker/moldau/protocol/keystore"
-	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 )
 
 // SetupTimeout is the default time limit for opening a connection. It equals Kafka's default for

@@ -21,7 +21,7 @@ func TestGoroutinesAreNamed(t *testing.T) {
 	files := scanGoFiles(t, ".")
 	starting := 0
 	for _, f := range files {
-		if f.isTest() || !isWithin(f.path, "broker", "coordinator", "logstore", "protocol") || isWithin(f.path, "broker/brokertest") {
+		if f.isTest() || !isWithin(f.path, "broker", "coordinator", "internal/auth", "logstore", "protocol") || isWithin(f.path, "broker/brokertest") {
 			continue
 		}
 		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.FromSlash(f.path), nil, parser.SkipObjectResolution)

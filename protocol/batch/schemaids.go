@@ -8,7 +8,7 @@ import (
 	"math"
 
 	"github.com/moldau-broker/moldau/protocol/codec"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // SchemaIDRules make each key or value of a batch name a registered schema. Null always passes.

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/protocol/codec"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // TestSchemaIDLoopAgreesWithThePlainOne checks the second loop over the records against the first one and against

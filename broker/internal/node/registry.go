@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // Registry is a running schema registry. Any goroutine may call it, also after Close.

@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/logreport"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // Options configure a Manager. Dirs and NodeID are required.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
+	"github.com/moldau-broker/moldau/internal/auth/kerberos"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/jaas"
-	"github.com/moldau-broker/moldau/protocol/kerberos"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 

@@ -14,10 +14,10 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/internal/auth/kerberos"
+	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/kerberos"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/kerberos"
+	"github.com/moldau-broker/moldau/internal/auth/kerberos"
 )
 
 // Protocol is one of Kafka's security protocols: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.

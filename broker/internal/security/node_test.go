@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
 )
 
 func must[T any](v T, err error) T {

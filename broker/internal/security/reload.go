@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/auth/keystore"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/keystore"
 )
 
 // reloadInterval is how often keystores are checked for changes. The broker polls, because file

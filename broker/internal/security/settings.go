@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
+	"github.com/moldau-broker/moldau/internal/auth/kerberos"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/jaas"
-	"github.com/moldau-broker/moldau/protocol/kerberos"
 )
 
 // listenerSettings looks up the settings of one listener. If the mechanism field is set, it also

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
+	"github.com/moldau-broker/moldau/internal/auth/keystore"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/keystore"
 )
 
 // listenerTLSConfig has the TLS configuration of one listener.

@@ -13,7 +13,7 @@ import org.apache.avro.generic.GenericDatumWriter;
 import org.apache.avro.io.EncoderFactory;
 import org.apache.avro.util.RandomData;
 
-/** Answers each line of protocol/schema/java_test.go, a pair of schemas, with a line of what Apache Avro makes of it. */
+/** Answers each line of internal/schema/java_test.go, a pair of schemas, with a line of what Apache Avro makes of it. */
 public class Oracle {
   public static void main(String[] args) throws Exception {
     ObjectMapper json = new ObjectMapper();

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/moldau-broker/moldau/protocol/schema"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // Latest stands for the newest version of a subject.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
-	"github.com/moldau-broker/moldau/protocol/schema"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // Encoder turns JSON into keys or values by one schema. It writes the id in front of the payload, because all

@@ -15,9 +15,9 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
-	"github.com/moldau-broker/moldau/protocol/schema"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 const (

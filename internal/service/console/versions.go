@@ -14,8 +14,8 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
-	"github.com/moldau-broker/moldau/protocol/schema"
 )
 
 func compareURL(subject string, older, newer int) string {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
-	"github.com/moldau-broker/moldau/protocol/schema"
 )
 
 // generationBytes is half of the memory of the parsed schemas.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // CheckSchemaID implements broker.Registry.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // versionAnswer is a version as the API shows it. Each kind of answer has exactly Confluent's fields, because

@@ -1,7 +1,7 @@
 // Package certs maps client certificates to user names as Kafka does (principal.go, name.go), and
 // generates certificates for brokers that have none (authority.go).
 //
-// This package does not read keystores; package protocol/keystore does that.
+// This package does not read keystores; package internal/auth/keystore does that.
 package certs
 
 import (

@@ -1,7 +1,7 @@
 // Package sasl authenticates clients with PLAIN, SCRAM and OAUTHBEARER. Session has the state of one
 // connection, including re-authentication (KIP-368). Each mechanism has its own file.
 //
-// Package protocol/kerberos has GSSAPI. Package api handles the requests that carry the SASL messages, and package
+// Package internal/auth/kerberos has GSSAPI. Package api handles the requests that carry the SASL messages, and package
 // security reads the settings.
 package sasl
 

@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
-	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
 )
 
 func TestNoSecretInLogsOrResponses(t *testing.T) {

@@ -25,9 +25,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
-	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 )
 
 // Exit codes.

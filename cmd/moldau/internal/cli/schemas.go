@@ -21,8 +21,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
-	"github.com/moldau-broker/moldau/protocol/schema"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // schemasApp holds the flags that the subcommands of `moldau schemas` share.

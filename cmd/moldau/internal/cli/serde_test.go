@@ -9,7 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
-	"github.com/moldau-broker/moldau/protocol/schema"
+	"github.com/moldau-broker/moldau/internal/schema"
 )
 
 func TestProduceAndConsumeBySchemas(t *testing.T) {

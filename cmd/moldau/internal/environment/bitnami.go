@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/jaas"
 )
 
 // bitnamiSecurityVariables configure users and certificates in Bitnami's image.

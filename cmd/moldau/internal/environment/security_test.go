@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
 )
 
 // fakeContainer returns the ConfigSources of a fake container. variables holds NAME=VALUE pairs,

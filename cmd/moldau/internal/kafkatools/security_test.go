@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
-	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/internal/auth/jaas"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 

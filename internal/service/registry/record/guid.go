@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // GUID returns the guid of the content. The topic does not store it, but records name it, so this function

@@ -10,7 +10,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/moldau-broker/moldau/protocol/schema"
+	"github.com/moldau-broker/moldau/internal/schema"
 )
 
 // Record is a record of the topic. A nil Value deletes what the key names.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
-	"github.com/moldau-broker/moldau/protocol/schema"
 )
 
 // comparison identifies a comparison of a candidate with a stored schema.

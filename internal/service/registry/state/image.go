@@ -18,7 +18,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // Schema is the content of a version, with its guid. Versions with the same id share it. It is immutable.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
-	"github.com/moldau-broker/moldau/protocol/schema"
 )
 
 // ParseKey identifies a stored schema together with all that it refers to.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
-	"github.com/moldau-broker/moldau/protocol/schema"
 )
 
 // versionProperty is the property of metadata in which data contracts keep the number of their version.

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
-	"github.com/moldau-broker/moldau/protocol/schema"
 )
 
 // ErrUnknownType means that a record is of a kind that this registry does not have, such as an exporter.

@@ -8,8 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
-	"github.com/moldau-broker/moldau/protocol/schema"
 )
 
 func noCache(_ ParseKey, parse func() (*schema.Schema, error)) (*schema.Schema, error) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // TopicOf returns the topic whose ACLs apply to a subject: T for T-key and T-value, and else the subject itself.

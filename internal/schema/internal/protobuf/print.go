@@ -1,0 +1,308 @@
+package protobuf
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
+)
+
+// printer writes the layout that Confluent stores. Every byte counts, because the guid is a hash of the text.
+type printer struct {
+	strings.Builder
+	normalize bool
+	indent    int
+	inLine    bool
+}
+
+// printf indents each line that it begins, even an empty one. A newline may only be the end of format.
+func (p *printer) printf(format string, args ...any) {
+	if !p.inLine {
+		p.WriteString(strings.Repeat("  ", p.indent))
+	}
+	fmt.Fprintf(p, format, args...)
+	p.inLine = !strings.HasSuffix(format, "\n")
+}
+
+// section prints the items after a newline, if there are any. After a brace the newline ends the line. Later it
+// makes an empty line, which is indented as the enclosing declaration is.
+func section[T any](p *printer, indent int, items []T, printItem func(T)) {
+	if len(items) == 0 {
+		return
+	}
+	p.printf("\n")
+	p.indent += indent
+	for _, item := range items {
+		printItem(item)
+	}
+	p.indent -= indent
+}
+
+// sorted returns a sorted copy if the printer normalizes.
+func sorted[T any](p *printer, items []T, compare func(a, b T) int) []T {
+	if !p.normalize {
+		return items
+	}
+	return slices.SortedStableFunc(slices.Values(items), compare)
+}
+
+func printFile(f *file, normalize bool) string {
+	p := &printer{normalize: normalize}
+	if f.syntax != "" {
+		p.printf("syntax = %q;\n", f.syntax)
+	}
+	if f.pkg != "" {
+		p.printf("package %s;\n", f.pkg)
+	}
+	imports := slices.Clone(sorted(p, f.imports, func(a, b importedFile) int { return cmp.Compare(a.path, b.path) }))
+	slices.SortStableFunc(imports, func(a, b importedFile) int { return cmp.Compare(a.modifier, b.modifier) })
+	if normalize {
+		imports = slices.Compact(imports)
+	}
+	section(p, 0, imports, func(i importedFile) {
+		p.printf("%s \"%s\";\n", strings.TrimSpace("import "+i.modifier), escape(i.path))
+	})
+	section(p, 0, p.sortOptions(f.options), p.optionStatement)
+	p.types(0, &f.declarations)
+	section(p, 0, f.extends, p.extend)
+	section(p, 0, f.services, p.service)
+	return p.String()
+}
+
+// types prints the messages and then the enums, in one section. Their order is never changed, because a record
+// names its message by position.
+func (p *printer) types(indent int, d *declarations) {
+	var printers []func()
+	for _, m := range d.messages {
+		printers = append(printers, func() {
+			p.printf("message %s", m.name)
+			p.messageBody(m)
+		})
+	}
+	for _, e := range d.enums {
+		printers = append(printers, func() { p.enum(e) })
+	}
+	section(p, indent, printers, func(printType func()) { printType() })
+}
+
+func (p *printer) messageBody(m *message) {
+	p.printf(" {")
+	p.rangeLists("reserved", m.reserved, maxFieldNumber)
+	section(p, 1, p.sortOptions(m.options), p.optionStatement)
+	var plain, groups []*field
+	for _, f := range p.sortFields(m.fields) {
+		switch {
+		case f.oneof != nil:
+		case f.group != nil:
+			groups = append(groups, f)
+		default:
+			plain = append(plain, f)
+		}
+	}
+	section(p, 1, plain, p.field)
+	lowest := map[*oneof]int32{}
+	for _, f := range m.fields {
+		lowest[f.oneof] = min(cmp.Or(lowest[f.oneof], f.number), f.number)
+	}
+	section(p, 1, sorted(p, m.oneofs, func(a, b *oneof) int { return cmp.Compare(lowest[a], lowest[b]) }), func(o *oneof) {
+		p.printf("oneof %s {", o.name)
+		section(p, 1, p.sortOptions(o.options), p.optionStatement)
+		section(p, 1, p.sortFields(o.fields), p.field)
+		p.printf("}\n")
+	})
+	section(p, 1, groups, p.field)
+	p.rangeLists("extensions", m.extensions, maxFieldNumber)
+	section(p, 1, m.extends, p.extend)
+	p.types(1, &m.declarations)
+	p.printf("}\n")
+}
+
+func (p *printer) sortFields(fields []*field) []*field {
+	return sorted(p, fields, func(a, b *field) int { return cmp.Compare(a.number, b.number) })
+}
+
+func (p *printer) typeName(f *field) string {
+	switch {
+	case p.normalize && f.message != nil:
+		return "." + f.message.fullName
+	case p.normalize && f.enum != nil:
+		return "." + f.enum.fullName
+	}
+	return f.typeName
+}
+
+func (p *printer) field(f *field) {
+	if f.label != "" {
+		p.printf("%s ", f.label)
+	}
+	switch {
+	case f.group != nil:
+		p.printf("group %s", f.group.name)
+	case f.keyType != "":
+		p.printf("map<%s, %s> %s", f.keyType, p.typeName(f.message.fields[1]), f.name)
+	default:
+		p.printf("%s %s", p.typeName(f), f.name)
+	}
+	p.printf(" = %d", f.number)
+	// These two are not options in a descriptor. They come last.
+	rank := func(o option) int { return slices.Index([]string{"default", "json_name"}, o.name) }
+	p.optionList(slices.SortedStableFunc(slices.Values(f.options), func(a, b option) int { return rank(a) - rank(b) }))
+	if f.group != nil {
+		p.messageBody(f.group)
+	} else {
+		p.printf(";\n")
+	}
+}
+
+func (p *printer) rangeLists(keyword string, lists []rangeList, highest int32) {
+	if p.normalize { // One range in each statement, and names last.
+		var single []rangeList
+		for _, list := range lists {
+			if len(list.options) > 0 {
+				single = append(single, list)
+				continue
+			}
+			for i := range list.ranges {
+				single = append(single, rangeList{ranges: list.ranges[i : i+1]})
+			}
+		}
+		lists = sorted(p, single, func(a, b rangeList) int {
+			return cmp.Or(cmp.Compare(a.ranges[0].name, b.ranges[0].name), cmp.Compare(a.ranges[0].first, b.ranges[0].first))
+		})
+	}
+	section(p, 1, lists, func(list rangeList) {
+		separator := keyword + " "
+		for _, r := range list.ranges {
+			switch {
+			case r.isName:
+				p.printf("%s\"%s\"", separator, escape(r.name))
+			case r.first == r.last:
+				p.printf("%s%d", separator, r.first)
+			case r.last == highest:
+				p.printf("%s%d to max", separator, r.first)
+			default:
+				p.printf("%s%d to %d", separator, r.first, r.last)
+			}
+			separator = ", "
+		}
+		p.optionList(list.options)
+		p.printf(";\n")
+	})
+}
+
+func (p *printer) enum(e *enum) {
+	p.printf("enum %s {", e.name)
+	p.rangeLists("reserved", e.reserved, math.MaxInt32)
+	if p.inLine && len(e.options)+len(e.values) > 0 {
+		p.printf("\n")
+	}
+	p.indent++
+	for _, o := range p.sortOptions(e.options) {
+		p.optionStatement(o)
+	}
+	for _, v := range sorted(p, e.values, func(a, b *enumValue) int { return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.name, b.name)) }) {
+		p.printf("%s = %d", v.name, v.number)
+		p.optionList(v.options)
+		p.printf(";\n")
+	}
+	p.indent--
+	p.printf("}\n")
+}
+
+func (p *printer) use(u typeUse) string {
+	name := u.name
+	if p.normalize && u.message != nil {
+		name = "." + u.message.fullName
+	}
+	if u.isStream {
+		return "stream " + name
+	}
+	return name
+}
+
+func (p *printer) extend(e *extend) {
+	p.printf("extend %s {", p.use(e.target))
+	section(p, 1, p.sortFields(e.fields), p.field)
+	p.printf("}\n")
+}
+
+func (p *printer) service(s *service) {
+	p.printf("service %s {", s.name)
+	section(p, 1, p.sortOptions(s.options), p.optionStatement)
+	section(p, 1, s.methods, func(m *method) {
+		p.printf("rpc %s (%s) returns (%s)", m.name, p.use(m.input), p.use(m.output))
+		if len(m.options) > 0 {
+			p.printf(" {")
+			section(p, 1, p.sortOptions(m.options), p.optionStatement)
+			p.printf("}")
+		}
+		p.printf(";\n")
+	})
+	p.printf("}\n")
+}
+
+func (p *printer) sortOptions(options []option) []option {
+	return sorted(p, options, func(a, b option) int {
+		return cmp.Compare(strings.TrimPrefix(a.name, "("), strings.TrimPrefix(b.name, "("))
+	})
+}
+
+func (p *printer) optionStatement(o option) {
+	p.printf("option ")
+	p.option(o)
+	p.printf(";\n")
+}
+
+func (p *printer) option(o option) {
+	p.printf("%s = ", o.name)
+	p.value(o.value)
+}
+
+func (p *printer) optionList(options []option) {
+	if len(options) == 0 {
+		return
+	}
+	p.printf(" [")
+	if len(options) == 1 {
+		p.option(options[0])
+	} else {
+		lines(p, p.sortOptions(options), p.option)
+	}
+	p.printf("]")
+}
+
+// lines prints each item on an indented line, with commas between them.
+func lines[T any](p *printer, items []T, printItem func(T)) {
+	p.printf("\n")
+	p.indent++
+	for i, item := range items {
+		if printItem(item); i < len(items)-1 {
+			p.printf(",")
+		}
+		p.printf("\n")
+	}
+	p.indent--
+}
+
+func (p *printer) value(v *jsontree.Value) {
+	switch v.Kind() {
+	case jsontree.String:
+		p.printf("\"%s\"", escape(v.Text))
+	case jsontree.Array:
+		p.printf("[")
+		lines(p, v.Items, p.value)
+		p.printf("]")
+	case jsontree.Object:
+		p.printf("{")
+		lines(p, sorted(p, v.Keys, strings.Compare), func(key string) {
+			p.printf("%s: ", key)
+			p.value(v.Get(key))
+		})
+		p.printf("}")
+	default:
+		p.printf("%s", v.Text)
+	}
+}
