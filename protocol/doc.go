@@ -7,7 +7,7 @@
 //   - wire: the flexible encoding of the records in Kafka's internal logs.
 //   - metadata: the records of the cluster metadata log.
 //   - grouprecord: shows the records of __consumer_offsets as JSON.
-//   - traffic: the field with which the web console asks a broker for its throughput.
+//   - tagged: the fields that Moldau adds to Kafka's messages.
 //   - config: the settings of topics, brokers and groups.
 //   - scram: the credentials of SCRAM users, as the metadata log stores them.
 //   - pattern: compiles the regular expressions in requests.

@@ -19,7 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/backupstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
 
 // cluster is a set of nodes with a backup, on a network and disks of their own. Use it in a synctest bubble.

@@ -21,7 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/nodestate"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
 func inBubble(t *testing.T, test func(*testing.T, *objectstore.Mem)) {

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/logreport"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // alterPartitionReassignments handles AlterPartitionReassignments. It starts a reassignment of replicas, or

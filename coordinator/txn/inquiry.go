@@ -154,6 +154,6 @@ type BrokerInquiry struct {
 
 // InquiryField and AnswersField are the tagged fields of ListTransactions that carry a BrokerInquiry and its answer.
 const (
-	InquiryField tagged.Field[BrokerInquiry] = 0x4d54
-	AnswersField tagged.Field[[]ShardAnswer] = 0x4d54
+	InquiryField tagged.Field[BrokerInquiry] = tagged.TxnInquiry
+	AnswersField tagged.Field[[]ShardAnswer] = tagged.TxnInquiry
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/nodestate"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
 // This file judges a cluster. `moldau cluster`, may-stop, `moldau migrate status` and the console all show its findings.

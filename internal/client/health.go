@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/nodestate"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
 // Health is the state of a cluster's nodes and partitions.

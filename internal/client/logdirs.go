@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/dirstate"
-	"github.com/moldau-broker/moldau/protocol/scrubstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/dirstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // LogDir describes one log directory of a broker.

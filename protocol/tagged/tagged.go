@@ -1,5 +1,5 @@
-// Package tagged stores values as JSON in the tagged fields (KIP-482) that Moldau adds to Kafka's messages. Apache Kafka
-// ignores such fields.
+// Package tagged has the tagged fields (KIP-482) that Moldau adds to Kafka's messages. Apache Kafka ignores such
+// fields. numbers.go lists all of them, and the packages below this one encode those that several folders use.
 package tagged
 
 import (
@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Field is a tag whose value is a T. Choose it far above the tags that Kafka uses.
+// Field is a tag whose value is a T, stored as JSON. Its number is in numbers.go.
 type Field[T any] uint32
 
 // Put sets the field. The message must have a flexible version.
@@ -20,10 +20,17 @@ func (f Field[T]) Put(tags *kmsg.Tags, v T) {
 
 // Get returns the value of the field. ok is false if the field is missing or is no T.
 func (f Field[T]) Get(tags *kmsg.Tags) (v T, ok bool) {
-	tags.Each(func(t uint32, text []byte) {
-		if t == uint32(f) {
-			ok = json.Unmarshal(text, &v) == nil
+	text, ok := Find(tags, uint32(f))
+	ok = ok && json.Unmarshal(text, &v) == nil
+	return v, ok
+}
+
+// Find returns the bytes of a field. ok is false if the field is missing.
+func Find(tags *kmsg.Tags, number uint32) (value []byte, ok bool) {
+	tags.Each(func(n uint32, v []byte) {
+		if n == number {
+			value, ok = v, true
 		}
 	})
-	return v, ok
+	return value, ok
 }

@@ -18,10 +18,10 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol"
-	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/nodestate"
-	"github.com/moldau-broker/moldau/protocol/scrubstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
+	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // HandlerEnv holds the dependencies of the request handlers. The node fills it in once. It does not

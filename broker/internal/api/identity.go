@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // ControllerIdentity is the DescribeCluster answer of a controller that has not loaded any metadata
@@ -19,12 +20,12 @@ type ControllerIdentity formation.ClusterIDProbeResponse
 // directoryTag is the number of the tagged field that carries a node's directory id in a
 // DescribeCluster response. Kafka has no such field, because Kafka nodes cannot run before their
 // storage is formatted.
-const directoryTag = 10_000
+const directoryTag = tagged.NodeDirectory
 
 // hasLogTag is the number of a Moldau-specific tagged field in DescribeCluster responses. The field
 // says that the node's metadata log is not empty. A node needs it only while it cannot list the
 // controllers yet, because such a list also shows that the log has records.
-const hasLogTag = 10_001
+const hasLogTag = tagged.HasMetadataLog
 
 // envWithoutMetadata has all that the handlers of ApiVersions and SASL need.
 var envWithoutMetadata = &HandlerEnv{Buffers: new(protocol.BufferPool), Metadata: noMetadata{}}

@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
-	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
 
 // Config is what an Agent and a Leader need. All fields are required.

@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
-	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
 
 // UploadTimeout is how long a leader waits for the uploads of one request. On a slow link, the packs that have begun

@@ -9,7 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/nodestate"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
 // AskVoters returns the reports of the voters with the given ids, as far as they answer in time and have reports.

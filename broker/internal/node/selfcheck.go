@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/protocol/nodestate"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
 // selfCheck finds the work that fails on a running node, for readiness, metrics and `moldau cluster`. It reads only

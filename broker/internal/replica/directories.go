@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/logreport"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file places replicas in log directories, and keeps the metadata true about that (KIP-858).

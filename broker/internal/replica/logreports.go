@@ -9,7 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/logreport"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file describes the logs of partitions without a leader, so that the controller can elect the best one.

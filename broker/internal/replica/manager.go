@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/logreport"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // Options configure a Manager. Dirs and NodeID are required.

@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/scrubstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // ScrubOptions configure the periodic scrub.

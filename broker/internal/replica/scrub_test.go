@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/scrubstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // runFor runs the manager's periodic tasks for a while.

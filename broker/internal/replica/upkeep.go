@@ -8,7 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
-	"github.com/moldau-broker/moldau/protocol/scrubstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // refreshEvery is how often Run checks whether retention has advanced a log start offset. The check

@@ -10,7 +10,7 @@ import (
 	g "maragu.dev/gomponents"
 
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
-	"github.com/moldau-broker/moldau/protocol/traffic"
+	"github.com/moldau-broker/moldau/protocol/tagged/traffic"
 )
 
 // rateSample is the throughput of a broker between two of its samples, per second.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // recordTimestampsTag identifies a tagged field (KIP-482) with which Moldau brokers ask each other for
@@ -20,7 +21,7 @@ import (
 // In the request, the field is a list of queries: topic id, partition (int32) and offset (int64). In
 // the response, it holds the result of replica.Partition.BatchTimestampAtOffset (int64) for each query.
 const (
-	recordTimestampsTag = 0x4d4c // A high number avoids Kafka's own tags, which start at 0.
+	recordTimestampsTag = tagged.RecordTimestamps
 	queryBytes          = 16 + 4 + 8
 	answerBytes         = 8
 )
@@ -91,12 +92,8 @@ func setLagFromListOffsets(now time.Time, resp *kmsg.ListOffsetsResponse, positi
 	}
 }
 
-func findRecordTimestampsTag(tags *kmsg.Tags) (field []byte) {
-	tags.Each(func(tag uint32, value []byte) {
-		if tag == recordTimestampsTag {
-			field = value
-		}
-	})
+func findRecordTimestampsTag(tags *kmsg.Tags) []byte {
+	field, _ := tagged.Find(tags, recordTimestampsTag)
 	return field
 }
 

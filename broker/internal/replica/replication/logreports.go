@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/logreport"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // reportsPerRequest keeps a request below 2 MiB.

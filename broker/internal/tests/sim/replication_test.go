@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/logreport"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file is a simplified replacement for package replication and for the Fetch handler. Each

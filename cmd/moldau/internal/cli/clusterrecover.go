@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/logreport"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // reportWait is how long the command waits for the reports of brokers that run. They repeat them twice a second.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
-	"github.com/moldau-broker/moldau/protocol/scrubstate"
+	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // scrubPollEvery is the time between two questions to the brokers.

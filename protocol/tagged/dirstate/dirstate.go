@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-)
 
-// tag is far above the tags that Kafka uses.
-const tag = 0x4d44
+	"github.com/moldau-broker/moldau/protocol/tagged"
+)
 
 // State describes a log directory of a Moldau broker.
 type State struct {
@@ -24,7 +23,7 @@ type State struct {
 }
 
 // Ask makes the request ask for the state of each directory. It needs version 2 or later.
-func Ask(req *kmsg.DescribeLogDirsRequest) { req.UnknownTags.Set(tag, []byte{1}) }
+func Ask(req *kmsg.DescribeLogDirsRequest) { req.UnknownTags.Set(tagged.DirState, []byte{1}) }
 
 // IsAsked reports whether Ask was called on the request.
 func IsAsked(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTags) != nil }
@@ -37,7 +36,7 @@ func Put(dir *kmsg.DescribeLogDirsResponseDir, s State) {
 	}
 	value = binary.BigEndian.AppendUint64(value, uint64(s.ReserveBytes))
 	value = binary.BigEndian.AppendUint64(value, uint64(s.UntilFull))
-	dir.UnknownTags.Set(tag, append(value, s.Failure...))
+	dir.UnknownTags.Set(tagged.DirState, append(value, s.Failure...))
 }
 
 // Get returns the state of a directory. ok is false if the broker has sent none, as Apache Kafka does.
@@ -49,11 +48,7 @@ func Get(dir *kmsg.DescribeLogDirsResponseDir) (s State, ok bool) {
 	return State{v[0] == 1, int64(binary.BigEndian.Uint64(v[1:])), time.Duration(binary.BigEndian.Uint64(v[9:])), string(v[17:])}, true
 }
 
-func find(tags *kmsg.Tags) (value []byte) {
-	tags.Each(func(t uint32, v []byte) {
-		if t == tag {
-			value = v
-		}
-	})
+func find(tags *kmsg.Tags) []byte {
+	value, _ := tagged.Find(tags, tagged.DirState)
 	return value
 }

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	requestField tagged.Field[Request] = 0x4d48
-	reportsField tagged.Field[Reports] = 0x4d48
+	requestField tagged.Field[Request] = tagged.NodeState
+	reportsField tagged.Field[Reports] = tagged.NodeState
 )
 
 // Kind says which work of a node fails.

@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-)
 
-// tag is far above the tags that Kafka uses.
-const tag = 0x4d42
+	"github.com/moldau-broker/moldau/protocol/tagged"
+)
 
 // State is what a broker knows about the backup of its cluster.
 type State struct {
@@ -45,7 +44,7 @@ func (s State) String() string {
 // NewRequest returns a request for the state.
 func NewRequest() *kmsg.DescribeClusterRequest {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(tag, []byte{1})
+	req.UnknownTags.Set(tagged.Backup, []byte{1})
 	return req
 }
 
@@ -60,7 +59,7 @@ func Put(resp *kmsg.DescribeClusterResponse, s State) {
 	}
 	value = binary.BigEndian.AppendUint64(value, uint64(s.Age))
 	value = binary.BigEndian.AppendUint64(value, uint64(s.Interval))
-	resp.UnknownTags.Set(tag, append(value, s.Trouble...))
+	resp.UnknownTags.Set(tagged.Backup, append(value, s.Trouble...))
 }
 
 // Get returns the state in a response. ok is false if the broker has no backup, or does not tell.
@@ -73,16 +72,12 @@ func Get(resp *kmsg.DescribeClusterResponse) (s State, ok bool) {
 }
 
 // SetStep adds a step of a round, or its reply, to the tags of a WriteTxnMarkers request or response.
-func SetStep(tags *kmsg.Tags, step []byte) { tags.Set(tag, step) }
+func SetStep(tags *kmsg.Tags, step []byte) { tags.Set(tagged.Backup, step) }
 
 // Step returns what SetStep has added, or nil.
 func Step(tags *kmsg.Tags) []byte { return find(tags) }
 
-func find(tags *kmsg.Tags) (value []byte) {
-	tags.Each(func(t uint32, v []byte) {
-		if t == tag {
-			value = v
-		}
-	})
+func find(tags *kmsg.Tags) []byte {
+	value, _ := tagged.Find(tags, tagged.Backup)
 	return value
 }

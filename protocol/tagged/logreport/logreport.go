@@ -6,16 +6,16 @@ import "github.com/moldau-broker/moldau/protocol/tagged"
 
 const (
 	// Reports is a field of an AssignReplicasToDirs request. A broker describes its logs with it.
-	Reports tagged.Field[[]Report] = 0x4d4c
+	Reports tagged.Field[[]Report] = tagged.LogReport
 	// StepsAside is a field of a partition that an AssignReplicasToDirs request assigns to the lost directory. It says that the
 	// replica has not lost the end of its log. It has only a hole or a full disk.
-	StepsAside tagged.Field[bool] = 0x4d4c
+	StepsAside tagged.Field[bool] = tagged.LogReport
 	// AskOffline is a field of a ListPartitionReassignments request. It asks for Offline.
-	AskOffline tagged.Field[Question] = 0x4d4c
+	AskOffline tagged.Field[Question] = tagged.LogReport
 	// Offline is a field of the response. It lists at most MaxOffline partitions that have no leader.
-	Offline tagged.Field[[]OfflinePartition] = 0x4d4c
+	Offline tagged.Field[[]OfflinePartition] = tagged.LogReport
 	// Leader is a field of an unclean ElectLeaders request. It names the broker to elect.
-	Leader tagged.Field[int32] = 0x4d4c
+	Leader tagged.Field[int32] = tagged.LogReport
 )
 
 // MaxEpochs bounds Log.Epochs, and MaxOffline the field Offline.

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	requestField tagged.Field[Request] = 0x4d53
-	statusField  tagged.Field[Status]  = 0x4d53
+	requestField tagged.Field[Request] = tagged.Scrub
+	statusField  tagged.Field[Status]  = tagged.Scrub
 )
 
 // Request asks for the Status of each directory.

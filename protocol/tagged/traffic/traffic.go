@@ -11,12 +11,11 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
-const (
-	tag         = 0x4d54 // A high number avoids Kafka's own tags, which start at 0.
-	sampleBytes = 4 * 8
-)
+const sampleBytes = 4 * 8
 
 // Sample is a reading of a broker's counters, which count from its start. Replication is not counted.
 type Sample struct {
@@ -27,13 +26,13 @@ type Sample struct {
 // NewRequest returns a request for the samples of the broker that gets it.
 func NewRequest() *kmsg.DescribeClusterRequest {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(tag, nil)
+	req.UnknownTags.Set(tagged.Traffic, nil)
 	return req
 }
 
 // IsRequested reports whether a request asks for samples.
 func IsRequested(req *kmsg.DescribeClusterRequest) bool {
-	_, ok := findField(&req.UnknownTags)
+	_, ok := tagged.Find(&req.UnknownTags, tagged.Traffic)
 	return ok
 }
 
@@ -45,12 +44,12 @@ func SetSamples(resp *kmsg.DescribeClusterResponse, samples []Sample) {
 			field = binary.BigEndian.AppendUint64(field, uint64(n))
 		}
 	}
-	resp.UnknownTags.Set(tag, field)
+	resp.UnknownTags.Set(tagged.Traffic, field)
 }
 
 // Samples returns the samples of a response, oldest first. ok is false if the broker did not answer the question.
 func Samples(resp *kmsg.DescribeClusterResponse) (samples []Sample, ok bool) {
-	field, ok := findField(&resp.UnknownTags)
+	field, ok := tagged.Find(&resp.UnknownTags, tagged.Traffic)
 	if !ok || len(field)%sampleBytes != 0 {
 		return nil, false
 	}
@@ -59,13 +58,4 @@ func Samples(resp *kmsg.DescribeClusterResponse) (samples []Sample, ok bool) {
 		samples = append(samples, Sample{time.UnixMilli(at(0)), at(1), at(2), at(3)})
 	}
 	return samples, true
-}
-
-func findField(tags *kmsg.Tags) (field []byte, ok bool) {
-	tags.Each(func(number uint32, value []byte) {
-		if number == tag {
-			field, ok = value, true
-		}
-	})
-	return field, ok
 }

@@ -1,0 +1,16 @@
+package tagged
+
+// The numbers of all our tagged fields. They are far above Kafka's own, which begin at 0. Two fields may have the same
+// number only if no message has both. A number never changes, because nodes of different releases talk to each other.
+const (
+	Backup           = 0x4d42 // DescribeCluster and WriteTxnMarkers; package backupstate.
+	NodeState        = 0x4d48 // DescribeCluster; package nodestate.
+	Traffic          = 0x4d54 // DescribeCluster; package traffic.
+	NodeDirectory    = 10_000 // DescribeCluster; a node tells the id of its directory while a cluster forms.
+	HasMetadataLog   = 10_001 // DescribeCluster; a node tells that its metadata log is not empty.
+	DirState         = 0x4d44 // DescribeLogDirs; package dirstate.
+	Scrub            = 0x4d53 // DescribeLogDirs; package scrubstate.
+	LogReport        = 0x4d4c // AssignReplicasToDirs, ListPartitionReassignments and ElectLeaders; package logreport.
+	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
+	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
+)
