@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -186,7 +187,7 @@ func TestCompactModel(t *testing.T) {
 		})
 		closeStore(t, s)
 		if l.onDisk.Load() {
-			if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
+			if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 				rt.Fatal(err)
 			}
 		}
@@ -317,7 +318,7 @@ func checkCompactedLogAfterCrash(t *testing.T, where string, disk *vfs.MemFS, cf
 		t.Fatalf("%s: after another round %v, want %v", where, got, want)
 	}
 	closeStore(t, s)
-	if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
+	if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 		t.Fatalf("%s: %v", where, err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -134,7 +135,7 @@ func TestCompact(t *testing.T) {
 		t.Error("compacted again without a reason")
 	}
 	closeStore(t, s)
-	if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
+	if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 		t.Error(err)
 	}
 	offsets, err := checkpoint.ReadOffsets(disk, dataDir+"/"+checkpoint.Cleaned)
@@ -318,7 +319,7 @@ func TestTruncateIntoGap(t *testing.T) {
 		s, l = openLog(t, disk, compacted)
 	}
 	closeStore(t, s)
-	if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
+	if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 		t.Error(err)
 	}
 }

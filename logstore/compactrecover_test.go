@@ -6,6 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -105,7 +106,7 @@ func TestSettleCompletesCompaction(t *testing.T) {
 	}
 	readToEnd(t, l, 0, 100)
 	closeStore(t, s)
-	if err := VerifyPartitionDir(disk, dir, true); err != nil {
+	if err := logstoretest.VerifyPartitionDir(disk, dir, true); err != nil {
 		t.Error(err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -218,7 +219,7 @@ func (c *crashTester) checkPowerCuts() {
 		c.checkRecoveredLog(where, s)
 		closeStore(c.t, s)
 		if l, ok := s.Log("t", 0); ok && l.onDisk.Load() {
-			if err := VerifyPartitionDir(after, l.Dir(), false); err != nil {
+			if err := logstoretest.VerifyPartitionDir(after, l.Dir(), false); err != nil {
 				c.t.Fatalf("%s: %v", where, err)
 			}
 		}

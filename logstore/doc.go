@@ -112,7 +112,7 @@
 //
 // log.go defines Log and its state. append.go and read.go contain the write path and the read path.
 // apply.go changes the list of segments, and applyfiles.go their files.
-// load.go opens a log, and store.go opens a data directory. verify.go checks the files of a log
+// load.go opens a log, and store.go opens a data directory. Package logstoretest checks the files of a log
 // independently, for tests.
 //
 // The broker implements replication and decides how far clients may read. Package protocol/batch

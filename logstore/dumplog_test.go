@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
@@ -134,7 +135,7 @@ func writeMixedLog(t *testing.T, dir string) {
 		}
 	}
 	closeStore(t, s)
-	if err := VerifyPartitionDir(s.fs, l.Dir(), true); err != nil {
+	if err := logstoretest.VerifyPartitionDir(s.fs, l.Dir(), true); err != nil {
 		t.Error(err)
 	}
 }
@@ -154,7 +155,7 @@ func writeCompactedLog(t *testing.T, dir string) {
 		compactNow(s)
 	}
 	closeStore(t, s)
-	if err := VerifyPartitionDir(s.fs, l.Dir(), false); err != nil {
+	if err := logstoretest.VerifyPartitionDir(s.fs, l.Dir(), false); err != nil {
 		t.Error(err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -34,7 +35,7 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("append after the disk was full at %d", a.Base)
 	}
 	closeStore(t, s)
-	if err := VerifyPartitionDir(disk, l.Dir(), true); err != nil {
+	if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), true); err != nil {
 		t.Error(err)
 	}
 }
@@ -140,7 +141,7 @@ func TestFailedRoll(t *testing.T) {
 				t.Errorf("appended at %d, %d segments", a.Base, l.SegmentCount())
 			}
 			closeStore(t, s)
-			if err := VerifyPartitionDir(disk, l.Dir(), true); err != nil {
+			if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), true); err != nil {
 				t.Error(err)
 			}
 		})

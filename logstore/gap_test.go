@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -127,7 +128,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 						t.Error(err)
 					}
 					closeStore(t, s)
-					if err := VerifyPartitionDir(s.fs, l.Dir(), false); err != nil {
+					if err := logstoretest.VerifyPartitionDir(s.fs, l.Dir(), false); err != nil {
 						t.Error(err)
 					}
 				})
@@ -223,7 +224,7 @@ func TestHoleBeforeDamage(t *testing.T) {
 			s, l = openLog(t, disk, cfg)
 			compareBatches(t, l, all[:1])
 			closeStore(t, s)
-			if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
+			if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 				t.Error(err)
 			}
 		})
@@ -265,7 +266,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		next := mustReplicate(t, l, leaderBatch(farOffset, 1, "far"))
 		compareBatches(t, l, []batch.Batch{near, next})
 		closeStore(t, s)
-		if err := VerifyPartitionDir(after, l.Dir(), false); err != nil {
+		if err := logstoretest.VerifyPartitionDir(after, l.Dir(), false); err != nil {
 			t.Error(err)
 		}
 	}
@@ -296,7 +297,7 @@ func TestSpreadAppend(t *testing.T) {
 		}
 		compareBatches(t, l, append(want, leaderBatch(end, 1, "a"), leaderBatch(end+maxRelative-2, 1, "b")))
 		closeStore(t, s)
-		if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
+		if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 			t.Error(err)
 		}
 	}

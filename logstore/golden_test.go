@@ -19,6 +19,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -137,7 +139,7 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 			// The content must be the same after a clean shutdown and restart.
 			closeStore(t, s)
 			for name := range want {
-				if err := VerifyPartitionDir(m, filepath.Join(dataDir, name), false); err != nil {
+				if err := logstoretest.VerifyPartitionDir(m, filepath.Join(dataDir, name), false); err != nil {
 					t.Errorf("verify after close: %v", err)
 				}
 			}
@@ -299,17 +301,26 @@ func readAsGoldenBatches(t *testing.T, l *Log) []goldenBatch {
 // compareIndexes compares every entry of the offset and time indexes with Kafka's entries.
 func compareIndexes(t *testing.T, fsys vfs.FS, l *Log, want goldenLog) {
 	t.Helper()
-	v := &partitionDirVerifier{fs: fsys, dir: l.Dir()}
+	forEachEntry := func(base int64, suffix string, size int, visit func(entry []byte)) error {
+		data, err := vfs.ReadFile(fsys, filepath.Join(l.Dir(), logfiles.FileName(base, suffix)))
+		for ; len(data) >= size; data = data[size:] {
+			visit(data[:size])
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	}
 	for _, s := range want.Segments {
 		if l.name() == "__cluster_metadata-0" && len(s.TimeIndex) == 0 {
 			continue // Kafka 4.4 leaves these indexes preallocated, so the test data does not have them.
 		}
 		got := goldenSegment{Index: [][2]int64{}, TimeIndex: [][2]int64{}}
 		err := errors.Join(
-			v.forEachIndexEntry(s.Base, ".index", 8, func(_ string, e []byte) {
+			forEachEntry(s.Base, ".index", 8, func(e []byte) {
 				got.Index = append(got.Index, [2]int64{s.Base + int64(binary.BigEndian.Uint32(e)), int64(binary.BigEndian.Uint32(e[4:]))})
 			}),
-			v.forEachIndexEntry(s.Base, ".timeindex", 12, func(_ string, e []byte) {
+			forEachEntry(s.Base, ".timeindex", 12, func(e []byte) {
 				got.TimeIndex = append(got.TimeIndex, [2]int64{int64(binary.BigEndian.Uint64(e)), s.Base + int64(binary.BigEndian.Uint32(e[8:]))})
 			}))
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -45,7 +46,7 @@ func TestManifestTellsTheSame(t *testing.T) {
 		got := [6]any{l.StartOffset(), [3]logPosition{l.state.Load().stable, l.state.Load().hw, l.state.Load().end}, l.mu.epochs, l.ProducerStates(), list, readToEnd(t, l, l.StartOffset(), 1000)}
 		mustAppend(t, l, plainBatch(1, t0, "after"))
 		closeStore(t, s)
-		if err := VerifyPartitionDir(fs, l.Dir(), true); err != nil {
+		if err := logstoretest.VerifyPartitionDir(fs, l.Dir(), true); err != nil {
 			t.Error(err)
 		}
 		return got
@@ -120,7 +121,7 @@ func TestEpochWithoutBatchComesBack(t *testing.T) {
 	}
 	appendAt(1)
 	closeStore(t, s)
-	if err := VerifyPartitionDir(fs, l.Dir(), true); err != nil {
+	if err := logstoretest.VerifyPartitionDir(fs, l.Dir(), true); err != nil {
 		t.Error(err)
 	}
 }

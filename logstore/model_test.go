@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -46,7 +47,7 @@ func TestLogIsTheModel(t *testing.T) {
 			rt.Fatal(err)
 		}
 		if m.log.onDisk.Load() {
-			if err := VerifyPartitionDir(m.disk, m.log.Dir(), false); err != nil {
+			if err := logstoretest.VerifyPartitionDir(m.disk, m.log.Dir(), false); err != nil {
 				rt.Fatal(err)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -130,7 +131,7 @@ func TestOldFormatsAreServed(t *testing.T) {
 				t.Errorf("the follower ends at %v, the leader at %v: %v", follower.state.Load().end, l.state.Load().end, err)
 			}
 			closeStore(t, s)
-			if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
+			if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 				t.Error(err)
 			}
 		})

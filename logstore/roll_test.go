@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -113,7 +114,7 @@ func (c rollCase) reopenAndCheck(t *testing.T, disk *vfs.MemFS, cfg Config, want
 	}
 	compareBatches(t, l, append(slices.Clip(want), next))
 	closeStore(t, s)
-	if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
+	if err := logstoretest.VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 		t.Fatal(err)
 	}
 }

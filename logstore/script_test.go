@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -71,7 +72,7 @@ func runScript(t *testing.T, text string) string {
 	}
 	s.run([]string{"close"})
 	if s.log.onDisk.Load() {
-		if err := VerifyPartitionDir(s.disk, filepath.Join(dataDir, "t-0"), true); err != nil {
+		if err := logstoretest.VerifyPartitionDir(s.disk, filepath.Join(dataDir, "t-0"), true); err != nil {
 			t.Errorf("the directory that is left: %v", err)
 		}
 	}

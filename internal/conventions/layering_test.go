@@ -96,6 +96,11 @@ var forbiddenImports = []struct {
 		"the parts of the log store do not know the whole",
 	},
 	{
+		[]string{"broker", "cmd", "internal", "logstore"},
+		[]string{"logstore/logstoretest"},
+		"only tests use it",
+	},
+	{
 		[]string{"bench"},
 		[]string{"broker/brokertest"},
 		"benchmarks run against any broker: only tests start a broker of this repository",

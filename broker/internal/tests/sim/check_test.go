@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -446,7 +447,7 @@ func (w *simulation) checkDisks() {
 			if k := slices.Index(parts[:], log.Topic()); k >= 0 && len(w.history.parts[k].gaps) > 0 {
 				continue // The check reports the records that are given up.
 			}
-			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), !w.runsCleaner() || !log.MayBeCompacted()); err != nil {
+			if err := logstoretest.VerifyPartitionDir(n.disk, log.Dir(), !w.runsCleaner() || !log.MayBeCompacted()); err != nil {
 				failInvariant("sound files", "node %d: %v", n.id, err)
 			}
 		}

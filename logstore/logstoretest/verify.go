@@ -1,4 +1,5 @@
-package logstore
+// Package logstoretest checks the files that package logstore has written. Only tests use it.
+package logstoretest
 
 import (
 	"encoding/binary"
@@ -6,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"path/filepath"
 	"slices"
 
@@ -139,7 +141,7 @@ func (v *partitionDirVerifier) verifyBatch(path string, pos int64, b batch.Batch
 	if b.BaseOffset() < v.next || v.dense && b.BaseOffset() != v.next {
 		v.addError(path, "at %d: offset %d follows %d", pos, b.BaseOffset(), v.next-1)
 	}
-	if b.LastOffset()-base > maxRelative {
+	if b.LastOffset()-base > math.MaxInt32 {
 		v.addError(path, "at %d: offset %d is too far from the base", pos, b.LastOffset())
 	}
 	if e := b.LeaderEpoch(); e >= 0 && len(v.epochs) > 0 && v.epochs[0].Start <= b.BaseOffset() && v.epochs.EpochForOffset(b.BaseOffset()) != e {
