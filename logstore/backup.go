@@ -4,7 +4,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -15,7 +14,7 @@ func (l *Log) StoredBatches(from, to int64) iter.Seq2[batch.Batch, error] {
 }
 
 // LocalEpochs returns the leader epochs of the records on this disk, each with its first offset.
-func (l *Log) LocalEpochs() []checkpoint.EpochEntry {
+func (l *Log) LocalEpochs() []EpochEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.mu.epochs)

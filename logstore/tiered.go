@@ -13,7 +13,6 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
 // A tiered log has two start offsets. StartOffset is the first offset on this disk, and all other files of this package
@@ -102,18 +101,21 @@ func (l *Log) resetTiered(start int64) {
 }
 
 // AdoptLedger takes what the replica may have lost from a confirmed ledger: the leader epochs of the records in the
-// bucket, and the certainty about the log start offset. The caller must raise that offset to the ledger's.
-func (l *Log) AdoptLedger(from *ledger.Ledger) {
+// bucket, and the certainty about the log start offset. The caller must raise that offset to the ledger's start.
+func (l *Log) AdoptLedger(start int64, epochs []EpochEntry) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	l.changeTiered(func(t *tieredState) {
-		if t.isGuess || len(t.epochs) == 0 && from.Start < l.StartOffset() {
-			t.start, t.isGuess, t.epochs = max(t.start, min(from.Start, l.StartOffset())), false, toEpochList(from.Epochs)
+		if t.isGuess || len(t.epochs) == 0 && start < l.StartOffset() {
+			t.start, t.isGuess, t.epochs = max(t.start, min(start, l.StartOffset())), false, toEpochList(epochs)
 		}
 	})
 }
 
-func toEpochList(epochs []ledger.Epoch) (list checkpoint.LeaderEpochList) {
+// EpochEntry is a leader epoch and the offset of its first record.
+type EpochEntry = checkpoint.EpochEntry
+
+func toEpochList(epochs []EpochEntry) (list checkpoint.LeaderEpochList) {
 	for _, e := range epochs {
 		list.Assign(e.Epoch, e.Start)
 	}
@@ -238,13 +240,10 @@ func (l *Log) joinEpochsLocked(t *tieredState, from int64) checkpoint.LeaderEpoc
 }
 
 // Epochs returns the leader epochs from the log start offset on, as far as the replica knows them.
-func (l *Log) Epochs() (epochs []ledger.Epoch) {
+func (l *Log) Epochs() []EpochEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, e := range l.allEpochsLocked() {
-		epochs = append(epochs, ledger.Epoch(e))
-	}
-	return epochs
+	return append([]EpochEntry(nil), l.allEpochsLocked()...)
 }
 
 // applyLocalRetention removes segments that the bucket has. It also rolls the active segment if that is due to leave
@@ -435,7 +434,7 @@ func (l *Log) ProducerSnapshotAt(offset int64) ([]byte, error) {
 // ContinueFromBucket removes all records of a tiered log. The log is then empty at the offset end, and the bucket has
 // the records from start to end. epochs are their leader epochs, and producers is the snapshot at end. After a crash,
 // the log has either all of this, or an end that is not higher than before.
-func (l *Log) ContinueFromBucket(start, end int64, epochs []ledger.Epoch, producers []byte) error {
+func (l *Log) ContinueFromBucket(start, end int64, epochs []EpochEntry, producers []byte) error {
 	entries, err := producer.DecodeSnapshot(producers)
 	if err != nil {
 		return err

@@ -10,7 +10,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -110,7 +109,7 @@ func TestContinueFromBucketIsWholeAfterACrash(t *testing.T) {
 	disk := vfs.NewMemFS()
 	faults := vfs.NewFaultFS(disk)
 	_, l := newTieredLog(t, faults)
-	epochs := []ledger.Epoch{{Epoch: 0, Start: 1}, {Epoch: 1, Start: 3}, {Epoch: 2, Start: 6}, {Epoch: 5, Start: 90}}
+	epochs := []EpochEntry{{Epoch: 0, Start: 1}, {Epoch: 1, Start: 3}, {Epoch: 2, Start: 6}, {Epoch: 5, Start: 90}}
 	producers := []producer.SnapshotEntry{{ProducerID: 7, LastSequence: 4, LastOffset: 80, TimestampMs: time.Now().UnixMilli(), TxnFirst: 70}}
 	crashed := crashAtEachChange(disk, faults, func() {
 		if err := l.ContinueFromBucket(1, 100, epochs, producer.EncodeSnapshot(producers)); err != nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -22,7 +21,7 @@ type KafkaTieredLog struct {
 	// Start is the log start offset, and LocalStart the base offset of the first segment.
 	Start, LocalStart int64
 	// Epochs are the leader epochs that begin below LocalStart.
-	Epochs []ledger.Epoch
+	Epochs []EpochEntry
 
 	fs  vfs.FS
 	dir string
@@ -49,7 +48,7 @@ func (r *DirReader) KafkaTieredLog(d FoundDir, start int64) (KafkaTieredLog, err
 	epochs, _ := checkpoint.ReadLeaderEpochs(r.fs, filepath.Join(k.dir, checkpoint.LeaderEpochs)) // The ledger has them, too.
 	for _, e := range epochs {
 		if e.Start < k.LocalStart {
-			k.Epochs = append(k.Epochs, ledger.Epoch(e))
+			k.Epochs = append(k.Epochs, e)
 		}
 	}
 	return k, err

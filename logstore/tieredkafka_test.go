@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -53,7 +52,7 @@ func TestPausedLogKeepsTheFilesOfKafka(t *testing.T) {
 		closeStore(t, s)
 	})
 	for i, after := range crashed {
-		if k := read(after); k.Start != 2 || k.LocalStart != 6 || !slices.Equal(k.Epochs, []ledger.Epoch{{Epoch: 0, Start: 2}, {Epoch: 1, Start: 3}}) {
+		if k := read(after); k.Start != 2 || k.LocalStart != 6 || !slices.Equal(k.Epochs, []EpochEntry{{Epoch: 0, Start: 2}, {Epoch: 1, Start: 3}}) {
 			t.Fatalf("crash %d: Apache Kafka would find the log start %d, the local start %d and the epochs %v", i, k.Start, k.LocalStart, k.Epochs)
 		}
 		s, l := openLog(t, after, []Config{paused, tieredConfig}[i%2])

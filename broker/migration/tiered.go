@@ -7,6 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -71,7 +72,10 @@ func (r *Report) checkImported(ctx context.Context, fsys vfs.FS, url, clusterID 
 func (r *Report) checkTieredReplicas(ctx context.Context, d *datadir.Dir) {
 	var partitions []*TieredPartition
 	for _, t := range d.Survey.Tiered {
-		p := &TieredPartition{Topic: t.Topic, TopicID: t.TopicID, Partition: t.Partition, Start: t.Start, Needed: t.LocalStart, epochs: t.Epochs}
+		p := &TieredPartition{
+			Topic: t.Topic, TopicID: t.TopicID, Partition: t.Partition, Start: t.Start, Needed: t.LocalStart,
+			epochs: remote.EpochsForLedger(t.Epochs),
+		}
 		switch {
 		case t.Err != nil:
 			r.Add(Stops, KindDirectory, "partition "+p.String(), t.Err.Error(), "")

@@ -193,7 +193,7 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 		}
 	}
 	// No transaction is open in the tiered records, and old producers are fenced or begin a new sequence.
-	return log.ContinueFromBucket(t.start, p.Start, t.ledger.Epochs, producer.EncodeSnapshot(nil))
+	return log.ContinueFromBucket(t.start, p.Start, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(nil))
 }
 
 // claim stops the old cluster's uploads and deletions of a tiered partition.

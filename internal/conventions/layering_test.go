@@ -265,6 +265,9 @@ func checkForbiddenImport(f goFile, imported string) []string {
 		return nil
 	}
 	var found []string
+	if path.Dir(f.path) == "logstore" && isWithin(to, "logstore/remote", "logstore/objectstore") {
+		found = append(found, "a log knows nothing of the bucket; package remote imports it")
+	}
 	for _, w := range forbiddenImports {
 		from := path.Dir(f.path)
 		if isWithin(from, w.from...) && slices.ContainsFunc(w.to, func(t string) bool {
@@ -505,6 +508,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"control imports shards":            {"broker/internal/control/x.go", module + "/broker/internal/shards", "downwards"},
 		"a service reaches inside":          {"internal/service/console/x.go", module + "/broker/internal/node", "is a Kafka client"},
 		"a part imports the whole":          {"logstore/internal/segment/x.go", module + "/logstore", "do not know the whole"},
+		"the log store imports the bucket":  {"logstore/x.go", module + "/logstore/remote/ledger", "nothing of the bucket"},
 		"a part imports another part":       {"logstore/internal/segment/x.go", module + "/logstore/vfs", ""},
 		"the whole imports a part":          {"logstore/x.go", module + "/logstore/internal/segment", ""},
 		"a part's test may build the whole": {"logstore/producer/x_test.go", module + "/logstore", ""},

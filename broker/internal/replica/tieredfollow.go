@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
@@ -136,7 +137,7 @@ func (p *Partition) continueFromBucket(now time.Time, q TieredQuestion, start *b
 // resetToBucketStartLocked performs the truncation state.ToBucket.
 func (p *Partition) resetToBucketStartLocked() error {
 	s, was := p.owner.bucketStart, p.LogEndOffset()
-	if err := p.log.ContinueFromBucket(max(s.logStart, p.LogStartOffset()), s.end, s.epochs, s.producers); err != nil {
+	if err := p.log.ContinueFromBucket(max(s.logStart, p.LogStartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers); err != nil {
 		return fmt.Errorf("begin at offset %d, after the records in the bucket: %w", s.end, err)
 	}
 	p.logger.LogAttrs(context.Background(), slog.LevelInfo, "replica skipped the records that are in the bucket",

@@ -183,7 +183,7 @@ func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 	f := ledger.Facts{
 		// During an import, an empty bucket is no reason to raise the log start. Apache Kafka would delete its remote records.
 		StartIsGuess: p.log.IsTieredStartGuess() && !p.opt.Tiering.opt.Importing(),
-		End:          p.LogEndOffset(), Epochs: p.log.Epochs(), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
+		End:          p.LogEndOffset(), Epochs: remote.EpochsForLedger(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
 		DeleteDelayMs: max(c.FileDeleteDelay, p.opt.Tiering.opt.MinDeleteDelay()).Milliseconds(),
 		Purge:         !c.Tiered && c.DeleteTiered,
 	}
@@ -231,7 +231,7 @@ func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 	if l == nil || l == lead.known && end == p.log.UploadedEnd() {
 		return
 	}
-	p.log.AdoptLedger(l)
+	p.log.AdoptLedger(l.Start, remote.EpochsForLog(l.Epochs))
 	p.setUploadedEnd(lead.epoch, end)
 	b.reader.SetLedger(l)
 	if lead.known == nil {
