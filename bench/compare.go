@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // brokerComparison holds the flags of `moldau-bench compare`.
@@ -366,7 +368,7 @@ func (c brokerComparison) warmUpBrokers(ctx context.Context, peers []*brokerProc
 		if c.ensureBrokerRunning(ctx, p) != nil {
 			continue
 		}
-		c.logf("warming %s with %s", p.name, formatBytes(c.warmUpBytes(p.name)))
+		c.logf("warming %s with %s", p.name, units.FormatBytes(c.warmUpBytes(p.name)))
 		limited, cancel := p.contextCanceledOnExit(ctx, cellLimit)
 		if err := contextCauseOr(limited, c.warmUpBroker(limited, p)); err != nil {
 			c.logf("warming %s failed: %v", p.name, err)

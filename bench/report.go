@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // notesMark separates the generated part of a report file from the handwritten notes below it. These
@@ -63,7 +65,7 @@ func (f comparisonResults) renderMarkdown() string {
 		fmt.Fprintf(&b, "**Not complete**: the comparison ended after %d rows: %v.\n\n", len(f.rows)+len(f.restarted), f.cut)
 	}
 	fmt.Fprintf(&b, "Machine: %s, %d cores, %s of memory, %s %s on %s, %s. It runs the client and the brokers.\n\n",
-		m.model, m.cores, formatBytes(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion)
+		m.model, m.cores, units.FormatBytes(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion)
 	b.WriteString("All brokers run at the same time, and one client measures them in turn. The *floor* is a probe that does\n" +
 		"only what every broker must do: frames, CRC, write and sendfile. Absolute figures depend on the\n" +
 		"machine, so read the ratio to the floor, which was measured in the same minutes. CPU is the user and\n" +
@@ -166,7 +168,7 @@ func formatMemoryCells(u *ResourceUsage) string {
 	if u == nil {
 		return "– | –"
 	}
-	return formatBytes(u.AnonPeakBytes) + " | " + formatBytes(u.FilePeakBytes)
+	return units.FormatBytes(u.AnonPeakBytes) + " | " + units.FormatBytes(u.FilePeakBytes)
 }
 
 func (f comparisonResults) writeIdleUsageTable(b *strings.Builder) {

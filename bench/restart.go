@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // restartBenchmark is a benchmark that fills a broker with data, stops it and starts it again. It
@@ -99,7 +101,7 @@ func (c brokerComparison) runRestartBenchmark(ctx context.Context, r restartBenc
 			continue
 		}
 		c.logf("%s: %s first answer after %s, %s after %s, anonymous %s", r.name, p.name,
-			formatDuration(found.first), r.done, formatDuration(found.done), formatBytes(found.usage.AnonPeakBytes))
+			formatDuration(found.first), r.done, formatDuration(found.done), units.FormatBytes(found.usage.AnonPeakBytes))
 	}
 	return out, nil
 }
@@ -191,11 +193,11 @@ func (r restartReportRow) checkPerformanceGoals() []performanceGoalResult {
 		add(r.done+" < "+formatDuration(limit)+" from exec", formatDuration(found.done), found.done < limit)
 	}
 	if limit := r.want.anonBytes; limit > 0 {
-		add("anonymous memory < "+formatBytes(limit), formatBytes(found.usage.AnonPeakBytes), found.usage.AnonPeakBytes < limit)
+		add("anonymous memory < "+units.FormatBytes(limit), units.FormatBytes(found.usage.AnonPeakBytes), found.usage.AnonPeakBytes < limit)
 	}
 	if limit := r.want.residentBytes; limit > 0 {
 		bytes := found.usage.AnonPeakBytes + found.usage.FilePeakBytes
-		add("resident memory < "+formatBytes(limit), formatBytes(bytes), bytes < limit)
+		add("resident memory < "+units.FormatBytes(limit), units.FormatBytes(bytes), bytes < limit)
 	}
 	return all
 }

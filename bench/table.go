@@ -6,6 +6,8 @@ import (
 	"io"
 	"text/tabwriter"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // printTableOrJSON prints a result as a table or as JSON.
@@ -21,7 +23,7 @@ func (r Result) printTableOrJSON(w io.Writer, format string) error {
 	}
 	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(out, "records\t%d\n", r.Records)
-	fmt.Fprintf(out, "bytes\t%s\n", formatBytes(r.Bytes))
+	fmt.Fprintf(out, "bytes\t%s\n", units.FormatBytes(r.Bytes))
 	fmt.Fprintf(out, "took\t%s\n", formatDuration(r.Elapsed))
 	fmt.Fprintf(out, "rate\t%.0f records/s, %.1f MiB/s\n", r.RecordsPerSecond(), r.BytesPerSecond()/(1<<20))
 	l := r.Latency
@@ -29,7 +31,7 @@ func (r Result) printTableOrJSON(w io.Writer, format string) error {
 		formatDuration(l.P50), formatDuration(l.P90), formatDuration(l.P99), formatDuration(l.P999), formatDuration(l.Max), l.Samples)
 	if b := r.Broker; b != nil {
 		fmt.Fprintf(out, "broker CPU\t%s, %.2f s/GiB, %s a record\n", formatDuration(b.CPU), r.CPUPerGiB(), formatDuration(r.CPUPerRecord()))
-		fmt.Fprintf(out, "broker memory\tanonymous %s, file-backed %s (peaks)\n", formatBytes(b.AnonPeakBytes), formatBytes(b.FilePeakBytes))
+		fmt.Fprintf(out, "broker memory\tanonymous %s, file-backed %s (peaks)\n", units.FormatBytes(b.AnonPeakBytes), units.FormatBytes(b.FilePeakBytes))
 	}
 	return out.Flush()
 }
@@ -45,19 +47,6 @@ func (r Result) jsonObject() any {
 		CPUPerGiB        float64       `json:"broker_cpu_seconds_per_gib,omitempty"`
 		CPUPerRecord     time.Duration `json:"broker_cpu_ns_per_record,omitempty"`
 	}{r, r.RecordsPerSecond(), r.BytesPerSecond(), r.CPUPerGiB(), r.CPUPerRecord()}
-}
-
-// formatBytes formats a number of bytes.
-func formatBytes(n int64) string {
-	for _, unit := range []struct {
-		bytes int64
-		name  string
-	}{{1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}} {
-		if n >= unit.bytes {
-			return fmt.Sprintf("%.1f %s", float64(n)/float64(unit.bytes), unit.name)
-		}
-	}
-	return fmt.Sprintf("%d B", n)
 }
 
 // formatDuration formats a duration, rounded to about three significant digits.

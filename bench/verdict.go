@@ -3,6 +3,8 @@ package bench
 import (
 	"fmt"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // valueFromResult returns the value of the metric m in r.
@@ -124,7 +126,7 @@ func (s startupAndIdleResult) checkPerformanceGoals() []performanceGoalResult {
 	core := divideOrZero(s.idle.CPU.Seconds(), s.idleFor.Seconds())
 	all := []performanceGoalResult{
 		{"start to first answer", "< " + formatDuration(startTarget), formatDuration(s.start), s.start < startTarget},
-		{"idle, resident memory", "< " + formatBytes(idleBytesTarget), formatBytes(idle), idle < idleBytesTarget},
+		{"idle, resident memory", "< " + units.FormatBytes(idleBytesTarget), units.FormatBytes(idle), idle < idleBytesTarget},
 		{"idle, CPU", fmt.Sprintf("< %.1f %% of a core", 100*idleCoreTarget), fmt.Sprintf("%.2f %%", 100*core), core < idleCoreTarget},
 	}
 	for i := range all {

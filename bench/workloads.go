@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // Names of the brokers in the report.
@@ -132,7 +134,7 @@ func newConsumeWorkload(name string, want workloadPerformanceGoals, recordBytes,
 func newConsumeLargeTopicWorkload(s workloadScale) workload {
 	const bytes, recordBytes = 10 * gib, 10 << 10
 	return workload{
-		name: fmt.Sprintf("consume %s of 10 KiB, once", formatBytes(s.scaledBytes(bytes))), by: cpuPerGiB, runs: 1, writes: bytes,
+		name: fmt.Sprintf("consume %s of 10 KiB, once", units.FormatBytes(s.scaledBytes(bytes))), by: cpuPerGiB, runs: 1, writes: bytes,
 		want:  workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20},
 		takes: func(s workloadScale) time.Duration { return timeToProcess(float64(s.scaledBytes(bytes)), 190<<20) },
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
@@ -27,7 +28,7 @@ func CollectGarbage(ctx context.Context, store objectstore.Store, keep time.Dura
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "No restore to %s or later needs %d cuts and %d packs with %s.\n", formatTime(oldest), len(g.Cuts), len(g.Packs), formatBytes(g.Bytes))
+	fmt.Fprintf(out, "No restore to %s or later needs %d cuts and %d packs with %s.\n", formatTime(oldest), len(g.Cuts), len(g.Packs), units.FormatBytes(g.Bytes))
 	switch {
 	case len(g.Cuts)+len(g.Packs) == 0:
 	case !apply:
@@ -71,7 +72,7 @@ func (s *source) listUnknownTopics(ctx context.Context, out io.Writer) error {
 	fmt.Fprintln(out, heading)
 	for _, name := range slices.Sorted(maps.Keys(folders)) {
 		f := folders[name]
-		fmt.Fprintf(out, "  %s  %d objects, %s, last written %s\n", name, f.objects, formatBytes(f.sizeBytes), formatTime(f.written))
+		fmt.Fprintf(out, "  %s  %d objects, %s, last written %s\n", name, f.objects, units.FormatBytes(f.sizeBytes), formatTime(f.written))
 	}
 	fmt.Fprintln(out, "This command never deletes them. Delete a folder yourself if kafka-topics --describe shows no topic with its id, and you will not restore that topic.")
 	return nil

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -117,7 +118,7 @@ func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore
 		missing -= log.Size()
 	}
 	if _, usable, unknown := vfs.DiskUsage(w.fs, d.path); unknown == nil && usable < missing {
-		return fmt.Errorf("%s needs %s more, and has only %s free", d.path, formatBytes(missing), formatBytes(usable))
+		return fmt.Errorf("%s needs %s more, and has only %s free", d.path, units.FormatBytes(missing), units.FormatBytes(usable))
 	}
 	return err
 }
@@ -247,7 +248,7 @@ func (p *progress) add(bytes int64) {
 	p.mu.done += bytes
 	if took := time.Since(p.began); took-p.mu.printed >= 5*time.Second {
 		p.mu.printed = took
-		fmt.Fprintf(p.out, "  %s %s of %s in %v\n", p.verb, formatBytes(p.mu.done), formatBytes(p.total), took.Round(time.Second))
+		fmt.Fprintf(p.out, "  %s %s of %s in %v\n", p.verb, units.FormatBytes(p.mu.done), units.FormatBytes(p.total), took.Round(time.Second))
 	}
 }
 
@@ -258,5 +259,5 @@ func (p *progress) printf(format string, args ...any) {
 }
 
 func (p *progress) finish() {
-	fmt.Fprintf(p.out, "  %s %s in %v\n", p.verb, formatBytes(p.total), time.Since(p.began).Round(10*time.Millisecond))
+	fmt.Fprintf(p.out, "  %s %s in %v\n", p.verb, units.FormatBytes(p.total), time.Since(p.began).Round(10*time.Millisecond))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -285,7 +286,7 @@ func (r *nodeRestore) mark(ctx context.Context, node int32) error {
 // preview says what the restore will do, and what is lost.
 func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	r.describe(r.out, r.cut, r.old)
-	fmt.Fprintf(r.out, "Node %d gets %d replicas with %s.\n\n", r.settings.NodeID, len(p.replicas), formatBytes(p.sizeBytes))
+	fmt.Fprintf(r.out, "Node %d gets %d replicas with %s.\n\n", r.settings.NodeID, len(p.replicas), units.FormatBytes(p.sizeBytes))
 	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.cut.Time))
 	r.listKnownLosses(ctx)
 	var err error

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
@@ -108,7 +109,7 @@ func (s *source) describe(out io.Writer, cut *catalog.Cut, im *controller.Image)
 	}
 	fmt.Fprintf(out, "Cluster %s, cut %v\n", s.clusterID, cut.Name)
 	fmt.Fprintf(out, "It shows the cluster at %s, %v ago: %d topics, %d partitions, %s.\n",
-		formatTime(cut.Time), time.Since(cut.Time).Round(time.Second), im.TopicCount(), len(cut.Partitions), formatBytes(size))
+		formatTime(cut.Time), time.Since(cut.Time).Round(time.Second), im.TopicCount(), len(cut.Partitions), units.FormatBytes(size))
 	if !cut.Name.Whole {
 		fmt.Fprintf(out, "WARNING: the cut is loose (%s). Transactions may be torn, and groups may be ahead of their records.\n", cut.Trouble)
 	}
@@ -119,17 +120,6 @@ func idOf(t *controller.Topic, p *controller.Partition) catalog.ID {
 }
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-
-func formatBytes(n int64) string {
-	value, units := float64(n), []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	for ; value >= 1024 && len(units) > 1; units = units[1:] {
-		value /= 1024
-	}
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	return fmt.Sprintf("%.1f %s", value, units[0])
-}
 
 // readerFor returns a reader that reads ahead less if the extents are large, to bound its memory.
 func (s *source) readerFor(extents []catalog.Extent) backup.Reader {

@@ -25,6 +25,7 @@ const module = "github.com/moldau-broker/moldau"
 var allowedImports = map[string][]string{
 	"internal/conventions":  {},
 	"internal/slots":        {},
+	"internal/units":        {},
 	"internal/auth":         {"protocol"},
 	"internal/schema":       {"protocol"},
 	"internal/client":       {"internal/auth", "internal/schema", "protocol"},
@@ -48,6 +49,9 @@ var allowedImports = map[string][]string{
 	// This folder has only tests. They harm disks in memory, and check what `moldau cluster` makes of that.
 	"broker/internal/tests/nodetest": {"broker", "coordinator", "internal/client", "internal/operator", "logstore", "protocol"},
 }
+
+// basicPackages import nothing of this repository. Every folder that has no empty entry in allowedImports may import them.
+var basicPackages = []string{"internal/units"}
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are
 // exempt. The field why is printed with each violation.
@@ -254,6 +258,9 @@ func checkLayerImport(f goFile, imported string) []string {
 		return []string{"its folder has no entry in allowedImports of layering_test.go"}
 	}
 	if isWithin(to, from) || isWithin(to, allowedImports[from]...) {
+		return nil
+	}
+	if len(allowedImports[from]) > 0 && isWithin(to, basicPackages...) {
 		return nil
 	}
 	return []string{fmt.Sprintf("%s may import %v and itself", from, allowedImports[from])}
@@ -484,6 +491,8 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"in a test too":                       {"coordinator/x_test.go", module + "/logstore", "coordinator may import"},
 		"in a file for another system":        {"logstore/x_windows.go", module + "/broker", "logstore may import"},
 		"protocol imports upwards":            {"protocol/batch/x.go", module + "/logstore/vfs", "protocol may import"},
+		"logstore imports a basic package":    {"logstore/x.go", module + "/internal/units", ""},
+		"the suite imports a basic package":   {"compat/x.go", module + "/internal/units", "compat may import"},
 		"protocol imports a sibling":          {"protocol/batch/x.go", module + "/protocol/codec", ""},
 		"the binary reaches past the library": {"cmd/moldau/x.go", module + "/logstore", "cmd/moldau may import"},
 		"the binary imports the library":      {"cmd/moldau/x.go", module + "/broker", ""},

@@ -15,7 +15,6 @@ package placement
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -272,18 +271,6 @@ func (p *draftPartition) compareLoad(a, b *draftBroker) int {
 // Without returns a new list with the ids that are not among the dropped ones.
 func Without(ids []int32, dropped ...int32) []int32 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(dropped, id) })
-}
-
-// FormatBytes writes a size for people, such as 1.5 GiB.
-func FormatBytes(n int64) string {
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	size, unit := float64(n)/1024, 0
-	for ; size >= 1024; size /= 1024 {
-		unit++
-	}
-	return fmt.Sprintf("%.1f %ciB", size, "KMGTPE"[unit])
 }
 
 func toInt(b bool) int {

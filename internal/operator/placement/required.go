@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // meetGoal makes the changes that the goal requires of one partition. If that is impossible, it
@@ -66,7 +68,7 @@ func (d *draft) chooseReplicas(p *draftPartition, factor int) (refusal string) {
 
 func describeFullDisk(p *draftPartition, b *draftBroker) string {
 	return fmt.Sprintf("its %s would fill the disk of broker %d, which has %s free, gets %s of other partitions and must keep %s free",
-		FormatBytes(p.Bytes), b.ID, FormatBytes(b.FreeBytes), FormatBytes(b.incoming), FormatBytes(b.reserve()))
+		units.FormatBytes(p.Bytes), b.ID, units.FormatBytes(b.FreeBytes), units.FormatBytes(b.incoming), units.FormatBytes(b.reserve()))
 }
 
 // leastNeeded returns the replica that a partition gives up when its replication factor falls.

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // shownRows limits how many partitions are printed, so that the table of nodes
@@ -136,7 +136,7 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 	}
 	moves := newTable("TOPIC", "PARTITION", "FROM", "TO", "COPIED")
 	for _, m := range h.Moves {
-		moves.addRow(m.Topic, m.Partition, m.From(), m.To(), placement.FormatBytes(m.Copied)+" of "+placement.FormatBytes(m.Bytes))
+		moves.addRow(m.Topic, m.Partition, m.From(), m.To(), units.FormatBytes(m.Copied)+" of "+units.FormatBytes(m.Bytes))
 	}
 	problems := newTable("TOPIC", "PARTITION", "PROBLEM", "LEADER", "REPLICAS", "ISR")
 	for _, p := range h.Problems {

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // changeFlags holds the flags of the commands that change a cluster.
@@ -160,7 +161,7 @@ func printPlan(w io.Writer, s *operator.State, r changeReport, apply bool) error
 
 // describeMoves sums up the moves. The busiest broker decides how long they take.
 func describeMoves(r changeReport) string {
-	text := fmt.Sprintf("move %d partitions, which copies %s", len(r.Moves), placement.FormatBytes(r.Bytes))
+	text := fmt.Sprintf("move %d partitions, which copies %s", len(r.Moves), units.FormatBytes(r.Bytes))
 	if r.Throttle == 0 {
 		return text + " without a throttle"
 	}
@@ -173,7 +174,7 @@ func describeMoves(r changeReport) string {
 			busiest = max(busiest, sent[m.From[0]], received[id])
 		}
 	}
-	return fmt.Sprintf("%s in about %v, at %s/s for each broker", text, time.Duration(busiest/r.Throttle+1)*time.Second, placement.FormatBytes(r.Throttle))
+	return fmt.Sprintf("%s in about %v, at %s/s for each broker", text, time.Duration(busiest/r.Throttle+1)*time.Second, units.FormatBytes(r.Throttle))
 }
 
 func printMoves(w io.Writer, s *operator.State, moves []placement.Move) error {
@@ -184,11 +185,11 @@ func printMoves(w io.Writer, s *operator.State, moves []placement.Move) error {
 	count, bytes := s.ReplicasAfter(nil)
 	countAfter, bytesAfter := s.ReplicasAfter(moves)
 	for _, b := range s.Brokers {
-		brokers.addRow(b.ID, b.Rack, count[b.ID], countAfter[b.ID], placement.FormatBytes(bytes[b.ID]), placement.FormatBytes(bytesAfter[b.ID]))
+		brokers.addRow(b.ID, b.Rack, count[b.ID], countAfter[b.ID], units.FormatBytes(bytes[b.ID]), units.FormatBytes(bytesAfter[b.ID]))
 	}
 	largest := newTable("TOPIC", "PARTITION", "FROM", "TO", "SIZE")
 	for _, m := range slices.SortedStableFunc(slices.Values(moves), func(a, b placement.Move) int { return cmp.Compare(b.Bytes, a.Bytes) }) {
-		largest.addRow(m.Topic, m.Partition, m.From, m.To, placement.FormatBytes(m.Bytes))
+		largest.addRow(m.Topic, m.Partition, m.From, m.To, units.FormatBytes(m.Bytes))
 	}
 	return errors.Join(writeFirstRows(w, brokers, len(s.Brokers)), writeFirstRows(w, largest, shownRows/2))
 }

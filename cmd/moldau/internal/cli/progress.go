@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/operator"
-	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 const (
@@ -56,7 +56,7 @@ func (b *progressBar) draw(p operator.Progress, unit string) {
 	part := float64(p.Copied+int64(p.Done)<<20) / float64(max(p.Bytes+int64(p.Moves)<<20, 1))
 	full := int(part * barWidth)
 	b.line = fmt.Sprintf("[%s%s] %3.0f%%  %d of %d %s, %s of %s", strings.Repeat("#", full), strings.Repeat(".", barWidth-full),
-		100*part, p.Done, p.Moves, unit, placement.FormatBytes(p.Copied), placement.FormatBytes(p.Bytes))
+		100*part, p.Done, p.Moves, unit, units.FormatBytes(p.Copied), units.FormatBytes(p.Bytes))
 	if b.isTerminal {
 		fmt.Fprintf(b.w, "\r%-*s", len(b.printed), b.line)
 		b.printed = b.line

@@ -15,7 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -72,7 +72,7 @@ func (r *remoteImport) printProgress(text string) {
 	p.Lock()
 	defer p.Unlock()
 	if p.printed = time.Now(); text == "" {
-		text = fmt.Sprintf("copied %d of %d offsets, %s", p.offsets, max(p.total, p.offsets), placement.FormatBytes(p.bytes))
+		text = fmt.Sprintf("copied %d of %d offsets, %s", p.offsets, max(p.total, p.offsets), units.FormatBytes(p.bytes))
 	}
 	fmt.Fprintln(r.log, text)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/compare"
 	"github.com/moldau-broker/moldau/internal/operator"
-	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -62,7 +62,7 @@ func verifyCommand() *cobra.Command {
 			case counts["faulty"] > 0:
 				verdict = errFaulty
 			}
-			return a.printVerdict(cmd, t, verdict, fmt.Sprintf("%d partitions with %s are intact", read.Moves, placement.FormatBytes(read.Bytes)))
+			return a.printVerdict(cmd, t, verdict, fmt.Sprintf("%d partitions with %s are intact", read.Moves, units.FormatBytes(read.Bytes)))
 		},
 	})
 }

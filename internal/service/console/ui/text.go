@@ -10,6 +10,8 @@ import (
 
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // maxTextBytes is the length at which displayed names and messages are truncated. The limit is needed
@@ -63,14 +65,7 @@ func FormatCountWithNoun[T int | int64](n T, noun string) string {
 
 // FormatBytes formats a size in bytes with a unit such as KiB or MiB.
 func FormatBytes[T int | int64 | float64](n T) FormattedNumber {
-	size, unit := float64(n), -1
-	for ; size >= 1024; unit++ {
-		size /= 1024
-	}
-	if unit < 0 {
-		return FormattedNumber(fmt.Sprintf("%.0f B", size))
-	}
-	return FormattedNumber(fmt.Sprintf("%.1f %ciB", size, "KMGTPEZY"[unit]))
+	return FormattedNumber(units.FormatBytes(n))
 }
 
 // FormatRate formats a number of events per second.
