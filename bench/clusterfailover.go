@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // failoverScenario is a way to take the leader of a partition away.
@@ -83,10 +85,10 @@ func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenari
 	}
 	// Use a short retry backoff, so that the result shows the cluster's pause and not the
 	// client's backoff.
-	const retry = 20 * time.Millisecond
+	const backoff = 20 * time.Millisecond
 	opts := []kgo.Opt{
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
-		kgo.MetadataMinAge(retry), kgo.RetryBackoffFn(func(int) time.Duration { return retry }),
+		kgo.MetadataMinAge(backoff), kgo.RetryBackoffFn(func(int) time.Duration { return backoff }),
 	}
 	if o.resume != nil { // Only its own timeouts tell the client that a node is silent.
 		opts = append(opts, kgo.ProduceRequestTimeout(100*time.Millisecond), kgo.RequestTimeoutOverhead(100*time.Millisecond),
@@ -105,8 +107,8 @@ func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenari
 		return 0, err
 	}
 	outage := func() error {
-		if err := sleepWithContext(ctx, delay); err != nil {
-			return err
+		if retry.Sleep(ctx, delay) != nil {
+			return context.Cause(ctx)
 		}
 		return o.end(c.nodes[node])
 	}
@@ -154,7 +156,7 @@ func maxProduceLatencyDuring(ctx context.Context, event func() error, produce fu
 			defer over.Store(true)
 			return event()
 		}
-		for left := margin; left > 0 && sleepWithContext(ctx, time.Millisecond) == nil; {
+		for left := margin; left > 0 && retry.Sleep(ctx, time.Millisecond) == nil; {
 			began := time.Now()
 			if err := produce(ctx); err != nil {
 				return err

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 const (
@@ -147,14 +149,14 @@ func produceP99Until(ctx context.Context, cl *kgo.Client, done func() (bool, err
 	r, err := runWorkers(ctx, 0, 2, func(ctx context.Context, worker int, sum *workerResult) error {
 		if worker == 0 {
 			defer stop()
-			for sleepWithContext(ctx, 100*time.Millisecond) == nil {
+			for retry.Sleep(ctx, 100*time.Millisecond) == nil {
 				if over, err := done(); over || err != nil {
 					return err
 				}
 			}
 			return ctx.Err()
 		}
-		for sleepWithContext(producing, time.Millisecond) == nil {
+		for retry.Sleep(producing, time.Millisecond) == nil {
 			began := time.Now()
 			if err := cl.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr(); err != nil {
 				return err

@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // clusterSize is the number of nodes in a cluster. It is also the replication factor of the topics.
@@ -219,7 +221,7 @@ func (c *cluster) checkReplicasInSync(ctx context.Context, node int) error {
 func (c *cluster) awaitReplicasInSync(ctx context.Context, node int) error {
 	for {
 		err := c.checkReplicasInSync(ctx, node)
-		if err == nil || sleepWithContext(ctx, 100*time.Millisecond) != nil {
+		if err == nil || retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return err
 		}
 	}

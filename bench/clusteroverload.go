@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // threadsPerCore is the number of threads for each core that do nothing but compete for it.
@@ -93,7 +95,7 @@ func (c *cluster) watchUnderLoad(ctx context.Context, length time.Duration) (r o
 	if err != nil {
 		return r, err
 	}
-	for end := time.Now().Add(length); time.Now().Before(end) && sleepWithContext(ctx, 10*time.Millisecond) == nil; {
+	for end := time.Now().Add(length); time.Now().Before(end) && retry.Sleep(ctx, 10*time.Millisecond) == nil; {
 		began := time.Now()
 		if err := cl.ProduceSync(ctx, &kgo.Record{Value: make([]byte, 1024)}).FirstErr(); err != nil {
 			return r, err

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // ensurePartitionsPopulated creates many partitions on the Moldau cluster, writes one record to each, and
@@ -61,7 +63,7 @@ func (b *clusterBench) measureIdleResourceUsage(ctx context.Context) ([]kafkaCom
 	if err != nil {
 		return nil, err
 	}
-	cpu, err := c.measureCPUTime(func() error { return sleepWithContext(ctx, b.idle) })
+	cpu, err := c.measureCPUTime(func() error { return contextCauseOr(ctx, retry.Sleep(ctx, b.idle)) })
 	if err != nil {
 		return nil, err
 	}

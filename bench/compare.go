@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
@@ -323,7 +324,7 @@ func contextCauseOr(ctx context.Context, err error) error {
 
 // measureIdleResourceUsage measures all brokers at the same time while no client uses them.
 func (c brokerComparison) measureIdleResourceUsage(ctx context.Context, peers []*brokerProcess, found func(*brokerProcess, ResourceUsage, time.Duration, error)) {
-	if sleepWithContext(ctx, min(3*time.Second, c.idle)) != nil { // Let the brokers finish starting.
+	if retry.Sleep(ctx, min(3*time.Second, c.idle)) != nil { // Let the brokers finish starting.
 		return
 	}
 	meters := map[*brokerProcess]*resourceMeter{}
@@ -340,7 +341,7 @@ func (c brokerComparison) measureIdleResourceUsage(ctx context.Context, peers []
 		meters[p] = m
 	}
 	began := time.Now()
-	_ = sleepWithContext(ctx, c.idle) // The caller checks ctx.
+	_ = retry.Sleep(ctx, c.idle) // The caller checks ctx.
 	for p, m := range meters {
 		u, err := m.stopAndGetUsage()
 		if err != nil {
@@ -421,8 +422,8 @@ func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*
 			if slices.Contains(w.except, p.name) || hasWorkloadFailedTwice(all[p.name]) || !c.needsAnotherRun(w, p.name, all[p.name], n) {
 				continue
 			}
-			if err := sleepWithContext(ctx, settleFor); err != nil {
-				return workloadReportRow{}, err
+			if retry.Sleep(ctx, settleFor) != nil {
+				return workloadReportRow{}, context.Cause(ctx)
 			}
 			r, err := c.runWorkloadOnce(ctx, w, p)
 			if ctx.Err() != nil {

@@ -165,15 +165,3 @@ func (f *fetchLatencyHook) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.
 }
 
 var _ kgo.HookBrokerE2E = (*fetchLatencyHook)(nil)
-
-// sleepWithContext waits for d, or until ctx ends.
-func sleepWithContext(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}

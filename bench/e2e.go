@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // EndToEndLatencyConfig configures the latency benchmark, MeasureEndToEndLatency.
@@ -98,8 +100,8 @@ func produceAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLatencyConf
 	start := time.Now()
 	for i := range total {
 		if ahead := time.Until(start.Add(time.Duration(i) * period)); ahead > 0 {
-			if err := sleepWithContext(ctx, ahead); err != nil {
-				return err
+			if retry.Sleep(ctx, ahead) != nil {
+				return context.Cause(ctx)
 			}
 		}
 		value := append([]byte(nil), text[int(i)%len(text)]...)

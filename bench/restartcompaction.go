@@ -15,6 +15,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // compactionBytes is the most anonymous memory that the broker should use during compaction. It
@@ -191,8 +193,8 @@ func (k *compactionFixture) enableCompactionAndRollSegment(ctx context.Context, 
 		if err := cl.ProduceSync(ctx, &kgo.Record{Key: []byte("roll"), Value: []byte("roll")}).FirstErr(); err != nil {
 			return err
 		}
-		if err := sleepWithContext(ctx, 20*time.Millisecond); err != nil {
-			return err
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
+			return context.Cause(ctx)
 		}
 		if k.end, err = lastSegmentBaseOffset(filepath.Join(p.data, k.topic+"-0")); err != nil {
 			return err

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // partitionsOfGroup is the number of partitions for which each consumer group commits an offset.
@@ -186,17 +188,10 @@ func (e *invalidResponseError) Unwrap() error { return e.err }
 
 // retryUntilSuccess calls the given function every few milliseconds until it succeeds.
 func retryUntilSuccess(ctx context.Context, ask func() error) error {
-	again := time.NewTicker(2 * time.Millisecond)
-	defer again.Stop()
-	for {
-		err := ask()
-		if _, wrong := errors.AsType[*invalidResponseError](err); err == nil || wrong {
-			return err
-		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), err)
-		}
+	isWrong := func(err error) bool { _, ok := errors.AsType[*invalidResponseError](err); return ok }
+	err := retry.Policy{Pause: retry.Every(2 * time.Millisecond), IsFinal: isWrong}.Do(ctx, ask)
+	if err == nil || isWrong(err) {
+		return err
 	}
+	return errors.Join(context.Cause(ctx), err)
 }

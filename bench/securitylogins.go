@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // measureLogins lets many clients log in at the same time. It measures how long these logins delay
@@ -63,7 +65,7 @@ func (b *securityBench) measureLatencyDuringLogins(ctx context.Context, t Target
 			logins, err = b.runLoginsInChildProcess(ctx, t)
 			return err
 		}
-		for err == nil && !done.Load() && sleepWithContext(ctx, time.Millisecond) == nil {
+		for err == nil && !done.Load() && retry.Sleep(ctx, time.Millisecond) == nil {
 			began := time.Now()
 			err = pingBroker(ctx, cl)
 			sum.latency.Add(time.Since(began))

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // Cluster metadata keeps listing a failed broker for a few seconds, or forever if the
@@ -104,17 +106,8 @@ func (cl *Client) isFailoverError(err error) bool {
 func (cl *Client) retryWhile(ctx context.Context, temporary func(error) bool, f func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	for {
-		err := f()
-		if !temporary(err) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(100 * time.Millisecond): // Kafka's default retry.backoff.ms.
-		}
-	}
+	const pause = 100 * time.Millisecond // Kafka's default retry.backoff.ms.
+	return retry.Policy{Pause: retry.Every(pause), IsFinal: func(err error) bool { return !temporary(err) }}.Do(ctx, f)
 }
 
 func (cl *Client) listOffsetsWithRetry(ctx context.Context, list func() (kadm.ListedOffsets, error)) (found kadm.ListedOffsets, err error) {

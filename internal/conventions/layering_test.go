@@ -24,6 +24,7 @@ const module = "github.com/moldau-broker/moldau"
 // whoever adds a top folder has to add its rule.
 var allowedImports = map[string][]string{
 	"internal/conventions":  {},
+	"internal/retry":        {},
 	"internal/slots":        {},
 	"internal/units":        {},
 	"internal/auth":         {"protocol"},
@@ -51,7 +52,7 @@ var allowedImports = map[string][]string{
 }
 
 // basicPackages import nothing of this repository. Every folder that has no empty entry in allowedImports may import them.
-var basicPackages = []string{"internal/units"}
+var basicPackages = []string{"internal/retry", "internal/units"}
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are
 // exempt. The field why is printed with each violation.
@@ -184,7 +185,7 @@ var purePackages = []string{
 // pureExceptions has the exceptions. For example, math/rand/v2 and log/slog are allowed because the caller
 // passes in the random source and the logger.
 var (
-	impureImports  = []string{"os", "net", "context", "sync", "io/fs", "log", "crypto/rand", "math/rand"}
+	impureImports  = []string{"os", "net", "context", "sync", "io/fs", "log", "crypto/rand", "math/rand", module + "/internal/retry"}
 	pureExceptions = []string{"math/rand/v2", "log/slog", "net/netip"}
 )
 

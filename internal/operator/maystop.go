@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // WhyNotStop returns what would stop working if some nodes went down now. It returns nothing if they may
@@ -37,7 +38,7 @@ func WhyNotStop(ctx context.Context, cl *client.Client, ids []int32, forGood, wa
 		case reasons == nil:
 			err = failure
 		}
-		if !wait || sleep(ctx, time.Second) != nil {
+		if !wait || retry.Sleep(ctx, time.Second) != nil {
 			return reasons, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 const (
@@ -70,7 +71,7 @@ func (m *mover) move(ctx context.Context, moves []placement.Move) error {
 		if len(m.pending) < before {
 			pause = minPollPause
 		}
-		if err := sleep(ctx, pause); err != nil {
+		if err := retry.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}

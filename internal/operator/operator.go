@@ -22,6 +22,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // DefaultThrottle is the default of Operator.Throttle for users. It takes less than half of a gigabit link.
@@ -127,7 +128,7 @@ func (o *Operator) Apply(ctx context.Context, s *State, task Task) (plan Plan, e
 			}
 			// A node may have died. When the cluster has noticed that, the task may do without the step.
 			failed, failure = steps[i], fmt.Errorf("cannot %s: %w", steps[i], err)
-			if failures++; failures == maxRounds || sleep(ctx, noticeTime) != nil {
+			if failures++; failures == maxRounds || retry.Sleep(ctx, noticeTime) != nil {
 				return plan, failure
 			}
 		case !hasMoves:
@@ -172,7 +173,7 @@ func (o *Operator) planAgain(
 		if err = cmp.Or(err, plan.Err()); err == nil || time.Since(began) > settleTime {
 			return s, plan, err
 		}
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := retry.Sleep(ctx, time.Second); err != nil {
 			return nil, plan, err
 		}
 	}
@@ -182,29 +183,24 @@ func (o *Operator) patience() time.Duration { return cmp.Or(o.Patience, time.Min
 
 // retry calls f until it succeeds, the cluster gives a final answer, or the patience ends.
 func (o *Operator) retry(ctx context.Context, f func() error) error {
-	for began := time.Now(); ; {
-		err := f()
-		if err == nil || isFinal(err) || time.Since(began) > o.patience() {
-			return err
+	began, pausing := time.Now(), false
+	err := retry.Policy{Pause: retry.Every(retryPause), IsFinal: func(err error) bool {
+		pausing = !isFinal(err) && time.Since(began) <= o.patience()
+		return !pausing
+	}}.Do(ctx, func() error {
+		if pausing {
+			o.Client.PreferConnectedBroker(ctx)
 		}
-		if err := sleep(ctx, retryPause); err != nil {
-			return err
-		}
-		o.Client.PreferConnectedBroker(ctx)
+		return f()
+	})
+	if err != nil && pausing {
+		return ctx.Err()
 	}
+	return err
 }
 
 // isFinal reports whether a request would fail again.
 func isFinal(err error) bool {
 	known, ok := errors.AsType[*kerr.Error](err)
 	return ok && !known.Retriable || client.IsUnsupportedAPIError(err)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }

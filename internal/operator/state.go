@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -139,7 +140,7 @@ func (s *State) readPartitions(ctx context.Context, cl *client.Client) (via int3
 		if !inDoubt || attempt > 0 {
 			return via, m, nil
 		}
-		if err := sleep(ctx, 2*retryPause); err != nil {
+		if err := retry.Sleep(ctx, 2*retryPause); err != nil {
 			return 0, nil, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -48,7 +49,7 @@ func ObserveSwitchover(ctx context.Context, cl *client.Client, toMoldau, wait bo
 		case last == nil:
 			err = failure
 		}
-		if !wait || sleep(ctx, time.Second) != nil {
+		if !wait || retry.Sleep(ctx, time.Second) != nil {
 			return last, err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -112,7 +113,7 @@ func (t *throttle) remove(ctx context.Context) error {
 	}
 	if t.isSet { // A broker may not have heard of the last change yet.
 		t.isSet = false
-		if err := sleep(ctx, retryPause); err != nil {
+		if err := retry.Sleep(ctx, retryPause); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // Op is one of the four calls of a [Store].
@@ -107,7 +109,7 @@ func (m *Mem) call(ctx context.Context, c Call, apply func(Fault) error) (err er
 		f = (*faults)(c)
 	}
 	if f.Delay > 0 {
-		_ = Sleep(ctx, f.Delay) // The next lines look at ctx.
+		_ = retry.Sleep(ctx, f.Delay) // The next lines look at ctx.
 	}
 	if err != nil {
 		return err
@@ -121,7 +123,7 @@ func (m *Mem) call(ctx context.Context, c Call, apply func(Fault) error) (err er
 		m.mu.Unlock()
 	}
 	if f.Hang {
-		if f.Err = Sleep(ctx, StallTimeout); f.Err == nil {
+		if f.Err = retry.Sleep(ctx, StallTimeout); f.Err == nil {
 			f.Err = errStalled
 		}
 	}

@@ -4,7 +4,7 @@
 // Callers may rely on two things: an object appears whole or not at all, and a finished Put shows in
 // the next List and Get. There are no conditional writes, because some servers ignore them in silence.
 //
-// A call is one attempt. [Retry] repeats it.
+// A call is one attempt. The caller repeats it.
 package objectstore
 
 import (

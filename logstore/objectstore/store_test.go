@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -117,7 +118,7 @@ func (b *slowBody) Read([]byte) (int, error) {
 	if b.n--; b.n < 0 {
 		<-b.req.Context().Done()
 	}
-	if err := Sleep(b.req.Context(), 20*time.Second); err != nil {
+	if err := retry.Sleep(b.req.Context(), 20*time.Second); err != nil {
 		return 0, err
 	}
 	return 1, nil
@@ -189,16 +190,4 @@ func TestGuard(t *testing.T) {
 	if get == nil || errors.Is(get, ErrNotFound) || list == nil || restarted == nil || len(m.Keys()) > 0 {
 		t.Errorf("an emptied store gave %v, %v and %v, and has %q", get, list, restarted, m.Keys())
 	}
-}
-
-func TestRetry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		faults := []Fault{{Hang: true}, {Err: io.ErrUnexpectedEOF}, {}}
-		m, reported := NewMem(), 0
-		m.SetFaults(func(Call) (f Fault) { f, faults = faults[0], faults[1:]; return f })
-		err := Retry(t.Context(), func(error) { reported++ }, func() error { _, err := GetAll(t.Context(), m, "k"); return err })
-		if !errors.Is(err, ErrNotFound) || reported != 2 {
-			t.Errorf("got %v after %d reports", err, reported)
-		}
-	})
 }

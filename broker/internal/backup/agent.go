@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -247,7 +248,7 @@ func (a *Agent) hold(ctx context.Context) error {
 	txns := a.cfg.Transactions
 	txns.HoldMarkers(time.Now().Add(holdLimit))
 	for pause := 250 * time.Microsecond; txns.HoldState() == marker.Draining; pause = min(2*pause, 10*time.Millisecond) {
-		if err := objectstore.Sleep(ctx, pause); err != nil {
+		if err := retry.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
@@ -66,7 +67,7 @@ func (l *Leader) Run(ctx context.Context) {
 		if l.Round(ctx) {
 			l.keepUp(ctx, began.Add(l.cfg.Interval/2))
 		}
-		if objectstore.Sleep(ctx, max(l.cfg.Interval-time.Since(began), l.cfg.Interval/10)) != nil {
+		if retry.Sleep(ctx, max(l.cfg.Interval-time.Since(began), l.cfg.Interval/10)) != nil {
 			return
 		}
 	}
@@ -102,7 +103,7 @@ func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
 		}
 	}
 	m := l.observe(ctx)
-	for try := 1; try < 3 && m.trouble != "" && objectstore.Sleep(ctx, l.cfg.Interval/20) == nil; try++ {
+	for try := 1; try < 3 && m.trouble != "" && retry.Sleep(ctx, l.cfg.Interval/20) == nil; try++ {
 		m = l.observe(ctx) // A new topic or leader spoils only one try, and a try costs no request to the store.
 	}
 	if ctx.Err() != nil {

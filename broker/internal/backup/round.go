@@ -12,7 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // stepTimeout is how long a leader waits for a step of a round. It is longer than any wait in an agent.
@@ -66,7 +66,7 @@ func (l *Leader) observe(ctx context.Context) moment {
 		}
 	}
 	for until := time.Now().Add(stepTimeout); l.cfg.Cluster.Image().Offset < newest; {
-		if time.Now().After(until) || objectstore.Sleep(ctx, 5*time.Millisecond) != nil {
+		if time.Now().After(until) || retry.Sleep(ctx, 5*time.Millisecond) != nil {
 			m.trouble = cmp.Or(m.trouble, fmt.Sprintf("broker %d lacks the newest metadata", l.cfg.NodeID))
 			break
 		}

@@ -36,7 +36,7 @@ func isFinal(err error) bool {
 func (r Reader) Retry(ctx context.Context, call func() error) error {
 	damaged := 0
 	var lasting error
-	err := retry(ctx, r.Tries, func() error {
+	err := storeCalls(r.Tries).Do(ctx, func() error {
 		err := call()
 		if errors.Is(err, catalog.ErrDamaged) || errors.Is(err, ledger.ErrDamaged) {
 			if damaged++; damaged == 3 { // The object is damaged, and not the way from it.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -136,19 +137,14 @@ func (p *packer) closePack() {
 
 // put stores an object, with a second and a third try. After that, the next round does the work again.
 func (c *Config) put(ctx context.Context, key string, data []byte) error {
-	err := retry(ctx, 3, func() error { return objectstore.PutBytes(ctx, c.Store, key, data) })
+	err := storeCalls(3).Do(ctx, func() error { return objectstore.PutBytes(ctx, c.Store, key, data) })
 	if err == nil {
 		c.Metrics.UploadedBytes.Add(float64(len(data)))
 	}
 	return err
 }
 
-// retry repeats a call to the store, with the given number of tries in all.
-func retry(ctx context.Context, tries int, call func() error) (err error) {
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 10*time.Second) {
-		err = call()
-		if tries--; err == nil || tries == 0 || isFinal(err) || objectstore.Sleep(ctx, pause) != nil {
-			return err
-		}
-	}
+// storeCalls repeats a call to the store, with the given number of tries in all.
+func storeCalls(tries int) retry.Policy {
+	return retry.Policy{Pause: retry.Doubling(100*time.Millisecond, 10*time.Second), Tries: tries, IsFinal: isFinal}
 }

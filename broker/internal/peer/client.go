@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // Endpoint is a listener of another node.
@@ -194,8 +196,8 @@ func (c *Client) ensureConnected(ctx context.Context) error {
 	if c.conn != nil {
 		return nil
 	}
-	if err := sleep(ctx, time.Until(c.retryAt)); err != nil {
-		return err
+	if wait := time.Until(c.retryAt); wait > 0 && retry.Sleep(ctx, wait) != nil {
+		return context.Cause(ctx)
 	}
 	err := c.dialAndFetchVersions(ctx)
 	if err == nil {
@@ -239,21 +241,6 @@ func (c *Client) Close() {
 	c.turn <- struct{}{}
 	c.closeConn()
 	<-c.turn
-}
-
-// sleep waits for d. If ctx is done first, it returns the context's error.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // interruptConnOnCancel makes reads and writes on the connection fail once ctx is done. The returned

@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // errUnknownController means that the quorum has no leader, or that the leader's address is
@@ -63,8 +65,8 @@ func (c *ControllerClient) Do(ctx context.Context, req kmsg.Request) (kmsg.Respo
 		if _, ok := errors.AsType[*UnsupportedVersionError](err); ok || errors.Is(err, ErrClosed) {
 			return nil, err
 		}
-		if end := sleep(ctx, backoff.Next()); end != nil {
-			return nil, &NoControllerError{Key: req.Key(), Last: err, Err: end}
+		if retry.Sleep(ctx, backoff.Next()) != nil {
+			return nil, &NoControllerError{Key: req.Key(), Last: err, Err: context.Cause(ctx)}
 		}
 	}
 }

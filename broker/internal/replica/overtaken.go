@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -210,7 +211,7 @@ func (c *comparer) run(ctx context.Context) {
 			if c.mu.due[p] = false; waits {
 				running.Go(func() {
 					for ctx.Err() == nil && !c.release(p) {
-						sleep(ctx, p.compareInSlot(ctx, slots[p.isFollowerThrottled()]))
+						_ = retry.Sleep(ctx, p.compareInSlot(ctx, slots[p.isFollowerThrottled()]))
 					}
 				})
 			}
@@ -270,20 +271,7 @@ func askWithinThrottle(ctx context.Context, p *Partition, r repair.Request) repa
 			limiter.Charge(time.Now(), len(a.Records))
 			return a
 		}
-		sleep(ctx, wait)
+		_ = retry.Sleep(ctx, wait)
 	}
 	return p.opt.AskReplica(ctx, p, r)
-}
-
-// sleep returns after d, or when ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }

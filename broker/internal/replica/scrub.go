@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
@@ -286,8 +287,7 @@ func (c *caretaker) scrubSegment(ctx context.Context, p *Partition, offset int64
 }
 
 func (c *caretaker) pause(ctx context.Context, pacer *repair.Pacer, bytes int, bytesPerSecond int64) error {
-	sleep(ctx, pacer.Pause(time.Now(), bytes, bytesPerSecond))
-	return ctx.Err()
+	return retry.Sleep(ctx, pacer.Pause(time.Now(), bytes, bytesPerSecond))
 }
 
 func (c *caretaker) saveSchedule() {

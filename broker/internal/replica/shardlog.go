@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -149,7 +150,7 @@ const damageRetry = time.Second
 // resigns because another replica leads. It also waits for the comparison of an overtaken log.
 func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	for l.p.log.IsOvertaken() {
-		if sleep(ctx, damageRetry); ctx.Err() != nil {
+		if retry.Sleep(ctx, damageRetry) != nil {
 			return ctx.Err()
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
@@ -180,10 +181,8 @@ func awaitRate(ctx context.Context, l *throttle.Limiter, key string, bytes int64
 			l.Charge(time.Now(), int(bytes))
 			return nil
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, wait); err != nil {
+			return err
 		}
 	}
 }

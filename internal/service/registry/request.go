@@ -181,7 +181,7 @@ func (q *request) awaitNewest(timeout time.Duration, accept func(context.Context
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	err = retry(ctx, func() (err error) {
+	err = untilAnswer(ctx, func() (err error) {
 		if v, err = q.follower.catchUp(ctx); err != nil || accept == nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 )
 
@@ -14,31 +15,17 @@ func isFinal(err error) bool {
 	return ok
 }
 
-// retry calls try until it succeeds, fails with a final error, or ctx is done.
-func retry(ctx context.Context, try func() error) error {
-	var reason error
-	for pause := time.Millisecond; ; pause = min(2*pause, maxPause) {
+// untilAnswer calls try until it succeeds, fails with a final error, or ctx is done.
+func untilAnswer(ctx context.Context, try func() error) (reason error) {
+	_ = retry.Policy{Pause: retry.Doubling(time.Millisecond, maxPause), IsFinal: isFinal}.Do(ctx, func() error {
 		err := try()
-		if err == nil || isFinal(err) {
-			return err
-		}
-		if reason == nil || ctx.Err() == nil { // The end of the time is not the reason.
+		tooLate := err != nil && !isFinal(err) && ctx.Err() != nil
+		if reason == nil || !tooLate { // The end of the time is not the reason.
 			reason = err
 		}
-		if !sleep(ctx, pause) {
-			return reason
-		}
-	}
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
+		return err
+	})
+	return reason
 }
 
 // explain turns an error that did not pass in time into an answer. It returns nil and final errors as they are.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -87,13 +88,13 @@ func (w *writer) leaveGap(ctx context.Context, took time.Duration) {
 	if w.rand == nil {
 		w.rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
-	sleep(ctx, time.Duration(w.rand.Int64N(int64(min(took, maxPause))+1)))
+	_ = retry.Sleep(ctx, time.Duration(w.rand.Int64N(int64(min(took, maxPause))+1)))
 }
 
 // prepare returns the newest view, after it has made sure that there is a topic that may be written.
 func (w *writer) prepare(ctx context.Context) (*view, error) {
 	v, first := w.follower.newest.Load(), true
-	err := retry(ctx, func() error {
+	err := untilAnswer(ctx, func() error {
 		if !v.exists {
 			if err := w.topic.create(ctx, false); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 				return err
@@ -153,7 +154,7 @@ func (w *writer) checkWritable(ctx context.Context, v *view) error {
 func (w *writer) commit(ctx context.Context, v *view, records []record.Record) error {
 	b, p := newBatch(records), v.partition
 	var maybeAppended, conflict bool
-	err := retry(ctx, func() error {
+	err := untilAnswer(ctx, func() error {
 		appendErr := w.topic.appendAt(ctx, p, v.end, b)
 		if isFinal(appendErr) {
 			return appendErr

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -95,7 +96,7 @@ func (r *remoteImport) onImported(p *migration.TieredPartition, e migration.Impo
 func (r *remoteImport) copyPartition(ctx context.Context, p *migration.TieredPartition) error {
 	for {
 		advanced := false
-		err := retryImport(ctx, func() error { return r.copyFromLeader(ctx, p, &advanced) })
+		err := importCalls.Do(ctx, func() error { return r.copyFromLeader(ctx, p, &advanced) })
 		if err == nil || !advanced || ctx.Err() != nil {
 			return err
 		}
@@ -168,27 +169,15 @@ func (r *remoteImport) productOf(ctx context.Context, m *kmsg.MetadataResponse, 
 	return "", fmt.Errorf("broker %d is down", broker)
 }
 
-// importAttempts outlast an election: their pauses add up to 15 seconds.
-const importAttempts = 6
-
-// retryImport calls try again after an error that may pass.
-func retryImport(ctx context.Context, try func() error) (err error) {
-	for attempt := 1; ; attempt++ {
-		err = try()
-		refusal, refused := errors.AsType[*kerr.Error](err)
-		// Retention may have overtaken the copy, and a broker answers a failed remote read with an unknown error.
-		final := refused && !refusal.Retriable && !slices.Contains([]*kerr.Error{kerr.OffsetOutOfRange, kerr.UnknownServerError, kerr.FencedLeaderEpoch}, refusal)
-		if err == nil || final || errors.Is(err, errLedByMoldau) || attempt == importAttempts || pauseFor(ctx, time.Duration(attempt)*time.Second) != nil {
-			return err
-		}
-	}
+// importCalls outlasts an election: its pauses add up to 15 seconds.
+var importCalls = retry.Policy{
+	Pause: func(failures int) time.Duration { return time.Duration(failures) * time.Second },
+	Tries: 6, IsFinal: endsImport,
 }
 
-func pauseFor(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+func endsImport(err error) bool {
+	refusal, refused := errors.AsType[*kerr.Error](err)
+	// Retention may have overtaken the copy, and a broker answers a failed remote read with an unknown error.
+	mayPass := !refused || refusal.Retriable || slices.Contains([]*kerr.Error{kerr.OffsetOutOfRange, kerr.UnknownServerError, kerr.FencedLeaderEpoch}, refusal)
+	return !mayPass || errors.Is(err, errLedByMoldau)
 }

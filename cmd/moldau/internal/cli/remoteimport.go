@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -111,7 +112,7 @@ func (r *remoteImport) run(ctx context.Context, store objectstore.Store, out io.
 
 // survey reads the state of the cluster and of the bucket.
 func (r *remoteImport) survey(ctx context.Context) error {
-	err := retryImport(ctx, func() (err error) {
+	err := importCalls.Do(ctx, func() (err error) {
 		ctx, cancel := context.WithTimeout(ctx, r.cl.Timeout)
 		defer cancel()
 		if r.metadata, err = r.cl.ReadMetadata(ctx, client.AnyBroker, nil); err != nil {
@@ -184,7 +185,7 @@ func (r *remoteImport) copyAndPause(ctx context.Context) error {
 		return err
 	}
 	for range settlePasses {
-		if err := pauseFor(ctx, time.Second); err != nil { // The brokers learn of the settings one by one.
+		if err := retry.Sleep(ctx, time.Second); err != nil { // The brokers learn of the settings one by one.
 			return err
 		}
 		if err := r.survey(ctx); err != nil {

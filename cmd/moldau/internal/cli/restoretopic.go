@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -206,7 +207,7 @@ func (r *topicRestore) copyAll(ctx context.Context, have map[int32]int64, patien
 	defer stop(nil)
 	go func() {
 		const checks = 10
-		for idle, answered := 0, int64(0); pauseFor(ctx, patience/checks) == nil; {
+		for idle, answered := 0, int64(0); retry.Sleep(ctx, patience/checks) == nil; {
 			if n := r.answered.Load(); n > answered || r.client.BufferedProduceRecords() == 0 {
 				idle, answered = 0, n
 			} else if idle++; idle > checks {
