@@ -120,7 +120,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		return err
 	}
 	batches = batches[:x.sizeBytes] // The next fetch returns the incomplete batch again.
-	start, end := l.StartOffset(), l.EndOffset()
+	start, end := l.LocalStartOffset(), l.EndOffset()
 	if x.first < end {
 		if end != start || x.last < end {
 			return &UnexpectedAppendOffsetError{x.first, end}
@@ -145,7 +145,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		l.updateStateAfterAppend(now, b, marker)
 		rest = after
 	}
-	if l.StartOffset() < start {
+	if l.LocalStartOffset() < start {
 		l.publishLocked(func(s *logState) {
 			s.start = start
 			s.hw = logPosition{start, s.end.Segment, 0}

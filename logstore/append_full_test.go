@@ -24,7 +24,7 @@ func TestFailedAppendKeepsAStartWithinABatch(t *testing.T) {
 				continue
 			}
 			failed++
-			if start, end := l.StartOffset(), l.EndOffset(); start != 3 || end != 3 {
+			if start, end := l.LocalStartOffset(), l.EndOffset(); start != 3 || end != 3 {
 				t.Errorf("after %d good calls the log has the offsets %d to %d, want 3 to 3", skip, start, end)
 			}
 		}

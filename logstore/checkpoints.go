@@ -129,13 +129,13 @@ func (s *Store) writeRecoveryPointsLocked() error {
 // watermark higher than its end, it rewrites that file immediately.
 func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
-	if !s.pointsFile.starts.mayExceed(key, l.StartOffset()) && !s.highWatermarks.mayExceed(key, l.EndOffset()) &&
+	if !s.pointsFile.starts.mayExceed(key, l.LocalStartOffset()) && !s.highWatermarks.mayExceed(key, l.EndOffset()) &&
 		!s.pointsFile.recovery.mayExceed(key, l.recoveryPoint()) && !s.cleaned.mayExceed(key, l.cleaned.Load()) {
 		return nil // Do not take the lock, which maintenance holds during its syncs.
 	}
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
-	if s.pointsFile.starts.most[key] > l.StartOffset() {
+	if s.pointsFile.starts.most[key] > l.LocalStartOffset() {
 		if err := s.writeStartOffsetsLocked(); err != nil {
 			return err
 		}

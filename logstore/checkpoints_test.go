@@ -96,8 +96,8 @@ func TestUnsyncedLogStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
-	if l.StartOffset() != 5 || l.EndOffset() != 8 || len(batchesOf(t, l)) != 3 {
-		t.Errorf("after a power cut: log [%d, %d), want [5, 8)", l.StartOffset(), l.EndOffset())
+	if l.LocalStartOffset() != 5 || l.EndOffset() != 8 || len(batchesOf(t, l)) != 3 {
+		t.Errorf("after a power cut: log [%d, %d), want [5, 8)", l.LocalStartOffset(), l.EndOffset())
 	}
 }
 
@@ -128,8 +128,8 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		after := disk.SimulateCrash(nil, vfs.CrashLoseAll)
-		if got := readCheckpointOffset(t, after, checkpoint.LogStarts); got != l.StartOffset() {
-			t.Errorf("log start %d is durable, files below %d are gone", got, l.StartOffset())
+		if got := readCheckpointOffset(t, after, checkpoint.LogStarts); got != l.LocalStartOffset() {
+			t.Errorf("log start %d is durable, files below %d are gone", got, l.LocalStartOffset())
 		}
 	})
 }

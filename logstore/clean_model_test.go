@@ -94,7 +94,7 @@ func (m *compactionModel) appendRandomBatch(t testing.TB, l *Log, pick randIntFu
 // a fetch response has only empty batches. Call it directly after a compaction round.
 func checkEmptyBatches(t testing.TB, l *Log) {
 	t.Helper()
-	for b, err := range l.Batches(l.StartOffset(), l.cleaned.Load()) {
+	for b, err := range l.Batches(l.LocalStartOffset(), l.cleaned.Load()) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -140,7 +140,7 @@ func TestCompactModel(t *testing.T) {
 		s, l := openLog(t, disk, cfg)
 		pick := func(n int) int { return rapid.IntRange(0, n-1).Draw(rt, "pick") }
 		check := func() {
-			if diff := cmp.Diff(m.latestValues(l.StartOffset()), readLatestValues(t, l)); diff != "" {
+			if diff := cmp.Diff(m.latestValues(l.LocalStartOffset()), readLatestValues(t, l)); diff != "" {
 				rt.Fatalf("values (-written +read)\n%s", diff)
 			}
 		}
@@ -161,7 +161,7 @@ func TestCompactModel(t *testing.T) {
 			},
 			"delete records": func(*rapid.T) {
 				if hw := l.HighWatermark(); pick(4) == 0 {
-					if err := l.AdvanceStartOffset(l.StartOffset() + int64(pick(int(hw-l.StartOffset())+1))); err != nil {
+					if err := l.AdvanceStartOffset(l.LocalStartOffset() + int64(pick(int(hw-l.LocalStartOffset())+1))); err != nil {
 						rt.Fatal(err)
 					}
 				}
@@ -293,8 +293,8 @@ func checkCompactedLogAfterCrash(t *testing.T, where string, disk *vfs.MemFS, cf
 		t.Fatalf("%s: %v", where, err)
 	}
 	l, ok := s.Log("t", 0)
-	if !ok || l.EndOffset() != end || l.StartOffset() != 0 {
-		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.StartOffset(), l.EndOffset(), end)
+	if !ok || l.EndOffset() != end || l.LocalStartOffset() != 0 {
+		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.LocalStartOffset(), l.EndOffset(), end)
 	}
 	for i, segs := 0, l.state.Load().segments; i+1 < len(segs); i++ {
 		// Only this check finds an old segment that exists next to its compacted replacement, because

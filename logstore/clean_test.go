@@ -60,7 +60,7 @@ func readLatestValues(t testing.TB, l *Log) map[string]string {
 	t.Helper()
 	values := make(map[string]string)
 	at := int64(-1)
-	for rest := readToEnd(t, l, l.StartOffset(), 300); len(rest) > 0; {
+	for rest := readToEnd(t, l, l.LocalStartOffset(), 300); len(rest) > 0; {
 		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			t.Fatal(err)
@@ -79,7 +79,7 @@ func readLatestValues(t testing.TB, l *Log) map[string]string {
 			if len(r.Headers) > 0 && string(r.Headers[0].Value) != string(r.Key)+string(r.Value) {
 				t.Fatalf("record %s=%s at %d has the header of %s", r.Key, r.Value, it.Offset(), r.Headers[0].Value)
 			}
-			if it.Offset() < l.StartOffset() {
+			if it.Offset() < l.LocalStartOffset() {
 				continue
 			}
 			if r.Value == nil {
@@ -122,7 +122,7 @@ func TestCompact(t *testing.T) {
 	commitAll(l)
 	before, end := l.Size(), l.state.Load().end
 	compactNow(s)
-	if l.Size() > before/2 || l.state.Load().end != end || l.StartOffset() != 0 {
+	if l.Size() > before/2 || l.state.Load().end != end || l.LocalStartOffset() != 0 {
 		t.Errorf("%d of %d bytes, end %v", l.Size(), before, l.state.Load().end)
 	}
 	if got := readLatestValues(t, l); !maps.Equal(got, want) {
@@ -379,8 +379,8 @@ func TestPolicyChanges(t *testing.T) {
 	both := compacted
 	both.Delete, both.RetentionBytes = true, 1
 	l.SetConfig(both)
-	if _, err := l.ApplyRetention(t0); err != nil || l.StartOffset() == 0 {
-		t.Errorf("retention does not run beside compaction: start %d, %v", l.StartOffset(), err)
+	if _, err := l.ApplyRetention(t0); err != nil || l.LocalStartOffset() == 0 {
+		t.Errorf("retention does not run beside compaction: start %d, %v", l.LocalStartOffset(), err)
 	}
 	l.SetConfig(Config{SegmentBytes: 600, Delete: true, RetentionBytes: 1, RetentionAge: -1, MinCleanableRatio: -1})
 	fill()

@@ -101,8 +101,8 @@ func TestSettleCompletesCompaction(t *testing.T) {
 		}
 	}
 	s, l = openLog(t, disk, Config{SegmentBytes: 200})
-	if l.StartOffset() != 0 || l.EndOffset() != 12 {
-		t.Errorf("log [%d, %d)", l.StartOffset(), l.EndOffset())
+	if l.LocalStartOffset() != 0 || l.EndOffset() != 12 {
+		t.Errorf("log [%d, %d)", l.LocalStartOffset(), l.EndOffset())
 	}
 	readToEnd(t, l, 0, 100)
 	closeStore(t, s)

@@ -96,18 +96,18 @@ func (c *crashTester) runRandomOp() {
 		c.truncate()
 	case p < 84:
 		hw := c.log.HighWatermark()
-		c.start = max(c.start, c.log.StartOffset()+c.rng.Int64N(hw-c.log.StartOffset()+1))
+		c.start = max(c.start, c.log.LocalStartOffset()+c.rng.Int64N(hw-c.log.LocalStartOffset()+1))
 		c.must(c.log.AdvanceStartOffset(c.start))
 	case p < 90:
 		// Retention may move the start offset to any point up to the high watermark.
 		c.start = c.log.HighWatermark()
 		_, err := c.log.ApplyRetention(c.now)
 		c.must(err)
-		c.start = c.log.StartOffset()
+		c.start = c.log.LocalStartOffset()
 	case p < 98:
 		c.start = c.log.HighWatermark() // Maintenance also applies retention.
 		c.runMaintenance()
-		c.start = c.log.StartOffset()
+		c.start = c.log.LocalStartOffset()
 	default:
 		closeStore(c.t, c.store)
 		c.store, c.log = openLog(c.t, c.fs, c.cfg)
@@ -187,7 +187,7 @@ func (c *crashTester) append() {
 
 func (c *crashTester) truncate() {
 	end := c.log.EndOffset()
-	to := max(end-c.rng.Int64N(8), c.log.StartOffset())
+	to := max(end-c.rng.Int64N(8), c.log.LocalStartOffset())
 	cut := *c.currentBatches()
 	for len(cut) > 0 && cut[len(cut)-1].LastOffset() >= to {
 		cut = cut[:len(cut)-1]
@@ -236,7 +236,7 @@ func (c *crashTester) checkRecoveredLog(where string, s *Store) {
 		return
 	}
 	var got []batch.Batch
-	for b, err := range l.Batches(l.StartOffset(), math.MaxInt64) {
+	for b, err := range l.Batches(l.LocalStartOffset(), math.MaxInt64) {
 		if err != nil {
 			c.t.Fatalf("%s: %v", where, err)
 		}
@@ -245,11 +245,11 @@ func (c *crashTester) checkRecoveredLog(where string, s *Store) {
 	if end := l.EndOffset(); end < c.acked {
 		c.t.Fatalf("%s: log ends at %d, %d was acknowledged", where, end, c.acked)
 	}
-	if l.StartOffset() > c.start && l.StartOffset() > 0 {
-		c.t.Fatalf("%s: log starts at %d, nothing above %d was removed", where, l.StartOffset(), c.start)
+	if l.LocalStartOffset() > c.start && l.LocalStartOffset() > 0 {
+		c.t.Fatalf("%s: log starts at %d, nothing above %d was removed", where, l.LocalStartOffset(), c.start)
 	}
-	if !c.matchesTimeline(got, l.StartOffset()) {
-		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.StartOffset(), l.EndOffset(), len(got))
+	if !c.matchesTimeline(got, l.LocalStartOffset()) {
+		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.LocalStartOffset(), l.EndOffset(), len(got))
 	}
 	c.checkProducerState(where, l, got)
 	// The log must accept new writes.
@@ -297,7 +297,7 @@ func (c *crashTester) checkProducerState(where string, l *Log, got []batch.Batch
 			aborted = append(aborted, done.ToAbortedTxn())
 		}
 	}
-	if l.StartOffset() == 0 { // Otherwise the log also remembers batches that were deleted.
+	if l.LocalStartOffset() == 0 { // Otherwise the log also remembers batches that were deleted.
 		if diff := cmp.Diff(p.ListProducers(), l.ProducerStates()); diff != "" {
 			c.t.Fatalf("%s: producers (-batches +log)\n%s", where, diff)
 		}

@@ -171,7 +171,7 @@ type fetchedBatch struct {
 // readValidBatches reads the whole log, and skips its holes.
 func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 	t.Helper()
-	for from := l.StartOffset(); ; {
+	for from := l.LocalStartOffset(); ; {
 		span, err := readSpan(l, from, 500, ToEnd)
 		if d, ok := errors.AsType[*DamagedError](err); ok {
 			if err := l.SkipDamage(d.From, d.To); err != nil {

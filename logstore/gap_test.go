@@ -32,7 +32,7 @@ func leaderBatch(offset int64, epoch int32, value string) batch.Batch {
 // batchesOf returns copies of all batches of a log.
 func batchesOf(t testing.TB, l *Log) (all []batch.Batch) {
 	t.Helper()
-	for b, err := range l.Batches(l.StartOffset(), math.MaxInt64) {
+	for b, err := range l.Batches(l.LocalStartOffset(), math.MaxInt64) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -189,7 +189,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		want.Segments[0].Index = want.Segments[0].Index[:3]
 		want.Segments[0].TimeIndex = want.Segments[0].TimeIndex[:4]
 	}
-	check("start", l.StartOffset(), want.Start)
+	check("start", l.LocalStartOffset(), want.Start)
 	check("end", l.EndOffset(), want.End)
 	var epochs [][2]int64
 	for _, e := range l.mu.epochs {
@@ -214,7 +214,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		wantSegments = append(wantSegments, [2]int64{s.Base, s.Bytes})
 	}
 	check("segments", segments, wantSegments)
-	aborted, err := abortedTxns(l, l.StartOffset(), math.MaxInt64)
+	aborted, err := abortedTxns(l, l.LocalStartOffset(), math.MaxInt64)
 	if err != nil {
 		t.Error(err)
 	}
@@ -260,7 +260,7 @@ func readableGoldenBatches(want goldenLog) []goldenBatch {
 func readAsGoldenBatches(t *testing.T, l *Log) []goldenBatch {
 	t.Helper()
 	var list []goldenBatch
-	for b, err := range l.Batches(l.StartOffset(), math.MaxInt64) {
+	for b, err := range l.Batches(l.LocalStartOffset(), math.MaxInt64) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -269,7 +269,7 @@ func readAsGoldenBatches(t *testing.T, l *Log) []goldenBatch {
 			CRC: b.CRC(), Max: b.MaxTimestamp(), Count: b.RecordCount(), Records: []goldenRecord{},
 		}
 		// Look up the position separately, so that the index is tested too.
-		span, err := readSpan(l, max(g.Base, l.StartOffset()), len(b), ToEnd)
+		span, err := readSpan(l, max(g.Base, l.LocalStartOffset()), len(b), ToEnd)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -305,5 +305,5 @@ func (l *Log) Lost() []Hole {
 	if lost == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(*lost), func(h Hole) bool { return h.To <= l.StartOffset() })
+	return slices.DeleteFunc(slices.Clone(*lost), func(h Hole) bool { return h.To <= l.LocalStartOffset() })
 }

@@ -242,7 +242,7 @@ func TestLostMarkers(t *testing.T) {
 					}
 					check("at once", l)
 					_, follower := openLog(t, vfs.NewMemFS(), holesConfig)
-					if err := errors.Join(follower.TruncateFully(l.StartOffset()), copyLog(t, l, follower)); err != nil {
+					if err := errors.Join(follower.TruncateFully(l.LocalStartOffset()), copyLog(t, l, follower)); err != nil {
 						t.Fatal(err)
 					}
 					check("on a follower", follower)
@@ -333,8 +333,8 @@ func TestLostSegmentsAreNoticed(t *testing.T) {
 				continue
 			}
 			_, l := stopped.open(t, first.segment, nil)
-			if d := l.Damage(); l.StartOffset() != 0 || (d == nil || d.From != first.base) && !(l.LostEnd() && l.EndOffset() == first.base) {
-				t.Errorf("clean %t, segment %d: the log begins at %d, its damage is %v", clean, first.segment, l.StartOffset(), d)
+			if d := l.Damage(); l.LocalStartOffset() != 0 || (d == nil || d.From != first.base) && !(l.LostEnd() && l.EndOffset() == first.base) {
+				t.Errorf("clean %t, segment %d: the log begins at %d, its damage is %v", clean, first.segment, l.LocalStartOffset(), d)
 			}
 		}
 	}

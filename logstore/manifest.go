@@ -101,7 +101,7 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	// Do not save this log's state in two cases: retention has removed segments whose files are still
 	// on disk, or all batches are below the log start offset. The next startup then reads the log's
 	// files.
-	if len(l.writer.retired) > 0 || l.writer.tail < l.StartOffset() {
+	if len(l.writer.retired) > 0 || l.writer.tail < l.LocalStartOffset() {
 		return shutdownManifestEntry{}, false
 	}
 	var holes map[int64][]damagedBytes
@@ -116,7 +116,7 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return shutdownManifestEntry{
-		topicID: l.mu.topicID, start: l.StartOffset(), hw: l.HighWatermark(), end: l.writer.tail,
+		topicID: l.mu.topicID, start: l.LocalStartOffset(), hw: l.HighWatermark(), end: l.writer.tail,
 		producers: l.mu.producers.ProducerCount() > 0, epochs: l.mu.epochs.Clone(), files: files, holes: holes,
 	}, true
 }

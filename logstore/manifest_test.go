@@ -43,7 +43,7 @@ func TestManifestTellsTheSame(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := [6]any{l.StartOffset(), [3]logPosition{l.state.Load().stable, l.state.Load().hw, l.state.Load().end}, l.mu.epochs, l.ProducerStates(), list, readToEnd(t, l, l.StartOffset(), 1000)}
+		got := [6]any{l.LocalStartOffset(), [3]logPosition{l.state.Load().stable, l.state.Load().hw, l.state.Load().end}, l.mu.epochs, l.ProducerStates(), list, readToEnd(t, l, l.LocalStartOffset(), 1000)}
 		mustAppend(t, l, plainBatch(1, t0, "after"))
 		closeStore(t, s)
 		if err := logstoretest.VerifyPartitionDir(fs, l.Dir(), true); err != nil {

@@ -201,16 +201,16 @@ func (m *logModel) applyRetention(rt *rapid.T) {
 	if _, err := m.log.ApplyRetention(m.now); err != nil {
 		rt.Fatal(err)
 	}
-	if s := m.log.StartOffset(); s < m.start || s > m.log.HighWatermark() {
+	if s := m.log.LocalStartOffset(); s < m.start || s > m.log.HighWatermark() {
 		rt.Fatalf("start went from %d to %d, high watermark %d", m.start, s, m.log.HighWatermark())
 	}
-	m.start = m.log.StartOffset()
+	m.start = m.log.LocalStartOffset()
 	if rapid.Bool().Draw(rt, "maintain") {
 		m.now = m.now.Add(10 * time.Minute)
 		if err := m.store.RunMaintenance(m.now); err != nil {
 			rt.Fatal(err)
 		}
-		m.start = m.log.StartOffset()
+		m.start = m.log.LocalStartOffset()
 	}
 }
 
@@ -228,7 +228,7 @@ func (m *logModel) reopen(rt *rapid.T) {
 		hw, m.start = 0, 0 // The checkpoints of both offsets may not have been written.
 	}
 	m.open(rt)
-	m.start = max(m.start, m.log.StartOffset())
+	m.start = max(m.start, m.log.LocalStartOffset())
 	// A truncation inside a batch leaves an offset gap at the end of the log, and a restart forgets
 	// that gap. The exception is an empty active segment that starts in the gap. It exists if the
 	// truncation removed all batches after a wide gap.
@@ -261,8 +261,8 @@ func (m *logModel) truncateFully(rt *rapid.T) {
 // model.
 func (m *logModel) compare(rt *rapid.T) {
 	l := m.log
-	if l.StartOffset() != m.start || l.EndOffset() != m.end {
-		rt.Fatalf("log [%d, %d), want [%d, %d)", l.StartOffset(), l.EndOffset(), m.start, m.end)
+	if l.LocalStartOffset() != m.start || l.EndOffset() != m.end {
+		rt.Fatalf("log [%d, %d), want [%d, %d)", l.LocalStartOffset(), l.EndOffset(), m.start, m.end)
 	}
 	i := slices.IndexFunc(m.batches, func(b batch.Batch) bool { return b.LastOffset() >= m.start })
 	want := m.batches

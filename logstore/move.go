@@ -81,7 +81,7 @@ func (m *Move) Progress() (sizeBytes, offsetLag int64) {
 	if copied >= size {
 		return copied, 0
 	}
-	offsets := m.log.EndOffset() - m.log.StartOffset()
+	offsets := m.log.EndOffset() - m.log.LocalStartOffset()
 	return copied, max(1, int64(float64(offsets)*float64(size-copied)/float64(size)))
 }
 

@@ -92,7 +92,7 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 			},
 			"delete records": func(*rapid.T) {
 				commitAll(l)
-				check(l.AdvanceStartOffset(min(l.StartOffset()+3, l.EndOffset())))
+				check(l.AdvanceStartOffset(min(l.LocalStartOffset()+3, l.EndOffset())))
 				check(l.Store().ApplyRetention(t0))
 			},
 			"compact": func(*rapid.T) { commitAll(l); compactNow(l.Store()) },
@@ -109,14 +109,14 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 		})
 		appendOne(rt)
 		check(l.Flush())
-		start, want := l.StartOffset(), readToEnd(t, l, l.StartOffset(), 1000)
+		start, want := l.LocalStartOffset(), readToEnd(t, l, l.LocalStartOffset(), 1000)
 		aborted, err := l.state.Load().abortedTxns(start, l.EndOffset())
 		check(err)
 
 		after := disk.SimulateCrash(nil, vfs.CrashLoseAll)
 		s := openStore(t, after, cfg)
 		logs := slices.Concat(s.Logs(), openSibling(t, after, s, cfg).Logs())
-		if len(logs) != 1 || logs[0].Dir() != l.Dir() || logs[0].StartOffset() != start || !bytes.Equal(readToEnd(t, logs[0], start, 1000), want) {
+		if len(logs) != 1 || logs[0].Dir() != l.Dir() || logs[0].LocalStartOffset() != start || !bytes.Equal(readToEnd(t, logs[0], start, 1000), want) {
 			rt.Fatalf("found %d logs, or not the records of %s from %d", len(logs), l.Dir(), start)
 		}
 		if got, err := logs[0].state.Load().abortedTxns(start, l.EndOffset()); err != nil || !slices.Equal(got, aborted) {

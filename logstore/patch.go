@@ -37,7 +37,7 @@ type Patch struct {
 
 // Holes returns the holes that may cost records and are not skipped, in ascending order. None reaches below the log
 // start offset.
-func (l *Log) Holes() []Hole { return l.holesOf(l.state.Load().segments, l.StartOffset()) }
+func (l *Log) Holes() []Hole { return l.holesOf(l.state.Load().segments, l.LocalStartOffset()) }
 
 func (l *Log) holesOf(segs []*segment.Segment, start int64) (holes []Hole) {
 	if !l.dir.HasSeenHoles() {

@@ -41,13 +41,13 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 		run  func([]segmentRetentionInfo, *Config, time.Time) int
 	}{
 		{"log start", true, func(s []segmentRetentionInfo, _ *Config, _ time.Time) int {
-			return countSegmentsBelowStartOffset(s, l.StartOffset())
+			return countSegmentsBelowStartOffset(s, l.LocalStartOffset())
 		}},
 		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []segmentRetentionInfo, c *Config, _ time.Time) int {
 			return countSegmentsOverSizeLimit(s, c.RetentionBytes)
 		}},
 		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []segmentRetentionInfo, c *Config, now time.Time) int {
-			if l.TieredStartOffset() < l.StartOffset() {
+			if l.TieredStartOffset() < l.LocalStartOffset() {
 				return 0 // Earlier segments in the bucket may have newer timestamps. The leader expires those first.
 			}
 			return countExpiredSegments(s, c.RetentionAge, now)
@@ -73,7 +73,7 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 		}
 		removed += n
 		l.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", rule.name),
-			slog.Int("count", n), slog.Int64("log_start", l.StartOffset()))
+			slog.Int("count", n), slog.Int64("log_start", l.LocalStartOffset()))
 	}
 	l.checkInvariants()
 	return removed, nil

@@ -69,8 +69,8 @@ func TestRetainKeepsWhatIsNotCommitted(t *testing.T) {
 	}
 	l.SetHighWatermark(11)
 	n, err := l.ApplyRetention(t0)
-	if err != nil || n == 0 || l.StartOffset() > 11 {
-		t.Errorf("removed %d, %v, start %d", n, err, l.StartOffset())
+	if err != nil || n == 0 || l.LocalStartOffset() > 11 {
+		t.Errorf("removed %d, %v, start %d", n, err, l.LocalStartOffset())
 	}
 }
 
@@ -83,8 +83,8 @@ func TestRetainWholeLog(t *testing.T) {
 	appendCopies(t, l, 10, plainBatch(2, t0, "x"))
 	l.SetHighWatermark(20)
 	n, err := l.ApplyRetention(t0.Add(time.Hour + time.Millisecond))
-	if err != nil || n < 4 || l.StartOffset() != 20 || l.Size() != 0 || l.SegmentCount() != 1 {
-		t.Fatalf("removed %d, %v; start %d, %d bytes in %d segments", n, err, l.StartOffset(), l.Size(), l.SegmentCount())
+	if err != nil || n < 4 || l.LocalStartOffset() != 20 || l.Size() != 0 || l.SegmentCount() != 1 {
+		t.Fatalf("removed %d, %v; start %d, %d bytes in %d segments", n, err, l.LocalStartOffset(), l.Size(), l.SegmentCount())
 	}
 	if n, err := l.ApplyRetention(t0.Add(100 * time.Hour)); n != 0 || err != nil {
 		t.Errorf("empty log: removed %d, %v", n, err)
@@ -94,8 +94,8 @@ func TestRetainWholeLog(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, fs, cfg)
-	if a := mustAppend(t, l, plainBatch(1, t0, "x")); a.Base != 20 || l.StartOffset() != 20 {
-		t.Errorf("append after retention and restart at %d, start %d", a.Base, l.StartOffset())
+	if a := mustAppend(t, l, plainBatch(1, t0, "x")); a.Base != 20 || l.LocalStartOffset() != 20 {
+		t.Errorf("append after retention and restart at %d, start %d", a.Base, l.LocalStartOffset())
 	}
 }
 
@@ -117,8 +117,8 @@ func TestDeleteAllRecords(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, fs, Config{ProducerIDExpiry: 1 << 62})
-	if l.StartOffset() != 10 || l.EndOffset() != 11 || len(l.ProducerStates()) != 1 {
-		t.Errorf("start %d, end %d, producers %v", l.StartOffset(), l.EndOffset(), l.ProducerStates())
+	if l.LocalStartOffset() != 10 || l.EndOffset() != 11 || len(l.ProducerStates()) != 1 {
+		t.Errorf("start %d, end %d, producers %v", l.LocalStartOffset(), l.EndOffset(), l.ProducerStates())
 	}
 }
 
@@ -141,7 +141,7 @@ func TestFirstRetention(t *testing.T) {
 		if err := s.RunMaintenance(start.Add(step.after)); err != nil {
 			t.Fatal(err)
 		}
-		if got := l.StartOffset(); got != step.want {
+		if got := l.LocalStartOffset(); got != step.want {
 			t.Errorf("%v after the first Maintain the log begins at %d, want %d", step.after, got, step.want)
 		}
 	}

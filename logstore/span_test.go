@@ -203,7 +203,7 @@ func TestManyAtOnce(t *testing.T) {
 	around(l.Flush)
 	around(func() error { return s.RunMaintenance(s.now()) })
 	around(func() error {
-		_, _, err := l.OffsetByTime(t0.UnixMilli() + l.StartOffset())
+		_, _, err := l.OffsetByTime(t0.UnixMilli() + l.LocalStartOffset())
 		return err
 	})
 	for i := range 1500 {
@@ -225,7 +225,7 @@ func TestManyAtOnce(t *testing.T) {
 // readMiddleOfLog reads from the middle of the log. It tolerates the concurrent removal of the offsets that
 // it reads.
 func readMiddleOfLog(l *Log) error {
-	from := (l.StartOffset() + l.HighWatermark()) / 2
+	from := (l.LocalStartOffset() + l.HighWatermark()) / 2
 	span, err := readSpan(l, from, 2000, ToHighWatermark)
 	if err != nil {
 		if _, removed := err.(*OffsetOutOfRangeError); removed { //nolint:errorlint // As Read returns it.

@@ -71,8 +71,8 @@ func TestRestartIsDurable(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, after := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
-	if after.StartOffset() != 9 || after.EndOffset() != 9 {
-		t.Errorf("log [%d, %d) after a power cut, want [9, 9)", after.StartOffset(), after.EndOffset())
+	if after.LocalStartOffset() != 9 || after.EndOffset() != 9 {
+		t.Errorf("log [%d, %d) after a power cut, want [9, 9)", after.LocalStartOffset(), after.EndOffset())
 	}
 	want := unled()
 	if err := l.Flush(); err != nil {
@@ -211,7 +211,7 @@ func (w *shutdownFixture) runRandomOps(n int) {
 		case p < 72:
 			l.SetHighWatermark(l.EndOffset())
 		case p < 78:
-			to := max(l.StartOffset(), l.EndOffset()-w.rng.Int64N(12))
+			to := max(l.LocalStartOffset(), l.EndOffset()-w.rng.Int64N(12))
 			if l.topic == metadataTopic { // The quorum truncates only between batches, so its log has no gaps.
 				for b, err := range l.Batches(to, to+1) {
 					w.must(err)
@@ -222,9 +222,9 @@ func (w *shutdownFixture) runRandomOps(n int) {
 			w.flushed[l.Dir()] = min(w.flushed[l.Dir()], l.writer.tail)
 		case p < 81:
 			w.flushed[l.Dir()] = 0
-			w.must(l.TruncateFully(l.StartOffset() + w.rng.Int64N(20)))
+			w.must(l.TruncateFully(l.LocalStartOffset() + w.rng.Int64N(20)))
 		case p < 85 && l.topic != metadataTopic: // The quorum manages the start of the metadata log.
-			w.must(l.AdvanceStartOffset(l.StartOffset() + w.rng.Int64N(l.HighWatermark()-l.StartOffset()+1)))
+			w.must(l.AdvanceStartOffset(l.LocalStartOffset() + w.rng.Int64N(l.HighWatermark()-l.LocalStartOffset()+1)))
 		case p < 89 && p > 84:
 			l.AssignEpoch(l.LastEpoch() + 1)
 		case p < 93:
@@ -288,16 +288,16 @@ func (w *shutdownFixture) captureLogs() map[string]capturedLog {
 		if !l.onDisk.Load() {
 			continue
 		}
-		aborted, err := abortedTxns(l, l.StartOffset(), math.MaxInt64)
+		aborted, err := abortedTxns(l, l.LocalStartOffset(), math.MaxInt64)
 		w.must(err)
 		producers := ""
 		for _, e := range l.ProducerStates() {
 			producers += fmt.Sprintf("%+v\n", e)
 		}
 		// A truncation inside a batch leaves an offset gap at the end, which a restart forgets.
-		end := max(l.writer.tail, l.StartOffset())
+		end := max(l.writer.tail, l.LocalStartOffset())
 		all[l.Dir()] = capturedLog{
-			l.StartOffset(), end, min(l.HighWatermark(), end), formatBatches(batchesOf(w.t, l)),
+			l.LocalStartOffset(), end, min(l.HighWatermark(), end), formatBatches(batchesOf(w.t, l)),
 			fmt.Sprint(epochsBelow(l, end)), producers, fmt.Sprint(aborted),
 		}
 	}

@@ -148,8 +148,8 @@ func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	if _, clean := s.WasCleanShutdown(); clean {
 		t.Error("the stop was marked as a clean one")
 	}
-	if l.StartOffset() != 2 || l.HighWatermark() != 4 || l.EndOffset() != 5 {
-		t.Errorf("the log is [%d, %d), committed below %d", l.StartOffset(), l.EndOffset(), l.HighWatermark())
+	if l.LocalStartOffset() != 2 || l.HighWatermark() != 4 || l.EndOffset() != 5 {
+		t.Errorf("the log is [%d, %d), committed below %d", l.LocalStartOffset(), l.EndOffset(), l.HighWatermark())
 	}
 	closeStore(t, s)
 	if _, clean := openStore(t, fs, Config{}).WasCleanShutdown(); !clean {

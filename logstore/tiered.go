@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// A tiered log has two start offsets. StartOffset is the first offset on this disk, and all other files of this package
+// A tiered log has two start offsets. LocalStartOffset is the first offset on this disk, and all other files of this package
 // know only that one. TieredStartOffset is Kafka's log start offset. The records between the two are in a bucket.
 //
 // The log start offset rises only if records are deleted on purpose. It never follows from the files that are on disk,
@@ -43,15 +43,15 @@ type tieredFile struct {
 }
 
 // TieredStartOffset returns the first offset of the partition, on this disk or in the bucket. Without tiered storage
-// it is StartOffset.
+// it is LocalStartOffset.
 func (l *Log) TieredStartOffset() int64 {
 	start, _ := l.StartOffsets()
 	return start
 }
 
-// StartOffsets returns TieredStartOffset and StartOffset. They differ only if the bucket has the records between them.
+// StartOffsets returns TieredStartOffset and LocalStartOffset. They differ only if the bucket has the records between them.
 func (l *Log) StartOffsets() (start, local int64) {
-	local = l.StartOffset() // First, because a deletion raises it last.
+	local = l.LocalStartOffset() // First, because a deletion raises it last.
 	if t := l.tiered.state.Load(); t != nil {
 		return min(t.start, local), local
 	}
@@ -106,8 +106,8 @@ func (l *Log) AdoptLedger(start int64, epochs []EpochEntry) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	l.changeTiered(func(t *tieredState) {
-		if t.isGuess || len(t.epochs) == 0 && start < l.StartOffset() {
-			t.start, t.isGuess, t.epochs = max(t.start, min(start, l.StartOffset())), false, toEpochList(epochs)
+		if t.isGuess || len(t.epochs) == 0 && start < l.LocalStartOffset() {
+			t.start, t.isGuess, t.epochs = max(t.start, min(start, l.LocalStartOffset())), false, toEpochList(epochs)
 		}
 	})
 }
@@ -126,9 +126,9 @@ func toEpochList(epochs []EpochEntry) (list checkpoint.LeaderEpochList) {
 func (l *Log) applyTieredConfig(c *Config) {
 	switch t := l.tiered.state.Load(); {
 	case c.Tiered && t == nil:
-		l.tiered.state.Store(&tieredState{start: l.StartOffset()})
+		l.tiered.state.Store(&tieredState{start: l.LocalStartOffset()})
 		l.requestFlushCheck()
-	case !c.Tiered && t != nil && (c.DeleteTiered || t.start >= l.StartOffset()):
+	case !c.Tiered && t != nil && (c.DeleteTiered || t.start >= l.LocalStartOffset()):
 		// Without DeleteTiered the setting was lost and not switched off, so the records in the bucket still count.
 		l.tiered.state.Store(nil)
 		l.requestFlushCheck()
@@ -147,7 +147,7 @@ func (l *Log) loadTiered(exists bool) error {
 func (l *Log) readTiered(exists bool) error {
 	c := l.config.Load()
 	if c.Tiered {
-		l.tiered.state.Store(&tieredState{isGuess: l.StartOffset() > 0})
+		l.tiered.state.Store(&tieredState{isGuess: l.LocalStartOffset() > 0})
 	}
 	if !exists {
 		return nil
@@ -163,7 +163,7 @@ func (l *Log) readTiered(exists bool) error {
 	}
 	l.tiered.saved = t
 	l.tiered.state.Store(t)
-	l.changeTiered(func(t *tieredState) { t.start = min(t.start, l.StartOffset()) }) // A crash may have undone more than the file says.
+	l.changeTiered(func(t *tieredState) { t.start = min(t.start, l.LocalStartOffset()) }) // A crash may have undone more than the file says.
 	l.applyTieredConfig(c)
 	return nil
 }
@@ -201,7 +201,7 @@ func (l *Log) saveTieredLocked() (err error) {
 		return nil
 	case t == nil:
 		err = l.dir.DeleteDurably(tieredName)
-	case t.isGuess, l.tiered.saved == nil && l.StartOffset() == 0: // A start assumes the same without the file.
+	case t.isGuess, l.tiered.saved == nil && l.LocalStartOffset() == 0: // A start assumes the same without the file.
 		return nil
 	default:
 		err = l.dir.ReplaceFile(tieredName, encodeTiered(t))
@@ -254,7 +254,7 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 		return 0, nil
 	}
 	// The epochs must outlive the segments. Their file is written without l.writer, so that no append waits.
-	if uploaded > l.StartOffset() {
+	if uploaded > l.LocalStartOffset() {
 		l.writer.Lock()
 		epochs := toEpochList(l.Epochs())
 		epochs.TruncateFromEnd(uploaded)
@@ -297,7 +297,7 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 		return 0, err
 	}
 	l.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", "local retention"),
-		slog.Int("count", removed), slog.Int64("local_start", l.StartOffset()))
+		slog.Int("count", removed), slog.Int64("local_start", l.LocalStartOffset()))
 	return removed, nil
 }
 

@@ -53,13 +53,13 @@ func TestLocalRetentionKeepsTheLogStartAndTheEpochs(t *testing.T) {
 	s, l := newTieredLog(t, faults)
 	check := func(when string, l *Log) {
 		epoch, end := l.EndOffsetForEpoch(0)
-		if l.TieredStartOffset() != 0 || l.IsTieredStartGuess() || l.StartOffset() > 6 || l.Damage() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
-			t.Fatalf("%s: log start %d, local start %d, epochs %v, %v", when, l.TieredStartOffset(), l.StartOffset(), l.Epochs(), l.Damage())
+		if l.TieredStartOffset() != 0 || l.IsTieredStartGuess() || l.LocalStartOffset() > 6 || l.Damage() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
+			t.Fatalf("%s: log start %d, local start %d, epochs %v, %v", when, l.TieredStartOffset(), l.LocalStartOffset(), l.Epochs(), l.Damage())
 		}
 	}
 	crashed := crashAtEachChange(disk, faults, func() {
-		if err := s.ApplyRetention(time.Now()); err != nil || l.StartOffset() != 6 {
-			t.Fatalf("the local start is %d: %v", l.StartOffset(), err)
+		if err := s.ApplyRetention(time.Now()); err != nil || l.LocalStartOffset() != 6 {
+			t.Fatalf("the local start is %d: %v", l.LocalStartOffset(), err)
 		}
 	})
 	check("after retention", l)
@@ -142,8 +142,8 @@ func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 		if span.Release(); l.Damage() == nil {
 			t.Fatal("the log has not found the damage")
 		}
-		if err := l.DropUploadedDamage(time.Now()); err != nil || l.StartOffset() != 4 || l.TieredStartOffset() != 0 || (l.Damage() == nil) != (offset < 6) {
-			t.Errorf("with damage at offset %d, the disk begins at %d: %v, %v", offset, l.StartOffset(), err, l.Damage())
+		if err := l.DropUploadedDamage(time.Now()); err != nil || l.LocalStartOffset() != 4 || l.TieredStartOffset() != 0 || (l.Damage() == nil) != (offset < 6) {
+			t.Errorf("with damage at offset %d, the disk begins at %d: %v, %v", offset, l.LocalStartOffset(), err, l.Damage())
 		}
 	}
 }

@@ -46,7 +46,7 @@ func (c *readerCheck) deliver(b batch.Batch) {
 // finish is told that the reader has passed all offsets of l below end.
 func (c *readerCheck) finish(who string, l *Log, end int64) {
 	for _, offset := range slices.Sorted(maps.Keys(c.due)) {
-		if l.StartOffset() <= offset && offset < end {
+		if l.LocalStartOffset() <= offset && offset < end {
 			c.fail("misses the committed record %d", offset)
 		}
 	}
@@ -78,7 +78,7 @@ func (w *world) fetchOnce(l *Log, from int64) (data []byte, aborted []producer.A
 
 // fetch reads as a read_committed consumer does. If all is true, it must get all records of the model.
 func (w *world) fetch(l *Log, who string, all bool) error {
-	check, from := w.newReaderCheck(), l.StartOffset()
+	check, from := w.newReaderCheck(), l.LocalStartOffset()
 	defer func() { check.finish(who, l, from) }()
 	for l.Damage() == nil {
 		rest, aborted, err := w.fetchOnce(l, from)
@@ -112,7 +112,7 @@ func (w *world) fetch(l *Log, who string, all bool) error {
 // iterate reads as the backup and the coordinators do.
 func (w *world) iterate() error {
 	check, l := w.newReaderCheck(), w.log()
-	next, to := l.StartOffset(), l.HighWatermark()
+	next, to := l.LocalStartOffset(), l.HighWatermark()
 	defer func() { check.finish("Batches", l, next) }()
 	for b, err := range l.Batches(next, to) {
 		if err != nil {
@@ -164,15 +164,15 @@ func (w *world) checkStart(when string, disk vfs.FS) {
 // checkLog compares a log with the model, and with the log that the threads have used.
 func (w *world) checkLog(when string, got *Log) {
 	want := w.log()
-	start, end := want.StartOffset(), want.EndOffset()
+	start, end := want.LocalStartOffset(), want.EndOffset()
 	got.closeIdleFiles() // An open file may have lost its name.
 	commitAll(got)
 	_ = got.AdvanceStartOffset(start) // A power cut may bring deleted records back.
 	switch err := w.fetch(got, when+", a consumer", true); {
 	case err != nil:
 		w.report("%s, a read fails: %v", when, err)
-	case got.StartOffset() != start || got.EndOffset() != end:
-		w.report("%s, the log has the offsets %d to %d, want %d to %d", when, got.StartOffset(), got.EndOffset(), start, end)
+	case got.LocalStartOffset() != start || got.EndOffset() != end:
+		w.report("%s, the log has the offsets %d to %d, want %d to %d", when, got.LocalStartOffset(), got.EndOffset(), start, end)
 	case got.NeedsRewrite() || got.LostEnd():
 		w.report("%s, the log reports damage on a sound disk", when)
 	case got.TopicID() != want.TopicID():

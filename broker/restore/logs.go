@@ -199,7 +199,7 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		w.aborted.Add(1)
 	}
 	log.SetHighWatermark(log.EndOffset())
-	if log.StartOffset() < p.Start { // A restore was killed before the start offset was on disk.
+	if log.LocalStartOffset() < p.Start { // A restore was killed before the start offset was on disk.
 		return log.AdvanceStartOffset(p.Start)
 	}
 	return nil

@@ -82,7 +82,7 @@ func readSegment(ctx context.Context, log *logstore.Log, from, upTo int64) (span
 	if aux.Aborted, err = view.AbortedTxns(from, end); err != nil {
 		return span, nil, err
 	}
-	if aux.Producers, err = log.ProducerSnapshotAt(end); err == nil && log.StartOffset() >= end {
+	if aux.Producers, err = log.ProducerSnapshotAt(end); err == nil && log.LocalStartOffset() >= end {
 		err = logstore.ErrStale // Retention has removed the segment, and a view does not keep the producer snapshots.
 	}
 	return span, aux, err

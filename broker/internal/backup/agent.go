@@ -228,7 +228,7 @@ func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	for _, e := range log.LocalEpochs() { // Before the start, so that they reach back to it.
 		n.Epochs = append(n.Epochs, catalog.EpochStart{Epoch: e.Epoch, Start: e.Start})
 	}
-	n.Start = log.StartOffset()
+	n.Start = log.LocalStartOffset()
 	n.LogStart = min(n.LogStart, n.Start)
 	n.Tiered = log.Config().Tiered || n.LogStart < n.Start
 	if c, ok := cleaningOf(p); ok {

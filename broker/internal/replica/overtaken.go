@@ -33,7 +33,7 @@ func (p *Partition) checkNotOvertaken() error {
 // noteCompactedRecordsLocked must succeed before a follower appends fetched records.
 func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) error {
 	end := repair.CompactedEnd(records, p.LogEndOffset())
-	if end == 0 || p.LogEndOffset() == p.log.StartOffset() {
+	if end == 0 || p.LogEndOffset() == p.log.LocalStartOffset() {
 		return nil
 	}
 	// A topic may have been compacted only while this replica was away. Its old values then do no harm, but a lost marker does.
@@ -55,7 +55,7 @@ func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) er
 // records for which its cleaner has removed older values. The leader still has those.
 func (p *Partition) noteTruncationOfCompactedLocked(now time.Time, to int64) error {
 	_, cleanedBelow, isCompacted := p.log.Cleaning()
-	if !isCompacted || to >= cleanedBelow || to <= p.log.StartOffset() || p.owner.state.IsInSyncByMetadata() {
+	if !isCompacted || to >= cleanedBelow || to <= p.log.LocalStartOffset() || p.owner.state.IsInSyncByMetadata() {
 		return nil
 	}
 	if err := p.log.SetOvertaken(true); err != nil {

@@ -79,7 +79,7 @@ func (p *Partition) DropUploadedDamage(now time.Time) {
 }
 
 // LocalStartOffset returns the first offset on this broker's disk.
-func (p *Partition) LocalStartOffset() int64 { return p.log.StartOffset() }
+func (p *Partition) LocalStartOffset() int64 { return p.log.LocalStartOffset() }
 
 // bucketEndFor returns the local start offset if err says that a read is below it, but not below the log start.
 func (p *Partition) bucketEndFor(err error) (end int64, ok bool) {

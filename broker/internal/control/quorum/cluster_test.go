@@ -359,7 +359,7 @@ func TestSnapshotIsFetched(t *testing.T) {
 		if err := l.node.TakeSnapshot(t.Context(), l.CommittedOffset(), time.Now(), slices.Values(large)); err != nil {
 			t.Fatal(err)
 		}
-		start := l.node.log.StartOffset()
+		start := l.node.log.LocalStartOffset()
 		if start == 0 {
 			t.Fatal("the log still goes back to its beginning")
 		}
@@ -368,7 +368,7 @@ func TestSnapshotIsFetched(t *testing.T) {
 		c.start(5) // Node 5 starts with an empty log.
 		c.expectCommittedOn([]int32{4, 5}, 3, 4)
 		for _, id := range []int32{4, 5} {
-			if got := c.nodes[id].log.StartOffset(); got != start {
+			if got := c.nodes[id].log.LocalStartOffset(); got != start {
 				t.Errorf("the log of node %d begins at %d, the leader's at %d", id, got, start)
 			}
 		}

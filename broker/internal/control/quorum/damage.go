@@ -56,7 +56,7 @@ func (n *Node) batches(from, to int64, epochs bool) iter.Seq2[batch.Batch, error
 // nil, the caller may go on with the log as it is now.
 func (n *Node) onReadFailed(ctx context.Context, from int64, unapplied bool) (err error) {
 	loopErr := n.runOnEventLoop(ctx, func() {
-		if from < n.log.StartOffset() || from >= n.state.LogEndOffset() {
+		if from < n.log.LocalStartOffset() || from >= n.state.LogEndOffset() {
 			return
 		}
 		for b, readErr := range n.batches(from, n.state.LogEndOffset(), !unapplied) {

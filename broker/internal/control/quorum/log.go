@@ -41,10 +41,10 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 		out.VoterSets = []kraft.VoterSet{{Offset: snap.id.End - 1, KRaftVersion: snap.kraftVersion, Voters: snap.voters.Voters}}
 	}
 	newest := ids[len(ids)-1]
-	if log.StartOffset() > newest.End {
-		return out, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d to %d are missing", newest.End, log.StartOffset())}
+	if log.LocalStartOffset() > newest.End {
+		return out, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d to %d are missing", newest.End, log.LocalStartOffset())}
 	}
-	diverged := log.StartOffset() < newest.End && log.LastEpoch() >= 0 && log.LastEpoch() < newest.Epoch
+	diverged := log.LocalStartOffset() < newest.End && log.LastEpoch() >= 0 && log.LastEpoch() < newest.Epoch
 	if log.EndOffset() < newest.End || diverged {
 		// Either the tail of the log was lost, or the node stopped after fetching the snapshot
 		// but before emptying the log. In both cases the snapshot has all committed records of the log.
@@ -54,12 +54,12 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 	}
 	// A fetched snapshot leaves older ones behind. Their epoch is not that of the record before the log's
 	// start: with it, this node would vote for shorter logs, and as a leader send snapshots without end.
-	oldest := ids[slices.IndexFunc(ids, func(id kraft.SnapshotID) bool { return id.End >= log.StartOffset() })]
+	oldest := ids[slices.IndexFunc(ids, func(id kraft.SnapshotID) bool { return id.End >= log.LocalStartOffset() })]
 	log.SetHighWatermark(newest.End) // Snapshots hold committed records only.
 	if err := log.AdvanceStartOffset(oldest.End); err != nil {
 		return out, err
 	}
-	out.Start, out.End, out.Flushed = log.StartOffset(), log.EndOffset(), min(log.FlushedOffset(), log.EndOffset())
+	out.Start, out.End, out.Flushed = log.LocalStartOffset(), log.EndOffset(), min(log.FlushedOffset(), log.EndOffset())
 	out.Newest = newest
 	if out.Start > 0 {
 		out.Oldest = oldest
@@ -88,7 +88,7 @@ func latestVoterSet(log kraft.LogSummary, cfg kraft.Config) []metadata.VoterNode
 
 // listLeaderEpochs lists the leader epochs of a log.
 func listLeaderEpochs(log *logstore.Log) (epochs []kraft.EpochStartOffset) {
-	for at, end := log.StartOffset(), log.EndOffset(); at < end; {
+	for at, end := log.LocalStartOffset(), log.EndOffset(); at < end; {
 		epoch := log.EpochForOffset(at)
 		epochs = append(epochs, kraft.EpochStartOffset{Epoch: epoch, Start: at})
 		if _, next := log.EndOffsetForEpoch(epoch); next > at {

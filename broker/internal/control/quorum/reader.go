@@ -47,7 +47,7 @@ func (r *CommittedLogReader) Next(ctx context.Context, reset func(), apply func(
 // or a repair replaces the log.
 func (r *CommittedLogReader) read(ctx context.Context, to int64, reset func(), apply func(batch.Batch) error) error {
 	n := r.node
-	if r.next < n.log.StartOffset() { // Always true on the first read.
+	if r.next < n.log.LocalStartOffset() { // Always true on the first read.
 		if err := r.readSnapshot(ctx, reset, apply); err != nil || r.next >= to {
 			return err
 		}

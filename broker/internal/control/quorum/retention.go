@@ -20,7 +20,7 @@ import (
 //
 // The file is written on the caller's goroutine. The event loop is blocked only briefly.
 func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
-	if offset <= n.log.StartOffset() {
+	if offset <= n.log.LocalStartOffset() {
 		return nil // The log begins at a snapshot that has these records, for example a fetched one.
 	}
 	c, ok, err := n.planSnapshot(ctx, offset, records)
@@ -28,7 +28,7 @@ func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, re
 		return err
 	}
 	if !ok {
-		return fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.StartOffset(), n.Status().Committed)
+		return fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.LocalStartOffset(), n.Status().Committed)
 	}
 	known, timestampMs, err := n.checkSnapshotEndOffset(c.id)
 	if known || err != nil {
@@ -49,7 +49,7 @@ func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, re
 // planSnapshot describes the snapshot that ends at an offset. ok is false unless the committed log reaches that offset.
 func (n *Node) planSnapshot(ctx context.Context, offset int64, records iter.Seq[[]byte]) (c snapshotToWrite, ok bool, err error) {
 	err = n.runOnEventLoop(ctx, func() {
-		if ok = offset > 0 && offset <= n.state.HighWatermark() && offset >= n.log.StartOffset(); !ok {
+		if ok = offset > 0 && offset <= n.state.HighWatermark() && offset >= n.log.LocalStartOffset(); !ok {
 			return
 		}
 		c = snapshotToWrite{id: kraft.SnapshotID{End: offset, Epoch: n.epochBefore(offset)}, records: records}
@@ -119,7 +119,7 @@ func (n *Node) enforceRetention(now time.Time, onlyNewest bool) error {
 	large := func() bool { return n.opts.RetentionBytes >= 0 && total > n.opts.RetentionBytes }
 	old := func() bool { return n.opts.RetentionAge >= 0 && now.Sub(infos[0].made) > n.opts.RetentionAge }
 	// A fetched snapshot leaves older ones behind, from which the log does not go on.
-	for len(ids) > 1 && (onlyNewest || ids[0].End < n.log.StartOffset() || large() || old()) {
+	for len(ids) > 1 && (onlyNewest || ids[0].End < n.log.LocalStartOffset() || large() || old()) {
 		if err := removeSnapshot(n.opts.FS, n.log.Dir(), ids[0]); err != nil {
 			return err
 		}
@@ -138,7 +138,7 @@ func (n *Node) enforceRetention(now time.Time, onlyNewest bool) error {
 		return err
 	}
 	taken := kraft.SnapshotsChanged{Newest: ids[len(ids)-1]}
-	if n.log.StartOffset() > 0 {
+	if n.log.LocalStartOffset() > 0 {
 		taken.Oldest = ids[0]
 	}
 	n.stepStateMachine(taken, fetchResponsePayload{})

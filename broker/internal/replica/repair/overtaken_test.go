@@ -24,7 +24,7 @@ func (r testReplica) compact() {
 func (r testReplica) copyFrom(leader testReplica) bool {
 	end := r.EndOffset()
 	records := leader.answer(Request{Offset: end, Epoch: -1}).Records
-	if CompactedEnd(records, end) > 0 && end > r.StartOffset() {
+	if CompactedEnd(records, end) > 0 && end > r.LocalStartOffset() {
 		must(r.t, r.SetOvertaken(true))
 	}
 	must(r.t, r.AppendAsFollower(time.Now(), records))

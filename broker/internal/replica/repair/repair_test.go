@@ -104,7 +104,7 @@ func (r testReplica) answer(q Request) Answer {
 	if r.Log == nil {
 		return Answer{Status: Silent}
 	}
-	if epoch, end := r.EndOffsetForEpoch(q.Epoch); q.Epoch >= 0 && (epoch < q.Epoch || end < q.Offset) || q.Offset > r.EndOffset() || q.Offset < r.StartOffset() {
+	if epoch, end := r.EndOffsetForEpoch(q.Epoch); q.Epoch >= 0 && (epoch < q.Epoch || end < q.Offset) || q.Offset > r.EndOffset() || q.Offset < r.LocalStartOffset() {
 		return Answer{Status: Differs}
 	}
 	v := r.View()

@@ -70,7 +70,7 @@ func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to in
 	if c.log != log || log.EndOffset() < c.end {
 		*c = verifyCursor{log: log}
 	}
-	c.end = max(c.end, min(log.StartOffset(), l.end)) // checkBucket has the records before that.
+	c.end = max(c.end, min(log.LocalStartOffset(), l.end)) // checkBucket has the records before that.
 	c.end = max(c.end, min(l.skipGaps(c.end), log.EndOffset()))
 	if gap := l.nextGap(c.end, to); gap < to && log.EndOffset() >= to {
 		return l.verifyAndExtend(c, log, gap, added) && l.verifyAndExtend(c, log, to, added)

@@ -47,7 +47,7 @@ func (a action) rotReplica() {
 	harmed := map[string][]int{"bit": {first, first + 1}, "zeros": {first, min(first+3, len(batches))}, "cut": {first, len(batches)}, "deleted": {0, len(batches)}}[how]
 	last := batches[harmed[1]-1]
 	hit := flippedBatch{topicID: log.TopicID(), from: batches[harmed[0]].BaseOffset(), to: last.NextOffset()}
-	if !slices.Equal(last, w.history.parts[k].batches[last.BaseOffset()]) || w.isDamagedAnywhere(k, hit) || hit.from < log.StartOffset() {
+	if !slices.Equal(last, w.history.parts[k].batches[last.BaseOffset()]) || w.isDamagedAnywhere(k, hit) || hit.from < log.LocalStartOffset() {
 		return
 	}
 	w.tracef("node %d has %s at the offsets [%d, %d) in %s", a.id, how, hit.from, hit.to, file)
