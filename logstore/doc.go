@@ -93,8 +93,9 @@
 //
 // # Tiered logs
 //
-// A tiered log has older records in a bucket. In this package, "log start offset" means the first offset on
-// disk, except in tiered.go, which keeps the real one. Package logstore/remote uploads and reads those records.
+// A tiered log has older records in a bucket. Log.StartOffset then is Kafka's log start offset, and
+// Log.LocalStartOffset the first offset on disk. Outside tiered.go, comments that say "log start offset" mean the
+// second. Package logstore/remote uploads and reads those records.
 //
 // # Invariants
 //

@@ -47,7 +47,7 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 			return countSegmentsOverSizeLimit(s, c.RetentionBytes)
 		}},
 		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []segmentRetentionInfo, c *Config, now time.Time) int {
-			if l.TieredStartOffset() < l.LocalStartOffset() {
+			if l.StartOffset() < l.LocalStartOffset() {
 				return 0 // Earlier segments in the bucket may have newer timestamps. The leader expires those first.
 			}
 			return countExpiredSegments(s, c.RetentionAge, now)

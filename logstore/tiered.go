@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// A tiered log has two start offsets. LocalStartOffset is the first offset on this disk, and all other files of this package
-// know only that one. TieredStartOffset is Kafka's log start offset. The records between the two are in a bucket.
+// A tiered log has two start offsets. LocalStartOffset is the first offset on this disk, and the other files of this
+// package call it the start. StartOffset is Kafka's log start offset. The records between the two are in a bucket.
 //
 // The log start offset rises only if records are deleted on purpose. It never follows from the files that are on disk,
 // because the leader deletes from the bucket what is below it.
@@ -42,14 +42,14 @@ type tieredFile struct {
 	saved      *tieredState // What the file has; nil if there is none.
 }
 
-// TieredStartOffset returns the first offset of the partition, on this disk or in the bucket. Without tiered storage
-// it is LocalStartOffset.
-func (l *Log) TieredStartOffset() int64 {
+// StartOffset returns Kafka's log start offset: the first offset of the partition, on this disk or in the bucket.
+// Without tiered storage it is LocalStartOffset.
+func (l *Log) StartOffset() int64 {
 	start, _ := l.StartOffsets()
 	return start
 }
 
-// StartOffsets returns TieredStartOffset and LocalStartOffset. They differ only if the bucket has the records between them.
+// StartOffsets returns StartOffset and LocalStartOffset. They differ only if the bucket has the records between them.
 func (l *Log) StartOffsets() (start, local int64) {
 	local = l.LocalStartOffset() // First, because a deletion raises it last.
 	if t := l.tiered.state.Load(); t != nil {
@@ -58,7 +58,7 @@ func (l *Log) StartOffsets() (start, local int64) {
 	return local, local
 }
 
-// IsTieredStartGuess reports whether the replica has lost its log start offset, so that TieredStartOffset may be too low.
+// IsTieredStartGuess reports whether the replica has lost its log start offset, so that StartOffset may be too low.
 func (l *Log) IsTieredStartGuess() bool {
 	t := l.tiered.state.Load()
 	return t != nil && t.isGuess

@@ -53,8 +53,8 @@ func TestLocalRetentionKeepsTheLogStartAndTheEpochs(t *testing.T) {
 	s, l := newTieredLog(t, faults)
 	check := func(when string, l *Log) {
 		epoch, end := l.EndOffsetForEpoch(0)
-		if l.TieredStartOffset() != 0 || l.IsTieredStartGuess() || l.LocalStartOffset() > 6 || l.Damage() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
-			t.Fatalf("%s: log start %d, local start %d, epochs %v, %v", when, l.TieredStartOffset(), l.LocalStartOffset(), l.Epochs(), l.Damage())
+		if l.StartOffset() != 0 || l.IsTieredStartGuess() || l.LocalStartOffset() > 6 || l.Damage() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
+			t.Fatalf("%s: log start %d, local start %d, epochs %v, %v", when, l.StartOffset(), l.LocalStartOffset(), l.Epochs(), l.Damage())
 		}
 	}
 	crashed := crashAtEachChange(disk, faults, func() {
@@ -99,8 +99,8 @@ func TestLogStartNeverFollowsFromTheFiles(t *testing.T) {
 		if closeStore(t, s); c.harm != nil {
 			c.harm(disk, l.filePath(tieredName))
 		}
-		if _, l = openLog(t, disk, c.config); l.TieredStartOffset() != c.want || l.IsTieredStartGuess() != (c.harm != nil) {
-			t.Errorf("%s: the log starts at %d, want %d", name, l.TieredStartOffset(), c.want)
+		if _, l = openLog(t, disk, c.config); l.StartOffset() != c.want || l.IsTieredStartGuess() != (c.harm != nil) {
+			t.Errorf("%s: the log starts at %d, want %d", name, l.StartOffset(), c.want)
 		}
 	}
 }
@@ -119,8 +119,8 @@ func TestContinueFromBucketIsWholeAfterACrash(t *testing.T) {
 	for i, after := range crashed {
 		s, l := openLog(t, after, tieredConfig)
 		if end := l.EndOffset(); end > 9 || i == len(crashed)-1 {
-			if diff := cmp.Diff(producers, l.ProducerStates()) + cmp.Diff(epochs, l.Epochs()); diff != "" || end != 100 || l.TieredStartOffset() != 1 || l.Damage() != nil {
-				t.Fatalf("crash %d: the log goes from %d to %d: %v\n%s", i, l.TieredStartOffset(), end, l.Damage(), diff)
+			if diff := cmp.Diff(producers, l.ProducerStates()) + cmp.Diff(epochs, l.Epochs()); diff != "" || end != 100 || l.StartOffset() != 1 || l.Damage() != nil {
+				t.Fatalf("crash %d: the log goes from %d to %d: %v\n%s", i, l.StartOffset(), end, l.Damage(), diff)
 			}
 		}
 		closeWithoutFlush(t, s)
@@ -142,7 +142,7 @@ func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 		if span.Release(); l.Damage() == nil {
 			t.Fatal("the log has not found the damage")
 		}
-		if err := l.DropUploadedDamage(time.Now()); err != nil || l.LocalStartOffset() != 4 || l.TieredStartOffset() != 0 || (l.Damage() == nil) != (offset < 6) {
+		if err := l.DropUploadedDamage(time.Now()); err != nil || l.LocalStartOffset() != 4 || l.StartOffset() != 0 || (l.Damage() == nil) != (offset < 6) {
 			t.Errorf("with damage at offset %d, the disk begins at %d: %v, %v", offset, l.LocalStartOffset(), err, l.Damage())
 		}
 	}

@@ -33,7 +33,7 @@ func (l *Log) Truncate(to int64) error {
 	}
 	now := l.store.now()
 	l.SetUploadedEnd(0) // Other records will get these offsets.
-	if start := l.TieredStartOffset(); to < st.start && start < st.start {
+	if start := l.StartOffset(); to < st.start && start < st.start {
 		// The producer state at this offset is not on disk. An empty replica gets one from the bucket.
 		l.resetTiered(min(to, start))
 		return l.resetToEmptyAt(now, min(to, start))

@@ -105,9 +105,9 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 	p.dir.Store(o.Dirs.Of(log))
 	p.config.Store(cfg)
 	p.setThrottledLocked(cfg)
-	p.started.Store(log.TieredStartOffset())
+	p.started.Store(log.StartOffset())
 	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
-		Start: log.TieredStartOffset(), End: log.EndOffset(),
+		Start: log.StartOffset(), End: log.EndOffset(),
 		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark(), Overtaken: log.IsOvertaken(),
 	})
 	p.owner.marks = p.watchedOffsets()
@@ -142,7 +142,7 @@ func (p *Partition) LeaderAndISR() *state.LeaderAndISR { return p.view.Load() }
 func (p *Partition) Config() TopicConfig { return *p.config.Load() }
 
 // LogStartOffset returns the first readable offset, on disk or in the bucket.
-func (p *Partition) LogStartOffset() int64 { return p.log.TieredStartOffset() }
+func (p *Partition) LogStartOffset() int64 { return p.log.StartOffset() }
 
 // LogEndOffset returns the offset of the next record.
 func (p *Partition) LogEndOffset() int64 { return p.log.EndOffset() }
@@ -286,7 +286,7 @@ func (p *Partition) notifyWatchersLocked(what partitionChangeFlags) {
 }
 
 func (p *Partition) watchedOffsets() watchedOffsets {
-	return watchedOffsets{p.log.TieredStartOffset(), p.log.EndOffset(), p.log.HighWatermark(), p.log.LastStableOffset()}
+	return watchedOffsets{p.log.StartOffset(), p.log.EndOffset(), p.log.HighWatermark(), p.log.LastStableOffset()}
 }
 
 func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) {
@@ -434,7 +434,7 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	}
 	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
 	p.requestRepair()
-	if start := p.log.TieredStartOffset(); start != p.started.Load() {
+	if start := p.log.StartOffset(); start != p.started.Load() {
 		p.started.Store(start)
 		p.stepStateMachine(now, state.LogStartAdvanced{Start: start})
 	}
