@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 	"github.com/moldau-broker/moldau/internal/retry"
@@ -275,7 +276,7 @@ func (a *Agent) finish() (r reply, err error) {
 	}
 	a.cfg.Transactions.HoldMarkers(time.Time{})
 	for _, n := range a.round.notes {
-		if s := n.replica.BucketStatus(); s.Stall == replica.StallMissing || errors.Is(s.Err, ledger.ErrDamaged) {
+		if s := n.replica.Tiered().Status(); s.Stall == tiering.StallMissing || errors.Is(s.Err, ledger.ErrDamaged) {
 			r.Lack = fmt.Sprintf("a restore would lack records of %s-%d: %v", n.replica.Topic(), n.ID.Index, s.Err)
 		}
 		if n.End < 0 {

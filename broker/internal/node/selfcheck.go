@@ -7,7 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
-	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
@@ -96,7 +96,7 @@ func (c *selfCheck) checkUploads() {
 	if t := b.replicas.Tiering(); t != nil {
 		for _, s := range t.LastingStalls() {
 			kind, advice := nodestate.Uploads, fmt.Sprintf("see the reason %q in docs/guide/tiered-storage.md", s.Reason)
-			if s.Reason == replica.StallFenced {
+			if s.Reason == tiering.StallFenced {
 				kind, advice = nodestate.Fenced, "if a restored cluster uses the same bucket, stop one of the two; "+advice
 			}
 			c.add(kind, false, fmt.Sprintf("uploads nothing of %d tiered partitions (%v)", s.Partitions, s.Example), advice)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/replication"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
@@ -19,10 +20,10 @@ import (
 // tieredStorage connects the replicas with the node's store, and sweeps the objects of deleted topics. It is nil
 // without moldau.remote.url, and its methods then do nothing.
 type tieredStorage struct {
-	*replica.Tiering
+	*tiering.Service
 	node *Node
-	opt  replica.TieringOptions
-	ask  replica.AskLeader
+	opt  tiering.Options
+	ask  tiering.AskLeader
 
 	// used has the topics that may have objects. Only the goroutine that applies images uses it.
 	used map[[16]byte]bool
@@ -38,7 +39,7 @@ func (b *brokerRole) newTieredStorage() *tieredStorage {
 	if n.remote == nil {
 		return nil
 	}
-	o := replica.TieringOptions{
+	o := tiering.Options{
 		Store: n.remote, Logger: n.Logger, Seed: rand.Uint64(),
 		Generation:     func() int32 { return n.images.Newest().Restored().Generation },
 		ReadOnly:       func() bool { return n.images.Newest().Restored().ReadOnly },
@@ -46,17 +47,17 @@ func (b *brokerRole) newTieredStorage() *tieredStorage {
 		MinDeleteDelay: func() time.Duration { return n.Settings.Remote.BackupRetention },
 	}
 	return &tieredStorage{
-		Tiering: replica.NewTiering(o), node: n, opt: o, ask: replication.NewLeaderAsker(n.Settings.NodeID, b.newBrokers()),
+		Service: tiering.New(o), node: n, opt: o, ask: replication.NewLeaderAsker(n.Settings.NodeID, b.newBrokers()),
 		used: map[[16]byte]bool{}, news: make(chan struct{}, 1),
 	}
 }
 
 // forReplicas returns replica.Options.Tiering.
-func (t *tieredStorage) forReplicas() *replica.Tiering {
+func (t *tieredStorage) forReplicas() *tiering.Service {
 	if t == nil {
 		return nil
 	}
-	return t.Tiering
+	return t.Service
 }
 
 func (t *tieredStorage) start(replicas *replica.Manager) {
@@ -78,7 +79,7 @@ func (t *tieredStorage) applyImage(im *controller.Image) {
 		return
 	}
 	v := t.node.live.Layers(im).BrokerSettingGetter()
-	t.SetLimits(replica.TieringLimits{
+	t.SetLimits(tiering.Limits{
 		CacheBytes: v.Int(config.RemoteCacheBytes), Loads: int(v.Int("remote.log.reader.threads")),
 		Uploads: int(v.Int("remote.log.manager.copier.thread.pool.size")), Chores: int(v.Int("remote.log.manager.expiration.thread.pool.size")),
 		CopyRate: v.Int("remote.log.manager.copy.max.bytes.per.second"), FetchRate: v.Int("remote.log.manager.fetch.max.bytes.per.second"),

@@ -13,6 +13,6 @@
 // list of watches and each FetchWaiter have their own locks, which may be taken while
 // Partition.owner is held.
 //
-// Other packages handle request formats and authorization (api), fetch sessions (session) and
-// leader elections (coordinator/controller).
+// Other packages handle request formats and authorization (api), fetch sessions (fetchsession),
+// tiered storage (tiering) and leader elections (coordinator/controller).
 package replica

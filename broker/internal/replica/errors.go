@@ -6,6 +6,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
 // These aliases re-export error types of the packages state and logstore.
@@ -91,4 +92,16 @@ type StaleMetadataImageError struct{ Offset, Applied int64 }
 func (e *StaleMetadataImageError) Error() string {
 	return fmt.Sprintf("the metadata ends at offset %d, but this broker has applied it up to %d: "+
 		"the controllers have lost metadata, or are those of another cluster; no partition was changed", e.Offset, e.Applied)
+}
+
+// ErrLoading means that the answer needs the bucket, and that the partition has asked for it. Watches are woken when
+// there is news; see Partition.AwaitBucket.
+var ErrLoading = remote.ErrLoading
+
+// MovedToBucketError means that a follower fetches records that the leader has only in the bucket. It maps to
+// OFFSET_MOVED_TO_TIERED_STORAGE.
+type MovedToBucketError struct{ Offset, LogStart, HighWatermark int64 }
+
+func (e *MovedToBucketError) Error() string {
+	return fmt.Sprintf("offset %d is only in tiered storage", e.Offset)
 }

@@ -34,7 +34,7 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 // latest offsets, and pass them to OnLeaderOffsetsReceived.
 func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
 	if f.Failure == state.MovedToBucket {
-		defer p.noteMovedToBucket(f.Request)
+		defer p.tiered.NoteMovedToBucket(f.Request)
 	}
 	if p.Dir().MayStall() {
 		return p.handleFetchResponseOrGiveUp(now, f, records)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
@@ -29,7 +30,7 @@ type Options struct {
 	Throttles Throttles
 
 	// Tiering is nil unless the broker has a store for tiered topics.
-	Tiering *Tiering
+	Tiering *tiering.Service
 
 	// Propose is a callback that sends an ISR change to the controller. The response must be passed
 	// to Partition.OnAlterPartitionResponse. Propose runs under the partition's lock, so it must not
@@ -187,7 +188,7 @@ func (m *Manager) Partition(topic string, n int32) (*Partition, error) {
 }
 
 // Tiering returns Options.Tiering.
-func (m *Manager) Tiering() *Tiering { return m.opt.Tiering }
+func (m *Manager) Tiering() *tiering.Service { return m.opt.Tiering }
 
 // Partitions lists the replicas in any order.
 func (m *Manager) Partitions() iter.Seq[*Partition] {
@@ -250,7 +251,7 @@ func (m *Manager) stopAllReplicas() {
 func (m *Manager) stopReplica(now time.Time, p *Partition, gone bool) {
 	v := p.LeaderAndISR()
 	p.close(now)
-	p.leaveBucket()
+	p.tiered.Close()
 	if gone || v.Role == state.Leader {
 		m.opt.Leadership(LeadershipChange{Partition: p, Epoch: v.LeaderEpoch, Gone: gone})
 	}

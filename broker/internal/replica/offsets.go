@@ -6,16 +6,17 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 )
 
 // Special ListOffsets timestamps that request a specific offset instead of a search by time.
 const (
-	Latest          int64 = -1 // The end offset visible to the reader.
-	Earliest        int64 = -2 // The log start.
-	MaxTimestamp    int64 = -3 // The first record with the newest timestamp.
-	EarliestLocal   int64 = -4 // The first offset on this disk.
-	LatestTiered    int64 = -5 // The last offset in tiered storage.
-	EarliestPending int64 = -6 // The first offset not yet in tiered storage.
+	Latest          int64 = -1                      // The end offset visible to the reader.
+	Earliest        int64 = -2                      // The log start.
+	MaxTimestamp    int64 = -3                      // The first record with the newest timestamp.
+	EarliestLocal   int64 = tiering.EarliestLocal   // The first offset on this disk.
+	LatestTiered    int64 = tiering.LatestTiered    // The last offset in tiered storage.
+	EarliestPending int64 = tiering.EarliestPending // The first offset not yet in tiered storage.
 )
 
 // ListOffsetOptions describe the sender of a request for an offset.
@@ -76,12 +77,16 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 		}
 		return ListOffsetResult{start, -1, p.log.EpochForOffset(start)}, nil
 	case LatestTiered, EarliestPending:
-		return p.listUploadedOffset(timestampMs)
+		offset, err := p.tiered.UploadedOffset(timestampMs)
+		if offset < 0 {
+			return notFound, err
+		}
+		return ListOffsetResult{offset, -1, p.log.EpochForOffset(offset)}, nil
 	case MaxTimestamp:
-		f, has, e := p.offsetOfMaxTimestamp()
+		f, has, e := p.tiered.OffsetOfMaxTimestamp()
 		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	default:
-		f, has, e := p.offsetByTime(timestampMs)
+		f, has, e := p.tiered.OffsetByTime(timestampMs)
 		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	}
 	if err = cmp.Or(err, p.checkNoDamage()); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -25,6 +26,7 @@ type Partition struct {
 	number int32
 	id     [16]byte // Topic id.
 	log    *logstore.Log
+	tiered *tiering.Partition
 	logger *slog.Logger
 	opt    *Options // The Manager's options.
 
@@ -38,7 +40,6 @@ type Partition struct {
 	config   atomic.Pointer[TopicConfig]
 	offline  atomic.Pointer[OfflineError]
 	onCommit atomic.Pointer[func()]
-	tiered   atomic.Pointer[partitionBucket] // Nil until tiered storage is used.
 	watches  partitionWatchList
 	started  atomic.Int64          // Log start offset last reported to the replication state.
 	flushing atomic.Bool           // True while a background flush is in progress.
@@ -84,7 +85,7 @@ type Partition struct {
 		// name before a move can end. Both may be nil.
 		named, announced *logdir.Dir
 
-		bucketStart *bucketStart // Set during the truncation state.ToBucket.
+		bucketStart *tiering.Start // Set during the truncation state.ToBucket.
 
 		txns         state.TxnWatch
 		inTxnLeaders bool
@@ -102,6 +103,7 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 		topic: log.Topic(), number: log.Partition(), id: log.TopicID(), log: log,
 		logger: o.Logger, opt: o, traffic: traffic, internal: isInternalTopic(log.Topic()),
 	}
+	p.tiered = tiering.NewPartition(o.Tiering, tieredReplica{p}, log, o.Logger)
 	p.dir.Store(o.Dirs.Of(log))
 	p.config.Store(cfg)
 	p.setThrottledLocked(cfg)
@@ -143,6 +145,9 @@ func (p *Partition) Config() TopicConfig { return *p.config.Load() }
 
 // LogStartOffset returns the first readable offset, on disk or in the bucket.
 func (p *Partition) LogStartOffset() int64 { return p.log.StartOffset() }
+
+// LocalStartOffset returns the first offset on this broker's disk.
+func (p *Partition) LocalStartOffset() int64 { return p.log.LocalStartOffset() }
 
 // LogEndOffset returns the offset of the next record.
 func (p *Partition) LogEndOffset() int64 { return p.log.EndOffset() }
@@ -209,7 +214,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.opt.Metrics.countISRChange(was, v)
 		if v.Role != was.Role || v.Leader != was.Leader || v.LeaderEpoch != was.LeaderEpoch {
 			what |= changedRole
-			p.log.SetUploadedEnd(0) // See setUploadedEnd.
+			p.log.SetUploadedEnd(0) // Package tiering sets it again for the new epoch.
 		}
 		eff.Fetch = eff.Fetch || was.Role == state.Follower && v.Role == state.Leader // Its fetcher must drop it.
 		if !slices.Equal(v.ISR, was.ISR) {
@@ -295,13 +300,13 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 			"committed records were cut off, the leader was elected without having them",
 			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset))...)
 	}
-	defer p.forgetLedger()
+	defer p.tiered.ForgetLedger()
 	var err error
 	switch t.Kind {
 	case state.Fully:
 		err = p.log.TruncateFully(t.Offset)
 	case state.ToBucket:
-		err = p.resetToBucketStartLocked()
+		err = p.owner.bucketStart.ResetLog()
 	default:
 		if err = p.noteTruncationOfCompactedLocked(now, t.Offset); err == nil {
 			err = p.log.Truncate(t.Offset)

@@ -170,15 +170,15 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	return r, nil
 }
 
-// readLogFor is readLog for a consumer. A follower gets only what is on disk.
+// readLogFor is tiering.Partition.Read for a consumer. A follower gets only what is on disk.
 func (p *Partition) readLogFor(log logstore.View, q *ReadRequest, outOfSync bool) (logstore.BatchSpan, []producer.AbortedTxn, error) {
 	read := logstore.ReadRequest{From: q.Offset, UpTo: q.Isolation.limit(), MaxBytes: q.MaxBytes, MinOne: q.MinOne}
 	if q.Follower == nil {
-		return p.readLog(log, read)
+		return p.tiered.Read(log, read)
 	}
 	read.Check = outOfSync // It copies older records, and could not tell us that they are damaged.
 	span, err := log.Read(read)
-	if _, inBucket := p.bucketEndFor(err); inBucket {
+	if _, inBucket := p.tiered.BucketEndFor(err); inBucket {
 		err = &MovedToBucketError{Offset: q.Offset}
 	}
 	return span, nil, err

@@ -47,7 +47,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	}
 	log, upTo := p.log.View(), q.Isolation.limit()
 	defer log.Release()
-	span, aborted, err := p.readLog(log, logstore.ReadRequest{From: q.Offset, UpTo: upTo, MaxBytes: q.MaxBytes, MinOne: true})
+	span, aborted, err := p.tiered.Read(log, logstore.ReadRequest{From: q.Offset, UpTo: upTo, MaxBytes: q.MaxBytes, MinOne: true})
 	if errors.Is(err, logstore.ErrStale) || p.handleDamage(time.Now(), err) {
 		return p.ReadBatches(q)
 	}

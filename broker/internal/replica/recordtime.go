@@ -1,9 +1,12 @@
 package replica
 
 import (
+	"fmt"
 	"math"
+	"slices"
 
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // Special results of BatchTimestampAtOffset.
@@ -43,4 +46,21 @@ func (p *Partition) BatchTimestampAtOffset(offset int64) int64 {
 		}
 	}
 	return UnknownRecordTime
+}
+
+// headerAt returns the header of the batch that a consumer at offset gets first. It is nil if there is none.
+func (p *Partition) headerAt(log logstore.View, offset int64) (header batch.Batch, err error) {
+	span, _, err := p.tiered.Read(log, logstore.ReadRequest{From: offset, UpTo: logstore.ToHighWatermark, MinOne: true})
+	if err != nil || span.Len() == 0 {
+		return nil, err
+	}
+	defer span.Release()
+	err = log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
+		header = slices.Clone(h[:batch.HeaderLen])
+		return false
+	})
+	if header == nil && err == nil {
+		err = fmt.Errorf("the batch at offset %d has a damaged header", offset)
+	}
+	return header, err
 }

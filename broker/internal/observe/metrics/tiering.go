@@ -1,36 +1,36 @@
 package metrics
 
 import (
-	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 // tieringMetrics are absent on a broker without moldau.remote.url.
 func tieringMetrics() []*metricDefinition {
 	const prefix = "kafka_server_brokertopicmetrics_remote"
-	requests := func(t *replica.BucketTraffic) int64 { return t.Requests.Load() }
-	failures := func(t *replica.BucketTraffic) int64 { return t.Errors.Load() }
-	bytes := func(t *replica.BucketTraffic) int64 { return t.Bytes.Load() }
+	requests := func(t *tiering.Traffic) int64 { return t.Requests.Load() }
+	failures := func(t *tiering.Traffic) int64 { return t.Errors.Load() }
+	bytes := func(t *tiering.Traffic) int64 { return t.Bytes.Load() }
 	return []*metricDefinition{
 		{
 			own: "moldau_tiered_size_bytes", jmx: prefix + "logsizebytes", help: "Bytes in the bucket of the partitions led by this broker.",
-			from: tieredTopicMetric(addFloats, func(s replica.BucketStatus) float64 { return float64(s.SizeBytes) }),
+			from: tieredTopicMetric(addFloats, func(s tiering.Status) float64 { return float64(s.SizeBytes) }),
 		},
 		{
 			jmx: prefix + "logmetadatacount", help: "Segments in the bucket of the partitions led by this broker.",
-			from: tieredTopicMetric(addFloats, func(s replica.BucketStatus) float64 { return float64(s.Segments) }),
+			from: tieredTopicMetric(addFloats, func(s tiering.Status) float64 { return float64(s.Segments) }),
 		},
 		{
 			own: "moldau_tiered_lag_bytes", jmx: prefix + "copylagbytes", help: "Bytes of closed segments that are not uploaded.",
-			from: tieredTopicMetric(addFloats, func(s replica.BucketStatus) float64 { return float64(s.LagBytes) }),
+			from: tieredTopicMetric(addFloats, func(s tiering.Status) float64 { return float64(s.LagBytes) }),
 		},
 		{
 			jmx: prefix + "copylagsegments", help: "Closed segments that are not uploaded.",
-			from: tieredTopicMetric(addFloats, func(s replica.BucketStatus) float64 { return float64(s.LagSegments) }),
+			from: tieredTopicMetric(addFloats, func(s tiering.Status) float64 { return float64(s.LagSegments) }),
 		},
 		{
 			own: "moldau_tiered_lag_seconds", help: "Age of the oldest closed segment that is not uploaded.",
-			from: tieredTopicMetric(maxIgnoringNaN, func(s replica.BucketStatus) float64 { return s.Lag.Seconds() }),
+			from: tieredTopicMetric(maxIgnoringNaN, func(s tiering.Status) float64 { return s.Lag.Seconds() }),
 		},
 		{
 			own: "moldau_tiered_stalled_partitions", help: "Partitions led by this broker whose uploads or deletions do not advance.",
@@ -49,20 +49,20 @@ func tieringMetrics() []*metricDefinition {
 		{jmx: prefix + "deleteerrorspersec", help: "Deletions of objects that have failed.", from: bucketCallMetric(objectstore.OpDelete, failures)},
 		{
 			own: "moldau_tiered_cache_bytes", help: "Memory of the blocks that were loaded from the bucket.",
-			from: tieringMetric(func(t *replica.Tiering) int64 { bytes, _ := t.CacheUsage(); return bytes }),
+			from: tieringMetric(func(t *tiering.Service) int64 { bytes, _ := t.CacheUsage(); return bytes }),
 		},
 		{
 			own: "moldau_tiered_waiting_loads", help: "Loads that wait for their turn or for room in the cache.",
-			from: tieringMetric(func(t *replica.Tiering) int64 { _, waiting := t.CacheUsage(); return int64(waiting) }),
+			from: tieringMetric(func(t *tiering.Service) int64 { _, waiting := t.CacheUsage(); return int64(waiting) }),
 		},
 		{
 			own: "moldau_tiered_unreadable_objects", help: "Objects or blocks that consumers want, and that could not be loaded for 30 s.",
-			from: tieringMetric(func(t *replica.Tiering) int64 { return int64(t.Unreadable()) }),
+			from: tieringMetric(func(t *tiering.Service) int64 { return int64(t.Unreadable()) }),
 		},
 	}
 }
 
-func tieringMetric(value func(*replica.Tiering) int64) metricSource {
+func tieringMetric(value func(*tiering.Service) int64) metricSource {
 	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		if t := s.Broker.Replicas.Tiering(); t != nil {
 			emit(float64(value(t)), labelValues{})
@@ -70,11 +70,11 @@ func tieringMetric(value func(*replica.Tiering) int64) metricSource {
 	})
 }
 
-func bucketCallMetric(op objectstore.Op, value func(*replica.BucketTraffic) int64) metricSource {
-	return tieringMetric(func(t *replica.Tiering) int64 { return value(t.Traffic(op)) })
+func bucketCallMetric(op objectstore.Op, value func(*tiering.Traffic) int64) metricSource {
+	return tieringMetric(func(t *tiering.Service) int64 { return value(t.Traffic(op)) })
 }
 
-func bucketCallsMetric(value func(*replica.BucketTraffic) int64) metricSource {
+func bucketCallsMetric(value func(*tiering.Traffic) int64) metricSource {
 	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		for op := objectstore.OpPut; op <= objectstore.OpDelete && s.Broker.Replicas.Tiering() != nil; op++ {
 			emit(float64(value(s.Broker.Replicas.Tiering().Traffic(op))), labelValues{op.String()})
@@ -83,7 +83,7 @@ func bucketCallsMetric(value func(*replica.BucketTraffic) int64) metricSource {
 }
 
 // tieredTopicMetric returns a metric with a series for each tiered topic of which this broker leads a partition.
-func tieredTopicMetric(combine func(a, b float64) float64, value func(replica.BucketStatus) float64) metricSource {
+func tieredTopicMetric(combine func(a, b float64) float64, value func(tiering.Status) float64) metricSource {
 	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		if s.Broker.Replicas.Tiering() == nil {
 			return
@@ -91,7 +91,7 @@ func tieredTopicMetric(combine func(a, b float64) float64, value func(replica.Bu
 		byTopic := map[string]float64{}
 		for _, p := range s.partitions() {
 			if isLedByThisBroker(p) && p.replica.Config().Log.Tiered {
-				byTopic[p.topic] = combine(byTopic[p.topic], value(p.replica.BucketStatus()))
+				byTopic[p.topic] = combine(byTopic[p.topic], value(p.replica.Tiered().Status()))
 			}
 		}
 		for topic, v := range byTopic {
@@ -104,11 +104,11 @@ func emitStalledPartitions(s *scrapeState, emit emitFunc) {
 	if s.Broker.Replicas.Tiering() == nil {
 		return
 	}
-	stalled := map[replica.StallReason]float64{}
+	stalled := map[tiering.StallReason]float64{}
 	for p := range s.Broker.Replicas.Partitions() {
-		stalled[p.BucketStatus().Stall]++
+		stalled[p.Tiered().Status().Stall]++
 	}
-	for _, reason := range replica.StallReasons {
+	for _, reason := range tiering.StallReasons {
 		emit(stalled[reason], labelValues{string(reason)})
 	}
 }

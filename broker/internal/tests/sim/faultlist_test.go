@@ -31,7 +31,7 @@ var tieredFaults = []injectedBug{
 		{"logstore/tiered.go", "t.start = min(t.start, l.LocalStartOffset())", "CODE; if FAULT { t.start = l.LocalStartOffset() }"},
 	}},
 	{"a follower begins without the producers in the bucket", []sourceEdit{
-		{replicaDir + "tieredfollow.go", "start.end, start.producers = e.End, aux.Producers", "if start.end = e.End; !FAULT { start.producers = aux.Producers }"},
+		{replicaDir + "tiering/follow.go", "start.end, start.producers = e.End, aux.Producers", "if start.end = e.End; !FAULT { start.producers = aux.Producers }"},
 	}},
 	{"a segment lists only the transactions that are aborted in it", []sourceEdit{
 		{"logstore/remote/reader.go", "a.Last >= from && a.First < next", "CODE && !(FAULT && a.Last >= e.End)"},
@@ -203,7 +203,7 @@ var faults = []injectedBug{
 		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},
 	}},
 	{"consumers read up to the end of the log", []sourceEdit{
-		{replicaDir + "read.go", "return p.readLog(log, read)", "if FAULT { read.UpTo = logstore.ToEnd }; CODE"},
+		{replicaDir + "read.go", "return p.tiered.Read(log, read)", "if FAULT { read.UpTo = logstore.ToEnd }; CODE"},
 	}},
 	{"the offsets of an aborted transaction count", []sourceEdit{
 		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},

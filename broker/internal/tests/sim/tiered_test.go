@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
+	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
@@ -66,7 +67,7 @@ func (w *simulation) makeTiered(topic string, c *replica.TopicConfig) {
 
 var errStore = errors.New("503")
 
-func (p *process) newTiering() *replica.Tiering {
+func (p *process) newTiering() *tiering.Service {
 	w := p.w
 	if !isTiered(w.seed) {
 		return nil
@@ -82,7 +83,7 @@ func (p *process) newTiering() *replica.Tiering {
 		}
 		return objectstore.Fault{Err: errStore, Applied: w.rand.IntN(2) == 0}
 	})
-	o := replica.TieringOptions{
+	o := tiering.Options{
 		Store: store, Seed: w.rand.Uint64(),
 		StartLoad: func(load func(context.Context)) { p.after(p.storeDelay(), func() { load(p.ctx) }) },
 	}
@@ -90,8 +91,8 @@ func (p *process) newTiering() *replica.Tiering {
 		o.Generation = func() int32 { return p.image.Restored().Generation }
 		o.MinDeleteDelay = func() time.Duration { return backupRetention }
 	}
-	t := replica.NewTiering(o)
-	t.SetLimits(replica.TieringLimits{
+	t := tiering.New(o)
+	t.SetLimits(tiering.Limits{
 		CacheBytes: 1 << 20, Loads: 10, CopyRate: throttle.Unlimited, FetchRate: throttle.Unlimited, SkipUploaded: w.seed%2 == 0,
 	})
 	return t
@@ -119,7 +120,7 @@ func (p *process) runTiering() {
 				p.w.bucket.evicted[k] = max(p.w.bucket.evicted[k], r.LocalStartOffset())
 			}
 			p.w.checkBucket(k)
-			r.DropUploadedDamage(time.Now())
+			r.Tiered().DropUploadedDamage(time.Now())
 			p.runBucketTasks(k, r)
 			p.askTieredQuestion(k, r)
 		}
@@ -127,8 +128,8 @@ func (p *process) runTiering() {
 }
 
 func (p *process) runBucketTasks(k partitionIndex, r *replica.Partition) {
-	task := r.NextBucketTask(time.Now())
-	if r.BucketStatus().Stall == replica.StallFenced {
+	task := r.Tiered().NextTask(time.Now())
+	if r.Tiered().Status().Stall == tiering.StallFenced {
 		p.w.countCoverage(writerFenced)
 	}
 	if task == nil {
@@ -161,7 +162,7 @@ func (p *process) askOffset(k partitionIndex, leader, epoch int32, which int64, 
 }
 
 func (p *process) askTieredQuestion(k partitionIndex, r *replica.Partition) {
-	q, ok := r.NextTieredQuestion()
+	q, ok := r.Tiered().NextQuestion()
 	if !ok {
 		return
 	}
@@ -339,7 +340,7 @@ func (w *simulation) unhealthyBucketReason() string {
 		if a := w.history.assigned[k]; isTiered(w.seed) && a != nil {
 			for _, id := range a.Replicas {
 				r := w.nodes[id-1].running.replica(k)
-				if c := r.Config().Log; r.SizeBytes() > c.LocalRetentionBytes+3*c.SegmentBytes+maxFetchBytes || r.BucketStatus().LagSegments > 0 {
+				if c := r.Config().Log; r.SizeBytes() > c.LocalRetentionBytes+3*c.SegmentBytes+maxFetchBytes || r.Tiered().Status().LagSegments > 0 {
 					return "a closed segment of " + parts[k] + " is still on a disk"
 				}
 			}

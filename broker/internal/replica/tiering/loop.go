@@ -1,8 +1,9 @@
-package replica
+package tiering
 
 import (
 	"context"
 	"fmt"
+	"iter"
 	"log/slog"
 	"sync"
 	"time"
@@ -12,33 +13,33 @@ import (
 
 // AskLeader sends the questions for one leader in one request. It returns an offset for each question that the leader
 // has answered.
-type AskLeader func(ctx context.Context, leader int32, questions []TieredQuestion) map[*Partition]int64
+type AskLeader func(ctx context.Context, leader int32, questions []Question) map[*Partition]int64
 
 // askEvery is how often a follower asks what is uploaded, while it has segments that may not be.
 const askEvery = 3 * time.Second
 
-// RunTiering uploads segments, deletes expired ones, and helps followers, until ctx ends. It looks at the partitions
-// once a second, because that is how often closed segments are synced. Call it only if Options.Tiering is set.
-func (m *Manager) RunTiering(ctx context.Context, ask AskLeader) {
-	loop := &tieringLoop{Tiering: m.opt.Tiering, ask: ask, stalls: map[StallReason]*stallReport{}}
-	defer loop.work.Wait()
+// Run uploads segments, deletes expired ones, and helps followers, until ctx ends. It looks at the partitions
+// once a second, because that is how often closed segments are synced.
+func (s *Service) Run(ctx context.Context, ask AskLeader, partitions iter.Seq[*Partition]) {
+	l := &loop{Service: s, ask: ask, stalls: map[StallReason]*stallReport{}}
+	defer l.work.Wait()
 	every := time.NewTicker(time.Second)
 	defer every.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-loop.news:
+		case <-l.news:
 		case <-every.C:
-			loop.cache.Tidy()
+			l.cache.Tidy()
 		}
-		loop.visit(ctx, time.Now(), m)
+		l.visit(ctx, time.Now(), partitions)
 	}
 }
 
-// tieringLoop is the state of RunTiering.
-type tieringLoop struct {
-	*Tiering
+// loop is the state of Run.
+type loop struct {
+	*Service
 	ask    AskLeader
 	work   sync.WaitGroup
 	asked  time.Time
@@ -48,21 +49,21 @@ type tieringLoop struct {
 	readWarned time.Time
 }
 
-func (l *tieringLoop) visit(ctx context.Context, now time.Time, m *Manager) {
-	questions, asksAll := map[int32][]TieredQuestion{}, now.Sub(l.asked) >= askEvery
+func (l *loop) visit(ctx context.Context, now time.Time, partitions iter.Seq[*Partition]) {
+	questions, asksAll := map[int32][]Question{}, now.Sub(l.asked) >= askEvery
 	if asksAll {
 		l.asked = now
 	}
 	stalled := map[StallReason][]error{}
-	for p := range m.Partitions() {
+	for p := range partitions {
 		p.DropUploadedDamage(now)
-		if task := p.NextBucketTask(now); task != nil {
+		if task := p.NextTask(now); task != nil {
 			l.work.Go(func() { l.runTasks(ctx, task) })
 		}
-		if q, ok := p.NextTieredQuestion(); ok && (asksAll || q.BeginsAnew()) {
+		if q, ok := p.NextQuestion(); ok && (asksAll || q.BeginsAnew()) {
 			questions[q.Leader] = append(questions[q.Leader], q)
 		}
-		if s := p.BucketStatus(); s.Stall != "" {
+		if s := p.Status(); s.Stall != "" {
 			stalled[s.Stall] = append(stalled[s.Stall], describeStall(p, s))
 		}
 	}
@@ -75,8 +76,8 @@ func (l *tieringLoop) visit(ctx context.Context, now time.Time, m *Manager) {
 }
 
 // runTasks runs the tasks of one partition until it has none.
-func (l *tieringLoop) runTasks(ctx context.Context, task *BucketTask) {
-	for ; task != nil && ctx.Err() == nil; task = task.p.NextBucketTask(time.Now()) {
+func (l *loop) runTasks(ctx context.Context, task *Task) {
+	for ; task != nil && ctx.Err() == nil; task = task.p.NextTask(time.Now()) {
 		slots := &l.chores
 		if task.Kind == ledger.Upload {
 			slots = &l.uploads
@@ -96,7 +97,7 @@ func (l *tieringLoop) runTasks(ctx context.Context, task *BucketTask) {
 	}
 }
 
-func (l *tieringLoop) askLeader(ctx context.Context, leader int32, questions []TieredQuestion) {
+func (l *loop) askLeader(ctx context.Context, leader int32, questions []Question) {
 	answers := l.ask(ctx, leader, questions)
 	l.asking.Delete(leader)
 	for _, q := range questions {
@@ -114,11 +115,11 @@ func (l *tieringLoop) askLeader(ctx context.Context, leader int32, questions []T
 	}
 }
 
-func describeStall(p *Partition, s BucketStatus) error {
+func describeStall(p *Partition, s Status) error {
 	if s.Stall == StallTransaction {
-		return fmt.Errorf("%s-%d: a transaction is open since offset %d; find it with kafka-transactions find-hanging", p.topic, p.number, p.LastStableOffset())
+		return fmt.Errorf("%s-%d: a transaction is open since offset %d; find it with kafka-transactions find-hanging", p.Topic(), p.Index(), p.log.LastStableOffset())
 	}
-	return fmt.Errorf("%s-%d: %w", p.topic, p.number, s.Err)
+	return fmt.Errorf("%s-%d: %w", p.Topic(), p.Index(), s.Err)
 }
 
 // stallReport is what the log has said about one reason of stalls.
@@ -135,8 +136,8 @@ type LastingStall struct {
 }
 
 // LastingStalls returns the stalls as of the last second.
-func (t *Tiering) LastingStalls() []LastingStall {
-	if stalls := t.lasting.Load(); stalls != nil {
+func (s *Service) LastingStalls() []LastingStall {
+	if stalls := s.lasting.Load(); stalls != nil {
 		return *stalls
 	}
 	return nil
@@ -146,7 +147,7 @@ func (t *Tiering) LastingStalls() []LastingStall {
 const stallPatience, transactionPatience = 10 * time.Second, 15 * time.Minute
 
 // report writes one line when partitions begin to stall for a reason, and one when the last of them advances again.
-func (l *tieringLoop) report(now time.Time, stalled map[StallReason][]error) {
+func (l *loop) report(now time.Time, stalled map[StallReason][]error) {
 	var lasting []LastingStall
 	for _, reason := range StallReasons {
 		r, errs, patience := l.stalls[reason], stalled[reason], stallPatience

@@ -1,4 +1,4 @@
-package replica
+package tiering
 
 import (
 	"context"
@@ -15,8 +15,15 @@ import (
 // A follower never writes to the bucket, and never trusts a ledger to be confirmed. It asks its leader which segments
 // may leave its disk, and where to begin if the leader no longer has the records that it needs.
 
-// TieredQuestion is a ListOffsets request that a follower has for its leader.
-type TieredQuestion struct {
+// The special timestamps of ListOffsets that belong to tiered storage.
+const (
+	EarliestLocal   int64 = -4 // The first offset on this disk.
+	LatestTiered    int64 = -5 // The last offset in tiered storage.
+	EarliestPending int64 = -6 // The first offset not yet in tiered storage.
+)
+
+// Question is a ListOffsets request that a follower has for its leader.
+type Question struct {
 	Partition           *Partition
 	Leader, LeaderEpoch int32
 	// Timestamp is LatestTiered, or else EarliestLocal or EarliestPending for a follower that must begin anew.
@@ -26,49 +33,53 @@ type TieredQuestion struct {
 }
 
 // BeginsAnew reports whether the answer must go to StartFromBucket, and not to OnUploadedOffset.
-func (q TieredQuestion) BeginsAnew() bool { return q.Timestamp != LatestTiered }
+func (q Question) BeginsAnew() bool { return q.Timestamp != LatestTiered }
 
-// noteMovedToBucket records that the leader has answered a fetch with OFFSET_MOVED_TO_TIERED_STORAGE.
-func (p *Partition) noteMovedToBucket(f state.FetchRequest) {
+// NoteMovedToBucket records that the leader has answered a fetch with OFFSET_MOVED_TO_TIERED_STORAGE.
+func (p *Partition) NoteMovedToBucket(f state.FetchRequest) {
 	if b := p.bucket(); b != nil {
 		b.mu.Lock()
 		b.mu.moved = &f
 		b.mu.Unlock()
-		p.opt.Tiering.wake()
+		p.service.wake()
 	}
 }
 
-// NextTieredQuestion returns what a follower must ask its leader. A question that begins anew is returned once for
+// NextQuestion returns what a follower must ask its leader. A question that begins anew is returned once for
 // each refused fetch. The others are returned as long as a closed segment is not known to be uploaded.
-func (p *Partition) NextTieredQuestion() (q TieredQuestion, ok bool) {
-	v := p.view.Load()
-	if v.Role != state.Follower || v.Leader < 0 || p.Err() != nil {
+func (p *Partition) NextQuestion() (q Question, ok bool) {
+	v := p.replica.LeaderAndISR()
+	if v.Role != state.Follower || v.Leader < 0 || p.replica.Err() != nil {
 		return q, false
 	}
-	q = TieredQuestion{Partition: p, Leader: v.Leader, LeaderEpoch: v.LeaderEpoch, Timestamp: LatestTiered}
-	if b := p.tiered.Load(); b != nil {
+	q = Question{Partition: p, Leader: v.Leader, LeaderEpoch: v.LeaderEpoch, Timestamp: LatestTiered}
+	if b := p.used.Load(); b != nil {
 		b.mu.Lock()
 		moved, starting := b.mu.moved, b.mu.starting
 		b.mu.moved = nil
 		b.mu.Unlock()
-		if moved != nil && !starting && moved.CurrentEpoch == v.LeaderEpoch && moved.Offset == p.LogEndOffset() {
+		stillRefused := moved != nil && moved.CurrentEpoch == v.LeaderEpoch && moved.Offset == p.log.EndOffset()
+		if stillRefused && !starting {
 			q.Timestamp, q.fetchOffset = EarliestLocal, moved.Offset
-			if p.opt.Tiering.skipUploaded.Load() && p.SizeBytes() == 0 {
+			if p.service.skipUploaded.Load() && p.log.Size() == 0 {
 				q.Timestamp = EarliestPending
 			}
 			return q, true
 		}
 	}
-	return q, p.config.Load().Log.Tiered && p.log.SegmentCount() > 1 && p.log.UploadedEnd() < p.log.ActiveBaseOffset()
+	return q, p.replica.LogConfig().Tiered && p.log.SegmentCount() > 1 && p.log.UploadedEnd() < p.log.ActiveBaseOffset()
 }
 
 // OnUploadedOffset takes the leader's answer to LatestTiered.
-func (q TieredQuestion) OnUploadedOffset(last int64) {
+func (q Question) OnUploadedOffset(last int64) {
 	q.Partition.setUploadedEnd(q.LeaderEpoch, last+1)
 }
 
-// bucketStart is where a follower begins, and what it would know if it had copied all earlier records.
-type bucketStart struct {
+// Start is where a follower begins, and what it would know if it had copied all earlier records.
+type Start struct {
+	Event state.BucketStartFound
+
+	p             *Partition
 	logStart, end int64
 	epochs        []ledger.Epoch
 	producers     []byte
@@ -76,7 +87,7 @@ type bucketStart struct {
 
 // StartFromBucket empties a follower's log, and lets it begin at the end of the segment in the bucket that holds the
 // offset before the leader's answer. It waits for the store. After an error, the next fetch brings the question again.
-func (q TieredQuestion) StartFromBucket(ctx context.Context, now func() time.Time, answer int64) error {
+func (q Question) StartFromBucket(ctx context.Context, now func() time.Time, answer int64) error {
 	p, b := q.Partition, q.Partition.bucket()
 	b.mu.Lock()
 	busy := b.mu.starting
@@ -85,11 +96,12 @@ func (q TieredQuestion) StartFromBucket(ctx context.Context, now func() time.Tim
 	if busy {
 		return nil
 	}
-	var start *bucketStart
+	var start *Start
 	var err error
-	p.opt.Tiering.chores.run(ctx, func() { start, err = b.findStart(ctx, answer) })
+	p.service.chores.run(ctx, func() { start, err = b.findStart(ctx, answer) })
 	if err == nil && start.end > q.fetchOffset {
-		p.continueFromBucket(now(), q, start)
+		start.p, start.Event = p, state.BucketStartFound{CurrentEpoch: q.LeaderEpoch, From: q.fetchOffset, Offset: start.end}
+		p.replica.BeginAt(now(), start)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -97,12 +109,12 @@ func (q TieredQuestion) StartFromBucket(ctx context.Context, now func() time.Tim
 	return err
 }
 
-func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*bucketStart, error) {
+func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*Start, error) {
 	l, err := b.folder.NewestLedger(ctx)
 	if err != nil {
 		return nil, err
 	}
-	start := &bucketStart{logStart: min(l.Start, offset), end: offset, epochs: l.Epochs, producers: producer.EncodeSnapshot(nil)}
+	start := &Start{logStart: min(l.Start, offset), end: offset, epochs: l.Epochs, producers: producer.EncodeSnapshot(nil)}
 	for e, err := range b.folder.Entries(ctx, l, max(offset-1, l.Start)) {
 		if err != nil {
 			return nil, err
@@ -123,21 +135,10 @@ func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*bucketS
 	return start, nil // The records before the offset are deleted, and their producers with them.
 }
 
-func (p *Partition) continueFromBucket(now time.Time, q TieredQuestion, start *bucketStart) {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	if p.owner.closed || p.Err() != nil {
-		return
-	}
-	p.owner.bucketStart = start
-	p.stepStateMachineLocked(now, state.BucketStartFound{CurrentEpoch: q.LeaderEpoch, From: q.fetchOffset, Offset: start.end})
-	p.owner.bucketStart = nil
-}
-
-// resetToBucketStartLocked performs the truncation state.ToBucket.
-func (p *Partition) resetToBucketStartLocked() error {
-	s, was := p.owner.bucketStart, p.LogEndOffset()
-	if err := p.log.ContinueFromBucket(max(s.logStart, p.LogStartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers); err != nil {
+// ResetLog performs the truncation state.ToBucket. The caller holds the replica's owner lock.
+func (s *Start) ResetLog() error {
+	p, was := s.p, s.p.log.EndOffset()
+	if err := p.log.ContinueFromBucket(max(s.logStart, p.log.StartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers); err != nil {
 		return fmt.Errorf("begin at offset %d, after the records in the bucket: %w", s.end, err)
 	}
 	p.logger.LogAttrs(context.Background(), slog.LevelInfo, "replica skipped the records that are in the bucket",

@@ -1,4 +1,4 @@
-package replica
+package tiering
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// TieringOptions configure Tiering. Only Store is required.
-type TieringOptions struct {
+// Options configure a Service. Only Store is required.
+type Options struct {
 	Store  objectstore.Store
 	Logger *slog.Logger
 	// Generation returns how often the cluster was restored. Default: 0.
@@ -36,8 +36,8 @@ type TieringOptions struct {
 	Now       func() time.Time
 }
 
-// TieringLimits are the settings of Tiering that can change at run time.
-type TieringLimits struct {
+// Limits are the settings of a Service that can change at run time.
+type Limits struct {
 	CacheBytes int64 // moldau.remote.cache.bytes.
 	// Loads is remote.log.reader.threads, Uploads is remote.log.manager.copier.thread.pool.size, and Chores is
 	// remote.log.manager.expiration.thread.pool.size: how many calls of each kind run at once.
@@ -48,19 +48,16 @@ type TieringLimits struct {
 	SkipUploaded bool
 }
 
-// Tiering is what the tiered partitions of a broker share: the store, the cache and the limits. A broker without
+// Service is what the tiered partitions of a broker share: the store, the cache and the limits. A broker without
 // moldau.remote.url has none. Any goroutine may use it.
-//
-// tieredread.go has the reads, tieredlead.go the leader's part, tieredfollow.go the follower's, and tieredloop.go the
-// goroutines that drive the last two.
-type Tiering struct {
-	opt   TieringOptions
+type Service struct {
+	opt   Options
 	store *meteredStore
 	cache *remote.Cache
 
 	uploads, chores limitedSlots
 	skipUploaded    atomic.Bool
-	news            chan struct{} // Wakes RunTiering before its next second.
+	news            chan struct{} // Wakes Run before its next second.
 	lasting         atomic.Pointer[[]LastingStall]
 	readFailure     atomic.Pointer[error]
 	writers         atomic.Uint64 // Counts the writers, to give each its own random numbers.
@@ -70,10 +67,10 @@ type Tiering struct {
 	running  sync.WaitGroup
 }
 
-// NewTiering returns a Tiering. It starts nothing and makes no request. Call SetLimits before it is used.
-func NewTiering(o TieringOptions) *Tiering {
-	t := &Tiering{news: make(chan struct{}, 1)}
-	t.lifetime, t.stop = context.WithCancel(context.Background())
+// New returns a Service. It starts nothing and makes no request. Call SetLimits before it is used.
+func New(o Options) *Service {
+	s := &Service{news: make(chan struct{}, 1)}
+	s.lifetime, s.stop = context.WithCancel(context.Background())
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -90,75 +87,75 @@ func NewTiering(o TieringOptions) *Tiering {
 		o.MinDeleteDelay = func() time.Duration { return 0 }
 	}
 	if o.StartLoad == nil {
-		o.StartLoad = func(load func(context.Context)) { t.running.Go(func() { load(t.lifetime) }) }
+		o.StartLoad = func(load func(context.Context)) { s.running.Go(func() { load(s.lifetime) }) }
 	}
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	t.opt = o
-	t.store = &meteredStore{Store: o.Store, copyRate: throttle.NewLimiter(time.Second), fetchRate: throttle.NewLimiter(time.Second)}
-	t.cache = remote.NewCache(remote.CacheOptions{Start: o.StartLoad, Now: o.Now, OnLoaded: t.onLoaded})
-	return t
+	s.opt = o
+	s.store = &meteredStore{Store: o.Store, copyRate: throttle.NewLimiter(time.Second), fetchRate: throttle.NewLimiter(time.Second)}
+	s.cache = remote.NewCache(remote.CacheOptions{Start: o.StartLoad, Now: o.Now, OnLoaded: s.onLoaded})
+	return s
 }
 
 // SetLimits applies the settings.
-func (t *Tiering) SetLimits(l TieringLimits) {
-	t.cache.SetLimits(l.CacheBytes, l.Loads)
-	t.uploads.setLimit(l.Uploads)
-	t.chores.setLimit(l.Chores)
-	t.store.copyRate.SetRate(t.opt.Now(), l.CopyRate)
-	t.store.fetchRate.SetRate(t.opt.Now(), l.FetchRate)
-	t.skipUploaded.Store(l.SkipUploaded)
+func (s *Service) SetLimits(l Limits) {
+	s.cache.SetLimits(l.CacheBytes, l.Loads)
+	s.uploads.setLimit(l.Uploads)
+	s.chores.setLimit(l.Chores)
+	s.store.copyRate.SetRate(s.opt.Now(), l.CopyRate)
+	s.store.fetchRate.SetRate(s.opt.Now(), l.FetchRate)
+	s.skipUploaded.Store(l.SkipUploaded)
 }
 
 // Close ends the loads and waits for them. No partition may be read any more.
-func (t *Tiering) Close() {
-	t.stop()
-	t.running.Wait()
+func (s *Service) Close() {
+	s.stop()
+	s.running.Wait()
 }
 
 // readableGeneration returns the generation that has this cluster's ledgers. A drill writes none. It has the number
 // after that of its cut, and a real restore may have the same.
-func (t *Tiering) readableGeneration() int32 {
-	if t.opt.ReadOnly() {
-		return t.opt.Generation() - 1
+func (s *Service) readableGeneration() int32 {
+	if s.opt.ReadOnly() {
+		return s.opt.Generation() - 1
 	}
-	return t.opt.Generation()
+	return s.opt.Generation()
 }
 
-func (t *Tiering) wake() {
+func (s *Service) wake() {
 	select {
-	case t.news <- struct{}{}:
+	case s.news <- struct{}{}:
 	default:
 	}
 }
 
-func (t *Tiering) newRand() *rand.Rand { return rand.New(rand.NewPCG(t.opt.Seed, t.writers.Add(1))) }
+func (s *Service) newRand() *rand.Rand { return rand.New(rand.NewPCG(s.opt.Seed, s.writers.Add(1))) }
 
-// onLoaded keeps the last failure for RunTiering, which logs it.
-func (t *Tiering) onLoaded(err error) {
+// onLoaded keeps the last failure for Run, which logs it.
+func (s *Service) onLoaded(err error) {
 	if err != nil {
-		t.readFailure.Store(&err)
+		s.readFailure.Store(&err)
 	}
 }
 
-// BucketTraffic counts the calls of one kind since the start.
-type BucketTraffic struct{ Requests, Errors, Bytes atomic.Int64 }
+// Traffic counts the calls of one kind since the start.
+type Traffic struct{ Requests, Errors, Bytes atomic.Int64 }
 
 // Traffic returns the counters of a kind of call.
-func (t *Tiering) Traffic(op objectstore.Op) *BucketTraffic { return &t.store.traffic[op] }
+func (s *Service) Traffic(op objectstore.Op) *Traffic { return &s.store.traffic[op] }
 
 // CacheUsage returns the bytes in the cache, and the number of loads that wait for room or for their turn.
-func (t *Tiering) CacheUsage() (bytes int64, waiting int) { return t.cache.Usage() }
+func (s *Service) CacheUsage() (bytes int64, waiting int) { return s.cache.Usage() }
 
 // Unreadable counts the objects, or parts of them, for which readers get KAFKA_STORAGE_ERROR.
-func (t *Tiering) Unreadable() int { return t.cache.Unreadable() }
+func (s *Service) Unreadable() int { return s.cache.Unreadable() }
 
 // meteredStore counts the calls of a store, and limits the bytes of segments per second (KIP-956).
 type meteredStore struct {
 	objectstore.Store
 	copyRate, fetchRate *throttle.Limiter
-	traffic             [objectstore.OpDelete + 1]BucketTraffic
+	traffic             [objectstore.OpDelete + 1]Traffic
 }
 
 func (s *meteredStore) count(op objectstore.Op, bytes int64, err error) {

@@ -1,4 +1,4 @@
-package replica
+package tiering
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 
 // This file connects a leader's log with the ledger.Writer that decides its uploads and deletions.
 
-// bucketLeadership is the state of one leader epoch. partitionBucket.mu guards it.
-type bucketLeadership struct {
+// leadership is the state of one leader epoch. partitionBucket.mu guards it.
+type leadership struct {
 	epoch  int32
 	writer *ledger.Writer
 	began  time.Time
@@ -23,8 +23,8 @@ type bucketLeadership struct {
 	ended  chan struct{}  // Closed when the epoch ends, so that a long upload stops.
 }
 
-// BucketStatus says how far the uploads of a partition are. It is zero unless this broker leads a tiered partition.
-type BucketStatus struct {
+// Status says how far the uploads of a partition are. It is zero unless this broker leads a tiered partition.
+type Status struct {
 	// SizeBytes and Segments count what is in the bucket.
 	SizeBytes, Segments int64
 	// LagBytes and LagSegments count the closed segments that are not. Lag is the age of the oldest of them.
@@ -50,11 +50,11 @@ const (
 // StallReasons lists all reasons.
 var StallReasons = []StallReason{StallStore, StallMissing, StallFenced, StallDamage, StallTransaction}
 
-// BucketStatus returns the status as of the last NextBucketTask.
-func (p *Partition) BucketStatus() BucketStatus {
-	b := p.tiered.Load()
+// Status returns the status as of the last NextTask.
+func (p *Partition) Status() Status {
+	b := p.used.Load()
 	if b == nil {
-		return BucketStatus{}
+		return Status{}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -63,15 +63,15 @@ func (p *Partition) BucketStatus() BucketStatus {
 
 // usesBucket reports whether the partition has or may get records in the bucket, or must delete them there.
 func (p *Partition) usesBucket() bool {
-	c := &p.config.Load().Log
+	c := p.replica.LogConfig()
 	start, local := p.log.StartOffsets()
 	return c.Tiered || c.DeleteTiered || start < local
 }
 
-// requireConfirmedLedger returns ErrLoading until a leader knows what is uploaded.
+// requireConfirmedLedger returns remote.ErrLoading until a leader knows what is uploaded.
 func (p *Partition) requireConfirmedLedger() error {
-	t, v := p.opt.Tiering, p.view.Load()
-	if v.Role != state.Leader || t.opt.ReadOnly() || p.LogEndOffset() == 0 {
+	s, v := p.service, p.replica.LeaderAndISR()
+	if v.Role != state.Leader || s.opt.ReadOnly() || p.log.EndOffset() == 0 {
 		return nil
 	}
 	b := p.bucket()
@@ -80,28 +80,28 @@ func (p *Partition) requireConfirmedLedger() error {
 	switch l := b.mu.lead; {
 	case l == nil || l.epoch != v.LeaderEpoch:
 		b.mu.wanted = v.LeaderEpoch
-		t.wake()
+		s.wake()
 	case l.known != nil:
 		return nil
-	case l.writer.Err() != nil && t.opt.Now().Sub(l.began) >= remote.Patience:
+	case l.writer.Err() != nil && s.opt.Now().Sub(l.began) >= remote.Patience:
 		return &remote.UnavailableError{Err: l.writer.Err()}
 	}
-	return ErrLoading
+	return remote.ErrLoading
 }
 
-// BucketTask is one step of a leader in the bucket. The caller must call Run and then Finish, once each.
-type BucketTask struct {
+// Task is one step of a leader in the bucket. The caller must call Run and then Finish, once each.
+type Task struct {
 	ledger.Task
 
 	p      *Partition
-	lead   *bucketLeadership
+	lead   *leadership
 	result ledger.Result
 }
 
-// NextBucketTask applies retention to the records in the bucket, and returns what the leader must do there next. It
+// NextTask applies retention to the records in the bucket, and returns what the leader must do there next. It
 // returns nil if there is nothing to do now, or if a task runs. It makes no request.
-func (p *Partition) NextBucketTask(now time.Time) *BucketTask {
-	if p.tiered.Load() == nil && !p.usesBucket() || p.Dir().IsStalled() {
+func (p *Partition) NextTask(now time.Time) *Task {
+	if p.used.Load() == nil && !p.usesBucket() || p.replica.IsStalled() {
 		return nil
 	}
 	b := p.bucket()
@@ -122,7 +122,7 @@ func (p *Partition) NextBucketTask(now time.Time) *BucketTask {
 	facts := p.bucketFacts(backlog)
 
 	b.mu.Lock()
-	if b.mu.lead != lead || lead.writer.End() != from || !p.leadsIn(lead.epoch) { // A follower's log may have other facts.
+	if b.mu.lead != lead || lead.writer.End() != from || !p.LeadsIn(lead.epoch) { // A follower's log may have other facts.
 		b.mu.Unlock()
 		return nil
 	}
@@ -133,32 +133,37 @@ func (p *Partition) NextBucketTask(now time.Time) *BucketTask {
 	p.publishLedgerLocked(b)
 	b.mu.Unlock()
 	if start > facts.Start {
-		p.expireRecords(now, lead.epoch, start)
+		p.replica.ExpireRecords(now, lead.epoch, start)
 	}
 	if task.Kind == ledger.None {
 		return nil
 	}
-	return &BucketTask{Task: task, p: p, lead: lead}
+	return &Task{Task: task, p: p, lead: lead}
 }
 
-func (p *Partition) leadsIn(epoch int32) bool {
-	v := p.view.Load()
-	return v.Role == state.Leader && v.LeaderEpoch == epoch && p.Err() == nil
+// LeadsIn reports whether the replica is online, and leads in the epoch.
+func (p *Partition) LeadsIn(epoch int32) bool {
+	v := p.replica.LeaderAndISR()
+	return v.Role == state.Leader && v.LeaderEpoch == epoch && p.replica.Err() == nil
 }
 
 // updateLeadershipLocked ends the writer of an earlier epoch, and begins one if there is something to do.
-func (p *Partition) updateLeadershipLocked(now time.Time, b *partitionBucket) *bucketLeadership {
-	if l := b.mu.lead; l != nil && !p.leadsIn(l.epoch) {
+func (p *Partition) updateLeadershipLocked(now time.Time, b *partitionBucket) *leadership {
+	if l := b.mu.lead; l != nil && !p.LeadsIn(l.epoch) {
 		b.endLeadershipLocked()
 	}
-	t, epoch := p.opt.Tiering, p.view.Load().LeaderEpoch
-	// A log that has its first segment and no other has had no reason to use the bucket.
-	if b.mu.lead != nil || !p.leadsIn(epoch) || t.opt.ReadOnly() || !p.usesBucket() ||
-		p.LocalStartOffset() == 0 && p.log.SegmentCount() == 1 && b.mu.wanted != epoch {
+	s, epoch := p.service, p.replica.LeaderAndISR().LeaderEpoch
+	if b.mu.lead != nil {
 		return b.mu.lead
 	}
-	term := ledger.Term{Generation: t.opt.Generation(), Epoch: epoch}
-	b.mu.lead = &bucketLeadership{epoch: epoch, writer: ledger.NewWriter(term, t.newRand()), began: now, ended: make(chan struct{})}
+	mayWrite := p.LeadsIn(epoch) && !s.opt.ReadOnly() && p.usesBucket()
+	// A log that has its first segment and no other has had no reason to use the bucket.
+	hasReason := p.log.LocalStartOffset() != 0 || p.log.SegmentCount() != 1 || b.mu.wanted == epoch
+	if !mayWrite || !hasReason {
+		return nil
+	}
+	term := ledger.Term{Generation: s.opt.Generation(), Epoch: epoch}
+	b.mu.lead = &leadership{epoch: epoch, writer: ledger.NewWriter(term, s.newRand()), began: now, ended: make(chan struct{})}
 	return b.mu.lead
 }
 
@@ -166,25 +171,16 @@ func (b *partitionBucket) endLeadershipLocked() {
 	if l := b.mu.lead; l != nil {
 		close(l.ended)
 	}
-	b.mu.lead, b.mu.status = nil, BucketStatus{}
-}
-
-// leaveBucket stops the task of a replica that is closed.
-func (p *Partition) leaveBucket() {
-	if b := p.tiered.Load(); b != nil {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.endLeadershipLocked()
-	}
+	b.mu.lead, b.mu.status = nil, Status{}
 }
 
 func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
-	c := &p.config.Load().Log
+	c := p.replica.LogConfig()
 	f := ledger.Facts{
 		// During an import, an empty bucket is no reason to raise the log start. Apache Kafka would delete its remote records.
-		StartIsGuess: p.log.IsTieredStartGuess() && !p.opt.Tiering.opt.Importing(),
-		End:          p.LogEndOffset(), Epochs: remote.EpochsForLedger(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
-		DeleteDelayMs: max(c.FileDeleteDelay, p.opt.Tiering.opt.MinDeleteDelay()).Milliseconds(),
+		StartIsGuess: p.log.IsTieredStartGuess() && !p.service.opt.Importing(),
+		End:          p.log.EndOffset(), Epochs: remote.EpochsForLedger(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
+		DeleteDelayMs: max(c.FileDeleteDelay, p.service.opt.MinDeleteDelay()).Milliseconds(),
 		Purge:         !c.Tiered && c.DeleteTiered,
 	}
 	f.Start, f.LocalStart = p.log.StartOffsets()
@@ -199,11 +195,11 @@ func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 	return f
 }
 
-func (p *Partition) describeBucket(now time.Time, lead *bucketLeadership, backlog logstore.Backlog, diskErr error) (s BucketStatus) {
+func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logstore.Backlog, diskErr error) (s Status) {
 	if l := lead.writer.Confirmed(); l != nil {
 		s.SizeBytes, s.Segments = l.SizeBytes(), int64(l.SegmentCount())
 	}
-	if cfg := p.config.Load(); cfg.Log.Tiered && !cfg.Log.CopyDisabled && backlog.Segments > 0 {
+	if c := p.replica.LogConfig(); c.Tiered && !c.CopyDisabled && backlog.Segments > 0 {
 		s.LagBytes, s.LagSegments, s.Lag = backlog.ClosedBytes, int64(backlog.Segments), max(now.Sub(backlog.Oldest), 0)
 	}
 	switch s.Err = errors.Join(diskErr, lead.writer.Err()); {
@@ -215,7 +211,7 @@ func (p *Partition) describeBucket(now time.Time, lead *bucketLeadership, backlo
 		s.Stall = StallDamage
 	case s.Err != nil:
 		s.Stall = StallStore
-	case s.LagSegments > 0 && p.LastStableOffset() < min(backlog.Closed, p.HighWatermark()):
+	case s.LagSegments > 0 && p.log.LastStableOffset() < min(backlog.Closed, p.log.HighWatermark()):
 		s.Stall = StallTransaction
 	}
 	return s
@@ -235,7 +231,7 @@ func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 	p.setUploadedEnd(lead.epoch, end)
 	b.reader.SetLedger(l)
 	if lead.known == nil {
-		p.watches.notifyPartitionChanged(changedBucket)
+		p.replica.WakeReaders()
 	}
 	lead.known = l
 }
@@ -244,39 +240,29 @@ func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 // leader may cut the ledger.
 func (p *Partition) setUploadedEnd(epoch int32, end int64) {
 	p.log.SetUploadedEnd(end)
-	if p.view.Load().LeaderEpoch != epoch { // Afterwards, so that either this line or the change of the view comes last.
+	if p.replica.LeaderAndISR().LeaderEpoch != epoch { // Afterwards, so that either this line or the change of the view comes last.
 		p.log.SetUploadedEnd(0)
 	}
 }
 
-// expireRecords raises the log start offset, as far as the high watermark allows.
-func (p *Partition) expireRecords(now time.Time, epoch int32, start int64) {
-	p.owner.Lock()
-	defer p.owner.Unlock()
-	if p.owner.closed || !p.leadsIn(epoch) {
-		return
-	}
-	if err := p.log.AdvanceStartOffset(min(start, p.HighWatermark())); err != nil {
-		_ = p.handleLogErrorLocked(err)
-		return
-	}
-	p.started.Store(p.LogStartOffset())
-	p.stepStateMachineLocked(now, state.LogStartAdvanced{Start: p.LogStartOffset()})
-}
-
 // Run performs the task. It waits for the store.
-func (t *BucketTask) Run(ctx context.Context, now time.Time) {
+func (t *Task) Run(ctx context.Context, now time.Time) {
 	t.result = t.p.bucket().folder.Do(ctx, t.Task, t.p.log, now)
 }
 
 // Finish tells the partition the result of Run.
-func (t *BucketTask) Finish(now time.Time) {
+func (t *Task) Finish(now time.Time) {
 	p, b := t.p, t.p.bucket()
-	p.handleDamage(now, t.result.Err)
+	p.replica.OnTaskEnded(now, t.result.Err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.mu.lead == t.lead && p.leadsIn(t.lead.epoch) {
+	if b.mu.lead == t.lead && p.LeadsIn(t.lead.epoch) {
 		t.lead.writer.Done(now.UnixMilli(), t.result)
 		p.publishLedgerLocked(b)
 	}
+}
+
+func isErrorOfType[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
 }

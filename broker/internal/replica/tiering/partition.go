@@ -1,0 +1,126 @@
+// Package tiering connects this broker's replicas with a bucket (KIP-405). A leader uploads its closed segments and
+// deletes expired ones, a follower learns what is uploaded, and both read the records that have left their disks.
+//
+// A Service is what all replicas share, and a Partition is the part of one replica. A Partition reads its log directly,
+// and knows the rest of the replica only as a Replica. Begin with this file. read.go has the reads, lead.go the leader's
+// part, follow.go the follower's, and loop.go the goroutines that drive the last two.
+//
+// Package logstore/remote/ledger decides what is uploaded and deleted, and package logstore/remote calls the store.
+package tiering
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
+)
+
+// Replica is what tiered storage needs of a replica. Any goroutine may call its methods. Those of the
+// first group do not take the replica's owner lock, so the caller may hold partitionBucket.mu.
+type Replica interface {
+	TopicID() [16]byte
+	LeaderAndISR() *state.LeaderAndISR
+	// LogConfig returns the topic's settings. The caller must not change them.
+	LogConfig() *logstore.Config
+	// Err returns why the replica is offline, or nil.
+	Err() error
+	// IsStalled reports whether the replica's disk hangs.
+	IsStalled() bool
+	// WakeReaders tells the readers that have got remote.ErrLoading to ask again.
+	WakeReaders()
+
+	// ExpireRecords raises the log start offset as far as the high watermark allows, if the replica leads in the epoch.
+	ExpireRecords(now time.Time, epoch int32, start int64)
+	// BeginAt passes start.Event to the replication state of a follower, and calls start.ResetLog if that agrees.
+	BeginAt(now time.Time, start *Start)
+	// OnTaskEnded takes the error of a Task, or nil. An upload may have found damage on the disk.
+	OnTaskEnded(now time.Time, err error)
+	// OnDamageDropped says that damaged segments have left the disk.
+	OnDamageDropped(now time.Time)
+}
+
+// Partition is the part of a replica that tiered storage needs. Any goroutine may use it.
+type Partition struct {
+	service *Service // Nil if the broker has no store.
+	replica Replica
+	log     *logstore.Log
+	logger  *slog.Logger
+	used    atomic.Pointer[partitionBucket] // Nil until tiered storage is used.
+}
+
+// NewPartition returns the Partition of a replica. s may be nil. Reads of records in a bucket then fail.
+func NewPartition(s *Service, r Replica, log *logstore.Log, logger *slog.Logger) *Partition {
+	return &Partition{service: s, replica: r, log: log, logger: logger}
+}
+
+// Topic returns the topic's name.
+func (p *Partition) Topic() string { return p.log.Topic() }
+
+// Index returns the partition's number.
+func (p *Partition) Index() int32 { return p.log.Partition() }
+
+func (p *Partition) logAttrs(more ...slog.Attr) []slog.Attr {
+	return append([]slog.Attr{slog.String("topic", p.Topic()), slog.Int("partition", int(p.Index()))}, more...)
+}
+
+// partitionBucket is the larger part of a Partition. It is made at its first use.
+type partitionBucket struct {
+	folder remote.Folder
+	reader *remote.Reader
+
+	// mu is not held during a call to the store. It is taken before the replica's owner lock, never after.
+	mu struct {
+		sync.Mutex
+
+		lead   *leadership // Nil unless this broker leads, and has something to do in the bucket.
+		wanted int32       // The leader epoch in which somebody has asked what is uploaded, or -1.
+		status Status
+
+		moved    *state.FetchRequest // A follower's fetch that the leader has answered with error 109.
+		starting bool                // The follower is reading from the bucket where it begins.
+	}
+}
+
+// bucket returns the partitionBucket, or nil if the broker has no store.
+func (p *Partition) bucket() *partitionBucket {
+	s := p.service
+	if b := p.used.Load(); b != nil || s == nil {
+		return b
+	}
+	b := &partitionBucket{folder: remote.FolderOf(s.store, p.replica.TopicID(), p.Index())}
+	b.folder.Generation = s.readableGeneration
+	b.reader = remote.NewReader(b.folder, s.cache, p.replica.WakeReaders)
+	b.mu.wanted = -1
+	p.used.CompareAndSwap(nil, b)
+	return p.used.Load()
+}
+
+// ForgetLedger is for a truncation. After an unclean election, the ledger in memory may have the records that were cut off.
+func (p *Partition) ForgetLedger() {
+	if b := p.used.Load(); b != nil {
+		b.reader.SetLedger(nil)
+	}
+}
+
+// DropUploadedDamage mends a tiered log whose holes are in uploaded segments. Service.Run calls it each second.
+func (p *Partition) DropUploadedDamage(now time.Time) {
+	if p.log.UploadedEnd() == 0 || p.replica.IsStalled() {
+		return
+	}
+	if local := p.log.LocalStartOffset(); p.log.DropUploadedDamage(now) == nil && p.log.LocalStartOffset() > local { // Retention reports errors.
+		p.replica.OnDamageDropped(now)
+	}
+}
+
+// Close stops the task of a replica that is closed.
+func (p *Partition) Close() {
+	if b := p.used.Load(); b != nil {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.endLeadershipLocked()
+	}
+}

@@ -1,0 +1,104 @@
+package tiering
+
+import (
+	"errors"
+
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/remote"
+)
+
+var errNoStore = &remote.UnavailableError{Err: errors.New("this broker has no moldau.remote.url")}
+
+// BucketEndFor returns the local start offset if err says that a read is below it, but not below the log start.
+func (p *Partition) BucketEndFor(err error) (end int64, ok bool) {
+	if err == nil {
+		return 0, false
+	}
+	out, ok := errors.AsType[*logstore.OffsetOutOfRangeError](err)
+	if !ok || out.Want >= out.Start || out.Want < p.log.StartOffset() {
+		return 0, false
+	}
+	return out.Start, true
+}
+
+// Read is logstore.View.Read for the disk and the bucket. aborted is not nil if the bucket has answered, and then lists
+// the aborted transactions of the span. It never waits for the network, and may return remote.ErrLoading.
+func (p *Partition) Read(log logstore.View, q logstore.ReadRequest) (span logstore.BatchSpan, aborted []producer.AbortedTxn, err error) {
+	span, err = log.Read(q)
+	end, inBucket := p.BucketEndFor(err)
+	if !inBucket {
+		return span, nil, err
+	}
+	b := p.bucket()
+	switch {
+	case b == nil:
+		return span, nil, errNoStore
+	case q.MaxBytes <= 0 && !q.MinOne:
+		return span, []producer.AbortedTxn{}, nil
+	}
+	got, err := b.reader.Read(q.From, end, q.MaxBytes, q.MinOne)
+	if got.Gap {
+		q.From = end
+		return p.Read(log, q)
+	}
+	return logstore.NewMemorySpan(got.Batches, q.From), got.Aborted, err
+}
+
+// OffsetByTime is logstore.Log.OffsetByTime for the bucket and the disk.
+func (p *Partition) OffsetByTime(tsMs int64) (found logstore.TimestampAndOffset, ok bool, err error) {
+	for {
+		start, local := p.log.StartOffsets()
+		if start < local {
+			b := p.bucket()
+			if b == nil {
+				return found, false, errNoStore
+			}
+			if found, ok, err = b.reader.OffsetByTime(start, local, tsMs); ok || err != nil {
+				return found, ok, err
+			}
+		}
+		// If a segment has left the disk meanwhile, neither search has seen it.
+		if found, ok, err = p.log.OffsetByTime(tsMs); p.log.LocalStartOffset() == local {
+			return found, ok, err
+		}
+	}
+}
+
+// OffsetOfMaxTimestamp is logstore.Log.OffsetOfMaxTimestamp for the bucket and the disk. Kafka looks only at the disk.
+func (p *Partition) OffsetOfMaxTimestamp() (logstore.TimestampAndOffset, bool, error) {
+	found, ok, err := p.log.OffsetOfMaxTimestamp()
+	start, local := p.log.StartOffsets()
+	if err != nil || start >= local {
+		return found, ok, err
+	}
+	b := p.bucket()
+	if b == nil {
+		return found, false, errNoStore
+	}
+	newest, err := b.reader.MaxTimestamp(start, local)
+	diskIsNewer := newest < 0 || ok && found.TimestampMs > newest
+	if err != nil || diskIsNewer {
+		return found, ok, err
+	}
+	older, has, err := b.reader.OffsetByTime(start, local, newest)
+	if has || err != nil {
+		return older, has, err
+	}
+	return found, ok, nil
+}
+
+// UploadedOffset answers LatestTiered and EarliestPending. The offset is negative if there is none.
+func (p *Partition) UploadedOffset(which int64) (offset int64, err error) {
+	if !p.replica.LogConfig().Tiered || p.service == nil {
+		return -1, nil
+	}
+	if err := p.requireConfirmedLedger(); err != nil {
+		return -1, err
+	}
+	offset = p.log.UploadedEnd() - 1
+	if start, local := p.log.StartOffsets(); which == EarliestPending && (offset >= 0 || start == local) {
+		offset = max(offset+1, start)
+	}
+	return offset, nil
+}
