@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -53,12 +54,7 @@ func (s *Store) RunCleaner(ctx context.Context, settings func() CleanerConfig) {
 	for ctx.Err() == nil {
 		cfg := settings().withDefaults()
 		s.CompactNow(ctx, cfg)
-		wait := time.NewTimer(cfg.Backoff)
-		select {
-		case <-ctx.Done():
-			wait.Stop()
-		case <-wait.C:
-		}
+		_ = retry.Sleep(ctx, cfg.Backoff)
 	}
 }
 
@@ -230,12 +226,5 @@ func (p *byteRateLimiter) throttle(ctx context.Context, bytes int) error {
 	if nap < pacerNap {
 		return nil
 	}
-	t := time.NewTimer(nap)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
-	}
+	return retry.Sleep(ctx, nap)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -48,10 +49,8 @@ func (p *produceOperation) ensurePartitionsInTxn(ctx context.Context, body inMem
 		if !time.Now().Before(until) {
 			break
 		}
-		select {
-		case <-time.After(backoff):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, backoff); err != nil {
+			return err
 		}
 	}
 	p.txnPartitions = make(map[topicPartition]*txnPartitionToVerify, len(parts))

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -122,10 +123,8 @@ func (p *Plane) checkStaticVoters(ctx context.Context) error {
 				}
 			}
 		}
-		select {
-		case <-time.After(backoff.Next()):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, backoff.Next()); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -157,9 +156,7 @@ func (p *Plane) isOnlyVoterAmongOthers() bool {
 // when the quorum has another voter, or when ctx is done.
 func (p *Plane) watchForSecondCluster(ctx context.Context) {
 	for p.isOnlyVoterAmongOthers() {
-		select {
-		case <-time.After(secondClusterInterval):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, secondClusterInterval) != nil {
 			return
 		}
 		// Look at the voters again, because a voter that was added in the meantime may lead by now.

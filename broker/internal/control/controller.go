@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // Controller sends requests to the active controller, in this process or in another. Any goroutine may
@@ -159,9 +160,7 @@ func (c *Controller) callLocalWithRetry(ctx context.Context, req controller.Clie
 		if !early || !c.IsActive() || time.Now().After(until) {
 			return resp, err
 		}
-		select {
-		case <-time.After(backoff.Next()):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, backoff.Next()) != nil {
 			return nil, err
 		}
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -288,9 +289,7 @@ func (p *Plane) ApplyUserList(ctx context.Context) {
 	}
 	// A broker has read the metadata up to its registration, but a controller may have just started.
 	for !p.settings.Roles.Broker && !p.hasCurrentMetadata() {
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // brokersWait is how long a starting node waits until the cluster has enough brokers for the
@@ -41,9 +42,7 @@ func (b *brokerRole) createFirstTopic(ctx context.Context, topic kmsg.CreateTopi
 			return err
 		}
 		b.node.set(admin.Starting, "enough brokers for the topic "+topic.Topic)
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return err
 		}
 	}

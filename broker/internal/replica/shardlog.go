@@ -163,10 +163,8 @@ func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) 
 		if l.p.handleDamage(time.Now(), err) {
 			continue
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(damageRetry):
+		if err := retry.Sleep(ctx, damageRetry); err != nil {
+			return err
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // ErrSessionExpired closes a connection that sends a request after the end of its SASL session (KIP-368).
@@ -39,10 +40,7 @@ func (c *Conn) Authenticate(ctx context.Context, message []byte) ([]byte, *sasl.
 // FailLogin marks a response so that the connection closes after the response is sent. It also waits
 // before it returns, to slow down password guessing (KIP-306).
 func (c *Conn) FailLogin(ctx context.Context, answer Response, reason error) Response {
-	select {
-	case <-time.After(c.SASL.FailureDelay):
-	case <-ctx.Done():
-	}
+	_ = retry.Sleep(ctx, c.SASL.FailureDelay)
 	answer.Close, answer.LoginError = true, reason
 	return answer
 }

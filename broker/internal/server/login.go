@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // loginTimeout is how long a client of a SASL listener may stay connected without being
@@ -88,10 +89,7 @@ func (c *conn) checkConnectionRate(ctx context.Context) error {
 	if throttle == 0 {
 		return nil
 	}
-	select {
-	case <-time.After(throttle):
-	case <-ctx.Done():
-	}
+	_ = retry.Sleep(ctx, throttle)
 	return &clientCausedError{"rate", errConnectionRate}
 }
 

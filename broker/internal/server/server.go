@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -261,10 +262,7 @@ func (s *Server) setSocketBuffers(nc net.Conn) (err error) {
 func (s *Server) backOffAfterAcceptError(l Listener, err error, failures int) {
 	s.warner.Warn(s.ctx, "cannot accept connections", slog.String("listener", l.Name), slog.Any("err", err))
 	pause := min(5*time.Millisecond<<min(failures, 8), time.Second)
-	select {
-	case <-time.After(pause):
-	case <-s.accepting.Done():
-	}
+	_ = retry.Sleep(s.accepting, pause)
 }
 
 // serveOrRejectConn starts serving a connection, or closes it if the client's IP address already has too

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/group/streams"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // Groups is the group coordinator of this process. It runs one shard (a state machine)
@@ -152,9 +153,7 @@ func (g *Groups) sendToShardWithRetry(partition int32, in any) {
 		if _, err := g.Runtime.SubmitAndWait(g.ctx, partition, in); err == nil {
 			return
 		}
-		select {
-		case <-time.After(pause):
-		case <-g.ctx.Done():
+		if retry.Sleep(g.ctx, pause) != nil {
 			return
 		}
 		if p, ok := g.images.Newest().Partition(settings.OffsetsTopic, partition); !ok || p.Leader != g.nodeID {

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -89,9 +90,7 @@ func (t *Transactions) sendToShardWithRetry(partition int32, in any) {
 		if !errors.Is(err, coordinator.ErrUnavailable) || t.ctx.Err() != nil {
 			return
 		}
-		select {
-		case <-time.After(retryAsking):
-		case <-t.ctx.Done():
+		if retry.Sleep(t.ctx, retryAsking) != nil {
 			return
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -210,10 +211,8 @@ func (r *reader) fill(ctx context.Context, cur *cursor, end int64) error {
 		if tries++; !passing || tries > retries || tries > 1 && !slices.Contains(r.ISR, cur.broker) {
 			return err
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, retryPause); err != nil {
+			return err
 		}
 	}
 	return nil

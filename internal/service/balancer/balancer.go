@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -47,10 +48,8 @@ type balancer struct {
 func (b *balancer) run(ctx context.Context) {
 	interval := min(checkInterval, max(time.Second, b.node.Settings.DurationFromMillis(config.BalancerReplaceAfter)))
 	for {
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, interval) != nil {
 			return
-		case <-time.After(interval):
 		}
 		switch err := b.check(ctx); {
 		case err == nil || ctx.Err() != nil:

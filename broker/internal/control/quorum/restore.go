@@ -4,10 +4,10 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // This file gets lost records back while there is no leader. If all voters have lost records, none can be
@@ -29,9 +29,7 @@ func (n *Node) restoreIfLost() {
 func (n *Node) restore(ctx context.Context) {
 	pause, reported := n.opts.Quorum.FetchTimeout/2, int64(-1)
 	for wait := pause; ; {
-		select {
-		case <-time.After(wait): // A leader gets the first chance.
-		case <-ctx.Done():
+		if retry.Sleep(ctx, wait) != nil { // A leader gets the first chance.
 			return
 		}
 		var from int64

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -202,9 +203,7 @@ func (c *Cluster) listOffset(ctx context.Context, node int, topic string, partit
 		if !errors.Is(err, kerr.OffsetNotAvailable) {
 			return p.Offset, err
 		}
-		select {
-		case <-time.After(time.Millisecond):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, time.Millisecond) != nil {
 			return 0, fmt.Errorf("%w: %w", ctx.Err(), err)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // DefaultWaitTimeout is how long the Cluster waits for a condition if the caller gives no timeout. It
@@ -52,10 +54,7 @@ func pollUntil[T any](ctx context.Context, timeout time.Duration, read func(cont
 		if ctx.Err() != nil {
 			return state, err // The caller has given up. It may be another wait, which reports its own timeout.
 		}
-		select {
-		case <-time.After(min(pause, left)):
-		case <-ctx.Done():
-		}
+		_ = retry.Sleep(ctx, min(pause, left))
 	}
 }
 

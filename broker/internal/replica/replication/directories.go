@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // DirectorySender tells the controller in which directory this broker's replicas are
@@ -63,9 +64,7 @@ func (d *DirectorySender) sendUntilMetadataAgrees(ctx context.Context) {
 				d.logger.Warn("the controller does not accept the directories of this broker's replicas, this is tried until it works", slog.Any("err", err))
 			}
 		}
-		select {
-		case <-time.After(backoff.Next()):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, backoff.Next()) != nil {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // LeaderReplica is the leader replica of a partition. *replica.Partition implements it.
@@ -89,9 +90,7 @@ func (p *ISRChangeSender) Run(ctx context.Context) {
 					slog.Int("partitions", len(open)), slog.Any("err", err))
 			}
 			p.requeue(open)
-			select {
-			case <-time.After(backoff.Next()):
-			case <-ctx.Done():
+			if retry.Sleep(ctx, backoff.Next()) != nil {
 				return
 			}
 		}

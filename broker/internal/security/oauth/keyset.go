@@ -14,6 +14,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 const (
@@ -81,9 +83,7 @@ func (s *KeySet) keysForID(ctx context.Context, id string) []signingKey {
 	if newest := s.cached.Load(); s.started.Load() > started || newest != cached && len(newest.findByKeyID(id)) > 0 {
 		return newest.findByKeyID(id)
 	}
-	select {
-	case <-time.After(time.Until(s.cached.Load().fetchedAt.Add(minFetchInterval))):
-	case <-ctx.Done():
+	if retry.Sleep(ctx, time.Until(s.cached.Load().fetchedAt.Add(minFetchInterval))) != nil {
 		return nil
 	}
 	s.refresh(context.WithoutCancel(ctx)) // Other clients need the result even if this one disconnects.

@@ -22,6 +22,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // LocalCoordinator is the interface to this broker's group coordinator or share coordinator.
@@ -177,9 +178,7 @@ func (c *Client) sendAllWithRetries(ctx context.Context, requests []share.Partit
 			if !c.isRetriable(req, result.ErrorCode) || time.Until(deadline) < pause {
 				return result
 			}
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
+			if retry.Sleep(ctx, pause) != nil {
 				return result
 			}
 		}

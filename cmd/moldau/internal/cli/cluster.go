@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/units"
 )
 
@@ -90,9 +91,7 @@ func (a *app) watchClusterHealth(cmd *cobra.Command, cl *client.Client, interval
 				return err
 			}
 		}
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, interval) != nil {
 			return nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
@@ -116,9 +117,7 @@ func (r *recoverRun) findOffline(ctx context.Context, cl *client.Client) ([]logr
 		if err != nil || !slices.ContainsFunc(offline, isPending) || time.Now().After(until) {
 			return offline, err
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return nil, context.Cause(ctx)
 		}
 	}

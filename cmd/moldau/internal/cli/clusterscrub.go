@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
@@ -128,10 +129,8 @@ func (s *scrubRun) await(ctx context.Context, bar *progressBar, timeout, patienc
 		if p.Done == p.Moves && (waiting == 0 || time.Since(progressed) >= patience) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(scrubPollEvery):
+		if err := retry.Sleep(ctx, scrubPollEvery); err != nil {
+			return err
 		}
 		asking, cancel := context.WithTimeout(ctx, timeout)
 		s.dirs = s.cl.Scrub(asking, s.brokers, scrubstate.Request{})

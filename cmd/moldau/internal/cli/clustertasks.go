@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 func growCommand(a *app) *cobra.Command {
@@ -46,9 +47,7 @@ func awaitBrokers(ctx context.Context, cl *client.Client, wanted int) error {
 			answers, _ := client.AskBrokers(ids, func(id int32) (any, error) { return cl.ReadMetadata(ctx, id, []string{}) })
 			up = len(answers)
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 200*time.Millisecond) != nil {
 			return fmt.Errorf("only %d of %d brokers are up; the logs of the others say what they wait for", up, wanted)
 		}
 	}

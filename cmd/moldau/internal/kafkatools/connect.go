@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -182,10 +183,8 @@ func (e *Env) waitForBroker(ctx context.Context, cl *client.Client, c connection
 		if _, ok := errors.AsType[*net.OpError](err); ok {
 			e.warnBrokerUnavailable("AdminClient", c.clientID, -1, c.seeds[0])
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, backoff) != nil {
 			return &javaException{errorsPackage + "TimeoutException", "Timed out waiting for a node assignment. Call: " + c.call}
-		case <-time.After(backoff):
 		}
 	}
 }

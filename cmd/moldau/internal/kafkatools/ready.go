@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // runNetcat implements a minimal nc for health checks. It supports only "nc -z HOST PORT", which
@@ -146,11 +147,9 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 				return nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			fmt.Fprintf(e.Err, "Expected %d brokers but found only %d.\n", brokers, found)
 			return &exitError{1}
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

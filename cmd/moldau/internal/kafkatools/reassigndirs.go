@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // replicaDir asks for a replica in a log directory of its broker (KIP-113).
@@ -110,10 +111,8 @@ func (t *reassignTool) moveToDirs(ctx context.Context, pending []replicaDir) err
 		if time.Now().After(deadline) {
 			return t.failf("Timed out before log directory move%s could be started for: %s", plural(len(names)), strings.Join(names, ","))
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -167,10 +168,7 @@ func (m *Meeting) await(ctx context.Context) (found bool, err error) {
 			warned = time.Now()
 			m.log.Warn("this broker waits for its cluster", slog.String("reason", d.wait))
 		}
-		select {
-		case <-time.After(startInterval):
-		case <-ctx.Done():
-		}
+		_ = retry.Sleep(ctx, startInterval)
 	}
 }
 
@@ -179,9 +177,7 @@ func (m *Meeting) await(ctx context.Context) (found bool, err error) {
 func (m *Meeting) Run(ctx context.Context) error {
 	defer m.disconnect()
 	for connected := m.session != nil; ; {
-		select {
-		case <-time.After(runInterval):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, runInterval) != nil {
 			return nil
 		}
 		_, err := m.step(ctx)
