@@ -124,12 +124,14 @@ func toEpochList(epochs []EpochEntry) (list checkpoint.LeaderEpochList) {
 
 // applyTieredConfig follows a change of Config.Tiered.
 func (l *Log) applyTieredConfig(c *Config) {
-	switch t := l.tiered.state.Load(); {
+	t := l.tiered.state.Load()
+	// Without DeleteTiered the setting was lost and not switched off, so the records in the bucket still count.
+	hasNoneInBucket := t != nil && (c.DeleteTiered || t.start >= l.LocalStartOffset())
+	switch {
 	case c.Tiered && t == nil:
 		l.tiered.state.Store(&tieredState{start: l.LocalStartOffset()})
 		l.requestFlushCheck()
-	case !c.Tiered && t != nil && (c.DeleteTiered || t.start >= l.LocalStartOffset()):
-		// Without DeleteTiered the setting was lost and not switched off, so the records in the bucket still count.
+	case !c.Tiered && hasNoneInBucket:
 		l.tiered.state.Store(nil)
 		l.requestFlushCheck()
 	}
@@ -250,7 +252,10 @@ func (l *Log) Epochs() []EpochEntry {
 // the disk, because only closed segments are uploaded.
 func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 	c, uploaded := l.config.Load(), l.UploadedEnd()
-	if !c.Tiered || c.Compact || c.LocalRetentionBytes < 0 && c.LocalRetentionAge < 0 && l.countUploadedUpToDamage() == 0 {
+	if !c.Tiered || c.Compact {
+		return 0, nil
+	}
+	if keepsAll := c.LocalRetentionBytes < 0 && c.LocalRetentionAge < 0; keepsAll && l.countUploadedUpToDamage() == 0 {
 		return 0, nil
 	}
 	// The epochs must outlive the segments. Their file is written without l.writer, so that no append waits.
@@ -402,8 +407,7 @@ func (l *Log) backlogFrom(st *logState, now time.Time, from int64) (b Backlog, e
 		if i == first {
 			b.Oldest = newest
 		}
-		due = due && (c.CopyLagAge == 0 || c.CopyLagBytes == 0 || c.CopyLagBytes > 0 && after >= c.CopyLagBytes ||
-			c.CopyLagAge > 0 && (now.Sub(newest) >= c.CopyLagAge || newest.After(now)))
+		due = due && c.hasCopyLagPassed(now.Sub(newest), after)
 		if b.Closed <= stable {
 			if b.Stable = b.Closed; due {
 				b.Due = b.Closed
@@ -411,6 +415,15 @@ func (l *Log) backlogFrom(st *logState, now time.Time, from int64) (b Backlog, e
 		}
 	}
 	return b, nil
+}
+
+// hasCopyLagPassed reports whether a closed segment is due for its upload. age is that of its newest record, which is
+// negative for a timestamp in the future. bytesAfter counts the bytes of the later segments.
+func (c *Config) hasCopyLagPassed(age time.Duration, bytesAfter int64) bool {
+	hasNoLag := c.CopyLagAge == 0 || c.CopyLagBytes == 0
+	isFarBehind := c.CopyLagBytes > 0 && bytesAfter >= c.CopyLagBytes
+	isOld := c.CopyLagAge > 0 && (age >= c.CopyLagAge || age < 0)
+	return hasNoLag || isFarBehind || isOld
 }
 
 // ProducerSnapshotAt returns the producer state at a batch boundary on disk, in the format of a snapshot file. If that
