@@ -49,7 +49,7 @@ var faults = []injectedBug{
 		{stateDir + "follower.go", "if s.waitsForComparison() {", "if !FAULT && s.waitsForComparison() {"},
 	}},
 	{"a comparison keeps what the leader has removed", []sourceEdit{
-		{replicaDir + "repair/overtaken.go", "len(ours) == 0 && theirs != nil && !hasDeletion(others)", "CODE || FAULT && theirs == nil"},
+		{replicaDir + "repair/overtaken.go", "len(ours) == 0 && theirs != nil && !needsTheirs", "CODE || FAULT && theirs == nil"},
 	}},
 	{"a replica that joins the ISR does not hold the high watermark back", []sourceEdit{
 		{stateDir + "isr.go", "s.pending.adds == id", "!FAULT && CODE"},
@@ -200,7 +200,7 @@ var faults = []injectedBug{
 		{"coordinator/txn/end.go", "s.prepareCommitOrAbort(e, false, version)", "s.prepareCommitOrAbort(e, FAULT, version)"},
 	}},
 	{"read_committed reads up to the high watermark", []sourceEdit{
-		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},
+		{replicaDir + "read.go", "return p.tiered.Read(log, read)", "if FAULT && read.UpTo == logstore.ToLastStable { read.UpTo = logstore.ToHighWatermark }; CODE"},
 	}},
 	{"consumers read up to the end of the log", []sourceEdit{
 		{replicaDir + "read.go", "return p.tiered.Read(log, read)", "if FAULT { read.UpTo = logstore.ToEnd }; CODE"},
