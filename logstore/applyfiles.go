@@ -17,6 +17,9 @@ import (
 // removeTrailingSegments removes the given segments from the end of the log, newest first.
 func (l *Log) removeTrailingSegments(doomed []*segment.Segment) error {
 	for i := len(doomed) - 1; i >= 0; i-- {
+		if l.writer.keeper != nil {
+			l.writer.keeper.Take(doomed[i])
+		}
 		if err := l.dropSegments(l.store.now(), doomed[i:i+1]); err != nil {
 			return err
 		}

@@ -40,6 +40,7 @@
 // the old ones. In all cases but this one, the files get names of their own that end in .deleted.
 // RunMaintenance removes them after Config.FileDeleteDelay, once no View has the segment. A start
 // removes what is left. A BatchSpan keeps its file open, so it can be read even then.
+// KeepAndTruncate first renames the data files out of the log's directory; package aside then owns them.
 //
 // A move copies the files and switches the directory; the segments stay the same values. The deletion
 // of a log renames its directory, which is removed after the delay, and does not wait for views.
@@ -56,6 +57,7 @@
 //	Log.sync.snapshots, Log.sync.epochs
 //	Store.pointsFile, then the lock of one checkpoint file
 //	Log.sync.mu
+//	the locks of an aside.Shelf
 //	Log.mu, Store.mu
 //	the locks of a segment, then those of package logfiles
 //

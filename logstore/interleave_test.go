@@ -40,6 +40,7 @@ var operations = []operation{
 	{"append", "owner", "", asOwner((*world).appendAndCommit)},
 	{"truncate", "owner", "", asOwner((*world).truncate)},
 	{"truncate fully", "owner", "", asOwner((*world).truncateFully)},
+	{"keep and truncate", "owner", "", asOwner((*world).keepAndTruncate)},
 	{"delete records", "owner", "", asOwner(func(w *world) error { return w.log().AdvanceStartOffset(6) })},
 	{"create again", "owner", "", asOwner((*world).createAgain)},
 	{"begin tiering", "owner", expiredLog, asOwner((*world).beginTiering)},

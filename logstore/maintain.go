@@ -29,7 +29,7 @@ func (s *Store) scheduleDeletion(due time.Time, run func() error) {
 
 // RunMaintenance runs the periodic tasks that are due. It syncs the creation of logs, rolled segments,
 // and each log whose FlushInterval has elapsed. It also writes checkpoints, applies retention, deletes the
-// files of removed segments, closes idle files and expires idle producers. Call it about once a
+// files of removed segments and expired tails (package aside), closes idle files and expires idle producers. Call it about once a
 // second.
 //
 // An error means that the data directory could not be written. The next call tries again.
@@ -69,7 +69,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 		every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.CloseIdleFiles(); return nil })
 	}
 	s.runDueDeletions(now)
-	return errors.Join(errs...)
+	return errors.Join(append(errs, s.aside.Expire(now))...)
 }
 
 // ApplyRetention applies the retention limits to all logs except the metadata log. It also deletes

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/compact"
 )
 
@@ -19,6 +20,10 @@ type Metrics struct {
 	SyncSeconds  prometheus.Histogram // moldau_logstore_sync_duration_seconds
 	FailedLogs   prometheus.Gauge     // moldau_logstore_failed_logs
 	RemovedBytes prometheus.Counter   // moldau_logstore_removed_bytes_total
+
+	AsideTails          prometheus.Gauge // moldau_logstore_aside_tails
+	AsideBytes          prometheus.Gauge // moldau_logstore_aside_bytes
+	AsideMissingOffsets prometheus.Gauge // moldau_logstore_aside_missing_offsets
 
 	CompactSeconds    prometheus.Histogram // moldau_logstore_compact_duration_seconds
 	CompactReadBytes  prometheus.Counter   // moldau_logstore_compact_read_bytes_total
@@ -54,9 +59,21 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "moldau_logstore_removed_bytes_total",
 			Help: "Bytes of record batches that left logs: by retention, truncation and deletion.",
 		}),
+		AsideTails: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "moldau_logstore_aside_tails",
+			Help: "Truncations of records that may have been committed, until they are discarded or expire.",
+		}),
+		AsideBytes: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "moldau_logstore_aside_bytes",
+			Help: "Bytes of record batches that these truncations have kept aside.",
+		}),
+		AsideMissingOffsets: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "moldau_logstore_aside_missing_offsets",
+			Help: "Offsets that these truncations could not keep aside.",
+		}),
 	}
 	m.initCompactionMetrics()
-	reg.MustRegister(m.AppendBytes, m.Rolls, m.SyncSeconds, m.FailedLogs, m.RemovedBytes,
+	reg.MustRegister(m.AppendBytes, m.Rolls, m.SyncSeconds, m.FailedLogs, m.RemovedBytes, m.AsideTails, m.AsideBytes, m.AsideMissingOffsets,
 		m.CompactSeconds, m.CompactReadBytes, m.CompactedBytes, m.CompactedRecords, m.DirtyRatio, m.UncompactableLogs)
 	return m
 }
@@ -148,5 +165,13 @@ func (m *Metrics) countFailedLog() {
 func (m *Metrics) countRemovedBytes(bytes int64) {
 	if m != nil {
 		m.RemovedBytes.Add(float64(bytes))
+	}
+}
+
+func (m *Metrics) countAside(change aside.Totals) {
+	if m != nil {
+		m.AsideTails.Add(float64(change.Tails))
+		m.AsideBytes.Add(float64(change.Bytes))
+		m.AsideMissingOffsets.Add(float64(change.MissingOffsets))
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -63,6 +64,8 @@ type Options struct {
 	// ProducerExpiryInterval is how often expired producers are removed; see Config.ProducerIDExpiry.
 	// Default 10 min. It corresponds to Kafka's producer.id.expiration.check.interval.ms.
 	ProducerExpiryInterval time.Duration
+	// Aside limits the records that truncations keep aside.
+	Aside aside.Limits
 	// SkippedSince is for tests that move the clock forward. It returns how much time the test has
 	// skipped since the given time. The store adds this duration to the age of a record with that
 	// timestamp. The default function always returns 0.
@@ -111,6 +114,7 @@ type Store struct {
 	metrics *Metrics
 	pool    *logfiles.Pool
 	lock    io.Closer
+	aside   *aside.Shelf
 
 	meta        MetaProperties
 	formatted   bool
@@ -205,6 +209,9 @@ func Open(o Options) (*Store, error) {
 	if err := s.readDataDirMetadata(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+	s.aside = aside.NewShelf(aside.Options{
+		Limits: o.Aside, DataDir: s.dir, FS: s.fs, Pool: s.pool, Logger: s.logger, OnChange: s.metrics.countAside,
+	})
 	return s, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -90,6 +91,8 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 		}
 		topic, partition, kind, reason := parseDirName(e.Name())
 		switch path := s.pathInDataDir(e.Name()); {
+		case e.Name() == aside.FolderName:
+			s.aside.Load()
 		case kind == deletedDir:
 			s.scheduleDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), s.dirAt(path).Purge)
 		case reason != "":

@@ -16,6 +16,10 @@ func (l *Log) Truncate(to int64) error {
 	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
+	return l.truncateToLocked(to)
+}
+
+func (l *Log) truncateToLocked(to int64) error {
 	st := l.state.Load()
 	if to >= st.end.Offset {
 		// There are no records to remove, but the leader epochs may still need truncation:
@@ -130,6 +134,10 @@ func (l *Log) TruncateFully(start int64) error {
 	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
+	return l.truncateFullyLocked(start)
+}
+
+func (l *Log) truncateFullyLocked(start int64) error {
 	l.resetTiered(start)
 	if err := l.SaveTieredStart(); err != nil {
 		return l.markFailed(err)

@@ -35,6 +35,7 @@ type world struct {
 	threads  scheduler
 	mem      *vfs.MemFS
 	scenario scenario
+	damaged  int64 // The offset of the hole in a holedLog.
 	stores   [2]*Store
 	current  atomic.Pointer[Log]
 
@@ -44,6 +45,7 @@ type world struct {
 	producers int64
 	olds      int
 	written   map[int64]batch.Batch
+	aside     map[int64]batch.Batch // What a truncation must have kept.
 
 	mu      sync.Mutex       // Guards the next fields.
 	lives   int              // Goes up before and after the log begins anew.
@@ -77,7 +79,8 @@ func newWorld(t *testing.T, s scenario) *world {
 		commitAll(l)
 	}
 	if s.kind == holedLog {
-		path := l.filePath(logfiles.FileName(l.state.Load().segments[1].BaseOffset(), logfiles.LogSuffix))
+		w.damaged = l.state.Load().segments[1].BaseOffset()
+		path := l.filePath(logfiles.FileName(w.damaged, logfiles.LogSuffix))
 		damageFile(t, w.mem, path, func(b []byte) []byte { b[70] ^= 0x40; return b })
 		l.closeIdleFiles()
 		scrubAll(t, l)
@@ -191,6 +194,17 @@ func (w *world) beginAnew(remove func() error) error {
 func (w *world) truncateFully() error {
 	w.epoch++
 	return w.beginAnew(func() error { return w.log().TruncateFully(0) })
+}
+
+// keepAndTruncate cuts off all committed records, as after an unclean election.
+func (w *world) keepAndTruncate() error {
+	w.epoch++
+	w.aside = maps.Clone(w.written)
+	maps.DeleteFunc(w.aside, func(offset int64, _ batch.Batch) bool { return w.kept[offset] == "" })
+	if w.scenario.kind == holedLog {
+		delete(w.aside, w.damaged)
+	}
+	return w.beginAnew(func() error { return w.log().KeepAndTruncate(0) })
 }
 
 func (w *world) createAgain() error {

@@ -96,7 +96,7 @@ var forbiddenImports = []struct {
 		"a service is a Kafka client, and knows only broker.ClientAccess",
 	},
 	{
-		[]string{"logstore/compact", "logstore/producer", "logstore/vfs", "logstore/internal"},
+		[]string{"logstore/aside", "logstore/compact", "logstore/producer", "logstore/vfs", "logstore/internal"},
 		[]string{"logstore"},
 		"the parts of the log store do not know the whole",
 	},

@@ -3,6 +3,7 @@ package logfiles
 import (
 	"errors"
 	"io/fs"
+	"path/filepath"
 	"sync/atomic"
 )
 
@@ -125,6 +126,20 @@ func (g *Group) Drop() error {
 		f.named = err == nil
 		return ignoreMissing(err)
 	})
+}
+
+// HandOver renames the data file into a directory that belongs to no log, and does not sync that. The caller then calls
+// Drop. Readers get ErrRemoved for the data file.
+func (g *Group) HandOver(to *Dir) error {
+	f := &g.files[Data]
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closeLocked() // Windows cannot rename an open file.
+	err := f.lookUpLocked(false, func(path string) error {
+		return f.pool().fs.Rename(path, filepath.Join(to.Path(), FileName(g.base, LogSuffix)))
+	})
+	f.named = f.named && err != nil
+	return err
 }
 
 // Purge removes the files that Drop has renamed.

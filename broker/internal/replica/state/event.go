@@ -32,6 +32,8 @@ type PartitionMetadataReceived struct {
 	Offline []int32
 	// Unclean is true if the leader was chosen although it may lack committed records.
 	Unclean bool
+	// LastUncleanEpoch is the newest leader epoch whose leader may have been chosen so, or 0.
+	LastUncleanEpoch int32
 	// Substitute is true if this broker leads, and another in-sync replica could be elected.
 	Substitute bool
 }

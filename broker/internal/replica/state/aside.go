@@ -1,0 +1,21 @@
+package state
+
+// MayCutCommitted reports whether a truncation may remove committed records that the leader lacks. The caller must then
+// keep them aside. It asks before it truncates. docs/internals/adr/0024-records-kept-aside.md has the reasons.
+func (s *ReplicaStateMachine) MayCutCommitted(t LogTruncationRequest) bool {
+	if t.Kind == ToBucket || t.Offset >= s.end { // The leader has uploaded or deleted these offsets.
+		return false
+	}
+	return t.BelowHW || s.isOlderThanUncleanElection(t.Offset)
+}
+
+// isOlderThanUncleanElection reports whether a leader that may have lacked committed records was elected after a record was
+// written. The high watermark says too little then, because it lags, and a start has only a checkpoint.
+func (s *ReplicaStateMachine) isOlderThanUncleanElection(offset int64) bool {
+	unclean := s.known.LastUncleanEpoch
+	if unclean <= 0 || s.epochs.LastEpoch() < unclean {
+		return unclean > 0
+	}
+	_, end := s.epochs.EndOffsetForEpoch(unclean - 1)
+	return offset < end
+}

@@ -1,0 +1,219 @@
+package aside
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"log/slog"
+	"math"
+	"os"
+	"path/filepath"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Source is the end of a segment that a log is about to cut off. Its bytes are synced.
+type Source struct {
+	Extent
+
+	Segment  *segment.Segment
+	Position int64 // Of the first batch that is cut off.
+	// Leaves says that the log will pass the segment to Keeper.Take. Otherwise its batches are copied.
+	Leaves bool
+}
+
+func (s *Source) bytes() int64 { return s.Segment.Size() - s.Position }
+
+// Keeper keeps one tail while its log is truncated. Only the goroutine that writes the log may use it. It returns no
+// errors, because the truncation must go on: what it cannot keep becomes Tail.MissingOffsets.
+type Keeper struct {
+	shelf *Shelf
+	tail  Tail
+	dir   *logfiles.Dir
+	// leaving has the index of the piece of each segment that Take will get.
+	leaving map[*segment.Segment]int
+	why     error // Of the missing offsets.
+}
+
+var errNoRoom = errors.New("they need more than moldau.aside.bytes leaves, or more than half of the free space")
+
+// Keep must be called before a truncation changes anything. t needs no id and no pieces, and sources has at least one
+// element. The caller then passes each segment that leaves the log to Take, and at last calls Finish.
+func (s *Shelf) Keep(t Tail, sources []Source) *Keeper {
+	k := &Keeper{shelf: s, tail: t, leaving: map[*segment.Segment]int{}}
+	for i, from := range sources {
+		k.tail.Pieces = append(k.tail.Pieces, Piece{Extent: from.Extent, KeptEnd: from.Base})
+		if from.Leaves {
+			k.leaving[from.Segment] = i
+		}
+	}
+	free := int64(math.MaxInt64)
+	if _, usable, err := vfs.DiskUsage(s.opt.FS, s.opt.DataDir); err == nil {
+		free = usable
+	}
+	isNew := k.reserve(sources, free/2) // The replica needs room for the leader's records.
+	k.dir = s.dirAt(k.tail.folderName())
+	if !isNew || k.tail.Bytes() == 0 {
+		return k
+	}
+	if err := k.createFiles(sources); err != nil || k.tail.Bytes() == 0 {
+		k.why = errors.Join(k.why, err)
+		for i := range k.tail.Pieces {
+			k.tail.Pieces[i].giveUp()
+		}
+		s.removeFolder(k.dir)
+	}
+	return k
+}
+
+// reserve adds a busy tail to the shelf, with as many bytes as fit. If it returns false, k has taken over an
+// interrupted tail instead.
+func (k *Keeper) reserve(sources []Source, room int64) (isNew bool) {
+	s := k.shelf
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, t := range s.mu.tails {
+		if !s.mu.busy[id] && t.continuesWith(&k.tail) {
+			k.tail, s.mu.busy[id] = t.clone(), true
+			return false
+		}
+	}
+	room = min(room, s.opt.MaxBytes-s.mu.diskBytes) - folderBytes
+	for i, from := range sources {
+		p := &k.tail.Pieces[i]
+		if from.bytes() > room {
+			if k.why = errNoRoom; !from.Leaves {
+				p.Bytes = max(room, 0) // copyPiece takes the batches that fit.
+			}
+			break
+		}
+		p.KeptEnd, p.Bytes = p.End, from.bytes()
+		room -= p.Bytes
+	}
+	k.tail.ID = s.newIDLocked(&k.tail)
+	s.putLocked(&k.tail)
+	s.mu.busy[k.tail.ID] = true
+	return true
+}
+
+// newIDLocked returns an id that no other tail of a cluster is likely to have. It draws no random number, so that a
+// simulation repeats it.
+func (s *Shelf) newIDLocked(t *Tail) string {
+	h := fnv.New64a()
+	for {
+		fmt.Fprint(h, s.opt.DataDir, t.NodeID, t.TopicID, t.Partition, t.From, t.Time.UnixNano())
+		id := fmt.Sprintf("%012x", h.Sum64()>>16)
+		if _, taken := s.mu.tails[id]; !taken {
+			return id
+		}
+	}
+}
+
+// createFiles makes the copies and the description durable.
+func (k *Keeper) createFiles(sources []Source) error {
+	if err := k.shelf.createFolder(k.dir); err != nil {
+		return err
+	}
+	for i, from := range sources {
+		if p := &k.tail.Pieces[i]; p.Bytes > 0 && !from.Leaves {
+			k.giveUpIf(p, k.copyPiece(p, from.Segment, from.Position))
+		}
+	}
+	return k.tail.writeDescription(k.dir)
+}
+
+func (k *Keeper) giveUpIf(p *Piece, err error) {
+	if err != nil {
+		k.why = errors.Join(k.why, err, k.dir.Delete(p.fileName()))
+		p.giveUp()
+	}
+}
+
+// syncEveryBytes keeps each sync of a copy short, because a node takes a long one for a disk that hangs.
+const syncEveryBytes = 32 << 20
+
+// copyPiece durably copies at most p.Bytes of a segment.
+func (k *Keeper) copyPiece(p *Piece, seg *segment.Segment, position int64) (err error) {
+	if p.KeptEnd < p.End {
+		if err := shortenToWholeBatches(p, seg, position); err != nil || p.Bytes == 0 {
+			return err
+		}
+	}
+	from, err := seg.PinDataFile()
+	if err != nil {
+		return err
+	}
+	defer from.Unpin()
+	to, err := k.dir.Open(p.fileName(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, to.Close()) }()
+	for done := int64(0); done < p.Bytes; done += syncEveryBytes {
+		n := min(p.Bytes-done, syncEveryBytes)
+		if _, err := io.CopyN(io.NewOffsetWriter(to, done), io.NewSectionReader(from, position+done, n), n); err != nil {
+			return err
+		}
+		if err := to.Sync(); err != nil {
+			return err
+		}
+	}
+	return k.dir.Sync()
+}
+
+func shortenToWholeBatches(p *Piece, seg *segment.Segment, position int64) error {
+	room := p.Bytes
+	p.giveUp()
+	return seg.ForEachBatchHeaderInRange(position, seg.Size(), func(h batch.Batch) bool {
+		fits := p.Bytes+int64(h.Size()) <= room
+		if fits {
+			p.KeptEnd, p.Bytes = h.NextOffset(), p.Bytes+int64(h.Size())
+		}
+		return fits
+	})
+}
+
+// Take durably moves the data file of a segment that has left its log into the tail, if the tail has room for it.
+func (k *Keeper) Take(seg *segment.Segment) {
+	i, ok := k.leaving[seg]
+	if !ok || k.tail.Pieces[i].Bytes == 0 {
+		return
+	}
+	p := &k.tail.Pieces[i]
+	p.Bytes = seg.Size()                                     // A repair or a compaction may have come after an interrupted truncation.
+	if seg.Files().HandOver(k.dir) != nil && !k.hasFile(p) { // The directory of the log may be a link to another disk.
+		k.giveUpIf(p, k.copyPiece(p, seg, 0))
+	} else if err := k.dir.Sync(); err != nil {
+		k.why = errors.Join(k.why, err) // The file is there, and only a power cut could lose it.
+	}
+}
+
+// hasFile is for a rename that has failed, because that may have happened.
+func (k *Keeper) hasFile(p *Piece) bool {
+	info, err := k.shelf.opt.FS.Stat(filepath.Join(k.dir.Path(), p.fileName()))
+	return err == nil && info.Size() == p.Bytes && k.dir.SyncFile(p.fileName()) == nil
+}
+
+// Finish ends the work, and logs its result. isCut says that the truncation has succeeded.
+func (k *Keeper) Finish(isCut bool) {
+	s, t := k.shelf, &k.tail
+	if t.Finished = isCut; t.Bytes() > 0 {
+		k.why = errors.Join(k.why, t.writeDescription(k.dir))
+	}
+	s.put(t)
+	attrs := t.logAttrs(slog.Int64("kept_bytes", t.Bytes()), slog.Time("until", s.Expiry(t)))
+	if k.why != nil {
+		attrs = append(attrs, slog.Any("err", k.why))
+	}
+	if missing := t.MissingOffsets(); missing > 0 {
+		s.opt.Logger.Error("records that may have been committed were cut off, and not all could be kept aside; run: moldau cluster aside",
+			append(attrs, slog.Int64("missing_offsets", missing))...)
+		s.removeRootIfEmpty()
+		return
+	}
+	s.opt.Logger.Warn("records that may have been committed were cut off and kept aside; run: moldau cluster aside", attrs...)
+}

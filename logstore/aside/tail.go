@@ -1,0 +1,133 @@
+// Package aside keeps the records that a log cuts off although they may have been committed. The records of one
+// truncation are a Tail, and a Shelf has the tails of one data directory.
+//
+// A tail is a folder with a description and data files in Kafka's format, so `moldau dump-log` reads them. After a power
+// cut, each record is in the log, in the tail, or in both. docs/internals/adr/0024-records-kept-aside.md has the rules.
+//
+// Begin with keep.go. shelf.go lists and deletes tails, and read.go reads them. The owner of a log decides which
+// truncations are kept.
+package aside
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+)
+
+// descriptionName is the file that has a Tail as JSON.
+const descriptionName = "tail.json"
+
+// Tail describes the records that one truncation has cut off.
+type Tail struct {
+	ID        string   `json:"id"`
+	NodeID    int32    `json:"node_id"`
+	Topic     string   `json:"topic"`
+	TopicID   [16]byte `json:"topic_id"`
+	Partition int32    `json:"partition"`
+	// From is the first offset. The first batch may also have earlier ones, which were deleted.
+	From int64 `json:"from"`
+	// HighWatermark is that of the log before the cut. Records above it may have been committed, too.
+	HighWatermark int64     `json:"high_watermark"`
+	Time          time.Time `json:"time"`
+	Pieces        []Piece   `json:"pieces"` // Ascending, and at least one.
+	// Finished is false if the truncation runs or was interrupted. The log may then still have records that the tail lacks.
+	Finished bool `json:"finished"`
+}
+
+// Piece is what a tail has of one segment.
+type Piece struct {
+	Extent
+
+	KeptEnd int64 `json:"kept_end"` // The offsets from here to End are not kept.
+	Bytes   int64 `json:"bytes"`    // Of its file; 0 if it has none.
+}
+
+// Extent is a range of offsets. Two equal extents of a partition have the same records.
+type Extent struct {
+	Base      int64 `json:"base"`
+	End       int64 `json:"end"`
+	LastEpoch int32 `json:"last_epoch"` // The leader epoch of the last offset.
+}
+
+func (p *Piece) fileName() string { return logfiles.FileName(p.Base, logfiles.LogSuffix) }
+
+func (p *Piece) giveUp() { p.KeptEnd, p.Bytes = p.Base, 0 }
+
+// End returns the offset after the last one that was cut off.
+func (t *Tail) End() int64 { return t.Pieces[len(t.Pieces)-1].End }
+
+// Bytes returns the size of the kept batches.
+func (t *Tail) Bytes() (n int64) {
+	for _, p := range t.Pieces {
+		n += p.Bytes
+	}
+	return n
+}
+
+// MissingOffsets returns how many offsets were cut off and could not be kept.
+func (t *Tail) MissingOffsets() (n int64) {
+	for _, p := range t.Pieces {
+		n += p.End - max(p.KeptEnd, t.From)
+	}
+	return n
+}
+
+// folderBytes is about what a tail needs besides its batches. It limits the number of small tails.
+const folderBytes = 12 << 10
+
+func (t *Tail) diskBytes() int64 {
+	if n := t.Bytes(); n > 0 {
+		return n + folderBytes
+	}
+	return 0
+}
+
+// folderName begins like that of the partition, for people and for `moldau dump-log`. A name has at most 255 bytes.
+func (t *Tail) folderName() string {
+	return fmt.Sprintf("%.200s-%d.%s", t.Topic, t.Partition, t.ID)
+}
+
+// continuesWith reports whether the next tail is the rest of this one, whose truncation was interrupted.
+func (t *Tail) continuesWith(next *Tail) bool {
+	sameLog := t.Topic == next.Topic && t.TopicID == next.TopicID && t.Partition == next.Partition
+	if t.Finished || !sameLog || len(next.Pieces) > len(t.Pieces) {
+		return false
+	}
+	return slices.EqualFunc(t.Pieces[:len(next.Pieces)], next.Pieces, func(a, b Piece) bool { return a.Extent == b.Extent })
+}
+
+func (t *Tail) clone() Tail {
+	c := *t
+	c.Pieces = slices.Clone(t.Pieces)
+	return c
+}
+
+func (t *Tail) logAttrs(more ...any) []any {
+	return append([]any{
+		slog.String("id", t.ID), slog.String("topic", t.Topic), slog.Int("partition", int(t.Partition)),
+		slog.Int64("first_offset", t.From), slog.Int64("last_offset", t.End()-1), slog.Int64("high_watermark", t.HighWatermark),
+	}, more...)
+}
+
+func (t *Tail) writeDescription(dir *logfiles.Dir) error {
+	text, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	return dir.ReplaceFile(descriptionName, append(text, '\n'))
+}
+
+func readDescription(dir *logfiles.Dir) (t Tail, err error) {
+	text, err := dir.ReadFile(descriptionName)
+	if err == nil {
+		err = json.Unmarshal(text, &t)
+	}
+	if err == nil && len(t.Pieces) == 0 {
+		err = fmt.Errorf("%s names no records", descriptionName)
+	}
+	return t, err
+}

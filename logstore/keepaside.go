@@ -1,0 +1,94 @@
+package logstore
+
+import (
+	"errors"
+	"io/fs"
+
+	"github.com/moldau-broker/moldau/logstore/aside"
+)
+
+// Aside returns the records that truncations have kept in this data directory.
+func (s *Store) Aside() *aside.Shelf { return s.aside }
+
+// KeepAndTruncate is Truncate for records that may have been committed. It keeps them aside, as far as they fit.
+func (l *Log) KeepAndTruncate(to int64) error {
+	return l.keepAndCut(to, func() error { return l.truncateToLocked(to) })
+}
+
+// KeepAndTruncateFully is the same for TruncateFully.
+func (l *Log) KeepAndTruncateFully(start int64) error {
+	return l.keepAndCut(0, func() error { return l.truncateFullyLocked(start) })
+}
+
+// keepAndCut runs a truncation that removes all records from an offset on.
+func (l *Log) keepAndCut(from int64, truncate func() error) error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil {
+		return err
+	}
+	st := l.state.Load()
+	sources, err := l.syncSourcesLocked(st, max(from, st.start))
+	if err != nil {
+		return l.markFailed(err) // The truncation needs the same reads, and a failed sync must not be forgotten.
+	}
+	if len(sources) == 0 {
+		return truncate()
+	}
+	l.writer.keeper = l.Store().aside.Keep(aside.Tail{
+		NodeID: l.Store().meta.NodeID, Topic: l.topic, TopicID: l.TopicID(), Partition: l.partition,
+		From: max(sources[0].Base, st.start), HighWatermark: st.hw.Offset, Time: l.store.now(),
+	}, sources)
+	err = truncate()
+	l.writer.keeper.Finish(err == nil)
+	l.writer.keeper = nil
+	return err
+}
+
+// syncSourcesLocked returns the parts of the segments that have the offsets from the given one on, and syncs them.
+func (l *Log) syncSourcesLocked(st *logState, from int64) (sources []aside.Source, err error) {
+	if from >= st.end.Offset {
+		return nil, nil
+	}
+	first := st.segmentIndexOf(from)
+	for i := first; i < len(st.segments); i++ {
+		seg := st.segments[i]
+		s := aside.Source{Extent: aside.Extent{Base: seg.BaseOffset(), End: st.end.Offset}, Segment: seg, Leaves: i > first}
+		if i+1 < len(st.segments) {
+			s.End = st.segments[i+1].BaseOffset()
+		}
+		if from > s.Base && seg.Size() > 0 {
+			if s.Base, s.Position, err = l.locateCut(st, i, from); err != nil {
+				return nil, err
+			}
+		}
+		if s.Position == seg.Size() {
+			continue
+		}
+		// Only the first segment may stay in the log. If a file is missing, the tail will say so.
+		if err := seg.Sync(false); err != nil && !s.Leaves && !errors.Is(err, fs.ErrNotExist) {
+			return nil, l.wrapIOError("sync", err)
+		}
+		s.LastEpoch = l.EpochForOffset(s.End - 1)
+		sources = append(sources, s)
+	}
+	return sources, nil
+}
+
+// locateCut returns the first batch that a truncation removes from the i-th segment, or the end of that segment.
+func (l *Log) locateCut(st *logState, i int, to int64) (base, position int64, err error) {
+	seg := st.segments[i]
+	if err := l.checkBatchAt(st, i, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, 0, err
+	}
+	at, ok, err := seg.FindBatchByOffset(to, seg.Size())
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return to, 0, nil
+	case err != nil && !isCorruptionError(err):
+		return 0, 0, l.wrapIOError("locate", err)
+	case !ok: // At most damaged bytes follow.
+		return to, seg.Size(), nil
+	}
+	return at.Base, at.Position, nil
+}

@@ -1,0 +1,329 @@
+package logstore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/moldau-broker/moldau/logstore/aside"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+var asideConfig = Config{SegmentBytes: 400, RetentionAge: -1}
+
+// asideEnd is the end of the log of newAsideLog. Each batch has two records, and each segment four batches.
+const asideEnd = 40
+
+// newAsideLog returns a log of five segments whose records are all committed and synced.
+func newAsideLog(t *testing.T, disk vfs.FS, limits aside.Limits) (*Store, *Log, *strings.Builder) {
+	t.Helper()
+	var lines strings.Builder
+	s := mustOpen(t, Options{
+		Dir: dataDir, FS: disk, Aside: limits, Logger: slog.New(slog.NewTextHandler(&lines, nil)), Metrics: NewMetrics(prometheus.NewRegistry()),
+	})
+	err := s.Load(context.Background(), nil)
+	l := createLog(t, s, "t", 0, testID, asideConfig)
+	for l.EndOffset() < asideEnd {
+		mustAppend(t, l, plainBatch(2, t0, fmt.Sprintf("at %02d", l.EndOffset())))
+	}
+	commitAll(l)
+	if err = errors.Join(err, l.Flush()); err != nil || l.SegmentCount() != 5 {
+		t.Fatal(err, l.SegmentCount())
+	}
+	return s, l, &lines
+}
+
+// readAside returns the batches of all tails of a store, and how many gaps they have.
+func readAside(s *Store) (batches []batch.Batch, gaps int, err error) {
+	for _, tail := range s.Aside().Tails() {
+		for c := (aside.Chunk{}); !c.IsLast; {
+			if c, err = s.Aside().Read(tail.ID, c.Next, 150); err != nil {
+				return nil, 0, err
+			}
+			for b, rest, err := batch.ParseFirstBatch(c.Batches); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
+				batches = append(batches, b)
+			}
+			if c.GapFollows {
+				gaps++
+			}
+		}
+	}
+	return batches, gaps, nil
+}
+
+// offsetsAside returns the base offsets of the batches that are kept of newAsideLog.
+func offsetsAside(t *testing.T, s *Store) (offsets []int64, gaps int) {
+	t.Helper()
+	batches, gaps, err := readAside(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, b := range batches {
+		if offsets = append(offsets, b.BaseOffset()); !bytes.Contains(b, fmt.Appendf(nil, "at %02d", b.BaseOffset())) {
+			t.Fatalf("other records are kept at offset %d", b.BaseOffset())
+		}
+	}
+	return offsets, gaps
+}
+
+func evenOffsets(from, end int64) (offsets []int64) {
+	for ; from < end; from += 2 {
+		offsets = append(offsets, from)
+	}
+	return offsets
+}
+
+func hasAsideFolder(disk vfs.FS) bool {
+	_, err := disk.Stat(filepath.Join(dataDir, aside.FolderName))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+func TestWhatATruncationKeeps(t *testing.T) {
+	to := func(offset int64) func(*Log) error { return func(l *Log) error { return l.KeepAndTruncate(offset) } }
+	for name, tc := range map[string]struct {
+		start int64
+		cut   func(*Log) error
+		from  int64
+	}{
+		"the last batch":             {0, to(38), 38},
+		"from the middle of a batch": {0, to(11), 10},
+		"from the base of a segment": {0, to(16), 16},
+		"all":                        {0, to(0), 0},
+		"no deleted records":         {13, to(2), 13},
+		"a full truncation":          {13, func(l *Log) error { return l.KeepAndTruncateFully(3) }, 13},
+		"nothing at the end":         {0, to(asideEnd), asideEnd},
+		"nothing of an ordinary cut": {0, func(l *Log) error { return l.Truncate(10) }, asideEnd},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem := vfs.NewMemFS()
+			_, l, _ := newAsideLog(t, mem, aside.Limits{})
+			if err := errors.Join(l.AdvanceStartOffset(tc.start), tc.cut(l)); err != nil {
+				t.Fatal(err)
+			}
+			appendCopies(t, l, 20, plainBatch(2, t0, "later")) // They take the names of the old segments.
+			s := openStore(t, mem.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll), asideConfig)
+			if got, gaps := offsetsAside(t, s); !slices.Equal(got, evenOffsets(tc.from&^1, asideEnd)) || gaps > 0 {
+				t.Errorf("kept %v with %d gaps", got, gaps)
+			}
+			if hasAsideFolder(mem) != (tc.from < asideEnd) {
+				t.Errorf("the folder exists: %v", hasAsideFolder(mem))
+			}
+			for _, tail := range s.Aside().Tails() {
+				if tail.From != tc.from || tail.End() != asideEnd || tail.HighWatermark != asideEnd || !tail.Finished || tail.MissingOffsets() != 0 {
+					t.Errorf("got %+v", tail)
+				}
+			}
+		})
+	}
+}
+
+// TestPowerCutWhileRecordsAreKept cuts the power before each change of the disk. Each record must then be in the log or
+// aside. After the replica has made the same cut again, each is aside once.
+func TestPowerCutWhileRecordsAreKept(t *testing.T) {
+	for name, tc := range map[string]struct {
+		from int64
+		cut  func(*Log) error
+	}{
+		"a truncation":      {10, func(l *Log) error { return l.KeepAndTruncate(10) }},
+		"a full truncation": {0, func(l *Log) error { return l.KeepAndTruncateFully(0) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem, random := vfs.NewMemFS(), rand.New(rand.NewPCG(1, 2))
+			disk := vfs.NewFaultFS(mem)
+			_, l, _ := newAsideLog(t, disk, aside.Limits{})
+			var crashes []*vfs.MemFS
+			disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
+				for _, mode := range vfs.CrashModes() {
+					if call.IsMutation() {
+						crashes = append(crashes, mem.SimulateCrash(random, mode))
+					}
+				}
+			})
+			if err := tc.cut(l); err != nil {
+				t.Fatal(err)
+			}
+			unfinished := 0
+			for i, crashed := range crashes {
+				s, l := openLog(t, crashed, asideConfig)
+				kept, _ := offsetsAside(t, s)
+				if lost := slices.DeleteFunc(evenOffsets(l.EndOffset(), asideEnd), func(o int64) bool { return slices.Contains(kept, o) }); len(lost) > 0 {
+					t.Fatalf("crash %d loses the batches at %v", i, lost)
+				}
+				if len(kept) > 0 && l.EndOffset() > tc.from {
+					unfinished++
+				}
+				if err := tc.cut(l); err != nil {
+					t.Fatal(err)
+				}
+				if got, gaps := offsetsAside(t, s); !slices.Equal(got, evenOffsets(tc.from, asideEnd)) || gaps > 0 {
+					t.Fatalf("after crash %d and a second cut, %v are kept with %d gaps", i, got, gaps)
+				}
+			}
+			if unfinished == 0 {
+				t.Error("no crash came between keeping and cutting")
+			}
+		})
+	}
+}
+
+// TestOtherRecordsDoNotContinueATail lets a replica write other records after a crash has interrupted its truncation.
+func TestOtherRecordsDoNotContinueATail(t *testing.T) {
+	mem := vfs.NewMemFS()
+	disk := vfs.NewFaultFS(mem)
+	_, l, _ := newAsideLog(t, disk, aside.Limits{})
+	var crashed *vfs.MemFS
+	disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
+		if crashed == nil && call.Op == vfs.OpRename && filepath.Base(call.Path) == logfiles.FileName(24, logfiles.LogSuffix) {
+			crashed = mem.SimulateCrash(nil, vfs.CrashKeepAll)
+		}
+	})
+	if err := l.KeepAndTruncate(10); err != nil || crashed == nil {
+		t.Fatal(err, crashed)
+	}
+	s, l := openLog(t, crashed, asideConfig)
+	for l.EndOffset() < asideEnd {
+		if _, err := l.Append(t0, plainBatch(2, t0, "other"), 2, producer.Client); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := l.KeepAndTruncate(10); err != nil {
+		t.Fatal(err)
+	}
+	batches, _, err := readAside(s)
+	if all := slices.Concat(batches...); err != nil || !bytes.Contains(all, []byte("at 38")) || !bytes.Contains(all, []byte("other")) {
+		t.Errorf("%v, or the records of one cut are missing in %d batches", err, len(batches))
+	}
+}
+
+// smallDisk has a fixed number of free bytes.
+type smallDisk struct {
+	vfs.FS
+
+	free int64
+}
+
+func (d smallDisk) Usage(string) (total, usable int64, err error) { return 1 << 30, d.free, nil }
+
+func TestTruncationGoesOnIfRecordsCannotBeKept(t *testing.T) {
+	const folder, plenty = 12 << 10, 1 << 30
+	size := int64(len(plainBatch(2, t0, "at 00")))
+	for name, tc := range map[string]struct {
+		maxBytes, free int64
+		fault          vfs.FaultRule
+		want           []int64
+	}{
+		"all fits exactly":        {folder + 15*size, plenty, vfs.FaultRule{}, evenOffsets(10, 40)},
+		"one byte is missing":     {folder + 15*size - 1, plenty, vfs.FaultRule{}, evenOffsets(10, 32)},
+		"two batches fit":         {folder + 3*size - 1, plenty, vfs.FaultRule{}, evenOffsets(10, 14)},
+		"no batch fits":           {folder + 1, plenty, vfs.FaultRule{}, nil},
+		"nothing may be kept":     {-1, plenty, vfs.FaultRule{}, nil},
+		"the disk is nearly full": {0, 2 * (folder + 7*size), vfs.FaultRule{}, evenOffsets(10, 24)},
+		"no folder can be made":   {0, plenty, vfs.FaultRule{Op: vfs.OpMkdir, Err: syscall.ENOSPC}, nil},
+		"the description fails":   {0, plenty, vfs.FaultRule{Op: vfs.OpWrite, Path: "tail.json.tmp", Err: syscall.ENOSPC}, nil},
+		"the copy fails":          {0, plenty, vfs.FaultRule{Op: vfs.OpWrite, Path: "t-0.*/*.log", Err: syscall.ENOSPC}, evenOffsets(16, 40)},
+		"no rename works":         {0, plenty, vfs.FaultRule{Op: vfs.OpRename, Path: "t-0.*/*.log", Times: -1, Err: syscall.EXDEV}, evenOffsets(10, 40)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewFaultFS(vfs.NewMemFS())
+			s, l, lines := newAsideLog(t, smallDisk{disk, tc.free}, aside.Limits{MaxBytes: tc.maxBytes})
+			if tc.fault.Err != nil {
+				disk.AddRule(tc.fault)
+			}
+			if err := l.KeepAndTruncate(10); err != nil || l.EndOffset() != 10 {
+				t.Fatal(err, l.EndOffset())
+			}
+			missing := 30 - 2*int64(len(tc.want))
+			got, gaps := offsetsAside(t, s)
+			if tails := s.Aside().Tails(); !slices.Equal(got, tc.want) || tails[0].MissingOffsets() != missing || (gaps > 0) != (missing > 0) {
+				t.Errorf("kept %v with %d gaps: %+v", got, gaps, tails)
+			}
+			if strings.Contains(lines.String(), "not all could be kept") != (missing > 0) || hasAsideFolder(disk) != (tc.want != nil) {
+				t.Errorf("the folder exists: %v, and the log is:\n%s", hasAsideFolder(disk), lines)
+			}
+		})
+	}
+}
+
+func TestOnlyOneSegmentIsCopiedAside(t *testing.T) {
+	disk := vfs.NewFaultFS(vfs.NewMemFS())
+	_, l, _ := newAsideLog(t, disk, aside.Limits{})
+	var written int64
+	disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
+		if call.Op == vfs.OpWrite && strings.HasSuffix(call.Path, logfiles.LogSuffix) {
+			written += call.Len
+		}
+	})
+	if err := l.KeepAndTruncate(2); err != nil || written == 0 || written > asideConfig.SegmentBytes {
+		t.Errorf("%v after %d bytes", err, written)
+	}
+}
+
+func TestTailsShareTheLimitOutliveTheirTopicAndExpire(t *testing.T) {
+	mem := vfs.NewMemFS()
+	s, l, _ := newAsideLog(t, mem, aside.Limits{MaxBytes: 20 << 10, Retention: time.Hour})
+	if err := errors.Join(l.KeepAndTruncate(30), l.KeepAndTruncate(20), s.DeleteLog(l)); err != nil {
+		t.Fatal(err)
+	}
+	gauges := func() (values []float64) {
+		reg := prometheus.NewRegistry()
+		reg.MustRegister(s.metrics.AsideBytes, s.metrics.AsideMissingOffsets, s.metrics.AsideTails)
+		families, _ := reg.Gather()
+		for _, f := range families {
+			values = append(values, f.GetMetric()[0].GetGauge().GetValue())
+		}
+		return values
+	}
+	if want := []float64{float64(5 * len(plainBatch(2, t0, "at 00"))), 10, 2}; !slices.Equal(gauges(), want) {
+		t.Errorf("the gauges are %v, want %v", gauges(), want)
+	}
+	tails := s.Aside().Tails()
+	err := s.RunMaintenance(tails[0].Time.Add(time.Hour - 1))
+	if got, _ := offsetsAside(t, s); err != nil || !slices.Equal(got, evenOffsets(30, asideEnd)) {
+		t.Errorf("kept %v: %v", got, err)
+	}
+	if err := s.RunMaintenance(tails[1].Time.Add(time.Hour)); err != nil || slices.Max(gauges()) > 0 || hasAsideFolder(mem) {
+		t.Errorf("%v, or something is left: %+v", err, s.Aside().Tails())
+	}
+}
+
+func TestDamageInATailIsAGap(t *testing.T) {
+	mem := vfs.NewMemFS()
+	s, l, _ := newAsideLog(t, mem, aside.Limits{})
+	if err := l.KeepAndTruncate(24); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dataDir, aside.FolderName, "t-0."+s.Aside().Tails()[0].ID, logfiles.FileName(32, logfiles.LogSuffix))
+	damageFile(t, mem, path, func(b []byte) []byte { b[bytes.Index(b, []byte("at 34"))] ^= 1; return b })
+	if got, gaps := offsetsAside(t, s); !slices.Equal(got, []int64{24, 26, 28, 30, 32, 36, 38}) || gaps != 1 {
+		t.Errorf("read %v with %d gaps", got, gaps)
+	}
+}
+
+// TestMissingFilesDoNotStopAFullTruncation deletes the first and the last segment under a log.
+func TestMissingFilesDoNotStopAFullTruncation(t *testing.T) {
+	mem := vfs.NewMemFS()
+	s, l, _ := newAsideLog(t, mem, aside.Limits{})
+	err := errors.Join(l.AdvanceStartOffset(4), mem.Remove(l.filePath(logfiles.FileName(0, logfiles.LogSuffix))), mem.Remove(l.filePath(logfiles.FileName(32, logfiles.LogSuffix))))
+	l.closeIdleFiles()
+	if err := errors.Join(err, l.KeepAndTruncateFully(0)); err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := offsetsAside(t, s); !slices.Equal(got, evenOffsets(8, 32)) || s.Aside().Tails()[0].MissingOffsets() != 12 {
+		t.Errorf("kept %v: %+v", got, s.Aside().Tails())
+	}
+}
