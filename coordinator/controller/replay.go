@@ -198,7 +198,7 @@ func (mr *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) er
 		ID: r.PartitionID, Replicas: r.Replicas, ISR: r.ISR, Adding: r.AddingReplicas, Removing: r.RemovingReplicas,
 		Directories: dirs, ELR: nilIfEmpty(r.ELR), LastKnownELR: nilIfEmpty(r.LastKnownELR),
 		Leader: r.Leader, LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch,
-		Recovering: r.LeaderRecoveryState == metadata.Recovering,
+		Recovering: r.LeaderRecoveryState == metadata.Recovering, uncleanEpoch: r.LeaderEpoch,
 	})
 	mr.changes.markTopicChanged(r.TopicID)
 	return nil
@@ -261,6 +261,9 @@ func (p *Partition) copyAndApplyChange(r *metadata.PartitionChangeRecord) (*Part
 	}
 	if r.LeaderRecoveryState != metadata.RecoveryAsBefore {
 		n.Recovering = r.LeaderRecoveryState == metadata.Recovering
+	}
+	if n.Recovering {
+		n.uncleanEpoch = n.LeaderEpoch
 	}
 	var err error
 	n.Directories, err = replicaDirsOrDefault(n.Directories, len(n.Replicas))

@@ -126,6 +126,8 @@ const (
 	ScrubInterval       = "moldau.scrub.interval.ms"
 	CompactionHold      = "moldau.compaction.hold.ms"
 	ScrubRate           = "moldau.scrub.bytes.per.second"
+	AsideBytes          = "moldau.aside.bytes"
+	AsideRetention      = "moldau.aside.retention.ms"
 )
 
 // Names of the settings of the balancer.
@@ -182,6 +184,14 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: ScrubRate, Type: Long, Default: "16777216", Class: Works, check: minValidator(0),
 			Doc: "How fast that scrub reads each data directory; 0 means no limit. The default reads 10 TB in a week.",
+		},
+		{
+			Name: AsideBytes, Type: Long, Default: "10737418240", Class: Works, check: minValidator(0),
+			Doc: "How much each data directory keeps of records that a replica has cut off although they may have been committed; 0 keeps nothing.",
+		},
+		{
+			Name: AsideRetention, Type: Long, Default: "604800000", Class: Works, check: minValidator(1),
+			Doc: "How long a broker keeps records that a replica has cut off although they may have been committed.",
 		},
 		{
 			Name: AdminListener, Type: String, Default: "", Class: Works,

@@ -299,7 +299,7 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	if p.stepStateMachine(a.now, state.PartitionMetadataReceived{
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
 		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding, ELR: want.ELR,
-		Directory: dir, Offline: offline, Unclean: want.Recovering, Substitute: a.hasSubstitute(want),
+		Directory: dir, Offline: offline, Unclean: want.Recovering, LastUncleanEpoch: want.LastUncleanEpoch(), Substitute: a.hasSubstitute(want),
 	}) {
 		a.unflushed = append(a.unflushed, p)
 	}

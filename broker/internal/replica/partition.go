@@ -301,15 +301,19 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset))...)
 	}
 	defer p.tiered.ForgetLedger()
+	truncate, truncateFully := p.log.Truncate, p.log.TruncateFully
+	if p.owner.state.MayCutCommitted(t) {
+		truncate, truncateFully = p.log.KeepAndTruncate, p.log.KeepAndTruncateFully
+	}
 	var err error
 	switch t.Kind {
 	case state.Fully:
-		err = p.log.TruncateFully(t.Offset)
+		err = truncateFully(t.Offset)
 	case state.ToBucket:
 		err = p.owner.bucketStart.ResetLog()
 	default:
 		if err = p.noteTruncationOfCompactedLocked(now, t.Offset); err == nil {
-			err = p.log.Truncate(t.Offset)
+			err = truncate(t.Offset)
 		}
 	}
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/replication"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -121,6 +122,8 @@ func (s parser) parseComponents() {
 			FirstRetention:        v.DurationFromMillis("log.initial.task.delay.ms"),
 
 			ProducerExpiryInterval: v.DurationFromMillis("producer.id.expiration.check.interval.ms"),
+
+			Aside: aside.Limits{MaxBytes: cmp.Or(v.Int(config.AsideBytes), -1), Retention: v.DurationFromMillis(config.AsideRetention)},
 		},
 	}
 	s.Membership = Membership{

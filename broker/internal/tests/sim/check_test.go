@@ -48,10 +48,11 @@ type sequenceKey struct {
 // committedLog holds the committed batches of one log. A batch counts as committed as soon as it is below
 // the high watermark on any node.
 type committedLog struct {
-	batches map[int64]batch.Batch // By base offset.
-	end     int64
-	losses  []loss
-	gaps    []logstore.Hole // Damaged in all replicas, and given up.
+	batches   map[int64]batch.Batch // By base offset.
+	end       int64
+	losses    []loss
+	forgotten []batch.Batch   // Those of the losses.
+	gaps      []logstore.Hole // Damaged in all replicas, and given up.
 
 	isCleaned bool // See cleaning_test.go.
 	mayRevive bool // An overtaken leader has found no replica to compare with.

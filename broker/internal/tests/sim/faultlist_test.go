@@ -45,6 +45,9 @@ var faults = []injectedBug{
 	{"a follower does not notice that compaction has overtaken it", []sourceEdit{
 		{replicaDir + "overtaken.go", "if end == 0 ||", "if FAULT || end == 0 ||"},
 	}},
+	{"a follower keeps only what it cuts off below its high watermark", []sourceEdit{
+		{stateDir + "aside.go", "s.isOlderThanUncleanElection(t.Offset)", "!FAULT && CODE"},
+	}},
 	{"an overtaken follower joins the ISR", []sourceEdit{
 		{stateDir + "follower.go", "if s.waitsForComparison() {", "if !FAULT && s.waitsForComparison() {"},
 	}},

@@ -28,6 +28,7 @@ var aims = map[string]string{
 	"a damaged replica counts as one that has lost its end, and may not be elected": "rot at power cut",
 	"an unclean election takes the first replica that runs":                         "unclean election",
 	"a transaction that has lost its marker is not ended":                           "black out",
+	"a follower keeps only what it cuts off below its high watermark":               "unclean election",
 	"an older copy of a disk is not noticed":                                        "roll back disk",
 	"a repaired segment is not synced":                                              "rot,power cut",
 	"a probe that times out counts as refused":                                      "vanish",

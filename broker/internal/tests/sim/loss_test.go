@@ -140,6 +140,9 @@ func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int6
 // forgetCommits cuts the history of a partition. oldest is the earliest timestamp of the lost batches.
 func (w *simulation) forgetCommits(k partitionIndex, from, oldest int64) {
 	h, l := &w.history, &w.history.parts[k]
+	for offset := from; offset < l.end; offset = l.batches[offset].NextOffset() {
+		l.forgotten = append(l.forgotten, l.batches[offset])
+	}
 	maps.DeleteFunc(l.batches, func(offset int64, _ batch.Batch) bool { return offset >= from })
 	l.end = from
 	for i := range l.gaps {

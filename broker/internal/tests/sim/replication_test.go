@@ -79,6 +79,10 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 		return
 	}
 	end := r.LogEndOffset()
+	if k := partitionIndexOf(r); res.Diverging != nil {
+		had := p.forgottenBatches(k)
+		defer p.checkKeptAside(k, had)
+	}
 	if r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
 		Request: f, Failure: fetchErrorKindOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
 	}, res.records) {
