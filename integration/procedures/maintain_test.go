@@ -200,7 +200,7 @@ func playUncleanElection(p *player) {
 			}
 			return err
 		})
-		p.wantOutput(p.runStep("recover"), "(?s)what only broker 4 has.*have a leader now")
+		p.wantOutput(p.runStep("recover"), p.columnsOf("ITS ELECTION LOSES")+"(?s).*what only broker 4 has.*have a leader now")
 		p.StartNode(p.t, 3)
 		p.AwaitReady(p.t, 3)
 	})

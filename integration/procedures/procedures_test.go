@@ -209,6 +209,13 @@ func (p *player) step(words string) string {
 	return ""
 }
 
+// columnsOf returns a pattern for the first line of a table that a page shows as the output of a command.
+func (p *player) columnsOf(words string) string {
+	p.t.Helper()
+	header, _, _ := strings.Cut(p.step(words), "\n")
+	return strings.Join(strings.Fields(header), " +")
+}
+
 // runStep runs the first step that contains the words.
 func (p *player) runStep(words string, variables ...string) string {
 	p.t.Helper()
