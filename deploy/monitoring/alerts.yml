@@ -108,6 +108,12 @@ groups:
         annotations:
           summary: "{{ $value }} offsets of {{ $labels.topic }}-{{ $labels.partition }} from {{ $labels.first_offset }} on are lost."
           description: No replica has them intact, so readers skip them. Only a backup can bring them back.
+      - alert: MoldauRecordsCutOff
+        expr: moldau_logstore_aside_tails > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Replicas on {{ $labels.instance }} have cut off records that may have been committed."
+          description: They are kept aside for a limited time. Save and discard them with moldau cluster aside.
       - alert: MoldauDiskOffline
         expr: moldau_logstore_disk_offline > 0
         labels: {severity: critical}

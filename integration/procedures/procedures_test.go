@@ -50,6 +50,7 @@ var plays = map[string]struct {
 	"cluster.md: Watch it":                 {quick, playWatchIt},
 
 	"cluster.md: A partition without a leader": {quick, playUncleanElection},
+	"cluster.md: Records that were cut off":    {quick, playRecordsCutOff},
 
 	"cluster.md: restart all nodes":                     {quick, playRestartAll},
 	"cluster.md: balance the leaders":                   {quick, playBalanceLeaders},

@@ -93,6 +93,7 @@ func (h *Health) judge(dirs []LogDir) {
 		for _, text := range d.DescribeDamage("") {
 			h.add(Warning, strings.TrimSuffix(text, "."), `see "Scrub and repair" in docs/guide/disks.md`)
 		}
+		h.judgeTails(d)
 	}
 	if h.UnderReplicated > 0 {
 		h.add(Problem, "replicas are out of sync in "+countOf(h.UnderReplicated, "partition"), "if they do not catch up, read the logs of their brokers")

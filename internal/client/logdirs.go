@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
 	"github.com/moldau-broker/moldau/protocol/tagged/dirstate"
 	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
@@ -28,6 +29,7 @@ type LogDir struct {
 	// UntilFull is negative if the disk does not fill, or if the broker does not tell, as Apache Kafka.
 	UntilFull time.Duration
 	Scrub     *scrubstate.Status // Nil if the broker does not tell.
+	Aside     asidestate.List
 }
 
 // DescribeDamage returns a sentence for each range of records that a replica cannot serve. topic may be empty for all.
@@ -87,6 +89,7 @@ func (cl *Client) describeDirs(ctx context.Context, brokers []int32, scrub scrub
 			req.Topics = topics
 			dirstate.Ask(req)
 			scrubstate.Ask(req, scrub)
+			asidestate.Ask.Put(&req.UnknownTags, asidestate.Request{})
 			resp, err := req.RequestWith(ctx, cl.Raw.Broker(int(id)))
 			if err == nil {
 				err = ErrorFromCode(resp.ErrorCode, nil)
@@ -109,6 +112,7 @@ func (cl *Client) describeDirs(ctx context.Context, brokers []int32, scrub scrub
 func toLogDir(broker int32, d *kmsg.DescribeLogDirsResponseDir) LogDir {
 	state, _ := dirstate.Get(d)
 	dir := LogDir{Broker: broker, Path: d.Dir, State: "online", TotalBytes: d.TotalBytes, FreeBytes: d.UsableBytes, UntilFull: state.UntilFull}
+	dir.Aside, _ = asidestate.Listed.Get(&d.UnknownTags)
 	if scrub, ok := scrubstate.Get(d); ok {
 		dir.Scrub = &scrub
 	}

@@ -10,6 +10,7 @@ const (
 	HasMetadataLog   = 10_001 // DescribeCluster; a node tells that its metadata log is not empty.
 	DirState         = 0x4d44 // DescribeLogDirs; package dirstate.
 	Scrub            = 0x4d53 // DescribeLogDirs; package scrubstate.
+	Aside            = 0x4d41 // DescribeLogDirs; package asidestate.
 	LogReport        = 0x4d4c // AssignReplicasToDirs, ListPartitionReassignments and ElectLeaders; package logreport.
 	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.

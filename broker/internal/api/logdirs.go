@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
 	"github.com/moldau-broker/moldau/protocol/tagged/dirstate"
 	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
@@ -28,6 +29,10 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) || scrub.Start && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp, nil
+	}
+	tails, wantsTails := asidestate.Ask.Get(&req.UnknownTags)
+	if wantsTails && tails.Action != "" {
+		return env.actOnTail(call.Conn, tails), nil
 	}
 	if asked && scrub.Start {
 		env.Replicas.StartScrub(scrub.Topic, scrub.BytesPerSecond)
@@ -59,6 +64,9 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 		}
 		if asked {
 			scrubstate.Put(&d, env.Replicas.ScrubStatus(dir))
+		}
+		if wantsTails {
+			asidestate.Listed.Put(&d.UnknownTags, env.listTails(dir, tails))
 		}
 		resp.Dirs = append(resp.Dirs, d)
 	}

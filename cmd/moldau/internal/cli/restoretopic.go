@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -242,10 +241,8 @@ func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have 
 			fmt.Fprintf(r.out, "WARNING: partition %d has timestamps after the year 2262, first at offset %d of the copy. The copy changes them; a restore of the cluster does not.\n",
 				partition, offset)
 		}
-		record := &kgo.Record{Topic: r.name, Partition: partition, Timestamp: time.UnixMilli(timestampMs), Key: bytes.Clone(from.Key), Value: bytes.Clone(from.Value)}
-		for _, h := range from.Headers {
-			record.Headers = append(record.Headers, kgo.RecordHeader{Key: string(h.Key), Value: bytes.Clone(h.Value)})
-		}
+		record := cloneRecord(timestampMs, from)
+		record.Topic, record.Partition = r.name, partition
 		r.client.Produce(ctx, record, func(got *kgo.Record, err error) {
 			if r.answered.Add(1); err == nil && got.Offset != offset {
 				err = fmt.Errorf("record %d of partition %d got the offset %d; delete the topic and begin again", offset, partition, got.Offset)

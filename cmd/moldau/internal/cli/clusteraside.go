@@ -1,0 +1,165 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
+)
+
+func asideCommand(a *app) *cobra.Command {
+	var r asidestate.Request
+	c := a.addFormatFlag(newParentCommand("aside", "List, print, copy or discard the records that replicas have cut off",
+		asidePrintCommand(a), asideCopyCommand(a), asideDiscardCommand(a)))
+	c.Long = "After an unclean election, a replica cuts off the records that the new leader lacks. Its broker keeps them\n" +
+		"aside for moldau.aside.retention.ms. Without a command, this lists what is kept. That needs the right\n" +
+		"DESCRIBE on the cluster. The commands need ALTER, and print and copy also READ on the topic.\n" +
+		"See docs/guide/cluster.md."
+	c.RunE = func(cmd *cobra.Command, _ []string) error {
+		return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+			tails, incomplete, err := cl.Tails(ctx, r)
+			switch {
+			case err != nil:
+				return err
+			case len(tails) > 0 || a.format == "json":
+				err = a.printTable(cmd, tabulateTails(tails))
+			case incomplete == nil:
+				fmt.Fprintln(cmd.OutOrStdout(), "no records are kept aside")
+			}
+			return errors.Join(err, incomplete)
+		})
+	}
+	c.Flags().StringVar(&r.Topic, "topic", "", "list only the records of this `topic`")
+	return c
+}
+
+func tabulateTails(tails []client.Tail) *table {
+	t := newTable("ID", "TOPIC", "PARTITION", "BROKER", "FIRST", "LAST", "HIGH-WATERMARK", "BYTES", "CUT-AT", "KEPT-UNTIL", "NOTE")
+	for _, tail := range tails {
+		var notes []string
+		if tail.MissingOffsets > 0 {
+			notes = append(notes, fmt.Sprintf("%d offsets are not kept", tail.MissingOffsets))
+		}
+		if tail.Unfinished {
+			notes = append(notes, "unfinished: the replica may still have some")
+		}
+		if tail.TopicDeleted {
+			notes = append(notes, "the topic was deleted")
+		}
+		t.addRow(tail.ID, tail.Topic, tail.Partition, tail.Broker, tail.First, tail.Last, tail.HighWatermark, tail.Bytes,
+			tail.CutAt.UTC().Format(time.RFC3339), tail.Until.UTC().Format(time.RFC3339), strings.Join(notes, "; "))
+	}
+	return t
+}
+
+// withTail finds a tail, and calls do without a time limit.
+func (a *app) withTail(cmd *cobra.Command, id string, do func(*client.Client, client.Tail) error) error {
+	if id == "" { // It would select all.
+		return usageErrorf("the ID is empty; `moldau cluster aside` lists them")
+	}
+	return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+		switch tails, incomplete, err := cl.Tails(ctx, asidestate.Request{ID: id}); {
+		case err != nil:
+			return err
+		case len(tails) > 0:
+			return do(cl, tails[0])
+		case incomplete != nil:
+			return fmt.Errorf("%s was not found: %w", id, incomplete)
+		}
+		return &NotFoundError{fmt.Sprintf("no broker keeps records under the id %s; `moldau cluster aside` lists them", id)}
+	})
+}
+
+func asideDiscardCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "discard ID...", Short: "Delete records that are kept aside", Args: requireAtLeastOneArg("ID"),
+		RunE: func(cmd *cobra.Command, ids []string) error {
+			for _, id := range ids {
+				err := a.withTail(cmd, id, func(cl *client.Client, t client.Tail) error {
+					ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+					defer cancel()
+					return cl.DiscardTail(ctx, t)
+				})
+				if err != nil {
+					return err
+				}
+				fmt.Fprintln(cmd.OutOrStdout(), "discarded", id)
+			}
+			return nil
+		},
+	}
+}
+
+// tailSelection has the flags that choose the records of a tail.
+type tailSelection struct {
+	from          int64
+	aborted, open bool
+}
+
+func (s *tailSelection) registerFlags(c *cobra.Command) {
+	c.Flags().Int64Var(&s.from, "from", 0, "begin at this `offset` of the old log")
+	c.Flags().BoolVar(&s.aborted, "aborted", false, "also take the records of aborted transactions")
+	c.Flags().BoolVar(&s.open, "open", false, "also take the records of transactions whose end is not among the kept records")
+}
+
+// readTail calls visit for each selected record, and then warns about the others.
+func (a *app) readTail(cmd *cobra.Command, cl *client.Client, t client.Tail, s tailSelection, visit func(*kgo.Record) error) error {
+	r := tailReader{from: max(s.from, t.First), include: map[txnOutcome]bool{txnAborted: s.aborted, txnOpen: s.open}}
+	r.fetch = func(at asidestate.Position) (asidestate.Result, error) {
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+		defer cancel()
+		return cl.ReadTail(ctx, t, at)
+	}
+	if err := r.forEachRecord(visit); err != nil {
+		return err
+	}
+	for _, outcome := range []txnOutcome{txnAborted, txnOpen} {
+		if n := r.leftOut[outcome]; n > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%d records of %s transactions are left out; --%[2]s takes them\n", n, outcome)
+		}
+	}
+	if r.hasGaps {
+		fmt.Fprintf(cmd.ErrOrStderr(), "WARNING: some of the offsets %d to %d are missing, because they were not kept or are damaged\n", t.First, t.Last)
+	}
+	return nil
+}
+
+func asidePrintCommand(a *app) *cobra.Command {
+	var s tailSelection
+	var format string
+	c := &cobra.Command{
+		Use: "print ID", Short: "Print records that are kept aside", Args: requireArgs("ID"),
+		Long: "Print records that are kept aside, with their old offsets. `moldau consume --help` explains the format.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			layout, err := kgo.NewRecordFormatter(format)
+			if err != nil {
+				return usageErrorf("--output %s: %w; see moldau consume --help", format, err)
+			}
+			return a.withTail(cmd, args[0], func(cl *client.Client, t client.Tail) error {
+				out, escapes := bufio.NewWriter(cmd.OutOrStdout()), isTerminal(cmd.OutOrStdout())
+				err := a.readTail(cmd, cl, t, s, func(r *kgo.Record) error {
+					r.Topic, r.Partition = t.Topic, t.Partition
+					text := layout.AppendRecord(out.AvailableBuffer(), r)
+					if escapes {
+						text = appendForTerminal(nil, text)
+					}
+					_, err := out.Write(text)
+					return err
+				})
+				return cmp.Or(err, out.Flush())
+			})
+		},
+	}
+	s.registerFlags(c)
+	c.Flags().StringVar(&format, "output", `%o\t%k\t%v\n`, "the `format` of each record")
+	return c
+}
