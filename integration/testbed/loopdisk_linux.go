@@ -8,15 +8,6 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-
-	"golang.org/x/sys/unix"
-)
-
-// The ioctl that shuts a file system down, and its flag that writes neither data nor the journal. They are
-// the same for ext4 and XFS.
-const (
-	shutdownIoctl   = 0x8004587d
-	withoutLogFlush = 2
 )
 
 // LoopDisk is a real file system on a loop device, whose power a test can cut. It needs EnsureRootNamespaces.
@@ -31,14 +22,14 @@ type LoopDisk struct {
 func SkipWithoutLoopDisks(t *testing.T) {
 	t.Helper()
 	if err := TryLoopDisk(t, "ext4"); err != nil {
-		t.Skipf("SKIP %s: it needs root, loop devices and mkfs.ext4: %v", t.Name(), err)
+		t.Skipf("SKIP %s: it needs root, loop devices, mkfs.ext4 and xfs_io: %v", t.Name(), err)
 	}
 }
 
 // TryLoopDisk returns an error if the machine cannot mount an image with the file system.
 func TryLoopDisk(t *testing.T, fileSystem string) error {
 	t.Helper()
-	const script = `PATH=$PATH:/usr/sbin:/sbin; mount -t tmpfs try "$1" && cd "$1" && truncate -s 512M image && mkfs."$2" -q image && mount -o loop image "$1"`
+	const script = `PATH=$PATH:/usr/sbin:/sbin; xfs_io -V && mount -t tmpfs try "$1" && cd "$1" && truncate -s 512M image && mkfs."$2" -q image && mount -o loop image "$1"`
 	if out, err := exec.Command("unshare", "--mount", "sh", "-c", script, "sh", t.TempDir(), fileSystem).CombinedOutput(); err != nil {
 		return errors.Join(err, errors.New(string(out)))
 	}
@@ -65,17 +56,10 @@ func (d LoopDisk) Sync(t *testing.T) {
 // CutPower drops all that the kernel has not written to the disk. Every call to the disk fails until RestorePower.
 func (d LoopDisk) CutPower(t *testing.T) {
 	t.Helper()
-	dir, err := os.Open(d.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer dir.Close()
 	if err := os.WriteFile(d.canaryPath(), []byte("not synced"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.IoctlSetPointerInt(int(dir.Fd()), shutdownIoctl, withoutLogFlush); err != nil {
-		t.Fatalf("shutting %s down: %v", d.Dir, err)
-	}
+	runCommand(t, "xfs_io", "-x", "-c", "shutdown", d.Dir) // Without -f, it writes neither data nor the journal. It also works on ext4.
 	if err := os.WriteFile(d.canaryPath(), nil, 0o600); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("a write after the power cut returns %v", err)
 	}
