@@ -298,6 +298,7 @@ func (p *process) applyImage() {
 	im := p.unapplied[0]
 	p.unapplied = p.unapplied[1:]
 	p.mustUnlessOffline(p.replicas.ApplyMetadataImage(im, p.applyThrottles(im)))
+	synctest.Wait() // A sync in the background would race with the rest of this event.
 	p.stepMarkerSender(marker.LeadersChangedEvent{})
 	p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
 	if !p.confirmed && p.replicas.ConfirmStart() {

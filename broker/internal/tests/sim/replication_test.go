@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"slices"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -83,9 +84,11 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 		had := p.forgottenBatches(k)
 		defer p.checkKeptAside(k, had)
 	}
-	if r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
+	needsBounds := r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
 		Request: f, Failure: fetchErrorKindOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
-	}, res.records) {
+	}, res.records)
+	synctest.Wait() // A sync in the background would race with the rest of this event.
+	if needsBounds {
 		// The fetch offset is out of range only if records were deleted. The leader reports any other
 		// mismatch as a diverging epoch.
 		k := partitionIndexOf(r)
