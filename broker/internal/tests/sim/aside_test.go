@@ -15,7 +15,11 @@ var keptAside = newCoveragePoint("a replica keeps committed records aside")
 // forgottenBatches returns the batches of a replica that were committed, and that a later leader has lacked.
 func (p *process) forgottenBatches(k partitionIndex) (found []batch.Batch) {
 	log, ok := p.log(k)
-	for _, want := range p.w.history.parts[k].forgotten {
+	var forgotten []batch.Batch
+	for _, lost := range p.w.history.parts[k].losses {
+		forgotten = append(forgotten, lost.batches...)
+	}
+	for _, want := range forgotten {
 		if !ok || want.BaseOffset() < log.LocalStartOffset() {
 			continue
 		}

@@ -48,11 +48,10 @@ type sequenceKey struct {
 // committedLog holds the committed batches of one log. A batch counts as committed as soon as it is below
 // the high watermark on any node.
 type committedLog struct {
-	batches   map[int64]batch.Batch // By base offset.
-	end       int64
-	losses    []loss
-	forgotten []batch.Batch   // Those of the losses.
-	gaps      []logstore.Hole // Damaged in all replicas, and given up.
+	batches map[int64]batch.Batch // By base offset.
+	end     int64
+	losses  []loss
+	gaps    []logstore.Hole // Damaged in all replicas, and given up.
 
 	isCleaned bool // See cleaning_test.go.
 	mayRevive bool // An overtaken leader has found no replica to compare with.
@@ -264,7 +263,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	}
 	p.skipFlippedBatch(k, log)
 	if r := p.replica(k); a.Recovering && r != nil && r.LeaderAndISR().Role == state.Leader && r.LeaderAndISR().LeaderEpoch == a.LeaderEpoch {
-		l.reviveLostBatches(log)
+		w.reviveLostBatches(p, k, log)
 		if log.HighWatermark() > 0 && !l.verifyAndExtend(c, log, l.end, nil) { // Its high watermark may be from before a loss.
 			w.onLeaderLacks(p, k, log)
 		}
@@ -331,6 +330,7 @@ func (w *simulation) runUntilHealthy() {
 		w.electWhereLogsHaveVanished()
 		w.replaceLostVoters()
 		w.raiseLowThrottle()
+		w.deleteUpToUnskippedDamage()
 	}
 }
 

@@ -124,7 +124,7 @@ func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Ve
 		reply(outcomeOf(err))
 		return
 	}
-	if isr := r.LeaderAndISR().ISR; len(isr) < minISR {
+	if isr := r.LeaderAndISR().ISR; len(isr) < p.w.lowestMinISR(partitionIndexOf(r)) {
 		failInvariant("min.insync.replicas", "node %d appends to %s with the ISR %v", p.id, r.Topic(), isr)
 	}
 	epoch := r.LeaderAndISR().LeaderEpoch

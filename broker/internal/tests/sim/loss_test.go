@@ -34,6 +34,13 @@ type loss struct {
 	from       int64
 	firstEpoch int32 // Of the batch at from. With the offset, it identifies that batch.
 	epoch      int32 // In which the new leader has taken over.
+	batches    []batch.Batch
+	isRevived  bool
+}
+
+// isIn reports whether a log still has the lost batches.
+func (l loss) isIn(log *logstore.Log) bool {
+	return !l.isRevived && l.from < log.EndOffset() && log.EpochForOffset(l.from) == l.firstEpoch
 }
 
 // uncleanElections is what the rule needs to know about the elections of one partition.
@@ -89,8 +96,15 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, log *logstore.L
 		return // No follower cuts anything off yet, and a crash may still lead to another election.
 	}
 	l.verifyAndExtend(c, log, min(log.EndOffset(), l.end), nil)
-	from, oldest, point := c.end, time.Now().UnixMilli(), recordsLost
+	w.loseEnd(p, k, c.end)
+}
+
+// loseEnd applies the rule to the end of the history that the leader p lacks.
+func (w *simulation) loseEnd(p *process, k partitionIndex, from int64) {
+	l, oldest, point := &w.history.parts[k], time.Now().UnixMilli(), recordsLost
+	lost := loss{from: from, firstEpoch: l.batches[from].LeaderEpoch(), epoch: p.replica(k).LeaderAndISR().LeaderEpoch}
 	for offset := from; offset < l.end; offset = l.batches[offset].NextOffset() {
+		lost.batches = append(lost.batches, l.batches[offset])
 		oldest = min(oldest, l.batches[offset].MaxTimestamp())
 	}
 	for _, id := range w.history.assigned[k].Replicas {
@@ -107,7 +121,7 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, log *logstore.L
 	if w.cuts != nil {
 		panic(lossBesideBackup)
 	}
-	l.losses = append(l.losses, loss{from, l.batches[from].LeaderEpoch(), r.LeaderAndISR().LeaderEpoch})
+	l.losses = append(l.losses, lost)
 	w.forgetCommits(k, from, oldest)
 }
 
@@ -140,9 +154,6 @@ func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int6
 // forgetCommits cuts the history of a partition. oldest is the earliest timestamp of the lost batches.
 func (w *simulation) forgetCommits(k partitionIndex, from, oldest int64) {
 	h, l := &w.history, &w.history.parts[k]
-	for offset := from; offset < l.end; offset = l.batches[offset].NextOffset() {
-		l.forgotten = append(l.forgotten, l.batches[offset])
-	}
 	maps.DeleteFunc(l.batches, func(offset int64, _ batch.Batch) bool { return offset >= from })
 	l.end = from
 	for i := range l.gaps {
@@ -253,19 +264,33 @@ func (w *simulation) exposeTransactions(since int64) {
 func (l *committedLog) validEnd(log *logstore.Log) int64 {
 	end := log.EndOffset()
 	for _, lost := range l.losses {
-		if lost.from < end && log.EpochForOffset(lost.from) == lost.firstEpoch {
-			end = lost.from
+		if lost.isIn(log) {
+			end = min(end, lost.from)
 		}
 	}
 	return end
 }
 
 // reviveLostBatches is for a leader that a later unclean election has found with batches that an earlier one has lost.
-func (l *committedLog) reviveLostBatches(log *logstore.Log) {
-	for i, lost := range l.losses {
-		if lost.from < log.EndOffset() && log.EpochForOffset(lost.from) == lost.firstEpoch {
-			l.losses[i].firstEpoch = batch.NoLeaderEpoch
+func (w *simulation) reviveLostBatches(p *process, k partitionIndex, log *logstore.Log) {
+	l := &w.history.parts[k]
+	for i, lost := range slices.Backward(l.losses) {
+		if !lost.isIn(log) {
+			continue
 		}
+		if l.losses[i].isRevived = true; !l.isCleaned {
+			continue // The history takes the batches from the log when they are committed again.
+		}
+		// A compacted log may have a gap where the histories differ, and only parts of the batches.
+		if l.end > lost.from {
+			w.loseEnd(p, k, lost.from)
+		}
+		for _, b := range lost.batches {
+			if b.BaseOffset() == l.end && b.NextOffset() <= log.EndOffset() && log.EpochForOffset(l.end) == b.LeaderEpoch() {
+				l.batches[l.end], l.end = b, b.NextOffset()
+			}
+		}
+		w.history.forgetSequences(k)
 	}
 }
 

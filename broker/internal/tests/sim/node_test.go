@@ -168,6 +168,8 @@ type process struct {
 	backupNode *backupNode                      // Nil without a backup, and until the logs are loaded.
 	shownImage atomic.Pointer[controller.Image] // The field image, for the goroutines of the backup.
 
+	readersStop readersStopAlarm
+
 	checked         [partCount]verifyCursor
 	checkedMetadata verifyCursor
 }

@@ -102,14 +102,29 @@ func (p *process) scrub(k partitionIndex) {
 
 // checkScrubFindsNothing scrubs a cluster whose replicas have all served all records.
 func (w *simulation) checkScrubFindsNothing() {
+	w.scrubGivenUpBytes()
 	for _, n := range w.nodes {
 		for k := range partCount {
-			if n.running.scrub(k); n.running.replica(k) != nil && n.running.replica(k).NeedsRepair() &&
-				!w.history.parts[k].isGivenUp(n.running.replica(k).Log().Damage()) {
+			if n.running.scrub(k); n.running.replica(k) != nil && n.running.replica(k).NeedsRepair() {
 				failInvariant("sound files", "a scrub finds a fault in %s on node %d", parts[k], n.id)
 			}
 		}
 	}
+}
+
+// scrubGivenUpBytes lets the replicas find the bytes of given up records again, which stay in their segment over a restart.
+func (w *simulation) scrubGivenUpBytes() {
+	for _, n := range w.nodes {
+		for k := range partCount {
+			for _, gap := range w.history.parts[k].gaps {
+				if r := n.running.replica(k); r != nil {
+					_, err := r.Scrub(gap.From, nil)
+					must(err)
+				}
+			}
+		}
+	}
+	w.runUntilHealthy()
 }
 
 // startRepairs does what the caretakers of a replica.Manager do each second.

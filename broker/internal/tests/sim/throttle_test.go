@@ -57,6 +57,9 @@ func (p *process) applyThrottles(im *controller.Image) func(topic string) replic
 	p.replicas.Throttles().Follower.SetRate(time.Now(), brokerSettings(im).Int(config.FollowerThrottledRate))
 	return func(topic string) replica.TopicConfig {
 		cfg := p.w.topicConfig(topic)
+		if im.ResourceConfig(controller.KindTopic, topic)[config.MinInsyncReplicas] == "1" {
+			cfg.MinISR = 1
+		}
 		cfg.SetThrottledReplicas(im.ResourceConfig(controller.KindTopic, topic), p.id)
 		return cfg
 	}

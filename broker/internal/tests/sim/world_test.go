@@ -39,6 +39,7 @@ type simulation struct {
 	history commitHistory
 	voters  voterHistory
 	load    workload
+	lowered [partCount]bool // The operator has set min.insync.replicas to 1 at some time.
 	bucket  bucket
 	cuts    *backupWorld                                 // Nil unless the plan has a backup.
 	onJoin  func(k partitionIndex, leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
