@@ -12,10 +12,12 @@ import (
 func TestIdleLogIsSmall(t *testing.T) {
 	const logs, limitBytes = 2000, 2048
 	s := openStore(t, vfs.NewMemFS(), Config{})
-	allocated := func() uint64 { // Includes garbage, but CreateLog produces little.
+	allocated := func() int64 {
+		runtime.GC()
+		runtime.GC() // The second one empties the pools of earlier tests.
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
-		return m.TotalAlloc
+		return int64(m.HeapAlloc)
 	}
 	before := allocated()
 	for i := range int32(logs) {
