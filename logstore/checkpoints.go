@@ -35,7 +35,11 @@ func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), fo
 	f.mu.Unlock()
 	var err error
 	if f.doubtful || !maps.Equal(values, f.most) {
-		err = checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), sortedCheckpointEntries(values))
+		entries := sortedCheckpointEntries(values)
+		if f.name == checkpoint.LogStarts { // One flipped bit in it would delete records, in the end on all replicas.
+			entries = checkpoint.WithChecksum(entries)
+		}
+		err = checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), entries)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

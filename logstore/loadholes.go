@@ -89,9 +89,13 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	start := found.bases[0]
 	if known.manifest != nil {
 		start = known.manifest.start
-	} else if epochs, err := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs)); err == nil && len(epochs) > 0 && !known.clean &&
-		!l.epochsReachIntoBucket(epochs[0].Start) {
-		start = max(known.start, epochs[0].Start)
+	} else if !known.clean {
+		switch epochs, _ := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs)); {
+		case len(epochs) > 0 && !l.epochsReachIntoBucket(epochs[0].Start):
+			start = max(known.start, epochs[0].Start)
+		case len(epochs) == 0 && known.flushed > found.bases[0]:
+			start = known.start // The epochs and the start were stored before that recovery point, so the epochs are lost, too.
+		}
 	}
 	if start >= found.bases[0] {
 		return found, nil

@@ -1,6 +1,8 @@
 package logstore
 
 import (
+	"errors"
+	"io/fs"
 	"log/slog"
 	"time"
 
@@ -62,6 +64,11 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 		}
 		// Followers may still need the records above the high watermark, whatever their age.
 		n := min(rule.run(segs, cfg, now), countSegmentsBelowHighWatermark(segs, l.HighWatermark()))
+		if rule.name == "retention.ms" {
+			if n, err = l.countSegmentsWithTrueTimes(n); err != nil {
+				return removed, l.wrapIOError("retention", err)
+			}
+		}
 		if n == 0 {
 			continue
 		}
@@ -106,9 +113,39 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 	return list, nil
 }
 
+// countSegmentsWithTrueTimes checks the n oldest segments up to the first one that is newer than its time index says.
+// That index has no checksum, and the other replicas delete what this one has deleted as soon as it leads.
+func (l *Log) countSegmentsWithTrueTimes(n int) (int, error) {
+	for i, seg := range l.state.Load().segments[:n] {
+		wasTooOld, err := seg.CorrectMaxTimestamp()
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return 0, err
+		}
+		if wasTooOld {
+			l.markForRewrite(seg, errors.New("the time index does not have the newest timestamp"))
+			return i, nil
+		}
+	}
+	return n, nil
+}
+
+// newestRecordTime returns the zero time for a segment without records.
 func (l *Log) newestRecordTime(s *segment.Segment) (time.Time, error) {
+	newest, err := l.newestIntactRecordTime(s)
+	if err != nil || len(l.holesOf([]*segment.Segment{s}, l.LocalStartOffset())) == 0 {
+		return newest, err
+	}
+	// The records that a repair will bring back may be newer than the intact ones, but were written before this.
+	written, err := s.ModTime()
+	if written.After(newest) {
+		newest = written
+	}
+	return newest, err
+}
+
+func (l *Log) newestIntactRecordTime(s *segment.Segment) (time.Time, error) {
 	if s.Size() == 0 {
-		return time.Time{}, nil // The time is unused: an empty segment is never removed.
+		return time.Time{}, nil
 	}
 	ts, _, err := s.MaxTimestampAndOffset()
 	if err != nil {

@@ -1,6 +1,8 @@
 package checkpoint
 
 import (
+	"hash/crc32"
+	"slices"
 	"strconv"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -51,9 +53,33 @@ func DecodeOffsets(data []byte) (offsets []PartitionOffset, err error) {
 	return offsets, nil
 }
 
-// ReadOffsets reads an offset checkpoint. A missing file has no entries.
+// checksumTopic names the entry that WithChecksum adds. No topic can have this name. Apache Kafka ignores the entry of a
+// partition that it does not have, and leaves it out when it writes the file.
+const checksumTopic = "#crc32c"
+
+// WithChecksum returns the entries, followed by one that lets ReadOffsets notice a changed digit.
+func WithChecksum(offsets []PartitionOffset) []PartitionOffset {
+	if len(offsets) == 0 {
+		return nil
+	}
+	return append(slices.Clip(offsets), checksumOf(offsets))
+}
+
+func checksumOf(offsets []PartitionOffset) PartitionOffset {
+	return PartitionOffset{Topic: checksumTopic, Offset: int64(crc32.Checksum(EncodeOffsets(offsets), crc32.MakeTable(crc32.Castagnoli)))}
+}
+
+// ReadOffsets reads an offset checkpoint. A missing file has no entries. It checks and removes the entry of WithChecksum.
 func ReadOffsets(fsys vfs.FS, path string) ([]PartitionOffset, error) {
-	return decodeFileIfExists(fsys, path, DecodeOffsets)
+	offsets, err := decodeFileIfExists(fsys, path, DecodeOffsets)
+	last := len(offsets) - 1
+	switch {
+	case last < 0 || offsets[last].Topic != checksumTopic:
+		return offsets, err
+	case offsets[last] != checksumOf(offsets[:last]):
+		return nil, &CorruptFileError{Path: path, Reason: "the entries do not have the checksum in the last line"}
+	}
+	return offsets[:last], nil
 }
 
 // WriteOffsets replaces an offset checkpoint.

@@ -250,6 +250,41 @@ func (s *Segment) MaxTimestampAndOffset() (ts, offset int64, err error) {
 	return s.mu.maxTS, s.mu.maxOff, nil
 }
 
+// CorrectMaxTimestamp compares MaxTimestampAndOffset with the batch that it names and with the last batch. If one does not
+// fit, it reads all valid batches, and raises the timestamp to theirs. Only the writer may call it.
+func (s *Segment) CorrectMaxTimestamp() (wasTooLow bool, err error) {
+	ts, offset, err := s.MaxTimestampAndOffset()
+	if err != nil || s.Size() == 0 {
+		return false, err
+	}
+	end, err := s.ScanForEndOffset()
+	if err == nil && (ts < 0 || s.hasTimestampAt(offset, ts, ts)) && s.hasTimestampAt(end-1, NoTimestamp, ts) {
+		return false, nil
+	}
+	err = s.ForEachValidBatch(0, s.Size(), true, func(b batch.Batch, _ int64) (bool, error) {
+		if b.MaxTimestamp() > ts {
+			ts, offset, wasTooLow = b.MaxTimestamp(), b.LastOffset(), true
+		}
+		return true, nil
+	})
+	if wasTooLow {
+		s.setMaxTimestamp(ts, offset)
+	}
+	return wasTooLow, err
+}
+
+// hasTimestampAt reports whether the batch with an offset can be read, and has its largest timestamp in [least, most].
+func (s *Segment) hasTimestampAt(offset, least, most int64) (has bool) {
+	at, ok, err := s.FindBatchByOffset(offset, s.Size())
+	if err == nil && ok {
+		err = s.ForEachBatchHeaderInRange(at.Position, s.Size(), func(h batch.Batch) bool {
+			has = least <= h.MaxTimestamp() && h.MaxTimestamp() <= most
+			return false
+		})
+	}
+	return has && err == nil
+}
+
 // lastTimeIndexEntry returns the last entry of the time index. If the index is empty, it returns
 // NoTimestamp and the base offset.
 func (s *Segment) lastTimeIndexEntry() (ts, offset int64, err error) {
