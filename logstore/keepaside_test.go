@@ -314,6 +314,27 @@ func TestDamageInATailIsAGap(t *testing.T) {
 	}
 }
 
+func TestTailOutlivesItsDescription(t *testing.T) {
+	for _, isDeleted := range []bool{false, true} {
+		mem := vfs.NewMemFS()
+		s, l, _ := newAsideLog(t, mem, aside.Limits{})
+		if err := l.KeepAndTruncate(26); err != nil {
+			t.Fatal(err)
+		}
+		closeStore(t, s)
+		path := filepath.Join(dataDir, aside.FolderName, "t-0."+s.Aside().Tails()[0].ID, "tail.json")
+		damageFile(t, mem, path, func(b []byte) []byte { return bytes.Replace(b, []byte(`"time":"2`), []byte(`"time":"0`), 1) })
+		if isDeleted && mem.Remove(path) != nil {
+			t.Fatal("there is no description")
+		}
+		s = openStore(t, mem, asideConfig)
+		err := s.Aside().Expire(s.now())
+		if got, gaps := offsetsAside(t, s); !slices.Equal(got, evenOffsets(26, asideEnd)) || gaps > 0 || err != nil {
+			t.Errorf("deleted %v: read %v with %d gaps: %v", isDeleted, got, gaps, err)
+		}
+	}
+}
+
 // TestMissingFilesDoNotStopAFullTruncation deletes the first and the last segment under a log.
 func TestMissingFilesDoNotStopAFullTruncation(t *testing.T) {
 	mem := vfs.NewMemFS()

@@ -92,7 +92,7 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 		topic, partition, kind, reason := parseDirName(e.Name())
 		switch path := s.pathInDataDir(e.Name()); {
 		case e.Name() == aside.FolderName:
-			s.aside.Load()
+			s.aside.Load(s.now())
 		case kind == deletedDir:
 			s.scheduleDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), s.dirAt(path).Purge)
 		case reason != "":

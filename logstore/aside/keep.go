@@ -118,12 +118,18 @@ func (k *Keeper) createFiles(sources []Source) error {
 	if err := k.shelf.createFolder(k.dir); err != nil {
 		return err
 	}
+	if err := k.dir.ReplaceFile(unwantedName, nil); err != nil {
+		return err
+	}
 	for i, from := range sources {
 		if p := &k.tail.Pieces[i]; p.Bytes > 0 && !from.Leaves {
 			k.giveUpIf(p, k.copyPiece(p, from.Segment, from.Position))
 		}
 	}
-	return k.tail.writeDescription(k.dir)
+	if err := k.tail.writeDescription(k.dir); err != nil {
+		return err
+	}
+	return k.dir.DeleteDurably(unwantedName)
 }
 
 func (k *Keeper) giveUpIf(p *Piece, err error) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -36,10 +35,10 @@ func (s *Shelf) Read(id string, at Position, maxBytes int) (c Chunk, err error) 
 	if at.Piece < 0 || at.Piece >= len(t.Pieces) || at.Byte < 0 {
 		return c, fmt.Errorf("the records kept as %s have no position %v", id, at)
 	}
-	p, dir := &t.Pieces[at.Piece], segment.NewDir(s.opt.Pool, filepath.Join(s.root.Path(), t.folderName()))
+	p := &t.Pieces[at.Piece]
 	next := int64(-1)
 	if p.Bytes > 0 {
-		seg := segment.Open(dir, p.Base, "", 0, segment.FileSizes{Log: p.Bytes, Index: -1, TimeIndex: -1, TxnIndex: -1}, t.Time)
+		seg := s.openPiece(&t, p)
 		defer seg.Files().Close()
 		if next, err = c.fill(seg, at.Byte, maxBytes); errors.Is(err, fs.ErrNotExist) { // The tail may be unfinished.
 			c.GapFollows = true

@@ -78,7 +78,7 @@ func (s *Shelf) dirAt(name string) *logfiles.Dir {
 }
 
 // Load finds the tails on the disk. It only warns about errors, because a node can run without its tails.
-func (s *Shelf) Load() {
+func (s *Shelf) Load(now time.Time) {
 	entries, err := s.opt.FS.ReadDir(s.root.Path())
 	if err != nil {
 		s.opt.Logger.Warn("records that were kept aside cannot be listed", slog.Any("err", err))
@@ -89,13 +89,10 @@ func (s *Shelf) Load() {
 			continue
 		}
 		dir := s.dirAt(e.Name())
-		t, err := readDescription(dir)
-		switch {
-		case errors.Is(err, fs.ErrNotExist): // A crash came before the truncation began, or during Discard.
+		t, err := s.loadTail(e.Name(), now)
+		if err == nil && len(t.Pieces) == 0 {
 			err = dir.Purge()
-		case err == nil && t.folderName() != e.Name():
-			err = errors.New("its description is that of another folder")
-		case err == nil:
+		} else if err == nil {
 			s.put(&t)
 		}
 		if err != nil {
@@ -180,6 +177,7 @@ func (s *Shelf) Discard(id, reason string) error {
 		return err
 	}
 	dir := s.dirAt(t.folderName())
+	_ = dir.ReplaceFile(unwantedName, nil) // The disk may be full. Without the file, a crash brings the rest of the tail back.
 	// The description goes first, so that a crash leaves no tail with half of its files.
 	if err := dir.DeleteDurably(descriptionName); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.put(&t)

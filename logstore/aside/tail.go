@@ -4,12 +4,11 @@
 // A tail is a folder with a description and data files in Kafka's format, so `moldau dump-log` reads them. After a power
 // cut, each record is in the log, in the tail, or in both. docs/internals/adr/0024-records-kept-aside.md has the rules.
 //
-// Begin with keep.go. shelf.go lists and deletes tails, and read.go reads them. The owner of a log decides which
-// truncations are kept.
+// Begin with keep.go. shelf.go lists and deletes tails, describe.go stores what they are, and read.go reads them. The
+// owner of a log decides which truncations are kept.
 package aside
 
 import (
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -17,9 +16,6 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
-
-// descriptionName is the file that has a Tail as JSON.
-const descriptionName = "tail.json"
 
 // Tail describes the records that one truncation has cut off.
 type Tail struct {
@@ -111,23 +107,4 @@ func (t *Tail) logAttrs(more ...any) []any {
 		slog.String("id", t.ID), slog.String("topic", t.Topic), slog.Int("partition", int(t.Partition)),
 		slog.Int64("first_offset", t.From), slog.Int64("last_offset", t.End()-1), slog.Int64("high_watermark", t.HighWatermark),
 	}, more...)
-}
-
-func (t *Tail) writeDescription(dir *logfiles.Dir) error {
-	text, err := json.Marshal(t)
-	if err != nil {
-		return err
-	}
-	return dir.ReplaceFile(descriptionName, append(text, '\n'))
-}
-
-func readDescription(dir *logfiles.Dir) (t Tail, err error) {
-	text, err := dir.ReadFile(descriptionName)
-	if err == nil {
-		err = json.Unmarshal(text, &t)
-	}
-	if err == nil && len(t.Pieces) == 0 {
-		err = fmt.Errorf("%s names no records", descriptionName)
-	}
-	return t, err
 }

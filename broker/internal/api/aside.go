@@ -30,6 +30,7 @@ func (e *HandlerEnv) listTails(dir *logdir.Dir, r asidestate.Request) (list asid
 			list.More++
 		default:
 			_, exists := e.Image().TopicByID(t.TopicID)
+			exists = exists || t.TopicID == [16]byte{} // A description that was made again does not have the id.
 			list.Tails = append(list.Tails, asidestate.Tail{
 				ID: t.ID, Topic: t.Topic, Partition: t.Partition, First: t.From, Last: t.End() - 1, HighWatermark: t.HighWatermark,
 				Bytes: t.Bytes(), MissingOffsets: t.MissingOffsets(), CutAt: t.Time, Until: shelf.Expiry(&t),
