@@ -49,28 +49,46 @@ func (p *Partition) bestLog(logs []reportedLog, lastLeader int32) reportedLog {
 	for _, l := range logs[1:] {
 		// The log with the latest lineage may have lost its end, and another one may still have that end.
 		isBetter := l.End > best.End || !l.Damaged && (best.Damaged || l.broker == lastLeader && !l.Lacking)
-		if isBetter && commonEnd(&best.Log, &l.Log) == best.End {
+		if isBetter && commonEnd(&best.Log, &l.Log) == best.End && !p.mayBeOverruled(l, best) {
 			best = l
 		}
 	}
 	return best
 }
 
+// mayBeOverruled reports whether the end offset of an empty log may stem from before an unclean election, and the
+// other log has later records. An empty log has no leader epoch that could show it.
+func (p *Partition) mayBeOverruled(l, other reportedLog) bool {
+	return len(l.Epochs) == 0 && max(p.lineageOf(l).leaderEpoch, 0) < min(p.LastUncleanEpoch(), other.LastEpoch())
+}
+
 // commonEnd returns the offset up to which two logs have the same records. Two records with the same offset and leader
 // epoch are the same, and so are all records before them.
 func commonEnd(a, b *logreport.Log) int64 {
 	end := min(a.End, b.End)
+	// One log may have deleted the records before end, or its report does not reach back that far. They were not newer than
+	// those that it has.
+	for _, pair := range [][2][]logreport.Epoch{{a.Epochs, b.Epochs}, {b.Epochs, a.Epochs}} {
+		if x := pair[0]; len(x) > 0 {
+			oldest := x[len(x)-1]
+			for _, e := range pair[1] {
+				if e.Epoch > oldest.Epoch && e.Start < oldest.Start {
+					end = min(end, e.Start)
+				}
+			}
+		}
+	}
 	for x, y := a.Epochs, b.Epochs; len(x) > 0 && len(y) > 0; {
 		switch {
-		case x[0].Start >= end:
+		case x[0].Epoch == y[0].Epoch: // First, because a hole or a gap of compaction makes an epoch seem to begin later.
+			return end
+		case x[0].Start >= end && (y[0].Start < end || x[0].Epoch > y[0].Epoch):
 			x = x[1:]
 		case y[0].Start >= end:
 			y = y[1:]
-		case x[0].Epoch == y[0].Epoch:
-			return end
 		default:
 			end = max(x[0].Start, y[0].Start)
 		}
 	}
-	return end // One log has deleted the records before end, or its report does not reach back that far.
+	return end
 }

@@ -186,6 +186,24 @@ func TestRecoveryPrefersTheLogThatWasInSyncToAHigherEpoch(t *testing.T) {
 	c.expectLeader(3, "after all reports")
 }
 
+// Broker 1 is away during an unclean election, and has deleted all offsets that the others then write again.
+func TestRecoveryElectsNoLogThatWasOverruled(t *testing.T) {
+	for _, overruled := range []logreport.Log{logOf(100, 0, 60), logOf(100)} {
+		c := newRecoveryCluster(t, metadata.Level42IV1, "1")
+		c.stop(2, 3, 1)
+		c.restart(2)
+		c.report(2, logOf(10, 0, 0))
+		c.electUncleanly()
+		c.expectLeader(2, "after an unclean election")
+		epoch := int64(c.partition("t", 0).LeaderEpoch)
+		c.restart(2, 1, 3)
+		c.report(1, overruled)
+		c.report(2, logOf(50, epoch, 10, 0, 0))
+		c.report(3, logOf(10, 0, 0))
+		c.expectLeader(2, "after all reports")
+	}
+}
+
 func TestRecoveryAmongEqualLogs(t *testing.T) {
 	for name, tc := range map[string]struct{ damaged, want int32 }{"the last leader comes first": {1, 3}, "unless it is damaged": {3, 1}} {
 		t.Run(name, func(t *testing.T) {
@@ -324,6 +342,8 @@ func TestCommonEnd(t *testing.T) {
 		"one has gone on in the older epoch": {logOf(6, 0, 0), logOf(9, 2, 5, 0, 0), 5},
 		"they have taken turns":              {logOf(9, 3, 7, 1, 4, 0, 0), logOf(9, 4, 8, 2, 3, 0, 0), 3},
 		"one has deleted what the other has": {logOf(5, 0, 0), logOf(90, 4, 70), 5},
+		"an older epoch at higher offsets":   {logOf(50, 3, 10, 1, 0), logOf(90, 1, 60), 10},
+		"a hole hides where an epoch begins": {logOf(2, 1, 1, 0, 0), logOf(4, 1, 2, 0, 0), 2},
 		"they differ from the first record":  {logOf(5, 1, 0), logOf(5, 2, 0), 0},
 	} {
 		if ab, ba := commonEnd(&tc.a, &tc.b), commonEnd(&tc.b, &tc.a); ab != tc.want || ba != tc.want {
