@@ -255,10 +255,12 @@ func (a *metadataImageApplier) removeDeletedTopic(topic string, id [16]byte) {
 func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 	a.removeDeletedTopic(t.Name, t.ID)
 	next := a.m.cloneTopicReplicas(t.Name)
-	var gone []*Partition
+	var gone, overruled []*Partition
 	for _, want := range t.Partitions {
 		have := next.partitions[want.ID]
 		switch assigned := slices.Contains(want.Replicas, a.m.opt.NodeID); {
+		case !assigned && have != nil && have.mayHaveOverruledRecords(want):
+			overruled = append(overruled, a.removeReplica(next, have))
 		case !assigned && have != nil:
 			gone = append(gone, a.removeReplica(next, have))
 		case !assigned:
@@ -269,6 +271,9 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 	}
 	a.m.setTopicReplicas(t.Name, next)
 	a.deleteLogs(gone)
+	for _, p := range overruled {
+		a.setLogAside(p, "partition set aside, it has moved away and may have records that an unclean election has discarded")
+	}
 	for _, want := range t.Partitions {
 		if p := next.partitions[want.ID]; p != nil {
 			a.becomeLeaderOrFollower(p, want)
@@ -362,16 +367,30 @@ func (a *metadataImageApplier) removeReplica(from *topicReplicas, p *Partition) 
 // lookup table.
 func (a *metadataImageApplier) deleteLogs(gone []*Partition) {
 	for _, p := range gone {
-		remove := p.log.Store().DeleteLog
 		if a.unseen {
-			remove = p.log.Store().MarkLogAsStray
-			a.m.logger.Warn("partition set aside, the metadata does not have its topic any more",
-				slog.String("topic", p.topic), slog.Int("partition", int(p.number)), slog.String("dir", p.log.Dir()))
-		}
-		if err := remove(p.log); err != nil && p.Dir().Err() == nil { // On an offline disk, a later start sets it aside.
-			a.recordOfflineError("log of a deleted partition could not be removed", &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id})
+			a.setLogAside(p, "partition set aside, the metadata does not have its topic any more")
+		} else {
+			a.checkRemoval(p, p.log.Store().DeleteLog(p.log))
 		}
 	}
+}
+
+// setLogAside is deleteLogs for one log whose files must stay, in a directory with the suffix "-stray".
+func (a *metadataImageApplier) setLogAside(p *Partition, message string) {
+	a.m.logger.Warn(message, slog.String("topic", p.topic), slog.Int("partition", int(p.number)), slog.String("dir", p.log.Dir())) //nolint:sloglint // The callers' messages are literals.
+	a.checkRemoval(p, p.log.Store().MarkLogAsStray(p.log))
+}
+
+func (a *metadataImageApplier) checkRemoval(p *Partition, err error) {
+	if err != nil && p.Dir().Err() == nil { // On an offline disk, a later start sets it aside.
+		a.recordOfflineError("log of a deleted partition could not be removed", &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id})
+	}
+}
+
+func (p *Partition) mayHaveOverruledRecords(now *controller.Partition) bool {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	return p.owner.state.MayHaveOverruledRecords(now.LastUncleanEpoch())
 }
 
 func (a *metadataImageApplier) recordOfflineError(message string, off *OfflineError) {

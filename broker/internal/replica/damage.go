@@ -77,6 +77,20 @@ func (p *Partition) checkNoDamage() error {
 	return nil
 }
 
+// checkEpochsAreKnown returns a *logstore.DamagedError if only a damaged batch could tell whether a follower's log has diverged.
+// A start gives a hole the leader epoch before it, but any epoch up to the next known one may have begun in it.
+func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64) error {
+	if !p.damaged.Load() {
+		return nil
+	}
+	for _, h := range p.log.Holes() {
+		if offset > h.From && p.log.EpochForOffset(h.To-1) <= lastEpoch && lastEpoch < p.log.EpochForOffset(h.To) {
+			return p.checkNoDamage()
+		}
+	}
+	return nil
+}
+
 // applyDamageEffectsLocked does the part of eff that concerns damage. It returns true if the caller must
 // sync the log.
 func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) (flush bool) {

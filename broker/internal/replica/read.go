@@ -120,7 +120,13 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		// After OFFSET_OUT_OF_RANGE some clients give up their position, and then skip or repeat records.
 		return ReadResult{}, &FollowerBehindError{Offset: q.Offset, End: r.End}
 	}
+	if r.Diverging = p.divergenceOfEmptyFollower(&q, r.LogStart); r.Diverging != nil {
+		return r, nil
+	}
 	if q.LastFetchedEpoch >= 0 {
+		if err := p.checkEpochsAreKnown(q.LastFetchedEpoch, q.Offset); err != nil && q.Follower != nil {
+			return ReadResult{}, err
+		}
 		d, ok := state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
 		if !ok {
 			return ReadResult{}, &OffsetError{Want: q.Offset, Start: r.LogStart, End: r.End}
@@ -168,6 +174,20 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		}
 	}
 	return r, nil
+}
+
+// divergenceOfEmptyFollower returns nil unless state.ReplicaStateMachine.EmptyFollowerDiverges says otherwise.
+func (p *Partition) divergenceOfEmptyFollower(q *ReadRequest, logStart int64) *state.EpochEndOffset {
+	f := q.Follower
+	if f == nil || f.Again || q.LastFetchedEpoch >= 0 || f.LogStart != q.Offset || q.Offset <= logStart {
+		return nil
+	}
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if !p.owner.state.EmptyFollowerDiverges(f.ID, f.BrokerEpoch, q.Offset) {
+		return nil
+	}
+	return &state.EpochEndOffset{Epoch: p.view.Load().LeaderEpoch, End: logStart}
 }
 
 // readLogFor is tiering.Partition.Read for a consumer. A follower gets only what is on disk.

@@ -56,8 +56,35 @@ type attempt struct {
 	sources []*source
 	result  Result
 	// sawUnproven says that a replica has a batch with the offset and the leader epoch of a damaged one, but does not know
-	// that it is committed. Such a batch is taken only if trustsEpochs is set.
-	sawUnproven, trustsEpochs bool
+	// that it is committed. Such a batch is taken only as far as trust allows.
+	sawUnproven bool
+	trust       epochTrust
+}
+
+// epochTrust says which batches count as ours by their leader epoch alone.
+type epochTrust int8
+
+const (
+	noEpochs     epochTrust = iota
+	hiddenEpochs            // Those that have begun in a hole. A replica with an earlier one there has diverged.
+	allEpochs
+)
+
+func (a *attempt) trusts(b batch.Batch) bool {
+	return a.trust == allEpochs || a.trust == hiddenEpochs && b.LeaderEpoch() > a.Log.EpochForOffset(b.BaseOffset())
+}
+
+// mayHaveEpochOf reports whether our log may have had the leader epoch of b at its offset. A start gives a hole the epoch
+// before it, so an epoch up to the one after the hole may have begun in it.
+func (a *attempt) mayHaveEpochOf(b batch.Batch) bool {
+	least := a.Log.EpochForOffset(b.BaseOffset())
+	most := least
+	for _, h := range a.Holes {
+		if h.From <= b.BaseOffset() && b.BaseOffset() < h.To && a.Log.EpochForOffset(h.To-1) == least {
+			most = max(most, a.Log.EpochForOffset(h.To))
+		}
+	}
+	return least <= b.LeaderEpoch() && b.LeaderEpoch() <= most
 }
 
 // Run fills as much of the holes as the other replicas have. After an error, the caller must discard what Job.Replace
@@ -65,13 +92,12 @@ type attempt struct {
 func Run(job Job) (Result, error) {
 	a := &attempt{Job: job}
 	err := a.run()
-	if err != nil || !a.sawUnproven || a.result != (Result{}) || job.Leader < 0 {
-		return a.result, err
-	}
 	// The offset and the epoch identify a batch, unless a start had to guess the epochs of the hole. So this comes last,
 	// when the records would otherwise be given up. The other replica may never learn more: it cannot fetch past the hole.
-	a = &attempt{Job: job, trustsEpochs: true}
-	err = a.run()
+	for a.trust < allEpochs && err == nil && a.sawUnproven && a.result == (Result{}) && job.Leader >= 0 {
+		a = &attempt{Job: job, trust: a.trust + 1}
+		err = a.run()
+	}
 	return a.result, err
 }
 

@@ -99,7 +99,7 @@ func (s *source) fetch(offset int64, epoch int32) {
 		// It may only lag behind, or compaction has removed the whole epoch there. What it has committed is ours, too.
 		a = s.Ask(Request{s.id, offset, -1})
 		isOurs = func(b batch.Batch) bool {
-			return (b.NextOffset() <= a.HighWatermark || s.trustsEpochs) && b.LeaderEpoch() == s.Log.EpochForOffset(b.BaseOffset())
+			return s.mayHaveEpochOf(b) && (b.NextOffset() <= a.HighWatermark || s.trusts(b))
 		}
 	}
 	s.batches, s.until = nil, offset
@@ -112,7 +112,7 @@ func (s *source) fetch(offset int64, epoch int32) {
 	}
 	if i := slices.IndexFunc(s.batches, func(b batch.Batch) bool { return !isOurs(b) }); i >= 0 {
 		// A replica that lags may not know yet that the batch is committed. It may still be ours.
-		if b := s.batches[i]; differs && b.BaseOffset() <= offset && b.LeaderEpoch() == s.Log.EpochForOffset(offset) {
+		if b := s.batches[i]; differs && b.BaseOffset() <= offset && s.mayHaveEpochOf(b) {
 			s.sawUnproven = true
 		}
 		s.batches, s.until = s.batches[:i], max(s.batches[i].BaseOffset(), offset)

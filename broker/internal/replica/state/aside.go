@@ -9,6 +9,12 @@ func (s *ReplicaStateMachine) MayCutCommitted(t LogTruncationRequest) bool {
 	return t.BelowHW || s.isOlderThanUncleanElection(t.Offset)
 }
 
+// MayHaveOverruledRecords reports whether the log may have committed records that an unclean election in the given leader
+// epoch has discarded. The caller must then not delete it when the replica is removed from its partition.
+func (s *ReplicaStateMachine) MayHaveOverruledRecords(uncleanEpoch int32) bool {
+	return s.start < s.end && max(s.epochs.LastEpoch(), s.confirmedEpoch, 0) < uncleanEpoch
+}
+
 // isOlderThanUncleanElection reports whether a leader that may have lacked committed records was elected after a record was
 // written. The high watermark says too little then, because it lags, and a start has only a checkpoint.
 func (s *ReplicaStateMachine) isOlderThanUncleanElection(offset int64) bool {

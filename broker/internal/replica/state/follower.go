@@ -57,6 +57,9 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 	}
 	s.role = Follower
 	s.known = a
+	if slices.Contains(a.ISR, s.node) {
+		s.confirmedEpoch = a.LeaderEpoch
+	}
 	s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1
 	// The new leader may lack these records, so their producers must send them again.
 	for _, w := range s.waits.popAll() {
@@ -144,6 +147,7 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		s.requestTruncation(To, s.truncationOffset(*ev.Diverging), &eff)
 		return eff
 	}
+	s.confirmedEpoch = s.known.LeaderEpoch
 	s.fetch.leaderHW, s.fetch.leaderStart = ev.HighWatermark, ev.LogStart
 	switch {
 	case s.damaged:
@@ -195,7 +199,7 @@ func (s *ReplicaStateMachine) truncationOffset(d EpochEndOffset) int64 {
 func (s *ReplicaStateMachine) requestTruncation(kind TruncationKind, offset int64, eff *Effects) {
 	s.fetch.status = cutting
 	s.fetch.cutEnd, s.fetch.cutEpoch = s.end, s.epochs.LastEpoch()
-	eff.Truncate = LogTruncationRequest{Kind: kind, Offset: offset, BelowHW: offset < s.hw}
+	eff.Truncate = LogTruncationRequest{Kind: kind, Offset: offset, BelowHW: max(offset, s.start) < s.hw}
 }
 
 func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Effects {
@@ -249,7 +253,8 @@ func (s *ReplicaStateMachine) onLeaderOffsetsReceived(now time.Time, ev LeaderOf
 		s.startFetchBackoff(now)
 		eff.Fetch = true
 	case ev.End < s.start:
-		s.requestTruncation(Fully, ev.End, &eff)
+		// Not at the leader's end, as in Kafka. The follower would be in sync without the leader's records.
+		s.requestTruncation(Fully, ev.Start, &eff)
 	case ev.End < s.end:
 		// The follower's records beyond the leader's log end were never committed, or an
 		// unclean election discarded them.

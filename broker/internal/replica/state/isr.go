@@ -128,6 +128,7 @@ func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPa
 			return newEmptyEffects()
 		}
 		s.pending = nil
+		s.noteEligibleReplicas(ev.ISR)
 		s.setISR(ev.ISR)
 		s.known.ISR = s.isr
 		s.known.PartitionEpoch = ev.PartitionEpoch

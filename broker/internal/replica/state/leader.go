@@ -67,7 +67,7 @@ func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataRec
 		s.pending = nil
 	}
 	s.role = Leader
-	s.known = a
+	s.known, s.confirmedEpoch = a, a.LeaderEpoch
 	s.fetch = followerFetchState{}
 	s.rebuildFollowerList(a.Replicas)
 	s.setISR(a.ISR)

@@ -70,6 +70,8 @@ type ReplicaStateMachine struct {
 	role   Role
 
 	start, end, flushed, hw int64
+	// confirmedEpoch is the last leader epoch in which the log is known to have agreed with the leader's, or 0.
+	confirmedEpoch int32
 
 	// The following fields are used only while this broker is the leader.
 	isr        []int32 // The ISR as committed by the controller.

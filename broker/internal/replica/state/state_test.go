@@ -352,7 +352,7 @@ func TestBounds(t *testing.T) {
 		next   bool // True if the follower fetches again without a backoff.
 	}{
 		"leader ends below us":        {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 0, End: 15}, LogTruncationRequest{Kind: To, Offset: 15}, true},
-		"leader ends below our start": {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 0, End: 5}, LogTruncationRequest{Kind: Fully, Offset: 5, BelowHW: true}, true},
+		"leader ends below our start": {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 0, End: 5}, LogTruncationRequest{Kind: Fully, Offset: 0, BelowHW: true}, true},
 		"leader begins above us":      {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 30, End: 40}, LogTruncationRequest{Kind: Fully, Offset: 30}, true},
 		"leader begins at our end":    {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 20, End: 40}, LogTruncationRequest{}, false},
 		"not answered":                {LeaderOffsetsReceived{CurrentEpoch: 3, Failure: Later}, LogTruncationRequest{}, false},

@@ -1,0 +1,103 @@
+package replica
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// This file tests replicas whose log may have diverged although the leader epochs do not show it.
+
+func TestEmptyFollowerCopiesWhatTheLeaderHasBelowItsStart(t *testing.T) {
+	for name, tc := range map[string]struct {
+		start    int64
+		isr, elr []int32
+		want     int64
+	}{
+		"within the leader's log": {2, []int32{1}, nil, 0},
+		"beyond the leader's log": {9, []int32{1}, nil, 0},
+		"in sync":                 {3, []int32{1, 2}, nil, 3},
+		"eligible to lead":        {3, []int32{1}, []int32{2}, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+				a, b := c.homes[0], c.homes[1]
+				c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: tc.isr, ELR: tc.elr})
+				mustProduce(t, a.partition(), "a", "b")
+				mustProduce(t, a.partition(), "c")
+				if err := errors.Join(b.partition().log.TruncateFully(tc.start), b.m.Close(1)); err != nil {
+					t.Fatal(err)
+				}
+				b.start()
+				for range 4 {
+					replicateOnce(t, a, b)
+				}
+				if got := b.partition(); got.LogStartOffset() != tc.want || got.LogEndOffset() != 3 {
+					t.Errorf("the follower holds [%d, %d)", got.LogStartOffset(), got.LogEndOffset())
+				}
+				if strings.Contains(b.log.String(), "cut off") {
+					t.Errorf("the follower had no records, but logs: %s", &b.log)
+				}
+			})
+		})
+	}
+}
+
+func TestRemovedReplicaKeepsWhatAnUncleanElectionHasDiscarded(t *testing.T) {
+	for _, hasFetched := range []bool{false, true} {
+		runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+			a, b := c.homes[0], c.homes[1]
+			mustProduce(t, a.partition(), "both")
+			replicateOnce(t, a, b)
+			mustProduce(t, a.partition(), "the only copy")
+			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, ISR: []int32{2}, LeaderRecoveryState: 1})
+			if hasFetched { // It has then kept the end of its log aside.
+				replicateOnce(t, b, a)
+				replicateOnce(t, b, a)
+			}
+			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, Replicas: []int32{2}, Directories: make([][16]byte, 1)})
+			entries, _ := a.mem.ReadDir("/data")
+			isKept := slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+				return strings.HasPrefix(e.Name(), "t-0.") && strings.HasSuffix(e.Name(), "-stray")
+			})
+			if isKept == hasFetched {
+				t.Errorf("fetched %v, kept %v", hasFetched, isKept)
+			}
+		})
+	}
+}
+
+// The leader cannot tell whether epoch 1 has begun at offset 1 or 2.
+func TestLeaderJudgesNoFollowerByTheEpochsOfAHole(t *testing.T) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+		a := c.homes[0]
+		mustProduce(t, a.partition(), "a")
+		position := a.partition().log.Size()
+		mustProduce(t, a.partition(), "damaged")
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
+		mustProduce(t, a.partition(), "c")
+		f, err := a.mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
+		if err == nil {
+			_, err = f.WriteAt([]byte("?"), position+70)
+			err = errors.Join(err, f.Close())
+		}
+		if _, scrubErr := a.partition().Scrub(0, nil); err != nil || scrubErr != nil {
+			t.Fatal(err, scrubErr)
+		}
+		for epoch, wantRefusal := range []bool{true, false} {
+			res, err := a.partition().Read(time.Now(), ReadRequest{
+				Offset: int64(2 + epoch), CurrentEpoch: 1, LastFetchedEpoch: int32(epoch), Isolation: LogEnd, Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 11},
+			})
+			if res.Span.Release(); isErrorOfType[*logstore.DamagedError](err) != wantRefusal {
+				t.Errorf("a follower whose last epoch is %d gets %v", epoch, err)
+			}
+		}
+	})
+}

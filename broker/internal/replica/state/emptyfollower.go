@@ -1,0 +1,28 @@
+package state
+
+import "slices"
+
+// An empty log has no leader epoch to compare, so its offset may stem from a history that an unclean election has ended.
+// Apache Kafka lets such a follower go on from there. It then lacks the leader's records below that offset, and when it
+// leads, the other replicas adopt its log start and delete them.
+
+// EmptyFollowerDiverges reports whether a follower with an empty log must begin again at the leader's log start. offset is
+// that of its fetch. The caller then answers with a divergence, and must not count the fetch.
+func (s *ReplicaStateMachine) EmptyFollowerDiverges(id int32, brokerEpoch, offset int64) bool {
+	i := followerIndex(s.followers, id)
+	if i < 0 || offset <= s.start || s.isInMaximalISR(id) || slices.Contains(s.known.ELR, id) {
+		return false // A replica that may be elected must keep its end offset.
+	}
+	// Only its first fetch counts. Later its own retention may have been quicker than the leader's.
+	p := &s.followers[i]
+	return !p.HasEpoch || brokerEpoch != -1 && brokerEpoch != p.BrokerEpoch
+}
+
+// noteEligibleReplicas runs before the leader adopts an ISR from the controller's response. The response does not have
+// the ELR, and the metadata comes later.
+func (s *ReplicaStateMachine) noteEligibleReplicas(isr []int32) {
+	if len(isr) < s.minISR() {
+		left := slices.DeleteFunc(slices.Clone(s.isr), func(id int32) bool { return slices.Contains(isr, id) })
+		s.known.ELR = slices.Concat(s.known.ELR, left)
+	}
+}
