@@ -101,6 +101,10 @@ func (s *Store) ApplyRetention(now time.Time) error {
 	return errors.Join(errs...)
 }
 
+// HoldRetention makes the logs of partitions ignore retention.ms and retention.bytes while hold is true. It returns the
+// previous value.
+func (s *Store) HoldRetention(hold bool) (was bool) { return s.holdsRetention.Swap(hold) }
+
 // allLogs returns all logs, including the metadata log.
 func (s *Store) allLogs() []*Log {
 	logs := s.Logs()

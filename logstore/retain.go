@@ -37,6 +37,7 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 		return 0, err
 	}
 	cfg := l.config.Load()
+	deletes := cfg.Delete && (l.topic == metadataTopic || !l.Store().holdsRetention.Load())
 	for _, rule := range []struct {
 		name string
 		on   bool
@@ -45,10 +46,10 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 		{"log start", true, func(s []segmentRetentionInfo, _ *Config, _ time.Time) int {
 			return countSegmentsBelowStartOffset(s, l.LocalStartOffset())
 		}},
-		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []segmentRetentionInfo, c *Config, _ time.Time) int {
+		{"retention.bytes", deletes && cfg.RetentionBytes >= 0, func(s []segmentRetentionInfo, c *Config, _ time.Time) int {
 			return countSegmentsOverSizeLimit(s, c.RetentionBytes)
 		}},
-		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []segmentRetentionInfo, c *Config, now time.Time) int {
+		{"retention.ms", deletes && cfg.RetentionAge >= 0, func(s []segmentRetentionInfo, c *Config, now time.Time) int {
 			if l.StartOffset() < l.LocalStartOffset() {
 				return 0 // Earlier segments in the bucket may have newer timestamps. The leader expires those first.
 			}

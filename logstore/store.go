@@ -153,6 +153,7 @@ type Store struct {
 	cleaned        offsetCheckpointFile // The log cleaner's checkpoint; guarded by pointsFile.
 	highWatermarks offsetCheckpointFile // The high watermark checkpoint; guarded by pointsFile.
 	retentionRun   sync.Mutex           // Held by ApplyRetention.
+	holdsRetention atomic.Bool          // See HoldRetention.
 	cleanerTurn    chan struct{}        // Holds a token while logs are compacted.
 	// pointsFile holds the checkpoint files for recovery points and log start offsets. Its mutex
 	// serializes the writes, so that older offsets cannot overwrite newer ones. An outdated offset

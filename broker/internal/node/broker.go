@@ -117,6 +117,10 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		IsCordoned:      s.IsDirCordoned,
 		Scrub:           s.Log.Scrub,
 		AskReplica:      replication.NewRepairFetcher(b.repairs, n.images.Newest, n.Logger),
+		IsCutOff: func() bool {
+			_, tooLong := b.member.Silence()
+			return tooLong && !s.IsSingleNode()
+		},
 	})
 	b.coordinators = shards.New(shards.Options{
 		Settings: s, Images: n.images, Controller: n.control.Controller, Replicas: b.replicas,

@@ -49,6 +49,8 @@ type Options struct {
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
 	// happen. The callback is optional and must not block.
 	Leadership func(LeadershipChange)
+	// IsCutOff reports whether the broker has lost its contact with the controller. It may be nil.
+	IsCutOff func() bool
 	// IsCordoned reports whether a directory gets no new replicas (KIP-1066). Default: none is cordoned.
 	IsCordoned func(im *controller.Image, path string) bool
 	// CheckSchemaID asks the schema registry about a key or a value. It runs without a lock and may block. If

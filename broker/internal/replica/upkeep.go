@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"iter"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -33,7 +34,7 @@ func (m *Manager) Run(ctx context.Context) {
 func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 	every := time.NewTicker(time.Second)
 	defer every.Stop()
-	var refreshed, ticked time.Time
+	var refreshed, ticked, cutOff time.Time
 	failing := false
 	var care sync.WaitGroup
 	defer care.Wait()
@@ -47,6 +48,10 @@ func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 			return
 		case now := <-every.C:
 			d.Measure(now)
+			if m.opt.IsCutOff != nil && m.opt.IsCutOff() {
+				cutOff = now
+			}
+			m.holdRetention(d, now.Sub(cutOff) < catchUpTime && !d.Usage().Full)
 			failing = d.RunMaintenance(now, failing)
 			if c := m.opt.caretakers[d]; c != nil && d.Err() == nil {
 				c.startWork(ctx, now, &care)
@@ -64,6 +69,17 @@ func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 				shrinkISRsIfLagging(now, m.partitionsIn(d))
 			}
 		}
+	}
+}
+
+// catchUpTime is how long a broker that was cut off from the controller gets to fetch the metadata.
+const catchUpTime = 10 * time.Second
+
+// holdRetention is for a broker whose settings may be outdated. What it deleted by them, the other replicas would delete
+// as soon as it leads.
+func (m *Manager) holdRetention(d *logdir.Dir, hold bool) {
+	if d.Err() == nil && !d.Store.HoldRetention(hold) && hold {
+		m.logger.Warn("retention waits until the controller answers again, or the disk is full", slog.String("dir", d.Path))
 	}
 }
 

@@ -94,6 +94,22 @@ func TestRetentionIsNoticed(t *testing.T) {
 	}
 }
 
+func TestRetentionWaitsForTheController(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, cfg := newSingleBroker(t), defaultTopicConfig()
+		cfg.Log.RetentionAge = time.Minute
+		h.cfg["t"] = cfg
+		h.c.createTopic()
+		mustProduce(t, h.partition(), "a")
+		for want, isCutOff := range []bool{true, false} {
+			h.m.opt.IsCutOff = func() bool { return isCutOff }
+			if h.runFor(11*time.Minute, ScrubOptions{}); h.partition().LogStartOffset() != int64(want) {
+				t.Errorf("cut off %v: the log starts at %d", isCutOff, h.partition().LogStartOffset())
+			}
+		}
+	})
+}
+
 // TestOneWaiterManyPartitions checks that a waiter that watches many partitions reports only the
 // changed ones, each of them once. A stopped watch must report nothing.
 func TestOneWaiterManyPartitions(t *testing.T) {
