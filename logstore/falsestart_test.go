@@ -19,12 +19,14 @@ func TestDamageDoesNotRaiseTheLogStart(t *testing.T) {
 		binary.BigEndian.PutUint64(index[len(index)-12:], uint64(t0.Add(-2*time.Hour).UnixMilli()))
 		return index
 	}
+	const young = "a lost segment of a young log" // Its epochs and its recovery point are not stored yet.
 	for name, tc := range map[string]struct {
 		file string
 		harm func([]byte) []byte
 	}{
 		"an empty segment":              {first + ".log", func([]byte) []byte { return nil }},
 		"a lost segment and its epochs": {first + ".log", nil},
+		young:                           {first + ".log", nil},
 		"the newest batch is cut":       {first + ".log", func(b []byte) []byte { return b[:len(b)/2] }},
 		"an older timestamp":            {first + ".timeindex", older},
 		"a shorter time index":          {first + ".timeindex", func(b []byte) []byte { return b[:12] }},
@@ -47,6 +49,10 @@ func TestDamageDoesNotRaiseTheLogStart(t *testing.T) {
 				damageFile(t, disk, dataDir+tc.file, tc.harm)
 			} else if err := errors.Join(disk.Remove(dataDir+tc.file), disk.Remove(dataDir+"/t-0/"+checkpoint.LeaderEpochs)); err != nil {
 				t.Fatal(err)
+			}
+
+			if name == young && disk.Remove(dataDir+"/"+checkpoint.RecoveryPoints) != nil {
+				t.Fatal("there is no recovery point")
 			}
 
 			_, l = openLog(t, fixedBootIDFS{disk}, cfg)

@@ -109,6 +109,7 @@ type logDirListing struct {
 	segments  map[int64]segment.FileSizes
 	bases     []int64 // Base offsets of the segments, ascending.
 	snapshots []int64 // Offsets of the producer snapshots, ascending.
+	orphans   []int64 // Base offsets of index files that had no segment, and are now deleted.
 }
 
 // listDirectory lists the log's files. It also cleans up after an interrupted compaction and
@@ -127,8 +128,8 @@ func (l *Log) listDirectory() (logDirListing, error) {
 		}
 	}
 	var found logDirListing
-	orphans := found.addFiles(files)
-	return found, l.deleteOrphanedIndexes(orphans)
+	found.orphans = found.addFiles(files)
+	return found, l.deleteOrphanedIndexes(found.orphans)
 }
 
 // addFiles adds the given files to the listing. It returns the base offsets of index files that

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
@@ -95,6 +96,8 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 			start = max(known.start, epochs[0].Start)
 		case len(epochs) == 0 && known.flushed > found.bases[0]:
 			start = known.start // The epochs and the start were stored before that recovery point, so the epochs are lost, too.
+		case len(epochs) == 0 && len(found.orphans) > 0:
+			start = max(known.start, slices.Min(found.orphans)) // The epochs of a young log are not stored yet.
 		}
 	}
 	if start >= found.bases[0] {
