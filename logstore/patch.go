@@ -121,7 +121,8 @@ func (p *Patch) DamagedBytes(from int64) (data []byte, atEnd bool) {
 
 // Replace puts a batch, or nothing if b is nil, in place of the batches and holes at the offsets [from, to). The range
 // must contain b, and must not cut through a batch of the log. The caller has checked b.
-func (p *Patch) Replace(from, to int64, b batch.Batch) error {
+func (p *Patch) Replace(from, to int64, b batch.Batch) (err error) {
+	defer p.explainRemoval(&err)
 	if from < p.st.segments[0].BaseOffset() {
 		return &batch.CorruptError{Offset: from, Reason: "the batch of another replica begins before the first segment"}
 	}
@@ -177,7 +178,8 @@ func (p *Patch) findCopy(seg *segment.Segment) *segmentCopy {
 }
 
 // Prepare does the slow part of the work. It also copies the segments for which Log.NeedsRewrite is true.
-func (p *Patch) Prepare() error {
+func (p *Patch) Prepare() (err error) {
+	defer p.explainRemoval(&err)
 	for i, seg := range p.st.segments[:len(p.st.segments)-1] {
 		c, err := p.findCopy(seg), error(nil)
 		if c == nil && seg.NeedsRewrite() {
@@ -350,6 +352,13 @@ func (p *Patch) explain(seg *segment.Segment, err error) error {
 		return ErrStale
 	}
 	return err
+}
+
+// explainRemoval replaces an error by ErrStale if retention or a truncation has taken a file of the patch away.
+func (p *Patch) explainRemoval(err *error) {
+	if *err != nil {
+		*err = p.log.staleOr(p.st, *err)
+	}
 }
 
 // maxLostMarkers bounds the room for markers that is left in what remains of a hole; see Log.SkipDamage.

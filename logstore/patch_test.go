@@ -255,6 +255,25 @@ func TestPatchDoesNotFillTheDisk(t *testing.T) {
 	}
 }
 
+func TestPatchOfAnExpiredSegmentIsStale(t *testing.T) {
+	stopped := newStoppedLog(t, false)
+	s, l := stopped.open(t, 0, func(b []byte) []byte { b[70] ^= 1; return b })
+	scrubAll(t, l)
+	p, err := l.BeginPatch()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	hole, later := p.Holes()[0], s.now().Add(time.Hour)
+	commitAll(l)
+	if err := errors.Join(l.AdvanceStartOffset(l.EndOffset()), s.ApplyRetention(s.now()), s.RunMaintenance(later)); err != nil {
+		t.Fatal(err)
+	}
+	if err = p.Replace(hole.To, hole.To+1, nil); !errors.Is(err, ErrStale) { // It copies the bytes of the hole.
+		t.Errorf("got %v", err)
+	}
+}
+
 // TestHighWatermarkInDamagedEndOfSegment checks that such a log opens, so that it can be repaired.
 func TestHighWatermarkInDamagedEndOfSegment(t *testing.T) {
 	disk, cfg := vfs.NewMemFS(), Config{SegmentBytes: 300}
