@@ -373,7 +373,7 @@ func (s *Store) adopt(l *Log) error {
 		return err
 	}
 	s.mu.Lock()
-	s.mu.logs[partitionKey{l.topic, l.partition}] = l
+	s.setLogLocked(partitionKey{l.topic, l.partition}, l)
 	delete(s.mu.failed, partitionKey{l.topic, l.partition})
 	s.mu.Unlock()
 	return errors.Join(s.writeOffsetCheckpoints(), s.writeHighWatermarks(), s.writeCleanerCheckpoint())
@@ -384,7 +384,7 @@ func (s *Store) drop(l *Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if key := (partitionKey{l.topic, l.partition}); s.mu.logs[key] == l {
-		delete(s.mu.logs, key)
+		s.setLogLocked(key, nil)
 	}
 }
 

@@ -1,15 +1,18 @@
 package logstore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -135,7 +138,8 @@ type Store struct {
 	mu struct {
 		sync.Mutex // Never held during a system call.
 
-		logs     map[partitionKey]*Log
+		logs     map[partitionKey]*Log // Only setLogLocked changes it.
+		sorted   []*Log                // The values of logs; nil after a change.
 		metadata *Log
 		toDelete []pendingDeletion
 		failed   map[partitionKey]*logLoadFailure
@@ -408,15 +412,23 @@ func (s *Store) LogCount() int {
 	return len(s.mu.logs)
 }
 
-// Logs returns all logs except the metadata log, in no order.
+// Logs returns all logs except the metadata log, ordered by topic and partition, so that a simulation repeats.
 func (s *Store) Logs() []*Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	list := make([]*Log, 0, len(s.mu.logs))
-	for _, l := range s.mu.logs {
-		list = append(list, l)
+	if s.mu.sorted == nil {
+		s.mu.sorted = slices.SortedFunc(maps.Values(s.mu.logs), func(a, b *Log) int {
+			return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
+		})
 	}
-	return list
+	return slices.Clone(s.mu.sorted)
+}
+
+// setLogLocked adds a log, or removes it if l is nil.
+func (s *Store) setLogLocked(key partitionKey, l *Log) {
+	if s.mu.logs[key], s.mu.sorted = l, nil; l == nil {
+		delete(s.mu.logs, key)
+	}
 }
 
 // CreateLog adds an empty log. The first append creates its directory, so an unused partition needs
@@ -443,7 +455,7 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 		return nil, f.err
 	}
 	delete(s.mu.failed, key)
-	s.mu.logs[key] = l
+	s.setLogLocked(key, l)
 	return l, nil
 }
 

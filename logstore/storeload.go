@@ -199,7 +199,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		return nil
 	}
 	if err == nil {
-		s.mu.logs[key] = l
+		s.setLogLocked(key, l)
 	}
 	return err
 }
