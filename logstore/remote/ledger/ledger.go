@@ -9,6 +9,7 @@ package ledger
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 )
@@ -137,6 +138,15 @@ func (l *Ledger) DivergesAt(epochs []Epoch, logEnd int64) int64 {
 		}
 	}
 	return at
+}
+
+// firstLaterOffset returns the offset from which on a log with these epochs was written after the ledger, or math.MaxInt64.
+func (l *Ledger) firstLaterOffset(epochs []Epoch) int64 {
+	newest := max(l.Version.Epoch, EpochAt(l.Epochs, l.End))
+	if i := slices.IndexFunc(epochs, func(e Epoch) bool { return e.Epoch > newest }); i >= 0 {
+		return epochs[i].Start
+	}
+	return math.MaxInt64
 }
 
 // Append adds the newest entry. epochs are those of the log that it comes from. If the ledger moves entries to a

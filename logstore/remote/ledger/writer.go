@@ -255,13 +255,18 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 				return load
 			}
 		}
-		if at := next.DivergesAt(f.Epochs, f.End); at < next.End {
+		end := f.End
+		if later := next.firstLaterOffset(f.Epochs); later < next.Start { // An unclean election has given deleted offsets to new records.
+			end = min(end, later)
+		}
+		if at := next.DivergesAt(f.Epochs, end); at < next.End {
 			page, load := w.pageAt(at)
 			if _, paged := next.PageAt(at); paged && load.Kind != None {
 				return load
 			}
 			w.cut(next, at, page, f)
 		}
+		next.Start = min(next.Start, max(end, f.Start))
 	}
 	isEmpty := next.End <= max(next.Start, f.Start) // Nothing can be read from the bucket.
 	// Without its log start offset, a replica cannot tell whether an empty bucket should have anything.
@@ -273,7 +278,6 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 	if isEmpty {
 		next.raiseStart(nowMs, f, f.LocalStart)
 	}
-	next.Start = min(next.Start, f.End) // An unclean election may have brought a shorter log.
 	w.chores.sweepSinceMs, w.chores.mustSweep = nowMs, true
 	w.store(nowMs, next)
 	return Task{}

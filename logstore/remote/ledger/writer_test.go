@@ -105,6 +105,18 @@ func TestFirstLedger(t *testing.T) {
 	}
 }
 
+// The new leader has written beyond the ledger's log start before it reads the ledger.
+func TestDeletionBeforeAnUncleanElectionSparesNewRecords(t *testing.T) {
+	for _, segments := range []int{0, 5} {
+		w := NewWriter(Term{0, 1}, rand.New(rand.NewPCG(1, 1)))
+		f := Facts{End: 60, Epochs: []Epoch{{0, 0}, {1, 10}}, RetentionBytes: -1, RetentionMs: -1}
+		b := newBucket(segments, func(l *Ledger) { l.Start, l.Epochs = 20, []Epoch{{0, 20}}[:min(segments, 1)] })
+		if b.run(w, 1000, f); w.Start(1000, f) != 10 {
+			t.Errorf("with %d segments, the log starts at %d", segments, w.Start(1000, f))
+		}
+	}
+}
+
 // A million segments expire at once. The next leader must find nothing of them (Aiven's plugin, issue 557).
 func TestAMillionSegmentsExpire(t *testing.T) {
 	const segments, kept = 1_000_000, 10

@@ -189,6 +189,9 @@ func (p *process) checkKnowsProducers(k partitionIndex, r *replica.Partition) {
 	if r.Err() != nil {
 		return // Its disk has failed half-way, so it serves nobody.
 	}
+	if slices.ContainsFunc(p.w.history.parts[k].losses, func(l loss) bool { return l.from == r.LogEndOffset() }) {
+		return // The loss has cut a segment in the bucket, whose producers are those of its old end.
+	}
 	known := r.ProducerStates()
 	for offset := max(p.w.bucket.deleted[k], p.w.bucket.restored[k]); offset < r.LogEndOffset(); {
 		b := p.w.history.parts[k].batches[offset]
@@ -302,6 +305,9 @@ func (w *simulation) checkOldRecords(k partitionIndex, offset int64, res *readRe
 			continue
 		}
 		hidden := isListed(res.Aborted, b)
+		if t := w.transactionOf(b); t.isExposed && t.commitSent && !hidden {
+			continue // Its commit marker may have been lost after the upload.
+		}
 		if decided, aborted := w.history.parts[k].outcomeOf(b); !decided || hidden != aborted {
 			failInvariant("atomic transactions", "offset %d of %s in the bucket: hidden %v, decided %v, aborted %v", b.BaseOffset(), parts[k], hidden, decided, aborted)
 		}
