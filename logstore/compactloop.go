@@ -187,11 +187,15 @@ func (l *Log) advanceCompactedOffset(from *logState, offset int64) {
 	defer l.writer.Unlock()
 	if l.staleOr(from, nil) == nil {
 		l.cleaned.Store(offset)
+		l.confirmed.Store(offset)
 	}
 }
 
 // rewindCompactedOffset marks all records at or above the given offset as not yet compacted. The caller holds l.writer.
-func (l *Log) rewindCompactedOffset(offset int64) { l.cleaned.Store(min(l.cleaned.Load(), offset)) }
+func (l *Log) rewindCompactedOffset(offset int64) {
+	l.confirmed.Store(min(l.confirmed.Load(), offset))
+	l.cleaned.Store(min(l.cleaned.Load(), offset))
+}
 
 // byteRateLimiter limits compaction to a number of bytes per second.
 type byteRateLimiter struct {

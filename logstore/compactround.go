@@ -52,7 +52,7 @@ func (l *Log) planCompaction(now time.Time, st *logState, hold compact.Hold) (co
 		}
 		list[i] = c
 	}
-	p := compact.NewPlan(list, rules, now, l.cleaned.Load(), st.start, st.end.Offset, min(st.stable.Offset, hold.End))
+	p := compact.NewPlan(list, rules, now, l.confirmed.Load(), st.start, st.end.Offset, min(st.stable.Offset, hold.End))
 	return p, list, nil
 }
 
@@ -212,7 +212,13 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 		if seg.Size() > 0 {
 			filled = seg.BaseOffset()
 		}
+		next := seg.BaseOffset()
 		err = seg.ForEachBatch(0, seg.Size(), func(b batch.Batch, pos int64) (bool, error) {
+			// No checksum covers the offset. With a wrong one, an old value would replace a newer one.
+			if b.BaseOffset() < next || b.NextOffset() > upTo {
+				return false, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: "its offset does not fit the log"}
+			}
+			next = b.NextOffset()
 			r, err := c.filterBatch(f, seg, b, pos)
 			if err != nil {
 				return false, err

@@ -15,6 +15,7 @@ import (
 //
 //   - A transaction index has no checksum, and one flipped bit in it shows aborted records.
 //   - In a compacted log, a lost or shortened segment looks like the work of compaction.
+//   - The cleaner's checkpoint has no checksum, and one flipped bit in it brings deleted keys back.
 //
 // Other logs have no such file, and Apache Kafka ignores it. The first line is the offset up to which the
 // log is compacted. Each further line has the base offset of a segment, the size of its data file, and the
@@ -48,7 +49,7 @@ func (l *Log) writeSegmentList(withActive bool) {
 			lines = fmt.Appendf(lines, segmentLineFormat, seg.BaseOffset(), seg.Size(), sum)
 		}
 	}
-	text := fmt.Sprintf("%d\n%s", l.cleaned.Load(), lines)
+	text := fmt.Sprintf("%d\n%s", l.confirmed.Load(), lines)
 	hasNews := len(lines) > 0 && text != l.list.written
 	if !hasNews || l.list.changing > 0 || l.Damage() != nil { // The old list is the evidence of a lost file.
 		return
@@ -89,7 +90,7 @@ type listedSegment struct {
 }
 
 // readSegmentList returns the lines of the list of segments that can be read. complete is false if the
-// segments may have been compacted since, for example by Apache Kafka.
+// segments may have been compacted since, for example by Apache Kafka. It also sets Log.confirmed.
 func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, complete bool) {
 	if _, l.list.exists = files[segmentListName]; !l.list.exists {
 		return nil, false
@@ -101,6 +102,9 @@ func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, comp
 		if _, err := fmt.Sscanf(line, segmentLineFormat, &s.base, &s.sizeBytes, &s.sum); err == nil {
 			list = append(list, s)
 		}
+	}
+	if offset, err := strconv.ParseInt(cleaned, 10, 64); err == nil {
+		l.confirmed.Store(max(min(offset, l.cleaned.Load()), 0))
 	}
 	return list, cleaned == strconv.FormatInt(l.cleaned.Load(), 10)
 }

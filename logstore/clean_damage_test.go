@@ -1,0 +1,94 @@
+package logstore
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// TestWrongCleanerCheckpointRevivesNothing raises the offset in the checkpoint, or in the list of segments, past a tombstone.
+func TestWrongCleanerCheckpointRevivesNothing(t *testing.T) {
+	for _, fault := range []string{"checkpoint", "checkpoint, after a crash", "checkpoint, without the list", "list"} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfs.NewMemFS()
+			s, l := openLog(t, disk, compacted)
+			fill := func(n int) {
+				appendCopies(t, l, n, keyedBatch(t0, 0, "v", "filler"))
+				commitAll(l)
+			}
+			mustAppend(t, l, keyedBatch(t0, 0, "v", "deleted"))
+			fill(15)
+			compactNow(s)
+			cleaned := l.cleaned.Load()
+			mustAppend(t, l, keyedBatch(t0, 0, "", "deleted"))
+			fill(30)
+			if err := l.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			if fault == "checkpoint, after a crash" {
+				closeWithoutFlush(t, s)
+			} else {
+				closeStore(t, s)
+			}
+			path := dataDir + "/" + checkpoint.Cleaned
+			if fault == "list" {
+				path = l.filePath(segmentListName)
+			}
+			text, _ := vfs.ReadFile(disk, path)
+			wrong := bytes.Replace(text, fmt.Appendf(nil, "%d\n", cleaned), fmt.Appendf(nil, "%d\n", cleaned+20), 1)
+			if err := vfs.WriteFileAtomic(disk, path, wrong); err != nil || bytes.Equal(text, wrong) {
+				t.Fatalf("%s: %q is not changed: %v", fault, text, err)
+			}
+			if fault == "checkpoint, without the list" {
+				_ = disk.Remove(l.filePath(segmentListName))
+			}
+			s, l = openLog(t, disk, compacted)
+			fill(10) // The list is written again, and must not take the wrong offset over.
+			closeStore(t, s)
+			s, l = openLog(t, disk, compacted)
+			defer closeStore(t, s)
+			for range 3 {
+				fill(10)
+				compactNow(s)
+				time.Sleep(2 * time.Hour)
+			}
+			if got := readLatestValues(t, l); len(got) != 1 {
+				t.Errorf("%s: the keys are %v", fault, got)
+			}
+		})
+	}
+}
+
+// TestCleanerNoticesAWrongOffset flips each low bit of each base offset in the first segment, while the log is open.
+func TestCleanerNoticesAWrongOffset(t *testing.T) {
+	for i := range 4 {
+		for bit := range 5 {
+			disk := vfs.NewMemFS()
+			s, l := openLog(t, disk, compacted)
+			for n := range 20 {
+				mustAppend(t, l, keyedBatch(t0, 0, fmt.Sprint(n%10), fmt.Sprint(n/2%10)))
+			}
+			commitAll(l)
+			want, path := readLatestValues(t, l), l.filePath(logfiles.FileName(0, logfiles.LogSuffix))
+			at := int64(i*len(keyedBatch(t0, 0, "0", "0")) + 7)
+			f, err := disk.OpenFile(path, os.O_RDWR, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = f.WriteAt([]byte{byte(i ^ 1<<bit)}, at)
+			_ = f.Close()
+			if compactNow(s); l.Damage() == nil {
+				t.Errorf("batch %d, bit %d: no hole; the values are the same: %v", i, bit, maps.Equal(readLatestValues(t, l), want))
+			}
+			closeStore(t, s)
+		}
+	}
+}
