@@ -387,6 +387,9 @@ func (c *segmentCopy) write(b batch.Batch) error {
 	if c.last().Size()+int64(len(c.buf)+len(b)) > maxCleanedBytes || b.LastOffset()-c.last().BaseOffset() > maxRelative {
 		return &batch.CorruptError{Offset: b.BaseOffset(), Reason: "the batch does not fit into its segment"}
 	}
+	if b.BaseOffset() < c.written {
+		return &batch.CorruptError{Offset: b.BaseOffset(), Reason: "the batch overlaps the one before it"}
+	}
 	epoch := b.LeaderEpoch()
 	if n := len(c.epochs); epoch >= 0 && b.BaseOffset() >= c.patch.st.start &&
 		(n > 0 && c.epochs[n-1].Epoch != epoch || n == 0 && c.patch.log.EpochForOffset(b.BaseOffset()) != epoch) {

@@ -70,7 +70,8 @@ func explainedEnd(h Range, d DamagedBytes, replaced []replacement) int64 {
 // fillCompacted fills a hole of a compacted log. It also replaces the gaps that no other replica can read, if the damaged
 // bytes prove them empty. planned is what the first pass has found for the hole.
 func (a *attempt) fillCompacted(h Range, planned []replacement) error {
-	end := explainedEnd(h, a.Damaged(h), planned)
+	a.hole, a.damaged = h, a.Damaged(h)
+	end := explainedEnd(h, a.damaged, planned)
 	if end == h.From {
 		return a.fill(h, a.takeFromAll, a.Replace)
 	}
@@ -90,7 +91,7 @@ func (a *attempt) fillCompacted(h Range, planned []replacement) error {
 		got, next = append(got, newReplacement(from, to, b)), to
 		return a.Replace(from, to, b)
 	})
-	if err == nil && explainedEnd(h, a.Damaged(h), got) < end {
+	if err == nil && explainedEnd(h, a.damaged, got) < end {
 		err = ErrSourceLost
 	}
 	if err != nil {

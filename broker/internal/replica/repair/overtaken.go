@@ -81,8 +81,15 @@ func Compare(c Comparison) (Compared, error) {
 	}
 	for _, id := range c.Sources {
 		a := c.Ask(Request{id, probe, p.epoch})
-		if a.Status == Differs && c.Leads { // Its log may be shorter.
-			a = c.Ask(Request{id, c.Range.From, p.epoch})
+		if c.Leads {
+			at := probe
+			if a.Status == Differs { // Its log may be shorter.
+				at = c.Range.From
+				a = c.Ask(Request{id, at, p.epoch})
+			}
+			if overruled, known := isOverruled(c.Log, c.Ask, id, -1, at); overruled || !known {
+				continue
+			}
 		}
 		switch {
 		case a.Status == Differs && !c.Leads:
@@ -115,12 +122,20 @@ type pass struct {
 	epoch  int32 // Of the requests.
 	result Compared
 	theirs []batch.Batch // Fetched, and not compared yet.
+	passed batch.Batch   // The source's batch before those.
 	next   int64         // The offset of the next request.
 }
 
 func (p *pass) run() error {
 	if p.Range.From >= p.Range.To {
 		return nil
+	}
+	var misplaced map[int64]bool
+	if p.Leads { // A follower takes the leader's copy instead.
+		var err error
+		if misplaced, err = findMisplaced(Job{Log: p.Log, End: p.End, Others: []int32{p.result.Source}, Leader: -1, Ask: p.Ask}, p.Range); err != nil {
+			return err
+		}
 	}
 	for own, err := range p.Log.Batches(p.Range.From, p.Range.To) {
 		if err != nil {
@@ -130,9 +145,13 @@ func (p *pass) run() error {
 		switch {
 		case err != nil:
 		case theirs == nil, theirs.BaseOffset() >= own.NextOffset():
-			err = p.adopt(own, nil)
+			// One of the two logs may have the batch at a wrong offset. A follower takes the leader's copy, if it is in the range.
+			moved := findMovedCopy(own, p.passed, theirs)
+			if keep := misplaced[own.BaseOffset()] || moved != nil && (p.Leads || !p.contains(moved)); !keep {
+				err = p.adopt(own, nil)
+			}
 		case isSameBatch(own, theirs) && own.LeaderEpoch() == theirs.LeaderEpoch():
-			p.theirs, err = p.theirs[1:], p.adopt(own, theirs)
+			p.passed, p.theirs, err = theirs, p.theirs[1:], p.adopt(own, theirs)
 		default:
 			err = errNoSource
 		}
@@ -142,6 +161,10 @@ func (p *pass) run() error {
 	}
 	_, err := p.advanceTo(p.Range.To)
 	return err
+}
+
+func (p *pass) contains(b batch.Batch) bool {
+	return p.Range.From <= b.BaseOffset() && b.NextOffset() <= p.Range.To
 }
 
 // advanceTo deals with the batches of the source that end at or before an offset, and returns the next one. It returns
@@ -160,7 +183,7 @@ func (p *pass) advanceTo(offset int64) (batch.Batch, error) {
 		if b.NextOffset() > offset {
 			return b, nil
 		}
-		if p.theirs = p.theirs[1:]; b.BaseOffset() >= p.Range.From {
+		if p.passed, p.theirs = b, p.theirs[1:]; b.BaseOffset() >= p.Range.From {
 			if err := p.adopt(nil, b); err != nil {
 				return nil, err
 			}

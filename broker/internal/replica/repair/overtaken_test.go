@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // compact commits what the replica has, and runs its cleaner.
@@ -33,15 +34,22 @@ func (r testReplica) copyFrom(leader testReplica) bool {
 
 // compareWith makes one pass as a follower. It calls meanwhile before each request.
 func (r testReplica) compareWith(leader testReplica, meanwhile func()) Outcome {
+	return r.compareAs(false, leader, meanwhile)
+}
+
+func (r testReplica) compareAs(leads bool, other testReplica, meanwhile func()) Outcome {
 	p, err := r.BeginPatch()
 	must(r.t, err)
 	defer p.Close()
-	c := Comparison{Log: r, End: r.EndOffset(), Sources: []int32{1}, Replace: p.Replace, Ask: func(q Request) Answer {
+	c := Comparison{Log: r, End: r.EndOffset(), Sources: []int32{1}, Leads: leads, Replace: p.Replace, Ask: func(q Request) Answer {
 		meanwhile()
-		return leader.answer(q)
+		return other.answer(q)
 	}}
 	c.Range.From, c.Range.To = p.Range()
 	result, err := Compare(c)
+	if _, misfit := errors.AsType[*batch.CorruptError](err); misfit || err == nil && result.Outcome == NoSource {
+		return NoSource
+	}
 	must(r.t, errors.Join(err, p.Prepare()))
 	_, err = p.Install()
 	must(r.t, err)
@@ -112,7 +120,9 @@ func TestComparisonRevivesNothing(t *testing.T) {
 	}
 }
 
-func TestComparisonBehindRetention(t *testing.T) {
+func TestComparisonBehindRetention(t *testing.T) { synctest.Test(t, checkComparisonBehindRetention) }
+
+func checkComparisonBehindRetention(t *testing.T) {
 	all := newReplicas(t, 2, true)
 	for i := range 30 {
 		for _, r := range all {

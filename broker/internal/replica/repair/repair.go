@@ -16,6 +16,8 @@ type Log interface {
 	Batches(from, to int64) iter.Seq2[batch.Batch, error]
 	// EpochForOffset returns the leader epoch of an offset, or -1.
 	EpochForOffset(offset int64) int32
+	// EndOffset returns the log end offset, which may have grown since the work began.
+	EndOffset() int64
 }
 
 // Job describes one attempt to repair a log.
@@ -56,9 +58,16 @@ type attempt struct {
 	sources []*source
 	result  Result
 	// sawUnproven says that a replica has a batch with the offset and the leader epoch of a damaged one, but does not know
-	// that it is committed. Such a batch is taken only as far as trust allows.
+	// that it is committed. Or only a doubtful replica has a batch, and has removed records from it. Such a batch is taken
+	// only as far as trust allows.
 	sawUnproven bool
 	trust       epochTrust
+
+	// The rest is for a compacted log.
+	hole         Range          // The one that is being filled.
+	damaged      DamagedBytes   // Its bytes.
+	complete     map[int32]bool // The results of source.showsAllDeletions.
+	ownMisplaced map[int64]bool // The result of findOwnMisplaced, or nil.
 }
 
 // epochTrust says which batches count as ours by their leader epoch alone.
@@ -111,6 +120,7 @@ func (a *attempt) run() error {
 		a.sources = append(a.sources, &source{attempt: a, id: id})
 	}
 	if a.Compacted {
+		a.complete = map[int32]bool{}
 		return a.merge()
 	}
 	for _, h := range a.Holes {

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -26,6 +27,8 @@ type testReplica struct {
 
 	t    *testing.T
 	disk *vfs.MemFS
+	// staleHighWatermark is what the replica answers instead of its high watermark, unless it is 0.
+	staleHighWatermark int64
 }
 
 func must(t *testing.T, err error) {
@@ -44,7 +47,7 @@ func newReplicas(t *testing.T, n int, compact bool) (all []testReplica) {
 		must(t, s.Load(t.Context(), nil))
 		l, err := s.CreateLog("t", 0, [16]byte{1}, cfg)
 		must(t, err)
-		all = append(all, testReplica{l, t, disk})
+		all = append(all, testReplica{Log: l, t: t, disk: disk})
 	}
 	return all
 }
@@ -116,7 +119,10 @@ func (r testReplica) answer(q Request) Answer {
 	defer span.Release()
 	records := make([]byte, span.Len())
 	must(r.t, errors.Join(err, span.CopyTo(records)))
-	return Answer{Served, records, r.HighWatermark()}
+	if r.IsOvertaken() {
+		return Answer{Served, records, NotSettled}
+	}
+	return Answer{Served, records, cmp.Or(r.staleHighWatermark, r.HighWatermark())}
 }
 
 // repairFrom makes one attempt. The first of the others leads.
@@ -326,7 +332,9 @@ func TestScheduleGoesOnAfterARestart(t *testing.T) {
 
 // TestAbortedTombstoneStaysAborted brings back the tombstone of a transaction whose marker is in the next segment.
 // Compaction has removed the transaction from the index of that segment.
-func TestAbortedTombstoneStaysAborted(t *testing.T) {
+func TestAbortedTombstoneStaysAborted(t *testing.T) { synctest.Test(t, checkAbortedTombstone) }
+
+func checkAbortedTombstone(t *testing.T) {
 	all := newReplicas(t, 2, true)
 	for _, r := range all {
 		r.add(1, false, "damaged=1")

@@ -54,7 +54,17 @@ type source struct {
 	silent  bool
 	// After an answer without use, the source is passed over for some steps, and for twice as many after the next.
 	rest, patience int
+
+	// The rest is for a compacted log; see evidence.go.
+	judged, overruled bool        // The results of isOverruled.
+	unsettled         bool        // It has answered with NotSettled.
+	passed            batch.Batch // Its last batch before batches, if knowsPassed is set.
+	knowsPassed       bool
+	misplaced         batch.Batch // A batch that another replica has at a lower offset.
 }
+
+// isDoubtful reports whether the source may lack records that nothing in the leader's log replaces.
+func (s *source) isDoubtful() bool { return !s.judged || s.overruled || s.unsettled }
 
 // maxPatience bounds how long a source is passed over.
 const maxPatience = 256
@@ -63,7 +73,7 @@ const maxPatience = 256
 // insist is true, a source that has just been of no use may not be asked.
 func (s *source) look(offset int64, epoch int32, insist bool) sight {
 	for len(s.batches) > 0 && s.batches[0].NextOffset() <= offset {
-		s.batches = s.batches[1:]
+		s.passed, s.knowsPassed, s.batches = s.batches[0], true, s.batches[1:]
 	}
 	if offset >= s.until && !s.silent {
 		if s.rest > 0 && !insist {
@@ -89,6 +99,13 @@ func (s *source) look(offset int64, epoch int32, insist bool) sight {
 
 // fetch fills s.batches. A replica may have diverged from ours, so a batch needs proof that it is ours.
 func (s *source) fetch(offset int64, epoch int32) {
+	if s.Compacted && !s.judged { // Before the fetch, because the replica may cut off its overruled records meanwhile.
+		leader := s.Leader
+		if !slices.Contains(s.Others, leader) {
+			leader = -1
+		}
+		s.overruled, s.judged = isOverruled(s.Log, s.Ask, s.id, leader, offset)
+	}
 	a := Answer{Status: Differs}
 	if epoch >= 0 {
 		a = s.Ask(Request{s.id, offset, epoch})
@@ -102,9 +119,10 @@ func (s *source) fetch(offset int64, epoch int32) {
 			return s.mayHaveEpochOf(b) && (b.NextOffset() <= a.HighWatermark || s.trusts(b))
 		}
 	}
-	s.batches, s.until = nil, offset
+	s.batches, s.until, s.knowsPassed = nil, offset, s.knowsPassed && offset == s.until
 	intact := true
 	if a.Status == Served {
+		s.unsettled = s.unsettled || a.HighWatermark == NotSettled
 		s.batches, intact = checkedBatches(a.Records, offset)
 	}
 	if n := len(s.batches); n > 0 {
