@@ -25,6 +25,7 @@ const module = "github.com/moldau-broker/moldau"
 var allowedImports = map[string][]string{
 	"internal/conventions":  {},
 	"internal/retry":        {},
+	"internal/roots":        {},
 	"internal/slots":        {},
 	"internal/units":        {},
 	"internal/auth":         {"protocol"},
@@ -52,7 +53,7 @@ var allowedImports = map[string][]string{
 }
 
 // basicPackages import nothing of this repository. Every folder that has no empty entry in allowedImports may import them.
-var basicPackages = []string{"internal/retry", "internal/units"}
+var basicPackages = []string{"internal/retry", "internal/roots", "internal/units"}
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are
 // exempt. The field why is printed with each violation.
@@ -137,7 +138,8 @@ var restrictedImports = []importRestriction{
 		true,
 	},
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
-	{[]string{"github.com/minio/minio-go/v7/pkg"}, []string{"logstore/objectstore"}, false},
+	{[]string{"github.com/minio/minio-go/v7/pkg", "gopkg.in/ini.v1", "filippo.io/age", "golang.org/x/crypto/chacha20poly1305"}, []string{"logstore/objectstore"}, false},
+	{[]string{"golang.org/x/crypto/x509roots"}, []string{"internal/roots"}, false},
 	{[]string{"github.com/jcmturner"}, []string{"internal/auth/kerberos", "integration"}, false},
 	{[]string{"github.com/go-zookeeper/zk"}, []string{"cmd/moldau/internal/zookeeper", "integration"}, false},
 	{[]string{"maragu.dev/gomponents"}, []string{"internal/service/console"}, false},

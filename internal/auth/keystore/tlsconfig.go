@@ -65,7 +65,7 @@ func NewClientSettingLookup(values map[string]string) SettingLookup {
 }
 
 // ClientTLSConfig returns the TLS configuration for a connection to host. If no truststore is
-// configured, the client trusts the certificate authorities of the operating system.
+// configured, the client trusts the certificate authorities of the operating system, or else those in the binary.
 //
 // An empty ssl.endpoint.identification.algorithm disables the host name check. So if the user did not
 // configure that setting, the function get must return Kafka's default, "https".

@@ -12,6 +12,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/moldau-broker/moldau/internal/roots"
 )
 
 // maxChainLength is Java's default for jdk.tls.maxCertificateChainLength. It bounds the signatures that
@@ -39,11 +41,13 @@ func (s KeyAndTrustStores) verifyChain(sent []*x509.Certificate, usage x509.ExtK
 	for i, c := range sent {
 		chain[i] = withJavaExtensions(c)
 	}
-	roots := s.Trusted
-	if roots != nil && slices.ContainsFunc(chain, hasUnknownSignature) {
-		chain, roots = withStandInKeys(chain, s.authorities)
+	trusted := s.Trusted
+	if trusted == nil {
+		trusted = roots.Pool()
+	} else if slices.ContainsFunc(chain, hasUnknownSignature) {
+		chain, trusted = withStandInKeys(chain, s.authorities)
 	}
-	opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{usage}}
+	opts := x509.VerifyOptions{Roots: trusted, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{usage}}
 	for _, issuer := range chain[1:] {
 		opts.Intermediates.AddCert(issuer)
 	}

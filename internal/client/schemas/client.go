@@ -22,6 +22,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/moldau-broker/moldau/internal/roots"
 )
 
 const (
@@ -59,7 +61,7 @@ func New(o Options) (*Client, error) {
 		c.nodes, c.http.Transport = []*url.URL{{Scheme: "http", Host: "localhost"}}, handlerTransport{o.Handler}
 		return c, nil
 	}
-	c.http.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: o.TLS, MaxIdleConnsPerHost: 8}
+	c.http.Transport = roots.Transport(&http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: o.TLS, MaxIdleConnsPerHost: 8, ForceAttemptHTTP2: o.TLS == nil})
 	for text := range strings.SplitSeq(o.URL, ",") {
 		u, err := url.Parse(strings.TrimRight(strings.TrimSpace(text), "/"))
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" {

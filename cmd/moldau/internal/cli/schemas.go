@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/roots"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
@@ -55,8 +55,7 @@ func (a *schemasApp) connect(url, user, variable string) (*schemas.Client, error
 		if err != nil {
 			return nil, fmt.Errorf("--ca-file: %w", err)
 		}
-		system, _ := x509.SystemCertPool() // Without them, only the file counts.
-		o.TLS = &tls.Config{RootCAs: cmp.Or(system, x509.NewCertPool())}
+		o.TLS = &tls.Config{RootCAs: roots.Pool().Clone()}
 		if !o.TLS.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("--ca-file: %s has no PEM certificate", a.caFile)
 		}
