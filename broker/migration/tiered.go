@@ -47,9 +47,7 @@ func (r *Report) checkImported(ctx context.Context, fsys vfs.FS, url, clusterID 
 			return
 		}
 		store, err = objectstore.Open(url, fsys)
-		if s3, ok := store.(*objectstore.S3); ok {
-			defer s3.Close()
-		}
+		defer objectstore.CloseIdle(store)
 	}
 	if err == nil {
 		bucket, err = OpenBucket(ctx, store, clusterID)

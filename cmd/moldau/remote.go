@@ -20,7 +20,7 @@ func remoteCommand() *cobra.Command {
 		Long: "These commands talk to the object store, and only import needs a running cluster. They take the\n" +
 			"value of moldau.remote.url as their argument, or from MOLDAU_REMOTE_URL.",
 	}
-	cmd.AddCommand(remoteCheckCommand(), remoteVerifyCommand(), remoteGCCommand(), cli.RemoteImportCommand())
+	cmd.AddCommand(remoteCheckCommand(), remoteVerifyCommand(), remoteGCCommand(), remoteNewKeyCommand(), remoteCopyCommand(), cli.RemoteImportCommand())
 	return cmd
 }
 
@@ -38,6 +38,12 @@ func remoteCheckCommand() *cobra.Command {
 				return err
 			}
 			out := cmd.OutOrStdout()
+			if _, err := objectstore.Owner(cmd.Context(), store); errors.Is(err, objectstore.ErrKey) { // Write nothing with a wrong key.
+				return err
+			}
+			if e, ok := store.(*objectstore.Encrypted); ok {
+				fmt.Fprintf(out, "Objects are encrypted with the first of these keys: %v\n", e.Keys())
+			}
 			err = objectstore.Check(cmd.Context(), store, func(step string, took time.Duration) {
 				fmt.Fprintf(out, "ok  %s (%d ms)\n", step, took.Milliseconds())
 			})

@@ -200,6 +200,24 @@ func TestSchemaRegistryIsOneValue(t *testing.T) {
 	}
 }
 
+func TestStoreSecretsAreMounted(t *testing.T) {
+	for url, want := range map[string]string{"s3://b": "s3://b?", "s3://b?region=eu": "s3://b?region=eu&"} {
+		objects := must(renderChart("remote: {url: '"+url+"', existingCASecret: ca, existingKeySecret: key}", nil))
+		settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]
+		pod := findObject[*apps.StatefulSet](t, objects, "moldau").Spec.Template.Spec
+		paths := map[string]string{}
+		for _, v := range pod.Volumes {
+			if i := slices.IndexFunc(pod.Containers[0].VolumeMounts, func(m core.VolumeMount) bool { return m.Name == v.Name }); i >= 0 && v.Secret != nil {
+				paths[v.Secret.SecretName] = pod.Containers[0].VolumeMounts[i].MountPath
+			}
+		}
+		if !strings.Contains(settings, "\nmoldau.remote.url="+want+"key-file="+paths["key"]+"/backup.key\n") ||
+			!slices.Contains(pod.Containers[0].Env, core.EnvVar{Name: "AWS_CA_BUNDLE", Value: paths["ca"] + "/ca.crt"}) {
+			t.Errorf("the secrets are at %v, and the settings are\n%s", paths, settings)
+		}
+	}
+}
+
 func TestStoreValuesReachTheNodeAndItsRestore(t *testing.T) {
 	const url = "s3://backups/kafka?endpoint=https://s3.example&region=eu"
 	objects := must(renderChart("remote: {url: '"+url+"', existingSecret: keys, serviceAccountName: role}\nbackup: {enabled: true, restoreCut: '0007'}", nil))

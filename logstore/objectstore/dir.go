@@ -90,6 +90,9 @@ func (d *Dir) Get(ctx context.Context, key string, offset, length int64) ([]byte
 	if err := errors.Join(ctx.Err(), checkKey(key)); err != nil {
 		return nil, err
 	}
+	if info, err := d.fs.Stat(d.path(key)); err == nil && !info.Mode().IsRegular() { // Opening a pipe would wait for ever.
+		return nil, fmt.Errorf("%s: %w: it is no regular file", key, ErrDamaged)
+	}
 	f, err := d.fs.OpenFile(d.path(key), os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := d.checkRoot(); err != nil {

@@ -28,10 +28,11 @@ func answer(h http.HandlerFunc) roundTripFunc {
 	}
 }
 
-func newTestS3(t *testing.T, transport http.RoundTripper) *S3 {
-	t.Setenv("AWS_ACCESS_KEY_ID", "key")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-	return NewS3(S3Config{Bucket: "bucket", Prefix: "a/b", Endpoint: &url.URL{Scheme: "http", Host: "s3"}, Transport: transport})
+func newTestS3(t testing.TB, transport http.RoundTripper) *S3 {
+	setAWS(t, "ACCESS_KEY_ID=key SECRET_ACCESS_KEY=secret", "", "")
+	s, err := NewS3(S3Config{Bucket: "bucket", Prefix: "a/b", Endpoint: &url.URL{Scheme: "http", Host: "s3"}, Transport: transport})
+	must(t, err)
+	return s
 }
 
 // fakeS3 serves the bucket "bucket" from m, and lists two objects at a time. Real servers, which also
@@ -60,7 +61,7 @@ func fakeS3(m *Mem) http.HandlerFunc {
 			}
 			fmt.Fprint(w, "</ListBucketResult>")
 		default:
-			data, err := GetAll(r.Context(), m, key)
+			data, err := m.Get(r.Context(), key, 0, ToEnd)
 			if err != nil {
 				http.Error(w, "<Error><Code>NoSuchKey</Code></Error>", http.StatusNotFound)
 				return

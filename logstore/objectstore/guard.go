@@ -15,6 +15,8 @@ const ClusterKey = "cluster"
 
 const clusterPrefix = "moldau store 1\ncluster.id="
 
+func clusterObject(id string) []byte { return []byte(clusterPrefix + id + "\n") }
+
 // ErrForeign means that a store belongs to another cluster.
 var ErrForeign = errors.New("the store belongs to another cluster")
 
@@ -28,7 +30,7 @@ func Owner(ctx context.Context, s Store) (clusterID string, err error) {
 		return "", err
 	}
 	id, ok := strings.CutPrefix(string(data), clusterPrefix)
-	if id, whole := strings.CutSuffix(id, "\n"); ok && whole {
+	if id, whole := strings.CutSuffix(id, "\n"); ok && whole && id != "" && len(id) <= maxKeyBytes && id == printable(id) {
 		return id, nil
 	}
 	return "", fmt.Errorf("the object %q is damaged, or is not from this release of Moldau", ClusterKey)
@@ -65,7 +67,7 @@ type Guard struct {
 // NewGuard returns a guarded store. It makes no request.
 func NewGuard(s Store, cfg GuardConfig) *Guard {
 	g := &Guard{store: s, cfg: cfg, every: 5 * time.Minute}
-	if _, ok := s.(*Dir); ok {
+	if _, ok := backendOf(s).(*Dir); ok {
 		g.every = 0
 	}
 	g.mu.used = cfg.Used
@@ -97,7 +99,7 @@ func (g *Guard) check(ctx context.Context, maxAge time.Duration) error {
 func (g *Guard) checkOwner(ctx context.Context, used bool) error {
 	owner, err := Owner(ctx, g.store)
 	if errors.Is(err, ErrNotFound) && !used && !g.isReadOnly() {
-		if err := PutBytes(ctx, g.store, ClusterKey, []byte(clusterPrefix+g.cfg.ClusterID+"\n")); err != nil {
+		if err := PutBytes(ctx, g.store, ClusterKey, clusterObject(g.cfg.ClusterID)); err != nil {
 			return err
 		}
 		owner, err = Owner(ctx, g.store)
@@ -116,11 +118,7 @@ func (g *Guard) checkOwner(ctx context.Context, used bool) error {
 func (g *Guard) isReadOnly() bool { return g.cfg.ReadOnly != nil && g.cfg.ReadOnly() }
 
 // Close closes the idle connections of the store.
-func (g *Guard) Close() {
-	if s, ok := g.store.(*S3); ok {
-		s.Close()
-	}
-}
+func (g *Guard) Close() { CloseIdle(g.store) }
 
 // Put implements [Store].
 func (g *Guard) Put(ctx context.Context, key string, body io.ReaderAt, size int64) error {

@@ -41,7 +41,7 @@ func (s *S3) Put(ctx context.Context, key string, body io.ReaderAt, size int64) 
 
 // Get implements [Store].
 func (s *S3) Get(ctx context.Context, key string, offset, length int64) (data []byte, err error) {
-	if offset < 0 || length < ToEnd {
+	if offset < 0 || length < ToEnd || max(offset, length) > maxObjectBytes {
 		return nil, fmt.Errorf("get %s: %w", key, ErrRange)
 	}
 	// HTTP has no empty range, so a range that may be empty begins one byte earlier.
@@ -66,14 +66,25 @@ func (s *S3) Get(ctx context.Context, key string, offset, length int64) (data []
 		if from != first || size > maxObjectBytes {
 			return fmt.Errorf("asked for byte %d on, and the server sent byte %d on of %d", first, from, size)
 		}
-		data = make([]byte, offset-first+n)
-		if _, err = io.ReadFull(resp.Body, data); err == nil {
+		if data, err = readArrived(resp.Body, offset-first+n); err == nil {
 			data = data[offset-first:]
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
+	}
+	return data, nil
+}
+
+// readArrived reads n bytes. Beyond the size of a pack, it takes memory only for twice the bytes that have arrived.
+func readArrived(r io.Reader, n int64) (data []byte, err error) {
+	for have := 0; int64(have) < n; have = len(data) {
+		more := int(min(n-int64(have), max(int64(have), 32<<20)))
+		data = slices.Grow(data, more)[:have+more]
+		if _, err := io.ReadFull(r, data[have:]); err != nil {
+			return nil, err
+		}
 	}
 	return data, nil
 }
@@ -86,8 +97,8 @@ func parseContentRange(resp *http.Response) (from, size int64, err error) {
 		return 0, resp.ContentLength, nil
 	}
 	var last int64
-	if _, err := fmt.Sscanf(header, "bytes %d-%d/%d", &from, &last, &size); err != nil {
-		return 0, 0, fmt.Errorf("the response has no length, or the invalid Content-Range %q", header)
+	if _, err := fmt.Sscanf(header, "bytes %d-%d/%d", &from, &last, &size); err != nil || size < 0 {
+		return 0, 0, fmt.Errorf("the response has no length, or the invalid Content-Range %.100q", header)
 	}
 	return from, size, nil
 }
@@ -104,6 +115,12 @@ type listPage struct {
 	}
 }
 
+const (
+	maxKeyBytes = 1024 // The limit of S3.
+	// maxEmptyPages ends an endless listing. A versioned bucket sends empty pages while it passes deleted objects.
+	maxEmptyPages = 10_000
+)
+
 // List implements [Store].
 func (s *S3) List(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
 	found, err := s.list(ctx, prefix, after, limit)
@@ -117,7 +134,8 @@ func (s *S3) list(ctx context.Context, prefix, after string, limit int) ([]Objec
 		query.Set("start-after", s.prefix+after)
 	}
 	var found []Object
-	for {
+	tokens := map[string]bool{"": true}
+	for emptyPages := 0; emptyPages < maxEmptyPages; emptyPages++ {
 		if limit > 0 {
 			query.Set("max-keys", strconv.Itoa(min(limit-len(found), 1000)))
 		}
@@ -130,8 +148,11 @@ func (s *S3) list(ctx context.Context, prefix, after string, limit int) ([]Objec
 		}
 		for _, c := range page.Contents {
 			key, ok := strings.CutPrefix(c.Key, s.prefix)
-			if !ok || !strings.HasPrefix(key, prefix) || key <= after || strings.HasSuffix(key, "/") {
-				continue
+			if !ok || !strings.HasPrefix(key, prefix) || key <= after || len(key) > maxKeyBytes || checkKey(key) != nil {
+				continue // The object is not ours.
+			}
+			if emptyPages = 0; c.Size < 0 {
+				return nil, fmt.Errorf("list %s: the server says that %s has %d bytes", prefix, key, c.Size)
 			}
 			if n := len(found); n > 0 && key <= found[n-1].Key && path.Dir(key) == path.Dir(found[n-1].Key) {
 				return nil, fmt.Errorf("list %s: the server does not sort keys, so it cannot be used", prefix)
@@ -143,11 +164,13 @@ func (s *S3) list(ctx context.Context, prefix, after string, limit int) ([]Objec
 		if !page.IsTruncated {
 			return found, nil
 		}
-		if page.NextContinuationToken == query.Get("continuation-token") {
+		if tokens[page.NextContinuationToken] {
 			return nil, fmt.Errorf("list %s: the server cut the list and gave no way to continue", prefix)
 		}
+		tokens[page.NextContinuationToken] = true
 		query.Set("continuation-token", page.NextContinuationToken)
 	}
+	return nil, fmt.Errorf("list %s: the server sends page after page without an object", prefix)
 }
 
 // Delete implements [Store].

@@ -3,6 +3,8 @@ package objectstore
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -11,13 +13,17 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 	"github.com/minio/minio-go/v7/pkg/signer"
+
+	"github.com/moldau-broker/moldau/internal/roots"
 )
 
 // StallTimeout is how long a call to S3 may send and receive nothing before it fails. The whole call
@@ -30,18 +36,24 @@ var errStalled = fmt.Errorf("no progress for %v", StallTimeout)
 type S3Config struct {
 	Bucket string
 	Prefix string // The folder of all keys, without a slash at either end.
-	// Endpoint has the scheme and the host of a server, which gets the bucket in the path. Nil means Amazon.
+	// Endpoint has the scheme and the host of a server. Default: that of AWS's settings, or Amazon's.
 	Endpoint *url.URL
-	Region   string // Default: AWS_REGION, AWS_DEFAULT_REGION, or us-east-1.
+	Region   string // Default: AWS_REGION, AWS_DEFAULT_REGION, that of the profile, or us-east-1.
+	// Addressing is "virtual" for the bucket in the host name, or "path". Default: the profile's addressing_style, or else
+	// virtual at Amazon and path elsewhere.
+	Addressing string
 	// Encryption and EncryptionKeyID are sent as x-amz-server-side-encryption and its KMS key id.
 	Encryption, EncryptionKeyID string
-	// Transport sends the requests. The default honours HTTPS_PROXY and SSL_CERT_FILE.
+	// Transport sends the requests. The default honours HTTPS_PROXY, AWS_CA_BUNDLE and SSL_CERT_FILE.
 	Transport http.RoundTripper
 }
 
-// S3 is a [Store] in a bucket. It takes the first credentials that it finds: AWS_ACCESS_KEY_ID and
-// AWS_SECRET_ACCESS_KEY; the file of AWS_SHARED_CREDENTIALS_FILE or ~/.aws/credentials; the role of
-// the pod, the container or the machine.
+var (
+	addressings   = []string{"", "auto", "path", "virtual"}
+	errAddressing = errors.New("addressing must be virtual, for the bucket in the host name, or path")
+)
+
+// S3 is a [Store] in a bucket. awslogin.go says where its credentials come from.
 type S3 struct {
 	cfg    S3Config
 	prefix string  // Empty, or ends with a slash.
@@ -51,21 +63,28 @@ type S3 struct {
 	// The lock is held while credentials are fetched, so that only one call fetches them.
 	mu struct {
 		sync.Mutex
-		provider credentials.Provider // Nil if the next call must look for credentials.
-		keys     credentials.Value
+		identity // Its provider is nil if the next call must look for credentials.
 	}
 }
 
-// NewS3 returns the store in a bucket. It makes no request.
-func NewS3(cfg S3Config) *S3 {
-	cfg.Region = cmp.Or(cfg.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
-	if cfg.Transport == nil {
-		cfg.Transport = &http.Transport{
-			Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
-			MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Minute, DisableCompression: true,
-		}
+// NewS3 returns the store in a bucket. It reads the settings of AWS, and fails for those that it cannot honour. It makes no request.
+func NewS3(cfg S3Config) (*S3, error) {
+	name, _ := profileName()
+	p, err := readProfile(name)
+	if err == nil && cfg.Endpoint == nil {
+		cfg.Endpoint, err = p.endpoint("S3")
 	}
-	s := &S3{cfg: cfg, client: &http.Client{
+	if err == nil && cfg.Transport == nil {
+		cfg.Transport, err = newTransport(p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	cfg.Region = cmp.Or(cfg.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p["region"], "us-east-1")
+	if cfg.Addressing = cmp.Or(cfg.Addressing, p["addressing_style"]); !slices.Contains(addressings, cfg.Addressing) {
+		return nil, fmt.Errorf("addressing_style of the profile %s: %w", name, errAddressing)
+	}
+	s := &S3{cfg: cfg, base: bucketURL(cfg), client: &http.Client{
 		Transport: cfg.Transport,
 		// A redirect names another region, for which the signature is wrong.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -73,47 +92,51 @@ func NewS3(cfg S3Config) *S3 {
 	if cfg.Prefix != "" {
 		s.prefix = cfg.Prefix + "/"
 	}
-	amazon := "s3." + cfg.Region + ".amazonaws.com"
-	if strings.HasPrefix(cfg.Region, "cn-") {
-		amazon += ".cn"
-	}
-	switch {
-	case cfg.Endpoint != nil:
-		s.base = url.URL{Scheme: cfg.Endpoint.Scheme, Host: cfg.Endpoint.Host, Path: "/" + cfg.Bucket + "/"}
-	case strings.Contains(cfg.Bucket, "."): // Amazon's certificate does not cover such a host name.
-		s.base = url.URL{Scheme: "https", Host: amazon, Path: "/" + cfg.Bucket + "/"}
-	default:
-		s.base = url.URL{Scheme: "https", Host: cfg.Bucket + "." + amazon, Path: "/"}
-	}
-	return s
+	return s, nil
 }
 
-// Close closes idle connections. The store stays usable.
-func (s *S3) Close() { s.client.CloseIdleConnections() }
+func newTransport(p profile) (http.RoundTripper, error) {
+	authorities, err := p.authorities()
+	return roots.Transport(&http.Transport{
+		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
+		TLSClientConfig: &tls.Config{RootCAs: authorities}, MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Minute, DisableCompression: true,
+	}), err
+}
 
-// credentials returns the keys with which to sign. It does not use credentials.Chain, because that hides
-// why no provider had keys.
+func bucketURL(cfg S3Config) url.URL {
+	server := cmp.Or(cfg.Endpoint, &url.URL{Scheme: "https", Host: amazonHost("s3", cfg.Region)})
+	fitsAmazon := cfg.Endpoint == nil && !strings.Contains(cfg.Bucket, ".") // Amazon's certificate does not cover a bucket with a dot.
+	if cfg.Addressing == "virtual" || cfg.Addressing != "path" && fitsAmazon {
+		return url.URL{Scheme: server.Scheme, Host: cfg.Bucket + "." + server.Host, Path: "/"}
+	}
+	return url.URL{Scheme: server.Scheme, Host: server.Host, Path: "/" + cfg.Bucket + "/"}
+}
+
+// credentials returns the keys with which to sign.
 func (s *S3) credentials(ctx context.Context) (credentials.Value, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.provider != nil && !s.mu.provider.IsExpired() {
-		return s.mu.keys, nil
+		return s.mu.Value, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	var why []string
-	for _, p := range []credentials.Provider{new(credentials.EnvAWS), new(credentials.FileAWSCredentials), &credentials.IAM{Region: s.cfg.Region}} {
-		keys, err := p.RetrieveWithCredContext(&credentials.CredContext{Client: s.client, Context: ctx})
-		if err == nil && keys.AccessKeyID != "" && keys.SecretAccessKey != "" {
-			s.mu.provider, s.mu.keys = p, keys
-			return keys, nil
-		}
-		if _, file := p.(*credentials.FileAWSCredentials); err != nil && !file { // The parser's error may quote a secret.
-			why = append(why, "; the role of this machine: "+err.Error())
-		}
+	id, err := login{&credentials.CredContext{Client: s.client, Context: ctx}, s.cfg.Region}.find()
+	if err != nil {
+		return credentials.Value{}, fmt.Errorf("%w: %s", ErrDenied, printable(err.Error()))
 	}
-	return credentials.Value{}, fmt.Errorf("%w: no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE%s",
-		ErrDenied, strings.Join(why, ""))
+	s.mu.identity = id
+	return id.Value, nil
+}
+
+// printable removes what could end a line of the log, or steer a terminal, from a text that a server has sent.
+func printable(text string) string {
+	return strings.Map(func(c rune) rune {
+		if !unicode.IsPrint(c) {
+			return ' '
+		}
+		return c
+	}, text)
 }
 
 type s3Request struct {
@@ -156,6 +179,9 @@ func (s *S3) do(ctx context.Context, r s3Request, read func(*http.Response) erro
 		req.Body, req.ContentLength = body, r.size
 	}
 	resp, err := s.client.Do(req)
+	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
+		return fmt.Errorf("%w; name the server's authority in AWS_CA_BUNDLE", errors.Unwrap(err))
+	}
 	if err != nil {
 		return err
 	}
@@ -198,9 +224,9 @@ func (s *S3) newRequest(ctx context.Context, r s3Request) (*http.Request, error)
 func (s *S3) refusal(resp *http.Response, forObject bool) error {
 	var answer struct{ Code, Message string }
 	_ = xml.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&answer) // A proxy may send HTML; the status remains.
-	text := strings.TrimSpace(fmt.Sprintf("%d %s %.200s", resp.StatusCode, cmp.Or(answer.Code, http.StatusText(resp.StatusCode)), answer.Message))
+	text := strings.TrimSpace(printable(fmt.Sprintf("%d %.60s %.200s", resp.StatusCode, cmp.Or(answer.Code, http.StatusText(resp.StatusCode)), answer.Message)))
 	if region := resp.Header.Get("X-Amz-Bucket-Region"); region != "" && region != s.cfg.Region {
-		return fmt.Errorf("%s; add region=%s to the URL", text, region)
+		return fmt.Errorf("%s; add region=%.60s to the URL", text, printable(region))
 	}
 	switch {
 	case answer.Code == "NoSuchKey" && forObject: // A bare 404 may come from a proxy, or mean the bucket.

@@ -1,5 +1,5 @@
 // Package objectstore stores whole objects under keys: in an S3 bucket ([S3]), in a directory ([Dir]),
-// or in memory with faults ([Mem]). [Open] chooses by a URL, the setting moldau.remote.url.
+// or in memory with faults ([Mem]). [Encrypted] wraps any of them. [Open] chooses by a URL, the setting moldau.remote.url.
 //
 // Callers may rely on two things: an object appears whole or not at all, and a finished Put shows in
 // the next List and Get. There are no conditional writes, because some servers ignore them in silence.
@@ -12,7 +12,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
+
+	"github.com/moldau-broker/moldau/logstore/objectstore/damage"
 )
 
 // Store is a set of objects. Any goroutine may call it.
@@ -26,6 +29,7 @@ type Store interface {
 
 	// Get returns length bytes from offset on, or all bytes from offset on if length is [ToEnd]. It
 	// returns exactly these bytes or an error: [ErrNotFound], or [ErrRange] if the object is shorter.
+	// For ToEnd, more than [MaxToEndBytes] are a *[TooLargeError].
 	// It cannot tell if the bytes are wrong, so each format has its own checksum.
 	Get(ctx context.Context, key string, offset, length int64) ([]byte, error)
 
@@ -60,12 +64,15 @@ var (
 // ErrDenied means that the store refuses the credentials or that they lack a right.
 var ErrDenied = errors.New("access denied")
 
+// ErrDamaged means that an object does not have the bytes that were stored, or that they have changed on their way.
+var ErrDamaged = damage.Err
+
+// IsFinal reports whether another try of a call cannot help.
+func IsFinal(err error) bool {
+	return slices.ContainsFunc([]error{ErrNotFound, ErrRange, ErrDenied, ErrForeign, ErrReadOnly, ErrKey}, func(final error) bool { return errors.Is(err, final) })
+}
+
 // PutBytes stores data under key.
 func PutBytes(ctx context.Context, s Store, key string, data []byte) error {
 	return s.Put(ctx, key, bytes.NewReader(data), int64(len(data)))
-}
-
-// GetAll returns a whole object.
-func GetAll(ctx context.Context, s Store, key string) ([]byte, error) {
-	return s.Get(ctx, key, 0, ToEnd)
 }

@@ -21,7 +21,7 @@ func TestContract(t *testing.T) {
 	memFS.MkdirAll("/store", 0o755)
 	for name, s := range map[string]Store{
 		"memory": NewMem(), "a directory": NewDir(vfs.OS, t.TempDir()), "a directory in memory": NewDir(memFS, "/store"),
-		"S3": newTestS3(t, answer(fakeS3(NewMem()))),
+		"S3": newTestS3(t, answer(fakeS3(NewMem()))), "encrypted S3": NewEncrypted(newTestS3(t, answer(fakeS3(NewMem()))), newKeys(t)),
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx := t.Context()
@@ -146,7 +146,8 @@ func TestS3SignsAndAsksForEncryption(t *testing.T) {
 	}
 	s.cfg = opened.(*S3).cfg
 	s.cfg.Transport = answer(func(_ http.ResponseWriter, r *http.Request) { got = r })
-	PutBytes(t.Context(), NewS3(s.cfg), "a+b", []byte("x"))
+	s, _ = NewS3(s.cfg)
+	PutBytes(t.Context(), s, "a+b", []byte("x"))
 	auth := got.Header.Get("Authorization")
 	if got.URL.String() != "https://logs.s3.eu-west-1.amazonaws.com/x/a%2Bb" || !strings.Contains(auth, "/eu-west-1/s3/") ||
 		!strings.Contains(auth, "content-md5") || !strings.Contains(auth, "x-amz-server-side-encryption-aws-kms-key-id") {

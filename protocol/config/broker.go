@@ -230,7 +230,7 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: RemoteURL, Type: String, Default: "", Class: Works,
 			Doc: "The object store of tiered topics and backups: s3://BUCKET/PREFIX?endpoint=URL&region=NAME or file:///PATH. " +
-				"Give all brokers the same value. Credentials come from the AWS_ variables, their file, or the machine's role.",
+				"The parameter key-file=PATH encrypts it. Give all brokers the same value. Credentials come from the AWS_ variables, their file, or the machine's role.",
 		},
 		{
 			Name: RemoteCacheBytes, Type: Long, Default: "67108864", Class: Works, Update: ClusterWide, check: minValidator(0),

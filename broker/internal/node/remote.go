@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"strings"
 
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // usedStoreFile names the store that this node has used. If that store has no objects later, it is out
@@ -18,7 +20,7 @@ func (n *Node) openRemote(context.Context) (err error) {
 	store := n.Harness.Remote
 	if store == nil {
 		if store, err = objectstore.Open(n.Settings.Remote.URL, n.FS); err != nil {
-			return err
+			return fmt.Errorf("setting %s: %w", config.RemoteURL, err)
 		}
 	}
 	place, _, _ := strings.Cut(n.Settings.Remote.URL, "?") // Another endpoint may lead to the same objects.

@@ -29,7 +29,7 @@ func (s parser) parseRemote() error {
 	if s.Remote.URL == "" {
 		return nil
 	}
-	if _, err := objectstore.Open(s.Remote.URL, nil); err != nil {
+	if err := objectstore.CheckURL(s.Remote.URL); err != nil {
 		return fmt.Errorf("setting %s: %w", config.RemoteURL, err) // Without the value, which may have a secret.
 	}
 	return nil

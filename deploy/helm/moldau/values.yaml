@@ -94,6 +94,10 @@ remote:
   # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a service account with a role.
   existingSecret: ""
   serviceAccountName: ""
+  # A Secret with ca.crt, the authority of the store's certificate. It replaces the public authorities.
+  existingCASecret: ""
+  # A Secret with backup.key, from "moldau remote new-key". It encrypts the store. Keep a copy outside of Kubernetes.
+  existingKeySecret: ""
 
 backup:
   enabled: false # It needs remote.url.

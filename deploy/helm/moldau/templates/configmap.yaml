@@ -38,6 +38,7 @@ data:
     {{- end }}
     {{- if or .Values.remote.url .Values.backup.enabled .Values.backup.restoreCut }}
     moldau.remote.url={{ required "a backup needs remote.url" .Values.remote.url }}
+      {{- if .Values.remote.existingKeySecret }}{{ contains "?" .Values.remote.url | ternary "&" "?" }}key-file=/etc/moldau/remote-key/backup.key{{ end }}
     moldau.backup.enable={{ .Values.backup.enabled }}
     {{- end }}
     moldau.admin.listener=:9464

@@ -2,6 +2,7 @@
 {{- $node := .Values.controller }}
 {{- $host := print "$(POD_NAME)." (include "moldau.podDomain" .) }}
 {{- $passwords := include "moldau.passwordSecret" . }}
+{{- $remoteSecrets := dict "remote-ca" .Values.remote.existingCASecret "remote-key" .Values.remote.existingKeySecret }}
 {{- /* The second set has the nodes that are only brokers. */}}
 {{- range $isBroker := list false true }}
 {{- if or (not $isBroker) $.Values.broker.replicaCount }}
@@ -99,6 +100,9 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ . }}}}
             {{- end }}
             {{- end }}
+            {{- if .Values.remote.existingCASecret }}
+            - {name: AWS_CA_BUNDLE, value: /etc/moldau/remote-ca/ca.crt}
+            {{- end }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: client, containerPort: 9092}
@@ -138,6 +142,11 @@ spec:
             {{- if include "moldau.tlsSecret" . }}
             - {name: tls, mountPath: /etc/kafka/secrets, readOnly: true}
             {{- end }}
+            {{- range $volume, $secret := $remoteSecrets }}
+            {{- if $secret }}
+            - {name: {{ $volume }}, mountPath: /etc/moldau/{{ $volume }}, readOnly: true}
+            {{- end }}
+            {{- end }}
       {{- if .Values.backup.restoreCut }}
       initContainers:
         - name: restore
@@ -154,6 +163,12 @@ spec:
         {{- with include "moldau.tlsSecret" . }}
         - name: tls
           secret: {secretName: {{ quote . }}}
+        {{- end }}
+        {{- range $volume, $secret := $remoteSecrets }}
+        {{- if $secret }}
+        - name: {{ $volume }}
+          secret: {secretName: {{ quote $secret }}}
+        {{- end }}
         {{- end }}
   {{- if not $node.persistence.enabled }}
         - name: data
