@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -437,6 +438,9 @@ func (s *Store) setLogLocked(key partitionKey, l *Log) {
 func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config) (*Log, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("create %s: %w", partitionDirName(topic, partition), err)
+	}
+	if strings.ContainsAny(topic, `/\`) { // The controller refuses such a name, but metadata may come from a backup.
+		return nil, fmt.Errorf("create %q: the name of a topic must not be a path", partitionDirName(topic, partition))
 	}
 	key := partitionKey{topic, partition}
 	l := s.newLog(topic, partition, cfg)

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
@@ -70,7 +72,7 @@ func (w *logWriter) configOf(topic string) logstore.Config {
 	return live.TopicConfigs(w.plan.image)(topic).Log
 }
 
-// workers is how many logs are written at once. Each holds up to five extents in memory, or more if they are small.
+// workers is how many logs are written at once.
 const workers = 4
 
 // writeLogs closes the directories as a broker does that stops cleanly. So the controller trusts their replicas.
@@ -90,12 +92,59 @@ func (w *logWriter) writeLogs(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return forEach(ctx, w.plan.replicas, workers, func(ctx context.Context, p replica) error {
-		if err := w.writeLog(ctx, stores[p.dir], p); err != nil {
+	logs, missing := make([]*logstore.Log, len(w.plan.replicas)), make([][]catalog.Extent, len(w.plan.replicas))
+	all := make([]int, len(logs))
+	for i := range all {
+		all[i] = i
+	}
+	err = w.forEachLog(ctx, all, func(ctx context.Context, i int, p replica) (err error) {
+		logs[i], missing[i], err = w.openLog(ctx, stores[p.dir], p)
+		return err
+	})
+	if err == nil {
+		err = w.appendExtents(ctx, logs, missing)
+	}
+	if err != nil {
+		return err
+	}
+	return w.forEachLog(ctx, all, func(_ context.Context, i int, p replica) error { return w.endLog(logs[i], p) })
+}
+
+// forEachLog calls do for the replicas of the plan that have the given indexes.
+func (w *logWriter) forEachLog(ctx context.Context, indexes []int, do func(context.Context, int, replica) error) error {
+	return forEach(ctx, indexes, workers, func(ctx context.Context, i int) error {
+		p := w.plan.replicas[i]
+		if err := do(ctx, i, p); err != nil {
 			return fmt.Errorf("%s-%d: %w", p.topic.Name, p.index, err)
 		}
 		return nil
 	})
+}
+
+// appendExtents fills all logs side by side, because a pack has extents of many.
+func (w *logWriter) appendExtents(ctx context.Context, logs []*logstore.Log, missing [][]catalog.Extent) error {
+	for window := range w.ReadLogs(ctx, missing) {
+		byLog := map[int][]backup.Piece{}
+		for _, piece := range window {
+			byLog[piece.Log] = append(byLog[piece.Log], piece)
+		}
+		err := w.forEachLog(ctx, slices.Sorted(maps.Keys(byLog)), func(ctx context.Context, i int, _ replica) error {
+			for _, piece := range byLog[i] {
+				if err := cmp.Or(ctx.Err(), piece.Err); err != nil {
+					return err
+				}
+				if err := appendBatches(logs[i], piece.Data); err != nil {
+					return err
+				}
+				w.progress.add(piece.Size)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // loadStore opens the logs that an interrupted restore has left.
@@ -123,33 +172,25 @@ func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore
 	return err
 }
 
-func (w *logWriter) writeLog(ctx context.Context, store *logstore.Store, p replica) (err error) {
+// openLog returns the log of a replica, and the extents that it lacks.
+func (w *logWriter) openLog(ctx context.Context, store *logstore.Store, p replica) (_ *logstore.Log, missing []catalog.Extent, err error) {
 	log, ok := store.Log(p.topic.Name, p.index)
 	if !ok {
 		if log, err = store.CreateLog(p.topic.Name, p.index, p.topic.ID, w.configOf(p.topic.Name)); err != nil {
-			return err
+			return nil, nil, err
 		}
 	}
 	if err := errors.Join(log.SetTopicID(p.topic.ID), log.CreateFiles(), w.claim(ctx, p)); err != nil {
-		return err
+		return nil, nil, err
 	}
 	if log.EndOffset() <= p.Start {
 		if err := w.beginLog(ctx, log, p); err != nil {
-			return err
+			return nil, nil, err
 		}
 	}
-	missing := slices.DeleteFunc(slices.Clone(p.Extents), func(e catalog.Extent) bool { return e.End <= log.EndOffset() })
+	missing = slices.DeleteFunc(slices.Clone(p.Extents), func(e catalog.Extent) bool { return e.End <= log.EndOffset() })
 	w.progress.add(catalog.SizeOf(p.Extents) - catalog.SizeOf(missing))
-	for data, err := range w.readerFor(missing).ReadExtents(ctx, missing) {
-		if err := cmp.Or(err, ctx.Err()); err != nil {
-			return err
-		}
-		if err := appendBatches(log, data); err != nil {
-			return err
-		}
-		w.progress.add(int64(len(data)))
-	}
-	return w.endLog(log, p)
+	return log, missing, nil
 }
 
 // appendBatches appends the batches that the log lacks. It passes few at a time, because a log rolls only between appends.

@@ -75,7 +75,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 	if r.settings, err = settings.Parse(o.Node.Settings, o.Node.Dir, o.Node.Listen); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.chooseGeneration} {
+	for _, step := range []func(context.Context) error{r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.chooseGeneration, r.checkRoomForGaps, r.checkPacks} {
 		if err := step(ctx); err != nil {
 			return err
 		}

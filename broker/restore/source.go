@@ -93,11 +93,17 @@ func (s *source) load(ctx context.Context, name catalog.Name) (*catalog.Cut, *co
 func buildImage(clusterID string, records [][]byte) (*controller.Image, error) {
 	builder := controller.NewImageBuilder(clusterID, nil)
 	for _, r := range records {
+		if err := checkRecord(r); err != nil {
+			return nil, fmt.Errorf("the metadata of the cut: %w: %w", catalog.ErrDamaged, err)
+		}
 		if err := builder.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: r}); err != nil {
-			return nil, fmt.Errorf("the metadata of the cut cannot be read; use the release that has written it: %w", err)
+			return nil, fmt.Errorf("the metadata of the cut cannot be read; use the release that has written it: %.300q", err)
 		}
 	}
 	im, _ := builder.Image(0, -1, 0) // A snapshot has no open transaction.
+	if err := checkImage(im); err != nil {
+		return nil, fmt.Errorf("the metadata of the cut: %w: %w", catalog.ErrDamaged, err)
+	}
 	return im, nil
 }
 

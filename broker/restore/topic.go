@@ -32,6 +32,7 @@ type Topic struct {
 	logs   []catalog.Partition
 	tiered []tieredPart // For each of logs.
 	cut    catalog.Name
+	small  smallExtents
 }
 
 // OpenTopic finds the newest cut that fits the choice and has a topic of this name. So it finds a deleted topic, too.
@@ -129,7 +130,7 @@ func (t *Topic) batches(ctx context.Context, partition int32, from int64) iter.S
 			}
 		}
 		extents := slices.DeleteFunc(slices.Clone(log.Extents), func(e catalog.Extent) bool { return e.End <= from })
-		for data, err := range t.source.readerFor(extents).ReadExtents(ctx, extents) {
+		for data, err := range t.small.readerFor(ctx, t.source, t.logs, int(partition)).ReadExtents(ctx, extents) {
 			if err != nil {
 				yield(nil, err)
 			}

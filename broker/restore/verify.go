@@ -34,27 +34,23 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 		return err
 	}
 	s.describe(out, cut, im)
-	type piece struct {
-		catalog.Extent
-		partition string
-	}
-	var pieces []piece
+	var logs [][]catalog.Extent
+	var partitions []string
 	var total int64
 	for t := range im.Topics() {
 		for _, p := range t.Partitions {
-			for _, e := range cut.Partitions[idOf(t, p)].Extents {
-				pieces, total = append(pieces, piece{e, fmt.Sprintf("%s-%d", t.Name, p.ID)}), total+e.Size
-			}
+			extents := cut.Partitions[idOf(t, p)].Extents
+			logs, partitions, total = append(logs, extents), append(partitions, fmt.Sprintf("%s-%d", t.Name, p.ID)), total+catalog.SizeOf(extents)
 		}
 	}
 	done, found := newProgress(out, "checked", total), new(findings)
-	err = forEach(ctx, pieces, parallel/2, func(ctx context.Context, p piece) error {
-		defer done.add(p.Size)
-		_, err := s.ReadExtent(ctx, p.Extent)
-		return found.add(catalog.PacksFolder+p.Pack, fmt.Sprintf("offsets %d to %d of %s", p.Base, p.End-1, p.partition), err)
-	})
-	if err != nil {
-		return err
+	for window := range s.ReadLogs(ctx, logs) {
+		for _, p := range window {
+			if err := found.add(catalog.PacksFolder+p.Pack, fmt.Sprintf("offsets %d to %d of %s", p.Base, p.End-1, partitions[p.Log]), p.Err); err != nil {
+				return err
+			}
+			done.add(p.Size)
+		}
 	}
 	done.finish()
 	if found.print(out) > 0 {
@@ -131,9 +127,11 @@ type findings struct {
 // add notes an error that is about an object, and returns any other.
 func (f *findings) add(key, holds string, err error) error {
 	switch {
+	case errors.Is(err, objectstore.ErrKey):
+		return err
 	case errors.Is(err, objectstore.ErrNotFound):
 		f.note(key+" is missing", holds)
-	case errors.Is(err, catalog.ErrDamaged), errors.Is(err, ledger.ErrDamaged), errors.Is(err, objectstore.ErrRange):
+	case errors.Is(err, catalog.ErrDamaged), errors.Is(err, objectstore.ErrRange):
 		f.note(key+" is damaged", holds)
 	default:
 		return err

@@ -222,6 +222,9 @@ func (r *Reader) Read(from, end int64, maxBytes int, minOne bool) (Records, erro
 		return Records{}, r.afterMiss(l, end, err)
 	}
 	i := blockAt(aux, from)
+	if i == len(aux.Blocks) { // The Aux was checked against an earlier ledger.
+		return Records{}, &UnavailableError{fmt.Errorf("%s%s: %w: it ends before offset %d", r.folder.Prefix, e.AuxKey(), ledger.ErrDamaged, from)}
+	}
 	data, err := get(r.blockLoad(e, aux.Blocks[i]))
 	if r.isSequential(l, e, aux, i) {
 		r.loadAhead(l, e, aux, i, end)

@@ -130,7 +130,12 @@ func (f Folder) Entries(ctx context.Context, l *ledger.Ledger, offset int64) ite
 
 // Aux returns the blocks, aborted transactions and producers of a segment.
 func (f Folder) Aux(ctx context.Context, e ledger.Entry) (*ledger.Aux, error) {
-	return getDecoded(ctx, f, e.AuxKey(), func(data []byte) (*ledger.Aux, error) { return ledger.DecodeAux(e, data) })
+	data, err := objectstore.GetLarge(ctx, f.Store, f.Prefix+e.AuxKey(), ledger.CheckAux) // It grows with the producers and their aborts.
+	if err != nil {
+		return nil, f.describe(e.AuxKey(), err)
+	}
+	aux, err := ledger.DecodeAux(e, data)
+	return aux, f.describe(e.AuxKey(), err)
 }
 
 // Block returns the checked bytes of a block of a segment. The caller must ignore batches from e.End on.

@@ -171,6 +171,18 @@ func (d *SettingDefinition) canonicalForm(value string) string {
 	return value
 }
 
+// CanParse reports whether the methods of SettingValueGetter can read a stored value of this setting.
+func (d *SettingDefinition) CanParse(value string) bool {
+	var err error
+	switch d.Type {
+	case Short, Int, Long:
+		_, err = strconv.ParseInt(d.canonicalForm(value), 10, 64)
+	case Double:
+		_, err = strconv.ParseFloat(d.canonicalForm(value), 64)
+	}
+	return err == nil
+}
+
 // brokerSynonymNames lists all names of a broker setting, highest precedence first.
 func brokerSynonymNames(name string) []string {
 	for _, names := range [][]string{

@@ -5,15 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
-	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
 // Reader reads the backup in a store, and deletes what has expired. It needs no cluster. Any goroutine may call it.
@@ -23,13 +22,13 @@ type Reader struct {
 	Tries int
 	// Parallel is how many calls one method makes at once. Default 1.
 	Parallel int
+	// Known has the checked batches of extents that need no request.
+	Known map[catalog.Extent][]byte
 }
 
 // isFinal reports whether another try cannot help.
 func isFinal(err error) bool {
-	return slices.ContainsFunc([]error{
-		objectstore.ErrNotFound, objectstore.ErrRange, objectstore.ErrDenied, objectstore.ErrForeign, objectstore.ErrReadOnly, catalog.ErrNewerFormat,
-	}, func(final error) bool { return errors.Is(err, final) })
+	return objectstore.IsFinal(err) || errors.Is(err, catalog.ErrNewerFormat)
 }
 
 // Retry makes a call to the store until it succeeds, or has had its tries.
@@ -38,7 +37,7 @@ func (r Reader) Retry(ctx context.Context, call func() error) error {
 	var lasting error
 	err := storeCalls(r.Tries).Do(ctx, func() error {
 		err := call()
-		if errors.Is(err, catalog.ErrDamaged) || errors.Is(err, ledger.ErrDamaged) {
+		if errors.Is(err, catalog.ErrDamaged) {
 			if damaged++; damaged == 3 { // The object is damaged, and not the way from it.
 				lasting, err = err, nil
 			}
@@ -101,39 +100,16 @@ func (r Reader) Walk(ctx context.Context, l catalog.Listing, name catalog.Name) 
 
 func (r Reader) readObject(ctx context.Context, name catalog.Name) (o *catalog.Object, err error) {
 	err = r.Retry(ctx, func() error {
-		data, err := objectstore.GetAll(ctx, r.Store, name.Key())
+		data, err := objectstore.GetLarge(ctx, r.Store, name.Key(), func(stored io.Reader, size int64) error {
+			_, err := catalog.CheckSize(stored, size)
+			return err
+		})
 		if err == nil {
 			o, err = catalog.Decode(name, data)
 		}
 		return err
 	})
 	return o, err
-}
-
-// ReadExtent returns the checked batches of an extent.
-func (r Reader) ReadExtent(ctx context.Context, e catalog.Extent) (data []byte, err error) {
-	if e.Size == 0 {
-		return nil, nil
-	}
-	err = r.Retry(ctx, func() error {
-		if data, err = r.Store.Get(ctx, catalog.PacksFolder+e.Pack, e.Position, e.Size); err != nil {
-			return err
-		}
-		return checkExtent(e, data)
-	})
-	return data, err
-}
-
-func checkExtent(e catalog.Extent, data []byte) error {
-	if catalog.Checksum(data) != e.CRC {
-		return fmt.Errorf("%s%s: %w: %d bytes at position %d have a wrong checksum", catalog.PacksFolder, e.Pack, catalog.ErrDamaged, e.Size, e.Position)
-	}
-	return nil
-}
-
-// ReadExtents returns the checked batches of each extent, in order, and ends after an error.
-func (r Reader) ReadExtents(ctx context.Context, extents []catalog.Extent) iter.Seq2[[]byte, error] {
-	return inOrder(ctx, extents, r.Parallel, r.ReadExtent)
 }
 
 // inOrder calls get for up to n items at once, and returns the results in the order of the items. It ends after an error.

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -103,8 +105,13 @@ func (l *Leader) repack(ctx context.Context, sparse map[string][]catalog.Extent,
 			break
 		}
 		extents := sparse[pack]
-		first, last := extents[0], extents[len(extents)-1]
+		first := extents[0]
+		last := slices.MaxFunc(extents, func(a, b catalog.Extent) int { return cmp.Compare(a.Position+a.Size, b.Position+b.Size) })
 		span, err := l.cfg.Store.Get(ctx, catalog.PacksFolder+pack, first.Position, last.Position+last.Size-first.Position)
+		if errors.Is(err, catalog.ErrDamaged) { // An encrypted store finds damage by itself.
+			found.Sizes[pack], found.checked = 0, false
+			return nil
+		}
 		if err != nil {
 			return err
 		}

@@ -5,7 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
+	"math"
+	"slices"
 
+	"github.com/moldau-broker/moldau/logstore/objectstore/damage"
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
@@ -43,7 +47,7 @@ const (
 )
 
 // ErrDamaged means that an object's bytes are not those that were stored. Test with errors.Is.
-var ErrDamaged = errors.New("the object is damaged")
+var ErrDamaged = damage.Err
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -63,7 +67,7 @@ func Decode(v Version, data []byte) (*Ledger, error) {
 	l.Epochs, l.Trims, l.Pages, l.Entries = readList[Epoch](d), readList[Trim](d), readList[Entry](d), readList[Entry](d)
 	end, ordered := endOfOrdered(0, l.Pages)
 	end, alsoOrdered := endOfOrdered(end, l.Entries)
-	err := d.finish(l.Version == v && ordered && alsoOrdered && end <= l.End)
+	err := d.finish(l.Version == v && ordered && alsoOrdered && end <= l.End && l.hasValidNumbers())
 	if errors.Is(err, ErrDamaged) {
 		err = fmt.Errorf("%w; if that lasts, bring this list of segments back from a copy, or delete it, which gives up the partition's tiered records", err)
 	}
@@ -78,7 +82,7 @@ func DecodePage(page Entry, data []byte) ([]Entry, error) {
 	d := newDecoder(pageMagic, data)
 	entries := readList[Entry](d)
 	end, ordered := endOfOrdered(page.Base, entries)
-	return entries, d.finish(ordered && len(entries) > 0 && end == page.End)
+	return entries, d.finish(ordered && len(entries) > 0 && len(entries) <= PageEntries && end == page.End)
 }
 
 // Encode returns the object.
@@ -96,13 +100,44 @@ func DecodeAux(e Entry, data []byte) (*Aux, error) {
 		fits = fits && b.End > last.End && b.SizeBytes > 0 && b.Position == last.Position+int64(last.SizeBytes)
 		last = b
 	}
-	return a, d.finish(fits && len(a.Blocks) > 0 && last.End == a.Entry.End)
+	fits = fits && !slices.ContainsFunc(a.Aborted, func(t producer.AbortedTxn) bool { return t.First < 0 || t.Last < t.First })
+	return a, d.finish(fits && len(a.Blocks) > 0 && last.End == a.Entry.End && last.Position+int64(last.SizeBytes) == a.Entry.SizeBytes && a.Entry.SizeBytes == e.SizeBytes)
+}
+
+// CheckAux checks the checksum of an Aux that has the given size, without keeping it.
+func CheckAux(r io.Reader, size int64) error {
+	sum := crc32.New(castagnoli)
+	var head [len(auxMagic)]byte
+	var stored [crc32.Size]byte
+	if _, err := io.ReadFull(io.TeeReader(r, sum), head[:]); err != nil || string(head[:]) != auxMagic {
+		return fmt.Errorf("%w: it does not begin with %s", ErrDamaged, auxMagic)
+	}
+	_, copyErr := io.CopyN(sum, r, size-int64(len(head)+len(stored)))
+	if _, err := io.ReadFull(r, stored[:]); err != nil || copyErr != nil || sum.Sum32() != binary.BigEndian.Uint32(stored[:]) {
+		return fmt.Errorf("%w: its checksum is wrong", ErrDamaged)
+	}
+	return nil
+}
+
+// No offset, time or version comes near maxNumber, and no segment has more than maxSegmentBytes. So their sums do not overflow.
+const maxNumber, maxSegmentBytes = 1 << 62, math.MaxUint32
+
+func isNumber(n int64) bool { return 0 <= n && n <= maxNumber }
+
+// hasValidNumbers checks what endOfOrdered does not.
+func (l *Ledger) hasValidNumbers() bool {
+	valid := isNumber(l.Version.Number) && isNumber(l.Start) && isNumber(l.End) && isNumber(l.Deleted)
+	last := Epoch{Epoch: math.MinInt32}
+	for _, e := range l.Epochs {
+		valid, last = valid && e.Epoch > last.Epoch && e.Start >= last.Start && isNumber(e.Start), e
+	}
+	return valid && !slices.ContainsFunc(l.Trims, func(t Trim) bool { return !isNumber(t.Start) || !isNumber(t.AtMs) })
 }
 
 // endOfOrdered returns the end of the last entry, and whether the entries are in order from the offset "from" on.
 func endOfOrdered(from int64, entries []Entry) (end int64, ordered bool) {
 	for _, e := range entries {
-		if e.Base < from || e.End <= e.Base {
+		if e.Base < from || e.End <= e.Base || !isNumber(e.End) || e.SizeBytes < 0 || e.SizeBytes > PageEntries*maxSegmentBytes {
 			return 0, false
 		}
 		from = e.End

@@ -20,9 +20,11 @@ import (
 	"hash/crc32"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/objectstore/damage"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -187,12 +189,22 @@ func (c *Cut) Encode(parent *Cut) []byte {
 		}
 	}
 	slices.SortFunc(o.Removed, ID.Compare)
-	var out bytes.Buffer
-	zip, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // The level is valid.
-	if err := errors.Join(json.NewEncoder(zip).Encode(o), zip.Close()); err != nil {
-		panic(fmt.Sprintf("BUG: cut %v cannot be encoded: %v", c.Name, err))
+	stored, needs := o.compress(gzip.BestSpeed)
+	if needs > memoryFor(int64(len(stored))) { // A reader would take it for a bomb.
+		stored, _ = o.compress(gzip.HuffmanOnly)
 	}
-	return out.Bytes()
+	return stored
+}
+
+// compress returns the stored form of an object, and the memory that CheckSize will count for it.
+func (o *Object) compress(level int) (stored []byte, needs int64) {
+	var out bytes.Buffer
+	zip, _ := gzip.NewWriterLevel(&out, level) // The level is valid.
+	m := meter{left: math.MaxInt64}
+	if err := errors.Join(json.NewEncoder(io.MultiWriter(zip, &m)).Encode(o), zip.Close()); err != nil {
+		panic(fmt.Sprintf("BUG: cut %v cannot be encoded: %v", o.Name, err))
+	}
+	return out.Bytes(), math.MaxInt64 - m.left
 }
 
 func diff(old []Extent, p Partition) change {
@@ -211,29 +223,38 @@ func diff(old []Extent, p Partition) change {
 }
 
 // ErrDamaged means that an object does not have the bytes that were stored.
-var ErrDamaged = errors.New("the object is damaged")
+var ErrDamaged = damage.Err
 
 // ErrNewerFormat means that a newer release has written a cut.
 var ErrNewerFormat = errors.New("a newer release of Moldau has written it; use that release")
 
 // Decode checks and parses the object of the named cut.
 func Decode(name Name, data []byte) (*Object, error) {
+	size, err := CheckSize(bytes.NewReader(data), int64(len(data)))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name.Key(), err)
+	}
+	text := make([]byte, size)
 	zip, err := gzip.NewReader(bytes.NewReader(data))
 	if err == nil {
-		data, err = io.ReadAll(zip) // Only the end of the stream has its checksum.
+		_, err = io.ReadFull(zip, text)
 	}
 	var o Object
 	if err == nil {
-		err = json.Unmarshal(data, &o)
+		err = json.Unmarshal(text, &o)
+	}
+	if err == nil {
+		err = o.check()
 	}
 	switch {
 	case o.Version > formatVersion:
 		return nil, fmt.Errorf("%s: %w", name.Key(), ErrNewerFormat)
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w: %w", name.Key(), ErrDamaged, err)
+		return nil, fmt.Errorf("%s: %w: %.300s", name.Key(), ErrDamaged, err)
 	case o.Name != name.String() || name.Full != (o.Parent == "") || name.Whole != (o.Trouble == "") || name.Full && o.Metadata == nil:
 		return nil, fmt.Errorf("%s: %w: its content does not fit its name", name.Key(), ErrDamaged)
 	}
+	o.Trouble, o.Parent = printable(o.Trouble), printable(o.Parent)
 	return &o, nil
 }
 

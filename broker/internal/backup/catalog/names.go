@@ -109,7 +109,7 @@ func parseRestore(key string) (Restore, bool) {
 	from, _ := ParseName(parts[1])
 	node, _ := strconv.ParseInt(parts[2], 10, 32)
 	r := Restore{int32(generation), from, int32(node)}
-	return r, r.Key() == key
+	return r, r.Key() == key && 0 <= generation && generation <= 9999
 }
 
 // Listing is the content of CutsFolder, oldest first.

@@ -1,0 +1,118 @@
+package catalog
+
+import (
+	"bufio"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// This file checks a cut from the store, which is not trusted. See docs/internals/adr/0027-untrusted-bucket.md.
+
+// memoryFor returns how much memory a cut of the given stored size may need. Cuts of idle partitions come closest, with about 40 times their size.
+func memoryFor(storedBytes int64) int64 { return 8<<20 + 100*storedBytes }
+
+// valueBytes is about the memory of an object, or of an element of an array, besides its text.
+const valueBytes = 64
+
+// maxDepth is above the nesting of each cut.
+const maxDepth = 16
+
+// CheckSize reads a stored cut to its end without keeping it. It returns the size of its text, or an [ErrDamaged] if the
+// cut would take too much memory.
+func CheckSize(stored io.Reader, storedBytes int64) (textBytes int64, err error) {
+	zip, err := gzip.NewReader(bufio.NewReader(stored))
+	m := meter{left: memoryFor(storedBytes)}
+	if err == nil {
+		textBytes, err = io.Copy(&m, zip) // Only the end of the stream has its checksum.
+	}
+	if err != nil {
+		return 0, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return textBytes, nil
+}
+
+// meter counts the memory that a JSON text needs. It leaves the syntax to the parser.
+type meter struct {
+	left             int64
+	began            bool
+	open             []byte // The brackets that are not closed yet.
+	quoted, escaping bool
+}
+
+func (m *meter) Write(text []byte) (int, error) {
+	if !m.began && len(text) > 0 && text[0] != '{' {
+		return 0, errors.New("it does not begin like a cut")
+	}
+	m.began, m.left = m.began || len(text) > 0, m.left-int64(len(text))
+	for _, c := range text {
+		switch {
+		case m.quoted:
+			m.quoted, m.escaping = m.escaping || c != '"', !m.escaping && c == '\\'
+		case c == '"':
+			m.quoted = true
+		case c == '{' || c == '[':
+			if m.open, m.left = append(m.open, c), m.left-valueBytes; len(m.open) > maxDepth {
+				return 0, errors.New("it is nested too deeply")
+			}
+		case c == '}' || c == ']':
+			m.open = m.open[:max(len(m.open)-1, 0)]
+		case c == ',' && len(m.open) > 0 && m.open[len(m.open)-1] == '[':
+			m.left -= valueBytes
+		}
+	}
+	if m.left < 0 {
+		return 0, errors.New("it unpacks to more than a cut of its size can have")
+	}
+	return len(text), nil
+}
+
+// maxOffset leaves room for all sums of offsets. A partition with a billion records a second reaches it in 146 years.
+const maxOffset = 1 << 62
+
+// maxPackBytes is the limit of an object. A pack ends with the batch that fills it, and a batch has less than 2 GiB.
+const maxPackBytes = 5 << 30
+
+var packPattern = regexp.MustCompile(`^\w[\w.-]{0,99}$`)
+
+// check returns what is wrong with the names and numbers of an object, or nil. Apply checks how they fit together.
+func (o *Object) check() error {
+	isOffset := func(n int64) bool { return 0 <= n && n <= maxOffset }
+	switch m := o.Metadata; {
+	case o.Version < 1:
+		return errors.New("it has no version")
+	case m != nil && !isOffset(m.Offset):
+		return fmt.Errorf("its metadata has the offset %d", m.Offset)
+	case slices.ContainsFunc(o.Pending, func(pack string) bool { return pack != "" && !packPattern.MatchString(pack) }):
+		return errors.New("a pending pack has an invalid name")
+	}
+	for id, p := range o.Partitions {
+		if id.Index < 0 || !isOffset(p.Start) || !isOffset(p.HighWatermark) || p.LeaderEpoch < -1 || p.LeaderEpoch == math.MaxInt32 {
+			return fmt.Errorf("partition %d of a topic has invalid numbers", id.Index)
+		}
+		for _, e := range p.Extents {
+			hasBytes := e.Pack != "" || e.Size != 0
+			if !isOffset(e.Base) || !isOffset(e.End) || e.Epoch < -1 || e.Position < 0 || e.Size < 0 || e.Size > maxPackBytes-e.Position ||
+				hasBytes && !packPattern.MatchString(e.Pack) {
+				return fmt.Errorf("the extent of the offsets from %d on has an invalid pack or invalid numbers", e.Base)
+			}
+		}
+	}
+	return nil
+}
+
+// printable makes a text from the store safe for a terminal.
+func printable(text string) string {
+	return strings.Map(func(c rune) rune {
+		if !unicode.IsPrint(c) {
+			return ' '
+		}
+		return c
+	}, text)
+}

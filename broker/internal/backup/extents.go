@@ -1,0 +1,183 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Piece is an extent of one of several logs, and what the store has returned for it.
+type Piece struct {
+	catalog.Extent
+	Log  int    // The index of the log.
+	Data []byte // Checked batches, unless there is an error.
+	Err  error
+}
+
+const (
+	// windowBytes is how much ReadLogs returns at a time. It reads the next window meanwhile.
+	windowBytes = 64 << 20
+	// A request takes about as long as maxGapBytes do, so it reads through a smaller gap between two extents.
+	maxGapBytes = 1 << 20
+)
+
+// ReadLogs reads the extents of many logs, with about one request for each pack. It returns some pieces at a time. Those
+// of one log come in their order.
+func (r Reader) ReadLogs(ctx context.Context, logs [][]catalog.Extent) iter.Seq[[]Piece] {
+	return func(yield func([]Piece) bool) {
+		read := func(ctx context.Context, window []Piece) ([]Piece, error) { return r.readWindow(ctx, window), nil }
+		for window := range inOrder(ctx, planWindows(logs, windowBytes), 2, read) {
+			if !yield(window) {
+				return
+			}
+		}
+	}
+}
+
+// planWindows orders the extents by their packs, whose names begin with the time. An extent that was copied to a new pack
+// comes as early as the later extents of its log need it.
+func planWindows(logs [][]catalog.Extent, limit int64) (windows [][]Piece) {
+	type planned struct {
+		Piece
+		due string
+	}
+	var all []planned
+	for log, extents := range logs {
+		from, due := len(all), ""
+		for _, e := range slices.Backward(extents) {
+			if e.Size == 0 {
+				continue
+			}
+			if due == "" || e.Pack < due {
+				due = e.Pack
+			}
+			all = append(all, planned{Piece{Extent: e, Log: log}, due})
+		}
+		slices.Reverse(all[from:])
+	}
+	slices.SortStableFunc(all, func(a, b planned) int { return cmp.Compare(a.due, b.due) })
+	size := limit
+	for i, p := range all {
+		if size >= limit && (i == 0 || p.due != all[i-1].due || size >= limit+limit/2) { // A window ends between two packs if it can.
+			windows, size = append(windows, nil), 0
+		}
+		windows[len(windows)-1], size = append(windows[len(windows)-1], p.Piece), size+p.Size
+	}
+	return windows
+}
+
+// span is a range of a pack that one request reads.
+type span struct {
+	from, to int64
+	pieces   []*Piece
+}
+
+// readWindow returns a copy of the pieces with their results, so that the plan keeps no bytes.
+func (r Reader) readWindow(ctx context.Context, window []Piece) []Piece {
+	window = slices.Clone(window)
+	sorted := make([]*Piece, len(window))
+	for i := range window {
+		sorted[i] = &window[i]
+	}
+	slices.SortFunc(sorted, func(a, b *Piece) int {
+		return cmp.Or(cmp.Compare(a.Pack, b.Pack), cmp.Compare(a.Position, b.Position))
+	})
+	var spans []*span
+	for i, p := range sorted {
+		if i == 0 || p.Pack != sorted[i-1].Pack || p.Position > spans[len(spans)-1].to+maxGapBytes || p.Position > spans[len(spans)-1].from+windowBytes {
+			spans = append(spans, &span{from: p.Position})
+		}
+		s := spans[len(spans)-1]
+		s.to, s.pieces = max(s.to, p.Position+p.Size), append(s.pieces, p)
+	}
+	read := func(ctx context.Context, s *span) (*span, error) { return s, r.readSpan(ctx, s) }
+	var failure error // Of the store. After it, the other spans are not tried.
+	for _, err := range inOrder(ctx, spans, r.Parallel, read) {
+		failure = err
+	}
+	for _, p := range sorted {
+		if p.Data == nil && p.Err == nil {
+			p.Err = failure
+		}
+	}
+	return window
+}
+
+// readSpan fills the pieces of a span. It returns only errors that are not about the pack.
+func (r Reader) readSpan(ctx context.Context, s *span) error {
+	var data []byte
+	err := r.Retry(ctx, func() (err error) {
+		data, err = r.Store.Get(ctx, catalog.PacksFolder+s.pieces[0].Pack, s.from, s.to-s.from)
+		return err
+	})
+	var wanted int64
+	for _, p := range s.pieces {
+		wanted += p.Size
+	}
+	for _, p := range s.pieces {
+		if p.Err = err; err == nil {
+			if p.Data = data[p.Position-s.from:][:p.Size:p.Size]; 2*wanted < int64(len(data)) {
+				p.Data = bytes.Clone(p.Data) // The gaps must not stay in memory.
+			}
+			p.Err = checkExtent(p.Extent, p.Data)
+		}
+		// The damage may have happened on the way, or lie in another extent.
+		if errors.Is(p.Err, catalog.ErrDamaged) || errors.Is(p.Err, objectstore.ErrRange) {
+			p.Data, p.Err = r.ReadExtent(ctx, p.Extent)
+		}
+		if failure := p.Err; failure != nil && !isAboutObject(failure) {
+			p.Data, p.Err = nil, nil
+			return failure
+		}
+	}
+	return nil
+}
+
+func isAboutObject(err error) bool {
+	return errors.Is(err, catalog.ErrDamaged) || errors.Is(err, objectstore.ErrRange) || errors.Is(err, objectstore.ErrNotFound)
+}
+
+// ReadExtent returns the checked batches of an extent.
+func (r Reader) ReadExtent(ctx context.Context, e catalog.Extent) (data []byte, err error) {
+	if data, ok := r.Known[e]; ok || e.Size == 0 {
+		return data, nil
+	}
+	err = r.Retry(ctx, func() error {
+		if data, err = r.Store.Get(ctx, catalog.PacksFolder+e.Pack, e.Position, e.Size); err != nil {
+			return err
+		}
+		return checkExtent(e, data)
+	})
+	return data, err
+}
+
+// ReadExtents returns the checked batches of each extent, in order, and ends after an error.
+func (r Reader) ReadExtents(ctx context.Context, extents []catalog.Extent) iter.Seq2[[]byte, error] {
+	return inOrder(ctx, extents, r.Parallel, r.ReadExtent)
+}
+
+// checkExtent checks that data is sound batches, with rising offsets that the extent stands for.
+func checkExtent(e catalog.Extent, data []byte) error {
+	damaged := func(why string) error {
+		return fmt.Errorf("%s%s: %w: %d bytes at position %d have %s", catalog.PacksFolder, e.Pack, catalog.ErrDamaged, e.Size, e.Position, why)
+	}
+	if catalog.Checksum(data) != e.CRC {
+		return damaged("a wrong checksum")
+	}
+	for next := int64(0); len(data) > 0; {
+		b, rest, err := batch.ParseStoredHeader(data)
+		if err != nil || b.CheckCRC() != nil || b.BaseOffset() < next || b.NextOffset() <= max(e.Base, b.BaseOffset()) || b.NextOffset() > e.End {
+			return damaged("a wrong batch")
+		}
+		next, data = b.NextOffset(), rest
+	}
+	return nil
+}

@@ -1,0 +1,110 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// The store is not trusted, and replaying metadata relies on what a controller has checked. So this file checks it again.
+
+// checkRecord refuses a record that no snapshot of a controller has.
+func checkRecord(value []byte) error {
+	record, err := metadata.DecodeRecord(value)
+	if err != nil {
+		return nil //nolint:nilerr // The replay reports it, because a newer release may have written it.
+	}
+	switch r := record.(type) {
+	case *metadata.TopicRecord:
+		if controller.CheckTopicName(r.Name) != "" || r.Name+"-0" == datadir.MetadataDir || r.TopicID == [16]byte{} {
+			return fmt.Errorf("the topic %.300q has an invalid name or id", r.Name)
+		}
+	case *metadata.PartitionRecord:
+		ids := slices.Sorted(slices.Values(r.Replicas))
+		if len(ids) == 0 || ids[0] < 0 || len(slices.Compact(ids)) != len(r.Replicas) || len(r.AddingReplicas) > len(r.Replicas) ||
+			len(r.Directories) > 0 && len(r.Directories) != len(r.Replicas) || r.LeaderEpoch < -1 || r.PartitionEpoch < -1 {
+			return fmt.Errorf("partition %d of a topic has invalid replicas or epochs", r.PartitionID)
+		}
+	case *metadata.RegisterBrokerRecord:
+		if r.BrokerID < 0 {
+			return fmt.Errorf("a broker has the id %d", r.BrokerID)
+		}
+	case *metadata.ConfigRecord:
+		lookup := map[controller.ConfigResourceType]func(string) (*config.SettingDefinition, bool){
+			controller.KindTopic: config.LookupTopicSetting, controller.KindBroker: config.LookupBrokerSetting,
+		}[controller.ConfigResourceType(r.ResourceType)]
+		if lookup == nil || r.Value == nil {
+			break
+		}
+		if d, ok := lookup(r.Name); ok && !d.CanParse(*r.Value) {
+			return fmt.Errorf("the setting %s of %.300q is no number", d.Name, r.ResourceName)
+		}
+	case *metadata.PartitionChangeRecord, *metadata.BeginTransactionRecord:
+		return fmt.Errorf("a snapshot has no %s", r.RecordType())
+	}
+	return nil
+}
+
+// checkImage refuses metadata with which no cluster has run.
+func checkImage(im *controller.Image) error {
+	if im.MetadataVersion() == 0 {
+		return errors.New("it has no metadata.version")
+	}
+	for t := range im.Topics() {
+		if len(t.Partitions) == 0 {
+			return fmt.Errorf("the topic %s has no partition", t.Name)
+		}
+	}
+	return nil
+}
+
+// checkRoomForGaps refuses numbers that would overflow if the restore raises them by its gaps.
+func (r *nodeRestore) checkRoomForGaps(context.Context) error {
+	highest := int64(r.cut.Name.Generation) * epochGap
+	for t := range r.old.Topics() {
+		for _, p := range t.Partitions {
+			highest = max(highest, int64(p.LeaderEpoch), int64(p.PartitionEpoch), int64(r.cut.Partitions[idOf(t, p)].LeaderEpoch))
+		}
+	}
+	if r.gaps() < 1 || highest+(int64(r.gaps())+1)*epochGap > math.MaxInt32 || r.old.NextProducerID() > math.MaxInt64/2 {
+		return fmt.Errorf("generation %d after the cut %v has no room for its epochs or producer ids; look below %s for objects that no cluster or restore has written",
+			r.generation, r.cut.Name, catalog.CutsFolder)
+	}
+	return nil
+}
+
+// checkPacks refuses a cut whose packs are missing or too short. It checks those of all nodes, so that none begins in vain.
+func (r *nodeRestore) checkPacks(ctx context.Context) error {
+	needed := map[string]int64{}
+	for _, p := range r.cut.Partitions {
+		for _, e := range p.Extents {
+			if e.Size > 0 {
+				needed[e.Pack] = max(needed[e.Pack], e.Position+e.Size)
+			}
+		}
+	}
+	err := r.Retry(ctx, func() error {
+		packs, err := r.source.Store.List(ctx, catalog.PacksFolder, "", 0)
+		for _, o := range packs {
+			if name := strings.TrimPrefix(o.Key, catalog.PacksFolder); o.Size >= needed[name] {
+				delete(needed, name)
+			}
+		}
+		return err
+	})
+	if err == nil && len(needed) > 0 {
+		return fmt.Errorf("the cut %v cannot be restored, because %d objects are missing or too short, such as %s%s; "+
+			"moldau remote verify names them all; choose an older cut with --at", r.cut.Name, len(needed), catalog.PacksFolder, slices.Min(slices.Collect(maps.Keys(needed))))
+	}
+	return err
+}
