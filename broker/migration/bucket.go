@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 )
 
 // TieredPartition is a partition that Apache Kafka has tiered.
@@ -41,7 +42,7 @@ func OpenBucket(ctx context.Context, s objectstore.Store, clusterID string) (*Bu
 	case errors.Is(err, objectstore.ErrNotFound):
 	case err != nil:
 		return nil, err
-	case owner != clusterID:
+	case !lineage.AreRelated(owner, clusterID):
 		return nil, fmt.Errorf("%w, %q, and this is %q: use another prefix", objectstore.ErrForeign, owner, clusterID)
 	}
 	return &Bucket{s, objectstore.NewGuard(s, objectstore.GuardConfig{ClusterID: clusterID})}, nil

@@ -12,6 +12,8 @@ type Restored struct {
 	Generation int32
 	// ReadOnly is true for a drill, which must not write to the object store.
 	ReadOnly bool
+	// ClusterID is the id that the restore has given to the cluster. It is empty if release 0.1.0 has restored it.
+	ClusterID string
 }
 
 // Restored is stored as settings of a broker id that no node can have, so that no request can change it.
@@ -19,6 +21,7 @@ const (
 	restoredResource = "-1"
 	generationKey    = "moldau.restored.generation"
 	readOnlyKey      = "moldau.restored.read.only"
+	clusterIDKey     = "moldau.restored.cluster.id"
 )
 
 // Restored returns what the last restore has stored. The image may be nil.
@@ -28,7 +31,7 @@ func (im *Image) Restored() Restored {
 	}
 	set := im.ResourceConfig(KindBroker, restoredResource)
 	generation, _ := strconv.ParseInt(set[generationKey], 10, 32) // Missing means 0.
-	return Restored{Generation: int32(generation), ReadOnly: set[readOnlyKey] == "true"}
+	return Restored{Generation: int32(generation), ReadOnly: set[readOnlyKey] == "true", ClusterID: set[clusterIDKey]}
 }
 
 // Records returns the records that store r.
@@ -36,5 +39,5 @@ func (r Restored) Records() []metadata.Record {
 	set := func(key, value string) metadata.Record {
 		return &metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: restoredResource, Name: key, Value: &value}
 	}
-	return []metadata.Record{set(generationKey, strconv.Itoa(int(r.Generation))), set(readOnlyKey, strconv.FormatBool(r.ReadOnly))}
+	return []metadata.Record{set(generationKey, strconv.Itoa(int(r.Generation))), set(readOnlyKey, strconv.FormatBool(r.ReadOnly)), set(clusterIDKey, r.ClusterID)}
 }

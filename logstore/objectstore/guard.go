@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/moldau-broker/moldau/protocol/lineage"
 )
 
 // ClusterKey is the key of the object that says to which cluster a store belongs.
@@ -22,6 +24,15 @@ var ErrForeign = errors.New("the store belongs to another cluster")
 
 // ErrReadOnly means that a cluster was restored as a drill, and must not change the store.
 var ErrReadOnly = errors.New("this cluster was restored with --read-only, and does not write to the store")
+
+// ErrUndone means that `moldau restore undo` has given the store back to an older generation.
+var ErrUndone = errors.New("the restore of this cluster was undone, so it cannot use the store; stop it, and empty its directories")
+
+// UndoneFolder has an empty object for each generation that was undone.
+const UndoneFolder = "undone/generations/"
+
+// UndoneKey returns the key of the object that ends a generation.
+func UndoneKey(generation int32) string { return fmt.Sprintf("%s%04d", UndoneFolder, generation) }
 
 // Owner returns the id of the cluster to which a store belongs. The error is [ErrNotFound] if it has none.
 func Owner(ctx context.Context, s Store) (clusterID string, err error) {
@@ -45,10 +56,12 @@ type GuardConfig struct {
 	OnFirstUse func() error
 	// ReadOnly, if not nil, reports whether Put and Delete must fail with [ErrReadOnly].
 	ReadOnly func() bool
+	// Generation, if not nil, returns the generation of the cluster. All calls fail with [ErrUndone] if that was undone.
+	Generation func() int32
 }
 
-// Guard is a [Store] that passes calls on only while the object [ClusterKey] names our cluster. So two
-// clusters never mix their objects, and a volume that is not mounted or a bucket that was emptied is an
+// Guard is a [Store] that passes calls on only while the object [ClusterKey] names our cluster, or another
+// generation of it. So two clusters never mix their objects, and a volume that is not mounted or a bucket that was emptied is an
 // outage, and not a store without objects.
 type Guard struct {
 	store Store
@@ -108,9 +121,22 @@ func (g *Guard) checkOwner(ctx context.Context, used bool) error {
 	case errors.Is(err, ErrNotFound): // Not wrapped, because the caller would take it for the answer about its own key.
 		return fmt.Errorf("the store has lost its object %q: mount its volume or bring its objects back; to begin again, give moldau.remote.url another prefix, "+
 			"which has none of the tiered records", ClusterKey)
-	case err == nil && owner != g.cfg.ClusterID:
+	case err != nil:
+		return err
+	case !lineage.AreRelated(owner, g.cfg.ClusterID):
 		return fmt.Errorf("%w, %q, and this is %q: give moldau.remote.url another prefix, or bring that cluster back with moldau restore",
 			ErrForeign, owner, g.cfg.ClusterID)
+	}
+	return g.checkNotUndone(ctx)
+}
+
+func (g *Guard) checkNotUndone(ctx context.Context) error {
+	if g.cfg.Generation == nil || g.cfg.Generation() == 0 || g.isReadOnly() { // The number of a drill is not its own.
+		return nil
+	}
+	found, err := g.store.List(ctx, UndoneKey(g.cfg.Generation()), "", 1)
+	if len(found) > 0 {
+		return ErrUndone
 	}
 	return err
 }

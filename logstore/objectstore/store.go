@@ -69,7 +69,7 @@ var ErrDamaged = damage.Err
 
 // IsFinal reports whether another try of a call cannot help.
 func IsFinal(err error) bool {
-	return slices.ContainsFunc([]error{ErrNotFound, ErrRange, ErrDenied, ErrForeign, ErrReadOnly, ErrKey}, func(final error) bool { return errors.Is(err, final) })
+	return slices.ContainsFunc([]error{ErrNotFound, ErrRange, ErrDenied, ErrForeign, ErrReadOnly, ErrUndone, ErrKey}, func(final error) bool { return errors.Is(err, final) })
 }
 
 // PutBytes stores data under key.

@@ -12,7 +12,7 @@
 // stable offset. A ledger.Writer decides each step, and Folder.Do performs it. The writer first stores a claim
 // with its generation and leader epoch, then lists the ledgers and adopts the newest. For each change it stores
 // the objects, then a new ledger, and then lists again. If no higher claim or ledger shows, the ledger is
-// confirmed, and only then may replicas delete their copies. Otherwise the writer stops for good. This needs no
+// confirmed, and only then may replicas delete their copies. Otherwise the writer stops. This needs no
 // conditional writes: it is enough that a finished PUT shows in the next LIST.
 //
 // Folder.Import writes in the same way, in place of a leader that runs Apache Kafka.
@@ -203,5 +203,10 @@ func NewestGeneration(ctx context.Context, s objectstore.Store) (newest int32, e
 
 // RaiseGeneration records that a cluster of this generation exists. Older ones then sweep no deleted topics.
 func RaiseGeneration(ctx context.Context, s objectstore.Store, generation int32) error {
-	return Folder{Store: s, Prefix: GenerationsFolder}.put(ctx, fmt.Sprintf("%010d", generation), nil)
+	return Folder{Store: s}.put(ctx, GenerationKey(generation), nil)
+}
+
+// GenerationKey returns the key of the object that RaiseGeneration stores.
+func GenerationKey(generation int32) string {
+	return fmt.Sprintf("%s%010d", GenerationsFolder, generation)
 }

@@ -3,6 +3,7 @@ package tagged
 // The numbers of all our tagged fields. They are far above Kafka's own, which begin at 0. Two fields may have the same
 // number only if no message has both. A number never changes, because nodes of different releases talk to each other.
 const (
+	PeerCluster      = 0x4d43 // ApiVersions; a node tells the id of its cluster when it connects to another.
 	Backup           = 0x4d42 // DescribeCluster and WriteTxnMarkers; package backupstate.
 	NodeState        = 0x4d48 // DescribeCluster; package nodestate.
 	Traffic          = 0x4d54 // DescribeCluster; package traffic.

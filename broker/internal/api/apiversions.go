@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // Features holds the supported and the finalized feature levels of the cluster (KIP-584).
@@ -42,7 +43,11 @@ func serveAPIVersions(_ context.Context, env *HandlerEnv, call *rpc.Request, req
 		}
 		call.Conn.SoftwareName, call.Conn.SoftwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
 	}
+	peerCluster, isPeer := tagged.Find(&req.UnknownTags, tagged.PeerCluster)
 	switch {
+	case isPeer && string(peerCluster) != env.ClusterID:
+		resp.ErrorCode = kerr.InconsistentClusterID.Code
+		return resp, nil
 	case req.Version < 5:
 	case (req.ClusterID == nil) != (req.NodeID == -1):
 		resp.ErrorCode = kerr.InvalidRequest.Code

@@ -233,7 +233,7 @@ type ReplacedError struct{ Ours, Newest int32 }
 
 func (e *ReplacedError) Error() string {
 	return fmt.Sprintf("this cluster has been restored elsewhere, as generation %d, so generation %d no longer writes to the store; "+
-		"stop this cluster, or see \"The old cluster is still alive\" in docs/guide/backup.md", e.Newest, e.Ours)
+		"stop this cluster, or keep it with: moldau restore undo %[1]d", e.Newest, e.Ours)
 }
 
 // Replaced returns why this broker, as the leader of the backup, writes nothing any more, or nil. Any goroutine may call it.

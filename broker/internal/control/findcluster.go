@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -46,15 +47,19 @@ type ServeIdentity func(api.ControllerIdentity) (stop func(), err error)
 // The method depends on the kind of node:
 //   - A broker waits until a controller reports the cluster id.
 //   - A controller negotiates with the other controllers whether to create a cluster or to join one
-//     (see package formation). With static voters it skips this if the user has given a cluster id.
+//     (see package formation). With static voters it skips this if the user has given a cluster id,
+//     unless a controller answers that this cluster was restored since.
 func (p *Prober) FindCluster(ctx context.Context, dir *datadir.Dir, serve ServeIdentity) (datadir.Founding, error) {
 	s := p.settings
 	dynamic := s.Roles.Controller && len(s.Quorum.Servers) > 0
-	if s.IsSingleNode() || dir.ClusterID != "" && !dynamic {
+	if s.IsSingleNode() {
 		return datadir.Founding{}, nil
 	}
 	if empty, err := dir.NeedsFormat(); !empty {
 		return datadir.Founding{}, err
+	}
+	if dir.ClusterID != "" && !dynamic && !p.anySucceeds(ctx, dir.ClusterID) {
+		return datadir.Founding{}, nil
 	}
 	if s.Roles.Controller {
 		return p.negotiate(ctx, dir, serve)
@@ -165,6 +170,17 @@ func (p *Prober) anyHasMetadata(ctx context.Context) bool {
 	_, answers := p.askAll(ctx)
 	for _, a := range answers {
 		if a.HasLog {
+			return true
+		}
+	}
+	return false
+}
+
+// anySucceeds reports whether another controller answers, and belongs to a later generation of the given cluster.
+func (p *Prober) anySucceeds(ctx context.Context, clusterID string) bool {
+	_, answers := p.askAll(ctx)
+	for _, a := range answers {
+		if lineage.Succeeds(a.ClusterID, clusterID) {
 			return true
 		}
 	}

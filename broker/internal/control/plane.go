@@ -107,7 +107,7 @@ func New(ctx context.Context, o Options) (*Plane, error) {
 		return nil, err
 	}
 	cfg.ClusterID, cfg.FirstProducerID, cfg.Supported = o.Dir.Meta.ClusterID, o.FirstProducerID, controller.SupportedFeatures()
-	cfg.FirstUsersApplied, cfg.NodeUsers = o.Users.WasApplied, o.Users.NodeUsers
+	cfg.FirstUsersApplied, cfg.NodeUsers = o.Users.WasApplied, o.Users.NodeUserNames()
 	cfg.Voters, cfg.KRaftVersion = p.voterIDs, func() int16 { return p.Quorum.Status().KRaftVersion }
 
 	shardMetrics := coordinator.NewMetrics(o.Metrics, "controller")
@@ -132,7 +132,7 @@ func (p *Plane) openMetadataLog(ctx context.Context, peers peer.Options) (err er
 	if p.metadataLog, err = p.dir.Store.OpenMetadataLog(s.Log); err != nil {
 		return err
 	}
-	peers.RequestTimeout = s.RequestTimeout
+	peers.RequestTimeout, peers.ClusterID = s.RequestTimeout, "" // Each request of the quorum has the cluster id.
 	p.Quorum, err = quorum.Open(quorum.Options{
 		Log: p.metadataLog, FS: p.dir.FS, Logger: p.log, ClusterID: p.dir.Meta.ClusterID, Peers: peers,
 		Quorum: p.settings.KRaft(p.dir.Meta.DirectoryID), LostRecords: p.dir.Findings.LostRecords,

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -63,7 +64,15 @@ func (d *Dir) Check() (err error) {
 	if err != nil {
 		return err
 	}
-	if b, ok := content.metadata.image().Broker(meta.NodeID); ok {
+	im := content.metadata.image()
+	// Somebody may have edited meta.properties, or copied the metadata log of a restored node.
+	if id := im.Restored().ClusterID; id != "" {
+		err := lineage.CheckNoMix(lineage.Member{Name: d.metadataPath(), ClusterID: id}, lineage.Member{Name: "its meta.properties", ClusterID: meta.ClusterID})
+		if err != nil {
+			return err
+		}
+	}
+	if b, ok := im.Broker(meta.NodeID); ok {
 		d.Set.PreviousIDs, d.Set.PreviousEpoch = b.Dirs, b.Epoch
 	}
 	if d.preview || content.isFromKafka() {

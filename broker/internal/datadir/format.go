@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -37,7 +38,9 @@ func (d *Dir) Format(f Founding) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			empty, err = append(empty, path), d.checkNoUnrelatedFiles(path)
 		} else if err == nil {
-			d.ClusterID = cmp.Or(d.ClusterID, meta.ClusterID)
+			if d.Meta.ClusterID == "" {
+				d.ClusterID = chooseClusterID(d.ClusterID, meta.ClusterID)
+			}
 			d.Meta = logstore.MetaProperties{ClusterID: d.ClusterID, NodeID: d.Settings.NodeID}
 			foreign = errors.Join(foreign, checkSameNode(path, meta, d.Meta))
 		}
@@ -71,9 +74,17 @@ func (d *Dir) Format(f Founding) error {
 	return nil
 }
 
+// chooseClusterID returns the configured id, unless there is none, or the cluster was restored since.
+func chooseClusterID(configured, found string) string {
+	if lineage.Succeeds(found, configured) {
+		return found
+	}
+	return cmp.Or(configured, found)
+}
+
 // format writes the files of a new node.
 func (d *Dir) format(f Founding, store *logstore.Store) (meta logstore.MetaProperties, err error) {
-	meta = logstore.MetaProperties{ClusterID: cmp.Or(d.ClusterID, f.ClusterID), NodeID: d.Settings.NodeID, DirectoryID: cmp.Or(f.DirectoryID, NewID())}
+	meta = logstore.MetaProperties{ClusterID: chooseClusterID(d.ClusterID, f.ClusterID), NodeID: d.Settings.NodeID, DirectoryID: cmp.Or(f.DirectoryID, NewID())}
 	if meta.ClusterID == "" {
 		if meta.ClusterID, err = newClusterID(d.Settings); err != nil {
 			return meta, err

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 )
 
 // This file checks and opens the directories of log.dirs that do not have the metadata log. One that cannot be
@@ -127,7 +128,8 @@ func isMistake(err error) bool {
 	_, locked := errors.AsType[*logstore.DirLockedError](err)
 	_, tooNew := errors.AsType[*logstore.FormatTooNewError](err)
 	_, zooKeeper := errors.AsType[*ZooKeeperError](err)
-	return foreign || misplaced || locked || tooNew || zooKeeper
+	_, mixed := errors.AsType[*lineage.MixError](err)
+	return mixed || foreign || misplaced || locked || tooNew || zooKeeper
 }
 
 // checkSibling checks that a formatted directory belongs to the same node as that of the metadata log.
@@ -156,6 +158,11 @@ func checkSameNode(path string, meta, want logstore.MetaProperties) error {
 	switch {
 	case meta.NodeID < 0:
 		return fmt.Errorf("%s is damaged, it has no node.id", filepath.Join(path, "meta.properties"))
+	case meta.ClusterID != want.ClusterID && lineage.AreRelated(meta.ClusterID, want.ClusterID):
+		return &lineage.MixError{
+			A: lineage.Member{Name: "data directory " + path, ClusterID: meta.ClusterID},
+			B: lineage.Member{Name: "the metadata log of this node", ClusterID: want.ClusterID},
+		}
 	case meta.ClusterID != want.ClusterID:
 		return &ForeignDirectoryError{path, "cluster id", meta.ClusterID, want.ClusterID}
 	case meta.NodeID != want.NodeID:

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 )
 
 // Options says where a node's data directories are, and whose they must be.
@@ -25,7 +26,7 @@ type Options struct {
 	FS       vfs.FS
 	Logger   *slog.Logger
 	// ClusterID, if not empty, is the id that the directory must have or gets. With KeepClusterID, another
-	// id causes only a warning.
+	// id causes only a warning. A cluster that was restored from that one fits, too.
 	ClusterID     string
 	KeepClusterID bool
 	Features      map[string]int16 // The feature levels of a new cluster that differ from the defaults.
@@ -174,7 +175,7 @@ func (d *Dir) checkOwner(meta logstore.MetaProperties, log *slog.Logger) error {
 	if meta.NodeID < 0 {
 		return &MetaPropertiesError{d.Path, "is damaged, it has no node.id"}
 	}
-	if d.ClusterID != "" && d.ClusterID != meta.ClusterID {
+	if d.ClusterID != "" && d.ClusterID != meta.ClusterID && !lineage.Succeeds(meta.ClusterID, d.ClusterID) {
 		if !d.KeepClusterID {
 			return &ForeignDirectoryError{d.Path, "cluster id", meta.ClusterID, d.ClusterID}
 		}

@@ -200,6 +200,7 @@ func (n *Node) openDataDir(ctx context.Context) error {
 	if err := n.dir.Open(founding, n.Metrics, n.Harness.SkippedSince); err != nil {
 		return err
 	}
+	n.peers.ClusterID = n.dir.Meta.ClusterID
 	n.probes.Go(n.dir.Set.Watch)
 	return nil
 }
@@ -245,6 +246,9 @@ func (n *Node) openControlPlane(ctx context.Context) error {
 		Users: n.Settings.Security.Users, NodeUsers: n.security.NodeUsers(), Controller: n.Settings.Roles.Controller,
 		FS: n.FS, Dir: n.dir.Path, Logger: n.Logger,
 	})
+	if err == nil && users.IsRestorePending() {
+		err = n.security.PreferNodeUsers(users.IsRestorePending)
+	}
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@ func (n *Node) openRemote(context.Context) (err error) {
 		ClusterID: n.dir.Meta.ClusterID, Used: string(used) == content,
 		OnFirstUse: func() error { return vfs.WriteFileAtomic(n.FS, path, []byte(content)) },
 		ReadOnly:   func() bool { return n.images.Newest().Restored().ReadOnly },
+		Generation: func() int32 { return n.images.Newest().Restored().Generation },
 	})
 	return nil
 }

@@ -105,7 +105,7 @@ func (c *selfCheck) checkUploads() {
 	if c.node.Settings.Remote.Backup {
 		if replaced := b.backup.leader.Replaced(); replaced != nil {
 			c.add(nodestate.Fenced, false, fmt.Sprintf("writes no backup, because this cluster has been restored elsewhere, as generation %d", replaced.Newest),
-				`stop this cluster, or see "The old cluster is still alive" in docs/guide/backup.md`)
+				fmt.Sprintf("stop this cluster, or keep it with: moldau restore undo %d", replaced.Newest))
 		}
 	}
 }

@@ -39,7 +39,10 @@ type Options struct {
 	// ClientID is the client id in the header of each request. Apache Kafka uses the node id as the
 	// client id.
 	ClientID string
-	Logger   *slog.Logger
+	// ClusterID, if not empty, is sent on each new connection. A Moldau node of another cluster then refuses it.
+	// Clusters may meet at one address after a restore, and most requests between brokers have no cluster id.
+	ClusterID string
+	Logger    *slog.Logger
 	// RequestTimeout limits the total time to send a request and read its response. Default 30 s.
 	RequestTimeout time.Duration
 	// SetupTimeout limits the time to open a connection. Default 10 s. Kafka's
@@ -212,18 +215,18 @@ func (c *Client) ensureConnected(ctx context.Context) error {
 	return err
 }
 
-// dialAndFetchVersions opens a connection and sets up TLS and SASL. Unless Options.FixedVersions is
-// set, it then asks which API versions the node supports.
+// dialAndFetchVersions opens a connection and sets up TLS and SASL. It then asks which API versions
+// the node supports, if the options need the answer.
 func (c *Client) dialAndFetchVersions(ctx context.Context) error {
 	stream, err := c.opts.dialEndpoint(ctx, c.at)
 	if err != nil {
 		return err
 	}
 	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes, reuse: c.opts.ReuseMemory, traffic: c.opts.Traffic}
-	if err := c.setUpTLSAndSASL(ctx); err != nil || c.opts.FixedVersions {
+	if err := c.setUpTLSAndSASL(ctx); err != nil || c.opts.FixedVersions && c.opts.ClusterID == "" {
 		return err
 	}
-	c.conn.versions, err = c.conn.fetchAPIVersions(ctx)
+	c.conn.versions, err = c.conn.fetchAPIVersions(ctx, c.opts.ClusterID)
 	return err
 }
 

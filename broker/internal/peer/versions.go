@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // UnsupportedVersionError means that the client and the other node have no version of an API in
@@ -42,9 +43,12 @@ func (v supportedAPIVersions) highestCommonVersion(key, oldest, newest int16) (i
 }
 
 // fetchAPIVersions asks the node which versions it serves.
-func (c *conn) fetchAPIVersions(ctx context.Context) (supportedAPIVersions, error) {
+func (c *conn) fetchAPIVersions(ctx context.Context, clusterID string) (supportedAPIVersions, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", "1"
+	if clusterID != "" {
+		req.UnknownTags.Set(tagged.PeerCluster, []byte(clusterID))
+	}
 	for version := int16(4); ; {
 		resp, _, err := c.roundTrip(ctx, req, version)
 		if err != nil {

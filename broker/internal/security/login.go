@@ -24,8 +24,8 @@ import (
 // interNodeCredentials holds the SASL credentials that this node uses when it connects to other nodes.
 type interNodeCredentials struct {
 	mechanism saslclient.Mechanism
-	// storedUser is the name of the user, if other nodes check its password against the metadata log.
-	storedUser string
+	// storedUser is set if other nodes check its password against the metadata log.
+	storedUser User
 	// credentials lets this node verify other controllers that log in with the same user and
 	// password as this node. It is set only for the controller listener.
 	credentials bootstrapCredentialStore
@@ -65,7 +65,7 @@ func newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err er
 		return l, err
 	}
 	if _, static := options["user_"+user.Name]; !static {
-		l.storedUser = user.Name
+		l.storedUser = user
 	}
 	switch auth := (scramclient.Auth{User: user.Name, Pass: user.Password}); m {
 	case scram.SHA256:
@@ -100,13 +100,39 @@ func interNodeUserAndPassword(s listenerSettings, jaasOptions map[string]string)
 
 // NodeUsers returns the users of the metadata log as which this node logs in to other nodes. A single
 // node has none.
-func (n *Manager) NodeUsers() (names []string) {
+func (n *Manager) NodeUsers() (users []User) {
 	for _, l := range n.logins {
-		if l.storedUser != "" && !n.cfg.OnlyVoter {
-			names = append(names, l.storedUser)
+		if l.storedUser.Name != "" && !n.cfg.OnlyVoter {
+			users = append(users, l.storedUser)
 		}
 	}
-	return names
+	return users
+}
+
+// PreferNodeUsers lets the passwords of NodeUsers count in place of those in the metadata, as long as isPending returns
+// true. After a restore, the nodes must log in to each other before they can store their new passwords.
+func (n *Manager) PreferNodeUsers(isPending func() bool) error {
+	own, err := NewSCRAMCredentials(n.NodeUsers()...)
+	n.preferred.Store(&preferredUsers{own, isPending})
+	return err
+}
+
+type preferredUsers struct {
+	own       bootstrapCredentialStore
+	isPending func() bool
+}
+
+// overlaidCredentialStore looks for a user in own first.
+type overlaidCredentialStore struct {
+	sasl.CredentialStore
+	own bootstrapCredentialStore
+}
+
+func (s overlaidCredentialStore) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
+	if c, ok := s.own.SCRAMCredential(mechanism, user); ok {
+		return c, true
+	}
+	return s.CredentialStore.SCRAMCredential(mechanism, user)
 }
 
 // PeerCredentials returns what this node needs to connect to a listener of another node.
@@ -131,6 +157,9 @@ func (n *Manager) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err err
 // authenticate each other at startup.
 func (n *Manager) credentialStore() sasl.CredentialStore {
 	if im := n.cfg.Image(); im != nil {
+		if p := n.preferred.Load(); p != nil && p.isPending() {
+			return overlaidCredentialStore{im, p.own}
+		}
 		return im
 	}
 	var own bootstrapCredentialStore

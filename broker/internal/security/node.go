@@ -78,8 +78,9 @@ type Manager struct {
 	users     *sasl.UserAuthenticator
 	generated generatedCertificate
 	replays   kerberos.ReplayCache
-	reloading chan struct{} // Holds a value while ReloadCertificates runs.
-	watching  atomic.Bool   // WatchCertificates runs.
+	reloading chan struct{}                  // Holds a value while ReloadCertificates runs.
+	watching  atomic.Bool                    // WatchCertificates runs.
+	preferred atomic.Pointer[preferredUsers] // Nil unless this is the first start after a restore.
 
 	logins map[string]interNodeCredentials // By listener name. It does not change after New returns.
 
@@ -122,7 +123,7 @@ func (n *Manager) addLogin(s listenerSettings) (err error) {
 		n.logins[s.Name], err = interNodeCredentials{err: err}, nil
 	}
 	if s.Accepts && !n.cfg.OnlyVoter {
-		n.SASLConfig(s.Name).NodeUser = n.logins[s.Name].storedUser
+		n.SASLConfig(s.Name).NodeUser = n.logins[s.Name].storedUser.Name
 	}
 	return err
 }

@@ -72,6 +72,9 @@ const (
 // The pause after a failure doubles between these bounds.
 const minPauseMs, maxPauseMs = 200, 15_000
 
+// fencedPauseMs is longer, because a restore may fence all partitions for days, and each try costs a request.
+const fencedPauseMs = 60_000
+
 // Facts describe the leader's log and the topic's settings at one moment.
 type Facts struct {
 	// Start is the log start offset, LocalStart the first offset on disk, and End the log end offset.
@@ -129,12 +132,12 @@ type Result struct {
 	Entry Entry    // Of Upload.
 }
 
-// FencedError means that the bucket shows a higher term. The writer does nothing more.
+// FencedError means that the bucket shows a higher term. The writer changes nothing while it does.
 type FencedError struct{ Ours, Theirs Term }
 
 func (e *FencedError) Error() string {
 	if e.Theirs.Generation > e.Ours.Generation {
-		return fmt.Sprintf("a restored cluster has taken the bucket over (generation %d, this cluster has %d); stop one of the two",
+		return fmt.Sprintf("a restored cluster has taken the bucket over (generation %d, this cluster has %d); stop this cluster, or keep it with: moldau restore undo %[1]d",
 			e.Theirs.Generation, e.Ours.Generation)
 	}
 	return fmt.Sprintf("a leader with epoch %d has claimed the partition in the bucket, and this leader has epoch %d", e.Theirs.Epoch, e.Ours.Epoch)
@@ -394,6 +397,9 @@ func (w *Writer) Done(nowMs int64, r Result) {
 func (w *Writer) fail(nowMs int64, in int, err error) {
 	l := &w.lanes[in]
 	l.err, l.pauseMs = err, min(max(2*l.pauseMs, minPauseMs), maxPauseMs)
+	if _, ok := errors.AsType[*FencedError](err); ok {
+		l.pauseMs = fencedPauseMs
+	}
 	l.retryMs = nowMs + l.pauseMs/2 + w.rng.Int64N(l.pauseMs/2)
 }
 
@@ -428,7 +434,9 @@ func (w *Writer) apply(t Task, r Result) (err error) {
 func (w *Writer) checkNoRival(keys []string) error {
 	for _, key := range keys {
 		if v, ok := ParseVersion(key); ok && v.Compare(w.term) > 0 {
-			w.phase = fenced
+			if v.Generation == w.term.Generation { // A restore may be undone, so the writer then lists again.
+				w.phase = fenced
+			}
 			return &FencedError{w.term, v.Term}
 		}
 	}

@@ -85,7 +85,7 @@ func ParseName(text string) (Name, bool) {
 	return n, ok && n.String() == text
 }
 
-// A Restore is an empty object among the cuts. It says that a restore has begun a generation, and so stops the
+// A Restore is an object among the cuts. It says that a restore has begun a generation, and so stops the
 // backup of older ones.
 type Restore struct {
 	Generation int32
@@ -165,4 +165,23 @@ func (l Listing) Chain(cut Name) []Name {
 		chain = append(chain, n)
 	}
 	return chain
+}
+
+// RestoreNote is the content of the object of a Restore. It is zero if release 0.1.0 has written that.
+type RestoreNote struct {
+	ClusterID string // Of the restored cluster.
+	StartOver bool   // The restore has abandoned an earlier one.
+}
+
+// Encode returns one line with the fields and their checksum.
+func (n RestoreNote) Encode() []byte {
+	fields := fmt.Appendf(nil, "%s %t", n.ClusterID, n.StartOver)
+	return fmt.Appendf(fields, " %08x\n", Checksum(fields))
+}
+
+// DecodeRestoreNote is the reverse of RestoreNote.Encode.
+func DecodeRestoreNote(text []byte) (n RestoreNote, ok bool) {
+	id, rest, _ := strings.Cut(string(text), " ")
+	n = RestoreNote{id, strings.HasPrefix(rest, "true")}
+	return n, len(text) == 0 || string(n.Encode()) == string(text)
 }

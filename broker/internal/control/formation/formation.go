@@ -16,6 +16,8 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/lineage"
 )
 
 // UnformattedController is a controller that belongs to no cluster yet.
@@ -67,6 +69,8 @@ func ChooseBootstrapPlan(self *UnformattedController, servers []string, answers 
 		case a.ClusterID == "":
 		case cluster == "":
 			cluster, at = a.ClusterID, server
+		case a.ClusterID != cluster && lineage.AreRelated(a.ClusterID, cluster):
+			return BootstrapPlan{}, &lineage.MixError{A: lineage.Member{Name: at, ClusterID: cluster}, B: lineage.Member{Name: server, ClusterID: a.ClusterID}}
 		case a.ClusterID != cluster:
 			return BootstrapPlan{}, &BootstrapConflictError{
 				fmt.Sprintf("%s belongs to cluster %s, and %s to cluster %s", at, cluster, server, a.ClusterID),
@@ -106,13 +110,15 @@ func ChooseBootstrapPlan(self *UnformattedController, servers []string, answers 
 	return BootstrapPlan{Found: voters}, nil
 }
 
-// CheckNoSecondCluster returns a *BootstrapConflictError if one of the servers belongs to a second
+// CheckNoSecondCluster returns an error if one of the servers belongs to a second
 // cluster. The caller is the only voter of its quorum, so it needs no answer from them to serve and
 // would not notice them otherwise.
 func CheckNoSecondCluster(self int32, clusterID string, servers []string, answers map[string]ClusterIDProbeResponse) error {
 	for _, server := range servers {
 		var found string
 		switch a := answers[server]; {
+		case a.ClusterID != clusterID && lineage.AreRelated(a.ClusterID, clusterID):
+			return &lineage.MixError{A: lineage.Member{Name: "this node", ClusterID: clusterID}, B: lineage.Member{Name: server, ClusterID: a.ClusterID}}
 		case a.ClusterID != "" && a.ClusterID != clusterID:
 			found = "belongs to cluster " + a.ClusterID
 		case a.HasLeader && a.Leader != self:

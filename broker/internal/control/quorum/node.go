@@ -94,9 +94,9 @@ type Node struct {
 	leadership *LeaderHandle // Nil while this node does not lead.
 	links      map[int32]*peerConnection
 	tickets    map[kraft.RequestID]chan kraft.OutboundResponse
-	// foreign holds the controllers that reported a different cluster id. It is set to nil
-	// once a controller of this node's cluster has responded.
-	foreign    map[kraft.Endpoint]bool
+	// foreign holds the controllers that reported a different cluster id, with that id if it is known.
+	foreign    map[kraft.Endpoint]string
+	hasMetOwn  bool // A controller of this cluster has responded.
 	lastTicket kraft.RequestID
 	download   *snapshotDownload // Nil while no snapshot is being fetched.
 	failed     error             // The first error from applying effects; it stops the event loop.
@@ -212,7 +212,7 @@ func Open(opts Options) (*Node, error) {
 		work: make(chan func()), stopped: make(chan struct{}),
 		rand:  rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		links: map[int32]*peerConnection{}, tickets: map[kraft.RequestID]chan kraft.OutboundResponse{},
-		foreign: map[kraft.Endpoint]bool{}, synced: synced, hadRecords: hadRecords, damageFound: make(chan struct{}, 1),
+		foreign: map[kraft.Endpoint]string{}, synced: synced, hadRecords: hadRecords, damageFound: make(chan struct{}, 1),
 	}
 	n.repairing = hadRecords && stored.LacksRecords()
 	n.opts.Peers.Traffic = &n.activity.Traffic

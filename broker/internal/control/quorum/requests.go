@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 )
 
 // versions holds the highest version that this node sends for each API. Vote needs version 2
@@ -67,8 +69,12 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 			n.opts.Logger.Debug("a controller did not answer", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
 		}
 		n.recordSuccessfulFetch(resp)
+		var theirs string
+		if resp != nil && kraft.ErrorFromResponse(resp) == kerr.InconsistentClusterID {
+			theirs = askClusterID(ctx, l.client)
+		}
 		n.postToEventLoop(func() {
-			n.checkClusterID(s.To, resp)
+			n.checkClusterID(s.To, resp, theirs)
 			n.stepStateMachine(kraft.OutboundRequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
 	})
@@ -93,31 +99,49 @@ type ClusterIDMismatchError struct {
 	At        kraft.Endpoint // The address of one of those controllers.
 	ClusterID string         // This node's cluster id.
 	Dir       string
+	Theirs    string // The cluster id of that controller; empty if it does not tell.
 }
 
 func (e *ClusterIDMismatchError) Error() string {
+	them := lineage.Member{Name: fmt.Sprintf("the controller at %s:%d", e.At.Host, e.At.Port), ClusterID: e.Theirs}
+	if mix := lineage.CheckNoMix(lineage.Member{Name: "this node", ClusterID: e.ClusterID}, them); mix != nil {
+		return mix.Error()
+	}
 	return fmt.Sprintf("the controller at %s:%d belongs to another cluster than this node, whose cluster id is %s (%s): "+
 		"correct controller.quorum.voters or controller.quorum.bootstrap.servers, or give this node an empty data directory",
 		e.At.Host, e.At.Port, e.ClusterID, e.Dir)
 }
 
+// askClusterID returns the cluster id of a controller, or "" if it does not tell.
+func askClusterID(ctx context.Context, c *peer.Client) string {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.Version, req.EndpointType = 1, 2 // 2 means controller endpoints (KIP-919).
+	resp, err := c.Do(ctx, req)
+	if err != nil {
+		return ""
+	}
+	return resp.(*kmsg.DescribeClusterResponse).ClusterID
+}
+
 // checkClusterID logs an error if a controller responds with INCONSISTENT_CLUSTER_ID. If all known
 // controllers return this error, it stops the node, which would otherwise wait for a leader forever.
-// The check is disabled once any controller of the node's own cluster has responded.
-func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
-	if resp == nil || n.foreign == nil {
+// It never stops a node to which a controller of its own cluster has responded.
+func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response, theirs string) {
+	if resp == nil {
 		return
 	}
 	if kraft.ErrorFromResponse(resp) != kerr.InconsistentClusterID {
-		n.foreign = nil // This controller belongs to our cluster.
+		n.hasMetOwn = true
+		delete(n.foreign, from.Endpoint)
 		return
 	}
-	err := &ClusterIDMismatchError{At: from.Endpoint, ClusterID: n.opts.ClusterID, Dir: n.log.Dir()}
-	if !n.foreign[from.Endpoint] {
+	known, wasForeign := n.foreign[from.Endpoint]
+	err := &ClusterIDMismatchError{At: from.Endpoint, ClusterID: n.opts.ClusterID, Dir: n.log.Dir(), Theirs: cmp.Or(theirs, known)}
+	if !wasForeign || known != err.Theirs {
 		n.opts.Logger.Error("a controller was ignored", slog.Any("err", err))
 	}
-	n.foreign[from.Endpoint] = true
-	if len(n.foreign) >= n.countKnownPeers() && n.failed == nil {
+	n.foreign[from.Endpoint] = err.Theirs
+	if !n.hasMetOwn && len(n.foreign) >= n.countKnownPeers() && n.failed == nil {
 		n.failed = err
 	}
 }

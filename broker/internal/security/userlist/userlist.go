@@ -44,7 +44,7 @@ type entry struct {
 type Config struct {
 	Users []security.User // The setting moldau.users.
 	// NodeUsers lists the users as which this node logs in to other nodes.
-	NodeUsers []string
+	NodeUsers []security.User
 	// Controller is true if the node has the controller role.
 	Controller bool
 	FS         vfs.FS
@@ -52,11 +52,12 @@ type Config struct {
 	Logger     *slog.Logger
 }
 
-// List is the list of one node. Any goroutine may call WasApplied.
+// List is the list of one node. Any goroutine may call WasApplied and IsRestorePending.
 type List struct {
 	Config
 	previous map[string]entry // Nil if this node has never applied a list.
 	applied  atomic.Bool
+	restored atomic.Bool // See IsRestorePending.
 }
 
 // SendFunc sends a request to the active controller.
@@ -73,8 +74,18 @@ func Load(cfg Config) (*List, error) {
 		return nil, fmt.Errorf("%s cannot be read: %w; delete it, and compare `moldau users list` with moldau.users", l.path(), err)
 	}
 	l.applied.Store(l.previous != nil)
-	return l, nil
+	return l, l.loadRestoreMark()
 }
+
+// NodeUserNames returns the names of Config.NodeUsers.
+func (l *List) NodeUserNames() (names []string) {
+	for _, u := range l.NodeUsers {
+		names = append(names, u.Name)
+	}
+	return names
+}
+
+func (l *List) isNodeUser(name string) bool { return slices.Contains(l.NodeUserNames(), name) }
 
 func (l *List) path() string { return filepath.Join(l.Dir, fileName) }
 
@@ -82,7 +93,9 @@ func (l *List) path() string { return filepath.Join(l.Dir, fileName) }
 func (l *List) WasApplied() bool { return l.applied.Load() }
 
 // IsUnused reports whether the node has no list and had none at its last start.
-func (l *List) IsUnused() bool { return len(l.Users) == 0 && l.previous == nil }
+func (l *List) IsUnused() bool {
+	return len(l.Users) == 0 && l.previous == nil && !l.IsRestorePending()
+}
 
 // Apply changes the cluster's users as the list has changed since the last start, and warns about all
 // other differences. It reports whether it has changed a user. After a failure, the next start tries again.
@@ -101,6 +114,9 @@ func (l *List) Apply(ctx context.Context, store sasl.CredentialStore, send SendF
 	}
 	if err == nil {
 		err = l.remember(next)
+	}
+	if err == nil {
+		err = l.removeRestoreMark()
 	}
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		l.Logger.Error("a change of moldau.users was not applied; restart this node, or use `moldau users set` and `moldau users delete`", slog.Any("err", err))
@@ -131,13 +147,13 @@ func (l *List) plan(store sasl.CredentialStore) (changes []change, next map[stri
 		if err != nil {
 			return nil, nil, err
 		}
-		next[name] = entry{salt, c.StoredKey, slices.Contains(l.NodeUsers, name)}
+		next[name] = entry{salt, c.StoredKey, l.isNodeUser(name)}
 		edited := l.previous != nil && !bytes.Equal(old.StoredKey, c.StoredKey)
 		switch exists := userExists(store, name); {
 		case hasPassword(store, u):
-		case !exists && (edited || isNew):
+		case !exists && (edited || isNew || l.IsRestorePending() && l.isNodeUser(name)):
 			changes = append(changes, change{u, "created"})
-		case edited:
+		case edited, exists && l.IsRestorePending():
 			changes = append(changes, change{u, "new password"})
 		case exists:
 			l.warn(name, "it has another password in the cluster; use `moldau users set`, or correct the list")
@@ -145,7 +161,7 @@ func (l *List) plan(store sasl.CredentialStore) (changes []change, next map[stri
 			l.warn(name, "it does not exist in the cluster and cannot log in; remove it from the list, or give it a new password there")
 		}
 	}
-	return append(changes, l.planDeletions(store, next)...), next, nil
+	return slices.Concat(changes, l.planUnlistedNodeUsers(store, next), l.planDeletions(store, next)), next, nil
 }
 
 func (l *List) planDeletions(store sasl.CredentialStore, listed map[string]entry) (changes []change) {
@@ -157,12 +173,12 @@ func (l *List) planDeletions(store sasl.CredentialStore, listed map[string]entry
 	}
 	for _, name := range slices.Sorted(maps.Keys(unlisted)) {
 		switch old, wasListed := l.previous[name]; {
-		case l.previous == nil && !slices.Contains(l.NodeUsers, name):
+		case l.previous == nil && len(listed) > 0 && !l.isNodeUser(name):
 			l.warn(name, "it is not in the list and can log in; if that is wrong, use `moldau users delete`")
 		case !wasListed: // A request or another node has created it.
 		case len(listed) == 0:
 			l.warn(name, "the setting is gone, but the user can still log in; if that is wrong, use `moldau users delete`")
-		case old.NodeUser || slices.Contains(l.NodeUsers, name):
+		case old.NodeUser || l.isNodeUser(name):
 			l.warn(name, "it can still log in, because nodes may need it; use `moldau users delete` when all nodes have another user")
 		default:
 			changes = append(changes, change{security.User{Name: name}, "deleted"})
@@ -174,10 +190,13 @@ func (l *List) planDeletions(store sasl.CredentialStore, listed map[string]entry
 // isNewToCluster reports whether no node has given this list to the cluster. A node without a file needs
 // to know that. If it has only got a new disk, it must not bring a deleted user back.
 func (l *List) isNewToCluster(store sasl.CredentialStore) bool {
+	if l.IsRestorePending() {
+		return !slices.ContainsFunc(l.Users, func(u security.User) bool { return userExists(store, u.Name) })
+	}
 	// The controllers create their users when they form the cluster, but their list may lack the
 	// users that the brokers list for clients.
 	return !l.Controller && !slices.ContainsFunc(l.Users, func(u security.User) bool {
-		return !slices.Contains(l.NodeUsers, u.Name) && userExists(store, u.Name)
+		return !l.isNodeUser(u.Name) && userExists(store, u.Name)
 	})
 }
 
@@ -187,7 +206,7 @@ func (l *List) warn(user, difference string) {
 
 func (l *List) remember(next map[string]entry) error {
 	l.applied.Store(true)
-	if len(next) == 0 {
+	if len(next) == 0 && l.previous != nil {
 		return l.FS.Remove(l.path())
 	}
 	if maps.EqualFunc(l.previous, next, func(a, b entry) bool { return bytes.Equal(a.StoredKey, b.StoredKey) && a.NodeUser == b.NodeUser }) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -207,7 +208,7 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 			unformatted = append(unformatted, dir)
 			continue
 		}
-		if meta["cluster.id"] != id {
+		if meta["cluster.id"] != id && !lineage.Succeeds(meta["cluster.id"], id) {
 			return &javaException{"java.lang.RuntimeException", fmt.Sprintf("Invalid cluster.id in: %s. Expected %s, but read %s",
 				filepath.Join(dir, "meta.properties"), id, meta["cluster.id"])}
 		}

@@ -1,0 +1,102 @@
+// Package lineage makes and reads the ids of restored clusters. Each restore gives its cluster a new id, because
+// all nodes, also those of Apache Kafka, refuse a node or a disk with another one.
+//
+// Such an id is an ordinary one of 22 characters, as in gen0001-FFFFFFFFRRRRRR. It has the generation, a hash F of the
+// id of the first cluster, and a hash R of the restore. The id of a drill begins with try.
+// docs/internals/adr/0025-generations.md has the reasons.
+package lineage
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"regexp"
+	"strconv"
+)
+
+// MaxGeneration is the highest generation that an id can have.
+const MaxGeneration = 9999
+
+// Origin is what the id of a cluster tells.
+type Origin struct {
+	Generation int32 // 0 if no restore has made the id.
+	Drill      bool
+	family     string
+}
+
+var restoredID = regexp.MustCompile(`^(gen|try)(\d{4})-([\w-]{8})[\w-]{6}$`)
+
+// Of returns the origin of a cluster id.
+func Of(id string) Origin {
+	m := restoredID.FindStringSubmatch(id)
+	if m == nil {
+		return Origin{family: hash(id, 6)}
+	}
+	generation, _ := strconv.Atoi(m[2]) // Four digits.
+	return Origin{int32(generation), m[1] == "try", m[3]}
+}
+
+func hash(text string, bytes int) string {
+	sum := sha256.Sum256([]byte(text))
+	return base64.RawURLEncoding.EncodeToString(sum[:bytes])
+}
+
+// NewID returns the id of a cluster that is restored from the backup of an ancestor. The text restore must have all
+// on which the nodes must agree.
+func NewID(ancestor string, generation int32, drill bool, restore string) string {
+	kind := "gen"
+	if drill {
+		kind = "try"
+	}
+	return fmt.Sprintf("%s%04d-%s%s", kind, generation, Of(ancestor).family, hash(restore, 4))
+}
+
+// AreRelated reports whether two clusters are the same, or go back to the same one.
+func AreRelated(a, b string) bool { return a == b || Of(a).family == Of(b).family }
+
+// Succeeds reports whether the cluster id is a later generation of the cluster earlier. Settings that name the earlier
+// one still fit it.
+func Succeeds(id, earlier string) bool {
+	return AreRelated(id, earlier) && Of(id).Generation > Of(earlier).Generation
+}
+
+func describe(id string) string {
+	switch o := Of(id); {
+	case o.Drill:
+		return fmt.Sprintf("a drill (cluster id %s)", id)
+	case o.Generation > 0:
+		return fmt.Sprintf("the restored generation %d (cluster id %s)", o.Generation, id)
+	}
+	return fmt.Sprintf("the cluster from before the restore (cluster id %s)", id)
+}
+
+// A Member is a node or a directory.
+type Member struct {
+	Name      string // For a person, such as "this node".
+	ClusterID string
+}
+
+// A MixError means that nodes or directories of different generations have met.
+type MixError struct{ A, B Member }
+
+// CheckNoMix returns a *MixError if two members belong to different clusters that are related.
+func CheckNoMix(a, b Member) error {
+	if a.ClusterID == b.ClusterID || !AreRelated(a.ClusterID, b.ClusterID) {
+		return nil
+	}
+	return &MixError{a, b}
+}
+
+func (e *MixError) Error() string {
+	a, b := Of(e.A.ClusterID), Of(e.B.ClusterID)
+	mend := fmt.Sprintf("To keep the older one, empty the restored directories and run moldau restore undo %d; a single lost node needs no restore, "+
+		"but moldau cluster replace. To keep the restored one, move the older directories away, because they may have newer records, "+
+		"and restore those nodes from the same cut, or start them empty while the others run", max(a.Generation, b.Generation))
+	switch {
+	case a.Drill || b.Drill:
+		mend = "Give the drill addresses and directories of its own, or empty its directories; a single lost node needs no restore, but moldau cluster replace"
+	case a.Generation == b.Generation:
+		mend = "Empty the directories of all nodes, and restore them with the same --cut and --brokers, and with --start-over"
+	}
+	return fmt.Sprintf("%s belongs to %s, and %s to %s; generations never mix. %s", e.A.Name, describe(e.A.ClusterID), e.B.Name, describe(e.B.ClusterID), mend)
+}
