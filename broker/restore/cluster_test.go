@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -28,10 +29,28 @@ type cluster struct {
 	store *objectstore.Mem
 	net   *memnet.Network
 	nodes []broker.Config
-	stops []func(cause error)
+	runs  []*run
 	log   *logBuffer
+	login []kgo.Opt
 	kafka *kgo.Client
 	admin *kadm.Client
+}
+
+// run is the process of a node.
+type run struct {
+	ready  <-chan struct{}
+	cancel context.CancelCauseFunc
+	ended  chan struct{}
+	err    error // Valid after the end.
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }
 
 type logBuffer struct {
@@ -53,15 +72,21 @@ func (b *logBuffer) String() string {
 
 // newCluster returns stopped nodes with empty disks. Settings are name=value; an empty value removes one.
 func newCluster(t *testing.T, store *objectstore.Mem, nodes int, settings ...string) *cluster {
-	c := &cluster{t: t, store: store, net: memnet.New(), log: new(logBuffer), stops: make([]func(error), nodes)}
-	replicas := fmt.Sprint(nodes)
+	return newClusterOf(t, store, []int{1, 2, 3, 4, 5}[:nodes], settings...)
+}
+
+// newClusterOf is newCluster with the given node ids. The first three are voters. The methods count the nodes from 1.
+func newClusterOf(t *testing.T, store *objectstore.Mem, ids []int, settings ...string) *cluster {
+	nodes := len(ids)
+	c := &cluster{t: t, store: store, net: memnet.New(), log: new(logBuffer), runs: make([]*run, nodes)}
+	replicas := fmt.Sprint(min(nodes, 3))
 	common := map[string]string{
 		"moldau.remote.url": "s3://test", "moldau.backup.enable": "true", "log.dirs": "/data", "group.initial.rebalance.delay.ms": "0",
 		"offsets.topic.num.partitions": "2", "transaction.state.log.num.partitions": "2", "transaction.state.log.min.isr": "1",
 		"default.replication.factor": replicas, "offsets.topic.replication.factor": replicas, "transaction.state.log.replication.factor": replicas,
 	}
 	if nodes > 1 {
-		common["controller.quorum.voters"] = "1@n1:9093,2@n2:9093,3@n3:9093"
+		common["controller.quorum.voters"] = fmt.Sprintf("%d@n%[1]d:9093,%d@n%[2]d:9093,%d@n%[3]d:9093", ids[0], ids[1], ids[2])
 	}
 	for _, s := range settings {
 		name, value, _ := strings.Cut(s, "=")
@@ -69,10 +94,12 @@ func newCluster(t *testing.T, store *objectstore.Mem, nodes int, settings ...str
 			delete(common, name)
 		}
 	}
-	for id := 1; id <= nodes; id++ {
+	for i, id := range ids {
 		own := maps.Clone(common)
 		own["node.id"], own["listeners"] = fmt.Sprint(id), fmt.Sprintf("PLAINTEXT://n%d:9092", id)
-		if nodes > 1 {
+		if i >= 3 {
+			own["process.roles"], own["controller.listener.names"] = "broker", "CONTROLLER"
+		} else if nodes > 1 {
 			own["listeners"] += fmt.Sprintf(",CONTROLLER://n%d:9093", id)
 		}
 		c.nodes = append(c.nodes, broker.Config{
@@ -92,24 +119,14 @@ func newCluster(t *testing.T, store *objectstore.Mem, nodes int, settings ...str
 // start starts the nodes that are stopped, and waits until they serve.
 func (c *cluster) start() *cluster {
 	c.t.Helper()
-	var ready []<-chan struct{}
-	failed := make(chan error, len(c.nodes))
-	for i, cfg := range c.nodes {
-		if c.stops[i] != nil {
-			continue
-		}
-		b, err := broker.New(cfg)
-		must(c.t, err)
-		ctx, cancel := context.WithCancelCause(context.Background())
-		var running sync.WaitGroup
-		running.Go(func() { failed <- b.Run(ctx) })
-		ready, c.stops[i] = append(ready, b.Ready()), func(cause error) { cancel(cause); running.Wait() }
+	for i := range c.nodes {
+		c.startNode(i + 1)
 	}
-	for _, r := range ready {
+	for _, r := range c.runs {
 		select {
-		case <-r:
-		case err := <-failed:
-			c.t.Fatal(err)
+		case <-r.ready:
+		case <-r.ended:
+			c.t.Fatal(r.err)
 		case <-time.After(2 * time.Minute):
 			c.t.Fatal("a node does not start")
 		}
@@ -119,22 +136,44 @@ func (c *cluster) start() *cluster {
 	return c
 }
 
+// startNode starts a node unless it runs, and does not wait.
+func (c *cluster) startNode(id int) *run {
+	if r := c.runs[id-1]; r != nil && !isClosed(r.ended) {
+		return r
+	}
+	b, err := broker.New(c.nodes[id-1])
+	must(c.t, err)
+	ctx, cancel := context.WithCancelCause(context.Background())
+	r := &run{ready: b.Ready(), cancel: cancel, ended: make(chan struct{})}
+	go func() {
+		defer close(r.ended)
+		r.err = b.Run(ctx)
+	}()
+	c.runs[id-1] = r
+	return r
+}
+
 // stop stops all nodes. With broker.ErrAbort they take no last cut.
 func (c *cluster) stop(cause error) {
-	for i := range c.stops {
+	for i := range c.runs {
 		c.stopNode(i+1, cause)
 	}
 }
 
 func (c *cluster) stopNode(id int, cause error) {
-	if stop := c.stops[id-1]; stop != nil {
-		stop(cause)
-		c.stops[id-1] = nil
+	if r := c.runs[id-1]; r != nil {
+		r.cancel(cause)
+		<-r.ended
+		c.runs[id-1] = nil
 	}
 }
 
 func (c *cluster) options(more ...kgo.Opt) []kgo.Opt {
-	seeds := []string{"n3:9092", "n2:9092", "n1:9092"}[3-len(c.nodes):]
+	var seeds []string
+	for _, n := range slices.Backward(c.nodes) {
+		seeds = append(seeds, "n"+n.Settings["node.id"]+":9092")
+	}
+	more = slices.Concat(c.login, more)
 	return append([]kgo.Opt{kgo.SeedBrokers(seeds...), kgo.Dialer(c.net.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableClientMetrics()}, more...)
 }
 
@@ -177,8 +216,8 @@ func (c *cluster) produce(cl *kgo.Client, topic string, records ...string) {
 }
 
 // read returns the committed records of a topic as offset:key=value, with spaces between them.
-func (c *cluster) read(topic string) string {
-	cl := c.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+func (c *cluster) read(topic string, more ...kgo.Opt) string {
+	cl := c.client(append(more, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 4*time.Second)
 	defer cancel()

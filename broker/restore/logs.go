@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore"
@@ -43,6 +44,9 @@ func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 	if _, err := quorum.ReplaceLog(r.fs, path, before, p.voters, slices.Values(p.records)); err != nil {
 		return err
 	}
+	if err := userlist.MarkRestored(r.fs, r.settings.Dir); err != nil {
+		return err
+	}
 	if err := r.mark(ctx, r.settings.NodeID); err != nil {
 		return err
 	}
@@ -51,7 +55,7 @@ func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 		if err != nil {
 			return err
 		}
-		err = store.WriteMetaProperties(logstore.MetaProperties{ClusterID: r.clusterID, NodeID: r.settings.NodeID, DirectoryID: d.id})
+		err = store.WriteMetaProperties(logstore.MetaProperties{ClusterID: r.newID, NodeID: r.settings.NodeID, DirectoryID: d.id})
 		if err := errors.Join(err, store.Close(p.brokerEpoch)); err != nil {
 			return err
 		}
@@ -149,9 +153,6 @@ func (w *logWriter) appendExtents(ctx context.Context, logs []*logstore.Log, mis
 
 // loadStore opens the logs that an interrupted restore has left.
 func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore.Store) error {
-	if meta, formatted := store.MetaProperties(); formatted && (meta.ClusterID != w.clusterID || meta.NodeID != w.settings.NodeID) {
-		return fmt.Errorf("%s belongs to another node", d.path)
-	}
 	err := store.Load(ctx, func(topic string, _ int32, _ [16]byte) (logstore.Config, logstore.PartitionDirAction) {
 		return w.configOf(topic), logstore.KeepLog
 	})

@@ -27,6 +27,8 @@ type plan struct {
 	image   *controller.Image
 	voters  *metadata.VotersRecord // Nil if the settings name them.
 
+	layout *layout
+
 	brokerEpoch int64
 	dirs        []*directory // The first has the metadata log.
 	replicas    []replica
@@ -53,8 +55,8 @@ type replica struct {
 func (r *nodeRestore) gaps() int32 { return r.generation - r.cut.Name.Generation }
 
 func (r *nodeRestore) plan() (*plan, error) {
-	p := &plan{brokerEpoch: -1}
-	records, err := r.restoredRecords()
+	p := &plan{brokerEpoch: -1, layout: newLayout(r.cut, r.old, r.Brokers)}
+	records, err := r.restoredRecords(p.layout)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +74,7 @@ func (r *nodeRestore) plan() (*plan, error) {
 }
 
 // restoredRecords returns the metadata of the cut as if all brokers had stopped cleanly, each with all records.
-func (r *nodeRestore) restoredRecords() (records []metadata.Record, err error) {
+func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err error) {
 	for _, value := range r.cut.Metadata.Records {
 		record, err := metadata.DecodeRecord(value)
 		if err != nil {
@@ -83,37 +85,29 @@ func (r *nodeRestore) restoredRecords() (records []metadata.Record, err error) {
 			continue
 		case *metadata.RegisterBrokerRecord:
 			record.Fenced, record.InControlledShutdown = true, false
-			if r.SingleNode {
-				if first, _ := firstBroker(r.old); record.BrokerID != first {
-					continue
-				}
-				record.BrokerID, record.CordonedLogDirs = r.settings.NodeID, nil
+			if !l.placeBroker(record) {
+				continue
+			}
+		case *metadata.ConfigRecord:
+			if l.isOfMissingBroker(record) {
+				continue
 			}
 		case *metadata.PartitionRecord:
+			l.placeReplicas(record)
 			r.restorePartition(record)
 		}
 		records = append(records, record)
 	}
 	ids := &metadata.ProducerIDsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: r.old.NextProducerID() + int64(r.gaps())*producerIDGap}
-	return slices.Concat(records, []metadata.Record{ids}, controller.Restored{Generation: r.generation, ReadOnly: r.ReadOnly}.Records()), nil
-}
-
-func firstBroker(im *controller.Image) (int32, bool) {
-	for b := range im.Brokers() {
-		return b.ID, true
-	}
-	return -1, false
+	restored := controller.Restored{Generation: r.generation, ReadOnly: r.ReadOnly, ClusterID: r.newID}
+	return slices.Concat(records, []metadata.Record{ids}, restored.Records()), nil
 }
 
 // restorePartition leaves a partition without a leader. It keeps the directories of the replicas: a broker that starts
 // without a restore then lacks them, and so is not elected.
 func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
-	if r.SingleNode {
-		p.Replicas, p.AddingReplicas, p.RemovingReplicas = []int32{r.settings.NodeID}, nil, nil
-		p.Directories = make([][16]byte, min(len(p.Directories), 1))
-	}
 	for i, dir := range p.Directories {
-		if dir == controller.LostDirID() {
+		if r.SingleNode || dir == controller.LostDirID() {
 			p.Directories[i] = [16]byte{}
 		}
 	}
@@ -126,8 +120,6 @@ func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 		p.ISR, p.ELR, p.LastKnownELR = []int32{}, slices.Sorted(slices.Values(p.Replicas)), p.Replicas[:1]
 	}
 }
-
-func hasEndpoints(v metadata.VoterNode) bool { return len(v.Endpoints) > 0 }
 
 // planDirectories gives the directories the ids that the metadata knows for this node, as far as they go.
 func (r *nodeRestore) planDirectories(p *plan) {

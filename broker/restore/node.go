@@ -11,18 +11,18 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
-	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 )
 
 // Options says what Node restores.
@@ -34,10 +34,14 @@ type Options struct {
 	Choice
 	// SingleNode gives all partitions to this node, with one replica.
 	SingleNode bool
+	// Brokers are the ids of all brokers of the restored cluster. Default: those of the cut.
+	Brokers []int32
 	// ReadOnly makes a drill: neither the restore nor the restored cluster ever writes to the store.
 	ReadOnly bool
 	// StartOver abandons an earlier restore: one from another cut that has not run yet, or one from the same cut that has.
 	StartOver bool
+	// TakeOver restores although the old cluster may still run, and does not look for it.
+	TakeOver bool
 	// Apply must be true to change anything.
 	Apply bool
 }
@@ -51,6 +55,7 @@ type attempt struct {
 	Generation           int32
 	NodeID               int32
 	SingleNode, ReadOnly bool
+	Brokers              []int32 `json:",omitempty"`
 }
 
 // nodeRestore is one run of Node.
@@ -61,21 +66,29 @@ type nodeRestore struct {
 	fs       vfs.FS
 	out      io.Writer
 
-	resumed    *attempt
-	cut        *catalog.Cut
-	old        *controller.Image // As the cut has it.
-	generation int32
-	previewed  []string // The losses of tiered records that the preview has printed.
+	resumed      *attempt
+	cut          *catalog.Cut
+	old          *controller.Image // As the cut has it.
+	generation   int32
+	newID        string   // Of the restored cluster.
+	hasTakenOver bool     // The store has the mark of this restore.
+	unreadable   error    // Why the preview could not read a list of tiered records.
+	previewed    []string // The losses of tiered records that the preview has printed.
 }
 
 // Node fills the empty data directories of a stopped node from a backup. If it is interrupted, the node cannot start,
-// and the next call goes on.
+// and the next call goes on. If it refuses, it has changed no file and no object.
 func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 	r := &nodeRestore{Options: o, fs: cmp.Or[vfs.FS](o.Node.FS, vfs.OS), out: out}
 	if r.settings, err = settings.Parse(o.Node.Settings, o.Node.Dir, o.Node.Listen); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.chooseGeneration, r.checkRoomForGaps, r.checkPacks} {
+	if r.Brokers = slices.Compact(slices.Sorted(slices.Values(o.Brokers))); o.SingleNode && len(o.Brokers) == 0 {
+		r.Brokers = []int32{r.settings.NodeID}
+	}
+	for _, step := range []func(context.Context) error{
+		r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.checkBrokers, r.checkVoters, r.chooseGeneration, r.checkRoomForGaps, r.checkPacks,
+	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -89,19 +102,28 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 		fmt.Fprintf(out, "\nNothing was changed. To restore, run this command %s with:\n  --cut %v --apply\n", r.where(), r.cut.Name)
 		return nil
 	}
+	if err := r.checkOldClusterIsGone(ctx); err != nil {
+		return err
+	}
 	if o.Cut == "" && r.resumed == nil && !r.settings.IsSingleNode() {
 		return fmt.Errorf("all nodes must restore the same cut, so name it: run this command on each node with --cut %v", r.cut.Name)
 	}
-	if err := r.begin(ctx); err != nil {
+	if err := r.checkCanFinish(plan); err != nil {
 		return err
 	}
-	if err := r.write(ctx, plan); err != nil {
+	if err = r.begin(ctx, plan); err == nil {
+		err = r.write(ctx, plan)
+	} else if !r.hasTakenOver {
+		return err
+	}
+	if err != nil {
 		return fmt.Errorf("the restore is not finished: %w; run the same command again to go on", err)
 	}
 	if r.settings.IsSingleNode() {
 		fmt.Fprintln(out, "The node is restored. Start it, and then restart the clients.")
 	} else {
-		fmt.Fprintf(out, "Node %d is restored. When all nodes are, start them, and then restart the clients.\n", r.settings.NodeID)
+		fmt.Fprintf(out, "Node %d is restored. When all controllers and the brokers %v are, start them, and then restart the clients.\n",
+			r.settings.NodeID, r.neededBrokers())
 	}
 	return nil
 }
@@ -133,7 +155,8 @@ func (r *nodeRestore) checkDirectories(context.Context) error {
 	if err != nil || r.resumed == nil {
 		return fmt.Errorf("%s cannot be read, so empty the data directories: %w", r.unfinishedPath(), cmp.Or(err, io.ErrUnexpectedEOF))
 	}
-	if a := r.resumed; cmp.Or(r.Cut, a.Cut) != a.Cut || a.NodeID != r.settings.NodeID || a.SingleNode != r.SingleNode || a.ReadOnly != r.ReadOnly {
+	if a := r.resumed; cmp.Or(r.Cut, a.Cut) != a.Cut || a.NodeID != r.settings.NodeID || a.SingleNode != r.SingleNode || a.ReadOnly != r.ReadOnly ||
+		!a.SingleNode && !slices.Equal(a.Brokers, r.Brokers) {
 		return fmt.Errorf("%s has an unfinished restore with other options: %s; repeat those, or empty the data directories", r.settings.Dir, text)
 	}
 	return nil
@@ -152,7 +175,7 @@ func (r *nodeRestore) openStore(ctx context.Context) (err error) {
 	if r.source, err = openSource(ctx, store); err != nil {
 		return err
 	}
-	if id := r.Node.ClusterID; id != "" && id != r.clusterID && !r.Node.KeepClusterID {
+	if id := r.Node.ClusterID; id != "" && !lineage.AreRelated(id, r.clusterID) && !r.Node.KeepClusterID {
 		return fmt.Errorf("the backup is of the cluster %s, and this node is configured with the cluster id %s", r.clusterID, id)
 	}
 	return nil
@@ -176,13 +199,6 @@ func (r *nodeRestore) chooseCut(ctx context.Context) error {
 // checkNodeFits refuses settings with which the restored cluster could not start, or would lack partitions.
 func (r *nodeRestore) checkNodeFits(context.Context) error {
 	s := r.settings
-	var brokers []int32
-	for t := range r.old.Topics() {
-		for _, p := range t.Partitions {
-			brokers = append(brokers, slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return slices.Contains(brokers, id) })...)
-		}
-	}
-	slices.Sort(brokers)
 	isTiered := false
 	for _, p := range r.cut.Partitions {
 		isTiered = isTiered || p.LogStart < p.Start
@@ -193,115 +209,36 @@ func (r *nodeRestore) checkNodeFits(context.Context) error {
 	case isTiered && s.Roles.Broker && r.From != "" && r.From != s.Remote.URL: // Even a copy would lack the ledgers that the restore writes.
 		return fmt.Errorf("the backup has tiered topics, whose older records stay in the store, and %[1]s of this node differs from --from; "+
 			"set %[1]s to the store with the backup, and leave out --from. To move to another store, copy all objects first", config.RemoteURL)
+	case r.SingleNode && len(r.Brokers) > 1:
+		return errors.New("give either --single-node or --brokers")
 	case r.SingleNode && !(s.IsSingleNode() && s.Roles.Broker && s.Roles.Controller):
 		return errors.New("--single-node needs the settings of a node that is broker and controller, and names no other node")
-	case r.SingleNode:
-	case s.IsSingleNode() && slices.ContainsFunc(brokers, func(id int32) bool { return id != s.NodeID }):
-		return fmt.Errorf("the backup has replicas on the brokers %v, and these settings are those of the single node %d; "+
-			"add --single-node, or give each node its old node.id and controller.quorum.voters", brokers, s.NodeID)
-	case !s.Roles.Broker && slices.Contains(brokers, s.NodeID):
-		return fmt.Errorf("node %d has replicas in the backup, so add broker to its process.roles", s.NodeID)
-	case !s.IsSingleNode() && len(s.Quorum.Voters) == 0 && !slices.ContainsFunc(r.cut.Metadata.Voters, hasEndpoints):
-		return errors.New("the backup does not say where the voters are, so name them in controller.quorum.voters on all nodes")
 	}
 	return nil
-}
-
-// chooseGeneration joins the restore that other nodes have begun, or else takes the next generation.
-func (r *nodeRestore) chooseGeneration(ctx context.Context) (err error) {
-	newest := r.listing.Generation()
-	var from catalog.Name
-	hasFinished := false
-	for _, other := range r.listing.Restores {
-		if other.Generation == newest {
-			from, hasFinished = other.From, hasFinished || other.Node == r.settings.NodeID
-		}
-	}
-	_, hasRun := r.listing.Newest(func(n catalog.Name) bool { return n.Generation == newest })
-	// A cluster without a backup leaves no cut. Its twin would have the same epochs, and so adopt its tiered records.
-	if !hasRun && hasFinished && from == r.cut.Name && r.resumed == nil && !r.ReadOnly {
-		if hasRun, err = r.hasLeaderClaimed(ctx, r.cut, newest); err != nil {
-			return err
-		}
-	}
-	switch {
-	case r.resumed != nil:
-		if r.generation = r.resumed.Generation; r.generation < newest && !r.ReadOnly {
-			return fmt.Errorf("another restore has begun since this one; empty the data directories, and restore the cut %v", from)
-		}
-	case r.ReadOnly: // All nodes of a drill must get the same number, whatever happens in the store meanwhile.
-		r.generation = r.cut.Name.Generation + 1
-	case from == r.cut.Name && hasRun && hasFinished && !r.StartOver: // A script that runs at each start must not go back in time.
-		return fmt.Errorf("node %d was restored from this cut before, and that cluster has run since. If only this node has lost its disk, "+
-			"start it empty. If all have, choose a newer cut, or add --start-over", r.settings.NodeID)
-	case r.settings.IsSingleNode():
-		r.generation = newest + 1
-	case from == r.cut.Name && !(hasRun && hasFinished):
-		r.generation = newest
-	case !hasRun && newest > 0 && !r.StartOver:
-		return fmt.Errorf("a restore of the cut %v has begun, and all nodes must use the same cut; use that one, "+
-			"or add --start-over and empty the directories of all nodes that it has filled", from)
-	default:
-		r.generation = newest + 1
-	}
-	return nil
-}
-
-// begin marks the directory, and stops the backup of the old cluster, whose sweeps could delete the cut.
-func (r *nodeRestore) begin(ctx context.Context) error {
-	text, err := json.Marshal(attempt{r.cut.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly})
-	if err != nil {
-		return err
-	}
-	if err := r.mark(ctx, -1); err != nil {
-		return err
-	}
-	if err := errors.Join(r.fs.MkdirAll(r.settings.Dir, 0o755), r.fs.SyncDir(filepath.Dir(r.settings.Dir))); err != nil {
-		return err
-	}
-	return vfs.WriteFileAtomic(r.fs, r.unfinishedPath(), text)
-}
-
-// mark tells the store that the restore has begun, or that a node has finished it.
-func (r *nodeRestore) mark(ctx context.Context, node int32) error {
-	if r.ReadOnly {
-		return nil
-	}
-	own := catalog.Restore{Generation: r.generation, From: r.cut.Name, Node: node}
-	if err := r.Retry(ctx, func() error { return objectstore.PutBytes(ctx, r.source.Store, own.Key(), nil) }); err != nil {
-		return fmt.Errorf("%w; a restore must write to the store, unless it has --read-only", err)
-	}
-	if err := r.Retry(ctx, func() error { return remote.RaiseGeneration(ctx, r.source.Store, r.generation) }); err != nil {
-		return err
-	}
-	now, err := r.List(ctx, "")
-	for _, other := range now.Restores {
-		if other.Generation > own.Generation || other.Generation == own.Generation && other.From != own.From {
-			return fmt.Errorf("a restore of the cut %v has begun at the same time; choose one cut, and restore all nodes with --start-over", other.From)
-		}
-	}
-	return err
 }
 
 // preview says what the restore will do, and what is lost.
 func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	r.describe(r.out, r.cut, r.old)
-	fmt.Fprintf(r.out, "Node %d gets %d replicas with %s.\n\n", r.settings.NodeID, len(p.replicas), units.FormatBytes(p.sizeBytes))
+	fmt.Fprintf(r.out, "Node %d gets %d replicas with %s.\n", r.settings.NodeID, len(p.replicas), units.FormatBytes(p.sizeBytes))
+	r.describeBrokers(p)
+	r.describeUsers()
+	fmt.Fprintf(r.out, "The restored cluster has the new id %s, so its nodes and the old ones refuse each other.\n\n", r.newID)
 	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.cut.Time))
 	r.listKnownLosses(ctx)
 	var err error
 	if r.previewed, err = r.listTieredLosses(ctx, r.cut, r.old, r.out, nil); err != nil {
 		fmt.Fprintf(r.out, "WARNING: a list of tiered records cannot be read: %v\n", err)
+		r.unreadable = err
 	}
-	newest := r.listing.Cuts[len(r.listing.Cuts)-1]
-	switch age := time.Since(time.UnixMilli(newest.Ms)); {
-	case r.ReadOnly:
+	if r.ReadOnly {
 		fmt.Fprintln(r.out, "\nThis is a drill. The restored cluster never writes to the store, and the old one is not disturbed.")
 		return
-	case age < time.Minute && newest.Generation < r.generation:
-		fmt.Fprintf(r.out, "\nWARNING: the old cluster wrote to the store %v ago. If it still runs, stop it first, or use --read-only.", age.Round(time.Second))
 	}
 	fmt.Fprintf(r.out, "\nThe restored cluster takes the store over, as generation %d. The old one can no longer write to it.\n", r.generation)
+	if !r.Apply && r.mustLookForOldCluster() {
+		fmt.Fprintln(r.out, "So --apply refuses while the old cluster runs. If only some nodes are lost, use moldau cluster replace.")
+	}
 	if !r.settings.Remote.Backup && r.settings.Roles.Broker {
 		fmt.Fprintf(r.out, "WARNING: these settings lack %s=true, so the restored cluster will have no backup.\n", config.BackupEnable)
 	}
@@ -336,5 +273,14 @@ func (r *nodeRestore) listKnownLosses(ctx context.Context) {
 	}
 	if len(lines) > listed {
 		fmt.Fprintf(r.out, "  lost: offsets of %d more topics\n", len(lines)-listed)
+	}
+}
+
+// describeUsers names the users whose passwords the first start changes.
+func (r *nodeRestore) describeUsers() {
+	if names, err := userlist.ChangedByRestore(r.old, r.settings.Security.Users); err != nil {
+		fmt.Fprintf(r.out, "WARNING: %s: %v\n", config.FirstUsers, err)
+	} else if len(names) > 0 {
+		fmt.Fprintf(r.out, "The users %q get the passwords of these settings at the first start, which differ from the backup.\n", names)
 	}
 }

@@ -172,7 +172,7 @@ func TestRestoreAtATimeAndTheOldCluster(t *testing.T) {
 		}
 
 		c := newCluster(t, store, 1)
-		expectText(t, c.restore(restore.Options{}), "WARNING: the old cluster wrote")
+		expectText(t, c.restore(restore.Options{TakeOver: true}), "takes the store over")
 		old.produce(old.kafka, "t", "d=4")
 		waitForCut()
 		expectText(t, old.backupState().Trouble, "restored elsewhere")
@@ -323,7 +323,9 @@ func TestInterruptedRestoreGoesOn(t *testing.T) {
 				t.Fatal(err)
 			}
 			if strings.Contains(err.Error(), "not finished") {
-				interruptions++
+				if interruptions++; interruptions == 1 {
+					limit = 0 // A restore that goes on makes fewer calls before it writes.
+				}
 				b, _ := broker.New(c.nodes[0])
 				expectText(t, b.Run(t.Context()), "restore")
 			}

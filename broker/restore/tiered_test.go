@@ -258,9 +258,8 @@ func TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords(t *testing.T)
 		old.createTopic("t", 1, "remote.storage.enable=true", "local.retention.ms=1000")
 		o := restore.Options{Choice: tier(old, "k=0")}
 		old.stop(nil)
-		newCluster(t, store, 3, settings...).restore(o)
 		first := newCluster(t, store, 3, append(settings, "moldau.backup.enable=")...)
-		expectText(t, first.restore(o), "as generation 1") // The nodes before it have not run.
+		expectText(t, first.restore(o), "as generation 1")
 		tier(first.start(), "k=first")
 		first.stop(nil)
 

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -37,10 +38,40 @@ func restoreCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&o.From, "from", "", "the `URL` of the store (default: the setting moldau.remote.url)")
 	flags.BoolVar(&o.SingleNode, "single-node", false, "give all partitions to this node, with one replica")
+	flags.Int32SliceVar(&o.Brokers, "brokers", nil, "the `IDS` of all brokers of the restored cluster, such as 1,2,3 (default: those of the backup)")
+	flags.BoolVar(&o.TakeOver, "take-over", false, "restore although the old cluster still runs; it loses its backup and its uploads")
 	flags.BoolVar(&o.ReadOnly, "read-only", false, "a drill: neither this command nor the restored cluster writes to the store")
 	flags.BoolVar(&o.StartOver, "start-over", false, "abandon an earlier restore; the command says when this is needed")
 	flags.BoolVar(&ifEmpty, "if-empty", false, "succeed without a change if the node has data, as an init container must")
 	flags.BoolVar(&o.Apply, "apply", false, "write the files")
-	cmd.AddCommand(cli.RestoreTopicCommand())
+	cmd.AddCommand(cli.RestoreTopicCommand(), restoreUndoCommand())
+	return cmd
+}
+
+func restoreUndoCommand() *cobra.Command {
+	var from string
+	var o restore.UndoOptions
+	cmd := &cobra.Command{
+		Use:   "undo GENERATION",
+		Short: "Give the store back to the cluster from which a restore has taken it",
+		Long: "End the generation that a restore has begun. The older cluster then goes on with its backup and its\n" +
+			"tiered topics, without a restart. Stop the restored nodes first; they can never use the store again.\n\n" +
+			"Without --apply it only shows what it would do. You can interrupt it and run it again.",
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			generation, err := strconv.ParseInt(args[0], 10, 32)
+			if err != nil || generation < 1 {
+				return &cli.UsageError{Err: errors.New("name the generation that the restore has printed, such as 1")}
+			}
+			store, err := cli.OpenStore(from)
+			if err != nil {
+				return err
+			}
+			o.Generation = int32(generation)
+			return restore.Undo(cmd.Context(), store, o, cmd.OutOrStdout())
+		},
+	}
+	cmd.Flags().StringVar(&from, "from", "", "the `URL` of the store (default: MOLDAU_REMOTE_URL)")
+	cmd.Flags().BoolVar(&o.Apply, "apply", false, "change the store")
 	return cmd
 }

@@ -200,6 +200,13 @@ func (p *player) playRest(orders int) {
 		t.Errorf("the restored topic has %d records of at least %d transactions", len(got), orders)
 	}
 	p.run(0, p.next("gc"), "No restore to")
+
+	undo := p.next("restore undo")
+	p.run(0, "! "+undo, "Stop its nodes first")
+	for _, m := range p.nodes {
+		m.Kill(t)
+	}
+	p.run(0, undo, "Generation 1 is undone")
 	if len(p.blocks) > 0 {
 		t.Errorf("this test does not play %q", p.blocks)
 	}

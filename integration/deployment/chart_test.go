@@ -220,7 +220,7 @@ func TestStoreSecretsAreMounted(t *testing.T) {
 
 func TestStoreValuesReachTheNodeAndItsRestore(t *testing.T) {
 	const url = "s3://backups/kafka?endpoint=https://s3.example&region=eu"
-	objects := must(renderChart("remote: {url: '"+url+"', existingSecret: keys, serviceAccountName: role}\nbackup: {enabled: true, restoreCut: '0007'}", nil))
+	objects := must(renderChart("remote: {url: '"+url+"', existingSecret: keys, serviceAccountName: role}\nbackup: {enabled: true, restoreCut: '0007'}\nbroker: {replicaCount: 2}", nil))
 	if settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]; !strings.Contains(settings, "\nmoldau.remote.url="+url+"\nmoldau.backup.enable=true\n") {
 		t.Errorf("the settings are\n%s", settings)
 	}
@@ -229,7 +229,7 @@ func TestStoreValuesReachTheNodeAndItsRestore(t *testing.T) {
 	hasKey := slices.ContainsFunc(node.Env, func(v core.EnvVar) bool {
 		return v.Name == "AWS_SECRET_ACCESS_KEY" && v.ValueFrom.SecretKeyRef.Name == "keys"
 	})
-	if !hasKey || pod.ServiceAccountName != "role" || !strings.HasSuffix(strings.Join(restore.Command, " "), "--if-empty --apply --cut 0007") {
+	if !hasKey || pod.ServiceAccountName != "role" || !strings.HasSuffix(strings.Join(restore.Command, " "), "--if-empty --brokers 0,1,2,100,101 --apply --cut 0007") {
 		t.Errorf("the pod is %+v", pod)
 	}
 	if diff := cmp.Diff(node.Env, restore.Env) + cmp.Diff(node.VolumeMounts, restore.VolumeMounts); diff != "" {

@@ -103,6 +103,7 @@ backup:
   enabled: false # It needs remote.url.
   # The name of a cut, as "moldau remote verify" prints it. Pods with empty volumes restore it before they start.
   # Set it when you install the chart after a disaster, and remove it afterwards.
+  # The passwords and the numbers of nodes may differ from those of the lost cluster.
   restoreCut: ""
 
 metrics:

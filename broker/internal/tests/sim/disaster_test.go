@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -50,11 +52,12 @@ const (
 	restoreKeepsTiered coveragePoint = "a restore leaves tiered records in the store"
 	restoreRepeated    coveragePoint = "a restore fails or is interrupted, and goes on"
 	restoreOfOlder     coveragePoint = "a restore takes the cut of an earlier generation"
+	nodeNotRestored    coveragePoint = "a node joins the restored cluster with an empty disk"
 	disasterInFailover coveragePoint = "a disaster comes while a node is down, or a partition lacks a replica"
 )
 
 var disasterSituations = []coveragePoint{
-	disaster, disasterInFailover, restoreAborts, restoreLosesCommit, restoreKeepsTiered, restoreRepeated, restoreOfOlder,
+	disaster, disasterInFailover, restoreAborts, restoreLosesCommit, restoreKeepsTiered, restoreRepeated, restoreOfOlder, nodeNotRestored,
 	leaderFromISR, controllerChanged, readFromBucket, wholeCut, looseCut,
 }
 
@@ -93,7 +96,8 @@ func disasterPlan(seed uint64) faultPlan {
 	r, p := rand.New(rand.NewPCG(seed, 4)), faultPlan{Seed: seed, Backup: true}
 	kinds := []coveragePoint{"elect", "strand markers"}
 	for range 3 {
-		kinds = append(kinds, pick[coveragePoint](r, "kill", "power cut", "stop", "pause", "isolate", "lose", "delay", "reassign", "late images", "make topic again"))
+		kinds = append(kinds, pick[coveragePoint](r, "kill", "power cut", "stop", "pause", "isolate", "lose", "delay", "reassign", "late images", "make topic again",
+			"replace disk", "unclean election"))
 	}
 	if seed%2 == 1 {
 		p.Seed += tieredSeeds
@@ -154,8 +158,12 @@ func (w *simulation) surviveDisaster(dice *rand.Rand) {
 	}
 	w.rewindHistory(cut)
 	w.cuts.refusesCuts.Store(dice.IntN(6) == 0) // The next disaster finds tiered records of this generation, but no cut.
-	for _, n := range w.nodes {
-		w.startProcess(n)
+	if n := pick(dice, w.nodes...); dice.IntN(4) == 0 {
+		w.countCoverage(nodeNotRestored)
+		w.giveNewDisk(n) // It keeps the snapshot, as if it had copied that from the leader.
+	}
+	for _, i := range dice.Perm(len(w.nodes)) {
+		w.startProcess(w.nodes[i])
 	}
 	w.runUntilHealthy()
 	if slices.Contains(w.history.assigned[:], nil) { // The cut is from a time without some topic.
@@ -175,7 +183,7 @@ func (w *simulation) loseEverything() {
 		if n.running != nil {
 			n.running.stopGoroutines()
 		}
-		w.nodes[i] = &node{id: n.id, disk: vfs.NewMemFS(), election: kraft.NoElection}
+		w.nodes[i] = &node{id: n.id, disk: vfs.NewMemFS(), election: kraft.NoElection, disks: n.disks, second: secondDisk{formats: n.second.formats}}
 	}
 	w.cuts.lost[w.cuts.generation] = &lostCluster{w.history, w.cuts.dataEnds, w.bucket.deleted}
 	w.clients.dead = true
@@ -218,6 +226,7 @@ func (w *simulation) runRestore(n *node, o restore.Options, dice *rand.Rand) str
 		"controller.listener.names": "CONTROLLER", "listeners": "PLAINTEXT://node:9092", "log.dirs": firstDir,
 		"moldau.remote.url": storeURL, "moldau.backup.enable": "true",
 	}}
+	o.Node.DialFunc = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 	if n.id <= voterCount {
 		o.Node.Settings["process.roles"] += ",controller"
 		o.Node.Settings["listeners"] += fmt.Sprint(",CONTROLLER://node:", n.id)

@@ -86,8 +86,55 @@ var rareFaults = []struct {
 	},
 	{
 		"a restore takes the generation of a cluster that has run", "TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords",
-		sourceEdit{restoreDir + "node.go", "!(hasRun && hasFinished)", "(FAULT || CODE)"},
+		sourceEdit{restoreDir + "generation.go", "err != nil || last.hadNode", "err != nil || !FAULT && last.hadNode"},
 	},
+}
+
+// partialFaults break one rule of docs/internals/adr/0025-generations.md each. TestPartialDisasters of package restore must find them.
+var partialFaults = []injectedBug{
+	{"a restored node keeps the old cluster id", []sourceEdit{{restoreDir + "generation.go", "return lineage.NewID(", "if FAULT { return r.clusterID }; CODE"}}},
+	{"a drill keeps the old cluster id", []sourceEdit{
+		{restoreDir + "generation.go", "r.newID = r.idOfGeneration(r.generation)", "CODE; if FAULT && r.ReadOnly { r.newID = r.clusterID }"},
+	}},
+	{"a node accepts a disk of another generation", []sourceEdit{
+		{"broker/internal/datadir/logdirs.go", "case meta.NodeID < 0:", "case FAULT:\nCODE"},
+	}},
+	{"a restore does not look for the old cluster", []sourceEdit{{restoreDir + "alive.go", "!r.ReadOnly && !r.TakeOver", "!FAULT && CODE"}}},
+	{"a restore takes the store before its checks", []sourceEdit{
+		{restoreDir + "node.go", "if err := r.checkOldClusterIsGone(ctx)", "if FAULT { _ = r.mark(ctx, -1) }; CODE"},
+	}},
+	{"an undo leaves the claims of tiered topics", []sourceEdit{{restoreDir + "undo.go", "!ok || v.Generation != generation", "FAULT || CODE"}}},
+	{"a leader that a restore has fenced stops for good", []sourceEdit{
+		{"logstore/remote/ledger/writer.go", "v.Generation == w.term.Generation {", "FAULT || CODE"},
+	}},
+	{"a node that starts over joins the abandoned restore", []sourceEdit{{restoreDir + "generation.go", "(!r.StartOver || note", "(FAULT || !r.StartOver || note"}}},
+}
+
+func TestPlantedPartialFaults(t *testing.T) {
+	sources := planted.NewFaultInjector(t, "../../../..")
+	for _, f := range partialFaults {
+		for _, e := range f.edits {
+			sources.InjectFault(f.name, e.file, e.code, e.replacement)
+		}
+	}
+	if !*plant || t.Failed() {
+		return
+	}
+	program := sources.BuildTestBinary(restoreDir)
+	for _, f := range partialFaults {
+		t.Run(f.name, func(t *testing.T) {
+			const test = "-test.run=^TestPartialDisasters$"
+			out, _ := program.Run(t.Context(), f.name, test, "-partial.disasters="+strconv.Itoa(faultSeeds))
+			found := regexp.MustCompile(`seed (\d+) violates`).FindSubmatch(out)
+			if found == nil {
+				t.Fatalf("not found within %d seeds:\n%s", faultSeeds, out)
+			}
+			if out, err := program.Run(t.Context(), "", test, "-partial.disasters=1", "-partial.first="+string(found[1])); err != nil {
+				t.Fatalf("seed %s fails without the fault, too:\n%s", found[1], out)
+			}
+			t.Logf("%s", found[0])
+		})
+	}
 }
 
 func TestPlantedRareFaults(t *testing.T) {

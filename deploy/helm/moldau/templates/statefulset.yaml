@@ -3,6 +3,10 @@
 {{- $host := print "$(POD_NAME)." (include "moldau.podDomain" .) }}
 {{- $passwords := include "moldau.passwordSecret" . }}
 {{- $remoteSecrets := dict "remote-ca" .Values.remote.existingCASecret "remote-key" .Values.remote.existingKeySecret }}
+{{- $brokers := until (int $node.replicaCount) }}
+{{- range until (int .Values.broker.replicaCount) }}
+{{- $brokers = append $brokers (print "10" .) }}
+{{- end }}
 {{- /* The second set has the nodes that are only brokers. */}}
 {{- range $isBroker := list false true }}
 {{- if or (not $isBroker) $.Values.broker.replicaCount }}
@@ -151,7 +155,7 @@ spec:
       initContainers:
         - name: restore
           {{- include "moldau.image" . | nindent 10 }}
-          command: [moldau, restore, --from-environment, --if-empty, --apply, --cut, {{ quote .Values.backup.restoreCut }}]
+          command: [moldau, restore, --from-environment, --if-empty, --brokers, {{ join "," $brokers | quote }}, --apply, --cut, {{ quote .Values.backup.restoreCut }}]
           env: *env
           resources: {{- toYaml $node.resources | nindent 12 }}
           {{- include "moldau.containerSecurity" . | nindent 10 }}

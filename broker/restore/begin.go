@@ -1,0 +1,113 @@
+package restore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// This file has the last checks of a restore, and its first changes.
+
+// checkCanFinish looks for what would stop the restore after it has taken the store over.
+func (r *nodeRestore) checkCanFinish(p *plan) error {
+	if r.unreadable != nil && r.settings.Roles.Broker {
+		return r.unreadable
+	}
+	for _, d := range p.dirs {
+		if err := r.checkDirectory(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *nodeRestore) checkDirectory(d *directory) error {
+	existing := d.path
+	if missing := r.missingDirectories(d.path); len(missing) > 0 {
+		existing = filepath.Dir(missing[len(missing)-1])
+	}
+	if r.resumed == nil { // Otherwise a part is written, and loadStore knows which.
+		if _, usable, unknown := vfs.DiskUsage(r.fs, existing); unknown == nil && usable < d.sizeBytes {
+			return fmt.Errorf("%s needs %s, and has only %s free", d.path, units.FormatBytes(d.sizeBytes), units.FormatBytes(usable))
+		}
+	}
+	if _, err := r.fs.Stat(filepath.Join(d.path, "meta.properties")); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	reader, err := logstore.OpenDirReader(r.fs, d.path)
+	if err != nil {
+		return err
+	}
+	meta, err := reader.MetaProperties()
+	if err == nil && (meta.ClusterID != r.newID || meta.NodeID != r.settings.NodeID) {
+		err = fmt.Errorf("%s has data of node %d of the cluster %s, and a restore never overwrites data; move it away", d.path, meta.NodeID, meta.ClusterID)
+	}
+	return errors.Join(err, reader.Close())
+}
+
+// missingDirectories returns path and its parents as far as they do not exist, the deepest first.
+func (r *nodeRestore) missingDirectories(path string) (missing []string) {
+	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+		if _, err := r.fs.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		missing = append(missing, path)
+	}
+	return missing
+}
+
+// begin marks the directory, and stops the backup of the old cluster, whose sweeps could delete the cut. The disks come
+// first, because begin can take its files back if a disk or the store refuses.
+func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
+	text, err := json.Marshal(attempt{r.cut.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly, r.Brokers})
+	if err != nil {
+		return err
+	}
+	var made []string
+	defer func() {
+		if err != nil && !r.hasTakenOver {
+			for _, path := range made {
+				_ = r.fs.Remove(path) // It may not exist, and the first error says more.
+			}
+		}
+	}()
+	for _, d := range p.dirs {
+		missing := r.missingDirectories(d.path)
+		made = slices.Concat(missing, made)
+		if err := r.makeWritable(d.path, missing); err != nil {
+			return fmt.Errorf("data directory %s cannot be written: %w", d.path, err)
+		}
+	}
+	if r.resumed == nil {
+		made = slices.Insert(made, 0, r.unfinishedPath())
+		if err := vfs.WriteFileAtomic(r.fs, r.unfinishedPath(), text); err != nil {
+			return err
+		}
+	}
+	return r.mark(ctx, -1)
+}
+
+// makeWritable durably creates a directory with its missing parents, and tries to write a file there.
+func (r *nodeRestore) makeWritable(dir string, missing []string) error {
+	if err := r.fs.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	for _, path := range missing {
+		if err := r.fs.SyncDir(filepath.Dir(path)); err != nil {
+			return err
+		}
+	}
+	trial := filepath.Join(dir, ".moldau_trial")
+	if err := vfs.WriteFileAtomic(r.fs, trial, nil); err != nil {
+		return err
+	}
+	return r.fs.Remove(trial)
+}

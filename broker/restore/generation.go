@@ -1,0 +1,186 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/protocol/lineage"
+)
+
+// This file decides to which generation a restored node belongs, and tells the store.
+// docs/internals/adr/0025-generations.md has the rules.
+
+// idOfGeneration returns the cluster id that this restore has in the given generation.
+func (r *nodeRestore) idOfGeneration(generation int32) string {
+	return lineage.NewID(r.clusterID, generation, r.ReadOnly, fmt.Sprint(r.cut.Name, r.Brokers))
+}
+
+// readNote returns the note of the restore that has begun a generation, or zero.
+func (s *source) readNote(ctx context.Context, l catalog.Listing, generation int32) (note catalog.RestoreNote, err error) {
+	i := slices.IndexFunc(l.Restores, func(r catalog.Restore) bool { return r.Generation == generation && r.Node < 0 })
+	if i < 0 {
+		return note, nil
+	}
+	key := l.Restores[i].Key()
+	err = s.Retry(ctx, func() error {
+		text, err := objectstore.GetAll(ctx, s.Store, key)
+		var ok bool
+		if note, ok = catalog.DecodeRestoreNote(text); err == nil && !ok {
+			return fmt.Errorf("%s: %w; delete it, and restore all nodes with --start-over", key, catalog.ErrDamaged)
+		}
+		return err
+	})
+	return note, err
+}
+
+// lastRestore is what the store says about its newest generation.
+type lastRestore struct {
+	generation int32
+	from       catalog.Name
+	hasRun     bool
+	hadNode    bool // The node of this restore was restored in that generation, or has run in it.
+	isOurs     bool // The node of this restore may join it.
+}
+
+func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, err error) {
+	last.generation = r.listing.Generation()
+	for _, other := range r.listing.Restores {
+		if other.Generation == last.generation {
+			last.from, last.hadNode = other.From, last.hadNode || other.Node == r.settings.NodeID
+		}
+	}
+	newest, hasCut := r.listing.Newest(func(n catalog.Name) bool { return n.Generation == last.generation })
+	if last.hasRun = hasCut; last.from != r.cut.Name {
+		return last, nil
+	}
+	switch {
+	case !hasCut && last.hadNode: // A cluster without a backup leaves no cut.
+		last.hasRun, err = r.hasLeaderClaimed(ctx, r.cut, last.generation)
+	case hasCut && !last.hadNode:
+		last.hadNode, err = r.hasJoinedEmpty(ctx, newest)
+	}
+	if err != nil || last.hadNode {
+		return last, err
+	}
+	note, err := r.readNote(ctx, r.listing, last.generation)
+	// Any node may be the first to start over, also one that the abandoned restore has not reached.
+	last.isOurs = note.ClusterID == r.idOfGeneration(last.generation) && (!r.StartOver || note.StartOver && !last.hasRun)
+	return last, err
+}
+
+// hasJoinedEmpty reports whether a cut of the restored cluster shows that this node has registered there.
+func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bool, error) {
+	_, im, err := r.load(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	_, isController := im.Controller(r.settings.NodeID)
+	b, isBroker := im.Broker(r.settings.NodeID)
+	return isController || isBroker && b.Epoch > r.cut.Metadata.Offset, nil
+}
+
+// chooseGeneration joins the restore that other nodes have begun, or else takes the next generation.
+func (r *nodeRestore) chooseGeneration(ctx context.Context) (err error) {
+	if r.ReadOnly { // All nodes of a drill must get the same number, whatever happens in the store meanwhile.
+		r.generation = r.cut.Name.Generation + 1
+	} else if r.generation, err = r.chooseWritingGeneration(ctx); err != nil {
+		return err
+	}
+	if r.generation > lineage.MaxGeneration {
+		return fmt.Errorf("the store has had all %d generations", lineage.MaxGeneration)
+	}
+	r.newID = r.idOfGeneration(r.generation)
+	return nil
+}
+
+func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error) {
+	undone, err := r.listUndone(ctx)
+	if err != nil {
+		return 0, err
+	}
+	newest := r.listing.Generation()
+	if slices.Contains(undone, newest) {
+		return 0, fmt.Errorf("the undo of generation %d is not finished; run moldau restore undo %[1]d --apply", newest)
+	}
+	next := slices.Max(append(undone, newest)) + 1
+	if a := r.resumed; a != nil {
+		if a.Generation < newest || slices.Contains(undone, a.Generation) {
+			return 0, errors.New("this restore was undone, or another has begun since; empty the data directories, and restore again")
+		}
+		return a.Generation, nil
+	}
+	last, err := r.findLastRestore(ctx)
+	sameCut := last.from == r.cut.Name
+	switch {
+	case err != nil:
+		return 0, err
+	case sameCut && last.hasRun && last.hadNode && !r.StartOver: // A script that runs at each start must not go back in time.
+		return 0, fmt.Errorf("node %d was restored from this cut before, and that cluster has run since. If only this node has lost its disk, "+
+			"start it empty, and run moldau cluster replace. If all have, choose a newer cut, or add --start-over", r.settings.NodeID)
+	case r.settings.IsSingleNode():
+	case last.isOurs:
+		return newest, nil
+	case r.StartOver || last.hasRun || newest == 0:
+	case sameCut && last.hadNode: // It may have voted since, and the store would not show that.
+		return 0, fmt.Errorf("node %d was restored from this cut before. If only this node has lost its disk, start it empty after the others. "+
+			"Otherwise empty the directories of all nodes, and restore them with --start-over, this one first", r.settings.NodeID)
+	default:
+		return 0, fmt.Errorf("a restore of the cut %v has begun, and all nodes must use the same cut and the same --brokers; use those, "+
+			"or add --start-over and empty the directories of all nodes that it has filled", last.from)
+	}
+	return next, nil
+}
+
+// mark tells the store that the restore has begun, or that a node has finished it.
+func (r *nodeRestore) mark(ctx context.Context, node int32) error {
+	if r.ReadOnly {
+		return nil
+	}
+	note, err := r.checkNoRival(ctx)
+	if err != nil {
+		return err
+	}
+	if note.ClusterID == "" {
+		note = catalog.RestoreNote{ClusterID: r.newID, StartOver: r.StartOver}
+	}
+	own := catalog.Restore{Generation: r.generation, From: r.cut.Name, Node: node}
+	if err := r.Retry(ctx, func() error { return objectstore.PutBytes(ctx, r.source.Store, own.Key(), note.Encode()) }); err != nil {
+		return fmt.Errorf("%w; a restore must write to the store, unless it has --read-only", err)
+	}
+	r.hasTakenOver = true
+	if err := r.Retry(ctx, func() error { return remote.RaiseGeneration(ctx, r.source.Store, r.generation) }); err != nil {
+		return err
+	}
+	_, err = r.checkNoRival(ctx)
+	return err
+}
+
+// checkNoRival returns an error if another restore or an undo has come since this restore chose its generation.
+// Otherwise it returns the note of that generation.
+func (r *nodeRestore) checkNoRival(ctx context.Context) (note catalog.RestoreNote, err error) {
+	undone, err := r.listUndone(ctx)
+	if err != nil {
+		return note, err
+	}
+	if slices.Contains(undone, r.generation) {
+		return note, fmt.Errorf("generation %d was undone meanwhile; empty the data directories, and run moldau restore undo %[1]d --apply once more", r.generation)
+	}
+	now, err := r.List(ctx, "")
+	if err != nil {
+		return note, err
+	}
+	note, err = r.readNote(ctx, now, r.generation)
+	isOther := err == nil && note.ClusterID != "" && note.ClusterID != r.newID
+	for _, other := range now.Restores {
+		if other.Generation > r.generation || other.Generation == r.generation && (other.From != r.cut.Name || isOther) {
+			return note, fmt.Errorf("a restore of the cut %v has begun at the same time; choose one cut and one list of brokers, "+
+				"and restore all nodes with --start-over", other.From)
+		}
+	}
+	return note, err
+}

@@ -1,0 +1,226 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// layout moves the replicas of a cut to other brokers. Its result depends only on the cut and the brokers, so that
+// all nodes get the same.
+type layout struct {
+	cut     *catalog.Cut
+	brokers []int32 // Sorted. If it is empty, nothing moves.
+	// heirs has the new id of each old broker that stays, or whose place a new one takes.
+	heirs map[int32]int32
+	// registered has the registration that each new broker gets, if any.
+	registered map[int32]*controller.Broker
+	load       map[int32]int64 // By new id.
+	shrunk     int             // How many partitions have got fewer replicas.
+}
+
+// holders returns the sorted ids of the brokers that have replicas.
+func holders(im *controller.Image) []int32 {
+	ids := map[int32]bool{}
+	for t := range im.Topics() {
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				ids[id] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(ids))
+}
+
+func newLayout(cut *catalog.Cut, old *controller.Image, brokers []int32) *layout {
+	l := &layout{cut: cut, brokers: brokers, heirs: map[int32]int32{}, registered: map[int32]*controller.Broker{}, load: map[int32]int64{}}
+	if len(brokers) == 0 {
+		return l
+	}
+	had := holders(old)
+	var vacant []int32 // New brokers without replicas.
+	for _, id := range brokers {
+		if slices.Contains(had, id) {
+			l.heirs[id] = id
+		} else {
+			vacant = append(vacant, id)
+		}
+	}
+	for _, id := range had {
+		if !slices.Contains(brokers, id) && len(vacant) > 0 {
+			l.heirs[id], vacant = vacant[0], vacant[1:]
+		}
+	}
+	for _, id := range vacant {
+		l.heirs[id] = id
+	}
+	for b := range old.Brokers() {
+		if heir, ok := l.heirs[b.ID]; ok {
+			l.registered[heir] = b
+		}
+	}
+	for t := range old.Topics() {
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				if heir, ok := l.heirs[id]; ok {
+					l.load[heir] += l.weight(idOf(t, p))
+				}
+			}
+		}
+	}
+	return l
+}
+
+// weight adds something to the bytes of a replica, so that small ones are spread, too.
+func (l *layout) weight(id catalog.ID) int64 {
+	return catalog.SizeOf(l.cut.Partitions[id].Extents) + 1<<20
+}
+
+// placeBroker gives a registration to the broker's heir. It returns false if there is none.
+func (l *layout) placeBroker(b *metadata.RegisterBrokerRecord) bool {
+	heir, ok := l.heirs[b.BrokerID]
+	if ok {
+		b.BrokerID, b.CordonedLogDirs = heir, nil
+	}
+	return ok || len(l.brokers) == 0
+}
+
+// isOfMissingBroker reports whether a setting belongs to one broker that the restored cluster lacks. No heir gets it,
+// because such settings name the addresses and files of a machine.
+func (l *layout) isOfMissingBroker(c *metadata.ConfigRecord) bool {
+	id, err := strconv.ParseInt(c.ResourceName, 10, 32)
+	return len(l.brokers) > 0 && c.ResourceType == int8(controller.KindBroker) && err == nil && id >= 0 && !slices.Contains(l.brokers, int32(id))
+}
+
+// placeReplicas moves the replicas of a partition that are on missing brokers. It also ends a reassignment of that
+// partition, because each restored replica has all records.
+func (l *layout) placeReplicas(p *metadata.PartitionRecord) {
+	if len(l.brokers) == 0 || !slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(l.brokers, id) }) {
+		return
+	}
+	var replicas []int32
+	var dirs [][16]byte
+	wanted := 0
+	for i, id := range p.Replicas {
+		if slices.Contains(p.RemovingReplicas, id) {
+			continue
+		}
+		wanted++
+		if heir, ok := l.heirs[id]; ok {
+			if replicas = append(replicas, heir); i < len(p.Directories) {
+				dirs = append(dirs, p.Directories[i])
+			}
+		}
+	}
+	if wanted > len(l.brokers) {
+		l.shrunk++
+	}
+	for len(replicas) < max(min(wanted, len(l.brokers)), 1) {
+		id := l.chooseBroker(replicas)
+		l.load[id] += l.weight(catalog.ID{Topic: p.TopicID, Index: p.PartitionID})
+		if replicas = append(replicas, id); len(p.Directories) > 0 {
+			dirs = append(dirs, l.chooseDirectory(id, p))
+		}
+	}
+	p.Replicas, p.Directories, p.AddingReplicas, p.RemovingReplicas = replicas, dirs, nil, nil
+}
+
+// chooseBroker returns the emptiest broker that lacks the partition, in another rack than its replicas if there is one.
+func (l *layout) chooseBroker(replicas []int32) int32 {
+	neighbours := func(id int32) (n int) {
+		for _, other := range replicas {
+			if a, b := l.registered[id], l.registered[other]; a != nil && b != nil && a.Rack != nil && b.Rack != nil && *a.Rack == *b.Rack {
+				n++
+			}
+		}
+		return n
+	}
+	free := slices.DeleteFunc(slices.Clone(l.brokers), func(id int32) bool { return slices.Contains(replicas, id) })
+	return slices.MinFunc(free, func(a, b int32) int {
+		return cmp.Or(cmp.Compare(neighbours(a), neighbours(b)), cmp.Compare(l.load[a], l.load[b]))
+	})
+}
+
+// chooseDirectory returns one of a broker's registered directories; see restorePartition for the reason.
+func (l *layout) chooseDirectory(broker int32, p *metadata.PartitionRecord) (id [16]byte) {
+	if b := l.registered[broker]; b != nil && len(b.Dirs) > 0 {
+		return b.Dirs[(uint32(p.TopicID[0])+uint32(p.PartitionID))%uint32(len(b.Dirs))]
+	}
+	return id
+}
+
+// neededBrokers returns the brokers without which the restored cluster lacks replicas.
+func (r *nodeRestore) neededBrokers() []int32 {
+	if len(r.Brokers) > 0 {
+		return r.Brokers
+	}
+	return holders(r.old)
+}
+
+// checkBrokers refuses a node that does not fit the brokers of the restored cluster.
+func (r *nodeRestore) checkBrokers(context.Context) error {
+	s, needed := r.settings, r.neededBrokers()
+	_, wasBroker := r.old.Broker(s.NodeID)
+	switch isNeeded := slices.Contains(needed, s.NodeID); {
+	case len(r.Brokers) > 0 && r.Brokers[0] < 0:
+		return errors.New("--brokers has a negative id")
+	case s.IsSingleNode() && len(r.Brokers) == 0 && slices.ContainsFunc(needed, func(id int32) bool { return id != s.NodeID }):
+		return fmt.Errorf("the backup has replicas on the brokers %v, and these settings are those of the single node %d; "+
+			"add --single-node, or name the controllers in controller.quorum.voters, and other brokers in --brokers", needed, s.NodeID)
+	case isNeeded && !s.Roles.Broker:
+		return fmt.Errorf("node %d gets replicas, so add broker to its process.roles, or name the brokers without it in --brokers", s.NodeID)
+	case isNeeded || !s.Roles.Broker:
+	case len(r.Brokers) > 0:
+		return fmt.Errorf("node %d is a broker, and --brokers has only %v; give all nodes the ids of all brokers", s.NodeID, r.Brokers)
+	case !wasBroker && len(needed) > 0:
+		return fmt.Errorf("the backup has replicas on the brokers %v, so node %d would get nothing; "+
+			"give all nodes the ids of all new brokers, as in --brokers 11,12,13", needed, s.NodeID)
+	}
+	return nil
+}
+
+// checkVoters refuses to take the voters from the cut if they do not fit the restored cluster.
+func (r *nodeRestore) checkVoters(context.Context) error {
+	s, voters := r.settings, r.cut.Metadata.Voters
+	if s.IsSingleNode() || len(s.Quorum.Voters) > 0 {
+		return nil
+	}
+	const mend = "so name the controllers in controller.quorum.voters on all nodes"
+	if !slices.ContainsFunc(voters, func(v metadata.VoterNode) bool { return len(v.Endpoints) > 0 }) {
+		return errors.New("the backup does not say where the voters are, " + mend)
+	}
+	for _, v := range voters {
+		if _, wasBroker := r.old.Broker(v.ID); wasBroker && len(r.Brokers) > 0 && !slices.Contains(r.Brokers, v.ID) {
+			return fmt.Errorf("node %d is a voter and a broker in the backup, and --brokers lacks it, %s", v.ID, mend)
+		}
+	}
+	own := s.KRaft([16]byte{}).VoterEntry()
+	if s.Roles.Controller && !slices.ContainsFunc(voters, func(v metadata.VoterNode) bool { return v.ID == own.ID && slices.Equal(v.Endpoints, own.Endpoints) }) {
+		return fmt.Errorf("the backup has no voter %d with the address of this node, %s", s.NodeID, mend)
+	}
+	return nil
+}
+
+func (r *nodeRestore) describeBrokers(p *plan) {
+	switch had := holders(r.old); {
+	case slices.Equal(had, r.Brokers):
+	case len(r.Brokers) > 0:
+		fmt.Fprintf(r.out, "The replicas of the brokers %v go to the brokers %v.\n", had, r.Brokers)
+	case len(had) > 1:
+		fmt.Fprintf(r.out, "The backup needs ALL the brokers %v, or partitions stay offline. For fewer or other ones, add --brokers on each node.\n", had)
+	}
+	if p.layout.shrunk > 0 {
+		fmt.Fprintf(r.out, "WARNING: %d partitions get fewer replicas than they had, because there are fewer brokers.\n", p.layout.shrunk)
+	}
+	if r.settings.Roles.Broker && len(p.replicas) == 0 && r.old.TopicCount() > 0 {
+		fmt.Fprintf(r.out, "WARNING: broker %d stays empty. When the cluster runs, moldau cluster balance moves replicas to it.\n", r.settings.NodeID)
+	}
+}

@@ -1,0 +1,181 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"path"
+	"slices"
+	"strconv"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+)
+
+// UndoOptions says what Undo does.
+type UndoOptions struct {
+	Generation int32
+	// Apply must be true to change anything.
+	Apply bool
+	// DialFunc connects to the brokers of the restored cluster, to see whether they run. Default: the real network.
+	DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// asideFolder has the objects of undone generations, under their old keys.
+const asideFolder = "undone/objects/"
+
+// Undo gives the store back to the cluster from which a restore has taken it. It ends the newest generation, and moves
+// the objects aside that stop older ones. If it is interrupted, the next call goes on.
+func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Writer) error {
+	s, err := openSource(ctx, store)
+	if err != nil {
+		return err
+	}
+	undone, err := s.listUndone(ctx)
+	if err != nil {
+		return err
+	}
+	hasBegun := slices.Contains(undone, o.Generation)
+	if !hasBegun {
+		if err := s.checkCanUndo(o.Generation); err != nil {
+			return err
+		}
+	}
+	ledgers, err := s.listLedgers(ctx, o.Generation)
+	if err != nil {
+		return err
+	}
+	cuts, marks := s.keysOfGeneration(o.Generation)
+	fmt.Fprintf(out, "Generation %d has %d cuts, and %d claims and lists of tiered records. They move to %s.\n", o.Generation, len(cuts), len(ledgers), asideFolder)
+	fmt.Fprintln(out, "LOST: all that was written to the restored cluster. Its nodes can never use the store again.")
+	s.listDeletedRecords(ctx, ledgers, o.Generation, out)
+	if !o.Apply {
+		fmt.Fprintln(out, "\nNothing was changed. To undo the restore, stop its nodes, and run this command again with --apply.")
+		return nil
+	}
+	if !hasBegun {
+		sign, err := search{source: s, dial: o.DialFunc, out: out}.findSignOfLife(ctx, o.Generation)
+		if sign != "" {
+			return fmt.Errorf("generation %d %w: %s. Nothing was changed. Stop its nodes first", o.Generation, ErrStillRuns, sign)
+		} else if err != nil {
+			return err
+		}
+	}
+	if err := s.Retry(ctx, func() error { return objectstore.PutBytes(ctx, store, objectstore.UndoneKey(o.Generation), nil) }); err != nil {
+		return err
+	}
+	// The marks go last, because they keep a new restore from beginning on a store that is half undone.
+	for _, keys := range [][]string{ledgers, {remote.GenerationKey(o.Generation)}, cuts, marks} {
+		if err := forEach(ctx, keys, parallel, s.moveAside); err != nil {
+			return fmt.Errorf("the undo is not finished: %w; run the same command again to go on", err)
+		}
+	}
+	fmt.Fprintf(out, "Generation %d is undone. Empty the directories of its nodes. The older cluster goes on within a minute.\n", o.Generation)
+	return nil
+}
+
+func (s *source) checkCanUndo(generation int32) error {
+	switch newest := s.listing.Generation(); {
+	case newest == 0:
+		return errors.New("no restore has taken this store over")
+	case generation != newest:
+		return fmt.Errorf("the store belongs to generation %d, and only that one can be undone now", newest)
+	case !slices.ContainsFunc(s.listing.Cuts, func(n catalog.Name) bool { return n.Generation < generation }):
+		return fmt.Errorf("all cuts from before generation %d have expired, so it has the only backup and cannot be undone; "+
+			"give the older cluster another prefix in moldau.remote.url", generation)
+	}
+	return nil
+}
+
+// listUndone returns the generations that were undone.
+func (s *source) listUndone(ctx context.Context) (generations []int32, err error) {
+	keys, err := s.listKeys(ctx, objectstore.UndoneFolder)
+	for _, key := range keys {
+		if n, err := strconv.ParseUint(path.Base(key), 10, 16); err == nil {
+			generations = append(generations, int32(n))
+		}
+	}
+	return generations, err
+}
+
+func (s *source) listKeys(ctx context.Context, prefix string) (keys []string, err error) {
+	var objects []objectstore.Object
+	err = s.Retry(ctx, func() (err error) { objects, err = s.Store.List(ctx, prefix, "", 0); return err })
+	for _, o := range objects {
+		keys = append(keys, o.Key)
+	}
+	return keys, err
+}
+
+func (s *source) keysOfGeneration(generation int32) (cuts, marks []string) {
+	for _, n := range s.listing.Cuts {
+		if n.Generation == generation {
+			cuts = append(cuts, n.Key())
+		}
+	}
+	for _, r := range s.listing.Restores {
+		if r.Generation == generation {
+			marks = append(marks, r.Key())
+		}
+	}
+	return cuts, marks
+}
+
+// listLedgers returns the keys of the ledgers and claims of a generation. It lists all topics, because no cut may know one.
+func (s *source) listLedgers(ctx context.Context, generation int32) ([]string, error) {
+	keys, err := s.listKeys(ctx, remote.TopicsFolder)
+	return slices.DeleteFunc(keys, func(key string) bool {
+		v, ok := ledger.ParseVersion(ledger.Folder + path.Base(key)) // Also one that a leader has set aside.
+		return !ok || v.Generation != generation
+	}), err
+}
+
+// partitionPrefix returns the folder of the partition to which the key of a ledger belongs.
+func partitionPrefix(key string) string { return path.Dir(path.Dir(key)) + "/" }
+
+// listDeletedRecords names the tiered records that the older cluster still serves, and that the generation has deleted.
+func (s *source) listDeletedRecords(ctx context.Context, ledgers []string, generation int32, out io.Writer) {
+	var prefixes []string
+	for _, key := range ledgers {
+		prefixes = append(prefixes, partitionPrefix(key))
+	}
+	report := newProgress(out, "", 0)
+	_ = forEach(ctx, slices.Compact(prefixes), parallel, func(ctx context.Context, prefix string) error {
+		var newer, older *ledger.Ledger
+		err := s.Retry(ctx, func() (err error) {
+			if newer, err = (remote.Folder{Store: s.Store, Prefix: prefix}).NewestLedger(ctx); err == nil {
+				older, err = remote.Folder{Store: s.Store, Prefix: prefix, Generation: func() int32 { return generation - 1 }}.NewestLedger(ctx)
+			}
+			if errors.Is(err, remote.ErrNoLedger) {
+				return nil
+			}
+			return err
+		})
+		if err != nil { // The undo may be the way out of a damaged ledger.
+			report.printf("WARNING: a list of tiered records cannot be read: %v\n", err)
+		} else if older != nil && min(newer.Deleted, older.End) > older.Start {
+			report.printf("LOST: the offsets %d to %d in %s, because the restored cluster has deleted them.\n", older.Start, min(newer.Deleted, older.End)-1, prefix)
+		}
+		return nil
+	})
+}
+
+func (s *source) moveAside(ctx context.Context, key string) error {
+	return s.Retry(ctx, func() error {
+		data, err := s.Store.Get(ctx, key, 0, objectstore.ToEnd)
+		if errors.Is(err, objectstore.ErrNotFound) {
+			return nil // An earlier try has moved it.
+		}
+		if err == nil {
+			err = objectstore.PutBytes(ctx, s.Store, asideFolder+key, data)
+		}
+		if err != nil {
+			return err
+		}
+		return s.Store.Delete(ctx, key)
+	})
+}
