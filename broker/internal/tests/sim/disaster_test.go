@@ -431,7 +431,7 @@ const restoreDir = "broker/restore/"
 // restoreFaults break one rule of the restore each. TestDisasters must find them.
 var restoreFaults = []injectedBug{
 	{"a restore takes a loose cut", []sourceEdit{{restoreDir + "source.go", "n.Whole || c.Loose", "FAULT || CODE"}}},
-	{"a restore trusts the bytes of the store", []sourceEdit{{backupDir + "store.go", "catalog.Checksum(data) != e.CRC", "!FAULT && CODE"}}},
+	{"a restore trusts the bytes of the store", []sourceEdit{{backupDir + "extents.go", "catalog.Checksum(data) != e.CRC", "!FAULT && CODE"}}},
 	{"a restore leaves transactions open", []sourceEdit{{restoreDir + "logs.go", "producer.TxnFirst < 0", "FAULT || CODE"}}},
 	{"a restore commits open transactions", []sourceEdit{{restoreDir + "logs.go", "fields, false, max(", "fields, FAULT, max("}}},
 	{"a restore keeps the leader epochs", []sourceEdit{
