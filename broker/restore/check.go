@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -46,13 +47,22 @@ func checkRecord(value []byte) error {
 		if lookup == nil || r.Value == nil {
 			break
 		}
-		if d, ok := lookup(r.Name); ok && !d.CanParse(*r.Value) {
-			return fmt.Errorf("the setting %s of %.300q is no number", d.Name, r.ResourceName)
+		if d, ok := lookup(r.Name); ok && !canRead(d, *r.Value) {
+			return fmt.Errorf("the setting %s of %.300q has an invalid value", d.Name, r.ResourceName)
 		}
 	case *metadata.PartitionChangeRecord, *metadata.BeginTransactionRecord:
 		return fmt.Errorf("a snapshot has no %s", r.RecordType())
 	}
 	return nil
+}
+
+// canRead reports whether a broker can use a stored setting. It checks no range, because an older Kafka may have had a wider one.
+func canRead(d *config.SettingDefinition, value string) bool {
+	if d.Name == config.CompressionType {
+		_, err := d.NormalizeValue(value)
+		return err == nil
+	}
+	return d.CanParse(value)
 }
 
 // checkImage refuses metadata with which no cluster has run.
@@ -79,6 +89,18 @@ func (r *nodeRestore) checkRoomForGaps(context.Context) error {
 	if r.gaps() < 1 || highest+(int64(r.gaps())+1)*epochGap > math.MaxInt32 || r.old.NextProducerID() > math.MaxInt64/2 {
 		return fmt.Errorf("generation %d after the cut %v has no room for its epochs or producer ids; look below %s for objects that no cluster or restore has written",
 			r.generation, r.cut.Name, catalog.CutsFolder)
+	}
+	return nil
+}
+
+// checkTopicSettings refuses settings with which a log cannot be created.
+func (r *nodeRestore) checkTopicSettings(context.Context) error {
+	configOf := (&settings.Live{Settings: r.settings}).TopicConfigs(r.old)
+	for t := range r.old.Topics() {
+		cfg := configOf(t.Name).Log
+		if err := cfg.Validate(); err != nil {
+			return fmt.Errorf("the settings of the topic %s in the cut are invalid: %w", t.Name, err)
+		}
 	}
 	return nil
 }

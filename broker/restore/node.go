@@ -87,7 +87,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 		r.Brokers = []int32{r.settings.NodeID}
 	}
 	for _, step := range []func(context.Context) error{
-		r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.checkBrokers, r.checkVoters, r.chooseGeneration, r.checkRoomForGaps, r.checkPacks,
+		r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.checkBrokers, r.checkVoters, r.chooseGeneration, r.checkRoomForGaps, r.checkTopicSettings, r.checkPacks,
 	} {
 		if err := step(ctx); err != nil {
 			return err
