@@ -33,7 +33,7 @@ func TestComposeFile(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)^ +([A-Z_]+): (?:&\w+ )?"?([^*"\n]+)"?$`).FindAllStringSubmatch(file, -1) {
 		t.Setenv(m[1], m[2])
 	}
-	p := newPlayer(t, "")
+	p := newPlayer(t, "", 1)
 	data := filepath.Join(p.dirs[0], "data")
 	p.env = []string{p.env[0] + ":" + filepath.Dir(weed), "KAFKA_LOG_DIRS=" + data}
 	startServer(t, weed, strings.Fields(find(`seaweedfs:4\.18\n +command: (.*)`))...)

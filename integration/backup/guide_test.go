@@ -50,16 +50,21 @@ type player struct {
 	nodes   []*integration.MoldauBroker
 }
 
-func newPlayer(t *testing.T, url string) *player {
-	p := &player{t: t}
-	page := string(integration.ReadFile(t, integration.RepoPath("docs/guide/backup.md")))
-	for _, m := range regexp.MustCompile("(?ms)^```\\w+\n(.*?)^```$").FindAllStringSubmatch(page, -1) {
-		p.blocks = append(p.blocks, m[1])
+// blocksOf returns the code blocks of a page of the guide.
+func blocksOf(t *testing.T, page string) (blocks []string) {
+	text := string(integration.ReadFile(t, integration.RepoPath("docs/guide/"+page)))
+	for _, m := range regexp.MustCompile("(?ms)^```\\w+\n(.*?)^```$").FindAllStringSubmatch(text, -1) {
+		blocks = append(blocks, m[1])
 	}
+	return blocks
+}
+
+func newPlayer(t *testing.T, url string, nodes int) *player {
+	p := &player{t: t, blocks: blocksOf(t, "backup.md")}
 	bin := t.TempDir()
 	must(t, os.Symlink(integration.BinaryPath(t), filepath.Join(bin, "moldau")))
 	p.env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}
-	for range 3 {
+	for range nodes {
 		p.dirs, p.addrs = append(p.dirs, t.TempDir()), append(p.addrs, integration.FindFreeAddr(t))
 	}
 	p.replace = []string{exampleURL, url, "localhost:9092", p.addrs[0]}
@@ -131,7 +136,7 @@ func (p *player) startCluster() {
 }
 
 func playGuide(t *testing.T, url string, interval time.Duration) {
-	p := newPlayer(t, url)
+	p := newPlayer(t, url, 3)
 	p.writeSettings(p.next("moldau.backup.enable"), interval)
 	p.startCluster()
 	p.run(0, fmt.Sprintf("for t in orders invoices; do moldau topics create $t -p %d -b %s; done", partitions, p.addrs[0]), "")

@@ -22,7 +22,7 @@ var accessKey, secretKey = "GK" + strings.Repeat("1", 24), strings.Repeat("2", 6
 var stores = map[string]func(*testing.T) string{
 	"directory": func(t *testing.T) string { return "file://" + filepath.ToSlash(t.TempDir()) },
 	"garage":    startGarage,
-	"seaweedfs": startSeaweedFS,
+	"seaweedfs": func(t *testing.T) string { return startSeaweedFS(t) },
 }
 
 // install returns the path of a program. Unless it is in PATH, it installs conda-forge's package into bin/s3.
@@ -118,7 +118,7 @@ api_bind_addr = "%[4]s"
 	return s3URL(s3)
 }
 
-func startSeaweedFS(t *testing.T) string {
+func startSeaweedFS(t *testing.T, moreArgs ...string) string {
 	weed, dir := install(t, "weed", "seaweedfs=4.18"), t.TempDir()
 	t.Setenv("AWS_ACCESS_KEY_ID", accessKey) // The server takes its keys from there, as in deploy/compose/backup.yml.
 	t.Setenv("AWS_SECRET_ACCESS_KEY", secretKey)
@@ -129,7 +129,7 @@ func startSeaweedFS(t *testing.T) string {
 		_, ports[name], _ = net.SplitHostPort(integration.FindFreeAddr(t))
 		args = append(args, "-"+name+"="+ports[name])
 	}
-	startServer(t, weed, args...)
+	startServer(t, weed, append(args, moreArgs...)...)
 	s3 := "127.0.0.1:" + ports["s3.port"]
 	waitUntil(t, "SeaweedFS listens", func() bool {
 		conn, err := net.Dial("tcp", s3)
