@@ -166,14 +166,12 @@ func (s *source) listDeletedRecords(ctx context.Context, ledgers []string, gener
 
 func (s *source) moveAside(ctx context.Context, key string) error {
 	return s.Retry(ctx, func() error {
-		data, err := s.Store.Get(ctx, key, 0, objectstore.ToEnd)
-		if errors.Is(err, objectstore.ErrNotFound) {
+		switch err := objectstore.CopyObject(ctx, s.Store, key, asideFolder+key); {
+		case errors.Is(err, objectstore.ErrNotFound):
 			return nil // An earlier try has moved it.
-		}
-		if err == nil {
-			err = objectstore.PutBytes(ctx, s.Store, asideFolder+key, data)
-		}
-		if err != nil {
+		case errors.Is(err, objectstore.ErrDamaged): // It cannot be decrypted.
+			return fmt.Errorf("%w; delete that object", err)
+		case err != nil:
 			return err
 		}
 		return s.Store.Delete(ctx, key)

@@ -39,6 +39,9 @@ func TestLargeObjectIsCheckedFirst(t *testing.T) {
 		if _, err := GetAll(t.Context(), s, "k"); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: GetAll returned %v", name, err)
 		}
+		if must(t, CopyObject(t.Context(), s, "k", "copy")); !bytes.Equal(rawObject(t, s, "copy"), data) {
+			t.Errorf("%s: the copy differs", name)
+		}
 		for _, verdict := range []error{nil, ErrDamaged} {
 			got, err := GetLarge(t.Context(), s, "k", func(r io.Reader, size int64) error {
 				if seen, _ := io.ReadAll(r); !bytes.Equal(seen, data) || size != int64(len(data)) {

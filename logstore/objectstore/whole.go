@@ -58,6 +58,18 @@ func GetLarge(ctx context.Context, s Store, key string, check func(r io.Reader, 
 	return s.Get(ctx, key, 0, large.Size)
 }
 
+// CopyObject stores an object of any size under another key, too.
+func CopyObject(ctx context.Context, s Store, from, to string) error {
+	data, err := s.Get(ctx, from, 0, ToEnd)
+	if large, ok := errors.AsType[*TooLargeError](err); ok {
+		return s.Put(ctx, to, &objectReader{ctx: ctx, store: s, key: from, size: large.Size}, large.Size)
+	}
+	if err != nil {
+		return err
+	}
+	return PutBytes(ctx, s, to, data)
+}
+
 // objectReader reads an object in pieces, and keeps the last one. One goroutine at a time may call it.
 type objectReader struct {
 	ctx   context.Context
