@@ -122,3 +122,14 @@ func FuzzListing(f *testing.F) {
 		}
 	})
 }
+
+// FuzzRestoreNote checks that a note is accepted only in the form in which a restore writes it.
+func FuzzRestoreNote(f *testing.F) {
+	f.Add("gen0001-id true")
+	f.Fuzz(func(t *testing.T, fields string) {
+		text := fmt.Appendf(nil, "%s %08x\n", fields, Checksum([]byte(fields)))
+		if note, ok := DecodeRestoreNote(text); ok && !bytes.Equal(note.Encode(), text) {
+			t.Errorf("got %+v", note)
+		}
+	})
+}
