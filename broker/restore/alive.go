@@ -81,7 +81,7 @@ func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) 
 			return fmt.Sprintf("it has just stored the cut %v", n), nil
 		}
 	}
-	return "", nil
+	return s.askBrokers(ctx, from) // Nodes that have kept their disks may have started together with this command.
 }
 
 // patience returns two and a half intervals, of at most a minute. The last cuts show if the interval was shorter than expected.

@@ -7,11 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"net"
 	"path"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -185,6 +188,42 @@ func TestBrokerRefusesTheConnectionOfAnotherCluster(t *testing.T) {
 	})
 }
 
+// firstWrite passes the first bytes of a connection on.
+type firstWrite struct {
+	net.Conn
+	once sync.Once
+	note func([]byte)
+}
+
+func (c *firstWrite) Write(p []byte) (int, error) {
+	c.once.Do(func() { c.note(p) })
+	return c.Conn.Write(p)
+}
+
+func TestEachConnectionBetweenBrokersNamesTheCluster(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		const id = "c2ltdWxhdGVkLWNsdXN0ZQ"
+		c := newCluster(t, store, 3)
+		var named, unnamed atomic.Int64
+		for i := range c.nodes {
+			c.nodes[i].ClusterID = id
+			c.nodes[i].DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := c.net.Dial(ctx, network, address)
+				if err != nil || !strings.HasSuffix(address, ":9092") {
+					return conn, err
+				}
+				return &firstWrite{Conn: conn, note: func(p []byte) {
+					map[bool]*atomic.Int64{true: &named, false: &unnamed}[strings.Contains(string(p), id)].Add(1)
+				}}, nil
+			}
+		}
+		fill(c.start())
+		if waitForCut(); named.Load() == 0 || unnamed.Load() > 0 {
+			t.Errorf("%d connections name the cluster, and %d do not", named.Load(), unnamed.Load())
+		}
+	})
+}
+
 func TestSettingsWithTheFirstClusterIDStillFit(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		c, o := startWithCut(t, store)
@@ -239,6 +278,34 @@ func TestRestoreNoticesAClusterThatOnlyTheStoreShows(t *testing.T) {
 		if expectText(t, err, "it has just stored the cut"); !errors.Is(err, restore.ErrStillRuns) {
 			t.Errorf("the error is %v", err)
 		}
+	})
+}
+
+func TestRestoreNoticesAnIdleClusterThatStartsMeanwhile(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		c, o := startWithCut(t, store)
+		c.stop(nil)
+		c.loseNode(3)
+		for _, n := range c.nodes[:2] {
+			n.Settings["moldau.backup.enable"] = "false"
+		}
+		refused := make(chan error)
+		go func() { refused <- c.tryRestore(3, o) }()
+		synctest.Wait()
+		c.startNode(1)
+		c.startNode(2)
+		expectText(t, <-refused, "answers at")
+	})
+}
+
+func TestEmptyClusterIsNotToldToUndoARestore(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old, o := startWithCut(t, store)
+		old.stop(nil)
+		newCluster(t, store, 3).restore(o)
+		empty := newCluster(t, store, 3).start() // The same voters give the first cluster id.
+		waitForCut()
+		expectText(t, empty.backupState().Trouble, "began on empty disks")
 	})
 }
 

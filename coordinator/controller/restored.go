@@ -12,7 +12,7 @@ type Restored struct {
 	Generation int32
 	// ReadOnly is true for a drill, which must not write to the object store.
 	ReadOnly bool
-	// ClusterID is the id that the restore has given to the cluster. It is empty if release 0.1.0 has restored it.
+	// ClusterID is the id that the restore has given to the cluster. It is empty if an older build has restored it, which kept the id.
 	ClusterID string
 }
 

@@ -173,6 +173,12 @@ func (l *Leader) load(ctx context.Context) error {
 	}
 	generation := l.cfg.Cluster.Image().Restored().Generation
 	if err := checkGeneration(listing, generation); err != nil {
+		// A cluster on empty disks has the generation 0, too. It must not get the advice to undo the restore.
+		if newest, ok := listing.Newest(func(catalog.Name) bool { return true }); ok && l.Replaced() == nil {
+			if cut, unread := r.Load(ctx, listing, newest); unread == nil && isStranger(cut, l.cfg.Cluster.Image()) {
+				return errStranger
+			}
+		}
 		return err
 	}
 	t := &term{Catalog: catalog.New(nil), head: catalog.Name{Stamp: catalog.Stamp{Generation: generation}}}
@@ -186,8 +192,7 @@ func (l *Leader) load(ctx context.Context) error {
 		}
 		cut, err := r.Load(ctx, listing, name)
 		if err == nil && isStranger(cut, l.cfg.Cluster.Image()) {
-			return errors.New("the store has the backup of an earlier cluster with this id, and this cluster began on empty disks; " +
-				"stop it, empty its directories and run moldau restore, or give moldau.remote.url another prefix")
+			return errStranger
 		}
 		if err == nil {
 			var since time.Time
@@ -208,6 +213,9 @@ func (l *Leader) load(ctx context.Context) error {
 	l.term = t
 	return nil
 }
+
+var errStranger = errors.New("the store has the backup of an earlier cluster with this id, and this cluster began on empty disks; " +
+	"stop it, empty its directories and run moldau restore, or give moldau.remote.url another prefix")
 
 // isStranger reports whether a cut has topics, but shares neither a topic nor a disk with the cluster. Nodes that start
 // on empty disks after a disaster may derive the old cluster id. Their cuts would let the only copy of the records expire.

@@ -167,7 +167,7 @@ func (l Listing) Chain(cut Name) []Name {
 	return chain
 }
 
-// RestoreNote is the content of the object of a Restore. It is zero if release 0.1.0 has written that.
+// RestoreNote is the content of the object of a Restore. It is zero if the object is empty, as older builds left it.
 type RestoreNote struct {
 	ClusterID string // Of the restored cluster.
 	StartOver bool   // The restore has abandoned an earlier one.
