@@ -272,7 +272,7 @@ func BenchmarkRestore(b *testing.B) {
 
 	url := "file://" + old.bucket
 	m, began := newMoldau(b, "moldau.remote.url="+url, "moldau.backup.enable=true"), time.Now()
-	restore := exec.Command(m.Bin, "restore", "--data-dir", m.DataDir, "--apply")
+	restore := exec.Command(m.Bin, "restore", "--data-dir", m.DataDir, "--take-over", "--apply") // The wait for the old cluster is not measured.
 	restore.Env = append(os.Environ(), "MOLDAU_REMOTE_URL="+url)
 	if out, err := restore.CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
