@@ -97,7 +97,7 @@ func buildImage(clusterID string, records [][]byte) (*controller.Image, error) {
 			return nil, fmt.Errorf("the metadata of the cut: %w: %w", catalog.ErrDamaged, err)
 		}
 		if err := builder.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: r}); err != nil {
-			return nil, fmt.Errorf("the metadata of the cut cannot be read; use the release that has written it: %.300q", err)
+			return nil, fmt.Errorf("the metadata of the cut cannot be read; use the release that has written it: %.300q", err.Error())
 		}
 	}
 	im, _ := builder.Image(0, -1, 0) // A snapshot has no open transaction.

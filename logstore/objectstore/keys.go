@@ -35,7 +35,7 @@ const keyIDBytes = 12
 
 // NewKeyFile returns the text of a file with one new key, as age-keygen writes it.
 func NewKeyFile() ([]byte, error) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // The store never sees the public key, which a quantum computer would need.
 	if err != nil {
 		return nil, err
 	}

@@ -34,8 +34,8 @@ const (
 func (r Reader) ReadLogs(ctx context.Context, logs [][]catalog.Extent) iter.Seq[[]Piece] {
 	return func(yield func([]Piece) bool) {
 		read := func(ctx context.Context, window []Piece) ([]Piece, error) { return r.readWindow(ctx, window), nil }
-		for window := range inOrder(ctx, planWindows(logs, windowBytes), 2, read) {
-			if !yield(window) {
+		for window, err := range inOrder(ctx, planWindows(logs, windowBytes), 2, read) {
+			if err != nil || !yield(window) { // There is no error, because each piece has its own.
 				return
 			}
 		}

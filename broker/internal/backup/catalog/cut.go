@@ -250,7 +250,7 @@ func Decode(name Name, data []byte) (*Object, error) {
 	case o.Version > formatVersion:
 		return nil, fmt.Errorf("%s: %w", name.Key(), ErrNewerFormat)
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w: %.300s", name.Key(), ErrDamaged, err)
+		return nil, fmt.Errorf("%s: %w: %.300s", name.Key(), ErrDamaged, err.Error())
 	case o.Name != name.String() || name.Full != (o.Parent == "") || name.Whole != (o.Trouble == "") || name.Full && o.Metadata == nil:
 		return nil, fmt.Errorf("%s: %w: its content does not fit its name", name.Key(), ErrDamaged)
 	}
