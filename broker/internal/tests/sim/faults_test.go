@@ -85,7 +85,7 @@ var rareFaults = []struct {
 		sourceEdit{backupDir + "agent.go", "!a.cfg.Cluster.HasController()", "CODE && !FAULT"},
 	},
 	{
-		"a restore takes the generation of a cluster that has run", "TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords",
+		"a node is restored twice in one generation", "TestNodeIsRestoredOnceInAGeneration",
 		sourceEdit{restoreDir + "generation.go", "err != nil || last.hadNode", "err != nil || !FAULT && last.hadNode"},
 	},
 }
