@@ -43,6 +43,8 @@ type ValidationRules struct {
 	// AllowZstd is true if the batch may use zstd. Produce requests allow zstd in version 7 and
 	// later.
 	AllowZstd bool
+	// AllowSkipping is true if the batch may skip offsets; see Batch.SkipsOffsets.
+	AllowSkipping bool
 	// MaxRecordBytes is max.decompressed.message.bytes. It limits the decompressed size of each
 	// record in a compressed batch. Zero means no limit. As in Kafka, the decompressed size of the
 	// whole batch has no limit. Validation holds only a small part of the decompressed data in
@@ -80,6 +82,9 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	b, err := ParseSingleBatch(in, r.AllowZstd)
 	if err != nil {
 		return nil, err
+	}
+	if r.AllowSkipping && b.SkipsOffsets() {
+		return validateSkipping(b, &r)
 	}
 	if err := checkHeader(b, &r); err != nil {
 		return nil, err
@@ -139,14 +144,8 @@ func checkHeader(b Batch, r *ValidationRules) error {
 	if _, conditional := b.AppendCondition(); b.BaseOffset() != 0 && !conditional {
 		return newInvalidBatchError("base offset is %d, a producer sends 0", b.BaseOffset())
 	}
-	if r.MaxBytes > 0 && len(b) > r.MaxBytes {
-		return &TooLargeError{Size: int64(len(b)), Max: int64(r.MaxBytes)}
-	}
-	if err := b.CheckCRC(); err != nil {
+	if err := checkFrame(b, r); err != nil {
 		return err
-	}
-	if !b.Codec().IsKnown() {
-		return &UnsupportedCodecError{b.Codec()}
 	}
 	count, delta := b.RecordCount(), b.LastOffsetDelta()
 	switch {
@@ -160,6 +159,20 @@ func checkHeader(b Batch, r *ValidationRules) error {
 		return newInvalidBatchError("clients may not write control records")
 	case b.ProducerID() > NoProducerID && b.BaseSequence() < 0:
 		return newInvalidBatchError("sequence is %d with producer id %d", b.BaseSequence(), b.ProducerID())
+	}
+	return nil
+}
+
+// checkFrame checks the size, the CRC and the codec.
+func checkFrame(b Batch, r *ValidationRules) error {
+	if r.MaxBytes > 0 && len(b) > r.MaxBytes {
+		return &TooLargeError{Size: int64(len(b)), Max: int64(r.MaxBytes)}
+	}
+	if err := b.CheckCRC(); err != nil {
+		return err
+	}
+	if !b.Codec().IsKnown() {
+		return &UnsupportedCodecError{b.Codec()}
 	}
 	return nil
 }

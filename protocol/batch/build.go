@@ -42,11 +42,12 @@ func DefaultHeaderFields(baseOffset int64, leaderEpoch int32) HeaderFields {
 
 // Builder builds one batch. Only one goroutine may use it.
 type Builder struct {
-	meta   HeaderFields
-	buf    []byte // Space for the header, then uncompressed records.
-	count  int32
-	base   int64 // The timestamp of the first record.
-	newest int64 // The largest timestamp.
+	meta    HeaderFields
+	buf     []byte // Space for the header, then uncompressed records.
+	count   int32
+	skipped int32 // Offsets without a record.
+	base    int64 // The timestamp of the first record.
+	newest  int64 // The largest timestamp.
 }
 
 // NewBuilder returns an empty builder.
@@ -60,11 +61,14 @@ func (bl *Builder) Append(timestampMs int64, key, value []byte, hs ...RecordHead
 	if bl.count == 0 {
 		bl.base = timestampMs
 	}
-	rec := Record{bl.count, timestampMs - bl.base, key, value, hs}
+	rec := Record{bl.count + bl.skipped, timestampMs - bl.base, key, value, hs}
 	bl.buf = rec.appendTo(bl.buf)
 	bl.newest = max(bl.newest, timestampMs)
 	bl.count++
 }
+
+// Skip leaves n offsets without a record.
+func (bl *Builder) Skip(n int32) { bl.skipped += n }
 
 // UncompressedSize returns the size in bytes of the batch so far, before compression.
 func (bl *Builder) UncompressedSize() int { return len(bl.buf) }
@@ -90,7 +94,7 @@ func (bl *Builder) Build() Batch {
 		panic(fmt.Sprintf("BUG: batch of %d bytes", len(b)))
 	}
 	bl.buf = nil
-	b.writeHeader(bl.meta, bl.count-1, bl.count, bl.base, bl.newest)
+	b.writeHeader(bl.meta, bl.count+bl.skipped-1, bl.count, bl.base, bl.newest)
 	return b
 }
 

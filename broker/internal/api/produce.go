@@ -294,6 +294,9 @@ func (p *produceOperation) appendToPartition(topic *controller.Topic, part *prod
 	}
 	a, err := r.Produce(p.now, records, replica.ProduceOptions{
 		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard,
+		// Each such batch can force a new segment, so it needs the right with which a client could shrink the segments, too.
+		AllowSkipping: batch.Batch(records).SkipsOffsets() && !isInternalTopic(topic.Name) &&
+			p.env.mayAccessTopic(p.call.Conn, kmsg.ACLOperationAlterConfigs, topic.Name),
 	})
 	if err != nil {
 		part.produceResult = newRejectedBatchProduceResult(err, r)

@@ -29,6 +29,8 @@ type ProduceOptions struct {
 	Acks Acks
 	// AllowZstd is set if the request's version supports zstd (7 and later).
 	AllowZstd bool
+	// AllowSkipping is set if the client may leave offsets without a record; see batch.Batch.SkipsOffsets.
+	AllowSkipping bool
 	// Guard is the token from Partition.StartTxnVerification. The first batch of a transaction needs
 	// it to show that the transaction was verified with the coordinator (KIP-890).
 	Guard producer.VerificationGuard
@@ -95,7 +97,7 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	}
 	cfg := p.config.Load()
 	rules := cfg.Rules
-	rules.NowMs, rules.AllowZstd = now.UnixMilli(), o.AllowZstd
+	rules.NowMs, rules.AllowZstd, rules.AllowSkipping = now.UnixMilli(), o.AllowZstd, o.AllowSkipping
 	if cfg.SchemaIDs.Key || cfg.SchemaIDs.Value {
 		rules.SchemaIDs = p.schemaIDRules(cfg.SchemaIDs)
 	}
