@@ -89,7 +89,7 @@ func (s search) patience() time.Duration {
 	interval := min(cmp.Or(s.interval, defaultInterval), time.Minute)
 	var gaps []time.Duration
 	for last := s.listing.Cuts[max(len(s.listing.Cuts)-10, 0):]; len(last) > 1; last = last[1:] {
-		gaps = append(gaps, time.Duration(last[1].Ms-last[0].Ms)*time.Millisecond)
+		gaps = append(gaps, last[1].Noted().Sub(last[0].Noted()).Abs())
 	}
 	if slices.Sort(gaps); len(gaps) > 2 {
 		interval = min(interval, gaps[len(gaps)/2])

@@ -48,7 +48,7 @@ func TestRestoreReadsEachPackOnce(t *testing.T) {
 		topic, err := restore.OpenTopic(t.Context(), store, restore.Choice{}, "t", io.Discard)
 		must(t, err)
 		for p := range int32(partitions) {
-			must(t, topic.ForEachRecord(t.Context(), p, func(int64, *batch.Record) error { return nil }))
+			must(t, topic.ForEachRecord(t.Context(), p, func(int64, int64, *batch.Record) error { return nil }))
 		}
 		expectOnce("the copy of a topic")
 		c := newCluster(t, store, 1)

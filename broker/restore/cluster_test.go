@@ -278,3 +278,6 @@ func (c *cluster) preview(o restore.Options) string {
 
 // waitForCut waits as long as the backup may lose.
 func waitForCut() { time.Sleep(20 * time.Second) }
+
+// letPass advances the clock of the bubble.
+func letPass(d time.Duration) { time.Sleep(d) }

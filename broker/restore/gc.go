@@ -1,10 +1,12 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -15,31 +17,70 @@ import (
 	"github.com/moldau-broker/moldau/logstore/remote"
 )
 
-// CollectGarbage lists the objects of the backup that no restore to a time within keep needs. It deletes them if apply is
-// true. The newest whole cut always stays. It also lists the folders of unknown tiered topics, and never deletes those.
-func CollectGarbage(ctx context.Context, store objectstore.Store, keep time.Duration, apply bool, out io.Writer) error {
+// Collection says what CollectGarbage does.
+type Collection struct {
+	Keep time.Duration // How far back a restore must be able to go.
+	// DailyAndWeekly also deletes such cuts, if they are older than Keep.
+	DailyAndWeekly bool
+	// Apply must be true to change anything.
+	Apply bool
+}
+
+// CollectGarbage lists or deletes the objects of the backup that no restore needs. The newest whole cut always stays. It
+// also lists the folders of unknown tiered topics, and never deletes those.
+func CollectGarbage(ctx context.Context, store objectstore.Store, c Collection, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
 		return err
 	}
 	s.describeCuts(out)
-	oldest := time.Now().Add(-keep)
-	g, err := s.FindGarbage(ctx, oldest)
+	oldest := time.Now().Add(-c.Keep)
+	expiry := catalog.Expiry{Spared: map[catalog.Name]bool{}}
+	for _, n := range s.listing.Cuts {
+		if !s.times[n].Before(oldest) {
+			break
+		}
+		if expiry.Spared[n] = n.Keep != "" && !c.DailyAndWeekly; n.Whole && s.listing.Stored[n].Before(oldest) {
+			expiry.Floor = n
+		}
+	}
+	g, err := s.FindGarbage(ctx, s.listing, expiry)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "No restore to %s or later needs %d cuts and %d packs with %s.\n", formatTime(oldest), len(g.Cuts), len(g.Packs), units.FormatBytes(g.Bytes))
 	switch {
 	case len(g.Cuts)+len(g.Packs) == 0:
-	case !apply:
+	case !c.Apply:
 		fmt.Fprintln(out, "Nothing was changed. To delete them, run this command again with --apply.")
 	default:
+		if err := s.checkClock(ctx); err != nil {
+			return err
+		}
 		if err := s.Delete(ctx, g); err != nil {
 			return err
 		}
 		fmt.Fprintln(out, "They are deleted.")
 	}
 	return s.listUnknownTopics(ctx, out)
+}
+
+// checkClock fails if this machine's clock is ahead of the store's, because recent cuts would then look old.
+func (s *source) checkClock(ctx context.Context) error {
+	clockKey := fmt.Sprintf("backup/clock-%016x", rand.Uint64()) // An empty object that shows the store's time.
+	var found []objectstore.Object
+	var now time.Time
+	err := s.Retry(ctx, func() (err error) {
+		now = time.Now()
+		if err = objectstore.PutBytes(ctx, s.Store, clockKey, nil); err == nil {
+			found, err = s.Store.List(ctx, clockKey, "", 1)
+		}
+		return cmp.Or(err, s.Store.Delete(ctx, clockKey))
+	})
+	if err == nil && (len(found) == 0 || now.Sub(found[0].Modified) > time.Minute) {
+		err = fmt.Errorf("nothing is deleted, because the store's clock does not confirm that it is %s; correct the clock that is wrong", formatTime(now))
+	}
+	return err
 }
 
 // topicFolder sums up the objects of a tiered topic.
@@ -64,7 +105,7 @@ func (s *source) listUnknownTopics(ctx context.Context, out io.Writer) error {
 		for id := range cut.Partitions {
 			delete(folders, remote.TopicFolder(id.Topic))
 		}
-		heading = fmt.Sprintf("These folders belong to no topic of the newest cut, which is from %s:", formatTime(cut.Time))
+		heading = fmt.Sprintf("These folders belong to no topic of the newest cut, which is from %s:", formatTime(s.times[newest]))
 	}
 	if len(folders) == 0 {
 		return nil

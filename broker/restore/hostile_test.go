@@ -92,7 +92,7 @@ func (f forgery) restore(t *testing.T) (err error) {
 		c, puts := newCluster(t, store, 1), store.Count(objectstore.OpPut)
 		restore.Verify(t.Context(), store, restore.Choice{}, io.Discard)
 		if topic, err := restore.OpenTopic(t.Context(), store, restore.Choice{}, "t", io.Discard); err == nil {
-			topic.ForEachRecord(t.Context(), 0, func(int64, *batch.Record) error { return nil })
+			topic.ForEachRecord(t.Context(), 0, func(int64, int64, *batch.Record) error { return nil })
 		}
 		_, err = c.restoreNode(t.Context(), 1, restore.Options{Apply: true})
 		isRefused := err != nil && !strings.Contains(err.Error(), "not finished")

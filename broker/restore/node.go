@@ -187,7 +187,7 @@ func (r *nodeRestore) chooseCut(ctx context.Context) error {
 		choice.Cut = r.resumed.Cut
 	}
 	name, err := r.choose(choice)
-	if err == nil && r.resumed != nil && !r.fits(name) {
+	if err == nil && r.resumed != nil && !r.accepts(r.Choice, name) {
 		err = fmt.Errorf("%s has an unfinished restore of the cut %v; go on with --cut, or empty the data directories", r.settings.Dir, name)
 	}
 	if err == nil {
@@ -224,8 +224,9 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	r.describeBrokers(p)
 	r.describeUsers()
 	fmt.Fprintf(r.out, "The restored cluster has the new id %s, so its nodes and the old ones refuse each other.\n\n", r.newID)
-	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.cut.Time))
+	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.times[r.cut.Name]))
 	r.listKnownLosses(ctx)
+	r.warnOfRetention()
 	var err error
 	if r.previewed, err = r.listTieredLosses(ctx, r.cut, r.old, r.out, nil); err != nil {
 		fmt.Fprintf(r.out, "WARNING: a list of tiered records cannot be read: %v\n", err)
@@ -254,7 +255,7 @@ func (r *nodeRestore) listKnownLosses(ctx context.Context) {
 			fmt.Fprintf(r.out, "The store has later cuts, but the newest cannot be read: %v\n", err)
 			return
 		}
-		fmt.Fprintf(r.out, "The store knows the cluster up to %s.\n", formatTime(later.Time))
+		fmt.Fprintf(r.out, "The store knows the cluster up to %s.\n", formatTime(r.times[later.Name]))
 	}
 	var lines []string
 	for t := range im.Topics() {

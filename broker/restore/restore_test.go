@@ -381,7 +381,7 @@ func TestDeletedTopicIsFound(t *testing.T) {
 			topic, err := restore.OpenTopic(t.Context(), store, restore.Choice{}, name, io.Discard)
 			must(t, err)
 			got := ""
-			must(t, topic.ForEachRecord(t.Context(), 0, func(_ int64, r *batch.Record) error {
+			must(t, topic.ForEachRecord(t.Context(), 0, func(_, _ int64, r *batch.Record) error {
 				got += fmt.Sprintf("%s=%s ", r.Key, r.Value)
 				return nil
 			}))
@@ -426,7 +426,7 @@ func TestTieredRecordsStayInTheStore(t *testing.T) {
 		topic, err := restore.OpenTopic(t.Context(), store, at, "t", io.Discard)
 		must(t, err)
 		records := 0
-		if must(t, topic.ForEachRecord(t.Context(), 0, func(int64, *batch.Record) error { records++; return nil })); records != 5 {
+		if must(t, topic.ForEachRecord(t.Context(), 0, func(int64, int64, *batch.Record) error { records++; return nil })); records != 5 {
 			t.Errorf("the topic has %d records", records)
 		}
 		for _, readOnly := range []bool{true, false} {

@@ -10,6 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup"
@@ -18,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // Choice selects a cut. The zero value is the newest whole one.
@@ -28,11 +31,12 @@ type Choice struct {
 	Loose bool
 }
 
-func (c Choice) fits(n catalog.Name) bool {
+// accepts reports whether a cut fits a choice.
+func (s *source) accepts(c Choice, n catalog.Name) bool {
 	if c.Cut != "" {
 		return n.String() == c.Cut
 	}
-	return (n.Whole || c.Loose) && (c.At.IsZero() || n.Ms <= c.At.UnixMilli())
+	return (n.Whole || c.Loose) && (c.At.IsZero() || !s.times[n].After(c.At))
 }
 
 // source is the backup in a store.
@@ -40,6 +44,7 @@ type source struct {
 	backup.Reader
 	clusterID string
 	listing   catalog.Listing
+	times     map[catalog.Name]time.Time // Of the cuts in the listing. Their names and contents may have the times of a wrong clock.
 }
 
 // A call to the store has tries for about a minute. parallel is the number of small reads at once.
@@ -56,13 +61,14 @@ func openSource(ctx context.Context, store objectstore.Store) (s *source, err er
 	}
 	if s.Tries = tries; err == nil {
 		s.listing, err = s.List(ctx, "")
+		s.times = s.listing.Times(time.Now())
 	}
 	return s, err
 }
 
 // choose returns the name of the newest cut that fits.
 func (s *source) choose(c Choice) (catalog.Name, error) {
-	name, ok := s.listing.Newest(c.fits)
+	name, ok := s.listing.Newest(func(n catalog.Name) bool { return s.accepts(c, n) })
 	cuts := s.listing.Cuts
 	switch {
 	case ok:
@@ -71,8 +77,8 @@ func (s *source) choose(c Choice) (catalog.Name, error) {
 		return name, errors.New("the store has no backup; did the cluster run with moldau.backup.enable=true?")
 	case c.Cut != "":
 		return name, fmt.Errorf("the store has no cut %s; it may have expired", c.Cut)
-	case !c.At.IsZero() && cuts[0].Ms > c.At.UnixMilli():
-		return name, fmt.Errorf("the store has no cut from before %s; the oldest is from %s", formatTime(c.At), formatTime(time.UnixMilli(cuts[0].Ms)))
+	case !c.At.IsZero() && s.times[cuts[0]].After(c.At):
+		return name, fmt.Errorf("the store has no cut from before %s; the oldest is from %s", formatTime(c.At), formatTime(s.times[cuts[0]]))
 	}
 	return name, errors.New("the store has no whole cut for that time; --loose takes what there is, in which transactions may be torn")
 }
@@ -115,10 +121,27 @@ func (s *source) describe(out io.Writer, cut *catalog.Cut, im *controller.Image)
 	}
 	fmt.Fprintf(out, "Cluster %s, cut %v\n", s.clusterID, cut.Name)
 	fmt.Fprintf(out, "It shows the cluster at %s, %v ago: %d topics, %d partitions, %s.\n",
-		formatTime(cut.Time), time.Since(cut.Time).Round(time.Second), im.TopicCount(), len(cut.Partitions), units.FormatBytes(size))
+		formatTime(s.times[cut.Name]), time.Since(s.times[cut.Name]).Round(time.Second), im.TopicCount(), len(cut.Partitions), units.FormatBytes(size))
+	if s.times[cut.Name].Sub(cut.Time).Abs() > time.Minute {
+		fmt.Fprintf(out, "WARNING: the clock of broker %d or of this machine is wrong, so that time is an estimate. The broker has noted %s.\n",
+			cut.Name.Node, formatTime(cut.Time))
+	}
+	var leftOut []string
+	for t := range im.Topics() {
+		if isLeftOut(cut, t) {
+			leftOut = append(leftOut, t.Name)
+		}
+	}
+	if len(leftOut) > 0 {
+		fmt.Fprintf(out, "LEFT OUT by %s, and empty after a restore: %s\n", config.BackupExclude, strings.Join(leftOut, ", "))
+	}
 	if !cut.Name.Whole {
 		fmt.Fprintf(out, "WARNING: the cut is loose (%s). Transactions may be torn, and groups may be ahead of their records.\n", cut.Trouble)
 	}
+}
+
+func isLeftOut(cut *catalog.Cut, t *controller.Topic) bool {
+	return slices.ContainsFunc(t.Partitions, func(p *controller.Partition) bool { return cut.Partitions[idOf(t, p)].LeftOut })
 }
 
 func idOf(t *controller.Topic, p *controller.Partition) catalog.ID {

@@ -36,30 +36,36 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 	if p.LogStart == p.Start {
 		return t, nil
 	}
-	var newest *ledger.Ledger
+	h := remote.History{Start: p.LogStart, End: p.Start, Epoch: -1, MaxEpoch: p.LeaderEpoch}
+	if p.Tiered {
+		h.Epoch = p.TieredEpoch
+	} else if h.Start, err = t.deletedByAnyGeneration(ctx, h.Start); err != nil { // Earlier releases have not spared what cuts need.
+		return t, err
+	}
+	own := t.folder
+	own.Generation = func() int32 { return generation }
 	err = s.Retry(ctx, func() (err error) {
-		if newest, err = t.folder.NewestLedger(ctx); err == nil {
-			if t.ledger = newest; newest.Version.Generation > generation {
-				own := t.folder
-				own.Generation = func() int32 { return generation }
-				t.ledger, err = own.NewestLedger(ctx)
-			}
+		if t.ledger, t.start, err = own.LedgerOf(ctx, h); errors.Is(err, remote.ErrNoLedger) {
+			return nil
+		}
+		return err
+	})
+	return t, err
+}
+
+// deletedByAnyGeneration raises an offset to that up to which the objects are deleted. Generations share their older objects.
+func (t tieredPart) deletedByAnyGeneration(ctx context.Context, offset int64) (int64, error) {
+	err := t.Retry(ctx, func() error {
+		newest, err := t.folder.NewestLedger(ctx)
+		if err == nil {
+			offset = max(offset, newest.Deleted)
 		}
 		if errors.Is(err, remote.ErrNoLedger) {
 			return nil
 		}
 		return err
 	})
-	// A later leader epoch means that an unclean election has replaced the records.
-	if err != nil || t.ledger == nil || t.ledger.End < t.end || ledger.EpochAt(t.ledger.Epochs, t.end-1) > p.LeaderEpoch {
-		return t, err
-	}
-	from := max(p.LogStart, t.ledger.Deleted, newest.Deleted) // Generations share their older objects.
-	// The entries begin later if tiering was switched off and on again.
-	if left := ledger.Above(slices.Concat(t.ledger.Pages, t.ledger.Entries), from); len(left) > 0 {
-		t.start = min(max(from, left[0].Base), t.end)
-	}
-	return t, nil
+	return offset, err
 }
 
 // hasLeaderClaimed reports whether a leader of the given generation has claimed a partition of the cut in the store.

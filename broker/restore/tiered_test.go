@@ -40,7 +40,7 @@ func expectCopy(t *testing.T, store *objectstore.Mem, at restore.Choice, want st
 	topic, err := restore.OpenTopic(t.Context(), store, at, "t", io.Discard)
 	must(t, err)
 	var got []string
-	must(t, topic.ForEachRecord(t.Context(), 0, func(_ int64, r *batch.Record) error { got = append(got, string(r.Value)); return nil }))
+	must(t, topic.ForEachRecord(t.Context(), 0, func(_, _ int64, r *batch.Record) error { got = append(got, string(r.Value)); return nil }))
 	if strings.Join(got, " ") != want {
 		t.Errorf("the copy has %q, want %q", got, want)
 	}
@@ -81,10 +81,13 @@ func TestLostTieredRecordsAreNamed(t *testing.T) {
 		old := startWithTieredTopic(t, store)
 		at := tier(old, "k=0", "k=1")
 		for _, enable := range []string{"false", "true"} {
-			results, err := old.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "remote.storage.enable", Value: &enable}}, "t")
-			must(t, err)
-			must(t, results[0].Err)
+			old.alter("t", "remote.storage.enable", enable)
 			tier(old, "k=later")
+			for _, key := range keysBelow(store, "topics/") {
+				if strings.Contains(key, "/"+ledger.OffFolder) { // Earlier releases have not kept this ledger.
+					must(t, store.Delete(t.Context(), key))
+				}
+			}
 
 			const want = "LOST: the offsets 0 to 1 of t-0"
 			report, err := newTieringNode(t, store).restoreNode(t.Context(), 1, restore.Options{Choice: at, ReadOnly: true, Apply: true})
@@ -241,7 +244,7 @@ func TestGarbageCollectionListsUnknownTopicsAndKeepsThem(t *testing.T) {
 		}
 		must(t, remote.MarkDeleted(t.Context(), store, deleted))
 		var out strings.Builder
-		must(t, restore.CollectGarbage(t.Context(), store, time.Minute, true, &out))
+		must(t, restore.CollectGarbage(t.Context(), store, restore.Collection{Keep: time.Minute, Apply: true}, &out))
 		expectText(t, out.String(), remote.TopicFolder(unknown)+"  1 objects, 3 B")
 		if strings.Count(out.String(), remote.TopicsFolder) != 1 {
 			t.Errorf("other folders are listed, too:\n%s", out.String())

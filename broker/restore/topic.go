@@ -35,57 +35,43 @@ type Topic struct {
 	small  smallExtents
 }
 
-// OpenTopic finds the newest cut that fits the choice and has a topic of this name. So it finds a deleted topic, too.
+// OpenTopic finds the newest cut that fits the choice and has a topic of this name. So it finds a deleted topic, too. If
+// the name has had several topics, it prints them, and fails unless the choice has a time or a cut.
 func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name string, out io.Writer) (*Topic, error) {
 	s, err := openSource(ctx, store)
 	if err != nil {
 		return nil, err
 	}
-	newest, err := s.choose(c)
+	chosen, err := s.choose(c)
+	if err == nil && c.Cut == "" {
+		chosen, err = s.chooseLife(ctx, c, name, out)
+	}
 	if err != nil {
 		return nil, err
 	}
-	for ok := true; ok; {
-		t, err := s.findTopic(ctx, newest, c, name)
-		if err != nil {
-			return nil, err
-		}
-		if t != nil {
-			return t, t.openLedgers(ctx, name)
-		}
-		first := s.listing.Chain(newest)[0]
-		fmt.Fprintf(out, "  no topic %s since %s\n", name, formatTime(time.UnixMilli(first.Ms)))
-		newest, ok = s.listing.Newest(func(n catalog.Name) bool { return c.fits(n) && n.Compare(first.Stamp) < 0 })
+	cut, im, err := s.load(ctx, chosen)
+	if err != nil {
+		return nil, err
 	}
-	return nil, fmt.Errorf("the backup has no topic %s at that time or before", name)
+	t, ok := im.Topic(name)
+	if !ok || isLeftOut(cut, t) {
+		return nil, fmt.Errorf("the cut %v has no topic %s, or has left it out; see moldau backup list --topic %[2]s", chosen, name)
+	}
+	found := &Topic{
+		Cut: chosen.String(), Time: s.times[chosen], Whole: chosen.Whole, Partitions: int32(len(t.Partitions)),
+		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: im.ResourceConfig(controller.KindTopic, name),
+		source: s, id: t.ID, cut: chosen,
+	}
+	for _, p := range t.Partitions {
+		log := cut.Partitions[idOf(t, p)]
+		found.logs, found.Offsets = append(found.logs, log), found.Offsets+log.End()-log.LogStart
+	}
+	return found, found.openLedgers(ctx, name)
 }
 
-// findTopic returns the topic of the last cut that has it, among a cut and those that it builds on; nil if none has.
-func (s *source) findTopic(ctx context.Context, last catalog.Name, c Choice, name string) (found *Topic, err error) {
-	var seen *catalog.Metadata
-	var im *controller.Image
-	for cut, err := range s.Walk(ctx, s.listing, last) {
-		if err == nil && cut.Metadata != seen {
-			seen = cut.Metadata
-			im, err = buildImage(s.clusterID, seen.Records)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if t, ok := im.Topic(name); ok && c.fits(cut.Name) {
-			found = &Topic{
-				Cut: cut.Name.String(), Time: cut.Time, Whole: cut.Name.Whole, Partitions: int32(len(t.Partitions)),
-				Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: im.ResourceConfig(controller.KindTopic, name),
-				source: s, id: t.ID, cut: cut.Name,
-			}
-			for _, p := range t.Partitions {
-				log := cut.Partitions[idOf(t, p)]
-				log.Extents = slices.Clone(log.Extents) // The next cut reuses the array.
-				found.logs, found.Offsets = append(found.logs, log), found.Offsets+log.End()-log.LogStart
-			}
-		}
-	}
-	return found, nil
+// Range returns the first offset of a partition, and the one after its last.
+func (t *Topic) Range(partition int32) (start, end int64) {
+	return t.logs[partition].LogStart, t.logs[partition].End()
 }
 
 // openLedgers finds the tiered records. It does that once, so that all passes over a partition begin at the same offset.
@@ -172,7 +158,7 @@ func isCommit(marker batch.Batch) bool {
 
 // ForEachRecord calls visit for each record of a partition that a read_committed consumer would get after a restore,
 // in order, until visit returns an error. A record is valid until visit returns.
-func (t *Topic) ForEachRecord(ctx context.Context, partition int32, visit func(timestampMs int64, r *batch.Record) error) error {
+func (t *Topic) ForEachRecord(ctx context.Context, partition int32, visit func(offset, timestampMs int64, r *batch.Record) error) error {
 	start := t.logs[partition].LogStart
 	var uncommitted map[int64]bool // Finding them needs a second pass, so only a transaction causes that.
 	skipped := map[int64]bool{}    // By the id of each producer with an open transaction.
@@ -202,12 +188,12 @@ func (t *Topic) ForEachRecord(ctx context.Context, partition int32, visit func(t
 	return nil
 }
 
-func visitRecords(b batch.Batch, start int64, visit func(int64, *batch.Record) error) error {
+func visitRecords(b batch.Batch, start int64, visit func(int64, int64, *batch.Record) error) error {
 	records := b.Records(1 << 30)
 	defer records.Close()
 	for records.Next() {
 		if records.Offset() >= start {
-			if err := visit(records.Timestamp(), records.Record()); err != nil {
+			if err := visit(records.Offset(), records.Timestamp(), records.Record()); err != nil {
 				return err
 			}
 		}

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -164,6 +163,6 @@ func (s *source) describeCuts(out io.Writer) {
 	whole := slices.DeleteFunc(slices.Clone(s.listing.Cuts), func(n catalog.Name) bool { return !n.Whole })
 	if len(whole) > 0 {
 		fmt.Fprintf(out, "The store has %d whole cuts, from %s to %s, and %d loose ones.\n", len(whole),
-			formatTime(time.UnixMilli(whole[0].Ms)), formatTime(time.UnixMilli(whole[len(whole)-1].Ms)), len(s.listing.Cuts)-len(whole))
+			formatTime(s.times[whole[0]]), formatTime(s.times[whole[len(whole)-1]]), len(s.listing.Cuts)-len(whole))
 	}
 }

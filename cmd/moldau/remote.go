@@ -82,8 +82,7 @@ func remoteVerifyCommand() *cobra.Command {
 }
 
 func remoteGCCommand() *cobra.Command {
-	var keep time.Duration
-	var apply bool
+	var c restore.Collection
 	cmd := &cobra.Command{
 		Use:   "gc [URL]",
 		Short: "Delete the objects of the backup that no restore needs any more",
@@ -92,17 +91,18 @@ func remoteGCCommand() *cobra.Command {
 			"It also lists the folders of tiered topics that the backup does not know. It never deletes those.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if keep < time.Minute {
+			if c.Keep < time.Minute {
 				return &cli.UsageError{Err: errors.New("--keep must be at least 1m")}
 			}
 			store, err := openStore(args)
 			if err != nil {
 				return err
 			}
-			return restore.CollectGarbage(cmd.Context(), store, keep, apply, cmd.OutOrStdout())
+			return restore.CollectGarbage(cmd.Context(), store, c, cmd.OutOrStdout())
 		},
 	}
-	cmd.Flags().DurationVar(&keep, "keep", 24*time.Hour, "how far back a restore must be able to go")
-	cmd.Flags().BoolVar(&apply, "apply", false, "delete the objects")
+	cmd.Flags().DurationVar(&c.Keep, "keep", 24*time.Hour, "how far back a restore must be able to go")
+	cmd.Flags().BoolVar(&c.DailyAndWeekly, "daily-and-weekly", false, "also delete the daily and weekly cuts that are older than --keep")
+	cmd.Flags().BoolVar(&c.Apply, "apply", false, "delete the objects")
 	return cmd
 }

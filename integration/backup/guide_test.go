@@ -151,6 +151,7 @@ func playGuide(t *testing.T, url string, interval time.Duration) {
 	p.run(0, status, `(?s)The store works.*backup: the newest whole cut is \w+ old`)
 	p.env = append(p.env, "MOLDAU_REMOTE_URL="+url) // The block has exported it.
 	p.run(0, p.next("verify"), "The cut can be restored")
+	p.run(0, p.next("backup list"), `whole +0000-`)
 
 	disaster := time.Now()
 	for i, m := range p.nodes {
@@ -200,7 +201,7 @@ func (p *player) playRest(orders int) {
 	drill.Stop(t)
 
 	p.run(0, "moldau topics delete orders -b "+p.addrs[0], "")
-	p.run(0, p.next("restore topic"), "The topic orders-restored has")
+	p.run(0, p.next("restore topic"), "(?s)The topic orders-restored has.*their old offsets")
 	if got := readCommitted(t, p.addrs, "orders-restored"); len(got) < partitions*orders || len(got)%partitions != 0 {
 		t.Errorf("the restored topic has %d records of at least %d transactions", len(got), orders)
 	}

@@ -20,8 +20,8 @@ type Sweep struct {
 	Generation int32
 	// Before is the time before which a topic must have been marked, by the store's clock.
 	Before time.Time
-	// Exists reports whether the cluster has the topic. A restore may have brought it back.
-	Exists func(topicID [16]byte) bool
+	// IsNeeded reports whether a cut of a backup may need the topic, or the cluster has it again after a restore.
+	IsNeeded func(topicID [16]byte) bool
 }
 
 // sweepBatch bounds the memory of a listing.
@@ -37,7 +37,7 @@ func SweepDeleted(ctx context.Context, s objectstore.Store, o Sweep) (oldest tim
 	for _, mark := range marks {
 		id, err := base64.RawURLEncoding.DecodeString(mark.Key[len(DeletedFolder):])
 		switch {
-		case err != nil || len(id) != 16 || o.Exists([16]byte(id)):
+		case err != nil || len(id) != 16 || o.IsNeeded([16]byte(id)):
 		case !mark.Modified.Before(o.Before):
 			if oldest.IsZero() || mark.Modified.Before(oldest) {
 				oldest = mark.Modified

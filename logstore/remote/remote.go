@@ -25,7 +25,7 @@
 // # After a restore
 //
 // A restored cluster has a higher generation; see RaiseGeneration. The restore takes a partition over with
-// Folder.Claim, and copies the last ledger of its cut's generation to ledger.Handover. The first leader cuts that
+// Folder.Claim, and copies the ledger of its cut (Folder.LedgerOf) to ledger.Handover. The first leader cuts that
 // ledger. The old cluster sees the claim in its next listing and stops. It goes on reading its own last ledger.
 // Objects of an older generation are deleted only if a ledger of the new one has named them.
 package remote
@@ -64,6 +64,9 @@ type Folder struct {
 	// Generation, if not nil, returns the highest generation whose ledgers count. A later one may have other records
 	// at the same offsets.
 	Generation func() int32
+	// History, if it is not nil and returns true, makes NewestLedger return the ledger of these records. A drill needs
+	// that, because it cannot store a ledger of its own.
+	History func() (History, bool)
 }
 
 // FolderOf returns the folder of a partition.
@@ -76,7 +79,17 @@ var ErrNoLedger = errors.New("the bucket has no ledger of the partition")
 
 // NewestLedger returns the ledger that counts, or ErrNoLedger. The ledger may be unconfirmed: a rival leader may
 // still drop its newest entry. That entry's records are committed all the same.
-func (f Folder) NewestLedger(ctx context.Context) (l *ledger.Ledger, err error) {
+func (f Folder) NewestLedger(ctx context.Context) (*ledger.Ledger, error) {
+	if f.History != nil {
+		if h, ok := f.History(); ok {
+			l, _, err := f.LedgerOf(ctx, h)
+			return l, err
+		}
+	}
+	return f.newestLedger(ctx)
+}
+
+func (f Folder) newestLedger(ctx context.Context) (l *ledger.Ledger, err error) {
 	for range 5 { // The writer deletes a ledger as soon as the next is confirmed.
 		var keys []string
 		if keys, err = f.list(ctx, ledger.Folder, ""); err != nil {

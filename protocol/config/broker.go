@@ -142,9 +142,12 @@ const RemoteURL = "moldau.remote.url"
 
 // Names of the settings of the backup.
 const (
-	BackupEnable    = "moldau.backup.enable"
-	BackupInterval  = "moldau.backup.interval.ms"
-	BackupRetention = "moldau.backup.retention.ms"
+	BackupEnable          = "moldau.backup.enable"
+	BackupInterval        = "moldau.backup.interval.ms"
+	BackupRetention       = "moldau.backup.retention.ms"
+	BackupDailyRetention  = "moldau.backup.daily.retention.ms"
+	BackupWeeklyRetention = "moldau.backup.weekly.retention.ms"
+	BackupExclude         = "moldau.backup.exclude.topics"
 )
 
 // moldauOnlySettings lists the settings that only Moldau has.
@@ -202,9 +205,18 @@ func moldauOnlySettings() []*SettingDefinition {
 			Doc: "Further public host names under which the admin listener serves metrics. *.example.com allows a domain, and * all names.",
 		},
 		{
+			Name: BackupDailyRetention, Type: Long, Default: "0", Class: Works, check: minValidator(0),
+			Doc: "How long one cut of each day stays; 0 keeps none beyond moldau.backup.retention.ms.",
+		},
+		{
 			Name: BackupEnable, Type: Boolean, Default: "false", Class: Works,
 			Doc: "Whether the cluster copies its records, groups and metadata to the store of moldau.remote.url, for moldau restore. " +
 				"Give all brokers the same value.",
+		},
+		{
+			Name: BackupExclude, Type: String, Default: "", Class: Works,
+			Doc: "A regular expression for the whole names of topics whose records the backup leaves out, such as logs-.*|cache. " +
+				"A restore brings them back empty. Give all brokers the same value.",
 		},
 		{
 			Name: BackupInterval, Type: Long, Default: "10000", Class: Works, check: minValidator(100),
@@ -213,6 +225,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: BackupRetention, Type: Long, Default: "86400000", Class: Works, check: minValidator(60_000),
 			Doc: "How far back a restore can go. Deleted records and topics stay in the store for this time.",
+		},
+		{
+			Name: BackupWeeklyRetention, Type: Long, Default: "0", Class: Works, check: minValidator(0),
+			Doc: "How long one cut of each week stays; 0 keeps none beyond the other retentions.",
 		},
 		{
 			Name: Balancer, Type: String, Default: "off", Class: Works,

@@ -18,17 +18,24 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
 
-// Config is what an Agent and a Leader need. All fields are required.
+// Config is what an Agent and a Leader need. All fields are required, unless they say otherwise.
 type Config struct {
 	NodeID              int32
 	Store               objectstore.Store
 	Interval, Retention time.Duration // moldau.backup.interval.ms and moldau.backup.retention.ms.
-	Limits              catalog.Limits
+	// DailyRetention and WeeklyRetention are 0 without such cuts. Day is the time between two daily ones.
+	DailyRetention, WeeklyRetention, Day time.Duration
+	// IsLeftOut reports whether the settings exclude a topic. It may be nil.
+	IsLeftOut func(topic string) bool
+	// WallClock gives the times in the names of the cuts. Nothing else depends on it.
+	WallClock func() time.Time
+	Limits    catalog.Limits
 	// Parallel is how many calls to the store run at once. A broker needs memory for one more pack than that.
 	Parallel int
 	Logger   *slog.Logger
@@ -232,6 +239,10 @@ func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	n.Start = log.LocalStartOffset()
 	n.LogStart = min(n.LogStart, n.Start)
 	n.Tiered = log.Config().Tiered || n.LogStart < n.Start
+	if n.LogStart < n.Start && (len(n.Epochs) == 0 || n.Epochs[0].Start >= n.Start) {
+		before := catalog.EpochStart{Epoch: ledger.EpochAt(remote.EpochsForLedger(log.Epochs()), n.Start-1), Start: n.Start - 1}
+		n.Epochs = slices.Insert(n.Epochs, 0, before)
+	}
 	if c, ok := cleaningOf(p); ok {
 		n.Compaction = &catalog.Compaction{Cleaning: c, SizeBytes: log.Size()}
 	}
@@ -300,7 +311,7 @@ func (a *Agent) finish() (r reply, err error) {
 func (a *Agent) setState(s backupstate.State) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if whole := time.Now().Add(-s.Age); s.Known && (!a.mu.known || whole.After(a.mu.whole)) {
+	if whole := time.Now().Add(-max(s.Age, 0)); s.Known && (!a.mu.known || whole.After(a.mu.whole)) {
 		a.mu.whole, a.mu.known = whole, true
 	}
 	a.mu.trouble, a.mu.announced = s.Trouble, time.Now()

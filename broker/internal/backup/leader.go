@@ -16,7 +16,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/retry"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
@@ -39,6 +38,8 @@ type Leader struct {
 	lack    string    // See moment.
 	warned  time.Time // When a trouble was last logged; zero if all is well.
 
+	keptIn map[[16]byte]bool // The topics that leaveOut has warned of.
+
 	replaced atomic.Pointer[ReplacedError]
 	sweeper  sweeper
 }
@@ -50,14 +51,25 @@ type term struct {
 	head catalog.Name
 	// last is the cut named head, if this leader has stored it. If it is nil, the next cut is a full one.
 	last     *catalog.Cut
-	fullMs   int64 // The stamp of the last full cut.
+	full     *catalog.Cut // The full cut that last builds on.
 	diffs    int
 	metadata *catalog.Metadata
 	offset   int64 // The offset of the image that metadata was last compared with.
+
+	// age was that of the backup at the time aged. noted is the time of this round. Only the monotonic parts count.
+	age         catalog.Age
+	aged, noted time.Time
+}
+
+// ageAt returns the age of the backup at a reading of the monotonic clock.
+func (t *term) ageAt(at time.Time) catalog.Age {
+	age := t.age
+	age.RanMs += at.Sub(t.aged).Milliseconds()
+	return age
 }
 
 // NewLeader returns a leader that has not read the store yet.
-func NewLeader(cfg Config) *Leader { return &Leader{cfg: cfg} }
+func NewLeader(cfg Config) *Leader { return &Leader{cfg: cfg, keptIn: map[[16]byte]bool{}} }
 
 // Run runs a round in each interval, until ctx is done. It waits for the sweep that it may have begun.
 func (l *Leader) Run(ctx context.Context) {
@@ -109,8 +121,8 @@ func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
-	l.lack = m.lack
-	l.term.Observe(m.at, m.expected, m.notes, m.trouble)
+	l.lack, l.term.noted = m.lack, m.at
+	l.term.Observe(m.wall, m.expected, m.notes, m.trouble)
 	l.term.setMetadata(m.image, l.cfg.Cluster)
 	for saved, jobs := time.Now(), l.term.Jobs(); len(jobs) > 0 && ctx.Err() == nil; jobs = l.term.Jobs() {
 		// A first upload may take hours. A loose cut now and then keeps it from beginning anew after a restart.
@@ -121,7 +133,7 @@ func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
 			l.announce(ctx, trouble)
 			saved = time.Now()
 		}
-		l.upload(ctx, jobs, l.term.nextStamp(m.at), l.cfg.Interval)
+		l.upload(ctx, jobs, l.term.nextStamp(m.wall), l.cfg.Interval)
 	}
 	return l.save(ctx)
 }
@@ -197,21 +209,39 @@ func (l *Leader) load(ctx context.Context) error {
 		if err == nil {
 			var since time.Time
 			if whole, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && n.Generation == generation && n.Ms <= name.Ms }); ok {
-				since = time.UnixMilli(min(whole.Ms, cut.Time.UnixMilli()))
+				since = listing.Times(time.Now())[whole]
 			}
-			if t.Catalog = catalog.New(cut); since.After(l.whole) {
+			if t.Catalog, t.age = catalog.New(cut), cut.Age; since.After(l.whole) && since.Before(time.Now()) {
 				l.whole = since
 			}
 			break
 		}
-		if !errors.Is(err, catalog.ErrDamaged) && !errors.Is(err, objectstore.ErrNotFound) {
+		if !isUnreadable(err) {
 			return err
 		}
 		l.cfg.Logger.Error("a cut of the backup cannot be read, so the backup continues an older one; run moldau remote verify", slog.Any("err", err))
 		bound.Ms = listing.Chain(name)[0].Ms - 1
 	}
-	l.term = t
+	if older, ok := listing.Newest(func(catalog.Name) bool { return true }); ok && older.Generation < generation {
+		t.head.Ms = older.Ms // So the names show if this cluster's clock is behind.
+		if t.age, err = inheritAge(ctx, r, older); err != nil {
+			return err
+		}
+	}
+	l.term, t.aged = t, time.Now()
 	return nil
+}
+
+// inheritAge returns the age with which a restored cluster goes on. Without one, the old cuts only stay longer.
+func inheritAge(ctx context.Context, r Reader, name catalog.Name) (catalog.Age, error) {
+	o, err := r.readObject(ctx, name)
+	switch {
+	case isUnreadable(err):
+		return catalog.Age{}, nil
+	case err != nil:
+		return catalog.Age{}, err
+	}
+	return catalog.Age{RanMs: o.Age.RanMs}, nil
 }
 
 var errStranger = errors.New("the store has the backup of an earlier cluster with this id, and this cluster began on empty disks; " +
@@ -259,23 +289,32 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 	t := l.term
 	cut := t.Cut()
 	cut.Metadata, cut.Name = t.metadata, catalog.Name{Stamp: t.nextStamp(cut.Time), Node: l.cfg.NodeID, Whole: cut.Trouble == ""}
-	if t.last == nil || !cut.SameAs(t.last) || cut.Name.Whole && !t.last.Name.Whole {
+	if ahead := cut.Name.Ms - cut.Time.UnixMilli(); ahead >= 1000 {
+		cut.Name.AheadMs = ahead
+	}
+	if cut.Age, cut.Retention = t.ageAt(t.noted), l.cfg.retention(); cut.Name.Whole && l.lack == "" {
+		cut.Name.Keep, cut.Age = cut.Age.Due(cut.Retention, l.cfg.Day.Milliseconds())
+	}
+	mustBeFull := t.last == nil || cut.Name.Keep != "" || !t.full.Covers(cut)
+	fullIsDue := mustBeFull || cut.Age.RanMs-t.full.Age.RanMs > l.cfg.chore().Milliseconds()
+	// An idle cluster stores one more full cut, because the deleted records of the last one would otherwise stay for good.
+	if mustBeFull || !cut.SameAs(t.last) || cut.Name.Whole && !t.last.Name.Whole || fullIsDue && t.full.HasMoreThan(cut) {
 		if err := l.checkNoRival(ctx); err != nil {
 			return "", err
 		}
 		parent := t.last
-		if parent == nil || t.diffs >= maxDiffs || cut.Name.Ms-t.fullMs > l.cfg.chore().Milliseconds() {
-			parent, cut.Name.Full, t.fullMs, t.diffs = nil, true, cut.Name.Ms, 0
+		if fullIsDue || t.diffs >= maxDiffs {
+			parent, cut.Name.Full, t.full, t.diffs = nil, true, cut, 0
 		}
 		t.head, t.last, t.diffs = cut.Name, nil, t.diffs+1 // A cut whose upload fails may exist or not, so it cannot be a parent.
 		if err := l.cfg.put(ctx, cut.Name.Key(), cut.Encode(parent)); err != nil {
 			return "", err
 		}
-		t.last = cut
+		t.last, t.age.NextDailyMs, t.age.NextWeeklyMs = cut, cut.Age.NextDailyMs, cut.Age.NextWeeklyMs
 	}
 	// A cut that lacks tiered records keeps its name, because its transactions are whole. But nobody may rely on it.
 	if cut.Name.Whole && l.lack == "" {
-		l.whole = cut.Time
+		l.whole = t.noted
 	}
 	return cmp.Or(l.lack, cut.Trouble), nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -20,7 +21,7 @@ const stepTimeout = holdLimit + time.Second
 
 // moment is the result of the five steps of a round.
 type moment struct {
-	at       time.Time
+	at, wall time.Time // By the monotonic clock, and by Config.WallClock.
 	image    *controller.Image
 	expected []catalog.Expected
 	notes    map[catalog.ID]*catalog.Note
@@ -45,7 +46,7 @@ func liveBrokers(im *controller.Image) (ids []int32) {
 
 // observe takes all live brokers through the steps of a round.
 func (l *Leader) observe(ctx context.Context) moment {
-	m := moment{at: time.Now(), notes: map[catalog.ID]*catalog.Note{}}
+	m := moment{at: time.Now(), wall: l.cfg.WallClock(), notes: map[catalog.ID]*catalog.Note{}}
 	nodes, round := liveBrokers(l.cfg.Cluster.Image()), l.cfg.Random()|1
 	var replies map[int32]reply
 	for _, s := range []step{stepBegin, stepHold, stepGroups, stepRecords, stepFinish} {
@@ -73,12 +74,31 @@ func (l *Leader) observe(ctx context.Context) moment {
 	}
 	m.image = l.cfg.Cluster.Image()
 	for t := range m.image.Topics() {
+		l.leaveOut(t, m.notes)
 		for _, p := range t.Partitions {
 			m.expected = append(m.expected, catalog.Expected{ID: catalog.ID{Topic: t.ID, Index: p.ID}, Topic: t.Name, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch})
 		}
 	}
 	m.trouble = cmp.Or(m.trouble, catalog.Missing(m.expected, m.notes))
 	return m
+}
+
+// leaveOut empties the notes of a topic that the settings exclude. A tiered topic stays in the backup: a restored cluster
+// would take its tiered records for deleted ones.
+func (l *Leader) leaveOut(t *controller.Topic, notes map[catalog.ID]*catalog.Note) {
+	if l.cfg.IsLeftOut == nil || stepOf(t.Name) != stepRecords || t.Name == TransactionsTopic || !l.cfg.IsLeftOut(t.Name) {
+		return
+	}
+	for _, p := range t.Partitions {
+		switch n := notes[catalog.ID{Topic: t.ID, Index: p.ID}]; {
+		case n == nil:
+		case !n.Tiered:
+			n.LeaveOut()
+		case !l.keptIn[t.ID]:
+			l.keptIn[t.ID] = true
+			l.cfg.Logger.Warn("a tiered topic cannot be left out of the backup, so it stays in it", slog.String("topic", t.Name))
+		}
+	}
 }
 
 // callAll sends a request to several brokers at once. It returns the replies of those that have answered, and the

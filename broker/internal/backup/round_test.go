@@ -33,7 +33,7 @@ func newFakeBroker(t *testing.T) (*fakeBroker, Config) {
 	}
 	b := new(fakeBroker)
 	b.image, _ = images.Image(10, -1, 0)
-	return b, Config{NodeID: 1, Cluster: b, Transactions: b, Random: func() uint64 { return 1 }}
+	return b, Config{NodeID: 1, Cluster: b, Transactions: b, Random: func() uint64 { return 1 }, WallClock: time.Now}
 }
 
 func (b *fakeBroker) Image() *controller.Image  { return b.image }

@@ -31,6 +31,11 @@ func isFinal(err error) bool {
 	return objectstore.IsFinal(err) || errors.Is(err, catalog.ErrNewerFormat)
 }
 
+// isUnreadable reports whether an error is about an object, and not about the store.
+func isUnreadable(err error) bool {
+	return errors.Is(err, catalog.ErrDamaged) || errors.Is(err, objectstore.ErrNotFound)
+}
+
 // Retry makes a call to the store until it succeeds, or has had its tries.
 func (r Reader) Retry(ctx context.Context, call func() error) error {
 	damaged := 0
@@ -65,7 +70,15 @@ func (r Reader) List(ctx context.Context, after string) (catalog.Listing, error)
 	for i, o := range found {
 		keys[i] = o.Key
 	}
-	return catalog.ParseListing(keys), err
+	l := catalog.ParseListing(keys)
+	l.Stored = make(map[catalog.Name]time.Time, len(l.Cuts))
+	rest := l.Cuts
+	for _, o := range found {
+		if len(rest) > 0 && rest[0].Key() == o.Key {
+			l.Stored[rest[0]], rest = o.Modified, rest[1:]
+		}
+	}
+	return l, err
 }
 
 // Load reads a cut, with the cuts that it builds on.
@@ -145,21 +158,16 @@ type Garbage struct {
 	Cuts, Packs []string // Keys.
 	Bytes       int64    // Of the packs.
 
-	// Listing and PackSizes describe all objects. PackSizes has the names of the packs as keys.
-	Listing   catalog.Listing
+	// PackSizes has the sizes of all packs, by their names.
 	PackSizes map[string]int64
 }
 
-// FindGarbage returns what is not needed to restore the cluster as it was at any time from oldest on. It may run while the
-// cluster does.
-func (r Reader) FindGarbage(ctx context.Context, oldest time.Time) (g Garbage, err error) {
-	// The cuts come first. A pack that appears later has a stamp that the sweep spares.
-	if g.Listing, err = r.List(ctx, ""); err != nil {
-		return g, err
-	}
-	sweep := catalog.NewSweep(g.Listing, oldest.UnixMilli())
+// FindGarbage returns the cuts of a listing that have expired, and the packs that only these need. It may run while the
+// cluster does, because a pack that appears after the listing has a stamp that the sweep spares.
+func (r Reader) FindGarbage(ctx context.Context, l catalog.Listing, e catalog.Expiry) (g Garbage, err error) {
+	sweep := catalog.NewSweep(l, e)
 	for _, name := range sweep.Full {
-		full, err := r.Load(ctx, g.Listing, name)
+		full, err := r.Load(ctx, l, name)
 		if err != nil {
 			return g, fmt.Errorf("%w; nothing is deleted until that cut has expired, or you delete it", err)
 		}

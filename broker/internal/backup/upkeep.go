@@ -18,9 +18,14 @@ import (
 // chore returns the time between two full cuts, and between two sweeps. Objects outlive the retention by up to twice that.
 func (c *Config) chore() time.Duration { return min(c.Retention/4, time.Hour) }
 
+func (c *Config) retention() catalog.Retention {
+	return catalog.Retention{Ms: c.Retention.Milliseconds(), DailyMs: c.DailyRetention.Milliseconds(), WeeklyMs: c.WeeklyRetention.Milliseconds()}
+}
+
 // sweeper runs a sweep beside the rounds, because a large store takes minutes to list.
 type sweeper struct {
 	began   time.Time
+	head    catalog.Stamp // The newest cut at that time.
 	running atomic.Bool
 	done    sync.WaitGroup
 	found   atomic.Pointer[sweptPacks]
@@ -30,7 +35,8 @@ type sweeper struct {
 type sweptPacks struct {
 	catalog.Inventory
 	term    *term
-	checked bool // Lost packs were looked for.
+	young   catalog.Stamp // The newest cut at the sweep before.
+	checked bool          // Lost packs were looked for.
 }
 
 func (s *sweeper) wait() { s.done.Wait() }
@@ -48,23 +54,40 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 	if time.Since(l.sweeper.began) < l.cfg.chore() || l.sweeper.running.Swap(true) {
 		return
 	}
-	l.sweeper.began = time.Now()
-	before := t.head.Stamp
+	head, age, young := t.head, t.ageAt(time.Now()), l.sweeper.head
+	l.sweeper.began, l.sweeper.head = time.Now(), head.Stamp
 	l.sweeper.done.Go(func() {
 		defer l.sweeper.running.Store(false)
 		r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
-		garbage, err := r.FindGarbage(ctx, time.Now().Add(-l.cfg.Retention))
+		garbage, err := l.cfg.findExpired(ctx, r, head, age)
 		if err == nil {
-			err = checkGeneration(garbage.Listing, before.Generation)
-		}
-		if err == nil {
-			l.sweeper.found.Store(&sweptPacks{Inventory: catalog.Inventory{Sizes: garbage.PackSizes, Before: before}, term: t})
+			l.sweeper.found.Store(&sweptPacks{Inventory: catalog.Inventory{Sizes: garbage.PackSizes, Before: head.Stamp}, term: t, young: young})
 			err = r.Delete(ctx, garbage)
 		}
 		if err != nil && ctx.Err() == nil {
 			l.cfg.Logger.Warn("old objects of the backup were not deleted, this is tried again later", slog.Any("err", err))
 		}
 	})
+}
+
+// findExpired returns the garbage, as the leader sees it whose last cut is head.
+func (c *Config) findExpired(ctx context.Context, r Reader, head catalog.Name, age catalog.Age) (Garbage, error) {
+	listing, err := r.List(ctx, "")
+	if err = cmp.Or(err, checkGeneration(listing, head.Generation)); err != nil {
+		return Garbage{}, err
+	}
+	expiry := catalog.Expire(listing, head, age.RanMs, c.retention(), func(n catalog.Name) (full *catalog.Cut) {
+		if err == nil {
+			if full, err = r.Load(ctx, listing, n); isUnreadable(err) {
+				err = nil
+			}
+		}
+		return full
+	})
+	if err != nil {
+		return Garbage{}, err
+	}
+	return r.FindGarbage(ctx, listing, expiry)
 }
 
 // useInventory repairs lost packs, and copies what still counts out of some sparse ones. It reports whether more is to do.
@@ -80,8 +103,7 @@ func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool
 				"Check that no lifecycle rule or person deletes objects", slog.Int("count", len(lost)), slog.String("first", catalog.PacksFolder+lost[0]))
 		}
 	}
-	young := catalog.Stamp{Generation: t.head.Generation, Ms: time.Now().Add(-l.cfg.chore()).UnixMilli()}
-	sparse := t.Sparse(found.Inventory, young, l.cfg.Limits)
+	sparse := t.Sparse(found.Inventory, found.young, l.cfg.Limits)
 	if len(sparse) == 0 {
 		return false
 	}

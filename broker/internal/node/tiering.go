@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -8,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/replication"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
@@ -25,7 +27,11 @@ type tieredStorage struct {
 	opt  tiering.Options
 	ask  tiering.AskLeader
 
-	// used has the topics that may have objects. Only the goroutine that applies images uses it.
+	needs *backup.Needs
+	// marked tells since when this broker knows each mark of a deleted topic. Only the goroutine that sweeps uses it.
+	marked map[[16]byte]time.Time
+
+	// used has the topics that may have objects; nil before the first image. Only the goroutine that applies images uses it.
 	used map[[16]byte]bool
 	news chan struct{}
 	mu   struct {
@@ -46,9 +52,11 @@ func (b *brokerRole) newTieredStorage() *tieredStorage {
 		Importing:      func() bool { _, ok := n.images.Newest().Topic(config.ApacheTieringTopic); return ok },
 		MinDeleteDelay: func() time.Duration { return n.Settings.Remote.BackupRetention },
 	}
+	needs := backup.NewNeeds(n.remote, n.Settings.Remote.BackupRetention, o.Generation, n.Logger)
+	o.Needed = needs.Lowest
 	return &tieredStorage{
 		Service: tiering.New(o), node: n, opt: o, ask: replication.NewLeaderAsker(n.Settings.NodeID, b.newBrokers()),
-		used: map[[16]byte]bool{}, news: make(chan struct{}, 1),
+		needs: needs, news: make(chan struct{}, 1),
 	}
 }
 
@@ -64,6 +72,7 @@ func (t *tieredStorage) start(replicas *replica.Manager) {
 	if t != nil {
 		t.node.loops.Go(func(ctx context.Context) { replicas.RunTiering(ctx, t.ask) })
 		t.node.loops.Go(t.sweepDeletedTopics)
+		t.node.loops.Go(t.needs.Run)
 	}
 }
 
@@ -87,8 +96,11 @@ func (t *tieredStorage) applyImage(im *controller.Image) {
 	})
 	d := im.DeltaFromPreviousImage()
 	changed := d.Configs
-	if d.Full {
+	if d.Full || t.used == nil { // A broker that starts skips the images before its first one.
 		changed = slices.Collect(im.ConfigResources())
+	}
+	if t.used == nil {
+		t.used = map[[16]byte]bool{}
 	}
 	for _, r := range changed {
 		set := im.ResourceConfig(r.Kind, r.Name)
@@ -153,14 +165,27 @@ func (t *tieredStorage) markAndSweep(ctx context.Context) (next time.Duration, e
 	}
 	// The delay also lets the last uploads of the topic's leaders arrive.
 	delay := max(n.live.Layers(im).TopicSettingGetter().DurationFromMillis(config.FileDeleteDelayMs), t.opt.MinDeleteDelay(), time.Second)
+	marked, next := map[[16]byte]time.Time{}, sweepEvery
 	oldest, err := remote.SweepDeleted(ctx, n.remote, remote.Sweep{
 		Generation: t.opt.Generation(), Before: time.Now().Add(-delay),
-		Exists: func(id [16]byte) bool { _, ok := n.images.Newest().TopicByID(id); return ok },
+		IsNeeded: func(id [16]byte) bool {
+			if _, ok := n.images.Newest().TopicByID(id); ok {
+				return true
+			}
+			if marked[id] = cmp.Or(t.marked[id], time.Now()); !t.needs.MayNeedTopic(id, marked[id]) {
+				return false
+			}
+			next = min(next, max(time.Since(marked[id])/4, 2*time.Second))
+			return true
+		},
 	})
-	if oldest.IsZero() {
-		return sweepEvery, err
+	if err == nil {
+		t.marked = marked
 	}
-	return min(max(time.Until(oldest.Add(delay)), 0)+time.Second, sweepEvery), err
+	if !oldest.IsZero() {
+		next = min(next, max(time.Until(oldest.Add(delay)), 0)+time.Second)
+	}
+	return next, err
 }
 
 func (t *tieredStorage) markDeleted(ctx context.Context, store objectstore.Store) error {

@@ -2,6 +2,8 @@ package settings
 
 import (
 	"fmt"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/objectstore"
@@ -15,6 +17,9 @@ type Remote struct {
 	Backup          bool
 	BackupInterval  time.Duration
 	BackupRetention time.Duration // 0 without a backup.
+
+	DailyRetention, WeeklyRetention time.Duration  // 0 without such cuts.
+	LeftOut                         *regexp.Regexp // Matches the topics that the backup leaves out; nil for none.
 }
 
 func (s parser) parseRemote() error {
@@ -25,6 +30,20 @@ func (s parser) parseRemote() error {
 		}
 		s.Remote.Backup = true
 		s.Remote.BackupInterval, s.Remote.BackupRetention = s.Values.DurationFromMillis(config.BackupInterval), s.Values.DurationFromMillis(config.BackupRetention)
+		s.Remote.DailyRetention = s.Values.DurationFromMillis(config.BackupDailyRetention)
+		s.Remote.WeeklyRetention = s.Values.DurationFromMillis(config.BackupWeeklyRetention)
+		if pattern := s.Values(config.BackupExclude); pattern != "" {
+			var err error
+			if _, err = regexp.Compile(pattern); err == nil { // Alone first, because a)(b would pass in brackets.
+				s.Remote.LeftOut, err = regexp.Compile("^(?:" + pattern + ")$")
+			}
+			if err != nil {
+				return &Error{config.BackupExclude, pattern, err.Error()}
+			}
+			if strings.Contains(pattern, ",") && !strings.Contains(pattern, "{") {
+				return &Error{config.BackupExclude, pattern, "no topic has a comma in its name; put | between the names"}
+			}
+		}
 	}
 	if s.Remote.URL == "" {
 		return nil

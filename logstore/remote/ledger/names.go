@@ -14,6 +14,8 @@ const (
 	// CutFolder holds the last ledger from before each unclean election that cut it. While it is not empty, the
 	// segments that were cut off stay in the bucket.
 	CutFolder = "cut/"
+	// OffFolder holds the last ledger from before tiering was switched off, until no cut of a backup needs its segments.
+	OffFolder = "off/"
 	// PageFolder holds the pages.
 	PageFolder = "pages/"
 )
@@ -48,6 +50,9 @@ func (v Version) IsClaim() bool { return v.Number == 0 }
 func (v Version) Key() string {
 	return fmt.Sprintf("%s%08x-%08x-%016x", Folder, math.MaxInt32-v.Generation, math.MaxInt32-v.Epoch, math.MaxInt64-v.Number)
 }
+
+// AsideKey returns the key of the ledger's copy in CutFolder or OffFolder.
+func (v Version) AsideKey(folder string) string { return folder + v.Key()[len(Folder):] }
 
 // ParseVersion is the reverse of Version.Key. ok is false for any other key.
 func ParseVersion(key string) (v Version, ok bool) {

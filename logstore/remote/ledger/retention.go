@@ -21,7 +21,13 @@ type chores struct {
 	mustSweep    bool
 	sweepSinceMs int64
 	sweepsAll    bool // The sweep belongs to a purge.
+	sweepsOff    bool // The last sweep has found ledgers in OffFolder, so the next one waits for the Hold.
+
+	held bool // The Hold keeps a deletion back that is due.
 }
+
+// IsHeld reports whether a deletion waits only for Facts.Hold. The caller need not look at the backup otherwise.
+func (w *Writer) IsHeld() bool { return w.chores.held }
 
 // deletesPerTask keeps a long deletion from delaying uploads.
 const deletesPerTask = 32
@@ -41,6 +47,9 @@ func (l *Ledger) raiseStart(nowMs int64, f Facts, start int64) {
 		l.Trims[len(l.Trims)-1].Start = below
 	default:
 		l.Trims = append(l.Trims, Trim{below, nowMs + min(f.DeleteDelayMs/trimsPerDelay, maxTrimStepMs)})
+	}
+	for len(l.Trims) > 1 && nowMs-l.Trims[1].AtMs >= f.DeleteDelayMs { // A Hold may last for months.
+		l.Trims = l.Trims[1:]
 	}
 }
 
@@ -94,6 +103,7 @@ func (w *Writer) pageAt(offset int64) ([]Entry, Task) {
 
 func (w *Writer) nextChore(nowMs int64, f Facts) Task {
 	l, c := w.current, &w.chores
+	c.held = false
 	first, _ := l.PageAt(l.Deleted)
 	atStart, _ := l.PageAt(max(f.Start, l.Start))
 	maps.DeleteFunc(w.pages, func(id ObjectID, _ []Entry) bool { return id != first.ID && id != atStart.ID })
@@ -109,6 +119,10 @@ func (w *Writer) nextChore(nowMs int64, f Facts) Task {
 		return Task{Kind: Delete, Keys: keys[:min(len(keys), deletesPerTask)]}
 	}
 	if c.mustSweep && nowMs-c.sweepSinceMs >= f.DeleteDelayMs {
+		if f.Hold.Any && (f.Purge || c.sweepsOff) {
+			c.held = true
+			return Task{}
+		}
 		c.sweepsAll = f.Purge
 		if len(l.Pages) > 0 && len(l.Entries) > 0 { // Uploads go to the end, so what they leave is there, too.
 			return Task{Kind: List, After: fmt.Sprintf("%020d", l.Entries[0].Base)}
@@ -127,6 +141,9 @@ func (w *Writer) collectExpired(nowMs int64, f Facts) Task {
 		if nowMs-t.AtMs >= f.DeleteDelayMs {
 			below = t.Start
 		}
+	}
+	if f.Hold.Limited && below > max(f.Hold.Below, l.Deleted) {
+		below, c.held = f.Hold.Below, true
 	}
 	if below <= max(l.Deleted, c.deleted) {
 		return Task{}
@@ -164,10 +181,16 @@ func (w *Writer) applyChore(t Task, r Result) error {
 			c.deleted = c.deleting
 		}
 	default:
-		c.mustSweep, c.garbage = false, append(c.garbage, w.unnamed(r.Keys, t.After != "")...)
+		if !c.sweepsAll && !c.sweepsOff && slices.ContainsFunc(r.Keys, isOff) {
+			c.sweepsOff = true
+			return nil
+		}
+		c.mustSweep, c.sweepsOff, c.garbage = false, false, append(c.garbage, w.unnamed(r.Keys, t.After != "")...)
 	}
 	return nil
 }
+
+func isOff(key string) bool { return strings.HasPrefix(key, OffFolder) }
 
 // unnamed returns the keys of the objects that no ledger names or ever will. A lower term can confirm nothing
 // more, and a higher one goes on from a confirmed ledger of this writer.
@@ -187,7 +210,7 @@ func (w *Writer) unnamed(keys []string, skipsPages bool) (garbage []string) {
 			isNamed = slices.ContainsFunc(l.Pages, func(p Entry) bool { return p.ID == id })
 		}
 		// An older generation's objects may serve another restore.
-		if isCut(key) || ok && !isNamed && id.Generation == w.term.Generation && id.Epoch <= w.term.Epoch {
+		if isCut(key) || isOff(key) || ok && !isNamed && id.Generation == w.term.Generation && id.Epoch <= w.term.Epoch {
 			garbage = append(garbage, key)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 //  4. An adopted ledger is not confirmed, because a rival may have overtaken it. The writer stores its own first.
 //  5. Only a confirmed ledger permits a deletion, on a disk or in the bucket.
 //  6. It stores no ledger that lacks records which have left its disk. So the right bucket can still replace a wrong one.
+//  7. It deletes no object that a Hold covers. Before a ledger forgets such objects, it stores the old one aside.
 //
 // A rival with a higher term either claims before the listing of rule 3, and stops this writer, or afterwards,
 // and then adopts the confirmed ledger or a later one.
@@ -93,6 +94,17 @@ type Facts struct {
 	DeleteDelayMs int64
 	// Purge asks to delete all segments in the bucket, because tiered storage was switched off.
 	Purge bool
+	// Hold is what the cuts of a backup may need.
+	Hold Hold
+}
+
+// Hold keeps objects in the bucket although their records are deleted. The zero value keeps none.
+type Hold struct {
+	// Any is true if a cut may need objects of the partition.
+	Any bool
+	// Below limits the deletion of expired segments to those that end at or below it, if Limited is true.
+	Below   int64
+	Limited bool
 }
 
 // Task is one step in the bucket. Its keys are relative to the partition's folder.
@@ -302,11 +314,9 @@ func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
 		return load
 	}
 	l.Cut(at, entries)
-	start := max(l.Deleted, f.Start)
-	for _, t := range l.Trims {
-		if f.StartIsGuess || nowMs-t.AtMs >= f.DeleteDelayMs { // The objects below it may be gone.
-			start = max(start, t.Start)
-		}
+	start := max(l.Deleted, f.Start) // The old cluster's trims do not count, because the restore may have undone them.
+	if f.StartIsGuess {
+		start = max(start, l.Start)
 	}
 	if l.Start, l.Trims = min(start, f.LocalStart), nil; l.End <= l.Deleted {
 		*l = Ledger{Version: l.Version, Start: l.Start}
@@ -317,7 +327,7 @@ func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
 
 // cut removes from a ledger what an unclean election has made void. It deletes no object.
 func (w *Writer) cut(l *Ledger, at int64, page []Entry, f Facts) {
-	aside := CutFolder + l.Version.Key()[len(Folder):]
+	aside := l.Version.AsideKey(CutFolder)
 	w.puts = append(w.puts, Task{Kind: Put, Key: aside, Data: l.Encode()})
 	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
 		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, aside))
@@ -333,6 +343,7 @@ func (w *Writer) beginChange(nowMs int64, f Facts) bool {
 	l := w.current
 	if f.Purge && (l.End > 0 || w.uploaded != nil) {
 		w.uploaded, w.chores = nil, chores{mustSweep: true, sweepSinceMs: nowMs}
+		w.puts = append(w.puts, Task{Kind: Put, Key: l.Version.AsideKey(OffFolder), Data: l.Encode()})
 		w.store(nowMs, &Ledger{Version: l.Version, Start: max(l.Start, f.Start)})
 		return true
 	}

@@ -83,7 +83,7 @@ func TestFirstLedger(t *testing.T) {
 		"nor does a cut that would leave a gap":  {5, nil, 0, Facts{LocalStart: 50, End: 70, Epochs: []Epoch{{0, 0}, {1, 35}}}, outcome{0, 0, 5, 0}},
 		"a gap below the log start is no loss":   {5, nil, 0, Facts{Start: 55, LocalStart: 55, End: 70}, outcome{55, 50, 5, 0}},
 		"a restore drops what is on disk":        {5, nil, 1, Facts{LocalStart: 25, End: 45}, outcome{0, 30, 5, 0}},
-		"a restore undoes a later deletion":      {5, []Trim{{10, 0}, {40, now}}, 1, Facts{LocalStart: 30, End: 45}, outcome{10, 30, 5, 0}},
+		"a restore undoes a later deletion":      {5, []Trim{{10, 0}, {40, now}}, 1, Facts{LocalStart: 30, End: 45}, outcome{0, 30, 5, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBucket(c.segments, func(l *Ledger) {

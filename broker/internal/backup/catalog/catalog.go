@@ -25,9 +25,16 @@ type Note struct {
 	// is the high watermark.
 	Start, LogStart, End int64
 	Tiered               bool         `json:",omitzero"`
-	Epochs               []EpochStart `json:",omitempty"`
+	Epochs               []EpochStart `json:",omitempty"` // From Start-1 on, if the topic is tiered.
+	LeftOut              bool         `json:"-"`
 	// Compaction is nil unless the log is compacted, or once was.
 	Compaction *Compaction `json:",omitempty"`
+}
+
+// LeaveOut makes the note say that the partition is empty at its end. A restored topic then goes on with its offsets,
+// and no group is ahead of it.
+func (n *Note) LeaveOut() {
+	*n = Note{ID: n.ID, LeaderEpoch: n.LeaderEpoch, Start: n.End, LogStart: n.End, End: n.End, LeftOut: true}
 }
 
 // EpochStart is a leader epoch and its first offset.
@@ -179,15 +186,23 @@ func (t *track) observe(n *Note) {
 		t.Start = max(t.Start, n.Start)
 		t.main.extents = extents[sort.Search(len(extents), func(i int) bool { return extents[i].End > t.Start }):]
 	}
-	if t.LogStart = n.LogStart; !n.Tiered {
+	if t.LogStart, t.Tiered, t.LeftOut = n.LogStart, n.Tiered, n.LeftOut; !n.Tiered {
 		t.LogStart = t.Start
 	}
+	t.noteTieredEpoch(n)
 	t.noteProgress()
 }
 
 // begin drops the copy, so that the next job reads the log from its start.
 func (t *track) begin(n *Note) {
 	t.Start, t.LogStart, t.main, t.rebase = n.Start, n.LogStart, newChain(n), nil
+	t.noteTieredEpoch(n)
+}
+
+func (t *track) noteTieredEpoch(n *Note) {
+	if t.TieredEpoch = 0; n.Tiered {
+		t.TieredEpoch = n.epochAt(t.Start - 1)
+	}
 }
 
 func newChain(n *Note) chain {

@@ -25,11 +25,11 @@ var (
 func TestFormat(t *testing.T) {
 	a, b, c := Extent{0, 5, 1, "p", 0, 70, 7}, Extent{5, 9, 1, "q", 10, 80, 8}, Extent{9, 12, 2, "r", 0, 90, 9}
 	full := &Cut{
-		Name: Name{Stamp{1, noon.UnixMilli()}, 3, true, true}, Time: noon, Metadata: &Metadata{Offset: 40, Records: [][]byte{{1, 2}}},
+		Name: Name{Stamp: Stamp{1, noon.UnixMilli()}, Node: 3, Whole: true, Full: true}, Time: noon, Metadata: &Metadata{Offset: 40, Records: [][]byte{{1, 2}}},
 		Partitions: map[ID]Partition{partition: {HighWatermark: 9, LeaderEpoch: 1, Extents: []Extent{a, b}}, {}: {}},
 	}
 	next := &Cut{
-		Name: Name{Stamp{1, noon.UnixMilli() + 1}, 3, false, false}, Time: noon, Trouble: "why", Metadata: full.Metadata, Pending: []string{"s"},
+		Name: Name{Stamp: Stamp{1, noon.UnixMilli() + 1}, Node: 3}, Time: noon, Trouble: "why", Metadata: full.Metadata, Pending: []string{"s"},
 		Partitions: map[ID]Partition{partition: {Start: 6, LogStart: 1, HighWatermark: 20, LeaderEpoch: 2, Unfinished: true, Extents: []Extent{b, c}}},
 	}
 	var text bytes.Buffer
@@ -125,15 +125,17 @@ func TestMergeKeepsWhatTheDiskHasLost(t *testing.T) {
 }
 
 func TestSweepKeepsTheLastWholeCut(t *testing.T) {
-	name := func(ms int64, whole, full bool) Name { return Name{Stamp{0, ms}, 1, whole, full} }
+	name := func(ms int64, whole, full bool) Name {
+		return Name{Stamp: Stamp{0, ms}, Node: 1, Whole: whole, Full: full}
+	}
 	l := Listing{Cuts: []Name{name(10, true, true), name(20, true, true), name(30, true, false), name(40, false, false), name(50, false, true), name(60, false, true)}}
-	s := NewSweep(l, 1000)
-	if want := []Name{l.Cuts[4], l.Cuts[3], l.Cuts[0]}; !slices.Equal(s.Expired, want) {
+	s := NewSweep(l, Expire(l, l.Cuts[5], 1000, Retention{Ms: 10}, func(Name) *Cut { return new(Cut) }))
+	if want := []Name{l.Cuts[0]}; !slices.Equal(s.Expired, want) {
 		t.Errorf("expired are %v, want %v", s.Expired, want)
 	}
 	pack := func(ms int64) string { return PackName(Stamp{0, ms}, 1, 0) }
 	s.Keep(&Cut{Partitions: map[ID]Partition{partition: {Extents: []Extent{{Pack: pack(9)}}}}, Pending: []string{pack(8)}})
-	for ms, garbage := range map[int64]bool{8: false, 9: false, 10: true, 20: false, 30: false, 40: true, 59: true, 60: false, 61: false} {
+	for ms, garbage := range map[int64]bool{8: false, 9: false, 10: true, 20: false, 30: false, 19: true, 40: false, 59: false, 60: false, 61: false} {
 		if s.IsGarbage(pack(ms)) != garbage {
 			t.Errorf("the pack of %d is garbage: %v", ms, !garbage)
 		}

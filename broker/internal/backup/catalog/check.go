@@ -89,11 +89,14 @@ func (o *Object) check() error {
 		return errors.New("it has no version")
 	case m != nil && !isOffset(m.Offset):
 		return fmt.Errorf("its metadata has the offset %d", m.Offset)
+	case slices.ContainsFunc([]int64{o.Age.RanMs, o.Age.NextDailyMs, o.Age.NextWeeklyMs, o.Retention.Ms, o.Retention.DailyMs, o.Retention.WeeklyMs},
+		func(ms int64) bool { return !isOffset(ms) }):
+		return errors.New("its age or its retention is invalid")
 	case slices.ContainsFunc(o.Pending, func(pack string) bool { return pack != "" && !packPattern.MatchString(pack) }):
 		return errors.New("a pending pack has an invalid name")
 	}
 	for id, p := range o.Partitions {
-		if id.Index < 0 || !isOffset(p.Start) || !isOffset(p.HighWatermark) || p.LeaderEpoch < -1 || p.LeaderEpoch == math.MaxInt32 {
+		if id.Index < 0 || !isOffset(p.Start) || !isOffset(p.HighWatermark) || min(p.LeaderEpoch, p.TieredEpoch) < -1 || p.LeaderEpoch == math.MaxInt32 {
 			return fmt.Errorf("partition %d of a topic has invalid numbers", id.Index)
 		}
 		for _, e := range p.Extents {

@@ -88,8 +88,14 @@ type Partition struct {
 	HighWatermark int64 `json:"high_watermark"`
 	LeaderEpoch   int32 `json:"leader_epoch"`
 	// Unfinished is true until the extents have reached the high watermark for the first time.
-	Unfinished bool     `json:"unfinished,omitzero"`
-	Extents    []Extent `json:"extents,omitempty"`
+	Unfinished bool `json:"unfinished,omitzero"`
+	// Tiered is true if the partition has, or may soon have, records below Start. TieredEpoch then is the leader epoch of
+	// the offset Start-1, or -1. It tells these records from others that an unclean election has put at their offsets.
+	Tiered      bool  `json:"tiered,omitzero"`
+	TieredEpoch int32 `json:"tiered_epoch,omitzero"`
+	// LeftOut is true if the settings exclude the topic. The partition is then empty at its high watermark.
+	LeftOut bool     `json:"left_out,omitzero"`
+	Extents []Extent `json:"extents,omitempty"`
 }
 
 // End returns the offset after the last one in the backup.
@@ -104,7 +110,8 @@ func endOf(extents []Extent, start int64) int64 {
 
 func (p Partition) equal(o Partition) bool {
 	return p.Start == o.Start && p.LogStart == o.LogStart && p.HighWatermark == o.HighWatermark && p.LeaderEpoch == o.LeaderEpoch &&
-		p.Unfinished == o.Unfinished && slices.Equal(p.Extents, o.Extents)
+		p.Unfinished == o.Unfinished && p.Tiered == o.Tiered && p.TieredEpoch == o.TieredEpoch && p.LeftOut == o.LeftOut &&
+		slices.Equal(p.Extents, o.Extents)
 }
 
 // Metadata is a snapshot of the metadata log.
@@ -117,7 +124,10 @@ type Metadata struct {
 // Cut is the state of a cluster at one moment. It is immutable.
 type Cut struct {
 	Name Name
-	Time time.Time // When the offsets were noted. Name.Ms may be a little higher.
+	Time time.Time // When the offsets were noted, by a clock that may be wrong; see Listing.Times.
+	// Age and Retention are zero in the cuts of earlier releases.
+	Age       Age
+	Retention Retention
 	// Trouble says why the cut is not whole; it is empty for a whole cut.
 	Trouble    string
 	Metadata   *Metadata
@@ -152,6 +162,8 @@ type Object struct {
 	Name       string        `json:"name"`
 	Parent     string        `json:"parent,omitzero"`
 	Time       time.Time     `json:"time"`
+	Age        Age           `json:"age,omitzero"`
+	Retention  Retention     `json:"retention,omitzero"`
 	Trouble    string        `json:"trouble,omitzero"`
 	Metadata   *Metadata     `json:"metadata,omitzero"`
 	Partitions map[ID]change `json:"partitions"`
@@ -169,6 +181,7 @@ type change struct {
 func (c *Cut) Encode(parent *Cut) []byte {
 	o := Object{
 		Version: formatVersion, Name: c.Name.String(), Time: c.Time.UTC(), Trouble: c.Trouble, Partitions: map[ID]change{}, Pending: c.Pending,
+		Age: c.Age, Retention: c.Retention,
 	}
 	if parent == nil {
 		parent = new(Cut)
@@ -267,6 +280,7 @@ func (o *Object) Apply(parent *Cut) (*Cut, error) {
 		return nil, fmt.Errorf("%s: %w: it needs %s%s, which is missing", name.Key(), ErrDamaged, CutsFolder, o.Parent)
 	}
 	c := &Cut{Name: name, Time: o.Time, Trouble: o.Trouble, Metadata: cmp.Or(o.Metadata, parent.Metadata), Partitions: parent.Partitions, Pending: o.Pending}
+	c.Age, c.Retention = o.Age, o.Retention
 	for _, id := range o.Removed {
 		delete(c.Partitions, id)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,7 +19,8 @@ const (
 // Stamp orders the objects of a backup. A pack has the stamp of the first cut that may need it, or an older one.
 type Stamp struct {
 	Generation int32 // See controller.Restored.
-	Ms         int64 // A Unix time. It rises from cut to cut, even if the clocks do not.
+	// Ms rises from cut to cut. It is usually a Unix time, but it stays ahead after a clock was. See Listing.Times.
+	Ms int64
 }
 
 // Compare orders stamps by generation, then by time.
@@ -59,7 +61,20 @@ type Name struct {
 	Whole bool
 	// Full is true if the object needs no other cut. Otherwise its parent is the previous cut of the same node.
 	Full bool
+	// Keep is Daily or Weekly for a whole, full cut that outlives the retention.
+	Keep Keep
+	// AheadMs is how far the stamp is ahead of the clock of Node. It is 0 for less than a second.
+	AheadMs int64
 }
+
+// Keep says how long a cut stays.
+type Keep string
+
+// The kinds of cuts that stay longer. A weekly cut is a daily one, too.
+const (
+	Daily  Keep = "daily"
+	Weekly Keep = "weekly"
+)
 
 // String returns a name such as 0000-20260102T030405.678Z-1-whole-full.
 func (n Name) String() string {
@@ -70,8 +85,18 @@ func (n Name) String() string {
 	if n.Full {
 		full = "full"
 	}
-	return fmt.Sprintf("%v-%d-%s-%s", n.Stamp, n.Node, whole, full)
+	text := fmt.Sprintf("%v-%d-%s-%s", n.Stamp, n.Node, whole, full)
+	if n.Keep != "" {
+		text += "-" + string(n.Keep)
+	}
+	if n.AheadMs > 0 {
+		text += "-" + n.Noted().UTC().Format(stampTime)
+	}
+	return text
 }
+
+// Noted returns the time of the cut by the clock of Node, which may be wrong; see Listing.Times.
+func (n Name) Noted() time.Time { return time.UnixMilli(n.Ms - n.AheadMs) }
 
 // Key returns the key of the cut's object.
 func (n Name) Key() string { return CutsFolder + n.String() }
@@ -81,7 +106,15 @@ func ParseName(text string) (Name, bool) {
 	stamp, rest, ok := parseStamp(text)
 	node, _, _ := strings.Cut(rest, "-")
 	id, _ := strconv.ParseInt(node, 10, 32) // The comparison below finds all errors.
-	n := Name{stamp, int32(id), strings.Contains(rest, "-whole-"), strings.HasSuffix(rest, "-full")}
+	n := Name{Stamp: stamp, Node: int32(id), Whole: strings.Contains(rest, "-whole-"), Full: strings.Contains(rest, "-full")}
+	for _, keep := range []Keep{Daily, Weekly} {
+		if strings.Contains(rest, "-whole-full-"+string(keep)) {
+			n.Keep = keep
+		}
+	}
+	if at, err := time.Parse(stampTime, rest[strings.LastIndex(rest, "-")+1:]); err == nil {
+		n.AheadMs = n.Ms - at.UnixMilli()
+	}
 	return n, ok && n.String() == text
 }
 
@@ -116,6 +149,8 @@ func parseRestore(key string) (Restore, bool) {
 type Listing struct {
 	Cuts     []Name
 	Restores []Restore
+	// Stored tells when each cut was stored, by the store's clock. A copy of the store has the time of the copy.
+	Stored map[Name]time.Time
 }
 
 // ParseListing parses sorted keys. It ignores objects of others.
@@ -149,6 +184,20 @@ func (l Listing) Newest(fits func(Name) bool) (Name, bool) {
 		}
 	}
 	return Name{}, false
+}
+
+// ChainEnds returns the cuts on which no other builds, oldest first. Their chains have all cuts.
+func (l Listing) ChainEnds() (ends []Name) {
+	open := map[[2]int32]bool{}
+	for _, n := range slices.Backward(l.Cuts) {
+		writer := [2]int32{n.Generation, n.Node}
+		if !open[writer] {
+			ends = append(ends, n)
+		}
+		open[writer] = !n.Full
+	}
+	slices.Reverse(ends)
+	return ends
 }
 
 // Chain returns the objects that make up a cut: a full cut, the changes after it, and last the cut itself.

@@ -10,30 +10,22 @@ type Sweep struct {
 	// Full are the full cuts that stay. Pass each of them to Keep before asking IsGarbage.
 	Full []Name
 
-	spans  [][2]Stamp // Of each chain that stays: its full cut, and the last one that stays.
-	open   Stamp      // Packs from here on may be waiting for their cut.
-	oldest int64
-	kept   map[string]bool
+	spans [][2]Stamp // Of each chain that stays: its full cut, and the last one that stays.
+	floor Stamp      // Packs from here on may be waiting for their cut.
+	kept  map[string]bool
 }
 
-// NewSweep plans a sweep after which the cluster can be restored as it was at any time from oldestMs on.
-func NewSweep(l Listing, oldestMs int64) *Sweep {
-	s := &Sweep{oldest: oldestMs, kept: map[string]bool{}}
-	if len(l.Cuts) == 0 {
-		return s
-	}
-	// The state at oldestMs is that of the last cut before it, however old that is.
-	floor, _ := l.Newest(func(n Name) bool { return n.Whole && n.Ms < oldestMs })
-	newest := l.Cuts[len(l.Cuts)-1]
-	s.open = newest.Stamp
+// NewSweep plans a sweep. It goes by the order of the stamps, and by no time.
+func NewSweep(l Listing, e Expiry) *Sweep {
+	s := &Sweep{floor: e.Floor.Stamp, kept: map[string]bool{}}
 	type writer struct{ generation, node int32 }
 	last := map[writer]Stamp{} // Of the chains whose full cut is still to come.
 	for _, n := range slices.Backward(l.Cuts) {
 		w := writer{n.Generation, n.Node}
 		// A restore that is under way needs its cut, and so does a second try if the first one fails.
-		restoring := slices.ContainsFunc(l.Restores, func(r Restore) bool { return r.From == n && r.Generation > floor.Generation })
+		restoring := slices.ContainsFunc(l.Restores, func(r Restore) bool { return r.From == n && r.Generation > s.floor.Generation })
 		if _, needed := last[w]; !needed {
-			if n.Ms < oldestMs && n != floor && n != newest && !restoring {
+			if n.Compare(s.floor) < 0 && !e.Spared[n] && !restoring {
 				s.Expired = append(s.Expired, n)
 				continue
 			}
@@ -63,7 +55,7 @@ func (s *Sweep) Keep(full *Cut) {
 // IsGarbage reports whether a pack can be deleted, after the expired cuts are.
 func (s *Sweep) IsGarbage(pack string) bool {
 	stamp, _, ok := parseStamp(pack)
-	if !ok || s.kept[pack] || stamp.Ms >= s.oldest || stamp.Compare(s.open) >= 0 {
+	if !ok || s.kept[pack] || stamp.Compare(s.floor) >= 0 {
 		return false
 	}
 	return !slices.ContainsFunc(s.spans, func(span [2]Stamp) bool { return stamp.Compare(span[0]) >= 0 && stamp.Compare(span[1]) <= 0 })

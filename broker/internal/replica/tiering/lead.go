@@ -21,6 +21,7 @@ type leadership struct {
 	began  time.Time
 	known  *ledger.Ledger // The confirmed ledger that the log and the reader have got.
 	ended  chan struct{}  // Closed when the epoch ends, so that a long upload stops.
+	hold   backupHold
 }
 
 // Status says how far the uploads of a partition are. It is zero unless this broker leads a tiered partition.
@@ -126,6 +127,7 @@ func (p *Partition) NextTask(now time.Time) *Task {
 		b.mu.Unlock()
 		return nil
 	}
+	facts.Hold = p.updateHold(lead, facts)
 	// The writer may only delete what this replica no longer serves, so it gets the new start in the next round.
 	start := lead.writer.Start(now.UnixMilli(), facts)
 	task := lead.writer.Next(now.UnixMilli(), facts)

@@ -10,6 +10,7 @@ package tiering
 
 import (
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
 // Replica is what tiered storage needs of a replica. Any goroutine may call its methods. Those of the
@@ -92,11 +94,21 @@ func (p *Partition) bucket() *partitionBucket {
 		return b
 	}
 	b := &partitionBucket{folder: remote.FolderOf(s.store, p.replica.TopicID(), p.Index())}
-	b.folder.Generation = s.readableGeneration
+	b.folder.Generation, b.folder.History = s.readableGeneration, p.drillHistory
 	b.reader = remote.NewReader(b.folder, s.cache, p.replica.WakeReaders)
 	b.mu.wanted = -1
 	p.used.CompareAndSwap(nil, b)
 	return p.used.Load()
+}
+
+// drillHistory names the tiered records of a drill's cut.
+func (p *Partition) drillHistory() (h remote.History, ok bool) {
+	if !p.service.opt.ReadOnly() {
+		return h, false
+	}
+	h.Start, h.End = p.log.StartOffsets()
+	h.Epoch, h.MaxEpoch = ledger.EpochAt(remote.EpochsForLedger(p.log.Epochs()), h.End-1), math.MaxInt32
+	return h, h.Start < h.End
 }
 
 // ForgetLedger is for a truncation. After an unclean election, the ledger in memory may have the records that were cut off.

@@ -66,7 +66,9 @@ func backupPlan(seed uint64) faultPlan {
 	return p
 }
 
-var backupActions = map[coveragePoint]func(action){"strand markers": action.strandMarkers}
+var backupActions = map[coveragePoint]func(action){
+	"strand markers": action.strandMarkers, "clock jump": action.jumpClock, "lose all replicas": action.loseAllReplicas,
+}
 
 // strandMarkers lets the transaction coordinator write only some markers of each transaction, and then replaces it.
 func (a action) strandMarkers() {
@@ -89,6 +91,12 @@ type backupWorld struct {
 	// dataEnds has, by the end of each batch of the groups' log, how far the data was committed before that batch was.
 	dataEnds map[int64][dataParts]int64
 	packs    atomic.Uint64
+
+	verified []verifiedCut
+	checks   int
+	// mayForget is true when no disaster is left, so that a run can go on after an allowed loss. hasForgotten is true after
+	// such a loss. New cuts are then no longer compared with the history.
+	mayForget, hasForgotten bool
 
 	refusesCuts atomic.Bool // The store accepts all objects but cuts.
 	generation  int32
@@ -113,7 +121,9 @@ func (w *simulation) startBackupChecks() {
 	}
 	var check func()
 	check = func() {
-		w.checkCuts()
+		if w.checkCuts(); w.now()%time.Second < 500*time.Millisecond {
+			w.checkVerifiedCuts(false)
+		}
 		w.schedule(nil, 500*time.Millisecond, check)
 	}
 	check()
@@ -144,6 +154,7 @@ func (p *process) startBackup() {
 	b := &backupNode{p: p}
 	cfg := cuts.Config{
 		NodeID: p.id, Store: p.w.cuts.store.With(p.w.storeFault), Interval: 200 * time.Millisecond, Retention: backupRetention,
+		DailyRetention: time.Duration(p.w.seed%2) * dailyRetention, Day: backupDay, WallClock: p.wallClock,
 		Limits: catalog.Limits{PackBytes: 4000, SmallExtents: 6}, Parallel: 1, Logger: slog.New(slog.DiscardHandler), Metrics: cuts.NewMetrics(nil),
 		Random: func() uint64 { return p.w.cuts.packs.Add(2) }, Replicas: p.replicas, Transactions: b, Cluster: b,
 	}
@@ -243,6 +254,12 @@ func (w *simulation) checkCuts() {
 }
 
 func (w *simulation) checkCut(cut *catalog.Cut, logs [offsetsPart + 1][]batch.Batch) {
+	if w.cuts.hasForgotten {
+		if cut.Name.Whole {
+			w.cuts.newest = cut
+		}
+		return
+	}
 	var ends [offsetsPart + 1]int64
 	for k, log := range logs {
 		if ends[k] = cut.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].Start; len(log) > 0 {

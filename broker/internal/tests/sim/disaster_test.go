@@ -141,7 +141,6 @@ func (w *simulation) playDisasters(operations []operation) (rest []operation, fo
 type lostCluster struct {
 	history  commitHistory
 	dataEnds map[int64][dataParts]int64
-	deleted  [dataParts]int64
 }
 
 func (w *simulation) surviveDisaster(dice *rand.Rand) {
@@ -185,7 +184,7 @@ func (w *simulation) loseEverything() {
 		}
 		w.nodes[i] = &node{id: n.id, disk: vfs.NewMemFS(), election: kraft.NoElection, disks: n.disks, second: secondDisk{formats: n.second.formats}}
 	}
-	w.cuts.lost[w.cuts.generation] = &lostCluster{w.history, w.cuts.dataEnds, w.bucket.deleted}
+	w.cuts.lost[w.cuts.generation] = &lostCluster{w.history, w.cuts.dataEnds}
 	w.clients.dead = true
 	w.cuts.refusesCuts.Store(false)
 	w.clients, w.queue, w.network, w.voters, w.load, w.onJoin = &process{node: &node{}, w: w}, nil, network{}, voterHistory{}, workload{}, nil
@@ -197,8 +196,9 @@ func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.Cut {
 	listing, err := r.List(ctx, "")
 	must(err)
 	var o restore.Options
-	at := w.cuts.newest.Time.Add(-millis(dice.IntN(3000)))
-	if _, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && n.Ms <= at.UnixMilli() }); dice.IntN(4) == 0 && ok {
+	times := listing.Times(time.Now())
+	at := times[w.cuts.newest.Name].Add(-millis(dice.IntN(3000)))
+	if _, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && !times[n].After(at) }); dice.IntN(4) == 0 && ok {
 		o.At = at
 	}
 	o.StartOver = true // The last disaster may have restored the same cut.
@@ -314,20 +314,12 @@ func (w *simulation) rewindHistory(cut *catalog.Cut) {
 		log := committedLog{batches: maps.Clone(old.history.parts[k].batches), end: p.End()}
 		maps.DeleteFunc(log.batches, func(base int64, _ batch.Batch) bool { return base >= log.end })
 		w.history.topicIDs[k], w.history.parts[k] = id, log
+		if k < dataParts {
+			w.bucket.deleted[k] = p.LogStart // What was deleted after the cut is back.
+		}
 		if p.LogStart < p.Start {
 			w.countCoverage(restoreKeepsTiered)
 			w.bucket.restored[k] = p.Start
-		}
-	}
-	for generation, lost := range w.cuts.lost { // Later generations share the older objects of tiered topics.
-		for k := range partitionIndex(dataParts) {
-			if log := &w.history.parts[k]; generation >= cut.Name.Generation {
-				offset := min(lost.deleted[k], log.end)
-				for offset < log.end && log.batches[offset] == nil {
-					offset++
-				}
-				w.bucket.deleted[k] = max(w.bucket.deleted[k], offset)
-			}
 		}
 	}
 }

@@ -65,6 +65,11 @@ func TestPlantedRestoreFaults(t *testing.T) {
 	findFaults(t, restoreFaults, "TestDisasters", "-sim.disasters=")
 }
 
+// TestPlantedVerifiedFaults is TestPlantedFaults for the rule that a verified cut stays whole.
+func TestPlantedVerifiedFaults(t *testing.T) {
+	findFaults(t, verifiedFaults, "TestVerifiedCuts", "-sim.verified=")
+}
+
 // rareFaults break the rules of the backup and the restore that drawn plans do not reach. The first three need several
 // faults within the milliseconds of a round, and the last one needs two restores of the same cut. So each is looked for
 // by a test that sets its case up, in the package of the edited file.

@@ -118,16 +118,24 @@ func (w *simulation) loseEnd(p *process, k partitionIndex, from int64) {
 	}
 	w.tracef("%s loses the offsets from %d to %d", parts[k], from, l.end)
 	w.countCoverage(point)
-	if w.cuts != nil {
-		panic(lossBesideBackup)
-	}
+	w.noteLossBesideBackup()
 	l.losses = append(l.losses, lost)
 	w.forgetCommits(k, from, oldest)
 }
 
-// lossBesideBackup is the panic value that ends a run with a backup after an allowed loss. The checks of
-// its cuts cannot forget commits.
+// lossBesideBackup is the panic value that ends a run after an allowed loss, if a disaster is still to come. The checks of
+// a restore cannot forget commits.
 var lossBesideBackup = &violation{}
+
+func (w *simulation) noteLossBesideBackup() {
+	if w.cuts == nil {
+		return
+	}
+	if w.checkCuts(); !w.cuts.mayForget {
+		panic(lossBesideBackup)
+	}
+	w.cuts.hasForgotten = true
+}
 
 // firstStoredBatch returns the first committed batch in the offsets [from, to) that the node's files have whole, or nil.
 func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int64) batch.Batch {
@@ -209,9 +217,8 @@ func (w *simulation) onHoleGivenUp(p *process, k partitionIndex, hole logstore.H
 		}
 	}
 	w.tracef("%s gives up the offsets from %d to %d", parts[k], hole.From, hole.To)
-	if w.countCoverage(holeGivenUp); w.cuts != nil {
-		panic(lossBesideBackup)
-	}
+	w.countCoverage(holeGivenUp)
+	w.noteLossBesideBackup()
 	l.gaps = append(l.gaps, hole)
 	w.history.forgetSequences(k)
 	if k != sparePart {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -106,6 +107,7 @@ type node struct {
 	firewallUntil time.Duration // Until then, the broker's port refuses connections.
 
 	bucketFaults bucketFaults
+	clock        wrongClock
 	snapshot     metadataSnapshot
 
 	// The operator uses these fields.
@@ -166,6 +168,7 @@ type process struct {
 	strandedUntil time.Duration // Until then, the markers for brokers with an odd id are lost.
 
 	backupNode *backupNode                      // Nil without a backup, and until the logs are loaded.
+	needs      *cuts.Needs                      // Nil unless the run has a backup and tiered topics.
 	shownImage atomic.Pointer[controller.Image] // The field image, for the goroutines of the backup.
 
 	readersStop readersStopAlarm

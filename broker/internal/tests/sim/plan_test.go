@@ -146,6 +146,7 @@ func (w *simulation) runOperations(operations []operation) {
 	if w.cuts != nil {
 		w.startBackupChecks()
 		operations, end = w.playDisasters(operations)
+		w.cuts.mayForget = true
 	}
 	for _, op := range operations {
 		w.schedule(nil, millis(op.AtMs), func() { w.runOperation(op) })
@@ -158,6 +159,7 @@ func (w *simulation) runOperations(operations []operation) {
 	w.runUntilHealthy()
 	if w.cuts != nil {
 		w.checkBackupCatchesUp()
+		w.checkVerifiedCuts(true)
 		return
 	}
 	w.checkVotersElect()

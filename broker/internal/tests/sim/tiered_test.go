@@ -3,10 +3,12 @@ package sim
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"time"
 
+	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
@@ -90,6 +92,8 @@ func (p *process) newTiering() *tiering.Service {
 	if w.cuts != nil {
 		o.Generation = func() int32 { return p.image.Restored().Generation }
 		o.MinDeleteDelay = func() time.Duration { return backupRetention }
+		p.needs = cuts.NewNeeds(store, backupRetention, o.Generation, slog.New(slog.DiscardHandler))
+		o.Needed = p.needs.Lowest
 	}
 	t := tiering.New(o)
 	t.SetLimits(tiering.Limits{
@@ -110,6 +114,9 @@ func (p *process) runTiering() {
 	if !isTiered(p.w.seed) {
 		return
 	}
+	if p.needs != nil {
+		p.needs.Refresh(p.ctx)
+	}
 	for _, d := range p.dirs.Online() {
 		p.mustUnlessOffline(d.Store.ApplyRetention(time.Now()))
 		p.replicas.Refresh(time.Now(), d)
@@ -128,7 +135,7 @@ func (p *process) runTiering() {
 }
 
 func (p *process) runBucketTasks(k partitionIndex, r *replica.Partition) {
-	task := r.Tiered().NextTask(time.Now())
+	task := r.Tiered().NextTask(p.wallClock())
 	if r.Tiered().Status().Stall == tiering.StallFenced {
 		p.w.countCoverage(writerFenced)
 	}
@@ -140,7 +147,7 @@ func (p *process) runBucketTasks(k partitionIndex, r *replica.Partition) {
 		task.Run(p.ctx, time.Now())
 		p.w.checkBucket(k)
 		p.after(p.storeDelay(), func() {
-			task.Finish(time.Now())
+			task.Finish(p.wallClock())
 			p.runBucketTasks(k, r)
 		})
 	})

@@ -119,7 +119,7 @@ func TestSlowStoreOnlyDelaysUploads(t *testing.T) {
 
 func TestWithoutAURLNoGoroutineServesTheBucket(t *testing.T) {
 	ofBucket := regexp.MustCompile(`(?i)/(tiering|tieredloop|backup)\.go|/(backup|remote|objectstore)/`)
-	for settings, want := range map[string]int{"moldau.remote.url=": 0, "": 2, "moldau.backup.enable=true": 3} {
+	for settings, want := range map[string]int{"moldau.remote.url=": 0, "": 3, "moldau.backup.enable=true": 4} {
 		run(t, 1, settings, "remote.storage.enable=false", func(c *cluster) {
 			c.produce(6)
 			c.wait(time.Second)

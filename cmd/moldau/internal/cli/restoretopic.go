@@ -63,7 +63,8 @@ func RestoreTopicCommand() *cobra.Command {
 		Use: "topic NAME", Short: "Copy a topic from a backup into a running cluster", Args: requireArgs("NAME"),
 		Long: "Create a topic in a running cluster, and fill it with the committed records that a backup has of\n" +
 			"the topic NAME, which may be deleted. Records keep their partition, order, timestamp, key, value\n" +
-			"and headers. Their offsets begin at 0. The command only reads the store. See docs/guide/backup.md.",
+			"and headers. In a cluster of Moldau they keep their offsets, too. The command only reads the store.\n" +
+			"See docs/guide/backup.md.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if r.resume && choice.Cut == "" {
 				return usageErrorf("--resume needs the --cut of the first run")
@@ -94,14 +95,20 @@ type topicRestore struct {
 	resume, apply bool
 	out           io.Writer
 
-	client   *kgo.Client
-	written  int64
-	answered atomic.Int64 // The records that the cluster has taken or refused.
-	printed  time.Time
+	client       *kgo.Client
+	patience     time.Duration // How long the cluster may take no records.
+	topicID      [16]byte
+	keepsOffsets bool
+	written      int64
+	answered     atomic.Int64 // The records that the cluster has taken or refused.
+	printed      time.Time
 }
 
 // largestBatch bounds the batches of the copy. A record that was compressed may need more than its topic allowed.
 const largestBatch = 64 << 20
+
+// keepsOffsetsMark is the max.message.bytes of a copy that keeps the offsets. A later run must go on in the same way.
+var keepsOffsetsMark = strconv.Itoa(largestBatch + 1)
 
 // lastTimestampMs is the highest timestamp that franz-go sends unchanged, because it converts each to nanoseconds.
 const lastTimestampMs = math.MaxInt64 / 1_000_000
@@ -111,7 +118,7 @@ const lastTimestampMs = math.MaxInt64 / 1_000_000
 var copySettings = map[string]string{
 	config.RetentionMs: "-1", config.RetentionBytes: "-1", config.CleanupPolicy: "delete", config.MessageTimestampType: "CreateTime",
 	config.MaxMessageBytes: strconv.Itoa(largestBatch), config.MessageTimestampBeforeMs: strconv.FormatInt(math.MaxInt64, 10),
-	config.MessageTimestampAfterMs: strconv.FormatInt(math.MaxInt64, 10),
+	config.MessageTimestampAfterMs: strconv.FormatInt(math.MaxInt64, 10), config.CompressionType: "producer",
 }
 
 func (r *topicRestore) run(ctx context.Context, a *app) error {
@@ -138,18 +145,26 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 		return err
 	}
 	defer cl.Close()
-	r.client, r.printed = cl.Raw, time.Now()
+	r.client, r.printed, r.patience = cl.Raw, time.Now(), max(4*a.timeout, time.Second)
 	have, err := r.createOrResume(ctx, a.timeout)
 	if err != nil {
 		return err
 	}
-	if err = r.copyAll(ctx, have, max(4*a.timeout, time.Second)); err == nil {
+	if err = r.chooseWay(ctx, have); err == nil {
+		err = r.copyAll(ctx, have)
+	}
+	if err == nil {
 		err = r.restoreSettings(ctx, a.timeout)
 	}
 	if err != nil {
 		return fmt.Errorf("the topic %s is not complete: %w; let nobody write to it, and go on with --resume --cut %s", r.name, err, r.Cut)
 	}
 	fmt.Fprintf(r.out, "The topic %s has %d records. It keeps them until you set its retention.\n", r.name, r.written)
+	if r.keepsOffsets {
+		fmt.Fprintln(r.out, "The records have their old offsets.")
+	} else {
+		fmt.Fprintln(r.out, "WARNING: the offsets begin at 0 and have no gaps, so they may differ from the old ones. Only Moldau lets a copy keep them.")
+	}
 	for _, name := range []string{config.RetentionMs, config.RetentionBytes} {
 		if value, ok := r.Settings[name]; ok {
 			fmt.Fprintf(r.out, "The old topic had %s=%s.\n", name, value)
@@ -186,10 +201,12 @@ func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration
 	if err := cmp.Or(err, ends.Error()); err != nil {
 		return nil, err
 	}
-	isCopy := len(described) == 1 && slices.ContainsFunc(described[0].Configs, func(c kadm.Config) bool {
-		return c.Key == config.MaxMessageBytes && c.MaybeValue() == copySettings[c.Key]
-	})
-	if !isCopy || len(ends[r.name]) != int(r.Partitions) {
+	isMarked := func(mark string) bool {
+		return len(described) == 1 && slices.ContainsFunc(described[0].Configs, func(c kadm.Config) bool {
+			return c.Key == config.MaxMessageBytes && c.MaybeValue() == mark
+		})
+	}
+	if r.keepsOffsets = isMarked(keepsOffsetsMark); !r.keepsOffsets && !isMarked(copySettings[config.MaxMessageBytes]) || len(ends[r.name]) != int(r.Partitions) {
 		return nil, fmt.Errorf("the topic %s is not an unfinished restore of this topic", r.name)
 	}
 	have := map[int32]int64{}
@@ -197,25 +214,47 @@ func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration
 	return have, nil
 }
 
+// chooseWay lets a copy that has not begun keep the offsets, if the cluster can do that.
+func (r *topicRestore) chooseWay(ctx context.Context, have map[int32]int64) (err error) {
+	if r.keepsOffsets || slices.ContainsFunc(slices.Collect(maps.Values(have)), func(end int64) bool { return end > 0 }) {
+		return nil
+	}
+	if r.keepsOffsets, err = r.canKeepOffsets(ctx); !r.keepsOffsets {
+		return err
+	}
+	return r.alterSettings(ctx, r.patience, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: config.MaxMessageBytes, Value: &keepsOffsetsMark}})
+}
+
+func (r *topicRestore) printProgress(records int64) {
+	if time.Since(r.printed) >= 5*time.Second {
+		r.printed = time.Now()
+		fmt.Fprintf(r.out, "  copied %d of at most %d records\n", records, r.Offsets)
+	}
+}
+
 var errCopyStalled = errors.New("the cluster takes no records")
 
-// copyAll gives up when records have waited for the given time, and none was answered. kgo.RecordDeliveryTimeout cannot
+// copyAll gives up when records have waited for r.patience, and none was answered. kgo.RecordDeliveryTimeout cannot
 // do that: it counts from a record's timestamp, so old records would fail before they are sent.
-func (r *topicRestore) copyAll(ctx context.Context, have map[int32]int64, patience time.Duration) error {
+func (r *topicRestore) copyAll(ctx context.Context, have map[int32]int64) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	go func() {
 		const checks = 10
-		for idle, answered := 0, int64(0); retry.Sleep(ctx, patience/checks) == nil; {
+		for idle, answered := 0, int64(0); retry.Sleep(ctx, r.patience/checks) == nil; {
 			if n := r.answered.Load(); n > answered || r.client.BufferedProduceRecords() == 0 {
 				idle, answered = 0, n
 			} else if idle++; idle > checks {
-				stop(fmt.Errorf("%w, for %v now", errCopyStalled, patience))
+				stop(fmt.Errorf("%w, for %v now", errCopyStalled, r.patience))
 			}
 		}
 	}()
+	copyOne := r.copyPartition
+	if r.keepsOffsets {
+		copyOne = r.copyWithOffsets
+	}
 	for partition := range r.Partitions {
-		if err := r.copyPartition(ctx, partition, have[partition]); err != nil {
+		if err := copyOne(ctx, partition, have[partition]); err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
@@ -228,7 +267,7 @@ func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have 
 	var failure atomic.Pointer[error]
 	var next int64
 	warned := false
-	err := r.ForEachRecord(ctx, partition, func(timestampMs int64, from *batch.Record) error {
+	err := r.ForEachRecord(ctx, partition, func(_, timestampMs int64, from *batch.Record) error {
 		offset := next
 		if next++; offset < have {
 			return nil
@@ -251,9 +290,8 @@ func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have 
 				failure.CompareAndSwap(nil, &err)
 			}
 		})
-		if offset%1000 == 0 && time.Since(r.printed) >= 5*time.Second {
-			r.printed = time.Now()
-			fmt.Fprintf(r.out, "  copied %d of at most %d records\n", r.written+offset, r.Offsets)
+		if offset%1000 == 0 {
+			r.printProgress(r.written + offset)
 		}
 		return ctx.Err()
 	})
@@ -282,6 +320,10 @@ func (r *topicRestore) restoreSettings(ctx context.Context, timeout time.Duratio
 			changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
 		}
 	}
+	return r.alterSettings(ctx, timeout, changes)
+}
+
+func (r *topicRestore) alterSettings(ctx context.Context, timeout time.Duration, changes []kadm.AlterConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	results, err := kadm.NewClient(r.client).AlterTopicConfigs(ctx, changes, r.name)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"io"
 	"path/filepath"
@@ -10,7 +11,9 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
@@ -42,11 +45,13 @@ func TestRestoreTopicCopiesOldRecords(t *testing.T) {
 			return r.run(t.Context(), &app{bootstrap: c.Addr(), timeout: time.Second, dial: c.Dial})
 		}
 
+		c.On(kmsg.Produce).Times(1).Fail(kerr.InvalidRecord.Code) // As Apache Kafka answers a batch that skips offsets.
 		refusal := c.On(kmsg.Produce).Fail(kerr.NotEnoughReplicas.Code)
 		if err := run(false); !errors.Is(err, errCopyStalled) || !strings.Contains(err.Error(), "--resume") || refusal.Count() == 0 {
 			t.Errorf("after %d refused requests, the copy has returned %v", refusal.Count(), err)
 		}
 		refusal.Remove()
+		c.On(kmsg.Produce).Times(1).Fail(kerr.InvalidRecord.Code)
 		c.On(kmsg.Produce).Delay(3 * time.Second) // The whole copy takes longer than a stall may.
 		if err := run(true); err != nil {
 			t.Fatal(err)
@@ -54,8 +59,70 @@ func TestRestoreTopicCopiesOldRecords(t *testing.T) {
 		if diff := cmp.Diff(c.Records("orders")[:3], c.Records("copy")[:3]); diff != "" {
 			t.Errorf("the copy differs:\n%s", diff)
 		}
-		if !strings.Contains(out.String(), "partition 2 has timestamps after the year 2262, first at offset 1") {
+		if !strings.Contains(out.String(), "partition 2 has timestamps after the year 2262, first at offset 1") || !strings.Contains(out.String(), "offsets begin at 0") {
 			t.Errorf("the changed timestamp is not named:\n%s", &out)
 		}
 	})
+}
+
+// The topic has deleted records, markers, an aborted transaction, and a start beyond what one batch can skip.
+func TestRestoreTopicKeepsOffsets(t *testing.T) {
+	url := "file://" + filepath.ToSlash(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		check := func(err error) {
+			if t.Helper(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := brokertest.Start(t, brokertest.Disk(), brokertest.Topic("orders", 2), brokertest.Config("moldau.remote.url="+url, "moldau.backup.enable=true"))
+		cl, err := kgo.NewClient(kgo.SeedBrokers(c.Addr()), kgo.Dialer(c.Dial), kgo.TransactionalID("tx"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		check(err)
+		defer cl.Close()
+		skipper := (&topicRestore{name: "orders", client: cl, patience: time.Minute, printed: time.Now()}).newOffsetWriter(0, 0)
+		check(skipper.skipTo(t.Context(), 5<<30))
+		for i, commit := range []bool{true, true, false, true, true, true} {
+			check(cl.BeginTransaction())
+			check(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(strings.Repeat("x", 600_000+i))}).FirstErr())
+			check(cl.EndTransaction(t.Context(), kgo.TransactionEndTry(commit)))
+			if i == 3 {
+				<-time.After(time.Second) // For the marker.
+				skipper.sent = 5<<30 + 8
+				check(skipper.skipTo(t.Context(), 8<<30))
+			}
+		}
+		admin := kadm.NewClient(cl)
+		_, err = admin.DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 5<<30 + 1}}})
+		check(err)
+		<-time.After(30 * time.Second)
+		store, err := OpenStore(url)
+		check(err)
+		topic, err := restore.OpenTopic(t.Context(), store, restore.Choice{}, "orders", io.Discard)
+		check(err)
+		var out strings.Builder
+		run := func(resume bool) error {
+			r := &topicRestore{Topic: topic, name: "copy", apply: true, resume: resume, out: &out}
+			return r.run(t.Context(), &app{bootstrap: c.Addr(), timeout: time.Second, dial: c.Dial})
+		}
+
+		refusal := c.On(kmsg.Produce).Skip(9).Fail(kerr.NotEnoughReplicas.Code)
+		if err := run(false); !errors.Is(err, errCopyStalled) || len(c.Records("copy")) != 2 {
+			t.Fatalf("the first run has copied %d records: %v", len(c.Records("copy")), err)
+		}
+		refusal.Remove()
+		lost := c.On(kmsg.Produce).Times(2).LoseAnswer()
+		check(run(true))
+		if got := c.Records("copy"); len(got) != 4 || lost.Count() != 2 || !cmp.Equal(c.CommittedRecords("orders"), got, cmp.Comparer(isSameRecord)) {
+			t.Errorf("after %d lost answers, the copy has %d records, or other ones:\n%s", lost.Count(), len(got), &out)
+		}
+		for _, list := range []func(context.Context, ...string) (kadm.ListedOffsets, error){admin.ListStartOffsets, admin.ListEndOffsets} {
+			offsets, err := list(t.Context(), "orders", "copy")
+			if check(err); offsets["copy"][0].Offset != offsets["orders"][0].Offset {
+				t.Errorf("the offsets differ: %v", offsets)
+			}
+		}
+	})
+}
+
+func isSameRecord(a, b brokertest.Record) bool {
+	return a.Offset == b.Offset && a.Time.Equal(b.Time) && string(a.Value) == string(b.Value)
 }

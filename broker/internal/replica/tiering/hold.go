@@ -1,0 +1,41 @@
+package tiering
+
+import (
+	"math"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+)
+
+// backupHold is what a leader has learned about the cuts of a backup. At first it permits no deletion.
+//
+// A later cut needs nothing that was deleted before its round began. So the leader notes its log start, and waits for an
+// answer that covers all earlier rounds. What the answer permits then holds for good.
+type backupHold struct {
+	below int64 // No cut needs a segment that ends at or below it.
+	none  bool  // No cut needs any segment.
+	purge bool  // Facts.Purge, for which none holds.
+
+	asked time.Time // Zero unless a question is open.
+	start int64     // The log start offset at that time.
+}
+
+// updateHold asks the backup only while a deletion waits. The caller holds partitionBucket.mu.
+func (p *Partition) updateHold(lead *leadership, f ledger.Facts) ledger.Hold {
+	opt, h := &p.service.opt, &lead.hold
+	if opt.Needed == nil {
+		return ledger.Hold{}
+	}
+	if h.purge != f.Purge {
+		*h = backupHold{below: h.below, purge: f.Purge}
+	}
+	if lead.writer.IsHeld() {
+		if h.asked.IsZero() {
+			h.asked, h.start = opt.Now(), f.Start
+		}
+		if lowest, ok := opt.Needed(p.replica.TopicID(), p.Index(), h.asked); ok {
+			h.below, h.none, h.asked = min(lowest, h.start), lowest == math.MaxInt64, time.Time{}
+		}
+	}
+	return ledger.Hold{Any: !h.none, Below: h.below, Limited: true}
+}

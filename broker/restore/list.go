@@ -1,0 +1,80 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// newestListed is how many of the newest cuts List always prints.
+const newestListed = 60
+
+// List prints the cuts to which a restore can go back, oldest first. Unless all is true, it prints only the newest ones,
+// the daily and weekly ones, and the last whole one of each hour. It reads no cut.
+func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer) error {
+	s, err := openSource(ctx, store)
+	if err != nil {
+		return err
+	}
+	if _, err := s.choose(Choice{Loose: true}); err != nil {
+		return err
+	}
+	cuts := s.listing.Cuts
+	if !all {
+		cuts = s.sampleCuts()
+	}
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "TIME\tAGE\tGENERATION\tKIND\tCUT")
+	for _, n := range cuts {
+		kind, at := map[bool]string{true: "whole", false: "loose"}[n.Whole], s.times[n]
+		if n.Keep != "" {
+			kind = string(n.Keep)
+		}
+		if !at.Equal(n.Noted()) {
+			kind += ", wrong clock"
+		}
+		fmt.Fprintf(table, "%s\t%v\t%d\t%s\t%v\n", formatTime(at), time.Since(at).Round(time.Second), n.Generation, kind, n)
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	if s.describeCuts(out); len(cuts) < len(s.listing.Cuts) {
+		fmt.Fprintf(out, "This list leaves %d out. --all shows them, and --at of a restore finds them.\n", len(s.listing.Cuts)-len(cuts))
+	}
+	return nil
+}
+
+func (s *source) sampleCuts() []catalog.Name {
+	whole := slices.DeleteFunc(slices.Clone(s.listing.Cuts), func(n catalog.Name) bool { return !n.Whole })
+	var sample []catalog.Name
+	for i, n := range whole {
+		if i == 0 || i >= len(whole)-newestListed || n.Keep != "" || whole[i+1].Generation != n.Generation ||
+			!s.times[whole[i+1]].Truncate(time.Hour).Equal(s.times[n].Truncate(time.Hour)) {
+			sample = append(sample, n)
+		}
+	}
+	return sample
+}
+
+// ListTopic prints each topic of a name that the backup has, with its last whole cut. It reads all cuts.
+func ListTopic(ctx context.Context, store objectstore.Store, name string, out io.Writer) error {
+	s, err := openSource(ctx, store)
+	if err != nil {
+		return err
+	}
+	lives, err := s.findLives(ctx, Choice{}, name, out)
+	if err != nil {
+		return err
+	}
+	if len(lives) == 0 {
+		return fmt.Errorf("the backup has no topic %s", name)
+	}
+	s.printLives(out, lives)
+	return nil
+}

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/broker/restore"
+)
+
+func backupCommand() *cobra.Command {
+	var from, topic string
+	var all bool
+	list := &cobra.Command{
+		Use:   "list [URL]",
+		Short: "List the points to which a restore can go back",
+		Long: "List the cuts of the backup. With --topic, list each topic that has had this name, with the last cut\n" +
+			"that has it. The command needs no cluster, and only reads the store. It takes the value of\n" +
+			"moldau.remote.url as its argument, or from MOLDAU_REMOTE_URL. See docs/guide/backup.md.",
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			store, err := openStore(append(args, from))
+			if err != nil {
+				return err
+			}
+			if topic != "" {
+				return restore.ListTopic(cmd.Context(), store, topic, cmd.OutOrStdout())
+			}
+			return restore.List(cmd.Context(), store, all, cmd.OutOrStdout())
+		},
+	}
+	list.Flags().StringVar(&from, "from", "", "the `URL` of the store, as for moldau restore")
+	list.Flags().StringVar(&topic, "topic", "", "list the topics that have had this `name`")
+	list.Flags().BoolVar(&all, "all", false, "list each cut, also the loose ones")
+	list.MarkFlagsMutuallyExclusive("topic", "all")
+	cmd := &cobra.Command{Use: "backup", Short: "Look at the backup in an object store"}
+	cmd.AddCommand(list)
+	return cmd
+}
