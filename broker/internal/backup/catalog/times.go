@@ -21,8 +21,8 @@ func (l Listing) Times(now time.Time) map[Name]time.Time {
 	stored := func(i int) int64 { return l.Stored[l.Cuts[i]].UnixMilli() }
 	isPast := func(i int) bool { return noted(i) <= now.UnixMilli()+clocksAgreeMs }
 	isConfirmed := func(i int) bool { return max(noted(i)-stored(i), stored(i)-noted(i)) <= clocksAgreeMs }
-	// An earlier cut has had a later time, and the store does not contradict that one. That cut may have expired.
-	isBehind := func(i int) bool { return l.Cuts[i].AheadMs > clocksAgreeMs && l.Cuts[i].Ms <= stored(i)+clocksAgreeMs }
+	// An earlier cut has had a later time. That cut may have expired, so the order alone would not show it.
+	isBehind := func(i int) bool { return l.Cuts[i].AheadMs > clocksAgreeMs }
 	var good []int
 	for i := range l.Cuts {
 		if isPast(i) && isConfirmed(i) {

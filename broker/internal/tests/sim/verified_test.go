@@ -164,14 +164,10 @@ func (w *simulation) checkVerifiedCuts(all bool) {
 
 // checkTimes compares the times of the cuts with the store's clock, which is right.
 func checkTimes(l catalog.Listing) {
-	times, hasRightCut := l.Times(time.Now()), false
+	times := l.Times(time.Now())
 	for _, n := range l.Cuts {
-		stored, noted := l.Stored[n], n.Noted()
-		hasRightCut = hasRightCut || noted.Sub(stored).Abs() < time.Minute
-		// If a clock was first ahead and then behind, and all right cuts before have expired, the store looks like a later copy.
-		isLikeCopy := !hasRightCut && noted.Before(stored) && time.UnixMilli(n.Ms).After(stored.Add(time.Minute))
-		if times[n].Sub(stored).Abs() > time.Minute && !isLikeCopy {
-			failInvariant("times of cuts", "the cut %v was stored at %v, and counts as one from %v", n, stored, times[n])
+		if times[n].Sub(l.Stored[n]).Abs() > time.Minute {
+			failInvariant("times of cuts", "the cut %v was stored at %v, and counts as one from %v", n, l.Stored[n], times[n])
 		}
 	}
 }
