@@ -180,7 +180,8 @@ func (w *simulation) forgetCommits(k partitionIndex, from, oldest int64) {
 	}
 	h.forgetSequences(k)
 	for offset := int64(0); offset < from && k < dataParts; offset = l.batches[offset].NextOffset() {
-		if b := l.batches[offset]; b.ProducerID() >= 0 && !b.IsControl() {
+		// A replica that began at the log start offset knows no producers of the deleted records.
+		if b := l.batches[offset]; b.ProducerID() >= 0 && !b.IsControl() && offset >= w.bucket.deleted[k] {
 			h.sequences[sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}] = b.BaseSequence() + b.RecordCount()
 		}
 	}
