@@ -222,10 +222,9 @@ func appendBatches(log *logstore.Log, data []byte) error {
 // endLog aborts the open transactions and commits all records. What it appends depends only on the cut, so that the
 // replicas stay equal.
 func (w *logWriter) endLog(log *logstore.Log, p replica) error {
-	at := w.cut.Time.UnixMilli()
 	if log.EndOffset() < p.End() { // The last offsets have no batch, but groups may have committed them.
 		fields := batch.DefaultHeaderFields(p.End()-1, max(p.Extents[len(p.Extents)-1].Epoch, log.LastEpoch()))
-		if err := log.AppendAsFollower(time.Now(), batch.NewEmptyBatch(fields, 0, at)); err != nil {
+		if err := log.AppendAsFollower(time.Now(), batch.NewEmptyBatch(fields, 0, batch.NoTimestamp)); err != nil {
 			return err
 		}
 	}
@@ -235,6 +234,7 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		}
 		fields := batch.DefaultHeaderFields(log.EndOffset(), p.epoch)
 		fields.ProducerID, fields.ProducerEpoch = producer.ProducerID, producer.Epoch
+		at := max(producer.TimestampMs, 0) // The cut's own time may be that of a wrong clock, and retention would go by it.
 		if err := log.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(fields, false, max(producer.CoordinatorEpoch, 0), at)); err != nil {
 			return err
 		}
