@@ -97,7 +97,7 @@ func disasterPlan(seed uint64) faultPlan {
 	kinds := []coveragePoint{"elect", "strand markers"}
 	for range 3 {
 		kinds = append(kinds, pick[coveragePoint](r, "kill", "power cut", "stop", "pause", "isolate", "lose", "delay", "reassign", "late images", "make topic again",
-			"replace disk", "unclean election"))
+			"replace disk", "unclean election", "clock jump"))
 	}
 	if seed%2 == 1 {
 		p.Seed += tieredSeeds
