@@ -36,7 +36,7 @@ exec docker run --rm --label %s --network host --no-healthcheck --user %d -v '%[
 	-e AWS_ACCESS_KEY_ID -e AWS_SECRET_ACCESS_KEY -e AWS_CA_BUNDLE -e MOLDAU_REMOTE_URL %s moldau "$@"
 `, label, os.Getuid(), filepath.Dir(bin), image), 0o700))
 	p.env[0] = "PATH=" + bin + ":" + os.Getenv("PATH")
-	p.env = append(p.env, "AWS_CA_BUNDLE=", "MOLDAU_REMOTE_URL=") // Not those of the machine.
+	p.env = append(p.env, "AWS_CA_BUNDLE=", "MOLDAU_REMOTE_URL="+url) // Not those of the machine.
 	kill = func() {
 		if out, err := exec.Command("sh", "-c", "docker ps -q --filter label="+label+" | xargs -r docker kill").CombinedOutput(); err != nil {
 			t.Errorf("%v: %s", err, out)
@@ -115,7 +115,7 @@ func TestImageRestoresFiveNodesOnThree(t *testing.T) {
 	kill()
 
 	p, kill := newImagePlayer(t, *image, url, 3)
-	p.env = append(p.env, "AWS_CA_BUNDLE="+certFile, "MOLDAU_REMOTE_URL="+url)
+	p.env = append(p.env, "AWS_CA_BUNDLE="+certFile)
 	p.run(0, fmt.Sprintf("! moldau remote verify '%s'", plainURL), "it needs the key")
 	p.writeSettings(p.find("moldau.backup.enable")+tiering, time.Second)
 	const brokers = " --brokers 1,2,3" // The guide names the flag in its text.
