@@ -138,7 +138,9 @@ func (v *partitionDirVerifier) verifyBatch(path string, pos int64, b batch.Batch
 		v.addError(path, "at %d: %v", pos, err)
 		return
 	}
-	if b.BaseOffset() < v.next || v.dense && b.BaseOffset() != v.next {
+	// A follower that truncates to its leader's log start may cut within a batch. Nobody reads the gap below that start.
+	followsDeleted := len(v.epochs) > 0 && b.BaseOffset() <= v.epochs[0].Start
+	if b.BaseOffset() < v.next || v.dense && b.BaseOffset() != v.next && !followsDeleted {
 		v.addError(path, "at %d: offset %d follows %d", pos, b.BaseOffset(), v.next-1)
 	}
 	if b.LastOffset()-base > math.MaxInt32 {

@@ -272,7 +272,9 @@ func (w *simulation) exposeTransactions(since int64) {
 func (l *committedLog) validEnd(log *logstore.Log) int64 {
 	end := log.EndOffset()
 	for _, lost := range l.losses {
-		if lost.isIn(log) {
+		// If the first lost batch has left a tiered log, only its last epoch shows that it is from before the loss.
+		isAbove := !lost.isRevived && lost.from < log.LocalStartOffset() && log.LastEpoch() < lost.epoch
+		if lost.isIn(log) || isAbove {
 			end = min(end, lost.from)
 		}
 	}
