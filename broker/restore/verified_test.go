@@ -129,7 +129,7 @@ func TestIdleClusterErasesDeletedRecords(t *testing.T) {
 
 func TestCutOutlivesANewDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		settings := append(shortRetention, "moldau.backup.retention.ms=3600000")
+		settings := slices.Concat(shortRetention, []string{"moldau.backup.retention.ms=3600000"})
 		c := newCluster(t, store, 3, append(settings, "default.replication.factor=1")...).start()
 		c.createTopic("t", 1, "remote.storage.enable=true", "local.retention.ms=1000")
 		topics, err := c.admin.ListTopics(t.Context(), "t")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -201,8 +202,9 @@ func (p *player) playRest(orders int) {
 	drill.Stop(t)
 
 	p.run(0, "moldau topics delete orders -b "+p.addrs[0], "")
-	p.run(0, p.next("restore topic"), "(?s)The topic orders-restored has.*their old offsets")
-	if got := readCommitted(t, p.addrs, "orders-restored"); len(got) < partitions*orders || len(got)%partitions != 0 {
+	copied, _ := strconv.Atoi(p.run(0, p.next("restore topic"), `(?s)The topic orders-restored has (\d+).*their old offsets`)[1])
+	// The last offsets were those of markers, so no record shows the end.
+	if got := readAtMost(t, p.addrs, "orders-restored", copied); len(got) < partitions*orders || len(got)%partitions != 0 {
 		t.Errorf("the restored topic has %d records of at least %d transactions", len(got), orders)
 	}
 	p.run(0, p.next("gc"), "No restore to")
@@ -326,6 +328,12 @@ func (l *load) stop() {
 // readCommitted returns the committed records of a topic as partition:value, by partition and then by offset.
 func readCommitted(t *testing.T, addrs []string, topic string) []string {
 	t.Helper()
+	return readAtMost(t, addrs, topic, math.MaxInt)
+}
+
+// readAtMost is readCommitted, but also ends when it has the given number of records.
+func readAtMost(t *testing.T, addrs []string, topic string, records int) []string {
+	t.Helper()
 	cl := newClient(t, addrs, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(200*time.Millisecond))
 	defer cl.Close()
 	admin := integration.NewAdminClient(t, addrs[0])
@@ -340,11 +348,12 @@ func readCommitted(t *testing.T, addrs []string, topic string) []string {
 	var values [partitions][]string
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for len(left) > 0 { // An open transaction would keep this from ending.
+	for len(left) > 0 && records > 0 { // An open transaction would keep this from ending.
 		must(t, ctx.Err())
 		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
 			if !r.Attrs.IsControl() {
 				values[r.Partition] = append(values[r.Partition], fmt.Sprintf("%d:%s", r.Partition, r.Value))
+				records--
 			}
 			if r.Offset+1 >= left[r.Partition] {
 				delete(left, r.Partition)

@@ -125,7 +125,7 @@ func (n *Needs) Refresh(ctx context.Context) {
 func (n *Needs) warn(message string, err error) {
 	if n.warned != message {
 		n.warned = message
-		n.logger.Warn(message, slog.Any("err", err))
+		n.logger.Warn(message, slog.Any("err", err)) //nolint:sloglint // The callers' messages are literals.
 	}
 }
 
