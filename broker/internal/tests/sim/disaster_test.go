@@ -208,6 +208,7 @@ func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.Cut {
 		w.tracef("%s", w.runRestore(n, o, dice))
 		n.disk = n.disk.SimulateCrash(dice, vfs.CrashLoseAll) // The restore must have synced all.
 		n.boots++
+		n.checkNoTransactionIsOpen()
 		n.snapshot = readRestoredSnapshot(n.disk)
 		if !n.snapshot.equals(w.nodes[0].snapshot) {
 			failInvariant("equal restores", "nodes 1 and %d have different metadata", n.id)
@@ -217,6 +218,19 @@ func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.Cut {
 	cut, err := r.Load(ctx, listing, name)
 	must(err)
 	return cut
+}
+
+// checkNoTransactionIsOpen looks at the restored disk, because a running leader would end such a transaction by itself.
+func (n *node) checkNoTransactionIsOpen() {
+	for k := range partitionIndex(dataParts) {
+		isOpen := map[int64]bool{}
+		for _, b := range splitBatches(n.storedBytes(k)) {
+			isOpen[b.ProducerID()] = b.IsTransactional() && !b.IsControl()
+		}
+		if slices.Contains(slices.Collect(maps.Values(isOpen)), true) {
+			failInvariant("restored records", "the restore leaves a transaction open in %s on node %d", parts[k], n.id)
+		}
+	}
 }
 
 // runRestore repeats a restore that the faulty store or the operator has stopped. It returns the report.

@@ -137,9 +137,8 @@ func (w *simulation) noteLossBesideBackup() {
 	w.cuts.hasForgotten = true
 }
 
-// firstStoredBatch returns the first committed batch in the offsets [from, to) that the node's files have whole, or nil.
-func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int64) batch.Batch {
-	var stored []byte
+// storedBytes returns the content of the node's data files of a partition.
+func (n *node) storedBytes(k partitionIndex) (stored []byte) {
 	for _, dir := range []string{firstDir, secondDir} {
 		dir = path.Join(dir, parts[k]+"-0")
 		files, _ := n.disk.ReadDir(dir) // The node may have no such log.
@@ -151,6 +150,12 @@ func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int6
 			}
 		}
 	}
+	return stored
+}
+
+// firstStoredBatch returns the first committed batch in the offsets [from, to) that the node's files have whole, or nil.
+func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int64) batch.Batch {
+	stored := n.storedBytes(k)
 	for offset := from; offset < min(to, l.end); offset++ {
 		if b := l.batches[offset]; b != nil && bytes.Contains(stored, b) {
 			return b
