@@ -58,10 +58,13 @@ public final class Writer {
             for (int k = 0; k < size; k++) {
                 producer.send(new ProducerRecord<>(topic, k % partitions, null, id + "/" + i + "/" + k));
             }
+            // An abort needs something to abort. A commit needs the flush too: the sender thread of Java's client 4.4
+            // may look for unsent batches before the sends, and for requests after the commit. EndTxn then overtakes the
+            // records, and every broker answers INVALID_TXN_STATE.
+            producer.flush();
             if (commit) {
                 commit();
             } else {
-                producer.flush(); // So that there is something to abort.
                 abort();
             }
             return true;

@@ -107,6 +107,7 @@ public class SecureClient {
             producer.initTransactions();
             producer.beginTransaction();
             producer.send(new ProducerRecord<>(name, "committed"));
+            producer.flush(); // See Writer.java in integration/clients: EndTxn can overtake the record.
             producer.commitTransaction();
         }
         settings.putAll(Map.of("group.id", name, "auto.offset.reset", "earliest", "isolation.level", "read_committed"));
