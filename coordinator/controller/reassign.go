@@ -70,18 +70,15 @@ func (s *Shard) cancelReassignment(c *partitionChange, t *Topic, p *Partition) *
 	if !p.isReassigning() {
 		return apiErrorWithoutMessage(kerr.NoReassignmentInProgress)
 	}
-	unclean := s.isUncleanElectionAllowed(t)
 	c.replicas, c.isr = sliceDifference(p.Replicas, p.Adding), sliceDifference(p.ISR, p.Adding)
 	if len(c.isr) == 0 {
-		// No remaining replica is in sync, so records may be lost.
-		if !unclean {
-			return newAPIError(kerr.InvalidReplicaAssignment,
-				"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.", t.Name, p.ID)
-		}
-		c.isr = c.replicas[:1:1]
+		// Kafka goes on if the topic allows unclean elections. That setting is for a partition that has lost its
+		// complete replicas. Here the cancel itself would delete them.
+		return newAPIError(kerr.InvalidReplicaAssignment,
+			"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.", t.Name, p.ID)
 	}
 	c.adding, c.removing = nil, nil
-	if unclean {
+	if s.isUncleanElectionAllowed(t) {
 		c.election = electUnclean
 	}
 	return nil

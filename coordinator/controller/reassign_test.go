@@ -120,6 +120,25 @@ func TestReassignCanceledLate(t *testing.T) {
 	}
 }
 
+func TestCancelDoesNotDeleteTheOnlyCompleteReplica(t *testing.T) {
+	c := newCluster(t, 4)
+	topic := newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0)
+	topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "unclean.leader.election.enable", Value: new("true")}}
+	c.createTopics(topic)
+	c.reassign("t", 0, []int32{3, 4})
+	c.proposeISR(1, []int32{1, 3})
+	c.stopBroker(1)
+	c.reassign("t", 0, nil)
+	if p := c.partition("t", 0); p.Leader != 3 || !p.isReassigning() {
+		t.Fatalf("got %+v, want leader 3 and a reassignment", p)
+	}
+	c.proposeISR(3, []int32{2, 3})
+	c.reassign("t", 0, nil)
+	if p := c.partition("t", 0); p.Leader != 2 || p.isReassigning() {
+		t.Errorf("got %+v, want leader 2 and no reassignment", p)
+	}
+}
+
 // TestReassignShrinks checks that a reassignment to fewer replicas waits until all remaining replicas
 // are in sync. Completing it earlier would make the ISR smaller than it was.
 func TestReassignShrinks(t *testing.T) {
