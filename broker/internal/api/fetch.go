@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"math"
 	"syscall"
 	"time"
 
@@ -141,7 +142,7 @@ func (f *fetchOperation) toSessionRequest() fetchsession.FetchRequest {
 			s.Parts = append(s.Parts, fetchsession.RequestedPartition{
 				PartitionKey: fetchsession.PartitionKey{Topic: t.Topic, TopicID: t.TopicID, Partition: p.Partition},
 				PartitionFetchParams: fetchsession.PartitionFetchParams{
-					Offset: p.FetchOffset, LogStart: p.LogStartOffset, MaxBytes: p.PartitionMaxBytes,
+					Offset: p.FetchOffset, LogStart: p.LogStartOffset, MaxBytes: p.PartitionMaxBytes, HighWatermark: followerHighWatermark(p.HighWatermark),
 					CurrentEpoch: p.CurrentLeaderEpoch, LastEpoch: p.LastFetchedEpoch,
 				},
 			})
@@ -316,7 +317,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		Repair:     f.isRepair(),
 	}
 	if f.isFromFollower() {
-		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, Again: again}
+		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, HighWatermark: r.ask.HighWatermark, Again: again}
 		if r.slowed = r.partition.SlowsFollower(time.Now(), f.replicaID, q.Offset); r.slowed {
 			f.throttle.limit(f.env.Replicas.Throttles().Leader, &q)
 		}
@@ -432,4 +433,12 @@ func (f *fetchOperation) addLeaderHint(r *partitionFetchState) {
 	case kerr.NotLeaderForPartition.Code, kerr.FencedLeaderEpoch.Code:
 		r.out.currentLeader, f.nodes = f.findLeader(r.topic.Name, r.ask.Partition, f.nodes)
 	}
+}
+
+// followerHighWatermark returns -1 for the default of the request's field, which says that the sender has not set it.
+func followerHighWatermark(field int64) int64 {
+	if field == math.MaxInt64 {
+		return -1
+	}
+	return field
 }

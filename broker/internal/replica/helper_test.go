@@ -303,7 +303,7 @@ func replicateOnce(t testing.TB, l, f *testBroker) {
 	r, err := l.partition().Read(now, ReadRequest{
 		Offset: ask.Offset, CurrentEpoch: ask.CurrentEpoch, LastFetchedEpoch: ask.LastEpoch,
 		MaxBytes: 1 << 20, MinOne: true, Isolation: LogEnd,
-		Follower: &FollowerFetchInfo{ID: f.node, BrokerEpoch: int64(9 + f.node), LogStart: ask.LogStart},
+		Follower: &FollowerFetchInfo{ID: f.node, BrokerEpoch: int64(9 + f.node), LogStart: ask.LogStart, HighWatermark: ask.HighWatermark},
 	})
 	got := state.FetchResponseReceived{Request: ask}
 	if err != nil {

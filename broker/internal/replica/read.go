@@ -39,6 +39,8 @@ type FollowerFetchInfo struct {
 	ID          int32
 	BrokerEpoch int64 // -1 if the request has none.
 	LogStart    int64
+	// HighWatermark is the follower's (KIP-1166, Fetch version 18 and later). It is not above 0 if the request has none.
+	HighWatermark int64
 	// Again is set when a delayed fetch request reads the partition again after waiting. Such
 	// a read does not count as a new fetch by the follower.
 	Again bool
@@ -130,6 +132,10 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		d, ok := state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
 		if !ok {
 			return ReadResult{}, &OffsetError{Want: q.Offset, Start: r.LogStart, End: r.End}
+		}
+		d, err := p.divergenceInGap(&q, d)
+		if err != nil {
+			return ReadResult{}, p.handleLogError(err)
 		}
 		if d != nil {
 			// This fetch must not count as progress: the follower has other records below its offset.

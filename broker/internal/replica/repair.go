@@ -79,6 +79,10 @@ func (p *Partition) beginPatch() (*logstore.Patch, *state.LeaderAndISR, error) {
 	if p.owner.closed || !p.owner.state.MayRepair() {
 		return nil, nil, nil
 	}
+	if v := p.view.Load(); p.owner.state.Damaged() && p.log.MayBeCompacted() && p.owner.state.MustConfirmLog() {
+		p.stepStateMachineLocked(time.Now(), state.RepairAttempted{LeaderEpoch: v.LeaderEpoch, Replicas: v.Replicas, Result: repair.Result{LeaderDiffers: true}})
+		return nil, nil, nil
+	}
 	patch, err := p.log.BeginPatch()
 	if err != nil {
 		return nil, nil, p.handleLogErrorLocked(err)

@@ -38,11 +38,13 @@ type RequestedPartition struct {
 
 // PartitionFetchParams has the fetch parameters of a partition.
 type PartitionFetchParams struct {
-	Offset       int64
-	LogStart     int64 // The follower's log start offset; -1 for consumers.
-	MaxBytes     int32
-	CurrentEpoch int32 // -1 if the request has none.
-	LastEpoch    int32 // -1 if the request has none.
+	Offset   int64
+	LogStart int64 // The follower's log start offset; -1 for consumers.
+	// HighWatermark is the follower's, or -1. Only the leader's side of a session has it.
+	HighWatermark int64
+	MaxBytes      int32
+	CurrentEpoch  int32 // -1 if the request has none.
+	LastEpoch     int32 // -1 if the request has none.
 }
 
 // CachedPartition is the state that a fetch session keeps for one partition between requests.

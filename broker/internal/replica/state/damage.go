@@ -44,6 +44,13 @@ func (s *ReplicaStateMachine) MayRepair() bool {
 	return s.role == Follower || s.role == Leader && (!s.stepsAside() || s.known.Directory == DirUnsupported)
 }
 
+// MustConfirmLog reports whether the leader must confirm a compacted log before its repair. The repair takes a gap in
+// another log for the work of a cleaner. If an unclean election has discarded our records there, it would delete them
+// before they are kept aside.
+func (s *ReplicaStateMachine) MustConfirmLog() bool {
+	return s.role == Follower && s.known.Leader >= 0 && s.MayHaveOverruledRecords(s.known.LastUncleanEpoch)
+}
+
 func (s *ReplicaStateMachine) onDamageChanged(ev DamageChanged) Effects {
 	eff := newEmptyEffects()
 	s.damaged, eff.Fetch = ev.Damaged, s.damaged && !ev.Damaged

@@ -9,13 +9,8 @@ import "slices"
 // EmptyFollowerDiverges reports whether a follower with an empty log must begin again at the leader's log start. offset is
 // that of its fetch. The caller then answers with a divergence, and must not count the fetch.
 func (s *ReplicaStateMachine) EmptyFollowerDiverges(id int32, brokerEpoch, offset int64) bool {
-	i := followerIndex(s.followers, id)
-	if i < 0 || offset <= s.start || s.isInMaximalISR(id) || slices.Contains(s.known.ELR, id) {
-		return false // A replica that may be elected must keep its end offset.
-	}
 	// Only its first fetch counts. Later its own retention may have been quicker than the leader's.
-	p := &s.followers[i]
-	return !p.HasEpoch || brokerEpoch != -1 && brokerEpoch != p.BrokerEpoch
+	return offset > s.start && s.mustProveLog(id, brokerEpoch)
 }
 
 // noteEligibleReplicas runs before the leader adopts an ISR from the controller's response. The response does not have

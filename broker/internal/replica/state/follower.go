@@ -154,6 +154,9 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		s.fetch.compare = false
 	case ev.NoRoom:
 		s.startFetchBackoff(now)
+	case ev.Records && s.hasOnlyDeletedRecords(ev.LogStart):
+		s.requestTruncation(Fully, ev.LogStart, &eff)
+		return eff
 	case ev.Records:
 		s.fetch.status = writing
 		eff.Append = true
@@ -162,6 +165,13 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 	s.adoptLeaderWatermarkAndLogStart(now, &eff)
 	eff.Flush = s.waitsForFirstSync()
 	return eff
+}
+
+// hasOnlyDeletedRecords reports whether a follower must begin again at the leader's log start, although its log ends there.
+// The leader has no leader epochs below its start, so these records may have diverged. And its first batch may begin
+// below its start, which only an empty log accepts.
+func (s *ReplicaStateMachine) hasOnlyDeletedRecords(leaderStart int64) bool {
+	return s.start < s.end && s.end == leaderStart && !s.IsInSyncByMetadata()
 }
 
 // truncationOffset returns the offset to which a diverged follower must truncate its log. d comes
