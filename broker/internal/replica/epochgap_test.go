@@ -43,6 +43,62 @@ func leadWithGap(t *testing.T, c *cluster, b *testBroker, first int64, unclean b
 	c.commitMetadata(&change)
 }
 
+// copyAndCompare is replicateOnce, followed by a pass of the comparison if one is due.
+func copyAndCompare(t *testing.T, leader, follower *testBroker) {
+	t.Helper()
+	replicateOnce(t, leader, follower)
+	_, err := follower.partition().Compare(t.Context(), func(_ context.Context, _ *Partition, r repair.Request) repair.Answer {
+		got, err := leader.partition().Read(time.Now(), ReadRequest{Offset: r.Offset, LastFetchedEpoch: r.Epoch, MaxBytes: 1 << 20, Repair: true})
+		if err != nil || got.Diverging != nil {
+			return repair.Answer{Status: repair.Differs}
+		}
+		return repair.Answer{Status: repair.Served, Records: takeRecordBytes(t, got), HighWatermark: got.HighWatermark}
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The follower's own cleaner has never run. It has copied the log from a leader that had removed the older value.
+func TestOverruledCopyTakesOlderValuesBack(t *testing.T) {
+	runWithCompactedTopic(t, func(t *testing.T, c *cluster) {
+		a, b := c.homes[0], c.homes[1]
+		mustProduce(t, a.partition(), "older")
+		mustProduce(t, a.partition(), "both")
+		for i, v := range []string{"both", "newer"} {
+			copied := batchOf(v)
+			copied.SetBaseOffset(int64(i + 1))
+			copied.SetLeaderEpoch(0)
+			if err := b.partition().log.AppendAsFollower(time.Now(), copied); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := b.m.Close(1); err != nil {
+			t.Fatal(err)
+		}
+		b.start()
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}, LeaderRecoveryState: 1})
+		for range 4 {
+			copyAndCompare(t, a, b)
+		}
+		if got := storedValues(t, b.partition()); got != "older both" {
+			t.Errorf("the follower has %q", got)
+		}
+	})
+}
+
+func storedValues(t *testing.T, p *Partition) string {
+	t.Helper()
+	var values []string
+	for stored, err := range p.log.Batches(0, p.LogEndOffset()) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		values = append(values, joinRecordValues(t, stored))
+	}
+	return strings.Join(values, " ")
+}
+
 func TestGapHidesNoDivergence(t *testing.T) {
 	for name, tc := range map[string]struct {
 		committed, unclean bool  // What became of the offsets 1 to 3, which only the follower has.
@@ -53,7 +109,7 @@ func TestGapHidesNoDivergence(t *testing.T) {
 		"the follower ends in the gap":           {false, false, 6, "both copied", false},
 		"the follower ends with the gap":         {false, false, 4, "both copied", false},
 		"the follower ends after the gap":        {false, false, 3, "both copied", false},
-		"committed records stay":                 {true, false, 6, "both x y z copied", false},
+		"committed records are compacted":        {true, false, 6, "both copied", false},
 		"an unclean election has discarded them": {true, true, 6, "both copied", true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -68,17 +124,10 @@ func TestGapHidesNoDivergence(t *testing.T) {
 					mustProduce(t, a.partition(), v)
 				}
 				leadWithGap(t, c, b, tc.first, tc.unclean)
-				for range 3 {
-					replicateOnce(t, b, a)
+				for range 4 {
+					copyAndCompare(t, b, a)
 				}
-				var got []string
-				for stored, err := range a.partition().log.Batches(0, a.partition().LogEndOffset()) {
-					if err != nil {
-						t.Fatal(err)
-					}
-					got = append(got, joinRecordValues(t, stored))
-				}
-				if strings.Join(got, " ") != tc.want {
+				if got := storedValues(t, a.partition()); got != tc.want {
 					t.Errorf("the follower has %q, want %q", got, tc.want)
 				}
 				if tails := a.store.Aside().Tails(); (len(tails) > 0) != tc.wantAside {

@@ -52,16 +52,18 @@ func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) er
 }
 
 // noteTruncationOfCompactedLocked must succeed before a follower truncates its log. After an unclean election, it may cut off
-// records for which its cleaner has removed older values. The leader still has those.
-func (p *Partition) noteTruncationOfCompactedLocked(now time.Time, to int64) error {
+// records for which a cleaner has removed older values. The leader still has those.
+func (p *Partition) noteTruncationOfCompactedLocked(now time.Time, t state.LogTruncationRequest) error {
 	_, cleanedBelow, isCompacted := p.log.Cleaning()
-	if !isCompacted || to >= cleanedBelow || to <= p.log.LocalStartOffset() || p.owner.state.IsInSyncByMetadata() {
+	// The active segment, too, can have been copied from a replica whose cleaner had seen the committed records.
+	cleanerHasSeen := t.Offset < cleanedBelow || p.owner.state.MayCutCommitted(t)
+	if !isCompacted || !cleanerHasSeen || t.Offset <= p.log.LocalStartOffset() || p.owner.state.IsInSyncByMetadata() {
 		return nil
 	}
 	if err := p.log.SetOvertaken(true); err != nil {
 		return err
 	}
-	p.stepStateMachineLocked(now, state.Overtaken{End: to})
+	p.stepStateMachineLocked(now, state.Overtaken{End: t.Offset})
 	return nil
 }
 

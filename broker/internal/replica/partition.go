@@ -312,7 +312,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	case state.ToBucket:
 		err = p.owner.bucketStart.ResetLog()
 	default:
-		if err = p.noteTruncationOfCompactedLocked(now, t.Offset); err == nil {
+		if err = p.noteTruncationOfCompactedLocked(now, t); err == nil {
 			err = truncate(t.Offset)
 		}
 	}
