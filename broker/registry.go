@@ -14,6 +14,3 @@ type Access = node.Access
 
 // AnyBroker lets NodeAccess.Request choose the broker.
 const AnyBroker = node.AnyBroker
-
-// ErrTooManyLogins is the error of NodeAccess.Authenticate after many failures of one client.
-var ErrTooManyLogins = node.ErrTooManyLogins

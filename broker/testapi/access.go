@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -43,7 +43,7 @@ func (cfg Config) rejectBrowserRequest(r *http.Request) error {
 	if site := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || site != "" && site != "none" {
 		return &statusError{http.StatusForbidden, "web pages may not use the test API; send the request without the headers Origin and Sec-Fetch-Site"}
 	}
-	if host := (&url.URL{Host: r.Host}).Hostname(); !cfg.AllowRemote && admin.IsPublicDomainName(host) {
+	if host := (&url.URL{Host: r.Host}).Hostname(); !cfg.AllowRemote && httpserver.IsPublicDomainName(host) {
 		return &statusError{http.StatusForbidden, "a web page could own the host name " + host + "; use localhost or an IP address, or start with --test-api-allow-remote"}
 	}
 	return nil

@@ -47,9 +47,10 @@ func serveRegistryAlone(ctx context.Context, f serveFlags) error {
 	}
 	defer cl.Close()
 	var bound net.Listener
+	hostName, _ := os.Hostname() // Without it, that name is not served.
 	r, err := registry.Start(broker.NodeAccess{
 		Settings: config.LayeredSettings{Static: cfg.Settings}.BrokerSettingGetter(), Logger: log, Metrics: prometheus.NewRegistry(),
-		IsExternal: true, Replicas: cfg.Replicas, FewerReplicas: true,
+		IsExternal: true, Replicas: cfg.Replicas, FewerReplicas: true, Hosts: append(cfg.Hosts, hostName),
 		Request: func(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
 			if to == broker.AnyBroker {
 				return cl.Request(ctx, req)

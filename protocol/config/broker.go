@@ -202,7 +202,7 @@ func moldauOnlySettings() []*SettingDefinition {
 		},
 		{
 			Name: AdminHosts, Type: List, Default: "", Class: Works,
-			Doc: "Further public host names under which the admin listener serves metrics. *.example.com allows a domain, and * all names.",
+			Doc: "Further public host names under which metrics, and a schema registry without TLS and logins, are served. *.example.com allows a domain, and * all names.",
 		},
 		{
 			Name: BackupDailyRetention, Type: Long, Default: "0", Class: Works, check: minValidator(0),

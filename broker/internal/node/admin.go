@@ -58,11 +58,7 @@ func (a *adminServer) open(context.Context) error {
 	}
 	_, port, _ := net.SplitHostPort(l.Addr().String()) // The setting may have port 0.
 	a.url = "http://" + net.JoinHostPort(host, port)
-	a.serving.Go(func(ctx context.Context) {
-		if err := admin.Serve(ctx, l, a.router, a.log); err != nil {
-			a.log.Error("admin listener failed; restart the node to get metrics and health checks again", slog.Any("err", err))
-		}
-	})
+	a.serving.Go(func(ctx context.Context) { _ = admin.Serve(ctx, l, a.router, a.log) }) // It logs its error.
 	return nil
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
-	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
@@ -50,8 +50,10 @@ type RegistryAccess struct {
 	// Listen opens a listener for HTTP. If UsesTLS is true, it has the certificate of the listener for services.
 	Listen  func(address string) (net.Listener, error)
 	UsesTLS bool
+	// Hosts are the public host names under which the registry is served.
+	Hosts httpserver.Hosts
 	// Authenticate returns the principal of a request, as the listener for services would. The text of an
-	// error is for the client.
+	// error is for the client. It may be httpserver.ErrTooManyLogins.
 	Authenticate func(*http.Request) (principal string, err error)
 	// Authorize asks the ACLs. It is nil if the node has no authorizer.
 	Authorize func(Access) bool
@@ -68,9 +70,6 @@ type Access struct {
 
 // AnyBroker is broker.AnyBroker.
 const AnyBroker = -1
-
-// ErrTooManyLogins is broker.ErrTooManyLogins.
-var ErrTooManyLogins = security.ErrTooManyLogins
 
 // registryHost runs the schema registry of a broker.
 type registryHost struct {
@@ -99,7 +98,12 @@ func (h *registryHost) start(context.Context) error {
 	access := RegistryAccess{
 		Settings: n.Settings.Values, Logger: n.Logger, Metrics: n.Metrics, Request: h.request,
 		Replicas: offsets.ReplicationFactor, FewerReplicas: offsets.FewerReplicas,
-		Listen: h.listen, UsesTLS: l.Protocol.UsesTLS(), Authenticate: n.security.NewHTTPLogin(l.Name).Authenticate,
+		Listen: h.listen, UsesTLS: l.Protocol.UsesTLS(), Hosts: n.Settings.Admin.Hosts,
+		Authenticate: n.security.NewHTTPLogin(l.Name, httpserver.NewLogins("registry", n.Logger)).Authenticate,
+	}
+	if access.UsesTLS || n.security.SASLConfig(l.Name) != nil {
+		// A web page has no password, and a browser does not take our certificate for the page's name.
+		access.Hosts = httpserver.AnyHost()
 	}
 	if n.security.Authorizer != nil {
 		access.Authorize = h.authorize

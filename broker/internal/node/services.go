@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -48,7 +49,7 @@ func (n *Node) startServices(context.Context) error {
 		d := serviceDialer{listener: l, bound: n.ListenerAddr, dial: n.Dial, security: n.security}
 		access := ClientAccess{
 			ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Address: d.address, Dial: d.dialBroker, NodeLogin: n.nodeLogin,
-			Traffic: n.broker.replicas.TrafficHistory, IsLocalRequest: admin.IsLocalRequest,
+			Traffic: n.broker.replicas.TrafficHistory, IsLocalRequest: httpserver.IsLocalRequest,
 			Registry:          n.registry.handler,
 			CredentialVersion: func(user string) string { return credentialVersion(n.images.Newest(), user) },
 		}

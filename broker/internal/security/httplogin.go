@@ -7,14 +7,13 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -22,15 +21,9 @@ const (
 	// loginLifetime is how long credentials count without a new check, which takes milliseconds for a password.
 	// A password in the metadata log ends sooner if it is changed.
 	loginLifetime = 30 * time.Second
-	// One host may fail maxLoginFailures times for one user in failureWindow.
-	maxLoginFailures = 10
-	failureWindow    = 10 * time.Second
-	// maxLoginEntries bounds the memory of the logins and of the failures.
+	// maxLoginEntries bounds the memory of the logins.
 	maxLoginEntries = 10_000
 )
-
-// ErrTooManyLogins means that the credentials were not checked, because the client has just failed many times.
-var ErrTooManyLogins = errors.New("too many logins have failed; correct the credentials and wait ten seconds")
 
 // HTTPLogin authenticates HTTP requests as a Kafka listener authenticates connections. Basic authentication
 // takes the passwords of PLAIN and SCRAM, and Bearer the tokens of OAUTHBEARER. Without SASL, a client
@@ -38,13 +31,13 @@ var ErrTooManyLogins = errors.New("too many logins have failed; correct the cred
 type HTTPLogin struct {
 	manager  *Manager
 	listener string
+	throttle *httpserver.Logins
 	secret   string // Keeps the hashes of credentials from being useful outside this process.
 
 	mu struct {
 		sync.Mutex
 
-		logins   map[[sha256.Size]byte]httpSession
-		failures map[[sha256.Size]byte]loginFailures
+		logins map[[sha256.Size]byte]httpSession
 	}
 }
 
@@ -53,15 +46,10 @@ type httpSession struct {
 	until time.Time
 }
 
-type loginFailures struct {
-	count int
-	until time.Time
-}
-
 // NewHTTPLogin returns the login of a listener that accepts connections.
-func (n *Manager) NewHTTPLogin(listener string) *HTTPLogin {
-	l := &HTTPLogin{manager: n, listener: listener, secret: rand.Text()}
-	l.mu.logins, l.mu.failures = map[[sha256.Size]byte]httpSession{}, map[[sha256.Size]byte]loginFailures{}
+func (n *Manager) NewHTTPLogin(listener string, throttle *httpserver.Logins) *HTTPLogin {
+	l := &HTTPLogin{manager: n, listener: listener, throttle: throttle, secret: rand.Text()}
+	l.mu.logins = map[[sha256.Size]byte]httpSession{}
 	return l
 }
 
@@ -89,45 +77,47 @@ func (l *HTTPLogin) Authenticate(r *http.Request) (principal string, err error) 
 		return "", errors.New("log in with the credentials of a Kafka user")
 	}
 	user, _, _ := r.BasicAuth()
-	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	now, credentials, client := time.Now(), sha256.Sum256([]byte(l.secret+header)), sha256.Sum256([]byte(host+" "+user))
-	l.mu.Lock()
-	known, failed := l.mu.logins[credentials], l.mu.failures[client]
-	l.mu.Unlock()
-	// This comes first, or a client could go on guessing while the right password is in the cache. Tokens cannot be guessed.
-	if user != "" && failed.count >= maxLoginFailures && now.Before(failed.until) {
-		return "", ErrTooManyLogins
+	if l.throttle.IsBlocked(r.RemoteAddr, user) {
+		return "", httpserver.ErrTooManyLogins
 	}
-	if now.Before(known.until) && !known.IsRevoked() {
-		return "User:" + known.User, nil
+	credentials := sha256.Sum256([]byte(l.secret + header))
+	id := l.recall(credentials)
+	if id == nil {
+		err = l.throttle.Try(r.Context(), r.RemoteAddr, user, func() (err error) {
+			if id = l.recall(credentials); id != nil { // Another request of the client has come first.
+				return nil
+			}
+			if id, err = verifyHTTPCredentials(r.Context(), time.Now(), c, r); err == nil {
+				l.remember(time.Now(), credentials, id)
+			}
+			return err
+		})
 	}
-	id, err := verifyHTTPCredentials(r.Context(), now, c, r)
-	l.remember(now, credentials, client, id)
-	if err != nil {
-		l.manager.warnings.Warn(r.Context(), "an HTTP login failed", slog.String("client", r.RemoteAddr), slog.Any("err", err))
+	switch {
+	case errors.Is(err, httpserver.ErrTooManyLogins):
+		return "", err
+	case err != nil:
 		return "", errors.New("the credentials are not correct")
 	}
 	return "User:" + id.User, nil
 }
 
-// remember stores a login, or counts a failure if id is nil.
-func (l *HTTPLogin) remember(now time.Time, credentials, client [sha256.Size]byte, id *sasl.Identity) {
+// recall returns the user of credentials that were checked a moment ago, or nil.
+func (l *HTTPLogin) recall(credentials [sha256.Size]byte) *sasl.Identity {
+	l.mu.Lock()
+	known := l.mu.logins[credentials]
+	l.mu.Unlock()
+	if !time.Now().Before(known.until) || known.IsRevoked() {
+		return nil
+	}
+	return known.Identity
+}
+
+func (l *HTTPLogin) remember(now time.Time, credentials [sha256.Size]byte, id *sasl.Identity) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.mu.logins) >= maxLoginEntries {
 		clear(l.mu.logins)
-	}
-	if len(l.mu.failures) >= maxLoginEntries {
-		clear(l.mu.failures)
-	}
-	if id == nil {
-		failed := l.mu.failures[client]
-		if !now.Before(failed.until) {
-			failed = loginFailures{until: now.Add(failureWindow)}
-		}
-		failed.count++
-		l.mu.failures[client] = failed
-		return
 	}
 	until := now.Add(loginLifetime)
 	if !id.Expires.IsZero() && id.Expires.Before(until) {

@@ -6,7 +6,6 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -21,17 +20,13 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
-	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const (
-	// These two limits slow down password guessing. Two concurrent logins, each delayed by 200 ms on
-	// failure, allow at most ten wrong passwords per second.
-	maxConcurrentLogins = 2
-	failedLoginDelay    = 200 * time.Millisecond
-	maxLoginFormBytes   = 32 << 10
+	maxLoginFormBytes = 32 << 10
 
 	readOnlyMessage = "This console is read-only. Set " + config.ConsoleMode + "=read-write to allow changes."
 )
@@ -72,20 +67,18 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 	return nil, errNotLoggedIn
 }
 
-// logIn checks a user's name and password, and returns a session. Only a few logins may run at the
-// same time. To slow down password guessing, a failed login keeps its place among them for
-// failedLoginDelay, even if the client disconnects.
+// logIn checks a user's name and password, and returns a session.
 func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
-	err = runInSlot(ctx, s.logins, slots.ClientOf(clientAddress), func() (err error) {
-		if user, err = s.checkCredentials(ctx, name, password); err != nil {
-			// Log the HTTP client's address here. The Kafka listener cannot log it, because the
-			// console connects to that listener from the broker's own address. Leave out the name,
-			// because people sometimes type their password there.
-			s.node.Logger.Info("a console login failed", slog.String("client", clientAddress), slog.Any("err", err))
-			<-time.After(failedLoginDelay)
-		}
+	if !s.usesSASL() {
+		name = "" // The console's own password has no user.
+	}
+	err = s.logins.Try(ctx, clientAddress, name, func() (err error) {
+		user, err = s.checkCredentials(ctx, name, password)
 		return err
 	})
+	if errors.Is(err, httpserver.ErrTooManyLogins) {
+		return nil, newHTTPError(http.StatusTooManyRequests, "Too many logins have failed. Wait ten seconds.")
+	}
 	return user, err
 }
 

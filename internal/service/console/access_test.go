@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 )
 
 const otherMachine = "192.0.2.1:1234"
@@ -58,7 +59,7 @@ func TestPasswordLogin(t *testing.T) {
 		b := openConsole(t, c, "moldau.console.password=secret")
 		b.remoteAddr = otherMachine
 		var log strings.Builder
-		b.console.(*server).node.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		b.console.(*server).logins = httpserver.NewLogins("console", slog.New(slog.NewTextHandler(&log, nil)))
 		b.post("login", "user=wrong&password=wrong").expect(http.StatusUnauthorized, "not correct")
 		if got := log.String(); !strings.Contains(got, otherMachine) || strings.Contains(got, "wrong") {
 			t.Errorf("the log must have the client's address, but nothing that was typed: %q", got)

@@ -36,6 +36,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -55,13 +56,14 @@ const (
 
 // server is the console of one node. Any goroutine may call it.
 type server struct {
-	node                     broker.ClientAccess
-	mayChange, showsRecords  bool
-	password, version        string
-	router                   func() http.Handler
-	pages, downloads, logins *slots.Pool
-	anonymous                session // Used if there is no login.
-	sessions                 sessionStore
+	node                    broker.ClientAccess
+	mayChange, showsRecords bool
+	password, version       string
+	router                  func() http.Handler
+	pages, downloads        *slots.Pool
+	logins                  *httpserver.Logins
+	anonymous               session // Used if there is no login.
+	sessions                sessionStore
 }
 
 // Service returns the console as a service of a broker. The pages show version as the release of the node.
@@ -79,7 +81,7 @@ func newServer(node broker.ClientAccess, version string) http.Handler {
 	s := &server{
 		node: node, version: version, password: node.Settings(config.ConsolePassword),
 		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),
-		pages: slots.NewPool(maxConcurrentPages), downloads: slots.NewPool(maxConcurrentDownloads), logins: slots.NewPool(maxConcurrentLogins),
+		pages: slots.NewPool(maxConcurrentPages), downloads: slots.NewPool(maxConcurrentDownloads), logins: httpserver.NewLogins("console", node.Logger),
 	}
 	s.router = sync.OnceValue(s.newRouter)
 	return s

@@ -6,61 +6,50 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 )
 
 const (
 	maxBodyBytes = 1 << 20
-	// maxConnections keeps HTTP clients from taking the file descriptors that the broker needs for its logs.
-	maxConnections = 4096
+	// maxConnections is higher than at other listeners, because each producer and consumer is a client.
+	maxConnections = 1024
+	// maxHeaderBytes has room for the largest token of OAUTHBEARER.
+	maxHeaderBytes = 64 << 10
 	// requestTimeout is below the 15 s after which Confluent's Python client gives up.
 	requestTimeout = 14 * time.Second
-	// stopTimeout is how long running requests may take when the node stops.
-	stopTimeout = time.Second
 )
 
 // mediaTypes are the names of JSON that clients use. The first is the default.
 var mediaTypes = []string{"application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"}
 
-func (r *registry) serve(l net.Listener) {
-	var open atomic.Int32
-	r.server = &http.Server{
-		Handler: r, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
-		ErrorLog: slog.NewLogLogger(r.node.Logger.Handler(), slog.LevelDebug),
-		ConnState: func(c net.Conn, s http.ConnState) {
-			if s == http.StateClosed {
-				open.Add(-1)
-			} else if s == http.StateNew && open.Add(1) > maxConnections {
-				c.Close()
-			}
-		},
-	}
-	r.serving.Go(func() {
-		if err := r.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			r.node.Logger.Error("the listener of the schema registry failed; restart the node", slog.Any("err", err))
-		}
+// serve serves the listener until the returned function is called, which waits for the running requests.
+func (r *registry) serve(l net.Listener) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		_ = httpserver.Serve(ctx, l, r, httpserver.Options{ // It logs its error.
+			Name: "registry", Logger: r.node.Logger, MaxConns: maxConnections, MaxHeaderBytes: maxHeaderBytes, Hosts: r.node.Hosts,
+			Refuse: func(w http.ResponseWriter, status int, message string) {
+				w.Header().Set("Content-Type", mediaTypes[0])
+				r.respond(w, nil, state.Errorf(status, "%s", message))
+			},
+		})
 	})
-}
-
-func (r *registry) stopServing() {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	if r.server.Shutdown(ctx) != nil {
-		_ = r.server.Close() // Its error is that of the listener, which is closed.
+	return func() {
+		cancel()
+		serving.Wait()
 	}
-	r.serving.Wait()
 }
 
 // The answers that are not written as JSON in one piece.
@@ -79,13 +68,46 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	w.Header().Set("Content-Type", mediaType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	req.Body = http.MaxBytesReader(w, req.Body, maxBodyBytes)
-	var answer any
-	var err error
-	if acceptable {
-		answer, err = r.answer(req)
-	} else {
-		err = state.Errorf(http.StatusNotAcceptable, "The registry answers only in %s.", strings.Join(mediaTypes, ", "))
+	if !acceptable {
+		r.respond(w, nil, state.Errorf(http.StatusNotAcceptable, "The registry answers only in %s.", strings.Join(mediaTypes, ", ")))
+		return
 	}
+	ctx, cancel := context.WithTimeout(req.Context(), requestTimeout)
+	defer cancel()
+	q := &request{registry: r, ctx: ctx, http: req.WithContext(ctx), query: req.URL.Query(), context: state.DefaultContext}
+	serve, err := q.admit()
+	if err == nil {
+		err = q.serveWithinLimits(w, serve)
+	}
+	if err != nil {
+		r.respond(w, nil, err)
+	}
+}
+
+// serveWithinLimits bounds the memory of bodies, and of answers that the client does not read. It has written the
+// answer unless it returns an error.
+func (q *request) serveWithinLimits(w http.ResponseWriter, serve func(*request) (any, error)) (err error) {
+	work := func() {
+		var answer any
+		if answer, err = serve(q); err != nil {
+			return
+		}
+		// The time of q.ctx may be up, but the client must still learn of a change that was made.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(q.ctx), readTimeout)
+		defer cancel()
+		if !q.answers.Run(ctx, q.client(), func() { q.respond(w, answer, nil) }) {
+			err = state.Errorf(state.TimedOut, "The client does not read its earlier answers. A change may have been made.")
+		}
+	}
+	if !q.hasBody() && !q.query.Has("format") { // The answer shares its memory with the image until it is written.
+		work()
+	} else if !q.uploads.Run(q.ctx, q.client(), work) {
+		return errBusy
+	}
+	return err
+}
+
+func (r *registry) respond(w http.ResponseWriter, answer any, err error) {
 	status := http.StatusOK
 	if err != nil {
 		refusal, ok := errors.AsType[*state.Error](err)
@@ -143,34 +165,28 @@ func withoutParameters(mediaType string) string {
 	return strings.ToLower(strings.TrimSpace(mediaType))
 }
 
-// answer logs the client in, and calls the function of the request's route.
-func (r *registry) answer(req *http.Request) (answer any, err error) {
+// admit logs the client in, and returns the function of the request's route.
+func (q *request) admit() (serve func(*request) (any, error), err error) {
 	// Without a login, any web page could otherwise change the registry on a developer's machine.
-	if err := new(http.CrossOriginProtection).Check(req); err != nil {
+	if err := new(http.CrossOriginProtection).Check(q.http); err != nil {
 		return nil, state.Errorf(state.Forbidden, "Web pages of other sites may not change the registry.")
 	}
-	ctx, cancel := context.WithTimeout(req.Context(), requestTimeout)
-	defer cancel()
-	q := &request{registry: r, ctx: ctx, http: req, query: req.URL.Query(), context: state.DefaultContext}
-	if q.principal, err = r.node.Authenticate(req); errors.Is(err, broker.ErrTooManyLogins) {
+	if q.principal, err = q.node.Authenticate(q.http); errors.Is(err, httpserver.ErrTooManyLogins) {
 		return nil, state.Errorf(http.StatusTooManyRequests, "%v.", err)
 	} else if err != nil {
 		return nil, state.Errorf(http.StatusUnauthorized, "Unauthorized: %v.", err)
 	}
-	serve, err := q.findRoute()
-	if err != nil {
-		return nil, err
+	if serve, err = q.findRoute(); err != nil || !q.hasBody() {
+		return serve, err
 	}
-	if req.Method != http.MethodPost && req.Method != http.MethodPut {
-		return serve(q)
-	}
-	if t := withoutParameters(req.Header.Get("Content-Type")); t != "" && t != "application/octet-stream" && !slices.Contains(mediaTypes, t) {
+	if t := withoutParameters(q.http.Header.Get("Content-Type")); t != "" && t != "application/octet-stream" && !slices.Contains(mediaTypes, t) {
 		return nil, state.Errorf(http.StatusUnsupportedMediaType, "Send the header Content-Type: %s.", mediaTypes[0])
 	}
-	if !r.uploads.Run(ctx, q.client(), func() { answer, err = serve(q) }) {
-		return nil, errBusy
-	}
-	return answer, err
+	return serve, nil
+}
+
+func (q *request) hasBody() bool {
+	return q.http.Method == http.MethodPost || q.http.Method == http.MethodPut
 }
 
 var errBusy = state.Errorf(state.TimedOut, "The registry is busy. Nothing was changed.")

@@ -20,7 +20,6 @@ import (
 	"net/http"
 	"runtime"
 	"strings"
-	"sync"
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
@@ -28,8 +27,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// maxUploads limits the requests that hold a body in memory. One client gets half of them.
-const maxUploads = 128
+// maxTransfers limits the requests that hold a body in memory, and the answers that are being written. One client
+// gets half of each.
+const maxTransfers = 128
 
 // registry is the registry of one node. Any goroutine may use it.
 type registry struct {
@@ -41,15 +41,17 @@ type registry struct {
 	writer   *writer
 	parsed   parseCache
 
-	server           *http.Server // Nil without a listener.
-	serving          sync.WaitGroup
-	uploads, parsers *slots.Pool
+	stopServing               func() // Nil without a listener.
+	uploads, answers, parsers *slots.Pool
 }
 
 // Start starts the registry of a node; see broker.Config.Registry. Without the setting moldau.registry.listener
 // it starts no goroutine and sends no request, until the broker asks it to check a schema id.
 func Start(node broker.NodeAccess) (broker.Registry, error) {
-	r := &registry{node: node, metrics: newMetrics(), uploads: slots.NewPool(maxUploads), parsers: slots.NewPool(max(runtime.GOMAXPROCS(0), 2))}
+	r := &registry{
+		node: node, metrics: newMetrics(),
+		uploads: slots.NewPool(maxTransfers), answers: slots.NewPool(maxTransfers), parsers: slots.NewPool(max(runtime.GOMAXPROCS(0), 2)),
+	}
 	r.life, r.end = context.WithCancel(context.Background())
 	t := &topic{name: node.Settings(config.RegistryTopic), node: node}
 	r.follower = newFollower(r.life, t, state.NewImage(strings.ToUpper(node.Settings(config.RegistryCompatibility))), r.metrics)
@@ -64,14 +66,14 @@ func Start(node broker.NodeAccess) (broker.Registry, error) {
 		return nil, fmt.Errorf("the schema registry cannot have %s: %w; set another address by %s", address, err, config.RegistryListener)
 	}
 	r.follower.start()
-	r.serve(l)
+	r.stopServing = r.serve(l)
 	node.Logger.Info("schema registry started", slog.String("address", l.Addr().String()), slog.Bool("tls", node.UsesTLS), slog.String("topic", t.name))
 	return r, nil
 }
 
 // Handler implements broker.Registry.
 func (r *registry) Handler() http.Handler {
-	if r.server == nil {
+	if r.stopServing == nil {
 		return nil
 	}
 	return r
@@ -79,7 +81,7 @@ func (r *registry) Handler() http.Handler {
 
 // Close implements broker.Registry.
 func (r *registry) Close() {
-	if r.server != nil {
+	if r.stopServing != nil {
 		r.stopServing()
 	}
 	r.end()

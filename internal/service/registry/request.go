@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/protocol"
 )
 
 const (
@@ -41,7 +42,13 @@ type request struct {
 	args      []string // The variable parts of the path.
 }
 
-func (q *request) client() string { return q.principal + " " + slots.ClientOf(q.http.RemoteAddr) }
+// client names the owner of a share of the slots: the user, or without a login the address.
+func (q *request) client() string {
+	if q.principal == protocol.AnonymousPrincipal {
+		return slots.ClientOf(q.http.RemoteAddr)
+	}
+	return q.principal
+}
 
 func (q *request) flag(name string) bool { return strings.EqualFold(q.query.Get(name), "true") }
 

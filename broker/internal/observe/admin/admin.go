@@ -15,7 +15,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -23,10 +22,11 @@ import (
 	"net/http/pprof"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/moldau-broker/moldau/internal/httpserver"
 )
 
 // Options configures the handler.
@@ -37,7 +37,7 @@ type Options struct {
 	// KafkaMetrics serves the paths below /metrics. It may be nil.
 	KafkaMetrics http.Handler
 	// Hosts lists the public host names under which metrics are served, as in moldau.admin.hosts.
-	Hosts []string
+	Hosts httpserver.Hosts
 	// CACertificate is the generated certificate authority as PEM, or nil.
 	CACertificate []byte
 	// Services are served below their names. The path / leads to the first one.
@@ -70,11 +70,11 @@ func CheckServiceNames(names []string) error {
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
 	scrapes := newScrapeLimiter()
-	mux.Handle("GET /metrics", requireKnownHost(o.Hosts, scrapes.limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle("GET /metrics", o.Hosts.Require(scrapes.limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		promhttp.HandlerFor(o.NewGatherer(r.Context()), promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	}))))
 	if o.KafkaMetrics != nil {
-		mux.Handle("GET /metrics/{page}", requireKnownHost(o.Hosts, scrapes.limit(o.KafkaMetrics)))
+		mux.Handle("GET /metrics/{page}", o.Hosts.Require(scrapes.limit(o.KafkaMetrics)))
 	}
 	if o.CACertificate != nil {
 		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) {
@@ -101,7 +101,7 @@ func Handler(o Options) http.Handler {
 // to a loopback address is not always possible, because other machines may need /metrics or /ca.pem.
 func requireLocalRequest(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !IsLocalRequest(r) {
+		if !httpserver.IsLocalRequest(r) {
 			writeTextResponse(w, http.StatusForbidden, "profiles are served only over loopback and without a proxy; connect to localhost on the broker's machine or in its container")
 			return
 		}
@@ -115,31 +115,8 @@ func writeTextResponse(w http.ResponseWriter, status int, text string) {
 	_, _ = fmt.Fprintln(w, text) // An error means that the client is gone.
 }
 
-// Serve serves HTTP on the listener until ctx is done. It then gives running requests one second to
-// finish.
+// Serve serves the admin listener until ctx is done. It takes any host name, because probes come under many.
+// Handler checks the name for the metrics, and a service does that for its own paths.
 func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger) error {
-	s := &http.Server{
-		Handler:        h,
-		ReadTimeout:    10 * time.Second,
-		WriteTimeout:   time.Minute, // Package pprof adds the duration of a profile.
-		IdleTimeout:    time.Minute,
-		MaxHeaderBytes: 16 << 10,
-		ConnState:      new(connLimiter).track,
-		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug),
-	}
-	stopped := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(stopped)
-		end, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		if s.Shutdown(end) != nil {
-			_ = s.Close()
-		}
-	})
-	defer stop()
-	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	<-stopped // http.Server.Serve does not wait for current requests.
-	return nil
+	return httpserver.Serve(ctx, l, h, httpserver.Options{Name: "admin", Logger: log, Hosts: httpserver.AnyHost()})
 }

@@ -19,6 +19,7 @@ const registryPrefix = "SCHEMA_REGISTRY_"
 // RegistryConfig is what the variables of the image confluentinc/cp-schema-registry ask for.
 type RegistryConfig struct {
 	Settings  map[string]string // The moldau.registry settings.
+	Hosts     []string          // The public host names under which it is served.
 	Bootstrap []string          // As HOST:PORT.
 	Client    map[string]string // Kafka's client settings for TLS and SASL.
 	Replicas  int16
@@ -51,6 +52,9 @@ const registryInBroker = "a registry without a broker has no logins and no TLS; 
 func ReadRegistryConfig(environ []string) (c RegistryConfig, err error) {
 	env := parseEnviron(environ)
 	c = RegistryConfig{Settings: map[string]string{config.RegistryListener: ":8081"}, Client: map[string]string{}, Replicas: 3}
+	if hosts := env["MOLDAU_ADMIN_HOSTS"]; hosts != "" {
+		c.Hosts = config.SplitList(hosts)
+	}
 	var findings []config.Finding
 	for _, variable := range slices.Sorted(maps.Keys(env)) {
 		rest, ok := strings.CutPrefix(variable, registryPrefix)
@@ -103,7 +107,9 @@ func (c *RegistryConfig) set(name, value string) (f config.Finding, err error) {
 		}
 	case isStore && (store == "security.protocol" || config.IsSecuritySetting(store)):
 		c.Client[store] = value
-	case slices.Contains([]string{"host.name", "debug", "kafkastore.connection.url", "heap.opts", "jvm.performance.opts"}, name):
+	case name == "host.name":
+		c.Hosts = append(c.Hosts, value)
+	case slices.Contains([]string{"debug", "kafkastore.connection.url", "heap.opts", "jvm.performance.opts"}, name):
 	case strings.HasSuffix(name, ".eligibility"):
 		if !strings.EqualFold(value, "true") {
 			return config.Finding{Severity: config.Unsafe, Instead: "every instance takes writes; use the mode READONLY_OVERRIDE"}, nil
@@ -137,7 +143,7 @@ func (c *RegistryConfig) setListeners(listeners []string) (f config.Finding, err
 		default:
 			f.Instead = "only the first port is served"
 		}
-		ports = append(ports, u.Port())
+		ports, c.Hosts = append(ports, u.Port()), append(c.Hosts, u.Hostname())
 	}
 	return f, nil
 }

@@ -1,4 +1,4 @@
-package admin_test
+package httpserver_test
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/internal/httpserver"
 )
 
 func TestIsLocalRequest(t *testing.T) {
@@ -32,7 +32,7 @@ func TestIsLocalRequest(t *testing.T) {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost:9464/", nil)
 		r.RemoteAddr = "127.0.0.1:1"
 		tc.change(r)
-		if got := admin.IsLocalRequest(r); got != tc.want {
+		if got := httpserver.IsLocalRequest(r); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}
