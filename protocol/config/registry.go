@@ -8,6 +8,7 @@ const (
 	RegistryTopic         = "moldau.registry.topic"
 	RegistryGroup         = "moldau.registry.group"
 	RegistryCompatibility = "moldau.registry.compatibility"
+	RegistryUserBytes     = "moldau.registry.user.bytes"
 )
 
 func registrySettings() []*SettingDefinition {
@@ -28,6 +29,10 @@ func registrySettings() []*SettingDefinition {
 			Name: RegistryCompatibility, Type: String, Default: "backward", Class: Works,
 			Doc:   "The compatibility level of the schema registry until a client sets a global one.",
 			check: anyCaseEnumValidator("none", "backward", "backward_transitive", "forward", "forward_transitive", "full", "full_transitive"),
+		},
+		{
+			Name: RegistryUserBytes, Type: Long, Default: "16777216", Class: Works, check: minValidator(0),
+			Doc: "How much one user may store in the schema registry. Users whom an authorizer allows AlterConfigs on the cluster have no limit.",
 		},
 	}
 }

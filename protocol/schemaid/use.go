@@ -30,3 +30,16 @@ type Use struct {
 	IsKey    bool
 	Strategy Strategy
 }
+
+// Subject returns the subject under which the schema must be registered, if its record has this name.
+func (u Use) Subject(recordName string) string {
+	switch {
+	case u.Strategy == RecordName:
+		return recordName
+	case u.Strategy == TopicRecordName:
+		return u.Topic + "-" + recordName
+	case u.IsKey:
+		return u.Topic + "-key"
+	}
+	return u.Topic + "-value"
+}

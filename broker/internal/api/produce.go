@@ -115,7 +115,7 @@ func (p *produceOperation) appendBatches(ctx context.Context) error {
 	p.elements = topics
 	p.now = time.Now()
 	for ; topics > 0 && r.err == nil; topics-- {
-		p.appendBatchesOfNextTopic(&r)
+		p.appendBatchesOfNextTopic(ctx, &r)
 	}
 	r.skipTaggedFields()
 	return r.err
@@ -195,7 +195,7 @@ func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batc
 const minBatchBytes = 26
 
 // appendBatchesOfNextTopic reads the next topic from the request and appends its batches to their partitions.
-func (p *produceOperation) appendBatchesOfNextTopic(r *produceRequestReader) {
+func (p *produceOperation) appendBatchesOfNextTopic(ctx context.Context, r *produceRequestReader) {
 	t := r.readTopic()
 	if p.elements += t.parts; p.elements > maxElements {
 		r.err = cmp.Or(r.err, errTooMany)
@@ -211,7 +211,7 @@ func (p *produceOperation) appendBatchesOfNextTopic(r *produceRequestReader) {
 		part := producePartitionResult{index, newProduceErrorResult(cmp.Or(p.refusal, refusal))}
 		part.message = p.because
 		if part.code == 0 {
-			p.appendToPartition(topic, &part, records)
+			p.appendToPartition(ctx, topic, &part, records)
 		}
 		p.q.parts = append(p.q.parts, part)
 	}
@@ -261,7 +261,7 @@ func (p *produceOperation) lookupTopic(t *produceRequestTopic) (*controller.Topi
 }
 
 // appendToPartition appends to one partition and stores the result.
-func (p *produceOperation) appendToPartition(topic *controller.Topic, part *producePartitionResult, records []byte) {
+func (p *produceOperation) appendToPartition(ctx context.Context, topic *controller.Topic, part *producePartitionResult, records []byte) {
 	refuse := func(c int16) { part.produceResult = newProduceErrorResult(c) }
 	if part.index < 0 || int(part.index) >= len(topic.Partitions) {
 		refuse(kerr.UnknownTopicOrPartition.Code)
@@ -293,7 +293,7 @@ func (p *produceOperation) appendToPartition(topic *controller.Topic, part *prod
 		guard = e.guard
 	}
 	a, err := r.Produce(p.now, records, replica.ProduceOptions{
-		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard,
+		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard, Connection: ctx,
 		// Each such batch can force a new segment, so it needs the right with which a client could shrink the segments, too.
 		AllowSkipping: batch.Batch(records).SkipsOffsets() && !isInternalTopic(topic.Name) &&
 			p.env.mayAccessTopic(p.call.Conn, kmsg.ACLOperationAlterConfigs, topic.Name),

@@ -26,8 +26,8 @@ type Registry interface {
 	// Handler returns the REST API, or nil if the registry has no listener.
 	Handler() http.Handler
 	// CheckSchemaID reports whether a topic may take a key or a value with this id. It may block for a few
-	// seconds. An error means that it cannot tell now.
-	CheckSchemaID(schemaid.Use) (allowed bool, err error)
+	// seconds, until the context ends. An error means that it cannot tell now.
+	CheckSchemaID(context.Context, schemaid.Use) (allowed bool, err error)
 	// Close closes the listener and ends all goroutines.
 	Close()
 }
@@ -134,13 +134,13 @@ func (h *registryHost) handler() http.Handler {
 }
 
 // checker returns the function for replica.Options.CheckSchemaID.
-func (h *registryHost) checker() func(schemaid.Use) (bool, error) {
+func (h *registryHost) checker() func(context.Context, schemaid.Use) (bool, error) {
 	if h.node.Registry == nil {
 		return nil
 	}
-	return func(use schemaid.Use) (bool, error) {
+	return func(ctx context.Context, use schemaid.Use) (bool, error) {
 		if r := h.running.Load(); r != nil {
-			return (*r).CheckSchemaID(use)
+			return (*r).CheckSchemaID(ctx, use)
 		}
 		return false, errors.New("the node is starting")
 	}

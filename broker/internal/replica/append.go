@@ -34,6 +34,8 @@ type ProduceOptions struct {
 	// Guard is the token from Partition.StartTxnVerification. The first batch of a transaction needs
 	// it to show that the transaction was verified with the coordinator (KIP-890).
 	Guard producer.VerificationGuard
+	// Connection ends when the client leaves, and with it the check of schema ids. It may be nil.
+	Connection context.Context
 }
 
 // AppendOptions describe how to append a batch.
@@ -99,7 +101,7 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	rules := cfg.Rules
 	rules.NowMs, rules.AllowZstd, rules.AllowSkipping = now.UnixMilli(), o.AllowZstd, o.AllowSkipping
 	if cfg.SchemaIDs.Key || cfg.SchemaIDs.Value {
-		rules.SchemaIDs = p.schemaIDRules(cfg.SchemaIDs)
+		rules.SchemaIDs = p.schemaIDRules(cfg.SchemaIDs, o)
 	}
 	b, err := batch.ValidateForAppend(in, rules)
 	if err != nil {

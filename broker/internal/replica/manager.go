@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"iter"
 	"log/slog"
@@ -55,7 +56,7 @@ type Options struct {
 	IsCordoned func(im *controller.Image, path string) bool
 	// CheckSchemaID asks the schema registry about a key or a value. It runs without a lock and may block. If
 	// it is nil, topics that check schema ids take only null.
-	CheckSchemaID func(schemaid.Use) (allowed bool, err error)
+	CheckSchemaID func(context.Context, schemaid.Use) (allowed bool, err error)
 	// SchemasTopic is the topic of the schema registry.
 	SchemasTopic string
 

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -29,7 +30,12 @@ func (e *SchemasUnavailableError) Error() string {
 }
 
 // schemaIDRules returns the rules for one batch.
-func (p *Partition) schemaIDRules(c SchemaIDConfig) *batch.SchemaIDRules {
+func (p *Partition) schemaIDRules(c SchemaIDConfig, o ProduceOptions) *batch.SchemaIDRules {
+	ctx := o.Connection
+	if ctx == nil || o.Acks == AcksNone { // Such a client may send its records and leave.
+		ctx = context.Background()
+	}
+	accepted := map[schemaid.Use]bool{} // The records may alternate between schemas.
 	return &batch.SchemaIDRules{Key: c.Key, Value: c.Value, Check: func(id schemaid.ID, isKey bool) (string, error) {
 		if p.opt.CheckSchemaID == nil {
 			return "this broker was built without the schema registry", nil
@@ -38,10 +44,14 @@ func (p *Partition) schemaIDRules(c SchemaIDConfig) *batch.SchemaIDRules {
 		if isKey {
 			use.Strategy = c.KeyStrategy
 		}
-		switch allowed, err := p.opt.CheckSchemaID(use); {
+		if accepted[use] {
+			return "", nil
+		}
+		switch allowed, err := p.opt.CheckSchemaID(ctx, use); {
 		case err != nil:
 			return "", &SchemasUnavailableError{err}
 		case allowed:
+			accepted[use] = true
 			return "", nil
 		}
 		return fmt.Sprintf("the schema %v is not registered under its subject", id), nil

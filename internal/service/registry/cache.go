@@ -8,49 +8,66 @@ import (
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 )
 
-// generationBytes is half of the memory of the parsed schemas.
+// generationBytes is half of the memory of a memo.
 const generationBytes = 16 << 20
 
-// parseCache keeps the parsed schemas that were used last. When the young generation is full, it becomes the old
-// one. Any goroutine may use it, and the zero value is ready.
+// parseCache keeps parsed schemas, and their summaries. Any goroutine may use it, and the zero value is ready.
 type parseCache struct {
-	mu struct {
-		sync.Mutex
-
-		young, old map[state.ParseKey]*schema.Schema
-		youngBytes int
-	}
+	schemas   memo[*schema.Schema]
+	summaries memo[*state.Summary]
 }
 
 // until returns the cache for one request. It ends that request when ctx is done, which bounds the time that
 // the request can spend on a subject with many versions.
 func (c *parseCache) until(ctx context.Context) state.Cache {
-	return func(key state.ParseKey, parse func() (*schema.Schema, error)) (_ *schema.Schema, err error) {
-		if ctx.Err() != nil {
-			return nil, state.Errorf(state.TimedOut, "The time was up before all versions of the subject were compared.")
-		}
-		c.mu.Lock()
-		young, old := c.mu.young[key], c.mu.old[key]
-		c.mu.Unlock()
-		if young != nil {
-			return young, nil
-		}
-		if old == nil {
-			if old, err = parse(); err != nil {
-				return nil, err
-			}
-		}
-		c.put(key, old)
-		return old, nil
+	return state.Cache{Schemas: c.schemas.until(ctx), Summaries: c.summaries.until(ctx)}
+}
+
+// memo keeps the values that were used last. When the young generation is full, it becomes the old one.
+type memo[T interface{ Size() int }] struct {
+	mu struct {
+		sync.Mutex
+
+		young, old map[state.ParseKey]T
+		youngBytes int
 	}
 }
 
-func (c *parseCache) put(key state.ParseKey, s *schema.Schema) {
-	size := s.Size()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.youngBytes += size; c.mu.young == nil || c.mu.youngBytes > generationBytes {
-		c.mu.old, c.mu.young, c.mu.youngBytes = c.mu.young, map[state.ParseKey]*schema.Schema{}, size
+func (m *memo[T]) until(ctx context.Context) state.Memo[T] {
+	return func(key state.ParseKey, compute func() (T, error)) (value T, err error) {
+		if ctx.Err() != nil {
+			return value, state.Errorf(state.TimedOut, "The time was up before all versions of the subject were compared.")
+		}
+		value, found := m.get(key)
+		if !found {
+			if value, err = compute(); err == nil {
+				m.put(key, value)
+			}
+		}
+		return value, err
 	}
-	c.mu.young[key] = s
+}
+
+func (m *memo[T]) get(key state.ParseKey) (value T, found bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if value, found = m.mu.young[key]; !found {
+		if value, found = m.mu.old[key]; found {
+			m.putLocked(key, value)
+		}
+	}
+	return value, found
+}
+
+func (m *memo[T]) put(key state.ParseKey, value T) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.putLocked(key, value)
+}
+
+func (m *memo[T]) putLocked(key state.ParseKey, value T) {
+	if m.mu.youngBytes += value.Size(); m.mu.young == nil || m.mu.youngBytes > generationBytes {
+		m.mu.old, m.mu.young, m.mu.youngBytes = m.mu.young, map[state.ParseKey]T{}, value.Size()
+	}
+	m.mu.young[key] = value
 }

@@ -4,28 +4,45 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/moldau-broker/moldau/internal/service/registry/state"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // CheckSchemaID implements broker.Registry.
-func (r *registry) CheckSchemaID(use schemaid.Use) (allowed bool, err error) {
-	cache := r.parsed.until(r.life)
+func (r *registry) CheckSchemaID(ctx context.Context, use schemaid.Use) (allowed bool, err error) {
+	summaries := func(key state.ParseKey, summarize func() (*state.Summary, error)) (*state.Summary, error) {
+		return r.summarizeForProducer(ctx, key, summarize)
+	}
 	if v := r.follower.newest.Load(); v != nil {
-		if allowed, err := v.Allows(use, cache); allowed || err != nil {
+		if allowed, err := v.Allows(use, summaries); allowed || err != nil {
 			return allowed, err
 		}
 	}
 	// Another node may have given the id a moment ago. There is only one try, because the producer retries.
-	ctx, cancel := context.WithTimeout(r.life, askTimeout)
+	asking, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	v, err := r.follower.catchUp(ctx)
+	v, err := r.follower.catchUp(asking)
 	if err == nil {
-		if allowed, err = v.Allows(use, cache); !allowed && err == nil {
-			err = r.follower.topic.confirmLeader(ctx, v.partition)
+		if allowed, err = v.Allows(use, summaries); !allowed && err == nil {
+			err = r.follower.topic.confirmLeader(asking, v.partition)
 		}
 	}
 	if err != nil {
 		return false, fmt.Errorf("the topic %s is not available: %w", r.follower.topic.name, err)
 	}
 	return allowed, nil
+}
+
+// summarizeForProducer parses a schema only once, and only while the producer is connected. All producers together
+// have one share of the processors.
+func (r *registry) summarizeForProducer(ctx context.Context, key state.ParseKey, summarize func() (*state.Summary, error)) (s *state.Summary, err error) {
+	if s, found := r.parsed.summaries.get(key); found {
+		return s, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if !r.parsers.Run(ctx, "producers", func() { s, err = r.parsed.summaries.until(ctx)(key, summarize) }) {
+		return nil, errBusy
+	}
+	return s, err
 }

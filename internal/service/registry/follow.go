@@ -252,12 +252,22 @@ func (r *reader) apply(b batch.Batch) {
 		defer it.Close()
 		for it.Next() {
 			if it.Offset() >= r.end {
-				r.noteSkipped(it.Offset(), r.Apply(record.Record{Key: it.Record().Key, Value: it.Record().Value}, it.Timestamp()))
+				r.noteSkipped(it.Offset(), r.Apply(recordOf(it.Record()), it.Timestamp()))
 			}
 		}
 		r.noteSkipped(b.LastOffset(), it.Err())
 	}
 	r.end, r.lastEpoch = b.NextOffset(), b.LeaderEpoch()
+}
+
+func recordOf(in *batch.Record) record.Record {
+	r := record.Record{Key: in.Key, Value: in.Value}
+	for _, h := range in.Headers {
+		if string(h.Key) == record.UserHeader {
+			r.User = string(h.Value)
+		}
+	}
+	return r
 }
 
 func (r *reader) noteSkipped(offset int64, why error) {

@@ -31,6 +31,9 @@ import (
 // gets half of each.
 const maxTransfers = 128
 
+// maxQueuedWrites limits the writes that wait for the turn of the writer. So a write waits for few of another client.
+const maxQueuedWrites = 4
+
 // registry is the registry of one node. Any goroutine may use it.
 type registry struct {
 	node     broker.NodeAccess
@@ -41,15 +44,16 @@ type registry struct {
 	writer   *writer
 	parsed   parseCache
 
-	stopServing               func() // Nil without a listener.
-	uploads, answers, parsers *slots.Pool
+	stopServing                        func() // Nil without a listener.
+	userBytes                          int64
+	uploads, answers, parsers, writers *slots.Pool
 }
 
 // Start starts the registry of a node; see broker.Config.Registry. Without the setting moldau.registry.listener
 // it starts no goroutine and sends no request, until the broker asks it to check a schema id.
 func Start(node broker.NodeAccess) (broker.Registry, error) {
 	r := &registry{
-		node: node, metrics: newMetrics(),
+		node: node, metrics: newMetrics(), userBytes: node.Settings.Int(config.RegistryUserBytes), writers: slots.NewPool(maxQueuedWrites),
 		uploads: slots.NewPool(maxTransfers), answers: slots.NewPool(maxTransfers), parsers: slots.NewPool(max(runtime.GOMAXPROCS(0), 2)),
 	}
 	r.life, r.end = context.WithCancel(context.Background())

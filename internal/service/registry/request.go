@@ -247,6 +247,15 @@ func (q *request) parsing(read reading) reading {
 	}
 }
 
+// charge counts the records of a decision against the limit of the user.
+func (q *request) charge(im *state.Image, records []record.Record) error {
+	limit := q.userBytes
+	if q.node.Authorize != nil && q.may(kmsg.ACLOperationAlterConfigs, "", false) {
+		limit = math.MaxInt64
+	}
+	return im.Charge(records, q.principal, limit)
+}
+
 // change answers a request that may need records, after they are committed.
 func (q *request) change(decide func(*state.Image) (any, []record.Record, error)) (any, error) {
 	// The first decision does not have the writer's turn. So it may take long, and most requests end with it.
@@ -261,10 +270,15 @@ func (q *request) change(decide func(*state.Image) (any, []record.Record, error)
 		return answer, err
 	}
 	var records []record.Record
-	err = q.writer.write(q.ctx, func(im *state.Image) (_ []record.Record, err error) {
-		answer, records, err = decide(im)
-		return records, err
-	})
+	write := func() {
+		err = q.writer.write(q.ctx, func(im *state.Image) (_ []record.Record, err error) {
+			answer, records, err = decide(im)
+			return records, err
+		})
+	}
+	if !q.writers.Run(q.ctx, q.client(), write) {
+		return nil, errBusy
+	}
 	if err == nil && len(records) > 0 {
 		q.node.Logger.Info("the schema registry was changed", slog.String("method", q.http.Method), slog.String("path", q.http.URL.EscapedPath()),
 			slog.String("principal", q.principal), slog.String("client", q.http.RemoteAddr))

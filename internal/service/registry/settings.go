@@ -26,7 +26,13 @@ func (q *request) changeSetting(decide func(*state.Image) (any, []record.Record,
 	if err := q.require(kmsg.ACLOperationAlterConfigs, q.subject()); err != nil {
 		return nil, err
 	}
-	return q.change(decide)
+	return q.change(func(im *state.Image) (any, []record.Record, error) {
+		answer, records, err := decide(im)
+		if err == nil {
+			err = q.charge(im, records)
+		}
+		return answer, records, err
+	})
 }
 
 // inherits reports whether the answer may come from a wider scope. It may for the context of the path's prefix,

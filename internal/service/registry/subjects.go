@@ -142,6 +142,9 @@ func register(q *request) (any, error) {
 			return nil, nil, err
 		}
 		found, records, err := im.Register(c)
+		if err == nil && im.Mode(c.Subject) != state.Import { // Only an administrator can set that mode.
+			err = q.charge(im, records)
+		}
 		if err != nil {
 			return nil, nil, err
 		}

@@ -217,7 +217,11 @@ func (w *writer) isAt(ctx context.Context, p partition, offset int64, records []
 func newBatch(records []record.Record) batch.Batch {
 	b, now := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
 	for _, r := range records {
-		b.Append(now, r.Key, r.Value)
+		var headers []batch.RecordHeader
+		if r.User != "" {
+			headers = append(headers, batch.RecordHeader{Key: []byte(record.UserHeader), Value: []byte(r.User)})
+		}
+		b.Append(now, r.Key, r.Value, headers...)
 	}
 	return b.Build()
 }

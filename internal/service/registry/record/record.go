@@ -14,7 +14,14 @@ import (
 )
 
 // Record is a record of the topic. A nil Value deletes what the key names.
-type Record struct{ Key, Value []byte }
+type Record struct {
+	Key, Value []byte
+	// User is the value of UserHeader: the principal whose limit the record counts against. It may be empty.
+	User string
+}
+
+// UserHeader is the key of the header that has Record.User. Only Moldau writes it, and other registries read no headers.
+const UserHeader = "moldau.user"
 
 // The values of Key.Type.
 const (

@@ -119,5 +119,7 @@ func contextKey(context string) record.Key {
 }
 
 func (v *Version) record() record.Record {
-	return record.New(record.SchemaKey(v.Subject, v.Number), record.Schema{Subject: v.Subject, Version: v.Number, ID: v.ID, Content: v.Content, Deleted: v.Deleted})
+	r := record.New(record.SchemaKey(v.Subject, v.Number), record.Schema{Subject: v.Subject, Version: v.Number, ID: v.ID, Content: v.Content, Deleted: v.Deleted})
+	r.User = v.user
+	return r
 }

@@ -25,7 +25,8 @@ import (
 type Schema struct {
 	record.Content
 
-	GUID schemaid.GUID
+	GUID   schemaid.GUID
+	serial int64 // No other schema of this process has it. A cache can keep it without keeping the text.
 }
 
 // Version is a version of a subject. It is immutable.
@@ -38,7 +39,8 @@ type Version struct {
 	ID          int32
 	Deleted     bool // A soft delete.
 	TimestampMs int64
-	sequence    int64 // Orders the versions by their first record. It is positive.
+	user        string // See record.Record.User.
+	sequence    int64  // Orders the versions by their first record. It is positive.
 }
 
 // reference says that the version from refers to a version of a subject.
@@ -73,11 +75,15 @@ type Image struct {
 	maxIDs     *btree.Map[string, int32] // By context.
 	// spellings lists, for a key as we write it, the other bytes with which it is in the topic.
 	spellings *btree.Map[string, []string]
+	charges   *btree.Map[string, charge] // By the key of a record.
+	usage     *btree.Map[string, int64]  // The sum of each user's charges.
 
 	sequence int64
 	// removals counts the versions that were removed or replaced. While it stays the same, so does the meaning of each reference.
-	removals     int64
-	defaultLevel string
+	removals int64
+	// brokenReferences counts the versions that came or went while a stored schema referred to them, which is rare.
+	brokenReferences int64
+	defaultLevel     string
 }
 
 // NewImage returns the state of an empty topic. defaultLevel applies unless the topic has a global level.
@@ -100,6 +106,7 @@ func NewImage(defaultLevel string) *Image {
 		}),
 		configs: new(btree.Map[string, *record.Config]), modes: new(btree.Map[string, string]), contexts: new(btree.Map[string, struct{}]),
 		maxIDs: new(btree.Map[string, int32]), spellings: new(btree.Map[string, []string]), defaultLevel: defaultLevel,
+		charges: new(btree.Map[string, charge]), usage: new(btree.Map[string, int64]),
 	}
 }
 
@@ -112,14 +119,14 @@ func (im *Image) Clone() *Image {
 	c := *im
 	c.versions, c.byID, c.byGUID, c.references = im.versions.Copy(), im.byID.Copy(), im.byGUID.Copy(), im.references.Copy()
 	c.configs, c.modes, c.contexts = im.configs.Copy(), im.modes.Copy(), im.contexts.Copy()
-	c.maxIDs, c.spellings = im.maxIDs.Copy(), im.spellings.Copy()
+	c.maxIDs, c.spellings, c.charges, c.usage = im.maxIDs.Copy(), im.spellings.Copy(), im.charges.Copy(), im.usage.Copy()
 	return &c
 }
 
 // Emptied returns an image into which the topic can be read again. keepIDs lets new ids continue above those of im.
 func (im *Image) Emptied(keepIDs bool) *Image {
 	fresh := NewImage(im.defaultLevel)
-	fresh.removals = im.removals + 1
+	fresh.removals, fresh.sequence = im.removals+1, im.sequence
 	if keepIDs {
 		fresh.maxIDs = im.maxIDs.Copy()
 	}

@@ -10,25 +10,28 @@ import (
 )
 
 // ParseKey identifies a stored schema together with all that it refers to.
-type ParseKey struct {
-	schema   *Schema
-	removals int64
-}
+type ParseKey struct{ serial, brokenReferences int64 }
 
-// A Cache returns the parsed schema for a key, and calls parse if it has none. It may instead return an *Error,
-// which ends the request, for example because its time is up.
-type Cache func(key ParseKey, parse func() (*schema.Schema, error)) (*schema.Schema, error)
+// A Memo returns the value for a key, and calls compute if it has none. It may instead return an *Error, which
+// ends the request, for example because its time is up.
+type Memo[T any] func(key ParseKey, compute func() (T, error)) (T, error)
+
+// Cache remembers what was found out about stored schemas.
+type Cache struct {
+	Schemas   Memo[*schema.Schema]
+	Summaries Memo[*Summary]
+}
 
 func (im *Image) parseKey(v *Version) ParseKey {
 	if len(v.References) == 0 {
-		return ParseKey{schema: v.Schema}
+		return ParseKey{serial: v.serial}
 	}
-	return ParseKey{v.Schema, im.removals}
+	return ParseKey{v.serial, im.brokenReferences}
 }
 
 // Parse returns the parsed schema of a version.
 func (im *Image) Parse(v *Version, cache Cache) (*schema.Schema, error) {
-	return cache(im.parseKey(v), func() (*schema.Schema, error) { return schema.ParseStored(source(v.Context, &v.Content), im.resolve) })
+	return cache.Schemas(im.parseKey(v), func() (*schema.Schema, error) { return schema.ParseStored(source(v.Context, &v.Content), im.resolve) })
 }
 
 // source returns what the parser needs, with the subjects of the references qualified.

@@ -62,7 +62,7 @@ func (im *Image) Register(c *Candidate) (Match, []record.Record, error) {
 			return Match{}, nil, err
 		}
 	}
-	v.Schema = &Schema{content, content.GUID()}
+	v.Schema = &Schema{Content: content, GUID: content.GUID()}
 	if v.ID, err = im.chooseID(c, v, importing); err != nil {
 		return Match{}, nil, err
 	}

@@ -26,11 +26,12 @@ func (im *Image) Apply(r record.Record, timestampMs int64) error {
 		im.reserveIDOfSkippedRecord(r)
 		return err
 	}
+	im.account(r)
 	switch key.Type {
 	case record.TypeSchema:
 		key = record.SchemaKey(key.Subject, key.Version)
 		im.noteSpelling(key, r)
-		if err := im.applySchema(key, r.Value, timestampMs); err != nil {
+		if err := im.applySchema(key, r.Value, r.User, timestampMs); err != nil {
 			im.reserveIDOfSkippedRecord(r)
 			return err
 		}
@@ -79,7 +80,7 @@ func decodeAnd[T any](value []byte, unset func(), set func(T)) error {
 	return nil
 }
 
-func (im *Image) applySchema(key record.Key, value []byte, timestampMs int64) error {
+func (im *Image) applySchema(key record.Key, value []byte, user string, timestampMs int64) error {
 	if key.Subject == "" || key.Version < 1 || key.Version > math.MaxInt32 {
 		return errors.New("the key of a schema lacks its subject or version")
 	}
@@ -99,18 +100,20 @@ func (im *Image) applySchema(key record.Key, value []byte, timestampMs int64) er
 	}
 	s.Type = cmp.Or(s.Type, schema.Avro)
 	im.sequence++
-	v := &Version{Subject: key.Subject, Number: key.Version, ID: s.ID, Deleted: s.Deleted, TimestampMs: timestampMs, sequence: im.sequence}
+	v := &Version{Subject: key.Subject, Number: key.Version, ID: s.ID, Deleted: s.Deleted, TimestampMs: timestampMs, user: user, sequence: im.sequence}
 	v.Context, _ = Split(v.Subject)
 	if first := First(im.allWithID(v.Context, v.ID)); first != nil && first.Equal(&s.Content) {
 		v.Schema = first.Schema
 	} else {
-		v.Schema = &Schema{s.Content, s.GUID()}
+		v.Schema = &Schema{s.Content, s.GUID(), im.sequence}
 	}
 	switch {
 	case old != nil && old.Schema == v.Schema && old.ID == v.ID: // A soft delete.
 		v.sequence = old.sequence
 	case old != nil:
 		im.remove(old)
+	default:
+		im.noteIfReferenced(v)
 	}
 	im.put(v)
 	im.reserveID(v.Context, v.ID)
@@ -130,11 +133,19 @@ func (im *Image) put(v *Version) {
 
 func (im *Image) remove(v *Version) {
 	im.removals++
+	im.noteIfReferenced(v)
 	im.versions.Delete(v)
 	im.byID.Delete(v)
 	im.byGUID.Delete(newGUIDEntry(v))
 	for _, r := range v.References {
 		im.references.Delete(reference{Qualify(v.Context, r.Subject), r.Version, v})
+	}
+}
+
+// noteIfReferenced is called when a version comes or goes, which changes the meaning of its referrers.
+func (im *Image) noteIfReferenced(v *Version) {
+	if im.references.Len() > 0 && First(im.Referrers(v, LiveAndDeleted)) != nil {
+		im.brokenReferences++
 	}
 }
 

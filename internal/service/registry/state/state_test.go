@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 )
 
-func noCache(_ ParseKey, parse func() (*schema.Schema, error)) (*schema.Schema, error) {
-	return parse()
-}
+func noMemo[T any](_ ParseKey, compute func() (T, error)) (T, error) { return compute() }
+
+var noCache = Cache{noMemo[*schema.Schema], noMemo[*Summary]}
 
 // describe lists all that an image has, and checks its invariants.
 func describe(t interface{ Fatalf(string, ...any) }, im *Image) (lines []string) {
@@ -27,7 +27,7 @@ func describe(t interface{ Fatalf(string, ...any) }, im *Image) (lines []string)
 		}
 		lines = append(lines, fmt.Sprint(string(v.record().Value), im.Mode(v.Subject), im.Config(v.Subject).Level))
 	}
-	return append(lines, fmt.Sprint(im.maxIDs.Keys(), im.maxIDs.Values()))
+	return append(lines, fmt.Sprint(im.maxIDs.Keys(), im.maxIDs.Values(), im.usage.Keys(), im.usage.Values()))
 }
 
 // TestCompactionChangesNothing draws requests, and compacts the topic between them. A replay must always give the
@@ -51,7 +51,9 @@ func TestCompactionChangesNothing(t *testing.T) {
 					if old, ok := meanings[id]; ok && old != m.Text {
 						t.Fatalf("the id %s was %s and is now %s", id, old, m.Text)
 					}
-					meanings[id] = m.Text
+					if err = im.Charge(records, rapid.SampledFrom([]string{"alice", "bob"}).Draw(t, "user"), 4000); err == nil {
+						meanings[id] = m.Text
+					}
 				}
 			case 3:
 				_, records, err = im.DeleteVersion(subject, rapid.IntRange(1, 4).Draw(t, "version"), permanent)

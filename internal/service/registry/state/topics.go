@@ -1,8 +1,7 @@
 package state
 
 import (
-	"errors"
-	"slices"
+	"iter"
 	"strings"
 
 	"github.com/moldau-broker/moldau/protocol/schemaid"
@@ -18,49 +17,60 @@ func TopicOf(subject string) string {
 	return subject
 }
 
+// fewVersions is how many versions of a subject Allows reads before it looks from the id. Thousands of subjects
+// may share one id, and one subject may have thousands of versions.
+const fewVersions = 16
+
 // Allows reports whether a schema is registered under the subject that a use asks for. A soft-deleted version
-// counts, because consumers can still read it. The error comes from the cache.
-func (im *Image) Allows(use schemaid.Use, cache Cache) (bool, error) {
-	context, subject := DefaultContext, ""
+// counts, because consumers can still read it. The error comes from summaries.
+func (im *Image) Allows(use schemaid.Use, summaries Memo[*Summary]) (bool, error) {
 	if use.Strategy == schemaid.TopicName {
-		suffix := "-value"
-		if use.IsKey {
-			suffix = "-key"
-		}
-		subject = im.Target(use.Topic + suffix)
-		context, _ = Split(subject)
+		return im.subjectHas(im.Target(use.Subject("")), use.ID), nil
 	}
-	versions := im.WithID(context, use.ID.Number, LiveAndDeleted)
-	if use.ID.IsGUID {
-		versions = im.WithGUID(use.ID.GUID, LiveAndDeleted)
-	}
-	first := First(versions)
-	if first == nil {
-		return false, nil
-	}
-	subjects := []string{subject}
-	if use.Strategy != schemaid.TopicName {
-		parsed, err := im.Parse(first, cache)
-		if _, ends := errors.AsType[*Error](err); ends {
-			return false, err
+	var summary *Summary
+	for v := range im.withSchemaID(DefaultContext, use.ID) {
+		name, fits := strings.CutPrefix(v.Subject, use.Subject(""))
+		if !fits {
+			continue
 		}
-		if err != nil {
-			return false, nil // It has no name.
-		}
-		subjects = append(slices.Clone(parsed.Messages()), parsed.Name())
-		for i := range subjects {
-			if use.Strategy == schemaid.TopicRecordName {
-				subjects[i] = use.Topic + "-" + subjects[i]
+		if summary == nil {
+			var err error
+			if summary, err = im.summarize(v, summaries); err != nil {
+				return false, err
 			}
 		}
-	}
-	// Look from the subject, because thousands of subjects may share one id.
-	for _, subject := range subjects {
-		for v := range im.NewestFirst(subject, LiveAndDeleted) {
-			if use.ID.IsGUID && v.GUID == use.ID.GUID || !use.ID.IsGUID && v.ID == use.ID.Number {
-				return true, nil
-			}
+		if summary.hasName(name) {
+			return true, nil
 		}
 	}
 	return false, nil
+}
+
+func (im *Image) withSchemaID(context string, id schemaid.ID) iter.Seq[*Version] {
+	if id.IsGUID {
+		return im.WithGUID(id.GUID, LiveAndDeleted)
+	}
+	return im.allWithID(context, id.Number)
+}
+
+func (im *Image) subjectHas(subject string, id schemaid.ID) bool {
+	read := 0
+	for v := range im.NewestFirst(subject, LiveAndDeleted) {
+		if id.IsGUID && v.GUID == id.GUID || !id.IsGUID && v.ID == id.Number {
+			return true
+		}
+		if read++; read == fewVersions {
+			break
+		}
+	}
+	if read < fewVersions {
+		return false
+	}
+	context, _ := Split(subject)
+	for v := range im.withSchemaID(context, id) {
+		if v.Subject == subject {
+			return true
+		}
+	}
+	return false
 }
