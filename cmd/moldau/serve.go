@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -177,14 +178,11 @@ func (f *serveFlags) meetAndRun(ctx context.Context, cfg broker.Config) error {
 		return f.run(ctx, cfg)
 	}
 	ctx, stop := context.WithCancel(ctx)
-	refused := make(chan error, 1)
-	go func() {
-		defer stop()
-		refused <- meeting.Run(ctx)
-	}()
-	err = f.run(ctx, cfg)
-	stop()
-	return errors.Join(<-refused, err)
+	var meets sync.WaitGroup
+	defer meets.Wait()
+	defer stop()
+	meets.Go(func() { meeting.Run(ctx) })
+	return f.run(ctx, cfg)
 }
 
 // run runs a broker until ctx is done or the broker fails.

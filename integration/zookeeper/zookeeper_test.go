@@ -221,7 +221,10 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 
 	_, err := s.connect().Set("/kafka/moldau/roster", []byte(`{"cluster":"other"}`), -1)
 	s.must(err)
-	s.await("a running broker to notice another cluster", func() bool { return b.HasCrashed() && strings.Contains(b.LogOutput(), "there are two clusters") })
+	s.await("a running broker to restore the roster", func() bool {
+		return strings.Contains(a.LogOutput()+b.LogOutput()+c.LogOutput(), "has restored the roster")
+	})
+	wantSame("an anonymous write")
 }
 
 // TestDataWithoutHiddenFiles starts all brokers on what `cp -r DIR/*` copies, with and without a ZooKeeper that knows them.

@@ -61,6 +61,7 @@ type Meeting struct {
 	attempts int
 	silences int // How many of the last attempts have ended with errNoSession.
 	sawKafka bool
+	running  bool
 	// current is the roster while there is a session, and otherwise nil.
 	current atomic.Pointer[roster]
 }
@@ -172,32 +173,30 @@ func (m *Meeting) await(ctx context.Context) (found bool, err error) {
 	}
 }
 
-// Run keeps this broker in the roster, and follows the addresses of the others. It returns nil when ctx is done, and
-// an error if the broker must stop. The cluster does not need ZooKeeper to go on.
-func (m *Meeting) Run(ctx context.Context) error {
+// Run keeps this broker in the roster, and follows the addresses of the others, until ctx is done. The cluster does not
+// need ZooKeeper to go on, and nothing in ZooKeeper stops a running broker.
+func (m *Meeting) Run(ctx context.Context) {
 	defer m.disconnect()
-	for connected := m.session != nil; ; {
-		if retry.Sleep(ctx, runInterval) != nil {
-			return nil
-		}
+	m.running = true
+	for connected, wasRefused := m.session != nil, false; retry.Sleep(ctx, runInterval) == nil; {
 		_, err := m.step(ctx)
-		if _, refused := errors.AsType[refusal](err); refused {
-			return err
-		}
-		switch {
-		case err != nil && connected && ctx.Err() == nil:
+		_, refused := errors.AsType[refusal](err)
+		switch answers := err == nil || refused; {
+		case refused && !wasRefused:
+			m.log.Error("ZooKeeper contradicts this broker; it goes on, but would not start again", slog.Any("err", err))
+		case !answers && connected && ctx.Err() == nil:
 			m.log.Warn("ZooKeeper does not answer; the cluster goes on, but no new broker can join", slog.Any("err", err))
-		case err == nil && !connected:
+		case answers && !connected:
 			m.log.Info("ZooKeeper answers again")
 		}
-		connected = err == nil
+		connected, wasRefused = err == nil || refused, refused
 	}
 }
 
-// step reads ZooKeeper, decides, and stores the decision. After an error there is no session.
+// step reads ZooKeeper, decides, and stores the decision. After an error other than a refusal there is no session.
 func (m *Meeting) step(ctx context.Context) (d decision, err error) {
 	defer func() {
-		if err != nil {
+		if _, refused := errors.AsType[refusal](err); err != nil && !refused {
 			m.disconnect()
 		}
 	}()
@@ -217,6 +216,9 @@ func (m *Meeting) step(ctx context.Context) (d decision, err error) {
 	if !d.roster.equal(s.stored) {
 		if replaced, err := m.session.replaceRoster(d.roster, version); !replaced {
 			return decision{wait: "another broker has changed the roster"}, err
+		}
+		if m.running && s.stored.Cluster != "" && s.stored.Cluster != m.cluster {
+			m.log.Warn("somebody had written another cluster into ZooKeeper, so this broker has restored the roster")
 		}
 	}
 	if d.found && s.knownRoster().Cluster != "" {
@@ -305,12 +307,15 @@ func (m *Meeting) look(ctx context.Context) (s situation, version int32, err err
 			return s, 0, refusal(err.Error())
 		}
 	}
-	s = situation{self: m.presence(), name: m.state.Name, remembered: m.state.Roster, waited: time.Since(m.since), newCluster: newClusterID()}
+	s = situation{self: m.presence(), name: m.state.Name, remembered: m.state.Roster, waited: time.Since(m.since), running: m.running, newCluster: newClusterID()}
 	if err := m.session.tell(s.self); err != nil {
 		return s, 0, err
 	}
 	// The roster comes first, because its version must cover what the others do after this look.
-	if s.stored, version, err = m.session.readRoster(); err != nil {
+	s.stored, version, err = m.session.readRoster()
+	if errors.Is(err, errDamaged) && m.running {
+		s.stored = roster{Cluster: "unreadable"}
+	} else if err != nil {
 		return s, 0, err
 	}
 	s.others, err = m.session.readOthers()

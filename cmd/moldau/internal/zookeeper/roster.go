@@ -55,6 +55,7 @@ type situation struct {
 	stored     roster // From ZooKeeper.
 	remembered roster // From the data directory.
 	waited     time.Duration
+	running    bool   // The broker serves its cluster.
 	newCluster string // The id that a new cluster would get.
 }
 
@@ -67,17 +68,21 @@ type decision struct {
 	found  bool // The broker founds the cluster, as its only voter.
 }
 
-// A refusal means that this broker must not run.
+// A refusal means that this broker must not start.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
 // decide is a pure function. Its rules:
 //
-//   - A broker with data runs only in the cluster of that data.
+//   - A broker with data starts only in the cluster of that data.
+//   - Anybody may write to ZooKeeper. So a running broker replaces the roster of a cluster of which no broker is present.
 //   - A broker without data joins the cluster of the roster, as soon as a broker of that cluster answers.
 //   - It founds a cluster only if none is known, or if all brokers of the known one are here and have no data.
 func decide(s situation) (decision, error) {
+	if s.running && s.stored.Cluster != s.self.Cluster && !s.isStoredClusterPresent() {
+		s.stored = roster{}
+	}
 	r := s.knownRoster()
 	if own := s.self.Cluster; own != "" && own != r.Cluster {
 		return decision{}, refusal(fmt.Sprintf("there are two clusters: this broker has the data of cluster %s, but ZooKeeper names cluster %s "+
@@ -131,6 +136,13 @@ func (s situation) knownRoster() roster {
 	}
 	maps.Copy(r.Brokers, s.stored.Brokers)
 	return r
+}
+
+func (s situation) isStoredClusterPresent() bool {
+	return slices.ContainsFunc(s.others, func(p presence) bool {
+		isFounding := p.Cluster == "" && slices.ContainsFunc(s.stored.ids(), func(id int32) bool { return s.stored.Brokers[id].Token == p.Token })
+		return isFounding || p.Cluster != "" && p.Cluster == s.stored.Cluster
+	})
 }
 
 func (s situation) haveAllLostData(r roster, self int32) bool {

@@ -30,15 +30,18 @@ func TestDecide(t *testing.T) {
 		situation
 		want string
 	}{
-		"the first broker waits for others":  {situation{self: empty(1), waited: settleTime - 1}, "wait: other brokers"},
-		"then it founds":                     {situation{self: empty(1), others: list{empty(2)}, waited: settleTime}, "1 founds NEW [1]"},
-		"the second waits for the founder":   {situation{self: empty(2), others: list{empty(1)}, stored: rosterOf("X", 1), waited: late}, "wait: this broker has no data"},
-		"then it joins":                      {situation{self: empty(2), others: list{full(1)}, stored: rosterOf("X", 1)}, "2 is in X [1 2]"},
-		"the founder was killed at once":     {situation{self: presence{Token: "disk1001", ID: noID}, stored: rosterOf("X", 1001), waited: late}, "1001 founds NEW [1001]"},
-		"a restart":                          {situation{self: full(2), stored: three}, "2 is in X [1 2 3]"},
-		"ZooKeeper is empty again":           {situation{self: full(2), remembered: three}, "2 is in X [1 2 3]"},
-		"another has restored an older list": {situation{self: full(2), remembered: three, stored: rosterOf("X", 1)}, "2 is in X [1 2 3]"},
-		"ZooKeeper names another cluster":    {situation{self: full(2), remembered: three, stored: rosterOf("Y", 1)}, "two clusters"},
+		"the first broker waits for others":    {situation{self: empty(1), waited: settleTime - 1}, "wait: other brokers"},
+		"then it founds":                       {situation{self: empty(1), others: list{empty(2)}, waited: settleTime}, "1 founds NEW [1]"},
+		"the second waits for the founder":     {situation{self: empty(2), others: list{empty(1)}, stored: rosterOf("X", 1), waited: late}, "wait: this broker has no data"},
+		"then it joins":                        {situation{self: empty(2), others: list{full(1)}, stored: rosterOf("X", 1)}, "2 is in X [1 2]"},
+		"the founder was killed at once":       {situation{self: presence{Token: "disk1001", ID: noID}, stored: rosterOf("X", 1001), waited: late}, "1001 founds NEW [1001]"},
+		"a restart":                            {situation{self: full(2), stored: three}, "2 is in X [1 2 3]"},
+		"ZooKeeper is empty again":             {situation{self: full(2), remembered: three}, "2 is in X [1 2 3]"},
+		"another has restored an older list":   {situation{self: full(2), remembered: three, stored: rosterOf("X", 1)}, "2 is in X [1 2 3]"},
+		"ZooKeeper names another cluster":      {situation{self: full(2), remembered: three, stored: rosterOf("Y", 1)}, "two clusters"},
+		"a running broker restores the roster": {situation{self: full(2), running: true, others: list{full(1)}, remembered: three, stored: rosterOf("Y", 1, 7)}, "2 is in X [1 2 3]"},
+		"but not that of a running cluster":    {situation{self: full(2), running: true, others: list{{Token: "y", Cluster: "Y"}}, stored: rosterOf("Y", 1)}, "two clusters"},
+		"nor that of a founder":                {situation{self: full(2), running: true, others: list{{Token: "disk7"}}, stored: rosterOf("Y", 7)}, "two clusters"},
 
 		"a new disk joins":                   {situation{self: empty(1), others: list{full(2)}, stored: three}, "1 is in X [1 2 3]"},
 		"it waits for stopped brokers":       {situation{self: empty(1), others: list{empty(2)}, stored: three, waited: late}, "start one of [1 2 3]"},
