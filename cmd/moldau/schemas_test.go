@@ -144,3 +144,25 @@ func TestRegistryWithoutBroker(t *testing.T) {
 		t.Errorf("the health check of a stopped registry says %q", errs)
 	}
 }
+
+func TestRefusedRecordTellsWhy(t *testing.T) {
+	c := brokertest.Start(t, brokertest.Registry(), brokertest.Topic("t", 1, "confluent.value.schema.validation=true"))
+	_, errs, code := executeCommand(t, "plain\n", "produce", "t", "-b", c.Addr())
+	if code != cli.ExitFailed || !strings.Contains(errs, "each value needs the id of a schema that is registered under the subject t-value") {
+		t.Errorf("the command ends with %d and prints: %s", code, errs)
+	}
+}
+
+func TestTopicOfSchemasIsNotDeleted(t *testing.T) {
+	c := brokertest.Start(t, brokertest.Registry(), brokertest.Topic("_schemas", 1, "cleanup.policy=compact"))
+	out, errs, code := executeCommand(t, "", "topics", "delete", "_schemas", "-b", c.Addr())
+	_, advice, found := strings.Cut(out+errs, "first run: moldau ")
+	if code != cli.ExitFailed || !found {
+		t.Fatalf("the command ends with %d and prints: %s%s", code, out, errs)
+	}
+	for _, line := range [][]string{strings.Fields(advice)[:6], {"topics", "delete", "_schemas"}} {
+		if out, errs, code := executeCommand(t, "", append(line, "-b", c.Addr())...); code != 0 {
+			t.Errorf("%s ends with %d and prints: %s%s", line, code, out, errs)
+		}
+	}
+}

@@ -49,7 +49,7 @@ var factorSettings = []string{
 }
 
 var brokerSettings = slices.Concat(factorSettings, config.ThrottleRates, []string{
-	"process.roles", "listeners", "advertised.listeners", "controller.listener.names", config.CordonedLogDirs, config.MinInsyncReplicas,
+	"process.roles", "listeners", "advertised.listeners", "controller.listener.names", config.CordonedLogDirs, config.MinInsyncReplicas, config.RegistryTopic,
 })
 
 // ErrNoQuorum means that no active controller answers.
@@ -87,6 +87,9 @@ func Observe(ctx context.Context, cl *client.Client) (*State, error) {
 	disks, err := s.readBrokers(ctx, cl, via, m)
 	if err != nil {
 		return nil, err
+	}
+	for _, b := range s.Brokers { // For Kafka's protocol, the topic of the schema registry is an ordinary one.
+		s.internal[cmp.Or(s.nodes[b.ID].settings[config.RegistryTopic].Value, "_schemas")] = true
 	}
 	for i := range s.Partitions {
 		p := &s.Partitions[i]

@@ -9,6 +9,7 @@ const (
 	RegistryGroup         = "moldau.registry.group"
 	RegistryCompatibility = "moldau.registry.compatibility"
 	RegistryUserBytes     = "moldau.registry.user.bytes"
+	RegistryProtectTopic  = "moldau.registry.topic.protect"
 )
 
 func registrySettings() []*SettingDefinition {
@@ -33,6 +34,10 @@ func registrySettings() []*SettingDefinition {
 		{
 			Name: RegistryUserBytes, Type: Long, Default: "16777216", Class: Works, check: minValidator(0),
 			Doc: "How much one user may store in the schema registry. Users whom an authorizer allows AlterConfigs on the cluster have no limit.",
+		},
+		{
+			Name: RegistryProtectTopic, Type: Boolean, Default: "true", Class: Works, Update: ClusterWide,
+			Doc: "Whether requests are refused that would delete, truncate, expire or split the topic of the schema registry, while a broker serves one.",
 		},
 	}
 }

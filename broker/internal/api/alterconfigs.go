@@ -95,6 +95,9 @@ func alterResourceConfigs[Q, R any](env *HandlerEnv, call *rpc.Request, asked []
 	for i, q := range asked {
 		r := resources[i]
 		err := env.checkAlterConfigsResource(call, r, times[r.configResource], older)
+		if err == nil {
+			err = env.checkSchemasDoNotExpire(r, older)
+		}
 		if err == nil && r.kind == kmsg.ConfigResourceTypeBrokerLogger { // The controller does not store log levels.
 			if !validateOnly {
 				env.changeLogLevel(call.Conn, r)
@@ -140,6 +143,25 @@ type configResource struct {
 type resourceConfigChanges struct {
 	configResource
 	ops []controller.ConfigAlteration
+}
+
+// applyTo returns the settings that a resource has after the changes.
+func (r resourceConfigChanges) applyTo(before map[string]string, replacesAll bool) map[string]string {
+	after := map[string]string{}
+	if !replacesAll {
+		maps.Copy(after, before)
+	}
+	for _, o := range r.ops {
+		switch {
+		case o.Op == kmsg.IncrementalAlterConfigOpDelete || o.Value == nil:
+			delete(after, o.Key)
+		case o.Op == kmsg.IncrementalAlterConfigOpSet:
+			after[o.Key] = *o.Value
+		default:
+			after[o.Key] = o.AppendOrSubtractListItems(after[o.Key])
+		}
+	}
+	return after
 }
 
 // checkAlterConfigsResource returns an error if the configs of a resource cannot be changed through
@@ -189,20 +211,7 @@ func (e *HandlerEnv) checkBrokerConfigChange(call *rpc.Request, r resourceConfig
 	if call.Forwarded && r.name != strconv.Itoa(int(e.NodeID)) {
 		return nil
 	}
-	after := map[string]string{}
-	if !replacesAll {
-		maps.Copy(after, e.Image().ResourceConfig(controller.KindBroker, r.name))
-	}
-	for _, o := range r.ops {
-		switch {
-		case o.Op == kmsg.IncrementalAlterConfigOpDelete || o.Value == nil:
-			delete(after, o.Key)
-		case o.Op == kmsg.IncrementalAlterConfigOpSet:
-			after[o.Key] = *o.Value
-		default:
-			after[o.Key] = o.AppendOrSubtractListItems(after[o.Key])
-		}
-	}
+	after := r.applyTo(e.Image().ResourceConfig(controller.KindBroker, r.name), replacesAll)
 	if err := e.Settings.CheckDynamic(r.name, after); err != nil {
 		return newConfigError(kerr.InvalidRequest, "%v", err)
 	}

@@ -229,6 +229,7 @@ func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *rpc.Request,
 	defer cancel()
 	resp := kmsg.NewPtrDeleteRecordsResponse()
 	view := env.newPartitionLookup(call)
+	protected := env.protectedTopics(view.image)
 	var waiting sync.WaitGroup // All partitions wait at the same time.
 	for _, t := range dedupePartitionsKeepLast(req.Topics) {
 		rt := kmsg.NewDeleteRecordsResponseTopic()
@@ -245,6 +246,10 @@ func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *rpc.Request,
 			}
 			if _, there := view.image.Partition(t.Topic, p.Partition); there && isInternalTopic(t.Topic) {
 				rp.ErrorCode = kerr.InvalidTopicException.Code
+				continue
+			}
+			if slices.Contains(protected, t.Topic) {
+				rp.ErrorCode = kerr.PolicyViolation.Code // As for any compacted topic. The response has no message.
 				continue
 			}
 			waiting.Go(func() {

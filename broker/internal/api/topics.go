@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -65,14 +66,14 @@ func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 	body.TopicNames, body.Topics = nil, nil
 	may := env.newTopicDeletionAuthorizer(call.Conn, req)
 	for _, name := range req.TopicNames {
-		if refused := may.authorizeByName(name); refused != nil {
+		if refused := cmp.Or(may.authorizeByName(name), may.protect(kmsg.DeleteTopicsRequestTopic{Topic: &name})); refused != nil {
 			resp.Topics = append(resp.Topics, *refused)
 			continue
 		}
 		body.TopicNames = append(body.TopicNames, name)
 	}
 	for _, t := range req.Topics {
-		if refused := may.authorizeTopic(t); refused != nil {
+		if refused := cmp.Or(may.authorizeTopic(t), may.protect(t)); refused != nil {
 			resp.Topics = append(resp.Topics, *refused)
 			continue
 		}
@@ -96,16 +97,18 @@ func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 // skips invalid entries, such as duplicates, because the controller rejects them regardless of
 // permissions.
 type topicDeletionAuthorizer struct {
-	env   *HandlerEnv
-	conn  *rpc.Conn
-	im    *controller.Image
-	every bool           // The client has DELETE on the cluster, so it may delete every topic.
-	names map[string]int // How often the request names each topic.
-	ids   map[[16]byte]int
+	env       *HandlerEnv
+	conn      *rpc.Conn
+	im        *controller.Image
+	every     bool           // The client has DELETE on the cluster, so it may delete every topic.
+	names     map[string]int // How often the request names each topic.
+	ids       map[[16]byte]int
+	protected []string
 }
 
 func (e *HandlerEnv) newTopicDeletionAuthorizer(c *rpc.Conn, req *kmsg.DeleteTopicsRequest) topicDeletionAuthorizer {
 	d := topicDeletionAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
+	d.protected = e.protectedTopics(d.im)
 	d.every = e.mayAccessClusterNoAudit(c, kmsg.ACLOperationDelete)
 	for _, name := range req.TopicNames {
 		d.names[name]++
@@ -123,6 +126,20 @@ func (e *HandlerEnv) newTopicDeletionAuthorizer(c *rpc.Conn, req *kmsg.DeleteTop
 
 func (d *topicDeletionAuthorizer) isAllowed(op kmsg.ACLOperation, name string) bool {
 	return d.every || d.env.mayAccessTopic(d.conn, op, name)
+}
+
+// protect returns the error entry for the topic of a schema registry, and nil for other topics.
+func (d *topicDeletionAuthorizer) protect(asked kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
+	for _, name := range d.protected {
+		t, _ := d.im.Topic(name)
+		// The controller rejects duplicates, and the client's rights were not checked for them.
+		if asked.Topic == nil && asked.TopicID == t.ID && d.ids[t.ID] == 1 || asked.Topic != nil && *asked.Topic == name && d.names[name] == 1 {
+			rt := newDeleteTopicErrorResult(&name, asked.TopicID, kerr.PolicyViolation.Code)
+			rt.ErrorMessage = &newProtectionError(name, "delete them").Message
+			return &rt
+		}
+	}
+	return nil
 }
 
 // authorizeTopic returns the error entry for a topic, or nil if the client may delete the topic.
@@ -207,16 +224,21 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 	for _, t := range req.Topics {
 		times[t.Topic]++
 	}
-	body := *req
+	body, protected := *req, env.protectedTopics(env.Image())
 	body.Topics = nil
 	for _, t := range req.Topics {
+		rt := kmsg.NewCreatePartitionsResponseTopic()
+		rt.Topic = t.Topic
 		// Duplicate topics need no authorization check, because the controller always rejects them.
-		if times[t.Topic] > 1 || env.mayAccessTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic) {
+		switch once := times[t.Topic] == 1; {
+		case once && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic):
+			rt.ErrorCode = kerr.TopicAuthorizationFailed.Code
+		case once && slices.Contains(protected, t.Topic):
+			rt.ErrorCode, rt.ErrorMessage = kerr.PolicyViolation.Code, &newProtectionError(t.Topic, "stop the registry, which needs one partition").Message
+		default:
 			body.Topics = append(body.Topics, t)
 			continue
 		}
-		rt := kmsg.NewCreatePartitionsResponseTopic()
-		rt.Topic, rt.ErrorCode = t.Topic, kerr.TopicAuthorizationFailed.Code
 		resp.Topics = append(resp.Topics, rt)
 	}
 	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.Meter.MutationChecker(req.Version >= 3)})

@@ -12,11 +12,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -88,6 +90,9 @@ func brokerRegistrationRequest(s *settings.Settings, dir *datadir.Dir, listeners
 	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1})
 	if s.Membership.HeartbeatInterval <= controller.ShortHeartbeatInterval {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureShortSession, MaxSupportedVersion: 1})
+	}
+	if s.Values(config.RegistryListener) != "" {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: api.FeatureSchemasTopic + s.Values(config.RegistryTopic), MaxSupportedVersion: 1})
 	}
 	return req
 }

@@ -54,6 +54,6 @@ func (p *Partition) schemaIDRules(c SchemaIDConfig, o ProduceOptions) *batch.Sch
 			accepted[use] = true
 			return "", nil
 		}
-		return fmt.Sprintf("the schema %v is not registered under its subject", id), nil
+		return fmt.Sprintf("the schema %v is not registered under the subject %s", id, use.Subject("RECORD_NAME")), nil
 	}}
 }

@@ -200,7 +200,7 @@ func (v *userRequest) produce(record *kgo.Record, topicField, partitionField str
 		err = v.ctx.Err()
 	}
 	if errors.Is(err, kerr.InvalidRecord) {
-		return newHTTPError(http.StatusBadRequest, "The broker refused the record. A compacted topic needs a key, and a topic that checks schema ids needs its subject.")
+		return newHTTPError(http.StatusBadRequest, "The broker refused the record: %s.", producer.ExplainInvalidRecord(v.ctx, record.Topic))
 	}
 	return err
 }

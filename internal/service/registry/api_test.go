@@ -346,10 +346,10 @@ func TestBadInput(t *testing.T) {
 			}
 		},
 		"a topic that cannot keep schemas": func(a api, c *brokertest.Cluster) {
-			c.DeleteTopic("_schemas")
+			deleteSchemasTopic(c)
 			c.CreateTopic("_schemas", 2, "cleanup.policy=compact")
 			a.want("GET /subjects", "", 50001, "2 partitions")
-			c.DeleteTopic("_schemas")
+			deleteSchemasTopic(c)
 			c.CreateTopic("_schemas", 1)
 			a.want("POST /subjects/s/versions", bodyOf(`"int"`), 50001, "cleanup.policy=compact")
 		},

@@ -175,13 +175,26 @@ func storedSchema(subject string, version, id int, text string) brokertest.Recor
 
 var schemasTopic = brokertest.Topic("_schemas", 1, "cleanup.policy=compact")
 
+// setProtection sets moldau.registry.topic.protect for all brokers.
+func setProtection(c *brokertest.Cluster, on bool) {
+	c.Do(context.Background(), &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker,
+		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: config.RegistryProtectTopic, Value: new(fmt.Sprint(on))}},
+	}}})
+}
+
+func deleteSchemasTopic(c *brokertest.Cluster) {
+	setProtection(c, false)
+	c.DeleteTopic("_schemas")
+}
+
 // compact replaces the topic by the newest record of each key, without tombstones, and restarts the cluster.
 func compact(c *brokertest.Cluster) {
 	records, newest := c.Records("_schemas"), map[string]int64{}
 	for _, r := range records {
 		newest[string(r.Key)] = r.Offset
 	}
-	c.DeleteTopic("_schemas")
+	deleteSchemasTopic(c)
 	c.CreateTopic("_schemas", 1, "cleanup.policy=compact")
 	for _, r := range records {
 		if newest[string(r.Key)] == r.Offset && r.Value != nil {

@@ -318,6 +318,16 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 	}, brokertest.Config("transaction.state.log.replication.factor=1"))
 }
 
+func TestGrowTakesTheTopicOfTheRegistryAlong(t *testing.T) {
+	inCluster(t, 3, []int32{1}, func(c testCluster) {
+		if _, err := c.cl.CreateTopic(c.t.Context(), 1, 1, map[string]*string{"min.insync.replicas": new("1")}, "shapes"); err != nil {
+			c.t.Fatal(err)
+		}
+		c.WaitForTopic("shapes")
+		c.run("grow --topic orders", 0, "move 7 partitions", "min.insync.replicas=2 for orders, shapes")
+	}, brokertest.Config("moldau.registry.topic=shapes"))
+}
+
 // withFrozen returns a dialer for which a broker accepts connections, and never answers.
 func (c testCluster) withFrozen(address string) dialFunc {
 	return func(ctx context.Context, network, to string) (net.Conn, error) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -124,6 +125,11 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	}
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
+	}
+	if errors.Is(err, kerr.InvalidRecord) {
+		asking, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+		defer cancel()
+		err = fmt.Errorf("the broker refused a record (INVALID_RECORD): %s", cl.ExplainInvalidRecord(asking, topic))
 	}
 	if !f.quiet {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%d records sent, %d acknowledged\n", s.sent.Load(), s.acked.Load())

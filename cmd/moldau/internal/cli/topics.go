@@ -226,6 +226,8 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 				for _, r := range resps.Sorted() {
 					switch {
 					case ifExists && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
+					case errors.Is(r.Err, kerr.PolicyViolation): // Only the message names the policy.
+						errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, client.WithMessage(r.Err, r.ErrMessage)))
 					case r.Err != nil:
 						errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, r.Err))
 					default:
