@@ -151,7 +151,8 @@ var restrictedImports = []importRestriction{
 		[]string{"cmd", "internal/client", "internal/service", "bench", "compat", "integration"},
 		true,
 	},
-	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "internal/schema/internal/protobuf", "compat/schemas"}, false},
+	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "internal/schema/internal/protobuf", "compat/schemas"}, true},
+	{[]string{"github.com/bufbuild/protocompile"}, []string{"compat/schemas"}, true}, // Its init would run at every start.
 	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "internal/service/registry", "logstore"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.

@@ -155,6 +155,10 @@ func exercise(t *testing.T, s *Schema) {
 		}
 	}
 	_, _ = ParseStored(Source{Type: s.Type(), Text: s.Format("serialized")}, nil)
+	_ = s.Query(true)
+	if stored, _ := ParseStored(Source{Type: s.Type(), Text: s.Text()}, nil); s.Type() != Avro && !finds(s, stored) {
+		t.Fatalf("the schema does not find its stored text:\n%s", s.Text())
+	}
 	if problems := Compare(s, s, CompareOptions{}); problems != nil && problems[0].Kind != "TOO_COMPLEX" && problems[0].Kind != "AMBIGUOUS_ALIAS" {
 		t.Fatalf("the schema cannot read its own data: %v\n%s", problems, s.Text())
 	}

@@ -61,6 +61,9 @@ func TestRecordedTexts(t *testing.T) {
 			if r.Case == "json remote ref" { // A deviation: Confluent fetches the URL.
 				r.Stored = ""
 			}
+			if r.Case == "proto edition" { // A deviation: Confluent refuses it.
+				r.Stored = "edition = \"2023\";\n\nmessage M {\n  int32 a = 1;\n}\n"
+			}
 			s, err := Parse(Source{Type: r.Type, Text: r.Given}, nil)
 			if (err != nil) != (r.Stored == "") {
 				t.Fatalf("error %v, but Confluent stores %q", err, r.Stored)

@@ -62,6 +62,10 @@ var recordCases = map[string]struct {
 		typ: Protobuf, schema: proto3 + "package p; message A {} message B { map<int32, bool> m = 1; message C { int64 big_one = 1; string s = 2; } }",
 		message: "B.C", json: `{"bigOne":3}`, hex: "040200 0803", decoded: `{"big_one":"3","s":""}`,
 	},
+	"an Any of a built-in type": {
+		typ: Protobuf, schema: proto3 + `import "google/protobuf/any.proto"; message M { google.protobuf.Any a = 1; }`,
+		json: `{"a":{"@type":"/google.protobuf.Duration","value":"3s"}}`, hex: "00 0a1f 0a19 2f676f6f676c652e70726f746f6275662e4475726174696f6e 1202 0803",
+	},
 	"unknown fields":    {typ: Protobuf, schema: proto3 + "message M { bool a = 1; }", json: `{"a":true,"[unknown]":"EAc="}`, hex: "00 0801 1007"},
 	"a group":           {typ: Protobuf, schema: "message M { repeated group G = 1 { required int32 a = 2; } }", json: `{"g":[{"a":0}]}`, hex: "00 0b 1000 0c"},
 	"a number twice":    {typ: Protobuf, schema: proto3 + "message M { int32 a = 1; string b = 1; }", json: `{"a":1}`, hex: "00 0801"},

@@ -10,10 +10,8 @@ package schema
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/avro"
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsonschema"
@@ -62,9 +60,6 @@ type Schema struct {
 	avro     *avro.Schema
 	protobuf *protobuf.Schema
 	json     *jsonschema.Schema
-
-	// avroDigest is equal for Avro schemas that differ only in the order of properties and in what they write inline.
-	avroDigest func() [sha256.Size]byte
 }
 
 // Parse parses a new schema, and refuses what Confluent refuses, such as a default of the wrong type. The
@@ -89,7 +84,6 @@ func parse(src Source, resolve Resolver, strict bool) (*Schema, error) {
 		if err = loaded.each(func(text string, _ []string) error { return p.AddReference(text) }); err == nil {
 			s.avro, err = p.Parse(src.Text, strict)
 		}
-		s.avroDigest = sync.OnceValue(func() [sha256.Size]byte { return sha256.Sum256([]byte(s.avro.Resolved(true))) })
 	case Protobuf:
 		p := protobuf.NewParser()
 		if err = loaded.each(p.AddReference); err == nil {
@@ -139,22 +133,11 @@ func (s *Schema) Normalized() string { return s.print(true) }
 func (s *Schema) Format(format string) string {
 	switch {
 	case s.typ == Avro && format == "resolved":
-		return s.avro.Resolved(false)
+		return s.avro.Resolved()
 	case s.typ == Protobuf && format == "serialized":
 		return s.protobuf.Serialized()
 	}
 	return s.text
-}
-
-// Matches reports whether a request with the schema s finds the stored version of a subject although their
-// texts or references differ. For Avro, the order of properties does not matter, and a reference may be written
-// inline. The caller compares metadata and rules.
-func (s *Schema) Matches(stored *Schema) bool {
-	sameReferences := slices.Equal(s.references, stored.references)
-	if s.typ != Avro || stored.typ != Avro {
-		return s.typ == stored.typ && s.text == stored.text && sameReferences
-	}
-	return (sameReferences || len(s.references) == 0) && s.avroDigest() == stored.avroDigest()
 }
 
 // Size estimates the bytes of memory that the schema holds, for the bound of a cache.

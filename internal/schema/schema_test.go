@@ -53,6 +53,10 @@ func refs(names ...string) (list []Reference) {
 	return list
 }
 
+func finds(request, stored *Schema) bool {
+	return request.Query(false).Compare(new(stored.Meaning()), false) == Same
+}
+
 func wantError(t *testing.T, err error, part string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), part) || len(err.Error()) > 5000 {
@@ -109,7 +113,7 @@ func TestAvroReferences(t *testing.T) {
 	if stored.Text() != text || stored.Format("resolved") != inline || stored.Name() != "O" {
 		t.Errorf("text %s\nresolved %s", stored.Text(), stored.Format("resolved"))
 	}
-	if !mustParse(t, Avro, inline).Matches(stored) || stored.Matches(mustParse(t, Avro, inline)) {
+	if !finds(mustParse(t, Avro, inline), stored) || finds(stored, mustParse(t, Avro, inline)) {
 		t.Error("an inline schema must find the one with references, and not the other way round")
 	}
 	// The stored text repeats a type that lies inside a reference, and must still be readable.
@@ -120,7 +124,7 @@ func TestAvroReferences(t *testing.T) {
 		t.Errorf("text %s\nresolved %s", repeated, again.Format("resolved"))
 	}
 	with := func(props string) *Schema { return mustParse(t, Avro, `{`+props+`,`+inner[1:]) }
-	if !with(`"x":1,"y":2`).Matches(with(`"y":2,"x":1`)) || with(`"doc":"a"`).Matches(with(`"doc":"b"`)) {
+	if !finds(with(`"x":1,"y":2`), with(`"y":2,"x":1`)) || finds(with(`"doc":"a"`), with(`"doc":"b"`)) {
 		t.Error("the order of properties must not count, and a doc must")
 	}
 }

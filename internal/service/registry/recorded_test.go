@@ -90,6 +90,12 @@ func applyDeviations(e *exchange) bool {
 	case e.Case == "serialized": // registry-serialized: the map m gets its type, so it and its message grow by two bytes.
 		b, _ := base64.StdEncoding.DecodeString(answer["schema"].(string))
 		answer["schema"] = base64.StdEncoding.EncodeToString([]byte(strings.NewReplacer("\x22\xae\x01", "\x22\xb0\x01", "\x0f\x0a\x01m\x18\x04\x20\x03", "\x11\x0a\x01m\x18\x04\x20\x03\x28\x0b").Replace(string(b))))
+	case e.Case == "proto edition": // registry-editions: TestEditions sends one. It would take an id here.
+		e.Body = strings.Replace(e.Body, "2023", "1999", 1)
+	case strings.HasPrefix(e.Case, "lookup by descriptor"): // registry-meaning: it finds the version that has the text.
+		e.Status, e.Answer = 200, 504.0
+	case e.Case == "register descriptor": // registry-meaning: only a request that names a new version gets one.
+		e.Body = `{"version":2,` + e.Body[1:]
 	default:
 		return false
 	}
@@ -114,12 +120,15 @@ func TestRecordedAnswers(t *testing.T) {
 			if e.Path == "/v1/metadata/version" { // Each release has other values.
 				got, want = len(got.(map[string]any)), len(want.(map[string]any))
 			}
+			if _, isID := want.(float64); isID && e.Method == "POST" {
+				got = got.(map[string]any)["id"]
+			}
 			if diff := cmp.Diff(want, got); diff != "" || status != e.Status || e.Type != "" && mediaType != e.Type {
 				t.Errorf("line %d, %s: %s %s: status %d in %s, want %d in %s\n%.300s\n%s", i+1, e.Case, e.Method, e.Path, status, mediaType, e.Status, e.Type, answer, diff)
 			}
 		}
-		if deviations != 5 {
-			t.Errorf("%d answers deviate, want 5", deviations)
+		if deviations != 9 {
+			t.Errorf("%d answers deviate, want 9", deviations)
 		}
 		lines := func(records []brokertest.Record) (out []string) {
 			for _, r := range records {

@@ -8,11 +8,11 @@ import (
 )
 
 // Text returns the schema as Java's Schema.toString prints it. The top types of references are only named.
-// normalize sorts properties and aliases.
+// normalize sorts properties and aliases, drops the empty doc of a type, and gives each float and double a point.
 func (s *Schema) Text(normalize bool) string { return s.text(s.referenced, normalize) }
 
 // Resolved is like [Schema.Text], but defines every type at its first use.
-func (s *Schema) Resolved(normalize bool) string { return s.text(nil, normalize) }
+func (s *Schema) Resolved() string { return s.text(nil, false) }
 
 func (s *Schema) text(known []*node, normalize bool) string {
 	p := newPrinter(known, normalize)
@@ -26,6 +26,8 @@ type printer struct {
 	defined map[name]bool
 	depth   int // Of the JSON that is open in out.
 	tooDeep bool
+
+	isMeaning, dropsDefaults bool // See normalize.go.
 }
 
 func newPrinter(known []*node, normalize bool) *printer {
@@ -132,7 +134,7 @@ func (p *printer) typ(n *node, space string) {
 	}
 
 	p.open('{')
-	if n.isError {
+	if n.isError && !p.isMeaning {
 		p.string("type", "error")
 	} else {
 		p.string("type", kindNames[n.kind])
@@ -143,7 +145,9 @@ func (p *printer) typ(n *node, space string) {
 		if n.name.space != space {
 			p.string("namespace", n.name.space)
 		}
-		p.value("doc", n.doc)
+		if !p.style.SortKeys || n.doc != nil && n.doc.Text != "" {
+			p.value("doc", n.doc)
+		}
 	}
 	switch n.kind {
 	case kindArray:
@@ -181,8 +185,10 @@ func (p *printer) field(f *field, space string) {
 	p.string("name", f.name)
 	p.key("type")
 	p.typ(f.typ, space)
-	p.value("doc", f.doc)
-	p.value("default", f.defaultValue)
+	if !p.isMeaning || f.doc != nil && f.doc.Text != "" {
+		p.value("doc", f.doc)
+	}
+	p.value("default", p.defaultOf(f))
 	if f.order != "" {
 		p.string("order", f.order)
 	}

@@ -23,6 +23,12 @@ func (s *Schema) Text(normalize bool) string {
 	return string(jsontree.Style{SortKeys: normalize, Fraction: jsontree.JavaDecimal}.Append(nil, s.tree))
 }
 
+// Meaning returns a text that is the same for all spellings of the schema.
+func (s *Schema) Meaning() string {
+	byValue := func(literal string) string { return jsontree.ByValue(jsontree.JavaDecimal(literal)) }
+	return string(jsontree.Style{SortKeys: true, Fraction: byValue}.Append(nil, s.tree))
+}
+
 // Title returns the title of the schema, or "".
 func (s *Schema) Title() string {
 	title, _ := s.tree.GetString("title")

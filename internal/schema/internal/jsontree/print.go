@@ -187,3 +187,23 @@ func JavaDecimal(literal string) string {
 	}
 	return sign + digits + "E" + strconv.FormatInt(point-1, 10)
 }
+
+// ByValue is a [Style.Fraction] that prints equal numbers alike: 1.50 is 15e-1, and 1.0 is 1.
+func ByValue(literal string) string {
+	mantissa, exponent, hasExponent := strings.Cut(strings.ToUpper(literal), "E")
+	exp, err := strconv.ParseInt(exponent, 10, 32)
+	if hasExponent && err != nil || strings.HasPrefix(literal, `"`) {
+		return literal
+	}
+	sign := mantissa[:len(mantissa)-len(strings.TrimPrefix(mantissa, "-"))]
+	whole, fraction, _ := strings.Cut(mantissa[len(sign):], ".")
+	padded := strings.TrimLeft(whole+fraction, "0")
+	digits := strings.TrimRight(padded, "0")
+	switch exp += int64(len(padded) - len(digits) - len(fraction)); {
+	case digits == "":
+		return sign + "0"
+	case exp >= 0 && exp <= 40: // As a whole number is written.
+		return sign + digits + strings.Repeat("0", int(exp))
+	}
+	return sign + digits + "e" + strconv.FormatInt(exp, 10)
+}

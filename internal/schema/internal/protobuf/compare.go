@@ -55,12 +55,12 @@ func (c *comparison) compareMessages(r, w *message) (found walk.Findings) {
 		// Confluent does not compare the types of a field that moves into a oneof or out of one.
 		case wf != nil && (rf.oneof == nil) == (wf.oneof == nil):
 			found.Nest(rf.name, c.compareFields(rf, wf))
-		case rf.label == "required":
+		case rf.required:
 			found.AddAt(rf.name, "REQUIRED_FIELD_ADDED", "{reader} requires the field %d, which data of {writer} may lack", rf.number)
 		}
 	}
 	for _, wf := range w.usable {
-		if wf.label == "required" && r.byNumber[wf.number] == nil {
+		if wf.required && r.byNumber[wf.number] == nil {
 			found.AddAt(wf.name, "REQUIRED_FIELD_REMOVED", "{writer} requires the field %d, and {reader} does not have it", wf.number)
 		}
 	}
@@ -107,7 +107,7 @@ func (c *comparison) compareOneofs(ro, wo *oneof, r, w *message) (found walk.Fin
 func (c *comparison) compareFields(r, w *field) (found walk.Findings) {
 	const changed = "the field %d has the type %s in {reader}, which cannot read the type %s of {writer}"
 	switch {
-	case r.isMap() != w.isMap() || (r.message == nil) != (w.message == nil) || (r.group == nil) != (w.group == nil):
+	case r.isMap() != w.isMap() || (r.message == nil) != (w.message == nil) || (r.kind == protoreflect.GroupKind) != (w.kind == protoreflect.GroupKind):
 		found.Add("FIELD_KIND_CHANGED", changed, r.number, r, w)
 	case r.isMap():
 		found.Nest("", c.Once(r.message, w.message, c.compareMessages))

@@ -105,6 +105,8 @@ func (d *decoder) scan(m *message, b []byte) (items []item, unknown []byte, err 
 		f := it.field
 		it.isPacked = f != nil && typ == protowire.BytesType && f.isRepeated() && isNumeric(f.kind)
 		isKnown := it.isPacked || f != nil && typ == wireType(f.kind)
+		// The features that make an option delimited are among the options that are being read.
+		isKnown = isKnown || d.withExtensions && f != nil && f.message != nil && typ == protowire.StartGroupType
 		var n int
 		if isKnown {
 			n = it.read(typ, b[tagLength:])

@@ -26,11 +26,13 @@ func readDescriptor(b []byte) (*file, []rawOptions, error) {
 	if (proto.UnmarshalOptions{RecursionLimit: maxDepth, AllowPartial: true}).Unmarshal(b, &d) != nil {
 		return nil, nil, errors.New("the text is Base64, but not a FileDescriptorProto, or one that is nested too deeply")
 	}
-	if d.GetSyntax() == "editions" {
-		return nil, nil, errors.New(editionsMessage)
-	}
 	var r descriptorReader
 	f := r.file(&d)
+	if f.syntax == "editions" {
+		if f.syntax, f.edition, f.editionForm = "", strings.TrimPrefix(d.GetEdition().String(), "EDITION_"), asComment; editions[f.edition] == 0 {
+			return nil, nil, fmt.Errorf("the edition must be 2023 or 2024, not %s", f.edition)
+		}
+	}
 	if len(f.pkg) > maxNameBytes {
 		return nil, nil, fmt.Errorf("the package is longer than %d bytes", maxNameBytes)
 	}
@@ -38,8 +40,8 @@ func readDescriptor(b []byte) (*file, []rawOptions, error) {
 }
 
 type descriptorReader struct {
-	isProto3 bool
-	options  []rawOptions
+	isProto3, isEdition bool
+	options             []rawOptions
 }
 
 func (r *descriptorReader) later(into *[]option, options proto.Message) {
@@ -49,8 +51,8 @@ func (r *descriptorReader) later(into *[]option, options proto.Message) {
 }
 
 func (r *descriptorReader) file(d *descriptorpb.FileDescriptorProto) *file {
-	f := &file{syntax: cmp.Or(d.GetSyntax(), "proto2"), pkg: d.GetPackage()}
-	r.isProto3 = f.syntax == "proto3"
+	f := &file{syntax: d.GetSyntax(), pkg: d.GetPackage()}
+	r.isProto3, r.isEdition = f.syntax == "proto3", f.syntax == "editions"
 	for _, path := range d.Dependency {
 		f.imports = append(f.imports, importedFile{path: path})
 	}
@@ -98,19 +100,16 @@ func (r *descriptorReader) declarations(d *declarations, messages []*descriptorp
 	for _, fd := range slices.Concat(fields, extensions) {
 		f := r.field(fd)
 		m := byName[f.typeName[strings.LastIndexByte(f.typeName, '.')+1:]]
-		if fd.GetType() == descriptorpb.FieldDescriptorProto_TYPE_GROUP && m != nil && !isGroup[m] {
+		if fd.GetType() == descriptorpb.FieldDescriptorProto_TYPE_GROUP && !r.isEdition && m != nil && !isGroup[m] {
 			f.group, isGroup[m] = m, true
 		}
 		all = append(all, f)
 	}
 	d.messages = slices.DeleteFunc(d.messages, func(m *message) bool { return isGroup[m] })
 	for i, fd := range extensions {
-		if i == 0 || fd.GetExtendee() != extensions[i-1].GetExtendee() {
-			d.extends = append(d.extends, &extend{target: typeUse{name: fd.GetExtendee()}})
-		}
-		e := d.extends[len(d.extends)-1]
-		e.fields = append(e.fields, all[len(fields)+i])
+		d.extends = append(d.extends, &extend{target: typeUse{name: fd.GetExtendee()}, fields: []*field{all[len(fields)+i]}})
 	}
+	d.extends = joinExtends(d.extends, func(u typeUse) string { return u.name })
 	return all[:len(fields)]
 }
 
@@ -139,6 +138,20 @@ func (r *descriptorReader) message(d *descriptorpb.DescriptorProto) *message {
 		m.extensions = append(m.extensions, oneRange(rd.GetStart(), rd.GetEnd()-1))
 	}
 	return m
+}
+
+// joinExtends returns one new extend for each target, in the order in which the targets are first named.
+func joinExtends(extends []*extend, nameOf func(typeUse) string) (joined []*extend) {
+	byName := map[string]*extend{}
+	for _, e := range extends {
+		name := nameOf(e.target)
+		if byName[name] == nil {
+			byName[name] = &extend{target: e.target}
+			joined = append(joined, byName[name])
+		}
+		byName[name].fields = append(byName[name].fields, e.fields...)
+	}
+	return joined
 }
 
 func oneRange(first, last int32) rangeList {

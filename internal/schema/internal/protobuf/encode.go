@@ -93,7 +93,7 @@ func (e *encoder) members(m *message, object *jsontree.Value, ignored string) er
 		fields, values[f], chosen[f.oneof] = append(fields, f), v, f
 	}
 	for _, f := range m.usable {
-		if f.label == "required" && values[f] == nil {
+		if f.required && values[f] == nil {
 			return walk.In(f.name, walk.Errorf("this field is missing, and is required"))
 		}
 	}

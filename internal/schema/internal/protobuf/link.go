@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
 	"github.com/moldau-broker/moldau/internal/schema/internal/walk"
 )
 
@@ -69,10 +70,11 @@ func (y *symbols) find(from *scope, name string, wanted func(*scope) bool, budge
 
 type linker struct {
 	*symbols
-	budget walk.Budget
-	file   *file
-	strict bool // For file.
-	err    error
+	budget   walk.Budget
+	file     *file
+	features features // Of the declaration that is being resolved.
+	strict   bool     // For file.
+	err      error
 }
 
 // link resolves the names in the files. strict concerns the first file. A file may be linked again.
@@ -80,7 +82,7 @@ func link(files []*file, strict bool) (*symbols, error) {
 	l := linker{symbols: &symbols{root: &scope{}, extensions: map[extensionKey]*field{}}, budget: walk.ForSchema()}
 	for _, pass := range []func(*declarations, *scope, string){l.declare, l.resolve} {
 		for i, f := range files {
-			l.file, l.strict = f, strict && i == 0
+			l.file, l.strict, l.features = f, strict && i == 0, defaultFeatures(f).with(f, f.options)
 			pass(&f.declarations, l.packageScope(f), f.pkg)
 		}
 	}
@@ -139,11 +141,12 @@ func (l *linker) declare(d *declarations, in *scope, prefix string) {
 			continue
 		}
 		e.file, e.fullName = l.file, l.join(prefix, e.name)
-		e.byNumber, e.byName = map[int32]*enumValue{}, map[string]*enumValue{}
+		e.byNumber, e.byName, e.lowestNames = map[int32]*enumValue{}, map[string]*enumValue{}, map[int32]string{}
 		for _, v := range e.values {
 			if e.byName[v.name] == nil {
 				e.byName[v.name], e.byNumber[v.number] = v, cmp.Or(e.byNumber[v.number], v)
 			}
+			e.lowestNames[v.number] = min(cmp.Or(e.lowestNames[v.number], v.name), v.name)
 		}
 	}
 	for _, e := range d.extends {
@@ -202,16 +205,24 @@ func (l *linker) resolve(d *declarations, in *scope, prefix string) {
 }
 
 func (l *linker) resolveMessage(m *message) {
+	outer := l.features
+	defer func() { l.features = outer }()
+	l.features = outer.with(l.file, m.options)
 	for _, f := range m.fields {
 		l.resolveField(f, m.scope)
+		if f.kind == protoreflect.GroupKind && f.group == nil && isDeclaredEntry(m) {
+			f.kind = protoreflect.MessageKind
+		}
 	}
 	m.index()
 	key, value := m.byNumber[1], m.byNumber[2]
-	m.isEntry = findOption(m.options, "map_entry") == "true" && len(m.fields) == 2 && key != nil && value != nil &&
+	m.isEntry = isDeclaredEntry(m) && len(m.fields) == 2 && key != nil && value != nil &&
 		scalarKind(key.typeName) != 0 && !key.isRepeated() && !value.isRepeated() && len(m.oneofs) == 0
 	m.wellKnown = findWellKnown(m)
 	l.resolve(&m.declarations, m.scope, m.fullName)
 }
+
+func isDeclaredEntry(m *message) bool { return findOption(m.options, "map_entry") == "true" }
 
 func (m *message) index() {
 	m.usable, m.byNumber, m.byName = nil, map[int32]*field{}, map[string]*field{}
@@ -237,8 +248,9 @@ func (l *linker) resolveField(f *field, in *scope) {
 		entry := &message{name: entryName(f.name), file: l.file, scope: in, fields: []*field{
 			{typeName: f.keyType, name: "key", number: 1}, {typeName: f.typeName, name: "value", number: 2},
 		}}
+		entry.options = []option{{"map_entry", jsontree.New(jsontree.Bool, "true")}}
 		l.resolveMessage(entry)
-		f.message, entry.isEntry = entry, len(entry.usable) == 2
+		f.message = entry
 		if f.kind = 0; entry.isEntry {
 			f.kind = protoreflect.MessageKind
 		}
@@ -252,15 +264,39 @@ func (l *linker) resolveField(f *field, in *scope) {
 			l.refuseType(f.typeName)
 		}
 	}
-	isProto3, packed := l.file.syntax == "proto3", findOption(f.options, "packed")
-	f.packed = f.isRepeated() && isNumeric(f.kind) && (packed == "true" || isProto3 && packed != "false")
-	f.hasPresence = !f.isRepeated() && (!isProto3 || f.label != "" || f.oneof != nil || f.message != nil)
+	l.applyFeatures(f)
+	if !f.isRepeated() {
+		l.noteOtherUse(f.message)
+	}
+}
+
+func (l *linker) applyFeatures(f *field) {
+	own := l.features
+	if f.oneof != nil {
+		own = own.with(l.file, f.oneof.options)
+	}
+	own = own.with(l.file, f.options)
+	if own.messageEncoding == "DELIMITED" && f.message != nil && !isDeclaredEntry(f.message) {
+		f.kind = protoreflect.GroupKind
+	}
+	packed := findOption(f.options, "packed")
+	f.packed = f.isRepeated() && isNumeric(f.kind) && (packed == "true" || own.repeatedEncoding == "PACKED" && packed != "false")
+	f.required = f.label == "required" || own.presence == "LEGACY_REQUIRED" && !f.isRepeated() && f.oneof == nil
+	isOptional := f.label != "" && l.file.edition == "" // In an edition, only Confluent's form has this label.
+	f.hasPresence = !f.isRepeated() && (own.presence != "IMPLICIT" || isOptional || f.oneof != nil || f.message != nil)
+}
+
+func (l *linker) noteOtherUse(m *message) {
+	if m != nil && !m.file.isBuiltin {
+		m.hasOtherUse = true
+	}
 }
 
 func (l *linker) resolveUse(u *typeUse, in *scope) {
 	if u.message = l.find(in, u.name, (*scope).isMessage, &l.budget).message; u.message == nil {
 		l.refuseType(u.name)
 	}
+	l.noteOtherUse(u.message)
 }
 
 func (l *linker) refuseType(name string) {

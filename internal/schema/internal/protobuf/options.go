@@ -40,15 +40,62 @@ func (y *symbols) decodeOptions(list []rawOptions) error {
 			return err
 		}
 		for i, key := range object.Keys {
-			if strings.HasPrefix(key, "[") {
-				key = "(" + strings.Trim(key, "[]") + ")"
-			}
 			for _, v := range elements(object.Items[i]) {
-				*raw.into = append(*raw.into, option{key, v})
+				*raw.into = append(*raw.into, option{optionName(key), v})
 			}
 		}
+		slices.SortStableFunc(*raw.into, func(a, b option) int {
+			first, _ := confluentRank(a)
+			second, _ := confluentRank(b)
+			return first - second
+		})
 	}
 	return nil
+}
+
+// optionName returns the name of the option for a key of an object.
+func optionName(key string) string {
+	if strings.HasPrefix(key, "[") {
+		return "(" + strings.Trim(key, "[]") + ")"
+	}
+	return key
+}
+
+// asObject writes (a.b).c = 1 as {[a.b]: {c: 1}}.
+func (o option) asObject() *jsontree.Value {
+	var keys []string
+	for rest := o.name; rest != ""; rest = strings.TrimPrefix(rest, ".") {
+		var key string
+		if extension, ok := strings.CutPrefix(rest, "("); ok {
+			key, rest, _ = strings.Cut(extension, ")")
+			key = "[" + key + "]"
+		} else {
+			key, rest, _ = strings.Cut(rest, ".")
+		}
+		keys = append(keys, key)
+	}
+	v := o.value
+	for _, key := range slices.Backward(keys) {
+		object := jsontree.New(jsontree.Object, "")
+		object.Set(key, v)
+		v = object
+	}
+	return v
+}
+
+// joinParts makes one item of the parts of each message that is not repeated. protoc writes a part for each of
+// (rule).least = 1 and (rule).most = 3.
+func (d *decoder) joinParts(items []item) (joined []item) {
+	at := map[*field]int{}
+	for _, it := range items {
+		if i, seen := at[it.field]; seen && it.field.message != nil && !it.field.isRepeated() && d.budget.Spend(len(it.bytes)) {
+			joined[i].bytes = append(joined[i].bytes, it.bytes...)
+		} else {
+			it.bytes = slices.Clip(it.bytes)
+			at[it.field], joined = len(joined), append(joined, it)
+		}
+	}
+	return joined
 }
 
 func (d *decoder) optionMessage(m *message, b []byte, depth int) (*jsontree.Value, error) {
@@ -58,7 +105,7 @@ func (d *decoder) optionMessage(m *message, b []byte, depth int) (*jsontree.Valu
 	}
 	defer d.release(items)
 	object := jsontree.New(jsontree.Object, "")
-	for _, it := range items {
+	for _, it := range d.joinParts(items) {
 		key := it.field.name
 		if it.field.fullName != "" {
 			key = "[" + it.field.fullName + "]"
@@ -108,25 +155,7 @@ func encodeOptions[T any, P interface {
 	result := P(new(T))
 	e := encoder{symbols: w.symbols, budget: &w.budget}
 	for _, o := range options {
-		// (a.b).c = 1 is written as {[a.b]: {c: 1}}.
-		var keys []string
-		for rest := o.name; rest != ""; rest = strings.TrimPrefix(rest, ".") {
-			var key string
-			if extension, ok := strings.CutPrefix(rest, "("); ok {
-				key, rest, _ = strings.Cut(extension, ")")
-				key = "[" + key + "]"
-			} else {
-				key, rest, _ = strings.Cut(rest, ".")
-			}
-			keys = append(keys, key)
-		}
-		v := o.value
-		for _, key := range slices.Backward(keys) {
-			object := jsontree.New(jsontree.Object, "")
-			object.Set(key, v)
-			v = object
-		}
-		if e.out = e.out[:0]; e.optionMessage(optionsMessage(result), v, in) == nil {
+		if e.out = e.out[:0]; e.optionMessage(optionsMessage(result), o.asObject(), in) == nil {
 			// The bytes are well formed. An option that the library still refuses is left out like the others.
 			_ = proto.UnmarshalOptions{Merge: true, AllowPartial: true}.Unmarshal(e.out, result)
 		}

@@ -7,23 +7,27 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
 )
 
-const editionsMessage = "editions are not supported; use the syntax proto2 or proto3"
-
 type parser struct {
 	scanner
-	depth int
+	file        *file
+	depth       int
+	hasFeatures bool
 }
 
 // parseText parses a .proto file, and takes its tokens from tokensLeft.
 func parseText(text string, tokensLeft *int) (*file, error) {
-	p := parser{scanner: scanner{text: text, left: tokensLeft}}
-	f := &file{}
+	f := &file{edition: findEditionComment(text), editionForm: asComment}
+	p := parser{scanner: scanner{text: text, left: tokensLeft}, file: f}
 	for p.next(); p.token != ""; {
 		switch {
 		case p.declaration(&f.declarations):
-		case p.token == "edition":
-			p.fail(editionsMessage)
-		case f.syntax == "" && p.accept("syntax"):
+		case f.syntax+f.edition == "" && p.accept("edition"):
+			p.expect("=")
+			if f.edition, f.editionForm = p.string(), asStatement; editions[f.edition] == 0 {
+				p.fail("the edition must be 2023 or 2024, not %.60q", f.edition)
+			}
+			p.expect(";")
+		case f.syntax+f.edition == "" && p.accept("syntax"):
 			p.expect("=")
 			if f.syntax = p.string(); f.syntax != "proto2" && f.syntax != "proto3" {
 				p.fail("the syntax must be proto2 or proto3, not %.60q", f.syntax)
@@ -37,7 +41,7 @@ func parseText(text string, tokensLeft *int) (*file, error) {
 			p.expect(";")
 		case p.accept("import"):
 			var imported importedFile
-			if p.token == "public" || p.token == "weak" {
+			if p.token == "public" || p.token == "weak" || p.token == "option" && p.hasEditionStatement() {
 				imported.modifier = p.next()
 			}
 			imported.path = p.string()
@@ -49,7 +53,14 @@ func parseText(text string, tokensLeft *int) (*file, error) {
 			p.unexpected("a declaration such as message, enum or import")
 		}
 	}
+	if f.syntax+f.edition == "" && p.hasFeatures {
+		f.edition, f.editionForm = "2023", asImplied
+	}
 	return f, p.err
+}
+
+func (p *parser) hasEditionStatement() bool {
+	return p.file.edition != "" && p.file.editionForm == asStatement
 }
 
 // nested calls read one level deeper.
@@ -83,11 +94,19 @@ func (p *parser) commonStatement(options *[]option) bool {
 
 // declaration reads a statement that may stand in a file and in a message, if one follows.
 func (p *parser) declaration(d *declarations) bool {
+	var visibility string
+	if (p.token == "export" || p.token == "local") && p.hasEditionStatement() && p.file.edition != "2023" {
+		if visibility = p.next(); p.token != "message" && p.token != "enum" {
+			p.unexpected("message or enum")
+		}
+	}
 	switch {
 	case p.accept("message"):
-		d.messages = append(d.messages, p.message(p.name()))
+		m := p.message(p.name())
+		m.visibility, d.messages = visibility, append(d.messages, m)
 	case p.accept("enum"):
-		d.enums = append(d.enums, p.enum())
+		e := p.enum()
+		e.visibility, d.enums = visibility, append(d.enums, e)
 	case p.accept("extend"):
 		e := &extend{target: typeUse{name: p.dottedName()}}
 		p.body(nil, func() { e.fields = append(e.fields, p.field()) })
@@ -145,7 +164,7 @@ func (p *parser) field() *field {
 	}
 	f.options = p.optionList()
 	if f.typeName == "group" && f.keyType == "" && p.token == "{" {
-		f.group = p.message(f.name)
+		f.group, p.file.hasGroups = p.message(f.name), true
 		f.typeName, f.name = f.name, strings.ToLower(f.name)
 	} else {
 		p.expect(";")
@@ -157,6 +176,10 @@ func (p *parser) rangeList(highest int32) (list rangeList) {
 	for more := true; more; more = p.accept(",") {
 		if p.atString() {
 			list.ranges = append(list.ranges, numberRange{name: p.string(), isName: true})
+			continue
+		}
+		if p.hasEditionStatement() && p.token != "" && isLetter(p.token[0]) {
+			list.ranges = append(list.ranges, numberRange{name: p.name(), isName: true})
 			continue
 		}
 		r := numberRange{first: p.integer()}
@@ -237,6 +260,7 @@ func (p *parser) option() option {
 		}
 	}
 	p.expect("=")
+	p.hasFeatures = p.hasFeatures || name == "features" || strings.HasPrefix(name, "features.")
 	return option{name, p.value()}
 }
 

@@ -8,14 +8,28 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
+	"github.com/moldau-broker/moldau/internal/schema/internal/walk"
 )
+
+// form chooses among the texts of a file. The zero value prints it as it was written.
+type form struct {
+	normalize bool
+	// isMeaning needs normalize, and also removes the differences that Confluent's normalized text still has.
+	isMeaning bool
+	// The others leave out what Confluent's registry loses. isConfluents concerns the edition and weak imports.
+	isConfluents, dropsCustomOptions, flattensGroups, roundsNumbers bool
+}
 
 // printer writes the layout that Confluent stores. Every byte counts, because the guid is a hash of the text.
 type printer struct {
 	strings.Builder
-	normalize bool
-	indent    int
-	inLine    bool
+	form
+	*Schema
+
+	in     *scope // In which the names of options are resolved.
+	budget walk.Budget
+	indent int
+	inLine bool
 }
 
 // printf indents each line that it begins, even an empty one. A newline may only be the end of format.
@@ -49,54 +63,106 @@ func sorted[T any](p *printer, items []T, compare func(a, b T) int) []T {
 	return slices.SortedStableFunc(slices.Values(items), compare)
 }
 
-func printFile(f *file, normalize bool) string {
-	p := &printer{normalize: normalize}
-	if f.syntax != "" {
-		p.printf("syntax = %q;\n", f.syntax)
-	}
+func (s *Schema) print(how form) string {
+	f := s.file
+	p := &printer{form: how, Schema: s, in: s.packageScope(f), budget: walk.ForSchema()}
+	p.dialect()
 	if f.pkg != "" {
 		p.printf("package %s;\n", f.pkg)
 	}
 	imports := slices.Clone(sorted(p, f.imports, func(a, b importedFile) int { return cmp.Compare(a.path, b.path) }))
 	slices.SortStableFunc(imports, func(a, b importedFile) int { return cmp.Compare(a.modifier, b.modifier) })
-	if normalize {
+	if p.isMeaning || p.isConfluents {
+		imports = slices.DeleteFunc(imports, func(i importedFile) bool { return i.modifier == "weak" || i.modifier == "option" })
+	}
+	if p.normalize {
 		imports = slices.Compact(imports)
 	}
 	section(p, 0, imports, func(i importedFile) {
 		p.printf("%s \"%s\";\n", strings.TrimSpace("import "+i.modifier), escape(i.path))
 	})
-	section(p, 0, p.sortOptions(f.options), p.optionStatement)
-	p.types(0, &f.declarations)
-	section(p, 0, f.extends, p.extend)
+	section(p, 0, p.options("FileOptions", f.options), p.optionStatement)
+	p.types(0, &f.declarations, nil)
+	section(p, 0, p.extends(f.extends), p.extend)
 	section(p, 0, f.services, p.service)
+	if p.Len() == 0 && f.syntax != "" && !p.isMeaning { // No registry stores an empty text.
+		p.printf("syntax = %q;\n", f.syntax)
+	}
 	return p.String()
 }
 
-// types prints the messages and then the enums, in one section. Their order is never changed, because a record
-// names its message by position.
-func (p *printer) types(indent int, d *declarations) {
+func (p *printer) dialect() {
+	switch f := p.file; {
+	case p.isMeaning:
+	case p.hasEditionStatement():
+		p.printf("edition = %q;\n", f.edition)
+	case f.edition != "" && f.editionForm == asComment && !p.isConfluents:
+		p.printf("%s%q;\n", editionComment, f.edition)
+	case f.syntax == "proto3" || f.syntax != "" && !p.normalize:
+		p.printf("syntax = %q;\n", f.syntax)
+	}
+}
+
+func (p *printer) hasEditionStatement() bool {
+	return p.file.edition != "" && p.file.editionForm == asStatement && !p.isMeaning
+}
+
+// keyword prints the word that begins a message or an enum.
+func (p *printer) keyword(visibility, word string) {
+	if visibility != "" && p.hasEditionStatement() {
+		p.printf("%s ", visibility)
+	}
+	p.printf("%s ", word)
+}
+
+// types prints the messages and then the enums, in one section. A stored text never changes their order, because a
+// record names its message by position. fields are those of the enclosing message.
+func (p *printer) types(indent int, d *declarations, fields []*field) {
+	messages, enums := slices.Clone(d.messages), slices.Clone(d.enums)
+	if p.normalize {
+		messages = slices.DeleteFunc(messages, (*message).isOnlyEntry)
+	}
+	if p.flattensGroups {
+		fields = slices.Clone(fields)
+		for _, e := range d.extends {
+			fields = append(fields, e.fields...)
+		}
+		for _, f := range fields {
+			if f.group != nil {
+				messages = append(messages, f.group)
+			}
+		}
+	}
+	if p.isMeaning {
+		slices.SortStableFunc(messages, func(a, b *message) int { return cmp.Compare(a.name, b.name) })
+		slices.SortStableFunc(enums, func(a, b *enum) int { return cmp.Compare(a.name, b.name) })
+	}
 	var printers []func()
-	for _, m := range d.messages {
+	for _, m := range messages {
 		printers = append(printers, func() {
-			p.printf("message %s", m.name)
+			p.keyword(m.visibility, "message")
+			p.printf("%s", m.name)
 			p.messageBody(m)
 		})
 	}
-	for _, e := range d.enums {
+	for _, e := range enums {
 		printers = append(printers, func() { p.enum(e) })
 	}
 	section(p, indent, printers, func(printType func()) { printType() })
 }
 
 func (p *printer) messageBody(m *message) {
+	outer := p.in
+	defer func() { p.in = outer }()
+	p.in = m.scope
 	p.printf(" {")
 	p.rangeLists("reserved", m.reserved, maxFieldNumber)
-	section(p, 1, p.sortOptions(m.options), p.optionStatement)
+	section(p, 1, p.options("MessageOptions", m.options), p.optionStatement)
 	var plain, groups []*field
 	for _, f := range p.sortFields(m.fields) {
 		switch {
 		case f.oneof != nil:
-		case f.group != nil:
+		case f.group != nil && !p.flattensGroups:
 			groups = append(groups, f)
 		default:
 			plain = append(plain, f)
@@ -109,14 +175,14 @@ func (p *printer) messageBody(m *message) {
 	}
 	section(p, 1, sorted(p, m.oneofs, func(a, b *oneof) int { return cmp.Compare(lowest[a], lowest[b]) }), func(o *oneof) {
 		p.printf("oneof %s {", o.name)
-		section(p, 1, p.sortOptions(o.options), p.optionStatement)
+		section(p, 1, p.options("OneofOptions", o.options), p.optionStatement)
 		section(p, 1, p.sortFields(o.fields), p.field)
 		p.printf("}\n")
 	})
 	section(p, 1, groups, p.field)
 	p.rangeLists("extensions", m.extensions, maxFieldNumber)
-	section(p, 1, m.extends, p.extend)
-	p.types(1, &m.declarations)
+	section(p, 1, p.extends(m.extends), p.extend)
+	p.types(1, &m.declarations, m.fields)
 	p.printf("}\n")
 }
 
@@ -126,7 +192,7 @@ func (p *printer) sortFields(fields []*field) []*field {
 
 func (p *printer) typeName(f *field) string {
 	switch {
-	case p.normalize && f.message != nil:
+	case f.group != nil || p.normalize && f.message != nil:
 		return "." + f.message.fullName
 	case p.normalize && f.enum != nil:
 		return "." + f.enum.fullName
@@ -135,33 +201,55 @@ func (p *printer) typeName(f *field) string {
 }
 
 func (p *printer) field(f *field) {
-	if f.label != "" {
+	asMap, asGroup := f.keyType != "" || p.normalize && f.isMap() && f.message.isOnlyEntry(), f.group != nil && !p.flattensGroups
+	switch {
+	case asMap:
+	case f.label != "":
 		p.printf("%s ", f.label)
+	case p.isMeaning && p.file.syntax != "proto3" && f.oneof == nil: // As Confluent prints an edition.
+		p.printf("optional ")
 	}
 	switch {
-	case f.group != nil:
+	case asGroup:
 		p.printf("group %s", f.group.name)
 	case f.keyType != "":
 		p.printf("map<%s, %s> %s", f.keyType, p.typeName(f.message.fields[1]), f.name)
+	case asMap:
+		p.printf("map<%s, %s> %s", f.message.byNumber[1].typeName, p.typeName(f.message.byNumber[2]), f.name)
 	default:
 		p.printf("%s %s", p.typeName(f), f.name)
 	}
 	p.printf(" = %d", f.number)
-	// These two are not options in a descriptor. They come last.
-	rank := func(o option) int { return slices.Index([]string{"default", "json_name"}, o.name) }
-	p.optionList(slices.SortedStableFunc(slices.Values(f.options), func(a, b option) int { return rank(a) - rank(b) }))
-	if f.group != nil {
+	p.optionList(p.fieldOptions(f))
+	if asGroup {
 		p.messageBody(f.group)
 	} else {
 		p.printf(";\n")
 	}
 }
 
+func (p *printer) fieldOptions(f *field) []option {
+	var options []option
+	for _, o := range f.options {
+		switch {
+		case p.isMeaning && o.name == "json_name" && o.value.Text == camelCase(f.name): // Some compilers write it for each field.
+		case p.normalize && o.name == "default":
+			options = append(options, option{o.name, p.mergeOne(f, o.value)})
+		default:
+			options = append(options, o)
+		}
+	}
+	// These two are not options in a descriptor. They come last.
+	rank := func(o option) int { return slices.Index([]string{"default", "json_name"}, o.name) }
+	slices.SortStableFunc(options, func(a, b option) int { return rank(a) - rank(b) })
+	return p.options("FieldOptions", options)
+}
+
 func (p *printer) rangeLists(keyword string, lists []rangeList, highest int32) {
 	if p.normalize { // One range in each statement, and names last.
 		var single []rangeList
 		for _, list := range lists {
-			if len(list.options) > 0 {
+			if len(list.options) > 0 && !p.isMeaning { // A descriptor of generated code does not have them.
 				single = append(single, list)
 				continue
 			}
@@ -177,35 +265,39 @@ func (p *printer) rangeLists(keyword string, lists []rangeList, highest int32) {
 		separator := keyword + " "
 		for _, r := range list.ranges {
 			switch {
+			case r.isName && p.hasEditionStatement() && isIdentifier(r.name):
+				p.printf("%s%s", separator, r.name)
 			case r.isName:
 				p.printf("%s\"%s\"", separator, escape(r.name))
 			case r.first == r.last:
 				p.printf("%s%d", separator, r.first)
-			case r.last == highest:
+			case r.last == highest || p.isMeaning && r.last >= maxFieldNumber: // Confluent has one max for fields and enums.
 				p.printf("%s%d to max", separator, r.first)
 			default:
 				p.printf("%s%d to %d", separator, r.first, r.last)
 			}
 			separator = ", "
 		}
-		p.optionList(list.options)
+		p.optionList(p.options("ExtensionRangeOptions", list.options))
 		p.printf(";\n")
 	})
 }
 
 func (p *printer) enum(e *enum) {
-	p.printf("enum %s {", e.name)
+	p.keyword(e.visibility, "enum")
+	p.printf("%s {", e.name)
 	p.rangeLists("reserved", e.reserved, math.MaxInt32)
-	if p.inLine && len(e.options)+len(e.values) > 0 {
+	options := p.options("EnumOptions", e.options)
+	if p.inLine && len(options)+len(e.values) > 0 {
 		p.printf("\n")
 	}
 	p.indent++
-	for _, o := range p.sortOptions(e.options) {
+	for _, o := range options {
 		p.optionStatement(o)
 	}
 	for _, v := range sorted(p, e.values, func(a, b *enumValue) int { return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.name, b.name)) }) {
 		p.printf("%s = %d", v.name, v.number)
-		p.optionList(v.options)
+		p.optionList(p.options("EnumValueOptions", v.options))
 		p.printf(";\n")
 	}
 	p.indent--
@@ -223,6 +315,16 @@ func (p *printer) use(u typeUse) string {
 	return name
 }
 
+func (p *printer) extends(list []*extend) []*extend {
+	if p.normalize {
+		list = joinExtends(list, p.use)
+	}
+	if p.isMeaning {
+		slices.SortStableFunc(list, func(a, b *extend) int { return cmp.Compare(p.use(a.target), p.use(b.target)) })
+	}
+	return list
+}
+
 func (p *printer) extend(e *extend) {
 	p.printf("extend %s {", p.use(e.target))
 	section(p, 1, p.sortFields(e.fields), p.field)
@@ -231,23 +333,17 @@ func (p *printer) extend(e *extend) {
 
 func (p *printer) service(s *service) {
 	p.printf("service %s {", s.name)
-	section(p, 1, p.sortOptions(s.options), p.optionStatement)
+	section(p, 1, p.options("ServiceOptions", s.options), p.optionStatement)
 	section(p, 1, s.methods, func(m *method) {
 		p.printf("rpc %s (%s) returns (%s)", m.name, p.use(m.input), p.use(m.output))
-		if len(m.options) > 0 {
+		if options := p.options("MethodOptions", m.options); len(options) > 0 {
 			p.printf(" {")
-			section(p, 1, p.sortOptions(m.options), p.optionStatement)
+			section(p, 1, options, p.optionStatement)
 			p.printf("}")
 		}
 		p.printf(";\n")
 	})
 	p.printf("}\n")
-}
-
-func (p *printer) sortOptions(options []option) []option {
-	return sorted(p, options, func(a, b option) int {
-		return cmp.Compare(strings.TrimPrefix(a.name, "("), strings.TrimPrefix(b.name, "("))
-	})
 }
 
 func (p *printer) optionStatement(o option) {
@@ -269,7 +365,7 @@ func (p *printer) optionList(options []option) {
 	if len(options) == 1 {
 		p.option(options[0])
 	} else {
-		lines(p, p.sortOptions(options), p.option)
+		lines(p, options, p.option)
 	}
 	p.printf("]")
 }

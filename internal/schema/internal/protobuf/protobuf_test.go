@@ -64,7 +64,7 @@ func TestNormalizedTextIgnoresOrder(t *testing.T) {
 	a := mustParse(t, `package p; import "b"; import "a"; option y = 1; option x = {b: 1, a: 2};
 		message M { reserved "r", 9, 7; optional E e = 2; optional M m = 1; oneof t { bool d = 6; } oneof s { bool c = 5; bool b = 4; } } enum E { B = 1; A = 0; }`)
 	b := mustParse(t, `package p; import "a"; import "b"; import "a"; option x = {a: 2 b: 1}; option y = 1;
-		enum E { A = 0; B = 1; } message M { reserved 7; reserved 9, "r"; optional .p.M m = 1; optional p.E e = 2; oneof s { bool b = 4; bool c = 5; } oneof t { bool d = 6; } }`)
+		enum E { A = 0; B = 1; } message M { reserved 7; reserved 9, "r"; optional .p.M m = 1; optional p .E e = 2; oneof s { bool b = 4; bool c = 5; } oneof t { bool d = 6; } }`)
 	if diff := cmp.Diff(a.Text(true), b.Text(true)); diff != "" {
 		t.Error(diff)
 	}

@@ -36,6 +36,11 @@ func (s *scanner) unexpected(want string) {
 func isDigit(c byte) bool  { return c >= '0' && c <= '9' }
 func isLetter(c byte) bool { return c == '_' || c|0x20 >= 'a' && c|0x20 <= 'z' }
 
+func isIdentifier(text string) bool {
+	return text != "" && isLetter(text[0]) && len(text) <= maxNameBytes &&
+		!strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf || !isLetter(byte(r)) && !isDigit(byte(r)) })
+}
+
 // next returns the token and moves on.
 func (s *scanner) next() string {
 	token := s.token
@@ -128,10 +133,14 @@ func (s *scanner) name() string {
 	return s.next()
 }
 
-// dottedName reads a name that may have dots, also in front, and spaces after them.
+// dottedName reads a name that may have dots, also in front, and spaces around them.
 func (s *scanner) dottedName() string {
 	name := s.token
-	for strings.HasSuffix(s.token, ".") && len(name) <= maxNameBytes {
+	for len(name) <= maxNameBytes && s.token != "" {
+		ahead := *s
+		if ahead.skipSpace(); !strings.HasSuffix(s.token, ".") && !strings.HasPrefix(ahead.text[ahead.pos:], ".") {
+			break
+		}
 		s.next()
 		name += s.token
 	}

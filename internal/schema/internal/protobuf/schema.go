@@ -12,6 +12,7 @@ import (
 type Schema struct {
 	file *file
 	*symbols
+	fromDescriptor bool
 }
 
 // Parser parses a file after the files that it imports. It is for one goroutine and one schema.
@@ -62,6 +63,7 @@ func (p *Parser) Parse(text string, strict bool) (*Schema, error) {
 	}
 	slices.Reverse(p.files) // The first definition of a name counts, and that is to be the schema's own.
 	p.addBuiltins()
+	_, fromDescriptor := p.undecoded[p.files[0]]
 
 	// A descriptor is printed and parsed again, so that it passes the same checks as a text.
 	if len(p.undecoded) > 0 {
@@ -77,7 +79,7 @@ func (p *Parser) Parse(text string, strict bool) (*Schema, error) {
 			if err := known.decodeOptions(options); err != nil {
 				return nil, fmt.Errorf("an option of the descriptor is damaged: %w", err)
 			}
-			if p.files[i], err = parseText(printFile(f, false), &p.tokensLeft); err != nil {
+			if p.files[i], err = parseText((&Schema{file: f, symbols: known}).Text(false), &p.tokensLeft); err != nil {
 				return nil, fmt.Errorf("the descriptor, when it is printed as text: %w", err)
 			}
 		}
@@ -86,15 +88,15 @@ func (p *Parser) Parse(text string, strict bool) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Schema{file: p.files[0], symbols: known}
+	s := &Schema{file: p.files[0], symbols: known, fromDescriptor: fromDescriptor}
 	if !strict {
 		return s, nil
 	}
+	if s.Text(false) == "" {
+		return nil, errors.New("the schema is empty")
+	}
 	// Printing can add levels and commas. What is stored must stay readable.
 	for _, stored := range []string{s.Text(false), s.Text(true)} {
-		if stored == "" {
-			return nil, errors.New("the schema is empty")
-		}
 		if _, err := parseText(stored, new(tokensLeft)); err != nil {
 			return nil, fmt.Errorf("the schema, as it would be stored: %w", err)
 		}
@@ -117,7 +119,7 @@ func (p *Parser) addBuiltins() {
 }
 
 // Text returns the text that Confluent stores. normalize sorts it and writes the full names of types.
-func (s *Schema) Text(normalize bool) string { return printFile(s.file, normalize) }
+func (s *Schema) Text(normalize bool) string { return s.print(form{normalize: normalize}) }
 
 // Messages returns the full names of the file's messages, each before those inside it.
 func (s *Schema) Messages() (names []string) {

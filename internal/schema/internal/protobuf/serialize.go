@@ -25,7 +25,15 @@ func (s *Schema) Serialized() string {
 	if f.syntax != "" {
 		d.Syntax = &f.syntax
 	}
-	for i, imported := range f.imports {
+	if f.edition != "" {
+		d.Syntax, d.Edition = new("editions"), editions[f.edition].Enum()
+	}
+	for _, imported := range f.imports {
+		if imported.modifier == "option" {
+			d.OptionDependency = append(d.OptionDependency, imported.path)
+			continue
+		}
+		i := len(d.Dependency)
 		d.Dependency = append(d.Dependency, imported.path)
 		switch imported.modifier {
 		case "public":
@@ -60,6 +68,16 @@ func trueOrNil(b bool) *bool {
 	return &b
 }
 
+func visibilityOf(keyword string) *descriptorpb.SymbolVisibility {
+	switch keyword {
+	case "export":
+		return descriptorpb.SymbolVisibility_VISIBILITY_EXPORT.Enum()
+	case "local":
+		return descriptorpb.SymbolVisibility_VISIBILITY_LOCAL.Enum()
+	}
+	return nil
+}
+
 type descriptorWriter struct {
 	*symbols
 	file   *file
@@ -87,18 +105,14 @@ func (w *descriptorWriter) declarations(d *declarations, fields []*field, in *sc
 	}
 	for _, f := range fields {
 		if f.group != nil || f.keyType != "" {
-			md := w.message(f.message)
-			if f.keyType != "" {
-				md.Options = &descriptorpb.MessageOptions{MapEntry: new(true)}
-			}
-			messages = append(messages, md)
+			messages = append(messages, w.message(f.message))
 		}
 	}
 	return messages, enums, extensions
 }
 
 func (w *descriptorWriter) message(m *message) *descriptorpb.DescriptorProto {
-	d := &descriptorpb.DescriptorProto{Name: &m.name, Options: encodeOptions[descriptorpb.MessageOptions](w, m.options, m.scope)}
+	d := &descriptorpb.DescriptorProto{Name: &m.name, Visibility: visibilityOf(m.visibility), Options: encodeOptions[descriptorpb.MessageOptions](w, m.options, m.scope)}
 	d.NestedType, d.EnumType, d.Extension = w.declarations(&m.declarations, m.fields, m.scope)
 	addOneof := func(name string, options []option) *int32 {
 		od := &descriptorpb.OneofDescriptorProto{Name: &name, Options: encodeOptions[descriptorpb.OneofOptions](w, options, m.scope)}
@@ -155,11 +169,13 @@ func (w *descriptorWriter) field(f *field, in *scope) *descriptorpb.FieldDescrip
 		d.Label = descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum()
 	case f.label == "required":
 		d.Label = descriptorpb.FieldDescriptorProto_LABEL_REQUIRED.Enum()
-	case f.label == "optional":
+	case f.label == "optional" || w.file.edition != "":
 		d.Label, d.Proto3Optional = descriptorpb.FieldDescriptorProto_LABEL_OPTIONAL.Enum(), trueOrNil(w.file.syntax == "proto3")
 	}
 	// Confluent leaves out the type of a map. Its JavaScript client then reads the map as a list of doubles.
-	if f.kind != 0 {
+	if f.message != nil && f.group == nil { // In an edition, only a feature says that a message is delimited.
+		d.Type = descriptorpb.FieldDescriptorProto_TYPE_MESSAGE.Enum()
+	} else if f.kind != 0 {
 		d.Type = descriptorpb.FieldDescriptorProto_Type(f.kind).Enum()
 	}
 	if f.keyType != "" {
@@ -209,7 +225,7 @@ func defaultText(kind protoreflect.Kind, text string) string {
 }
 
 func (w *descriptorWriter) enum(e *enum, in *scope) *descriptorpb.EnumDescriptorProto {
-	d := &descriptorpb.EnumDescriptorProto{Name: &e.name, Options: encodeOptions[descriptorpb.EnumOptions](w, e.options, in)}
+	d := &descriptorpb.EnumDescriptorProto{Name: &e.name, Visibility: visibilityOf(e.visibility), Options: encodeOptions[descriptorpb.EnumOptions](w, e.options, in)}
 	for _, v := range e.values {
 		d.Value = append(d.Value, &descriptorpb.EnumValueDescriptorProto{
 			Name: &v.name, Number: &v.number, Options: encodeOptions[descriptorpb.EnumValueOptions](w, v.options, in),

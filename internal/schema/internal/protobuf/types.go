@@ -3,7 +3,8 @@
 //
 // Confluent stores schemas that protoc refuses, such as one with a field number used twice, and stores a
 // schema as it was written, not as it compiles. So this package has its own tolerant model of a file, which
-// comes from text (parse.go) or from a descriptor (descriptor.go). link.go resolves the names in it.
+// comes from text (parse.go) or from a descriptor (descriptor.go). link.go resolves the names in it, and meaning.go
+// tells which files are spellings of one.
 package protobuf
 
 import (
@@ -35,15 +36,18 @@ type declarations struct {
 }
 
 type file struct {
-	syntax   string // "proto2", "proto3", or empty.
-	pkg      string
-	imports  []importedFile
-	services []*service
+	syntax      string // "proto2", "proto3", or empty.
+	edition     string // Such as "2023". If it is set, syntax is empty.
+	editionForm editionForm
+	pkg         string
+	imports     []importedFile
+	services    []*service
 	declarations
+	hasGroups bool
 	isBuiltin bool // It is linked already, and shared by all schemas.
 }
 
-type importedFile struct{ modifier, path string } // The modifier is "public", "weak" or empty.
+type importedFile struct{ modifier, path string } // The modifier is "public", "weak", "option" or empty.
 
 // option has a value in which a word, such as true or the name of an enum value, has the kind jsontree.Bool. A
 // string may hold any bytes, and a number any literal.
@@ -53,6 +57,7 @@ type option struct {
 }
 
 type message struct {
+	visibility string // "export", "local" or empty.
 	name       string
 	fields     []*field // Also those of oneofs.
 	oneofs     []*oneof
@@ -61,14 +66,15 @@ type message struct {
 	declarations
 
 	// The rest is set by linking.
-	file      *file
-	fullName  string
-	scope     *scope
-	isEntry   bool     // Of a map.
-	wellKnown *message // The built-in definition, if the message has a special form in JSON.
-	usable    []*field // The fields with a known type whose number and name no earlier field has.
-	byNumber  map[int32]*field
-	byName    map[string]*field // Also by the name in JSON.
+	file        *file
+	fullName    string
+	scope       *scope
+	isEntry     bool     // Of a map.
+	hasOtherUse bool     // Something that is not a map has this type.
+	wellKnown   *message // The built-in definition, if the message has a special form in JSON.
+	usable      []*field // The fields with a known type whose number and name no earlier field has.
+	byNumber    map[int32]*field
+	byName      map[string]*field // Also by the name in JSON.
 }
 
 type field struct {
@@ -87,12 +93,16 @@ type field struct {
 	enum        *enum
 	index       int // In usable.
 	packed      bool
+	required    bool
 	hasPresence bool   // The zero value differs from no value.
 	fullName    string // Of an extension.
 }
 
 func (f *field) isRepeated() bool { return f.label == "repeated" || f.keyType != "" }
 func (f *field) isMap() bool      { return f.isRepeated() && f.message != nil && f.message.isEntry }
+
+// isOnlyEntry reports whether the message can be left out if its fields are written as map<K, V>.
+func (m *message) isOnlyEntry() bool { return m.isEntry && !m.hasOtherUse }
 
 type oneof struct {
 	name    string
@@ -114,16 +124,18 @@ type numberRange struct {
 }
 
 type enum struct {
-	name     string
-	options  []option
-	reserved []rangeList
-	values   []*enumValue
+	visibility string
+	name       string
+	options    []option
+	reserved   []rangeList
+	values     []*enumValue
 
 	// The rest is set by linking.
-	file     *file
-	fullName string
-	byNumber map[int32]*enumValue
-	byName   map[string]*enumValue
+	file        *file
+	fullName    string
+	byNumber    map[int32]*enumValue
+	byName      map[string]*enumValue
+	lowestNames map[int32]string
 }
 
 type enumValue struct {

@@ -1,6 +1,7 @@
 package protobuf
 
 import (
+	"cmp"
 	"fmt"
 	"math/big"
 	"strconv"
@@ -89,9 +90,10 @@ func (d *decoder) wellKnown(m *message, b []byte) error {
 	})
 }
 
-// findAny returns the message that the URL of an Any names, if the schema or its imports define it.
+// findAny returns the message that the URL of an Any names, if the schema or its imports define it, or if it is built in.
 func (y *symbols) findAny(url string, budget *walk.Budget) *message {
-	return y.find(y.root, url[strings.LastIndexByte(url, '/')+1:], (*scope).isMessage, budget).message
+	name := url[strings.LastIndexByte(url, '/')+1:]
+	return cmp.Or(y.find(y.root, name, (*scope).isMessage, budget).message, builtins().messages[name])
 }
 
 func (d *decoder) any(url []byte, m *message, b []byte) error {

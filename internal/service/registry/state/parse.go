@@ -63,9 +63,14 @@ type Candidate struct {
 	Version   int    // The version that the client wants, if it is positive.
 	Cache     Cache
 
-	given    record.Content // What was parsed.
-	removals int64          // Of the image at that time.
-	parsed   *schema.Schema
+	given      record.Content // What was parsed.
+	removals   int64          // Of the image at that time.
+	parsed     *schema.Schema
+	normalized bool // By the request, or by the config.
+	// These two are computed when they are needed.
+	query         *schema.Query
+	confluentText string
+
 	problems map[comparison][]schema.Problem
 }
 
@@ -103,15 +108,17 @@ func (c *Candidate) prepare(im *Image, references Filter) (record.Content, error
 			return content, Errorf(InvalidSchema, "Invalid schema of type %s: %v", content.Type, err)
 		}
 		c.given, c.removals, c.parsed, c.problems = content, im.removals, parsed, map[comparison][]schema.Problem{}
+		c.query, c.confluentText = nil, ""
 	}
 	content.Text = c.parsed.Text()
 	// An import keeps its text in spite of the config, because records may name it by its guid.
 	isImport := c.ID != nil && im.Mode(c.Subject) == Import
-	if always := im.Config(c.Subject).Normalize; c.Normalize || always != nil && *always && !isImport {
-		content.Text = c.parsed.Normalized()
-		content.References = slices.SortedStableFunc(slices.Values(content.References), func(a, b schema.Reference) int {
-			return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
-		})
+	always := im.Config(c.Subject).Normalize
+	if normalize := c.Normalize || always != nil && *always && !isImport; normalize != c.normalized {
+		c.normalized, c.query, c.confluentText = normalize, nil, ""
+	}
+	if c.normalized {
+		content.Text, content.References = c.parsed.Normalized(), schema.SortReferences(content.References)
 	}
 	content.Metadata, content.RuleSet = record.MergeMetadata(content.Metadata), record.MergeRuleSets(content.RuleSet)
 	return content, nil

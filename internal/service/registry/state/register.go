@@ -1,9 +1,7 @@
 package state
 
 import (
-	"errors"
 	"math"
-	"slices"
 	"strconv"
 
 	"github.com/moldau-broker/moldau/internal/schema"
@@ -36,15 +34,18 @@ func (im *Image) Register(c *Candidate) (Match, []record.Record, error) {
 		}
 		return Match{}, nil, err
 	}
-	if v := im.findExact(c, &content, Live); v != nil {
+	find := im.findByText
+	if importing { // An import must keep its text, so it takes no other spelling.
+		find = im.findExact
+	}
+	if v := find(c, &content, Live); v != nil {
 		return Match{Version: v}, nil, nil
 	}
 	if !importing {
 		im.inheritContract(c, &content)
-	}
-	// An import must keep its text, so it takes no loose match.
-	if found, err := im.findMatch(c, &content, Live, !importing); found.Version != nil || err != nil {
-		return found, nil, err
+		if found, err := im.findMatch(c, &content, Live, schema.SameForConfluent); found.Version != nil || err != nil {
+			return found, nil, err
+		}
 	}
 	if err := im.checkWritable(c.Subject); err != nil {
 		return Match{}, nil, err
@@ -61,6 +62,7 @@ func (im *Image) Register(c *Candidate) (Match, []record.Record, error) {
 		if err := im.checkCompatible(c, &content); err != nil {
 			return Match{}, nil, err
 		}
+		im.preferForeignText(c, v.Context, &content)
 	}
 	v.Schema = &Schema{Content: content, GUID: content.GUID()}
 	if v.ID, err = im.chooseID(c, v, importing); err != nil {
@@ -97,7 +99,7 @@ func (im *Image) Lookup(c *Candidate, f Filter) (Match, error) {
 	if err != nil {
 		return Match{}, err
 	}
-	found, err := im.findMatch(c, &content, f, true)
+	found, err := im.findMatch(c, &content, f, schema.SameOnTheWire)
 	if found.Version == nil && err == nil {
 		err = Errorf(SchemaNotFound, "Schema not found in the subject '%s'.", c.Subject)
 	}
@@ -116,27 +118,6 @@ func (im *Image) findExact(c *Candidate, content *record.Content, f Filter) *Ver
 		}
 	}
 	return nil
-}
-
-// findMatch returns the newest version with the content, or else with the same meaning, or else none.
-func (im *Image) findMatch(c *Candidate, content *record.Content, f Filter, loosely bool) (Match, error) {
-	if v := im.findExact(c, content, f); v != nil || !loosely {
-		return Match{Version: v}, nil
-	}
-	for v := range im.NewestFirst(c.Subject, f) {
-		if !c.wants(v) || v.Type != content.Type || !v.HasSameContract(content) {
-			continue
-		}
-		stored, err := im.Parse(v, c.Cache)
-		if _, ends := errors.AsType[*Error](err); ends {
-			return Match{}, err
-		}
-		// Another registry may have printed the same schema differently.
-		if err == nil && (c.parsed.Matches(stored) || stored.Text() == content.Text && slices.Equal(v.References, content.References)) {
-			return Match{v, true}, nil
-		}
-	}
-	return Match{}, nil
 }
 
 // inheritContract completes the metadata and the rules of a new version from the newest one and from the config.
