@@ -108,7 +108,7 @@ func TestValuesThatDoNotFit(t *testing.T) {
 		{Protobuf, message, `{"a":true,"b":false}`, "only one of a and b"},
 		{Protobuf, message, `{"x":1}`, `has no field "x"`},
 		{Protobuf, "message M { required int32 a = 1; }", `{}`, "a: this field is missing"},
-		{JSON, `{"properties":{"a":{"items":{"type":["integer","null"]}}}}`, `{"a":[1.0,null,1.5]}`, "a[2]: want an integer"},
+		{JSON, `{"properties":{"a":{"items":{"type":["integer","null"]}}}}`, `{"a":[1.0,null,1.5]}`, "a[2]: want the type integer or null, not 1.5"},
 		{JSON, `{"required":["a"]}`, `{}`, "a: this property is missing"},
 		{JSON, `{"patternProperties":{"^x":{}},"additionalProperties":false}`, `{"x1":1,"y":1}`, "y: the schema does not have this property"},
 		{JSON, `{"items":{"exclusiveMaximum":2}}`, `[1,2]`, "[1]: 2 is too high for exclusiveMaximum 2"},

@@ -12,8 +12,8 @@ import (
 
 // Parser parses a schema after the schemas that it refers to. It is for one goroutine and one schema.
 type Parser struct {
-	resources  map[string]*resource // By URL, and by the name of a reference.
-	resourceOf map[*jsontree.Value]*resource
+	*documents
+	references []reference
 	budget     walk.Budget
 
 	nodes map[*jsontree.Value]*node
@@ -22,26 +22,36 @@ type Parser struct {
 	refs  []*node
 }
 
+type reference struct {
+	tree  *jsontree.Value
+	names []string
+}
+
 // NewParser returns a parser that knows no schemas.
 func NewParser() *Parser {
-	return &Parser{
-		resources: map[string]*resource{}, resourceOf: map[*jsontree.Value]*resource{},
-		nodes: map[*jsontree.Value]*node{}, budget: walk.ForSchema(),
-	}
+	return &Parser{documents: newDocuments(), nodes: map[*jsontree.Value]*node{}, budget: walk.ForSchema()}
 }
 
 // AddReference adds a stored schema. names are the URLs under which a $ref finds it; there is at least one.
 func (p *Parser) AddReference(text string, names []string) error {
 	tree, err := jsontree.Parse(text)
-	if err != nil {
-		return err
+	if err == nil {
+		p.references = append(p.references, reference{tree, names})
 	}
-	r := p.addDocument(tree, names[0], false)
-	for _, name := range names {
-		name = strings.TrimSuffix(name, "#")
-		p.resources[name], p.resources[resolveURL(&url.URL{}, name).String()] = r, r
+	return err
+}
+
+// addDocuments returns the resource of the schema itself. A reference without $schema has the draft of that schema.
+func (p *Parser) addDocuments(tree *jsontree.Value, strict bool) *resource {
+	fallback := p.dialectOf(tree, dialect{draft: 7})
+	for _, ref := range p.references {
+		r := p.add(ref.tree, ref.names[0], fallback, false, &p.budget)
+		for _, name := range ref.names {
+			name = strings.TrimSuffix(name, "#")
+			p.resources[name], p.resources[resolveURL(&url.URL{}, name).String()] = r, r
+		}
 	}
-	return nil
+	return p.add(tree, "", fallback, strict, &p.budget)
 }
 
 // Parse parses the schema itself. Unless strict is set, it ignores a keyword with a wrong value, and keeps a $ref
@@ -51,8 +61,8 @@ func (p *Parser) Parse(text string, strict bool) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	top := &reader{Parser: p, in: p.addDocument(tree, "", strict)}
-	s := &Schema{tree: tree, root: top.subschema("", tree)}
+	top := &reader{Parser: p, in: p.addDocuments(tree, strict)}
+	s := &Schema{tree: tree, documents: p.documents, root: top.subschema("", tree)}
 	err = top.err
 	for i := 0; i < len(p.queue) && err == nil; i++ { // The queue grows.
 		r := p.queue[i]
@@ -198,7 +208,7 @@ func (r *reader) read() *node {
 	var parts []*node
 	for _, keyword := range [...]string{"$ref", "$dynamicRef", "$recursiveRef"} {
 		if ref := r.get(keyword, jsontree.String); ref != nil {
-			if parts = append(parts, r.readRef(ref)); !r.in.hasRefSiblings {
+			if parts = append(parts, r.readRef(ref)); r.in.draft <= 7 {
 				return parts[0]
 			}
 		}
@@ -232,12 +242,15 @@ func (r *reader) read() *node {
 }
 
 func (r *reader) readRef(ref *jsontree.Value) *node {
-	target := r.follow(ref.Text, r.in)
-	if target == nil {
+	to := r.follow(ref.Text, r.in, &r.budget).schema
+	if address, _, _ := strings.Cut(ref.Text, "#"); to == nil && strings.HasSuffix(address, "/schema") && resolveURL(r.in.url, address).Host == "json-schema.org" {
+		to = jsontree.New(jsontree.Bool, "true") // A comparison does not look into the schema of schemas.
+	}
+	if to == nil {
 		r.fail("the $ref %q is not in this schema or its references; the registry fetches nothing, so register that schema and list it in the references", ref.Text)
 		return &node{kind: kindUnknown, source: ref}
 	}
-	n := &node{kind: kindRef, source: ref, parts: []*node{r.subschema("$ref", target)}}
+	n := &node{kind: kindRef, source: ref, parts: []*node{r.subschema("$ref", to)}}
 	r.refs = append(r.refs, n)
 	return n
 }

@@ -1,11 +1,13 @@
 package jsonschema
 
 import (
+	"cmp"
 	"net/url"
 	"strconv"
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
+	"github.com/moldau-broker/moldau/internal/schema/internal/walk"
 )
 
 // maxURLBytes bounds an $id, because each relative $id inside it repeats it.
@@ -13,24 +15,34 @@ const maxURLBytes = 1024
 
 // resource is a document, or a schema in it that has its own $id. A $ref inside it is relative to its URL.
 type resource struct {
-	url     *url.URL
-	root    *jsontree.Value
-	anchors map[string]*jsontree.Value
-	// hasRefSiblings says that the keywords beside a $ref count, as they do since draft 2019-09.
-	hasRefSiblings bool
-	isDraft4       bool // Its $id is spelled id.
-	strict         bool
+	dialect
+	url  *url.URL
+	root *jsontree.Value
+	// anchors include the dynamic ones. The $recursiveAnchor of draft 2019-09 is a dynamic anchor with the empty name.
+	anchors, dynamicAnchors map[string]*jsontree.Value
+	strict                  bool
 }
 
-// addDocument finds the resources and anchors of a document whose URL is name.
-func (p *Parser) addDocument(tree *jsontree.Value, name string, strict bool) *resource {
-	draft, _ := tree.GetString("$schema")
-	r := &resource{
-		url: resolveURL(&url.URL{}, name), root: tree, strict: strict,
-		hasRefSiblings: strings.Contains(draft, "/draft/20"), isDraft4: strings.Contains(draft, "/draft-04/"),
-	}
-	p.index(tree, r, false)
-	return p.resourceOf[tree]
+// documents are a schema and those that it refers to. They do not change after parsing.
+type documents struct {
+	resources  map[string]*resource // By URL, and by the name of a reference.
+	resourceOf map[*jsontree.Value]*resource
+}
+
+func newDocuments() *documents {
+	return &documents{map[string]*resource{}, map[*jsontree.Value]*resource{}}
+}
+
+// add finds the resources and anchors of a document whose URL is name. It has the given dialect unless it names one.
+func (d *documents) add(tree *jsontree.Value, name string, otherwise dialect, strict bool, budget *walk.Budget) *resource {
+	r := &resource{dialect: d.dialectOf(tree, otherwise), url: resolveURL(&url.URL{}, name), root: tree, strict: strict}
+	d.index(tree, r, false, budget)
+	return d.resourceOf[tree]
+}
+
+// ownerOf returns the resource of a schema that lies inside outer.
+func (d *documents) ownerOf(schema *jsontree.Value, outer *resource) *resource {
+	return cmp.Or(d.resourceOf[schema], outer)
 }
 
 // resolveURL returns base if ref is not a usable URL.
@@ -43,63 +55,78 @@ func resolveURL(base *url.URL, ref string) *url.URL {
 }
 
 // index visits everything that may be a schema. isMap says that the keys of v are names, not keywords.
-func (p *Parser) index(v *jsontree.Value, in *resource, isMap bool) {
-	if v.Is(jsontree.Object) && !isMap {
+func (d *documents) index(v *jsontree.Value, in *resource, isMap bool, budget *walk.Budget) {
+	// Up to draft 7, a $ref hides the $id beside it. But people write both at the top of a document.
+	if v.Is(jsontree.Object) && !isMap && (in.draft > 7 || v.Get("$ref") == nil || v == in.root) {
 		id, _ := v.GetString("$id")
-		if in.isDraft4 && id == "" {
+		if in.draft == 4 && id == "" {
 			id, _ = v.GetString("id")
 		}
 		address, anchor, _ := strings.Cut(id, "#")
-		if address != "" && p.budget.Spend(200) {
-			inner := *in
-			inner.url, inner.root, inner.anchors = resolveURL(in.url, address), v, nil
-			in = &inner
-			p.resources[in.url.String()] = in
+		if address != "" && budget.Spend(200) {
+			in = &resource{dialect: d.dialectOf(v, in.dialect), url: resolveURL(in.url, address), root: v, strict: in.strict}
+			d.resources[in.url.String()] = in
 		}
-		static, _ := v.GetString("$anchor")
-		dynamic, _ := v.GetString("$dynamicAnchor")
-		for _, name := range [...]string{anchor, static, dynamic} {
-			if name != "" {
-				if in.anchors == nil {
-					in.anchors = map[string]*jsontree.Value{}
-				}
-				in.anchors[name] = v
-			}
-		}
+		in.addAnchors(v, anchor)
 	}
 	if v.Is(jsontree.Object) || v == in.root {
-		p.resourceOf[v] = in
+		d.resourceOf[v] = in
 	}
 	for i, item := range v.Items {
 		if v.Is(jsontree.Array) || isMap {
-			p.index(item, in, false)
+			d.index(item, in, false, budget)
 			continue
 		}
 		switch v.Keys[i] {
 		case "enum", "const", "default", "examples":
 		case "properties", "patternProperties", "definitions", "$defs", "dependencies", "dependentSchemas":
-			p.index(item, in, true)
+			d.index(item, in, true, budget)
 		default:
-			p.index(item, in, false)
+			d.index(item, in, false, budget)
 		}
 	}
 }
 
-// follow returns the value that a $ref names, or nil.
-func (p *Parser) follow(ref string, from *resource) *jsontree.Value {
+func (r *resource) addAnchors(schema *jsontree.Value, inID string) {
+	add := func(anchors *map[string]*jsontree.Value, name string) {
+		if *anchors == nil {
+			*anchors = map[string]*jsontree.Value{}
+		}
+		(*anchors)[name] = schema
+	}
+	static, _ := schema.GetString("$anchor")
+	dynamic, _ := schema.GetString("$dynamicAnchor")
+	for _, name := range [...]string{inID, static, dynamic} {
+		if name != "" {
+			add(&r.anchors, name)
+		}
+	}
+	if dynamic != "" {
+		add(&r.dynamicAnchors, dynamic)
+	}
+	if flag := schema.Get("$recursiveAnchor"); flag != nil && flag.Text == "true" && schema == r.root {
+		add(&r.dynamicAnchors, "")
+	}
+}
+
+// target is a schema with its resource. It is zero for a $ref that leads nowhere.
+type target struct {
+	schema *jsontree.Value
+	in     *resource
+}
+
+// follow returns what a $ref names.
+func (d *documents) follow(ref string, from *resource, budget *walk.Budget) target {
 	address, fragment, _ := strings.Cut(ref, "#")
 	r := from
 	if address != "" {
-		p.budget.Spend(50)
+		budget.Spend(50)
 		resolved := resolveURL(from.url, address)
-		if r = p.resources[resolved.String()]; r == nil || resolved == from.url {
-			r = p.resources[address]
-		}
-		if r == nil && strings.HasSuffix(address, "/schema") && resolved.Host == "json-schema.org" {
-			return jsontree.New(jsontree.Bool, "true") // The schema of schemas, which validators have built in.
+		if r = d.resources[resolved.String()]; r == nil || resolved == from.url {
+			r = d.resources[address]
 		}
 		if r == nil {
-			return nil
+			return target{}
 		}
 	}
 	if text, err := url.PathUnescape(fragment); err == nil {
@@ -108,9 +135,9 @@ func (p *Parser) follow(ref string, from *resource) *jsontree.Value {
 	pointer, isPointer := strings.CutPrefix(fragment, "/")
 	switch {
 	case fragment == "":
-		return r.root
+		return target{r.root, r}
 	case !isPointer:
-		return r.anchors[fragment]
+		return target{r.anchors[fragment], r}
 	}
 	v := r.root
 	for step := range strings.SplitSeq(pointer, "/") {
@@ -120,5 +147,5 @@ func (p *Parser) follow(ref string, from *resource) *jsontree.Value {
 			v = v.Get(strings.ReplaceAll(strings.ReplaceAll(step, "~1", "/"), "~0", "~"))
 		}
 	}
-	return v
+	return target{v, d.ownerOf(v, r)}
 }

@@ -14,8 +14,9 @@ import (
 
 // Schema is a parsed schema with its references. It is immutable.
 type Schema struct {
-	tree *jsontree.Value
-	root *node
+	tree      *jsontree.Value
+	root      *node
+	documents *documents
 }
 
 // Text returns the schema without spaces. normalize sorts the keys.
@@ -24,10 +25,7 @@ func (s *Schema) Text(normalize bool) string {
 }
 
 // Meaning returns a text that is the same for all spellings of the schema.
-func (s *Schema) Meaning() string {
-	byValue := func(literal string) string { return jsontree.ByValue(jsontree.JavaDecimal(literal)) }
-	return string(jsontree.Style{SortKeys: true, Fraction: byValue}.Append(nil, s.tree))
-}
+func (s *Schema) Meaning() string { return valueKey(s.tree) }
 
 // Title returns the title of the schema, or "".
 func (s *Schema) Title() string {
@@ -161,11 +159,6 @@ func (n *node) String() string {
 
 // valueKey returns the same text for equal values, such as 1 and 1.0.
 func valueKey(v *jsontree.Value) string {
-	return string(jsontree.Style{SortKeys: true, Fraction: func(literal string) string {
-		f, _ := strconv.ParseFloat(literal, 64)
-		if f == float64(int64(f)) {
-			return strconv.FormatInt(int64(f), 10)
-		}
-		return strconv.FormatFloat(f, 'g', -1, 64)
-	}}.Append(nil, v))
+	byValue := func(literal string) string { return jsontree.ByValue(jsontree.JavaDecimal(literal)) } // JavaDecimal has no -0.
+	return string(jsontree.Style{SortKeys: true, Fraction: byValue}.Append(nil, v))
 }

@@ -1,218 +1,298 @@
 package jsonschema
 
 import (
-	"math/big"
-	"unicode/utf8"
+	"cmp"
+	"slices"
+	"strings"
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
 	"github.com/moldau-broker/moldau/internal/schema/internal/walk"
 )
 
-// Validate checks a value whose JSON has size bytes. It does not check format, unevaluatedProperties,
-// unevaluatedItems, and patterns that Go cannot compile.
+// Validate checks a value whose JSON has size bytes, by the specification of the schema's draft. It does not check
+// format, and patterns that Go cannot compile.
+//
+// It reads the JSON of the schema, because the nodes have Confluent's view, which knows no dynamic references.
+// This file has the keywords that apply subschemas, and assert.go has the others.
 func (s *Schema) Validate(v *jsontree.Value, size int) error {
-	c := validator{walk.ForRecord(size), patterns{}}
-	err := c.check(s.root, v)
+	c := validator{
+		Budget: walk.ForRecord(size), documents: s.documents, scopes: []*resource{s.documents.resourceOf[s.tree]},
+		patterns: patterns{}, enums: map[*jsontree.Value]map[string]bool{}, targets: map[*jsontree.Value]target{},
+	}
+	err := c.check(s.tree, v, nil)
 	if c.Exhausted() {
 		return walk.ErrBudget
 	}
-	return err
+	return cmp.Or(c.unknownRef, err)
 }
 
 type validator struct {
 	walk.Budget
+	documents *documents
+	// scopes are the resources that were entered on the way to the current schema, the outermost first.
+	scopes     []*resource
+	unknownRef error // It counts also inside "not".
+
 	patterns patterns
+	enums    map[*jsontree.Value]map[string]bool // By the keyword's value.
+	targets  map[*jsontree.Value]target          // By the string of a reference.
 }
 
-func (c *validator) check(n *node, v *jsontree.Value) error {
-	if !c.Spend(1+len(v.Text)/64) || !c.Enter() {
+// evaluated marks the items or properties of a value that a subschema has applied to, by their index. It is nil
+// if no unevaluatedItems or unevaluatedProperties asks for that.
+type evaluated []bool
+
+func (e evaluated) mark(i int) {
+	if e != nil {
+		e[i] = true
+	}
+}
+
+func (c *validator) scope() *resource { return c.scopes[len(c.scopes)-1] }
+
+// get returns the value of a keyword that counts in the current dialect, or nil.
+func (c *validator) get(schema *jsontree.Value, keyword string) *jsontree.Value {
+	if !c.scope().has(keyword) {
+		return nil
+	}
+	return schema.Get(keyword)
+}
+
+// check applies a schema, which may be nil. Only if the value fits does it add to seen.
+func (c *validator) check(schema, v *jsontree.Value, seen evaluated) error {
+	return c.checkAt(target{schema, c.documents.ownerOf(schema, c.scope())}, v, seen)
+}
+
+func (c *validator) checkAt(t target, v *jsontree.Value, seen evaluated) error {
+	schema := t.schema
+	switch {
+	case !c.Spend(1 + len(v.Text)/64):
+		return walk.ErrBudget
+	case isFalse(schema):
+		return walk.Errorf("the schema allows no value here")
+	case !schema.Is(jsontree.Object):
+		return nil
+	case !c.Spend(len(schema.Keys)) || !c.Enter():
 		return walk.ErrBudget
 	}
 	defer c.Leave()
-	switch n = n.target(); n.kind {
-	case kindAny:
-	case kindNothing:
-		return walk.Errorf("the schema allows no value here")
-	case kindUnknown:
-		return walk.Errorf("the value cannot be checked, because the %s is not in the schema or its references", n)
-	case kindEnum:
-		if !n.values[c.key(v)] {
-			return walk.Errorf("%s is not one of the values that the schema lists", v)
-		}
-	case kindAllOf:
-		for _, part := range n.parts {
-			if err := c.check(part, v); err != nil {
+	if t.in != c.scope() {
+		c.scopes = append(c.scopes, t.in)
+		defer func() { c.scopes = c.scopes[:len(c.scopes)-1] }()
+	}
+	if ref := schema.Get("$ref"); ref.Is(jsontree.String) && t.in.draft <= 7 { // It hides the keywords beside it.
+		return c.checkRef("$ref", ref, v, seen)
+	}
+	rest := c.get(schema, "unevaluatedItems")
+	if !v.Is(jsontree.Array) {
+		rest = c.get(schema, "unevaluatedProperties")
+	}
+	var own evaluated
+	if (seen != nil || rest != nil) && c.Spend(len(v.Items)) {
+		own = make(evaluated, len(v.Items))
+	}
+	for i, keyword := range schema.Keys {
+		if t.in.has(keyword) {
+			if err := c.apply(schema, keyword, schema.Items[i], v, own); err != nil {
 				return err
 			}
 		}
-	case kindAnyOf, kindOneOf:
-		return c.checkChoice(n, v)
-	case kindNot:
-		if c.check(n.parts[0], v) == nil {
-			return walk.Errorf(`%s is excluded by "not"`, v)
+	}
+	if err := c.checkMembers(schema, v, own); err != nil {
+		return err
+	}
+	for i, isEvaluated := range own {
+		if !isEvaluated && rest != nil {
+			if err := c.checkOtherMember(rest, v, i); err != nil {
+				return err
+			}
 		}
-	case kindIf:
-		if c.check(n.parts[0], v) == nil {
-			return c.check(n.parts[1], v)
-		}
-		return c.check(n.parts[2], v)
-	default:
-		if n.describes(v) {
-			return c.checkConstraints(n, v)
-		}
-		if !n.untyped {
-			return walk.Errorf("want the type %s, not %s", n, v)
+		if isEvaluated || rest != nil {
+			seen.mark(i)
 		}
 	}
 	return nil
 }
 
-func (c *validator) key(v *jsontree.Value) string {
-	key := valueKey(v)
-	c.Spend(len(key) / 4)
-	return key
+func isFalse(schema *jsontree.Value) bool { return schema.Is(jsontree.Bool) && schema.Text == "false" }
+
+// apply checks one keyword of a schema. arg is its value.
+func (c *validator) apply(schema *jsontree.Value, keyword string, arg, v *jsontree.Value, seen evaluated) error {
+	switch keyword {
+	case "$ref", "$dynamicRef", "$recursiveRef":
+		return c.checkRef(keyword, arg, v, seen)
+	case "allOf":
+		for _, part := range arg.Items {
+			if err := c.check(part, v, seen); err != nil {
+				return err
+			}
+		}
+		return nil
+	case "anyOf", "oneOf":
+		return c.checkChoice(keyword, arg.Items, v, seen)
+	case "not":
+		if c.check(arg, v, nil) == nil {
+			return walk.Errorf(`%s is excluded by "not"`, v)
+		}
+		return nil
+	case "if":
+		if c.check(arg, v, seen) == nil {
+			return c.check(schema.Get("then"), v, seen)
+		}
+		return c.check(schema.Get("else"), v, seen)
+	case "dependencies", "dependentSchemas", "dependentRequired":
+		return c.checkDependencies(arg, v, seen)
+	case "contains":
+		return c.checkContains(schema, v, seen)
+	}
+	return c.assert(schema, keyword, arg, v)
 }
 
-// describes reports whether n is the type of the value. The kinds from null to object have the same order.
-func (n *node) describes(v *jsontree.Value) bool {
-	return int(n.kind)-int(kindNull) == int(v.Kind())-int(jsontree.Null)
+func (c *validator) checkRef(keyword string, ref, v *jsontree.Value, seen evaluated) error {
+	if !ref.Is(jsontree.String) {
+		return nil
+	}
+	c.Spend(len(ref.Text) / 64)
+	t, known := c.targets[ref]
+	if !known {
+		if t = c.documents.follow(ref.Text, c.scope(), &c.Budget); t.schema == nil {
+			t = metaschemas().follow(ref.Text, c.scope(), &c.Budget)
+		}
+		c.targets[ref] = t
+	}
+	if t.schema == nil {
+		c.unknownRef = walk.Errorf("the value cannot be checked, because the $ref %s is not in the schema or its references", ref)
+		return c.unknownRef
+	}
+	// A dynamic reference that finds a dynamic anchor goes to the outermost anchor of that name instead.
+	if _, anchor, _ := strings.Cut(ref.Text, "#"); keyword != "$ref" && t.in.dynamicAnchors[anchor] == t.schema {
+		c.Spend(len(c.scopes) * (1 + len(anchor)/64))
+		if i := slices.IndexFunc(c.scopes, func(r *resource) bool { return r.dynamicAnchors[anchor] != nil }); i >= 0 {
+			t = target{c.scopes[i].dynamicAnchors[anchor], c.scopes[i]}
+		}
+	}
+	return c.checkAt(t, v, seen)
 }
 
-func (c *validator) checkChoice(n *node, v *jsontree.Value) error {
+func (c *validator) checkChoice(keyword string, parts []*jsontree.Value, v *jsontree.Value, seen evaluated) error {
 	var telling []error // From the parts that have the type of the value.
 	passed := 0
-	for _, part := range n.parts {
-		switch err := c.check(part, v); {
+	for _, part := range parts {
+		switch err := c.check(part, v, seen); {
 		case c.Exhausted():
 			return walk.ErrBudget
-		case err == nil && n.kind == kindAnyOf:
+		case err == nil && keyword == "anyOf" && seen == nil:
 			return nil
 		case err == nil:
 			passed++
-		case part.target().describes(v):
+		case part.Get("type") == nil || c.assertType(part.Get("type"), v) == nil:
 			telling = append(telling, err)
 		}
 	}
 	switch {
-	case passed == 1:
+	case passed == 1 || passed > 1 && keyword == "anyOf":
 		return nil
 	case passed > 1:
 		return walk.Errorf("%s fits %d parts of a oneOf, and must fit exactly one", v, passed)
 	case len(telling) == 1:
 		return telling[0]
 	}
-	return walk.Errorf("%s fits no part of %s", v, n)
+	return walk.Errorf("%s fits no part of %s", v, keyword)
 }
 
-func checkBounds(what string, value *big.Rat, lower, upper bound) error {
-	switch at := (bound{value: value}); {
-	case lower.narrows(at, 1):
-		return walk.Errorf("%s is too low for %s", what, lower)
-	case upper.narrows(at, -1):
-		return walk.Errorf("%s is too high for %s", what, upper)
-	}
-	return nil
-}
-
-func (c *validator) checkConstraints(n *node, v *jsontree.Value) error {
-	count := func(n int) *big.Rat { return big.NewRat(int64(n), 1) }
-	switch n.kind {
-	case kindNumber:
-		number := jsontree.ParseNumber(v.Text)
-		switch {
-		case number == nil || !c.Spend(5+(number.Num().BitLen()+number.Denom().BitLen())/8):
-			return walk.Errorf("the number has too many digits")
-		case n.isInteger && !number.IsInt():
-			return walk.Errorf("want an integer, not %s", v)
-		case n.multipleOf != nil && !isMultiple(number, n.multipleOf, &c.Budget):
-			return walk.Errorf("%s does not fit %s", v, bound{value: n.multipleOf, keyword: "multipleOf"})
-		}
-		return checkBounds(v.Text, number, n.lower, n.upper)
-	case kindString:
-		if n.pattern != nil {
-			if matches, known := c.patterns.match(*n.pattern, v.Text, &c.Budget); known && !matches {
-				return walk.Errorf("%s does not match the pattern %q", v, *n.pattern)
-			}
-		}
-		return checkBounds("the length", count(utf8.RuneCountInString(v.Text)), n.lower, n.upper)
-	case kindArray:
-		contained, err := c.checkItems(n, v)
-		if err == nil && n.contains != nil {
-			least := n.matching[0]
-			if least.value == nil {
-				least = bound{value: count(1), keyword: "minContains"}
-			}
-			err = checkBounds(`the number of items that fit "contains"`, count(contained), least, n.matching[1])
+func (c *validator) checkDependencies(byName, v *jsontree.Value, seen evaluated) (err error) {
+	for _, name := range v.Keys {
+		c.Spend(1 + len(name)/64)
+		if dependency := byName.Get(name); dependency.Is(jsontree.Array) {
+			err = c.assertRequired(dependency, v)
+		} else {
+			err = c.check(dependency, v, seen)
 		}
 		if err != nil {
 			return err
 		}
-		return checkBounds("the number of items", count(len(v.Items)), n.lower, n.upper)
-	case kindObject:
-		if err := c.checkProperties(n, v); err != nil {
-			return err
-		}
-		return checkBounds("the number of properties", count(len(v.Items)), n.lower, n.upper)
 	}
 	return nil
 }
 
-func (c *validator) checkItems(n *node, v *jsontree.Value) (contained int, err error) {
-	seen := map[string]bool{}
+func (c *validator) checkContains(schema, v *jsontree.Value, seen evaluated) error {
+	if !v.Is(jsontree.Array) {
+		return nil
+	}
+	count := 0
 	for i, item := range v.Items {
-		if err := c.check(n.item(i), item); err != nil {
-			return 0, walk.InItem(i, err)
+		if c.check(schema.Get("contains"), item, nil) != nil {
+			continue
 		}
-		if n.contains != nil && c.check(n.contains, item) == nil {
-			contained++
-		}
-		if n.uniqueItems {
-			key := c.key(item)
-			if seen[key] {
-				return 0, walk.InItem(i, walk.Errorf("the array has this item twice, and its items must be unique"))
-			}
-			seen[key] = true
+		if count++; c.scope().draft == 2020 {
+			seen.mark(i)
 		}
 	}
-	return contained, nil
+	const what = `the number of items that fit "contains"`
+	least := cmp.Or(c.get(schema, "minContains"), jsontree.New(jsontree.Number, "1"))
+	return cmp.Or(c.assertCount(what, count, "minContains", least), c.assertCount(what, count, "maxContains", c.get(schema, "maxContains")))
 }
 
-func (c *validator) checkProperties(n *node, v *jsontree.Value) error {
-	c.Spend(len(n.required))
-	for _, name := range n.required {
-		if v.Get(name) == nil {
-			return walk.In(name, walk.Errorf("this property is missing, and is required"))
-		}
+// checkMembers applies the subschemas for the items of an array, or for the properties of an object.
+func (c *validator) checkMembers(schema, v *jsontree.Value, seen evaluated) error {
+	if v.Is(jsontree.Object) {
+		return c.checkProperties(schema, v, seen)
 	}
+	prefix, others := c.get(schema, "prefixItems"), schema.Get("items")
+	if others.Is(jsontree.Array) { // Before draft 2020-12.
+		prefix, others = others, schema.Get("additionalItems")
+	}
+	for i, item := range v.Items {
+		own := others
+		if prefix != nil && i < len(prefix.Items) {
+			own = prefix.Items[i]
+		}
+		if own == nil {
+			break
+		}
+		if err := c.check(own, item, nil); err != nil {
+			return walk.InItem(i, err)
+		}
+		seen.mark(i)
+	}
+	return nil
+}
+
+func (c *validator) checkProperties(schema, v *jsontree.Value, seen evaluated) error {
+	names, listed, others := c.get(schema, "propertyNames"), schema.Get("properties"), schema.Get("additionalProperties")
+	byPattern := cmp.Or(schema.Get("patternProperties"), &jsontree.Value{})
 	for i, name := range v.Keys {
-		if err := c.checkProperty(n, name, v.Items[i]); err != nil {
+		own := listed.Get(name)
+		err := cmp.Or(c.check(names, jsontree.New(jsontree.String, name), nil), c.check(own, v.Items[i], nil))
+		isListed := own != nil
+		for j := 0; j < len(byPattern.Keys) && err == nil; j++ {
+			matches, known := c.patterns.match(byPattern.Keys[j], name, &c.Budget)
+			if isListed = isListed || matches || !known; matches || c.Exhausted() {
+				err = c.check(byPattern.Items[j], v.Items[i], nil)
+			}
+		}
+		if err != nil {
 			return walk.In(name, err)
 		}
-		if err := c.check(n.dependencies.byName[name], v); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (c *validator) checkProperty(n *node, name string, v *jsontree.Value) error {
-	if err := c.check(n.propertyNames, jsontree.New(jsontree.String, name)); err != nil {
-		return err
-	}
-	listed := n.properties.byName[name] != nil
-	for _, pattern := range n.patternProperties.names {
-		matches, known := c.patterns.match(pattern, name, &c.Budget)
-		if listed = listed || matches || !known; matches {
-			if err := c.check(n.patternProperties.byName[pattern], v); err != nil {
+		if !isListed && others != nil {
+			if err := c.checkOtherMember(others, v, i); err != nil {
 				return err
 			}
 		}
+		if isListed || others != nil {
+			seen.mark(i)
+		}
 	}
+	return nil
+}
+
+// checkOtherMember applies the schema for the members that no other keyword names to the member i of a value.
+func (c *validator) checkOtherMember(schema, v *jsontree.Value, i int) error {
 	switch {
-	case listed:
-		return c.check(n.properties.byName[name], v)
-	case n.additional.target().kind == kindNothing:
-		return walk.Errorf("the schema does not have this property, and allows no others")
+	case v.Is(jsontree.Array):
+		return walk.InItem(i, c.check(schema, v.Items[i], nil))
+	case isFalse(schema):
+		return walk.In(v.Keys[i], walk.Errorf("the schema does not have this property, and allows no others"))
 	}
-	return c.check(n.additional, v)
+	return walk.In(v.Keys[i], c.check(schema, v.Items[i], nil))
 }
