@@ -231,3 +231,22 @@ func FuzzRecords(f *testing.F) {
 		}
 	})
 }
+
+// TestOptionsThatGrow has options whose normal form is hundreds of times as long as their text.
+func TestOptionsThatGrow(t *testing.T) {
+	head := `package ` + strings.Repeat("p", 480) + `; import "google/protobuf/descriptor.proto"; message R { optional R a = 1; }
+		extend google.protobuf.FileOptions { repeated int32 n = 1000; repeated R r = 1001; }`
+	for name, options := range map[string]string{
+		"a long list":     "option (n) = [" + strings.Repeat("1,", 100_000) + "1];",
+		"deep names":      strings.Repeat("option (r)"+strings.Repeat(".a", 240)+" = {};", 1000),
+		"many extensions": "option (r) = [" + strings.Repeat("{[n]:1},", 50_000) + "{}];",
+	} {
+		s, err := ParseStored(Source{Type: Protobuf, Text: head + options}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if size := len(s.Normalized()); size > 4*maxTextBytes {
+			t.Errorf("%s: the normalized text has %d bytes", name, size)
+		}
+	}
+}

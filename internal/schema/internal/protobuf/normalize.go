@@ -13,7 +13,8 @@ import (
 )
 
 // One option has many spellings: (rule).most = 3, (shop.rule) = {most: 0x3}, or bytes in a descriptor. This file
-// gives all of them one form, with the help of the option's definition.
+// gives all of them one form, with the help of the option's definition. That form can be far longer, so it has a
+// budget. When that is spent, the remaining options keep their names.
 
 // confluentOptions are the built-in options that Confluent's registry reads from a descriptor, in the order in which it
 // prints them. Those of confluent/meta.proto follow. It drops all others.
@@ -67,7 +68,8 @@ func (p *printer) options(kind string, given []option) []option {
 func (p *printer) mergeOptions(target *message, given []option) (merged []option) {
 	var objects []*jsontree.Value
 	for _, o := range given {
-		if object := o.asObject(); p.findKey(target, object.Keys[0]) != nil {
+		depth := strings.Count(o.name, ".") // Each level is printed on two indented lines.
+		if object := o.asObject(); p.budget.Spend(depth*depth) && p.findKey(target, object.Keys[0]) != nil {
 			objects = append(objects, object)
 		} else { // Nothing is known of it, so it keeps its name.
 			merged = append(merged, option{o.name, p.mergeOne(nil, o.value)})
@@ -75,7 +77,11 @@ func (p *printer) mergeOptions(target *message, given []option) (merged []option
 	}
 	all := p.mergeObjects(target, objects)
 	for i, key := range all.Keys {
-		for _, v := range elements(all.Items[i]) {
+		values := elements(all.Items[i])
+		if !p.budget.Spend(len(key) * len(values) / 2) { // Each element repeats the name.
+			values = all.Items[i : i+1]
+		}
+		for _, v := range values {
 			merged = append(merged, option{optionName(key), v})
 		}
 	}
@@ -86,7 +92,11 @@ func (p *printer) mergeOptions(target *message, given []option) (merged []option
 // findKey returns the field or the extension that a key of an object names, or nil. m may be nil.
 func (p *printer) findKey(m *message, key string) *field {
 	if strings.HasPrefix(key, "[") {
-		return p.find(p.in, strings.Trim(key, "[]"), (*scope).isExtension, &p.budget).extension
+		f := p.find(p.in, strings.Trim(key, "[]"), (*scope).isExtension, &p.budget).extension
+		if f != nil {
+			p.budget.Spend(len(f.fullName) / 2)
+		}
+		return f
 	}
 	if m == nil {
 		return nil

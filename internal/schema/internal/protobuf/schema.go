@@ -13,6 +13,7 @@ type Schema struct {
 	file *file
 	*symbols
 	fromDescriptor bool
+	texts          map[bool]string // The results of Text, if Parse has needed them.
 }
 
 // Parser parses a file after the files that it imports. It is for one goroutine and one schema.
@@ -92,6 +93,7 @@ func (p *Parser) Parse(text string, strict bool) (*Schema, error) {
 	if !strict {
 		return s, nil
 	}
+	s.texts = map[bool]string{false: s.Text(false), true: s.Text(true)}
 	if s.Text(false) == "" {
 		return nil, errors.New("the schema is empty")
 	}
@@ -119,7 +121,12 @@ func (p *Parser) addBuiltins() {
 }
 
 // Text returns the text that Confluent stores. normalize sorts it and writes the full names of types.
-func (s *Schema) Text(normalize bool) string { return s.print(form{normalize: normalize}) }
+func (s *Schema) Text(normalize bool) string {
+	if text, known := s.texts[normalize]; known {
+		return text
+	}
+	return s.print(form{normalize: normalize})
+}
 
 // Messages returns the full names of the file's messages, each before those inside it.
 func (s *Schema) Messages() (names []string) {
