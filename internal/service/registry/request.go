@@ -2,9 +2,6 @@ package registry
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
 	"iter"
 	"log/slog"
 	"math"
@@ -81,24 +78,6 @@ func (q *request) version() (int, error) {
 		return 0, state.Errorf(state.InvalidVersion, "The specified version %.40q is not a valid version id. Use 1 to %d, or latest.", q.args[1], math.MaxInt32)
 	}
 	return int(n), nil
-}
-
-// decode reads the body. Like Confluent, it ignores fields that are unknown or null.
-func (q *request) decode(into any) error {
-	body, err := io.ReadAll(q.http.Body)
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return state.Errorf(state.TooLarge, "A request has at most %d bytes. Split the schema by references.", maxBodyBytes)
-	}
-	if err == nil {
-		err = json.Unmarshal(body, into)
-	}
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return state.Errorf(http.StatusBadRequest, "The field %q of the body cannot be a JSON %s.", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
-	}
-	if err != nil {
-		return state.Errorf(http.StatusBadRequest, "The body is not valid JSON: %v.", err)
-	}
-	return nil
 }
 
 // page returns the elements that the parameters offset and limit ask for.
