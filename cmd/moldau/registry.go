@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/service/registry"
@@ -34,6 +37,15 @@ func serveRegistryAlone(ctx context.Context, f serveFlags) error {
 	}
 	for _, w := range cfg.Warnings {
 		log.Warn(w) //nolint:sloglint // Each warning is a whole sentence.
+	}
+	if len(cfg.Bootstrap) == 0 {
+		cfg.Bootstrap, err = zookeeper.FindBrokers(ctx, cfg.ZooKeeper, strings.ToUpper(cmp.Or(cfg.Client["security.protocol"], "PLAINTEXT")), log)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("%w; name the brokers in SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS", err)
+		}
 	}
 	opts, err := client.SecurityOptions(cfg.Client, client.SetupTimeout)
 	if err != nil {

@@ -24,6 +24,7 @@ type RegistryConfig struct {
 	Client    map[string]string // Kafka's client settings for TLS and SASL.
 	Replicas  int16
 	Warnings  []string
+	ZooKeeper string // Where the brokers are found if Bootstrap is empty.
 }
 
 // IsRegistryContainer reports whether the variables are those of a schema registry, and not those of a broker. A
@@ -69,8 +70,8 @@ func ReadRegistryConfig(environ []string) (c RegistryConfig, err error) {
 			findings, c.Warnings = append(findings, f), append(c.Warnings, f.String())
 		}
 	}
-	if len(c.Bootstrap) == 0 {
-		return c, errors.New("there is no ZooKeeper; name the brokers in " + registryPrefix + "KAFKASTORE_BOOTSTRAP_SERVERS")
+	if len(c.Bootstrap) == 0 && c.ZooKeeper == "" {
+		return c, errors.New("name the brokers in " + registryPrefix + "KAFKASTORE_BOOTSTRAP_SERVERS")
 	}
 	for _, name := range []string{"MOLDAU_USERS", "MOLDAU_USERS_FILE", "MOLDAU_TLS"} {
 		if value := env[name]; value != "" && value != "false" {
@@ -100,6 +101,8 @@ func (c *RegistryConfig) set(name, value string) (f config.Finding, err error) {
 		if p := c.Client["security.protocol"]; !slices.Contains([]string{"SSL", "SASL_PLAINTEXT", "SASL_SSL"}, p) {
 			delete(c.Client, "security.protocol")
 		}
+	case store == "connection.url":
+		c.ZooKeeper = value
 	case store == "topic.replication.factor":
 		n, err := strconv.ParseInt(value, 10, 16)
 		if c.Replicas = int16(n); err != nil || n < 1 {
@@ -109,7 +112,7 @@ func (c *RegistryConfig) set(name, value string) (f config.Finding, err error) {
 		c.Client[store] = value
 	case name == "host.name":
 		c.Hosts = append(c.Hosts, value)
-	case slices.Contains([]string{"debug", "kafkastore.connection.url", "heap.opts", "jvm.performance.opts"}, name):
+	case slices.Contains([]string{"debug", "heap.opts", "jvm.performance.opts"}, name):
 	case strings.HasSuffix(name, ".eligibility"):
 		if !strings.EqualFold(value, "true") {
 			return config.Finding{Severity: config.Unsafe, Instead: "every instance takes writes; use the mode READONLY_OVERRIDE"}, nil

@@ -296,7 +296,10 @@ func (m *Meeting) presence() presence {
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = m.session.localHost
 	}
-	return presence{Token: m.state.Token, ID: m.state.ID, Cluster: m.cluster, Address: net.JoinHostPort(host, m.port)}
+	advertised := net.JoinHostPort(cmp.Or(m.peers.AdvertisedHost, host), strconv.Itoa(cmp.Or(m.peers.AdvertisedPort, m.peers.Port)))
+	return presence{
+		Token: m.state.Token, ID: m.state.ID, Cluster: m.cluster, Address: net.JoinHostPort(host, m.port), Endpoint: m.peers.Protocol + "://" + advertised,
+	}
 }
 
 // look shows this broker to the others, and returns what it sees, with the version of the roster.

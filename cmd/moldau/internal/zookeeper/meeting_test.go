@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -139,5 +140,18 @@ func TestNoWriteStopsARunningBroker(t *testing.T) {
 				t.Errorf("the roster is %s, and the log says: %s", stored, line)
 			}
 		})
+	}
+}
+
+func TestFindBrokers(t *testing.T) {
+	ours, apaches := startFakeServer(t), startFakeServer(t)
+	joinWithData(t, ours, slog.DiscardHandler)
+	apaches.nodes.Store("/kafka/brokers/ids/1", `{"endpoints":["IN://a:1","OUT://b:2"],"listener_security_protocol_map":{"IN":"PLAINTEXT","OUT":"SSL"}}`)
+	for _, tc := range [][3]string{
+		{ours.address, "PLAINTEXT", "[kafka:9092] <nil>"}, {ours.address, "SSL", "none with SSL"}, {apaches.address + "/kafka", "SSL", "[b:2] <nil>"},
+	} {
+		if got := fmt.Sprint(FindBrokers(t.Context(), tc[0], tc[1], slog.New(slog.DiscardHandler))); !strings.Contains(got, tc[2]) {
+			t.Errorf("%s, want %s", got, tc[2])
+		}
 	}
 }

@@ -43,6 +43,8 @@ type presence struct {
 	ID      int32  `json:"id"`      // noID until the broker has one.
 	Cluster string `json:"cluster"` // Empty while the broker has no data and has chosen no cluster.
 	Address string `json:"address"`
+	// Endpoint is PROTOCOL://HOST:PORT of the inter-broker listener, for a schema registry that knows only ZooKeeper.
+	Endpoint string `json:"endpoint"`
 
 	answers bool // Its controller listener accepts connections.
 }
