@@ -26,13 +26,15 @@ type task struct {
 	Registry, Topic, Format string
 	// UseLatest asks the client to write by the newest version of the subject, with the guid in a header.
 	// Otherwise it registers a schema in its own way, and puts the id in front.
-	UseLatest   bool
-	Schema      sr.Schema // As in testdata, with its references, which are registered.
-	Descriptors []byte    // A FileDescriptorSet, which stands for generated code.
-	Message     string    // The full name of the Protobuf message.
-	Path        []int     // The path to it.
-	Value       json.RawMessage
-	Record      *record
+	UseLatest bool
+	// LookUp turns auto-registration off, so the client must find its schema. Normalize is its normalize.schemas.
+	LookUp, Normalize bool
+	Schema            sr.Schema // As in testdata, with its references, which are registered.
+	Descriptors       []byte    // A FileDescriptorSet, which stands for generated code.
+	Message           string    // The full name of the Protobuf message.
+	Path              []int     // The path to it.
+	Value             json.RawMessage
+	Record            *record
 }
 
 type record struct{ Value, Header []byte }

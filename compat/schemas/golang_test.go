@@ -118,7 +118,8 @@ func confluentGo(_ context.Context, work task) (a answer, err error) {
 	}
 
 	conf := *serde.NewSerializerConfig()
-	conf.AutoRegisterSchemas, conf.UseLatestVersion = !work.UseLatest, work.UseLatest
+	conf.AutoRegisterSchemas, conf.UseLatestVersion = !work.UseLatest && !work.LookUp, work.UseLatest
+	conf.NormalizeSchemas = work.Normalize
 	var base *serde.BaseSerializer
 	var serialize func(string, any) ([]kafka.Header, []byte, error)
 	switch work.Format {

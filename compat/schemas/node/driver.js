@@ -15,7 +15,7 @@ function orderType (task) {
 async function write (client, task) {
   const conf = task.UseLatest
     ? { useLatestVersion: true, schemaIdSerializer: sr.HeaderSchemaIdSerializer, validate: true }
-    : { autoRegisterSchemas: true, validate: true }
+    : { autoRegisterSchemas: !task.LookUp, normalizeSchemas: task.Normalize, validate: true }
   const serializer = new sr[names[task.Format] + 'Serializer'](client, sr.SerdeType.VALUE, conf)
   let value = task.Value
   if (task.Format === 'PROTOBUF') {

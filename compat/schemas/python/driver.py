@@ -24,6 +24,8 @@ def write(client, task, context):
     value, schema, conf = task["Value"], None, {}
     if task["UseLatest"]:
         conf = {"auto.register.schemas": False, "use.latest.version": True, "schema.id.serializer": header_schema_id_serializer}
+    elif task["LookUp"]:
+        conf = {"auto.register.schemas": False, "normalize.schemas": task["Normalize"]}
     else:
         references = [SchemaReference(**r) for r in task["Schema"]["references"]]
         schema = Schema(task["Schema"]["schema"], task["Format"], references)
