@@ -15,8 +15,8 @@ import (
 // Records in all topics name the ids of the schema registry. If its topic loses records, those become unreadable,
 // and the ids are given to other schemas. So the handlers refuse what would delete, truncate, expire or split it.
 
-// FeatureSchemasTopic, followed by the name of a topic, is a feature in the registration of a broker that serves
-// a schema registry. So the nodes without a registry know of the topic, too. No cluster finalizes the feature.
+// FeatureSchemasTopic and the name of a topic make a feature in the registration of a broker that serves a
+// schema registry. So the nodes without a registry know of the topic, too. No cluster finalizes the feature.
 const FeatureSchemasTopic = "moldau.registry:"
 
 // protectedTopics returns the topics of the cluster's schema registries, unless a setting allows their loss.
