@@ -42,7 +42,7 @@ data:
     moldau.backup.enable={{ .Values.backup.enabled }}
     {{- end }}
     moldau.admin.listener=:9464
-    moldau.admin.hosts={{ $name }}-headless.{{ .Release.Namespace }},*.{{ $name }}-headless.{{ .Release.Namespace }},*.svc.{{ .Values.clusterDomain }}
+    moldau.admin.hosts={{ $name }}.{{ .Release.Namespace }},{{ $name }}-headless.{{ .Release.Namespace }},*.{{ $name }}-headless.{{ .Release.Namespace }},*.svc.{{ .Values.clusterDomain }}
     log.dirs=/var/lib/kafka/data/moldau
     default.replication.factor={{ $replicas }}
     min.insync.replicas={{ $minInSync }}
