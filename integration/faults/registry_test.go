@@ -108,7 +108,10 @@ func startRegistryCluster(t *testing.T) (*faultRun, *registryLoad) {
 	r.Cluster = cluster.NewStopped(t, addrs, controllers)
 	for i, n := range r.Nodes {
 		n.Wrapper = r.hosts[i].Exec
-		n.Args = slices.Concat(n.Args, cluster.QuickSettings, []string{"--set", "moldau.registry.listener=:8081", "--set", "log.cleaner.backoff.ms=2000"})
+		n.Args = slices.Concat(n.Args, cluster.QuickSettings, []string{
+			"--set", "moldau.registry.listener=:8081", "--set", "log.cleaner.backoff.ms=2000",
+			"--set", "moldau.registry.user.bytes=1000000000", // All writers are one user, and a run may be long.
+		})
 	}
 	r.Start(t)
 	return r, load
