@@ -177,10 +177,11 @@ type batchSummary struct {
 	first, last int64 // Offsets of the first and the last record.
 	newest      int64 // Newest timestamp.
 	sizeBytes   int64
+	hasGap      bool // Offsets are missing between two of the batches.
 }
 
 func summarizeBatch(b batch.Batch) batchSummary {
-	return batchSummary{b.BaseOffset(), b.LastOffset(), b.MaxTimestamp(), int64(len(b))}
+	return batchSummary{first: b.BaseOffset(), last: b.LastOffset(), newest: b.MaxTimestamp(), sizeBytes: int64(len(b))}
 }
 
 // validateReplicaBatches checks the batches that a follower received. It ignores an incomplete batch at the
@@ -204,6 +205,8 @@ func (l *Log) validateReplicaBatches(batches []byte) (batchSummary, error) {
 		}
 		if x.sizeBytes == 0 {
 			x.first = b.BaseOffset()
+		} else if b.BaseOffset() > x.last+1 {
+			x.hasGap = true
 		}
 		if b.LastOffset()-x.first > maxRelative { // The offset range is too wide for one segment.
 			return batchSummary{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset is too far above %d for one append", x.first)}
@@ -234,6 +237,9 @@ func (l *Log) writeBatches(now time.Time, batches []byte, x batchSummary) error 
 func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) error {
 	l.writer.touched = true
 	if err := l.createFiles(); err != nil {
+		return l.wrapIOError("append", err)
+	}
+	if err := l.storeGapEnd(x); err != nil {
 		return l.wrapIOError("append", err)
 	}
 	before := l.state.Load()

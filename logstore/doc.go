@@ -9,7 +9,7 @@
 // checksum does not cover these fields. It appends the batch to the newest segment with one write.
 // Then it updates the indexes and the producer state in memory, and makes the new end of the log
 // visible to readers. Append syncs only when it creates or rolls a segment, and then only in rare cases
-// or in a compacted log (create.go, roll.go). Flush syncs, and concurrent callers share one sync.
+// or in a compacted log (create.go, roll.go), and before it writes a gap (gapend.go). Flush syncs, and concurrent callers share one sync.
 //
 // View.Read finds the segment and the last index entry before the offset, and reads batch headers from
 // there. It returns a BatchSpan, which is a byte range of the segment file. The broker sends this

@@ -186,8 +186,10 @@ func (l *Log) findHolesInSealedSegments() bool {
 func (l *Log) CheckEnd(current int32) error {
 	if from := l.doubtfulEnd; from != nil {
 		l.doubtfulEnd = nil
-		l.logger.Warn("the last batch of a log follows a gap, so its offset may be damaged; it is copied again", slog.String("dir", l.Dir()), slog.Int64("offset", *from))
-		return l.cutDamagedEnd(*from)
+		l.logger.Warn("the last batch of a log follows a gap, so its offset may be damaged; it is kept aside and copied again",
+			slog.String("dir", l.Dir()), slog.Int64("offset", *from))
+		l.noteDamagedEnd(*from)
+		return l.KeepAndTruncate(*from) // Its records are intact, and no other replica may have them.
 	}
 	last := l.LastEpoch()
 	if max(last, l.scanned.Epoch) <= current || !l.onDisk.Load() {
@@ -207,18 +209,18 @@ func (l *Log) CheckEnd(current int32) error {
 		// With the batch, the true epoch of the log's end is lost. As a leader, this replica would take
 		// the good copies of its followers for diverged, and make them truncate.
 		if h.From < h.To && h.To == st.end.Offset && err == nil {
-			return l.cutDamagedEnd(h.From)
+			l.noteDamagedEnd(h.From)
+			return l.Truncate(h.From)
 		}
 	}
 	return err
 }
 
-// cutDamagedEnd removes the batches from the given offset on, and makes LostEnd report them.
-func (l *Log) cutDamagedEnd(from int64) error {
+// noteDamagedEnd makes LostEnd report the batches from the given offset on.
+func (l *Log) noteDamagedEnd(from int64) {
 	l.writer.Lock()
+	defer l.writer.Unlock()
 	l.writer.lostEnd = &lostBatches{from: from, to: math.MaxInt64, damaged: true}
-	l.writer.Unlock()
-	return l.Truncate(from)
 }
 
 func (l *Log) logHole(seg *segment.Segment, h segment.Hole) {

@@ -28,7 +28,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if err != nil {
 		return err
 	}
-	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was}
+	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, gapEnd: l.readGapEnd(found.files)}
 	if found, err = l.replaceLostFirstSegment(now, found, known); err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ type earlierState struct {
 	firstLost bool
 	wrongSums map[int64]error // See findWrongAbortSums.
 	listed    []listedSegment // The closed segments of a compacted log before a crash.
+	gapEnd    int64           // See gapEndName.
 }
 
 // end returns an offset that the log must reach.
@@ -130,7 +131,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	} else if known.manifest != nil && known.manifest.files[logfiles.FileName(seg.BaseOffset(), logfiles.LogSuffix)].sizeBytes == seg.Size() {
 		within.End = known.manifest.end
 	}
-	within.Reached, within.PowerCut = max(known.hw, known.flushed), !past
+	within.Reached, within.PowerCut = max(known.hw, known.flushed, known.gapEnd), !past
 	var onHole func(segment.Hole) error
 	if l.topic != metadataTopic || past {
 		onHole = func(h segment.Hole) error { return l.applyLostMarkers(seg, h, index, p) }

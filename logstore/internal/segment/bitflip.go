@@ -108,7 +108,7 @@ func (c *scanner) hasFlippedOffset(b batch.Batch, pos int64) bool {
 		// A crash has left these bytes, so b is the last batch.
 	}
 	if c.within.End == NoBounds.End && end > c.within.Reached {
-		c.doubtful = c.next // A follower may also have copied the gap.
+		c.doubtful = c.next // Apache Kafka does not note the gaps that it copies.
 	}
 	return end > c.within.End
 }

@@ -29,7 +29,7 @@ type Bounds struct {
 	// MaxEpoch is the highest possible leader epoch of the last batch, or math.MaxInt32. It is not used for
 	// other batches, so that a wrong bound cannot condemn more than one.
 	MaxEpoch int32
-	Reached  int64 // If End is unknown: the log is known to have reached this offset.
+	Reached  int64 // If End is unknown: the log is known to have reached this offset, or was about to.
 	// PowerCut says that unsynced bytes may be missing or old. A scan then passes only flipped bits.
 	PowerCut bool
 }
