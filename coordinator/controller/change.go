@@ -50,12 +50,19 @@ type partitionChange struct {
 // newPartitionChange returns a partitionChange that is initialized with the partition's current state.
 func (s *Shard) newPartitionChange(t *Topic, p *Partition, minISR int) *partitionChange {
 	c := &partitionChange{
-		p: p, topic: t.ID, s: s, wanted: metadata.NoLeader, defaultDir: s.defaultLogDir, level: s.level, elr: s.isELREnabled(), minISR: minISR,
+		p: p, topic: t.ID, s: s, wanted: metadata.NoLeader, defaultDir: s.defaultLogDir, level: s.level, elr: s.usesELR(p), minISR: minISR,
 		isr: p.ISR, replicas: p.Replicas, removing: p.Removing, adding: p.Adding, eligible: p.ELR,
 		recovering: p.Recovering, unclean: metadata.NoLeader,
 	}
 	c.setActiveBrokers(s.isBrokerActive)
 	return c
+}
+
+// usesELR reports whether the rules of eligible leader replicas apply to p. A partition that has lost its leader without them
+// keeps the old rules until it has a leader again. Its ISR still has the last leader, which may have lost records in a crash.
+func (s *Shard) usesELR(p *Partition) bool {
+	waitsWithoutELR := isLeaderless(p) && len(p.ISR) == 1 && len(p.ELR) == 0 && len(p.LastKnownELR) == 0
+	return s.isELREnabled() && !waitsWithoutELR
 }
 
 // setActiveBrokers sets isActive, and canHostLeader to match it.

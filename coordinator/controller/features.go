@@ -168,8 +168,12 @@ func (s *Shard) updateFeatures(_ *handlerContext, req *kmsg.UpdateFeaturesReques
 		return nil, resp
 	}
 	for _, u := range req.FeatureUpdates {
-		if u.Feature == metadata.FeatureELR && u.MaxVersionLevel > 0 {
+		switch {
+		case u.Feature != metadata.FeatureELR:
+		case u.MaxVersionLevel > 0:
 			recs = append(s.recordsToUnifyMinISR(), recs...)
+		case s.isELREnabled(): // Nothing keeps the ELR true from now on, and an election would still trust it.
+			recs = append([]metadata.Record{&metadata.ClearELRRecord{}}, recs...)
 		}
 	}
 	return recs, resp

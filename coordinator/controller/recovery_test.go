@@ -114,6 +114,46 @@ func TestRecoveryWaitsForAllAndElectsTheLongestLog(t *testing.T) {
 	}
 }
 
+func (c *recoveryCluster) setELR(level int16, kind int8) {
+	c.t.Helper()
+	if resp := mustSend[*kmsg.UpdateFeaturesResponse](c.cluster, updateFeatureRequest(metadata.FeatureELR, level, kind)); resp.ErrorCode != 0 {
+		c.t.Fatal(stringOrNull(resp.ErrorMessage))
+	}
+	c.AdvanceClock(time.Hour)
+}
+
+func TestTurningELROnElectsNoCrashedLeader(t *testing.T) {
+	for name, play := range map[string]func(c *recoveryCluster){
+		"after its return":  func(c *recoveryCluster) { c.restart(1); c.setELR(1, upgrade) },
+		"before its return": func(c *recoveryCluster) { c.setELR(1, upgrade); c.restart(1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+			c.setELR(0, safeDowngrade)
+			c.stop(2, 3, 1)
+			play(c)
+			c.report(1, logOf(1, 0, 0))
+			c.expectLeader(-1, "while the others are away")
+			c.restart(2, 3)
+			c.report(2, logOf(21, 0, 0))
+			c.report(3, logOf(20, 0, 0))
+			c.expectLeader(2, "after all reports")
+		})
+	}
+}
+
+// TestTurningELROffLeavesNoEligibleReplica matters because a change of min.insync.replicas then no longer clears the ELR.
+func TestTurningELROffLeavesNoEligibleReplica(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	c.stop(3, 2)
+	if p := c.partition("t", 0); !slices.Equal(p.ELR, []int32{2}) {
+		t.Fatalf("%+v", p)
+	}
+	if c.setELR(0, safeDowngrade); len(c.partition("t", 0).ELR) > 0 {
+		t.Errorf("%+v", c.partition("t", 0))
+	}
+}
+
 func TestRecoveryIgnoresOutdatedReports(t *testing.T) {
 	for name, outdate := range map[string]func(*recoveryCluster){
 		"the broker has restarted":   func(c *recoveryCluster) { c.report(1, logOf(9, 0, 0)); c.restart(1) },
