@@ -56,13 +56,14 @@ func (l *Log) syncSourcesLocked(st *logState, from int64) (sources []aside.Sourc
 		s := aside.Source{Extent: aside.Extent{Base: seg.BaseOffset(), End: st.end.Offset}, Segment: seg, Leaves: i > first}
 		if i+1 < len(st.segments) {
 			s.End = st.segments[i+1].BaseOffset()
+			_ = l.checkBatchAt(st, i, s.End-1) // It finds a missing end. A reader of the tail notices a file that cannot be read.
 		}
 		if from > s.Base && seg.Size() > 0 {
 			if s.Base, s.Position, err = l.locateCut(st, i, from); err != nil {
 				return nil, err
 			}
 		}
-		if s.Position == seg.Size() {
+		if s.NoteHoles(from); s.Position == seg.Size() && s.StoredEnd == s.End {
 			continue
 		}
 		// Only the first segment may stay in the log. If a file is missing, the tail will say so.

@@ -314,6 +314,82 @@ func TestDamageInATailIsAGap(t *testing.T) {
 	}
 }
 
+// TestHoleOfALogIsAGapInItsTail damages a log before the cut. A reader must learn of the gap in its place, because it may
+// have had a marker.
+func TestHoleOfALogIsAGapInItsTail(t *testing.T) {
+	size := len(plainBatch(2, t0, "at 00"))
+	flip := func(n int) func([]byte) []byte { return func(b []byte) []byte { b[n*size+70] ^= 1; return b } }
+	for name, tc := range map[string]struct {
+		segment  int64
+		harm     func([]byte) []byte
+		from, to int64 // The lost offsets.
+	}{
+		"a file is missing":                {16, nil, 16, 24},
+		"a file is empty":                  {16, func([]byte) []byte { return []byte{} }, 16, 24},
+		"a file ends early":                {16, func(b []byte) []byte { return b[:3*size] }, 22, 24},
+		"the cut is in a missing end":      {8, func(b []byte) []byte { return b[:size] }, 10, 16},
+		"the first batch is damaged":       {8, flip(1), 10, 12},
+		"a batch in the middle is damaged": {16, flip(1), 18, 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem := vfs.NewMemFS()
+			s, l, _ := newAsideLog(t, mem, aside.Limits{})
+			closeStore(t, s)
+			damageFile(t, mem, l.filePath(logfiles.FileName(tc.segment, logfiles.LogSuffix)), tc.harm)
+			s, l = openLog(t, mem, asideConfig)
+			if err := l.KeepAndTruncate(10); err != nil {
+				t.Fatal(err)
+			}
+			tail := s.Aside().Tails()[0]
+			got, _ := offsetsAside(t, s)
+			if !slices.Equal(got, append(evenOffsets(10, tc.from), evenOffsets(tc.to, asideEnd)...)) || tail.From != 10 || tail.MissingOffsets() != tc.to-tc.from {
+				t.Errorf("read %v from %+v", got, tail)
+			}
+			if at := firstGapOf(t, s, tail); at != tc.from {
+				t.Errorf("the first gap is at offset %d", at)
+			}
+		})
+	}
+}
+
+// firstGapOf returns the offset at which a reader of a tail learns of a gap, or -1.
+func firstGapOf(t *testing.T, s *Store, tail aside.Tail) int64 {
+	t.Helper()
+	offset := tail.From
+	for c, err := (aside.Chunk{}), error(nil); !c.IsLast; {
+		if c, err = s.Aside().Read(tail.ID, c.Next, 150); err != nil {
+			t.Fatal(err)
+		}
+		for b, rest, err := batch.ParseFirstBatch(c.Batches); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
+			offset = b.NextOffset()
+		}
+		if c.GapFollows {
+			return offset
+		}
+	}
+	return -1
+}
+
+func TestShortenedFileOfATailIsAGap(t *testing.T) {
+	for _, hasDescription := range []bool{true, false} {
+		mem := vfs.NewMemFS()
+		s, l, _ := newAsideLog(t, mem, aside.Limits{})
+		if err := l.KeepAndTruncate(10); err != nil {
+			t.Fatal(err)
+		}
+		closeStore(t, s)
+		dir := filepath.Join(dataDir, aside.FolderName, "t-0."+s.Aside().Tails()[0].ID)
+		damageFile(t, mem, filepath.Join(dir, logfiles.FileName(16, logfiles.LogSuffix)), func(b []byte) []byte { return b[:len(b)/2] })
+		if !hasDescription && mem.Remove(filepath.Join(dir, "tail.json")) != nil {
+			t.Fatal("there is no description")
+		}
+		s = openStore(t, mem, asideConfig)
+		if at := firstGapOf(t, s, s.Aside().Tails()[0]); at != 20 {
+			t.Errorf("description %v: the first gap is at offset %d", hasDescription, at)
+		}
+	}
+}
+
 func TestTailOutlivesItsDescription(t *testing.T) {
 	for _, isDeleted := range []bool{false, true} {
 		mem := vfs.NewMemFS()

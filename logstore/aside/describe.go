@@ -103,6 +103,9 @@ func (s *Shelf) describeFiles(name string, now time.Time) (Tail, error) {
 		if seg.Files().Close(); err != nil {
 			return Tail{}, fmt.Errorf("%s: %w", e.Name(), err)
 		}
+		if n := len(t.Pieces); n > 0 { // Compaction may have made the gap, too. But a marker may be lost in it.
+			t.Pieces[n-1].End = max(t.Pieces[n-1].End, base)
+		}
 		t.Pieces = append(t.Pieces, p)
 		t.From, t.HighWatermark = t.Pieces[0].Base, t.Pieces[0].Base
 	}

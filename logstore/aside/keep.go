@@ -24,6 +24,28 @@ type Source struct {
 	Position int64 // Of the first batch that is cut off.
 	// Leaves says that the log will pass the segment to Keeper.Take. Otherwise its batches are copied.
 	Leaves bool
+
+	// NoteHoles sets these.
+	StoredEnd      int64 // The offsets from here to End are missing at the end of the file.
+	damagedOffsets int64
+}
+
+// NoteHoles must be called before Keep. It adds the known holes of the segment that reach above an offset. If one lies before
+// Position, the source then begins with it.
+func (s *Source) NoteHoles(from int64) {
+	s.StoredEnd = s.End
+	for _, h := range s.Segment.Holes() {
+		first := max(h.From, from)
+		if first >= h.To {
+			continue
+		}
+		s.Base, s.Position = min(s.Base, first), min(s.Position, h.Position)
+		if h.Position >= s.Segment.Size() {
+			s.StoredEnd = first
+		} else {
+			s.damagedOffsets += h.To - first
+		}
+	}
 }
 
 func (s *Source) bytes() int64 { return s.Segment.Size() - s.Position }
@@ -87,11 +109,11 @@ func (k *Keeper) reserve(sources []Source, room int64) (isNew bool) {
 		p := &k.tail.Pieces[i]
 		if from.bytes() > room {
 			if k.why = errNoRoom; !from.Leaves {
-				p.Bytes = max(room, 0) // copyPiece takes the batches that fit.
+				p.Bytes, p.IsShortened = max(room, 0), true // copyPiece takes the batches that fit.
 			}
 			break
 		}
-		p.KeptEnd, p.Bytes = p.End, from.bytes()
+		p.KeptEnd, p.Bytes, p.DamagedOffsets = from.StoredEnd, from.bytes(), from.damagedOffsets
 		room -= p.Bytes
 	}
 	k.tail.ID = s.newIDLocked(&k.tail)
@@ -144,7 +166,7 @@ const syncEveryBytes = 32 << 20
 
 // copyPiece durably copies at most p.Bytes of a segment.
 func (k *Keeper) copyPiece(p *Piece, seg *segment.Segment, position int64) (err error) {
-	if p.KeptEnd < p.End {
+	if p.IsShortened {
 		if err := shortenToWholeBatches(p, seg, position); err != nil || p.Bytes == 0 {
 			return err
 		}
