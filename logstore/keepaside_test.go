@@ -228,7 +228,7 @@ func TestTruncationGoesOnIfRecordsCannotBeKept(t *testing.T) {
 		want           []int64
 	}{
 		"all fits exactly":        {folder + 15*size, plenty, vfs.FaultRule{}, evenOffsets(10, 40)},
-		"one byte is missing":     {folder + 15*size - 1, plenty, vfs.FaultRule{}, evenOffsets(10, 32)},
+		"one byte is missing":     {folder + 15*size - 1, plenty, vfs.FaultRule{}, evenOffsets(10, 38)},
 		"two batches fit":         {folder + 3*size - 1, plenty, vfs.FaultRule{}, evenOffsets(10, 14)},
 		"no batch fits":           {folder + 1, plenty, vfs.FaultRule{}, nil},
 		"nothing may be kept":     {-1, plenty, vfs.FaultRule{}, nil},

@@ -108,9 +108,7 @@ func (k *Keeper) reserve(sources []Source, room int64) (isNew bool) {
 	for i, from := range sources {
 		p := &k.tail.Pieces[i]
 		if from.bytes() > room {
-			if k.why = errNoRoom; !from.Leaves {
-				p.Bytes, p.IsShortened = max(room, 0), true // copyPiece takes the batches that fit.
-			}
+			k.why, p.Bytes, p.IsShortened = errNoRoom, max(room, 0), true // copyPiece takes the batches that fit.
 			break
 		}
 		p.KeptEnd, p.Bytes, p.DamagedOffsets = from.StoredEnd, from.bytes(), from.damagedOffsets
@@ -144,7 +142,7 @@ func (k *Keeper) createFiles(sources []Source) error {
 		return err
 	}
 	for i, from := range sources {
-		if p := &k.tail.Pieces[i]; p.Bytes > 0 && !from.Leaves {
+		if p := &k.tail.Pieces[i]; p.Bytes > 0 && (!from.Leaves || p.IsShortened) {
 			k.giveUpIf(p, k.copyPiece(p, from.Segment, from.Position))
 		}
 	}
@@ -205,10 +203,10 @@ func shortenToWholeBatches(p *Piece, seg *segment.Segment, position int64) error
 	})
 }
 
-// Take durably moves the data file of a segment that has left its log into the tail, if the tail has room for it.
+// Take durably moves the data file of a segment that has left its log into the tail, if the tail has room for all of it.
 func (k *Keeper) Take(seg *segment.Segment) {
 	i, ok := k.leaving[seg]
-	if !ok || k.tail.Pieces[i].Bytes == 0 {
+	if !ok || k.tail.Pieces[i].Bytes == 0 || k.tail.Pieces[i].IsShortened {
 		return
 	}
 	p := &k.tail.Pieces[i]
