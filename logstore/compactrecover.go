@@ -21,11 +21,7 @@ import (
 //     .cleaned files and the .swap files with the same or higher base offsets.
 //   - No .cleaned file exists. The .swap files are complete, and the function replaces the old
 //     segments with them.
-func (l *Log) recoverInterruptedCompaction() error {
-	entries, err := l.fs.ReadDir(l.Dir())
-	if err != nil {
-		return err
-	}
+func (l *Log) recoverInterruptedCompaction(entries []fs.DirEntry) error {
 	plan, err := planCompactionRecovery(entries, l.endOffsetOfSwapFile)
 	if err != nil {
 		return err

@@ -390,6 +390,46 @@ func TestShortenedFileOfATailIsAGap(t *testing.T) {
 	}
 }
 
+// TestInterruptedCutDoesNotBlameTheDisk crashes before each change of the disk. The checkpoints are then ahead of the log.
+func TestInterruptedCutDoesNotBlameTheDisk(t *testing.T) {
+	for name, cut := range map[string]func(*Log) error{
+		"records are kept":       func(l *Log) error { return l.KeepAndTruncate(10) },
+		"an ordinary truncation": func(l *Log) error { return l.Truncate(10) },
+		"a full truncation":      func(l *Log) error { return l.TruncateFully(100) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem := vfs.NewMemFS()
+			disk := vfs.NewFaultFS(mem)
+			s, l, _ := newAsideLog(t, disk, aside.Limits{})
+			if err := errors.Join(s.writeOffsetCheckpoints(), s.writeHighWatermarks()); err != nil {
+				t.Fatal(err)
+			}
+			var crashes []*vfs.MemFS
+			disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
+				if call.IsMutation() {
+					crashes = append(crashes, mem.SimulateCrash(nil, vfs.CrashKeepAll), mem.SimulateCrash(nil, vfs.CrashLoseAll))
+				}
+			})
+			if err := cut(l); err != nil {
+				t.Fatal(err)
+			}
+			interrupted := false
+			for i, crashed := range crashes {
+				var lines strings.Builder
+				s := mustOpen(t, Options{Dir: dataDir, FS: crashed, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
+				err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return asideConfig, KeepLog })
+				if err != nil || strings.Contains(lines.String(), "check the disk") {
+					t.Fatalf("crash %d: %v\n%s", i, err, &lines)
+				}
+				interrupted = interrupted || strings.Contains(lines.String(), "interrupted the truncation")
+			}
+			if !interrupted {
+				t.Error("no start has found a log that ends before its checkpoint")
+			}
+		})
+	}
+}
+
 func TestTailOutlivesItsDescription(t *testing.T) {
 	for _, isDeleted := range []bool{false, true} {
 		mem := vfs.NewMemFS()

@@ -28,7 +28,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if err != nil {
 		return err
 	}
-	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, gapEnd: l.readGapEnd(found.files)}
+	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, gapEnd: l.readGapEnd(found.files), droppedEnd: found.droppedEnd}
 	if found, err = l.replaceLostFirstSegment(now, found, known); err != nil {
 		return err
 	}
@@ -105,11 +105,12 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 
 // logDirListing is the content of a log's directory.
 type logDirListing struct {
-	files     fileStatsByName
-	segments  map[int64]segment.FileSizes
-	bases     []int64 // Base offsets of the segments, ascending.
-	snapshots []int64 // Offsets of the producer snapshots, ascending.
-	orphans   []int64 // Base offsets of index files that had no segment, and are now deleted.
+	files      fileStatsByName
+	segments   map[int64]segment.FileSizes
+	bases      []int64 // Base offsets of the segments, ascending.
+	snapshots  []int64 // Offsets of the producer snapshots, ascending.
+	orphans    []int64 // Base offsets of index files that had no segment, and are now deleted.
+	droppedEnd int64   // See endOfDroppedSegments.
 }
 
 // listDirectory lists the log's files. It also cleans up after an interrupted compaction and
@@ -119,15 +120,20 @@ func (l *Log) listDirectory() (logDirListing, error) {
 	if err != nil {
 		return logDirListing{}, err
 	}
+	var found logDirListing
 	if unsettled {
-		if err := l.recoverInterruptedCompaction(); err != nil {
+		entries, err := l.fs.ReadDir(l.Dir())
+		if err != nil {
+			return logDirListing{}, err
+		}
+		found.droppedEnd = endOfDroppedSegments(entries)
+		if err := l.recoverInterruptedCompaction(entries); err != nil {
 			return logDirListing{}, err
 		}
 		if files, _, err = listFiles(l.fs, l.Dir()); err != nil {
 			return logDirListing{}, err
 		}
 	}
-	var found logDirListing
 	found.orphans = found.addFiles(files)
 	return found, l.deleteOrphanedIndexes(found.orphans)
 }

@@ -3,9 +3,11 @@ package logstore
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
@@ -22,10 +24,11 @@ type earlierState struct {
 	clean    bool
 	manifest *shutdownManifestEntry // Nil after a crash.
 	// firstLost is true if the first segment is an empty one in place of a lost file.
-	firstLost bool
-	wrongSums map[int64]error // See findWrongAbortSums.
-	listed    []listedSegment // The closed segments of a compacted log before a crash.
-	gapEnd    int64           // See gapEndName.
+	firstLost  bool
+	wrongSums  map[int64]error // See findWrongAbortSums.
+	listed     []listedSegment // The closed segments of a compacted log before a crash.
+	gapEnd     int64           // See gapEndName.
+	droppedEnd int64           // See endOfDroppedSegments.
 }
 
 // end returns an offset that the log must reach.
@@ -200,7 +203,7 @@ func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []produ
 	if err != nil {
 		return err
 	}
-	if h.From < h.To {
+	if h.From < h.To && (h.SizeBytes > 0 || !l.logInterruptedCut(h.From, known)) {
 		l.logHole(seg, h)
 	}
 	// Even the marker of a torn write counts, because its coordinator had decided before.
@@ -217,8 +220,32 @@ func (l *Log) noteMissingEnd(end int64, known *earlierState) {
 	if l.writer.lostEnd != nil || end >= expected || l.topic == metadataTopic {
 		return
 	}
-	l.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end), slog.Int64("to_offset", expected))
+	if !l.logInterruptedCut(end, known) {
+		l.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end), slog.Int64("to_offset", expected))
+	}
 	l.writer.lostEnd = &lostBatches{from: end, to: math.MaxInt64, doubt: abortAll, damaged: true}
+}
+
+// logInterruptedCut reports and logs whether a truncation explains that the log ends before its checkpoints. A truncation
+// lowers them last, because the old high watermark makes its second attempt keep the records aside, too.
+func (l *Log) logInterruptedCut(end int64, known *earlierState) bool {
+	if end >= known.droppedEnd && !l.Store().aside.HasUnfinishedTailAt(l.TopicID(), l.partition, end) {
+		return false
+	}
+	l.logger.Warn("a crash has interrupted the truncation of a log", slog.String("dir", l.Dir()), slog.Int64("end_offset", end))
+	return true
+}
+
+// endOfDroppedSegments returns one more than the highest base offset of the segments that have left the log, and whose files
+// still wait for their removal. It returns 0 if there are none.
+func endOfDroppedSegments(entries []fs.DirEntry) (end int64) {
+	for _, e := range entries {
+		base, suffix, ok := logfiles.ParseFileName(e.Name())
+		if ok && strings.HasSuffix(suffix, logfiles.DeletedSuffix) && !strings.HasSuffix(suffix, logfiles.RepairSuffix) {
+			end = max(end, base+1)
+		}
+	}
+	return end
 }
 
 // LostEnd reports whether the start has found the newest records damaged or missing. The log ends before

@@ -125,6 +125,13 @@ func (s *Shelf) Tail(id string) (Tail, bool) {
 	return t, ok
 }
 
+// HasUnfinishedTailAt reports whether an interrupted truncation of a partition was to remove an offset.
+func (s *Shelf) HasUnfinishedTailAt(topicID [16]byte, partition int32, offset int64) bool {
+	return slices.ContainsFunc(s.Tails(), func(t Tail) bool {
+		return !t.Finished && t.TopicID == topicID && t.Partition == partition && t.Pieces[0].Base <= offset && offset < t.End()
+	})
+}
+
 // Expiry returns when Expire deletes a tail.
 func (s *Shelf) Expiry(t *Tail) time.Time { return t.Time.Add(s.opt.Retention) }
 
