@@ -48,10 +48,11 @@ type sequenceKey struct {
 // committedLog holds the committed batches of one log. A batch counts as committed as soon as it is below
 // the high watermark on any node.
 type committedLog struct {
-	batches map[int64]batch.Batch // By base offset.
-	end     int64
-	losses  []loss
-	gaps    []logstore.Hole // Damaged in all replicas, and given up.
+	batches  map[int64]batch.Batch // By base offset.
+	end      int64
+	losses   []loss
+	gaps     []logstore.Hole // Damaged in all replicas, and given up.
+	openTxns map[int64]int16 // The producer epoch of each transaction without a marker, by producer id.
 
 	isCleaned bool // See cleaning_test.go.
 	mayRevive bool // An overtaken leader has found no replica to compare with.
@@ -261,6 +262,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if log.FlushedOffset() > log.EndOffset() {
 		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndOffset())
 	}
+	p.checkKafkaCannotElect(k, log.EndOffset())
 	p.skipFlippedBatch(k, log)
 	if r := p.replica(k); a.Recovering && r != nil && r.LeaderAndISR().Role == state.Leader && r.LeaderAndISR().LeaderEpoch == a.LeaderEpoch {
 		w.reviveLostBatches(p, k, log)
@@ -290,6 +292,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 func (w *simulation) onBatchCommitted(k partitionIndex, b batch.Batch) {
 	w.digest.Write(b)
 	w.checkSynced(k, b)
+	w.history.parts[k].noteTxn(b)
 	if w.cuts != nil {
 		w.cuts.onCommitted(k, b, &w.history)
 	}

@@ -38,6 +38,7 @@ var aims = map[string]string{
 	"a follower truncates at the leader's end of an epoch, ignoring its own":        "bounce leader",
 	"a follower begins without the producers in the bucket":                         "replace disk,reassign",
 	"a start that is killed hides a power cut from the next one":                    "power cut,power cut at roll",
+	"a replica on a new disk claims its directory at once":                          "replace disk",
 	"a missing log is not noticed":                                                  "delete log",
 	"a broker is unfenced before the controller knows of its lost records":          "roll back disk,delete log",
 	"a leader keeps the followers' progress if it also led the epoch before":        "remove and add replica",

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // deliverTxnMessage handles an outgoing message of the transaction coordinator: a request to write markers, or
@@ -51,7 +52,35 @@ func (p *process) stepMarkerSender(ev any) {
 		})
 	}
 	for _, d := range eff.Done {
+		p.checkMarkersCommitted(d.Written)
 		submitToShard(p, p.shards.txns, d.Written, func(any) {})
+	}
+}
+
+func (l *committedLog) noteTxn(b batch.Batch) {
+	switch {
+	case b.IsControl():
+		delete(l.openTxns, b.ProducerID())
+	case b.IsTransactional():
+		if l.openTxns == nil {
+			l.openTxns = map[int64]int16{}
+		}
+		l.openTxns[b.ProducerID()] = b.ProducerEpoch()
+	}
+}
+
+// checkMarkersCommitted checks that a coordinator completes no transaction that is still open in a partition. The end of a
+// run cannot show that, because the leader of the partition ends such a transaction later. A loss or a restore may leave one open.
+func (p *process) checkMarkersCommitted(done txn.MarkersWrittenEvent) {
+	h := &p.w.history
+	if done.Outdated || p.w.cuts != nil || h.parts[txnPart].countLosses() > 0 {
+		return
+	}
+	for k := range partCount {
+		// With the epoch of the marker, it may be the producer's next transaction.
+		if epoch, isOpen := h.parts[k].openTxns[done.ProducerID]; isOpen && epoch < done.Epoch && h.parts[k].countLosses() == 0 {
+			failInvariant("commit before answer", "node %d completes a transaction of producer %d, which has no marker in %s", p.id, done.ProducerID, parts[k])
+		}
 	}
 }
 

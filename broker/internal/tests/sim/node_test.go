@@ -120,6 +120,7 @@ type node struct {
 	metadataEpoch  int32 // The last epoch of the metadata log.
 	lostMetadata   int64 // How much metadata the node had synced when it lost its disk.
 	flipped        [partCount]flippedBatch
+	removedEnd     [partCount]int64 // See noteRemovedLog.
 }
 
 // process is a broker process on a node, from its start to its stop or crash. It is a simplified

@@ -61,9 +61,37 @@ func (a action) changeWhileDown(change func(clean bool)) {
 	pick(a.dice, a.stop, a.stop, a.kill)()
 }
 
+// noteRemovedLog remembers how many committed records a process that has ended leaves in a log that the operator now takes away.
+func (p *process) noteRemovedLog(k partitionIndex) {
+	p.removedEnd[k] = max(p.removedEnd[k], p.checked[k].end)
+}
+
+func (p *process) noteRemovedLogs() {
+	for k := range partCount {
+		p.noteRemovedLog(k)
+	}
+}
+
+// checkKafkaCannotElect checks a last leader whose records the operator has taken away. Our controller compares the logs first, so
+// no run loses a record if this rule is broken. But Apache Kafka's elects that replica as soon as it is unfenced and has its directory.
+func (p *process) checkKafkaCannotElect(k partitionIndex, end int64) {
+	h := &p.w.history
+	at := h.assigned[k]
+	if at.Leader >= 0 && p.confirmed {
+		p.removedEnd[k] = 0
+	}
+	if end >= min(p.removedEnd[k], h.parts[k].end) || !slices.Contains(at.LastKnownELR, p.id) {
+		return
+	}
+	if b, ok := h.image.Broker(p.id); ok && b.IsActive() && b.Epoch == p.life.BrokerEpoch() && p.w.hasDirectory(at, p.id) {
+		failInvariant("complete leaders", "Apache Kafka's controller could elect node %d for %s, which has lost the records from offset %d on", p.id, parts[k], end)
+	}
+}
+
 func (a action) replaceDisk() {
 	a.changeWhileDown(func(bool) {
 		if a.w.mayLoseDisk(a.node) {
+			a.noteRemovedLogs()
 			a.w.giveNewDisk(a.node)
 		}
 	})
@@ -110,6 +138,7 @@ func (a action) rollBackDisk() {
 			if safe && n.backup != nil {
 				w.tracef("node %d gets an older copy of its disk", n.id)
 				w.countCoverage(diskRolledBack)
+				a.noteRemovedLogs()
 				n.restore(*n.backup)
 				n.backup = nil
 			}
@@ -125,6 +154,7 @@ func (a action) deleteLog() {
 		if _, err := a.disk.Stat(dir); clean && err == nil {
 			a.w.tracef("node %d loses %s", a.id, dir)
 			a.w.countCoverage(logDeleted)
+			a.noteRemovedLog(a.Part)
 			must(a.disk.RemoveAll(dir))
 			must(a.disk.SyncDir("/data"))
 		}
