@@ -13,7 +13,7 @@ type FollowerFetchSession struct {
 	id, epoch int32
 	parts     map[PartitionKey]*followerPartitionState
 	changed   []PartitionKey // Partitions for the next request, in the order of the changes.
-	dropped   []PartitionKey
+	removed   int            // The number of parts that are removed.
 }
 
 // followerPartitionState holds the fetch state of one partition that the follower fetches from the
@@ -22,6 +22,7 @@ type followerPartitionState struct {
 	want    PartitionFetchParams
 	told    bool // The partition is in the leader's copy of the session.
 	changed bool // The partition is in FollowerFetchSession.changed.
+	removed bool // The next request drops the partition. It stays until then, so that no list must be searched.
 }
 
 // NewFollowerFetchSession returns a session that has no partitions yet.
@@ -30,42 +31,41 @@ func NewFollowerFetchSession() *FollowerFetchSession {
 }
 
 // Len returns the number of fetched partitions.
-func (f *FollowerFetchSession) Len() int { return len(f.parts) }
+func (f *FollowerFetchSession) Len() int { return len(f.parts) - f.removed }
 
 // SetPartition starts to fetch a partition, or changes its fetch parameters.
 func (f *FollowerFetchSession) SetPartition(k PartitionKey, want PartitionFetchParams) {
 	p := f.parts[k]
-	if p == nil {
+	switch {
+	case p == nil:
 		p = &followerPartitionState{}
 		f.parts[k] = p
-		// The removal of this partition has not been sent to the leader yet, so cancel the
-		// removal and send an update instead.
-		if i := slices.Index(f.dropped, k); i >= 0 {
-			f.dropped = slices.Delete(f.dropped, i, i+1)
-			p.told = true
-		}
-	} else if p.want == want {
+	case p.removed: // The leader has not heard of the removal, so it gets an update instead.
+		p.removed = false
+		f.removed--
+	case p.want == want:
 		return
 	}
 	p.want = want
-	if !p.changed {
-		p.changed = true
-		f.changed = append(f.changed, k)
-	}
+	f.markChanged(k, p)
 }
 
 // RemovePartition stops fetching a partition.
 func (f *FollowerFetchSession) RemovePartition(k PartitionKey) {
-	p, ok := f.parts[k]
-	if !ok {
-		return
+	if p := f.parts[k]; p != nil && !p.removed {
+		p.removed = true
+		f.removed++
+		f.markChanged(k, p)
 	}
-	delete(f.parts, k)
-	if p.changed {
-		f.changed = slices.DeleteFunc(f.changed, func(c PartitionKey) bool { return c == k })
+	if f.removed > 0 && f.Len() == 0 && f.epoch == firstEpoch { // No request may follow, and the leader has nothing to forget.
+		f.parts, f.changed, f.removed = map[PartitionKey]*followerPartitionState{}, nil, 0
 	}
-	if p.told {
-		f.dropped = append(f.dropped, k)
+}
+
+func (f *FollowerFetchSession) markChanged(k PartitionKey, p *followerPartitionState) {
+	if !p.changed {
+		p.changed = true
+		f.changed = append(f.changed, k)
 	}
 }
 
@@ -74,22 +74,25 @@ func (f *FollowerFetchSession) RemovePartition(k PartitionKey) {
 func (f *FollowerFetchSession) NextRequest() FetchRequest {
 	out := FetchRequest{SessionID: f.id, Epoch: f.epoch, UsesIDs: true, Follower: true}
 	if f.epoch == firstEpoch {
+		f.changed = slices.Grow(f.changed, len(f.parts)-len(f.changed))
 		for k, p := range f.parts {
-			if !p.changed {
-				p.changed = true
-				f.changed = append(f.changed, k)
-			}
+			f.markChanged(k, p)
 		}
 		slices.SortFunc(f.changed, PartitionKey.compare) // Sorted to keep simulation runs deterministic.
-	} else {
-		out.Forgotten = f.dropped
 	}
+	out.Parts = slices.Grow(out.Parts, len(f.changed)-f.removed)
 	for _, k := range f.changed {
 		p := f.parts[k]
-		p.told, p.changed = true, false
-		out.Parts = append(out.Parts, RequestedPartition{k, p.want})
+		if !p.removed {
+			p.told, p.changed = true, false
+			out.Parts = append(out.Parts, RequestedPartition{k, p.want})
+			continue
+		}
+		if delete(f.parts, k); p.told {
+			out.Forgotten = append(out.Forgotten, k)
+		}
 	}
-	f.changed, f.dropped = nil, nil
+	f.changed, f.removed = nil, 0
 	return out
 }
 
@@ -108,7 +111,7 @@ func (f *FollowerFetchSession) OnFetchSucceeded(id int32) {
 func (f *FollowerFetchSession) OnFetchFailed() { f.reset(f.id) }
 
 func (f *FollowerFetchSession) reset(id int32) {
-	f.id, f.epoch, f.dropped = id, firstEpoch, nil
+	f.id, f.epoch = id, firstEpoch
 	for _, p := range f.parts {
 		p.told = false
 	}

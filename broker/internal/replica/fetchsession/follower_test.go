@@ -81,3 +81,18 @@ func TestQuietPartitionsAreNotNamed(t *testing.T) {
 		t.Errorf("the second request is %+v", req)
 	}
 }
+
+// BenchmarkLeaderRefusesAll is what a follower does if it learns of an election before the new leader.
+func BenchmarkLeaderRefusesAll(b *testing.B) {
+	f := NewFollowerFetchSession()
+	f.OnFetchSucceeded(1)
+	for b.Loop() {
+		for p := range int32(30_000) {
+			f.SetPartition(PartitionKey{Partition: p}, PartitionFetchParams{})
+		}
+		f.NextRequest()
+		for p := range int32(30_000) {
+			f.RemovePartition(PartitionKey{Partition: p})
+		}
+	}
+}
