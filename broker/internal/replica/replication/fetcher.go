@@ -24,11 +24,6 @@ var errNews = errors.New("more partitions are fetched, or the leader has moved")
 
 var errNoAddress = errors.New("the leader has no listener with the name in inter.broker.listener.name")
 
-// gather is how long a fetcher waits after a partition is added, before it restarts the in-flight
-// fetch. One metadata update often adds thousands of partitions. With this delay, one restart covers
-// many of them.
-const gather = 5 * time.Millisecond
-
 // firstBackoff is the initial retry delay after a failed request to the leader.
 const firstBackoff = 10 * time.Millisecond
 
@@ -45,9 +40,11 @@ type fetcher struct {
 	mu struct {
 		sync.Mutex
 
-		at     peer.Endpoint
-		news   map[*replica.Partition]partitionNews
-		arrive context.CancelCauseFunc // Cancels the in-flight fetch; nil if there is none.
+		at   peer.Endpoint
+		news map[*replica.Partition]partitionNews
+		cut  context.CancelCauseFunc // Cancels the in-flight fetch; nil if there is none.
+		// cutOnArrival is nil unless a new partition must end the in-flight fetch; see arrivals.go.
+		cutOnArrival func()
 	}
 
 	// The following fields are used only by the fetcher's goroutine.
@@ -56,7 +53,8 @@ type fetcher struct {
 	parts   map[fetchsession.PartitionKey]*replica.Partition
 	asked   map[fetchsession.PartitionKey]state.FetchRequest
 	paused  map[*replica.Partition]time.Time
-	resume  time.Time // When the next paused partition resumes; zero if none is paused.
+	resume  time.Time // No paused partition resumes earlier; zero if none is paused.
+	arrived time.Time // When the fetcher last got a new partition.
 	backoff peer.Backoff
 	failing bool
 	stalls  stallLog
@@ -84,10 +82,12 @@ const (
 
 func (f *fetcher) notifyPartitionChanged(p *replica.Partition, news partitionNews) {
 	f.mu.Lock()
-	f.mu.news[p] = news
-	if cut := f.mu.arrive; cut != nil && news == arrives {
-		f.mu.arrive = nil
-		time.AfterFunc(gather, func() { cut(errNews) })
+	if news != changes || f.mu.news[p] != arrives { // A change must not hide an arrival.
+		f.mu.news[p] = news
+	}
+	if cut := f.mu.cutOnArrival; cut != nil && news == arrives {
+		f.mu.cutOnArrival = nil
+		cut()
 	}
 	f.mu.Unlock()
 	f.wakeUp()
@@ -103,8 +103,7 @@ func (f *fetcher) wakeUp() {
 // setAddress updates the leader's address and cancels an in-flight fetch to the old address.
 func (f *fetcher) setAddress(at peer.Endpoint) {
 	f.mu.Lock()
-	if cut := f.mu.arrive; cut != nil && f.mu.at != at {
-		f.mu.arrive = nil
+	if cut := f.mu.cut; cut != nil && f.mu.at != at {
 		cut(errNews) // The old address may never answer.
 	}
 	f.mu.at = at
@@ -120,7 +119,7 @@ func (f *fetcher) run(ctx context.Context) {
 		}
 	}()
 	for ctx.Err() == nil {
-		f.resume = f.updateFetchSession(time.Now())
+		f.updateFetchSession(time.Now())
 		if f.session.Len() == 0 {
 			f.progress.settle()
 		} else {
@@ -187,31 +186,41 @@ func (f *fetcher) connect() bool {
 }
 
 // updateFetchSession updates the fetch session for the partitions that have changed or whose
-// backoff has ended. It returns the time at which the next backoff ends, or zero if no
-// partition is paused.
-func (f *fetcher) updateFetchSession(now time.Time) (next time.Time) {
+// backoff has ended.
+func (f *fetcher) updateFetchSession(now time.Time) {
 	f.mu.Lock()
 	news := f.mu.news
 	f.mu.news = map[*replica.Partition]partitionNews{}
 	f.mu.Unlock()
 	for p, what := range news {
 		delete(f.paused, p)
+		if what == arrives {
+			f.arrived = now
+		}
 		if what == leaves {
 			f.stalls.forget(f.removeFromSession(p))
 		} else {
 			f.updateSessionPartition(now, p)
 		}
 	}
-	for p, until := range f.paused {
-		switch {
-		case !now.Before(until):
-			delete(f.paused, p)
-			f.updateSessionPartition(now, p)
-		case next.IsZero() || until.Before(next):
-			next = until
-		}
+	if len(f.paused) > 0 && now.Before(f.resume) {
+		return
 	}
-	return next
+	f.resume = time.Time{}
+	for p, until := range f.paused {
+		if now.Before(until) {
+			f.pause(p, until)
+			continue
+		}
+		delete(f.paused, p)
+		f.updateSessionPartition(now, p)
+	}
+}
+
+func (f *fetcher) pause(p *replica.Partition, until time.Time) {
+	if f.paused[p] = until; f.resume.IsZero() || until.Before(f.resume) {
+		f.resume = until
+	}
 }
 
 // updateSessionPartition adds the partition to the fetch session or updates its fetch parameters. If the
@@ -222,7 +231,7 @@ func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 	if !ok || want.Leader != f.leader {
 		f.removeFromSession(p)
 		if retry.After(now) {
-			f.paused[p] = retry
+			f.pause(p, retry)
 		}
 		return
 	}
@@ -247,19 +256,22 @@ func (f *fetcher) removeFromSession(p *replica.Partition) fetchsession.Partition
 func (f *fetcher) fetch(ctx context.Context, maxBytes int32) {
 	ctx, cut := context.WithCancelCause(ctx)
 	defer cut(nil)
+	hurries := f.expectsArrivals(time.Now())
 	f.mu.Lock()
-	if len(f.mu.news) > 0 || f.mu.at != f.client.Endpoint() {
+	if len(f.mu.news) > 0 && !hurries || f.mu.at != f.client.Endpoint() {
 		f.mu.Unlock()
 		return // Partitions or the leader's address just changed; apply that first.
 	}
-	f.mu.arrive = cut
+	if f.mu.cut = cut; !hurries {
+		f.mu.cutOnArrival = delayedCut(cut, f.session.Len(), f.opt.MaxWait)
+	}
 	f.mu.Unlock()
-	resp, err := f.client.Do(ctx, f.buildFetchRequest(maxBytes))
+	resp, err := f.client.Do(ctx, f.buildFetchRequest(maxBytes, hurries))
 	if err == nil {
 		f.answered.Add(time.Now(), 1)
 	}
 	f.mu.Lock()
-	f.mu.arrive = nil
+	f.mu.cut, f.mu.cutOnArrival = nil, nil
 	f.mu.Unlock()
 	if err == nil {
 		err = kerr.ErrorForCode(resp.(*kmsg.FetchResponse).ErrorCode)
@@ -323,20 +335,24 @@ func (f *fetcher) waitForBackoff(ctx context.Context) {
 // maxWait returns how long the leader may delay the next fetch response. If a partition's backoff
 // ends before that time, maxWait returns a shorter time. The reason is that the partition cannot be
 // fetched until the response has arrived.
-func (f *fetcher) maxWait() time.Duration {
-	if f.resume.IsZero() {
-		return f.opt.MaxWait
+func (f *fetcher) maxWait(hurries bool) time.Duration {
+	wait := f.opt.MaxWait
+	if hurries {
+		wait = min(wait, shortWait)
 	}
-	return min(f.opt.MaxWait, max(time.Until(f.resume), 0)+time.Millisecond)
+	if f.resume.IsZero() {
+		return wait
+	}
+	return min(wait, max(time.Until(f.resume), 0)+time.Millisecond)
 }
 
-func (f *fetcher) buildFetchRequest(maxBytes int32) *kmsg.FetchRequest {
+func (f *fetcher) buildFetchRequest(maxBytes int32, hurries bool) *kmsg.FetchRequest {
 	next := f.session.NextRequest()
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = peer.ReplicaFetcherAPIVersion(f.opt.Level(), kmsg.Fetch)
 	req.ReplicaID = f.opt.NodeID
 	req.ReplicaState.ID, req.ReplicaState.Epoch = f.opt.NodeID, f.opt.BrokerEpoch()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait().Milliseconds()), f.opt.MinBytes, maxBytes
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait(hurries).Milliseconds()), f.opt.MinBytes, maxBytes
 	req.SessionID, req.SessionEpoch = next.SessionID, next.Epoch
 	topics := map[[16]byte]int{}
 	for _, part := range next.Parts {

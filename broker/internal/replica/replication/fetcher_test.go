@@ -83,7 +83,7 @@ func TestFetchEndsWithThePauseOfAnotherPartition(t *testing.T) {
 		f.opt.MaxWait = 500 * time.Millisecond
 		for pause, want := range map[time.Duration]int32{-time.Second: 1, 10 * time.Millisecond: 11, time.Second: 500} {
 			f.resume = time.Now().Add(pause)
-			if got := f.buildFetchRequest(1).MaxWaitMillis; got != want {
+			if got := f.buildFetchRequest(1, false).MaxWaitMillis; got != want {
 				t.Errorf("with a pause of %v the fetch waits %d ms, want %d", pause, got, want)
 			}
 		}
