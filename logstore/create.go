@@ -13,6 +13,10 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 )
 
+// HasFiles reports whether the log has a directory. If not, the next append must create it, which takes much longer
+// than the append itself.
+func (l *Log) HasFiles() bool { return l.onDisk.Load() }
+
 // CreateFiles makes sure that a log has a durable directory, even without records, so that people, tools
 // and the next start see where it is.
 func (l *Log) CreateFiles() error {

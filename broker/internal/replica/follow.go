@@ -29,6 +29,9 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 	return f, retry, ok
 }
 
+// HasFiles is logstore.Log.HasFiles.
+func (p *Partition) HasFiles() bool { return p.log.HasFiles() }
+
 // OnFetchResponse handles the leader's response to a fetch, and appends its records. It returns true
 // if the fetch offset was out of range. The caller must then ask the leader for its earliest and
 // latest offsets, and pass them to OnLeaderOffsetsReceived.

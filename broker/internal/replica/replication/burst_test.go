@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -152,5 +153,48 @@ func TestNewTopicsDoNotRepeatTheOldOnes(t *testing.T) {
 			t.Errorf("the requests have listed %d partitions for %d new ones", listed, topics*partitions)
 		}
 		t.Log(listed, "partitions listed")
+	})
+}
+
+// TestFirstRecordsDoNotDelayOtherTopics lets the leader send the first record of many partitions at once. It counts the
+// logs that the follower creates between two requests, because its other partitions wait for that.
+func TestFirstRecordsDoNotDelayOtherTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 500
+		b := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
+		b.Append(1, nil, []byte("x"))
+		record := b.Build()
+		created, most, createdBeforeSmall, sent := 0, 0, 0, 0
+		f := newFollower(t, func(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) {
+			before := created
+			for _, topic := range req.Topics {
+				answer := kmsg.FetchResponseTopic{TopicID: topic.TopicID}
+				for _, p := range topic.Partitions {
+					if p.FetchOffset == 0 {
+						rp := kmsg.NewFetchResponseTopicPartition()
+						rp.Partition, rp.RecordBatches = p.Partition, record
+						answer.Partitions = append(answer.Partitions, rp)
+						sent++
+					} else if created++; topic.TopicID[0] == 's' {
+						createdBeforeSmall = created
+					}
+				}
+				resp.Topics = append(resp.Topics, answer)
+			}
+			most = max(most, created-before)
+		})
+		f.mu.Lock() // The leader answers only when the follower has both topics.
+		f.createTopic('b', partitions)
+		f.createTopic('s', 1)
+		f.mu.Unlock()
+		time.Sleep(100 * time.Millisecond)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if created != partitions+1 || sent > 3*created {
+			t.Errorf("%d of %d partitions have their record, and the leader has sent %d", created, partitions+1, sent)
+		}
+		if most > 2*newLogsPerFetch || createdBeforeSmall > 6*newLogsPerFetch {
+			t.Errorf("the follower has created %d logs between two requests, and %d before that of the small topic", most, createdBeforeSmall)
+		}
 	})
 }

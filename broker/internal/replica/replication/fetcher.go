@@ -58,6 +58,7 @@ type fetcher struct {
 	backoff peer.Backoff
 	failing bool
 	stalls  stallLog
+	newLogs newLogQueue
 }
 
 func newFetcher(opt *FetcherOptions, from source, at peer.Endpoint, stop context.CancelFunc) *fetcher {
@@ -120,6 +121,7 @@ func (f *fetcher) run(ctx context.Context) {
 	}()
 	for ctx.Err() == nil {
 		f.updateFetchSession(time.Now())
+		f.admitNewLogs(time.Now())
 		if f.session.Len() == 0 {
 			f.progress.settle()
 		} else {
@@ -199,6 +201,7 @@ func (f *fetcher) updateFetchSession(now time.Time) {
 		}
 		if what == leaves {
 			f.stalls.forget(f.removeFromSession(p))
+			f.newLogs.forget(p)
 		} else {
 			f.updateSessionPartition(now, p)
 		}
@@ -228,7 +231,7 @@ func (f *fetcher) pause(p *replica.Partition, until time.Time) {
 func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 	key := fetchsession.PartitionKey{TopicID: p.TopicID(), Partition: p.Index()}
 	want, retry, ok := p.NextFetchRequest(now)
-	if !ok || want.Leader != f.leader {
+	if !ok || want.Leader != f.leader || f.newLogs.isWaiting(p) {
 		f.removeFromSession(p)
 		if retry.After(now) {
 			f.pause(p, retry)
@@ -256,7 +259,7 @@ func (f *fetcher) removeFromSession(p *replica.Partition) fetchsession.Partition
 func (f *fetcher) fetch(ctx context.Context, maxBytes int32) {
 	ctx, cut := context.WithCancelCause(ctx)
 	defer cut(nil)
-	hurries := f.expectsArrivals(time.Now())
+	hurries := f.expectsArrivals(time.Now()) || !f.newLogs.isEmpty()
 	f.mu.Lock()
 	if len(f.mu.news) > 0 && !hurries || f.mu.at != f.client.Endpoint() {
 		f.mu.Unlock()
@@ -389,6 +392,7 @@ func (f *fetcher) buildFetchRequest(maxBytes int32, hurries bool) *kmsg.FetchReq
 func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.FetchResponse) {
 	now := time.Now()
 	var outside []*replica.Partition
+	newLogsLeft := newLogsPerFetch
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
@@ -399,6 +403,10 @@ func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.Fe
 				continue
 			}
 			f.stalls.observe(now, key, p.Topic(), rp)
+			if len(rp.RecordBatches) > 0 && !f.newLogs.mayAppend(p, &newLogsLeft) {
+				f.removeFromSession(p)
+				continue
+			}
 			if p.OnFetchResponse(now, toFetchResponseEvent(f.asked[key], rp), rp.RecordBatches) {
 				outside = append(outside, p)
 			}
