@@ -82,6 +82,7 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 	if err != nil {
 		return BatchSpan{}, l.wrapIOError("read", err)
 	}
+	l.store.pool.Lend(1)
 	return BatchSpan{&openSegmentByteRange{log: l, seg: seg, handle: handle, at: logPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
 }
 

@@ -90,6 +90,21 @@ func (s BatchSpan) Load() error {
 	return nil
 }
 
+// AreFilesScarce reports whether the BatchSpans of this node hold as many files open as they should. A reader that has
+// one span should then keep no others. If it does, the process can run out of file descriptors.
+func (l *Log) AreFilesScarce() bool { return l.store.pool.IsCrowded() }
+
+// CopyAndRelease returns the batches in memory of their own, and releases the span. The error is a *StorageError.
+func (s BatchSpan) CopyAndRelease() ([]byte, error) {
+	defer s.Release()
+	batches := make([]byte, s.Len())
+	if err := s.CopyTo(batches); err != nil {
+		s.r.log.sendFailed.Store(true)
+		return nil, s.r.log.wrapIOError("read", err)
+	}
+	return batches, nil
+}
+
 // AppendMmapBuffers appends this range of the segment file to dst, as read-only memory-mapped
 // slices. Pass the slices only to system calls such as writev, because Go code that reads them
 // crashes if the file is truncated. If the file cannot be mapped, it returns dst unchanged and
@@ -181,4 +196,5 @@ func (s BatchSpan) Release() {
 		loadedSpans.Put(r.loaded)
 	}
 	r.handle.Unpin()
+	r.log.store.pool.Lend(-1)
 }

@@ -39,8 +39,8 @@ type Options struct {
 	// closeThreads) logs in parallel. Default 2. It corresponds to Kafka's
 	// num.recovery.threads.per.data.dir.
 	LoadThreads int
-	// MaxFiles is the maximum number of idle files that stay open. Files in use are not limited.
-	// Default 8192; set it to half of the process's file descriptor limit.
+	// MaxFiles is the maximum number of idle files that stay open. Files in use are not limited, but see
+	// Log.AreFilesScarce. Default 8192.
 	MaxFiles int
 	// MaxMaps is the maximum number of memory mappings. When the limit is reached, files are read with
 	// system calls instead. Default 16384, a quarter of Linux's default limit per process.

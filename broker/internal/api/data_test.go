@@ -35,7 +35,13 @@ type testNode struct {
 // newNode starts broker 1 in a cluster with the given number of registered brokers.
 func newNode(t *testing.T, brokers int) *testNode {
 	t.Helper()
-	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS(), Rand: rand.New(rand.NewPCG(1, 2))})
+	return newNodeWithStore(t, brokers, logstore.Options{FS: vfs.NewMemFS()})
+}
+
+func newNodeWithStore(t *testing.T, brokers int, o logstore.Options) *testNode {
+	t.Helper()
+	o.Dir, o.Rand = "/data", rand.New(rand.NewPCG(1, 2))
+	store, err := logstore.Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}

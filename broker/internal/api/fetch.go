@@ -72,6 +72,7 @@ type fetchOperation struct {
 	woken      bool // The fetch has waited at least once.
 	onlyLoads  bool // The last read has found no records, and has started to load some from the bucket.
 	throttle   leaderThrottle
+	copied     int // The bytes of records that the last read has copied; see maxCopiedBytes.
 
 	reads []partitionFetchState
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
@@ -233,7 +234,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 	allowed := f.call.Meter.RemainingFetchBytes()
 	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
 	readable := of - len(f.reads) // The session's unchanged partitions also count as readable.
-	f.throttle, f.onlyLoads = leaderThrottle{}, false
+	f.throttle, f.onlyLoads, f.copied = leaderThrottle{}, false, 0
 	for i := range f.reads {
 		r := &f.reads[i]
 		if r.refused {
@@ -253,6 +254,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 		f.onlyLoads = f.onlyLoads || r.loading
 	}
 	f.onlyLoads = f.onlyLoads && bytes == 0
+	enough = enough || f.copied > 0 // A limited response may never reach the client's minimum.
 	return enough || readable == 0 || !f.onlyLoads && (f.req.MaxWaitMillis <= 0 || bytes >= min(f.minBytes, allowed))
 }
 
@@ -306,6 +308,10 @@ func (f *fetchOperation) findAndAuthorizePartition(a fetchsession.PartitionToRea
 	return r
 }
 
+// maxCopiedBytes limits the records that a response holds in memory. Normally it holds none, and keeps a file open for
+// each partition instead. While files are scarce, it does that only for its first partition.
+const maxCopiedBytes = 4 << 20
+
 // readPartitionRecords reads records from one partition, up to the number of bytes that still fit
 // in the response. If minOne is true, it reads the first batch even if that batch is larger.
 func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, minOne, again bool) {
@@ -322,6 +328,10 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 			f.throttle.limit(f.env.Replicas.Throttles().Leader, &q)
 		}
 	}
+	mustCopy := !minOne && r.partition.AreFilesScarce()
+	if mustCopy {
+		q.MaxBytes = min(q.MaxBytes, maxCopiedBytes-f.copied)
+	}
 	preferred, redirected := f.preferredReadReplica(r)
 	if redirected { // The read only checks the leader epoch and gets the offsets.
 		q.MaxBytes, q.MinOne, q.Isolation = 0, false, replica.Uncommitted
@@ -333,6 +343,11 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		// with its next request.
 		q.MaxBytes = 0
 		res, err = r.partition.Read(time.Now(), q)
+	}
+	var copied []byte
+	if err == nil && mustCopy && res.Span.Len() > 0 {
+		copied, err = res.Span.CopyAndRelease()
+		res.Span, f.copied = logstore.NewMemorySpan(copied, q.Offset), f.copied+len(copied)
 	}
 	if err != nil {
 		r.out.code = f.errorCodeForVersion(err)
@@ -355,7 +370,9 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	if r.slowed {
 		f.throttle.left -= r.span.Len()
 	}
-	if r.span.Len() > 0 {
+	if copied != nil {
+		r.out.records = copiedRecords{r.span, copied}
+	} else if r.span.Len() > 0 {
 		r.out.records = r.span
 	}
 }

@@ -40,6 +40,12 @@ type fetchPartitionResult struct {
 	records       rpc.FileRange // Nil if there are no records.
 }
 
+// copiedRecords are records in memory. They become a part with bytes, which counts toward the memory of unread responses.
+type copiedRecords struct {
+	rpc.FileRange
+	bytes []byte
+}
+
 type epochEndOffset struct {
 	epoch int32
 	end   int64
@@ -179,7 +185,11 @@ func insertFileRanges(encoded []byte, cuts []fetchResponseFileRange) []rpc.Part 
 	parts := make([]rpc.Part, 0, 2*len(cuts)+1)
 	from := 0
 	for _, c := range cuts {
-		parts = append(parts, rpc.Part{Bytes: encoded[from:c.at]}, rpc.Part{Span: c.span})
+		records := rpc.Part{Span: c.span}
+		if copied, ok := c.span.(copiedRecords); ok {
+			records = rpc.Part{Bytes: copied.bytes}
+		}
+		parts = append(parts, rpc.Part{Bytes: encoded[from:c.at]}, records)
 		from = c.at
 	}
 	return append(parts, rpc.Part{Bytes: encoded[from:]})

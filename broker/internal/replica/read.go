@@ -84,6 +84,9 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	return p.read(now, q)
 }
 
+// AreFilesScarce is logstore.Log.AreFilesScarce.
+func (p *Partition) AreFilesScarce() bool { return p.log.AreFilesScarce() }
+
 func (p *Partition) read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
 		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrStale) && !p.handleDamage(now, err) {

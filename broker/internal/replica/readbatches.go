@@ -45,6 +45,9 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	if err := cmp.Or(p.checkNoDamage(), p.checkNotOvertaken()); err != nil {
 		return logstore.BatchSpan{}, nil, err
 	}
+	if !q.MinOne && p.AreFilesScarce() { // The response has other records. These come with the next one.
+		return logstore.BatchSpan{}, nil, nil
+	}
 	log, upTo := p.log.View(), q.Isolation.limit()
 	defer log.Release()
 	span, aborted, err := p.tiered.Read(log, logstore.ReadRequest{From: q.Offset, UpTo: upTo, MaxBytes: q.MaxBytes, MinOne: true})

@@ -4,9 +4,9 @@ package settings
 
 import "syscall"
 
-// maxOpenFiles returns how many idle log files may stay open: half of the process's file descriptor
-// limit. The other half is for connections. The broker does not raise the limit, because the Go
-// runtime has already raised it to the system's maximum.
+// maxOpenFiles returns half of the process's file descriptor limit. One half is for the connections of clients, and the
+// other for everything else. The broker does not raise the limit, because the Go runtime has already raised it to the
+// system's maximum.
 func maxOpenFiles() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {

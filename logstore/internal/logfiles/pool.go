@@ -2,6 +2,7 @@ package logfiles
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -14,6 +15,7 @@ import (
 type Pool struct {
 	fs                vfs.FS
 	maxFiles, maxMaps int
+	lent              atomic.Int64 // See Lend.
 
 	mu struct {
 		sync.Mutex // Never held during a system call or while waiting for a File's lock.
@@ -36,6 +38,12 @@ func (p *Pool) CountFilesAndMappings() (files, maps int) {
 	defer p.mu.Unlock()
 	return len(p.mu.open), p.mu.maps
 }
+
+// Lend adds n, which may be negative, to the number of pins that last until a client has read a response.
+func (p *Pool) Lend(n int) { p.lent.Add(int64(n)) }
+
+// IsCrowded reports whether such pins may hold half of the files or mappings. The other half is for appends and syncs.
+func (p *Pool) IsCrowded() bool { return 2*p.lent.Load() >= int64(min(p.maxFiles, p.maxMaps)) }
 
 // CloseIdleFiles closes files that were not used since the last CloseIdleFiles.
 func (p *Pool) CloseIdleFiles() {
