@@ -86,7 +86,7 @@ func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found fu
 		}
 	}
 	s.mu.Unlock()
-	for _, l := range s.Logs() {
+	for _, l := range s.sortedLogs() {
 		if v, ok := tell(l); ok && l.onDisk.Load() {
 			all[partitionKey{l.topic, l.partition}] = v
 		}

@@ -100,7 +100,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 	var best *Log
 	var bestRound *plannedCompaction
 	now, ratio, damaged := s.now(), 0.0, 0
-	for _, l := range s.Logs() {
+	for _, l := range s.sortedLogs() {
 		logConfig := l.config.Load()
 		if l.cleanerGaveUp.Load() {
 			damaged++

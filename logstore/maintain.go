@@ -34,7 +34,7 @@ func (s *Store) scheduleDeletion(due time.Time, run func() error) {
 //
 // An error means that the data directory could not be written. The next call tries again.
 func (s *Store) RunMaintenance(now time.Time) error {
-	logs := s.allLogs()
+	logs := s.logsWhere(func(l *Log) bool { return l.due.Load() || l.sync.isNew.Load() })
 	errs := []error{s.syncNewLogs(logs)}
 	for _, l := range logs {
 		if l.due.Swap(false) {
@@ -56,7 +56,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	}
 	every(s.opt.RetentionInterval, &s.upkeep.retention, func() error { return s.ApplyRetention(now) })
 	every(s.opt.ProducerExpiryInterval, &s.upkeep.producers, func() error {
-		for _, l := range logs {
+		for _, l := range s.allLogs() {
 			l.mu.Lock()
 			l.mu.producers.ExpireIdleProducers(now.UnixMilli())
 			l.mu.Unlock()
@@ -106,12 +106,20 @@ func (s *Store) ApplyRetention(now time.Time) error {
 func (s *Store) HoldRetention(hold bool) (was bool) { return s.holdsRetention.Swap(hold) }
 
 // allLogs returns all logs, including the metadata log.
-func (s *Store) allLogs() []*Log {
-	logs := s.Logs()
+func (s *Store) allLogs() []*Log { return s.logsWhere(func(*Log) bool { return true }) }
+
+// logsWhere returns the logs for which keep is true. The metadata log comes last.
+func (s *Store) logsWhere(keep func(*Log) bool) (logs []*Log) {
+	for _, l := range s.sortedLogs() {
+		if keep(l) {
+			logs = append(logs, l)
+		}
+	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.metadata != nil {
-		logs = append(logs, s.mu.metadata)
+	metadata := s.mu.metadata
+	s.mu.Unlock()
+	if metadata != nil && keep(metadata) {
+		logs = append(logs, metadata)
 	}
 	return logs
 }

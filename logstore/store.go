@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -140,7 +139,8 @@ type Store struct {
 		sync.Mutex // Never held during a system call.
 
 		logs     map[partitionKey]*Log // Only setLogLocked changes it.
-		sorted   []*Log                // The values of logs; nil after a change.
+		sorted   []*Log                // The values of logs, apart from those in changed. Replaced, never modified.
+		changed  []partitionKey        // The keys that setLogLocked has got since sorted was made.
 		metadata *Log
 		toDelete []pendingDeletion
 		failed   map[partitionKey]*logLoadFailure
@@ -173,6 +173,15 @@ type partitionKey struct {
 	topic     string
 	partition int32
 }
+
+func (k partitionKey) compare(o partitionKey) int {
+	if k.topic == o.topic {
+		return cmp.Compare(k.partition, o.partition)
+	}
+	return strings.Compare(k.topic, o.topic)
+}
+
+func (l *Log) key() partitionKey { return partitionKey{l.topic, l.partition} }
 
 // MetaProperties is the content of meta.properties.
 type MetaProperties struct {
@@ -414,20 +423,34 @@ func (s *Store) LogCount() int {
 }
 
 // Logs returns all logs except the metadata log, ordered by topic and partition, so that a simulation repeats.
-func (s *Store) Logs() []*Log {
+func (s *Store) Logs() []*Log { return slices.Clone(s.sortedLogs()) }
+
+// sortedLogs is Logs for a caller that does not modify the result. It sorts only the logs that have changed.
+func (s *Store) sortedLogs() []*Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.sorted == nil {
-		s.mu.sorted = slices.SortedFunc(maps.Values(s.mu.logs), func(a, b *Log) int {
-			return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
-		})
+	if len(s.mu.changed) == 0 {
+		return s.mu.sorted
 	}
-	return slices.Clone(s.mu.sorted)
+	slices.SortFunc(s.mu.changed, partitionKey.compare)
+	old, next := s.mu.sorted, make([]*Log, 0, len(s.mu.logs))
+	for _, key := range slices.Compact(s.mu.changed) {
+		i, found := slices.BinarySearchFunc(old, key, func(l *Log, key partitionKey) int { return l.key().compare(key) })
+		if next, old = append(next, old[:i]...), old[i:]; found {
+			old = old[1:]
+		}
+		if l := s.mu.logs[key]; l != nil {
+			next = append(next, l)
+		}
+	}
+	s.mu.sorted, s.mu.changed = slices.Clip(append(next, old...)), nil
+	return s.mu.sorted
 }
 
 // setLogLocked adds a log, or removes it if l is nil.
 func (s *Store) setLogLocked(key partitionKey, l *Log) {
-	if s.mu.logs[key], s.mu.sorted = l, nil; l == nil {
+	s.mu.changed = append(s.mu.changed, key)
+	if s.mu.logs[key] = l; l == nil {
 		delete(s.mu.logs, key)
 	}
 }
