@@ -2,7 +2,6 @@ package logstore
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"sync"
 
@@ -21,8 +20,34 @@ type offsetCheckpointFile struct {
 	// mu lets mayExceed read the following fields while the file is written. It is never held during a
 	// system call.
 	mu      sync.Mutex
-	most    map[partitionKey]int64 // The highest offsets that the file on disk may contain.
-	writing map[partitionKey]int64 // The offsets that are being written.
+	most    offsetList // The highest offsets that the file on disk may contain.
+	writing offsetList // The offsets that are being written.
+}
+
+// offsetList has the entries of a checkpoint, sorted by topic and partition. No partition is in it twice.
+type offsetList []checkpoint.PartitionOffset
+
+func keyOfEntry(e checkpoint.PartitionOffset) partitionKey { return partitionKey{e.Topic, e.Partition} }
+
+func (o offsetList) find(key partitionKey) (index int, ok bool) {
+	return slices.BinarySearchFunc(o, key, func(e checkpoint.PartitionOffset, key partitionKey) int { return keyOfEntry(e).compare(key) })
+}
+
+// offsetOf returns 0 if the list does not have the partition.
+func (o offsetList) offsetOf(key partitionKey) int64 {
+	if i, ok := o.find(key); ok {
+		return o[i].Offset
+	}
+	return 0
+}
+
+// mergeByHighest returns the partitions of both lists, each with its higher offset.
+func mergeByHighest(a, b offsetList) offsetList {
+	all := slices.Concat(a, b)
+	slices.SortFunc(all, func(x, y checkpoint.PartitionOffset) int {
+		return cmp.Or(keyOfEntry(x).compare(keyOfEntry(y)), cmp.Compare(y.Offset, x.Offset))
+	})
+	return slices.CompactFunc(all, func(x, y checkpoint.PartitionOffset) bool { return keyOfEntry(x) == keyOfEntry(y) })
 }
 
 // write durably replaces the checkpoint file with the offsets from collectCheckpointOffsets. It does
@@ -34,8 +59,8 @@ func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), fo
 	f.writing = values
 	f.mu.Unlock()
 	var err error
-	if f.doubtful || !maps.Equal(values, f.most) {
-		entries := sortedCheckpointEntries(values)
+	if f.doubtful || !slices.Equal(values, f.most) {
+		entries := values
 		if f.name == checkpoint.LogStarts { // One flipped bit in it would delete records, in the end on all replicas.
 			entries = checkpoint.WithChecksum(entries)
 		}
@@ -45,10 +70,8 @@ func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), fo
 	defer f.mu.Unlock()
 	f.writing, f.doubtful = nil, err != nil
 	if err != nil {
-		for key, v := range values {
-			// The rename may have happened, and an offset that is too high would skip recovery.
-			f.most[key] = max(f.most[key], v)
-		}
+		// The rename may have happened, and an offset that is too high would skip recovery.
+		f.most = mergeByHighest(f.most, values)
 		return err
 	}
 	f.most = values
@@ -59,37 +82,44 @@ func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), fo
 func (f *offsetCheckpointFile) mayExceed(key partitionKey, offset int64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return max(f.most[key], f.writing[key]) > offset
+	return max(f.most.offsetOf(key), f.writing.offsetOf(key)) > offset
 }
 
 // sortedCheckpointEntries returns the entries of a checkpoint, sorted by topic and partition.
-func sortedCheckpointEntries(values map[partitionKey]int64) []checkpoint.PartitionOffset {
-	list := make([]checkpoint.PartitionOffset, 0, len(values))
+func sortedCheckpointEntries(values map[partitionKey]int64) offsetList {
+	list := make(offsetList, 0, len(values))
 	for key, v := range values {
 		list = append(list, checkpoint.PartitionOffset{Topic: key.topic, Partition: key.partition, Offset: v})
 	}
-	slices.SortFunc(list, func(a, b checkpoint.PartitionOffset) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
+	slices.SortFunc(list, func(a, b checkpoint.PartitionOffset) int { return keyOfEntry(a).compare(keyOfEntry(b)) })
 	return list
 }
 
 // collectCheckpointOffsets returns each partition's offset for a checkpoint file. For an open log,
 // the callback "tell" returns the offset, or false to omit the log. A log that failed to open keeps
 // its old offset, which the callback "found" selects from the checkpoints read at startup.
-func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) map[partitionKey]int64 {
-	all := make(map[partitionKey]int64)
+func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) offsetList {
+	failed := make(map[partitionKey]int64)
 	s.mu.Lock()
 	for key, f := range s.mu.failed {
 		if v := found(f.points); v > 0 {
-			all[key] = v
+			failed[key] = v
 		}
 	}
 	s.mu.Unlock()
-	for _, l := range s.sortedLogs() {
+	var all offsetList
+	logs := s.sortedLogs()
+	for i, l := range logs {
 		if v, ok := tell(l); ok && l.onDisk.Load() {
-			all[partitionKey{l.topic, l.partition}] = v
+			if all == nil { // Not earlier, because some checkpoints are mostly empty.
+				all = make(offsetList, 0, len(logs)-i)
+			}
+			all = append(all, checkpoint.PartitionOffset{Topic: l.topic, Partition: l.partition, Offset: v})
+			delete(failed, l.key())
 		}
+	}
+	if len(failed) > 0 {
+		return mergeByHighest(all, sortedCheckpointEntries(failed))
 	}
 	return all
 }
@@ -139,22 +169,22 @@ func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	}
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
-	if s.pointsFile.starts.most[key] > l.LocalStartOffset() {
+	if s.pointsFile.starts.most.offsetOf(key) > l.LocalStartOffset() {
 		if err := s.writeStartOffsetsLocked(); err != nil {
 			return err
 		}
 	}
-	if s.highWatermarks.most[key] > l.EndOffset() { // The next start would think that records are missing.
+	if s.highWatermarks.most.offsetOf(key) > l.EndOffset() { // The next start would think that records are missing.
 		if err := s.writeHighWatermarksLocked(); err != nil {
 			return err
 		}
 	}
-	if s.cleaned.most[key] > l.cleaned.Load() {
+	if s.cleaned.most.offsetOf(key) > l.cleaned.Load() {
 		if err := s.writeCleanerCheckpointLocked(); err != nil {
 			return err
 		}
 	}
-	if s.pointsFile.recovery.most[key] > l.recoveryPoint() {
+	if s.pointsFile.recovery.most.offsetOf(key) > l.recoveryPoint() {
 		return s.writeRecoveryPointsLocked()
 	}
 	return nil

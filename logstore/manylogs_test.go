@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -75,5 +76,31 @@ func TestIdleMaintenanceCopiesNoList(t *testing.T) {
 	})
 	if bytes > logs {
 		t.Errorf("a maintenance without work has allocated %d bytes for %d logs", bytes, logs)
+	}
+}
+
+func TestUnchangedCheckpointCostsOneList(t *testing.T) {
+	const logs = 2000
+	s := openStoreWithLogs(t, logs)
+	for _, l := range s.Logs() {
+		l.onDisk.Store(true)
+	}
+	bytes := bytesAllocatedBy(func() {
+		if err := s.writeHighWatermarks(); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if len(s.highWatermarks.most) != logs || bytes > 40*logs {
+		t.Errorf("the checkpoint has %d of %d logs, and has allocated %d bytes", len(s.highWatermarks.most), logs, bytes)
+	}
+}
+
+func TestFailedCheckpointMayHoldTheHigherOffsets(t *testing.T) {
+	entry := func(partition int32, offset int64) checkpoint.PartitionOffset {
+		return checkpoint.PartitionOffset{Topic: "t", Partition: partition, Offset: offset}
+	}
+	got := mergeByHighest(offsetList{entry(0, 5), entry(1, 2), entry(3, 1)}, offsetList{entry(0, 4), entry(1, 3), entry(2, 7)})
+	if want := (offsetList{entry(0, 5), entry(1, 3), entry(2, 7), entry(3, 1)}); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -292,7 +292,7 @@ func (s *Store) readDataDirMetadata() error {
 		{&s.highWatermarks, checkpoint.HighWatermarks, func(p *checkpointOffsets) *int64 { return &p.hw }},
 		{&s.cleaned, checkpoint.Cleaned, func(p *checkpointOffsets) *int64 { return &p.cleaned }},
 	} {
-		*c.file = offsetCheckpointFile{name: c.name, most: make(map[partitionKey]int64)}
+		*c.file = offsetCheckpointFile{name: c.name}
 		list, err := checkpoint.ReadOffsets(s.fs, s.pathInDataDir(c.name))
 		if reason := errIfCheckpointCorrupt(err); reason != nil {
 			s.logger.Warn("damaged checkpoint ignored, its offsets are determined again", slog.String("path", s.pathInDataDir(c.name)), slog.Any("reason", reason))
@@ -302,12 +302,14 @@ func (s *Store) readDataDirMetadata() error {
 		if err != nil {
 			return err
 		}
+		stored := make(map[partitionKey]int64, len(list))
 		for _, o := range list {
 			key := partitionKey{o.Topic, o.Partition}
 			p := s.points[key]
 			*c.field(&p) = max(o.Offset, 0)
-			s.points[key], c.file.most[key] = p, max(o.Offset, 0)
+			s.points[key], stored[key] = p, max(o.Offset, 0)
 		}
+		c.file.most = sortedCheckpointEntries(stored)
 	}
 	s.manifest = s.readShutdownManifest(manifest)
 	return nil

@@ -171,7 +171,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	l := s.newLog(key.topic, key.partition, c)
 	l.mu.topicID = id
 	l.cleaned.Store(s.points[key].cleaned)
-	_, compacted := s.cleaned.most[key]
+	_, compacted := s.cleaned.most.find(key)
 	_, overtaken := files[overtakenName]
 	l.everCompacted.Store(compacted)
 	l.deletions.overtaken.Store(overtaken)
