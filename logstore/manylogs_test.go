@@ -104,3 +104,18 @@ func TestFailedCheckpointMayHoldTheHigherOffsets(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestMemoryOfALogWithOneBatch(t *testing.T) {
+	const logs, limit = 1000, 2200
+	s := openStoreWithLogs(t, 0)
+	bytes := bytesAllocatedBy(func() {
+		for p := range int32(logs) {
+			l := s.newLog("t", p, Config{})
+			l.initEmpty(time.Time{})
+			l.mu.recent.push(batchPosition{})
+		}
+	})
+	if bytes > limit*logs {
+		t.Errorf("a log takes %d bytes, and the limit is %d", bytes/logs, limit)
+	}
+}

@@ -10,7 +10,7 @@ const recentBatches = 32
 // batchPositionCache remembers the positions of the newest batches, so that reads at the end of the log
 // need no index lookup.
 type batchPositionCache struct {
-	batches []batchPosition // Ascending; at most recentBatches.
+	batches []batchPosition // Ascending; at most recentBatches. It grows by need, because most logs may be nearly idle.
 }
 
 // batchPosition is the position of one batch.
@@ -24,9 +24,6 @@ func (r *batchPositionCache) push(p batchPosition) {
 		// Evict half of the entries at once, so that most appends need not shift the slice.
 		n := copy(r.batches, r.batches[recentBatches/2:])
 		r.batches = r.batches[:n]
-	}
-	if r.batches == nil {
-		r.batches = make([]batchPosition, 0, recentBatches)
 	}
 	r.batches = append(r.batches, p)
 }

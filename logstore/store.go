@@ -126,7 +126,8 @@ type Store struct {
 	clean       bool
 	loadBegun   bool // Load was called, and may have changed logs.
 
-	logsToLoad atomic.Int64 // See RemainingLogsToLoad.
+	logsToLoad atomic.Int64           // See RemainingLogsToLoad.
+	lastConfig atomic.Pointer[Config] // See shareConfig.
 
 	// Open fills these maps with the per-partition data from the checkpoint files and from the
 	// manifest, the file in which a clean shutdown saves the state of the logs. Load sets them to
@@ -493,11 +494,23 @@ func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 	l := &Log{store: s, fs: s.fs, logger: s.logger, topic: topic, partition: partition}
 	l.home.Store(s)
 	l.dir = segment.NewDir(s.pool, s.pathInDataDir(partitionDirName(topic, partition)))
-	cfg = cfg.withDefaults()
-	l.config.Store(&cfg)
-	l.mu.producers = producer.New(cfg.ProducerIDExpiry)
-	l.writer.jitter = s.randomJitter(cfg.SegmentJitter)
+	shared := s.shareConfig(cfg)
+	l.config.Store(shared)
+	l.mu.producers = producer.New(shared.ProducerIDExpiry)
+	l.writer.jitter = s.randomJitter(shared.SegmentJitter)
 	return l
+}
+
+// shareConfig fills in the defaults. Logs that get equal settings one after the other, as those of a topic do, share
+// the result. Nobody may modify it.
+func (s *Store) shareConfig(cfg Config) *Config {
+	cfg = cfg.withDefaults()
+	if last := s.lastConfig.Load(); last != nil && *last == cfg {
+		return last
+	}
+	shared := new(cfg)
+	s.lastConfig.Store(shared)
+	return shared
 }
 
 // initEmpty initializes the log as empty, without creating any files.
