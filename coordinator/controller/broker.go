@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
 )
 
 // checkBrokerEpoch returns the registered broker with the given id. It returns STALE_BROKER_EPOCH if
@@ -195,6 +196,7 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 	}
 	ses := s.sessionForBroker(b)
 	ses.contact, ses.deadline, ses.fencing = st.Now, time.Time{}, false
+	ses.limit, _ = capacity.Field.Get(&req.UnknownTags)
 	current := s.currentBrokerState(b, ses)
 	var recs []metadata.Record
 	if s.level.SupportsReplicaLogDirs() {

@@ -108,6 +108,9 @@ func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic
 	if refusal != nil {
 		return nil, rt, refusal
 	}
+	if refusal := s.reserveReplicas(st, t.Topic, parts); refusal != nil {
+		return nil, rt, refusal
+	}
 	if refusal := st.chargeMutationQuota(len(parts)); refusal != nil {
 		return nil, rt, refusal
 	}

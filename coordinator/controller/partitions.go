@@ -84,12 +84,16 @@ func (s *Shard) addPartitions(st *handlerContext, req *kmsg.CreatePartitionsRequ
 		placed = append(placed, a.Replicas)
 	}
 	var recs []metadata.Record
+	var parts []*Partition
 	for i, replicas := range placed {
 		p := s.newPartition(int32(have+i), replicas)
 		if p == nil {
 			return nil, allBrokersFencedError(int32(have + i))
 		}
-		recs = append(recs, s.partitionRecord(t.ID, p))
+		recs, parts = append(recs, s.partitionRecord(t.ID, p)), append(parts, p)
+	}
+	if refusal := s.reserveReplicas(st, t.Name, parts); refusal != nil {
+		return nil, refusal
 	}
 	return recs, nil
 }

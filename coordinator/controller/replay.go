@@ -282,6 +282,9 @@ func (mr *metadataReplayer) applyRemoveTopicRecord(r *metadata.RemoveTopicRecord
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
 	}
 	mr.topics.Delete(t.Name)
+	for _, p := range t.Partitions {
+		mr.countReplicas(p.Replicas, -1)
+	}
 	if key, ok := topicNameCollisionKey(t.Name); ok {
 		mr.collisions.Delete(key + t.Name)
 	}

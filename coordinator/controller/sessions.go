@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
 )
 
 // This file fences brokers that are silent. earlyfencing.go finds brokers whose process has ended.
@@ -26,9 +27,10 @@ type brokerSession struct {
 	// shutdown is the offset of the last metadata record that moved a partition's leadership away
 	// from the broker during controlled shutdown. It is -1 if the broker is not shutting down.
 	shutdown int64
-	changed  int64     // The offset after the last record that a heartbeat has caused.
-	deadline time.Time // The end of the last call; zero before it begins. See lastCall.
-	fencing  bool      // Fencing has begun. It may take several batches.
+	changed  int64          // The offset after the last record that a heartbeat has caused.
+	deadline time.Time      // The end of the last call; zero before it begins. See lastCall.
+	fencing  bool           // Fencing has begun. It may take several batches.
+	limit    capacity.Limit // From the last heartbeat.
 
 	processEvidence
 }

@@ -71,6 +71,8 @@ type handlerContext struct {
 	local          bool
 	connection     uint64
 
+	newReplicas map[int32]int64 // By broker; see reserveReplicas.
+
 	timers    []coordinator.TimerUpdate
 	sends     []any
 	immediate bool // See coordinator.Reply.

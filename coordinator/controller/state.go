@@ -113,6 +113,8 @@ type clusterState struct {
 	// holds the topics with '.' or '_' in their names. Each key is the result of
 	// topicNameCollisionKey, followed by the real topic name.
 	collisions *btree.Map[string, string]
+	// replicaCounts has the number of replicas by broker id.
+	replicaCounts *btree.Map[int32, int64]
 
 	quotas      *btree.Map[string, *metadata.ClientQuotaRecord]
 	acls        *btree.Map[string, *metadata.AccessControlEntryRecord]
@@ -141,6 +143,8 @@ func newClusterState() clusterState {
 		credentials: new(btree.Map[string, *metadata.UserScramCredentialRecord]),
 		tokens:      new(btree.Map[string, *metadata.DelegationTokenRecord]),
 		generation:  1,
+
+		replicaCounts: new(btree.Map[int32, int64]),
 	}
 }
 
@@ -155,6 +159,7 @@ func (s *clusterState) readOnlyCopy() clusterState {
 	c.topicIDs = s.topicIDs.Copy()
 	c.configs = s.configs.Copy()
 	c.collisions = s.collisions.Copy()
+	c.replicaCounts = s.replicaCounts.Copy()
 	c.quotas = s.quotas.Copy()
 	c.acls = s.acls.Copy()
 	c.credentials = s.credentials.Copy()
@@ -189,7 +194,12 @@ func (s *clusterState) setPartition(t *Topic, p *Partition) {
 	t = s.mutableTopic(t)
 	if int(p.ID) == len(t.Partitions) {
 		t.Partitions = append(t.Partitions, p)
+		s.countReplicas(p.Replicas, 1)
 		return
+	}
+	if old := t.Partitions[p.ID].Replicas; !slices.Equal(old, p.Replicas) {
+		s.countReplicas(old, -1)
+		s.countReplicas(p.Replicas, 1)
 	}
 	t.Partitions[p.ID] = p
 }

@@ -126,6 +126,7 @@ const (
 	ScrubInterval       = "moldau.scrub.interval.ms"
 	CompactionHold      = "moldau.compaction.hold.ms"
 	ScrubRate           = "moldau.scrub.bytes.per.second"
+	MaxReplicas         = "moldau.max.replicas"
 	AsideBytes          = "moldau.aside.bytes"
 	AsideRetention      = "moldau.aside.retention.ms"
 )
@@ -179,6 +180,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: CompactionHold, Type: Long, Default: "604800000", Class: Works, check: minValidator(0),
 			Doc: "How much longer than delete.retention.ms tombstones and transaction markers stay while a replica of their partition is out of sync.",
+		},
+		{
+			Name: MaxReplicas, Type: Long, Default: "-1", Class: Works, check: minValidator(-1),
+			Doc: "The controller creates no partitions that would give this broker more replicas; -1 means as many as its memory and inodes hold, and 0 no limit.",
 		},
 		{
 			Name: ScrubInterval, Type: Long, Default: "604800000", Class: Works, check: minValidator(0),

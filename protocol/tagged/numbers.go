@@ -13,6 +13,7 @@ const (
 	Scrub            = 0x4d53 // DescribeLogDirs; package scrubstate.
 	Aside            = 0x4d41 // DescribeLogDirs; package asidestate.
 	LogReport        = 0x4d4c // AssignReplicasToDirs, ListPartitionReassignments and ElectLeaders; package logreport.
+	Capacity         = 0x4d43 // BrokerHeartbeat; package capacity.
 	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

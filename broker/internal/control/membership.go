@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
 )
 
 // shutdownTimeout is how long a broker waits for an unresponsive controller during shutdown.
@@ -34,6 +35,7 @@ type Membership struct {
 	settings   *settings.Settings
 	dirs       *logdir.Set
 	log        *slog.Logger
+	limit      capacity.Limit
 	events     chan lifecycle.Event
 	ended      chan struct{} // Closed when Run has returned.
 	// registration is what the controller should know about this broker.
@@ -54,7 +56,7 @@ func NewMembership(p *Plane, listeners []settings.Listener) *Membership {
 	s := p.settings.Membership
 	m := &Membership{
 		controller: p.Controller, images: p.images, settings: p.settings, dirs: p.dir.Set, log: p.log,
-		events: make(chan lifecycle.Event), ended: make(chan struct{}),
+		events: make(chan lifecycle.Event), ended: make(chan struct{}), limit: replicaLimit(s.MaxReplicas, resourcesOfDirs(p.dir.Set)),
 	}
 	m.registration.Store(brokerRegistrationRequest(p.settings, p.dir, listeners))
 	m.mu.changed = make(chan struct{})
@@ -223,6 +225,11 @@ func (m *Membership) requestTimeout() time.Duration {
 func (m *Membership) sendControllerRequest(ctx context.Context, req kmsg.Request) lifecycle.Event {
 	ctx, cancel := context.WithTimeout(ctx, m.requestTimeout())
 	defer cancel()
+	if heartbeat, ok := req.(*kmsg.BrokerHeartbeatRequest); ok && m.limit.Replicas > 0 {
+		tagged := *heartbeat
+		capacity.Field.Put(&tagged.UnknownTags, m.limit)
+		req = &tagged
+	}
 	resp, err := m.controller.Send(ctx, req)
 	if err != nil {
 		hopeless := m.controller.IsActive() && !errors.Is(err, errMoved) && ctx.Err() == nil

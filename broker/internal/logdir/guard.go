@@ -139,6 +139,12 @@ func (g *guardedFS) Usage(name string) (total, usable int64, err error) {
 	return sizes[0], sizes[1], err
 }
 
+// Resources is for vfs.ResourcesAt.
+func (g *guardedFS) Resources(name string) vfs.Resources {
+	r, _ := get(g.dirOf(name), func() (vfs.Resources, error) { return vfs.ResourcesAt(g.inner, name), nil })
+	return r
+}
+
 // BootID is for vfs.BootID.
 func (g *guardedFS) BootID() string { return vfs.BootID(g.inner) }
 

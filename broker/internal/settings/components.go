@@ -67,6 +67,7 @@ type Membership struct {
 	HeartbeatInterval, SessionTimeout, RegistrationTimeout time.Duration
 	DirFailureTimeout                                      time.Duration
 	ControlledShutdown                                     bool
+	MaxReplicas                                            int64 // -1 means as many as fit, and 0 no limit.
 }
 
 // Replication holds the settings with which leaders watch their followers, and followers fetch.
@@ -132,6 +133,7 @@ func (s parser) parseComponents() {
 		RegistrationTimeout: v.DurationFromMillis("initial.broker.registration.timeout.ms"),
 		DirFailureTimeout:   v.DurationFromMillis("log.dir.failure.timeout.ms"),
 		ControlledShutdown:  v.Bool("controlled.shutdown.enable"),
+		MaxReplicas:         v.Int(config.MaxReplicas),
 	}
 	if s.Static["broker.heartbeat.interval.ms"] == "" && !s.IsSingleNode() { // Nothing can take over from a single node.
 		s.Membership.HeartbeatInterval = controller.ShortHeartbeatInterval

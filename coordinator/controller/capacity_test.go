@@ -1,0 +1,49 @@
+package controller
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
+)
+
+func TestPartitionsThatDoNotFitAreRefused(t *testing.T) {
+	c := newCluster(t, 2)
+	c.heartbeat(1, func(req *kmsg.BrokerHeartbeatRequest) {
+		capacity.Field.Put(&req.UnknownTags, capacity.Limit{Replicas: 10, Cause: "its memory"})
+	})
+	create := func(topics ...kmsg.CreateTopicsRequestTopic) []kmsg.CreateTopicsResponseTopic {
+		return mustSend[*kmsg.CreateTopicsResponse](c, createTopicsRequest(topics...)).Topics
+	}
+	grow := func(topic string, to int32) int16 {
+		req := kmsg.NewPtrCreatePartitionsRequest()
+		req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: to}}
+		return mustSend[*kmsg.CreatePartitionsResponse](c, req).Topics[0].ErrorCode
+	}
+	refused := kerr.PolicyViolation.Code
+
+	got := create(newTopic("a", 6, 2), newTopic("b", 5, 2), newTopic("c", 3, 2))
+	if got[0].ErrorCode != 0 || got[1].ErrorCode != refused || got[2].ErrorCode != 0 {
+		t.Fatalf("the topics of one request must count together, and a refused one not at all: %+v", got)
+	}
+	if want := "Broker 1 would have 11 replicas, but can hold only 10 because of its memory."; !strings.HasPrefix(*got[1].ErrorMessage, want) {
+		t.Errorf("the reason is %q", *got[1].ErrorMessage)
+	}
+	if beyond, upTo := grow("c", 5), grow("c", 4); beyond != refused || upTo != 0 {
+		t.Errorf("more partitions: code %d beyond the limit, and %d up to it", beyond, upTo)
+	}
+
+	mustSend[*kmsg.AlterPartitionAssignmentsResponse](c, reassignRequest("a", 0, []int32{2}))
+	if first, second := grow("c", 5), grow("c", 6); first != 0 || second != refused {
+		t.Errorf("after one replica has moved away: codes %d and %d", first, second)
+	}
+	remove := kmsg.NewPtrDeleteTopicsRequest()
+	remove.TopicNames = []string{"a"}
+	mustSend[*kmsg.DeleteTopicsResponse](c, remove)
+	c.createTopics(newTopic("b", 5, 2))
+	c.createTopics(newTopic("__consumer_offsets", 5, 2))
+	c.createTopics(newAssignedTopic("elsewhere", map[int32][]int32{0: {2}}, 0))
+}

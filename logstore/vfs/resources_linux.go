@@ -1,0 +1,45 @@
+package vfs
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Resources is for ResourcesAt.
+func (osFS) Resources(name string) (r Resources) {
+	var info unix.Sysinfo_t
+	if unix.Sysinfo(&info) == nil {
+		r.MemoryBytes = lowerByControlGroup(os.DirFS("/"), clampToInt64(uint64(info.Totalram)*uint64(info.Unit))) //nolint:unconvert // The type depends on the platform.
+	}
+	var st unix.Statfs_t
+	// Some shared folders of virtual machines invent their numbers, and have more free inodes than inodes.
+	if retryOnEINTR(func() error { return unix.Statfs(name, &st) }) == nil && st.Ffree <= st.Files {
+		r.Inodes = clampToInt64(st.Files)
+	}
+	return r
+}
+
+// lowerByControlGroup returns the lowest of bytes and the memory limits of the process's control group and its parents.
+func lowerByControlGroup(root fs.FS, bytes int64) int64 {
+	files := []string{"sys/fs/cgroup/memory/memory.limit_in_bytes"} // Version 1, as a container sees it.
+	groups, _ := fs.ReadFile(root, "proc/self/cgroup")
+	for line := range strings.Lines(string(groups)) {
+		if group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::"); ok {
+			for group = path.Clean("/" + group); group != "/"; group = path.Dir(group) {
+				files = append(files, path.Join("sys/fs/cgroup", group, "memory.max"))
+			}
+		}
+	}
+	for _, name := range append(files, "sys/fs/cgroup/memory.max") {
+		text, _ := fs.ReadFile(root, name)
+		if limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
+			bytes = min(bytes, limit)
+		}
+	}
+	return bytes
+}
