@@ -38,7 +38,7 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 		}
 		a.applyDelta(d)
 	}
-	m.apply.offset, m.start.replicas = im.Offset, nil
+	m.apply.offset, m.apply.image, m.start.replicas = im.Offset, im, nil
 	m.start.isOver.Store(true)
 	a.logLostRecords()
 	if a.hasNewReports && m.opt.ReportLogs != nil {
@@ -155,7 +155,9 @@ func (a *metadataImageApplier) applyDelta(d *controller.MetadataDelta) {
 		a.reconcileTopicReplicas(t)
 	}
 	for _, t := range d.Changed {
-		a.reconcileTopicReplicas(t)
+		if len(d.Brokers) > 0 || !a.applyChangedRoles(t) {
+			a.reconcileTopicReplicas(t)
+		}
 	}
 	if d.Features { // A new metadata.version may bring directories.
 		for t := range a.im.Topics() {
@@ -282,6 +284,34 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 		}
 		a.noteLeader(t, want)
 	}
+}
+
+// applyChangedRoles is reconcileTopicReplicas for the usual change, of the leaders or ISRs of a few partitions. It looks
+// only at these. It does nothing and returns false if a replica comes or goes, or if one could not be opened.
+func (a *metadataImageApplier) applyChangedRoles(t *controller.Topic) bool {
+	was, existed := a.m.apply.image.TopicByID(t.ID)
+	h, isHere := a.m.table.Load(t.Name)
+	if !existed || !isHere || len(was.Partitions) != len(t.Partitions) || len(h.(*topicReplicas).broken) > 0 {
+		return false
+	}
+	here := h.(*topicReplicas).partitions
+	var changed []*controller.Partition
+	for i, want := range t.Partitions {
+		if want == was.Partitions[i] { // Images share the partitions that have not changed.
+			continue
+		}
+		if slices.Contains(want.Replicas, a.m.opt.NodeID) != (here[want.ID] != nil) {
+			return false
+		}
+		changed = append(changed, want)
+	}
+	for _, want := range changed {
+		if p := here[want.ID]; p != nil {
+			a.becomeLeaderOrFollower(p, want)
+		}
+		a.noteLeader(t, want)
+	}
+	return true
 }
 
 // becomeLeaderOrFollower makes the replica a leader or a follower, as the metadata requires. It calls

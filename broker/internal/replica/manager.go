@@ -124,7 +124,8 @@ type Manager struct {
 	leaderless leaderlessReplicas
 
 	apply struct { // All fields except flushed are used only by ApplyMetadataImage.
-		offset  int64 // Offset of the last applied image; -1 before the first.
+		offset  int64             // Offset of the last applied image; -1 before the first.
+		image   *controller.Image // The last applied image.
 		brokers state.RegisteredBrokers
 		flushes map[*logdir.Dir]chan struct{} // Semaphores that limit concurrent log syncs after role changes.
 		// flushed lets callers wait for the background log syncs that ApplyMetadataImage started. The

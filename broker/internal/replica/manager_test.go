@@ -73,6 +73,24 @@ func TestTopicReplacedUnseen(t *testing.T) {
 	wantLeadershipChanges(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false gone", "t-0 epoch 0 leads true")
 }
 
+func TestChangeOfOnePartitionLeavesTheOthersAlone(t *testing.T) {
+	h := newSingleBroker(t)
+	h.c.createTopic()
+	h.c.commitMetadata(partitionRecord(id1, 1, []int32{1}, []int32{1}, 0))
+	before, _ := h.m.table.Load("t")
+	untouched := h.partition()
+	untouched.assigned = nil // An applier that looks at the replica sets this again.
+	change := metadata.NewPartitionChangeRecord(id1, 1)
+	change.Leader = 1
+	h.c.commitMetadata(change)
+	if after, _ := h.m.table.Load("t"); after != before || untouched.assigned != nil {
+		t.Error("the applier has copied the topic's table, or has looked at a partition that has not changed")
+	}
+	if p, err := h.m.Partition("t", 1); err != nil || p.LeaderAndISR().LeaderEpoch != 1 {
+		t.Errorf("the change was not applied (error %v)", err)
+	}
+}
+
 // wantLeadershipChanges checks which leadership changes the broker's Leadership callback has received.
 func wantLeadershipChanges(t *testing.T, h *testBroker, want ...string) {
 	t.Helper()
