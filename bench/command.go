@@ -31,7 +31,7 @@ func NewRootCommand() *cobra.Command {
 			"process on this machine, it also reports the CPU time and memory of the broker.\n" +
 			"Without --topic it creates a topic, and deletes it afterwards.",
 	}
-	cmd.AddCommand(newProduceCommand(), newConsumeCommand(), newEndToEndLatencyCommand(), newMinimalServerCommand(), newCompareCommand(), newClusterBenchCommand(),
+	cmd.AddCommand(newProduceCommand(), newConsumeCommand(), newEndToEndLatencyCommand(), newMinimalServerCommand(), newCompareCommand(), newClusterBenchCommand(), newSizeBenchCommand(),
 		newSecurityBenchCommand(), newLoginLoadCommand(), newShareGroupBenchCommand())
 	return cmd
 }
