@@ -274,8 +274,9 @@ func (a *Agent) hold(ctx context.Context) error {
 func (a *Agent) noteEnds(s step) {
 	for _, n := range a.round.notes {
 		if stepOf(n.replica.Topic()) == s {
+			stable := n.replica.LastStableOffset() // Before the end, because it only rises.
 			if end, err := n.replica.CommittedEnd(n.LeaderEpoch); err == nil {
-				n.End = end
+				n.Stable, n.End = stable, end
 			}
 		}
 	}

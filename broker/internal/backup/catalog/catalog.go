@@ -24,9 +24,11 @@ type Note struct {
 	// Start is the first offset on the disk that consumers may read, LogStart is Kafka's log start offset, and End
 	// is the high watermark.
 	Start, LogStart, End int64
-	Tiered               bool         `json:",omitzero"`
-	Epochs               []EpochStart `json:",omitempty"` // From Start-1 on, if the topic is tiered.
-	LeftOut              bool         `json:"-"`
+	// Stable is the last stable offset that belongs to End, or a lower one. A restore aborts the transactions from there on.
+	Stable  int64
+	Tiered  bool         `json:",omitzero"`
+	Epochs  []EpochStart `json:",omitempty"` // From Start-1 on, if the topic is tiered.
+	LeftOut bool         `json:"-"`
 	// Compaction is nil unless the log is compacted, or once was.
 	Compaction *Compaction `json:",omitempty"`
 }
@@ -57,7 +59,7 @@ type Compaction struct {
 	SizeBytes int64
 }
 
-// Cleaning tells what the cleaner may have done to a replica.
+// Cleaning tells what the cleaner may have done to a replica. It is zero if the log was never compacted.
 type Cleaning struct {
 	// Count changes when batches are removed. It is -1 while that happens, and counts only within a leader epoch.
 	Count int64
@@ -296,8 +298,9 @@ func (t *track) applyAppend(r Result) (trouble string) {
 		t.note = nil
 		return r.Failure
 	}
-	// The cleaner may have removed a record because of a newer one that is beyond the cut. The next cut has that one.
-	if n.Compaction != nil && !r.Cleaning.isAsAt(n.Compaction.Cleaning) && r.Cleaning.Below > n.End {
+	// The cleaner may have removed a record because of a newer one that is beyond the cut, or whose commit is. The next
+	// cut has that one. The topic may have become compacted since the note.
+	if isUnchanged := n.Compaction != nil && r.Cleaning.isAsAt(n.Compaction.Cleaning); !isUnchanged && r.Cleaning.Below > n.Stable {
 		return "compaction has passed the cut"
 	}
 	return ""
@@ -310,7 +313,7 @@ func (c *chain) extend(n *Note, r Result) bool {
 	if len(r.Extents) == 0 {
 		return true
 	}
-	if n.Compaction != nil && r.HasGaps {
+	if isCompacted := n.Compaction != nil || r.Cleaning.Below > 0; isCompacted && r.HasGaps {
 		noneRemoved := r.Cleaning.Removals >= 0 && r.Cleaning.Removals == c.cleaning.Removals
 		if c.leaderEpoch != n.LeaderEpoch || !noneRemoved && r.Cleaning.RemovedBelow > r.Job.From {
 			return false

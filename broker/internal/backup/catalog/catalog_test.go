@@ -104,7 +104,30 @@ func TestCompactionDuringTheBackup(t *testing.T) {
 	} {
 		c := New(nil)
 		round(c, noon, Note{End: 10, Compaction: &Compaction{}}, Cleaning{})
-		_, cut := round(c, noon, Note{LeaderEpoch: tc.epoch, End: 20, Compaction: &Compaction{}}, tc.after)
+		_, cut := round(c, noon, Note{LeaderEpoch: tc.epoch, Stable: 20, End: 20, Compaction: &Compaction{}}, tc.after)
+		if (cut.Trouble == "") != tc.whole || cut.Partitions[partition].End() != tc.end {
+			t.Errorf("%s: the cut is %+v", name, cut)
+		}
+	}
+}
+
+func TestCleanerMustNotPassWhatTheCutHasDecided(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before *Compaction
+		after  Cleaning // A transaction is open from 15 on, and the cut ends at 20.
+		whole  bool
+		end    int64
+	}{
+		"the cleaner has not run":                     {&Compaction{}, Cleaning{0, 18, 0, 0}, true, 20},
+		"the cleaner stays below the transaction":     {&Compaction{}, Cleaning{1, 15, 0, 0}, true, 20},
+		"the cleaner may have seen its commit":        {&Compaction{}, Cleaning{1, 16, 0, 0}, false, 20},
+		"the topic is not compacted":                  {nil, Cleaning{}, true, 20},
+		"the topic has become compacted":              {nil, Cleaning{1, 21, 0, 0}, false, 20},
+		"its first tombstones have expired meanwhile": {nil, Cleaning{2, 15, 1, 15}, false, 0},
+	} {
+		c := New(nil)
+		round(c, noon, Note{Stable: 10, End: 10, Compaction: tc.before}, Cleaning{})
+		_, cut := round(c, noon, Note{Stable: 15, End: 20, Compaction: tc.before}, tc.after)
 		if (cut.Trouble == "") != tc.whole || cut.Partitions[partition].End() != tc.end {
 			t.Errorf("%s: the cut is %+v", name, cut)
 		}

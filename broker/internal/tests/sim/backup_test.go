@@ -30,7 +30,7 @@ var backupSeeds = flag.Uint64("sim.backups", 2, "how many seeds to play with a b
 // TestBackupSeeds plays plans with the production code of the backup and a faulty store. Each whole cut counts as a
 // disaster: it is read back, and compared with what the cluster has committed.
 func TestBackupSeeds(t *testing.T) {
-	var whole, loose, open int
+	var whole, loose, open, cleaned int
 	for i := range *backupSeeds {
 		p := backupPlan(*firstSeed + i)
 		res := p.run(t, nil)
@@ -40,15 +40,18 @@ func TestBackupSeeds(t *testing.T) {
 			return
 		}
 		whole, loose, open = whole+res.counts[wholeCut], loose+res.counts[looseCut], open+res.counts[openInCut]
+		cleaned += res.counts[cleanedInCut]
 	}
-	t.Logf("%d seeds: %d whole cuts, %d of them with an open transaction, and %d loose ones", *backupSeeds, whole, open, loose)
-	if *backupSeeds > 1 && min(whole, loose, open) == 0 {
+	t.Logf("%d seeds: %d whole cuts, %d of them with an open transaction, and %d loose ones; %d compacted logs", *backupSeeds, whole, open, loose, cleaned)
+	if *backupSeeds > 1 && min(whole, loose, open) == 0 || *backupSeeds >= 20 && cleaned == 0 {
 		t.Error("the runs prove nothing")
 	}
 }
 
 // These are not among the situations, because other runs have no backup.
 const wholeCut, looseCut, openInCut coveragePoint = "a cut is whole", "a cut is loose", "a cut has an open transaction"
+
+const cleanedInCut coveragePoint = "a whole cut lacks batches that the cleaner has removed"
 
 // backupPlan returns the plan of a seed. Every other one changes leaders far more often, because a round is short.
 func backupPlan(seed uint64) faultPlan {
@@ -97,6 +100,8 @@ type backupWorld struct {
 	// mayForget is true when no disaster is left, so that a run can go on after an allowed loss. hasForgotten is true after
 	// such a loss. New cuts are then no longer compared with the history.
 	mayForget, hasForgotten bool
+
+	hasDisasters bool // Such a run has no cleaner, because the checks of a restore compare bytes.
 
 	refusesCuts atomic.Bool // The store accepts all objects but cuts.
 	generation  int32
@@ -205,8 +210,15 @@ func (b *backupNode) Call(ctx context.Context, node int32, request []byte) ([]by
 			if w.rand.IntN(60) == 0 {
 				slowness = 900
 			}
+			cleansFirst := w.runsCleaner() && bytes.Contains(request, []byte(`"Step":"upload"`))
+			if cleansFirst {
+				slowness = 300 // Transactions that are open in the cut end meanwhile.
+			}
 			at.after(w.randomDuration(millis(slowness)), func() {
 				var answer []byte
+				if cleansFirst && at.backupNode != nil {
+					at.compactLogs()
+				}
 				if at.backupNode != nil {
 					at.runBlocking(func() { answer = at.backupNode.agent.ServeStep(at.ctx, request) }, func() { reply(answer) })
 				}
@@ -262,14 +274,19 @@ func (w *simulation) checkCut(cut *catalog.Cut, logs [offsetsPart + 1][]batch.Ba
 	}
 	var ends [offsetsPart + 1]int64
 	for k, log := range logs {
-		if ends[k] = cut.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].Start; len(log) > 0 {
+		p, history := cut.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}], &w.history.parts[k]
+		if ends[k] = p.Start; len(log) > 0 {
 			ends[k] = min(ends[k], log[0].BaseOffset())
 		}
 		for _, b := range log {
-			if !bytes.Equal(b, w.history.parts[k].batches[ends[k]]) {
+			if !bytes.Equal(b, history.batches[ends[k]]) && !(history.isCleaned && history.follows(ends[k], b)) {
 				failInvariant("committed records in cuts", "cut %v has another batch than %s at offset %d", cut.Name, parts[k], ends[k])
 			}
 			ends[k] = b.NextOffset()
+		}
+		if history.isCleaned {
+			ends[k] = p.End()
+			w.checkTableInCut(cut.Name, partitionIndex(k), log, ends[k])
 		}
 	}
 	if !cut.Name.Whole {
@@ -280,6 +297,42 @@ func (w *simulation) checkCut(cut *catalog.Cut, logs [offsetsPart + 1][]batch.Ba
 		w.countCoverage(openInCut)
 	}
 	w.cuts.newest = cut
+}
+
+// checkTableInCut checks that a restore of a whole cut gives the keys and values that were committed at its end.
+func (w *simulation) checkTableInCut(name catalog.Name, k partitionIndex, log []batch.Batch, end int64) {
+	history := &w.history.parts[k]
+	if !name.Whole || history.mayRevive {
+		return
+	}
+	var committed []batch.Batch
+	for at := int64(0); at < end; at = history.batches[at].NextOffset() {
+		committed = append(committed, history.batches[at])
+	}
+	if len(log) < len(committed) {
+		w.countCoverage(cleanedInCut)
+	}
+	if difference := restoredTable(log).differenceFrom(restoredTable(committed)); difference != "" {
+		failInvariant("compacted tables in cuts", "cut %v ends %s at %d, but %s", name, parts[k], end, difference)
+	}
+}
+
+// restoredTable returns the table of a log whose open transactions are aborted.
+func restoredTable(log []batch.Batch) table {
+	var visible []batch.Batch
+	commits := map[int64]bool{} // By producer: whether its next marker commits.
+	for _, b := range slices.Backward(log) {
+		if b.IsControl() {
+			commits[b.ProducerID()] = isCommitMarker(b)
+		} else if !b.IsTransactional() || commits[b.ProducerID()] {
+			visible = append(visible, b)
+		}
+	}
+	t := table{}
+	for _, b := range slices.Backward(visible) {
+		t.apply(b, nil)
+	}
+	return t
 }
 
 // checkOneMoment checks the committed records up to the given offsets. It reports whether a transaction is open there.
@@ -355,6 +408,9 @@ var backupFaults = []injectedBug{
 	{"a new leader's old high watermark counts", []sourceEdit{{replicaDir + "backup.go", "hw < start", "!FAULT && CODE"}}},
 	{"a cut builds on one whose upload has failed", []sourceEdit{
 		{backupDir + "leader.go", "if err := l.cfg.put(ctx, cut.Name.Key(), cut.Encode(parent)); err != nil {", "CODE\nif FAULT { t.last = cut }"},
+	}},
+	{"the cleaner may pass a transaction that is open in the cut", []sourceEdit{
+		{backupDir + "catalog/catalog.go", "r.Cleaning.Below > n.Stable", "CODE && (!FAULT || r.Cleaning.Below > n.End)"},
 	}},
 	{"a sweep does not read the full cuts", []sourceEdit{{backupDir + "catalog/sweep.go", "|| s.kept[pack] ||", "|| !FAULT && s.kept[pack] ||"}}},
 	{"a sweep forgets the packs of changes", []sourceEdit{{backupDir + "catalog/sweep.go", "return !slices.ContainsFunc(s.spans,", "return FAULT || !slices.ContainsFunc(s.spans,"}}},

@@ -30,7 +30,9 @@ var (
 	revivalAverted  = newCoveragePoint("a comparison removes a deleted key or an aborted record")
 )
 
-func (w *simulation) runsCleaner() bool { return w.seed%3 == 1 && w.cuts == nil && !isTiered(w.seed) }
+func (w *simulation) runsCleaner() bool {
+	return w.seed%3 == 1 && (w.cuts == nil || !w.cuts.hasDisasters) && !isTiered(w.seed)
+}
 
 func (w *simulation) isCleaned(k partitionIndex) bool {
 	return w.runsCleaner() && (k == tablePart || strings.HasPrefix(parts[k], "__"))
@@ -43,6 +45,9 @@ func (w *simulation) makeCleaned(topic string, c *replica.TopicConfig) {
 	if k := partitionIndex(slices.Index(parts[:], topic)); k >= 0 && w.isCleaned(k) {
 		c.Log.Compact, c.Log.SegmentBytes, c.Log.DeleteRetention, c.Log.MinCleanableRatio = true, 500, 200*time.Millisecond, -1
 		c.Log.ProducerIDExpiry = time.Hour
+		if w.cuts != nil {
+			c.Log.SegmentBytes = 1500 // A roll during the upload makes a cut loose, and would hide what else the cleaner does.
+		}
 	}
 }
 
@@ -77,9 +82,7 @@ func (p *process) runCleaner() {
 		return
 	}
 	if p.w.rand.IntN(int(p.id)) == 0 {
-		for _, d := range p.dirs.Online() {
-			d.Store.CompactNow(p.ctx, logstore.CleanerConfig{MapBytes: 1 << 14})
-		}
+		p.compactLogs()
 	}
 	for k := range partCount {
 		if r := p.replica(k); r != nil && p.w.isCleaned(k) {
@@ -88,6 +91,12 @@ func (p *process) runCleaner() {
 			}
 			p.w.checkTable(p, k)
 		}
+	}
+}
+
+func (p *process) compactLogs() {
+	for _, d := range p.dirs.Online() {
+		d.Store.CompactNow(p.ctx, logstore.CleanerConfig{MapBytes: 1 << 14})
 	}
 }
 
@@ -211,9 +220,12 @@ func (w *simulation) tableDifference(p *process, k partitionIndex, end int64) st
 		}
 		got.apply(b, aborted)
 	}
-	want := l.tableAt(end)
-	for _, key := range slices.Concat(slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want))) {
-		switch have, has := got[key]; {
+	return got.differenceFrom(l.tableAt(end))
+}
+
+func (t table) differenceFrom(want table) string {
+	for _, key := range slices.Concat(slices.Sorted(maps.Keys(t)), slices.Sorted(maps.Keys(want))) {
+		switch have, has := t[key]; {
 		case !has:
 			return fmt.Sprintf("it has lost the newest value of the key %q, at offset %d", key, want[key])
 		case have != want[key] || !want.has(key):

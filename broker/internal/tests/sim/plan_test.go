@@ -107,6 +107,7 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 		}
 		if p.Backup {
 			w.cuts = newBackupWorld(w.bucket.Mem)
+			w.cuts.hasDisasters = slices.ContainsFunc(p.Operations, func(op operation) bool { return op.Action == disaster })
 		}
 		defer func() {
 			r := recover()
