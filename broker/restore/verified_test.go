@@ -132,6 +132,7 @@ func TestCutOutlivesANewDisk(t *testing.T) {
 		settings := slices.Concat(shortRetention, []string{"moldau.backup.retention.ms=3600000"})
 		c := newCluster(t, store, 3, append(settings, "default.replication.factor=1")...).start()
 		c.createTopic("t", 1, "remote.storage.enable=true", "local.retention.ms=1000")
+		waitForCut() // All brokers know the topic then, and only one leads the backup.
 		topics, err := c.admin.ListTopics(t.Context(), "t")
 		must(t, err)
 		id := int(topics["t"].Partitions[0].Leader)
