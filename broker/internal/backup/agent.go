@@ -106,6 +106,7 @@ type request struct {
 	Budget time.Duration `json:",omitzero"` // After this time, the agent begins no more packs.
 
 	State backupstate.State `json:",omitzero"` // To announce.
+	Lost  bool              `json:",omitzero"` // The store has lost the cut that was announced before.
 }
 
 type reply struct {
@@ -120,7 +121,8 @@ type reply struct {
 
 // Agent is a broker's part of the backup. Any goroutine may call it. It has no goroutine of its own.
 type Agent struct {
-	cfg Config
+	cfg     Config
+	started time.Time
 
 	// round has the one round that is under way. The lock is held during a step, to keep the steps in order.
 	round struct {
@@ -146,8 +148,8 @@ type noting struct {
 
 // NewAgent returns an agent that waits for a leader.
 func NewAgent(cfg Config) *Agent {
-	a := &Agent{cfg: cfg}
-	a.mu.whole, a.mu.announced = time.Now(), time.Now()
+	a := &Agent{cfg: cfg, started: time.Now()}
+	a.mu.whole, a.mu.announced = a.started, a.started
 	return a
 }
 
@@ -161,7 +163,7 @@ func (a *Agent) ServeStep(ctx context.Context, message []byte) []byte {
 	case q.Step == stepUpload:
 		r.Results, err = a.upload(ctx, q)
 	case q.Step == stepAnnounce:
-		a.setState(q.State)
+		a.setState(q.State, q.Lost)
 	default:
 		r, err = a.note(ctx, q)
 	}
@@ -309,9 +311,12 @@ func (a *Agent) finish() (r reply, err error) {
 	return r, err
 }
 
-func (a *Agent) setState(s backupstate.State) {
+func (a *Agent) setState(s backupstate.State, lost bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if lost {
+		a.mu.whole, a.mu.known = a.started, false
+	}
 	if whole := time.Now().Add(-max(s.Age, 0)); s.Known && (!a.mu.known || whole.After(a.mu.whole)) {
 		a.mu.whole, a.mu.known = whole, true
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
@@ -38,6 +39,9 @@ type Leader struct {
 	lack    string    // See moment.
 	warned  time.Time // When a trouble was last logged; zero if all is well.
 
+	// lost is true from when the store has lost objects of the newest cut until it has a whole cut again.
+	lost bool
+
 	keptIn map[[16]byte]bool // The topics that leaveOut has warned of.
 
 	replaced atomic.Pointer[ReplacedError]
@@ -50,9 +54,11 @@ type term struct {
 	// head is the newest name that this leader has seen or tried to store. The next cut follows it.
 	head catalog.Name
 	// last is the cut named head, if this leader has stored it. If it is nil, the next cut is a full one.
-	last     *catalog.Cut
-	full     *catalog.Cut // The full cut that last builds on.
-	diffs    int
+	last *catalog.Cut
+	full *catalog.Cut // The full cut that last builds on.
+	// chain has the objects of the cut that was last stored or read. While they are in the store, no sweep deletes the
+	// packs that the catalog names.
+	chain    []catalog.Name
 	metadata *catalog.Metadata
 	offset   int64 // The offset of the image that metadata was last compared with.
 
@@ -184,7 +190,14 @@ func (l *Leader) load(ctx context.Context) error {
 		return err
 	}
 	generation := l.cfg.Cluster.Image().Restored().Generation
-	if err := checkGeneration(listing, generation); err != nil {
+	var owner int32 // The marks among the cuts may have been deleted.
+	if err := r.Retry(ctx, func() (err error) { owner, err = remote.NewestGeneration(ctx, r.Store); return err }); err != nil {
+		return err
+	}
+	if owner = max(owner, listing.Generation()); owner < generation && len(listing.Cuts) > 0 {
+		return errNotTakenOver
+	}
+	if err := checkGeneration(owner, generation); err != nil {
 		// A cluster on empty disks has the generation 0, too. It must not get the advice to undo the restore.
 		if newest, ok := listing.Newest(func(catalog.Name) bool { return true }); ok && l.Replaced() == nil {
 			if cut, unread := r.Load(ctx, listing, newest); unread == nil && isStranger(cut, l.cfg.Cluster.Image()) {
@@ -211,7 +224,7 @@ func (l *Leader) load(ctx context.Context) error {
 			if whole, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && n.Generation == generation && n.Ms <= name.Ms }); ok {
 				since = listing.Times(time.Now())[whole]
 			}
-			if t.Catalog, t.age = catalog.New(cut), cut.Age; since.After(l.whole) && since.Before(time.Now()) {
+			if t.Catalog, t.age, t.chain = catalog.New(cut), cut.Age, listing.Chain(name); since.After(l.whole) && since.Before(time.Now()) {
 				l.whole = since
 			}
 			break
@@ -247,6 +260,9 @@ func inheritAge(ctx context.Context, r Reader, name catalog.Name) (catalog.Age, 
 var errStranger = errors.New("the store has the backup of an earlier cluster with this id, and this cluster began on empty disks; " +
 	"stop it, empty its directories and run moldau restore, or give moldau.remote.url another prefix")
 
+var errNotTakenOver = errors.New("this cluster was restored from another store, and the store of moldau.remote.url has the backup of an older " +
+	"generation, which may still run; name the store from which it was restored, or another prefix")
+
 // isStranger reports whether a cut has topics, but shares neither a topic nor a disk with the cluster. Nodes that start
 // on empty disks after a disaster may derive the old cluster id. Their cuts would let the only copy of the records expire.
 func isStranger(cut *catalog.Cut, im *controller.Image) bool {
@@ -277,8 +293,8 @@ func (e *ReplacedError) Error() string {
 // Replaced returns why this broker, as the leader of the backup, writes nothing any more, or nil. Any goroutine may call it.
 func (l *Leader) Replaced() *ReplacedError { return l.replaced.Load() }
 
-func checkGeneration(l catalog.Listing, ours int32) error {
-	if newest := l.Generation(); newest > ours {
+func checkGeneration(newest, ours int32) error {
+	if newest > ours {
 		return &ReplacedError{ours, newest}
 	}
 	return nil
@@ -286,6 +302,9 @@ func checkGeneration(l catalog.Listing, ours int32) error {
 
 // save stores the catalog as a cut, unless the last cut says the same.
 func (l *Leader) save(ctx context.Context) (trouble string, err error) {
+	if err := l.checkStore(ctx); err != nil { // Also without a new cut, because the age says that the last one is there.
+		return "", err
+	}
 	t := l.term
 	cut := t.Cut()
 	cut.Metadata, cut.Name = t.metadata, catalog.Name{Stamp: t.nextStamp(cut.Time), Node: l.cfg.NodeID, Whole: cut.Trouble == ""}
@@ -299,43 +318,60 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 	fullIsDue := mustBeFull || cut.Age.RanMs-t.full.Age.RanMs > l.cfg.chore().Milliseconds()
 	// An idle cluster stores one more full cut, because the deleted records of the last one would otherwise stay for good.
 	if mustBeFull || !cut.SameAs(t.last) || cut.Name.Whole && !t.last.Name.Whole || fullIsDue && t.full.HasMoreThan(cut) {
-		if err := l.checkNoRival(ctx); err != nil {
-			return "", err
-		}
 		parent := t.last
-		if fullIsDue || t.diffs >= maxDiffs {
-			parent, cut.Name.Full, t.full, t.diffs = nil, true, cut, 0
+		if fullIsDue || len(t.chain) >= maxDiffs {
+			parent, cut.Name.Full, t.full = nil, true, cut
 		}
-		t.head, t.last, t.diffs = cut.Name, nil, t.diffs+1 // A cut whose upload fails may exist or not, so it cannot be a parent.
+		t.head, t.last = cut.Name, nil // A cut whose upload fails may exist or not, so it cannot be a parent.
 		if err := l.cfg.put(ctx, cut.Name.Key(), cut.Encode(parent)); err != nil {
 			return "", err
 		}
+		if cut.Name.Full {
+			t.chain = nil
+		}
+		t.chain = append(t.chain, cut.Name)
 		t.last, t.age.NextDailyMs, t.age.NextWeeklyMs = cut, cut.Age.NextDailyMs, cut.Age.NextWeeklyMs
 	}
 	// A cut that lacks tiered records keeps its name, because its transactions are whole. But nobody may rely on it.
 	if cut.Name.Whole && l.lack == "" {
-		l.whole = t.noted
+		l.whole, l.lost = t.noted, false
 	}
 	return cmp.Or(l.lack, cut.Trouble), nil
 }
 
-// checkNoRival fails if somebody else has written a newer cut. That broker's sweeps do not know which packs this
-// catalog still names.
-func (l *Leader) checkNoRival(ctx context.Context) error {
-	head := l.term.head
-	newer, err := Reader{Store: l.cfg.Store, Tries: 3}.List(ctx, head.Key())
+// checkStore ends the term if somebody else has stored a newer cut, or has deleted one that the term builds on. The packs
+// that the catalog names may then be gone. It makes one request.
+func (l *Leader) checkStore(ctx context.Context) error {
+	t := l.term
+	from := t.head
+	if len(t.chain) > 0 {
+		from = t.chain[0]
+	}
+	found, err := Reader{Store: l.cfg.Store, Tries: 3}.List(ctx, catalog.CutsFolder+from.Stamp.String())
 	if err != nil {
 		return err
 	}
-	if err := checkGeneration(newer, head.Generation); err != nil {
-		l.term = nil
-		return err
+	rival, hasRival := found.Newest(func(n catalog.Name) bool { return n.Key() > t.head.Key() })
+	missing := slices.IndexFunc(t.chain, func(n catalog.Name) bool { _, ok := found.Stored[n]; return !ok })
+	switch err = checkGeneration(found.Generation(), t.head.Generation); {
+	case err != nil:
+	case hasRival:
+		err = fmt.Errorf("broker %d has stored a cut, too; if this repeats, a copy of this cluster's disks is running", rival.Node)
+	case missing >= 0:
+		l.cfg.Logger.Error("the store has lost cuts of the backup; the records are uploaded again. Check that no lifecycle rule or person deletes objects",
+			slog.String("first", t.chain[missing].Key()))
+		l.onLoss()
+		err = fmt.Errorf("the store has lost %s", t.chain[missing].Key())
+	default:
+		return nil
 	}
-	if len(newer.Cuts) > 0 {
-		l.term = nil
-		return fmt.Errorf("broker %d has stored a cut, too; if this repeats, a copy of this cluster's disks is running", newer.Cuts[0].Node)
-	}
-	return nil
+	l.term = nil
+	return err
+}
+
+// onLoss forgets the age of the backup. The deletion may still go on, so the next sweeps come sooner, and look for lost packs.
+func (l *Leader) onLoss() {
+	l.whole, l.lost, l.sweeper.hurry = time.Time{}, true, l.cfg.Interval
 }
 
 // announce tells all brokers the age of the backup, and logs a trouble that lasts.
@@ -353,5 +389,5 @@ func (l *Leader) announce(ctx context.Context, trouble string) {
 	if l.trouble = trouble; trouble != "" {
 		l.cfg.Metrics.FailedRounds.Inc()
 	}
-	l.callAll(ctx, stepTimeout, liveBrokers(l.cfg.Cluster.Image()), func(int32) request { return request{Step: stepAnnounce, State: s} })
+	l.callAll(ctx, stepTimeout, liveBrokers(l.cfg.Cluster.Image()), func(int32) request { return request{Step: stepAnnounce, State: s, Lost: l.lost} })
 }

@@ -26,6 +26,7 @@ func (c *Config) retention() catalog.Retention {
 type sweeper struct {
 	began   time.Time
 	head    catalog.Stamp // The newest cut at that time.
+	hurry   time.Duration // If not 0, the time until the next sweep. It doubles until it is the usual one.
 	running atomic.Bool
 	done    sync.WaitGroup
 	found   atomic.Pointer[sweptPacks]
@@ -51,17 +52,20 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 	if found := l.sweeper.found.Load(); found != nil && !l.useInventory(ctx, found) {
 		l.sweeper.found.CompareAndSwap(found, nil)
 	}
-	if time.Since(l.sweeper.began) < l.cfg.chore() || l.sweeper.running.Swap(true) {
+	if time.Since(l.sweeper.began) < cmp.Or(l.sweeper.hurry, l.cfg.chore()) || l.sweeper.running.Swap(true) {
 		return
 	}
-	head, age, young := t.head, t.ageAt(time.Now()), l.sweeper.head
+	if l.sweeper.hurry *= 2; l.sweeper.hurry >= l.cfg.chore() {
+		l.sweeper.hurry = 0
+	}
+	head, age, young, stored := t.head, t.ageAt(time.Now()), l.sweeper.head, t.Packs()
 	l.sweeper.began, l.sweeper.head = time.Now(), head.Stamp
 	l.sweeper.done.Go(func() {
 		defer l.sweeper.running.Store(false)
 		r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
 		garbage, err := l.cfg.findExpired(ctx, r, head, age)
 		if err == nil {
-			l.sweeper.found.Store(&sweptPacks{Inventory: catalog.Inventory{Sizes: garbage.PackSizes, Before: head.Stamp}, term: t, young: young})
+			l.sweeper.found.Store(&sweptPacks{Inventory: catalog.Inventory{Sizes: garbage.PackSizes, Stored: stored}, term: t, young: young})
 			err = r.Delete(ctx, garbage)
 		}
 		if err != nil && ctx.Err() == nil {
@@ -73,7 +77,7 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 // findExpired returns the garbage, as the leader sees it whose last cut is head.
 func (c *Config) findExpired(ctx context.Context, r Reader, head catalog.Name, age catalog.Age) (Garbage, error) {
 	listing, err := r.List(ctx, "")
-	if err = cmp.Or(err, checkGeneration(listing, head.Generation)); err != nil {
+	if err = cmp.Or(err, checkGeneration(listing.Generation(), head.Generation)); err != nil {
 		return Garbage{}, err
 	}
 	expiry := catalog.Expire(listing, head, age.RanMs, c.retention(), func(n catalog.Name) (full *catalog.Cut) {
@@ -101,6 +105,7 @@ func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool
 		if lost := t.DropLost(found.Inventory); len(lost) > 0 {
 			l.cfg.Logger.Error("the store has lost objects of the backup; the records are uploaded again, but older cuts cannot be restored. "+
 				"Check that no lifecycle rule or person deletes objects", slog.Int("count", len(lost)), slog.String("first", catalog.PacksFolder+lost[0]))
+			l.onLoss()
 		}
 	}
 	sparse := t.Sparse(found.Inventory, found.young, l.cfg.Limits)

@@ -102,7 +102,7 @@ func FuzzCut(f *testing.F) {
 		c := New(cut)
 		_, next := round(c, noon, Note{End: 30, Epochs: []EpochStart{{}}}, Cleaning{})
 		c.Upkeep(DefaultLimits)
-		c.DropLost(Inventory{Before: cut.Name.Stamp})
+		c.DropLost(Inventory{Stored: c.Packs()})
 		next.Name, next.Metadata, next.Trouble = fullName, cut.Metadata, ""
 		if _, err := Decode(fullName, next.Encode(nil)); err != nil {
 			t.Error(err)

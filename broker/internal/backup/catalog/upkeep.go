@@ -111,21 +111,25 @@ func (t *track) applyMerge(r Result) {
 // Inventory is a listing of the packs.
 type Inventory struct {
 	Sizes map[string]int64 // In bytes, by name.
-	// Before is a stamp below which no more packs were on their way when the listing began.
-	Before Stamp
+	// Stored is the result of Catalog.Packs from before the listing. Other packs may have been on their way.
+	Stored map[string]bool
 }
 
-// isSettled reports whether the inventory must have a pack.
-func (inv Inventory) isSettled(pack string) bool {
-	s, _, ok := parseStamp(pack)
-	return ok && s.Compare(inv.Before) < 0
+// Packs returns the names of the packs that the catalog relies on.
+func (c *Catalog) Packs() map[string]bool {
+	cut, packs := c.Cut(), map[string]bool{}
+	for _, pack := range slices.AppendSeq(cut.Pending, maps.Keys(cut.Packs())) {
+		packs[pack] = true
+	}
+	delete(packs, "")
+	return packs
 }
 
 // DropLost forgets the extents whose packs the store has lost, so that the next round uploads them again if the
 // disks have them. It returns the names of these packs.
 func (c *Catalog) DropLost(inv Inventory) []string {
 	lost := map[string]bool{}
-	isLost := func(e Extent) bool { return inv.Sizes[e.Pack] < e.Position+e.Size && inv.isSettled(e.Pack) }
+	isLost := func(e Extent) bool { return inv.Sizes[e.Pack] < e.Position+e.Size && inv.Stored[e.Pack] }
 	for _, t := range c.tracks {
 		if t.rebase != nil && slices.ContainsFunc(t.rebase.extents, isLost) {
 			t.rebase = nil
