@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,6 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // This file finds out whether a cluster still runs. A busy one stores cuts, and an idle one may answer on the network.
@@ -26,6 +27,30 @@ var ErrStillRuns = errors.New("still runs")
 
 func (r *nodeRestore) mustLookForOldCluster() bool {
 	return !r.ReadOnly && !r.TakeOver && r.generation > r.listing.Generation()
+}
+
+// checkOwnStore refuses a node that would write to a used store, although the restore watches and marks another one. The
+// first may be that of a cluster that runs, and --from a copy of it.
+func (r *nodeRestore) checkOwnStore(ctx context.Context) error {
+	url := r.settings.Remote.URL
+	if r.ReadOnly || !r.settings.Roles.Broker || url == "" || cmp.Or(r.From, url) == url {
+		return nil
+	}
+	store, err := r.storeAt(url)
+	if err != nil {
+		return err
+	}
+	defer objectstore.CloseIdle(store)
+	own, err := openSource(ctx, store)
+	if errors.Is(err, errUnusedStore) {
+		return nil
+	}
+	why := fmt.Sprintf("cannot be checked (%v)", err)
+	if err == nil {
+		why = "is in use by the cluster " + own.clusterID
+	}
+	return fmt.Errorf("the restored node would write to the store of %[1]s, which differs from --from and %[2]s. "+
+		"Set %[1]s to the URL of --from, or to a new prefix. For a drill, add --read-only", config.RemoteURL, why)
 }
 
 func (r *nodeRestore) checkOldClusterIsGone(ctx context.Context) error {
@@ -45,23 +70,30 @@ func (r *nodeRestore) checkOldClusterIsGone(ctx context.Context) error {
 type search struct {
 	*source
 	dial     func(ctx context.Context, network, address string) (net.Conn, error) // Nil for the real network.
-	interval time.Duration                                                        // The longest between two cuts to expect; 0 for the default.
+	interval time.Duration                                                        // Of the backup, if the newest cut does not say; 0 for the default.
 	out      io.Writer
 }
 
 const (
 	defaultInterval = 10 * time.Second // Of moldau.backup.interval.ms.
-	askTimeout      = 2 * time.Second
+	// maxInterval bounds the wait, because the interval comes from the store.
+	maxInterval = time.Hour
+	askTimeout  = 2 * time.Second
 	// maxAsked bounds the connections, because the addresses come from the store.
 	maxAsked = 4 * parallel
 )
 
 // findSignOfLife says why a cluster of the given generation or a later one seems to run, or returns "".
 func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) {
-	if sign, err := s.askBrokers(ctx, from); sign != "" || err != nil {
+	name, _ := s.listing.Newest(func(catalog.Name) bool { return true })
+	last, im, err := s.load(ctx, name)
+	if err != nil && !errors.Is(err, catalog.ErrDamaged) { // The operator may restore an older cut because of damage.
+		return "", err
+	}
+	if sign, err := s.askBrokers(ctx, from, last, im); sign != "" || err != nil {
 		return sign, err
 	}
-	newest, patience := s.listing.Generation(), s.patience()
+	newest, patience := s.listing.Generation(), s.patience(last)
 	fmt.Fprintf(s.out, "Watching the store for %v, to see whether that cluster still writes.\n", patience)
 	known := map[catalog.Name]bool{}
 	for _, n := range s.listing.Cuts {
@@ -81,31 +113,27 @@ func (s search) findSignOfLife(ctx context.Context, from int32) (string, error) 
 			return fmt.Sprintf("it has just stored the cut %v", n), nil
 		}
 	}
-	return s.askBrokers(ctx, from) // Nodes that have kept their disks may have started together with this command.
+	return s.askBrokers(ctx, from, last, im) // Nodes that have kept their disks may have started together with this command.
 }
 
-// patience returns two and a half intervals, of at most a minute. The last cuts show if the interval was shorter than expected.
-func (s search) patience() time.Duration {
-	interval := min(cmp.Or(s.interval, defaultInterval), time.Minute)
-	var gaps []time.Duration
-	for last := s.listing.Cuts[max(len(s.listing.Cuts)-10, 0):]; len(last) > 1; last = last[1:] {
-		gaps = append(gaps, last[1].Noted().Sub(last[0].Noted()).Abs())
+// patience returns two and a half times the longest time between two cuts of a busy cluster. last may be nil.
+func (s search) patience(last *catalog.Cut) time.Duration {
+	interval := cmp.Or(s.interval, defaultInterval)
+	if last != nil && last.IntervalMs > 0 {
+		interval = time.Duration(min(last.IntervalMs, maxInterval.Milliseconds())) * time.Millisecond
 	}
-	if slices.Sort(gaps); len(gaps) > 2 {
-		interval = min(interval, gaps[len(gaps)/2])
+	if last != nil && !last.Name.Whole {
+		interval *= 2 // During a long upload, the leader stores a cut in about each fourth interval.
 	}
-	return (max(interval, time.Second) * 5 / 2).Round(100 * time.Millisecond)
+	return (min(max(interval, time.Second), maxInterval) * 5 / 2).Round(100 * time.Millisecond)
 }
 
-// askBrokers asks at the addresses of the newest cut.
-func (s search) askBrokers(ctx context.Context, from int32) (string, error) {
-	name, _ := s.listing.Newest(func(catalog.Name) bool { return true })
-	_, im, err := s.load(ctx, name)
-	if errors.Is(err, catalog.ErrDamaged) { // The operator may restore an older cut for this reason.
+// askBrokers asks at the addresses of the newest cut, unless that is nil.
+func (s search) askBrokers(ctx context.Context, from int32, last *catalog.Cut, im *controller.Image) (string, error) {
+	if im == nil {
 		return "", nil
-	} else if err != nil {
-		return "", err
 	}
+	name := last.Name
 	var ids []string
 	if name.Generation >= from {
 		ids = append(ids, cmp.Or(im.Restored().ClusterID, s.clusterID))
@@ -126,7 +154,7 @@ func (s search) askBrokers(ctx context.Context, from int32) (string, error) {
 		}
 	}
 	var sign string
-	err = forEach(ctx, questions[:min(len(questions), maxAsked)], maxAsked, func(ctx context.Context, q question) error {
+	err := forEach(ctx, questions[:min(len(questions), maxAsked)], maxAsked, func(ctx context.Context, q question) error {
 		if s.isThere(ctx, q) {
 			return &answer{q}
 		}
@@ -163,8 +191,8 @@ func (s search) isThere(ctx context.Context, q question) bool {
 	if q.at.Protocol == 1 || q.at.Protocol == 3 { // SSL and SASL_SSL.
 		o.Credentials = func(peer.Endpoint) (peer.Credentials, error) {
 			// The old authority may be lost. The request has no secret, and a forged answer causes only a refusal.
-			config := &tls.Config{ServerName: q.at.Host, InsecureSkipVerify: true} //nolint:gosec // See above.
-			return peer.Credentials{TLS: config, OnRejected: func(error) {}}, nil
+			unchecked := &tls.Config{ServerName: q.at.Host, InsecureSkipVerify: true} //nolint:gosec // See above.
+			return peer.Credentials{TLS: unchecked, OnRejected: func(error) {}}, nil
 		}
 	}
 	c := peer.NewClient(o, peer.Endpoint{Host: q.at.Host, Port: int(q.at.Port)})

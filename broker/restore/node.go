@@ -87,7 +87,8 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 		r.Brokers = []int32{r.settings.NodeID}
 	}
 	for _, step := range []func(context.Context) error{
-		r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.checkBrokers, r.checkVoters, r.chooseGeneration, r.checkRoomForGaps, r.checkTopicSettings, r.checkPacks,
+		r.checkDirectories, r.openStore, r.chooseCut, r.checkNodeFits, r.checkOwnStore, r.checkBrokers, r.checkVoters, r.chooseGeneration,
+		r.checkRoomForGaps, r.checkTopicSettings, r.checkPacks,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -163,14 +164,9 @@ func (r *nodeRestore) checkDirectories(context.Context) error {
 }
 
 func (r *nodeRestore) openStore(ctx context.Context) (err error) {
-	store, url := r.Node.Harness.Remote, cmp.Or(r.From, r.settings.Remote.URL)
-	if store == nil {
-		if url == "" {
-			return fmt.Errorf("name the store with --from or %s", config.RemoteURL)
-		}
-		if store, err = objectstore.Open(url, r.fs); err != nil {
-			return fmt.Errorf("the URL of the store: %w", err)
-		}
+	store, err := r.storeAt(cmp.Or(r.From, r.settings.Remote.URL))
+	if err != nil {
+		return err
 	}
 	if r.source, err = openSource(ctx, store); err != nil {
 		return err
@@ -179,6 +175,20 @@ func (r *nodeRestore) openStore(ctx context.Context) (err error) {
 		return fmt.Errorf("the backup is of the cluster %s, and this node is configured with the cluster id %s", r.clusterID, id)
 	}
 	return nil
+}
+
+func (r *nodeRestore) storeAt(url string) (objectstore.Store, error) {
+	switch {
+	case r.Node.Harness.Remote != nil && url == r.settings.Remote.URL:
+		return r.Node.Harness.Remote, nil
+	case url == "":
+		return nil, fmt.Errorf("name the store with --from or %s", config.RemoteURL)
+	}
+	store, err := objectstore.Open(url, r.fs)
+	if err != nil {
+		return nil, fmt.Errorf("the URL of the store: %w", err)
+	}
+	return store, nil
 }
 
 func (r *nodeRestore) chooseCut(ctx context.Context) error {

@@ -50,6 +50,8 @@ type source struct {
 // A call to the store has tries for about a minute. parallel is the number of small reads at once.
 const tries, parallel = 12, 16
 
+var errUnusedStore = fmt.Errorf("no cluster has used this store: it has no object %q; check the bucket and the prefix", objectstore.ClusterKey)
+
 func openSource(ctx context.Context, store objectstore.Store) (s *source, err error) {
 	s = &source{Reader: backup.Reader{Store: store, Tries: 3, Parallel: parallel}} // A wrong address should fail at once.
 	err = s.Retry(ctx, func() error {
@@ -57,7 +59,7 @@ func openSource(ctx context.Context, store objectstore.Store) (s *source, err er
 		return err
 	})
 	if errors.Is(err, objectstore.ErrNotFound) {
-		return nil, fmt.Errorf("no cluster has used this store: it has no object %q; check the bucket and the prefix", objectstore.ClusterKey)
+		return nil, errUnusedStore
 	}
 	if s.Tries = tries; err == nil {
 		s.listing, err = s.List(ctx, "")

@@ -163,12 +163,11 @@ func TestTieredRecordsNeedTheStoreOfTheRestore(t *testing.T) {
 		untiered := restore.Choice{At: time.Now()}
 		tiered := tier(old, "k=0")
 		try := func(at restore.Choice, from string) error {
-			_, err := newTieringNode(t, store).restoreNode(t.Context(), 1, restore.Options{Choice: at, From: from})
-			return err
+			return newTieringNode(t, store).withCopyOf(store).tryRestore(1, restore.Options{Choice: at, From: from, ReadOnly: true})
 		}
-		expectText(t, try(tiered, "s3://other"), "differs from --from")
+		expectText(t, try(tiered, copyURL), "differs from --from")
 		must(t, try(tiered, "s3://test"))
-		must(t, try(untiered, "s3://other"))
+		must(t, try(untiered, copyURL))
 	})
 }
 

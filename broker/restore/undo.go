@@ -53,6 +53,8 @@ func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Wr
 	fmt.Fprintf(out, "Generation %d has %d cuts, and %d claims and lists of tiered records. They move to %s.\n", o.Generation, len(cuts), len(ledgers), asideFolder)
 	fmt.Fprintln(out, "LOST: all that was written to the restored cluster. Its nodes can never use the store again.")
 	s.listDeletedRecords(ctx, ledgers, o.Generation, out)
+	s.warnOfUnheldRecords(o.Generation, out)
+	s.describeNextOwner(o.Generation, out)
 	if !o.Apply {
 		fmt.Fprintln(out, "\nNothing was changed. To undo the restore, stop its nodes, and run this command again with --apply.")
 		return nil
@@ -74,7 +76,7 @@ func Undo(ctx context.Context, store objectstore.Store, o UndoOptions, out io.Wr
 			return fmt.Errorf("the undo is not finished: %w; run the same command again to go on", err)
 		}
 	}
-	fmt.Fprintf(out, "Generation %d is undone. Empty the directories of its nodes. The older cluster goes on within a minute.\n", o.Generation)
+	fmt.Fprintf(out, "Generation %d is undone. Empty the directories of its nodes.\n", o.Generation)
 	return nil
 }
 
@@ -89,6 +91,32 @@ func (s *source) checkCanUndo(generation int32) error {
 			"give the older cluster another prefix in moldau.remote.url", generation)
 	}
 	return nil
+}
+
+// describeNextOwner says which generation has the store without the given one.
+func (s *source) describeNextOwner(undone int32, out io.Writer) {
+	rest := catalog.Listing{
+		Cuts:     slices.DeleteFunc(slices.Clone(s.listing.Cuts), func(n catalog.Name) bool { return n.Generation == undone }),
+		Restores: slices.DeleteFunc(slices.Clone(s.listing.Restores), func(r catalog.Restore) bool { return r.Generation == undone }),
+	}
+	switch owner := rest.Generation(); {
+	case owner == 0:
+		fmt.Fprintln(out, "The store goes back to the first cluster, which then goes on within a minute.")
+	case owner < undone:
+		cuts, _ := s.keysOfGeneration(owner)
+		fmt.Fprintf(out, "The store goes back to generation %d, which has %d cuts. If it runs, it goes on within a minute. "+
+			"An older cluster goes on only after: moldau restore undo %[1]d\n", owner, len(cuts))
+	}
+}
+
+// warnOfUnheldRecords warns if the older cluster may have tiered records that no cut holds any more. A deleted topic leaves
+// no ledger from which listDeletedRecords could tell. Cuts expire in their order, except for the daily and weekly ones.
+func (s *source) warnOfUnheldRecords(undone int32, out io.Writer) {
+	if last, _ := s.listing.Newest(func(n catalog.Name) bool { return n.Generation < undone }); last.Keep != "" {
+		fmt.Fprintf(out, "WARNING: the last cuts of the older cluster may have expired, because its newest is the %s one from %s. If the restored cluster "+
+			"has deleted a tiered topic, the older one may have LOST its tiered records, too. Read the oldest records of its tiered topics before you give the restored cluster up.\n",
+			last.Keep, formatTime(s.times[last]))
+	}
 }
 
 // listUndone returns the generations that were undone.

@@ -214,7 +214,7 @@ func NewestGeneration(ctx context.Context, s objectstore.Store) (newest int32, e
 	return newest, err
 }
 
-// RaiseGeneration records that a cluster of this generation exists. Older ones then sweep no deleted topics.
+// RaiseGeneration records that a cluster of this generation exists. Older ones then upload nothing, and sweep no deleted topics.
 func RaiseGeneration(ctx context.Context, s objectstore.Store, generation int32) error {
 	return Folder{Store: s}.put(ctx, GenerationKey(generation), nil)
 }

@@ -34,10 +34,22 @@ func (f Folder) Do(ctx context.Context, t ledger.Task, log *logstore.Log, now ti
 			}
 		}
 	case ledger.Upload:
-		r.Entry, r.Err = f.Upload(ctx, log, t.From, t.To, t.ID, now)
+		if r.Err = f.checkNotTakenOver(ctx, t.ID.Term); r.Err == nil {
+			r.Entry, r.Err = f.Upload(ctx, log, t.From, t.To, t.ID, now)
+		}
 	case ledger.None:
 	}
 	return r
+}
+
+// checkNotTakenOver keeps the records of an older generation on its disks. A restore claims only the partitions whose
+// tiered records its cut has.
+func (f Folder) checkNotTakenOver(ctx context.Context, ours ledger.Term) error {
+	newest, err := NewestGeneration(ctx, f.Store)
+	if err == nil && newest > ours.Generation {
+		return &ledger.FencedError{Ours: ours, Theirs: ledger.Term{Generation: newest}}
+	}
+	return err
 }
 
 // proofBytes is how much of each segment Upload reads back. The store has checked the rest by its MD5.

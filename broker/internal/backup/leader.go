@@ -307,6 +307,7 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 	}
 	t := l.term
 	cut := t.Cut()
+	cut.IntervalMs = l.cfg.Interval.Milliseconds()
 	cut.Metadata, cut.Name = t.metadata, catalog.Name{Stamp: t.nextStamp(cut.Time), Node: l.cfg.NodeID, Whole: cut.Trouble == ""}
 	if ahead := cut.Name.Ms - cut.Time.UnixMilli(); ahead >= 1000 {
 		cut.Name.AheadMs = ahead

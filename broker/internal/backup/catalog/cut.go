@@ -128,6 +128,8 @@ type Cut struct {
 	// Age and Retention are zero in the cuts of earlier releases.
 	Age       Age
 	Retention Retention
+	// IntervalMs is moldau.backup.interval.ms, or 0 in the cuts of earlier builds.
+	IntervalMs int64
 	// Trouble says why the cut is not whole; it is empty for a whole cut.
 	Trouble    string
 	Metadata   *Metadata
@@ -164,6 +166,7 @@ type Object struct {
 	Time       time.Time     `json:"time"`
 	Age        Age           `json:"age,omitzero"`
 	Retention  Retention     `json:"retention,omitzero"`
+	IntervalMs int64         `json:"interval_ms,omitzero"`
 	Trouble    string        `json:"trouble,omitzero"`
 	Metadata   *Metadata     `json:"metadata,omitzero"`
 	Partitions map[ID]change `json:"partitions"`
@@ -181,7 +184,7 @@ type change struct {
 func (c *Cut) Encode(parent *Cut) []byte {
 	o := Object{
 		Version: formatVersion, Name: c.Name.String(), Time: c.Time.UTC(), Trouble: c.Trouble, Partitions: map[ID]change{}, Pending: c.Pending,
-		Age: c.Age, Retention: c.Retention,
+		Age: c.Age, Retention: c.Retention, IntervalMs: c.IntervalMs,
 	}
 	if parent == nil {
 		parent = new(Cut)
@@ -280,7 +283,7 @@ func (o *Object) Apply(parent *Cut) (*Cut, error) {
 		return nil, fmt.Errorf("%s: %w: it needs %s%s, which is missing", name.Key(), ErrDamaged, CutsFolder, o.Parent)
 	}
 	c := &Cut{Name: name, Time: o.Time, Trouble: o.Trouble, Metadata: cmp.Or(o.Metadata, parent.Metadata), Partitions: parent.Partitions, Pending: o.Pending}
-	c.Age, c.Retention = o.Age, o.Retention
+	c.Age, c.Retention, c.IntervalMs = o.Age, o.Retention, o.IntervalMs
 	for _, id := range o.Removed {
 		delete(c.Partitions, id)
 	}

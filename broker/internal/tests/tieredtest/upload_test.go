@@ -131,7 +131,8 @@ func TestRequestsOfAnUploadAndOfAnIdleHour(t *testing.T) {
 		want := counts()
 		c.produce(3)
 		c.wait(5 * time.Second)
-		want = [4]int{want[0] + 3, want[1] + 1, want[2] + 1, want[3] + 1}
+		// One listing looks for a restore. It is empty, so a GET checks that the bucket is still ours.
+		want = [4]int{want[0] + 3, want[1] + 2, want[2] + 2, want[3] + 1}
 		if got := counts(); got != want {
 			t.Errorf("after an upload, the puts, gets, lists and deletes are %v, want %v", got, want)
 		}
