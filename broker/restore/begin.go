@@ -67,7 +67,7 @@ func (r *nodeRestore) missingDirectories(path string) (missing []string) {
 // begin marks the directory, and stops the backup of the old cluster, whose sweeps could delete the cut. The disks come
 // first, because begin can take its files back if a disk or the store refuses.
 func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
-	text, err := json.Marshal(attempt{r.cut.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly, r.Brokers})
+	text, err := json.Marshal(attempt{r.cut.Name.String(), r.generation, r.settings.NodeID, r.SingleNode, r.ReadOnly, r.Brokers, r.mayHaveVoted})
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -101,6 +103,15 @@ func (r *nodeRestore) checkTopicSettings(context.Context) error {
 		if err := cfg.Validate(); err != nil {
 			return fmt.Errorf("the settings of the topic %s in the cut are invalid: %w", t.Name, err)
 		}
+	}
+	return nil
+}
+
+// checkDynamicSettings refuses metadata with which this node would not start. Only a running node could change it.
+func (r *nodeRestore) checkDynamicSettings(p *plan) error {
+	w := dynamic.Watcher{NodeID: r.settings.NodeID, Static: r.settings.Static, Logger: slog.New(slog.DiscardHandler)}
+	if err := w.CheckAtStart(p.image); err != nil {
+		return fmt.Errorf("the restored node could not start with these settings, because %w", err)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/lineage"
@@ -40,11 +41,12 @@ func (s *source) readNote(ctx context.Context, l catalog.Listing, generation int
 
 // lastRestore is what the store says about its newest generation.
 type lastRestore struct {
-	generation int32
-	from       catalog.Name
-	hasRun     bool
-	hadNode    bool // The node of this restore was restored in that generation, or has run in it.
-	isOurs     bool // The node of this restore may join it.
+	generation   int32
+	from         catalog.Name
+	hasRun       bool
+	hadNode      bool // The node of this restore was restored in that generation, or has run in it.
+	mayHaveVoted bool // It has run only as a controller, because its broker was refused.
+	isOurs       bool // The node of this restore may join it.
 }
 
 func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, err error) {
@@ -62,7 +64,7 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 	case !hasCut && last.hadNode: // A cluster without a backup leaves no cut.
 		last.hasRun, err = r.hasLeaderClaimed(ctx, r.cut, last.generation)
 	case hasCut && !last.hadNode:
-		last.hadNode, err = r.hasJoinedEmpty(ctx, newest)
+		last.hadNode, last.mayHaveVoted, err = r.hasJoinedEmpty(ctx, newest)
 	}
 	if err != nil || last.hadNode {
 		return last, err
@@ -73,15 +75,19 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 	return last, err
 }
 
-// hasJoinedEmpty reports whether a cut of the restored cluster shows that this node has registered there.
-func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bool, error) {
+// hasJoinedEmpty reports whether a cut of the restored cluster shows that this node has registered there, in all
+// its roles or only as a controller.
+func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (wholly, asController bool, err error) {
 	_, im, err := r.load(ctx, name)
 	if err != nil {
-		return false, err
+		return false, false, err
 	}
 	_, isController := im.Controller(r.settings.NodeID)
 	b, isBroker := im.Broker(r.settings.NodeID)
-	return isController || isBroker && b.Epoch > r.cut.Metadata.Offset, nil
+	if isBroker && b.Incarnation == controller.RestoredIncarnation() {
+		return false, isController, nil
+	}
+	return isController || isBroker, isController, nil
 }
 
 // chooseGeneration joins the restore that other nodes have begun, or else takes the next generation.
@@ -112,6 +118,7 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 		if a.Generation < newest || slices.Contains(undone, a.Generation) {
 			return 0, errors.New("this restore was undone, or another has begun since; empty the data directories, and restore again")
 		}
+		r.mayHaveVoted = a.MayHaveVoted
 		return a.Generation, nil
 	}
 	last, err := r.findLastRestore(ctx)
@@ -120,10 +127,11 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 	case err != nil:
 		return 0, err
 	case sameCut && last.hasRun && last.hadNode && !r.StartOver: // A script that runs at each start must not go back in time.
-		return 0, fmt.Errorf("node %d was restored from this cut before, and that cluster has run since. If only this node has lost its disk, "+
+		return 0, fmt.Errorf("node %d was restored from this cut before, or was started without it, and that cluster has run since. If only this node has lost its disk, "+
 			"start it empty, and run moldau cluster replace. If all have, choose a newer cut, or add --start-over", r.settings.NodeID)
-	case r.settings.IsSingleNode():
+	case r.isAlone():
 	case last.isOurs:
+		r.mayHaveVoted = last.mayHaveVoted
 		return newest, nil
 	case r.StartOver || last.hasRun || newest == 0:
 	case sameCut && last.hadNode: // It may have voted since, and the store would not show that.

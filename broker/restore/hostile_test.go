@@ -123,9 +123,12 @@ func TestForgedCutIsRefused(t *testing.T) {
 		"a codec is unknown":          {func(f *forgery) { f.other = forgedSetting("compression.type", "zip") }, "invalid value"},
 		"a setting is too small":      {func(f *forgery) { f.other = forgedSetting("segment.bytes", "-1") }, "are invalid"},
 		"a transaction is open":       {func(f *forgery) { f.other = encode(new(metadata.BeginTransactionRecord)) }, "a snapshot has no"},
-		"a pack is missing":           {func(f *forgery) { f.log = strings.Replace(f.log, `"p"`, `"q"`, 1) }, "missing or too short"},
-		"a pack is too short":         {func(f *forgery) { f.log = strings.Replace(f.log, "SIZE", "1000000000", 1) }, "missing or too short"},
-		"a batch has another offset":  {func(f *forgery) { batch.Batch(f.pack).SetBaseOffset(1 << 40) }, "a wrong batch"},
+		"a setting stops the start": {func(f *forgery) {
+			f.other = encode(&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), Name: "moldau.unknown", Value: new("1")})
+		}, "could not start"},
+		"a pack is missing":          {func(f *forgery) { f.log = strings.Replace(f.log, `"p"`, `"q"`, 1) }, "missing or too short"},
+		"a pack is too short":        {func(f *forgery) { f.log = strings.Replace(f.log, "SIZE", "1000000000", 1) }, "missing or too short"},
+		"a batch has another offset": {func(f *forgery) { batch.Batch(f.pack).SetBaseOffset(1 << 40) }, "a wrong batch"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := soundForgery()

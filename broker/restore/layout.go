@@ -8,9 +8,11 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -23,8 +25,9 @@ type layout struct {
 	heirs map[int32]int32
 	// registered has the registration that each new broker gets, if any.
 	registered map[int32]*controller.Broker
-	load       map[int32]int64 // By new id.
-	shrunk     int             // How many partitions have got fewer replicas.
+	load       map[int32]int64    // By new id.
+	dropped    map[int32][]string // The names of the settings that are left out, by old id.
+	shrunk     int                // How many partitions have got fewer replicas.
 }
 
 // holders returns the sorted ids of the brokers that have replicas.
@@ -42,6 +45,7 @@ func holders(im *controller.Image) []int32 {
 
 func newLayout(cut *catalog.Cut, old *controller.Image, brokers []int32) *layout {
 	l := &layout{cut: cut, brokers: brokers, heirs: map[int32]int32{}, registered: map[int32]*controller.Broker{}, load: map[int32]int64{}}
+	l.dropped = map[int32][]string{}
 	if len(brokers) == 0 {
 		return l
 	}
@@ -93,11 +97,21 @@ func (l *layout) placeBroker(b *metadata.RegisterBrokerRecord) bool {
 	return ok || len(l.brokers) == 0
 }
 
-// isOfMissingBroker reports whether a setting belongs to one broker that the restored cluster lacks. No heir gets it,
-// because such settings name the addresses and files of a machine.
-func (l *layout) isOfMissingBroker(c *metadata.ConfigRecord) bool {
+// keepsSetting reports whether the restored cluster gets a dynamic setting. It gets none of a broker that it lacks. Nor does it get
+// those that name the addresses, keys or disks of one machine, because each node may be on another one now.
+func (l *layout) keepsSetting(c *metadata.ConfigRecord) bool {
 	id, err := strconv.ParseInt(c.ResourceName, 10, 32)
-	return len(l.brokers) > 0 && c.ResourceType == int8(controller.KindBroker) && err == nil && id >= 0 && !slices.Contains(l.brokers, int32(id))
+	if c.ResourceType != int8(controller.KindBroker) || err != nil || id < 0 {
+		return true
+	}
+	_, securesListener := config.ListenerOfSecuritySetting(c.Name)
+	isOfMachine := securesListener || config.IsSecuritySetting(c.Name) ||
+		slices.Contains([]string{"listeners", "listener.security.protocol.map", "advertised.listeners", config.AdvertisedListeners, config.CordonedLogDirs}, c.Name)
+	if isOfMachine || len(l.brokers) > 0 && !slices.Contains(l.brokers, int32(id)) {
+		l.dropped[int32(id)] = append(l.dropped[int32(id)], c.Name)
+		return false
+	}
+	return true
 }
 
 // placeReplicas moves the replicas of a partition that are on missing brokers. It also ends a reassignment of that
@@ -165,6 +179,24 @@ func (r *nodeRestore) neededBrokers() []int32 {
 	return holders(r.old)
 }
 
+// isAlone reports whether this node is the whole restored cluster. The settings of an only controller name no other node either.
+func (r *nodeRestore) isAlone() bool {
+	s, brokers := r.settings, slices.Clone(r.neededBrokers())
+	if len(r.Brokers) == 0 && r.hasOnlyVoterAgain() {
+		for b := range r.old.Brokers() {
+			brokers = append(brokers, b.ID)
+		}
+	}
+	return s.IsSingleNode() && s.Roles.Broker && !slices.ContainsFunc(brokers, func(id int32) bool { return id != s.NodeID })
+}
+
+// hasOnlyVoterAgain reports whether other brokers can reach this node as a controller, and the cut knows no other one.
+func (r *nodeRestore) hasOnlyVoterAgain() bool {
+	s := r.settings
+	return len(s.ControllerListeners) > 0 && len(r.cut.Metadata.Voters) <= 1 &&
+		!slices.ContainsFunc(slices.Collect(r.old.Controllers()), func(c *controller.Controller) bool { return c.ID != s.NodeID })
+}
+
 // checkBrokers refuses a node that does not fit the brokers of the restored cluster.
 func (r *nodeRestore) checkBrokers(context.Context) error {
 	s, needed := r.settings, r.neededBrokers()
@@ -172,9 +204,9 @@ func (r *nodeRestore) checkBrokers(context.Context) error {
 	switch isNeeded := slices.Contains(needed, s.NodeID); {
 	case len(r.Brokers) > 0 && r.Brokers[0] < 0:
 		return errors.New("--brokers has a negative id")
-	case s.IsSingleNode() && len(r.Brokers) == 0 && slices.ContainsFunc(needed, func(id int32) bool { return id != s.NodeID }):
-		return fmt.Errorf("the backup has replicas on the brokers %v, and these settings are those of the single node %d; "+
-			"add --single-node, or name the controllers in controller.quorum.voters, and other brokers in --brokers", needed, s.NodeID)
+	case s.IsSingleNode() && s.Roles.Broker && len(r.Brokers) == 0 && !r.isAlone() && !r.hasOnlyVoterAgain():
+		return fmt.Errorf("the backup has replicas on the brokers %v, and the settings of node %d name no other node; add --single-node, "+
+			"or name all controllers in controller.quorum.voters. If this is the only controller, give all nodes the brokers in --brokers", needed, s.NodeID)
 	case isNeeded && !s.Roles.Broker:
 		return fmt.Errorf("node %d gets replicas, so add broker to its process.roles, or name the brokers without it in --brokers", s.NodeID)
 	case isNeeded || !s.Roles.Broker:
@@ -216,6 +248,13 @@ func (r *nodeRestore) describeBrokers(p *plan) {
 		fmt.Fprintf(r.out, "The replicas of the brokers %v go to the brokers %v.\n", had, r.Brokers)
 	case len(had) > 1:
 		fmt.Fprintf(r.out, "The backup needs ALL the brokers %v, or partitions stay offline. For fewer or other ones, add --brokers on each node.\n", had)
+		if r.settings.IsSingleNode() && r.settings.Roles.Broker {
+			fmt.Fprintln(r.out, "If this node is the whole cluster, add --single-node.")
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(p.layout.dropped)) {
+		fmt.Fprintf(r.out, "WARNING: these dynamic settings of broker %d are left out, because they may not fit its new machine: %.500s. "+
+			"The node's own settings count, until you set them again.\n", id, strings.Join(slices.Sorted(slices.Values(p.layout.dropped[id])), ", "))
 	}
 	if p.layout.shrunk > 0 {
 		fmt.Fprintf(r.out, "WARNING: %d partitions get fewer replicas than they had, because there are fewer brokers.\n", p.layout.shrunk)

@@ -41,8 +41,10 @@ func (r *nodeRestore) write(ctx context.Context, p *plan) error {
 		return err
 	}
 	before := quorum.LogScan{Highest: r.cut.Metadata.Offset + int64(r.gaps())*offsetGap, Epoch: r.generation * epochGap}
-	if _, err := quorum.ReplaceLog(r.fs, path, before, p.voters, slices.Values(p.records)); err != nil {
-		return err
+	if !r.mayHaveVoted { // A controller without a metadata log copies the leader's before it votes again.
+		if _, err := quorum.ReplaceLog(r.fs, path, before, p.voters, slices.Values(p.records)); err != nil {
+			return err
+		}
 	}
 	if err := userlist.MarkRestored(r.fs, r.settings.Dir); err != nil {
 		return err

@@ -84,12 +84,12 @@ func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err
 		case *metadata.RegisterControllerRecord, *metadata.ProducerIDsRecord:
 			continue
 		case *metadata.RegisterBrokerRecord:
-			record.Fenced, record.InControlledShutdown = true, false
+			record.Fenced, record.InControlledShutdown, record.IncarnationID = true, false, controller.RestoredIncarnation()
 			if !l.placeBroker(record) {
 				continue
 			}
 		case *metadata.ConfigRecord:
-			if l.isOfMissingBroker(record) {
+			if !l.keepsSetting(record) {
 				continue
 			}
 		case *metadata.PartitionRecord:
@@ -124,7 +124,7 @@ func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 // planDirectories gives the directories the ids that the metadata knows for this node, as far as they go.
 func (r *nodeRestore) planDirectories(p *plan) {
 	s, own := r.settings, &directory{path: r.settings.Dir}
-	if !s.IsSingleNode() && len(s.Quorum.Voters) == 0 {
+	if !r.isAlone() && (s.IsSingleNode() || len(s.Quorum.Voters) == 0) { // Brokers may take the voters from the cut.
 		p.voters = &metadata.VotersRecord{Voters: r.cut.Metadata.Voters}
 		if i := slices.IndexFunc(p.voters.Voters, func(v metadata.VoterNode) bool { return v.ID == s.NodeID }); i >= 0 {
 			own.id = p.voters.Voters[i].DirectoryID

@@ -56,6 +56,7 @@ type attempt struct {
 	NodeID               int32
 	SingleNode, ReadOnly bool
 	Brokers              []int32 `json:",omitempty"`
+	MayHaveVoted         bool    `json:",omitzero"`
 }
 
 // nodeRestore is one run of Node.
@@ -71,6 +72,7 @@ type nodeRestore struct {
 	old          *controller.Image // As the cut has it.
 	generation   int32
 	newID        string   // Of the restored cluster.
+	mayHaveVoted bool     // The node was started in this generation before its restore.
 	hasTakenOver bool     // The store has the mark of this restore.
 	unreadable   error    // Why the preview could not read a list of tiered records.
 	previewed    []string // The losses of tiered records that the preview has printed.
@@ -98,6 +100,9 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := r.checkDynamicSettings(plan); err != nil {
+		return err
+	}
 	r.preview(ctx, plan)
 	if !o.Apply {
 		fmt.Fprintf(out, "\nNothing was changed. To restore, run this command %s with:\n  --cut %v --apply\n", r.where(), r.cut.Name)
@@ -106,7 +111,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 	if err := r.checkOldClusterIsGone(ctx); err != nil {
 		return err
 	}
-	if o.Cut == "" && r.resumed == nil && !r.settings.IsSingleNode() {
+	if o.Cut == "" && r.resumed == nil && !r.isAlone() {
 		return fmt.Errorf("all nodes must restore the same cut, so name it: run this command on each node with --cut %v", r.cut.Name)
 	}
 	if err := r.checkCanFinish(plan); err != nil {
@@ -120,7 +125,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 	if err != nil {
 		return fmt.Errorf("the restore is not finished: %w; run the same command again to go on", err)
 	}
-	if r.settings.IsSingleNode() {
+	if r.isAlone() {
 		fmt.Fprintln(out, "The node is restored. Start it, and then restart the clients.")
 	} else {
 		fmt.Fprintf(out, "Node %d is restored. When all controllers and the brokers %v are, start them, and then restart the clients.\n",
@@ -130,7 +135,7 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 }
 
 func (r *nodeRestore) where() string {
-	if r.settings.IsSingleNode() {
+	if r.isAlone() {
 		return "again"
 	}
 	return "on each node"
@@ -236,7 +241,7 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	fmt.Fprintf(r.out, "The restored cluster has the new id %s, so its nodes and the old ones refuse each other.\n\n", r.newID)
 	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.times[r.cut.Name]))
 	r.listKnownLosses(ctx)
-	r.warnOfRetention()
+	r.warnOfRetention(ctx, p)
 	var err error
 	if r.previewed, err = r.listTieredLosses(ctx, r.cut, r.old, r.out, nil); err != nil {
 		fmt.Fprintf(r.out, "WARNING: a list of tiered records cannot be read: %v\n", err)

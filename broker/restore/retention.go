@@ -1,31 +1,54 @@
 package restore
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 )
 
-// warnOfRetention names the topics whose records are all older than their retention by now. That is usual for a weekly cut.
-func (r *nodeRestore) warnOfRetention() {
+// warnOfRetention names the topics with a partition whose records are all older than their retention by now.
+func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 	const listed = 20
 	live := settings.Live{Settings: r.settings}
-	configOf, age := live.TopicConfigs(r.old), time.Since(r.times[r.cut.Name])
+	configOf := live.TopicConfigs(p.image)
 	var topics []string
 	for t := range r.old.Topics() {
-		c, hasRecords := configOf(t.Name).Log, false
-		for _, p := range t.Partitions {
-			log := r.cut.Partitions[idOf(t, p)]
-			hasRecords = hasRecords || log.LogStart < log.End()
-		}
-		if hasRecords && c.Delete && c.RetentionAge >= 0 && c.RetentionAge < age {
-			topics = append(topics, t.Name)
+		c := configOf(t.Name).Log
+		for _, at := range t.Partitions {
+			if c.Delete && c.RetentionAge >= 0 && r.isAllBefore(ctx, idOf(t, at), time.Now().Add(-c.RetentionAge).UnixMilli()) {
+				topics = append(topics, t.Name)
+				break
+			}
 		}
 	}
 	if len(topics) > 0 {
-		fmt.Fprintf(r.out, "WARNING: the cut is older than the retention of %d topics, so the restored cluster will delete their records: %s. "+
+		fmt.Fprintf(r.out, "WARNING: %d topics have partitions with no record within the retention, so the restored cluster will delete their records: %s. "+
 			"moldau restore topic keeps them.\n", len(topics), strings.Join(topics[:min(len(topics), listed)], ", "))
 	}
+}
+
+// isAllBefore reports whether a partition has records, and all are from before a time. Records without a known time count
+// as those of the cut.
+func (r *nodeRestore) isAllBefore(ctx context.Context, id catalog.ID, limitMs int64) bool {
+	log, cutMs, newest := r.cut.Partitions[id], r.times[r.cut.Name].UnixMilli(), int64(0)
+	for _, e := range log.Extents {
+		if e.Size > 0 {
+			newest = max(newest, cmp.Or(e.NewestMs, cutMs))
+		}
+	}
+	if newest >= limitMs {
+		return false
+	}
+	// The preview names a ledger that cannot be read.
+	if t, err := r.openTiered(ctx, r.cut.Name.Generation, id, log); err == nil && t.start < t.end {
+		for _, e := range append(t.within(t.ledger.Pages), t.within(t.ledger.Entries)...) {
+			newest = max(newest, cmp.Or(max(e.MaxTimestampMs, 0), cutMs))
+		}
+	}
+	return newest > 0 && newest < limitMs
 }

@@ -1,7 +1,11 @@
 package controller
 
 import (
+	"slices"
 	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -40,4 +44,22 @@ func (r Restored) Records() []metadata.Record {
 		return &metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: restoredResource, Name: key, Value: &value}
 	}
 	return []metadata.Record{set(generationKey, strconv.Itoa(int(r.Generation))), set(readOnlyKey, strconv.FormatBool(r.ReadOnly)), set(clusterIDKey, r.ClusterID)}
+}
+
+// RestoredIncarnation returns the incarnation id that a restore gives to all brokers. Each has it until it registers.
+func RestoredIncarnation() [16]byte { return [16]byte([]byte("moldau.restored.")) }
+
+// checkWasRestored refuses the first registration after a restore if the broker has other disks, and is the only replica of a
+// partition. That partition would go on empty, although the backup has its records.
+func (s *Shard) checkWasRestored(b *Broker, req *kmsg.BrokerRegistrationRequest) *APIError {
+	if b == nil || b.Incarnation != RestoredIncarnation() || len(b.Dirs) == 0 || req.PreviousBrokerEpoch == b.Epoch ||
+		slices.ContainsFunc(req.LogDirs, func(dir [16]byte) bool { return slices.Contains(b.Dirs, dir) }) {
+		return nil
+	}
+	for t := range btreeValues(s.topics) {
+		if slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return slices.Equal(p.Replicas, []int32{b.ID}) }) {
+			return newAPIError(kerr.LogDirNotFound, "Broker %d was not restored, and has the only replica of a partition of %s.", b.ID, t.Name)
+		}
+	}
+	return nil
 }

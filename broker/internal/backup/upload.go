@@ -86,6 +86,7 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 			return false
 		}
 		p.add(b)
+		open.NewestMs = max(open.NewestMs, b.MaxTimestamp())
 		r.HasGaps = r.HasGaps || b.BaseOffset() > open.End || b.RecordCount() <= b.LastOffsetDelta()
 		if open.End, open.Size = b.NextOffset(), open.Size+int64(len(b)); int64(len(p.data)) >= p.cfg.Limits.PackBytes {
 			closeExtent()

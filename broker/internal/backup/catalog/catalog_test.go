@@ -23,7 +23,7 @@ var (
 
 // TestFormat holds the format of cuts, which later releases must still read.
 func TestFormat(t *testing.T) {
-	a, b, c := Extent{0, 5, 1, "p", 0, 70, 7}, Extent{5, 9, 1, "q", 10, 80, 8}, Extent{9, 12, 2, "r", 0, 90, 9}
+	a, b, c := Extent{0, 5, 1, "p", 0, 70, 7, 0}, Extent{5, 9, 1, "q", 10, 80, 8, 0}, Extent{9, 12, 2, "r", 0, 90, 9, 0}
 	full := &Cut{
 		Name: Name{Stamp: Stamp{1, noon.UnixMilli()}, Node: 3, Whole: true, Full: true}, Time: noon, Metadata: &Metadata{Offset: 40, Records: [][]byte{{1, 2}}},
 		Partitions: map[ID]Partition{partition: {HighWatermark: 9, LeaderEpoch: 1, Extents: []Extent{a, b}}, {}: {}},

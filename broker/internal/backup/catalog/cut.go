@@ -64,6 +64,8 @@ type Extent struct {
 	Position int64  `json:"position"`
 	Size     int64  `json:"size"`
 	CRC      uint32 `json:"crc"` // CRC-32C. Unlike that of a batch, it covers offsets and epochs.
+	// NewestMs is the highest timestamp of the batches. It is 0 if they have none, or an earlier build has stored them.
+	NewestMs int64 `json:"newest_ms,omitzero"`
 }
 
 // Checksum returns the value of Extent.CRC.

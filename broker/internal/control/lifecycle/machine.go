@@ -221,6 +221,9 @@ func (m *StateMachine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRe
 		out.Failure = fmt.Errorf("broker %d belongs to cluster %s, but its controllers belong to another cluster: "+
 			"correct controller.quorum.voters or controller.quorum.bootstrap.servers, or give this broker an empty data directory",
 			id, m.cfg.Registration.ClusterID)
+	case errors.Is(err, kerr.LogDirNotFound):
+		out.Failure = fmt.Errorf("the cluster was restored from a backup, but broker %d was not, and it has the only replica of some partitions: "+
+			"empty its data directories, and run moldau restore here with the same --cut and --brokers as on the other nodes", id)
 	case errors.Is(err, kerr.DuplicateBrokerRegistration):
 		m.scheduleRetry(now, fmt.Errorf("another running broker has node.id %d, or this broker restarted before its old session ended: "+
 			"registration is tried again", id), out)
