@@ -118,6 +118,9 @@ func (r *nodeRestore) checkDynamicSettings(p *plan) error {
 
 // checkPacks refuses a cut whose packs are missing or too short. It checks those of all nodes, so that none begins in vain.
 func (r *nodeRestore) checkPacks(ctx context.Context) error {
+	if r.SkipDamaged {
+		return nil
+	}
 	needed := map[string]int64{}
 	for _, p := range r.cut.Partitions {
 		for _, e := range p.Extents {
@@ -137,7 +140,7 @@ func (r *nodeRestore) checkPacks(ctx context.Context) error {
 	})
 	if err == nil && len(needed) > 0 {
 		return fmt.Errorf("the cut %v cannot be restored, because %d objects are missing or too short, such as %s%s; "+
-			"moldau remote verify names them all; choose an older cut with --at", r.cut.Name, len(needed), catalog.PacksFolder, slices.Min(slices.Collect(maps.Keys(needed))))
+			"moldau remote verify names them all. Bring them back. %s", r.cut.Name, len(needed), catalog.PacksFolder, slices.Min(slices.Collect(maps.Keys(needed))), waysAroundDamage)
 	}
 	return err
 }

@@ -134,12 +134,9 @@ func (w *logWriter) appendExtents(ctx context.Context, logs []*logstore.Log, mis
 		for _, piece := range window {
 			byLog[piece.Log] = append(byLog[piece.Log], piece)
 		}
-		err := w.forEachLog(ctx, slices.Sorted(maps.Keys(byLog)), func(ctx context.Context, i int, _ replica) error {
+		err := w.forEachLog(ctx, slices.Sorted(maps.Keys(byLog)), func(ctx context.Context, i int, p replica) error {
 			for _, piece := range byLog[i] {
-				if err := cmp.Or(ctx.Err(), piece.Err); err != nil {
-					return err
-				}
-				if err := appendBatches(logs[i], piece.Data); err != nil {
+				if err := cmp.Or(ctx.Err(), w.appendPiece(logs[i], p, piece)); err != nil {
 					return err
 				}
 				w.progress.add(piece.Size)
@@ -151,6 +148,27 @@ func (w *logWriter) appendExtents(ctx context.Context, logs []*logstore.Log, mis
 		}
 	}
 	return nil
+}
+
+var errLostRecords = errors.New("records cannot be read")
+
+const waysAroundDamage = "Or add --skip-damaged, which gives up the records of those partitions up to the damage. " +
+	"If the damage is in new records, an older cut (--at) loses less; after a restore has begun, that needs empty directories and --start-over"
+
+// appendPiece leaves no gap for damaged records, because a gap could hide a tombstone or the marker that aborts a transaction.
+// It begins the log after them, as DeleteRecords does.
+func (w *logWriter) appendPiece(log *logstore.Log, p replica, piece backup.Piece) error {
+	switch {
+	case piece.Err == nil:
+		return appendBatches(log, piece.Data)
+	case harmOf(piece.Err) == "":
+		return piece.Err
+	case !w.SkipDamaged:
+		return fmt.Errorf("%w: %w", errLostRecords, piece.Err)
+	}
+	w.progress.printf("LOST: the offsets %d to %d of %s-%d, because %s%s is %s.\n", p.LogStart, piece.End-1, p.topic.Name, p.index,
+		catalog.PacksFolder, piece.Pack, harmOf(piece.Err))
+	return log.TruncateFully(piece.End)
 }
 
 // loadStore opens the logs that an interrupted restore has left.

@@ -42,6 +42,8 @@ type Options struct {
 	StartOver bool
 	// TakeOver restores although the old cluster may still run, and does not look for it.
 	TakeOver bool
+	// SkipDamaged gives up the records of a partition up to its last damaged or missing ones.
+	SkipDamaged bool
 	// Apply must be true to change anything.
 	Apply bool
 }
@@ -121,6 +123,9 @@ func Node(ctx context.Context, o Options, out io.Writer) (err error) {
 		err = r.write(ctx, plan)
 	} else if !r.hasTakenOver {
 		return err
+	}
+	if errors.Is(err, errLostRecords) {
+		return fmt.Errorf("the restore is not finished: %w. moldau remote verify names all such objects. Bring them back, and run the same command again. %s", err, waysAroundDamage)
 	}
 	if err != nil {
 		return fmt.Errorf("the restore is not finished: %w; run the same command again to go on", err)
@@ -241,6 +246,9 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	fmt.Fprintf(r.out, "The restored cluster has the new id %s, so its nodes and the old ones refuse each other.\n\n", r.newID)
 	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.times[r.cut.Name]))
 	r.listKnownLosses(ctx)
+	if r.SkipDamaged {
+		fmt.Fprintln(r.out, "LOST: all records of a partition up to its last damaged or missing ones. moldau remote verify names those.")
+	}
 	r.warnOfRetention(ctx, p)
 	var err error
 	if r.previewed, err = r.listTieredLosses(ctx, r.cut, r.old, r.out, nil); err != nil {

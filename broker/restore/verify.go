@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // Verify reads all that a restore of a cut would read, and checks its checksums. Of tiered segments, which may be
@@ -45,6 +47,10 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 	done, found := newProgress(out, "checked", total), new(findings)
 	for window := range s.ReadLogs(ctx, logs) {
 		for _, p := range window {
+			// Only the first batch of a log may begin below its extent.
+			if b, _, err := batch.ParseStoredHeader(p.Data); err == nil && b.BaseOffset() < p.Base && p.Base > logs[p.Log][0].Base {
+				p.Err = cmp.Or(p.Err, catalog.ErrDamaged)
+			}
 			if err := found.add(catalog.PacksFolder+p.Pack, fmt.Sprintf("offsets %d to %d of %s", p.Base, p.End-1, partitions[p.Log]), p.Err); err != nil {
 				return err
 			}
@@ -54,7 +60,7 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 	done.finish()
 	if found.print(out) > 0 {
 		err = fmt.Errorf("the cut cannot be restored, because %d objects are missing or damaged. If the cluster runs, delete the damaged ones below %s: "+
-			"it uploads their records again within an hour. Otherwise try an older cut with --at", len(found.byKey), catalog.PacksFolder)
+			"it uploads their records again within an hour. Otherwise restore with --skip-damaged, or try an older cut with --at", len(found.byKey), catalog.PacksFolder)
 	}
 	if err = errors.Join(err, s.verifyTiered(ctx, cut, im, out)); err == nil {
 		fmt.Fprintln(out, "The cut can be restored.")
@@ -125,17 +131,23 @@ type findings struct {
 
 // add notes an error that is about an object, and returns any other.
 func (f *findings) add(key, holds string, err error) error {
+	if harm := harmOf(err); harm != "" {
+		f.note(key+" is "+harm, holds)
+		return nil
+	}
+	return err
+}
+
+// harmOf returns "missing" or "damaged" if an error says that of an object, and otherwise "".
+func harmOf(err error) string {
 	switch {
 	case errors.Is(err, objectstore.ErrKey):
-		return err
 	case errors.Is(err, objectstore.ErrNotFound):
-		f.note(key+" is missing", holds)
+		return "missing"
 	case errors.Is(err, catalog.ErrDamaged), errors.Is(err, objectstore.ErrRange):
-		f.note(key+" is damaged", holds)
-	default:
-		return err
+		return "damaged"
 	}
-	return nil
+	return ""
 }
 
 func (f *findings) note(key, holds string) {

@@ -42,6 +42,7 @@ func restoreCommand() *cobra.Command {
 	flags.BoolVar(&o.TakeOver, "take-over", false, "restore although the old cluster still runs; it loses its backup and its uploads")
 	flags.BoolVar(&o.ReadOnly, "read-only", false, "a drill: neither this command nor the restored cluster writes to the store")
 	flags.BoolVar(&o.StartOver, "start-over", false, "abandon an earlier restore; the command says when this is needed")
+	flags.BoolVar(&o.SkipDamaged, "skip-damaged", false, "give up the records of a partition up to its last damaged or missing ones")
 	flags.BoolVar(&ifEmpty, "if-empty", false, "succeed without a change if the node has data, as an init container must")
 	flags.BoolVar(&o.Apply, "apply", false, "write the files")
 	cmd.AddCommand(cli.RestoreTopicCommand(), restoreUndoCommand())

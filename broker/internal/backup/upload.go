@@ -85,6 +85,7 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 			r.Failure, stopped = fmt.Sprintf("its high watermark %d is inside a batch", job.To), true
 			return false
 		}
+		r.Overlaps = r.Overlaps || b.BaseOffset() < job.From
 		p.add(b)
 		open.NewestMs = max(open.NewestMs, b.MaxTimestamp())
 		r.HasGaps = r.HasGaps || b.BaseOffset() > open.End || b.RecordCount() <= b.LastOffsetDelta()

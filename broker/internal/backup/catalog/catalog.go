@@ -96,6 +96,7 @@ type Result struct {
 	Extents  []Extent
 	Cleaning Cleaning // After the last read.
 	HasGaps  bool     // Some of the offsets have no record.
+	Overlaps bool     // The first batch begins below Job.From.
 	Failure  string   // Why the log could not be read further.
 }
 
@@ -291,7 +292,7 @@ func (t *track) applyAppend(r Result) (trouble string) {
 	if !t.main.extend(n, r) {
 		t.begin(n)
 		t.note = nil
-		return "compaction has passed the backup, so the log is copied again"
+		return "compaction has passed the backup, or the log has other batches, so it is copied again"
 	}
 	t.noteProgress()
 	if r.Failure != "" {
@@ -312,6 +313,9 @@ func (t *track) applyAppend(r Result) (trouble string) {
 func (c *chain) extend(n *Note, r Result) bool {
 	if len(r.Extents) == 0 {
 		return true
+	}
+	if r.Overlaps && len(c.extents) > 0 { // The chain ends with a batch that this log does not have.
+		return false
 	}
 	if isCompacted := n.Compaction != nil || r.Cleaning.Below > 0; isCompacted && r.HasGaps {
 		noneRemoved := r.Cleaning.Removals >= 0 && r.Cleaning.Removals == c.cleaning.Removals

@@ -134,6 +134,16 @@ func TestCleanerMustNotPassWhatTheCutHasDecided(t *testing.T) {
 	}
 }
 
+func TestLogWithOtherBatchesIsCopiedAgain(t *testing.T) {
+	c := New(nil)
+	round(c, noon, Note{End: 10}, Cleaning{})
+	c.Observe(noon, []Expected{{ID: partition, Leader: 1}}, map[ID]*Note{partition: {ID: partition, End: 20}}, "")
+	c.Apply(Result{Job: c.Jobs()[1][0], Extents: []Extent{{Base: 10, End: 20, Pack: "p", Size: 100}}, Overlaps: true})
+	if job, cut := round(c, noon, Note{End: 20}, Cleaning{}); job.To != 20 || job.From != 0 || cut.Trouble != "" {
+		t.Errorf("the job is %+v, the cut %+v", job, cut)
+	}
+}
+
 func TestMergeKeepsWhatTheDiskHasLost(t *testing.T) {
 	for size, want := range map[int64]int{3200: 1, 3100: 32} {
 		c := New(nil)
