@@ -184,6 +184,19 @@ var rightsOfRecords = []authzCase{
 		},
 	},
 	{
+		name: "Produce that skips offsets", suffice: []string{"WRITE TOPIC t; ALTER_CONFIGS TOPIC t"},
+		req: func() kmsg.Request {
+			b := batch.NewEmptyBatch(batch.DefaultHeaderFields(0, -1), 9, batch.NoTimestamp)
+			b.SetAppendCondition(1)
+			return produceOf(9, -1, "t", [16]byte{}, b)
+		},
+		served: `{Topics:[{Topic:"t" Partitions:[{BaseOffset:1 LogStartOffset:0}]}]}`,
+		without: []deniedCase{
+			{"WRITE TOPIC t", `{Topics:[{Topic:"t" Partitions:[{TOPIC_AUTHORIZATION_FAILED BaseOffset:-1}]}]}`},
+			{"ALTER_CONFIGS TOPIC t", `{Topics:[{Topic:"t" Partitions:[{INVALID_RECORD BaseOffset:-1 LogStartOffset:0}]}]}`},
+		},
+	},
+	{
 		name: "Produce in a transaction", suffice: []string{"WRITE TOPIC t; WRITE TOPIC u; WRITE TRANSACTIONAL_ID id"},
 		req: func() kmsg.Request {
 			m := batch.DefaultHeaderFields(0, -1)
