@@ -16,6 +16,7 @@ import (
 
 // Topic is a topic as a cut has it. Any goroutine may call its methods.
 type Topic struct {
+	ID         [16]byte
 	Cut        string
 	Time       time.Time
 	Whole      bool
@@ -28,7 +29,6 @@ type Topic struct {
 	Losses []string
 
 	source *source
-	id     [16]byte
 	logs   []catalog.Partition
 	tiered []tieredPart // For each of logs.
 	cut    catalog.Name
@@ -60,7 +60,7 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 	found := &Topic{
 		Cut: chosen.String(), Time: s.times[chosen], Whole: chosen.Whole, Partitions: int32(len(t.Partitions)),
 		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: im.ResourceConfig(controller.KindTopic, name),
-		source: s, id: t.ID, cut: chosen,
+		ID: t.ID, source: s, cut: chosen,
 	}
 	for _, p := range t.Partitions {
 		log := cut.Partitions[idOf(t, p)]
@@ -78,7 +78,7 @@ func (t *Topic) Range(partition int32) (start, end int64) {
 func (t *Topic) openLedgers(ctx context.Context, name string) error {
 	for i := range t.Partitions {
 		log := &t.logs[i]
-		part, err := t.source.openTiered(ctx, t.cut.Generation, catalog.ID{Topic: t.id, Index: i}, *log)
+		part, err := t.source.openTiered(ctx, t.cut.Generation, catalog.ID{Topic: t.ID, Index: i}, *log)
 		if err != nil {
 			return err
 		}

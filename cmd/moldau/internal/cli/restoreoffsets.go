@@ -172,23 +172,32 @@ func (w *offsetWriter) repeat(ctx context.Context, call func(context.Context) er
 	}
 }
 
+// findLeader asks for the partition's leader, unless that is known.
+func (w *offsetWriter) findLeader(ctx context.Context) error {
+	if w.leader >= 0 {
+		return nil
+	}
+	ask := kmsg.NewPtrMetadataRequest()
+	ask.Topics = []kmsg.MetadataRequestTopic{{Topic: &w.name}}
+	resp, err := ask.RequestWith(ctx, w.client)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		if i := slices.IndexFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == w.partition }); i >= 0 {
+			w.topicID, w.leader = t.TopicID, t.Partitions[i].Leader
+		}
+	}
+	if w.leader < 0 {
+		return kerr.LeaderNotAvailable
+	}
+	return nil
+}
+
 // produce sends a batch for an offset to the partition's leader, and waits for all in-sync replicas.
 func (w *offsetWriter) produce(ctx context.Context, b batch.Batch, offset int64) error {
-	if w.leader < 0 {
-		ask := kmsg.NewPtrMetadataRequest()
-		ask.Topics = []kmsg.MetadataRequestTopic{{Topic: &w.name}}
-		resp, err := ask.RequestWith(ctx, w.client)
-		if err != nil {
-			return err
-		}
-		for _, t := range resp.Topics {
-			if i := slices.IndexFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == w.partition }); i >= 0 {
-				w.topicID, w.leader = t.TopicID, t.Partitions[i].Leader
-			}
-		}
-		if w.leader < 0 {
-			return kerr.LeaderNotAvailable
-		}
+	if err := w.findLeader(ctx); err != nil {
+		return err
 	}
 	b.SetAppendCondition(offset)
 	req := kmsg.NewPtrProduceRequest()

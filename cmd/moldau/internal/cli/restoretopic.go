@@ -117,11 +117,15 @@ const lastTimestampMs = math.MaxInt64 / 1_000_000
 // The retention stays off afterwards, because it may be what has deleted the records.
 var copySettings = map[string]string{
 	config.RetentionMs: "-1", config.RetentionBytes: "-1", config.CleanupPolicy: "delete", config.MessageTimestampType: "CreateTime",
-	config.MaxMessageBytes: strconv.Itoa(largestBatch), config.MessageTimestampBeforeMs: strconv.FormatInt(math.MaxInt64, 10),
+	config.MaxMessageBytes: strconv.Itoa(largestBatch), config.MessageTimestampBeforeMs: "", // See sourceMark.
 	config.MessageTimestampAfterMs: strconv.FormatInt(math.MaxInt64, 10), config.CompressionType: "producer",
 }
 
 func (r *topicRestore) run(ctx context.Context, a *app) error {
+	if slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, r.name) {
+		return fmt.Errorf("the topic %s is internal, and only brokers write to it; a restore of the whole cluster brings the groups back, "+
+			"and --as makes a copy to read", r.name)
+	}
 	fmt.Fprintf(r.out, "Cut %s has the topic as it was at %s: %d partitions with %d offsets.\n", r.Cut, r.Time.UTC().Format(time.RFC3339), r.Partitions, r.Offsets)
 	if !r.Whole {
 		fmt.Fprintln(r.out, "WARNING: the cut is loose, so transactions may be torn.")
@@ -149,6 +153,11 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 	have, err := r.createOrResume(ctx, a.timeout)
 	if err != nil {
 		return err
+	}
+	for partition, end := range have {
+		if err := r.checkLastRecord(ctx, partition, end); err != nil {
+			return err
+		}
 	}
 	if err = r.chooseWay(ctx, have); err == nil {
 		err = r.copyAll(ctx, have)
@@ -183,6 +192,7 @@ func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration
 		for name, value := range copySettings {
 			settings[name] = &value
 		}
+		settings[config.MessageTimestampBeforeMs] = new(r.sourceMark())
 		brokers, err := admin.ListBrokers(ctx)
 		if err == nil {
 			_, err = admin.CreateTopic(ctx, r.Partitions, int16(min(int(r.Replicas), len(brokers))), settings, r.name)
@@ -201,14 +211,15 @@ func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration
 	if err := cmp.Or(err, ends.Error()); err != nil {
 		return nil, err
 	}
-	isMarked := func(mark string) bool {
+	has := func(name, value string) bool {
 		return len(described) == 1 && slices.ContainsFunc(described[0].Configs, func(c kadm.Config) bool {
-			return c.Key == config.MaxMessageBytes && c.MaybeValue() == mark
+			return c.Key == name && c.MaybeValue() == value
 		})
 	}
-	if r.keepsOffsets = isMarked(keepsOffsetsMark); !r.keepsOffsets && !isMarked(copySettings[config.MaxMessageBytes]) || len(ends[r.name]) != int(r.Partitions) {
-		return nil, fmt.Errorf("the topic %s is not an unfinished restore of this topic", r.name)
+	if !has(config.MessageTimestampBeforeMs, r.sourceMark()) || len(ends[r.name]) != int(r.Partitions) {
+		return nil, fmt.Errorf("the topic %s is not an unfinished restore of this topic from this cut; choose another name with --as", r.name)
 	}
+	r.keepsOffsets = has(config.MaxMessageBytes, keepsOffsetsMark)
 	have := map[int32]int64{}
 	ends.Each(func(o kadm.ListedOffset) { have[o.Partition] = o.Offset })
 	return have, nil

@@ -126,3 +126,58 @@ func TestRestoreTopicKeepsOffsets(t *testing.T) {
 func isSameRecord(a, b brokertest.Record) bool {
 	return a.Offset == b.Offset && a.Time.Equal(b.Time) && string(a.Value) == string(b.Value)
 }
+
+func TestRestoreTopicWritesOnlyToItsOwnCopy(t *testing.T) {
+	for way, keepsOffsets := range map[string]bool{"with the offsets": true, "without the offsets": false} {
+		t.Run(way, func(t *testing.T) {
+			url := "file://" + filepath.ToSlash(t.TempDir())
+			synctest.Test(t, func(t *testing.T) {
+				c := brokertest.Start(t, brokertest.Disk(), brokertest.Topic("orders", 2), brokertest.Topic("other", 2),
+					brokertest.Topic("live", 2, "max.message.bytes=67108864"), brokertest.Config("moldau.remote.url="+url, "moldau.backup.enable=true"))
+				open := func(name string) *restore.Topic {
+					for partition := range int32(2) {
+						c.Produce(name, brokertest.Record{Partition: partition, Value: []byte("a")}, brokertest.Record{Partition: partition, Value: []byte("b")})
+					}
+					<-time.After(30 * time.Second)
+					store, err := OpenStore(url)
+					if err != nil {
+						t.Fatal(err)
+					}
+					topic, err := restore.OpenTopic(t.Context(), store, restore.Choice{}, name, io.Discard)
+					if err != nil {
+						t.Fatal(err)
+					}
+					return topic
+				}
+				expect := func(from *restore.Topic, to string, resume bool, want string) {
+					t.Helper()
+					r := &topicRestore{Topic: from, name: to, apply: true, resume: resume, out: io.Discard}
+					if err := r.run(t.Context(), &app{bootstrap: c.Addr(), timeout: time.Second, dial: c.Dial}); err == nil || !strings.Contains(err.Error(), want) {
+						t.Errorf("the copy to %s has returned %v, want %q", to, err, want)
+					}
+				}
+				orders := open("orders")
+				expect(orders, "live", true, "is not an unfinished")
+				expect(orders, "__consumer_offsets", false, "is internal")
+
+				requests := 3 // Each partition is asked whether it can keep the offsets, and then the first one is filled.
+				if !keepsOffsets {
+					c.On(kmsg.Produce).Times(1).Fail(kerr.InvalidRecord.Code)
+					requests = 1
+				}
+				refusal := c.On(kmsg.Produce).Skip(requests).Fail(kerr.NotEnoughReplicas.Code)
+				expect(orders, "copy", false, "--resume")
+				if refusal.Remove(); len(c.Records("copy")) != 2 {
+					t.Fatalf("the first run has copied %v", c.Records("copy"))
+				}
+				expect(open("other"), "copy", true, "is not an unfinished")
+				expect(open("orders"), "copy", true, "is not an unfinished") // A later cut.
+				c.Produce("copy", brokertest.Record{Partition: 1, Value: []byte("foreign")})
+				expect(orders, "copy", true, errOtherWriter.Error())
+				if got := c.Records("copy"); len(got) != 3 || len(c.Records("live")) > 0 {
+					t.Errorf("the copy has %v, and the other topic %v", got, c.Records("live"))
+				}
+			})
+		})
+	}
+}
