@@ -185,8 +185,9 @@ func (t table) apply(b batch.Batch, aborted []producer.AbortedTxn) {
 	}
 }
 
-// tableAt returns the table of the history below an offset. Open transactions count as committed.
-func (l *committedLog) tableAt(end int64) table {
+// tableAt returns the table of the history below an offset. Open transactions count as committed, except for those in
+// lostAborts. An allowed loss has taken their abort markers, and a cleaner may have removed their records before.
+func (l *committedLog) tableAt(end int64) (_ table, lostAborts []producer.AbortedTxn) {
 	var aborted []producer.AbortedTxn
 	t, open := table{}, map[int64]int64{}
 	for offset := int64(0); offset < end; offset = l.batches[offset].NextOffset() {
@@ -200,10 +201,19 @@ func (l *committedLog) tableAt(end int64) table {
 			open[b.ProducerID()] = offset
 		}
 	}
+	for id, first := range open {
+		for _, lost := range l.losses {
+			i := slices.IndexFunc(lost.batches, func(b batch.Batch) bool { return b.IsControl() && b.ProducerID() == id })
+			if i >= 0 && first < lost.from && !isCommitMarker(lost.batches[i]) {
+				lostAborts = append(lostAborts, producer.AbortedTxn{ProducerID: id, First: first, Last: end})
+			}
+		}
+	}
+	aborted = append(aborted, lostAborts...)
 	for offset := int64(0); offset < end; offset = l.batches[offset].NextOffset() {
 		t.apply(l.batches[offset], aborted)
 	}
-	return t
+	return t, lostAborts
 }
 
 // tableDifference describes a key in which a replica differs from the history below an offset, or returns "".
@@ -213,14 +223,15 @@ func (w *simulation) tableDifference(p *process, k partitionIndex, end int64) st
 	view := log.View()
 	aborted, err := view.AbortedTxns(0, end)
 	view.Release()
-	aborted = slices.DeleteFunc(aborted, func(a producer.AbortedTxn) bool { return a.Last >= end })
+	want, lostAborts := l.tableAt(end)
+	aborted = append(slices.DeleteFunc(aborted, func(a producer.AbortedTxn) bool { return a.Last >= end }), lostAborts...)
 	for b, failed := range log.Batches(0, end) {
 		if err != nil || failed != nil {
 			return "" // Other checks judge damage and failed disks.
 		}
 		got.apply(b, aborted)
 	}
-	return got.differenceFrom(l.tableAt(end))
+	return got.differenceFrom(want)
 }
 
 func (t table) differenceFrom(want table) string {
