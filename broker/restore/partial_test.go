@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/lineage"
+	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
 
 // This file simulates partial disasters. It runs whole nodes on a network, disks and a clock in memory, because the
@@ -98,6 +99,7 @@ func playPartial(t *testing.T, store *objectstore.Mem, seed uint64, counts map[s
 	p.createTopic("plain", 1, "min.insync.replicas=2")
 	p.createTopic("tiered", 1, "min.insync.replicas=2", "remote.storage.enable=true", "local.retention.ms=1000")
 	p.live("plain", "tiered")
+	p.createSingleReplicas()
 	time.Sleep(15 * time.Second)
 	p.cut.Cut, p.verified = newCluster(t, store, 3, p.settings...).preview(restore.Options{}), maps.Clone(p.acked)
 	must(t, restore.Verify(t.Context(), store, p.cut, io.Discard))
@@ -142,6 +144,15 @@ func (p *partial) write(topics ...string) {
 		p.produce(p.kafka, topic, record)
 		p.acked[topic] = append(slices.Clip(p.acked[topic]), fmt.Sprintf("%d:%s", p.ends[topic], record))
 		p.ends[topic]++
+	}
+}
+
+// createSingleReplicas gives each broker a partition with one record that no other has.
+func (p *partial) createSingleReplicas() {
+	_, err := p.admin.CreateTopic(p.t.Context(), int32(len(p.nodes)), 1, nil, "single")
+	must(p.t, err)
+	for i := range p.nodes {
+		must(p.t, p.kafka.ProduceSync(p.t.Context(), &kgo.Record{Topic: "single", Partition: int32(i)}).FirstErr())
 	}
 }
 
@@ -201,7 +212,7 @@ func (p *partial) awaitInSync() {
 			{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
 		}}).RequestWith(p.t.Context(), p.kafka)
 		isWell := err == nil && unknown == nil && len(quorum.Topics) == 1 && len(quorum.Topics[0].Partitions[0].CurrentVoters) == 3
-		if topics.EachPartition(func(at kadm.PartitionDetail) { isWell = isWell && len(at.ISR) == 3 }); isWell {
+		if topics.EachPartition(func(at kadm.PartitionDetail) { isWell = isWell && len(at.ISR) == len(at.Replicas) }); isWell {
 			return
 		}
 		if try == 60 {
@@ -294,7 +305,7 @@ func (p *partial) checkWholeOrRefused() {
 	for i, r := range p.runs {
 		id := p.idOn(i+1, "/a")
 		if isClosed(r.ended) {
-			if p.note(nodeRefused, "node %d has ended: %v", i+1, r.err); !strings.Contains(fmt.Sprint(r.err), neverMix) {
+			if p.note(nodeRefused, "node %d has ended: %v", i+1, r.err); !regexp.MustCompile(neverMix + "|run moldau restore here").MatchString(fmt.Sprint(r.err)) {
 				p.t.Errorf("node %d ends without advice: %v", i+1, r.err)
 			}
 			continue
@@ -310,9 +321,24 @@ func (p *partial) checkWholeOrRefused() {
 		p.counts[sideBySide]++
 	}
 	for id, addresses := range seeds {
-		if lineage.Of(id).Generation == 0 || len(addresses) < 2 {
+		if len(addresses) < 2 {
 			continue
 		}
+		cl := p.client(kgo.SeedBrokers(addresses...))
+		if lineage.Of(id).Generation == 0 {
+			resp, err := backupstate.NewRequest().RequestWith(p.t.Context(), cl.SeedBrokers()[0])
+			must(p.t, err)
+			if s, _ := backupstate.Get(resp); p.taken && s.Trouble == "" && s.Age < 10*time.Second {
+				p.t.Errorf("%s has lost the store, and says: %v", id, s)
+			}
+			continue
+		}
+		ends, _ := kadm.NewClient(cl).ListEndOffsets(p.t.Context(), "single") // Those of missing brokers have errors.
+		ends.Each(func(end kadm.ListedOffset) {
+			if end.Err == nil && end.Offset != 1 {
+				p.t.Errorf("single-%d of %s ends at offset %d", end.Partition, id, end.Offset)
+			}
+		})
 		p.note(restoredServes, "%v serve as %s", addresses, id)
 		for topic, records := range p.verified { // A partition may wait for a replica that was not restored.
 			if got := p.read(topic, kgo.SeedBrokers(addresses...)); got != "" && got != strings.Join(records, " ") {
@@ -343,6 +369,7 @@ func (p *partial) keepOldCluster() {
 		local, err := p.admin.ListLocalLogStartOffsets(p.t.Context(), "tiered")
 		s := p.backupState()
 		if err == nil && local["tiered"][0].Offset == p.ends["tiered"] && s.Known && !s.IsLate() && s.Trouble == "" {
+			must(p.t, restore.Verify(p.t.Context(), p.store, restore.Choice{}, io.Discard))
 			return
 		}
 		if try == 20 {
