@@ -41,12 +41,11 @@ func (s *source) readNote(ctx context.Context, l catalog.Listing, generation int
 
 // lastRestore is what the store says about its newest generation.
 type lastRestore struct {
-	generation   int32
-	from         catalog.Name
-	hasRun       bool
-	hadNode      bool // The node of this restore was restored in that generation, or has run in it.
-	mayHaveVoted bool // It has run only as a controller, because its broker was refused.
-	isOurs       bool // The node of this restore may join it.
+	generation int32
+	from       catalog.Name
+	hasRun     bool
+	hadNode    bool // The node of this restore was restored in that generation, or has run in it.
+	isOurs     bool // The node of this restore may join it.
 }
 
 func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, err error) {
@@ -64,7 +63,7 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 	case !hasCut && last.hadNode: // A cluster without a backup leaves no cut.
 		last.hasRun, err = r.hasLeaderClaimed(ctx, r.cut, last.generation)
 	case hasCut && !last.hadNode:
-		last.hadNode, last.mayHaveVoted, err = r.hasJoinedEmpty(ctx, newest)
+		last.hadNode, err = r.hasJoinedEmpty(ctx, newest)
 	}
 	if err != nil || last.hadNode {
 		return last, err
@@ -75,19 +74,19 @@ func (r *nodeRestore) findLastRestore(ctx context.Context) (last lastRestore, er
 	return last, err
 }
 
-// hasJoinedEmpty reports whether a cut of the restored cluster shows that this node has registered there, in all
-// its roles or only as a controller.
-func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (wholly, asController bool, err error) {
+// hasJoinedEmpty reports whether a cut of the restored cluster shows that this node has registered there.
+// For a broker, only its registration as a broker counts.
+func (r *nodeRestore) hasJoinedEmpty(ctx context.Context, name catalog.Name) (bool, error) {
 	_, im, err := r.load(ctx, name)
 	if err != nil {
-		return false, false, err
+		return false, err
 	}
 	_, isController := im.Controller(r.settings.NodeID)
 	b, isBroker := im.Broker(r.settings.NodeID)
-	if isBroker && b.Incarnation == controller.RestoredIncarnation() {
-		return false, isController, nil
+	if isBroker {
+		return b.Incarnation != controller.RestoredIncarnation(), nil
 	}
-	return isController || isBroker, isController, nil
+	return isController, nil
 }
 
 // chooseGeneration joins the restore that other nodes have begun, or else takes the next generation.
@@ -131,7 +130,7 @@ func (r *nodeRestore) chooseWritingGeneration(ctx context.Context) (int32, error
 			"start it empty, and run moldau cluster replace. If all have, choose a newer cut, or add --start-over", r.settings.NodeID)
 	case r.isAlone():
 	case last.isOurs:
-		r.mayHaveVoted = last.mayHaveVoted
+		r.mayHaveVoted = last.hasRun && r.settings.Roles.Controller // A node that was refused as a broker leaves no trace.
 		return newest, nil
 	case r.StartOver || last.hasRun || newest == 0:
 	case sameCut && last.hadNode: // It may have voted since, and the store would not show that.

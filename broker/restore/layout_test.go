@@ -1,7 +1,9 @@
 package restore_test
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +91,9 @@ func TestBrokerWithAnOnlyReplicaWaitsForItsRestore(t *testing.T) {
 				waitForCut()
 				c.loseNode(id)
 				must(t, c.tryRestore(id, o))
+				if _, err := c.nodes[id-1].FS.Stat("/data/__cluster_metadata-0"); errors.Is(err, fs.ErrNotExist) != (id == 3) {
+					t.Errorf("only a node that may have voted must lack its metadata log: %v", err)
+				}
 				c.start().expect("t", "0:k=0")
 
 				c.loseNode(id) // From now on, a lost disk is what it is in each cluster.

@@ -74,7 +74,7 @@ type nodeRestore struct {
 	old          *controller.Image // As the cut has it.
 	generation   int32
 	newID        string   // Of the restored cluster.
-	mayHaveVoted bool     // The node was started in this generation before its restore.
+	mayHaveVoted bool     // The node is a controller, and its generation runs already.
 	hasTakenOver bool     // The store has the mark of this restore.
 	unreadable   error    // Why the preview could not read a list of tiered records.
 	previewed    []string // The losses of tiered records that the preview has printed.
