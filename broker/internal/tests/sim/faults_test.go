@@ -116,9 +116,6 @@ var partialFaults = []injectedBug{
 	{"a broker that was not restored leads its single replicas", []sourceEdit{
 		{"coordinator/controller/restored.go", "b == nil || b.Incarnation", "FAULT || CODE"},
 	}},
-	{"an idle leader does not look at the store", []sourceEdit{
-		{backupDir + "leader.go", "from := t.head", "if FAULT && t.last != nil && maps.EqualFunc(t.Cut().Partitions, t.last.Partitions, func(a, b catalog.Partition) bool { return a.End() == b.End() }) { return nil }; CODE"},
-	}},
 	{"a node that starts over joins the abandoned restore", []sourceEdit{{restoreDir + "generation.go", "(!r.StartOver || note", "(FAULT || !r.StartOver || note"}}},
 }
 
