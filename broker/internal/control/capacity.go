@@ -11,7 +11,7 @@ import (
 
 // A replica needs no file descriptor of its own, because logs share a pool of them.
 const (
-	// replicaMemoryBytes is the resident memory of a replica while a node fails or returns; see docs/evidence/size.md.
+	// replicaMemoryBytes is the resident memory of a replica while a node fails or returns, 15 KiB, and a margin.
 	replicaMemoryBytes = 20 << 10
 	// replicaInodes counts a log with one segment: its directory, the topic id, the leader epochs, the list of segments,
 	// the data, two indexes and a producer snapshot.
