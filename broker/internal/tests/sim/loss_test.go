@@ -40,7 +40,9 @@ type loss struct {
 
 // isIn reports whether a log still has the lost batches.
 func (l loss) isIn(log *logstore.Log) bool {
-	return !l.isRevived && l.from < log.EndOffset() && log.EpochForOffset(l.from) == l.firstEpoch
+	// A log with records from after the loss is judged by its batches. In a gap of compaction, its epochs prove nothing.
+	hasGoneOn := log.EpochForOffset(log.EndOffset()-1) >= l.epoch
+	return !l.isRevived && !hasGoneOn && l.from < log.EndOffset() && log.EpochForOffset(l.from) == l.firstEpoch
 }
 
 // uncleanElections is what the rule needs to know about the elections of one partition.
