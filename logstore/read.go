@@ -83,7 +83,7 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 		return BatchSpan{}, l.wrapIOError("read", err)
 	}
 	l.store.pool.Lend(1)
-	return BatchSpan{&openSegmentByteRange{log: l, seg: seg, handle: handle, at: logPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
+	return BatchSpan{&openSegmentByteRange{log: l, seg: seg, handle: handle, at: logPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held, cuts: seg.Truncations()}}, nil
 }
 
 // BytesInSegment returns the size of the batches from an offset up to a limit, without reading them. It returns -1 if

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"io"
 	"net"
 	"path/filepath"
@@ -14,7 +15,8 @@ import (
 )
 
 // BatchSpan is a byte range of a segment file that contains whole batches. The file stays open and
-// memory-mapped until Release is called, even if the log is truncated or deleted.
+// memory-mapped until Release is called, even if the log is truncated or deleted. But if a truncation cuts this
+// file, the methods that copy from it return ErrStale.
 //
 // The zero BatchSpan is empty. Calling Release on one copy of a BatchSpan releases all copies.
 type BatchSpan struct{ r *openSegmentByteRange }
@@ -29,6 +31,7 @@ type openSegmentByteRange struct {
 	at       logPosition   // First offset asked for, and position of the first batch.
 	n        int64
 	held     int64 // Size of the omitted partial batch; see OmittedPartialBatchBytes.
+	cuts     int64 // The truncations of seg when the span was made.
 	released atomic.Bool
 }
 
@@ -95,10 +98,13 @@ func (s BatchSpan) Load() error {
 func (l *Log) AreFilesScarce() bool { return l.store.pool.IsCrowded() }
 
 // CopyAndRelease returns the batches in memory of their own, and releases the span. The error is a *StorageError.
+// It returns no batches if they are stale.
 func (s BatchSpan) CopyAndRelease() ([]byte, error) {
 	defer s.Release()
 	batches := make([]byte, s.Len())
-	if err := s.CopyTo(batches); err != nil {
+	if err := s.CopyTo(batches); errors.Is(err, ErrStale) {
+		return nil, nil
+	} else if err != nil {
 		s.r.log.sendFailed.Store(true)
 		return nil, s.r.log.wrapIOError("read", err)
 	}
@@ -156,7 +162,7 @@ func (s BatchSpan) CheckReadable() {
 	if s.r == nil || s.r.isInMemory() {
 		return
 	}
-	if n, _ := io.Copy(io.Discard, io.NewSectionReader(s, 0, s.r.n)); n < s.r.n {
+	if n, err := io.Copy(io.Discard, io.NewSectionReader(s, 0, s.r.n)); n < s.r.n && !errors.Is(err, ErrStale) {
 		s.r.log.sendFailed.Store(true)
 	}
 }
@@ -177,7 +183,11 @@ func (r *openSegmentByteRange) readAt(p []byte, off int64) (int, error) {
 	if r.isInMemory() {
 		return copy(p, r.bytes[off:]), nil
 	}
-	return r.handle.ReadAt(p, r.at.Position+off)
+	n, err := r.handle.ReadAt(p, r.at.Position+off)
+	if r.seg.Truncations() != r.cuts { // After the read, which may have met the cut or newer batches.
+		return 0, ErrStale
+	}
+	return n, err
 }
 
 // Release ends this reader's use of the segment file and its memory mapping. It also drops the

@@ -3,6 +3,7 @@ package logstore
 import (
 	"bytes"
 	"context"
+	"errors"
 	"net"
 	"os"
 	"sync"
@@ -270,5 +271,21 @@ func TestSpanEndsWithBatch(t *testing.T) {
 				t.Fatalf("from %d, %d bytes: %d batches of %d bytes, %d held back", from, limit, batches, len(buf), held)
 			}
 		}
+	}
+}
+
+func TestSpanOfACutSegmentIsStale(t *testing.T) {
+	_, l := openLogOnDisk(t, Options{}, Config{})
+	appendCopies(t, l, 2, plainBatch(1, t0, "older"))
+	span, err := readSpan(l, 0, 1000, ToEnd)
+	if err = errors.Join(err, l.Truncate(1)); err != nil {
+		t.Fatal(err)
+	}
+	if span.CheckReadable(); l.TakeUnreadable() {
+		t.Error("the disk is blamed for a truncation")
+	}
+	mustAppend(t, l, plainBatch(1, t0, "newer"))
+	if got, err := span.CopyAndRelease(); len(got) > 0 || err != nil {
+		t.Errorf("the span has %q, %v", got, err)
 	}
 }

@@ -17,9 +17,9 @@ type checkedBytes struct {
 	suspect     atomic.Bool  // A reader has passed invalid bytes.
 	rewrite     atomic.Bool  // See MarkForRewrite.
 
-	sync.Mutex              // Also held while SkipHole writes.
-	ranges      []byteRange // Checked bytes below trustedFrom; ascending and apart.
-	truncations int64       // Counts truncations. A scan that overlaps one has seen false damage.
+	sync.Mutex               // Also held while SkipHole writes.
+	ranges      []byteRange  // Checked bytes below trustedFrom; ascending and apart.
+	truncations atomic.Int64 // Counts truncations. A scan that overlaps one has seen false damage.
 }
 
 type byteRange struct{ from, to int64 }
@@ -73,17 +73,13 @@ func (s *Segment) shorten(pos int64) {
 		return
 	}
 	s.size.Store(pos)
-	s.checks.truncations++
+	s.checks.truncations.Add(1)
 	s.checks.trustedFrom.Store(min(pos, s.checks.trustedFrom.Load()))
 	s.setHoles(slices.DeleteFunc(slices.Clone(s.Holes()), func(h Hole) bool { return h.Position >= pos }))
 }
 
 // Truncations returns a number that changes whenever the data file is truncated.
-func (s *Segment) Truncations() int64 {
-	s.checks.Lock()
-	defer s.checks.Unlock()
-	return s.checks.truncations
-}
+func (s *Segment) Truncations() int64 { return s.checks.truncations.Load() }
 
 // Check reads the batches from the given offset up to the file position stop, and reports whether they
 // are valid. Known holes do not count. size is the size of the data that the caller knows of. end is the
@@ -155,7 +151,7 @@ func (h Hole) IsWithin(other Hole) bool {
 func (s *Segment) RecordHoles(scanned []Hole, truncations int64) (found []Hole) {
 	s.checks.Lock()
 	defer s.checks.Unlock()
-	if s.checks.truncations != truncations {
+	if s.Truncations() != truncations {
 		return nil
 	}
 	holes := slices.Clone(s.Holes())
