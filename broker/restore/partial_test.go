@@ -59,7 +59,7 @@ func TestPartialDisasters(t *testing.T) {
 		if !t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { playPartial(t, objectstore.NewMem(), seed, counts) })
 		}) {
-			t.Fatalf("seed %d violates the rules: repeat it with -partial.first %[1]d -partial.disasters 1", seed)
+			t.Errorf("seed %d violates the rules: repeat it with -partial.first %[1]d -partial.disasters 1", seed)
 		}
 	}
 	for _, s := range []string{
