@@ -38,11 +38,11 @@ type loss struct {
 	isRevived  bool
 }
 
-// isIn reports whether a log still has the lost batches.
-func (l loss) isIn(log *logstore.Log) bool {
+// isIn reports whether a log still has the lost batches below the offset end.
+func (l loss) isIn(log *logstore.Log, end int64) bool {
 	// A log with records from after the loss is judged by its batches. In a gap of compaction, its epochs prove nothing.
-	hasGoneOn := log.EpochForOffset(log.EndOffset()-1) >= l.epoch
-	return !l.isRevived && !hasGoneOn && l.from < log.EndOffset() && log.EpochForOffset(l.from) == l.firstEpoch
+	hasGoneOn := log.EpochForOffset(end-1) >= l.epoch
+	return !l.isRevived && !hasGoneOn && l.from < end && log.EpochForOffset(l.from) == l.firstEpoch
 }
 
 // uncleanElections is what the rule needs to know about the elections of one partition.
@@ -281,7 +281,7 @@ func (l *committedLog) validEnd(log *logstore.Log) int64 {
 	for _, lost := range l.losses {
 		// If the first lost batch has left a tiered log, only its last epoch shows that it is from before the loss.
 		isAbove := !lost.isRevived && lost.from < log.LocalStartOffset() && log.LastEpoch() < lost.epoch
-		if lost.isIn(log) || isAbove {
+		if lost.isIn(log, log.EndOffset()) || isAbove {
 			end = min(end, lost.from)
 		}
 	}
@@ -292,7 +292,7 @@ func (l *committedLog) validEnd(log *logstore.Log) int64 {
 func (w *simulation) reviveLostBatches(p *process, k partitionIndex, log *logstore.Log) {
 	l := &w.history.parts[k]
 	for i, lost := range slices.Backward(l.losses) {
-		if !lost.isIn(log) {
+		if !lost.isIn(log, p.replica(k).LeaderAndISR().EpochStart) { // It may have appended at once.
 			continue
 		}
 		if l.losses[i].isRevived = true; !l.isCleaned {
