@@ -299,13 +299,28 @@ func (p *partial) mixDisks(id int, old vfs.FS) {
 	}
 }
 
+// hasMajority reports whether two of the three controllers have a metadata log of a cluster that they have not lost.
+func (p *partial) hasMajority(clusterID string) bool {
+	n := 0
+	for id := 1; id <= 3; id++ {
+		if p.idOn(id, "/a") == clusterID && (clusterID != p.firstID || !p.lost[id]) {
+			n++
+		}
+	}
+	return n >= 2
+}
+
 // checkWholeOrRefused checks that a node ends only with advice, and that restored nodes serve exactly the cut.
 func (p *partial) checkWholeOrRefused() {
 	seeds, running := map[string][]string{}, map[string]bool{}
 	for i, r := range p.runs {
 		id := p.idOn(i+1, "/a")
 		if isClosed(r.ended) {
-			if p.note(nodeRefused, "node %d has ended: %v", i+1, r.err); !regexp.MustCompile(neverMix + "|run moldau restore here").MatchString(fmt.Sprint(r.err)) {
+			advice := neverMix + "|run moldau restore here"
+			if !p.hasMajority(id) {
+				advice += "|it needs a majority of the controllers"
+			}
+			if p.note(nodeRefused, "node %d has ended: %v", i+1, r.err); !regexp.MustCompile(advice).MatchString(fmt.Sprint(r.err)) {
 				p.t.Errorf("node %d ends without advice: %v", i+1, r.err)
 			}
 			continue

@@ -322,6 +322,7 @@ func (m *StateMachine) handleControllerTimeout(now time.Time, out *Effects) {
 	if reason == "" {
 		reason = "no controller answered"
 	}
-	out.Failure = fmt.Errorf("broker %d was not registered within %v (initial.broker.registration.timeout.ms): %s",
+	out.Failure = fmt.Errorf("broker %d was not registered within %v (initial.broker.registration.timeout.ms): %s; "+
+		"it needs a majority of the controllers, so check that they run, and read their logs",
 		m.cfg.Registration.BrokerID, m.cfg.RegistrationTimeout, reason)
 }
