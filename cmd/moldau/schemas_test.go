@@ -94,9 +94,12 @@ func TestCopySchemas(t *testing.T) {
 	}
 	must(from.DeleteSubject(ctx, "a", false))
 	must(from.DeleteSubject(ctx, "z/shared", false))
+	for _, renamed := range []string{"a", ":.c:a"} { // An alias hides the subject's own versions.
+		must(from.Do(ctx, http.MethodPut, "/config/"+renamed, map[string]string{"alias": "s"}, nil))
+	}
 
-	copyAll("would copy 6 versions and 1 configs", "--dry-run")
-	copyAll("copied 6 versions and 1 configs")
+	copyAll("would copy 6 versions and 3 configs", "--dry-run")
+	copyAll("copied 6 versions and 3 configs")
 	if diff := cmp.Diff(contentOf(from), contentOf(to)); diff != "" {
 		t.Errorf("the copy differs:\n%s", diff)
 	}

@@ -102,7 +102,7 @@ func (c *schemaCopy) readAll(ctx context.Context, cl *schemas.Client, what strin
 		return nil, fmt.Errorf("%s: %w", what, err)
 	}
 	for i, subject := range slices.Sorted(slices.Values(subjects)) {
-		versions, err := readSubject(ctx, cl, subject, c.timeout)
+		versions, err := c.readOwnVersions(ctx, cl, subject)
 		if err != nil {
 			return nil, fmt.Errorf("%s, subject %s: %w", what, subject, err)
 		}
@@ -110,6 +110,41 @@ func (c *schemaCopy) readAll(ctx context.Context, cl *schemas.Client, what strin
 		c.showProgress(what, i+1, len(subjects))
 	}
 	return all, nil
+}
+
+// readOwnVersions returns the versions that a subject has itself. If it has become an alias, its paths lead to
+// another subject, and only the list of schemas still shows them.
+func (c *schemaCopy) readOwnVersions(ctx context.Context, cl *schemas.Client, subject string) ([]schemas.Version, error) {
+	var config struct {
+		Alias string `json:"alias"`
+	}
+	if err := c.do(ctx, cl, http.MethodGet, "/config/"+url.PathEscape(subject), nil, &config); err != nil && schemas.StatusOf(err) != http.StatusNotFound {
+		return nil, err
+	}
+	if config.Alias == "" {
+		return readSubject(ctx, cl, subject, c.timeout)
+	}
+	byNumber := map[int]schemas.Version{}
+	for _, deleted := range []bool{true, false} { // Older registries do not send the field deleted.
+		const limit = 50 // So many of the largest schemas fit into an answer.
+		for offset, more := 0, true; more; offset += limit {
+			var page []schemas.Version
+			path := fmt.Sprintf("/schemas?subjectPrefix=%s&deleted=%t&offset=%d&limit=%d", url.QueryEscape(subject), deleted, offset, limit)
+			if err := c.do(ctx, cl, http.MethodGet, path, nil, &page); err != nil {
+				return nil, err
+			}
+			for _, v := range page {
+				if v.Deleted = deleted; v.Subject == subject {
+					byNumber[v.Version] = v
+				}
+			}
+			more = len(page) == limit
+		}
+	}
+	if len(byNumber) == 0 {
+		return nil, fmt.Errorf("it is an alias of %s, and the registry does not list its own versions; remove the alias for the copy", config.Alias)
+	}
+	return slices.SortedFunc(maps.Values(byNumber), func(a, b schemas.Version) int { return a.Version - b.Version }), nil
 }
 
 func (c *schemaCopy) plan(ctx context.Context) error {
