@@ -3,7 +3,6 @@ package schema
 import (
 	"cmp"
 	"crypto/sha256"
-	"fmt"
 	"slices"
 )
 
@@ -27,10 +26,7 @@ func digestOf(text string) digest { return sha256.Sum256([]byte(text)) }
 
 // Meaning returns the meaning of the schema. Each call computes it.
 func (s *Schema) Meaning() Meaning {
-	m := Meaning{typ: s.typ}
-	if len(s.references) > 0 {
-		m.references = digestOf(fmt.Sprintf("%#v", SortReferences(s.references)))
-	}
+	m := Meaning{typ: s.typ, references: s.references}
 	switch s.typ {
 	case Avro:
 		m.whole = digestOf(s.avro.Meaning(false))
@@ -44,7 +40,8 @@ func (s *Schema) Meaning() Meaning {
 	return m
 }
 
-// SortReferences returns the references as a registry stores them under normalize=true.
+// SortReferences returns the references as a registry stores them under normalize=true. That can change the
+// [Meaning], because the first reference with a name counts, also among those of the referenced schemas.
 func SortReferences(references []Reference) []Reference {
 	return slices.Compact(slices.SortedFunc(slices.Values(references), func(a, b Reference) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
@@ -52,8 +49,9 @@ func SortReferences(references []Reference) []Reference {
 }
 
 // ConfluentText returns the text that Confluent's registry stores. That registry loses the custom options, the
-// groups and the edition of a descriptor. If it normalizes, it also rounds the numbers in options, and drops an
-// Avro default that does not fit the first branch of its union. [Schema.Text] keeps all of these.
+// groups and the edition of a descriptor. If it normalizes, it also rounds the numbers in options, sorts
+// all values of an enum, and drops an Avro default that does not fit the first branch of its union.
+// [Schema.Text] keeps all of these.
 func (s *Schema) ConfluentText(normalize bool) string {
 	switch s.typ {
 	case Avro:
@@ -110,7 +108,8 @@ func (s *Schema) Query(normalize bool) *Query {
 // Compare compares the request's schema with a stored one. isForeign says that another registry may have printed
 // the stored text. The caller compares metadata and rules.
 func (q *Query) Compare(stored *Meaning, isForeign bool) Likeness {
-	isInline := q.typ == Avro && q.references == digest{} // It may have the types of the references in its text.
+	// An Avro schema without references may have their types in its text.
+	isInline := q.typ == Avro && (q.references == digest{} || stored.references == digest{})
 	if q.typ != stored.typ || q.references != stored.references && !isInline {
 		return Different
 	}

@@ -34,6 +34,7 @@ type loader struct {
 	resolve   Resolver
 	byVersion map[subjectVersion]*referenced
 	names     map[string]bool
+	counted   []Reference   // The first one with each name.
 	order     []*referenced // Each schema follows those that it refers to.
 	textBytes int
 }
@@ -67,7 +68,7 @@ func (l *loader) visit(src Source, depth int) error {
 		case l.resolve == nil:
 			return ref.wrap(errors.New("there is no registry to ask"))
 		}
-		l.names[ref.Name] = true
+		l.names[ref.Name], l.counted = true, append(l.counted, ref)
 		if known != nil {
 			known.names = append(known.names, ref.Name)
 			continue

@@ -11,7 +11,6 @@ package schema
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/avro"
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsonschema"
@@ -53,8 +52,8 @@ type Resolver func(Reference) (Source, error)
 type Schema struct {
 	typ        Type
 	text       string
-	references []Reference
-	textBytes  int // Of the schema and all that it refers to.
+	references digest // Of the references, and of the version for which each name stands. Zero without references.
+	textBytes  int    // Of the schema and all that it refers to.
 
 	// The field of the type is set.
 	avro     *avro.Schema
@@ -70,7 +69,7 @@ func Parse(src Source, resolve Resolver) (*Schema, error) { return parse(src, re
 func ParseStored(src Source, resolve Resolver) (*Schema, error) { return parse(src, resolve, false) }
 
 func parse(src Source, resolve Resolver, strict bool) (*Schema, error) {
-	s := &Schema{typ: cmp.Or(src.Type, Avro), references: slices.Clone(src.References)}
+	s := &Schema{typ: cmp.Or(src.Type, Avro)}
 	if s.typ != Avro && s.typ != Protobuf && s.typ != JSON {
 		return nil, fmt.Errorf("the schema type %.40q is not AVRO, PROTOBUF or JSON", s.typ)
 	}
@@ -97,6 +96,9 @@ func parse(src Source, resolve Resolver, strict bool) (*Schema, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if len(src.References) > 0 {
+		s.references = digestOf(fmt.Sprintf("%#v %#v", SortReferences(src.References), SortReferences(loaded.counted)))
 	}
 	s.text = s.print(false)
 	referencedBytes := loaded.textBytes - len(src.Text)
@@ -140,8 +142,9 @@ func (s *Schema) Format(format string) string {
 	return s.text
 }
 
-// Size estimates the bytes of memory that the schema holds, for the bound of a cache.
-func (s *Schema) Size() int { return 2000 + 20*s.textBytes }
+// Size estimates the bytes of memory that the schema holds, for the bound of a cache. A list of zeros in
+// JSON takes 45 bytes for each byte of its text.
+func (s *Schema) Size() int { return 2000 + 48*s.textBytes }
 
 // Messages returns the full names of the messages of a Protobuf schema, and nothing for the other languages.
 func (s *Schema) Messages() []string {

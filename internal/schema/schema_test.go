@@ -113,8 +113,8 @@ func TestAvroReferences(t *testing.T) {
 	if stored.Text() != text || stored.Format("resolved") != inline || stored.Name() != "O" {
 		t.Errorf("text %s\nresolved %s", stored.Text(), stored.Format("resolved"))
 	}
-	if !finds(mustParse(t, Avro, inline), stored) || finds(stored, mustParse(t, Avro, inline)) {
-		t.Error("an inline schema must find the one with references, and not the other way round")
+	if !finds(mustParse(t, Avro, inline), stored) || !finds(stored, mustParse(t, Avro, inline)) {
+		t.Error("an inline schema and the one with references must find each other")
 	}
 	// The stored text repeats a type that lies inside a reference, and must still be readable.
 	r["N"] = Source{Text: record("N", "r:"+inner)}

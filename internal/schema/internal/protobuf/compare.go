@@ -34,7 +34,7 @@ func (c *comparison) compareLists(reader, writer []*message) (found walk.Finding
 	seen := map[string]bool{}
 	for _, w := range writer {
 		switch r := byName[w.name]; {
-		case w.isEntry || seen[w.name]: // An entry is compared with its map, which may be written in two ways.
+		case w.isEntry || w.isPlaceholder() || seen[w.name]: // An entry is compared with its map, which may be written in two ways.
 		case r == nil:
 			found.AddAt(w.name, "MESSAGE_REMOVED", "{writer} has this message, and {reader} does not")
 		default:

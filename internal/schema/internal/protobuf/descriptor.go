@@ -105,6 +105,15 @@ func (r *descriptorReader) declarations(d *declarations, messages []*descriptorp
 		}
 		all = append(all, f)
 	}
+	if slices.ContainsFunc(messages, func(md *descriptorpb.DescriptorProto) bool {
+		return !isGroup[byName[md.GetName()]] && !md.GetOptions().GetMapEntry()
+	}) {
+		for i, m := range d.messages {
+			if isGroup[m] {
+				d.messages[i] = &message{name: m.name + placeholderSuffix}
+			}
+		}
+	}
 	d.messages = slices.DeleteFunc(d.messages, func(m *message) bool { return isGroup[m] })
 	for i, fd := range extensions {
 		d.extends = append(d.extends, &extend{target: typeUse{name: fd.GetExtendee()}, fields: []*field{all[len(fields)+i]}})

@@ -15,7 +15,10 @@ func (s *Schema) Meaning(withCustomOptions bool) string {
 
 // confluentForm has what Confluent's registry loses when it stores the file.
 func (s *Schema) confluentForm(normalize bool) form {
-	return form{normalize: normalize, isConfluents: true, roundsNumbers: normalize, dropsCustomOptions: s.fromDescriptor, flattensGroups: s.fromDescriptor}
+	return form{
+		normalize: normalize, isConfluents: true, roundsNumbers: normalize, sortsAllValues: normalize,
+		dropsCustomOptions: s.fromDescriptor, flattensGroups: s.fromDescriptor,
+	}
 }
 
 // ConfluentText returns the text that Confluent's registry stores, which may say less than [Schema.Text].
@@ -53,7 +56,7 @@ func (s *Schema) Paths(normalize bool) string {
 			messages = slices.DeleteFunc(slices.Clone(messages), (*message).isOnlyEntry)
 		}
 		for i, m := range messages {
-			if !m.isOnlyEntry() {
+			if !m.isOnlyEntry() && !m.isPlaceholder() {
 				fmt.Fprintf(&b, "%d%s{", i, m.name)
 				list(m.messages)
 				b.WriteByte('}')

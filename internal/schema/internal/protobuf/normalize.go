@@ -178,6 +178,8 @@ func (p *printer) mergeOne(f *field, v *jsontree.Value) *jsontree.Value {
 		return v
 	case p.isMeaning && f.kind == protoreflect.BytesKind: // Confluent prints such a default without quotes.
 		return jsontree.New(jsontree.String, v.Text)
+	case p.isMeaning && f.kind == protoreflect.BoolKind:
+		return plainBool(v)
 	case p.isMeaning && f.enum != nil:
 		named := f.enum.byName[v.Text]
 		if number, err := strconv.ParseInt(v.Text, 0, 32); err == nil {
@@ -188,6 +190,14 @@ func (p *printer) mergeOne(f *field, v *jsontree.Value) *jsontree.Value {
 		}
 	}
 	return jsontree.New(v.Kind(), p.number(f.kind, v.Text))
+}
+
+// plainBool turns the text format's other spellings of a boolean, such as True and t, into true or false.
+func plainBool(v *jsontree.Value) *jsontree.Value {
+	if b, err := strconv.ParseBool(v.Text); err == nil {
+		return jsontree.New(jsontree.Bool, strconv.FormatBool(b))
+	}
+	return v
 }
 
 // nameOf returns the same name for all values that have one number, whatever their order is.
@@ -217,8 +227,11 @@ func (p *printer) number(kind protoreflect.Kind, text string) string {
 		x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'f', 3, 64), 64)
 	}
 	bits := 64
-	if p.isMeaning && kind == protoreflect.FloatKind && math.Abs(x) <= math.MaxFloat32 {
+	if p.isMeaning && kind == protoreflect.FloatKind {
 		bits = 32
+		if _, err := strconv.ParseFloat(strconv.FormatFloat(x, 'g', -1, 64), bits); err != nil { // It is too large.
+			return map[bool]string{false: "inf", true: "-inf"}[x < 0]
+		}
 	}
 	if plain := strconv.FormatFloat(x, 'f', -1, bits); len(plain) <= maxBytes {
 		return plain

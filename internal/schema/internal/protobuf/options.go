@@ -199,7 +199,9 @@ func optionToJSON(f *field, v *jsontree.Value) *jsontree.Value {
 	switch {
 	case f.kind == protoreflect.BytesKind:
 		return jsontree.New(v.Kind(), base64.StdEncoding.EncodeToString([]byte(v.Text)))
-	case f.kind == protoreflect.BoolKind || !isNumeric(f.kind):
+	case f.kind == protoreflect.BoolKind:
+		return plainBool(v)
+	case !isNumeric(f.kind):
 		return v
 	case f.enum != nil && v.Is(jsontree.Bool):
 		return jsontree.New(jsontree.String, v.Text)

@@ -17,7 +17,7 @@ type form struct {
 	// isMeaning needs normalize, and also removes the differences that Confluent's normalized text still has.
 	isMeaning bool
 	// The others leave out what Confluent's registry loses. isConfluents concerns the edition and weak imports.
-	isConfluents, dropsCustomOptions, flattensGroups, roundsNumbers bool
+	isConfluents, dropsCustomOptions, flattensGroups, roundsNumbers, sortsAllValues bool
 }
 
 // printer writes the layout that Confluent stores. Every byte counts, because the guid is a hash of the text.
@@ -123,17 +123,16 @@ func (p *printer) types(indent int, d *declarations, fields []*field) {
 		messages = slices.DeleteFunc(messages, (*message).isOnlyEntry)
 	}
 	if p.flattensGroups {
-		fields = slices.Clone(fields)
-		for _, e := range d.extends {
-			fields = append(fields, e.fields...)
-		}
-		for _, f := range fields {
+		var rest []*field
+		messages, rest = d.placeGroups(messages, fields)
+		for _, f := range rest {
 			if f.group != nil {
 				messages = append(messages, f.group)
 			}
 		}
 	}
 	if p.isMeaning {
+		messages = slices.DeleteFunc(messages, (*message).isPlaceholder)
 		slices.SortStableFunc(messages, func(a, b *message) int { return cmp.Compare(a.name, b.name) })
 		slices.SortStableFunc(enums, func(a, b *enum) int { return cmp.Compare(a.name, b.name) })
 	}
@@ -158,6 +157,10 @@ func (p *printer) messageBody(m *message) {
 	p.printf(" {")
 	p.rangeLists("reserved", m.reserved, maxFieldNumber)
 	section(p, 1, p.options("MessageOptions", m.options), p.optionStatement)
+	typesFirst := !p.isMeaning && !p.flattensGroups && slices.ContainsFunc(m.messages, (*message).isPlaceholder)
+	if typesFirst {
+		p.types(1, &m.declarations, m.fields)
+	}
 	var plain, groups []*field
 	for _, f := range p.sortFields(m.fields) {
 		switch {
@@ -182,7 +185,9 @@ func (p *printer) messageBody(m *message) {
 	section(p, 1, groups, p.field)
 	p.rangeLists("extensions", m.extensions, maxFieldNumber)
 	section(p, 1, p.extends(m.extends), p.extend)
-	p.types(1, &m.declarations, m.fields)
+	if !typesFirst {
+		p.types(1, &m.declarations, m.fields)
+	}
 	p.printf("}\n")
 }
 
@@ -295,13 +300,26 @@ func (p *printer) enum(e *enum) {
 	for _, o := range options {
 		p.optionStatement(o)
 	}
-	for _, v := range sorted(p, e.values, func(a, b *enumValue) int { return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.name, b.name)) }) {
+	for _, v := range p.sortValues(e.values) {
 		p.printf("%s = %d", v.name, v.number)
 		p.optionList(p.options("EnumValueOptions", v.options))
 		p.printf(";\n")
 	}
 	p.indent--
 	p.printf("}\n")
+}
+
+// sortValues keeps the orders that have a meaning. The first value is the default, except in proto3. And of several
+// names for a number, JSON has the first.
+func (p *printer) sortValues(values []*enumValue) []*enumValue {
+	byNumber := func(a, b *enumValue) int { return cmp.Compare(a.number, b.number) }
+	switch {
+	case p.sortsAllValues:
+		return sorted(p, values, func(a, b *enumValue) int { return cmp.Or(byNumber(a, b), cmp.Compare(a.name, b.name)) })
+	case p.file.syntax == "proto3" || len(values) == 0:
+		return sorted(p, values, byNumber)
+	}
+	return slices.Concat(values[:1], sorted(p, values[1:], byNumber))
 }
 
 func (p *printer) use(u typeUse) string {

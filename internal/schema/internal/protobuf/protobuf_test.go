@@ -44,10 +44,13 @@ func TestTextSurvivesDescriptor(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := mustParse(t, string(text))
-	for way, got := range map[string]string{"text": s.Text(false), "descriptor": mustParse(t, s.Serialized()).Text(false)} {
-		if diff := cmp.Diff(string(text), got); diff != "" {
-			t.Errorf("as %s: %s", way, diff)
-		}
+	if diff := cmp.Diff(string(text), s.Text(false)); diff != "" {
+		t.Errorf("as text: %s", diff)
+	}
+	// In the text of a descriptor, the nested messages come before a group, which gets a placeholder.
+	want := strings.NewReplacer("\n\n  message N {}\n", "\n", "  required string a", "  message N {}\n  message G_GroupPosition {}\n\n  required string a").Replace(string(text))
+	if diff := cmp.Diff(want, mustParse(t, s.Serialized()).Text(false)); diff != "" {
+		t.Errorf("as descriptor: %s", diff)
 	}
 }
 
@@ -62,9 +65,9 @@ func TestSerializedQualifiesImportedTypes(t *testing.T) {
 
 func TestNormalizedTextIgnoresOrder(t *testing.T) {
 	a := mustParse(t, `package p; import "b"; import "a"; option y = 1; option x = {b: 1, a: 2};
-		message M { reserved "r", 9, 7; optional E e = 2; optional M m = 1; oneof t { bool d = 6; } oneof s { bool c = 5; bool b = 4; } } enum E { B = 1; A = 0; }`)
+		message M { reserved "r", 9, 7; optional E e = 2; optional M m = 1; oneof t { bool d = 6; } oneof s { bool c = 5; bool b = 4; } } enum E { A = 0; C = 2; B = 1; }`)
 	b := mustParse(t, `package p; import "a"; import "b"; import "a"; option x = {a: 2 b: 1}; option y = 1;
-		enum E { A = 0; B = 1; } message M { reserved 7; reserved 9, "r"; optional .p.M m = 1; optional p .E e = 2; oneof s { bool b = 4; bool c = 5; } oneof t { bool d = 6; } }`)
+		enum E { A = 0; B = 1; C = 2; } message M { reserved 7; reserved 9, "r"; optional .p.M m = 1; optional p .E e = 2; oneof s { bool b = 4; bool c = 5; } oneof t { bool d = 6; } }`)
 	if diff := cmp.Diff(a.Text(true), b.Text(true)); diff != "" {
 		t.Error(diff)
 	}

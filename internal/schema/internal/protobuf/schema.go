@@ -147,7 +147,7 @@ func (s *Schema) eachMessage(visit func(m *message, path []int)) {
 	var descend func([]*message, []int)
 	descend = func(list []*message, path []int) {
 		for i, m := range list {
-			if !m.isEntry {
+			if !m.isEntry && !m.isPlaceholder() {
 				visit(m, append(path, i))
 				descend(m.messages, append(path, i))
 			}
@@ -176,12 +176,17 @@ func (s *Schema) findMessage(name string) (found *message, path []int, err error
 
 func (s *Schema) messageAt(path []int) (*message, error) {
 	var m *message
-	list := s.file.messages
+	var fields []*field
+	d := &s.file.declarations
 	for _, i := range path {
+		list := d.messages
 		if i >= len(list) {
 			return nil, fmt.Errorf("the record names the message at the path %v, which the schema does not have", path)
 		}
-		m, list = list[i], list[i].messages
+		if list[i].isPlaceholder() {
+			list, _ = d.placeGroups(list, fields)
+		}
+		m, d, fields = list[i], &list[i].declarations, list[i].fields
 	}
 	return m, nil
 }

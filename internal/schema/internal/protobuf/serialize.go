@@ -3,7 +3,6 @@ package protobuf
 import (
 	"encoding/base64"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -84,20 +83,19 @@ type descriptorWriter struct {
 	budget walk.Budget
 }
 
-// declarations writes the types of d, and then the types of the maps and groups among its fields. So the position
-// of a message, by which a record names it, is the same as in the text.
+// declarations writes the types of d, and then the types of the maps and of the groups without a placeholder.
+// So the position of a message, by which a record names it, is the same as in the text.
 func (w *descriptorWriter) declarations(d *declarations, fields []*field, in *scope) (
 	messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto, extensions []*descriptorpb.FieldDescriptorProto,
 ) {
-	for _, m := range d.messages {
+	placed, fields := d.placeGroups(d.messages, fields)
+	for _, m := range placed {
 		messages = append(messages, w.message(m))
 	}
 	for _, e := range d.enums {
 		enums = append(enums, w.enum(e, in))
 	}
-	fields = slices.Clone(fields)
 	for _, e := range d.extends {
-		fields = append(fields, e.fields...)
 		for _, f := range e.fields {
 			fd := w.field(f, in)
 			fd.Extendee, extensions = &e.target.name, append(extensions, fd)

@@ -8,6 +8,7 @@
 package protobuf
 
 import (
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -103,6 +104,43 @@ func (f *field) isMap() bool      { return f.isRepeated() && f.message != nil &&
 
 // isOnlyEntry reports whether the message can be left out if its fields are written as map<K, V>.
 func (m *message) isOnlyEntry() bool { return m.isEntry && !m.hasOtherUse }
+
+// placeholderSuffix and the name of a group name an empty message that has the group's position.
+//
+// A record names its message by position. In a descriptor a group has a position, but for Confluent's parser of
+// texts it has none. So the text of a descriptor gets placeholders, and has its messages before its groups. Then all
+// parsers count as the producer does.
+const placeholderSuffix = "_GroupPosition"
+
+func (m *message) isPlaceholder() bool {
+	return strings.HasSuffix(m.name, placeholderSuffix) && len(m.fields)+len(m.messages)+len(m.enums)+len(m.extends) == 0
+}
+
+// placeGroups returns a copy of the messages in which each group of the fields and of d's extensions has replaced its
+// placeholder. It also returns the other fields and extensions.
+func (d *declarations) placeGroups(messages []*message, fields []*field) (placed []*message, rest []*field) {
+	placed, rest = slices.Clone(messages), slices.Clone(fields)
+	positions := map[string]int{}
+	for i, m := range messages {
+		if m.isPlaceholder() {
+			positions[strings.TrimSuffix(m.name, placeholderSuffix)] = i
+		}
+	}
+	for _, e := range d.extends {
+		rest = append(rest, e.fields...)
+	}
+	rest = slices.DeleteFunc(rest, func(f *field) bool {
+		if f.group == nil {
+			return false
+		}
+		i, ok := positions[f.group.name]
+		if ok {
+			placed[i] = f.group
+		}
+		return ok
+	})
+	return placed, rest
+}
 
 type oneof struct {
 	name    string

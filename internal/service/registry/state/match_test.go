@@ -186,10 +186,15 @@ func TestWhatIsOneSchema(t *testing.T) {
 	const (
 		rule       = `syntax = "proto3"; import "google/protobuf/descriptor.proto"; extend google.protobuf.FieldOptions { double most = 50001; } `
 		list       = "message M { repeated int32 a = 1; }"
+		group      = "optional group G = 1 {}"
 		mapFirst   = `syntax = "proto3"; message M { map<string, int32> a = 1; message N {} }`
 		unionFirst = `{"type":"record","name":"R","fields":[{"name":"a","type":["null","string"]%s}]}`
 	)
 	descriptor := func(text string) string { return descriptorsOf(t, text)[1] }
+	float := func(value string) string { return "message M { optional float a = 1 [default = " + value + "]; }" }
+	flag := func(value string) string {
+		return rule + "message F { bool b = 1; } extend google.protobuf.FileOptions { F f = 50001; } option (f) = {b: " + value + "};"
+	}
 	most := func(value string) string { return rule + "message M { int32 a = 1 [(most) = " + value + "]; }" }
 	for name, tc := range map[string]struct {
 		stored, sent       string
@@ -207,6 +212,17 @@ func TestWhatIsOneSchema(t *testing.T) {
 		"a group or a message": {
 			stored: descriptor("message M { optional G g = 1; message G {} }"), sent: descriptor("message M { optional group G = 1 {} }"),
 		},
+		"another default of an enum":      {stored: "enum E { A = 1; B = 2; }", sent: "enum E { B = 2; A = 1; }"},
+		"we sort no default away":         {stored: "enum E { A = 1; B = 2; }", sent: "enum E { B = 2; A = 1; }", normalize: true},
+		"Confluent does":                  {stored: "enum E { A = 1; B = 2; }", sent: "enum E { B = 2; A = 1; }", foreign: true, normalize: true, found: true, same: true},
+		"the order of the other values":   {stored: "enum E { C = 3; A = 1; B = 2; }", sent: "enum E { C = 3; B = 2; A = 1; }", found: true, same: true},
+		"another name in JSON":            {stored: "enum E { Z = 0; A = 1; B = 1; }", sent: "enum E { Z = 0; B = 1; A = 1; }"},
+		"the highest float":               {stored: float("3.4028235e38"), sent: float("3.40282347e+38"), found: true, same: true},
+		"a float that is too high":        {stored: float("-1e39"), sent: float("-inf"), found: true, same: true},
+		"a boolean in the text format":    {stored: flag("True"), sent: descriptor(flag("t")), found: true, same: true},
+		"another boolean":                 {stored: flag("True"), sent: flag("False")},
+		"a message behind a group":        {stored: descriptor("message M { message N {} " + group + " }"), sent: descriptor("message M { " + group + " message N {} }")},
+		"a message before a group":        {stored: "message M { message N {} " + group + " }", sent: descriptor("message M { message N {} " + group + " }"), found: true, same: true},
 		"the order of messages":           {stored: "message A {} message B {}", sent: "message B {} message A {}", foreign: true, normalize: true},
 		"a message behind an entry":       {stored: mapFirst, sent: descriptor(mapFirst)},
 		"a normalized one":                {stored: mapFirst, sent: descriptor(mapFirst), normalize: true, found: true, same: true},
@@ -235,5 +251,47 @@ func TestEachSpellingKeepsItsForeignID(t *testing.T) {
 	r.takeOver(withOption)
 	if ids := fmt.Sprint(r.lookUp(descriptorsOf(t, withOption)[1], false), r.lookUp(withOption, false)); ids != "1 2" {
 		t.Errorf("the ids are %s", ids)
+	}
+}
+
+// TestGroupsKeepThePositions checks that each kind of reader finds a message where the producer's descriptor has it.
+func TestGroupsKeepThePositions(t *testing.T) {
+	var positions func(messages []*descriptorpb.DescriptorProto) string
+	positions = func(messages []*descriptorpb.DescriptorProto) (list string) {
+		for i, m := range messages {
+			if m.GetName()[0] != 'G' {
+				list += fmt.Sprintf("%d%s{%s}", i, m.GetName(), positions(m.NestedType))
+			}
+		}
+		return list
+	}
+	positionsIn := func(descriptor string) string {
+		var file descriptorpb.FileDescriptorProto
+		if b, _ := base64.StdEncoding.DecodeString(descriptor); proto.Unmarshal(b, &file) != nil {
+			t.Fatal("the descriptor is damaged")
+		}
+		return positions(file.MessageType)
+	}
+	for _, text := range []string{
+		"message M { optional group G = 1 {} message N {} message K {} }",
+		"message M { message N {} oneof o { group G = 1 {} } message K {} optional group G2 = 2 {} }",
+		"message M { message N {} optional group G = 1 {} }",
+		"message M { extensions 1 to 9; } extend M { optional group G = 1 {} } message N {}",
+	} {
+		for _, normalize := range []bool{false, true} {
+			r, sent := newTestRegistry(t, schema.Protobuf), descriptorsOf(t, text)[1]
+			r.register("s", sent, normalize)
+			stored := r.im.get("s", 1)
+			parsed, _ := r.im.Parse(stored, r.cache)
+			for _, served := range []string{parsed.Format("serialized"), descriptorsOf(t, stored.Text)[1]} {
+				if got, want := positionsIn(served), positionsIn(sent); got != want {
+					t.Errorf("%s is served as %s:\n%s", want, got, stored.Text)
+				}
+			}
+			r.im.defaultLevel = "FULL"
+			if reasons, _ := r.im.Check(r.candidate("s", text, false), Latest); len(reasons) > 0 {
+				t.Errorf("the text is not compatible with its descriptor: %s", reasons)
+			}
+		}
 	}
 }
