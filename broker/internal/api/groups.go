@@ -164,7 +164,7 @@ func (e *HandlerEnv) findCoordinatorForKey(ctx context.Context, call *rpc.Reques
 // first receives a member id, and must then repeat the request with that id. Version 5 adds static
 // members.
 func serveJoinGroup(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
-	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.JoinGroupResponse, errorCode int16) {
+	failed := func(resp *kmsg.JoinGroupResponse, errorCode int16) {
 		resp.ErrorCode, resp.Generation, resp.MemberID = errorCode, -1, req.MemberID
 		if errorCode == kerr.GroupAuthorizationFailed.Code {
 			resp.MemberID = "" // As in Kafka, an authorization error has no member id.
@@ -172,7 +172,13 @@ func serveJoinGroup(ctx context.Context, env *HandlerEnv, call *rpc.Request, req
 		if req.Version < 7 {
 			resp.Protocol = kmsg.StringPtr("")
 		}
-	})
+	}
+	if env.posesAsRegistry(call.Conn, req) {
+		resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
+		failed(resp, kerr.GroupAuthorizationFailed.Code)
+		return resp, nil
+	}
+	return callGroupCoordinator(ctx, env, call, req.Group, req, failed)
 }
 
 // serveSyncGroup serves SyncGroup (14), versions 0 to 5. The leader of the group sends the

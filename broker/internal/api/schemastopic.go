@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -19,17 +20,35 @@ import (
 // schema registry. So the nodes without a registry know of the topic, too. No cluster finalizes the feature.
 const FeatureSchemasTopic = "moldau.registry:"
 
-// protectedTopics returns the topics of the cluster's schema registries, unless a setting allows their loss.
-func (e *HandlerEnv) protectedTopics(im *controller.Image) (topics []string) {
+// schemasTopics returns the topics of the cluster's schema registries. They may not exist yet.
+func schemasTopics(im *controller.Image) (topics []string) {
 	for b := range im.Brokers() {
 		for feature := range b.Features {
 			if topic, ok := strings.CutPrefix(feature, FeatureSchemasTopic); ok && !slices.Contains(topics, topic) {
-				if _, exists := im.Topic(topic); exists {
-					topics = append(topics, topic)
-				}
+				topics = append(topics, topic)
 			}
 		}
 	}
+	return topics
+}
+
+// posesAsRegistry reports whether a client wants to join as Confluent's registry, but may not write schemas. Our
+// registry is read-only while that group has such a member, and many consumers may join any group.
+func (e *HandlerEnv) posesAsRegistry(conn *rpc.Conn, req *kmsg.JoinGroupRequest) bool {
+	if req.ProtocolType != "sr" {
+		return false
+	}
+	im := e.Image()
+	return req.Group == e.Settings.Layers(im).BrokerSettingGetter()(config.RegistryGroup) &&
+		slices.ContainsFunc(schemasTopics(im), func(topic string) bool { return !e.mayAccessTopic(conn, kmsg.ACLOperationWrite, topic) })
+}
+
+// protectedTopics returns the topics of the cluster's schema registries, unless a setting allows their loss.
+func (e *HandlerEnv) protectedTopics(im *controller.Image) []string {
+	topics := slices.DeleteFunc(schemasTopics(im), func(topic string) bool {
+		_, exists := im.Topic(topic)
+		return !exists
+	})
 	if len(topics) == 0 || !e.Settings.Layers(im).BrokerSettingGetter().Bool(config.RegistryProtectTopic) {
 		return nil
 	}

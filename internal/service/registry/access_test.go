@@ -8,13 +8,17 @@ import (
 	"crypto/x509/pkix"
 	"encoding/base64"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
@@ -140,4 +144,46 @@ func TestACLs(t *testing.T) {
 		allow(kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeCluster, "kafka-cluster")
 		alice.want("PUT /config", `{"compatibility":"NONE"}`, 200)
 	}, users, brokertest.ACLs("admin"))
+}
+
+// TestConsumerCannotPoseAsARegistry lets a user who may join any group join that of Confluent's registry.
+func TestConsumerCannotPoseAsARegistry(t *testing.T) {
+	for name, tc := range map[string]struct {
+		protocolType, user string
+		joinErr            error
+		code               int // Of a registration.
+	}{
+		"with another protocol":     {"x", "alice", nil, 200},
+		"with the same protocol":    {"sr", "alice", kerr.GroupAuthorizationFailed, 200},
+		"a writer of the topic may": {"sr", "admin", nil, 42205},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+				c.Do(t.Context(), &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{
+					ResourceType: kmsg.ACLResourceTypeGroup, ResourceName: "*", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+					Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
+				}}})
+				login := plain.Auth{User: tc.user, Pass: map[string]string{"admin": "secret-1", "alice": "secret-2"}[tc.user]}
+				cl, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.Dialer(c.Dial), kgo.SASL(login.AsMechanism()))
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer cl.Close()
+				join := &kmsg.JoinGroupRequest{
+					Group: "schema-registry", SessionTimeoutMillis: 60_000, RebalanceTimeoutMillis: 60_000,
+					ProtocolType: tc.protocolType, Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "v0"}},
+				}
+				for err = kerr.MemberIDRequired; errors.Is(err, kerr.MemberIDRequired); {
+					var resp *kmsg.JoinGroupResponse
+					if resp, err = join.RequestWith(t.Context(), cl); err == nil {
+						join.MemberID, err = resp.MemberID, kerr.ErrorForCode(resp.ErrorCode)
+					}
+				}
+				if !errors.Is(err, tc.joinErr) {
+					t.Errorf("the join ends with %v, want %v", err, tc.joinErr)
+				}
+				connect(t, c, 1).as("admin", "secret-1").want("POST /subjects/s/versions", bodyOf(`"int"`), tc.code)
+			}, users, brokertest.ACLs("admin"))
+		})
+	}
 }

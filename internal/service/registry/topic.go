@@ -304,7 +304,8 @@ func missingSettings(has map[string]string, replicas int) (needed []string) {
 }
 
 // checkNoOtherRegistry refuses writes while Confluent's registry runs. Its leader writes without a condition,
-// so it could give an id that we have just given.
+// so it could give an id that we have just given. The broker lets only a writer of the topic join with that
+// registry's protocol.
 func (t *topic) checkNoOtherRegistry(ctx context.Context) error {
 	// FindCoordinator would create this topic. Without it there is no group.
 	offsets, err := t.metadata(ctx, "__consumer_offsets")
@@ -328,7 +329,7 @@ func (t *topic) checkNoOtherRegistry(ctx context.Context) error {
 		return err
 	}
 	for _, g := range resp.Groups {
-		if len(g.Members) > 0 && g.ProtocolType != "consumer" {
+		if len(g.Members) > 0 && g.ProtocolType == "sr" {
 			return state.Errorf(state.NotPermitted, "The registry is read-only while another one runs: the group %s has a member at %s. Stop that registry.",
 				group, g.Members[0].ClientHost)
 		}
