@@ -120,6 +120,7 @@ func TestACLs(t *testing.T) {
 		alice.want("GET /schemas/ids/2", "", 200, `"subject":"orders-key"`)
 		alice.want("GET /schemas/ids/2/subjects", "", 200, `=["orders-key"]`)
 		alice.want("GET /schemas/ids/1?subject=orders-key", "", 40301)
+		alice.want("POST /subjects/orders-key", bodyOf(`"long"`), 40403) // The context .other has it.
 		alice.want("POST /subjects/orders-value/versions", bodyOf(`"int"`), 40301, "WRITE on the topic orders")
 
 		allow(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "orders")
@@ -141,7 +142,11 @@ func TestACLs(t *testing.T) {
 		alice.want("PUT /config", `{"compatibility":"NONE"}`, 40301, "cluster")
 		alice.want("PUT /config/:.other:", `{"compatibility":"NONE"}`, 40301, "cluster")
 
+		admin.want("PUT /mode/orders-value", `{"mode":"IMPORT"}`, 200)
+		alice.want("POST /subjects/orders-value/versions", bodyOf(`"float"`, `"id":2147483647`), 40301, "cluster")
+
 		allow(kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeCluster, "kafka-cluster")
+		alice.register("orders-value", bodyOf(`"float"`, `"id":9`), 9)
 		alice.want("PUT /config", `{"compatibility":"NONE"}`, 200)
 	}, users, brokertest.ACLs("admin"))
 }

@@ -309,7 +309,8 @@ func TestBadInput(t *testing.T) {
 	runCases(t, map[string]func(api, *brokertest.Cluster){
 		"requests": func(a api, _ *brokertest.Cluster) {
 			a.want("POST /subjects/s/versions", bodyOf(strings.Repeat("[", 500_000)), 42201)
-			a.want("POST /subjects/s/versions", strings.Repeat("[", 500_000), 400)
+			a.want("POST /subjects/s/versions", strings.Repeat("[", 500_000), 42209)
+			a.want("POST /subjects/s/versions", strings.Repeat("[", 9000), 400)
 			a.want("POST /subjects/s/versions", `{"schema":{"type":"int"}}`, 400, `\"schema\"`)
 			a.want("POST /subjects/s/versions", bodyOf(`{"$ref":"file:///etc/passwd"}`, `"schemaType":"JSON"`), 42201)
 			a.want("POST /subjects/a%00b/versions", bodyOf(`"int"`), 42208)

@@ -12,21 +12,37 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 )
 
-// decode reads the body, and tolerates what Confluent's parser Jackson does: unknown fields, null, a byte order
-// mark, UTF-16, text after the value, and a number, a boolean or a string in the place of one of the other two.
+// decode reads the body into a value.
 func (q *request) decode(into any) error {
 	body, err := io.ReadAll(q.http.Body)
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return state.Errorf(state.TooLarge, "A request has at most %d bytes. Split the schema by references.", maxBodyBytes)
 	}
-	if body = toUTF8(body); err == nil {
-		err = json.NewDecoder(bytes.NewReader(body)).Decode(into)
+	if err != nil {
+		return state.Errorf(http.StatusBadRequest, "The body is not complete: %v.", err)
 	}
+	if !q.parsers.Run(q.ctx, q.client(), func() { err = decodeJSON(toUTF8(body), into) }) {
+		return errBusy
+	}
+	return err
+}
+
+// decodeJSON tolerates what Confluent's parser Jackson does: unknown fields, null, text after the value, and a
+// number, a boolean or a string in the place of one of the other two.
+func decodeJSON(body []byte, into any) error {
+	if record.CountSigns(body, ",[{") > maxBodyEntries {
+		return state.Errorf(state.TooLarge, "A body has at most %d JSON values. Send fewer rules, tags, properties or references.", maxBodyEntries)
+	}
+	if !utf8.Valid(body) {
+		return state.Errorf(http.StatusBadRequest, "The body is not valid UTF-8.")
+	}
+	err := json.NewDecoder(bytes.NewReader(body)).Decode(into)
 	if _, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		var value any
 		d := json.NewDecoder(bytes.NewReader(body))

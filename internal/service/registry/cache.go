@@ -62,7 +62,9 @@ func (m *memo[T]) get(key state.ParseKey) (value T, found bool) {
 func (m *memo[T]) put(key state.ParseKey, value T) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.putLocked(key, value)
+	if value.Size() <= generationBytes {
+		m.putLocked(key, value)
+	}
 }
 
 func (m *memo[T]) putLocked(key state.ParseKey, value T) {

@@ -263,8 +263,11 @@ func (r *reader) apply(b batch.Batch) {
 func recordOf(in *batch.Record) record.Record {
 	r := record.Record{Key: in.Key, Value: in.Value}
 	for _, h := range in.Headers {
-		if string(h.Key) == record.UserHeader {
+		switch string(h.Key) {
+		case record.UserHeader:
 			r.User = string(h.Value)
+		case record.ForeignHeader:
+			r.HasForeignText = true
 		}
 	}
 	return r

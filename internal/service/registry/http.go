@@ -22,6 +22,9 @@ import (
 
 const (
 	maxBodyBytes = 1 << 20
+	// maxBodyEntries bounds the memory of a decoded body, in which three bytes can be a rule of 170. It has room
+	// for the 1,000 references that a schema may have. The schema is one string.
+	maxBodyEntries = 10_000
 	// maxConnections is higher than at other listeners, because each producer and consumer is a client.
 	maxConnections = 1024
 	// maxHeaderBytes has room for the largest token of OAUTHBEARER.
@@ -112,7 +115,7 @@ func (r *registry) respond(w http.ResponseWriter, answer any, err error) {
 	if err != nil {
 		refusal, ok := errors.AsType[*state.Error](err)
 		if !ok {
-			refusal = &state.Error{Code: state.StoreFailed, Message: err.Error()}
+			refusal, _ = errors.AsType[*state.Error](state.Errorf(state.StoreFailed, "%v", err))
 		}
 		answer, status = refusal, refusal.Status()
 	}

@@ -133,7 +133,12 @@ func TestRecordedAnswers(t *testing.T) {
 		lines := func(records []brokertest.Record) (out []string) {
 			for _, r := range records {
 				// Confluent writes NOOP to find the end of the log, and we do to keep an id. The subject js4 deviates.
-				if key := string(r.Key); !strings.Contains(key, `"NOOP"`) && !strings.Contains(key, `"js4"`) {
+				// Only we remove the record of a soft delete (registry-tombstone).
+				key := string(r.Key)
+				if r.Value == nil && strings.Contains(key, `"DELETE_SUBJECT"`) {
+					continue
+				}
+				if !strings.Contains(key, `"NOOP"`) && !strings.Contains(key, `"js4"`) {
 					out = append(out, key+" "+string(r.Value))
 				}
 			}

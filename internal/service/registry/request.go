@@ -2,6 +2,7 @@ package registry
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"log/slog"
 	"math"
@@ -37,6 +38,7 @@ type request struct {
 	principal string
 	context   string   // From the prefix /contexts/NAME of the path.
 	args      []string // The variable parts of the path.
+	hasTurn   bool     // Of the writer. All other writes of the node wait for this request.
 }
 
 // client names the owner of a share of the slots: the user, or without a login the address.
@@ -113,7 +115,7 @@ func (q *request) may(op kmsg.ACLOperation, subject string, logDenial bool) bool
 }
 
 func (q *request) require(op kmsg.ACLOperation, subject string) error {
-	if q.may(op, subject, true) {
+	if q.may(op, subject, len(subject) <= state.MaxSubjectBytes) { // A longer name would flood the log.
 		return nil
 	}
 	if _, name := state.Split(subject); name == "" {
@@ -134,6 +136,17 @@ func (q *request) target(im *state.Image, op kmsg.ACLOperation) (string, error) 
 		return target, q.require(op, target)
 	}
 	return subject, err
+}
+
+// namesakes yields the subjects of [state.Image.Namesakes] that the client may describe.
+func (q *request) namesakes(im *state.Image, subject string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for other := range im.Namesakes(subject) {
+			if q.may(kmsg.ACLOperationDescribe, other, false) && !yield(other) {
+				return
+			}
+		}
+	}
 }
 
 // visible leaves out the versions whose subjects the client may not describe.
@@ -238,22 +251,31 @@ func (q *request) charge(im *state.Image, records []record.Record) error {
 // change answers a request that may need records, after they are committed.
 func (q *request) change(decide func(*state.Image) (any, []record.Record, error)) (any, error) {
 	// The first decision does not have the writer's turn. So it may take long, and most requests end with it.
-	answer, err := q.readNewestOrKnown(requestTimeout, q.parsing(func(im *state.Image) (any, error) {
+	decideWithoutTurn := q.parsing(func(im *state.Image) (any, error) {
 		answer, records, err := decide(im)
 		if len(records) > 0 {
 			return nil, err
 		}
 		return answer, err
-	}))
+	})
+	answer, err := q.readNewestOrKnown(requestTimeout, decideWithoutTurn)
 	if answer != nil || err != nil {
 		return answer, err
 	}
 	var records []record.Record
 	write := func() {
-		err = q.writer.write(q.ctx, func(im *state.Image) (_ []record.Record, err error) {
-			answer, records, err = decide(im)
-			return records, err
-		})
+		for answer == nil && err == nil {
+			q.hasTurn = true
+			err = q.writer.write(q.ctx, func(im *state.Image) (_ []record.Record, err error) {
+				answer, records, err = decide(im)
+				return records, err
+			})
+			if q.hasTurn = false; !errors.Is(err, state.ErrNeedsParse) {
+				return
+			}
+			// The subject has changed since the last decision. Let the others write while we parse.
+			answer, err = decideWithoutTurn(q.follower.newest.Load().Image)
+		}
 	}
 	if !q.writers.Run(q.ctx, q.client(), write) {
 		return nil, errBusy

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"errors"
 	"iter"
 	"net/http"
 	"slices"
@@ -79,28 +80,28 @@ func (q *request) readID(read func(*state.Image, *state.Version) (any, error)) (
 	}
 	subject, caughtUp := q.query.Get("subject"), q.follower.newest.Load() == nil
 	return q.readKnown(func(im *state.Image) (any, error) {
-		context, name := state.Split(im.Target(state.Qualify(q.context, subject)))
-		// A client that knows no contexts finds the id in the context in which its subject has it. But an old image
-		// may only lack the id in the default context.
-		if caughtUp && name == subject && state.First(im.WithID(context, int32(id), state.LiveAndDeleted)) == nil {
-			for _, other := range im.Contexts() {
-				if slices.ContainsFunc(slices.Collect(im.Versions(state.Qualify(other, name), state.LiveAndDeleted)), hasID(int32(id))) {
-					context = other
-					break
+		target, isOld := im.Target(state.Qualify(q.context, subject)), !caughtUp
+		context, _ := state.Split(target)
+		caughtUp = true
+		// A client that knows no contexts finds the id in the context in which its subject has it.
+		if number := (schemaid.ID{Number: int32(id)}); !im.SubjectHas(target, number) {
+			for other := range q.namesakes(im, target) {
+				if !im.SubjectHas(other, number) {
+					continue
 				}
+				if isOld { // The subject of the default context may have the id by now.
+					return nil, errors.New("the image may be old")
+				}
+				context, _ = state.Split(other)
+				break
 			}
 		}
-		caughtUp = true
 		v, err := q.choose(im.WithID(context, int32(id), state.LiveAndDeleted))
 		if err != nil {
 			return nil, err
 		}
 		return read(im, v)
 	})
-}
-
-func hasID(id int32) func(*state.Version) bool {
-	return func(v *state.Version) bool { return v.ID == id }
 }
 
 func getSchemaByID(q *request) (any, error) {

@@ -1,6 +1,8 @@
 package registry
 
 import (
+	"errors"
+	"net/http"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -46,6 +48,11 @@ func (q *request) readVersion(f state.Filter, read func(*state.Image, *state.Ver
 		}
 		v, err := im.Find(subject, number, f)
 		if err != nil {
+			for other := range q.namesakes(im, subject) {
+				if v, err := im.Find(other, number, f); err == nil {
+					return read(im, v)
+				}
+			}
 			return nil, err
 		}
 		return read(im, v)
@@ -109,12 +116,18 @@ func (q *request) decodeCandidate() (*state.Candidate, error) {
 	return &state.Candidate{Content: body.Content, ID: body.ID, Version: body.Version, Normalize: q.flag("normalize"), Cache: q.parsed.until(q.ctx)}, err
 }
 
-// aim sets the subject of a candidate, and checks the client's rights. A reference shows its schema to all who
-// may read the subject, so the client must be allowed to read it.
+// aim sets the subject of a candidate, and checks the client's rights.
 func (q *request) aim(c *state.Candidate, im *state.Image, op kmsg.ACLOperation) (err error) {
+	c.IsHurried = q.hasTurn
 	if c.Subject, err = q.target(im, op); err != nil {
 		return err
 	}
+	return q.requireReferences(c)
+}
+
+// requireReferences checks that the client may read the references, because they show their schemas to all who
+// may read the subject.
+func (q *request) requireReferences(c *state.Candidate) error {
 	context, _ := state.Split(c.Subject)
 	for _, r := range c.References {
 		if err := q.require(kmsg.ACLOperationDescribe, state.Qualify(context, r.Subject)); err != nil {
@@ -142,7 +155,11 @@ func register(q *request) (any, error) {
 			return nil, nil, err
 		}
 		found, records, err := im.Register(c)
-		if err == nil && im.Mode(c.Subject) != state.Import { // Only an administrator can set that mode.
+		switch {
+		case len(records) == 0:
+		case im.Mode(c.Subject) == state.Import: // An import chooses ids, which all subjects share, and counts for nobody.
+			err = q.require(kmsg.ACLOperationAlterConfigs, "")
+		default:
 			err = q.charge(im, records)
 		}
 		if err != nil {
@@ -168,11 +185,28 @@ func lookUp(q *request) (any, error) {
 			return nil, err
 		}
 		found, err := im.Lookup(c, q.filter())
+		if refusal, ok := errors.AsType[*state.Error](err); ok && refusal.Status() == http.StatusNotFound {
+			found, err = q.lookUpInNamesakes(c, im, err)
+		}
 		if err != nil {
 			return nil, err
 		}
 		return newMatchAnswer(found), nil
 	}))
+}
+
+func (q *request) lookUpInNamesakes(c *state.Candidate, im *state.Image, notFound error) (state.Match, error) {
+	for c.Subject = range q.namesakes(im, c.Subject) {
+		if q.requireReferences(c) == nil {
+			if found, err := im.Lookup(c, q.filter()); err == nil {
+				return found, nil
+			}
+		}
+		if q.ctx.Err() != nil {
+			return state.Match{}, errBusy
+		}
+	}
+	return state.Match{}, notFound
 }
 
 func checkCompatibility(q *request) (any, error) {

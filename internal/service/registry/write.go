@@ -221,6 +221,9 @@ func newBatch(records []record.Record) batch.Batch {
 		if r.User != "" {
 			headers = append(headers, batch.RecordHeader{Key: []byte(record.UserHeader), Value: []byte(r.User)})
 		}
+		if r.HasForeignText {
+			headers = append(headers, batch.RecordHeader{Key: []byte(record.ForeignHeader)})
+		}
 		b.Append(now, r.Key, r.Value, headers...)
 	}
 	return b.Build()

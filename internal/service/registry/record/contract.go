@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"maps"
@@ -13,6 +14,9 @@ type Metadata struct {
 	Properties map[string]Text     `json:"properties,omitempty"`
 	Sensitive  []string            `json:"sensitive,omitempty"` // Names of properties.
 }
+
+// VersionProperty is the property of metadata in which data contracts keep the number of their version.
+const VersionProperty = "confluent:version"
 
 // Text is a string that a client may also write as a number or a boolean.
 type Text string
@@ -109,4 +113,49 @@ func (m *Metadata) Property(name string) Text {
 		return ""
 	}
 	return m.Properties[name]
+}
+
+// WithVersion returns a copy in which VersionProperty has the value, or is absent if the value is empty. m may be nil.
+func (m *Metadata) WithVersion(value Text) *Metadata {
+	out := MergeMetadata(m, &Metadata{Properties: map[string]Text{VersionProperty: value}})
+	if value == "" {
+		delete(out.Properties, VersionProperty)
+	}
+	return MergeMetadata(out)
+}
+
+func (m *Metadata) equalButVersion(other *Metadata) bool {
+	if m == other {
+		return true
+	}
+	var none Metadata
+	m, other = cmp.Or(m, &none), cmp.Or(other, &none)
+	unmatched := len(other.Properties)
+	if _, ok := other.Properties[VersionProperty]; ok {
+		unmatched--
+	}
+	for name, value := range m.Properties {
+		if name == VersionProperty {
+			continue
+		}
+		if theirs, ok := other.Properties[name]; !ok || theirs != value {
+			return false
+		}
+		unmatched--
+	}
+	return unmatched == 0 && maps.EqualFunc(m.Tags, other.Tags, slices.Equal) && slices.Equal(m.Sensitive, other.Sensitive)
+}
+
+func (s *RuleSet) equal(other *RuleSet) bool {
+	if s == nil || other == nil {
+		return s == other
+	}
+	return s.EnableAt == other.EnableAt && slices.EqualFunc(s.MigrationRules, other.MigrationRules, Rule.equal) &&
+		slices.EqualFunc(s.DomainRules, other.DomainRules, Rule.equal) && slices.EqualFunc(s.EncodingRules, other.EncodingRules, Rule.equal)
+}
+
+func (r Rule) equal(other Rule) bool {
+	return r.Name == other.Name && r.Doc == other.Doc && r.Kind == other.Kind && r.Mode == other.Mode && r.Type == other.Type &&
+		slices.Equal(r.Tags, other.Tags) && maps.Equal(r.Params, other.Params) && r.Expr == other.Expr &&
+		r.OnSuccess == other.OnSuccess && r.OnFailure == other.OnFailure && r.Disabled == other.Disabled
 }

@@ -1,7 +1,6 @@
 package record
 
 import (
-	"bytes"
 	"crypto/md5"
 	"encoding/binary"
 	"maps"
@@ -14,20 +13,19 @@ import (
 // GUID returns the guid of the content. The topic does not store it, but records name it, so this function
 // must never change its result.
 //
-// It was seen to agree with Confluent 8.3.1 for text, references and the properties of metadata. For tags,
-// sensitive properties and rules there is no recording (docs/reference/deviations.md#registry-guid).
+// It was seen to agree with Confluent 8.3.1 for text, references and the properties of metadata. Tags and
+// sensitive properties follow its source code, and rules differ (docs/reference/deviations.md#registry-guid).
 func (c *Content) GUID() schemaid.GUID {
 	b := []byte(c.Text)
 	for _, r := range c.References {
 		b = binary.BigEndian.AppendUint32(append(b, r.Name+r.Subject...), uint32(r.Version))
 	}
 	if m := c.Metadata; m != nil {
+		b = append(b, 1) // No printed text has this byte, so metadata cannot pose as the end of a text.
 		for _, path := range slices.Sorted(maps.Keys(m.Tags)) {
 			b = append(b, path+strings.Join(m.Tags[path], "")...)
 		}
-		if len(m.Properties) > 0 {
-			b = appendPairs(append(b, 1), m.Properties)
-		}
+		b = appendPairs(b, m.Properties)
 		b = append(b, strings.Join(m.Sensitive, "")...)
 	}
 	if c.RuleSet != nil {
@@ -49,8 +47,12 @@ func (c *Content) Equal(other *Content) bool {
 	return c.Text == other.Text && c.Type == other.Type && slices.Equal(c.References, other.References) && c.HasSameContract(other)
 }
 
-// HasSameContract reports whether two contents have the same metadata and rules.
+// HasSameContract reports whether two contents have the same metadata and rules. Its time is bounded by the size of c.
 func (c *Content) HasSameContract(other *Content) bool {
-	return (c.Metadata == other.Metadata || bytes.Equal(Marshal(c.Metadata), Marshal(other.Metadata))) &&
-		(c.RuleSet == other.RuleSet || bytes.Equal(Marshal(c.RuleSet), Marshal(other.RuleSet)))
+	return c.Metadata.Property(VersionProperty) == other.Metadata.Property(VersionProperty) && c.HasSameContractButVersion(other)
+}
+
+// HasSameContractButVersion is like HasSameContract, but ignores VersionProperty.
+func (c *Content) HasSameContractButVersion(other *Content) bool {
+	return c.Metadata.equalButVersion(other.Metadata) && c.RuleSet.equal(other.RuleSet)
 }

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/moldau-broker/moldau/internal/schema"
 )
@@ -18,10 +19,16 @@ type Record struct {
 	Key, Value []byte
 	// User is the value of UserHeader: the principal whose limit the record counts against. It may be empty.
 	User string
+	// HasForeignText says that the record has ForeignHeader.
+	HasForeignText bool
 }
 
 // UserHeader is the key of the header that has Record.User. Only Moldau writes it, and other registries read no headers.
 const UserHeader = "moldau.user"
+
+// ForeignHeader is the key of a header without a value. It marks a version for which Moldau has taken the text
+// that another registry had stored.
+const ForeignHeader = "moldau.foreign"
 
 // The values of Key.Type.
 const (
@@ -140,4 +147,19 @@ func Marshal(v any) []byte {
 		panic(fmt.Sprintf("BUG: a %T cannot be written as JSON: %v", v, err))
 	}
 	return b.Bytes()[:b.Len()-1] // Without the line break.
+}
+
+// CountSigns counts the bytes outside the strings of a JSON text that are among the signs.
+func CountSigns(text []byte, signs string) (n int) {
+	for i, inString := 0, false; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			inString = !inString
+		case !inString && strings.IndexByte(signs, c) >= 0:
+			n++
+		}
+	}
+	return n
 }

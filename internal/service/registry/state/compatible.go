@@ -18,11 +18,15 @@ type comparison struct {
 // Check returns the reasons why the subject would not accept the candidate, or none. number is the version to
 // compare with, Latest, or 0 for those that the subject's level asks for. An invalid schema is a reason.
 func (im *Image) Check(c *Candidate, number int) (reasons []string, err error) {
+	defer c.endDecision()
 	var only *Version
 	if number != 0 {
 		if only, _ = im.Find(c.Subject, number, Live); only == nil && number != Latest {
 			return nil, newVersionNotFound(c.Subject, number)
 		}
+	}
+	if c.Text == "" {
+		return []string{noSchema}, nil
 	}
 	content, err := c.prepare(im, Live)
 	if err != nil {
@@ -71,17 +75,23 @@ func (im *Image) compare(c *Candidate, v *Version, config record.Config) (reason
 	case "FORWARD":
 		directions = directions[1:]
 	}
-	older, err := im.Parse(v, c.Cache)
-	if _, ends := errors.AsType[*Error](err); ends {
-		return nil, err
-	}
-	if err != nil {
-		return []string{fmt.Sprintf("version %d cannot be parsed (%v); delete it, or set the level NONE", v.Number, err)}, nil
-	}
+	var older *schema.Schema
 	for _, d := range directions {
 		key := comparison{im.parseKey(v), schema.CompareOptions{Direction: d, Lenient: config.Policy == "LENIENT"}}
 		problems, known := c.problems[key]
 		if !known {
+			if err := c.ensureParsed(im); err != nil {
+				return nil, err
+			}
+			if older == nil {
+				older, err = im.Parse(v, c.Cache)
+			}
+			if _, ends := errors.AsType[*Error](err); ends {
+				return nil, err
+			}
+			if err != nil {
+				return []string{fmt.Sprintf("version %d cannot be parsed (%v); delete it, or set the level NONE", v.Number, err)}, nil
+			}
 			problems = schema.Compare(older, c.parsed, key.CompareOptions)
 			c.problems[key] = problems
 		}

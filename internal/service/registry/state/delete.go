@@ -92,13 +92,21 @@ func (im *Image) checkUnreferenced(versions []*Version) error {
 }
 
 // removeForGood returns the tombstones of versions. If one has the highest id of its context, a further record
-// keeps that id, because compaction will remove every other trace of it.
+// keeps that id, because compaction will remove every other trace of it. With the last version of a subject
+// goes the record of its soft delete, which would otherwise stay for ever.
 func (im *Image) removeForGood(versions []*Version) (out []record.Record) {
+	left := map[string]int{}
 	for _, v := range slices.Backward(versions) {
 		if v.ID == im.MaxID(v.Context) {
 			out = append(out, record.New(record.Key{Type: record.TypeNoop, MaxIDOf: v.Context}, record.MaxID{ID: v.ID}))
 		}
 		out = append(out, im.tombstones(record.SchemaKey(v.Subject, v.Number))...)
+		if _, counted := left[v.Subject]; !counted {
+			left[v.Subject] = len(slices.Collect(im.Versions(v.Subject, LiveAndDeleted)))
+		}
+		if left[v.Subject]--; left[v.Subject] == 0 {
+			out = append(out, record.New(record.Key{Type: record.TypeDeleteSubject, Subject: v.Subject}, nil))
+		}
 	}
 	return out
 }
@@ -120,6 +128,6 @@ func contextKey(context string) record.Key {
 
 func (v *Version) record() record.Record {
 	r := record.New(record.SchemaKey(v.Subject, v.Number), record.Schema{Subject: v.Subject, Version: v.Number, ID: v.ID, Content: v.Content, Deleted: v.Deleted})
-	r.User = v.user
+	r.User, r.HasForeignText = v.user, v.hasForeignText
 	return r
 }

@@ -1,6 +1,9 @@
 package state
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 // The error codes of Confluent's API. Clients branch on them. The first three digits are the HTTP status.
 const (
@@ -44,9 +47,16 @@ func (e *Error) Status() int {
 	return e.Code
 }
 
+// maxMessageBytes bounds a message, which may repeat parts of the request. Each connection may hold an unread error.
+const maxMessageBytes = 8 << 10
+
 // Errorf returns an *Error.
 func Errorf(code int, format string, args ...any) error {
-	return &Error{code, fmt.Sprintf(format, args...)}
+	message := fmt.Sprintf(format, args...)
+	if len(message) > maxMessageBytes {
+		message = strings.ToValidUTF8(message[:maxMessageBytes], "") + "..."
+	}
+	return &Error{code, message}
 }
 
 // NewSubjectNotFound returns the error for a subject without versions.

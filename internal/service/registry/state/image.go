@@ -33,14 +33,15 @@ type Schema struct {
 type Version struct {
 	*Schema
 
-	Subject     string // Qualified, unless Context is DefaultContext.
-	Context     string
-	Number      int
-	ID          int32
-	Deleted     bool // A soft delete.
-	TimestampMs int64
-	user        string // See record.Record.User.
-	sequence    int64  // Orders the versions by their first record. It is positive.
+	Subject        string // Qualified, unless Context is DefaultContext.
+	Context        string
+	Number         int
+	ID             int32
+	Deleted        bool // A soft delete.
+	TimestampMs    int64
+	user           string // See record.Record.User.
+	hasForeignText bool   // See record.Record.
+	sequence       int64  // Orders the versions by their first record. It is positive.
 }
 
 // reference says that the version from refers to a version of a subject.
@@ -79,8 +80,6 @@ type Image struct {
 	usage     *btree.Map[string, int64]  // The sum of each user's charges.
 
 	sequence int64
-	// removals counts the versions that were removed or replaced. While it stays the same, so does the meaning of each reference.
-	removals int64
 	// brokenReferences counts the versions that came or went while a stored schema referred to them, which is rare.
 	brokenReferences int64
 	defaultLevel     string
@@ -126,7 +125,7 @@ func (im *Image) Clone() *Image {
 // Emptied returns an image into which the topic can be read again. keepIDs lets new ids continue above those of im.
 func (im *Image) Emptied(keepIDs bool) *Image {
 	fresh := NewImage(im.defaultLevel)
-	fresh.removals, fresh.sequence = im.removals+1, im.sequence
+	fresh.sequence = im.sequence
 	if keepIDs {
 		fresh.maxIDs = im.maxIDs.Copy()
 	}
@@ -262,4 +261,18 @@ func First(versions iter.Seq[*Version]) *Version {
 		return v
 	}
 	return nil
+}
+
+// Namesakes yields the subjects of other contexts that have the name of a subject of the default context. A client
+// that knows no contexts finds their schemas.
+func (im *Image) Namesakes(subject string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if context, name := Split(subject); context != DefaultContext || name == "" || len(name) > MaxSubjectBytes {
+			return
+		}
+		im.contexts.Scan(func(context string, _ struct{}) bool {
+			other := Qualify(context, subject)
+			return First(im.Versions(other, LiveAndDeleted)) == nil || yield(other)
+		})
+	}
 }

@@ -2,14 +2,10 @@ package state
 
 import (
 	"math"
-	"strconv"
 
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 )
-
-// versionProperty is the property of metadata in which data contracts keep the number of their version.
-const versionProperty = "confluent:version"
 
 // Match is the version that a request has found or created.
 type Match struct {
@@ -22,6 +18,7 @@ type Match struct {
 // Register returns the version of the subject that has the candidate. If there is none, it also returns the
 // records that create it.
 func (im *Image) Register(c *Candidate) (Match, []record.Record, error) {
+	defer c.endDecision()
 	if err := checkSubject(c.Subject, false); err != nil {
 		return Match{}, nil, err
 	}
@@ -34,18 +31,16 @@ func (im *Image) Register(c *Candidate) (Match, []record.Record, error) {
 		}
 		return Match{}, nil, err
 	}
-	find := im.findByText
+	var found Match
 	if importing { // An import must keep its text, so it takes no other spelling.
-		find = im.findExact
+		found.Version = im.findExact(c, &content, Live)
+	} else {
+		// The registry sets the number in the metadata. So it counts only if it asks for the next version.
+		asksForNext := c.Metadata.Property(record.VersionProperty) == numberText(im.lastNumber(c.Subject)+1)
+		found, err = im.findMatch(c, &content, im.withInheritedContract(c, content, asksForNext), Live, schema.SameForConfluent)
 	}
-	if v := find(c, &content, Live); v != nil {
-		return Match{Version: v}, nil, nil
-	}
-	if !importing {
-		im.inheritContract(c, &content)
-		if found, err := im.findMatch(c, &content, Live, schema.SameForConfluent); found.Version != nil || err != nil {
-			return found, nil, err
-		}
+	if found.Version != nil || err != nil {
+		return found, nil, err
 	}
 	if err := im.checkWritable(c.Subject); err != nil {
 		return Match{}, nil, err
@@ -56,13 +51,17 @@ func (im *Image) Register(c *Candidate) (Match, []record.Record, error) {
 		return Match{}, nil, err
 	}
 	if !importing {
-		if c.Metadata == nil && content.Metadata.Property(versionProperty) != "" { // The inherited number would be wrong.
-			content.Metadata.Properties[versionProperty] = record.Text(strconv.Itoa(v.Number))
+		im.inheritContract(c, &content)
+		// With Latest, the number gives an old schema a new id, as at Confluent.
+		if c.Version == Latest || content.Metadata.Property(record.VersionProperty) != "" {
+			content.Metadata = content.Metadata.WithVersion(numberText(v.Number))
 		}
 		if err := im.checkCompatible(c, &content); err != nil {
 			return Match{}, nil, err
 		}
-		im.preferForeignText(c, v.Context, &content)
+		if v.hasForeignText = im.hasForeignText(c, v.Context, &content); v.hasForeignText {
+			content.Text = c.confluentText
+		}
 	}
 	v.Schema = &Schema{Content: content, GUID: content.GUID()}
 	if v.ID, err = im.chooseID(c, v, importing); err != nil {
@@ -89,8 +88,12 @@ func (c *Candidate) storedAsGiven() *record.Content {
 
 // Lookup returns the version of the subject that has the candidate.
 func (im *Image) Lookup(c *Candidate, f Filter) (Match, error) {
+	defer c.endDecision()
 	if First(im.Versions(c.Subject, f)) == nil {
 		return Match{}, NewSubjectNotFound(c.Subject)
+	}
+	if c.Text == "" {
+		return Match{}, Errorf(SchemaNotFound, noSchema)
 	}
 	if v := im.findExact(c, c.storedAsGiven(), f); v != nil {
 		return Match{Version: v}, nil
@@ -99,25 +102,12 @@ func (im *Image) Lookup(c *Candidate, f Filter) (Match, error) {
 	if err != nil {
 		return Match{}, err
 	}
-	found, err := im.findMatch(c, &content, f, schema.SameOnTheWire)
+	hasNumber := c.Metadata.Property(record.VersionProperty) != ""
+	found, err := im.findMatch(c, &content, im.withInheritedContract(c, content, hasNumber), f, schema.SameOnTheWire)
 	if found.Version == nil && err == nil {
 		err = Errorf(SchemaNotFound, "Schema not found in the subject '%s'.", c.Subject)
 	}
 	return found, err
-}
-
-// wants reports whether a version has the id and the number that the request names, if it names any.
-func (c *Candidate) wants(v *Version) bool {
-	return (c.ID == nil || *c.ID <= 0 || *c.ID == v.ID) && (c.Version <= 0 || c.Version == v.Number)
-}
-
-func (im *Image) findExact(c *Candidate, content *record.Content, f Filter) *Version {
-	for v := range im.NewestFirst(c.Subject, f) {
-		if c.wants(v) && v.Equal(content) {
-			return v
-		}
-	}
-	return nil
 }
 
 // inheritContract completes the metadata and the rules of a new version from the newest one and from the config.
@@ -135,11 +125,24 @@ func (im *Image) inheritContract(c *Candidate, content *record.Content) {
 	content.RuleSet = record.MergeRuleSets(config.DefaultRuleSet, content.RuleSet, config.OverrideRuleSet)
 }
 
-func (im *Image) chooseNumber(c *Candidate, importing bool) (int, error) {
-	last := 0
-	if newest := First(im.NewestFirst(c.Subject, LiveAndDeleted)); newest != nil {
-		last = newest.Number
+// withInheritedContract returns what a registration of the content has stored, if there was one.
+func (im *Image) withInheritedContract(c *Candidate, content record.Content, keepsNumber bool) *record.Content {
+	im.inheritContract(c, &content)
+	if !keepsNumber && content.Metadata.Property(record.VersionProperty) != "" {
+		content.Metadata = content.Metadata.WithVersion("")
 	}
+	return &content
+}
+
+func (im *Image) lastNumber(subject string) int {
+	if newest := First(im.NewestFirst(subject, LiveAndDeleted)); newest != nil {
+		return newest.Number
+	}
+	return 0
+}
+
+func (im *Image) chooseNumber(c *Candidate, importing bool) (int, error) {
+	last := im.lastNumber(c.Subject)
 	switch taken := im.get(c.Subject, c.Version); {
 	case importing && (c.ID == nil || *c.ID < 0):
 		return 0, Errorf(NotPermitted, "The subject '%s' is in the mode IMPORT, so the request needs an id.", c.Subject)
@@ -170,6 +173,10 @@ func (im *Image) chooseID(c *Candidate, v *Version, importing bool) (int32, erro
 		if same.Context == v.Context && First(im.allWithID(v.Context, same.ID)).Equal(&v.Content) {
 			return same.ID, nil
 		}
+	}
+	// Different contents can have one guid, and a record that names it gets the oldest of them.
+	if owner := First(im.WithGUID(v.GUID, LiveAndDeleted)); owner != nil && !owner.Equal(&v.Content) {
+		return 0, Errorf(NotPermitted, "Another schema has the same guid, %s. Change a doc or the metadata of this one, or delete the other permanently.", v.GUID)
 	}
 	if im.MaxID(v.Context) == math.MaxInt32 {
 		return 0, Errorf(NotPermitted, "The context '%s' has used its highest id. Use another context.", v.Context)

@@ -31,7 +31,7 @@ func (im *Image) Apply(r record.Record, timestampMs int64) error {
 	case record.TypeSchema:
 		key = record.SchemaKey(key.Subject, key.Version)
 		im.noteSpelling(key, r)
-		if err := im.applySchema(key, r.Value, r.User, timestampMs); err != nil {
+		if err := im.applySchema(key, r, timestampMs); err != nil {
 			im.reserveIDOfSkippedRecord(r)
 			return err
 		}
@@ -80,19 +80,19 @@ func decodeAnd[T any](value []byte, unset func(), set func(T)) error {
 	return nil
 }
 
-func (im *Image) applySchema(key record.Key, value []byte, user string, timestampMs int64) error {
+func (im *Image) applySchema(key record.Key, r record.Record, timestampMs int64) error {
 	if key.Subject == "" || key.Version < 1 || key.Version > math.MaxInt32 {
 		return errors.New("the key of a schema lacks its subject or version")
 	}
 	old := im.get(key.Subject, key.Version)
-	if value == nil {
+	if r.Value == nil {
 		if old != nil {
 			im.remove(old)
 		}
 		return nil
 	}
 	s := record.Schema{ID: -1}
-	if err := json.Unmarshal(value, &s); err != nil {
+	if err := json.Unmarshal(r.Value, &s); err != nil {
 		return fmt.Errorf("the value does not fit its key: %w", err)
 	}
 	if s.ID < 0 || s.Text == "" {
@@ -100,7 +100,8 @@ func (im *Image) applySchema(key record.Key, value []byte, user string, timestam
 	}
 	s.Type = cmp.Or(s.Type, schema.Avro)
 	im.sequence++
-	v := &Version{Subject: key.Subject, Number: key.Version, ID: s.ID, Deleted: s.Deleted, TimestampMs: timestampMs, user: user, sequence: im.sequence}
+	v := &Version{Subject: key.Subject, Number: key.Version, ID: s.ID, Deleted: s.Deleted, TimestampMs: timestampMs, sequence: im.sequence}
+	v.user, v.hasForeignText = r.User, r.HasForeignText
 	v.Context, _ = Split(v.Subject)
 	if first := First(im.allWithID(v.Context, v.ID)); first != nil && first.Equal(&s.Content) {
 		v.Schema = first.Schema
@@ -132,7 +133,6 @@ func (im *Image) put(v *Version) {
 }
 
 func (im *Image) remove(v *Version) {
-	im.removals++
 	im.noteIfReferenced(v)
 	im.versions.Delete(v)
 	im.byID.Delete(v)

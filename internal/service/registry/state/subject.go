@@ -13,8 +13,8 @@ const (
 	AllContexts = ":*:"
 	// globalContext holds a config and a mode for all contexts, and no schemas.
 	globalContext = ".__GLOBAL"
-	// maxSubjectBytes leaves room for a topic's name, a record's name and a context.
-	maxSubjectBytes = 1024
+	// MaxSubjectBytes leaves room for a topic's name, a record's name and a context.
+	MaxSubjectBytes = 1024
 )
 
 // Split returns the context of a subject, and its name in that context. The name is empty if the subject stands
@@ -42,8 +42,8 @@ func Qualify(context, subject string) string {
 func checkSubject(subject string, forSetting bool) error {
 	context, name := Split(subject)
 	switch {
-	case len(subject) > maxSubjectBytes || !utf8.ValidString(subject) || strings.ContainsFunc(subject, unicode.IsControl):
-		return Errorf(InvalidSubject, "A subject has at most %d bytes of UTF-8, and no control characters.", maxSubjectBytes)
+	case len(subject) > MaxSubjectBytes || !utf8.ValidString(subject) || strings.ContainsFunc(subject, unicode.IsControl):
+		return Errorf(InvalidSubject, "A subject has at most %d bytes of UTF-8, and no control characters.", MaxSubjectBytes)
 	case name == "__GLOBAL" || name == "__EMPTY" || strings.HasPrefix(name, AllContexts) || strings.HasPrefix(name, ":."),
 		!forSetting && (name == "" || context == globalContext):
 		return Errorf(InvalidSubject, "%q cannot be the name of a subject.", subject)

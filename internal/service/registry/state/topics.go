@@ -25,7 +25,7 @@ const fewVersions = 16
 // counts, because consumers can still read it. The error comes from summaries.
 func (im *Image) Allows(use schemaid.Use, summaries Memo[*Summary]) (bool, error) {
 	if use.Strategy == schemaid.TopicName {
-		return im.subjectHas(im.Target(use.Subject("")), use.ID), nil
+		return im.SubjectHas(im.Target(use.Subject("")), use.ID), nil
 	}
 	var summary *Summary
 	for v := range im.withSchemaID(DefaultContext, use.ID) {
@@ -53,7 +53,8 @@ func (im *Image) withSchemaID(context string, id schemaid.ID) iter.Seq[*Version]
 	return im.allWithID(context, id.Number)
 }
 
-func (im *Image) subjectHas(subject string, id schemaid.ID) bool {
+// SubjectHas reports whether a version of the subject has the id. It may be soft-deleted.
+func (im *Image) SubjectHas(subject string, id schemaid.ID) bool {
 	read := 0
 	for v := range im.NewestFirst(subject, LiveAndDeleted) {
 		if id.IsGUID && v.GUID == id.GUID || !id.IsGUID && v.ID == id.Number {

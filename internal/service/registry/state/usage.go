@@ -23,18 +23,7 @@ type charge struct {
 
 // costOf estimates the memory of a record with a value. An entry is a comma between the strings of its JSON.
 func costOf(r record.Record) int64 {
-	cost, inString := recordOverhead+2*len(r.Key)+len(r.Value), false
-	for i := 0; i < len(r.Value); i++ {
-		switch c := r.Value[i]; {
-		case c == '\\':
-			i++
-		case c == '"':
-			inString = !inString
-		case c == ',' && !inString:
-			cost += entryOverhead
-		}
-	}
-	return int64(cost)
+	return int64(recordOverhead + 2*len(r.Key) + len(r.Value) + entryOverhead*record.CountSigns(r.Value, ","))
 }
 
 // account lets a record replace the earlier one of its key.
