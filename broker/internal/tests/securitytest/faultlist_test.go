@@ -184,7 +184,7 @@ var faults = []fault{
 	},
 	{
 		"slow HTTP client", "only the HTTP header has a time limit",
-		adminDir + "/admin.go", "stopped := make(", "if FAULT { s.ReadHeaderTimeout, s.ReadTimeout, s.WriteTimeout = s.ReadTimeout, 0, 0 }; CODE",
+		"internal/httpserver/server.go", "stopped := make(", "if FAULT { s.ReadHeaderTimeout, s.ReadTimeout, s.WriteTimeout = s.ReadTimeout, 0, 0 }; CODE",
 		adminDir, "TestStalledClientsAreDisconnected",
 	},
 	{
