@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/pod"
 )
 
 // version is the release, set by the linker (make build).
@@ -25,6 +26,7 @@ func rootCommand() *cobra.Command {
 	})
 	root.AddCommand(serveCommand(), repairMetadataCommand(), printEnvSettingsCommand(), healthCommand(), containerInitCommand(), versionCommand(), kafkaToolCommand())
 	root.AddCommand(backupCommand(), remoteCommand(), restoreCommand())
+	root.AddCommand(pod.Command())
 	root.AddCommand(cli.Commands()...)
 	root.AddCommand(cli.MigrateCommand(new(nodeToCheck)))
 	return root
