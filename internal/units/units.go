@@ -1,4 +1,4 @@
-// Package units prints quantities for people.
+// Package units prints and reads sizes and durations as people write them.
 package units
 
 import "fmt"

@@ -36,7 +36,7 @@ func (v *userRequest) renderConfigTable(kind kmsg.ConfigResourceType, name strin
 	table := ui.NewTable("Settings", "No settings found.", columns...)
 	for _, s := range settings {
 		text := *cmp.Or(s.Value, new(string))
-		readable, editable := formatSettingValue(s.Name, text)
+		readable, editable := client.FormatSettingValue(s.Name, text)
 		value, source := g.If(text != "", ui.MonospaceText(text)), ui.MutedText("default")
 		if readable != text {
 			value = g.Group{h.Code(h.Class("quantity"), g.Text(readable)), h.Small(g.Text(text))}
@@ -67,7 +67,7 @@ func topicConfigPage(v *userRequest) (ui.Page, error) {
 
 func newSettingForm(topic, setting, value string) ui.Form {
 	hint := "An empty value restores the default."
-	switch settingUnit(setting) {
+	switch client.SettingUnit(setting) {
 	case "ms":
 		hint = "Write a duration such as 7d or 1h 30m, or milliseconds. " + hint
 	case "bytes":
@@ -86,7 +86,7 @@ func setTopicConfig(v *userRequest) (string, error) {
 	name, change := v.formValue("topic"), kadm.AlterConfig{Op: kadm.DeleteConfig, Name: v.formValue("setting")}
 	v.keepFormOnError(newSettingForm(name, change.Name, ""), topicParents(name, "/configuration")...)
 	if typed := strings.TrimSpace(v.formValue("value")); typed != "" {
-		value, err := parseTopicSettingValue(change.Name, typed)
+		value, err := client.ParseSettingValue(change.Name, typed)
 		if err != nil {
 			return "", newFieldError("value", "%v.", err)
 		}

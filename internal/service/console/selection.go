@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/service/console/records"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -104,7 +105,7 @@ const timeExamples = `a time such as "2026-01-31 14:00" or "7d ago"`
 // because negative timestamps have special meanings in ListOffsets.
 func parseTime(text string, now time.Time) (time.Time, bool) {
 	if age, ok := strings.CutSuffix(text, " ago"); ok {
-		ms, ok := parseDurationMs(age)
+		ms, ok := units.ParseDurationMs(age)
 		return time.UnixMilli(now.UnixMilli() - ms), ok && ms <= now.UnixMilli()
 	}
 	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04Z07:00", time.DateTime, "2006-01-02 15:04", time.DateOnly} {

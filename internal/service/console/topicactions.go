@@ -12,6 +12,7 @@ import (
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
 )
 
@@ -45,7 +46,7 @@ func createTopic(v *userRequest) (string, error) {
 	}
 	settings := map[string]*string{}
 	for _, pair := range pairs {
-		value, err := parseTopicSettingValue(pair[0], pair[1])
+		value, err := client.ParseSettingValue(pair[0], pair[1])
 		if err != nil {
 			return "", newFieldError("settings", "%v.", err)
 		}

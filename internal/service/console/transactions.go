@@ -9,6 +9,7 @@ import (
 	g "maragu.dev/gomponents"
 
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 func transactionsPage(v *userRequest) (ui.Page, error) {
@@ -37,9 +38,9 @@ func transactionsPage(v *userRequest) (ui.Page, error) {
 		}
 		var age string
 		if slices.Contains(openStates, t.State) && t.StartTimestamp >= 0 {
-			age = formatDurationMs(time.Since(time.UnixMilli(t.StartTimestamp)).Round(time.Second).Milliseconds())
+			age = units.FormatDurationMs(time.Since(time.UnixMilli(t.StartTimestamp)).Round(time.Second).Milliseconds())
 		}
-		table.AddRow(t.TxnID, renderStateBadge(t.State), age, formatDurationMs(int64(t.TimeoutMillis)),
+		table.AddRow(t.TxnID, renderStateBadge(t.State), age, units.FormatDurationMs(int64(t.TimeoutMillis)),
 			abbreviateNameList(slices.Sorted(slices.Values(t.Topics.Topics()))), ui.FormattedNumber(strconv.FormatInt(t.ProducerID, 10)), int(t.ProducerEpoch))
 	}
 	return ui.Page{Title: "Transactions", Badges: renderCountBadge(len(all)), Content: g.Group{
