@@ -147,7 +147,7 @@ func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeSt
 		adding[m.TopicPartition()] = m.Adding
 	}
 	for _, t := range topics {
-		if name := stringOrEmpty(t.Topic); len(t.Partitions) > 0 && (t.IsInternal || name == "_schemas") {
+		if name := stringOrEmpty(t.Topic); len(t.Partitions) > 0 && (t.IsInternal || name == DefaultRegistryTopic) {
 			fewest := slices.MinFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return len(a.Replicas) - len(b.Replicas) })
 			h.internal = append(h.internal, internalTopic{name, len(fewest.Replicas)})
 		}

@@ -95,7 +95,7 @@ func Commands() []*cobra.Command {
 	a := &app{}
 	cmds := []*cobra.Command{
 		topicsCommand(a), produceCommand(a), consumeCommand(a), groupsCommand(a),
-		configsCommand(a), usersCommand(a), clusterCommand(a), doctorCommand(a),
+		configsCommand(a), usersCommand(a), applyCommand(a), clusterCommand(a), doctorCommand(a),
 	}
 	for _, c := range cmds {
 		a.addConnectionFlags(c)

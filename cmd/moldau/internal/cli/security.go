@@ -35,9 +35,18 @@ func (f *securityFlags) registerFlags(c *cobra.Command) {
 
 var jaasEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// clientOptions returns the client options for TLS and SASL. Flags override the settings in the
-// --command-config file. A flag can turn TLS or SASL on, but never off.
+// clientOptions returns the client options for TLS and SASL.
 func (f *securityFlags) clientOptions() ([]kgo.Opt, error) {
+	settings, err := f.clientSettings()
+	if err != nil {
+		return nil, err
+	}
+	return client.SecurityOptions(settings, client.SetupTimeout)
+}
+
+// clientSettings returns Kafka's client settings for TLS and SASL. Flags override the settings in the
+// --command-config file. A flag can turn TLS or SASL on, but never off.
+func (f *securityFlags) clientSettings() (map[string]string, error) {
 	settings := map[string]string{}
 	if f.configFile != "" {
 		text, err := os.ReadFile(f.configFile)
@@ -74,5 +83,5 @@ func (f *securityFlags) clientOptions() ([]kgo.Opt, error) {
 		settings["sasl.jaas.config"] = fmt.Sprintf(`%s required username="%s" password="%s";`,
 			jaas.SCRAMModule, jaasEscaper.Replace(f.user), jaasEscaper.Replace(password))
 	}
-	return client.SecurityOptions(settings, client.SetupTimeout)
+	return settings, nil
 }

@@ -57,24 +57,9 @@ func (entries aclEntries) String() string {
 // aclOperation adds TWO_PHASE_COMMIT (KIP-939) to the operations that kmsg knows.
 type aclOperation kmsg.ACLOperation
 
-const twoPhaseCommit aclOperation = 15
+func parseACLOperation(name string) aclOperation { return aclOperation(client.ParseACLOperation(name)) }
 
-// parseACLOperation parses an operation name such as DescribeConfigs or DESCRIBE_CONFIGS. It returns
-// the operation UNKNOWN if it does not recognize the name.
-func parseACLOperation(name string) aclOperation {
-	if strings.EqualFold(strings.ReplaceAll(name, "_", ""), "TwoPhaseCommit") {
-		return twoPhaseCommit
-	}
-	op, _ := kmsg.ParseACLOperation(name) // After an error, op is UNKNOWN.
-	return aclOperation(op)
-}
-
-func (op aclOperation) String() string {
-	if op == twoPhaseCommit {
-		return "TWO_PHASE_COMMIT"
-	}
-	return kmsg.ACLOperation(op).String()
-}
+func (op aclOperation) String() string { return client.ACLOperationName(kmsg.ACLOperation(op)) }
 
 func keysSortedAsStrings[K comparable, V any](m map[K]V) []K {
 	keys := slices.Collect(maps.Keys(m))

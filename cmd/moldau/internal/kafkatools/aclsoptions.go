@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var aclOptions = []optionSpec{
@@ -34,28 +36,27 @@ var aclOptions = []optionSpec{
 	{name: "force", help: "Do not ask before removing."},
 }
 
-// aclResources describes each ACL resource type: the kafka-acls option that selects the type, the
-// operations that are valid for it, and the operations that the shorthand options --producer and
-// --consumer expand to.
+// aclResources describes each ACL resource type: the kafka-acls option that selects the type, and the
+// operations that the shorthand options --producer and --consumer expand to.
 var aclResources = map[kmsg.ACLResourceType]struct {
-	option                    string
-	valid, producer, consumer []string
+	option             string
+	producer, consumer []string
 }{
 	kmsg.ACLResourceTypeTopic: {
-		option: "topic", valid: []string{"ALL", "READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", "DESCRIBE_CONFIGS", "ALTER_CONFIGS"},
+		option:   "topic",
 		producer: []string{"WRITE", "DESCRIBE", "CREATE"}, consumer: []string{"READ", "DESCRIBE"},
 	},
 	kmsg.ACLResourceTypeGroup: {
-		option: "group", valid: []string{"ALL", "READ", "DELETE", "DESCRIBE", "DESCRIBE_CONFIGS", "ALTER_CONFIGS"}, consumer: []string{"READ"},
+		option: "group", consumer: []string{"READ"},
 	},
 	kmsg.ACLResourceTypeCluster: {
-		option: "cluster", valid: []string{"ALL", "CREATE", "ALTER", "DESCRIBE", "CLUSTER_ACTION", "DESCRIBE_CONFIGS", "ALTER_CONFIGS", "IDEMPOTENT_WRITE"},
+		option: "cluster",
 	},
 	kmsg.ACLResourceTypeTransactionalId: {
-		option: "transactional-id", valid: []string{"ALL", "WRITE", "DESCRIBE", "TWO_PHASE_COMMIT"}, producer: []string{"WRITE", "DESCRIBE"},
+		option: "transactional-id", producer: []string{"WRITE", "DESCRIBE"},
 	},
-	kmsg.ACLResourceTypeDelegationToken: {option: "delegation-token", valid: []string{"ALL", "DESCRIBE"}},
-	kmsg.ACLResourceTypeUser:            {option: "user-principal", valid: []string{"ALL", "CREATE_TOKENS", "DESCRIBE_TOKENS"}},
+	kmsg.ACLResourceTypeDelegationToken: {option: "delegation-token"},
+	kmsg.ACLResourceTypeUser:            {option: "user-principal"},
 }
 
 // parseACLArgs parses the command line and checks which options may be combined.
@@ -114,7 +115,7 @@ func (t *aclTool) aclsFromOptions() (aclsByResourcePattern, error) {
 			return nil, t.e.exitWithUsage(aclOptions, "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
 		}
 		for a := range acls[p] {
-			if valid := aclResources[p.resource].valid; !slices.Contains(valid, a.operation.String()) {
+			if valid := client.ACLOperations(p.resource); !slices.Contains(valid, a.operation.String()) {
 				return nil, t.e.exitWithUsage(aclOptions, "ResourceType %v only supports operations %s", p.resource, formatJavaList(valid))
 			}
 		}

@@ -1,0 +1,212 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// ACL allows or denies one operation. It can be compared with ==.
+type ACL struct {
+	Principal string
+	Host      string
+	Deny      bool
+	Operation kmsg.ACLOperation
+	Resource  kmsg.ACLResourceType
+	Name      string
+	Prefix    bool // The ACL applies to all names that begin with Name.
+}
+
+// twoPhaseCommit is the operation of KIP-939, which kmsg does not know.
+const twoPhaseCommit kmsg.ACLOperation = 15
+
+// ACLOperations lists the operations that have a meaning for a type of resource, in the order of Kafka's messages.
+func ACLOperations(t kmsg.ACLResourceType) []string {
+	return strings.Fields(map[kmsg.ACLResourceType]string{
+		kmsg.ACLResourceTypeTopic:           "ALL READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS",
+		kmsg.ACLResourceTypeGroup:           "ALL READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS",
+		kmsg.ACLResourceTypeCluster:         "ALL CREATE ALTER DESCRIBE CLUSTER_ACTION DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE",
+		kmsg.ACLResourceTypeTransactionalId: "ALL WRITE DESCRIBE TWO_PHASE_COMMIT",
+		kmsg.ACLResourceTypeDelegationToken: "ALL DESCRIBE",
+		kmsg.ACLResourceTypeUser:            "ALL CREATE_TOKENS DESCRIBE_TOKENS",
+	}[t])
+}
+
+// ParseACLOperation parses a name such as describe-configs, DescribeConfigs or DESCRIBE_CONFIGS. It returns UNKNOWN for
+// other names.
+func ParseACLOperation(name string) kmsg.ACLOperation {
+	if strings.EqualFold(strings.NewReplacer("_", "", "-", "").Replace(name), "TwoPhaseCommit") {
+		return twoPhaseCommit
+	}
+	op, _ := kmsg.ParseACLOperation(name)
+	return op
+}
+
+// ACLOperationName returns Kafka's name of an operation.
+func ACLOperationName(op kmsg.ACLOperation) string {
+	if op == twoPhaseCommit {
+		return "TWO_PHASE_COMMIT"
+	}
+	return op.String()
+}
+
+func lowerWithDashes(name string) string { return strings.ReplaceAll(strings.ToLower(name), "_", "-") }
+
+// Words returns the permission, the operation and the type of resource, as users write them.
+func (a ACL) Words() (permission, operation, resource string) {
+	return lowerWithDashes(a.permission().String()), lowerWithDashes(ACLOperationName(a.Operation)), lowerWithDashes(a.Resource.String())
+}
+
+// Right describes the ACL without its principal, as in "allow read on topic orders".
+func (a ACL) Right() string {
+	permission, operation, resource := a.Words()
+	switch {
+	case a.Resource == kmsg.ACLResourceTypeCluster:
+		resource = "the cluster"
+	case a.Prefix:
+		resource = "each " + resource + " with the prefix " + a.Name
+	default:
+		resource += " " + a.Name
+	}
+	if a.Host != "*" {
+		resource += " from " + a.Host
+	}
+	return permission + " " + operation + " on " + resource
+}
+
+// Compare orders ACLs by principal, then by resource.
+func (a ACL) Compare(b ACL) int {
+	return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Right(), b.Right()))
+}
+
+func (a ACL) permission() kmsg.ACLPermissionType {
+	if a.Deny {
+		return kmsg.ACLPermissionTypeDeny
+	}
+	return kmsg.ACLPermissionTypeAllow
+}
+
+func (a ACL) pattern() kmsg.ACLResourcePatternType {
+	if a.Prefix {
+		return kmsg.ACLResourcePatternTypePrefixed
+	}
+	return kmsg.ACLResourcePatternTypeLiteral
+}
+
+// ClusterACLName is the name of the cluster in an ACL.
+const ClusterACLName = "kafka-cluster"
+
+// WithOperations returns a copy of a for each operation. It refuses ACLs that a broker would store although they can
+// never apply, because the user would believe in a right or a protection that does not exist.
+func (a ACL) WithOperations(operations []string) ([]ACL, error) {
+	kind, name, _ := strings.Cut(a.Principal, ":")
+	_, notAddress := netip.ParseAddr(a.Host)
+	_, notRange := netip.ParsePrefix(a.Host)
+	_, _, resource := a.Words()
+	valid := ACLOperations(a.Resource)
+	choices := lowerWithDashes(strings.Join(valid, ", "))
+	switch {
+	case kind == "" || name == "" || kind != "User" && strings.EqualFold(kind, "User"):
+		return nil, fmt.Errorf("%q is not a principal; write it like User:alice, or User:* for everybody", a.Principal)
+	case a.Host != "*" && notAddress != nil && notRange != nil:
+		return nil, fmt.Errorf("the host %q would match no client; use an IP address, a range such as 10.0.0.0/8, or *", a.Host)
+	case a.Name == "":
+		return nil, fmt.Errorf("the name of the %s is empty; * means all", resource)
+	case strings.Contains(a.Name, "*") && (a.Name != "*" || a.Prefix):
+		return nil, fmt.Errorf("%s %s: a * works only alone; for all names that begin alike, leave it out and ask for a prefix", resource, a.Name)
+	case len(operations) == 0:
+		return nil, fmt.Errorf("no operation is named; a %s has %s", resource, choices)
+	}
+	var acls []ACL
+	for _, operation := range operations {
+		if a.Operation = ParseACLOperation(operation); !slices.Contains(valid, ACLOperationName(a.Operation)) {
+			return nil, fmt.Errorf("a %s has no operation %q; it has %s", resource, operation, choices)
+		}
+		acls = append(acls, a)
+	}
+	return acls, nil
+}
+
+// ErrACLsOff means that the cluster has no authorizer.
+var ErrACLsOff = errors.New("ACLs are off in this cluster, so every client may do everything; the setting authorizer.class.name turns them on")
+
+func aclError(code int16, message *string) error {
+	if code == kerr.SecurityDisabled.Code {
+		return ErrACLsOff
+	}
+	return ErrorFromCode(code, message)
+}
+
+// ListACLs returns all ACLs, sorted.
+func (cl *Client) ListACLs(ctx context.Context) (acls []ACL, _ error) {
+	resp, err := SendRequest[*kmsg.DescribeACLsResponse](ctx, cl, &kmsg.DescribeACLsRequest{
+		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range resp.Resources {
+		for _, a := range r.ACLs {
+			acls = append(acls, ACL{
+				Principal: a.Principal, Host: a.Host, Deny: a.PermissionType == kmsg.ACLPermissionTypeDeny, Operation: a.Operation,
+				Resource: r.ResourceType, Name: r.ResourceName, Prefix: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
+			})
+		}
+	}
+	slices.SortFunc(acls, ACL.Compare)
+	return acls, aclError(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// AddACLs creates ACLs in one request, so that a user does not lose the right to create the later ones by the first.
+func (cl *Client) AddACLs(ctx context.Context, acls []ACL) error {
+	req := kmsg.NewPtrCreateACLsRequest()
+	for _, a := range acls {
+		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
+			ResourceType: a.Resource, ResourceName: a.Name, ResourcePatternType: a.pattern(),
+			Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.permission(),
+		})
+	}
+	resp, err := SendRequest[*kmsg.CreateACLsResponse](ctx, cl, req)
+	if err != nil {
+		return err
+	}
+	for i, r := range resp.Results[:min(len(resp.Results), len(acls))] {
+		if err := aclError(r.ErrorCode, r.ErrorMessage); err != nil {
+			return fmt.Errorf("the ACL of %s to %s was not created: %w", acls[i].Principal, acls[i].Right(), err)
+		}
+	}
+	return nil
+}
+
+// RemoveACLs deletes exactly these ACLs, in one request.
+func (cl *Client) RemoveACLs(ctx context.Context, acls []ACL) error {
+	req := kmsg.NewPtrDeleteACLsRequest()
+	for _, a := range acls {
+		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
+			ResourceType: a.Resource, ResourceName: &a.Name, ResourcePatternType: a.pattern(),
+			Principal: &a.Principal, Host: &a.Host, Operation: a.Operation, PermissionType: a.permission(),
+		})
+	}
+	resp, err := SendRequest[*kmsg.DeleteACLsResponse](ctx, cl, req)
+	if err != nil {
+		return err
+	}
+	for i, r := range resp.Results[:min(len(resp.Results), len(acls))] {
+		err := aclError(r.ErrorCode, r.ErrorMessage)
+		for _, m := range r.MatchingACLs {
+			err = cmp.Or(err, aclError(m.ErrorCode, m.ErrorMessage))
+		}
+		if err != nil {
+			return fmt.Errorf("the ACL of %s to %s was not deleted: %w", acls[i].Principal, acls[i].Right(), err)
+		}
+	}
+	return nil
+}
