@@ -3,7 +3,6 @@ package logstore
 import (
 	"cmp"
 	"slices"
-	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
@@ -75,10 +74,10 @@ func (l *Log) applyLocked(e edit) error {
 	l.publishLocked(func(s *logState) {
 		s.segments = e.applyTo(s.segments)
 		if len(e.drop) > 0 {
-			s.views = new(atomic.Int32)
+			s.edits = s.edits.afterDrop()
 		}
 		if e.kind.overwrites() {
-			s.overwrites++
+			s.edits = s.edits.afterOverwrite()
 		}
 		if e.adjust != nil {
 			e.adjust(s)

@@ -28,7 +28,7 @@ func (l *Log) Cleaning() (count, below int64, ok bool) {
 	}
 	l.list.Lock()
 	defer l.list.Unlock()
-	count = l.state.Load().overwrites + l.list.changed
+	count = l.state.Load().edits.overwrites + l.list.changed
 	if l.list.changing > 0 {
 		count = -1
 	}

@@ -276,7 +276,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 			}
 			if err == nil {
 				l.writer.touched, l.writer.patched = true, false
-				l.publishLocked(func(s *logState) { s.overwrites++ })
+				l.publishLocked(func(s *logState) { s.edits = s.edits.afterOverwrite() })
 				err = seg.SkipHole(h, l.withEndOfLog(markers, st, h))
 			}
 			if err != nil {

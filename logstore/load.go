@@ -91,7 +91,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	}
 	l.sync.activeNamed.Store(l.sync.names.changed.Load())
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
-	l.publishLocked(func(s *logState) { st.views = s.views; *s = *st })
+	l.publishLocked(func(s *logState) { *s = *st })
 	if resumed {
 		if err := l.endPatchIntent(); err != nil {
 			return err
@@ -432,7 +432,7 @@ func (l *Log) updateEpochsFromBatch(b batch.Batch, start int64) {
 // producerStateAt rebuilds the producer state as of the offset "end". The caller passes the
 // segments that precede this offset.
 func (l *Log) producerStateAt(now time.Time, below []*segment.Segment, end int64) (*producer.StateManager, error) {
-	st := &logState{segments: below, start: end}
+	st := &logState{segments: below, start: end, edits: l.state.Load().edits}
 	if n := len(below); n > 0 {
 		st.end = logPosition{end, below[n-1].BaseOffset(), below[n-1].Size()}
 	}
@@ -470,6 +470,7 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 	l.writer.tail = end
 	last := segs[len(segs)-1]
 	st := &logState{segments: segs, start: max(p.start, segs[0].BaseOffset()), end: logPosition{end, last.BaseOffset(), last.Size()}}
+	st.edits = l.state.Load().edits
 	cutEnd, cutStart := l.mu.epochs.TruncateFromEnd(end), l.mu.epochs.TruncateFromStart(st.start)
 	l.mu.epochsDirty = l.mu.epochsDirty || cutEnd || cutStart
 	var err error

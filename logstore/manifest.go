@@ -196,6 +196,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	segs := found.openSegments(l, now)
 	last := segs[len(segs)-1]
 	st := &logState{segments: segs, start: max(r.start, segs[0].BaseOffset()), end: logPosition{r.end, last.BaseOffset(), last.Size()}}
+	st.edits = l.state.Load().edits
 	var err error
 	st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end))
 	list, _ := l.readSegmentList(r.files)
@@ -224,7 +225,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 		l.mu.producers.Reset(r.end)
 	}
 	l.sync.flushed.Store(r.end)
-	l.publishLocked(func(s *logState) { st.views = s.views; *s = *st })
+	l.publishLocked(func(s *logState) { *s = *st })
 	return nil
 }
 

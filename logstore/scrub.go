@@ -89,7 +89,7 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 	return nil
 }
 
-func (l *Log) recordHoles(seg *segment.Segment, holes []Hole, truncations int64) {
+func (l *Log) recordHoles(seg *segment.Segment, holes []Hole, truncations uint32) {
 	for _, h := range seg.RecordHoles(holes, truncations) {
 		l.logHole(seg, h)
 	}

@@ -30,8 +30,8 @@ type openSegmentByteRange struct {
 	loaded   *[]byte       // Set by BatchSpan.Load.
 	at       logPosition   // First offset asked for, and position of the first batch.
 	n        int64
-	held     int64 // Size of the omitted partial batch; see OmittedPartialBatchBytes.
-	cuts     int64 // The truncations of seg when the span was made.
+	held     int64  // Size of the omitted partial batch; see OmittedPartialBatchBytes.
+	cuts     uint32 // The truncations of seg when the span was made.
 	released atomic.Bool
 }
 

@@ -516,7 +516,7 @@ func (s *Store) shareConfig(cfg Config) *Config {
 // initEmpty initializes the log as empty, without creating any files.
 func (l *Log) initEmpty(now time.Time) {
 	first := segment.New(l.dir, 0, "", l.config.Load().IndexIntervalBytes, now)
-	l.state.Store(&logState{segments: []*segment.Segment{first}, views: new(atomic.Int32)})
+	l.state.Store(&logState{segments: []*segment.Segment{first}, edits: &editCounts{views: new(atomic.Int32)}})
 }
 
 // DeleteLog closes a log and renames its directory immediately. The store deletes the directory after

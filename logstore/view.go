@@ -24,17 +24,17 @@ type View struct {
 func (l *Log) View() View {
 	for {
 		st := l.state.Load()
-		st.views.Add(1)
-		if l.state.Load().views == st.views { // Otherwise an edit may have looked at the count too early.
+		st.edits.views.Add(1)
+		if l.state.Load().edits.views == st.edits.views { // Otherwise an edit may have looked at the count too early.
 			return View{l, st}
 		}
-		st.views.Add(-1)
+		st.edits.views.Add(-1)
 	}
 }
 
 // Release ends the use of the view. A BatchSpan from it stays valid.
 func (v View) Release() {
-	if v.st.views.Add(-1) < 0 {
+	if v.st.edits.views.Add(-1) < 0 {
 		panic("BUG: a view of the log in " + v.log.Dir() + " was released twice")
 	}
 }
@@ -82,8 +82,8 @@ func (l *Log) withView(read func(*logState) error) error {
 // staleOr is called after a read from the segments of st, with its error or nil. It returns ErrStale if the read may
 // have met other bytes than those of st, and otherwise err.
 func (l *Log) staleOr(st *logState, err error) error {
-	now := l.state.Load()
-	if now.overwrites != st.overwrites || now.views != st.views && errors.Is(err, logfiles.ErrRemoved) {
+	now, then := l.state.Load().edits, st.edits
+	if now.overwrites != then.overwrites || now.views != then.views && errors.Is(err, logfiles.ErrRemoved) {
 		return ErrStale
 	}
 	return err
@@ -103,7 +103,7 @@ func (l *Log) rememberViews(old *logState) {
 }
 
 func (l *Log) forgetReleasedViewsLocked() {
-	l.mu.viewed = slices.DeleteFunc(l.mu.viewed, func(st *logState) bool { return st.views.Load() == 0 })
+	l.mu.viewed = slices.DeleteFunc(l.mu.viewed, func(st *logState) bool { return st.edits.views.Load() == 0 })
 }
 
 // errViewed makes RunMaintenance try a deletion again.

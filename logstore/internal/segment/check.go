@@ -17,9 +17,9 @@ type checkedBytes struct {
 	suspect     atomic.Bool  // A reader has passed invalid bytes.
 	rewrite     atomic.Bool  // See MarkForRewrite.
 
-	sync.Mutex               // Also held while SkipHole writes.
-	ranges      []byteRange  // Checked bytes below trustedFrom; ascending and apart.
-	truncations atomic.Int64 // Counts truncations. A scan that overlaps one has seen false damage.
+	sync.Mutex                // Also held while SkipHole writes.
+	ranges      []byteRange   // Checked bytes below trustedFrom; ascending and apart.
+	truncations atomic.Uint32 // Counts truncations. A scan that overlaps one has seen false damage.
 }
 
 type byteRange struct{ from, to int64 }
@@ -79,7 +79,7 @@ func (s *Segment) shorten(pos int64) {
 }
 
 // Truncations returns a number that changes whenever the data file is truncated.
-func (s *Segment) Truncations() int64 { return s.checks.truncations.Load() }
+func (s *Segment) Truncations() uint32 { return s.checks.truncations.Load() }
 
 // Check reads the batches from the given offset up to the file position stop, and reports whether they
 // are valid. Known holes do not count. size is the size of the data that the caller knows of. end is the
@@ -115,7 +115,7 @@ func (s *Segment) Check(offset, stop, size int64, within Bounds) (end int64, int
 // FindHoles reads the first size bytes of the data file, records their holes, and returns those that
 // were not known. within.End must be known. FindHoles records nothing if the result of Truncations is no longer
 // truncations.
-func (s *Segment) FindHoles(size, truncations int64, within Bounds) (found []Hole, err error) {
+func (s *Segment) FindHoles(size int64, truncations uint32, within Bounds) (found []Hole, err error) {
 	f, err := s.data.Pin(false)
 	if err != nil {
 		return nil, err
@@ -148,7 +148,7 @@ func (h Hole) IsWithin(other Hole) bool {
 
 // RecordHoles records the holes that a scan has found, and returns those that were not known. It records nothing if
 // the result of Truncations is no longer truncations.
-func (s *Segment) RecordHoles(scanned []Hole, truncations int64) (found []Hole) {
+func (s *Segment) RecordHoles(scanned []Hole, truncations uint32) (found []Hole) {
 	s.checks.Lock()
 	defer s.checks.Unlock()
 	if s.Truncations() != truncations {
