@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -104,7 +105,7 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 		o.Listen = net.Listen
 	}
 	if o.Dial == nil {
-		o.Dial = new(net.Dialer).DialContext
+		o.Dial = retry.Redial(new(net.Dialer).DialContext)
 	}
 	if o.Metrics == nil {
 		o.Metrics = prometheus.NewRegistry()

@@ -208,7 +208,8 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 	// A change of state waits for the next heartbeat. It would not see these records, and could elect a
 	// replica in an offline directory.
 	next := current
-	if len(recs) == 0 {
+	isAwaited := current == controlFenced && !req.WantShutdown && s.awaitsBroker(st, b)
+	if len(recs) == 0 && !isAwaited {
 		recs, next = s.changeBrokerState(st, current, s.nextBrokerState(current, b, ses, req), b)
 	}
 	ses.offset = req.CurrentMetadataOffset

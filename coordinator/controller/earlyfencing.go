@@ -109,10 +109,15 @@ func (s *Shard) probeIfSuspected(st *handlerContext, id int32) {
 }
 
 func (s *Shard) onProbeResult(st *handlerContext, r ProbeResult) {
+	if r.Epoch == controllerProbeEpoch {
+		s.noteControllerArrival(r)
+		return
+	}
 	b, refusal := s.checkBrokerEpoch(r.ID, r.Epoch) // A refusal says nothing about a later process.
 	if refusal != nil {
 		return
 	}
+	s.noteBrokerArrival(st, b, r)
 	ses := s.sessionForBroker(b)
 	if r.Accepted && ses.port == portUnknown {
 		ses.port = portReached

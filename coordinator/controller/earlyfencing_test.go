@@ -18,11 +18,14 @@ type watchedCluster struct {
 	predecessor Predecessor
 }
 
-func newWatchedCluster(t *testing.T, early bool) *watchedCluster {
+func newWatchedCluster(t *testing.T, early bool, adjust ...func(*Config)) *watchedCluster {
 	c := &watchedCluster{}
 	c.cluster = newCluster(t, 0, func(cfg *Config) {
 		cfg.EarlyFencing, cfg.ShortSessionTimeout = early, 3*time.Second
 		cfg.Predecessor = func() Predecessor { return c.predecessor }
+		for _, f := range adjust {
+			f(cfg)
+		}
 	})
 	c.OnEvent = func(e coordtest.SimulationEvent) {
 		if p, ok := e.Send.(Probe); ok {
@@ -109,6 +112,7 @@ func TestEarlyFencing(t *testing.T) {
 			c.register(2, 2)
 			c.beat(2, 7)
 			c.answerProbes(ProbeResult{Accepted: true})
+			c.beat(2, 7)
 			c.SubmitInput(ConnectionClosed{7})
 			c.probes = old
 			c.answerProbes(refused)

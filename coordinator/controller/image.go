@@ -93,11 +93,13 @@ func (im *Image) ResourceConfig(kind ConfigResourceType, name string) map[string
 	return im.state.resourceConfig(ConfigResource{kind, name})
 }
 
-// ConfigResources lists the resources that have settings, sorted by kind and name.
+// ConfigResources lists the resources that have settings, sorted by kind and name. It leaves out the permit to stop,
+// which is only stored like a setting.
 func (im *Image) ConfigResources() iter.Seq[ConfigResource] {
 	return func(yield func(ConfigResource) bool) {
 		im.state.configs.Scan(func(key string, _ map[string]string) bool {
-			return yield(ConfigResource{ConfigResourceType(key[0]), key[1:]})
+			r := ConfigResource{ConfigResourceType(key[0]), key[1:]}
+			return r == ConfigResource{KindBroker, permitResource} || yield(r)
 		})
 	}
 }

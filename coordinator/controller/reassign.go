@@ -8,13 +8,20 @@ import (
 
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
 )
 
 // alterPartitionReassignments handles AlterPartitionReassignments. It starts a reassignment of replicas, or
 // cancels one if the list of replicas is null.
-func (s *Shard) alterPartitionReassignments(_ *handlerContext, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
+func (s *Shard) alterPartitionReassignments(st *handlerContext, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
+	if change, ok := stoppermit.Change.Get(&req.UnknownTags); ok && len(req.Topics) == 0 {
+		recs, permit, refusal := s.changePermit(st, change)
+		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.messageOrNil()
+		stoppermit.Answer.Put(&resp.UnknownTags, permit)
+		return recs, resp
+	}
 	mayResize := req.Version < 1 || req.AllowReplicationFactorChange
 	var recs []metadata.Record
 	for _, rt := range req.Topics {
@@ -115,10 +122,13 @@ func (c *partitionChange) mayEndWithoutStayingReplica(isr []int32) bool {
 
 // listReassignments handles ListPartitionReassignments. Without topics it lists all
 // reassignments in progress.
-func (s *Shard) listReassignments(_ *handlerContext, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
+func (s *Shard) listReassignments(st *handlerContext, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	if q, ok := logreport.AskOffline.Get(&req.UnknownTags); ok {
 		logreport.Offline.Put(&resp.UnknownTags, s.describeOffline(q))
+	}
+	if _, ok := stoppermit.Ask.Get(&req.UnknownTags); ok {
+		stoppermit.Answer.Put(&resp.UnknownTags, s.describePermit(st))
 	}
 	list := func(t *Topic, wanted func(*Partition) bool) {
 		ot := kmsg.NewListPartitionReassignmentsResponseTopic()

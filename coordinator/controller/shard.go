@@ -29,6 +29,9 @@ type Shard struct {
 	recoveries    map[partitionKey]*recovery
 	tokenIDs      map[[sha256.Size]byte]string // See tokenIDsByHMAC.
 	committed     int64                        // The offset after the last committed record.
+	permitWatch   permitWatch
+	// hasReachedBroker is true if a broker has accepted a probe of this controller.
+	hasReachedBroker bool
 
 	waiting   []uncommittedMetadataImage // Uncommitted images, by offset.
 	imageEnd  int64                      // The log end offset when the newest image was created.
@@ -244,6 +247,8 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 		recs = s.electUncleanLeaders()
 	case tokenExpiryTimerKey:
 		recs = s.removeExpiredTokens(st)
+	case permitTimerKey:
+		recs = s.deleteEndedPermit(st)
 	case throttleTimerKey:
 		recs = s.deleteTemporaryThrottles(st)
 	default:
@@ -274,6 +279,9 @@ func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 	}
 	if len(s.temporaryThrottles()) > 0 {
 		st.setTimer(throttleTimerKey{}, call.Now.Add(throttleGrace))
+	}
+	if _, isHeld := s.permit(); isHeld {
+		s.startPermitWatch(st)
 	}
 	if s.cfg.Tokens.Secret != "" {
 		st.setTimer(tokenExpiryTimerKey{}, call.Now.Add(s.cfg.Tokens.CheckInterval))

@@ -22,6 +22,7 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 	"pause-two": func(r *faultRun, nodes []int) { r.pauseAndResume(nodes[:2]) },
 	"full-disk": func(r *faultRun, nodes []int) { r.fillDisk(nodes[0]) },
 	"rolling":   (*faultRun).rollingRestart,
+	"racing":    (*faultRun).restartInRace,
 
 	storeDown: (*faultRun).takeStoreDown,
 

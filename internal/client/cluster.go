@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // Client is a connection to a cluster. Close closes it.
@@ -35,7 +38,8 @@ type Client struct {
 
 // NewClient returns a client. It connects when the first request is sent.
 func NewClient(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
-	raw, err := kgo.NewClient(append([]kgo.Opt{kgo.RetryTimeout(timeout)}, opts...)...)
+	dial := retry.Redial((&net.Dialer{Timeout: 10 * time.Second}).DialContext) // The timeout is that of franz-go's own dialer.
+	raw, err := kgo.NewClient(append([]kgo.Opt{kgo.RetryTimeout(timeout), kgo.Dialer(dial)}, opts...)...)
 	if err != nil {
 		return nil, err
 	}

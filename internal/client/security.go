@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/auth/kerberos"
 	"github.com/moldau-broker/moldau/internal/auth/keystore"
 	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -91,12 +92,20 @@ func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
-	conn, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, network, addr)
+	plain, err := retry.Redial(new(net.Dialer).DialContext)(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	conn := tls.Client(plain, cfg)
+	if err = conn.HandshakeContext(ctx); err == nil {
+		return conn, nil
+	}
+	plain.Close()
 	// A closed connection is returned as an ordinary network error, not as errHandshake, so that the
 	// client retries. A retry can succeed, because a proxy closes connections while the broker behind
 	// it is still starting.
-	if err == nil || ctx.Err() != nil || isNetworkError(err) || errors.Is(err, io.EOF) {
-		return conn, err
+	if ctx.Err() != nil || isNetworkError(err) || errors.Is(err, io.EOF) {
+		return nil, err
 	}
 	return nil, fmt.Errorf("%s: %w: %w", addr, errHandshake, err)
 }

@@ -12,36 +12,98 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
 )
 
-// WhyNotStop returns what would stop working if some nodes went down now. It returns nothing if they may
-// stop. If forGood is set, they must also have no replica and no vote. If wait is set, it asks again until
-// they may stop, and returns the last answer when ctx ends.
-func WhyNotStop(ctx context.Context, cl *client.Client, ids []int32, forGood, wait bool) (reasons []string, err error) {
+// Stop is the question whether some nodes may stop.
+type Stop struct {
+	Nodes   []int32 // Sorted.
+	ForGood bool    // They must also have no replica and no vote.
+	Wait    bool    // Ask again until they may stop.
+	// Reserve, if it is not 0, also takes the cluster's permission to stop. No other node gets a yes until these
+	// nodes are back, or until this time has passed.
+	Reserve time.Duration
+	// OnWarning is called if the answer is yes, but the cluster could not reserve it.
+	OnWarning func(error)
+}
+
+// WhyNot returns what would stop working if the nodes went down now. It returns nothing if they may stop.
+// If it waits, it returns the last answer when ctx ends.
+func (q Stop) WhyNot(ctx context.Context, cl *client.Client) (reasons []string, err error) {
 	for {
-		s, failure := Observe(ctx, cl)
-		var h *client.Health
-		if failure == nil {
-			h, failure = cl.Health(ctx)
-		}
+		now, failure := q.askOnce(ctx, cl)
+		_, isUnknownNode := errors.AsType[*NotFoundError](failure)
 		switch {
-		case failure == nil && h.NoQuorum:
-			reasons, err = []string{ErrNoQuorum.Error()}, nil
-		case failure == nil:
-			if reasons, err = s.whyNotStop(h, ids, forGood); len(reasons) == 0 {
-				return nil, err
-			}
 		case errors.Is(failure, ErrNoQuorum):
-			reasons, err = []string{failure.Error()}, nil
-		case isFinal(failure):
+			reasons, err = []string{ErrNoQuorum.Error()}, nil
+		case failure == nil && len(now) > 0:
+			reasons, err = now, nil
+		case failure == nil, isUnknownNode, isFinal(failure):
 			return nil, failure
 		case reasons == nil:
 			err = failure
 		}
-		if !wait || retry.Sleep(ctx, time.Second) != nil {
+		if !q.Wait || retry.Sleep(ctx, time.Second) != nil {
 			return reasons, err
 		}
 	}
+}
+
+// askOnce checks before it reserves, because a node that cannot stop must not keep the permit from the node that needs a
+// restart. It checks again afterwards, because another node may have had the permit in between.
+func (q Stop) askOnce(ctx context.Context, cl *client.Client) ([]string, error) {
+	reasons, err := q.check(ctx, cl)
+	if len(reasons) > 0 || err != nil || q.Reserve == 0 {
+		return reasons, err
+	}
+	permit, err := cl.ReserveStop(ctx, q.Nodes, q.Reserve)
+	switch {
+	case errors.Is(err, client.ErrNoStopPermits):
+		q.OnWarning(err)
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("reserving the stop, which needs the right Alter on the cluster: %w", err)
+	case !slices.Equal(permit.Nodes, q.Nodes):
+		return []string{describePermit(permit)}, nil
+	}
+	if reasons, err = q.check(ctx, cl); len(reasons) > 0 || err != nil {
+		releasing, cancel := context.WithTimeout(context.WithoutCancel(ctx), quorumPatience)
+		defer cancel()
+		_, _ = cl.ReserveStop(releasing, q.Nodes, 0) // Otherwise the permit runs out.
+	}
+	return reasons, err
+}
+
+func (q Stop) check(ctx context.Context, cl *client.Client) ([]string, error) {
+	// The permit comes first, because its holder may be down, and the other questions would wait for it.
+	if permit := readPermit(ctx, cl); len(permit.Nodes) > 0 && !slices.Equal(permit.Nodes, q.Nodes) && !q.ForGood {
+		return []string{describePermit(permit)}, nil
+	}
+	s, err := Observe(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	h, err := cl.Health(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case h.NoQuorum:
+		return nil, ErrNoQuorum
+	}
+	return s.whyNotStop(h, q.Nodes, q.ForGood)
+}
+
+// readPermit returns a free permit after an error. Observe meets the same error, and explains it better.
+func readPermit(ctx context.Context, cl *client.Client) stoppermit.Permit {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	permit, _ := cl.StopPermit(ctx)
+	return permit
+}
+
+func describePermit(p stoppermit.Permit) string {
+	left := (time.Duration(p.LeftMillis) * time.Millisecond).Round(time.Second)
+	return fmt.Sprintf("the permission to stop is taken for at most another %v, and %s", left, p.Awaits)
 }
 
 // whyNotStop does not count on the nodes that h knows to be unfit.

@@ -14,6 +14,7 @@ const (
 	Aside            = 0x4d41 // DescribeLogDirs; package asidestate.
 	LogReport        = 0x4d4c // AssignReplicasToDirs, ListPartitionReassignments and ElectLeaders; package logreport.
 	Capacity         = 0x4d43 // BrokerHeartbeat; package capacity.
+	StopPermit       = 0x4d50 // AlterPartitionReassignments and ListPartitionReassignments; package stoppermit.
 	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

@@ -26,6 +26,9 @@ func handleControllerMessage(p *Plane, peers peer.Options, message any) {
 			reason = "its process has ended"
 		}
 		p.log.Warn("a broker was fenced", slog.Int("broker", int(m.ID)), slog.String("reason", reason), slog.Int64("silent_ms", m.Silence.Milliseconds()))
+	case controller.BrokerUnreachable:
+		p.log.Warn("a broker stays fenced until the controller can connect to it; DNS may still have its old address", slog.Int("broker", int(m.ID)),
+			slog.String("host", m.Endpoint.Host), slog.Int("port", int(m.Endpoint.Port)), slog.Int64("at_most_ms", m.Patience.Milliseconds()))
 	case controller.RecoveryWaits:
 		p.log.Error("partitions have no leader, because a replica that is away may have records that the others lack; start all their replicas. "+
 			"To see what an election without that replica would lose, run: moldau cluster recover",

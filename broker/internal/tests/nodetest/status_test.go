@@ -50,7 +50,7 @@ func (j judge) expect(text string) {
 // expectMayStop is like expect, for the reasons against a stop.
 func (j judge) expectMayStop(id int, text string) {
 	j.t.Helper()
-	reasons, err := operator.WhyNotStop(j.t.Context(), j.cl, []int32{int32(id)}, false, false)
+	reasons, err := operator.Stop{Nodes: []int32{int32(id)}}.WhyNot(j.t.Context(), j.cl)
 	if all := strings.Join(reasons, "\n"); err != nil || (all == "") != (text == "") || !strings.Contains(all, text) {
 		j.t.Errorf("may-stop %d: want %q, got %q, %v", id, text, all, err)
 	}

@@ -3,10 +3,8 @@ package cli
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -139,56 +137,4 @@ func parseNodeIDs(args []string) (ids []int32, _ error) {
 		ids = append(ids, int32(id))
 	}
 	return slices.Compact(slices.Sorted(slices.Values(ids))), nil
-}
-
-func mayStopCommand(a *app) *cobra.Command {
-	var wait, forGood bool
-	c := &cobra.Command{
-		Use: "may-stop NODE...", Short: "Tell whether nodes can go down now",
-		Long: "The exit code is 0 if a majority of the voters would be left, and if every partition would keep a\n" +
-			"leader and min.insync.replicas. Otherwise it is 1. A node that cannot write, sync or fetch does not\n" +
-			"count. Without NODE, the node is $KAFKA_NODE_ID.\n" +
-			"The answer reserves nothing, so stop one node after the other.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				args = strings.Fields(os.Getenv("KAFKA_NODE_ID"))
-			}
-			if err := requireAtLeastOneArg("NODE")(cmd, args); err != nil {
-				return err
-			}
-			ids, err := parseNodeIDs(args)
-			if err != nil {
-				return err
-			}
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				reasons, err := operator.WhyNotStop(ctx, cl, ids, forGood, wait)
-				if err != nil {
-					return err
-				}
-				return a.printMayStop(cmd, "node "+strings.Join(args, ", "), reasons)
-			})
-		},
-	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait until the answer is yes, at most for --timeout")
-	c.Flags().BoolVar(&forGood, "for-good", false, "the nodes do not come back, so they must have no replica and no vote")
-	return a.addFormatFlag(c)
-}
-
-func (a *app) printMayStop(cmd *cobra.Command, nodes string, reasons []string) (err error) {
-	switch w := cmd.OutOrStdout(); {
-	case a.format == "json":
-		err = writeJSON(w, map[string]any{"may_stop": len(reasons) == 0, "reasons": append([]string{}, reasons...)})
-	case len(reasons) == 0:
-		fmt.Fprintln(w, nodes, "may stop")
-	case len(reasons) > 1:
-		t := newTable("REASON")
-		for _, reason := range reasons {
-			t.addRow(reason)
-		}
-		err = writeFirstRows(w, t, shownRows)
-	}
-	if len(reasons) > 0 {
-		return fmt.Errorf("%s may not stop: %s", nodes, reasons[0])
-	}
-	return err
 }
