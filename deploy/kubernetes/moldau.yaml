@@ -51,7 +51,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 300
       securityContext: {runAsUser: 1000, fsGroup: 1000, fsGroupChangePolicy: OnRootMismatch}
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: moldau}}}
@@ -79,8 +79,13 @@ spec:
             - {name: admin, containerPort: 9464}
           livenessProbe: {httpGet: {path: /livez, port: admin}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2}
+          # The cluster lets one node stop at a time. If this pod's turn does not come, Kubernetes stops it anyway.
+          lifecycle:
+            preStop:
+              exec:
+                command: [moldau, cluster, may-stop, --reserve=5m, --wait, --timeout=4m, --bootstrap-server=localhost:9092]
           resources:
-            requests: {cpu: 100m, memory: 128Mi}
+            requests: {cpu: 100m, memory: 256Mi}
             limits: {memory: 2Gi} # It includes the page cache.
           securityContext:
             runAsNonRoot: true

@@ -20,7 +20,7 @@ func valuesWithProtocol(protocol string) string {
 
 const optionalValues = `
 image: {registry: registry.example, tag: "1.0", pullSecrets: [pull]}
-extraEnvVars: [{name: GOMEMLIMIT, value: 1GiB}]
+extraEnvVars: [{name: TZ, value: UTC}]
 sasl: {existingSecret: passwords}
 tls: {existingSecret: certificate}
 metrics: {serviceMonitor: {enabled: true, labels: {release: prometheus}}}
@@ -42,12 +42,12 @@ func TestObjectsAreValidAndSelectThePods(t *testing.T) {
 		objects int
 	}{
 		"the plain file":      {readPlainManifest(), 4},
-		"the default values":  {must(renderChart("", nil)), 6},
-		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 5},
-		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 7},
-		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 6},
-		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 7},
-		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 5},
+		"the default values":  {must(renderChart("", nil)), 8},
+		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 7},
+		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 9},
+		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 8},
+		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 9},
+		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 7},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if len(c.release) != c.objects {
@@ -100,20 +100,28 @@ func findContainerPort(c core.Container, name string) int32 {
 func TestWrongValuesAreRefused(t *testing.T) {
 	installed := must(renderChart("", nil))
 	for values, want := range map[string]string{
-		"externalAccess: {enabled: true}":                 "externalAccess",
-		"listeners: {client: {protocol: TLS}}":            "protocol",
-		"listeners: {client: {sslClientAuth: required}}":  "needs the protocol SSL",
-		"sasl: {client: {passwords: 'a,b'}}":              "one password for each user",
-		"overrideConfiguration: {super.users: [a, b]}":    "super.users",
-		"sasl: {client: {passwords: [12345678]}}":         "passwords",
-		"sasl: {client: {passwords: [no]}}":               "passwords",
-		"sasl: {client: {users: [007]}}":                  "users",
-		"controller: {podLabels: {version: 1.10}}":        "podLabels",
-		"overrideConfiguration: {ssl.key.password: 007}":  "in quotes",
-		"overrideConfiguration: {a: 9223372036854775807}": "in quotes",
-		"controller: {replicaCount: 5}":                   "must stay 3",
-		"backup: {enabled: true}":                         "needs remote.url",
-		"controller: {resources: {limit: {}}}":            "unknown field",
+		"externalAccess: {enable: true}":                                            "externalAccess",
+		"externalAccess: {enabled: true, host: kafka.example}":                      "a name of its own",
+		"externalAccess: {enabled: true, type: NodePort, nodePorts: [31000]}":       "each of the 3 pods",
+		"{externalAccess: {enabled: true}, tls: {issuerRef: {name: a}}}":            "outside names",
+		"networkPolicy: {clientsFrom: [{podSelector: {}}]}":                         "need networkPolicy.enabled",
+		"listeners: {controller: {protocol: SSL}}":                                  "must stay SASL_PLAINTEXT",
+		"sasl: {controller: {password: another}}":                                   "sasl.controller must stay",
+		"controller: {persistence: {size: 9Gi}}":                                    "Grow the volumes",
+		"provisioning: {users: [{name: user1, passwordSecret: {name: a, key: b}}]}": "in both",
+		"listeners: {client: {protocol: TLS}}":                                      "protocol",
+		"listeners: {client: {sslClientAuth: required}}":                            "needs the protocol SSL",
+		"sasl: {client: {passwords: 'a,b'}}":                                        "one password for each user",
+		"overrideConfiguration: {super.users: [a, b]}":                              "super.users",
+		"sasl: {client: {passwords: [12345678]}}":                                   "passwords",
+		"sasl: {client: {passwords: [no]}}":                                         "passwords",
+		"sasl: {client: {users: [007]}}":                                            "users",
+		"controller: {podLabels: {version: 1.10}}":                                  "podLabels",
+		"overrideConfiguration: {ssl.key.password: 007}":                            "in quotes",
+		"overrideConfiguration: {a: 9223372036854775807}":                           "in quotes",
+		"controller: {replicaCount: 5}":                                             "must stay 3",
+		"backup: {enabled: true}":                                                   "needs remote.url",
+		"controller: {resources: {limit: {}}}":                                      "unknown field",
 	} {
 		if _, err := renderChart(values, installed); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", values, err, want)
@@ -123,10 +131,10 @@ func TestWrongValuesAreRefused(t *testing.T) {
 
 func TestOnlyScalingDownHasAHook(t *testing.T) {
 	installed := must(renderChart("broker: {replicaCount: 3}", nil))
-	for values, want := range map[string]string{"broker: {replicaCount: 3}": "", "broker: {replicaCount: 1}": "101 102", optionalValues + "  replicaCount: 3": "100 101 102"} {
+	for values, want := range map[string]string{"broker: {replicaCount: 3}": "", "broker: {replicaCount: 1}": "101 102", "": "100 101 102"} {
 		got := ""
-		for _, object := range must(renderChart(strings.Replace(values, "  replicaCount: 5\n", "", 1), installed)) {
-			if job, ok := object.(*batch.Job); ok && job.Annotations["helm.sh/hook"] == "pre-upgrade" {
+		for _, object := range must(renderChart(values, installed)) {
+			if job, ok := object.(*batch.Job); ok && job.Name == "moldau-scale-down" {
 				_, got, _ = strings.Cut(strings.Join(job.Spec.Template.Spec.Containers[0].Command, " "), "may-stop --for-good ")
 			}
 		}

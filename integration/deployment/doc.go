@@ -1,4 +1,4 @@
-// Package deployment tests the files of the folder deploy. It renders the Helm chart with Helm's
-// library, checks the result with the types of the Kubernetes API, and runs the pods as processes
-// in Linux namespaces. It is a module of its own, because Helm has many dependencies.
+// Package deployment tests the files of the folder deploy without a cluster. It renders the Helm chart with
+// Helm's library, and checks the result with the types of the Kubernetes API. integration/kubernetes runs the chart.
+// This is a module of its own, because Helm has many dependencies.
 package deployment

@@ -6,15 +6,18 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	"helm.sh/helm/v4/pkg/chart/common"
 	"helm.sh/helm/v4/pkg/chart/common/util"
+	chartv2 "helm.sh/helm/v4/pkg/chart/v2"
 	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	"helm.sh/helm/v4/pkg/engine"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
@@ -57,11 +60,13 @@ func panicOnError(err error) {
 	}
 }
 
+var loadChart = sync.OnceValue(func() *chartv2.Chart { return must(loader.Load("../../deploy/helm/moldau")) })
+
 // renderChart renders the Helm chart with the given YAML values. For an upgrade, installed holds the
 // existing objects. Otherwise it is nil.
 func renderChart(values string, installed release) (release, error) {
-	chart := must(loader.Load("../../deploy/helm/moldau"))
-	merged, err := util.ToRenderValues(chart, must(common.ReadValues([]byte(values))), common.ReleaseOptions{Name: "moldau", Namespace: namespace}, nil)
+	chart := loadChart()
+	merged, err := util.ToRenderValues(chart, must(common.ReadValues([]byte(values))), common.ReleaseOptions{Name: "moldau", Namespace: namespace, IsUpgrade: installed != nil}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -85,6 +90,8 @@ func readPlainManifest() release {
 // decodeStrictly rejects unknown kinds, unknown fields, duplicate fields and values of a wrong type.
 func decodeStrictly(manifest string) (release, error) {
 	panicOnError(monitoring.AddToScheme(scheme.Scheme))
+	// The types of cert-manager would bring too many dependencies, so its fields are not checked.
+	scheme.Scheme.AddKnownTypeWithName(schema.FromAPIVersionAndKind("cert-manager.io/v1", "Certificate"), &unstructured.Unstructured{})
 	decoder := serializer.NewCodecFactory(scheme.Scheme, serializer.EnableStrict).UniversalDeserializer()
 	documents := yaml.NewYAMLReader(bufio.NewReader(strings.NewReader(manifest)))
 	var objects release
@@ -93,7 +100,10 @@ func decodeStrictly(manifest string) (release, error) {
 		if errors.Is(err, io.EOF) {
 			return objects, nil
 		}
-		object, err := runtime.Decode(decoder, must(document, err))
+		if string(must(yaml.ToJSON(must(document, err)))) == "null" {
+			continue
+		}
+		object, err := runtime.Decode(decoder, document)
 		if err != nil {
 			return nil, err
 		}

@@ -122,21 +122,9 @@ var notPlayedHere = map[string]string{
 	"migrate.md: With Docker Compose": "TestMigrateWithCompose in integration/containers, which does read its commands",
 	"migrate.md: With Kubernetes":     "nothing: it needs Kubernetes",
 
-	"operations.md: add brokers":                                    "TestPods",
-	"operations.md: remove brokers":                                 "TestPods",
-	"operations.md: Repair the metadata log":                        "TestDamagedFiles, without load",
-	"operations.md: Docker Compose":                                 "TestCompose and TestComposeCluster in integration/containers",
-	"operations.md: Kubernetes":                                     "TestPods in integration/deployment, without a real Kubernetes",
-	"operations.md: encrypt":                                        "TestPods",
-	"operations.md: replace a volume":                               "TestPods",
-	"operations.md: change broker settings":                         "TestOverridesReachTheSettingsAndRestartThePods, which only renders the chart",
-	"operations.md: open the console":                               "TestConsoleUsesTheClientListener, which only renders the chart",
-	"operations.md: use your certificate":                           "nothing: it needs Kubernetes",
-	"operations.md: give the nodes more memory":                     "nothing: it needs Kubernetes",
-	"operations.md: collect metrics":                                "nothing: it needs Kubernetes",
-	"operations.md: add or remove a client, or change its password": "nothing: it needs Kubernetes",
-	"operations.md: remove everything":                              "nothing: it needs Kubernetes",
-	"security.md: Testing any broker":                               "make check WHAT=suite-security",
+	"operations.md: Repair the metadata log": "TestDamagedFiles, without load",
+	"operations.md: Docker Compose":          "TestCompose and TestComposeCluster in integration/containers",
+	"security.md: Testing any broker":        "make check WHAT=suite-security",
 }
 
 // TestProcedures does what the docs tell an operator to do, with the commands and settings that it reads

@@ -1,28 +1,42 @@
-# The names are those of Bitnami's Kafka chart where that chart has the same feature.
+# docs/guide/kubernetes.md explains the chart. Many names are those of Bitnami's Kafka chart.
 # An unknown name is an error, so that no value is ignored silently.
 
 image:
   registry: ""
   repository: moldau
   tag: "" # The default is the chart's appVersion.
+  digest: "" # sha256:..., which replaces the tag.
   pullPolicy: IfNotPresent
   pullSecrets: []
 
 fullnameOverride: ""
 clusterDomain: cluster.local
+commonLabels: {} # For all objects and pods.
+commonAnnotations: {} # For all objects.
 
 # Broker settings by Kafka's names, such as "log.retention.hours: 24". They override the chart's settings.
 # They are stored in a ConfigMap, so pass secrets in extraEnvVars with secretKeyRef.
 overrideConfiguration: {}
-extraEnvVars: []
 logFormat: json # text, json or kafka
+
+# Additions to the pods of all nodes, in the form of Kubernetes.
+extraEnvVars: []
+extraEnvVarsCM: "" # The name of a ConfigMap with variables.
+extraEnvVarsSecret: "" # The name of a Secret with variables.
+extraVolumes: []
+extraVolumeMounts: []
+initContainers: [] # They also run before the check of an upgrade.
+sidecars: []
 
 # Each protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 listeners:
   client:
     protocol: SASL_PLAINTEXT
     sslClientAuth: none # none, requested or required
-  # With SSL, these two listeners require client certificates.
+  external: # Only with externalAccess.
+    protocol: SASL_SSL
+    sslClientAuth: none
+  # With SSL, these two listeners require client certificates. An upgrade cannot change their protocols.
   interbroker:
     protocol: SASL_PLAINTEXT
   controller:
@@ -46,8 +60,53 @@ sasl:
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. The certificate must be
   # valid for *.FULLNAME-headless.NAMESPACE.svc.CLUSTER_DOMAIN and for the name of the Service.
-  # Without this value, the chart generates a certificate that is valid for ten years.
   existingSecret: ""
+  # Or let cert-manager issue it: {name: my-issuer, kind: ClusterIssuer}. The issuer must fill in ca.crt.
+  issuerRef: {}
+  # Without both, the chart generates an authority and a certificate for ten years, and keeps them.
+  # More names and addresses for a certificate that is generated or issued.
+  extraNames: []
+
+# With ACLs, clients may do only what an ACL allows. The nodes are super users.
+acls:
+  enabled: false
+  superUsers: [] # Such as "User:admin".
+
+# A Service for each pod, which leads to the listener "external".
+# In host and in the annotations, {pod} stands for the name of the pod, and {id} for its node id.
+externalAccess:
+  enabled: false
+  type: LoadBalancer # Or NodePort.
+  host: "" # Such as "kafka-{id}.example.com". The default is the address of the load balancer or of the pod's machine.
+  port: 9094 # Of each load balancer.
+  nodePorts: [] # One for each pod, the controllers first. By default, Kubernetes chooses them.
+  annotations: {}
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  externalTrafficPolicy: Cluster # With Local, the broker sees the addresses of the clients.
+
+rack:
+  nodeLabel: "" # The label of Kubernetes' nodes that becomes broker.rack, such as topology.kubernetes.io/zone.
+
+service:
+  annotations: {}
+
+# Only the nodes and the chart's jobs may reach the ports between nodes.
+# The lists have the form of a NetworkPolicy's "from". An empty list allows everybody.
+networkPolicy:
+  enabled: false
+  clientsFrom: [] # The client listener and the schema registry.
+  adminFrom: [] # The metrics and the console.
+  extraIngress: []
+
+# After each installation and upgrade, a job runs "moldau apply" with these lists. See docs/guide/apply.md.
+provisioning:
+  topics: [] # {name: orders, partitions: 12, config: {retention.ms: 7d}}
+  users: [] # {name: shop, passwordSecret: {name: shop-login, key: password}}
+  acls: [] # {principal: "User:shop", topic: orders, operations: [read, write]}
+  quotas: [] # {user: shop, config: {producer_byte_rate: 10MiB}}
+  delete: [] # The kinds of which the job deletes all that is not listed: topics, settings, users, acls, quotas.
+  keep: {} # Never delete these: {topics: ["app-*"], users: [admin]}. The chart adds the users of "sasl".
 
 # The nodes. Each is a controller and a broker.
 controller:
@@ -55,12 +114,12 @@ controller:
   resources:
     requests:
       cpu: 100m
-      memory: 128Mi
+      memory: 256Mi
     limits:
       memory: 2Gi # It includes the page cache.
   persistence:
     enabled: true
-    size: 8Gi
+    size: 8Gi # The guide has the steps for a larger size.
     storageClass: ""
   pdb:
     create: true
@@ -70,16 +129,20 @@ controller:
     runAsUser: 1000
     fsGroup: 1000
     fsGroupChangePolicy: OnRootMismatch
-  terminationGracePeriodSeconds: 60
+  # A pod waits for its turn to stop until a minute of this time is left. Allow for the restart of another pod.
+  terminationGracePeriodSeconds: 300
+  updateStrategy: {type: RollingUpdate} # With OnDelete, a pod changes only when you delete it.
+  priorityClassName: ""
   podAnnotations: {}
   podLabels: {}
   nodeSelector: {}
   tolerations: []
   affinity: {} # The default prefers a different machine for each node.
-  topologySpreadConstraints: []
+  topologySpreadConstraints: [] # The default prefers the zone with the fewest nodes.
 
 # More nodes, which are only brokers. Their ids are "10" and the number of the pod: 100, 101 and so on.
-# They use the other values of "controller". An upgrade that removes a broker with replicas fails.
+# An upgrade that removes a broker with replicas fails.
+# Each value of "controller" except pdb may be repeated here, such as "resources". Otherwise the brokers use that of "controller".
 broker:
   replicaCount: 0
 
@@ -113,3 +176,11 @@ metrics:
     labels: {}
     # Add at most one of /metrics/jmx, /metrics/confluent and /metrics/strimzi, because they share names.
     paths: [/metrics, /metrics/kafka-exporter]
+  prometheusRule:
+    enabled: false # The alerts of deploy/monitoring, for the series of the ServiceMonitor.
+    labels: {}
+
+# For a release that Bitnami's chart has installed. See from-bitnami.yaml.
+bitnami:
+  enabled: false # Use the names, labels and data directory of that chart.
+  dynamicQuorum: false # The nodes have controller.quorum.bootstrap.servers, as in its version 32.

@@ -1,22 +1,30 @@
 {{- $name := include "moldau.tlsSecret" . }}
-{{- if and $name (not .Values.tls.existingSecret) }}
+{{- if .Values.tls.existingSecret }}
+{{- if or .Values.tls.issuerRef .Values.tls.extraNames }}
+{{- fail "tls.issuerRef and tls.extraNames have no effect on tls.existingSecret; remove one of them" }}
+{{- end }}
+{{- else if and $name .Values.tls.issuerRef }}
+{{- if and (include "moldau.protocolMap" . | regexMatch "EXTERNAL:.*SSL") (not .Values.externalAccess.host) (not .Values.tls.extraNames) }}
+{{- fail "cert-manager must know the outside names of the brokers; set externalAccess.host or tls.extraNames" }}
+{{- end }}
+{{- $hosts := include "moldau.certificateHosts" . | fromYaml }}
+apiVersion: cert-manager.io/v1
+kind: Certificate
+{{ include "moldau.metadata" (dict "root" . "name" (include "moldau.fullname" .)) }}
+spec:
+  secretName: {{ $name }}
+  issuerRef: {{ toJson .Values.tls.issuerRef }}
+  commonName: {{ include "moldau.fullname" . }}
+  dnsNames: {{- toYaml $hosts.names | nindent 4 }}
+  {{- with $hosts.addresses }}
+  ipAddresses: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  usages: [digital signature, key encipherment, server auth, client auth]
+{{- else if $name }}
+# Clients trust this authority, so it remains after "helm uninstall".
 apiVersion: v1
 kind: Secret
 type: kubernetes.io/tls
-metadata:
-  name: {{ $name }}
-  {{- include "moldau.metadata" . | nindent 2 }}
-data:
-  {{- with lookup "v1" "Secret" .Release.Namespace $name }}
-  {{- toYaml .data | nindent 2 }}
-  {{- else }}
-  {{- $service := include "moldau.fullname" . }}
-  {{- $inNamespace := print $service "." .Release.Namespace }}
-  {{- $hosts := list "localhost" $service $inNamespace (print $inNamespace ".svc") (print $inNamespace ".svc." .Values.clusterDomain) (print "*." (include "moldau.podDomain" .)) }}
-  {{- $authority := genCA (print $service "-ca") 3650 }}
-  {{- $certificate := genSignedCert $service nil $hosts 3650 $authority }}
-  ca.crt: {{ b64enc $authority.Cert }}
-  tls.crt: {{ b64enc $certificate.Cert }}
-  tls.key: {{ b64enc $certificate.Key }}
-  {{- end }}
+{{ include "moldau.metadata" (dict "root" . "name" $name "annotations" (dict "helm.sh/resource-policy" "keep")) }}
+data: {{- include "moldau.certificateData" . | nindent 2 }}
 {{- end }}

@@ -1,9 +1,7 @@
 {{- if .Values.controller.pdb.create }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ include "moldau.fullname" . }}
-  {{- include "moldau.metadata" . | nindent 2 }}
+{{ include "moldau.metadata" (dict "root" . "name" (include "moldau.fullname" .)) }}
 spec:
   maxUnavailable: {{ .Values.controller.pdb.maxUnavailable }}
   selector:

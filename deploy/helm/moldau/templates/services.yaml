@@ -1,9 +1,8 @@
+{{- $sets := include "moldau.sets" . | fromYaml }}
 # Clients use this Service as their bootstrap server. It has only the pods that are ready.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "moldau.fullname" . }}
-  {{- include "moldau.metadata" . | nindent 2 }}
+{{ include "moldau.metadata" (dict "root" . "name" (include "moldau.fullname" .) "annotations" .Values.service.annotations) }}
 spec:
   selector: {{- include "moldau.selector" . | nindent 4 }}
   ports:
@@ -11,20 +10,21 @@ spec:
     {{- if .Values.schemaRegistry.enabled }}
     - {name: tcp-registry, port: 8081, targetPort: registry}
     {{- end }}
+{{- /* Without bitnami.enabled, the controllers' Service and selector also cover the brokers. */}}
+{{- range .Values.bitnami.enabled | ternary (list $sets.controller $sets.broker) (list $sets.controller) }}
 ---
 # This Service gives each pod a DNS name.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "moldau.fullname" . }}-headless
-  {{- include "moldau.metadata" . | nindent 2 }}
+{{ include "moldau.metadata" (dict "root" $ "name" .service) }}
 spec:
   clusterIP: None
   # A node can become ready only after the other nodes have found it.
   publishNotReadyAddresses: true
-  selector: {{- include "moldau.selector" . | nindent 4 }}
+  selector: {{- toYaml .selector | nindent 4 }}
   ports:
     - {name: tcp-client, port: 9092, targetPort: client}
     - {name: tcp-controller, port: 9093, targetPort: controller}
     - {name: tcp-interbroker, port: 9094, targetPort: interbroker}
     - {name: http-admin, port: 9464, targetPort: admin}
+{{- end }}

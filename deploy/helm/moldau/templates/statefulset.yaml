@@ -1,61 +1,47 @@
 {{- $name := include "moldau.fullname" . }}
-{{- $node := .Values.controller }}
-{{- $host := print "$(POD_NAME)." (include "moldau.podDomain" .) }}
-{{- $passwords := include "moldau.passwordSecret" . }}
-{{- $remoteSecrets := dict "remote-ca" .Values.remote.existingCASecret "remote-key" .Values.remote.existingKeySecret }}
-{{- $brokers := until (int $node.replicaCount) }}
-{{- range until (int .Values.broker.replicaCount) }}
-{{- $brokers = append $brokers (print "10" .) }}
-{{- end }}
-{{- /* The second set has the nodes that are only brokers. */}}
-{{- range $isBroker := list false true }}
-{{- if or (not $isBroker) $.Values.broker.replicaCount }}
+{{- $sets := include "moldau.sets" . | fromYaml }}
+{{- $asksKubernetes := include "moldau.asksKubernetes" . }}
+{{- $tls := include "moldau.tlsSecret" . }}
+{{- $outsideTLS := include "moldau.protocolMap" . | regexMatch "EXTERNAL:.*SSL" }}
+{{- range $set := list $sets.controller $sets.broker }}
+{{- if $set.pods }}
 {{- with $ }}
-{{- if $isBroker }}
+{{- $container := include "moldau.container" (dict "root" . "resources" $set.resources) }}
+{{- $inputs := include "moldau.nodeInputs" (dict "root" . "set" $set "passwords" (include "moldau.passwordSecret" .)) }}
 ---
-{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}{{ if $isBroker }}-broker{{ end }}
-  {{- include "moldau.metadata" . | nindent 2 }}
+{{ include "moldau.metadata" (dict "root" . "name" $set.name) }}
 spec:
-  serviceName: {{ $name }}-headless
-  replicas: {{ ternary .Values.broker.replicaCount $node.replicaCount $isBroker }}
+  serviceName: {{ $set.service }}
+  replicas: {{ len $set.pods }}
   # The first node cannot become ready alone. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  updateStrategy: {{ toJson $set.updateStrategy }}
   selector:
-    matchLabels: {{- include "moldau.selector" . | nindent 6 }}
-      {{- if $isBroker }}
-      app.kubernetes.io/component: broker
-      {{- end }}
+    matchLabels: {{- toYaml $set.selector | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "moldau.selector" . | nindent 8 }}
-        {{- if $isBroker }}
-        app.kubernetes.io/component: broker
-        {{- end }}
-        {{- with $node.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      labels: {{- merge dict $set.selector $set.podLabels .Values.commonLabels | toYaml | nindent 8 }}
       annotations:
         # A change of the settings restarts the pods.
-        checksum/configuration: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum | quote }}
-        {{- with $node.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+        checksum/configuration: {{ include "moldau.settings" . | sha256sum | quote }}
+        {{- if .Values.externalAccess.enabled }}
+        {{- /* A pod reads its address only at its start. */}}
+        checksum/external-access: {{ pick .Values.externalAccess "type" "port" "loadBalancerClass" | toJson | sha256sum | quote }}
+        {{- end }}
+        kubectl.kubernetes.io/default-container: kafka
+        {{- with $set.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
-      automountServiceAccountToken: false
-      {{- with .Values.remote.serviceAccountName }}
-      serviceAccountName: {{ quote . }}
+      {{- include "moldau.podSpec" (dict "root" . "set" $set) | nindent 6 }}
+      {{- if or .Values.remote.serviceAccountName $asksKubernetes }}
+      serviceAccountName: {{ .Values.remote.serviceAccountName | default $name | quote }}
       {{- end }}
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ $node.terminationGracePeriodSeconds }}
-      {{- include "moldau.podSecurity" . | nindent 6 }}
-      {{- range $key, $value := pick $node "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
-      {{- if $value }}
-      {{ $key }}: {{- toYaml $value | nindent 8 }}
-      {{- end }}
-      {{- end }}
-      {{- if not $node.affinity }}
+      terminationGracePeriodSeconds: {{ $set.terminationGracePeriodSeconds }}
       affinity:
+        {{- with $set.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
@@ -63,56 +49,74 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {{- include "moldau.selector" . | nindent 20 }}
+        {{- end }}
+      topologySpreadConstraints:
+        {{- with $set.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        - topologyKey: {{ .Values.rack.nodeLabel | default "topology.kubernetes.io/zone" | quote }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "moldau.selector" . | nindent 14 }}
+        {{- end }}
+      {{- if or .Values.initContainers $asksKubernetes .Values.backup.restoreCut }}
+      initContainers:
+        {{- with .Values.initContainers }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- if $asksKubernetes }}
+        - name: prepare
+          {{- $container | nindent 10 }}
+          command:
+            - moldau
+            - prepare-pod
+            - --from=/etc/moldau/chart/server.properties
+            - --to=/mnt/shared/config
+            - --node=$(NODE_NAME)
+            {{- with .Values.rack.nodeLabel }}
+            - {{ print "--rack-label=" . | quote }}
+            {{- end }}
+            {{- if .Values.externalAccess.enabled }}
+            - --service=$(POD_NAME)-external
+            - {{ print "--advertised=" (include "moldau.advertised" (dict "root" . "set" $set)) | quote }}
+            - {{ print "--host=" .Values.externalAccess.host | replace "{pod}" "$(POD_NAME)" | replace "{id}" "$(KAFKA_NODE_ID)" | quote }}
+            {{- end }}
+            {{- if $outsideTLS }}
+            - --tls=/etc/moldau/authority
+            {{- end }}
+          env:
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            {{- (fromYaml $inputs).env | toYaml | nindent 12 }}
+          volumeMounts:
+            - {name: config, mountPath: /etc/moldau/chart, readOnly: true}
+            - {name: prepared, mountPath: /mnt/shared/config}
+            - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+            {{- if $outsideTLS }}
+            {{- /* The key of an authority is used only if it is the chart's own. */}}
+            - {name: {{ eq $tls (print $name "-tls") | ternary "authority" "tls" }}, mountPath: /etc/moldau/authority, readOnly: true}
+            {{- end }}
+        {{- end }}
+        {{- with .Values.backup.restoreCut }}
+        {{- $ids := list }}
+        {{- range concat $sets.controller.pods $sets.broker.pods }}{{ $ids = append $ids .id }}{{ end }}
+        - name: restore
+          {{- $container | nindent 10 }}
+          command: [moldau, restore, --from-environment, --if-empty, --brokers, {{ join "," $ids | quote }}, --apply, --cut, {{ quote . }}]
+          {{- $inputs | nindent 10 }}
+        {{- end }}
       {{- end }}
       containers:
         - name: kafka
-          {{- include "moldau.image" . | nindent 10 }}
+          {{- $container | nindent 10 }}
           command: [moldau, serve, --from-environment, --log-format={{ .Values.logFormat }}]
-          env:{{ if .Values.backup.restoreCut }} &env{{ end }}
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: {{ ternary "POD_INDEX" "KAFKA_NODE_ID" $isBroker }}
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-            {{- if $isBroker }}
-            - {name: KAFKA_NODE_ID, value: "10$(POD_INDEX)"}
-            - {name: KAFKA_PROCESS_ROLES, value: broker}
-            {{- end }}
-            - name: KAFKA_ADVERTISED_LISTENERS
-              value: {{ get .Values.overrideConfiguration "advertised.listeners" | default (printf "CLIENT://%s:9092,CONTROLLER://%s:9093,INTERNAL://%s:9094" $host $host $host) | quote }}
-            {{- if contains "SASL" .Values.listeners.client.protocol }}
-            - name: KAFKA_CLIENT_USERS
-              value: {{ join "," .Values.sasl.client.users | quote }}
-            - name: KAFKA_CLIENT_PASSWORDS
-              valueFrom: {secretKeyRef: {name: {{ quote $passwords }}, key: client-passwords}}
-            {{- end }}
-            {{- if contains "SASL" .Values.listeners.interbroker.protocol }}
-            - name: KAFKA_INTER_BROKER_USER
-              value: {{ quote .Values.sasl.interbroker.user }}
-            - name: KAFKA_INTER_BROKER_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ quote $passwords }}, key: inter-broker-password}}
-            {{- end }}
-            {{- if contains "SASL" .Values.listeners.controller.protocol }}
-            - name: KAFKA_CONTROLLER_USER
-              value: {{ quote .Values.sasl.controller.user }}
-            - name: KAFKA_CONTROLLER_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ quote $passwords }}, key: controller-password}}
-            {{- end }}
-            {{- with include "moldau.clientEnv" . }}{{ nindent 12 . }}{{ end }}
-            {{- with $secret := .Values.remote.existingSecret }}
-            {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
-            - name: {{ . }}
-              valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ . }}}}
-            {{- end }}
-            {{- end }}
-            {{- if .Values.remote.existingCASecret }}
-            - {name: AWS_CA_BUNDLE, value: /etc/moldau/remote-ca/ca.crt}
-            {{- end }}
-            {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- $inputs | nindent 10 }}
           ports:
             - {name: client, containerPort: 9092}
             - {name: controller, containerPort: 9093}
             - {name: interbroker, containerPort: 9094}
             - {name: admin, containerPort: 9464}
+            {{- if .Values.externalAccess.enabled }}
+            - {name: external, containerPort: 9095}
+            {{- end }}
             {{- if .Values.schemaRegistry.enabled }}
             - {name: registry, containerPort: 8081}
             {{- end }}
@@ -125,8 +129,10 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 2
-          {{- if ge (int $node.replicaCount) 3 }}
-          # A pod waits with its stop while the others cannot do without it. Kubernetes stops it anyway afterwards.
+          {{- /* Fewer than three controllers can never spare one. */}}
+          {{- if or (eq $set.role "broker") (ge (len $set.pods) 3) }}
+          {{- $grace := int $set.terminationGracePeriodSeconds }}
+          # The cluster lets one node stop at a time. If this pod's turn does not come, Kubernetes stops it anyway.
           lifecycle:
             preStop:
               exec:
@@ -134,61 +140,42 @@ spec:
                   - moldau
                   - cluster
                   - may-stop
+                  - --reserve={{ $grace }}s
                   - --wait
-                  - --timeout={{ div $node.terminationGracePeriodSeconds 2 }}s
+                  - --timeout={{ max (sub $grace 60) (div $grace 2) }}s
                   {{- include "moldau.clientFlags" . | nindent 18 }}
           {{- end }}
-          resources: {{- toYaml $node.resources | nindent 12 }}
-          {{- include "moldau.containerSecurity" . | nindent 10 }}
-          volumeMounts:{{ if .Values.backup.restoreCut }} &mounts{{ end }}
-            - {name: data, mountPath: /var/lib/kafka/data}
-            - {name: config, mountPath: /mnt/shared/config, readOnly: true}
-            {{- if include "moldau.tlsSecret" . }}
-            - {name: tls, mountPath: /etc/kafka/secrets, readOnly: true}
-            {{- end }}
-            {{- range $volume, $secret := $remoteSecrets }}
-            {{- if $secret }}
-            - {name: {{ $volume }}, mountPath: /etc/moldau/{{ $volume }}, readOnly: true}
-            {{- end }}
-            {{- end }}
-      {{- if .Values.backup.restoreCut }}
-      initContainers:
-        - name: restore
-          {{- include "moldau.image" . | nindent 10 }}
-          command: [moldau, restore, --from-environment, --if-empty, --brokers, {{ join "," $brokers | quote }}, --apply, --cut, {{ quote .Values.backup.restoreCut }}]
-          env: *env
-          resources: {{- toYaml $node.resources | nindent 12 }}
-          {{- include "moldau.containerSecurity" . | nindent 10 }}
-          volumeMounts: *mounts
-      {{- end }}
+        {{- with .Values.sidecars }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
-        - name: config
-          configMap: {name: {{ $name }}}
-        {{- with include "moldau.tlsSecret" . }}
-        - name: tls
-          secret: {secretName: {{ quote . }}}
+        - {name: config, configMap: {name: {{ $name }}}}
+        {{- with $tls }}{{ include "moldau.tlsVolume" . | nindent 8 }}{{ end }}
+        {{- if and $outsideTLS (eq $tls (print $name "-tls")) }}
+        - {name: authority, secret: {secretName: {{ $tls }}}}
         {{- end }}
-        {{- range $volume, $secret := $remoteSecrets }}
-        {{- if $secret }}
-        - name: {{ $volume }}
-          secret: {secretName: {{ quote $secret }}}
+        {{- if $asksKubernetes }}
+        - {name: prepared, emptyDir: {medium: Memory}}
+        - name: kubernetes
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
         {{- end }}
-        {{- end }}
-  {{- if not $node.persistence.enabled }}
-        - name: data
-          emptyDir: {}
+        {{- include "moldau.givenVolumes" . | nindent 8 }}
+  {{- if not $set.persistence.enabled }}
+        - {name: data, emptyDir: {}}
   {{- else }}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with $node.persistence.storageClass }}
+        {{- with $set.persistence.storageClass }}
         storageClassName: {{ eq . "-" | ternary "" . | quote }}
         {{- end }}
         resources:
           requests:
-            storage: {{ quote $node.persistence.size }}
+            storage: {{ quote $set.persistence.size }}
   {{- end }}
 {{- end }}
 {{- end }}

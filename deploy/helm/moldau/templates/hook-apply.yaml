@@ -1,0 +1,27 @@
+{{- $wanted := .Values.provisioning }}
+{{- if or $wanted.topics $wanted.users $wanted.acls $wanted.quotas $wanted.delete }}
+{{- $sasl := .Values.sasl }}
+{{- $ownUsers := concat $sasl.client.users (list $sasl.interbroker.user $sasl.controller.user) }}
+{{- $users := list }}
+{{- $env := list }}
+{{- range $i, $user := $wanted.users }}
+  {{- if has .name $ownUsers }}
+  {{- fail (printf "the user %s is in both provisioning.users and sasl; remove one of the two" .name) }}
+  {{- end }}
+  {{- $variable := printf "PASSWORD_%d" $i }}
+  {{- $users = append $users (dict "name" .name "passwordEnv" $variable) }}
+  {{- $env = append $env (dict "name" $variable "valueFrom" (dict "secretKeyRef" .passwordSecret)) }}
+{{- end }}
+{{- $keep := merge (dict "users" (concat $ownUsers ($wanted.keep.users | default list))) $wanted.keep }}
+{{- $file := dict "keep" $keep }}
+{{- /* An empty list is left out unless its kind is to be deleted, because a cluster without ACLs cannot list them. */}}
+{{- range $kind, $list := dict "topics" $wanted.topics "users" $users "acls" $wanted.acls "quotas" $wanted.quotas }}
+{{- if or $list (has $kind $wanted.delete) }}{{ $_ := set $file $kind $list }}{{ end }}
+{{- end }}
+{{- $command := list "moldau" "apply" "-f" "/etc/moldau/job/file" }}
+{{- with $wanted.delete }}{{ $command = append $command (print "--delete=" (join "," .)) }}{{ end }}
+{{- /* The command compares passwords by a login, which needs SASL. */}}
+{{- if and $users (not (contains "SASL" .Values.listeners.interbroker.protocol)) }}{{ $command = append $command "--set-passwords" }}{{ end }}
+{{- /* The retries cover the first start of the brokers, and a pod that restarts. */}}
+{{ include "moldau.commandJob" (dict "root" . "name" "apply" "hook" "post-install,post-upgrade" "retries" 4 "command" $command "env" $env "file" (toJson $file)) }}
+{{- end }}

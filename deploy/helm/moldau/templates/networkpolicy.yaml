@@ -1,0 +1,27 @@
+{{- with .Values.networkPolicy }}
+{{- if .enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "moldau.metadata" (dict "root" $ "name" (include "moldau.fullname" $)) }}
+spec:
+  podSelector:
+    matchLabels: {{- include "moldau.selector" $ | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{- include "moldau.selector" $ | nindent 14 }}
+        - podSelector:
+            matchLabels: {{- include "moldau.jobSelector" $ | nindent 14 }}
+    - ports: [{port: 9092}{{ if $.Values.schemaRegistry.enabled }}, {port: 8081}{{ end }}]
+      from: {{ toJson .clientsFrom }}
+    - ports: [{port: 9464}]
+      from: {{ toJson .adminFrom }}
+    {{- if $.Values.externalAccess.enabled }}
+    - ports: [{port: 9095}]
+    {{- end }}
+    {{- with .extraIngress }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- else if or .clientsFrom .adminFrom .extraIngress }}
+{{- fail "the lists of networkPolicy need networkPolicy.enabled" }}
+{{- end }}
+{{- end }}
