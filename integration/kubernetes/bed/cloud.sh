@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What a cloud gives to a cluster: volumes that can grow, and addresses for load balancers.
+# What a cloud gives to a cluster: volumes that can grow, addresses for load balancers, and a bucket.
 
 # watch_objects prints a line for each object of a kind, and again after each change.
 watch_objects() {
@@ -69,4 +69,29 @@ provide_load_balancers() {
 			address=198.51.100.$((count++ % 254 + 1))
 			kubectl patch service -n "$namespace" "$name" --subresource status -p "{\"status\": {\"loadBalancer\": {\"ingress\": [{\"ip\": \"$address\"}]}}}"
 		done
+}
+
+# The bucket is s3://backups?endpoint=http://192.0.2.1:3900&region=garage. The file bucket.env has its keys.
+provide_bucket() {
+	local id secret
+	id=GK$(openssl rand -hex 12) secret=$(openssl rand -hex 32)
+	printf 'AWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n' "$id" "$secret" >bucket.env
+	cat >garage.toml <<-END
+		metadata_dir = "$BED/garage/metadata"
+		data_dir = "$BED/garage/data"
+		db_engine = "sqlite"
+		replication_factor = 1
+		rpc_bind_addr = "127.0.0.1:3901"
+		rpc_public_addr = "127.0.0.1:3901"
+		rpc_secret = "$(openssl rand -hex 32)"
+		s3_api = {s3_region = "garage", api_bind_addr = "192.0.2.1:3900"}
+	END
+	export GARAGE_CONFIG_FILE=$BED/garage.toml RUST_LOG=warn
+	daemon garage server
+	await garage status
+	garage layout assign --zone a --capacity 10G "$(garage node id --quiet | cut -c-16)"
+	garage layout apply --version 1
+	garage key import --yes "$id" "$secret"
+	garage bucket create backups
+	garage bucket allow --read --write backups --key "$id"
 }

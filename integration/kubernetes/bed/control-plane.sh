@@ -94,6 +94,7 @@ for node in $nodes; do
 done
 daemon provide_volumes
 daemon provide_load_balancers
+provide_bucket
 for node in $nodes; do await kubectl wait --for condition=Ready "node/node$node"; done
 await kubectl get serviceaccount default
 touch ready

@@ -1,0 +1,175 @@
+package kubernetes
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+func TestScaling(t *testing.T) {
+	n := newNamespace(t, "restricted")
+	n.play("Install")
+	l := n.startLedger("ledger", 3, n.insideAccessTo("moldau"))
+	grow := func() {
+		n.play("Add brokers")
+		n.wantRefusal("upgrade --set broker.replicaCount=0 || { kubectl logs job/moldau-scale-down; false; }", "would lose a replica")
+		l.note("from three to five")
+	}
+	grow()
+	n.play("Remove brokers")
+	l.note("from five to three")
+	if status := n.run("cluster status"); regexp.MustCompile(`\b10[01]\b`).MatchString(status) {
+		t.Errorf("the cluster still knows the removed brokers:\n%s", status)
+	}
+	grow()
+	n.wantRefusal("upgrade --set controller.persistence.size=16Gi", "Grow the volumes")
+	n.wantSamePods(func() { n.play("Grow the volumes", "SIZE=16Gi") })
+	for _, pod := range []string{"moldau-0", "moldau-broker-1"} {
+		n.want("kubectl exec "+pod+" -- df -h /var/lib/kafka/data", " 15.9G ")
+	}
+	l.note("larger volumes")
+	l.finish()
+}
+
+func TestLosses(t *testing.T) {
+	n := newNamespace(t, "restricted")
+	n.play("Install")
+	l := n.startLedger("ledger", 3, n.insideAccessTo("moldau"))
+	recovered := func(what string) {
+		n.awaitPods(3)
+		n.await("cluster status")
+		l.note(what)
+	}
+	// A deleted pod would stop in order. A process that is killed first does not.
+	kill := func(pods string) {
+		n.run(`for pod in ` + pods + `; do
+			uid=$(kubectl get pod $pod -o jsonpath='{.metadata.uid}')
+			processes+=" $(find /sys/fs/cgroup/freezer -path "*/pod$uid/*" -name cgroup.procs -exec cat {} +)"
+		done
+		kill -KILL $processes
+		kubectl delete pod --force --grace-period 0 ` + pods)
+	}
+	kill("moldau-1")
+	recovered("a lost pod")
+	kill("moldau-0 moldau-1 moldau-2")
+	recovered("the loss of all pods")
+	n.run("kubectl exec moldau-2 -- touch /var/lib/kafka/data/old")
+	n.play("Replace a volume", "POD=moldau-2")
+	recovered("a lost volume")
+	n.run("kubectl exec moldau-2 -- test ! -e /var/lib/kafka/data/old")
+
+	// The producer keeps its password and the authority that it trusts.
+	n.play("Uninstall")
+	n.play("Install")
+	recovered("a new installation")
+	l.finish()
+}
+
+func TestOutside(t *testing.T) {
+	n := newNamespace(t, "restricted")
+	n.play("Install")
+	inside := n.startLedger("inside", 3, n.insideAccessTo("moldau"))
+	var outside *ledger
+	for _, kind := range []string{"NodePort", "LoadBalancer"} {
+		if outside != nil {
+			outside.finish()
+		}
+		var seeds []string
+		for _, match := range regexp.MustCompile(`connect to (\S+)`).FindAllStringSubmatch(n.play("Clients outside of Kubernetes", "TYPE="+kind), -1) {
+			seeds = append(seeds, match[1])
+		}
+		if len(seeds) != 3 || strings.HasPrefix(seeds[0], "198.51.100.") != (kind == "LoadBalancer") {
+			t.Fatalf("the addresses of the type %s are %v", kind, seeds)
+		}
+		outside = n.startLedger(kind, 3, n.accessTo("moldau", dialOutside, seeds...))
+		n.run("kubectl delete pod moldau-1")
+		n.awaitPods(3)
+		outside.note("a restart behind a " + kind)
+	}
+	n.play("Racks")
+	outside.note("racks")
+	brokers, err := kadm.NewClient(outside.client).ListBrokers(t.Context())
+	n.must(err)
+	racks := map[string]bool{}
+	for _, b := range brokers {
+		racks[*b.Rack] = true
+		n.want(fmt.Sprintf("kubectl get node $(kubectl get pod moldau-%d -o jsonpath='{.spec.nodeName}') --show-labels", b.NodeID), "/zone="+*b.Rack)
+	}
+	if len(racks) != 3 {
+		t.Errorf("the brokers are in the racks %v, want three", racks)
+	}
+	n.run("kubectl exec moldau-0 -- test ! -e /var/run/secrets -a ! -e /etc/kafka/secrets/ca.key")
+	outside.finish()
+	inside.finish()
+}
+
+func TestValues(t *testing.T) {
+	n := newNamespace(t, "restricted")
+	n.play("Install")
+	l := n.startLedger("ledger", 3, n.insideAccessTo("moldau"))
+	for values, reason := range map[string]string{
+		`overrideConfiguration.num\.partitions=many`:                                     "num.partitions",
+		`overrideConfiguration.listener\.name\.client\.ssl\.keystore\.location=/nowhere`: "/nowhere",
+		"listeners.controller.protocol=SASL_PLAINTEXT":                                   "must stay SASL_SSL",
+		"sasl.interbroker.password=another":                                              "sasl.interbroker must stay",
+		"tls.issuerRef.name=another":                                                     "same ca.crt",
+		"rack.nodeLabel=room":                                                            "has the label room",
+		"fullnameOverride=another":                                                       "replace it by an empty another",
+	} {
+		n.wantRefusal("upgrade --set '"+values+"' || { kubectl logs job/moldau-check --all-containers; false; }", reason)
+		n.run("kubectl delete job moldau-check --ignore-not-found")
+	}
+	// A refused upgrade leaves no value behind for the next one.
+	n.run("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=partner -keyout partner.key -out partner.pem")
+	n.play("Mount a file")
+	n.want("openssl s_client -connect moldau."+n.name+".svc.cluster.local:9092 </dev/null || true", "CA names\nCN = partner")
+
+	n.play("Declare topics, users and ACLs", "SHOP_PASSWORD=secret")
+	shop := n.newClient(l.access, kgo.SASL(scram.Auth{User: "shop", Pass: "secret"}.AsSha512Mechanism()))
+	for topic, want := range map[string]error{"orders": nil, "ledger": kerr.TopicAuthorizationFailed} {
+		if err := shop.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr(); !errors.Is(err, want) {
+			t.Errorf("shop writes to %s: got %v, want %v", topic, err, want)
+		}
+	}
+	// The chart's own users stay, so the ledger can still log in.
+	n.wantSamePods(func() {
+		n.run(`upgrade --set-json 'provisioning.users=[]' --set 'provisioning.delete={users},networkPolicy.enabled=true'`)
+	})
+	users, err := kadm.NewClient(l.client).DescribeUserSCRAMs(t.Context())
+	n.must(err)
+	if _, stays := users["shop"]; stays || len(users) != 3 {
+		t.Errorf("the users are %v", users)
+	}
+	l.finish()
+}
+
+// TestOtherShapes starts what the other tests do not: the plain file, a single node, and nodes that log in with certificates.
+func TestOtherShapes(t *testing.T) {
+	n := newNamespace(t, "restricted")
+	for _, shape := range []struct {
+		install, uninstall, release string
+		pods                        int
+	}{
+		{"sed s/moldau:dev/moldau:0.1.0/ deploy/kubernetes/moldau.yaml | kubectl create -f -", "kubectl delete -f deploy/kubernetes/moldau.yaml --cascade=foreground", "moldau", 3},
+		{"helm install one-moldau deploy/helm/moldau --set controller.replicaCount=1", "helm uninstall one-moldau --cascade foreground --wait", "one-moldau", 1},
+		{
+			"helm install ssl-moldau deploy/helm/moldau --set listeners.client.protocol=SASL_SSL,listeners.interbroker.protocol=SSL,listeners.controller.protocol=SSL" +
+				" --set acls.enabled=true,acls.superUsers={User:user1},provisioning.topics[0].name=orders", "helm uninstall ssl-moldau", "ssl-moldau", 3,
+		},
+	} {
+		n.run(shape.install)
+		n.awaitPods(shape.pods)
+		l := n.startLedger("ledger", -1, n.insideAccessTo(shape.release))
+		n.run("kubectl delete pod " + shape.release + "-0")
+		n.awaitPods(shape.pods)
+		l.finish()
+		n.run(shape.uninstall)
+	}
+}
