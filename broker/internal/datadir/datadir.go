@@ -78,8 +78,10 @@ func (d *Dir) Check() (err error) {
 	if d.preview || content.isFromKafka() {
 		d.Survey = content.survey()
 	}
-	d.Findings, err = content.check()
-	return err
+	if d.Findings, err = content.check(); err != nil {
+		return err
+	}
+	return quorum.CheckBeforeOpen(d.FS, d.metadataPath(), content.log, d.Settings.KRaft(meta.DirectoryID), len(d.Settings.ControllerListeners) > 0)
 }
 
 // StoredVoters returns the newest readable voter set of the metadata log, or none with static voters.

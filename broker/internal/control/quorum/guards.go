@@ -61,11 +61,12 @@ type voterJSON struct {
 	ID int32 `json:"voterId"`
 }
 
+const useOwnSettings = "start it with its own settings (in a container, `moldau environment` prints those that it has found)"
+
 // checkAtMostOneVoterChanged returns an error if the static voters differ by more than one node from
 // the voters of the previous run. With a larger change, the new voters could elect a leader
 // without a majority of the old voters.
 func checkAtMostOneVoterChanged(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
-	path := filepath.Join(dir, stateFile)
 	stored := peekElectionState(fsys, dir)
 	if len(stored.CurrentVoters) < 2 {
 		return nil
@@ -82,7 +83,22 @@ func checkAtMostOneVoterChanged(fsys vfs.FS, dir string, voters []metadata.Voter
 		return nil
 	}
 	return fmt.Errorf("this node belongs to a cluster with the voters %v, but controller.quorum.voters names others or none: "+
-		"start it with its own settings; if the old list was wrong, delete %s", before, path)
+		"%s; to change the voters, add or remove only one at each start", before, useOwnSettings)
+}
+
+// CheckBeforeOpen has those checks of Open that need only a scan of the log in dir. It changes no file, so
+// a node that is refused here leaves its directories as they were. listens says whether it has a controller listener.
+func CheckBeforeOpen(fsys vfs.FS, dir string, log LogScan, cfg kraft.Config, listens bool) error {
+	if err := checkNoFatalErrorMarker(fsys, dir); err != nil || !cfg.Controller {
+		return err
+	}
+	switch {
+	case log.Voters == nil && log.End > 0:
+		return checkAtMostOneVoterChanged(fsys, dir, cfg.StaticVoters)
+	case log.Voters != nil && len(log.Voters.Voters) > 1 && !listens:
+		return fmt.Errorf("this node belongs to a cluster with %d voters, but has no controller listener: %s", len(log.Voters.Voters), useOwnSettings)
+	}
+	return nil
 }
 
 // recordLossAtStart checks whether the log lost synced records while the node was stopped. If so, it stores that in
