@@ -2,12 +2,14 @@ package controller
 
 import (
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
 )
@@ -359,6 +361,10 @@ func (s *Shard) unregisterBroker(st *handlerContext, req *kmsg.UnregisterBrokerR
 		return nil, resp
 	}
 	st.setTimer(sessionTimerKey{b.ID}, time.Time{})
+	// Only a running broker takes changes of its settings. So nobody could end the cordon before the id is used again.
+	if own := (ConfigResource{KindBroker, strconv.Itoa(int(b.ID))}); s.resourceConfig(own)[config.CordonedLogDirs] != "" {
+		recs = append(recs, &metadata.ConfigRecord{ResourceType: int8(own.Kind), ResourceName: own.Name, Name: config.CordonedLogDirs})
+	}
 	return append(recs, &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}), resp
 }
 

@@ -373,6 +373,26 @@ func TestRemoveKnowsThatAnUnregisteredNodeDoesNotRun(t *testing.T) {
 	})
 }
 
+// A chart lowers the number of its brokers, and later raises it again.
+func TestRemovedBrokerLeavesNothingBehind(t *testing.T) {
+	inCluster(t, 4, []int32{1, 2, 4}, func(c testCluster) {
+		c.run("drain 4 --apply", 0, "cordon broker 4")
+		c.run("remove 4 --stopped --apply", 1, "broker 4 still runs")
+		var removing sync.WaitGroup
+		removing.Go(func() { c.run("remove 4 --stopped --apply", 0, "unregister node 4") })
+		c.wait(5 * time.Second)
+		c.Stop(4)
+		removing.Wait()
+		if left, err := c.cl.RegisteredBrokers(c.t.Context(), 1); err != nil || len(left) != 3 {
+			c.t.Errorf("the registered brokers are %v (%v), want three", left, err)
+		}
+		c.run("remove 4 --stopped --apply", 0)
+		c.Restart(4)
+		c.run("balance --apply", 0)
+		c.wantReplicas(4, 5, 5, 4)
+	})
+}
+
 func TestStatusLooksPastABrokerThatIsCutOff(t *testing.T) {
 	inCluster(t, 3, []int32{1, 2, 3}, func(c testCluster) {
 		for node := 1; node <= 3; node++ {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
@@ -77,16 +79,36 @@ func drainCommand(a *app) *cobra.Command {
 
 func removeCommand(a *app) *cobra.Command {
 	var d operator.Departure
+	var stopped bool
 	c := &cobra.Command{
 		Use: "remove NODE...", Short: "Take nodes out of the cluster for good", Args: requireAtLeastOneArg("NODE"),
 		Long: "Drain nodes and remove them from the voters. Other controllers take their votes. Then stop the\n" +
 			"nodes and run the command again: it unregisters the nodes that are down.",
 	}
 	addIgnoreRacksFlag(c, &d.IgnoreRacks)
-	return a.addChangeFlags(c, func(_ context.Context, _ *client.Client, args []string) (_ operator.Task, err error) {
-		d.Nodes, err = parseNodeIDs(args)
+	c.Flags().BoolVar(&stopped, "stopped", false, "first wait until the brokers have stopped, at most for --timeout")
+	return a.addChangeFlags(c, func(ctx context.Context, cl *client.Client, args []string) (_ operator.Task, err error) {
+		if d.Nodes, err = parseNodeIDs(args); err == nil && stopped {
+			err = awaitStopped(ctx, cl, d.Nodes)
+		}
 		return operator.Remove(d), err
 	})
+}
+
+// awaitStopped waits until the metadata lists none of the brokers.
+func awaitStopped(ctx context.Context, cl *client.Client, ids []int32) (err error) {
+	for {
+		if m, failure := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); failure != nil {
+			err = cmp.Or(err, failure)
+		} else if i := slices.IndexFunc(m.Brokers, func(b kmsg.MetadataResponseBroker) bool { return slices.Contains(ids, b.NodeID) }); i >= 0 {
+			err = fmt.Errorf("broker %d still runs; stop it, or leave --stopped out", m.Brokers[i].NodeID)
+		} else {
+			return nil
+		}
+		if retry.Sleep(ctx, time.Second) != nil {
+			return err
+		}
+	}
 }
 
 func replaceCommand(a *app) *cobra.Command {
