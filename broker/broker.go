@@ -30,6 +30,16 @@ func New(cfg Config) (*Broker, error) {
 	return &Broker{node.New(o)}, nil
 }
 
+// CheckConfig validates the configuration like New, and also reads the keystores and other files that it names. It logs
+// the warnings of a start. It opens no port and no data directory, so it can run beside a broker with the same settings.
+func CheckConfig(ctx context.Context, cfg Config) error {
+	b, err := New(cfg)
+	if err != nil {
+		return err
+	}
+	return b.node.Check(ctx)
+}
+
 // Run runs the broker until ctx is done and then shuts it down cleanly. In that case it
 // returns nil, even if startup had not finished. If the broker stops for any other reason, Run
 // returns an error with a one-line message. If a disk hangs, Run can return while goroutines still wait for

@@ -101,6 +101,7 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 	if o.Options, err = c.dirOptions(); err != nil {
 		return o, err
 	}
+	o.Settings.FitMemory(vfs.ResourcesAt(o.FS, o.Settings.Dir).MemoryBytes)
 	if o.Listen == nil {
 		o.Listen = net.Listen
 	}

@@ -33,6 +33,7 @@ import (
 type serveFlags struct {
 	configFile      string
 	fromEnvironment bool
+	check           bool
 	writeConfig     string
 	dataDir         string
 	listen          string
@@ -75,6 +76,9 @@ func serveCommand() *cobra.Command {
 			"With the variables of confluentinc/cp-schema-registry, it runs only a schema registry.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.levelGiven = cmd.Flags().Changed("log-level")
+			if f.check {
+				return checkSettings(cmd.Context(), f, cmd.OutOrStdout())
+			}
 			err := serve(cmd.Context(), f)
 			if err != nil && f.logFormat == "json" {
 				// Also log the error as JSON. main prints it as plain text, and log collectors often
@@ -86,6 +90,7 @@ func serveCommand() *cobra.Command {
 	}
 	f.defineSettingFlags(cmd)
 	flags := cmd.Flags()
+	flags.BoolVar(&f.check, "check", false, "only check the settings and the files that they name; open no port and no data directory")
 	flags.StringVar(&f.writeConfig, "write-config", "", "write the settings to this `file`, for information only")
 	flags.StringVar(&f.listen, "listen", "", "`HOST:PORT` to listen on and to advertise; port 0 chooses a free one (overrides listeners)")
 	flags.StringVar(&f.portFile, "port-file", "", "write the port number to this `file` when the broker is ready")
@@ -128,6 +133,7 @@ func serve(ctx context.Context, f serveFlags) error {
 	// Go ends a program that writes to a closed standard output. The reader of the log, such as tee,
 	// often gets the same SIGHUP as the broker, and the broker must still finish its stop.
 	signal.Ignore(syscall.SIGPIPE)
+	limitMemory()
 	if err := f.testAPI.validate(); err != nil {
 		return err
 	}
@@ -147,9 +153,7 @@ func serve(ctx context.Context, f serveFlags) error {
 	if cfg.Logger, err = f.newLogger(os.Stdout, cfg.LogLevel); err != nil {
 		return err
 	}
-	for _, w := range f.warnings {
-		cfg.Logger.Warn(w) //nolint:sloglint // Each warning is a whole sentence.
-	}
+	f.logWarnings(cfg.Logger)
 	if f.writeConfig != "" {
 		if err := writePropertiesFile(f.writeConfig, cfg.Settings); err != nil {
 			cfg.Logger.Warn("the settings were not written", slog.String("path", f.writeConfig), slog.Any("err", err))
@@ -164,6 +168,12 @@ func serve(ctx context.Context, f serveFlags) error {
 		return f.meetAndRun(ctx, cfg)
 	}
 	return f.run(ctx, cfg)
+}
+
+func (f *serveFlags) logWarnings(log *slog.Logger) {
+	for _, w := range f.warnings {
+		log.Warn(w) //nolint:sloglint // Each warning is a whole sentence.
+	}
 }
 
 // meetAndRun runs a broker that may find its cluster through ZooKeeper.

@@ -70,7 +70,7 @@ func networkSettings() []*SettingDefinition {
 		},
 		{
 			Name: "queued.max.request.bytes", Type: Long, Default: "-1", Class: Works,
-			Doc: "The memory that requests being decoded may take together; -1 is 256 MiB.",
+			Doc: "The memory that requests being decoded may take together; -1 is 256 MiB, or a quarter of the node's memory if that is less.",
 		},
 		{
 			Name: "queued.max.requests", Type: Int, Default: "500", Class: Inert,

@@ -15,13 +15,22 @@ import (
 // of order, and not new.
 const usedStoreFile = ".moldau_remote"
 
+func (n *Node) openStore() (objectstore.Store, error) {
+	if n.Harness.Remote != nil {
+		return n.Harness.Remote, nil
+	}
+	store, err := objectstore.Open(n.Settings.Remote.URL, n.FS)
+	if err != nil {
+		return nil, fmt.Errorf("setting %s: %w", config.RemoteURL, err)
+	}
+	return store, nil
+}
+
 // openRemote prepares the object store. It makes no request, so a store that is down cannot delay the start.
-func (n *Node) openRemote(context.Context) (err error) {
-	store := n.Harness.Remote
-	if store == nil {
-		if store, err = objectstore.Open(n.Settings.Remote.URL, n.FS); err != nil {
-			return fmt.Errorf("setting %s: %w", config.RemoteURL, err)
-		}
+func (n *Node) openRemote(context.Context) error {
+	store, err := n.openStore()
+	if err != nil {
+		return err
 	}
 	place, _, _ := strings.Cut(n.Settings.Remote.URL, "?") // Another endpoint may lead to the same objects.
 	path, content := filepath.Join(n.dir.Path, usedStoreFile), n.dir.Meta.ClusterID+" "+place+"\n"

@@ -71,10 +71,7 @@ func (n *Node) steps() []step {
 // Run starts the node, waits until ctx is done or a component fails, and stops the node. It returns nil
 // if ctx caused the stop, even during the start. Run must be called only once.
 func (n *Node) Run(ctx context.Context) error {
-	for _, w := range n.Settings.Warnings {
-		n.Logger.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("instead", w.Instead))
-	}
-	n.Settings.WarnIfAloneByMistake(n.Logger)
+	n.logSettings()
 	n.set(admin.Starting, "the check of its settings")
 	return n.disks.runUnlessHung(func() error {
 		var started []step
@@ -92,6 +89,24 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		return errors.Join(n.failure, n.stopErr)
 	})
+}
+
+func (n *Node) logSettings() {
+	for _, w := range n.Settings.Warnings {
+		n.Logger.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("instead", w.Instead))
+	}
+	n.Settings.WarnIfAloneByMistake(n.Logger)
+	n.Settings.LogLoweredBudgets(n.Logger)
+}
+
+// Check does those checks of a start that need no port, no data directory and no other node. The node cannot run afterwards.
+func (n *Node) Check(ctx context.Context) error {
+	n.logSettings()
+	if err := n.setUpSecurity(ctx); err != nil || !n.Settings.Roles.Broker || n.Settings.Remote.URL == "" {
+		return err
+	}
+	_, err := n.openStore()
+	return err
 }
 
 // startAndWait runs the starts, and blocks until the node must stop. It returns the steps that have started.

@@ -89,7 +89,7 @@ func (t *tieredStorage) applyImage(im *controller.Image) {
 	}
 	v := t.node.live.Layers(im).BrokerSettingGetter()
 	t.SetLimits(tiering.Limits{
-		CacheBytes: v.Int(config.RemoteCacheBytes), Loads: int(v.Int("remote.log.reader.threads")),
+		CacheBytes: t.node.Settings.Budget(v, config.RemoteCacheBytes), Loads: int(v.Int("remote.log.reader.threads")),
 		Uploads: int(v.Int("remote.log.manager.copier.thread.pool.size")), Chores: int(v.Int("remote.log.manager.expiration.thread.pool.size")),
 		CopyRate: v.Int("remote.log.manager.copy.max.bytes.per.second"), FetchRate: v.Int("remote.log.manager.fetch.max.bytes.per.second"),
 		SkipUploaded: v.Bool("follower.fetch.last.tiered.offset.enable"),

@@ -94,9 +94,9 @@ type Requests struct {
 func (s parser) parseComponents() {
 	v := s.Values
 	s.Network = Network{
-		MaxRequestBytes:    int(v.Int("socket.request.max.bytes")),
+		MaxRequestBytes:    int(s.Budget(v, requestBytes)),
 		MaxBytesBeforeAuth: int(min(v.Int("sasl.server.max.receive.size"), 80<<10)),
-		QueuedBytes:        max(v.Int("queued.max.request.bytes"), 0),
+		QueuedBytes:        s.Budget(v, queuedBytes),
 		SendBufferBytes:    s.socketBufferBytes("socket.send.buffer.bytes"),
 		ReceiveBufferBytes: s.socketBufferBytes("socket.receive.buffer.bytes"),
 		IdleTimeout:        v.DurationFromMillis("connections.max.idle.ms"),

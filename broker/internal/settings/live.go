@@ -97,7 +97,7 @@ func (l *Live) AppliedSettings(own map[string]string) map[string]string {
 func (l *Live) Cleaner() logstore.CleanerConfig {
 	v, dirs := l.Layers(l.Image()).BrokerSettingGetter(), len(l.Settings.LogDirs)
 	return logstore.CleanerConfig{
-		MapBytes:       v.Int("log.cleaner.dedupe.buffer.size") / int64(dirs),
+		MapBytes:       l.Settings.Budget(v, dedupeBytes) / int64(dirs),
 		MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),
 		BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second") / float64(dirs),
 		Backoff:        v.NonZeroDuration("log.cleaner.backoff.ms"),

@@ -40,6 +40,8 @@ type Settings struct {
 	InterBrokerListener string   // The name of the listener on which brokers reach each other.
 	ServiceListener     Listener // The listener that services, such as the web console, connect to.
 
+	MemoryBytes int64 // Of the container or the machine; 0 if unknown. See FitMemory.
+
 	Network     Network
 	Admin       Admin
 	Security    Security

@@ -52,6 +52,8 @@ type Config struct {
 	// be replaced by any new session. A session that was created this long ago may be replaced
 	// by a session with more partitions. Default 2 min, which is a constant in Kafka.
 	EvictAfter time.Duration
+	// MemoryBytes lowers the memory for the sessions of consumers, and for those of followers, on a small node. 0 does not.
+	MemoryBytes int
 }
 
 // Cache holds the fetch sessions of one broker. It is not safe for concurrent use.

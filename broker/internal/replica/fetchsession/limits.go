@@ -47,7 +47,7 @@ func (c *Cache) hasMemoryFor(s *FetchSession) bool {
 	if s.privileged {
 		limit *= 2
 	}
-	return c.usage[s.clientKey()].bytes+growth <= limit && c.usage[s.totalKey()].bytes+growth <= maxCacheBytes
+	return c.usage[s.clientKey()].bytes+growth <= limit && c.usage[s.totalKey()].bytes+growth <= min(maxCacheBytes, cmp.Or(c.cfg.MemoryBytes, maxCacheBytes))
 }
 
 // tryChargeGrowth charges the new partitions of a cached session, or returns false if they do not fit.
