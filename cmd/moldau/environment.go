@@ -28,7 +28,7 @@ func printEnvSettingsCommand() *cobra.Command {
 				fmt.Fprintln(cmd.ErrOrStderr(), "moldau:", w)
 			}
 			if f.writeConfig != "" {
-				return writePropertiesFile(f.writeConfig, cfg.Settings)
+				return f.writeSettings(cfg.Settings)
 			}
 			for name := range cfg.Settings {
 				if mayBeSecret(name) {

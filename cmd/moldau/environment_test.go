@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 )
 
 // TestEnvironmentCommand checks that "moldau environment" prints the settings that "moldau serve"
@@ -27,7 +29,7 @@ func TestEnvironmentCommand(t *testing.T) {
 	if out, errs, code := executeCommand(t, "", "environment", "--config", file, "--write-config", written); out != "" || code != 0 {
 		t.Errorf("printed %q, %q and exit code %d, want nothing", out, errs, code)
 	}
-	if text, err := os.ReadFile(written); err != nil || string(text) != want {
+	if text, err := os.ReadFile(written); err != nil || string(text) != environment.WrittenMark+want {
 		t.Errorf("wrote %q (%v), want %q", text, err, want)
 	}
 	t.Setenv("KAFKA_LOG4J_ROOT_LOGLEVEL", "ERROR")
@@ -71,5 +73,25 @@ func TestSourcesOfSettings(t *testing.T) {
 		if got := cfg.Settings[tc.setting]; err != nil || got != tc.want {
 			t.Errorf("%s: %s is %q (%v), want %q", name, tc.setting, got, err, tc.want)
 		}
+	}
+}
+
+func TestMountedSettingsAreNotOverwritten(t *testing.T) {
+	const mounted = "# Of a chart.\nnode.id=7\n"
+	file := writeTempFile(t, mounted)
+	f := serveFlags{mountedFile: file, writeConfig: file}
+	if err := f.writeSettings(map[string]string{"node.id": "7"}); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := os.ReadFile(file); string(text) != mounted {
+		t.Errorf("the file now has %q (%v)", text, err)
+	}
+}
+
+func TestRemoteCommandsSeeTheSettingsOfTheirContainer(t *testing.T) {
+	t.Setenv("MOLDAU_IN_CONTAINER", "true")
+	t.Setenv("KAFKA_CFG_MOLDAU_REMOTE_URL", "file://"+filepath.ToSlash(t.TempDir()))
+	if out, errs, code := executeCommand(t, "", "remote", "check"); code != 0 || !strings.Contains(out, "The store works") {
+		t.Errorf("exit code %d: %s%s", code, out, errs)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -17,6 +18,16 @@ import (
 func mayBeSecret(name string) bool {
 	d, known := config.LookupBrokerSetting(name)
 	return !known || d.IsSensitive()
+}
+
+// writeSettings writes the file of --write-config, unless the settings have come from it. Bitnami's chart mounts its file at
+// the path to which the image writes.
+func (f *serveFlags) writeSettings(settings map[string]string) error {
+	source, sourceErr := os.Stat(f.mountedFile)
+	if target, err := os.Stat(f.writeConfig); err == nil && sourceErr == nil && os.SameFile(source, target) {
+		return nil
+	}
+	return writePropertiesFile(f.writeConfig, settings)
 }
 
 // writePropertiesFile writes a server.properties. It overwrites an existing file in place,
@@ -28,7 +39,7 @@ func writePropertiesFile(path string, settings map[string]string) error {
 			return fmt.Errorf("the settings have secrets, and other users could read %s; make this user its owner: %w", path, err)
 		}
 	}
-	return os.WriteFile(path, config.FormatProperties(settings), 0o600)
+	return os.WriteFile(path, append([]byte(environment.WrittenMark), config.FormatProperties(settings)...), 0o600)
 }
 
 // hideFileFromOthers gives a file the mode 600. If the file belongs to another user, it removes the file.

@@ -18,7 +18,7 @@ func remoteCommand() *cobra.Command {
 		Use:   "remote",
 		Short: "Check the object store of tiered topics and backups",
 		Long: "These commands talk to the object store, and only import needs a running cluster. They take the\n" +
-			"value of moldau.remote.url as their argument, or from MOLDAU_REMOTE_URL.",
+			"value of moldau.remote.url as their argument, from MOLDAU_REMOTE_URL, or in a container from its settings.",
 	}
 	cmd.AddCommand(remoteCheckCommand(), remoteVerifyCommand(), remoteGCCommand(), remoteNewKeyCommand(), remoteCopyCommand(), cli.RemoteImportCommand())
 	return cmd

@@ -44,8 +44,9 @@ type serveFlags struct {
 	logFormat       string
 	levelGiven      bool // The command line has --log-level.
 
-	warnings  []string // Warnings about the environment variables.
-	rootLevel bool     // logLevel comes from the environment and is for the root logger.
+	mountedFile string   // The settings file that a container has read.
+	warnings    []string // Warnings about the environment variables.
+	rootLevel   bool     // logLevel comes from the environment and is for the root logger.
 }
 
 // defaultDataDir is the data directory if no setting names one.
@@ -155,7 +156,7 @@ func serve(ctx context.Context, f serveFlags) error {
 	}
 	f.logWarnings(cfg.Logger)
 	if f.writeConfig != "" {
-		if err := writePropertiesFile(f.writeConfig, cfg.Settings); err != nil {
+		if err := f.writeSettings(cfg.Settings); err != nil {
 			cfg.Logger.Warn("the settings were not written", slog.String("path", f.writeConfig), slog.Any("err", err))
 		}
 	}
@@ -298,7 +299,7 @@ func (f *serveFlags) loadContainerConfig(cfg *broker.Config) error {
 	if start.LogLevel != "" && !f.levelGiven {
 		f.logLevel, f.rootLevel = start.LogLevel, true
 	}
-	f.warnings = start.Warnings
+	f.warnings, f.mountedFile = start.Warnings, src.FilePath
 	return nil
 }
 

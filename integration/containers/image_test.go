@@ -78,12 +78,14 @@ func TestShell(t *testing.T) {
 		"hostname -i | cut -d. -f4 | grep -c .":                            "1\n",
 		"printf 'a\\nb\\n' > /tmp/x && sed -i /a/d /tmp/x && cat /tmp/x":   "b\n",
 		"/usr/bin/env bash -c 'x=(1 2 3); [[ ${#x[@]} == 3 ]] && echo ok'": "ok\n",
-		"sleep 0.1 && pwd":                             "/opt/kafka\n",
-		"id -u; id -g":                                 "1000\n0\n",
-		"echo x >> /etc/confluent/docker/ensure":       "",
-		"touch /opt/kafka/config/x /etc/kafka/x":       "",
-		"grep ^listeners= /etc/kafka/kafka.properties": "listeners=PLAINTEXT://:9092\n",
-		"moldau topics list -b localhost:9092 | wc -l": "1\n",
+		"sleep 0.1 && pwd": "/opt/kafka\n",
+		"exec pgrep -f 'moldau.serve.*kafk[a]' >/dev/null": "",
+		"pgrep -x java; echo $?":                           "1\n",
+		"id -u; id -g":                                     "1000\n0\n",
+		"echo x >> /etc/confluent/docker/ensure":           "",
+		"touch /opt/kafka/config/x /etc/kafka/x":           "",
+		"grep ^listeners= /etc/kafka/kafka.properties":     "listeners=PLAINTEXT://:9092\n",
+		"moldau topics list -b localhost:9092 | wc -l":     "1\n",
 	} {
 		if out, code := execInContainer(t, c, "sh", "-c", command); code != 0 || out != want {
 			t.Errorf("%s: printed %q and exit code %d, want %q", command, out, code, want)

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -30,7 +31,13 @@ import (
 
 // OpenStore opens the object store of a URL, or that of MOLDAU_REMOTE_URL if the URL is empty.
 func OpenStore(url string) (objectstore.Store, error) {
-	store, err := objectstore.Open(cmp.Or(url, os.Getenv("MOLDAU_REMOTE_URL")), vfs.OS)
+	if url = cmp.Or(url, os.Getenv("MOLDAU_REMOTE_URL")); url == "" {
+		var err error
+		if url, err = environment.ContainerSetting(config.RemoteURL); err != nil {
+			return nil, fmt.Errorf("no URL of a store is given, and the settings of this container cannot be read: %w", err)
+		}
+	}
+	store, err := objectstore.Open(url, vfs.OS)
 	if err != nil {
 		return nil, usageErrorf("the URL of the store: %w", err)
 	}

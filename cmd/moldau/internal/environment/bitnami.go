@@ -42,11 +42,16 @@ func (c securityEnvConverter) convertBitnamiVariables() error {
 			return err
 		}
 	}
+	if c.src.FileAlone && strings.EqualFold(c.env[bootstrapUsersVariable], "true") {
+		if err := c.convertBootstrapUsers(); err != nil {
+			return err
+		}
+	}
 	for _, name := range names {
 		switch {
 		case !isBitnamiSecurityVariable(name) || c.env[name] == "" || c.used[name]:
 		case c.src.FileAlone:
-			return fmt.Errorf("%s has no effect, because %s disables the variables; remove one of the two", name, bitnamiFile)
+			return fmt.Errorf("%s has no effect, because %s disables the variables; remove one of the two", name, c.src.FilePath)
 		case strings.HasPrefix(name, "KAFKA_TLS_") || name == "KAFKA_CERTIFICATE_PASSWORD":
 			return fmt.Errorf("%s has no effect: it is unknown, its listener does not use TLS, or /bitnami/kafka/config/certs "+
 				"has no kafka.keystore.jks (or .pem, with KAFKA_TLS_TYPE=PEM); correct this or remove the variable", name)
@@ -151,6 +156,27 @@ func (c securityEnvConverter) convertBitnamiUsers() error {
 		controllers = nil
 	}
 	return c.setInitialUsersConfig(slices.Concat(clients, brokers, controllers))
+}
+
+// bootstrapUsersVariable is set by Bitnami's chart. Beside a settings file, the variables for users then still count.
+const bootstrapUsersVariable = "KAFKA_KRAFT_BOOTSTRAP_SCRAM_USERS"
+
+// convertBootstrapUsers gives a new cluster its SCRAM users. The login modules are in the settings file. A node that logs
+// in with PLAIN gets no SCRAM user, because that user would be valid on the other listeners too.
+func (c securityEnvConverter) convertBootstrapUsers() error {
+	users, clientErr := c.readUsers("KAFKA_CLIENT_USERS", true)
+	brokers, brokerErr := c.readUsers("KAFKA_INTER_BROKER_USER", true)
+	controllers, controllerErr := c.readUsers("KAFKA_CONTROLLER_USER", true)
+	if err := cmp.Or(clientErr, brokerErr, controllerErr); err != nil {
+		return err
+	}
+	if strings.HasPrefix(c.settings["sasl.mechanism.inter.broker.protocol"], "SCRAM") {
+		users = append(users, brokers...)
+	}
+	if strings.HasPrefix(c.settings["sasl.mechanism.controller.protocol"], "SCRAM") {
+		users = append(users, controllers...)
+	}
+	return c.setInitialUsersConfig(users)
 }
 
 // readUsers returns the users that an environment variable lists, with their passwords. If needed is

@@ -27,6 +27,8 @@ type ConfigSources struct {
 	Environ []string
 	// File holds the settings of a mounted server.properties; nil if there is none.
 	File map[string]string
+	// FilePath is the path of File if it was found at one of the images' places.
+	FilePath string
 	// FileAlone means that broker settings come only from File, not from environment
 	// variables. Bitnami's images behave this way if the file is mounted at Bitnami's config
 	// path.
@@ -73,7 +75,7 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 
 	named, warnings := settingsFromEnv(env)
 	if src.FileAlone && len(named) > 0 {
-		warnings = []string{"the variables for " + strings.Join(slices.Sorted(maps.Keys(named)), ", ") + " have no effect, because " + bitnamiFile + " disables them"}
+		warnings = []string{"the variables for " + strings.Join(slices.Sorted(maps.Keys(named)), ", ") + " have no effect, because " + src.FilePath + " disables them"}
 		named = map[string]string{}
 	}
 	start.Warnings = append(start.Warnings, warnings...)

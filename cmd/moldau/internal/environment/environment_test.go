@@ -93,7 +93,7 @@ func TestRead(t *testing.T) {
 		"bitnami's mounted file turns the variables off": {
 			environ: []string{"KAFKA_CFG_NUM_PARTITIONS=3", "KAFKA_NUM_PARTITIONS=3"},
 			src: ConfigSources{
-				File: map[string]string{"num.partitions": "2"}, FileAlone: true,
+				File: map[string]string{"num.partitions": "2"}, FilePath: bitnamiFile, FileAlone: true,
 				Mounts: []string{"/var/lib/kafka/data", "/bitnami/kafka"},
 			},
 			want: StartupConfig{

@@ -1,6 +1,7 @@
 package environment
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,7 +16,12 @@ import (
 const (
 	apacheFile  = "/mnt/shared/config/server.properties"
 	bitnamiFile = "/bitnami/kafka/config/server.properties"
+	// chartFile is where Bitnami's chart mounts it. In our image, it is also the file of --write-config.
+	chartFile = "/opt/bitnami/kafka/config/server.properties"
 )
+
+// WrittenMark is the first line of a settings file that only shows the settings of a node. Such a file is no input.
+const WrittenMark = "# The broker replaces this file with its settings when it starts.\n"
 
 // volumes maps the usual data volume mount points of Kafka container images to the data
 // directory to use for each. The last entry is the volume of Moldau's own image.
@@ -54,15 +60,42 @@ func ReadContainerConfig(base string) (ConfigSources, error) {
 		src.File, err = ReadPropertiesFile(base)
 		return src, err
 	}
-	for _, path := range []string{bitnamiFile, apacheFile} {
-		settings, err := ReadPropertiesFile(path)
-		if errors.Is(err, fs.ErrNotExist) {
+	err := src.readMountedFile()
+	return src, err
+}
+
+// readMountedFile reads the first settings file that it finds.
+func (src *ConfigSources) readMountedFile() error {
+	for _, path := range []string{bitnamiFile, apacheFile, chartFile} {
+		text, err := src.ReadFile(path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist), err == nil && path == chartFile && (len(text) == 0 || bytes.HasPrefix(text, []byte(WrittenMark))):
 			continue
+		case err != nil:
+			return fmt.Errorf("cannot read the settings file: %w", err)
 		}
-		src.File, src.FileAlone = settings, path == bitnamiFile
-		return src, err
+		src.FilePath, src.FileAlone = path, path != apacheFile
+		src.File, err = config.ParseProperties(path, text)
+		return err
 	}
-	return src, nil
+	return nil
+}
+
+// ContainerSetting returns a setting of the node in whose container the program runs. It returns "" outside of Moldau's image.
+func ContainerSetting(name string) (string, error) {
+	if os.Getenv("MOLDAU_IN_CONTAINER") != "true" {
+		return "", nil
+	}
+	src, err := ReadContainerConfig("")
+	if err != nil {
+		return "", err
+	}
+	start, err := BuildStartupConfig(src)
+	if err != nil {
+		return "", err
+	}
+	settings, err := config.ResolveProviderReferences(start.Settings)
+	return settings[name], err
 }
 
 // ReadPropertiesFile reads the settings of a server.properties.
