@@ -6,13 +6,15 @@ import (
 	"crypto/x509"
 	"net"
 	"os"
-	"runtime"
+	"os/exec"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
-	"golang.org/x/sys/unix"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
@@ -20,23 +22,23 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 // dialInside gives up early, because packets to the old address of a pod get no answer.
 var dialInside dialFunc = (&net.Dialer{Timeout: time.Second}).DialContext
 
-// dialOutside connects from the bed's host "outside", which has no route to pods. It takes no names.
-func dialOutside(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	outside, err := os.Open("/run/netns/outside")
+// dialOutside connects through a relay on the bed's host "outside", which has no route to pods.
+func dialOutside(_ context.Context, _, address string) (net.Conn, error) {
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
-	defer outside.Close()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // The thread ends with this goroutine, so no other runs in that network.
-		if err = unix.Setns(int(outside.Fd()), unix.CLONE_NEWNET); err == nil {
-			conn, err = dialInside(ctx, network, address)
-		}
-	}()
-	<-done
-	return conn, err
+	near, far := os.NewFile(uintptr(pair[0]), "near"), os.NewFile(uintptr(pair[1]), "far")
+	defer near.Close()
+	defer far.Close()
+	host, port, _ := net.SplitHostPort(address)
+	relay := exec.Command("ip", "netns", "exec", "outside", integration.RepoPath("bin/image/busybox"), "nc", "-w", "1", host, port)
+	relay.Stdin, relay.Stdout = far, far
+	if err := relay.Start(); err != nil {
+		return nil, err
+	}
+	go func() { _ = relay.Wait() }() // The relay ends with the connection, and the client sees that.
+	return net.FileConn(near)
 }
 
 // access is what an application knows of a cluster. It does not follow later changes of the Secrets.
@@ -46,9 +48,6 @@ type access []kgo.Opt
 func (n *namespace) accessTo(release string, dial dialFunc, seeds ...string) access {
 	// Java's and librdkafka's clients ask for new leaders as soon as this.
 	options := access{kgo.SeedBrokers(seeds...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(100 * time.Millisecond), kgo.Dialer(dial)}
-	if password := n.secret(release+"-user-passwords", "client-passwords"); password != "" {
-		options = append(options, kgo.SASL(scram.Auth{User: "user1", Pass: password}.AsSha512Mechanism()))
-	}
 	trusted := x509.NewCertPool()
 	if trusted.AppendCertsFromPEM([]byte(n.secret(release+"-tls", "ca.crt"))) {
 		options = append(options, kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -60,7 +59,19 @@ func (n *namespace) accessTo(release string, dial dialFunc, seeds ...string) acc
 			return tls.Client(conn, &tls.Config{RootCAs: trusted, ServerName: host}), nil
 		}))
 	}
+	if password := n.secret(release+"-user-passwords", "client-passwords"); password != "" {
+		options = append(options, login("user1", password))
+	}
 	return options
+}
+
+// as replaces the login, which is the last option.
+func (a access) as(user, password string) access {
+	return append(slices.Clone(a[:len(a)-1]), login(user, password))
+}
+
+func login(user, password string) kgo.Opt {
+	return kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism())
 }
 
 // insideAccessTo is accessTo by the Service of the release.

@@ -35,7 +35,7 @@ func newNamespace(t *testing.T, level string) *namespace {
 	}
 	t.Parallel()
 	// Another run may have used this bed, and its bucket.
-	name := fmt.Sprint(strings.ToLower(strings.TrimPrefix(t.Name(), "Test")), "-", time.Now().Unix()%1e5)
+	name := fmt.Sprint(strings.ToLower(strings.NewReplacer("Test", "", "/", "-").Replace(t.Name())), "-", time.Now().Unix()%1e5)
 	n := &namespace{t: t, name: name, dir: t.TempDir(), guide: readGuide(t)}
 	n.must(os.Symlink(integration.RepoPath("deploy"), filepath.Join(n.dir, "deploy")))
 	n.write("kubeconfig", string(integration.ReadFile(t, os.Getenv("KUBECONFIG"))))
@@ -44,10 +44,11 @@ func newNamespace(t *testing.T, level string) *namespace {
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := n.try(`kubectl get pods -o wide; kubectl get events --field-selector type=Warning | tail -20
-				for pod in $(kubectl get pods -o name); do echo "== $pod"; kubectl logs $pod --all-containers --tail 40 || true; done`)
+				for pod in $(kubectl get pods -o name); do echo "== $pod"; kubectl logs $pod --all-containers --tail 20 || true; done`)
 			t.Log(out)
 		}
-		n.run("kubectl delete namespace --wait=false " + n.name)
+		// Without the second command, the pods would wait for their turn to stop.
+		n.run("kubectl delete namespace --wait=false " + n.name + "; kubectl delete pods --all --now --wait=false --ignore-not-found")
 	})
 	return n
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 func TestScaling(t *testing.T) {
@@ -25,9 +24,9 @@ func TestScaling(t *testing.T) {
 	grow()
 	n.play("Remove brokers")
 	l.note("from five to three")
-	if status := n.run("cluster status"); regexp.MustCompile(`\b10[01]\b`).MatchString(status) {
-		t.Errorf("the cluster still knows the removed brokers:\n%s", status)
-	}
+	// Otherwise the alert MoldauBrokerFenced fires. Only the active controller counts.
+	n.want(`for pod in 0 1 2; do kubectl exec moldau-$pod -- wget -qO- localhost:9464/metrics; done |
+		awk '/^moldau_controller_fenced_brokers / { found = 1; sum += $2 } END { print "found", found, "fenced", sum }'`, "found 1 fenced 0\n")
 	grow()
 	n.wantRefusal("upgrade --set controller.persistence.size=16Gi", "Grow the volumes")
 	n.wantSamePods(func() { n.play("Grow the volumes", "SIZE=16Gi") })
@@ -65,11 +64,11 @@ func TestLosses(t *testing.T) {
 	recovered("a lost volume")
 	n.run("kubectl exec moldau-2 -- test ! -e /var/lib/kafka/data/old")
 
-	// The producer keeps its password and the authority that it trusts.
+	// The guide says to stop the producers. The clients keep their password and the authority that they trust.
+	l.stop()
 	n.play("Uninstall")
 	n.play("Install")
-	recovered("a new installation")
-	l.finish()
+	l.check()
 }
 
 func TestOutside(t *testing.T) {
@@ -82,7 +81,7 @@ func TestOutside(t *testing.T) {
 			outside.finish()
 		}
 		var seeds []string
-		for _, match := range regexp.MustCompile(`connect to (\S+)`).FindAllStringSubmatch(n.play("Clients outside of Kubernetes", "TYPE="+kind), -1) {
+		for _, match := range regexp.MustCompile(`Kubernetes connect to (\S+)`).FindAllStringSubmatch(n.play("Clients outside of Kubernetes", "TYPE="+kind), -1) {
 			seeds = append(seeds, match[1])
 		}
 		if len(seeds) != 3 || strings.HasPrefix(seeds[0], "198.51.100.") != (kind == "LoadBalancer") {
@@ -132,7 +131,7 @@ func TestValues(t *testing.T) {
 	n.want("openssl s_client -connect moldau."+n.name+".svc.cluster.local:9092 </dev/null || true", "CA names\nCN = partner")
 
 	n.play("Declare topics, users and ACLs", "SHOP_PASSWORD=secret")
-	shop := n.newClient(l.access, kgo.SASL(scram.Auth{User: "shop", Pass: "secret"}.AsSha512Mechanism()))
+	shop := n.newClient(l.access.as("shop", "secret"))
 	for topic, want := range map[string]error{"orders": nil, "ledger": kerr.TopicAuthorizationFailed} {
 		if err := shop.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr(); !errors.Is(err, want) {
 			t.Errorf("shop writes to %s: got %v, want %v", topic, err, want)

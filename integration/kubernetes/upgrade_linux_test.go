@@ -12,19 +12,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var upgrades = flag.Int("upgrades", 10, "how often TestUpgrades restarts all pods")
+var upgrades = flag.Int("upgrades", 10, "how often TestUpgrades restarts five pods")
 
 // longestWaitInUpgrade is what the README promises. A planned stop hands its partitions over, so no timeout may pass.
 const longestWaitInUpgrade = 3 * time.Second
 
 // TestUpgrades restarts five pods in two StatefulSets, which Kubernetes rolls at the same time.
 func TestUpgrades(t *testing.T) {
+	t.Parallel()
+	// An upgrade waits for DNS five times. Two clusters share the upgrades, so that this test is not the longest by far.
+	t.Run("first", func(t *testing.T) { playUpgrades(t, (*upgrades+1)/2) })
+	t.Run("second", func(t *testing.T) { playUpgrades(t, *upgrades/2) })
+}
+
+func playUpgrades(t *testing.T, count int) {
 	n := newNamespace(t, "restricted")
 	n.play("Install")
 	n.play("Add brokers")
 	l := n.startLedger("ledger", 3, n.insideAccessTo("moldau"))
 	const listPods = "kubectl get pods -l apps.kubernetes.io/pod-index -o jsonpath='{range .items[*]}{.metadata.uid}{\"\\n\"}{end}'"
-	for i := range *upgrades {
+	for i := range count {
 		n.run(listPods + " >before")
 		stopCounting := countBrokers(n.newClient(l.access))
 		n.play("Change settings, or the image", fmt.Sprint("HOURS=", 100+i))
