@@ -33,11 +33,11 @@ func New(cfg Config) (*Broker, error) {
 // CheckConfig validates the configuration like New, and also reads the keystores and other files that it names. It logs
 // the warnings of a start. It opens no port and no data directory, so it can run beside a broker with the same settings.
 func CheckConfig(ctx context.Context, cfg Config) error {
-	b, err := New(cfg)
+	o, err := cfg.nodeOptions()
 	if err != nil {
 		return err
 	}
-	return b.node.Check(ctx)
+	return node.Check(ctx, o)
 }
 
 // Run runs the broker until ctx is done and then shuts it down cleanly. In that case it

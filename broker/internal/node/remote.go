@@ -15,11 +15,11 @@ import (
 // of order, and not new.
 const usedStoreFile = ".moldau_remote"
 
-func (n *Node) openStore() (objectstore.Store, error) {
-	if n.Harness.Remote != nil {
-		return n.Harness.Remote, nil
+func (o *Options) openStore() (objectstore.Store, error) {
+	if o.Harness.Remote != nil {
+		return o.Harness.Remote, nil
 	}
-	store, err := objectstore.Open(n.Settings.Remote.URL, n.FS)
+	store, err := objectstore.Open(o.Settings.Remote.URL, o.FS)
 	if err != nil {
 		return nil, fmt.Errorf("setting %s: %w", config.RemoteURL, err)
 	}

@@ -91,16 +91,17 @@ func (n *Node) Run(ctx context.Context) error {
 	})
 }
 
-func (n *Node) logSettings() {
-	for _, w := range n.Settings.Warnings {
-		n.Logger.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("instead", w.Instead))
+func (o *Options) logSettings() {
+	for _, w := range o.Settings.Warnings {
+		o.Logger.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("instead", w.Instead))
 	}
-	n.Settings.WarnIfAloneByMistake(n.Logger)
-	n.Settings.LogLoweredBudgets(n.Logger)
+	o.Settings.WarnIfAloneByMistake(o.Logger)
+	o.Settings.LogLoweredBudgets(o.Logger)
 }
 
-// Check does those checks of a start that need no port, no data directory and no other node. The node cannot run afterwards.
-func (n *Node) Check(ctx context.Context) error {
+// Check does those checks of a start that need no port, no data directory and no other node.
+func Check(ctx context.Context, o Options) error {
+	n := New(o)
 	n.logSettings()
 	if err := n.setUpSecurity(ctx); err != nil || !n.Settings.Roles.Broker || n.Settings.Remote.URL == "" {
 		return err
