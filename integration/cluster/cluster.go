@@ -44,6 +44,8 @@ type Cluster struct {
 
 	// OnlyNodeRestarts makes the clients of a steady workload wait for a node that refuses connections.
 	OnlyNodeRestarts atomic.Bool
+
+	caFile string // Empty without EnableSecurity.
 }
 
 // NewStopped configures a cluster but does not start it. Node i gets the broker address addrs[i]

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -11,7 +12,9 @@ import (
 	"errors"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,7 +41,18 @@ func (c *Cluster) EnableSecurity(t *testing.T) {
 			n.Args = append(n.Args, "--set", setting)
 		}
 	}
-	c.Login = LoginOptions(certificate, "client", "client-secret")
+	c.Login, c.caFile = LoginOptions(certificate, "client", "client-secret"), truststore
+}
+
+// Command returns a command of moldau that talks to the cluster, with the client's login if it needs one.
+func (c *Cluster) Command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, c.Nodes[0].Bin, args...)
+	cmd.Args = append(cmd.Args, "-b", strings.Join(c.Addrs(), ","))
+	if c.caFile != "" {
+		cmd.Args = append(cmd.Args, "--ca-file", c.caFile, "--user", "client")
+		cmd.Env = append(os.Environ(), "MOLDAU_PASSWORD=client-secret")
+	}
+	return cmd
 }
 
 // LoginOptions returns the options of a client for SASL_SSL.

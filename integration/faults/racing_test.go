@@ -1,13 +1,12 @@
 package faults
 
 import (
-	"context"
+	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/moldau-broker/moldau/integration/cluster"
-	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/operator"
 )
 
 // restartInRace lets all nodes ask for the permission to stop at the same time, as the pods of several StatefulSets do.
@@ -15,22 +14,19 @@ import (
 func (r *faultRun) restartInRace(nodes []int) {
 	r.awaitRecovery()
 	r.whole = false
-	ctx, cancel := context.WithTimeout(r.t.Context(), time.Duration(len(nodes))*cluster.HealIn)
-	defer cancel()
+	limit := time.Duration(len(nodes)) * cluster.HealIn
 	type answer struct {
 		node int
 		err  error
 	}
 	answers := make(chan answer, len(nodes))
 	for _, i := range nodes {
-		cl, err := client.NewClient(cluster.HealIn, r.Client.Opts()...)
-		r.must(err)
+		ask := r.Command(r.t.Context(), "cluster", "may-stop", strconv.Itoa(i+1), "--reserve", "1h", "--wait", "--timeout", limit.String())
 		go func() {
-			defer cl.Close()
-			q := operator.Stop{Nodes: []int32{int32(i + 1)}, Wait: true, Reserve: time.Hour, OnWarning: func(err error) { r.t.Error(err) }}
-			reasons, err := q.WhyNot(ctx, cl)
-			if len(reasons) > 0 {
-				err = fmt.Errorf("node %d may not stop: %s", i+1, reasons[0])
+			// A yes that has taken no permission comes with a warning.
+			out, err := ask.CombinedOutput()
+			if err != nil || string(out) != fmt.Sprintf("node %d may stop\n", i+1) {
+				err = errors.Join(fmt.Errorf("may-stop %d printed: %s", i+1, out), err)
 			}
 			answers <- answer{i, err}
 		}()

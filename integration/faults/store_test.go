@@ -72,7 +72,7 @@ func (r *faultRun) awaitBackup(what string, fits func(backupStatus) bool) {
 	cluster.Retry(r.t, what, func(ctx context.Context) error {
 		var status struct{ Backup *backupStatus }
 		// The command also fails if it finds a risk.
-		out, failure := exec.CommandContext(ctx, r.Nodes[0].Bin, "cluster", "status", "--format", "json", "-b", strings.Join(r.Addrs(), ",")).Output()
+		out, failure := r.Command(ctx, "cluster", "status", "--format", "json").Output()
 		if err := json.Unmarshal(out, &status); err != nil {
 			return errors.Join(failure, err)
 		}
