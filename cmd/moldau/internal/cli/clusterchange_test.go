@@ -376,7 +376,7 @@ func TestRemoveKnowsThatAnUnregisteredNodeDoesNotRun(t *testing.T) {
 // A chart lowers the number of its brokers, and later raises it again.
 func TestRemovedBrokerLeavesNothingBehind(t *testing.T) {
 	inCluster(t, 4, []int32{1, 2, 4}, func(c testCluster) {
-		c.run("drain 4 --apply", 0, "cordon broker 4")
+		c.run("remove 4 --apply", 0, "cordon broker 4", "node 4 runs")
 		c.run("remove 4 --stopped --apply", 1, "broker 4 still runs")
 		var removing sync.WaitGroup
 		removing.Go(func() { c.run("remove 4 --stopped --apply", 0, "unregister node 4") })
