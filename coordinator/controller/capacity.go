@@ -23,28 +23,37 @@ func (s *clusterState) countReplicas(brokers []int32, n int64) {
 	}
 }
 
-// reserveReplicas returns an error if new partitions do not fit on their brokers. Otherwise they count for the rest of
+// reserveReplicas returns an error if new replicas do not fit on their brokers. Otherwise they count for the rest of
 // the request. The topics of coordinators always fit, because groups and transactions cannot work without them.
-func (s *Shard) reserveReplicas(st *handlerContext, topic string, parts []*Partition) *APIError {
+// brokers has an entry for each new replica.
+func (s *Shard) reserveReplicas(st *handlerContext, topic string, brokers []int32) *APIError {
 	added := map[int32]int64{}
-	maps.Copy(added, st.newReplicas)
-	for _, p := range parts {
-		for _, id := range p.Replicas {
-			added[id]++
-		}
+	for _, id := range brokers {
+		added[id]++
 	}
 	for _, id := range slices.Sorted(maps.Keys(added)) {
+		added[id] += st.newReplicas[id]
 		ses := s.sessions[id]
-		if ses == nil || ses.limit.Replicas <= 0 || added[id] == st.newReplicas[id] || isCoordinatorTopic(topic) {
+		if ses == nil || ses.limit.Replicas <= 0 || isCoordinatorTopic(topic) {
 			continue
 		}
 		if have, _ := s.replicaCounts.Get(id); have+added[id] > ses.limit.Replicas {
 			return newAPIError(kerr.PolicyViolation, "Broker %d would have %d replicas, but can hold only %d because of %s. "+
-				"Create fewer partitions, add brokers, or change %s on that broker.", id, have+added[id], ses.limit.Replicas, ses.limit.Cause, config.MaxReplicas)
+				"Give it fewer partitions, add brokers, or change %s on that broker.", id, have+added[id], ses.limit.Replicas, ses.limit.Cause, config.MaxReplicas)
 		}
 	}
-	st.newReplicas = added
+	if st.newReplicas == nil {
+		st.newReplicas = map[int32]int64{}
+	}
+	maps.Copy(st.newReplicas, added)
 	return nil
+}
+
+func replicasOf(parts []*Partition) (brokers []int32) {
+	for _, p := range parts {
+		brokers = append(brokers, p.Replicas...)
+	}
+	return brokers
 }
 
 func isCoordinatorTopic(name string) bool {

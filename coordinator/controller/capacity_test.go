@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,4 +47,34 @@ func TestPartitionsThatDoNotFitAreRefused(t *testing.T) {
 	c.createTopics(newTopic("b", 5, 2))
 	c.createTopics(newTopic("__consumer_offsets", 5, 2))
 	c.createTopics(newAssignedTopic("elsewhere", map[int32][]int32{0: {2}}, 0))
+}
+
+func TestMovesThatDoNotFitAreRefused(t *testing.T) {
+	c := newCluster(t, 3)
+	c.createTopics(newAssignedTopic("a", map[int32][]int32{0: {1, 2}, 1: {2}, 2: {2}, 3: {2}}, 0, 1, 2, 3))
+	limit := func(replicas int64) {
+		c.heartbeat(1, func(req *kmsg.BrokerHeartbeatRequest) {
+			capacity.Field.Put(&req.UnknownTags, capacity.Limit{Replicas: replicas, Cause: "its memory"})
+		})
+	}
+	move := func(targets ...[]int32) (codes []int16) {
+		req := reassignRequest("a", 0, targets[0])
+		for i, target := range targets[1:] {
+			req.Topics[0].Partitions = append(req.Topics[0].Partitions, reassignRequest("a", int32(i+1), target).Topics[0].Partitions...)
+		}
+		for _, p := range mustSend[*kmsg.AlterPartitionAssignmentsResponse](c, req).Topics[0].Partitions {
+			codes = append(codes, p.ErrorCode)
+		}
+		return codes
+	}
+	refused := kerr.PolicyViolation.Code
+
+	limit(2)
+	if got, want := move([]int32{1, 3}, []int32{1}, []int32{1}, []int32{3}), []int16{0, 0, refused, 0}; !slices.Equal(got, want) {
+		t.Errorf("the moves of one request must count together: codes %v, want %v", got, want)
+	}
+	limit(1)
+	if got, want := move([]int32{3, 1}, nil, []int32{1}), []int16{0, 0, refused}; !slices.Equal(got, want) {
+		t.Errorf("a broker that is too full may keep and lose replicas, but gets none: codes %v, want %v", got, want)
+	}
 }

@@ -108,7 +108,7 @@ func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic
 	if refusal != nil {
 		return nil, rt, refusal
 	}
-	if refusal := s.reserveReplicas(st, t.Topic, parts); refusal != nil {
+	if refusal := s.reserveReplicas(st, t.Topic, replicasOf(parts)); refusal != nil {
 		return nil, rt, refusal
 	}
 	if refusal := st.chargeMutationQuota(len(parts)); refusal != nil {

@@ -92,7 +92,7 @@ func (s *Shard) addPartitions(st *handlerContext, req *kmsg.CreatePartitionsRequ
 		}
 		recs, parts = append(recs, s.partitionRecord(t.ID, p)), append(parts, p)
 	}
-	if refusal := s.reserveReplicas(st, t.Name, parts); refusal != nil {
+	if refusal := s.reserveReplicas(st, t.Name, replicasOf(parts)); refusal != nil {
 		return nil, refusal
 	}
 	return recs, nil

@@ -12,7 +12,7 @@ import (
 
 // alterPartitionReassignments handles AlterPartitionReassignments. It starts a reassignment of replicas, or
 // cancels one if the list of replicas is null.
-func (s *Shard) alterPartitionReassignments(_ *handlerContext, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
+func (s *Shard) alterPartitionReassignments(st *handlerContext, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	mayResize := req.Version < 1 || req.AllowReplicationFactorChange
@@ -21,7 +21,7 @@ func (s *Shard) alterPartitionReassignments(_ *handlerContext, req *kmsg.AlterPa
 		ot := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		ot.Topic = rt.Topic
 		for _, rp := range rt.Partitions {
-			r, refusal := s.reassignPartition(rt.Topic, rp.Partition, rp.Replicas, mayResize)
+			r, refusal := s.reassignPartition(st, rt.Topic, rp.Partition, rp.Replicas, mayResize)
 			if r != nil {
 				recs = append(recs, r)
 			}
@@ -39,7 +39,7 @@ func (s *Shard) alterPartitionReassignments(_ *handlerContext, req *kmsg.AlterPa
 	return recs, resp
 }
 
-func (s *Shard) reassignPartition(topic string, partition int32, target []int32, mayResize bool) (metadata.Record, *APIError) {
+func (s *Shard) reassignPartition(st *handlerContext, topic string, partition int32, target []int32, mayResize bool) (metadata.Record, *APIError) {
 	t, ok := s.topics.Get(topic)
 	if !ok {
 		return nil, newAPIError(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", topic)
@@ -52,8 +52,9 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 	var refusal *APIError
 	if target == nil {
 		refusal = s.cancelReassignment(c, t, p)
-	} else {
-		refusal = s.startReassignment(c, p, target, mayResize)
+	} else if refusal = s.startReassignment(c, p, target, mayResize); refusal == nil {
+		// Replicas that are about to leave a broker still count, because they stay until their moves end.
+		refusal = s.reserveReplicas(st, t.Name, sliceDifference(target, p.Replicas))
 	}
 	if refusal != nil {
 		return nil, refusal

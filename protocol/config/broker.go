@@ -183,7 +183,7 @@ func moldauOnlySettings() []*SettingDefinition {
 		},
 		{
 			Name: MaxReplicas, Type: Long, Default: "-1", Class: Works, check: minValidator(-1),
-			Doc: "The controller creates no partitions that would give this broker more replicas; -1 means as many as its memory and inodes hold, and 0 no limit.",
+			Doc: "The controller refuses partitions and moves that would give this broker more replicas; -1 means as many as its memory and inodes hold, and 0 no limit.",
 		},
 		{
 			Name: ScrubInterval, Type: Long, Default: "604800000", Class: Works, check: minValidator(0),
