@@ -51,7 +51,7 @@ func TestPartitionsThatDoNotFitAreRefused(t *testing.T) {
 
 func TestMovesThatDoNotFitAreRefused(t *testing.T) {
 	c := newCluster(t, 3)
-	c.createTopics(newAssignedTopic("a", map[int32][]int32{0: {1, 2}, 1: {2}, 2: {2}, 3: {2}}, 0, 1, 2, 3))
+	c.createTopics(newAssignedTopic("a", map[int32][]int32{0: {1}, 1: {2}, 2: {2}, 3: {2}}, 0, 1, 2, 3))
 	limit := func(replicas int64) {
 		c.heartbeat(1, func(req *kmsg.BrokerHeartbeatRequest) {
 			capacity.Field.Put(&req.UnknownTags, capacity.Limit{Replicas: replicas, Cause: "its memory"})

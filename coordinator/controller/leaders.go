@@ -102,12 +102,26 @@ func (s *Shard) leadsAnyPartition(id int32) bool {
 	return false
 }
 
+// removeBrokerFromISRs is updateLeadersAndISRs for a broker that leaves. If that needs several batches, the partitions
+// that the broker leads come first, because nobody can read or write them meanwhile.
+func (s *Shard) removeBrokerFromISRs(id int32) (recs []metadata.Record, done bool) {
+	u := emptyBrokerStateChange()
+	u.remove = id
+	if replicas, _ := s.replicaCounts.Get(id); replicas <= maxPartitionChanges {
+		return s.updateLeadersAndISRs(u, brokerInISRFilter(id))
+	}
+	if recs, done = s.updateLeadersAndISRs(u, func(p *Partition) bool { return p.Leader == id }); !done {
+		return recs, false
+	}
+	rest, done := s.updateLeadersAndISRs(u, func(p *Partition) bool { return p.Leader != id && slices.Contains(p.ISR, id) })
+	room := maxPartitionChanges - len(recs)
+	return append(recs, rest[:min(len(rest), room)]...), done && len(rest) <= room
+}
+
 // fenceBroker removes a broker from all ISRs, then fences it. If done is false, the broker is
 // not fenced yet and another call is needed.
 func (s *Shard) fenceBroker(b *Broker) (recs []metadata.Record, done bool) {
-	u := emptyBrokerStateChange()
-	u.remove = b.ID
-	recs, done = s.updateLeadersAndISRs(u, brokerInISRFilter(b.ID))
+	recs, done = s.removeBrokerFromISRs(b.ID)
 	if !done {
 		return recs, false
 	}
@@ -149,9 +163,7 @@ func (s *Shard) electMissingLeaders(st *handlerContext) []metadata.Record {
 // moveLeadersOffBroker moves partition leaderships away from a broker in controlled shutdown. If
 // the changes do not fit into one batch, the rest are made at the broker's next heartbeat.
 func (s *Shard) moveLeadersOffBroker(b *Broker) []metadata.Record {
-	u := emptyBrokerStateChange()
-	u.remove = b.ID
-	recs, _ := s.updateLeadersAndISRs(u, brokerInISRFilter(b.ID))
+	recs, _ := s.removeBrokerFromISRs(b.ID)
 	if !b.ShuttingDown {
 		begins := &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: metadata.ShutdownBegins}
 		recs = append([]metadata.Record{begins}, recs...)

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -102,6 +103,25 @@ func TestManyPartitions(t *testing.T) {
 	})
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+func TestLeadersMoveInTheFirstBatch(t *testing.T) {
+	c := newCluster(t, 3)
+	for i := range 3 {
+		c.createTopics(newTopic(fmt.Sprintf("t%d", i), 4000, 3))
+	}
+	fence := func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true }
+	if fenced, led := c.heartbeat(1, fence).IsFenced, c.countLedPartitions(1); fenced || led > 0 {
+		t.Errorf("after one batch: fenced is %v, and it leads %d partitions", fenced, led)
+	}
+	if !c.heartbeat(1, fence).IsFenced {
+		t.Error("it is not fenced after two batches")
+	}
+	for topic := range c.image().Topics() {
+		if slices.ContainsFunc(topic.Partitions, brokerInISRFilter(1)) {
+			t.Errorf("it is still in an ISR of %s", topic.Name)
+		}
 	}
 }
 
