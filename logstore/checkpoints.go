@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // offsetCheckpointFile is a checkpoint file of the data directory, with one offset for each log.
@@ -50,12 +51,24 @@ func mergeByHighest(a, b offsetList) offsetList {
 	return slices.CompactFunc(all, func(x, y checkpoint.PartitionOffset) bool { return keyOfEntry(x) == keyOfEntry(y) })
 }
 
+// checkpointScratch is the memory for one write of a checkpoint. It is reused, because with many logs an idle broker
+// would otherwise make megabytes of garbage every few seconds.
+type checkpointScratch struct {
+	offsets offsetList
+	text    []byte
+}
+
+var checkpointScratches = sync.Pool{New: func() any { return new(checkpointScratch) }}
+
 // write durably replaces the checkpoint file with the offsets from collectCheckpointOffsets. It does
 // nothing if the file already contains them. Calls must not overlap.
 func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) error {
 	// Collect under the lock. Otherwise mayExceed could miss the offset of a log that was just deleted.
+	scratch := checkpointScratches.Get().(*checkpointScratch)
+	defer checkpointScratches.Put(scratch)
 	f.mu.Lock()
-	values := s.collectCheckpointOffsets(tell, found)
+	values := s.collectCheckpointOffsets(scratch.offsets[:0], tell, found)
+	scratch.offsets = values
 	f.writing = values
 	f.mu.Unlock()
 	var err error
@@ -64,7 +77,8 @@ func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), fo
 		if f.name == checkpoint.LogStarts { // One flipped bit in it would delete records, in the end on all replicas.
 			entries = checkpoint.WithChecksum(entries)
 		}
-		err = checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), entries)
+		scratch.text = checkpoint.AppendOffsets(scratch.text[:0], entries)
+		err = vfs.WriteFileAtomic(s.fs, s.pathInDataDir(f.name), scratch.text)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -74,7 +88,7 @@ func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), fo
 		f.most = mergeByHighest(f.most, values)
 		return err
 	}
-	f.most = values
+	f.most = append(f.most[:0], values...)
 	return nil
 }
 
@@ -83,6 +97,14 @@ func (f *offsetCheckpointFile) mayExceed(key partitionKey, offset int64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return max(f.most.offsetOf(key), f.writing.offsetOf(key)) > offset
+}
+
+// mayHave reports whether the file may have an entry for a log.
+func (f *offsetCheckpointFile) mayHave(key partitionKey) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, ok := f.most.find(key)
+	return ok
 }
 
 // sortedCheckpointEntries returns the entries of a checkpoint, sorted by topic and partition.
@@ -95,10 +117,10 @@ func sortedCheckpointEntries(values map[partitionKey]int64) offsetList {
 	return list
 }
 
-// collectCheckpointOffsets returns each partition's offset for a checkpoint file. For an open log,
+// collectCheckpointOffsets fills the empty list "all" with each partition's offset. For an open log,
 // the callback "tell" returns the offset, or false to omit the log. A log that failed to open keeps
 // its old offset, which the callback "found" selects from the checkpoints read at startup.
-func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) offsetList {
+func (s *Store) collectCheckpointOffsets(all offsetList, tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) offsetList {
 	failed := make(map[partitionKey]int64)
 	s.mu.Lock()
 	for key, f := range s.mu.failed {
@@ -107,13 +129,8 @@ func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found fu
 		}
 	}
 	s.mu.Unlock()
-	var all offsetList
-	logs := s.sortedLogs()
-	for i, l := range logs {
+	for _, l := range s.sortedLogs() {
 		if v, ok := tell(l); ok && l.onDisk.Load() {
-			if all == nil { // Not earlier, because some checkpoints are mostly empty.
-				all = make(offsetList, 0, len(logs)-i)
-			}
 			all = append(all, checkpoint.PartitionOffset{Topic: l.topic, Partition: l.partition, Offset: v})
 			delete(failed, l.key())
 		}

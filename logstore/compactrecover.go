@@ -109,7 +109,7 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 // endOffsetOfSwapFile returns the offset after the last batch of a .swap segment.
 func (l *Log) endOffsetOfSwapFile(base int64) (end int64, err error) {
 	path := l.filePath(logfiles.FileName(base, logfiles.LogSuffix+logfiles.SwapSuffix))
-	info, err := l.fs.Stat(path)
+	info, err := l.store.fs.Stat(path)
 	if err != nil {
 		return 0, err
 	}

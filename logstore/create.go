@@ -41,13 +41,18 @@ func (l *Log) createFiles() error {
 	if l.onDisk.Load() {
 		return nil
 	}
+	first := l.state.Load().activeSegment()
+	create := first.CreateDataFile
+	if l.sync.dirMade.Load() == 0 { // No earlier attempt can have left files.
+		create = first.CreateDataFileInNewDir
+	}
 	if err := l.makeDir(); err != nil {
 		return err
 	}
 	if err := l.createTopicIDFile(); err != nil {
 		return err
 	}
-	if err := l.state.Load().activeSegment().CreateDataFile(l.preallocationBytes()); err != nil {
+	if err := create(l.preallocationBytes()); err != nil {
 		return err
 	}
 	l.sync.names.recordChange()
@@ -58,6 +63,7 @@ func (l *Log) createFiles() error {
 	}
 	l.sync.isNew.Store(true)
 	l.onDisk.Store(true)
+	l.requestFlushCheck()
 	return nil
 }
 

@@ -60,7 +60,7 @@ func (l *Log) EpochForOffset(offset int64) int32 {
 // saved epochs. Otherwise, if the file is damaged or contradicts the batches, it rebuilds the epochs
 // from the batches.
 func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *shutdownManifestEntry) error {
-	list, err := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
+	list, err := checkpoint.ReadLeaderEpochs(l.store.fs, l.filePath(checkpoint.LeaderEpochs))
 	reason := errIfCheckpointCorrupt(err)
 	if reason == nil && err != nil {
 		return err

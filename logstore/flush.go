@@ -236,7 +236,7 @@ func (l *Log) syncDirectories() error {
 	if err != nil {
 		return err
 	}
-	return l.Store().dirs.syncIfNeeded(l.sync.dirMade.Load(), func() error { return l.fs.SyncDir(l.Store().dir) })
+	return l.Store().dirs.syncIfNeeded(l.sync.dirMade.Load(), func() error { return l.store.fs.SyncDir(l.Store().dir) })
 }
 
 // advanceFlushedOffset records the result of a sync: the log is durable up to the offset end. st is

@@ -116,13 +116,13 @@ type logDirListing struct {
 // listDirectory lists the log's files. It also cleans up after an interrupted compaction and
 // deletes index files that have no segment.
 func (l *Log) listDirectory() (logDirListing, error) {
-	files, unsettled, err := listFiles(l.fs, l.Dir())
+	files, unsettled, err := listFiles(l.store.fs, l.Dir())
 	if err != nil {
 		return logDirListing{}, err
 	}
 	var found logDirListing
 	if unsettled {
-		entries, err := l.fs.ReadDir(l.Dir())
+		entries, err := l.store.fs.ReadDir(l.Dir())
 		if err != nil {
 			return logDirListing{}, err
 		}
@@ -130,7 +130,7 @@ func (l *Log) listDirectory() (logDirListing, error) {
 		if err := l.recoverInterruptedCompaction(entries); err != nil {
 			return logDirListing{}, err
 		}
-		if files, _, err = listFiles(l.fs, l.Dir()); err != nil {
+		if files, _, err = listFiles(l.store.fs, l.Dir()); err != nil {
 			return logDirListing{}, err
 		}
 	}

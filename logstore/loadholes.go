@@ -95,7 +95,7 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	if known.manifest != nil {
 		start = known.manifest.start
 	} else if !known.clean {
-		switch epochs, _ := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs)); {
+		switch epochs, _ := checkpoint.ReadLeaderEpochs(l.store.fs, l.filePath(checkpoint.LeaderEpochs)); {
 		case len(epochs) > 0 && !l.epochsReachIntoBucket(epochs[0].Start):
 			start = max(known.start, epochs[0].Start)
 		case len(epochs) == 0 && known.flushed > found.bases[0]:

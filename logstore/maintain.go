@@ -34,11 +34,13 @@ func (s *Store) scheduleDeletion(due time.Time, run func() error) {
 //
 // An error means that the data directory could not be written. The next call tries again.
 func (s *Store) RunMaintenance(now time.Time) error {
-	logs := s.logsWhere(func(l *Log) bool { return l.due.Load() || l.sync.isNew.Load() })
+	logs := s.takeDueLogs()
 	errs := []error{s.syncNewLogs(logs)}
 	for _, l := range logs {
-		if l.due.Swap(false) {
-			errs = append(errs, l.runPeriodicFlush(now))
+		l.due.Store(false)
+		errs = append(errs, l.runPeriodicFlush(now))
+		if l.sync.isNew.Load() && l.Err() == nil {
+			l.requestFlushCheck()
 		}
 	}
 	every := func(interval time.Duration, last *time.Time, do func() error) {
@@ -105,31 +107,15 @@ func (s *Store) ApplyRetention(now time.Time) error {
 // previous value.
 func (s *Store) HoldRetention(hold bool) (was bool) { return s.holdsRetention.Swap(hold) }
 
-// allLogs returns all logs, including the metadata log.
-func (s *Store) allLogs() []*Log { return s.logsWhere(func(*Log) bool { return true }) }
-
-// logsWhere returns the logs for which keep is true. The metadata log comes last.
-func (s *Store) logsWhere(keep func(*Log) bool) (logs []*Log) {
-	for _, l := range s.sortedLogs() {
-		if keep(l) {
-			logs = append(logs, l)
-		}
-	}
+// allLogs returns all logs. The metadata log comes last.
+func (s *Store) allLogs() []*Log {
+	logs := s.sortedLogs()
 	s.mu.Lock()
-	metadata := s.mu.metadata
-	s.mu.Unlock()
-	if metadata != nil && keep(metadata) {
-		logs = append(logs, metadata)
+	defer s.mu.Unlock()
+	if s.mu.metadata == nil {
+		return slices.Clone(logs)
 	}
-	return logs
-}
-
-// requestFlushCheck asks the next call of Store.RunMaintenance to check whether this log needs a
-// sync. RunMaintenance skips that check for all other logs, so idle logs cost almost nothing.
-func (l *Log) requestFlushCheck() {
-	if !l.due.Load() {
-		l.due.Store(true)
-	}
+	return append(slices.Clip(logs), s.mu.metadata)
 }
 
 // runPeriodicFlush syncs the whole log if its flush interval has elapsed. Otherwise it syncs only the

@@ -92,7 +92,7 @@ func listFiles(fsys vfs.FS, dir string) (files fileStatsByName, unsettled bool, 
 // shutdownManifestEntry returns the state of a closed log, for the manifest file that a clean
 // shutdown writes. It returns false if the next startup must read the log's files instead.
 func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
-	files, _, err := listFiles(l.fs, l.Dir())
+	files, _, err := listFiles(l.store.fs, l.Dir())
 	if err != nil {
 		return shutdownManifestEntry{}, false
 	}

@@ -160,7 +160,7 @@ func (m *Move) planPass() error {
 	l := m.log
 	var files fileStatsByName
 	err := l.dir.WithPath(func(path string) (err error) {
-		files, _, err = listFiles(l.fs, path)
+		files, _, err = listFiles(l.store.fs, path)
 		return err
 	})
 	if errors.Is(err, fs.ErrNotExist) {
@@ -404,6 +404,7 @@ func (m *Move) switchDirs() error {
 	defer m.Stop()
 	from.drop(l)
 	l.home.Store(m.to)
+	m.to.due.add(l)
 	l.sync.dirMade.Store(0)
 	if err := cmp.Or(err, m.checkCopies(l.Dir())); err != nil {
 		kept := from.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))

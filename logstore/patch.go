@@ -266,7 +266,7 @@ func (c *segmentCopy) addFile(base int64) error {
 		need = l.config.Load().SegmentBytes
 	}
 	// The metadata log must still find room, or the node stops.
-	if total, usable, err := vfs.DiskUsage(l.fs, l.Dir()); err == nil && usable < need+min(total/40, spareBytes) {
+	if total, usable, err := vfs.DiskUsage(l.store.fs, l.Dir()); err == nil && usable < need+min(total/40, spareBytes) {
 		return l.wrapIOError("repair", fmt.Errorf("%d bytes are needed for a copy of a segment: %w", need, syscall.ENOSPC))
 	}
 	seg := segment.New(l.dir, base, logfiles.RepairSuffix, l.config.Load().IndexIntervalBytes, l.store.now())

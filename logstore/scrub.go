@@ -155,7 +155,7 @@ func (l *Log) scrubEpochFile() error {
 		return nil
 	}
 	l.sync.epochs.Lock()
-	stored, err := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
+	stored, err := checkpoint.ReadLeaderEpochs(l.store.fs, l.filePath(checkpoint.LeaderEpochs))
 	l.sync.epochs.Unlock()
 	st := l.state.Load()
 	l.mu.Lock()

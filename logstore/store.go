@@ -153,6 +153,7 @@ type Store struct {
 		*rand.Rand
 	}
 	upkeep lastMaintenanceTimes
+	due    dueLogs
 	dirs   dirSyncTracker // Tracks unsynced creations of partition directories; one sync covers many.
 
 	cleanerSecret  [16]byte             // Secret for hashing record keys; see compact.NewOffsetMap.
@@ -455,6 +456,8 @@ func (s *Store) setLogLocked(key partitionKey, l *Log) {
 	s.mu.changed = append(s.mu.changed, key)
 	if s.mu.logs[key] = l; l == nil {
 		delete(s.mu.logs, key)
+	} else if l.due.Load() { // A maintenance during the load of l has dropped its request.
+		s.due.add(l)
 	}
 }
 
@@ -491,7 +494,7 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 
 // newLog returns a log that is not loaded yet.
 func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
-	l := &Log{store: s, fs: s.fs, logger: s.logger, topic: topic, partition: partition}
+	l := &Log{store: s, logger: s.logger, topic: topic, partition: partition}
 	l.home.Store(s)
 	l.dir = segment.NewDir(s.pool, s.pathInDataDir(partitionDirName(topic, partition)))
 	shared := s.shareConfig(cfg)

@@ -171,9 +171,8 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	l := s.newLog(key.topic, key.partition, c)
 	l.mu.topicID = id
 	l.cleaned.Store(s.points[key].cleaned)
-	_, compacted := s.cleaned.most.find(key)
 	_, overtaken := files[overtakenName]
-	l.everCompacted.Store(compacted)
+	l.everCompacted.Store(s.cleaned.mayHave(key))
 	l.deletions.overtaken.Store(overtaken)
 	l.initEmpty(s.now())
 	switch {
@@ -280,6 +279,7 @@ func (s *Store) OpenMetadataLog(cfg Config) (*Log, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.metadata = l
+	s.due.add(l)
 	return l, nil
 }
 

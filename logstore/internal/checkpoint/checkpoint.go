@@ -99,10 +99,10 @@ func decodeFileIfExists[T any](fsys vfs.FS, path string, decode func([]byte) (T,
 	return v, err
 }
 
-// encodeEntries returns the content of a checkpoint: version 0, the number of entries, and one
+// appendEntries returns the content of a checkpoint: version 0, the number of entries, and one
 // line per entry.
-func encodeEntries[T any](entries []T, line func([]byte, T) []byte) []byte {
-	b := append([]byte("0\n"), strconv.Itoa(len(entries))...)
+func appendEntries[T any](b []byte, entries []T, line func([]byte, T) []byte) []byte {
+	b = append(append(b, "0\n"...), strconv.Itoa(len(entries))...)
 	b = append(b, '\n')
 	for _, e := range entries {
 		b = append(line(b, e), '\n')
@@ -110,7 +110,7 @@ func encodeEntries[T any](entries []T, line func([]byte, T) []byte) []byte {
 	return b
 }
 
-// decodeEntries decodes the format written by encodeEntries. It calls parse with the fields of each
+// decodeEntries decodes the format written by appendEntries. It calls parse with the fields of each
 // entry. parse returns "" if the fields are valid, and otherwise the reason why they are invalid. As
 // in Kafka, a file has no entries if it is empty or contains only the version.
 func decodeEntries(data []byte, fields int, parse func([]string) (reason string)) error {

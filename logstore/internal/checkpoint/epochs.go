@@ -113,7 +113,7 @@ func (e LeaderEpochList) Clone() LeaderEpochList { return slices.Clone(e) }
 
 // EncodeLeaderEpochs returns the content of a leader epoch file.
 func EncodeLeaderEpochs(epochs LeaderEpochList) []byte {
-	return encodeEntries(epochs, func(b []byte, e EpochEntry) []byte {
+	return appendEntries(nil, epochs, func(b []byte, e EpochEntry) []byte {
 		b = append(strconv.AppendInt(b, int64(e.Epoch), 10), ' ')
 		return strconv.AppendInt(b, e.Start, 10)
 	})

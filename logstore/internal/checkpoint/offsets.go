@@ -24,8 +24,11 @@ type PartitionOffset struct {
 }
 
 // EncodeOffsets returns the content of an offset checkpoint, in the given order.
-func EncodeOffsets(offsets []PartitionOffset) []byte {
-	return encodeEntries(offsets, func(b []byte, o PartitionOffset) []byte {
+func EncodeOffsets(offsets []PartitionOffset) []byte { return AppendOffsets(nil, offsets) }
+
+// AppendOffsets appends the result of EncodeOffsets to dst.
+func AppendOffsets(dst []byte, offsets []PartitionOffset) []byte {
+	return appendEntries(dst, offsets, func(b []byte, o PartitionOffset) []byte {
 		b = append(append(b, o.Topic...), ' ')
 		b = append(strconv.AppendInt(b, int64(o.Partition), 10), ' ')
 		return strconv.AppendInt(b, o.Offset, 10)
@@ -80,9 +83,4 @@ func ReadOffsets(fsys vfs.FS, path string) ([]PartitionOffset, error) {
 		return nil, &CorruptFileError{Path: path, Reason: "the entries do not have the checksum in the last line"}
 	}
 	return offsets[:last], nil
-}
-
-// WriteOffsets replaces an offset checkpoint.
-func WriteOffsets(fsys vfs.FS, path string, offsets []PartitionOffset) error {
-	return vfs.WriteFileAtomic(fsys, path, EncodeOffsets(offsets))
 }

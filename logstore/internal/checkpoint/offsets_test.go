@@ -106,7 +106,7 @@ func TestOffsetsOnDisk(t *testing.T) {
 	}
 	f.StartTrace("")
 	want := []PartitionOffset{{"t", 0, 5}}
-	mustDo(t, WriteOffsets(f, HighWatermarks, want))
+	mustDo(t, vfs.WriteFileAtomic(f, HighWatermarks, EncodeOffsets(want)))
 	const trace = `open replication-offset-checkpoint.tmp create truncate
 write replication-offset-checkpoint.tmp 0+10
 sync replication-offset-checkpoint.tmp

@@ -118,6 +118,11 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 	if err := s.files.Delete(); err != nil {
 		return err
 	}
+	return s.CreateDataFileInNewDir(reserveBytes)
+}
+
+// CreateDataFileInNewDir is CreateDataFile for a directory that can have no old files. It saves eight system calls.
+func (s *Segment) CreateDataFileInNewDir(reserveBytes int64) error {
 	f, err := s.data.Pin(true)
 	if err != nil {
 		return err
