@@ -50,8 +50,7 @@ type fetcher struct {
 	// The following fields are used only by the fetcher's goroutine.
 	client  *peer.Client
 	session *fetchsession.FollowerFetchSession
-	parts   map[fetchsession.PartitionKey]*replica.Partition
-	asked   map[fetchsession.PartitionKey]state.FetchRequest
+	parts   map[partitionID]*fetchedPartition
 	paused  map[*replica.Partition]time.Time
 	resume  time.Time // No paused partition resumes earlier; zero if none is paused.
 	arrived time.Time // When the fetcher last got a new partition.
@@ -61,10 +60,22 @@ type fetcher struct {
 	newLogs newLogQueue
 }
 
+// partitionID is a fetchsession.PartitionKey without the name, and half as large.
+type partitionID struct {
+	topic  [16]byte
+	number int32
+}
+
+// fetchedPartition is a partition of the session, with what the fetcher asks for.
+type fetchedPartition struct {
+	replica *replica.Partition
+	asked   state.FetchRequest
+}
+
 func newFetcher(opt *FetcherOptions, from source, at peer.Endpoint, stop context.CancelFunc) *fetcher {
 	f := &fetcher{
 		source: from, opt: opt, stop: stop, wake: make(chan struct{}, 1), session: fetchsession.NewFollowerFetchSession(),
-		parts: map[fetchsession.PartitionKey]*replica.Partition{}, asked: map[fetchsession.PartitionKey]state.FetchRequest{}, paused: map[*replica.Partition]time.Time{},
+		parts: map[partitionID]*fetchedPartition{}, paused: map[*replica.Partition]time.Time{},
 		backoff: peer.Backoff{Min: min(firstBackoff, opt.Backoff), Max: opt.Backoff},
 		stalls:  stallLog{logger: opt.Logger, leader: from.leader, stalls: map[fetchsession.PartitionKey]stall{}},
 	}
@@ -238,7 +249,13 @@ func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 		}
 		return
 	}
-	f.parts[key], f.asked[key] = p, want
+	id := partitionID{key.TopicID, key.Partition}
+	part := f.parts[id]
+	if part == nil {
+		part = new(fetchedPartition)
+		f.parts[id] = part
+	}
+	*part = fetchedPartition{p, want}
 	f.session.SetPartition(key, fetchsession.PartitionFetchParams{
 		Offset: want.Offset, LogStart: want.LogStart, MaxBytes: f.opt.PartitionMaxBytes,
 		CurrentEpoch: want.CurrentEpoch, LastEpoch: want.LastEpoch,
@@ -247,9 +264,8 @@ func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 
 func (f *fetcher) removeFromSession(p *replica.Partition) fetchsession.PartitionKey {
 	key := fetchsession.PartitionKey{TopicID: p.TopicID(), Partition: p.Index()}
-	if f.parts[key] == p {
-		delete(f.parts, key)
-		delete(f.asked, key)
+	if id := (partitionID{key.TopicID, key.Partition}); f.parts[id] != nil && f.parts[id].replica == p {
+		delete(f.parts, id)
 		f.session.RemovePartition(key)
 	}
 	return key
@@ -370,7 +386,7 @@ func (f *fetcher) buildFetchRequest(maxBytes int32, hurries bool) *kmsg.FetchReq
 		rp := kmsg.NewFetchRequestTopicPartition()
 		rp.Partition, rp.CurrentLeaderEpoch, rp.FetchOffset = part.Partition, part.CurrentEpoch, part.Offset
 		rp.LastFetchedEpoch, rp.LogStartOffset, rp.PartitionMaxBytes = part.LastEpoch, part.LogStart, part.MaxBytes
-		rp.HighWatermark = f.asked[part.PartitionKey].HighWatermark
+		rp.HighWatermark = f.parts[partitionID{part.TopicID, part.Partition}].asked.HighWatermark
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
 	}
 	clear(topics)
@@ -398,16 +414,17 @@ func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.Fe
 		for j := range t.Partitions {
 			rp := &t.Partitions[j]
 			key := fetchsession.PartitionKey{TopicID: t.TopicID, Partition: rp.Partition}
-			p, ok := f.parts[key]
-			if !ok {
+			part := f.parts[partitionID{t.TopicID, rp.Partition}]
+			if part == nil {
 				continue
 			}
+			p := part.replica
 			f.stalls.observe(now, key, p.Topic(), rp)
 			if len(rp.RecordBatches) > 0 && !f.newLogs.mayAppend(p, &newLogsLeft) {
 				f.removeFromSession(p)
 				continue
 			}
-			if p.OnFetchResponse(now, toFetchResponseEvent(f.asked[key], rp), rp.RecordBatches) {
+			if p.OnFetchResponse(now, toFetchResponseEvent(part.asked, rp), rp.RecordBatches) {
 				outside = append(outside, p)
 			}
 			f.updateSessionPartition(now, p)

@@ -31,6 +31,7 @@ func newUnansweredFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, 
 		return ours, nil
 	}
 	f := newFetcher(opt, source{leader: 2}, at, stop)
+	f.parts[partitionID{topic: [16]byte{1}}] = new(fetchedPartition)
 	f.session.SetPartition(fetchsession.PartitionKey{TopicID: [16]byte{1}}, fetchsession.PartitionFetchParams{})
 	return f, dialed
 }

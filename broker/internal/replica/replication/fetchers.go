@@ -95,6 +95,11 @@ func (f *FetcherManager) OnPartitionChanged(p *replica.Partition) {
 	}
 }
 
+// maxFetcherPartitions limits the partitions of a fetcher, whatever num.replica.fetchers is. The first request of a
+// session lists them all, and a leader refuses a request that could take too much memory: by default one of more than
+// 1.4 MB. A partition takes at most 85 bytes of a request, if it is the only one of its topic and replaces another.
+const maxFetcherPartitions = 8000
+
 // addLocked gives p to a new fetcher, or to the one with the fewest partitions.
 func (f *FetcherManager) addLocked(p *replica.Partition, from source) {
 	if f.mu.closed {
@@ -105,7 +110,7 @@ func (f *FetcherManager) addLocked(p *replica.Partition, from source) {
 	if len(have) > 0 {
 		next = slices.MinFunc(have, func(a, b *fetcher) int { return f.mu.load[a] - f.mu.load[b] })
 	}
-	if next == nil || f.mu.load[next] > 0 && len(have) < f.mu.perSource {
+	if next == nil || f.mu.load[next] > 0 && len(have) < f.mu.perSource || f.mu.load[next] >= maxFetcherPartitions {
 		ctx, stop := context.WithCancel(context.Background())
 		started := newFetcher(&f.opt, from, f.mu.endpoints[from.leader], stop)
 		f.run.Go(func() { started.run(ctx) })

@@ -66,4 +66,14 @@ func TestPartitionsAreSpreadOverFetchers(t *testing.T) {
 	change.ISR, change.Leader = []int32{1}, 1
 	apply(change)
 	want("when that replica leads", []int{2, 3})
+
+	f.SetFetchersPerLeader(1)
+	for p := range int32(maxFetcherPartitions - 5) {
+		commit(&metadata.PartitionRecord{TopicID: id, PartitionID: 6 + p, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([][16]byte, 2)})
+	}
+	apply(&metadata.TopicRecord{Name: "u", TopicID: [16]byte{2}})
+	want("with as many as a request may list", []int{maxFetcherPartitions})
+	change.Leader, change.ISR = 2, []int32{2, 1}
+	apply(change)
+	want("with one more", []int{1, maxFetcherPartitions})
 }

@@ -107,19 +107,15 @@ func (p *ISRChangeSender) sendBatch(ctx context.Context, batch []partitionISRCha
 	if err != nil {
 		return batch, err
 	}
-	type partition struct {
-		topic  [16]byte
-		number int32
-	}
-	answers := map[partition]*kmsg.AlterPartitionResponseTopicPartition{}
+	answers := map[partitionID]*kmsg.AlterPartitionResponseTopicPartition{}
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
-			answers[partition{t.TopidID, t.Partitions[i].Partition}] = &t.Partitions[i]
+			answers[partitionID{t.TopidID, t.Partitions[i].Partition}] = &t.Partitions[i]
 		}
 	}
 	now := time.Now()
 	for _, b := range batch {
-		rp, ok := answers[partition{b.TopicID(), b.Index()}]
+		rp, ok := answers[partitionID{b.TopicID(), b.Index()}]
 		if !ok {
 			open = append(open, b)
 			continue
