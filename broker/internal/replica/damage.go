@@ -56,6 +56,7 @@ func (p *Partition) handleDamage(now time.Time, err error) (again bool) {
 		p.requestRepair()
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO) {
 			p.unreadable.Store(true)
+			p.requestRefresh()
 		}
 	}
 	if !isErrorOfType[*logstore.DamagedError](err) {

@@ -257,5 +257,8 @@ func (p *Partition) admitLocked(now time.Time, n int) error {
 func (p *Partition) setFullLocked(now time.Time, full bool) {
 	if p.full.Swap(full) != full && !p.owner.closed {
 		p.stepStateMachineLocked(now, state.RoomChanged{Full: full})
+		if full {
+			p.requestRefresh()
+		}
 	}
 }

@@ -172,6 +172,7 @@ func New(o Options) *Manager {
 		m.apply.flushes[d] = make(chan struct{}, maxFlushes)
 	}
 	m.moves.news, m.moves.mu.wishes = make(chan struct{}, 1), map[logstore.PartitionDir]*logdir.Dir{}
+	o.Metrics.replicas.manager.Store(m)
 	return m
 }
 

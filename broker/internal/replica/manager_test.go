@@ -10,7 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
-	dto "github.com/prometheus/client_model/go"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -208,8 +207,7 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 	if !strings.Contains(h.log.String(), "broken disk") || !strings.Contains(h.log.String(), "level=ERROR") {
 		t.Errorf("log: %s", h.log.String())
 	}
-	h.m.updateGauges()
-	if got := gaugeValue(t, h.m.opt.Metrics.Offline); got != 1 {
+	if got := h.m.countReplicas().offline; got != 1 {
 		t.Error("offline:", got)
 	}
 	// Delete the topic and create a new one with the same name. The earlier failure must not affect
@@ -232,13 +230,16 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 	}
 }
 
-func gaugeValue(t *testing.T, g prometheus.Metric) float64 {
+func gaugeValue(t *testing.T, from prometheus.Gatherer, name string) float64 {
 	t.Helper()
-	var out dto.Metric
-	if err := g.Write(&out); err != nil {
-		t.Fatal(err)
+	families, err := from.Gather()
+	for _, f := range families {
+		if f.GetName() == name {
+			return f.GetMetric()[0].GetGauge().GetValue()
+		}
 	}
-	return out.GetGauge().GetValue()
+	t.Fatalf("no metric %s: %v", name, err)
+	return 0
 }
 
 func TestConfigOf(t *testing.T) {
@@ -282,10 +283,9 @@ func TestMetrics(t *testing.T) {
 		t.Error(err, problems)
 	}
 	h := newSingleBroker(t)
-	h.m.opt.Metrics = m
+	m.replicas.manager.Store(h.m)
 	h.c.createTopic()
-	h.m.updateGauges()
-	if got := gaugeValue(t, m.Leaders); got != 1 {
+	if got := gaugeValue(t, reg, "moldau_replica_leaders"); got != 1 {
 		t.Error("leaders:", got)
 	}
 }

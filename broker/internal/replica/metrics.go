@@ -12,9 +12,6 @@ import (
 
 // Metrics of one broker's partitions.
 type Metrics struct {
-	Leaders    prometheus.Gauge   // moldau_replica_leaders
-	Offline    prometheus.Gauge   // moldau_replica_offline
-	Damaged    prometheus.Gauge   // moldau_replica_damaged
 	ISRChanges prometheus.Counter // moldau_replica_isr_proposals_total
 	ISRShrinks prometheus.Counter // moldau_replica_isr_shrinks_total
 	ISRExpands prometheus.Counter // moldau_replica_isr_expands_total
@@ -22,27 +19,39 @@ type Metrics struct {
 	ScrubbedBytes prometheus.Counter // moldau_replica_scrubbed_bytes_total
 	Repairs       prometheus.Counter // moldau_replica_repaired_segments_total
 
-	lost lostRecords
+	replicas replicaCollector
 }
 
-// lostRecords exports moldau_replica_lost_offsets, with a series for each range that was given up.
-type lostRecords struct {
-	atomic.Pointer[[]scrubstate.Damage]
-}
+// replicaCollector looks at all replicas when somebody asks for the metrics, and costs nothing in between.
+type replicaCollector struct{ manager atomic.Pointer[Manager] }
 
-var lostOffsets = prometheus.NewDesc("moldau_replica_lost_offsets", "Offsets from first_offset on that are damaged in all replicas, and that readers skip.",
-	[]string{"topic", "partition", "first_offset"}, nil)
+var (
+	leaderCount  = prometheus.NewDesc("moldau_replica_leaders", "Partitions that this broker leads.", nil, nil)
+	offlineCount = prometheus.NewDesc("moldau_replica_offline", "Replicas that cannot be used because their disk failed.", nil, nil)
+	damagedCount = prometheus.NewDesc("moldau_replica_damaged", "Replicas with damaged records that are not yet repaired or given up.", nil, nil)
+	// lostOffsets has a series for each range that was given up.
+	lostOffsets = prometheus.NewDesc("moldau_replica_lost_offsets", "Offsets from first_offset on that are damaged in all replicas, and that readers skip.",
+		[]string{"topic", "partition", "first_offset"}, nil)
+)
 
 // Describe implements prometheus.Collector.
-func (*lostRecords) Describe(to chan<- *prometheus.Desc) { to <- lostOffsets }
+func (*replicaCollector) Describe(to chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{leaderCount, offlineCount, damagedCount, lostOffsets} {
+		to <- d
+	}
+}
 
 // Collect implements prometheus.Collector.
-func (l *lostRecords) Collect(to chan<- prometheus.Metric) {
-	list, seen := l.Load(), map[[3]string]bool{}
-	if list == nil {
-		return
+func (c *replicaCollector) Collect(to chan<- prometheus.Metric) {
+	var n replicaCounts
+	if m := c.manager.Load(); m != nil {
+		n = m.countReplicas()
 	}
-	for _, d := range *list {
+	to <- prometheus.MustNewConstMetric(leaderCount, prometheus.GaugeValue, float64(n.leaders))
+	to <- prometheus.MustNewConstMetric(offlineCount, prometheus.GaugeValue, float64(n.offline))
+	to <- prometheus.MustNewConstMetric(damagedCount, prometheus.GaugeValue, float64(n.damaged))
+	seen := map[[3]string]bool{}
+	for _, d := range n.lost {
 		if labels := [3]string{d.Topic, strconv.Itoa(int(d.Partition)), strconv.FormatInt(d.First, 10)}; !seen[labels] {
 			seen[labels] = true
 			to <- prometheus.MustNewConstMetric(lostOffsets, prometheus.GaugeValue, float64(d.Last-d.First+1), labels[:]...)
@@ -50,18 +59,32 @@ func (l *lostRecords) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
+type replicaCounts struct {
+	leaders, offline, damaged int
+	lost                      []scrubstate.Damage
+}
+
+// countReplicas takes no lock of a replica, so a disk that hangs does not stop the metrics.
+func (m *Manager) countReplicas() (n replicaCounts) {
+	for p := range m.Partitions() {
+		if p.LeaderAndISR().Role == state.Leader {
+			n.leaders++
+		}
+		if p.Err() != nil {
+			n.offline++
+		}
+		if p.damaged.Load() {
+			n.damaged++
+		}
+		n.lost = p.appendDamage(n.lost, p.log.Lost(), true)
+	}
+	m.table.Range(func(_, h any) bool { n.offline += len(h.(*topicReplicas).broken); return true })
+	return n
+}
+
 // NewMetrics makes the metrics and registers them with reg, if it is not nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	m := &Metrics{
-		Leaders: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "moldau_replica_leaders", Help: "Partitions that this broker leads.",
-		}),
-		Offline: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "moldau_replica_offline", Help: "Replicas that cannot be used because their disk failed.",
-		}),
-		Damaged: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "moldau_replica_damaged", Help: "Replicas with damaged records that are not yet repaired or given up.",
-		}),
 		ISRChanges: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "moldau_replica_isr_proposals_total", Help: "Changes of in-sync replicas that were proposed to the controller.",
 		}),
@@ -79,7 +102,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.Leaders, m.Offline, m.Damaged, m.ISRChanges, m.ISRShrinks, m.ISRExpands, m.ScrubbedBytes, m.Repairs, &m.lost)
+		reg.MustRegister(m.ISRChanges, m.ISRShrinks, m.ISRExpands, m.ScrubbedBytes, m.Repairs, &m.replicas)
 	}
 	return m
 }

@@ -224,6 +224,7 @@ func (p *Partition) announce(to *logdir.Dir) bool {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	p.owner.announced = to
+	p.requestISRCheckLocked() // The replica may just have changed its directory.
 	id, send := p.directoryToAssignLocked()
 	if send && p.opt.AssignDirectory != nil {
 		p.opt.AssignDirectory()

@@ -80,7 +80,8 @@ type Partition struct {
 		waits   map[state.WaiterID]chan state.OffsetWaitResult
 		tickets state.WaiterID
 		marks   watchedOffsets // The offsets when watchers were last notified.
-		closed  bool
+		// checkedIn is the directory whose isrCheckList has the replica, or nil.
+		checkedIn *logdir.Dir
 		// named is the directory of this broker that the metadata names, and announced the one that it must
 		// name before a move can end. Both may be nil.
 		named, announced *logdir.Dir
@@ -89,6 +90,7 @@ type Partition struct {
 
 		txns         state.TxnWatch
 		inTxnLeaders bool
+		closed       bool
 
 		followerThrottled bool // TopicConfig.ThrottledFollowers has this partition.
 	}
@@ -255,6 +257,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	if p.owner.state.IsOvertaken() {
 		p.opt.comparer.requestLocked(p)
 	}
+	p.requestISRCheckLocked()
 	p.notifyWatchersLocked(what)
 	// Last, so that a client that fetches at once after its answer finds the partition marked in its fetch session.
 	for _, a := range eff.Answers {

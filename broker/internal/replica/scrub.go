@@ -45,6 +45,11 @@ type caretaker struct {
 	mayNeedRepair        atomic.Bool
 	repaired             atomic.Int64
 	wasSettled           atomic.Bool // See Manager.forgetPowerCutIfSettled.
+	needsRefresh         atomic.Bool // A replica must not wait for its turn; see Manager.Refresh.
+
+	isrChecks isrCheckList
+	// unrefreshed has the replicas whose turn has not come in this round. Only Manager.Refresh uses it.
+	unrefreshed []*Partition
 
 	mu struct {
 		sync.Mutex

@@ -77,6 +77,7 @@ func TestLostRecordsAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, registry := newScrubbedBroker(t), prometheus.NewRegistry()
 		h.m.opt.Metrics = NewMetrics(registry)
+		h.m.opt.Metrics.replicas.manager.Store(h.m)
 		f, err := h.mem.OpenFile("/data/t-0/00000000000000000003.log", os.O_RDWR, 0)
 		if err == nil {
 			_, err = f.WriteAt([]byte("y"), 1000)

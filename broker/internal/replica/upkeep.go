@@ -4,12 +4,11 @@ import (
 	"context"
 	"iter"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
-	"github.com/moldau-broker/moldau/broker/internal/replica/state"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // refreshEvery is how often Run checks whether retention has advanced a log start offset. The check
@@ -44,7 +43,6 @@ func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 			return
 		case <-d.Failed():
 			m.TakeReplicasOffline(d)
-			m.updateGauges()
 			return
 		case now := <-every.C:
 			d.Measure(now)
@@ -60,13 +58,12 @@ func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 				refreshed = now
 				m.Refresh(now, d)
 				if d == m.dirs.Metadata {
-					m.updateGauges()
 					m.sampleTraffic(now)
 				}
 			}
 			if now.Sub(ticked) >= m.opt.Timing.LagTime/2 && !d.IsStalled() { // A stalled leader must not blame its followers.
 				ticked = now
-				shrinkISRsIfLagging(now, m.partitionsIn(d))
+				m.checkISRs(now, d)
 			}
 		}
 	}
@@ -93,54 +90,52 @@ func (m *Manager) partitionsIn(d *logdir.Dir) iter.Seq[*Partition] {
 	}
 }
 
+// maxRefreshes limits the replicas that one Refresh looks at, so that idle replicas cost the same at any number.
+const maxRefreshes = 10_000
+
 // Refresh tells the replicas of a directory what has happened to it and to their logs in the background. Run
-// calls it periodically.
+// calls it periodically. If there are many replicas, they take turns, unless one has met a full disk or an unreadable file.
+// Calls for one directory must not overlap.
 func (m *Manager) Refresh(now time.Time, d *logdir.Dir) {
 	full := d.Usage().Full
 	if full { // A shorter retention must not wait for log.retention.check.interval.ms.
 		_ = d.Store.ApplyRetention(now) // The regular run reports errors.
 	}
-	for p := range m.partitionsIn(d) {
-		p.handleBackgroundLogChanges(now)
-		m.opt.caretakers[d].scrubIfUnreadable(p)
-		if !full && p.full.Load() {
-			p.owner.Lock()
-			p.setFullLocked(now, false)
-			p.owner.Unlock()
+	if c := m.opt.caretakers[d]; c != nil {
+		for _, p := range c.takeReplicasToRefresh() {
+			c.refresh(now, p, full)
 		}
 	}
 	m.forgetPowerCutIfSettled(d)
 }
 
-func (m *Manager) updateGauges() {
-	leaders, offline, damaged, lost := 0, 0, 0, []scrubstate.Damage(nil)
-	for p := range m.Partitions() {
-		if p.LeaderAndISR().Role == state.Leader {
-			leaders++
-		}
-		if p.Err() != nil {
-			offline++
-		}
-		if p.damaged.Load() {
-			damaged++
-		}
-		lost = p.appendDamage(lost, p.log.Lost(), true)
+func (c *caretaker) takeReplicasToRefresh() (turn []*Partition) {
+	isUrgent := c.needsRefresh.Swap(false)
+	if isUrgent || len(c.unrefreshed) == 0 {
+		c.unrefreshed = slices.Collect(c.m.partitionsIn(c.dir))
 	}
-	m.table.Range(func(_, h any) bool { offline += len(h.(*topicReplicas).broken); return true })
-	m.opt.Metrics.Leaders.Set(float64(leaders))
-	m.opt.Metrics.Damaged.Set(float64(damaged))
-	m.opt.Metrics.lost.Store(&lost)
-	m.opt.Metrics.Offline.Set(float64(offline))
+	if isUrgent || len(c.unrefreshed) <= maxRefreshes {
+		turn, c.unrefreshed = c.unrefreshed, nil
+		return turn
+	}
+	turn, c.unrefreshed = c.unrefreshed[:maxRefreshes], c.unrefreshed[maxRefreshes:]
+	return turn
 }
 
-// ShrinkISRsIfLagging asks the controller to remove followers from the ISR if they have lagged
-// for too long. Manager.Run does this periodically.
-func (m *Manager) ShrinkISRsIfLagging(now time.Time) { shrinkISRsIfLagging(now, m.Partitions()) }
-
-func shrinkISRsIfLagging(now time.Time, partitions iter.Seq[*Partition]) {
-	for p := range partitions {
-		if v := p.LeaderAndISR(); v.Role == state.Leader && len(v.Replicas) > 1 {
-			p.stepStateMachine(now, state.ISRCheckTick{})
-		}
+func (c *caretaker) refresh(now time.Time, p *Partition, full bool) {
+	if current, _ := c.m.Partition(p.topic, p.number); current != p || p.Dir() != c.dir { // The round may have begun long ago.
+		return
+	}
+	p.handleBackgroundLogChanges(now)
+	c.scrubIfUnreadable(p)
+	if !full && p.full.Load() {
+		p.owner.Lock()
+		p.setFullLocked(now, false)
+		p.owner.Unlock()
+	}
+	if p.full.Load() || p.unreadable.Load() {
+		p.requestRefresh()
 	}
 }
+
+func (p *Partition) requestRefresh() { p.opt.caretakers[p.Dir()].needsRefresh.Store(true) }

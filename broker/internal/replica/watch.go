@@ -105,12 +105,11 @@ const (
 	woken          // Marked, and FetchWaiter.WakeupChan was also signaled.
 )
 
-// partitionWatchList is a circular linked list of a partition's watches. The field root is its sentinel
-// node.
+// partitionWatchList is a linked list of a partition's watches, the oldest first.
 type partitionWatchList struct {
 	sync.Mutex
-	root  PartitionWatch
-	ended bool // This broker no longer has the partition.
+	first, last *PartitionWatch
+	ended       bool // This broker no longer has the partition.
 }
 
 // Watch reports changes of the partition to w until the returned PartitionWatch is stopped. Call it
@@ -124,12 +123,8 @@ func (p *Partition) Watch(w *FetchWaiter, isolation IsolationLevel, tag any) *Pa
 		w.markPartitionChanged(c, true)
 		return c
 	}
-	root := &ws.root
-	if root.next == nil {
-		root.prev, root.next = root, root
-	}
-	c.in, c.prev, c.next = ws, root.prev, root
-	c.prev.next, root.prev = c, c
+	c.in, c.prev = ws, ws.last
+	*ws.linkAfter(ws.last), ws.last = c, c
 	return c
 }
 
@@ -140,10 +135,25 @@ func (c *PartitionWatch) Stop() {
 	}
 	c.in.Lock()
 	defer c.in.Unlock()
-	if c.next != nil {
-		c.prev.next, c.next.prev = c.next, c.prev
+	if link := c.in.linkAfter(c.prev); *link == c {
+		*link, *c.in.linkBefore(c.next) = c.next, c.prev
 		c.prev, c.next = nil, nil
 	}
+}
+
+// linkAfter returns the pointer to the watch after c. nil stands for both ends of the list.
+func (ws *partitionWatchList) linkAfter(c *PartitionWatch) **PartitionWatch {
+	if c == nil {
+		return &ws.first
+	}
+	return &c.next
+}
+
+func (ws *partitionWatchList) linkBefore(c *PartitionWatch) **PartitionWatch {
+	if c == nil {
+		return &ws.last
+	}
+	return &c.prev
 }
 
 // partitionChangeFlags is a bit set that describes which properties of a partition have changed.
@@ -177,10 +187,7 @@ const rereadChanges = changedWatermark | changedStart | changedRole | changedISR
 func (ws *partitionWatchList) notifyPartitionChanged(what partitionChangeFlags) {
 	ws.Lock()
 	defer ws.Unlock()
-	if ws.root.next == nil {
-		return
-	}
-	for c := ws.root.next; c != &ws.root; c = c.next {
+	for c := ws.first; c != nil; c = c.next {
 		if wake := what&wakingChanges[c.isolation] != 0; wake || what&rereadChanges != 0 {
 			c.waiter.markPartitionChanged(c, wake)
 		}

@@ -207,3 +207,23 @@ func TestWatchesAreMarkedBeforeTheProducerIsAnswered(t *testing.T) {
 		}
 	})
 }
+
+func TestReplicasTakeTurnsAtRefreshes(t *testing.T) {
+	h := newSingleBroker(t)
+	h.c.createTopic()
+	c := h.m.opt.caretakers[h.m.dirs.Metadata]
+	c.unrefreshed = make([]*Partition, maxRefreshes+2)
+	for _, want := range []int{maxRefreshes, 2, 1} { // The third turn begins a round with the one real replica.
+		if got := len(c.takeReplicasToRefresh()); got != want {
+			t.Errorf("a turn has %d replicas, want %d", got, want)
+		}
+	}
+	c.unrefreshed = make([]*Partition, 2*maxRefreshes)
+	p := h.partition()
+	p.owner.Lock()
+	p.setFullLocked(time.Now(), true)
+	p.owner.Unlock()
+	if h.m.Refresh(time.Now(), h.m.dirs.Metadata); p.full.Load() {
+		t.Error("a replica that refuses records has waited for its turn, although the disk has room")
+	}
+}

@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -272,7 +273,12 @@ func formatBrokerIDs(ids []int32) string {
 // applyEvent passes an event to the broker's state machine and carries out the resulting effects. It
 // reports finished truncations and flushes back to the state machine.
 func (c *cluster) applyEvent(m *testBroker, ev Event) Effects {
+	_, isCheck := ev.(ISRCheckTick)
+	isNeedless := isCheck && len(m.state.followers) > 0 && !m.state.NeedsISRCheck()
 	eff := m.state.Step(c.now, ev)
+	if isNeedless && !reflect.DeepEqual(eff, newEmptyEffects()) {
+		panic(fmt.Sprintf("%s has not asked for a check of its ISR, but the check has the effects %+v", m.name(), eff))
+	}
 	if eff.View {
 		m.view = m.state.LeaderAndISR()
 	}

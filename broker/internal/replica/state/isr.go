@@ -62,6 +62,22 @@ func (s *ReplicaStateMachine) retryISRExpansion(eff *Effects) {
 	}
 }
 
+// NeedsISRCheck reports whether an ISRCheckTick could change anything, now or later. Only another event can make it
+// true, so an idle partition needs no ticks.
+func (s *ReplicaStateMachine) NeedsISRCheck() bool {
+	if s.role != Leader || len(s.followers) == 0 {
+		return false
+	}
+	mayLeave := func(id int32) bool {
+		i := followerIndex(s.followers, id)
+		return id != s.node && (i < 0 || s.followers[i].End != s.end)
+	}
+	mayJoin := func(p FollowerProgress) bool {
+		return p.End == s.end && !slices.Contains(s.isr, p.ID) && s.isISREligible(&p)
+	}
+	return s.hw < s.end || slices.ContainsFunc(s.isr, mayLeave) || slices.ContainsFunc(s.followers, mayJoin)
+}
+
 // onISRCheckTick proposes removing from the ISR the followers that have lagged for too long. If there
 // are none, it proposes adding a fully caught-up follower to the ISR, because the controller may have
 // rejected an earlier attempt to add it.
