@@ -22,7 +22,7 @@ const scrubInterval = time.Hour
 func (p *Plane) WriteSnapshots(ctx context.Context) {
 	tick := time.NewTicker(10 * time.Second)
 	defer tick.Stop()
-	w := snapshotWriter{settings: p.settings.Metadata, quorum: p.Quorum, log: p.metadataLog, images: p.images, scrubbed: time.Now()}
+	w := snapshotWriter{settings: p.settings.Metadata, quorum: p.Quorum, log: p.metadataLog, images: p.images, logger: p.log, scrubbed: time.Now()}
 	for failing := false; ; {
 		select {
 		case <-tick.C:
@@ -58,6 +58,7 @@ type snapshotWriter struct {
 	quorum   *quorum.Node
 	log      *logstore.Log
 	images   *Images
+	logger   *slog.Logger
 	scrubbed time.Time
 	// last describes the last snapshot: its offset, the size of the metadata log at that point, and the time.
 	last struct {
@@ -112,6 +113,7 @@ func (w *snapshotWriter) writeIfDue(ctx context.Context, now time.Time) error {
 	if err := w.quorum.TakeSnapshot(ctx, im.Offset, now, snapshotRecords(im)); err != nil {
 		return fmt.Errorf("metadata snapshot: %w", err)
 	}
+	w.logger.Info("metadata snapshot written", slog.Int64("offset", im.Offset), slog.Int64("took_ms", time.Since(now).Milliseconds()))
 	// Read the log size again, because taking a snapshot may delete old log segments.
 	last.at, last.bytes, last.offset = now, w.log.Size(), im.Offset
 	return nil
