@@ -271,7 +271,8 @@ func (s *Shard) nextBrokerState(current brokerLifecycleState, b *Broker, ses *br
 			return controlStop
 		case req.WantFence:
 			return controlFenced
-		case req.WantShutdown && s.leadsAnyPartition(b.ID):
+		case req.WantShutdown && (s.needsSeveralBatches(b.ID) || s.leadsAnyPartition(b.ID)):
+			// Between two batches, only this state keeps the leaders from taking the broker back into their ISRs.
 			return controlShutdown
 		case req.WantShutdown:
 			return controlStop

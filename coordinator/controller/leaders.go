@@ -102,12 +102,18 @@ func (s *Shard) leadsAnyPartition(id int32) bool {
 	return false
 }
 
+// needsSeveralBatches reports whether a change of all partitions of a broker is too large for one batch.
+func (s *Shard) needsSeveralBatches(id int32) bool {
+	replicas, _ := s.replicaCounts.Get(id)
+	return replicas > maxPartitionChanges
+}
+
 // removeBrokerFromISRs is updateLeadersAndISRs for a broker that leaves. If that needs several batches, the partitions
 // that the broker leads come first, because nobody can read or write them meanwhile.
 func (s *Shard) removeBrokerFromISRs(id int32) (recs []metadata.Record, done bool) {
 	u := emptyBrokerStateChange()
 	u.remove = id
-	if replicas, _ := s.replicaCounts.Get(id); replicas <= maxPartitionChanges {
+	if !s.needsSeveralBatches(id) {
 		return s.updateLeadersAndISRs(u, brokerInISRFilter(id))
 	}
 	if recs, done = s.updateLeadersAndISRs(u, func(p *Partition) bool { return p.Leader == id }); !done {

@@ -147,3 +147,25 @@ func TestRegistrationOvertaken(t *testing.T) {
 		t.Errorf("incarnation %x", b.Incarnation)
 	}
 }
+
+// While a broker leaves its ISRs in several batches it still fetches, so its leaders ask to have it back.
+func TestStoppingFollowerDoesNotRejoin(t *testing.T) {
+	c := newCluster(t, 2)
+	for i := range 3 {
+		replicas, order := map[int32][]int32{}, []int32(nil)
+		for p := range int32(4000) {
+			replicas[p], order = []int32{1, 2}, append(order, p)
+		}
+		c.createTopics(newAssignedTopic(fmt.Sprintf("t%d", i), replicas, order...))
+	}
+	stop := func(r *kmsg.BrokerHeartbeatRequest) { r.WantShutdown = true }
+	c.heartbeat(2, stop)
+	if b, _ := c.image().Broker(2); b.IsActive() {
+		t.Fatal("after the first batch the broker may still join an ISR")
+	}
+	for beats := 0; !c.heartbeat(2, stop).ShouldShutdown; beats++ {
+		if c.heartbeat(1); beats == 3 {
+			t.Fatal("it is not let go")
+		}
+	}
+}
