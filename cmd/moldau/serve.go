@@ -191,6 +191,7 @@ func (f *serveFlags) run(ctx context.Context, cfg broker.Config) error {
 	if err != nil {
 		return err
 	}
+	go releaseMemoryWhenIdle(ctx)
 	done := make(chan error, 1)
 	go func() { done <- b.Run(ctx) }()
 	if ready, err := awaitReady(b, done, cfg.Logger); !ready {
