@@ -28,7 +28,7 @@ func (s *Shard) alterPartitionReassignments(st *handlerContext, req *kmsg.AlterP
 		ot := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		ot.Topic = rt.Topic
 		for _, rp := range rt.Partitions {
-			r, refusal := s.reassignPartition(rt.Topic, rp.Partition, rp.Replicas, mayResize)
+			r, refusal := s.reassignPartition(st, rt.Topic, rp.Partition, rp.Replicas, mayResize)
 			if r != nil {
 				recs = append(recs, r)
 			}
@@ -46,7 +46,7 @@ func (s *Shard) alterPartitionReassignments(st *handlerContext, req *kmsg.AlterP
 	return recs, resp
 }
 
-func (s *Shard) reassignPartition(topic string, partition int32, target []int32, mayResize bool) (metadata.Record, *APIError) {
+func (s *Shard) reassignPartition(st *handlerContext, topic string, partition int32, target []int32, mayResize bool) (metadata.Record, *APIError) {
 	t, ok := s.topics.Get(topic)
 	if !ok {
 		return nil, newAPIError(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", topic)
@@ -59,8 +59,9 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 	var refusal *APIError
 	if target == nil {
 		refusal = s.cancelReassignment(c, t, p)
-	} else {
-		refusal = s.startReassignment(c, p, target, mayResize)
+	} else if refusal = s.startReassignment(c, p, target, mayResize); refusal == nil {
+		// Replicas that are about to leave a broker still count, because they stay until their moves end.
+		refusal = s.reserveReplicas(st, t.Name, sliceDifference(target, p.Replicas))
 	}
 	if refusal != nil {
 		return nil, refusal
