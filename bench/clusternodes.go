@@ -40,6 +40,8 @@ type cluster struct {
 	nodes  []*brokerProcess // By node id.
 	admins []string         // The addresses of the nodes' metrics.
 	hosts  []string         // The nodes' IP addresses from createNetwork. Empty if the nodes use the loopback interface.
+
+	settings string // Lines that follow nodeSettings.
 }
 
 // nodeCommandBuilder prepares a node with the given settings file, and returns its command line.
@@ -108,7 +110,7 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuil
 			p.argv = commandOnHost(c.hosts[id])
 		}
 		settings := fmt.Sprintf(nodeSettings, id, strings.Join(voters, ","), p.addr, controllers[id], c.admins[id])
-		if err := p.startWithSettings(ctx, dir, settings, command); err != nil {
+		if err := p.startWithSettings(ctx, dir, settings+c.settings, command); err != nil {
 			return err
 		}
 		c.nodes = append(c.nodes, p)
