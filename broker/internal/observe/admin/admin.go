@@ -90,6 +90,7 @@ func Handler(o Options) http.Handler {
 	}
 	// pprof.Cmdline is not served, because the command line may contain passwords.
 	mux.HandleFunc("GET /debug/pprof/", requireLocalRequest(pprof.Index))
+	mux.HandleFunc("GET /debug/pprof/mutex", requireLocalRequest(serveMutexProfile))
 	mux.HandleFunc("GET /debug/pprof/profile", requireLocalRequest(pprof.Profile))
 	mux.HandleFunc("GET /debug/pprof/symbol", requireLocalRequest(pprof.Symbol))
 	mux.HandleFunc("GET /debug/pprof/trace", requireLocalRequest(pprof.Trace))

@@ -73,6 +73,8 @@ func TestHandler(t *testing.T) {
 	get("/readyz", 200, "ok")
 	get("/metrics", 200, "moldau_test_total 1")
 	get("/debug/pprof/goroutine?debug=1", 200, "goroutine profile")
+	get("/debug/pprof/mutex", 400, "add ?seconds=10")
+	get("/debug/pprof/mutex?seconds=1", 200, "")
 	get("/debug/pprof/cmdline", 404, "") // The command line may contain passwords.
 	get("/ca.pem", 200, "the certificate")
 	get("/nothing", 404, "")
@@ -82,7 +84,7 @@ func TestRemoteClientsGetNoProfiles(t *testing.T) {
 	handler := admin.Handler(admin.Options{NewGatherer: gatherFrom(prometheus.NewRegistry()), CACertificate: []byte("the certificate")})
 	for path, want := range map[string]int{
 		"/metrics": 200, "/ca.pem": 200,
-		"/debug/pprof/heap": 403, "/debug/pprof/profile": 403, "/debug/pprof/symbol": 403, "/debug/pprof/trace": 403,
+		"/debug/pprof/heap": 403, "/debug/pprof/mutex": 403, "/debug/pprof/profile": 403, "/debug/pprof/symbol": 403, "/debug/pprof/trace": 403,
 	} {
 		req, resp := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+path, nil), httptest.NewRecorder()
 		req.RemoteAddr = "172.17.0.1:40000"
