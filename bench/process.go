@@ -15,7 +15,7 @@ type ResourceUsage struct {
 	CPU time.Duration `json:"cpu_ns"`
 	// AnonPeakBytes is the peak of the anonymous memory: heap and stacks.
 	AnonPeakBytes int64 `json:"anon_peak_bytes"`
-	// FilePeakBytes is the peak of the file-backed memory: the program's code and mapped
+	// FilePeakBytes is the peak of the file-backed memory: the program's code and any mapped
 	// files. The kernel can release it at any time.
 	FilePeakBytes int64 `json:"file_peak_bytes"`
 }

@@ -13,8 +13,7 @@
 //
 // View.Read finds the segment and the last index entry before the offset, and reads batch headers from
 // there. It returns a BatchSpan, which is a byte range of the segment file. The broker sends this
-// range from a read-only memory mapping or with sendfile. Go code must not read the mapped memory,
-// because the process would crash if the file were truncated. Use BatchSpan.CopyTo to get the bytes.
+// range with sendfile, or copies it with BatchSpan.ReadAt.
 //
 // # Who may do what
 //

@@ -48,7 +48,7 @@ func InspectSegment(fsys vfs.FS, dir string, base, next int64, compacted bool, v
 			return SegmentReport{}, err
 		}
 	}
-	seg := segment.Open(segment.NewDir(logfiles.NewPool(fsys, 0, 0), dir), base, "", 0, sizes, time.Time{})
+	seg := segment.Open(segment.NewDir(logfiles.NewPool(fsys, 0), dir), base, "", 0, sizes, time.Time{})
 	in := segment.Inspector{Size: sizes.Log, Within: segment.NoBounds, Sealed: next >= 0, Padded: next < 0}
 	if in.Sealed {
 		in.Within.End = next

@@ -3,19 +3,17 @@ package logstore
 import (
 	"errors"
 	"io"
-	"net"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
-	"github.com/moldau-broker/moldau/logstore/internal/mmap"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// BatchSpan is a byte range of a segment file that contains whole batches. The file stays open and
-// memory-mapped until Release is called, even if the log is truncated or deleted. But if a truncation cuts this
+// BatchSpan is a byte range of a segment file that contains whole batches. The file stays open
+// until Release is called, even if the log is truncated or deleted. But if a truncation cuts this
 // file, the methods that copy from it return ErrStale.
 //
 // The zero BatchSpan is empty. Calling Release on one copy of a BatchSpan releases all copies.
@@ -25,10 +23,9 @@ type openSegmentByteRange struct {
 	log      *Log
 	seg      *segment.Segment
 	handle   *logfiles.Handle
-	mapping  *mmap.Mapping // Memory mapping of the file; pinned by BatchSpan.AppendMmapBuffers.
-	bytes    []byte        // The span's bytes within the memory mapping, or within loaded.
-	loaded   *[]byte       // Set by BatchSpan.Load.
-	at       logPosition   // First offset asked for, and position of the first batch.
+	bytes    []byte      // The batches, if they are in memory.
+	loaded   *[]byte     // Set by BatchSpan.Load.
+	at       logPosition // First offset asked for, and position of the first batch.
 	n        int64
 	held     int64  // Size of the omitted partial batch; see OmittedPartialBatchBytes.
 	cuts     uint32 // The truncations of seg when the span was made.
@@ -66,7 +63,7 @@ func (s BatchSpan) OmittedPartialBatchBytes() int {
 }
 
 // ShrinkToByteRange reduces s and all copies of s to the bytes in [from, to). Both positions are
-// relative to the start of s, and must be batch boundaries. Call it before AppendMmapBuffers.
+// relative to the start of s, and must be batch boundaries.
 func (s BatchSpan) ShrinkToByteRange(from, to int) {
 	if s.r.seg == nil {
 		s.r.bytes = s.r.bytes[from:to]
@@ -109,25 +106,6 @@ func (s BatchSpan) CopyAndRelease() ([]byte, error) {
 		return nil, s.r.log.wrapIOError("read", err)
 	}
 	return batches, nil
-}
-
-// AppendMmapBuffers appends this range of the segment file to dst, as read-only memory-mapped
-// slices. Pass the slices only to system calls such as writev, because Go code that reads them
-// crashes if the file is truncated. If the file cannot be mapped, it returns dst unchanged and
-// false. Only one goroutine may call it.
-func (s BatchSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
-	if s.r == nil {
-		return dst, true
-	}
-	r := s.r
-	if r.bytes == nil {
-		m, bytes, ok := r.handle.PinMemoryMapping(r.at.Position + r.n)
-		if !ok {
-			return dst, false
-		}
-		r.mapping, r.bytes = m, bytes[r.at.Position:r.at.Position+r.n:r.at.Position+r.n]
-	}
-	return append(dst, r.bytes), true
 }
 
 // File returns the descriptor of the segment file and the byte position at which the batches start,
@@ -190,17 +168,11 @@ func (r *openSegmentByteRange) readAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// Release ends this reader's use of the segment file and its memory mapping. It also drops the
-// mapped pages from the process's resident memory; they stay in the page cache. Further calls do
-// nothing.
+// Release ends this reader's use of the segment file. Further calls do nothing.
 func (s BatchSpan) Release() {
 	r := s.r
 	if r == nil || r.seg == nil || r.released.Swap(true) {
 		return
-	}
-	if r.mapping != nil {
-		_ = r.mapping.ReleasePages(r.at.Position, r.n) // If this fails, it only costs memory.
-		r.mapping.Unpin()
 	}
 	if r.loaded != nil {
 		loadedSpans.Put(r.loaded)

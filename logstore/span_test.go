@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net"
 	"os"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/internal/mmap"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -29,8 +27,7 @@ func openLogOnDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 	return s, l
 }
 
-// TestSpan checks every way to access the bytes of a BatchSpan: CopyTo, ReadAt, the file descriptor
-// and the memory mapping.
+// TestSpan checks every way to access the bytes of a BatchSpan: CopyTo, ReadAt and the file descriptor.
 func TestSpan(t *testing.T) {
 	_, l := openLogOnDisk(t, Options{}, Config{})
 	var want []byte
@@ -59,18 +56,6 @@ func TestSpan(t *testing.T) {
 	if fd, offset, ok := span.File(); !ok || fd == 0 || offset != int64(at) {
 		t.Errorf("file %d at %d, %v", fd, offset, ok)
 	}
-	if mmap.Supported {
-		head := net.Buffers{[]byte("head")}
-		for range 2 {
-			bufs, ok := span.AppendMmapBuffers(head)
-			if !ok || len(bufs) != 2 {
-				t.Fatalf("%d buffers, %v", len(bufs), ok)
-			}
-			if sent := sendOverTCP(t, bufs); !bytes.Equal(sent, append([]byte("head"), want...)) {
-				t.Error("what was sent from the mapping differs")
-			}
-		}
-	}
 	span.Release()
 	span.Release()
 	if (BatchSpan{}).Len() != 0 {
@@ -79,59 +64,24 @@ func TestSpan(t *testing.T) {
 	(BatchSpan{}).Release()
 }
 
-// sendOverTCP sends bufs over a loopback TCP connection with writev, and returns the bytes that
-// arrive.
-func sendOverTCP(t *testing.T, bufs net.Buffers) []byte {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	var got bytes.Buffer
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		c, err := ln.Accept()
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer c.Close()
-		_, _ = got.ReadFrom(c)
-	})
-	c, err := net.Dial("tcp", ln.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := bufs.WriteTo(c); err != nil {
-		t.Error(err)
-	}
-	c.Close()
-	wg.Wait()
-	return got.Bytes()
-}
-
 // TestSpanOutlivesItsSegment checks that a BatchSpan stays readable after its log is truncated, its
 // segment is deleted, and the file pool has reached its limit.
 func TestSpanOutlivesItsSegment(t *testing.T) {
-	s, l := openLogOnDisk(t, Options{MaxFiles: 2, MaxMaps: 1}, Config{SegmentBytes: 200, FileDeleteDelay: time.Nanosecond})
+	s, l := openLogOnDisk(t, Options{MaxFiles: 2}, Config{SegmentBytes: 200, FileDeleteDelay: time.Nanosecond})
 	b := plainBatch(2, t0, "first")
 	mustAppend(t, l, b)
 	span, err := readSpan(l, 0, 1000, ToEnd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	bufs, mapped := span.AppendMmapBuffers(nil)
 	appendCopies(t, l, 20, plainBatch(2, t0, "more"))
 	for i := range int64(20) { // Opens more files than MaxFiles allows.
 		other, err := readSpan(l, i*2, 10, ToEnd)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := other.AppendMmapBuffers(nil); ok && mapped {
-			if files, maps := s.pool.CountFilesAndMappings(); maps > 1 || files > 4 {
-				t.Fatalf("%d files and %d mappings are open", files, maps)
-			}
+		if files := s.pool.CountFiles(); files > 4 {
+			t.Fatalf("%d files are open", files)
 		}
 		other.Release()
 	}
@@ -148,11 +98,6 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	if err := span.CopyTo(got); err != nil || !bytes.Equal(got, b) {
 		t.Errorf("copy of a removed segment: %v", err)
 	}
-	if mapped {
-		if sent := sendOverTCP(t, bufs); !bytes.Equal(sent, b) {
-			t.Error("mapping of a removed segment differs")
-		}
-	}
 	span.Release()
 }
 
@@ -168,8 +113,8 @@ func TestIdleLogsHoldNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if files, maps := s.pool.CountFilesAndMappings(); files+maps != 0 {
-		t.Errorf("%d files and %d mappings are open", files, maps)
+	if files := s.pool.CountFiles(); files != 0 {
+		t.Errorf("%d files are open", files)
 	}
 	mustAppend(t, l, plainBatch(2, t0, "x"))
 	if got := readToEnd(t, l, 0, 100); len(got) == 0 {
@@ -181,7 +126,7 @@ func TestIdleLogsHoldNothing(t *testing.T) {
 // watermark and removes segments, while others read, flush and run maintenance.
 func TestManyAtOnce(t *testing.T) {
 	cfg := Config{SegmentBytes: 3000, IndexIntervalBytes: 100, Delete: true, RetentionBytes: 20000, RetentionAge: -1, FlushMessages: 1}
-	s, l := openLogOnDisk(t, Options{MaxFiles: 4, MaxMaps: 2, RetentionInterval: 1, HighWatermarkInterval: 1, PointsInterval: 1, IdleAfter: 1}, cfg)
+	s, l := openLogOnDisk(t, Options{MaxFiles: 4, RetentionInterval: 1, HighWatermarkInterval: 1, PointsInterval: 1, IdleAfter: 1}, cfg)
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	around := func(f func() error) {
@@ -242,7 +187,6 @@ func readMiddleOfLog(l *Log) error {
 	if b, _, err := batch.ParseFirstBatch(buf); err == nil && b.NextOffset() <= from {
 		return &OffsetOutOfRangeError{Want: from, Start: b.BaseOffset(), End: b.NextOffset()}
 	}
-	_, _ = span.AppendMmapBuffers(nil)
 	return nil
 }
 

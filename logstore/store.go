@@ -41,9 +41,6 @@ type Options struct {
 	// MaxFiles is the maximum number of idle files that stay open. Files in use are not limited, but see
 	// Log.AreFilesScarce. Default 8192.
 	MaxFiles int
-	// MaxMaps is the maximum number of memory mappings. When the limit is reached, files are read with
-	// system calls instead. Default 16384, a quarter of Linux's default limit per process.
-	MaxMaps int
 	// Sibling is an open store of the same node, or nil. Both then share the limits of the sibling, and
 	// logs can move between them. FS must be the same.
 	Sibling *Store
@@ -94,7 +91,6 @@ func (o Options) withDefaults() Options {
 	}
 	o.LoadThreads = orDefault(o.LoadThreads, 2)
 	o.MaxFiles = orDefault(o.MaxFiles, 8192)
-	o.MaxMaps = orDefault(o.MaxMaps, 16384)
 	o.HighWatermarkInterval = orDefault(o.HighWatermarkInterval, 5*time.Second)
 	o.PointsInterval = orDefault(o.PointsInterval, time.Minute)
 	o.RetentionInterval = orDefault(o.RetentionInterval, 5*time.Minute)
@@ -202,7 +198,7 @@ const lockName = ".lock"
 func Open(o Options) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{opt: o, fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: o.Metrics, brokerEpoch: -1, cleanerTurn: make(chan struct{}, 1)}
-	s.pool = logfiles.NewPool(o.FS, o.MaxFiles, o.MaxMaps)
+	s.pool = logfiles.NewPool(o.FS, o.MaxFiles)
 	if o.Sibling != nil {
 		s.pool = o.Sibling.pool
 	}

@@ -56,7 +56,7 @@ func (r *DirReader) KafkaTieredLog(d FoundDir, start int64) (KafkaTieredLog, err
 
 // TakeOver stores the log start offset and the epochs in our own file. Call it before the store loads the log.
 func (k KafkaTieredLog) TakeOver() error {
-	dir := logfiles.NewDir(logfiles.NewPool(k.fs, 0, 0), k.dir)
+	dir := logfiles.NewDir(logfiles.NewPool(k.fs, 0), k.dir)
 	if err := dir.ReplaceFile(tieredName, encodeTiered(&tieredState{start: k.Start, epochs: toEpochList(k.Epochs)})); err != nil {
 		return fmt.Errorf("write %s: %w", filepath.Join(k.dir, tieredName), err)
 	}

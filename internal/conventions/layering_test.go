@@ -129,7 +129,7 @@ type importRestriction struct {
 var restrictedImports = []importRestriction{
 	{[]string{"github.com/klauspost/compress", "github.com/pierrec/lz4/v4"}, []string{"protocol/codec"}, false},
 	{[]string{"golang.org/x/sys"}, []string{"logstore/internal/mmap", "logstore/vfs", "bench"}, false},
-	{[]string{"unsafe"}, []string{"logstore/internal/mmap"}, true},
+	{[]string{"unsafe"}, nil, true},
 	{[]string{"github.com/testcontainers"}, []string{"integration"}, false},
 	{[]string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, []string{"cmd", "bench", "compat/cmd"}, false},
 	{[]string{"github.com/magiconair/properties"}, []string{"protocol/config", "logstore/internal/checkpoint"}, false},

@@ -15,8 +15,6 @@
 // size of a file durable, but not its directory entry. FS.SyncDir makes the entries of one directory
 // durable, but not the content of the files. After a power failure, each unsynced write may survive
 // completely, in part or not at all.
-//
-// Memory mappings are in logstore/internal/mmap.
 package vfs
 
 import (
@@ -70,7 +68,7 @@ type File interface {
 	// Preallocate reserves disk space for the byte range [off, off+n), without changing the file size. If
 	// that is not supported, the error wraps errors.ErrUnsupported, and the caller may continue.
 	Preallocate(off, n int64) error
-	// Fd returns the file descriptor, for use with mmap and sendfile. The descriptor is valid until
+	// Fd returns the file descriptor, for use with sendfile. The descriptor is valid until
 	// Close. Fd returns false if the file has no descriptor.
 	Fd() (uintptr, bool)
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"bytes"
-	"net"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,10 +14,6 @@ import (
 type memFileRange []byte
 
 func (s memFileRange) Len() int { return len(s) }
-func (s memFileRange) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
-	return append(dst, s), true
-}
-
 func (s memFileRange) ReadAt(p []byte, off int64) (int, error) {
 	return bytes.NewReader(s).ReadAt(p, off)
 }

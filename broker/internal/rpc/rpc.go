@@ -197,10 +197,6 @@ type FileRange interface {
 	Len() int
 	// CheckReadable is called if a response could not be sent, and one of its files may be the cause.
 	CheckReadable()
-	// AppendMmapBuffers appends the memory-mapped bytes of this file range to dst. The buffers may
-	// only be passed to writev; Go code must not read them. If the file is not mapped, the method
-	// appends nothing and returns false.
-	AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool)
 	// ReadAt copies len(p) bytes, beginning at off, into p.
 	ReadAt(p []byte, off int64) (int, error)
 	// File returns the file descriptor and the start position of this range of log data, for sendfile.

@@ -26,7 +26,7 @@ type conn struct {
 	listener Listener
 	raw      net.Conn     // The accepted socket; the only field that other goroutines may use.
 	nc       net.Conn     // Same as raw, or the TLS connection that wraps raw.
-	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile and writev.
+	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile.
 	info     rpc.Conn
 	life     context.Context // Canceled when the connection closes.
 	ctx      context.Context // The context for handlers; a handlerContext that wraps conn.life.
@@ -34,8 +34,6 @@ type conn struct {
 	watch    disconnectWatcher
 	in       *protocol.FrameReader
 	out      responseBuffer
-	iov      net.Buffers             // The buffers of the next writev, reused.
-	iovArray net.Buffers             // The array behind iov.
 	call     rpc.Request             // Reused: one request at a time.
 	clientID *string                 // From the last request; the next request usually has the same id.
 	forLogin int                     // Bytes reserved in Server.logins for the read buffer.

@@ -122,6 +122,35 @@ func TestHangUpEndsTheWait(t *testing.T) {
 	})
 }
 
+// TestHangUpEndsTheWaitOfABusyClient has a wait that follows another at once, so its watcher starts late.
+func TestHangUpEndsTheWaitOfABusyClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ended := make(chan time.Time, 1)
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
+			wait := time.Millisecond
+			if call.Correlation == 2 {
+				wait = time.Hour
+				defer func() { ended <- time.Now() }()
+			}
+			select {
+			case <-time.After(wait):
+			case <-ctx.Done():
+			}
+			return echo(ctx, call)
+		}, nil)
+		c := r.dial()
+		began := time.Now()
+		c.send(requestFrame(kmsg.Fetch, 1, ""))
+		c.wantResponse(1, "")
+		c.send(requestFrame(kmsg.Fetch, 2, ""))
+		synctest.Wait()
+		c.Close()
+		if took := (<-ended).Sub(began); took != 100*time.Millisecond {
+			t.Errorf("the wait ended after %v", took)
+		}
+	})
+}
+
 // TestReadAheadLosesNothing sends more requests while a handler waits. The disconnectWatcher reads
 // their first byte, and the test checks that this byte still reaches the request parser.
 func TestReadAheadLosesNothing(t *testing.T) {
@@ -467,7 +496,7 @@ func TestIdleConnectionHoldsNoBuffer(t *testing.T) {
 		}
 		synctest.Wait()
 		for conn := range r.mu.conns {
-			if conn.in.Buffered() != 0 || conn.out.held != nil || len(conn.iov) != 0 {
+			if conn.in.Buffered() != 0 || conn.out.held != nil {
 				t.Errorf("holds %d bytes in, %v out", conn.in.Buffered(), conn.out.held)
 			}
 		}

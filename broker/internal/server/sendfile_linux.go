@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"io"
-	"net"
 	"runtime"
 	"syscall"
 )
@@ -23,9 +22,17 @@ const sendfileStep = 256 << 10
 // which block on the disk in the same way.
 var sendfiles = make(chan struct{}, max(3, runtime.GOMAXPROCS(0)))
 
-// sendfile sends n bytes of a file, from offset off on, without copying them through the
-// process.
-func (c *conn) sendfile(fd uintptr, off int64, n int) error {
+// sendfile sends the bytes before, and then n bytes of a file, from offset off on. The file's bytes are not
+// copied through the process.
+func (c *conn) sendfile(before []byte, fd uintptr, off int64, n int) error {
+	for len(before) > 0 {
+		// Without MSG_MORE, these bytes would be a packet of their own, and wake the client too early.
+		sent, err := c.withWritableSocket(func(socket int) (int, error) { return syscall.SendmsgN(socket, before, nil, nil, msgMore) })
+		if err != nil {
+			return err
+		}
+		before = before[sent:]
+	}
 	for n > 0 {
 		sent, err := c.withWritableSocket(func(socket int) (int, error) {
 			sendfiles <- struct{}{}
@@ -45,45 +52,6 @@ func (c *conn) sendfile(fd uintptr, off int64, n int) error {
 
 // msgMore is MSG_MORE, which package syscall lacks.
 const msgMore = 0x8000
-
-// writevBeforeSendfile writes all of c.iov and leaves it empty. It uses MSG_MORE to tell the kernel that
-// file data follows. Otherwise these bytes would be sent in a separate packet and wake the
-// client too early.
-func (c *conn) writevBeforeSendfile() error {
-	iov := c.iov
-	defer c.resetBuffers(iov)
-	return writeBuffersBeforeSendfile(iov, func(iov net.Buffers) error {
-		c.iov = iov
-		return c.writev()
-	}, func(p []byte, flags int) (int, error) {
-		return c.withWritableSocket(func(socket int) (int, error) {
-			return syscall.SendmsgN(socket, p, nil, nil, flags)
-		})
-	})
-}
-
-// writeBuffersBeforeSendfile writes the buffers that precede a sendfile call, using two system calls. Only
-// the last buffer is sent with MSG_MORE, which makes the kernel hold it until the file data
-// follows.
-func writeBuffersBeforeSendfile(iov net.Buffers, writev func(net.Buffers) error, sendmsg func(p []byte, flags int) (int, error)) error {
-	if len(iov) == 0 {
-		return nil
-	}
-	last := iov[len(iov)-1]
-	if len(iov) > 1 {
-		if err := writev(iov[:len(iov)-1]); err != nil {
-			return err
-		}
-	}
-	for len(last) > 0 {
-		sent, err := sendmsg(last, msgMore)
-		if err != nil {
-			return err
-		}
-		last = last[sent:]
-	}
-	return nil
-}
 
 // withWritableSocket calls send with the socket's file descriptor as soon as the socket is writable.
 // Each call gets a new write deadline.

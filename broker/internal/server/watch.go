@@ -13,7 +13,8 @@ import (
 // which ends the handler's wait.
 //
 // Most handlers do not wait, and starting a goroutine for each request would double the cost
-// of a small request. So the watcher goroutine starts only when the handler calls ctx.Done.
+// of a small request. So the watcher goroutine starts only when the handler calls ctx.Done, and
+// at most once in watchInterval.
 type disconnectWatcher struct {
 	c *conn
 
@@ -24,6 +25,9 @@ type disconnectWatcher struct {
 		arriving bool          // The handler is still reading the request and would notice a disconnect itself.
 		wanted   bool          // The handler has called ctx.Done.
 		done     chan struct{} // Closed when the watcher goroutine exits; nil if none was started.
+		owes     bool          // Responses were buffered when the handler began. The watcher must send them at once.
+		started  time.Time     // When the last watcher goroutine started.
+		delayed  bool          // A timer will call startAfterDelay.
 	}
 
 	// While the watcher goroutine runs, only it may access the following fields. At other times, only
@@ -32,6 +36,10 @@ type disconnectWatcher struct {
 	gotAhead bool
 	err      error
 }
+
+// watchInterval is the longest time for which a disconnect stays unnoticed. A busy follower or consumer waits a
+// thousand times a second, and a watcher for each wait would cost it a goroutine, a read and two wake-ups.
+const watchInterval = 100 * time.Millisecond
 
 // handlerContext is the context that handlers get. It lasts as long as the connection, not
 // only for one request.
@@ -54,6 +62,7 @@ func (w *disconnectWatcher) enable(arriving bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.serving, w.mu.arriving, w.mu.wanted = true, arriving, false
+	w.mu.owes = w.c.out.n > 0
 }
 
 // startAfterRequestIsRead starts the disconnect watcher, but not before the whole request has arrived. It
@@ -73,12 +82,27 @@ func (w *disconnectWatcher) onRequestFullyRead() {
 	w.startLocked()
 }
 
+func (w *disconnectWatcher) startAfterDelay() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.delayed = false
+	w.startLocked()
+}
+
 func (w *disconnectWatcher) startLocked() {
 	if !w.mu.serving || w.mu.arriving || !w.mu.wanted || w.mu.done != nil {
 		return
 	}
+	if w.mu.delayed && !w.mu.owes {
+		return
+	}
+	if wait := watchInterval - time.Since(w.mu.started); wait > 0 && !w.mu.owes {
+		w.mu.delayed = true
+		time.AfterFunc(wait, w.startAfterDelay)
+		return
+	}
 	done := make(chan struct{})
-	w.mu.done = done
+	w.mu.done, w.mu.started = done, time.Now()
 	go func() {
 		defer close(done)
 		w.flushAndWatchSocket()

@@ -16,19 +16,13 @@ import (
 // that they are sent in one write.
 const heldBytes = 16 << 10
 
-// sendfileBytes is the minimum size of a byte range of the log that the server sends with sendfile.
-// Smaller ranges go into one writev with the rest of the response, because that needs fewer system
-// calls. For larger ranges, sendfile and writev cost the same, but sendfile does not increase
-// resident memory.
-const sendfileBytes = 128 << 10
-
-// stagingBytes is the chunk size for writing large responses, and for copying log data to
-// connections that cannot use sendfile.
+// stagingBytes is the size of the buffer in which the parts of a response are joined. It is also the size of the writes
+// of a large response, so that the server can tell whether the client is still reading.
 const stagingBytes = 64 << 10
 
-// maxIOV limits the capacity of the slice of writev buffers that a connection keeps for reuse. A
-// larger slice is discarded after the write.
-const maxIOV = 64
+// sendfileBytes is the minimum size of a byte range of the log that the server sends with sendfile. A smaller range is
+// copied, because it can then share one write, and one wake-up of the client, with the bytes around it.
+const sendfileBytes = 32 << 10
 
 // responseBuffer holds small responses until they are written to the connection. Normally only the
 // connection's goroutine may use it. While a request handler waits, the goroutine that watches for
@@ -52,22 +46,19 @@ func (c *conn) sendResponse(parts []rpc.Part, more bool) error {
 		c.bufferResponse(parts)
 		return nil
 	}
-	if c.tcp == nil {
-		// Combine TLS records into large writes, unless the limiter of unread responses tracks this
-		// response. The limiter needs small writes, because each completed write shows it that the
-		// client is still reading.
-		if c.tlsSocket != nil && !c.counted {
-			c.tlsSocket.expectedOut.Store(int64(c.out.n + total))
-		}
-		return checkFilesAfter(c.sendPartsViaBuffer(parts), parts)
+	// Combine TLS records into large writes, unless the limiter of unread responses tracks this
+	// response. The limiter needs small writes, because each completed write shows it that the
+	// client is still reading.
+	if c.tlsSocket != nil && !c.counted {
+		c.tlsSocket.expectedOut.Store(int64(c.out.n + total))
 	}
-	return checkFilesAfter(c.sendViaWritevAndSendfile(parts), parts)
+	return checkFilesAfter(c.sendParts(parts, c.out.n+total), parts)
 }
 
 // checkFilesAfter returns err. Records are read only while they are sent, so nobody else sees that their file is cut or
 // has a bad sector. Without this, a consumer would lose its connection there again and again.
 func checkFilesAfter(err error, parts []rpc.Part) error {
-	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EFAULT) { // The last is from a mapped file.
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO) {
 		for _, p := range parts {
 			if p.Span != nil {
 				p.Span.CheckReadable()
@@ -107,95 +98,14 @@ func (c *conn) takeBufferedResponses() ([]byte, *protocol.PooledBuffer) {
 	return b, buf
 }
 
-// sendViaWritevAndSendfile writes the parts of a response with few system calls. It uses one writev
-// for byte slices and small ranges of log data, and one sendfile for each large range.
-func (c *conn) sendViaWritevAndSendfile(parts []rpc.Part) error {
+// sendParts writes the buffered responses and the parts of a response, which have total bytes together.
+func (c *conn) sendParts(parts []rpc.Part, total int) error {
 	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
-	c.iov = c.iovArray[:0]
-	if len(held) > 0 {
-		c.iov = append(c.iov, held)
-	}
-	for _, p := range parts {
-		if p.Span == nil {
-			if err := c.queueForWritev(p.Bytes); err != nil {
-				return err
-			}
-			continue
-		}
-		if fd, off, ok := p.Span.File(); ok && canSendfile && p.Span.Len() >= sendfileBytes {
-			if err := c.writevBeforeSendfile(); err != nil {
-				return err
-			}
-			if err := c.sendfile(fd, off, p.Span.Len()); err != nil {
-				return err
-			}
-			continue
-		}
-		var ok bool
-		if c.iov, ok = p.Span.AppendMmapBuffers(c.iov); !ok {
-			if err := c.writev(); err != nil {
-				return err
-			}
-			if err := c.sendFileRangeViaBuffer(p.Span); err != nil {
-				return err
-			}
-		}
-	}
-	return c.writev()
-}
-
-// queueForWritev queues b for the next writev. It writes a large b in chunks, so that the server can
-// tell whether the client is still reading.
-func (c *conn) queueForWritev(b []byte) error {
-	for len(b) > stagingBytes {
-		c.iov = append(c.iov, b[:stagingBytes])
-		if err := c.writev(); err != nil {
-			return err
-		}
-		b = b[stagingBytes:]
-	}
-	c.iov = append(c.iov, b)
-	return nil
-}
-
-// writev writes all of c.iov and leaves it empty.
-func (c *conn) writev() error {
-	if len(c.iov) == 0 {
-		return nil
-	}
-	defer c.resetBuffers(c.iov) // Captured now, because WriteTo consumes c.iov.
-	for {
-		c.extendWriteDeadline()
-		n, err := c.iov.WriteTo(c.tcp)
-		if err == nil {
-			return nil
-		}
-		if !isTimeoutAfterPartialWrite(n, err) {
-			return err
-		}
-	}
-}
-
-// resetBuffers clears a buffer list after it has been written, and keeps the backing array for
-// the next write.
-func (c *conn) resetBuffers(iov net.Buffers) {
-	clear(iov[:cap(iov)])
-	if cap(iov) > maxIOV {
-		iov = nil
-	}
-	c.iovArray = iov
-	c.iov = iov[:0]
-}
-
-// sendPartsViaBuffer writes the parts of a response to a connection that supports neither writev nor
-// sendfile, such as TLS. It combines small parts into large writes.
-func (c *conn) sendPartsViaBuffer(parts []rpc.Part) error {
-	held, buf := c.takeBufferedResponses()
-	defer c.server.cfg.Buffers.Put(buf)
-	staging := c.server.cfg.Buffers.Get(stagingBytes)
+	size := min(total, stagingBytes)
+	staging := c.server.cfg.Buffers.Get(size)
 	defer c.server.cfg.Buffers.Put(staging)
-	w := &bufferedWriter{c: c, buf: staging.B}
+	w := bufferedWriter{c: c, buf: staging.B[:size]}
 	if _, err := w.Write(held); err != nil {
 		return err
 	}
@@ -209,18 +119,6 @@ func (c *conn) sendPartsViaBuffer(parts []rpc.Part) error {
 		if err != nil {
 			return err
 		}
-	}
-	return w.flush()
-}
-
-// sendFileRangeViaBuffer sends a range of log data by copying it through a buffer. It is the fallback
-// for a range that is not memory-mapped and is not sent with sendfile.
-func (c *conn) sendFileRangeViaBuffer(s rpc.FileRange) error {
-	staging := c.server.cfg.Buffers.Get(stagingBytes)
-	defer c.server.cfg.Buffers.Put(staging)
-	w := &bufferedWriter{c: c, buf: staging.B}
-	if err := w.writeFileRange(s); err != nil {
-		return err
 	}
 	return w.flush()
 }
@@ -246,6 +144,13 @@ func (w *bufferedWriter) Write(p []byte) (int, error) {
 }
 
 func (w *bufferedWriter) writeFileRange(s rpc.FileRange) error {
+	if canSendfile && w.c.tcp != nil && s.Len() >= sendfileBytes {
+		if fd, off, ok := s.File(); ok {
+			before := w.buf[:w.n]
+			w.n = 0
+			return w.c.sendfile(before, fd, off, s.Len())
+		}
+	}
 	for off := 0; off < s.Len(); {
 		if w.n == len(w.buf) {
 			if err := w.flush(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -17,28 +18,19 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 )
 
-// testFileRange is an rpc.FileRange over a part of a real file. A test chooses whether it offers mapped
-// memory, a file descriptor, both or neither.
+// testFileRange is an rpc.FileRange over a part of a real file. A test chooses whether it offers a file
+// descriptor.
 type testFileRange struct {
 	file   *os.File
 	off, n int
-	mapped []byte // The whole file, or nil.
 	fd     bool
-	reads  *int
+	reads  *atomic.Int64
 }
 
 func (s testFileRange) Len() int { return s.n }
 
-func (s testFileRange) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
-	if s.mapped == nil {
-		return dst, false
-	}
-	half := s.off + s.n/2 // Split the range, as if it were in two log segments.
-	return append(dst, s.mapped[s.off:half], s.mapped[half:s.off+s.n]), true
-}
-
 func (s testFileRange) ReadAt(p []byte, off int64) (int, error) {
-	*s.reads++
+	s.reads.Add(int64(len(p)))
 	return s.file.ReadAt(p, int64(s.off)+off)
 }
 
@@ -68,12 +60,9 @@ func createPatternFile(t *testing.T, n int) (*os.File, []byte) {
 
 // mixedResponseParts returns response parts that mix plain bytes with ranges of the file f. It also returns the
 // bytes that the client must receive.
-func mixedResponseParts(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []rpc.Part, want []byte) {
+func mixedResponseParts(f *os.File, b []byte, fd bool, reads *atomic.Int64) (parts []rpc.Part, want []byte) {
 	span := func(off, n int) {
 		s := testFileRange{file: f, off: off, n: n, fd: fd, reads: reads}
-		if mapped {
-			s.mapped = b
-		}
 		parts = append(parts, rpc.Part{Span: s})
 		want = append(want, b[off:off+n]...)
 	}
@@ -100,20 +89,19 @@ func respondWithParts(parts []rpc.Part, size int) handlerFunc {
 }
 
 // TestSplicedAnswersOverTCP checks that the client gets the same bytes whether the server sends file
-// ranges with sendfile, from mapped memory or through a copy buffer.
+// ranges with sendfile or through a copy buffer.
 func TestSplicedAnswersOverTCP(t *testing.T) {
 	f, b := createPatternFile(t, 4<<20)
 	for name, tc := range map[string]struct {
-		mapped, fd bool
-		reads      bool // True if the server must copy the data with ReadAt.
+		fd     bool
+		copied int // The bytes that the server must read with ReadAt.
 	}{
-		"mapped, and sendfile where large": {mapped: true, fd: true},
-		"mapped":                           {mapped: true},
-		"neither":                          {reads: true},
+		"sendfile where large": {true, 100 + sendfileBytes - 1},
+		"no descriptor":        {false, 100 + 2*sendfileBytes - 1 + 3<<20},
 	} {
 		t.Run(name, func(t *testing.T) {
-			reads := 0
-			parts, want := mixedResponseParts(f, b, tc.mapped, tc.fd, &reads)
+			var reads atomic.Int64
+			parts, want := mixedResponseParts(f, b, tc.fd, &reads)
 			s, err := New(Config{
 				Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
 				Handler:   respondWithParts(parts, len(want)),
@@ -130,7 +118,7 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer nc.Close()
-			for range 2 { // The second response reuses the connection's list of buffers.
+			for range 2 { // The second response shows that the first one had its announced size.
 				if _, err := nc.Write(requestFrame(kmsg.Fetch, 1, "")); err != nil {
 					t.Fatal(err)
 				}
@@ -142,8 +130,8 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 					t.Fatalf("got %d other bytes, want %d", len(got)-4, len(want))
 				}
 			}
-			if (reads > 0) != tc.reads {
-				t.Errorf("%d reads of the file by Go code", reads)
+			if copied := int(reads.Load()); canSendfile && copied != 2*tc.copied {
+				t.Errorf("%d bytes were copied, want %d", copied, 2*tc.copied)
 			}
 		})
 	}
@@ -154,13 +142,13 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 func TestSplicedAnswersInMemory(t *testing.T) {
 	f, b := createPatternFile(t, 4<<20)
 	synctest.Test(t, func(t *testing.T) {
-		reads := 0
-		parts, want := mixedResponseParts(f, b, true, true, &reads)
+		var reads atomic.Int64
+		parts, want := mixedResponseParts(f, b, true, &reads)
 		c := startServer(t, respondWithParts(parts, len(want)), nil).dial()
 		c.send(requestFrame(kmsg.Fetch, 1, ""))
 		c.wantResponse(1, string(want))
-		if reads == 0 {
-			t.Error("mapped memory was loaded by Go code")
+		if reads.Load() == 0 {
+			t.Error("the file was not read")
 		}
 	})
 }
@@ -172,7 +160,7 @@ func TestTruncatedFileClosesTheConnection(t *testing.T) {
 	for name, fd := range map[string]bool{"sendfile": true, "copied": false} {
 		t.Run(name, func(t *testing.T) {
 			f, _ := createPatternFile(t, 1<<20)
-			reads := 0
+			var reads atomic.Int64
 			span := testFileRange{file: f, off: 0, n: 2 << 20, fd: fd, reads: &reads}
 			s, err := New(Config{
 				Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},

@@ -24,7 +24,7 @@ type File struct {
 	named bool        // The file with this name is this one. Guarded by mu.
 	used  atomic.Bool // Used since the last eviction attempt.
 
-	mu     sync.Mutex             // Orders the system calls that open, map, rename and remove the file.
+	mu     sync.Mutex             // Orders the system calls that open, rename and remove the file.
 	suffix atomic.Pointer[string] // Follows the name; nil for none. Changed under mu.
 	h      *Handle                // Nil while the file is closed. Guarded by mu.
 	slot   int                    // Index in pool.mu.open. Guarded by the pool's lock.
@@ -121,9 +121,8 @@ func (f *File) openLocked(create bool) (file vfs.File, err error) {
 	return file, err
 }
 
-// Close closes the file and its memory mapping. If the file is still in use (between Pin and
-// Unpin), both stay open until the last user calls Unpin. The next Pin reopens the file by its
-// current name.
+// Close closes the file. If it is still in use (between Pin and Unpin), it stays open until the last user calls Unpin.
+// The next Pin reopens the file by its current name.
 func (f *File) Close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

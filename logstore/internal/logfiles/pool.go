@@ -7,43 +7,41 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Pool limits the number of open files and memory mappings of all segments in a store. It may
+// Pool limits the number of open files of all segments in a store. It may
 // close a file that is not in use. The next use opens the file again.
 //
-// The pool never closes a file that is in use, so the number of open files may exceed the limit. The
-// limit on memory mappings is strict. Once it is reached, callers must use ordinary file reads.
+// The pool never closes a file that is in use, so the number of open files may exceed the limit.
 type Pool struct {
-	fs                vfs.FS
-	maxFiles, maxMaps int
-	lent              atomic.Int64 // See Lend.
+	fs       vfs.FS
+	maxFiles int
+	lent     atomic.Int64 // See Lend.
 
 	mu struct {
 		sync.Mutex // Never held during a system call or while waiting for a File's lock.
 
 		open []*File // Unordered; open[hand] is the next candidate for eviction.
 		hand int
-		maps int
 	}
 }
 
 // NewPool returns a pool that opens files in the given file system. The pool keeps at most
-// maxFiles idle files and maxMaps memory mappings.
-func NewPool(fs vfs.FS, maxFiles, maxMaps int) *Pool {
-	return &Pool{fs: fs, maxFiles: maxFiles, maxMaps: maxMaps}
+// maxFiles idle files.
+func NewPool(fs vfs.FS, maxFiles int) *Pool {
+	return &Pool{fs: fs, maxFiles: maxFiles}
 }
 
-// CountFilesAndMappings returns the number of open files and of mappings.
-func (p *Pool) CountFilesAndMappings() (files, maps int) {
+// CountFiles returns the number of open files.
+func (p *Pool) CountFiles() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.mu.open), p.mu.maps
+	return len(p.mu.open)
 }
 
 // Lend adds n, which may be negative, to the number of pins that last until a client has read a response.
 func (p *Pool) Lend(n int) { p.lent.Add(int64(n)) }
 
-// IsCrowded reports whether such pins may hold half of the files or mappings. The other half is for appends and syncs.
-func (p *Pool) IsCrowded() bool { return 2*p.lent.Load() >= int64(min(p.maxFiles, p.maxMaps)) }
+// IsCrowded reports whether such pins may hold half of the files. The other half is for appends and syncs.
+func (p *Pool) IsCrowded() bool { return 2*p.lent.Load() >= int64(p.maxFiles) }
 
 // CloseIdleFiles closes files that were not used since the last CloseIdleFiles.
 func (p *Pool) CloseIdleFiles() {
@@ -80,26 +78,6 @@ func (p *Pool) closeUpToHalfOfFiles() {
 	closing := p.evictFilesLocked(func() bool { return len(p.mu.open) <= half })
 	p.mu.Unlock()
 	closeHandles(closing)
-}
-
-// tryReserveMmapSlot reserves one of the pool's maxMaps memory mappings and reports whether it
-// succeeded. If all are taken, it first closes idle files to free their mappings.
-func (p *Pool) tryReserveMmapSlot() bool {
-	p.mu.Lock()
-	closing := p.evictFilesLocked(func() bool { return p.mu.maps < p.maxMaps })
-	ok := p.mu.maps < p.maxMaps
-	if ok {
-		p.mu.maps++
-	}
-	p.mu.Unlock()
-	closeHandles(closing)
-	return ok
-}
-
-func (p *Pool) releaseMmapSlot() {
-	p.mu.Lock()
-	p.mu.maps--
-	p.mu.Unlock()
 }
 
 // evictFilesLocked evicts files until enough() returns true, and returns the handles to close. It
@@ -147,9 +125,6 @@ func (p *Pool) removeOpenFileLocked(f *File) *Handle {
 	p.mu.open[last] = nil
 	p.mu.open = p.mu.open[:last]
 	h := f.h
-	if h.m != nil {
-		p.mu.maps--
-	}
 	f.h, h.detached = nil, true
 	return h
 }

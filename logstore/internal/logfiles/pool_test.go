@@ -45,7 +45,7 @@ func TestPoolWithoutDescriptors(t *testing.T) {
 	if err := few.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	pool := NewPool(few, 5, 0)
+	pool := NewPool(few, 5)
 	files := make([]*File, 30)
 	for i := range files {
 		g := new(Group)

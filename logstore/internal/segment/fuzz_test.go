@@ -52,7 +52,7 @@ func openSegmentWithFiles(t testing.TB, base, interval int64, log, index, timeIn
 		}
 		*file.size = int64(len(file.bytes))
 	}
-	return Open(NewDir(logfiles.NewPool(fs, 10, 10), "/d"), base, "", interval, have, epoch)
+	return Open(NewDir(logfiles.NewPool(fs, 10), "/d"), base, "", interval, have, epoch)
 }
 
 // FuzzRecoverSegment checks that Recover turns any bytes into a prefix of valid batches that lookups

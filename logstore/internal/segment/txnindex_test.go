@@ -15,7 +15,7 @@ var anAbort = producer.AbortedTxn{ProducerID: 1, Last: 1, LastStable: 2}
 func newSegmentWithAnAbort(t *testing.T) (*Segment, *vfs.FaultFS) {
 	t.Helper()
 	disk := vfs.NewFaultFS(vfs.NewMemFS())
-	s := New(NewDir(logfiles.NewPool(disk, 100, 0), "/d"), 0, "", 4096, time.Time{})
+	s := New(NewDir(logfiles.NewPool(disk, 100), "/d"), 0, "", 4096, time.Time{})
 	if err := errors.Join(disk.MkdirAll("/d", 0o755), s.CreateDataFile(0), s.AddAbortedTxn(anAbort)); err != nil {
 		t.Fatal(err)
 	}
