@@ -14,8 +14,12 @@ import (
 // Later fetches reuse these subscriptions, which keeps them cheap even with ten thousand partitions.
 // FetchSessions is safe for concurrent use.
 type FetchSessions struct {
+	// The partitions of a cached session are guarded by the lock that its id selects. So the fetches of different clients
+	// seldom wait for each other. No lock is held while a partition is read or waited for.
+	sessionLocks [256]sync.Mutex
+
 	mu struct {
-		sync.Mutex // Never held while a partition is read or waited for.
+		sync.Mutex // Taken after a session's lock.
 
 		cache *fetchsession.Cache
 		rng   *rand.Rand
@@ -53,45 +57,72 @@ type watchedPartition struct {
 }
 
 // fetchSessionContext is the session state of one Fetch request. Another connection may use the same
-// session concurrently, so access to the session requires FetchSessions.mu.
+// session concurrently, so access to the session requires lock.
 type fetchSessionContext struct {
 	*fetchsession.FetchContext
+	lock     *sync.Mutex
 	listener *fetchSessionNotifier // The notifier that the session had when this fetch began.
 }
 
+func (f *FetchSessions) lockOfSession(id int32) *sync.Mutex { return &f.sessionLocks[uint8(id)] }
+
 // beginFetch finds or creates the fetch session for a Fetch request.
-func (f *FetchSessions) beginFetch(now time.Time, q fetchsession.FetchRequest, isolation replica.IsolationLevel) (fetchSessionContext, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	poll, err := f.mu.cache.BeginFetch(now, q)
-	if err != nil {
+func (f *FetchSessions) beginFetch(now time.Time, q fetchsession.FetchRequest, isolation replica.IsolationLevel) (poll fetchSessionContext, err error) {
+	defer func() { f.unwatchClosedSessions(poll.FetchContext) }()
+	if q.IsIncremental() {
+		poll.lock = f.lockOfSession(q.SessionID)
+	} else {
+		poll.lock = new(sync.Mutex) // Nobody else knows a new session before this fetch has finished.
+	}
+	poll.lock.Lock()
+	defer poll.lock.Unlock()
+	if poll.FetchContext, err = f.beginInCache(now, q); err != nil {
 		return fetchSessionContext{}, err
 	}
 	for _, e := range poll.Removed {
 		unwatchPartition(e)
 	}
-	f.unwatchClosedSessionsLocked(poll)
 	if l, ok := poll.Session.Tag.(*fetchSessionNotifier); ok && l.isolation == isolation {
-		return fetchSessionContext{poll, l}, nil
+		poll.listener = l
+		return poll, nil
 	}
 	// The session is new, or its isolation level has changed. Read every partition again.
 	for e := range poll.Session.Partitions() {
 		unwatchPartition(e)
 		poll.Session.MarkPartitionChanged(e)
 	}
-	l := &fetchSessionNotifier{replica.NewFetchWaiter(), isolation, make(chan struct{}, 1)}
-	poll.Session.Tag = l
-	return fetchSessionContext{poll, l}, nil
+	poll.listener = &fetchSessionNotifier{replica.NewFetchWaiter(), isolation, make(chan struct{}, 1)}
+	poll.Session.Tag = poll.listener
+	return poll, nil
 }
 
-// unwatchClosedSessionsLocked stops watching the partitions of sessions that have ended.
-func (f *FetchSessions) unwatchClosedSessionsLocked(poll *fetchsession.FetchContext) {
+func (f *FetchSessions) beginInCache(now time.Time, q fetchsession.FetchRequest) (*fetchsession.FetchContext, error) {
+	if !q.IsWithoutSession() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+	}
+	return f.mu.cache.BeginFetch(now, q)
+}
+
+// unwatchClosedSessions stops watching the partitions of sessions that have ended. The caller must hold no lock, because
+// such a session may have the same lock as its own.
+func (f *FetchSessions) unwatchClosedSessions(poll *fetchsession.FetchContext) {
+	if poll == nil {
+		return
+	}
 	for _, s := range poll.Closed {
-		for e := range s.Partitions() {
-			unwatchPartition(e)
-		}
+		lock := f.lockOfSession(s.ID())
+		lock.Lock()
+		unwatchSession(s)
+		lock.Unlock()
 	}
 	poll.Closed = nil
+}
+
+func unwatchSession(s *fetchsession.FetchSession) {
+	for e := range s.Partitions() {
+		unwatchPartition(e)
+	}
 }
 
 func unwatchPartition(e *fetchsession.CachedPartition) {
@@ -108,8 +139,8 @@ func unwatchPartition(e *fetchsession.CachedPartition) {
 // ok is false if a newer Fetch request is now using the same session. In that case, partitionsToRead
 // wakes the newer request.
 func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id [16]byte) string) (asks []fetchsession.PartitionToRead, of int, ok bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	poll.lock.Lock()
+	defer poll.lock.Unlock()
 	for _, w := range poll.listener.waiter.DrainChangedPartitions(nil) {
 		poll.Session.MarkPartitionChanged(w.Tag.(*fetchsession.CachedPartition))
 	}
@@ -127,8 +158,8 @@ func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id 
 // watchPartitions subscribes the session to changes of the given partitions. Call it before reading
 // them, so that no change is missed.
 func (f *FetchSessions) watchPartitions(poll fetchSessionContext, reads []partitionFetchState) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	poll.lock.Lock()
+	defer poll.lock.Unlock()
 	l := poll.listener
 	if poll.Session.Tag != any(l) {
 		return // A later fetch has changed the isolation level of the session.
@@ -150,8 +181,9 @@ func (f *FetchSessions) watchPartitions(poll fetchSessionContext, reads []partit
 // finishFetch updates the fetch session after the partitions were read. It marks the partitions
 // that the response must include, and returns the session id for the response.
 func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionContext, reads []partitionFetchState) (id int32, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	defer f.unwatchClosedSessions(poll.FetchContext)
+	poll.lock.Lock()
+	defer poll.lock.Unlock()
 	for i := range reads {
 		r := &reads[i]
 		r.included = poll.RecordReadResult(r.ask.CachedPartition, fetchsession.PartitionReadResult{
@@ -159,26 +191,31 @@ func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionContext, rea
 			Failed: r.out.code != 0, Diverging: r.out.diverging != nil, Preferred: r.out.preferred >= 0, ReadAgain: r.readAgain,
 		})
 	}
-	id, err = poll.Finish(now, f.mu.rng)
-	f.unwatchClosedSessionsLocked(poll.FetchContext)
-	f.unwatchPartitionsIfSessionlessLocked(poll.FetchContext)
+	id, cached, err := f.finishInCache(now, poll.FetchContext)
+	if !cached { // Otherwise later fetches still need the notifications.
+		unwatchSession(poll.Session)
+	}
 	return id, err
+}
+
+func (f *FetchSessions) finishInCache(now time.Time, poll *fetchsession.FetchContext) (id int32, cached bool, err error) {
+	if poll.IsSessionless() {
+		return fetchsession.NoSession, false, nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	id, err = poll.Finish(now, f.mu.rng)
+	return id, poll.IsSessionCached(), err
 }
 
 // cancelFetch cleans up after a fetch whose client has disconnected.
 func (f *FetchSessions) cancelFetch(poll fetchSessionContext) {
+	poll.lock.Lock()
+	defer poll.lock.Unlock()
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.unwatchPartitionsIfSessionlessLocked(poll.FetchContext)
-}
-
-// unwatchPartitionsIfSessionlessLocked stops the change notifications for the partitions of a fetch. It does
-// nothing if the fetch has a cached session, because later fetches still need the notifications.
-func (f *FetchSessions) unwatchPartitionsIfSessionlessLocked(poll *fetchsession.FetchContext) {
-	if poll.IsSessionCached() {
-		return
-	}
-	for e := range poll.Session.Partitions() {
-		unwatchPartition(e)
+	cached := poll.IsSessionCached()
+	f.mu.Unlock()
+	if !cached {
+		unwatchSession(poll.Session)
 	}
 }

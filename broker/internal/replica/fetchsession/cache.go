@@ -55,6 +55,9 @@ type Config struct {
 }
 
 // Cache holds the fetch sessions of one broker. It is not safe for concurrent use.
+//
+// The cache uses the partitions of a session only in the BeginFetch and Finish of that session's own requests. So the
+// caller may guard each session with a lock of its own, and hold the cache's lock only for those two and IsSessionCached.
 type Cache struct {
 	cfg       Config
 	sessions  map[int32]*FetchSession
@@ -93,7 +96,7 @@ func (c *Cache) Stats() CacheStats {
 // the request specifies. A returned error applies to the whole fetch, not to a single
 // partition.
 func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error) {
-	if f.Epoch == firstEpoch || f.Epoch == FinalEpoch {
+	if !f.IsIncremental() {
 		return c.beginFullFetch(f), nil
 	}
 	s, ok := c.sessions[f.SessionID]
@@ -122,9 +125,11 @@ func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error)
 // beginFullFetch starts a full (not incremental) fetch and closes the client's previous session.
 func (c *Cache) beginFullFetch(f FetchRequest) *FetchContext {
 	p := &FetchContext{cache: c, Session: newFetchSession(f), kind: full}
-	if s, ok := c.sessions[f.SessionID]; ok {
-		c.remove(s)
-		p.Closed = append(p.Closed, s)
+	if !f.IsWithoutSession() {
+		if s, ok := c.sessions[f.SessionID]; ok {
+			c.remove(s)
+			p.Closed = append(p.Closed, s)
+		}
 	}
 	if f.Epoch == FinalEpoch {
 		p.kind = sessionless

@@ -110,6 +110,9 @@ func (p *FetchContext) Finish(now time.Time, rng *rand.Rand) (id int32, err erro
 	return NoSession, nil
 }
 
+// IsSessionless reports whether the fetch ends without a session in any case. It then needs no Finish.
+func (p *FetchContext) IsSessionless() bool { return p.kind == sessionless }
+
 // IsSessionCached reports whether the session is in the cache after Finish. If it is not, the caller
 // must stop watching the session's partitions for changes.
 func (p *FetchContext) IsSessionCached() bool {

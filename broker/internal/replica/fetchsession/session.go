@@ -22,6 +22,13 @@ type FetchRequest struct {
 	Forgotten []PartitionKey
 }
 
+// IsIncremental reports whether the request continues a session.
+func (f FetchRequest) IsIncremental() bool { return f.Epoch != firstEpoch && f.Epoch != FinalEpoch }
+
+// IsWithoutSession reports whether the request neither continues nor closes a session. Cache.BeginFetch then does not
+// touch the cache, and may run concurrently with other calls.
+func (f FetchRequest) IsWithoutSession() bool { return !f.IsIncremental() && f.SessionID == NoSession }
+
 // PartitionKey identifies a partition. It uses the topic id if FetchRequest.UsesIDs is set, and otherwise the
 // topic name.
 type PartitionKey struct {
