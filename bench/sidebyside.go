@@ -58,9 +58,14 @@ func (o *kafkaComparisonOptions) startBrokers(ctx context.Context, start func(co
 
 // writeReportSection prints a table of results and writes it to the report file, if there is one.
 func (o *kafkaComparisonOptions) writeReportSection(out io.Writer, title string, figures []kafkaComparisonRow) error {
+	return o.writeSection(out, title, formatKafkaComparisonTable(figures))
+}
+
+// writeSection is writeReportSection for a table of any shape.
+func (o *kafkaComparisonOptions) writeSection(out io.Writer, title, table string) error {
 	m := readMachineInfo()
 	body := fmt.Sprintf("Measured on %s at scale %g. %s, %d cores.\n\n%s",
-		m.when.Format(time.DateOnly), o.scale, m.model, m.cores, formatKafkaComparisonTable(figures))
+		m.when.Format(time.DateOnly), o.scale, m.model, m.cores, table)
 	fmt.Fprint(out, setMarkdownSection("", title, body))
 	if o.report == "" {
 		return nil
