@@ -177,13 +177,17 @@ func (c *cluster) activeControllerID(ctx context.Context) (int, error) {
 }
 
 // describeQuorum returns the state of the metadata quorum. It fails if there is no leader.
-func (c *cluster) describeQuorum(ctx context.Context) (p kmsg.DescribeQuorumResponseTopicPartition, _ error) {
+func (c *cluster) describeQuorum(ctx context.Context) (kmsg.DescribeQuorumResponseTopicPartition, error) {
+	return c.describeQuorumAt(ctx, 0)
+}
+
+func (c *cluster) describeQuorumAt(ctx context.Context, node int) (p kmsg.DescribeQuorumResponseTopicPartition, _ error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	topic := kmsg.NewDescribeQuorumRequestTopic()
 	topic.Topic = "__cluster_metadata"
 	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 	req.Topics = append(req.Topics, topic)
-	resp, err := c.sendRequest(ctx, 0, req)
+	resp, err := c.sendRequest(ctx, node, req)
 	if err != nil {
 		return p, err
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,11 +22,12 @@ import (
 // sizeBench measures what each step in the life of a cluster costs, for several numbers of partitions.
 type sizeBench struct {
 	kafkaComparisonOptions
-	sizes        []int
-	settle, idle time.Duration
+	sizes           []int
+	settle, idle    time.Duration
+	profiles, chart string
 
-	// firstCosts has the CPU time for a partition at the first size, by step. Later sizes are judged against it.
-	firstCosts map[string]float64
+	// costs has the CPU time for a partition at each size so far, by step. Later sizes are judged against the first.
+	costs []stepCosts
 }
 
 // partitionsPerTopic is the size of the topics.
@@ -35,12 +37,14 @@ const partitionsPerTopic = 1000
 const failingNode = clusterSize - 1
 
 func newSizeBenchCommand() *cobra.Command {
-	b := sizeBench{firstCosts: map[string]float64{}}
+	b := sizeBench{}
 	cmd := b.newCommand("size", "three nodes of this broker with more and more partitions", b.run)
 	set := cmd.Flags()
 	set.IntSliceVar(&b.sizes, "partitions", []int{10_000, 50_000, 100_000}, "the numbers of partitions, each a multiple of 1000")
-	set.DurationVar(&b.settle, "settle", time.Minute, "the time in which the nodes can sync their new logs")
+	set.DurationVar(&b.settle, "settle", 25*time.Second, "the wait between the sync of the last new log and the idle time")
 	set.DurationVar(&b.idle, "idle", 30*time.Second, "for how long the idle nodes are measured")
+	set.StringVar(&b.profiles, "profiles", "", "write the nodes' profiles of each step to this `directory`")
+	set.StringVar(&b.chart, "chart", "", "draw the cost against the size into this SVG `file`")
 	return cmd
 }
 
@@ -58,7 +62,20 @@ func (b *sizeBench) run(ctx context.Context, out io.Writer) error {
 			return err
 		}
 	}
-	return nil
+	if b.chart == "" {
+		return nil
+	}
+	return os.WriteFile(b.chart, []byte(renderSizeChart(b.sizes, b.costs)), 0o644)
+}
+
+// addCost returns the cost of the step at the first size.
+func (b *sizeBench) addCost(step string, micros float64) (first float64) {
+	i := slices.IndexFunc(b.costs, func(c stepCosts) bool { return c.step == step })
+	if i < 0 {
+		i, b.costs = len(b.costs), append(b.costs, stepCosts{step: step})
+	}
+	b.costs[i].micros = append(b.costs[i].micros, micros)
+	return b.costs[i].micros[0]
 }
 
 // sizeRun is a cluster with one number of partitions.
@@ -135,17 +152,20 @@ func (r *sizeRun) measureSteps(ctx context.Context) error {
 		return nil
 	}
 	fill := func(ctx context.Context) error {
-		return errors.Join(topics.produceToEachPartition(ctx, c.asTargetBroker(0)), c.awaitReplicasInSync(ctx, 0))
+		return errors.Join(topics.produceToEachPartition(ctx, c.asTargetBroker(0)), c.awaitPartitions(ctx, topics.topics, isInSync))
+	}
+	kill := func(ctx context.Context) error {
+		return errors.Join(failing.kill(), c.awaitPartitions(ctx, topics.topics, hasOtherLeader))
 	}
 	restart := func(ctx context.Context) error {
-		return errors.Join(failing.startWithoutWaiting(), c.awaitReplicasInSync(ctx, 0))
+		return errors.Join(failing.startWithoutWaiting(), c.awaitPartitions(ctx, topics.topics, isInSync))
 	}
 	for _, step := range []sizeStep{
 		{"create", create, usualStep},
 		{"one record into each", fill, usualStep},
-		{"the time after that", func(ctx context.Context) error { return retry.Sleep(ctx, r.settle) }, waitingStep},
+		{"sync of the new logs", r.awaitSettled, waitingStep},
 		{"idle", func(ctx context.Context) error { return retry.Sleep(ctx, r.idle) }, idleStep},
-		{"leaders after kill -9", func(ctx context.Context) error { return errors.Join(failing.kill(), c.awaitOtherLeaders(ctx)) }, killStep},
+		{"leaders after kill -9", kill, killStep},
 		{"in sync after the start that follows", restart, usualStep},
 		{"clean stop", func(context.Context) error { return failing.stop() }, usualStep},
 		{"in sync after a clean start", restart, usualStep},
@@ -161,6 +181,10 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 	ctx, cancel := context.WithTimeout(ctx, partLimit+r.settle+r.idle)
 	defer cancel()
 	steady := cluster{nodes: r.cluster.nodes[:failingNode]}
+	if r.profiles != "" {
+		name := fmt.Sprintf("%d-%s", r.partitions, strings.ReplaceAll(step.name, " ", "-"))
+		defer r.cluster.startProfiles(ctx, filepath.Join(r.profiles, name))()
+	}
 	var took, pause time.Duration
 	cpu, err := steady.measureCPUTime(func() (err error) {
 		took, pause, err = r.runBesideProbe(ctx, step.work)
@@ -192,14 +216,13 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 	if step.kind != idleStep {
 		cost := float64(cpu.Microseconds()) / float64(r.partitions)
 		var goals []performanceGoal
-		if first, ok := r.firstCosts[step.name]; ok {
+		if first := r.addCost(step.name, cost); r.partitions != r.sizes[0] {
 			goals = append(goals, performanceGoal{text: fmt.Sprintf("≤ 1.5 times that at %d", r.sizes[0]), limit: 1.5 * first})
-		} else {
-			r.firstCosts[step.name] = cost
 		}
 		add("CPU of a node for a partition", "%.0f µs", cost, goals...)
 	}
 	add("the other producer's pause", "%.0f ms", pause.Seconds()*1000, pauseGoals...)
+	fmt.Fprintf(os.Stderr, "%d partitions: %s took %.1f s and %.1f s of a node's CPU, with a pause of %d ms\n", r.partitions, step.name, took.Seconds(), cpu.Seconds(), pause.Milliseconds())
 	return nil
 }
 
@@ -225,18 +248,50 @@ func (r *sizeRun) runBesideProbe(ctx context.Context, work func(context.Context)
 	return took, result.Latency.Max, err
 }
 
-// awaitOtherLeaders waits until each partition has a leader that is not failingNode.
-func (c *cluster) awaitOtherLeaders(ctx context.Context) error {
-	lacksLeader := func(t kmsg.MetadataResponseTopic) bool {
-		return slices.ContainsFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader < 0 || p.Leader == failingNode })
-	}
-	for {
-		resp, err := c.sendRequest(ctx, 0, kmsg.NewPtrMetadataRequest())
-		if err == nil && !slices.ContainsFunc(resp.(*kmsg.MetadataResponse).Topics, lacksLeader) {
-			return nil
+// awaitSettled waits until each node has synced the creation of all its logs. Only such logs are in its checkpoint of high
+// watermarks, whose second line counts them.
+func (r *sizeRun) awaitSettled(ctx context.Context) error {
+	for _, p := range r.cluster.nodes {
+		for {
+			var version, logs int
+			text, _ := os.ReadFile(filepath.Join(p.data, "replication-offset-checkpoint")) // It may not exist yet.
+			if _, err := fmt.Sscan(string(text), &version, &logs); err == nil && logs >= r.partitions {
+				break
+			}
+			if err := retry.Sleep(ctx, time.Second); err != nil {
+				return err
+			}
 		}
-		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
+	}
+	return retry.Sleep(ctx, r.settle)
+}
+
+// awaitPartitions waits until isDone holds for all partitions of the topics at once. It asks for one topic at a time, and
+// stays with that topic until it is done. If it asked for all of them again and again, its own cost would grow with the square.
+func (c *cluster) awaitPartitions(ctx context.Context, topics []string, isDone func(kmsg.MetadataResponseTopicPartition) bool) error {
+	cl, err := c.nodes[0].asTargetBroker().newClient()
+	if err != nil {
+		return err
+	}
+	defer cl.CloseAllowingRebalance()
+	isOpen := func(p kmsg.MetadataResponseTopicPartition) bool { return !isDone(p) }
+	for i, done := 0, 0; done < len(topics); {
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topics[i]}}
+		resp, err := req.RequestWith(ctx, cl.SeedBrokers()[0])
+		if err == nil && len(resp.Topics) == 1 && resp.Topics[0].ErrorCode == 0 && !slices.ContainsFunc(resp.Topics[0].Partitions, isOpen) {
+			i, done = (i+1)%len(topics), done+1
+			continue
+		}
+		if done = 0; retry.Sleep(ctx, 50*time.Millisecond) != nil {
+			return errors.Join(fmt.Errorf("wait for the partitions of %s: %w", topics[i], context.Cause(ctx)), err)
 		}
 	}
+	return nil
+}
+
+func isInSync(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == len(p.Replicas) }
+
+func hasOtherLeader(p kmsg.MetadataResponseTopicPartition) bool {
+	return p.Leader >= 0 && p.Leader != failingNode
 }
