@@ -198,7 +198,7 @@ func clusterSettings() []*SettingDefinition {
 		},
 		{
 			Name: "num.replica.fetchers", Type: Int, Default: "1", Class: Works, Update: ClusterWide,
-			Doc: "Over how many connections a broker copies the partitions of one other broker.", check: minValidator(1),
+			Doc: "Over how many connections a broker copies the partitions of one other broker. It uses more if one would have over 8,000 partitions.", check: minValidator(1),
 		},
 		{
 			Name: "process.roles", Type: List, NoDefault: true, Class: Works,
