@@ -1,7 +1,7 @@
 // Package kubernetes plays docs/guide/kubernetes.md on a real Kubernetes, while a producer writes. The folder
 // bed starts that cluster, and the tests run inside it:
 //
-//	integration/kubernetes/bed/bed with go test -C integration -v -timeout 0 ./kubernetes -bed
+//	make check WHAT=kubernetes
 //
-// Without -bed, only the tests that need no cluster run. integration/deployment tests what the chart renders.
+// Otherwise only the tests that need no cluster run. integration/deployment tests what the chart renders.
 package kubernetes
