@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -105,6 +106,25 @@ func TestManyPartitions(t *testing.T) {
 	}
 }
 
+func TestLeadersMoveInTheFirstBatch(t *testing.T) {
+	c := newCluster(t, 3)
+	for i := range 3 {
+		c.createTopics(newTopic(fmt.Sprintf("t%d", i), 4000, 3))
+	}
+	fence := func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true }
+	if fenced, led := c.heartbeat(1, fence).IsFenced, c.countLedPartitions(1); fenced || led > 0 {
+		t.Errorf("after one batch: fenced is %v, and it leads %d partitions", fenced, led)
+	}
+	if !c.heartbeat(1, fence).IsFenced {
+		t.Error("it is not fenced after two batches")
+	}
+	for topic := range c.image().Topics() {
+		if slices.ContainsFunc(topic.Partitions, brokerInISRFilter(1)) {
+			t.Errorf("it is still in an ISR of %s", topic.Name)
+		}
+	}
+}
+
 // TestRegistrationOvertaken checks that the later registration wins if two incarnations of a broker
 // register at the same time. The earlier one must get DUPLICATE_BROKER_REGISTRATION.
 func TestRegistrationOvertaken(t *testing.T) {
@@ -125,5 +145,27 @@ func TestRegistrationOvertaken(t *testing.T) {
 	}
 	if b, _ := c.image().Broker(1); b.Incarnation[0] != 3 {
 		t.Errorf("incarnation %x", b.Incarnation)
+	}
+}
+
+// While a broker leaves its ISRs in several batches it still fetches, so its leaders ask to have it back.
+func TestStoppingFollowerDoesNotRejoin(t *testing.T) {
+	c := newCluster(t, 2)
+	for i := range 3 {
+		replicas, order := map[int32][]int32{}, []int32(nil)
+		for p := range int32(4000) {
+			replicas[p], order = []int32{1, 2}, append(order, p)
+		}
+		c.createTopics(newAssignedTopic(fmt.Sprintf("t%d", i), replicas, order...))
+	}
+	stop := func(r *kmsg.BrokerHeartbeatRequest) { r.WantShutdown = true }
+	c.heartbeat(2, stop)
+	if b, _ := c.image().Broker(2); b.IsActive() {
+		t.Fatal("after the first batch the broker may still join an ISR")
+	}
+	for beats := 0; !c.heartbeat(2, stop).ShouldShutdown; beats++ {
+		if c.heartbeat(1); beats == 3 {
+			t.Fatal("it is not let go")
+		}
 	}
 }
