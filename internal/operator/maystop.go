@@ -19,6 +19,7 @@ import (
 type Stop struct {
 	Nodes   []int32 // Sorted.
 	ForGood bool    // They must also have no replica and no vote.
+	AllBut  bool    // The question is about all brokers with replicas except Nodes.
 	Wait    bool    // Ask again until they may stop.
 	// Reserve, if it is not 0, also takes the cluster's permission to stop. No other node gets a yes until these
 	// nodes are back, or until this time has passed.
@@ -90,7 +91,14 @@ func (q Stop) check(ctx context.Context, cl *client.Client) ([]string, error) {
 	case h.NoQuorum:
 		return nil, ErrNoQuorum
 	}
-	return s.whyNotStop(h, q.Nodes, q.ForGood)
+	ids := q.Nodes
+	if q.AllBut {
+		ids = nil
+		for _, p := range s.Partitions {
+			ids = append(ids, placement.Without(placement.Without(p.Replicas, q.Nodes...), ids...)...)
+		}
+	}
+	return s.whyNotStop(h, ids, q.ForGood)
 }
 
 // readPermit returns a free permit after an error. Observe meets the same error, and explains it better.

@@ -37,6 +37,8 @@ func mayStopCommand(a *app) *cobra.Command {
 			switch reserves := cmd.Flags().Changed("reserve"); {
 			case reserves && (q.Reserve < time.Second || q.Reserve > stoppermit.MaxDuration):
 				return usageErrorf("--reserve %v: use a time from 1s to %v that is enough for a restart", q.Reserve, stoppermit.MaxDuration)
+			case q.AllBut && (!q.ForGood || release):
+				return usageErrorf("--all-but goes only with --for-good")
 			case reserves && (release || q.ForGood):
 				return usageErrorf("--reserve is for a restart, so it goes with neither --release nor --for-good")
 			}
@@ -51,12 +53,17 @@ func mayStopCommand(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.printMayStop(cmd, "node "+strings.Join(args, ", "), reasons)
+				nodes := "node " + strings.Join(args, ", ")
+				if q.AllBut {
+					nodes = "the brokers other than " + strings.Join(args, ", ")
+				}
+				return a.printMayStop(cmd, nodes, reasons)
 			})
 		},
 	}
 	c.Flags().BoolVar(&q.Wait, "wait", false, "wait until the answer is yes, at most for --timeout")
 	c.Flags().BoolVar(&q.ForGood, "for-good", false, "the nodes do not come back, so they must have no replica and no vote")
+	c.Flags().BoolVar(&q.AllBut, "all-but", false, "with --for-good: ask about all other brokers, because only these nodes stay")
 	c.Flags().DurationVar(&q.Reserve, "reserve", 0, "take the permission to stop until the nodes are back, at most for this `time`, such as 5m")
 	c.Flags().BoolVar(&release, "release", false, "give the permission of these nodes back, because they do not restart after all")
 	return a.addFormatFlag(c)

@@ -56,3 +56,13 @@ func TestReservedStop(t *testing.T) {
 		c.run("may-stop 2 --reserve 1m --wait", 0)
 	})
 }
+
+func TestStopOfAllOtherBrokers(t *testing.T) {
+	inCluster(t, 4, []int32{1, 2, 4}, func(c testCluster) {
+		c.run("may-stop 1 2 3 --all-but", 2)
+		c.run("may-stop 1 2 3 4 --all-but --for-good", 0, "may stop")
+		c.run("may-stop 1 2 3 --all-but --for-good", 1, "would lose a replica")
+		c.run("drain 4 --apply", 0)
+		c.run("may-stop 1 2 3 --all-but --for-good", 0, "may stop")
+	})
+}
