@@ -42,12 +42,12 @@ func TestObjectsAreValidAndSelectThePods(t *testing.T) {
 		objects int
 	}{
 		"the plain file":      {readPlainManifest(), 4},
-		"the default values":  {must(renderChart("", nil)), 8},
-		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 7},
-		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 9},
-		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 8},
-		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 9},
-		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 7},
+		"the default values":  {must(renderChart("", nil)), 9},
+		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 8},
+		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 10},
+		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 9},
+		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 10},
+		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if len(c.release) != c.objects {

@@ -22,11 +22,13 @@ func TestScaling(t *testing.T) {
 		l.note("from three to five")
 	}
 	grow()
+	n.wantRefusal("helm rollback moldau 1 || { kubectl logs job/moldau-rollback; false; }", "would lose a replica")
 	n.play("Remove brokers")
 	l.note("from five to three")
 	// Otherwise the alert MoldauBrokerFenced fires. Only the active controller counts.
 	n.want(`for pod in 0 1 2; do kubectl exec moldau-$pod -- wget -qO- localhost:9464/metrics; done |
 		awk '/^moldau_controller_fenced_brokers / { found = 1; sum += $2 } END { print "found", found, "fenced", sum }'`, "found 1 fenced 0\n")
+	n.wantSamePods(func() { n.run("helm rollback moldau 1 --wait") })
 	grow()
 	n.wantRefusal("upgrade --set controller.persistence.size=16Gi", "Grow the volumes")
 	n.wantSamePods(func() { n.play("Grow the volumes", "SIZE=16Gi") })
@@ -146,6 +148,18 @@ func TestValues(t *testing.T) {
 	if _, stays := users["shop"]; stays || len(users) != 3 {
 		t.Errorf("the users are %v", users)
 	}
+	l.finish()
+}
+
+// TestOldPodReturns loses a pod that an upgrade has not reached yet. Kubernetes gives it the old template, but the new Secrets.
+func TestOldPodReturns(t *testing.T) {
+	n := newNamespace(t, "restricted")
+	n.run("helm install moldau deploy/helm/moldau --wait")
+	l := n.startLedger("ledger", 3, n.insideAccessTo("moldau"))
+	n.run(`upgrade --set 'sasl.client.users={user1,user2},externalAccess.enabled=true,controller.updateStrategy.rollingUpdate.partition=3'
+		kubectl delete pod moldau-0`)
+	n.awaitPods(3)
+	n.run("kubectl exec moldau-0 -- test ! -e /etc/kafka/secrets/ca.crt") // It is still the old pod.
 	l.finish()
 }
 

@@ -15,7 +15,7 @@ commonLabels: {} # For all objects and pods.
 commonAnnotations: {} # For all objects.
 
 # Broker settings by Kafka's names, such as "log.retention.hours: 24". They override the chart's settings.
-# They are stored in a ConfigMap, so pass secrets in extraEnvVars with secretKeyRef.
+# They are stored in a ConfigMap and in the pods' annotations, so pass secrets in extraEnvVars with secretKeyRef.
 overrideConfiguration: {}
 logFormat: json # text, json or kafka
 

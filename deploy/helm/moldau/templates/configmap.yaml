@@ -11,4 +11,5 @@ data:
     ssl.keystore.location=/etc/kafka/secrets
     ssl.truststore.location=/etc/kafka/secrets/ca.crt
     {{- end }}
+  # The next upgrade compares its settings with these. The pods have their own copy.
   server.properties: {{- include "moldau.settings" . | toYaml | nindent 4 }}

@@ -10,6 +10,7 @@ are still the old ones then, so the job brings its own Secret.
 {{- $passwords := list }}
 {{- range .Values.sasl.client.users }}{{ $passwords = append $passwords "stand-in" }}{{ end }}
 {{- $_ := set $data "client-passwords" (join "," $passwords | b64enc) }}
+{{- $_ := set $data "client-users" (join "," .Values.sasl.client.users | b64enc) }}
 {{- range list "inter-broker-password" "controller-password" }}{{ $_ := set $data . (b64enc "stand-in") }}{{ end }}
 {{- if and $hasTLS (not .Values.tls.existingSecret) }}
 {{- $hosts := include "moldau.certificateHosts" . | fromYaml }}

@@ -24,8 +24,10 @@ spec:
     metadata:
       labels: {{- merge dict $set.selector $set.podLabels .Values.commonLabels | toYaml | nindent 8 }}
       annotations:
-        # A change of the settings restarts the pods.
-        checksum/configuration: {{ include "moldau.settings" . | sha256sum | quote }}
+        # The settings are part of the pod, so a pod that returns during an upgrade gets those that fit its mounts.
+        server.properties: {{- include "moldau.settings" . | toYaml | nindent 10 }}
+        # A pod reads its users only at its start.
+        checksum/users: {{ join "," .Values.sasl.client.users | sha256sum | quote }}
         {{- if .Values.externalAccess.enabled }}
         {{- /* A pod reads its address only at its start. */}}
         checksum/external-access: {{ pick .Values.externalAccess "type" "port" "loadBalancerClass" | toJson | sha256sum | quote }}
@@ -147,7 +149,11 @@ spec:
           {{- end }}
         {{- with .Values.sidecars }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
-        - {name: config, configMap: {name: {{ $name }}}}
+        - name: config
+          projected:
+            sources:
+              - configMap: {name: {{ $name }}, items: [{key: client.properties, path: client.properties}]}
+              - downwardAPI: {items: [{path: server.properties, fieldRef: {fieldPath: "metadata.annotations['server.properties']"}}]}
         {{- with $tls }}{{ include "moldau.tlsVolume" . | nindent 8 }}{{ end }}
         {{- if and $outsideTLS (eq $tls (print $name "-tls")) }}
         - {name: authority, secret: {secretName: {{ $tls }}}}
