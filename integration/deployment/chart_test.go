@@ -244,3 +244,27 @@ func TestStoreValuesReachTheNodeAndItsRestore(t *testing.T) {
 		t.Errorf("the restore does not see what the node sees:\n%s", diff)
 	}
 }
+
+func TestUpgradesThatWouldOpenAccessAreRefused(t *testing.T) {
+	const withoutVolumes = "controller: {persistence: {enabled: false}}\n"
+	own := findObject[*core.Secret](t, must(renderChart("", nil)), "moldau-user-passwords")
+	own.Name = "own"
+	for _, c := range []struct{ before, after, want string }{
+		{"acls: {enabled: true}", "", "turn the ACLs off"},
+		{"acls: {enabled: true}", "allowLessSecurity: true", ""},
+		{"listeners: {client: {protocol: SASL_SSL}}", "", "CLIENT:SASL_SSL into CLIENT:SASL_PLAINTEXT"},
+		{"", "listeners: {client: {protocol: SSL}}", "CLIENT:SASL_PLAINTEXT into CLIENT:SSL"},
+		{"externalAccess: {enabled: true}", "", ""},
+		{withoutVolumes, withoutVolumes, ""},
+		{withoutVolumes, withoutVolumes + "sasl: {client: {users: [other]}}", "without persistence"},
+		{withoutVolumes, withoutVolumes + "sasl: {client: {passwords: [other]}}", "without persistence"},
+		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own}", ""},
+		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, client: {users: [other]}}", "existingSecretHasUsers"},
+		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, existingSecretHasUsers: true, client: {users: [other]}}", ""},
+	} {
+		_, err := renderChart(c.after, append(must(renderChart(c.before, nil)), own))
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", c.after, err, c.want)
+		}
+	}
+}

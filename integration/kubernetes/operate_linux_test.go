@@ -163,6 +163,16 @@ func TestOldPodReturns(t *testing.T) {
 	l.finish()
 }
 
+// TestLateFailure lets the last job of an upgrade fail. The next upgrade must keep the values that run.
+func TestLateFailure(t *testing.T) {
+	n := newNamespace(t, "restricted")
+	n.run("helm install moldau deploy/helm/moldau --set controller.replicaCount=1 --wait")
+	n.want(`! upgrade --set 'acls.enabled=true,provisioning.topics[0].nmae=orders'`, "post-upgrade hooks failed")
+	n.wantRefusal("helm upgrade moldau deploy/helm/moldau --reset-then-reuse-values", "turn the ACLs off")
+	n.wantSamePods(func() { n.run(`upgrade --set-json 'provisioning.topics=[{"name": "orders"}]'`) })
+	n.want("kubectl exec moldau-0 -- cat /mnt/shared/config/server.properties", "authorizer.class.name")
+}
+
 // TestOtherShapes starts what the other tests do not: the plain file, a single node, and nodes that log in with certificates.
 func TestOtherShapes(t *testing.T) {
 	n := newNamespace(t, "restricted")

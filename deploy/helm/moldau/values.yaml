@@ -56,6 +56,9 @@ sasl:
     password: ""
   # A Secret with the keys client-passwords, inter-broker-password and controller-password.
   existingSecret: ""
+  # It also has the key client-users, with the names of client.users. Set this before you change the users:
+  # otherwise a pod that restarts meanwhile pairs the old names with the new passwords.
+  existingSecretHasUsers: false
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. The certificate must be
@@ -71,6 +74,9 @@ tls:
 acls:
   enabled: false
   superUsers: [] # Such as "User:admin".
+
+# An upgrade that turns off the ACLs, or the TLS or SASL of a listener for clients, is refused without this.
+allowLessSecurity: false
 
 # A Service for each pod, which leads to the listener "external".
 # In host and in the annotations, {pod} stands for the name of the pod, and {id} for its node id.

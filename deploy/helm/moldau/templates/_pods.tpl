@@ -68,7 +68,7 @@ env:
     value: {{ print (include "moldau.advertised" .) (empty $listeners.EXTERNAL | ternary "" ",EXTERNAL://outside.invalid:9095") | quote }}
   {{- end }}
   {{- if print $listeners.CLIENT.protocol (dig "EXTERNAL" "protocol" "" $listeners) | contains "SASL" }}
-  {{- if $values.sasl.existingSecret }}
+  {{- if and $values.sasl.existingSecret (not $values.sasl.existingSecretHasUsers) }}
   - {name: KAFKA_CLIENT_USERS, value: {{ join "," $values.sasl.client.users | quote }}}
   {{- else }}
   {{- /* A pod that returns during an upgrade reads the new passwords, so it needs the new names, too. */}}

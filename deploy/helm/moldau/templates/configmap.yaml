@@ -2,6 +2,8 @@ apiVersion: v1
 kind: ConfigMap
 {{ include "moldau.metadata" (dict "root" . "name" (include "moldau.fullname" .)) }}
 data:
+  # The revision whose objects are installed. Helm calls it failed if a later hook has failed.
+  revision: {{ quote .Release.Revision }}
   replicaCount: {{ quote .Values.controller.replicaCount }}
   # For Moldau's commands in the pods.
   client.properties: |

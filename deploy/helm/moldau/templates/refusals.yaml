@@ -46,6 +46,23 @@ could not join the running ones, or would not find their data.
   {{- end }}
 {{- end }}
 
+{{- /* After an upgrade that has failed late, Helm's --reuse-values goes back to older values without a word. */}}
+{{- if not .Values.allowLessSecurity }}
+  {{- $advice := "repeat the values that run now, or set allowLessSecurity for this one upgrade" }}
+  {{- if and (get $old "authorizer.class.name") (not (get $new "authorizer.class.name")) }}
+  {{- fail (print "these values would turn the ACLs off; " $advice) }}
+  {{- end }}
+  {{- range $listener := list "CLIENT" "EXTERNAL" }}
+    {{- $was := get $old "listener.security.protocol.map" | regexFind (print $listener ":\\w+") }}
+    {{- $is := get $new "listener.security.protocol.map" | regexFind (print $listener ":\\w+") }}
+    {{- range list "SSL" "SASL" }}
+      {{- if and $is (contains . $was) (not (contains . $is)) }}
+      {{- fail (printf "these values would turn %s into %s; %s" $was $is $advice) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- if $running }}
   {{- $betweenNodes := print .Values.listeners.interbroker.protocol .Values.listeners.controller.protocol }}
   {{- $pod := $running.spec.template.spec }}
@@ -63,6 +80,20 @@ could not join the running ones, or would not find their data.
     {{- end }}
     {{- if or (ne $user $login.user) (and $was (ne $was $password)) }}
     {{- fail (printf "the user and the password of sasl.%s must stay, because old and new pods must log in to each other" $key) }}
+    {{- end }}
+  {{- end }}
+  {{- $users := join "," .Values.sasl.client.users }}
+  {{- if and .Values.sasl.existingSecret (not .Values.sasl.existingSecretHasUsers) (ne $users (dig "KAFKA_CLIENT_USERS" "value" $users $env)) }}
+  {{- fail (printf "to change sasl.client.users, the Secret %s must have the names in its key client-users, and sasl.existingSecretHasUsers must be set" .Values.sasl.existingSecret) }}
+  {{- end }}
+  {{- /* A node finds a change of its users by a file on its volume. */}}
+  {{- if and (not .Values.controller.persistence.enabled) (hasKey $env "KAFKA_CLIENT_USERS") }}
+    {{- $hasChanged := ne (sha256sum $users) (dig "spec" "template" "metadata" "annotations" "checksum/users" (sha256sum $users) $running) }}
+    {{- with and (not .Values.sasl.existingSecret) (include "moldau.passwordSecret" .) }}
+      {{- $hasChanged = or $hasChanged (ne (dig "data" "client-passwords" "" (lookup "v1" "Secret" $namespace .)) (get (include "moldau.passwordData" $ | fromYaml) "client-passwords")) }}
+    {{- end }}
+    {{- if $hasChanged }}
+    {{- fail "nodes without persistence ignore a change of sasl.client; use provisioning.users or the command moldau users" }}
     {{- end }}
   {{- end }}
   {{- range $pod.volumes }}
