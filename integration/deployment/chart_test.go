@@ -42,12 +42,12 @@ func TestObjectsAreValidAndSelectThePods(t *testing.T) {
 		objects int
 	}{
 		"the plain file":      {readPlainManifest(), 4},
-		"the default values":  {must(renderChart("", nil)), 8},
-		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 7},
-		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 9},
-		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 8},
-		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 9},
-		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 7},
+		"the default values":  {must(renderChart("", nil)), 9},
+		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 8},
+		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 10},
+		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 9},
+		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 10},
+		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if len(c.release) != c.objects {
@@ -242,5 +242,29 @@ func TestStoreValuesReachTheNodeAndItsRestore(t *testing.T) {
 	}
 	if diff := cmp.Diff(node.Env, restore.Env) + cmp.Diff(node.VolumeMounts, restore.VolumeMounts); diff != "" {
 		t.Errorf("the restore does not see what the node sees:\n%s", diff)
+	}
+}
+
+func TestUpgradesThatWouldOpenAccessAreRefused(t *testing.T) {
+	const withoutVolumes = "controller: {persistence: {enabled: false}}\n"
+	own := findObject[*core.Secret](t, must(renderChart("", nil)), "moldau-user-passwords")
+	own.Name = "own"
+	for _, c := range []struct{ before, after, want string }{
+		{"acls: {enabled: true}", "", "turn the ACLs off"},
+		{"acls: {enabled: true}", "allowLessSecurity: true", ""},
+		{"listeners: {client: {protocol: SASL_SSL}}", "", "CLIENT:SASL_SSL into CLIENT:SASL_PLAINTEXT"},
+		{"", "listeners: {client: {protocol: SSL}}", "CLIENT:SASL_PLAINTEXT into CLIENT:SSL"},
+		{"externalAccess: {enabled: true}", "", ""},
+		{withoutVolumes, withoutVolumes, ""},
+		{withoutVolumes, withoutVolumes + "sasl: {client: {users: [other]}}", "without persistence"},
+		{withoutVolumes, withoutVolumes + "sasl: {client: {passwords: [other]}}", "without persistence"},
+		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own}", ""},
+		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, client: {users: [other]}}", "existingSecretHasUsers"},
+		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, existingSecretHasUsers: true, client: {users: [other]}}", ""},
+	} {
+		_, err := renderChart(c.after, append(must(renderChart(c.before, nil)), own))
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", c.after, err, c.want)
+		}
 	}
 }

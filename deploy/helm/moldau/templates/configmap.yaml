@@ -2,6 +2,8 @@ apiVersion: v1
 kind: ConfigMap
 {{ include "moldau.metadata" (dict "root" . "name" (include "moldau.fullname" .)) }}
 data:
+  # The revision whose objects are installed. Helm calls it failed if a later hook has failed.
+  revision: {{ quote .Release.Revision }}
   replicaCount: {{ quote .Values.controller.replicaCount }}
   # For Moldau's commands in the pods.
   client.properties: |
@@ -11,4 +13,5 @@ data:
     ssl.keystore.location=/etc/kafka/secrets
     ssl.truststore.location=/etc/kafka/secrets/ca.crt
     {{- end }}
+  # The next upgrade compares its settings with these. The pods have their own copy.
   server.properties: {{- include "moldau.settings" . | toYaml | nindent 4 }}
