@@ -276,7 +276,7 @@ func (c *cluster) applyEvent(m *testBroker, ev Event) Effects {
 	_, isCheck := ev.(ISRCheckTick)
 	isNeedless := isCheck && len(m.state.followers) > 0 && !m.state.NeedsISRCheck()
 	eff := m.state.Step(c.now, ev)
-	if isNeedless && !reflect.DeepEqual(eff, newEmptyEffects()) {
+	if isNeedless && !reflect.DeepEqual(eff, newEmptyEffects()) { //nolint:govet // One of the two errors is nil.
 		panic(fmt.Sprintf("%s has not asked for a check of its ISR, but the check has the effects %+v", m.name(), eff))
 	}
 	if eff.View {
