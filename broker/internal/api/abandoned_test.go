@@ -54,8 +54,7 @@ func countWaiters(t *testing.T, env *api.HandlerEnv) (watches, offsets int) {
 	t.Helper()
 	for p := range env.Replicas.Partitions() {
 		v := reflect.ValueOf(p).Elem()
-		root := v.FieldByName("watches").FieldByName("root")
-		for w := root.FieldByName("next"); !w.IsNil() && w.Pointer() != root.Addr().Pointer(); w = w.Elem().FieldByName("next") {
+		for w := v.FieldByName("watches").FieldByName("first"); !w.IsNil(); w = w.Elem().FieldByName("next") {
 			watches++
 		}
 		offsets += v.FieldByName("owner").FieldByName("waits").Len()
