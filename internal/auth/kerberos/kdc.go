@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -107,10 +109,31 @@ func (l *Login) grantingTicket() (*ticket, error) {
 	req.PAData = nil // The library would send an empty list, which RFC 4120 forbids and ApacheDS refuses.
 	req.ReqBody.EType = slices.DeleteFunc(slices.Clone(l.config.keyTypes), func(id int32) bool { return !slices.Contains(held, id) })
 	reply, err := cl.ASExchange(l.principal.Realm, req, 0)
+	if version, ok := missingKeyVersion(err); ok {
+		// Active Directory numbers keys in its own way, so a keytab can have the right key under another number.
+		// Only the right key decrypts the reply, whatever its number.
+		for i := range keys.Entries {
+			keys.Entries[i].KVNO = version
+		}
+		reply, err = cl.ASExchange(l.principal.Realm, req, 0)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("login as %s with %s: %w", l.principal, l.keytab, err)
 	}
 	return newTicket(l.principal, reply.KDCRepFields), nil
+}
+
+// missingKeyVersion returns the key version that the KDC's reply names, if the keytab lacks it. The library tells that only as text.
+func missingKeyVersion(err error) (uint32, bool) {
+	if err == nil {
+		return 0, false
+	}
+	match := regexp.MustCompile(`matching key not found in keytab.* kvno: (-?[1-9]\d*) `).FindStringSubmatch(err.Error())
+	if match == nil {
+		return 0, false
+	}
+	version, err := strconv.ParseInt(match[1], 10, 64)
+	return uint32(version), err == nil
 }
 
 func (l *Login) cachedGrantingTicket() (*ticket, error) {
