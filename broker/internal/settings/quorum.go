@@ -230,16 +230,27 @@ func (s *Settings) OtherControllers() (out []peer.Endpoint) {
 
 // isOwnControllerAddress reports whether an address from controller.quorum.bootstrap.servers is this node's own
 // controller listener. A loopback host also matches, because Kafka's sample server.properties uses
-// localhost in that setting.
+// localhost in that setting. But several nodes of one machine can have the same port on 127.0.0.1, .2 and .3.
 func (s parser) isOwnControllerAddress(server string) bool {
 	host, port, _ := net.SplitHostPort(server)
-	if !slices.ContainsFunc(s.ControllerListeners, func(l Listener) bool { return strconv.Itoa(cmp.Or(l.AdvertisedPort, l.Port)) == port }) {
+	if !slices.ContainsFunc(s.ControllerListeners, func(l Listener) bool {
+		isElsewhere := areOtherLoopbacks(host, l.Host) || areOtherLoopbacks(host, l.AdvertisedHost)
+		return strconv.Itoa(cmp.Or(l.AdvertisedPort, l.Port)) == port && !isElsewhere
+	}) {
 		return false
 	}
 	return isLoopback(host) || strings.EqualFold(host, HostName()) ||
 		slices.ContainsFunc(slices.Concat(s.Listeners, s.ControllerListeners), func(l Listener) bool {
 			return strings.EqualFold(host, l.AdvertisedHost) || strings.EqualFold(host, l.Host)
 		})
+}
+
+// areOtherLoopbacks reports whether a and b are two different loopback addresses. localhost, 127.0.0.1 and ::1 count as one.
+func areOtherLoopbacks(a, b string) bool {
+	usual := func(host string) bool {
+		return strings.EqualFold(host, "localhost") || host == "127.0.0.1" || host == "::1"
+	}
+	return isLoopback(a) && isLoopback(b) && a != b && (!usual(a) || !usual(b))
 }
 
 // WarnIfAloneByMistake warns if this node is a cluster of its own although its settings suggest

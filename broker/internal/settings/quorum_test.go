@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,6 +74,26 @@ func TestParseRoles(t *testing.T) {
 	for _, text := range []string{"", "leader", "broker;controller"} {
 		if _, err := parseRoles(text); err == nil {
 			t.Errorf("%q is accepted", text)
+		}
+	}
+}
+
+func TestNodesOfOneMachineFindEachOther(t *testing.T) {
+	for _, tc := range []struct{ own, servers, others string }{
+		{"127.0.0.1", "127.0.0.1:9093,127.0.0.2:9093,127.0.0.3:9093", "127.0.0.2:9093,127.0.0.3:9093"},
+		{"127.0.0.2", "localhost:9093,127.0.0.2:9093,127.0.0.3:9093", "127.0.0.3:9093,localhost:9093"},
+		{"localhost", "127.0.0.1:9093", ""},
+		{"", "localhost:9093", ""},
+	} {
+		s, err := Parse(map[string]string{
+			"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "controller.quorum.bootstrap.servers": tc.servers,
+			"listeners": "PLAINTEXT://localhost:9092,CONTROLLER://" + tc.own + ":9093",
+		}, t.TempDir(), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(slices.Sorted(slices.Values(s.Quorum.Servers)), ","); got != tc.others || !s.Quorum.ListsSelf {
+			t.Errorf("the node on %q takes %q for the others, want %q", tc.own, got, tc.others)
 		}
 	}
 }
