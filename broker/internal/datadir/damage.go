@@ -48,6 +48,16 @@ func (d *directory) findLogDamage() string {
 	return ""
 }
 
+// checkVotersKnown returns an error if an intact log leaves its voters to a setting that is missing. That is no damage,
+// and a repair would only do harm.
+func (d *directory) checkVotersKnown() error {
+	if d.log.End == 0 || d.log.Voters != nil || len(d.Settings.Quorum.Voters) > 0 || d.findLogDamage() != "" {
+		return nil
+	}
+	return fmt.Errorf("the data in %s was written with controller.quorum.voters, and this setting is missing now. "+
+		"Start the node with its earlier settings file, or set controller.quorum.voters=%d@HOST:PORT with the address of its controller listener", d.Path, d.Meta.NodeID)
+}
+
 // findDamage is findLogDamage for the only voter. Such a node commits a change before its partitions
 // see it, so partitions that are newer than the log show damage, too. If thorough is false, it reads
 // batches only to confirm a suspicion.
@@ -61,8 +71,6 @@ func (d *directory) findDamage(thorough bool) string {
 		return "it has no records, but quorum-state shows that the node has run"
 	case l.End == 0 && !l.HasSnapshot && !formattedByKafka:
 		return "it has neither records nor a snapshot"
-	case l.End > 0 && l.Voters == nil && len(d.Settings.Quorum.Voters) == 0:
-		return "it names no voters (if the node has run with controller.quorum.voters, set that again)"
 	}
 	im := d.metadata.image()
 	for _, p := range d.partitions {

@@ -98,6 +98,9 @@ func (d *directory) check() (Findings, error) {
 	if !d.isOnlyVoter() {
 		return Findings{HasRecords: d.log.Highest > 0, LostRecords: d.findLogDamage() != ""}, nil
 	}
+	if err := d.checkVotersKnown(); err != nil {
+		return Findings{}, err
+	}
 	if reason := d.findDamage(false); reason != "" {
 		return Findings{}, d.damaged(reason)
 	}

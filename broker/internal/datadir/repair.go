@@ -44,7 +44,7 @@ func (d *Dir) Repair(apply bool, out io.Writer) (err error) {
 }
 
 func (d *directory) repair(apply bool, out io.Writer) error {
-	if err := d.checkRepairable(); err != nil {
+	if err := cmp.Or(d.checkRepairable(), d.checkVotersKnown()); err != nil {
 		return err
 	}
 	reason := d.findDamage(true)

@@ -86,7 +86,7 @@ func Verify(ctx context.Context, fsys vfs.FS, paths []string, progress func(Veri
 func openVerifiedDir(fsys vfs.FS, path string) (*verifiedDir, error) {
 	reader, lockErr := logstore.OpenDirReader(fsys, path)
 	if _, running := errors.AsType[*logstore.DirLockedError](lockErr); running {
-		return nil, fmt.Errorf("a node runs on %s, or it is named twice; stop the node, or use `moldau cluster scrub`", path)
+		return nil, fmt.Errorf("a running node uses the directory %s, or the command names it twice; stop the node, or check it while it runs with `moldau cluster scrub`", path)
 	}
 	if lockErr != nil { // The mount is read-only, or this user may only read.
 		reader = logstore.NewUnlockedDirReader(fsys, path)
