@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 )
 
 func backupCommand() *cobra.Command {
@@ -14,7 +15,7 @@ func backupCommand() *cobra.Command {
 		Short: "List the points to which a restore can go back",
 		Long: "List the cuts of the backup. With --topic, list each topic that has had this name, with the last cut\n" +
 			"that has it. The command needs no cluster, and only reads the store. It takes the value of\n" +
-			"moldau.remote.url as its argument, or from MOLDAU_REMOTE_URL. See docs/guide/backup.md.",
+			"moldau.remote.url as its argument, or from MOLDAU_REMOTE_URL. See\n" + cli.DocsURL + "docs/guide/backup.md",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			store, err := openStore(append(args, from))

@@ -108,7 +108,7 @@ func TestSessions(t *testing.T) {
 		"configs describe --topic orders",
 		"topics describe orders",
 		"topics delete nothing",
-		"topics delete orders",
+		"topics delete orders --apply",
 		"topics list",
 	})
 	checkGoldenSession(t, "records.golden", mb.Addr(), []string{
@@ -131,9 +131,9 @@ func TestSessions(t *testing.T) {
 		"groups list",
 		"groups describe --group readers",
 		"groups reset-offsets readers --to -1 --dry-run",
-		"groups reset-offsets readers --to beginning",
+		"groups reset-offsets readers --to beginning --apply",
 		"consume lines -g readers -n 1",
-		"groups delete readers",
+		"groups delete readers --apply",
 		"groups describe readers",
 	})
 	checkGoldenSession(t, "cluster.golden", mb.Addr(), []string{

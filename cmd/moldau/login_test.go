@@ -38,12 +38,12 @@ func TestCommandsLogInAndManageUsers(t *testing.T) {
 		{"topics list $CA --user admin", "", "", 2, "MOLDAU_PASSWORD"},
 		{"topics list --tls --user admin", admin, "", 1, "--ca-file"},
 		{"users set bob $CA --user admin", admin, "\n", 2, "is empty"},
-		{"users set bob $CA --user admin", admin, bob + "\r\n", 0, "set the password of bob"},
+		{"users set bob $CA --user admin", admin, bob + "\r\n", 0, "set user bob: a new password"},
 		{"users list --client-config $FILE --user bob", bob, "", 0, "bob    SCRAM-SHA-512  4096"},
 		{"produce orders $CA --user bob --mechanism scram-sha-256", bob, "tea\n", 0, "1 acknowledged"},
 		{"consume orders $CA --user bob --mechanism PLAIN", bob, "", 0, "tea\n"},
-		{"users delete bob $CA --user admin", admin, "", 0, "deleted bob"},
-		{"users delete bob $CA --user admin", admin, "", 3, "user bob does not exist"},
+		{"users delete bob --apply $CA --user admin", admin, "", 0, "deleted user bob"},
+		{"users delete bob --apply $CA --user admin", admin, "", 3, "user bob does not exist"},
 		{"produce orders $CA --user bob", bob, "tea\n", 1, "SASL_AUTHENTICATION_FAILED"},
 	} {
 		t.Setenv("MOLDAU_PASSWORD", step.password)

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 )
 
 func repairMetadataCommand() *cobra.Command {
@@ -17,7 +18,7 @@ func repairMetadataCommand() *cobra.Command {
 			"their partitions. It cannot restore lost ACLs, users, quotas and settings. The old files\n" +
 			"stay in the data directory.\n\n" +
 			"Without --apply it only shows what it would do. Give it the same settings as\n" +
-			"`moldau serve`. See docs/guide/operations.md.",
+			"`moldau serve`. See\n" + cli.DocsURL + "docs/guide/operations.md",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := f.loadConfig()
 			if err != nil {

@@ -22,7 +22,7 @@ func restoreCommand() *cobra.Command {
 			"Give it the same settings as `moldau serve`. In a cluster, run it on each node with the\n" +
 			"same --cut, and start the nodes afterwards.\n\n" +
 			"Without --apply it only shows what it would restore, and what is lost. You can interrupt it\n" +
-			"and run it again. See docs/guide/backup.md.",
+			"and run it again. See\n" + cli.DocsURL + "docs/guide/backup.md",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if o.Node, err = f.loadConfig(); err != nil {
 				return err

@@ -27,6 +27,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(backupCommand(), remoteCommand(), restoreCommand())
 	root.AddCommand(cli.Commands()...)
 	root.AddCommand(cli.MigrateCommand(new(nodeToCheck)))
+	cli.ApplyGrammar(root)
 	return root
 }
 

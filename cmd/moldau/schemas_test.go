@@ -158,12 +158,12 @@ func TestRefusedRecordTellsWhy(t *testing.T) {
 
 func TestTopicOfSchemasIsNotDeleted(t *testing.T) {
 	c := brokertest.Start(t, brokertest.Registry(), brokertest.Topic("_schemas", 1, "cleanup.policy=compact"))
-	out, errs, code := executeCommand(t, "", "topics", "delete", "_schemas", "-b", c.Addr())
+	out, errs, code := executeCommand(t, "", "topics", "delete", "_schemas", "--apply", "-b", c.Addr())
 	_, advice, found := strings.Cut(out+errs, "first run: moldau ")
 	if code != cli.ExitFailed || !found {
 		t.Fatalf("the command ends with %d and prints: %s%s", code, out, errs)
 	}
-	for _, line := range [][]string{strings.Fields(advice)[:6], {"topics", "delete", "_schemas"}} {
+	for _, line := range [][]string{strings.Fields(advice)[:6], {"topics", "delete", "_schemas", "--apply"}} {
 		if out, errs, code := executeCommand(t, "", append(line, "-b", c.Addr())...); code != 0 {
 			t.Errorf("%s ends with %d and prints: %s%s", line, code, out, errs)
 		}

@@ -59,9 +59,9 @@ func serveCommand() *cobra.Command {
 			"Without flags it listens on localhost:9092 and keeps its data in ./" + defaultDataDir + ".\n" +
 			"It formats an empty data directory as a cluster of one node. The other settings are\n" +
 			"those of the files that Kafka ships; with a settings file they are Kafka's documented\n" +
-			"defaults. `moldau config` lists all settings.\n\n" +
+			"defaults. `moldau settings` lists all settings.\n\n" +
 			"Several nodes form a cluster if all have the same controller.quorum.voters; see\n" +
-			"docs/guide/cluster.md. For TLS, authentication and ACLs, see docs/guide/security.md.\n\n" +
+			cli.DocsURL + "docs/guide/cluster.md\nFor TLS, authentication and ACLs, see\n" + cli.DocsURL + "docs/guide/security.md\n\n" +
 			"Metrics and health are off until they have an address:\n" +
 			"  moldau serve --set moldau.admin.listener=localhost:9464\n" +
 			"serves the web console at /console, /metrics for Prometheus, /livez, /readyz and\n" +

@@ -201,7 +201,7 @@ func (p *player) playRest(orders int) {
 	checkOrders(t, []string{drillAddr}, orders)
 	drill.Stop(t)
 
-	p.run(0, "moldau topics delete orders -b "+p.addrs[0], "")
+	p.run(0, "moldau topics delete orders --apply -b "+p.addrs[0], "")
 	copied, _ := strconv.Atoi(p.run(0, p.next("restore topic"), `(?s)The topic orders-restored has (\d+).*their old offsets`)[1])
 	// The last offsets were those of markers, so no record shows the end.
 	if got := readAtMost(t, p.addrs, "orders-restored", copied); len(got) < partitions*orders || len(got)%partitions != 0 {

@@ -329,7 +329,7 @@ test("10,000 topics and records of 50 MB", needsProc, async (t) => {
 test("a group that reads 10,000 partitions", needsProc, async (t) => {
   const broker = await startBroker(t);
   for (const topic of ["a", "b"]) await broker.runCommand("topics", "create", topic, "--partitions=5000");
-  await broker.runCommand("groups", "reset-offsets", "wide", "--topic=a,b", "--to=0");
+  await broker.runCommand("groups", "reset-offsets", "wide", "--topic=a,b", "--to=0", "--apply");
   const page = await openBrowser(t, broker);
   await logIn(page);
   for (const path of ["topics", "topics/a", "topics/a/partitions", "topics/a/consumers", "groups", "groups/details?id=wide", "groups/reset?id=wide&to=end"]) {

@@ -6,7 +6,7 @@ func playVerifyStoppedNode(p *player) {
 	p.onTwoDisks(func() {
 		command := strings.NewReplacer("/disks/a/kafka", p.disk(0, "a"), "/disks/b/kafka", p.disk(0, "b"), "/var/lib/moldau", p.Nodes[0].DataDir).
 			Replace(p.step("moldau verify"))
-		if out, err := p.try(command); err == nil || !strings.Contains(out, "a node runs on") {
+		if out, err := p.try(command); err == nil || !strings.Contains(out, "a running node uses") {
 			p.t.Errorf("on a running node: %v\n%s", err, out)
 		}
 		p.restart(0, func() { p.wantOutput(p.run(command), `\d\d partitions with .* are intact`) })

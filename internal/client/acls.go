@@ -103,18 +103,26 @@ func (a ACL) pattern() kmsg.ACLResourcePatternType {
 // ClusterACLName is the name of the cluster in an ACL.
 const ClusterACLName = "kafka-cluster"
 
+// CheckPrincipal returns an error if no client can have this principal.
+func CheckPrincipal(principal string) error {
+	if kind, name, _ := strings.Cut(principal, ":"); kind == "" || name == "" || kind != "User" && strings.EqualFold(kind, "User") {
+		return fmt.Errorf("%q is not a principal; write it like User:alice, or User:* for everybody", principal)
+	}
+	return nil
+}
+
 // WithOperations returns a copy of a for each operation. It refuses ACLs that a broker would store although they can
 // never apply, because the user would believe in a right or a protection that does not exist.
 func (a ACL) WithOperations(operations []string) ([]ACL, error) {
-	kind, name, _ := strings.Cut(a.Principal, ":")
+	if err := CheckPrincipal(a.Principal); err != nil {
+		return nil, err
+	}
 	_, notAddress := netip.ParseAddr(a.Host)
 	_, notRange := netip.ParsePrefix(a.Host)
 	_, _, resource := a.Words()
 	valid := ACLOperations(a.Resource)
 	choices := lowerWithDashes(strings.Join(valid, ", "))
 	switch {
-	case kind == "" || name == "" || kind != "User" && strings.EqualFold(kind, "User"):
-		return nil, fmt.Errorf("%q is not a principal; write it like User:alice, or User:* for everybody", a.Principal)
 	case a.Host != "*" && notAddress != nil && notRange != nil:
 		return nil, fmt.Errorf("the host %q would match no client; use an IP address, a range such as 10.0.0.0/8, or *", a.Host)
 	case a.Name == "":

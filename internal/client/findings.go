@@ -20,7 +20,7 @@ type Level string
 // The levels, from the worst.
 const (
 	Problem Level = "problem" // The cluster is not healthy.
-	Risk    Level = "risk"    // It only looks well, because it would not survive the loss of a node.
+	Risk    Level = "risk"    // It works, but it would not survive the loss of a node.
 	Warning Level = "warning" // Somebody should look, but the cluster works and is safe.
 	Note    Level = "note"    // A limit of this cluster, or of what is known about it.
 )

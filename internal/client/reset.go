@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 // ResetKind says how a reset finds the new offset of a partition.
@@ -30,7 +32,7 @@ type ResetTarget struct {
 }
 
 // ErrInvalidResetTarget means that PlanTopicsReset cannot parse its target.
-var ErrInvalidResetTarget = errors.New("use beginning, end, an offset, +N, -N, or a time as 2006-01-02T15:04:05Z")
+var ErrInvalidResetTarget = errors.New("use beginning, end, an offset, +N, -N, " + units.MomentExamples)
 
 func parseResetTarget(text string) (ResetTarget, error) {
 	switch n, err := strconv.ParseInt(text, 10, 64); {
@@ -43,8 +45,8 @@ func parseResetTarget(text string) (ResetTarget, error) {
 	case err == nil:
 		return ResetTarget{ToOffset, n}, nil
 	}
-	when, err := time.Parse(time.RFC3339, text)
-	if err != nil {
+	when, ok := units.ParseMoment(text, time.Now())
+	if !ok {
 		return ResetTarget{}, ErrInvalidResetTarget
 	}
 	return ResetTarget{ToTime, when.UnixMilli()}, nil
@@ -58,7 +60,7 @@ type PartitionOffsetReset struct {
 }
 
 // PlanTopicsReset is PlanOffsetReset for all partitions of topics. The target is "beginning", "end", an
-// offset, a shift (+N or -N), or a time in RFC 3339.
+// offset, a shift (+N or -N), or what units.ParseMoment takes.
 func (cl *Client) PlanTopicsReset(ctx context.Context, topics []string, current map[TopicPartition]int64, text string) ([]PartitionOffsetReset, error) {
 	target, err := parseResetTarget(text)
 	if err != nil {

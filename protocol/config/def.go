@@ -51,7 +51,7 @@ const (
 	Rejected
 )
 
-// String returns the support level as `moldau config` prints it, for example "ignored with a
+// String returns the support level as `moldau settings` prints it, for example "ignored with a
 // warning".
 func (c SettingSupportLevel) String() string {
 	return [...]string{"", "works", "only tunes the JVM", "ignored with a warning", "stops the start"}[c]

@@ -1,6 +1,6 @@
 // Package config defines Kafka's broker, topic, group and client metrics settings. For each setting,
 // it has the name, type, default, range and synonyms, and how far Moldau supports it.
-// DescribeConfigs, CreateTopics, AlterConfigs, the parsing of server.properties and `moldau config`
+// DescribeConfigs, CreateTopics, AlterConfigs, the parsing of server.properties and `moldau settings`
 // all use these definitions.
 //
 // Begin with def.go (definitions and the parsing of values), then topic.go and broker.go (the

@@ -94,7 +94,7 @@ func (t settingsTable) review(name, value string) (Finding, bool) {
 	return Finding{name, Misleading, unknownName}, true
 }
 
-const unknownName = "the name is unknown, and `moldau config` lists the known names"
+const unknownName = "the name is unknown, and `moldau settings` lists the known names"
 
 // ReviewStaticBrokerSetting reports whether the broker fails to apply a line of its settings file. The
 // name may be unknown, and it may have a listener prefix. static has all settings of the file.
@@ -267,7 +267,7 @@ var foreignPrefixes = []struct {
 	instead  string
 }{
 	// A misspelled moldau.users would leave the broker open.
-	{"moldau.", Unsafe, "the setting does not exist, and `moldau config` lists the settings"},
+	{"moldau.", Unsafe, "the setting does not exist, and `moldau settings` lists the settings"},
 	{"config.providers.", Unsafe, "a provider reads only its class, param.allowed.paths and param.allowlist.pattern"},
 	{"zookeeper.", Harmless, "it was taken out of Kafka in 4.0, and the metadata is in the data directory"},
 	{"metrics.jmx.", Harmless, noReporters},

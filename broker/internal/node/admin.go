@@ -50,7 +50,7 @@ func (a *adminServer) open(context.Context) error {
 	}
 	l, err := a.listen("tcp", a.settings.Address)
 	if err != nil {
-		return fmt.Errorf("the admin listener cannot have %s: %w; set another by %s", a.settings.Address, err, config.AdminListener)
+		return fmt.Errorf("the admin listener cannot listen on %s: %w; set another by %s", a.settings.Address, err, config.AdminListener)
 	}
 	host, _, _ := net.SplitHostPort(a.settings.Address)
 	if host == "" || settings.IsWildcardHost(host) {

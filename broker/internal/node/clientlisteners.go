@@ -133,7 +133,7 @@ func (c *clientListeners) check(before, plan settings.ListenerPlan, dynamic map[
 		}
 		socket, err := c.listen("tcp", l.BindAddress())
 		if err != nil {
-			return fmt.Errorf("listener %s cannot have %s: %w", l.Name, l.BindAddress(), err)
+			return fmt.Errorf("listener %s cannot listen on %s: %w", l.Name, l.BindAddress(), err)
 		}
 		socket.Close()
 	}

@@ -52,7 +52,7 @@ func (ls *listeners) checkPortsFree() error {
 		}
 		s, err := ls.listen("tcp", l.BindAddress())
 		if err != nil {
-			return fmt.Errorf("listener %s cannot have %s: %w; stop what uses the port, or set another by --listen or listeners",
+			return fmt.Errorf("listener %s cannot listen on %s: %w; stop what uses the port, or set another by --listen or listeners",
 				l.Name, l.BindAddress(), err)
 		}
 		if err := s.Close(); err != nil {

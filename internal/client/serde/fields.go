@@ -4,84 +4,73 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"fmt"
-	"regexp"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
 )
 
-// FieldFilter selects records by the fields of their JSON. A record must meet all conditions, so the empty
-// filter selects all records. Any goroutine may use it.
-type FieldFilter []condition
+// FieldFilter selects records by the fields of their JSON. The zero value selects all records. Any goroutine may use it.
+type FieldFilter struct {
+	root       expression
+	conditions []*condition
+}
+
+// expression judges a record by its key and value, each of which may be any bytes.
+type expression func(key, value []byte) bool
 
 type condition struct {
 	part     Part
 	path     string
 	operator string // Empty if the field must only exist.
 	text     []byte
-	number   number // The text as a number, unless it was in quotes.
+	isQuoted bool
+	number   number // The text as a number.
 }
 
-var conditionPattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^\s*(key:)?([^\s=!<>~"]+)(?:\s*(==?|!=|<=?|>=?|~)\s*("(?:[^"\\]|\\.)*"|[^\s"=<>~][^"]*?))??\s*(?:$|\sand\s+(\S.*)$)`)
-})
-
-// ParseFieldFilter parses conditions that are joined by "and", such as
-//
-//	customer.city = Prague and total >= 100 and key:id != 7
-//
-// A path leads through the objects of the value, or of the key if it begins with "key:". In an array, one
-// element must fit, or the element whose index the path names. A path alone asks for a field that is not null.
-// The operators are =, !=, <, <=, >, >= and ~ (contains). Two numbers are compared as numbers, and everything
-// else as text. Text in double quotes is a JSON string, and never a number. A missing field meets no condition.
-func ParseFieldFilter(text string) (filter FieldFilter, _ error) {
-	for text = strings.TrimSpace(text); text != ""; {
-		m := conditionPattern().FindStringSubmatch(text)
-		if m == nil {
-			return nil, fmt.Errorf(`%.80q is not a condition; write it like customer.city = Prague, or total >= 100 and note ~ "a gift"`, text)
-		}
-		c := condition{part: Value, path: m[2], operator: m[3], text: []byte(m[4]), number: parseNumber([]byte(m[4]))}
-		if m[1] != "" {
-			c.part = Key
-		}
-		if strings.HasPrefix(m[4], `"`) {
-			if !json.Valid(c.text) {
-				return nil, fmt.Errorf("%.80s is not a JSON string", m[4])
-			}
-			c.text = unquote(c.text)
-		}
-		filter, text = append(filter, c), m[5]
-	}
-	return filter, nil
-}
+// IsEmpty reports whether the filter has no condition.
+func (f FieldFilter) IsEmpty() bool { return f.root == nil }
 
 // Reads reports whether a condition is about this part of a record.
 func (f FieldFilter) Reads(part Part) bool {
-	for i := range f {
-		if f[i].part == part {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f.conditions, func(c *condition) bool { return c.part == part })
 }
 
-// Matches reports whether a record meets all conditions. key and value may be any bytes. If they are damaged or
+// Matches reports whether the filter selects a record. key and value may be any bytes. If they are damaged or
 // truncated JSON, the fields before the damage count.
-func (f FieldFilter) Matches(key, value []byte) bool {
-	for i := range f {
-		c, in := &f[i], value
+func (f FieldFilter) Matches(key, value []byte) bool { return f.root == nil || f.root(key, value) }
+
+// Fields returns a filter for each field that f names, by that name. It selects the records that have the field. So a
+// caller can tell a mistyped name from a search without a hit.
+func (f FieldFilter) Fields() map[string]FieldFilter {
+	fields := map[string]FieldFilter{}
+	for _, c := range f.conditions {
+		name, present := c.path, &condition{part: c.part, path: c.path, operator: isPresent}
 		if c.part == Key {
-			in = key
+			name = "key:" + name
 		}
-		if in = skipSpace(in); len(in) == 0 || in[0] != '{' && in[0] != '[' {
-			return false
-		}
-		if found, _ := c.search(in, c.path, 0); !found {
-			return false
-		}
+		fields[name] = FieldFilter{present.matches, []*condition{present}}
 	}
-	return true
+	return fields
+}
+
+// isPresent is an operator that every value meets, also null and an empty array. Users cannot write it.
+const isPresent = "?"
+
+// HasFields reports whether a key or value begins as a JSON object or array does.
+func HasFields(in []byte) bool {
+	in = skipSpace(in)
+	return len(in) > 0 && (in[0] == '{' || in[0] == '[')
+}
+
+func (c *condition) matches(key, value []byte) bool {
+	if c.part == Key {
+		value = key
+	}
+	if !HasFields(value) {
+		return false
+	}
+	found, _ := c.search(skipSpace(value), c.path, 0)
+	return found
 }
 
 // maxDepth bounds the recursion in arrays of arrays.
@@ -91,7 +80,7 @@ const maxDepth = 100
 // meets the condition, it returns what follows the value. It allocates nothing, unless strings have escapes.
 func (c *condition) search(in []byte, path string, depth int) (found bool, rest []byte) {
 	isArray, isObject := len(in) > 0 && in[0] == '[', len(in) > 0 && in[0] == '{'
-	if path == "" && (c.operator == "" || !isArray) || !isArray && !isObject || depth > maxDepth {
+	if path == "" && (c.operator == "" || c.operator == isPresent || !isArray) || !isArray && !isObject || depth > maxDepth {
 		n := valueLen(in)
 		return path == "" && n > 0 && c.isMetBy(in[:n]), in[n:]
 	}
@@ -137,14 +126,16 @@ func cutName(path string, name []byte) (rest string, ok bool) {
 func (c *condition) isMetBy(value []byte) bool {
 	isNull, text := string(value) == "null", unquote(value)
 	switch c.operator {
+	case isPresent:
+		return true
 	case "":
 		return !isNull
 	case "~":
 		return !isNull && bytes.Contains(text, c.text)
 	}
-	// A string may hold a number too, because Protobuf and decimals are written so.
+	// A string may hold a number too, because Protobuf and decimals are written so. Only two strings are always compared as text.
 	order, isComparable := bytes.Compare(text, c.text), !isNull && value[0] != '{'
-	if c.number.isValid {
+	if c.number.isValid && (!c.isQuoted || value[0] != '"') {
 		n := parseNumber(text)
 		if isComparable = n.isValid; n.isValid {
 			order = n.compare(c.number)

@@ -42,7 +42,7 @@ func (d *draft) chooseReplicas(p *draftPartition, factor int) (refusal string) {
 		return fmt.Sprintf("its replica on broker %d is down, so a move could not end; start that broker, or remove it too", down[0])
 	}
 	if needed := factor - len(down); len(d.targets) < needed {
-		return fmt.Sprintf("it needs %d brokers, and only %d are up, stay and are not cordoned", needed, len(d.targets))
+		return fmt.Sprintf("it needs %d brokers, but only %d can take replicas; the others are down, cordoned or leaving", needed, len(d.targets))
 	}
 	var full *draftBroker // A broker that would have been the best choice.
 	for len(p.to) < factor {

@@ -74,7 +74,7 @@ func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node 
 		case client.Problem:
 			notices = append(notices, ui.NoticeBox(ui.Bad, sentence))
 		case client.Risk:
-			notices = append(notices, ui.NoticeBox(ui.Warning, "The cluster only looks well: "+text))
+			notices = append(notices, ui.NoticeBox(ui.Warning, "The cluster would not survive the loss of a node: "+text))
 		case client.Warning:
 			notices = append(notices, ui.NoticeBox(ui.Warning, sentence))
 		case client.Note:

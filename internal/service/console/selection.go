@@ -101,16 +101,11 @@ func (v *userRequest) resolveStartOffsets(from string, partitions []client.Topic
 
 const timeExamples = `a time such as "2026-01-31 14:00" or "7d ago"`
 
-// parseTime parses a point in time, which is in UTC unless it has an offset. It refuses times before 1970,
-// because negative timestamps have special meanings in ListOffsets.
+// parseTime is units.ParseMoment, but a time without a zone is in UTC, as the pages say.
 func parseTime(text string, now time.Time) (time.Time, bool) {
-	if age, ok := strings.CutSuffix(text, " ago"); ok {
-		ms, ok := units.ParseDurationMs(age)
-		return time.UnixMilli(now.UnixMilli() - ms), ok && ms <= now.UnixMilli()
-	}
-	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04Z07:00", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
-		if at, err := time.Parse(layout, strings.Replace(text, "T", " ", 1)); err == nil {
-			return at, at.Unix() >= 0
+	for _, missing := range []string{"", "Z", " 00:00Z"} {
+		if at, ok := units.ParseMoment(text+missing, now); ok {
+			return at, true
 		}
 	}
 	return time.Time{}, false

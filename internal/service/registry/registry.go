@@ -67,7 +67,7 @@ func Start(node broker.NodeAccess) (broker.Registry, error) {
 	l, err := node.Listen(address)
 	if err != nil {
 		r.end()
-		return nil, fmt.Errorf("the schema registry cannot have %s: %w; set another address by %s", address, err, config.RegistryListener)
+		return nil, fmt.Errorf("the schema registry cannot listen on %s: %w; set another address by %s", address, err, config.RegistryListener)
 	}
 	r.follower.start()
 	r.stopServing = r.serve(l)

@@ -6,7 +6,7 @@
 // prints a table or JSON (output.go). Start reading at cli.go, then topics.go.
 //
 // Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group, user or
-// setting does not exist, 4 a cluster or a directory only looks well, 5 something stops a move from or to Apache Kafka,
+// setting does not exist, 4 a cluster or a directory works but is at risk, 5 something stops a move from or to Apache Kafka,
 // 6 verify has found damaged records.
 //
 // Running a broker is in package main, and Kafka's own command-line tools are in package
@@ -69,7 +69,7 @@ func ExitCode(err error) int {
 	if _, ok := errors.AsType[*operator.NotFoundError](err); ok {
 		return ExitNotThere
 	}
-	if errors.Is(err, errOnlyLooksWell) || errors.Is(err, errDiffers) || errors.Is(err, errFaulty) {
+	if errors.Is(err, errAtRisk) || errors.Is(err, errDiffers) || errors.Is(err, errFaulty) {
 		return ExitAtRisk
 	}
 	if errors.Is(err, errDamaged) {
@@ -87,6 +87,7 @@ type app struct {
 	format    string
 	timeout   time.Duration
 	security  securityFlags
+	registry  registryFlags
 	dial      func(ctx context.Context, network, addr string) (net.Conn, error) // If nil, the client's default dialer is used.
 }
 
@@ -95,12 +96,12 @@ func Commands() []*cobra.Command {
 	a := &app{}
 	cmds := []*cobra.Command{
 		topicsCommand(a), produceCommand(a), consumeCommand(a), groupsCommand(a),
-		configsCommand(a), usersCommand(a), applyCommand(a), clusterCommand(a), doctorCommand(a),
+		configsCommand(a), usersCommand(a), aclsCommand(a), quotasCommand(a), applyCommand(a), clusterCommand(a), doctorCommand(a),
 	}
 	for _, c := range cmds {
 		a.addConnectionFlags(c)
 	}
-	return append(cmds, schemasCommand(), listSettingsCommand(a), dumpLogCommand(), verifyCommand(), testAPICommand())
+	return append(cmds, schemasCommand(), profilesCommand(a), listSettingsCommand(a), dumpLogCommand(), verifyCommand(), testAPICommand())
 }
 
 // addConnectionFlags adds the flags that say how c and its subcommands reach a cluster.
@@ -110,19 +111,8 @@ func (a *app) addConnectionFlags(c *cobra.Command) {
 	flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
 	a.security.registerFlags(c)
 	acceptKafkaFlags(c)
-}
-
-// addFormatFlag adds the flag --format.
-func (a *app) addFormatFlag(c *cobra.Command) *cobra.Command {
-	c.Flags().StringVar(&a.format, "format", "table", "`table` or json")
-	return c
-}
-
-func (a *app) checkFormat() error {
-	if a.format != "" && a.format != "table" && a.format != "json" {
-		return usageErrorf("--format %s: use table or json", a.format)
-	}
-	return nil
+	addProfileFlag(c, "bootstrap-server")
+	a.addCompletion(c, "bootstrap-server")
 }
 
 // newClient returns a client for the cluster. If TLS or SASL is configured, newClient also tries to
@@ -156,9 +146,6 @@ func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*client.Client, e
 // runWithClient creates a cluster client and calls f with it. The context passed to f expires after
 // the command's timeout.
 func (a *app) runWithClient(cmd *cobra.Command, f func(context.Context, *client.Client) error) error {
-	if err := a.checkFormat(); err != nil {
-		return err
-	}
 	cl, err := a.newClient(cmd.Context())
 	if err != nil {
 		return err
@@ -180,7 +167,7 @@ func (a *app) addErrorHint(err error) error {
 	case errors.Is(err, oauthlogin.ErrNoToken):
 		return err
 	case client.IsLoginError(err):
-		return fmt.Errorf("%s refused the login: %w; check --user, --mechanism and $%s", a.bootstrap, err, passwordVariable)
+		return fmt.Errorf("%s refused the login: %w; check --user, --mechanism, and --password-file or $%s", a.bootstrap, err, passwordVariable)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("no answer from %s within %v; `moldau doctor -b %[1]s` looks for the reason", a.bootstrap, a.timeout)
 	case strings.Contains(err.Error(), "unable to dial"):
@@ -211,12 +198,18 @@ func requireAtLeastOneArg(name string) cobra.PositionalArgs {
 
 // newParentCommand returns a command that only has subcommands.
 func newParentCommand(use, short string, subs ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{Use: use, Short: short, Args: func(cmd *cobra.Command, args []string) error {
+	c := &cobra.Command{Use: use, Short: short}
+	refuseUnknownCommands(c)
+	c.AddCommand(subs...)
+	return c
+}
+
+func refuseUnknownCommands(c *cobra.Command) {
+	c.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	c.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return usageErrorf("%s has no command %q; see %[1]s --help", cmd.CommandPath(), args[0])
 		}
 		return nil
-	}, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	c.AddCommand(subs...)
-	return c
+	}
 }

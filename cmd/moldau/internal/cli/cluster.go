@@ -24,15 +24,15 @@ func clusterCommand(a *app) *cobra.Command {
 	c.Use, c.Short = "cluster", "Show a cluster, and grow, balance or shrink it"
 	c.Long = "Without a command, this is `moldau cluster status`, except that a cluster that only looks\n" +
 		"well has the exit code 0. The commands that change a cluster show a preview, and act only\n" +
-		"with --apply. You can interrupt them and run them again. See docs/guide/cluster.md."
+		"with --apply. You can interrupt them and run them again. See\n" + DocsURL + "docs/guide/cluster.md"
 	c.Args = newParentCommand("", "").Args
 	c.AddCommand(newStatusCommand(a, true), disksCommand(a), scrubCommand(a), mayStopCommand(a), growCommand(a), balanceCommand(a), drainCommand(a),
 		clusterVerifyCommand(a), recoverCommand(a), asideCommand(a), removeCommand(a), replaceCommand(a), setReplicationCommand(a))
 	return c
 }
 
-// errOnlyLooksWell is the error of a cluster that works, but would not survive the loss of a node.
-var errOnlyLooksWell = errors.New("the cluster only looks well")
+// errAtRisk is the error of a cluster that works, but would not survive the loss of a node.
+var errAtRisk = errors.New("the cluster would not survive the loss of a node")
 
 func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 	var watch bool
@@ -43,7 +43,7 @@ func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 			"and the partitions that are offline (no leader), under-replicated (a replica is not in sync) or\n" +
 			"have an offline replica (it cannot lead). It also asks each node whether it can write, sync and\n" +
 			"fetch. Each finding says what to do.\n" +
-			"The exit code is 1 if the cluster has a problem. It is 4 if the cluster only looks well, because it\n" +
+			"The exit code is 1 if the cluster has a problem. It is 4 if the cluster works, but\n" +
 			"would not survive the loss of a node.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval <= 0 {
@@ -59,7 +59,7 @@ func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 				case h.First(client.Problem) != "":
 					return errors.New("the cluster is not healthy: " + h.First(client.Problem))
 				case failOnRisks && h.First(client.Risk) != "":
-					return fmt.Errorf("%w: %s", errOnlyLooksWell, h.First(client.Risk))
+					return fmt.Errorf("%w: %s", errAtRisk, h.First(client.Risk))
 				}
 				return nil
 			})

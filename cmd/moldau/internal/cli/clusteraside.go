@@ -23,7 +23,7 @@ func asideCommand(a *app) *cobra.Command {
 	c.Long = "After an unclean election, a replica cuts off the records that the new leader lacks. Its broker keeps them\n" +
 		"aside for moldau.aside.retention.ms. Without a command, this lists what is kept. That needs the right\n" +
 		"DESCRIBE on the cluster. The commands need ALTER, and print and copy also READ on the topic.\n" +
-		"See docs/guide/cluster.md."
+		"See\n" + DocsURL + "docs/guide/cluster.md"
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 			tails, incomplete, err := cl.Tails(ctx, r)
@@ -80,23 +80,35 @@ func (a *app) withTail(cmd *cobra.Command, id string, do func(*client.Client, cl
 }
 
 func asideDiscardCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	var ok consent
+	c := &cobra.Command{
 		Use: "discard ID...", Short: "Delete records that are kept aside", Args: requireAtLeastOneArg("ID"),
-		RunE: func(cmd *cobra.Command, ids []string) error {
+		RunE: func(cmd *cobra.Command, ids []string) (err error) {
+			var changes []change
 			for _, id := range ids {
-				err := a.withTail(cmd, id, func(cl *client.Client, t client.Tail) error {
-					ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-					defer cancel()
-					return cl.DiscardTail(ctx, t)
+				err = a.withTail(cmd, id, func(cl *client.Client, t client.Tail) error {
+					if ok.isGiven() {
+						ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+						defer cancel()
+						if err := cl.DiscardTail(ctx, t); err != nil {
+							return err
+						}
+					}
+					changes = append(changes, change{"discard", "records", id, fmt.Sprintf("the offsets %d to %d of %s-%d", t.First, t.Last, t.Topic, t.Partition)})
+					return nil
 				})
 				if err != nil {
-					return err
+					break
 				}
-				fmt.Fprintln(cmd.OutOrStdout(), "discarded", id)
 			}
-			return nil
+			if !ok.isGiven() {
+				return cmp.Or(err, a.preview(cmd, ok, a.bootstrap, changes...))
+			}
+			return cmp.Or(err, a.printChanges(cmd, true, changes...))
 		},
 	}
+	ok.registerFlags(c)
+	return a.addFormatFlag(c)
 }
 
 // tailSelection has the flags that choose the records of a tail.
@@ -135,20 +147,20 @@ func (a *app) readTail(cmd *cobra.Command, cl *client.Client, t client.Tail, s t
 
 func asidePrintCommand(a *app) *cobra.Command {
 	var s tailSelection
-	var format string
+	var output recordFormatFlags
 	c := &cobra.Command{
 		Use: "print ID", Short: "Print records that are kept aside", Args: requireArgs("ID"),
 		Long: "Print records that are kept aside, with their old offsets. `moldau consume --help` explains the format.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			layout, err := kgo.NewRecordFormatter(format)
+			layout, err := output.newFormatter(cmd)
 			if err != nil {
-				return usageErrorf("--output %s: %w; see moldau consume --help", format, err)
+				return err
 			}
 			return a.withTail(cmd, args[0], func(cl *client.Client, t client.Tail) error {
 				out, escapes := bufio.NewWriter(cmd.OutOrStdout()), isTerminal(cmd.OutOrStdout())
 				err := a.readTail(cmd, cl, t, s, func(r *kgo.Record) error {
 					r.Topic, r.Partition = t.Topic, t.Partition
-					text := layout.AppendRecord(out.AvailableBuffer(), r)
+					text := layout(out.AvailableBuffer(), r, [2]bool{})
 					if escapes {
 						text = appendForTerminal(nil, text)
 					}
@@ -160,6 +172,6 @@ func asidePrintCommand(a *app) *cobra.Command {
 		},
 	}
 	s.registerFlags(c)
-	c.Flags().StringVar(&format, "output", `%o\t%k\t%v\n`, "the `format` of each record")
+	output.registerFlags(c, `%o\t%k\t%v\n`)
 	return c
 }

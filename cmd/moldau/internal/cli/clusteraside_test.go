@@ -107,8 +107,9 @@ func TestRecordsThatAnUncleanElectionCutsOffAreReadBack(t *testing.T) {
 		mb.DeleteTopic("orders")
 		mb.CreateTopic("orders", 1)
 		mb.Restart(1)
+		mb.Settle() // The command asks node 3, which must have heard that node 1 is back.
 		want(id+`.*the topic was deleted`, "aside")
-		want(`discarded`, "aside", "discard", id)
+		want(`discarded`, "aside", "discard", id, "--apply")
 		want(`no records are kept aside`, "aside")
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,17 +49,17 @@ func (a *app) addChangeFlags(c *cobra.Command, newTask func(ctx context.Context,
 	return a.addFormatFlag(c)
 }
 
-var ratePattern = regexp.MustCompile(`^(\d{1,12})(?:([KMG])i?B?)?(?:/s)?$`)
-
 // parseRate parses the flag --throttle.
 func parseRate(text string) (int64, error) {
-	match := ratePattern.FindStringSubmatch(text)
-	if match == nil {
-		return 0, usageErrorf("--throttle %s: use bytes per second, such as 50MiB", text)
+	size := strings.TrimSuffix(strings.TrimSuffix(text, "/s"), "i")
+	if _, err := strconv.ParseUint(size, 10, 63); err == nil {
+		size += "B"
+	} else if strings.TrimRight(size, "KMG") != size { // Release 0.1.0 took 50M and 50Mi.
+		size += "iB"
 	}
-	rate, _ := strconv.ParseInt(match[1], 10, 64)
-	if match[2] != "" {
-		rate = min(rate, 1<<30) << (10 * (1 + strings.Index("KMG", match[2])))
+	rate, ok := units.ParseBytes(size)
+	if !ok {
+		return 0, usageErrorf("--throttle %s: use bytes per second, such as 50MiB", text)
 	}
 	if rate > 0 && rate < 10<<10 {
 		return 0, usageErrorf("--throttle %s: the lowest limit is 10KiB; is the unit missing?", text)

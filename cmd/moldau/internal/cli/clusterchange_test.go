@@ -294,7 +294,7 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 		c.cl.FindTxnCoordinators(c.t.Context(), "writer")
 		c.WaitForTopic("__transaction_state")
 		c.run("", 0, "risk: __transaction_state has one replica")
-		c.run("status", ExitAtRisk, "only looks well")
+		c.run("status", ExitAtRisk, "would not survive")
 		c.run("may-stop 1", 1, "orders-0 would have no leader")
 		c.run("grow --replicas 4", 1, "4 replicas need 4 brokers")
 		c.run("grow --apply", 0, "(?s)replicas=1 for __transaction_state while it is copied.*move 7 partitions.*replicas=2 for __transaction_state.*replicas=2 for the cluster",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
@@ -20,17 +22,17 @@ import (
 const scrubPollEvery = 500 * time.Millisecond
 
 func scrubCommand(a *app) *cobra.Command {
-	var mibPerSecond int64
+	var rate int64
 	var wait time.Duration
 	c := a.addFormatFlag(&cobra.Command{
 		Use: "scrub [TOPIC]", Short: "Check the stored records now, and repair them from other replicas", Args: cobra.MaximumNArgs(1),
 		Long: "Make each broker read its replicas from its disks and check them, as it does once a week. It repairs\n" +
 			"what is damaged from the other replicas. If you interrupt the command, the brokers go on. The exit code\n" +
 			"is 1 if records are lost or still damaged, or if a replica could not be checked. It needs the right\n" +
-			"ALTER on the cluster, and DESCRIBE on TOPIC. See docs/guide/disks.md.",
+			"ALTER on the cluster, and DESCRIBE on TOPIC. See\n" + DocsURL + "docs/guide/disks.md",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				s := scrubRun{cl: cl, request: scrubstate.Request{Topic: strings.Join(args, ""), BytesPerSecond: max(mibPerSecond<<20, -1)}}
+				s := scrubRun{cl: cl, request: scrubstate.Request{Topic: strings.Join(args, ""), BytesPerSecond: rate}}
 				if err := s.start(ctx); err != nil {
 					return err
 				}
@@ -45,8 +47,17 @@ func scrubCommand(a *app) *cobra.Command {
 			})
 		},
 	})
-	c.Flags().Int64Var(&mibPerSecond, "rate", 0, "MiB per second for each disk; 0 takes moldau.scrub.bytes.per.second, and -1 is no limit")
-	c.Flags().DurationVar(&wait, "wait", time.Minute, "how long to wait for repairs that make no progress")
+	c.Flags().Func("rate", "the `bytes` per second for each disk, such as 50MiB; -1 is no limit (default: moldau.scrub.bytes.per.second)", func(text string) error {
+		var ok bool
+		if mib, err := strconv.ParseInt(text, 10, 32); err == nil { // At first, the flag took only a number of MiB.
+			rate = max(mib<<20, -1)
+		} else if rate, ok = units.ParseBytes(strings.TrimSuffix(text, "/s")); !ok {
+			return errors.New("use bytes per second, such as 50MiB")
+		}
+		return nil
+	})
+	c.Flags().DurationVar(&wait, "patience", time.Minute, "how long to wait for repairs that make no progress")
+	addOldName(c, "wait", "patience")
 	return c
 }
 

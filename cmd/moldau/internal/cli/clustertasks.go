@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -38,8 +39,11 @@ func growCommand(a *app) *cobra.Command {
 
 // awaitBrokers counts the brokers that answer, because the metadata lists a failed broker until its session ends.
 func awaitBrokers(ctx context.Context, cl *client.Client, wanted int) error {
+	var unreachable error
 	for up := 0; up < wanted; {
-		if m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); err == nil {
+		if m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); err != nil {
+			unreachable = cmp.Or(unreachable, err)
+		} else {
 			var ids []int32
 			for _, b := range m.Brokers {
 				ids = append(ids, b.NodeID)
@@ -48,6 +52,9 @@ func awaitBrokers(ctx context.Context, cl *client.Client, wanted int) error {
 			up = len(answers)
 		}
 		if retry.Sleep(ctx, 200*time.Millisecond) != nil {
+			if up == 0 && unreachable != nil {
+				return unreachable
+			}
 			return fmt.Errorf("only %d of %d brokers are up; the logs of the others say what they wait for", up, wanted)
 		}
 	}

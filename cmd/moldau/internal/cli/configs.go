@@ -117,14 +117,17 @@ func configsAlterCommand(a *app) *cobra.Command {
 				} else {
 					got, err = adm.AlterBrokerConfigs(ctx, changes, ids...)
 				}
-				return errors.Join(err, alterConfigsError(r.kind(), got))
+				if err := errors.Join(err, alterConfigsError(r.kind(), got)); err != nil {
+					return err
+				}
+				return a.printChanges(cmd, true, describeConfigChanges(r.kind(), r.topic+r.broker, changes)...)
 			})
 		},
 	}
 	r.registerFlags(c)
-	c.Flags().StringArrayVar(&set, "set", nil, "a setting as `key=value` (may be repeated)")
+	addSetFlag(c, &set, "retention.ms=7d for a topic")
 	c.Flags().StringArrayVar(&unset, "unset", nil, "reset this `key` to its default (may be repeated)")
-	return c
+	return a.addFormatFlag(c)
 }
 
 // alterConfigsError joins the errors of all topics or brokers. Only the defaults of all brokers have no name.
@@ -133,4 +136,17 @@ func alterConfigsError(kind string, resps kadm.AlterConfigsResponses) (err error
 		err = errors.Join(err, wrapTopicOrGroupError(kind, cmp.Or(r.Name, "defaults"), client.WithMessage(r.Err, r.ErrMessage)))
 	}
 	return err
+}
+
+func describeConfigChanges(kind, name string, configs []kadm.AlterConfig) (changes []change) {
+	for _, c := range configs {
+		what := c.Name + " has its default"
+		if c.Value != nil && client.IsSecretSetting(c.Name) {
+			what = c.Name + "=" + client.Hidden
+		} else if c.Value != nil {
+			what = c.Name + "=" + *c.Value
+		}
+		changes = append(changes, change{"change", kind, name, what})
+	}
+	return changes
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 type consumeFlags struct {
@@ -24,11 +26,10 @@ type consumeFlags struct {
 	group      string
 	max        int64
 	follow     bool
-	format     string
+	output     recordFormatFlags
 	committed  bool
 	decode     bool
 	where      string
-	registry   registryFlags
 }
 
 func consumeCommand(a *app) *cobra.Command {
@@ -38,7 +39,8 @@ func consumeCommand(a *app) *cobra.Command {
 		Short: "Print the records of a topic",
 		Long: `Print the records of a topic up to its current end. With --follow, wait for more.
 
-The output format is that of franz-go and kcl. It may contain
+--format json prints each record as one line of JSON, which ` + "`moldau produce --format json`" + ` reads back.
+Otherwise, --output gives the layout, as in franz-go and kcl. It may contain
   %v value   %k key   %t topic   %p partition   %o offset   %h{%k=%v,} headers
   %d timestamp in milliseconds   %d{go#RFC3339#} the same as a date
   %v{hex} and %v{base64}   %% a percent sign   \n \t \\   and any other text.
@@ -48,32 +50,34 @@ With --decode or --registry, keys and values that name a schema (Avro, Protobuf 
 JSON, and so are the records of __consumer_offsets. What cannot be decoded is printed as it is, with a warning.
 
 --where selects records by fields of their JSON:
-  moldau consume orders --decode --where 'customer.city = Prague and total >= 100'
-The operators are = != < <= > >= and ~ (contains). A path that begins with key: is one in the key.`,
+  moldau consume orders --decode --where 'customer.city = Prague and (total >= 100 or not coupon)'
+The operators are = != < <= > >= and ~ (contains). Text with spaces needs quotes. A path that begins with key: is one in the key.`,
 		Args: requireArgs("TOPIC"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.consume(cmd, args[0], f) },
 	}
 	flags := c.Flags()
-	flags.StringVarP(&f.from, "from", "o", "", "where to start: `beginning`, end, an offset, -N for N records before the end, or a time (RFC 3339); "+
+	flags.StringVarP(&f.from, "from", "o", "", "where to start: `beginning`, end, an offset, -N for N records before the end, an age such as 15m, or a time; "+
 		"default: the beginning, or the committed offsets of the group")
 	flags.BoolVar(&f.beginning, "from-beginning", false, "the same as --from beginning")
 	flags.Int32SliceVarP(&f.partitions, "partition", "p", nil, "the `partitions` to read; default: all")
 	flags.StringVarP(&f.group, "group", "g", "", "read as a member of this `group`, and commit")
 	flags.Int64VarP(&f.max, "max-messages", "n", 0, "stop after this `number` of records")
 	flags.BoolVarP(&f.follow, "follow", "F", false, "wait for more records at the end")
-	flags.StringVar(&f.format, "output", `%v\n`, "the `format` of each record")
+	f.output.registerFlags(c, `%v\n`)
 	flags.BoolVar(&f.committed, "read-committed", false, "skip records of open and aborted transactions")
 	flags.BoolVar(&f.decode, "decode", false, "print keys and values that have a schema as JSON")
 	flags.StringVar(&f.where, "where", "", "print only records whose JSON meets these `conditions`")
-	f.registry.registerFlags(c)
+	a.registry.registerFlags(flags)
 	return c
 }
 
 func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
-	layout, err := kgo.NewRecordFormatter(f.format)
+	layout, err := f.output.newFormatter(cmd)
 	switch {
 	case err != nil:
-		return usageErrorf("--output %s: %w; see --help", f.format, err)
+		return err
+	case f.max < 0:
+		return usageErrorf("--max-messages %d: for the last records of each partition, use --from %[1]d", f.max)
 	case f.beginning && f.from != "":
 		return usageErrorf("use either --from or --from-beginning")
 	case f.group != "" && len(f.partitions) > 0:
@@ -91,15 +95,14 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	if r.decoding.filter, err = serde.ParseFieldFilter(f.where); err != nil {
 		return usageErrorf("--where: %w", err)
 	}
-	if f.decode || cmd.Flags().Changed("registry") {
-		registry, err := a.connectToRegistry(f.registry)
-		if err != nil {
+	var registry *schemas.Client
+	if r.decoding.decodes = f.decode || cmd.Flags().Changed("registry"); r.decoding.decodes {
+		if registry, err = a.connectToRegistry(cmd); err != nil {
 			return err
 		}
 		defer registry.Close()
-		r.decoding.decoder, r.decoding.warnings = serde.NewDecoder(topic, registry, a.timeout), cmd.ErrOrStderr()
-		defer r.decoding.reportFailures()
 	}
+	r.decoding.decoder, r.decoding.warnings, r.decoding.unseen = serde.NewDecoder(topic, registry, a.timeout), cmd.ErrOrStderr(), r.decoding.filter.Fields()
 	if f.group != "" {
 		reset, err := parseGroupStartOffset(f.from)
 		if err != nil {
@@ -137,7 +140,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		// Commit the offsets of the printed records, even after an interrupt or a timeout.
 		err = errors.Join(err, cl.Raw.CommitRecords(context.WithoutCancel(cmd.Context()), slices.Collect(maps.Values(r.last))...))
 	}
-	return a.addErrorHint(err)
+	return a.addErrorHint(cmp.Or(err, r.decoding.finish()))
 }
 
 // parseGroupStartOffset converts the --from flag to the offset at which a consumer group starts reading
@@ -184,7 +187,7 @@ func (a *app) resolveConsumeRange(cmd *cobra.Command, topic string, f consumeFla
 		// Reading starts where a reset would put a group that is at the end.
 		plan, err := adm.PlanTopicsReset(ctx, []string{topic}, last, f.from)
 		if errors.Is(err, client.ErrInvalidResetTarget) {
-			return usageErrorf("--from %s: use beginning, end, an offset, -N, or a time as 2006-01-02T15:04:05Z", f.from)
+			return usageErrorf("--from %s: use beginning, end, an offset, -N, %s", f.from, units.MomentExamples)
 		}
 		for _, r := range plan {
 			if p := r.Partition.Partition; len(f.partitions) == 0 || slices.Contains(f.partitions, p) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 func groupsCommand(a *app) *cobra.Command {
@@ -18,11 +20,18 @@ func groupsCommand(a *app) *cobra.Command {
 		groupsListCommand(a), groupsDescribeCommand(a), groupsResetOffsetsCommand(a), groupsDeleteCommand(a))
 }
 
+var groupStates = []string{"Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead"}
+
 func groupsListCommand(a *app) *cobra.Command {
 	var states []string
 	c := &cobra.Command{
 		Use: "list", Short: "List groups", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			for _, state := range states { // A broker would answer with an empty list.
+				if !slices.ContainsFunc(groupStates, func(known string) bool { return strings.EqualFold(known, state) }) {
+					return usageErrorf("--state %s: use %s", state, strings.Join(groupStates, ", "))
+				}
+			}
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				groups, err := adm.ListGroups(ctx, states...)
 				if err != nil {
@@ -117,27 +126,27 @@ func buildMembersTable(groups []client.Group) *table {
 func groupsResetOffsetsCommand(a *app) *cobra.Command {
 	var to string
 	var topics []string
-	var dryRun bool
+	var ok consent
 	c := &cobra.Command{
 		Use:   "reset-offsets GROUP",
 		Short: "Change the committed offsets of a group without members",
 		Args:  requireArgs("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if to == "" {
-				return usageErrorf("--to is needed: beginning, end, an offset, +N or -N from the committed offset, or a time (RFC 3339)")
+				return usageErrorf("--to is needed: beginning, end, an offset, +N or -N from the committed offset, %s", units.MomentExamples)
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, dryRun)
+				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, ok)
 			})
 		},
 	}
-	c.Flags().StringVar(&to, "to", "", "the new `offset`: beginning, end, a number, +N or -N from the committed offset, or a time (RFC 3339)")
+	c.Flags().StringVar(&to, "to", "", "the new `offset`: beginning, end, a number, +N or -N from the committed offset, an age such as 15m, or a time")
 	c.Flags().StringSliceVar(&topics, "topic", nil, "only these `topics`; default: all topics with committed offsets")
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the new offsets, but change nothing")
+	ok.registerFlags(c)
 	return a.addFormatFlag(c)
 }
 
-func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, dryRun bool) error {
+func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, ok consent) error {
 	fetch, alter := adm.CommittedOffsets, adm.AlterCommittedOffsets
 	if g, _ := adm.DescribeGroupOfAnyType(ctx, name); g.IsShare { // A reset may also create the group.
 		fetch, alter = adm.ShareStartOffsets, adm.AlterShareOffsets
@@ -167,33 +176,42 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.
 		next[c.Partition] = c.To
 		t.addRow(c.Partition.Topic, c.Partition.Partition, c.From, c.To)
 	}
-	if !dryRun {
-		if err := alter(ctx, name, next); err != nil {
-			return fmt.Errorf("the offsets of group %s were not changed: %w; if the group has members, stop them first", name, err)
-		}
+	if !ok.isGiven() {
+		return cmp.Or(a.printTable(cmd, t), ok.endPreview(a.bootstrap))
+	}
+	if err := alter(ctx, name, next); err != nil {
+		return fmt.Errorf("the offsets of group %s were not changed: %w; if the group has members, stop them first", name, err)
 	}
 	return a.printTable(cmd, t)
 }
 
 func groupsDeleteCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	var ok consent
+	c := &cobra.Command{
 		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: requireAtLeastOneArg("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				resps, err := adm.DeleteGroups(ctx, names...)
-				if err != nil {
-					return err
-				}
-				var errs []error
-				for _, r := range resps.Sorted() {
-					if r.Err != nil {
-						errs = append(errs, wrapTopicOrGroupError("group", r.Group, r.Err))
-						continue
+				var changes []change
+				if !ok.isGiven() {
+					for _, name := range names {
+						g, err := adm.DescribeGroupOfAnyType(ctx, name)
+						if err != nil {
+							return wrapTopicOrGroupError("group", name, err)
+						}
+						changes = append(changes, change{"delete", "group", name, fmt.Sprintf("all its offsets; it is %s, with %d members", g.State, len(g.Members))})
 					}
-					fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s\n", r.Group)
+					return a.preview(cmd, ok, a.bootstrap, changes...)
 				}
-				return errors.Join(errs...)
+				resps, err := adm.DeleteGroups(ctx, names...)
+				for _, r := range resps.Sorted() {
+					if err = errors.Join(err, wrapTopicOrGroupError("group", r.Group, r.Err)); r.Err == nil {
+						changes = append(changes, change{"delete", "group", r.Group, ""})
+					}
+				}
+				return errors.Join(err, a.printChanges(cmd, true, changes...))
 			})
 		},
 	}
+	ok.registerFlags(c)
+	return a.addFormatFlag(c)
 }

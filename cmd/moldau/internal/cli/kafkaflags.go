@@ -9,18 +9,17 @@ import (
 )
 
 // flagAliases maps the other names of a flag to the name in the help: short forms, and names that one of
-// Kafka's tools has or had. A flag of Kafka that would act differently here is no alias. For example,
-// --to-earliest only shows a plan in Kafka, but `moldau groups reset-offsets` commits it.
+// Kafka's tools has or had. A flag of Kafka that would act differently here is no alias.
 var flagAliases = map[string]string{
 	"bootstrap": "bootstrap-server", "broker-list": "bootstrap-server",
 	"client-config": "command-config", "consumer.config": "command-config", "producer.config": "command-config",
-	"replicas": "replication-factor", "compression-codec": "compression", "offset": "from",
+	"replicas": "replication-factor", "compression-codec": "compression", "offset": "from", "execute": "apply",
 }
 
 // kafkaTools maps a command to the tool of Kafka with the same purpose.
 var kafkaTools = map[string]string{
 	"topics": "kafka-topics", "groups": "kafka-consumer-groups", "configs": "kafka-configs", "users": "kafka-configs",
-	"produce": "kafka-console-producer", "consume": "kafka-console-consumer",
+	"acls": "kafka-acls", "quotas": "kafka-configs", "produce": "kafka-console-producer", "consume": "kafka-console-consumer",
 }
 
 // acceptKafkaFlags lets c and its subcommands take the flags of Kafka's tools that have a counterpart.

@@ -34,7 +34,7 @@ func MigrateCommand(node NodeFlags) *cobra.Command { return migrateCommand(&app{
 
 func migrateCommand(a *app, node NodeFlags) *cobra.Command {
 	c := newParentCommand("migrate", "Move a cluster from Apache Kafka to Moldau, or back", migrateCheckCommand(a, node), migrateStatusCommand(a))
-	c.Long = "Check and follow a move from Apache Kafka to Moldau, or back. These commands change nothing.\nSee docs/guide/migrate.md."
+	c.Long = "Check and follow a move from Apache Kafka to Moldau, or back. These commands change nothing.\nSee\n" + DocsURL + "docs/guide/migrate.md"
 	a.addConnectionFlags(c)
 	return c
 }
@@ -103,10 +103,7 @@ func migrateCheckCommand(a *app, node NodeFlags) *cobra.Command {
 var errDiffers = errors.New("the cluster would behave differently")
 
 func (a *app) checkMove(cmd *cobra.Command, r *migration.Report, flags NodeFlags, args []string) error {
-	if a.format != "table" && a.format != "json" {
-		return usageErrorf("--format %s: use table or json", a.format)
-	}
-	askCluster := cmd.Flags().Changed("bootstrap-server")
+	askCluster := cmd.Flags().Changed("bootstrap-server") || cmd.Flags().Changed("profile")
 	node, err := flags.Load(r)
 	switch dirs := len(args) > 0 && isDir(args[0]); {
 	case err != nil:

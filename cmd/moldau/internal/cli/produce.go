@@ -32,7 +32,7 @@ type produceFlags struct {
 	partition   int32
 	quiet       bool
 	subjects    [2]subjectFlags // By serde.Part.
-	registry    registryFlags
+	format      string
 }
 
 func produceCommand(a *app) *cobra.Command {
@@ -42,6 +42,9 @@ func produceCommand(a *app) *cobra.Command {
 		Short: "Send each line of a file, or of standard input, as a record",
 		Long: "Send each line of a file, or of standard input, as a record.\n\n" +
 			"With --key-separator the part of a line before the first separator is the key.\n\n" +
+			"With --format json, each line is an object with the keys value, key, headers, partition and timestamp.\n" +
+			"Only value is required. This copies a topic with its partitions and times:\n" +
+			"  moldau consume orders --format json | moldau produce orders-copy --format json\n\n" +
 			"With --value-subject, each value is JSON and is encoded by that subject's schema:\n" +
 			"  echo '{\"id\": 7}' | moldau produce orders --value-subject orders-value\n" +
 			"An empty value after a key is then a tombstone. At the first line that does not fit, the\n" +
@@ -59,7 +62,8 @@ func produceCommand(a *app) *cobra.Command {
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print no progress and no summary")
 	f.subjects[serde.Key].registerFlags(c, serde.Key)
 	f.subjects[serde.Value].registerFlags(c, serde.Value)
-	f.registry.registerFlags(c)
+	addFormatChoices(c, &f.format, "what each line is: `text`, or json as moldau consume prints it", "text", "json")
+	a.registry.registerFlags(flags)
 	return c
 }
 
@@ -76,8 +80,11 @@ func (f produceFlags) clientOptions(topic string) ([]kgo.Opt, error) {
 		return nil, usageErrorf("--acks %s: use all, 1 or 0", f.acks)
 	}
 	opts = append(opts, acks...)
-	if f.partition >= 0 {
-		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if f.format == "json" && f.separator != "" {
+		return nil, usageErrorf("use either --format json or --key-separator")
+	}
+	if f.partition >= 0 || f.format == "json" {
+		opts = append(opts, kgo.RecordPartitioner(linePartitioner{kgo.StickyKeyPartitioner(nil).ForTopic(topic)}))
 	}
 	return opts, nil
 }
@@ -95,7 +102,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 		}
 		headers = append(headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
 	}
-	encoders, err := a.newEncoders(cmd.Context(), f, headers)
+	encoders, err := a.newEncoders(cmd, f, headers)
 	if err != nil {
 		return err
 	}
@@ -131,6 +138,9 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 		defer cancel()
 		err = fmt.Errorf("the broker refused a record (INVALID_RECORD): %s", cl.ExplainInvalidRecord(asking, topic))
 	}
+	if err != nil && strings.Contains(err.Error(), "invalid record partitioning choice") { // franz-go does not export this error.
+		err = fmt.Errorf("a record names a partition that topic %s does not have; add partitions, or name another partition or none", topic)
+	}
 	if !f.quiet {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%d records sent, %d acknowledged\n", s.sent.Load(), s.acked.Load())
 	}
@@ -158,15 +168,8 @@ func (s *lineProducer) produceLines(ctx context.Context, in io.Reader) error {
 		if err != nil {
 			return err
 		}
-		r := &kgo.Record{Value: line, Headers: s.headers, Partition: s.f.partition}
-		if s.f.separator != "" {
-			key, value, ok := strings.Cut(string(line), s.f.separator)
-			if !ok {
-				return fmt.Errorf("line %d has no separator %q", s.sent.Load()+1, s.f.separator)
-			}
-			r.Key, r.Value = []byte(key), []byte(value)
-		}
-		if err := encodeRecord(r, s.encoders); err != nil {
+		r, err := s.parseLine(line)
+		if err != nil {
 			return fmt.Errorf("line %d: %w", s.sent.Load()+1, err)
 		}
 		s.sent.Add(1)
@@ -179,6 +182,28 @@ func (s *lineProducer) produceLines(ctx context.Context, in io.Reader) error {
 		})
 	}
 	return ctx.Err()
+}
+
+func (s *lineProducer) parseLine(line []byte) (*kgo.Record, error) {
+	if s.f.format == "json" {
+		r, err := parseJSONLine(line, s.encoders)
+		if err != nil {
+			return nil, err
+		}
+		if r.Headers = append(r.Headers, s.headers...); s.f.partition >= 0 {
+			r.Partition = s.f.partition
+		}
+		return r, nil
+	}
+	r := &kgo.Record{Value: line, Headers: s.headers, Partition: s.f.partition}
+	if s.f.separator != "" {
+		key, value, ok := strings.Cut(string(line), s.f.separator)
+		if !ok {
+			return nil, fmt.Errorf("it has no separator %q", s.f.separator)
+		}
+		r.Key, r.Value = []byte(key), []byte(value)
+	}
+	return r, encodeRecord(r, s.encoders)
 }
 
 // startAckTimeoutMonitor calls s.fail if records are outstanding and the broker acknowledges none of

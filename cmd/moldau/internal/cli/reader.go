@@ -19,7 +19,7 @@ import (
 // there are none.
 type topicReader struct {
 	topic     string
-	layout    *kgo.RecordFormatter
+	layout    recordFormatter
 	committed bool // Skip records of open and aborted transactions.
 	decoding  recordDecoding
 	out       *bufio.Writer
@@ -41,7 +41,7 @@ type topicReader struct {
 	}
 }
 
-func newTopicReader(topic string, layout *kgo.RecordFormatter, f consumeFlags, out io.Writer) *topicReader {
+func newTopicReader(topic string, layout recordFormatter, f consumeFlags, out io.Writer) *topicReader {
 	return &topicReader{
 		topic: topic, layout: layout, committed: f.committed, max: f.max,
 		last: map[int32]*kgo.Record{}, out: bufio.NewWriterSize(out, 64<<10), escapes: isTerminal(out),
@@ -205,12 +205,12 @@ func (r *topicReader) printRecord(ctx context.Context, rec *kgo.Record) error {
 	if rec.Attrs.IsControl() {
 		return nil
 	}
-	rec, err := r.decoding.apply(ctx, rec)
+	rec, decoded, err := r.decoding.apply(ctx, rec)
 	if rec == nil {
 		return err
 	}
 	r.seen++
-	text := r.layout.AppendRecord(r.out.AvailableBuffer(), rec)
+	text := r.layout(r.out.AvailableBuffer(), rec, decoded)
 	if r.escapes {
 		text = appendForTerminal(nil, text)
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -39,14 +40,12 @@ func OpenStore(url string) (objectstore.Store, error) {
 
 // AddChoiceFlags adds the flags that choose a cut of a backup.
 func AddChoiceFlags(c *cobra.Command, choice *restore.Choice) {
-	c.Flags().Func("at", "take the last cut up to this `time`: 2026-01-02T15:04:05Z, or an age such as 90m", func(text string) (err error) {
-		if age, err := time.ParseDuration(text); err == nil && age >= 0 {
-			choice.At = time.Now().Add(-age)
-			return nil
+	c.Flags().Func("at", "take the last cut up to this `time`: 2026-01-02T15:04:05Z, or an age such as 90m", func(text string) error {
+		at, ok := units.ParseMoment(text, time.Now())
+		if !ok {
+			return errors.New("write " + units.MomentExamples)
 		}
-		if choice.At, err = time.Parse(time.RFC3339, text); err != nil {
-			return errors.New("write a time with its zone, such as 2026-01-02T15:04:05Z, or an age such as 90m")
-		}
+		choice.At = at
 		return nil
 	})
 	c.Flags().StringVar(&choice.Cut, "cut", "", "take the cut with this `name`, which the preview prints")
@@ -64,7 +63,7 @@ func RestoreTopicCommand() *cobra.Command {
 		Long: "Create a topic in a running cluster, and fill it with the committed records that a backup has of\n" +
 			"the topic NAME, which may be deleted. Records keep their partition, order, timestamp, key, value\n" +
 			"and headers. In a cluster of Moldau they keep their offsets, too. The command only reads the store.\n" +
-			"See docs/guide/backup.md.",
+			"See\n" + DocsURL + "docs/guide/backup.md",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if r.resume && choice.Cut == "" {
 				return usageErrorf("--resume needs the --cut of the first run")

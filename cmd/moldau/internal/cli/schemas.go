@@ -25,39 +25,34 @@ import (
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
-// schemasApp holds the flags that the subcommands of `moldau schemas` share.
-type schemasApp struct {
-	app
-
-	url, user, caFile string
-}
+// schemasApp is the app of the subcommands of `moldau schemas`, which talk to no broker.
+type schemasApp struct{ app }
 
 func schemasCommand() *cobra.Command {
 	a := &schemasApp{}
-	c := newParentCommand("schemas", "List, show, register and compare schemas, or copy them from another registry",
-		schemasListCommand(a), schemasShowCommand(a), schemasRegisterCommand(a), schemasCompareCommand(a), schemasCopyCommand(a))
+	c := newParentCommand("schemas", "List, show, register, compare and delete schemas, or copy them from another registry",
+		schemasListCommand(a), schemasShowCommand(a), schemasRegisterCommand(a), schemasCompareCommand(a), schemasLevelCommand(a), schemasDeleteCommand(a), schemasCopyCommand(a))
 	flags := c.PersistentFlags()
-	flags.StringVar(&a.url, "registry", "http://localhost:8081", "the `URL` of the schema registry")
-	flags.StringVar(&a.user, "user", "", "log in with this `name` and the password in $"+passwordVariable)
-	flags.StringVar(&a.caFile, "ca-file", "", "for https, also trust the certificates in this `file`")
+	a.registry.registerFlags(flags)
+	flags.StringVar(&a.security.user, "user", "", "log in with this `name` and the password in $"+passwordVariable)
+	flags.StringVar(&a.security.passwordFile, "password-file", "", "read the password of --user from this `file` instead")
+	flags.StringVar(&a.security.caFile, "ca-file", "", "for https, also trust the certificates in this `file`")
 	flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the registry does not answer for this time")
+	addProfileFlag(c, "registry")
+	a.addCompletion(c, "registry")
 	return c
 }
 
-// connect returns a client of the registry at a URL. variable names the password of the user.
-func (a *schemasApp) connect(url, user, variable string) (*schemas.Client, error) {
-	o := schemas.Options{URL: url, User: user, Password: os.Getenv(variable)}
-	if user != "" && o.Password == "" {
-		return nil, usageErrorf("the user %s needs its password in the environment variable %s", user, variable)
-	}
-	if a.caFile != "" {
-		pem, err := os.ReadFile(a.caFile)
+// newRegistryClient adds the authorities of --ca-file to the options.
+func (a *app) newRegistryClient(o schemas.Options) (*schemas.Client, error) {
+	if a.security.caFile != "" {
+		pem, err := os.ReadFile(a.security.caFile)
 		if err != nil {
 			return nil, fmt.Errorf("--ca-file: %w", err)
 		}
 		o.TLS = &tls.Config{RootCAs: roots.Pool().Clone()}
 		if !o.TLS.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--ca-file: %s has no PEM certificate", a.caFile)
+			return nil, fmt.Errorf("--ca-file: %s has no PEM certificate", a.security.caFile)
 		}
 	}
 	cl, err := schemas.New(o)
@@ -69,10 +64,7 @@ func (a *schemasApp) connect(url, user, variable string) (*schemas.Client, error
 
 // run calls f with a client of the registry, and a context that ends after the timeout.
 func (a *schemasApp) run(cmd *cobra.Command, f func(context.Context, *schemas.Client) error) error {
-	if a.format != "" && a.format != "table" && a.format != "json" {
-		return usageErrorf("--format %s: use table or json", a.format)
-	}
-	cl, err := a.connect(a.url, a.user, passwordVariable)
+	cl, err := a.connectToRegistry(cmd)
 	if err != nil {
 		return err
 	}
@@ -318,15 +310,19 @@ func schemasCompareCommand(a *schemasApp) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if a.format == "json" {
+					err = writeJSON(cmd.OutOrStdout(), map[string]any{"compatible": compatible, "reasons": orEmpty(reasons)})
+				} else if compatible {
+					_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is compatible with %s\n", args[1], args[0])
+				}
 				if !compatible {
 					return errors.New(strings.Join(append([]string{args[1] + " is not compatible with " + args[0] + ":"}, reasons...), "\n  "))
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is compatible with %s\n", args[1], args[0])
 				return err
 			})
 		},
 	}
 	file.registerFlags(c)
 	c.Flags().StringVar(&version, "version", "", "compare only with this `version`; by default the subject's level says with which")
-	return c
+	return a.addFormatFlag(c)
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -35,7 +36,11 @@ func schemasCopyCommand(a *schemasApp) *cobra.Command {
 				return usageErrorf("--from needs the URL of the other registry")
 			}
 			c := schemaCopy{timeout: a.timeout, progress: cmd.ErrOrStderr()}
-			if c.from, err = a.connect(from, fromUser, fromPasswordVariable); err != nil {
+			source := schemas.Options{URL: from, User: fromUser, Password: os.Getenv(fromPasswordVariable)}
+			if fromUser != "" && source.Password == "" {
+				return usageErrorf("the user %s needs its password in the environment variable %s", fromUser, fromPasswordVariable)
+			}
+			if c.from, err = a.newRegistryClient(source); err != nil {
 				return err
 			}
 			defer c.from.Close()
@@ -51,6 +56,9 @@ func schemasCopyCommand(a *schemasApp) *cobra.Command {
 				if err != nil {
 					return fmt.Errorf("%w; run the command again to go on", err)
 				}
+				if a.format == "json" {
+					return writeJSON(cmd.OutOrStdout(), map[string]any{"versions": len(c.missing), "configs": len(c.configs), "present": c.present, "applied": !dryRun})
+				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %d versions and %d configs; %d versions were there already\n", verb, len(c.missing), len(c.configs), c.present)
 				return err
 			})
@@ -59,7 +67,7 @@ func schemasCopyCommand(a *schemasApp) *cobra.Command {
 	c.Flags().StringVar(&from, "from", "", "the `URL` of the registry to copy from")
 	c.Flags().StringVar(&fromUser, "from-user", "", "log in there with this `name` and the password in $"+fromPasswordVariable)
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "check and count, but change nothing")
-	return c
+	return a.addFormatFlag(c)
 }
 
 // schemaCopy is one run of `moldau schemas copy`.

@@ -20,14 +20,15 @@ const passwordVariable = "MOLDAU_PASSWORD"
 
 // securityFlags holds the flags for TLS and SASL.
 type securityFlags struct {
-	configFile, user, mechanism, caFile string
-	tls                                 bool
+	configFile, user, passwordFile, mechanism, caFile string
+	tls                                               bool
 }
 
 func (f *securityFlags) registerFlags(c *cobra.Command) {
 	flags := c.PersistentFlags()
 	flags.StringVar(&f.configFile, "command-config", "", "read Kafka's client settings for TLS and SASL from this properties `file`")
 	flags.StringVar(&f.user, "user", "", "log in with this `name` and the password in $"+passwordVariable)
+	flags.StringVar(&f.passwordFile, "password-file", "", "read the password of --user from this `file` instead")
 	flags.StringVar(&f.mechanism, "mechanism", "", "the SASL `mechanism`: SCRAM-SHA-512 (default), SCRAM-SHA-256 or PLAIN")
 	flags.BoolVar(&f.tls, "tls", false, "connect with TLS")
 	flags.StringVar(&f.caFile, "ca-file", "", "connect with TLS, and trust only the certificates in this `file`")
@@ -76,12 +77,32 @@ func (f *securityFlags) clientSettings() (map[string]string, error) {
 		settings["ssl.truststore.location"], settings["ssl.truststore.certificates"] = f.caFile, ""
 	}
 	if f.user != "" {
-		password := os.Getenv(passwordVariable)
-		if password == "" {
-			return nil, usageErrorf("--user needs the password in the environment variable %s", passwordVariable)
+		password, err := f.password()
+		if err != nil {
+			return nil, err
 		}
 		settings["sasl.jaas.config"] = fmt.Sprintf(`%s required username="%s" password="%s";`,
 			jaas.SCRAMModule, jaasEscaper.Replace(f.user), jaasEscaper.Replace(password))
 	}
 	return settings, nil
+}
+
+func (f *securityFlags) password() (string, error) {
+	return findPassword(f.user, "--password-file", f.passwordFile, passwordVariable)
+}
+
+// findPassword returns the first line of a file, or else the value of a variable. flag is the flag that names the file.
+func findPassword(user, flag, file, variable string) (string, error) {
+	password := os.Getenv(variable)
+	if file != "" {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", flag, err)
+		}
+		password, _, _ = strings.Cut(strings.ReplaceAll(string(text), "\r\n", "\n"), "\n")
+	}
+	if password == "" {
+		return "", usageErrorf("the user %s needs a password in the environment variable %s, or in the first line of %s", user, variable, flag)
+	}
+	return password, nil
 }

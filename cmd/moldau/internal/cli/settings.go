@@ -16,27 +16,35 @@ var settingKinds = []string{"broker", "topic", "group", "client-metrics"}
 // listSettingsCommand lists the settings that this release knows. It does not contact a broker.
 func listSettingsCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
-		Use:   "config [NAME...]",
-		Short: "List the settings of this release and their effect",
+		Use:     "settings [WORD...]",
+		Aliases: []string{"config"}, // The earlier name, which is too close to configs.
+		Short:   "Explain the settings that this release knows; configs reads those of a cluster",
 		Long: "List the settings of this release, each with its class: it works, only tunes Kafka's JVM,\n" +
-			"is ignored with a warning, or stops the start. See docs/reference/settings.md.",
+			"is ignored with a warning, or stops the start. A WORD selects the setting with this name, or else all\n" +
+			"settings whose names contain it. See\n" + DocsURL + "docs/reference/settings.md",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			t := newTable("SETTING", "OF", "CLASS", "DEFAULT", "DOCUMENTATION")
-			all := config.AllSettings()
+			all, isName := config.AllSettings(), map[string]bool{}
+			for _, kind := range settingKinds {
+				for _, d := range all[kind] {
+					isName[d.Name] = true
+				}
+			}
+			fits := func(name, word string) bool { return name == word || !isName[word] && strings.Contains(name, word) }
 			for _, kind := range settingKinds {
 				for _, d := range all[kind] {
 					var value any = d.Default
 					if d.NoDefault {
 						value = nil
 					}
-					if len(names) == 0 || slices.Contains(names, d.Name) {
+					if len(names) == 0 || slices.ContainsFunc(names, func(word string) bool { return fits(d.Name, word) }) {
 						t.addRow(d.Name, kind, d.Class.String(), value, documentSetting(d))
 					}
 				}
 			}
 			for _, name := range names {
-				if !slices.ContainsFunc(t.rows, func(row []any) bool { return row[0] == name }) {
-					return &NotFoundError{"there is no setting " + name}
+				if !slices.ContainsFunc(t.rows, func(row []any) bool { return fits(row[0].(string), name) }) {
+					return &NotFoundError{"no setting has " + name + " in its name"}
 				}
 			}
 			if a.format == "markdown" {
@@ -45,7 +53,7 @@ func listSettingsCommand(a *app) *cobra.Command {
 			return a.printTable(cmd, t)
 		},
 	}
-	c.Flags().StringVar(&a.format, "format", "table", "`table`, json or markdown")
+	addFormatChoices(c, &a.format, "`table`, json or markdown", "table", "json", "markdown")
 	return c
 }
 
@@ -67,7 +75,7 @@ func documentSetting(d *config.SettingDefinition) string {
 // writeSettingsPage writes the table of listSettingsCommand as docs/reference/all-settings.md.
 func writeSettingsPage(w io.Writer, t *table) error {
 	var page strings.Builder
-	page.WriteString("# All settings\n\n`moldau config --format markdown` writes this page. [settings.md](settings.md) explains the classes " +
+	page.WriteString("# All settings\n\n`moldau settings --format markdown` writes this page. [settings.md](settings.md) explains the classes " +
 		"and the variables.\nThe defaults are those of a node with a settings file. Without one, groups start at once, and a single\n" +
 		"node keeps one replica of its internal topics.\n")
 	escape := strings.NewReplacer("|", `\|`, "*", `\*`, "<", "&lt;", "$", `\$`).Replace

@@ -43,7 +43,7 @@ func testAPICommand() *cobra.Command {
 // buildTestAPICommandTree returns a command for each operation of the test API.
 func buildTestAPICommandTree() *cobra.Command {
 	test := newParentCommand("test", testSummary)
-	test.Long = testSummary + ".\n\nEach command prints the JSON response. See docs/reference/test-api.md."
+	test.Long = testSummary + ".\n\nEach command prints the JSON response. See\n" + DocsURL + "docs/reference/test-api.md"
 	address := test.PersistentFlags().String("admin", "127.0.0.1:"+testapi.DefaultPort,
 		"`HOST:PORT` of the broker's admin listener; MOLDAU_ADMIN sets the default")
 	*address = cmp.Or(os.Getenv("MOLDAU_ADMIN"), *address)

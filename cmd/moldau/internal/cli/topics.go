@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,9 +29,9 @@ func topicsListCommand(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				t := newTable("TOPIC", "PARTITIONS", "REPLICAS")
+				t, hidden := newTable("TOPIC", "PARTITIONS", "REPLICAS"), adm.InternalTopics(ctx)
 				for _, d := range topics.Sorted() {
-					if internal || !d.IsInternal {
+					if internal || !d.IsInternal && !hidden.HoldsSchemas(d.Topic) {
 						t.addRow(d.Topic, len(d.Partitions), d.Partitions.NumReplicas())
 					}
 				}
@@ -50,7 +51,7 @@ func topicsCreateCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create TOPIC...", Short: "Create topics", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			set, err := parseKeyValuePairs("--config", settings)
+			set, err := parseSettings(settings)
 			if err != nil {
 				return err
 			}
@@ -64,25 +65,37 @@ func topicsCreateCommand(a *app) *cobra.Command {
 					return err
 				}
 				var errs []error
+				var changes []change
 				for _, r := range resps.Sorted() {
 					switch {
 					case ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
-						fmt.Fprintf(cmd.OutOrStdout(), "topic %s exists already\n", r.Topic)
+						changes = append(changes, change{"keep", "topic", r.Topic, "it exists already"})
 					case r.Err != nil:
 						errs = append(errs, fmt.Errorf("topic %s was not created: %w", r.Topic, client.WithMessage(r.Err, r.ErrMessage)))
 					default:
-						fmt.Fprintf(cmd.OutOrStdout(), "created topic %s\n", r.Topic)
+						changes = append(changes, change{"create", "topic", r.Topic, ""})
 					}
 				}
-				return errors.Join(errs...)
+				return errors.Join(append(errs, a.printChanges(cmd, true, changes...))...)
 			})
 		},
 	}
 	c.Flags().Int32VarP(&partitions, "partitions", "p", -1, "the `number` of partitions; -1 is the broker's default")
 	c.Flags().Int16VarP(&replicas, "replication-factor", "r", -1, "the `number` of replicas of each partition; -1 is the broker's default")
-	c.Flags().StringArrayVarP(&settings, "config", "c", nil, "a setting as `key=value` (may be repeated)")
+	addSetFlag(c, &settings, "retention.ms=7d")
 	c.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic exists already")
-	return c
+	return a.addFormatFlag(c)
+}
+
+// parseSettings parses the items of --set, and converts durations and sizes to Kafka's numbers.
+func parseSettings(items []string) (map[string]string, error) {
+	settings, err := parseKeyValuePairs("--set", items)
+	for name, text := range settings {
+		if settings[name], err = client.ParseSettingValue(name, text); err != nil {
+			return nil, &UsageError{err}
+		}
+	}
+	return settings, err
 }
 
 // parseKeyValuePairs parses the key=value items of a flag.
@@ -155,7 +168,10 @@ func topicsAlterCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if partitions <= 0 && len(changes) == 0 {
+			if partitions <= 0 && cmd.Flags().Changed("partitions") {
+				return usageErrorf("--partitions %d: give the new number of partitions", partitions)
+			}
+			if partitions == 0 && len(changes) == 0 {
 				return usageErrorf("nothing to change: give --partitions, --set or --unset")
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
@@ -163,14 +179,24 @@ func topicsAlterCommand(a *app) *cobra.Command {
 				if err := alterTopics(ctx, adm.ValidateUpdatePartitions, adm.ValidateAlterTopicConfigs, names, partitions, changes); err != nil {
 					return err
 				}
-				return alterTopics(ctx, adm.UpdatePartitions, adm.AlterTopicConfigs, names, partitions, changes)
+				if err := alterTopics(ctx, adm.UpdatePartitions, adm.AlterTopicConfigs, names, partitions, changes); err != nil {
+					return err
+				}
+				var done []change
+				for _, name := range names {
+					if partitions > 0 {
+						done = append(done, change{"change", "topic", name, fmt.Sprint(partitions, " partitions")})
+					}
+					done = append(done, describeConfigChanges("topic", name, changes)...)
+				}
+				return a.printChanges(cmd, true, done...)
 			})
 		},
 	}
 	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "the new `number` of partitions")
-	c.Flags().StringArrayVar(&set, "set", nil, "a setting as `key=value` (may be repeated)")
+	addSetFlag(c, &set, "retention.ms=7d")
 	c.Flags().StringArrayVar(&unset, "unset", nil, "reset this `key` to its default (may be repeated)")
-	return c
+	return a.addFormatFlag(c)
 }
 
 // alterTopics passes the new number of partitions to grow, and the changed settings to configure.
@@ -197,7 +223,7 @@ func alterTopics(ctx context.Context,
 
 // parseConfigChanges returns the changes that --set and --unset ask for, sorted by name.
 func parseConfigChanges(set, unset []string) ([]kadm.AlterConfig, error) {
-	values, err := parseKeyValuePairs("--set", set)
+	values, err := parseSettings(set)
 	if err != nil {
 		return nil, err
 	}
@@ -214,15 +240,21 @@ func parseConfigChanges(set, unset []string) ([]kadm.AlterConfig, error) {
 
 func topicsDeleteCommand(a *app) *cobra.Command {
 	var ifExists bool
+	var ok consent
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
+				if !ok.isGiven() {
+					changes, err := describeTopicDeletions(ctx, adm, names, ifExists)
+					return cmp.Or(err, a.preview(cmd, ok, a.bootstrap, changes...))
+				}
 				resps, err := adm.DeleteTopics(ctx, names...)
 				if err != nil {
 					return err
 				}
 				var errs []error
+				var changes []change
 				for _, r := range resps.Sorted() {
 					switch {
 					case ifExists && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
@@ -231,13 +263,43 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 					case r.Err != nil:
 						errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, r.Err))
 					default:
-						fmt.Fprintf(cmd.OutOrStdout(), "deleted topic %s\n", r.Topic)
+						changes = append(changes, change{"delete", "topic", r.Topic, ""})
 					}
 				}
-				return errors.Join(errs...)
+				return errors.Join(append(errs, a.printChanges(cmd, true, changes...))...)
 			})
 		},
 	}
 	c.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if the topic does not exist")
-	return c
+	ok.registerFlags(c)
+	return a.addFormatFlag(c)
+}
+
+func describeTopicDeletions(ctx context.Context, adm *client.Client, names []string, ifExists bool) (changes []change, _ error) {
+	topics, err := adm.ListTopicsWithInternal(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	internal := adm.InternalTopics(ctx)
+	for _, t := range topics.Sorted() {
+		if t.Err != nil {
+			if !ifExists || !errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
+				err = errors.Join(err, wrapTopicOrGroupError("topic", t.Topic, t.Err))
+			}
+			continue
+		}
+		what := fmt.Sprint(len(t.Partitions), " partitions")
+		starts, startErr := adm.ListStartOffsets(ctx, t.Topic)
+		ends, endErr := adm.ListEndOffsets(ctx, t.Topic)
+		if cmp.Or(startErr, endErr, starts.Error(), ends.Error()) == nil {
+			var records int64 // Compaction and transactions leave offsets without a record.
+			ends.Each(func(end kadm.ListedOffset) { records += end.Offset - starts[t.Topic][end.Partition].Offset })
+			what += fmt.Sprintf(" with up to %d records", records)
+		}
+		if internal.Has(t.Topic) {
+			what += "; it is internal, so the cluster or its schema registry needs it"
+		}
+		changes = append(changes, change{"delete", "topic", t.Topic, what})
+	}
+	return changes, err
 }

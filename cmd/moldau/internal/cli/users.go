@@ -2,13 +2,14 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
 )
@@ -39,7 +40,7 @@ func usersListCommand(a *app) *cobra.Command {
 }
 
 func usersSetPasswordCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	return a.addFormatFlag(&cobra.Command{
 		Use: "set NAME", Short: "Create a user or change a password", Args: requireArgs("NAME"),
 		Long: "Create a user or change a password, for SCRAM-SHA-256 and SCRAM-SHA-512. The password\n" +
 			"is the first line of standard input.",
@@ -53,11 +54,10 @@ func usersSetPasswordCommand(a *app) *cobra.Command {
 				if err := cl.SetUserPassword(ctx, args[0], password); err != nil {
 					return err
 				}
-				fmt.Fprintf(cmd.OutOrStdout(), "set the password of %s\n", args[0])
-				return nil
+				return a.printChanges(cmd, true, change{"set", "user", args[0], "a new password"})
 			})
 		},
-	}
+	})
 }
 
 func readPassword(in io.Reader) (string, error) {
@@ -73,20 +73,31 @@ func readPassword(in io.Reader) (string, error) {
 }
 
 func usersDeleteCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	var ok consent
+	c := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a user and its delegation tokens; its ACLs and quotas remain", Args: requireArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				found, err := cl.DeleteUser(ctx, args[0])
-				if err != nil {
+				deletion, missing := change{"delete", "user", args[0], ""}, &NotFoundError{"user " + args[0] + " does not exist"}
+				if !ok.isGiven() {
+					users, err := cl.DescribeUserSCRAMs(ctx, args[0])
+					if err = cmp.Or(err, users.Error()); errors.Is(err, kerr.ResourceNotFound) {
+						return missing
+					} else if err != nil {
+						return err
+					}
+					deletion.What = "its passwords, its delegation tokens and its connections"
+					return a.preview(cmd, ok, a.bootstrap, deletion)
+				}
+				if found, err := cl.DeleteUser(ctx, args[0]); err != nil {
 					return err
+				} else if !found {
+					return missing
 				}
-				if !found {
-					return &NotFoundError{"user " + args[0] + " does not exist"}
-				}
-				fmt.Fprintf(cmd.OutOrStdout(), "deleted %s\n", args[0])
-				return nil
+				return a.printChanges(cmd, true, deletion)
 			})
 		},
 	}
+	ok.registerFlags(c)
+	return a.addFormatFlag(c)
 }

@@ -31,11 +31,8 @@ func verifyCommand() *cobra.Command {
 		Long: "Read all records, indexes and metadata in the directories of a stopped node, and list what is wrong.\n" +
 			"It changes nothing. Name all of log.dirs, and metadata.log.dir. The exit code is 6 if records are\n" +
 			"damaged or missing, 1 if something could not be checked, and 4 if only other files, such as indexes,\n" +
-			"are wrong. See docs/guide/verify.md.",
+			"are wrong. See\n" + DocsURL + "docs/guide/verify.md",
 		RunE: func(cmd *cobra.Command, dirs []string) error {
-			if err := a.checkFormat(); err != nil {
-				return err
-			}
 			var read operator.Progress
 			bar := newProgressBar(cmd.ErrOrStderr())
 			findings, err := broker.Verify(cmd.Context(), vfs.OS, dirs, func(p broker.VerifyProgress) {
@@ -95,7 +92,7 @@ func clusterVerifyCommand(a *app) *cobra.Command {
 		Long: "Read the committed records of each replica, as a consumer would, and compare them. It changes nothing,\n" +
 			"and also works on Apache Kafka. Replicas may begin at different offsets, and compacted ones may lack\n" +
 			"different old values. The exit code is 6 if replicas differ otherwise, and 1 if one could not be read\n" +
-			"to its end. It needs the rights READ and DESCRIBE_CONFIGS on the topics. See docs/guide/verify.md.",
+			"to its end. It needs the rights READ and DESCRIBE_CONFIGS on the topics. See\n" + DocsURL + "docs/guide/verify.md",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				partitions, err := compare.ListPartitions(ctx, cl, args...)

@@ -13,11 +13,14 @@ import (
 var ownVariables = []string{
 	"MOLDAU_LOG_FORMAT", "MOLDAU_IN_CONTAINER",
 	"MOLDAU_TEST_API", "MOLDAU_TEST_API_ALLOW_REMOTE", "MOLDAU_TEST_KEEP_DATA", "MOLDAU_TEST_NODES", "MOLDAU_TEST_SEED",
-	"MOLDAU_ADMIN", "MOLDAU_PASSWORD", "MOLDAU_FROM_PASSWORD", "MOLDAU_IMAGE",
+	"MOLDAU_ADMIN", "MOLDAU_PASSWORD", "MOLDAU_FROM_PASSWORD", "MOLDAU_REGISTRY_PASSWORD", "MOLDAU_IMAGE",
 }
 
 // isOwnVariable reports whether Moldau reads a variable with this name.
 func isOwnVariable(name string) bool {
+	if strings.HasPrefix(name, "MOLDAU_CLI_") { // The client commands read these, and no setting begins so.
+		return true
+	}
 	own := ownSettings()
 	secret := own[strings.TrimSuffix(name, "_FILE")]
 	return slices.Contains(ownVariables, name) || own[name] != nil || secret != nil && secret.IsSensitive()

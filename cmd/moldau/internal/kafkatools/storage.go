@@ -57,14 +57,16 @@ func runKafkaStorage(_ context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	dirs, err := configuredDataDirs(settings)
-	if err != nil {
+	dirs := configuredDataDirs(settings)
+	// A node that has formatted its first directory by itself may lack the settings and options that Kafka requires.
+	addsDisk := p.has("--ignore-formatted") && slices.ContainsFunc(dirs, isFormatted) && slices.ContainsFunc(dirs, func(dir string) bool { return !isFormatted(dir) })
+	if err := checkRequiredSettings(settings); err != nil && !addsDisk {
 		return err
 	}
 	if p.command == "info" {
 		return printStorageInfo(e, dirs)
 	}
-	return formatStorageDirs(e, p, settings, dirs)
+	return formatStorageDirs(e, p, settings, dirs, addsDisk)
 }
 
 // randomBase64UUID returns a random UUID in base64, the form in which Kafka prints IDs. The result
@@ -81,25 +83,34 @@ func randomBase64UUID() string {
 	}
 }
 
-// configuredDataDirs returns the data directories in the settings, sorted. If a required setting is
-// missing, it returns the same error as Kafka.
-func configuredDataDirs(settings properties) ([]string, error) {
+// checkRequiredSettings returns the same error as Kafka if a setting is missing.
+func checkRequiredSettings(settings properties) error {
 	for _, name := range []string{"process.roles", "node.id"} {
 		if settings[name] == "" && (name != "node.id" || settings["broker.id"] == "") {
-			return nil, newConfigException(fmt.Sprintf("Missing required configuration %q which has no default value.", name))
+			return newConfigException(fmt.Sprintf("Missing required configuration %q which has no default value.", name))
 		}
 	}
 	if settings["controller.quorum.voters"] == "" && settings["controller.quorum.bootstrap.servers"] == "" {
-		return nil, newConfigException("If using process.roles, either controller.quorum.bootstrap.servers must contain the set of bootstrap controllers " +
+		return newConfigException("If using process.roles, either controller.quorum.bootstrap.servers must contain the set of bootstrap controllers " +
 			"or controller.quorum.voters must contain a parseable set of controllers.")
 	}
+	return nil
+}
+
+func isFormatted(dir string) bool {
+	meta, _ := readMetaProperties(dir) // Formatting reports the error.
+	return meta != nil
+}
+
+// configuredDataDirs returns the data directories in the settings, sorted.
+func configuredDataDirs(settings properties) []string {
 	usual, _ := config.LookupBrokerSetting("log.dir")
 	dirs := config.SplitList(cmp.Or(settings["log.dirs"], settings["log.dir"], usual.Default))
 	if dir := settings["metadata.log.dir"]; dir != "" {
 		dirs = append(dirs, dir)
 	}
 	slices.Sort(dirs)
-	return slices.Compact(dirs), nil
+	return slices.Compact(dirs)
 }
 
 // readMetaProperties reads the file meta.properties of a data directory. It returns nil if there
@@ -175,7 +186,7 @@ func printLinesUnderHeading(e *Env, one, several string, lines []string) {
 	fmt.Fprintln(e.Out)
 }
 
-func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string) error {
+func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string, addsDisk bool) error {
 	first := broker.FirstVoters{Standalone: p.has("--standalone"), List: p.stringValue("--initial-controllers")}
 	founds, joins := first != broker.FirstVoters{}, p.has("--no-initial-controllers")
 	if founds && joins {
@@ -185,7 +196,7 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 		return exitWithMessage(e, "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. "+
 			"If you want to use dynamic quorum, please remove controller.quorum.voters and specify controller.quorum.bootstrap.servers instead.")
 	}
-	if !founds && !joins && strings.Contains(settings["process.roles"], "controller") && settings["controller.quorum.voters"] == "" {
+	if !founds && !joins && !addsDisk && strings.Contains(settings["process.roles"], "controller") && settings["controller.quorum.voters"] == "" {
 		return exitWithMessage(e, "Because controller.quorum.voters is not set on this controller, you must specify one of the following: "+
 			"--standalone, --initial-controllers, or --no-initial-controllers.")
 	}

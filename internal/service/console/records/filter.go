@@ -22,7 +22,7 @@ type Filter struct {
 
 // HasConditions reports whether the filter has a condition.
 func (f *Filter) HasConditions() bool {
-	return f.Key != "" || f.Value != "" || f.Header != "" || len(f.Fields) > 0
+	return f.Key != "" || f.Value != "" || f.Header != "" || !f.Fields.IsEmpty()
 }
 
 // Format returns the format of the key or the value.
@@ -81,7 +81,7 @@ func (s *Scanner) matches(ctx context.Context, r *Record) bool {
 			return false
 		}
 	}
-	return len(f.Fields) == 0 || f.Fields.Matches(r.Key.Shown().Bytes, r.Value.Shown().Bytes)
+	return f.Fields.IsEmpty() || f.Fields.Matches(r.Key.Shown().Bytes, r.Value.Shown().Bytes)
 }
 
 func (f *compiledFilter) matchesHeader(headers []Header) bool {
