@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -100,11 +101,12 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 	if o.Options, err = c.dirOptions(); err != nil {
 		return o, err
 	}
+	o.Settings.FitMemory(vfs.ResourcesAt(o.FS, o.Settings.Dir).MemoryBytes)
 	if o.Listen == nil {
 		o.Listen = net.Listen
 	}
 	if o.Dial == nil {
-		o.Dial = new(net.Dialer).DialContext
+		o.Dial = retry.Redial(new(net.Dialer).DialContext)
 	}
 	if o.Metrics == nil {
 		o.Metrics = prometheus.NewRegistry()

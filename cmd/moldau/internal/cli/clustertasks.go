@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
@@ -86,16 +85,36 @@ func drainCommand(a *app) *cobra.Command {
 
 func removeCommand(a *app) *cobra.Command {
 	var d operator.Departure
+	var stopped bool
 	c := &cobra.Command{
 		Use: "remove NODE...", Short: "Take nodes out of the cluster for good", Args: requireAtLeastOneArg("NODE"),
 		Long: "Drain nodes and remove them from the voters. Other controllers take their votes. Then stop the\n" +
 			"nodes and run the command again: it unregisters the nodes that are down.",
 	}
 	addIgnoreRacksFlag(c, &d.IgnoreRacks)
-	return a.addChangeFlags(c, func(_ context.Context, _ *client.Client, args []string) (_ operator.Task, err error) {
-		d.Nodes, err = parseNodeIDs(args)
+	c.Flags().BoolVar(&stopped, "stopped", false, "first wait until the brokers have stopped, at most for --timeout")
+	return a.addChangeFlags(c, func(ctx context.Context, cl *client.Client, args []string) (_ operator.Task, err error) {
+		if d.Nodes, err = parseNodeIDs(args); err == nil && stopped {
+			err = awaitStopped(ctx, cl, d.Nodes)
+		}
 		return operator.Remove(d), err
 	})
+}
+
+// awaitStopped waits until the metadata lists none of the brokers.
+func awaitStopped(ctx context.Context, cl *client.Client, ids []int32) (err error) {
+	for {
+		if m, failure := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); failure != nil {
+			err = cmp.Or(err, failure)
+		} else if i := slices.IndexFunc(m.Brokers, func(b kmsg.MetadataResponseBroker) bool { return slices.Contains(ids, b.NodeID) }); i >= 0 {
+			err = fmt.Errorf("broker %d still runs; stop it, or leave --stopped out", m.Brokers[i].NodeID)
+		} else {
+			return nil
+		}
+		if retry.Sleep(ctx, time.Second) != nil {
+			return err
+		}
+	}
 }
 
 func replaceCommand(a *app) *cobra.Command {
@@ -146,56 +165,4 @@ func parseNodeIDs(args []string) (ids []int32, _ error) {
 		ids = append(ids, int32(id))
 	}
 	return slices.Compact(slices.Sorted(slices.Values(ids))), nil
-}
-
-func mayStopCommand(a *app) *cobra.Command {
-	var wait, forGood bool
-	c := &cobra.Command{
-		Use: "may-stop NODE...", Short: "Tell whether nodes can go down now",
-		Long: "The exit code is 0 if a majority of the voters would be left, and if every partition would keep a\n" +
-			"leader and min.insync.replicas. Otherwise it is 1. A node that cannot write, sync or fetch does not\n" +
-			"count. Without NODE, the node is $KAFKA_NODE_ID.\n" +
-			"The answer reserves nothing, so stop one node after the other.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				args = strings.Fields(os.Getenv("KAFKA_NODE_ID"))
-			}
-			if err := requireAtLeastOneArg("NODE")(cmd, args); err != nil {
-				return err
-			}
-			ids, err := parseNodeIDs(args)
-			if err != nil {
-				return err
-			}
-			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				reasons, err := operator.WhyNotStop(ctx, cl, ids, forGood, wait)
-				if err != nil {
-					return err
-				}
-				return a.printMayStop(cmd, "node "+strings.Join(args, ", "), reasons)
-			})
-		},
-	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait until the answer is yes, at most for --timeout")
-	c.Flags().BoolVar(&forGood, "for-good", false, "the nodes do not come back, so they must have no replica and no vote")
-	return a.addFormatFlag(c)
-}
-
-func (a *app) printMayStop(cmd *cobra.Command, nodes string, reasons []string) (err error) {
-	switch w := cmd.OutOrStdout(); {
-	case a.format == "json":
-		err = writeJSON(w, map[string]any{"may_stop": len(reasons) == 0, "reasons": append([]string{}, reasons...)})
-	case len(reasons) == 0:
-		fmt.Fprintln(w, nodes, "may stop")
-	case len(reasons) > 1:
-		t := newTable("REASON")
-		for _, reason := range reasons {
-			t.addRow(reason)
-		}
-		err = writeFirstRows(w, t, shownRows)
-	}
-	if len(reasons) > 0 {
-		return fmt.Errorf("%s may not stop: %s", nodes, reasons[0])
-	}
-	return err
 }
