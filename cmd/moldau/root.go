@@ -29,6 +29,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(pod.Command())
 	root.AddCommand(cli.Commands()...)
 	root.AddCommand(cli.MigrateCommand(new(nodeToCheck)))
+	cli.ApplyGrammar(root)
 	return root
 }
 
