@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // offsetCheckpointFile is a checkpoint file of the data directory, with one offset for each log.
@@ -77,8 +76,7 @@ func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), fo
 		if f.name == checkpoint.LogStarts { // One flipped bit in it would delete records, in the end on all replicas.
 			entries = checkpoint.WithChecksum(entries)
 		}
-		scratch.text = checkpoint.AppendOffsets(scratch.text[:0], entries)
-		err = vfs.WriteFileAtomic(s.fs, s.pathInDataDir(f.name), scratch.text)
+		err = checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), entries, &scratch.text)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

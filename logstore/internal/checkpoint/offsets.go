@@ -24,10 +24,10 @@ type PartitionOffset struct {
 }
 
 // EncodeOffsets returns the content of an offset checkpoint, in the given order.
-func EncodeOffsets(offsets []PartitionOffset) []byte { return AppendOffsets(nil, offsets) }
+func EncodeOffsets(offsets []PartitionOffset) []byte { return appendOffsets(nil, offsets) }
 
-// AppendOffsets appends the result of EncodeOffsets to dst.
-func AppendOffsets(dst []byte, offsets []PartitionOffset) []byte {
+// appendOffsets appends the result of EncodeOffsets to dst.
+func appendOffsets(dst []byte, offsets []PartitionOffset) []byte {
 	return appendEntries(dst, offsets, func(b []byte, o PartitionOffset) []byte {
 		b = append(append(b, o.Topic...), ' ')
 		b = append(strconv.AppendInt(b, int64(o.Partition), 10), ' ')
@@ -83,4 +83,10 @@ func ReadOffsets(fsys vfs.FS, path string) ([]PartitionOffset, error) {
 		return nil, &CorruptFileError{Path: path, Reason: "the entries do not have the checksum in the last line"}
 	}
 	return offsets[:last], nil
+}
+
+// WriteOffsets replaces an offset checkpoint. It builds the content in buf, which the caller may keep for the next call.
+func WriteOffsets(fsys vfs.FS, path string, offsets []PartitionOffset, buf *[]byte) error {
+	*buf = appendOffsets((*buf)[:0], offsets)
+	return vfs.WriteFileAtomic(fsys, path, *buf)
 }
