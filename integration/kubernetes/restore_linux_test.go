@@ -16,6 +16,8 @@ func TestRestore(t *testing.T) {
 	n.play("Install")
 	before := n.startLedger("before", 3, n.insideAccessTo("moldau"))
 	n.play("Back up", url)
+	// These lists are older than the topic, and must not delete it.
+	n.run("echo 'provisioning: {topics: [{name: older}], delete: [topics]}' >>saved-values.yaml")
 	before.stop()
 	// A backup has only what is older than its newest cut.
 	stopped := time.Now()

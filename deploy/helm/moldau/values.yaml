@@ -107,6 +107,7 @@ networkPolicy:
 
 # After each installation and upgrade, a job runs "moldau apply" with these lists. See docs/guide/apply.md.
 provisioning:
+  enabled: true # A restore needs false, because saved lists may be older than the backup.
   topics: [] # {name: orders, partitions: 12, config: {retention.ms: 7d}}
   users: [] # {name: shop, passwordSecret: {name: shop-login, key: password}}
   acls: [] # {principal: "User:shop", topic: orders, operations: [read, write]}

@@ -1,5 +1,8 @@
 {{- $wanted := .Values.provisioning }}
-{{- if or $wanted.topics $wanted.users $wanted.acls $wanted.quotas $wanted.delete }}
+{{- if and $wanted.enabled (or $wanted.topics $wanted.users $wanted.acls $wanted.quotas $wanted.delete) }}
+{{- if .Values.backup.restoreCut }}
+{{- fail "backup.restoreCut needs provisioning.enabled=false, because lists that are older than the backup would delete topics or shorten their retention" }}
+{{- end }}
 {{- $sasl := .Values.sasl }}
 {{- $ownUsers := concat $sasl.client.users (list $sasl.interbroker.user $sasl.controller.user) }}
 {{- $users := list }}

@@ -46,6 +46,12 @@ could not join the running ones, or would not find their data.
   {{- end }}
 {{- end }}
 
+{{- range $key := list "log.dirs" "metadata.log.dir" }}
+  {{- if and $own (ne (get $old $key) (get $new $key)) }}
+  {{- fail (printf "%s must stay %q, because the nodes would start without their data" $key (get $old $key)) }}
+  {{- end }}
+{{- end }}
+
 {{- /* After an upgrade that has failed late, Helm's --reuse-values goes back to older values without a word. */}}
 {{- if not .Values.allowLessSecurity }}
   {{- $advice := "repeat the values that run now, or set allowLessSecurity for this one upgrade" }}
