@@ -70,7 +70,7 @@ func Parse(text []byte, secrets Secrets) (*File, error) {
 	f := &File{
 		Topics: section(&p, top["topics"], p.topic), Users: section(&p, top["users"], p.user),
 		ACLs: section(&p, top["acls"], p.acls), Quotas: section(&p, top["quotas"], p.quotas),
-		KeepTopics: section(&p, keep["topics"], p.pattern), KeepUsers: section(&p, keep["users"], p.pattern),
+		KeepTopics: section(&p, keep["topics"], p.pattern), KeepUsers: section(&p, keep["users"], p.userPattern),
 	}
 	return f, errors.Join(p.mistakes...)
 }
@@ -124,6 +124,16 @@ func (p *parser) mapping(n *yaml.Node, what string, keys ...string) map[string]*
 		}
 	}
 	return values
+}
+
+// requireValues refuses each of the keys that is there, but empty. That is what a template leaves of a variable that is not
+// set, and the default would turn a denial into a permission, or one host into all hosts.
+func (p *parser) requireValues(fields map[string]*yaml.Node, keys ...string) {
+	for _, key := range keys {
+		if n := resolve(fields[key]); fields[key] != nil && (n == nil || n.Kind == yaml.ScalarNode && n.Value == "") {
+			p.fail(fields[key], "%s is empty; give it a value, or leave it out", key)
+		}
+	}
 }
 
 // section reads a list. The result is nil only if the list is absent.
@@ -195,6 +205,13 @@ func (p *parser) pattern(n *yaml.Node) []string {
 	return p.item(n)
 }
 
+func (p *parser) userPattern(n *yaml.Node) []string {
+	if strings.HasPrefix(p.text(n), "User:") {
+		p.fail(n, "%q would keep nobody; write the name without User: before it", p.text(n))
+	}
+	return p.pattern(n)
+}
+
 func (p *parser) topic(n *yaml.Node) []Topic {
 	fields := p.mapping(n, "a topic", "name", "partitions", "replicationFactor", "config")
 	t := Topic{p.text(fields["name"]), p.count(fields["partitions"], math.MaxInt32), p.count(fields["replicationFactor"], math.MaxInt16), map[string]string{}}
@@ -244,6 +261,7 @@ func (p *parser) user(n *yaml.Node) []User {
 
 func (p *parser) acls(n *yaml.Node) []client.ACL {
 	fields := p.mapping(n, "an ACL", "principal", "operations", "topic", "group", "transactionalId", "delegationToken", "user", "cluster", "prefix", "deny", "host")
+	p.requireValues(fields, "prefix", "deny", "host")
 	a := client.ACL{Principal: p.text(fields["principal"]), Host: cmp.Or(p.text(fields["host"]), "*"), Deny: p.flag(fields["deny"]), Prefix: p.flag(fields["prefix"])}
 	resources := 0
 	for key, resource := range map[string]kmsg.ACLResourceType{
@@ -270,6 +288,7 @@ func (p *parser) acls(n *yaml.Node) []client.ACL {
 
 func (p *parser) quotas(n *yaml.Node) (quotas []client.Quota) {
 	fields := p.mapping(n, "a quota", "user", "clientId", "ip", "config")
+	p.requireValues(fields, "user", "clientId", "ip")
 	entity := client.QuotaEntity{User: p.text(fields["user"]), ClientID: p.text(fields["clientId"]), IP: p.text(fields["ip"])}
 	p.requireUnique(n, "the quota of "+entity.String())
 	limits := p.mapping(fields["config"], "config")

@@ -79,6 +79,10 @@ func TestParseRefusesMistakes(t *testing.T) {
 		"quotas: [{user: a, ip: b, config: {x: 1}}]":           "or an IP address",
 		"quotas: [{user: a}]":                                  "needs a config",
 		"quotas: [{user: a, config: {producer_byte_rate: 0}}]": "above 0",
+		acl + "topic: a, deny: }]":                             "deny is empty",
+		acl + "topic: a, host: ''}]":                           "host is empty",
+		"quotas: [{user: a, clientId: }]":                      "clientId is empty",
+		"keep: {users: ['User:a']}":                            "would keep nobody",
 		"keep: {topics: ['[a']}":                               "not a name",
 	} {
 		if _, err := Parse([]byte(text), testSecrets); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter") {
