@@ -28,6 +28,7 @@ type State struct {
 	quorum   quorum
 	nodes    map[int32]node // The brokers, also those that are down.
 	internal map[string]bool
+	unlisted map[string]bool                               // The topics that are on a disk, but not in the metadata that the user gets.
 	settings map[client.Resource]map[string]client.Setting // Of the topics and of client.AllBrokers.
 	// hasMoved is true after the first moves of a run. Sizes change all the time, so later plans leave them alone.
 	hasMoved bool
@@ -64,7 +65,7 @@ func Observe(ctx context.Context, cl *client.Client) (*State, error) {
 	if _, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); err != nil {
 		return nil, err
 	}
-	s := &State{nodes: map[int32]node{}, internal: map[string]bool{}}
+	s := &State{nodes: map[int32]node{}, internal: map[string]bool{}, unlisted: map[string]bool{}}
 	var err error
 	if s.quorum, err = describeQuorum(ctx, cl); errors.Is(err, ErrNoQuorum) && cl.PreferConnectedBroker(ctx) {
 		s.quorum, err = describeQuorum(ctx, cl)
@@ -87,6 +88,13 @@ func Observe(ctx context.Context, cl *client.Client) (*State, error) {
 	disks, err := s.readBrokers(ctx, cl, via, m)
 	if err != nil {
 		return nil, err
+	}
+	for _, d := range disks {
+		for p := range d.Replicas {
+			if _, listed := s.internal[p.Topic]; !listed {
+				s.unlisted[p.Topic] = true
+			}
+		}
 	}
 	for _, b := range s.Brokers { // For Kafka's protocol, the topic of the schema registry is an ordinary one.
 		s.internal[cmp.Or(s.nodes[b.ID].settings[config.RegistryTopic].Value, "_schemas")] = true

@@ -1,0 +1,19 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+)
+
+// The metadata leaves out the topics that a login may not describe, so all would look well.
+func TestMayStopNeedsToSeeAllTopics(t *testing.T) {
+	mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Users(map[string]string{"admin": "secret", "ann": "secret"}), brokertest.ACLs("User:admin"))
+	t.Setenv("MOLDAU_PASSWORD", "secret")
+	admin, ann := shell{t, "--user admin -b " + mb.Addr()}, shell{t, "--user ann -b " + mb.Addr()}
+	admin.expect(`acls: [{principal: "User:ann", cluster: true, operations: [alter, describe-configs]}]`, "apply -f -", 0)
+	// The brokers apply the metadata in order, so each has the ACL when it has the topic.
+	admin.expect("topics: [{name: alone, partitions: 3, replicationFactor: 1}]", "apply -f -", 0)
+	mb.WaitForTopic("alone")
+	ann.expect("", "cluster may-stop 1 --reserve 1m", 1, "cannot tell what a stop does to topic alone")
+}
