@@ -15,6 +15,7 @@ const (
 	LogReport        = 0x4d4c // AssignReplicasToDirs, ListPartitionReassignments and ElectLeaders; package logreport.
 	Capacity         = 0x4d43 // BrokerHeartbeat; package capacity.
 	StopPermit       = 0x4d50 // AlterPartitionReassignments and ListPartitionReassignments; package stoppermit.
+	NodeUsers        = 0x4d55 // DescribeUserScramCredentials; package nodeusers.
 	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

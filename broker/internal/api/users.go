@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol/scram"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
 // serveDescribeSCRAMCredentials serves DescribeUserScramCredentials (50), version 0 (KIP-554). It returns
@@ -21,6 +22,9 @@ func serveDescribeSCRAMCredentials(_ context.Context, env *HandlerEnv, call *rpc
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		resp.Results = slices.Repeat([]result{{ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage}}, len(req.Users))
 		return resp, nil
+	}
+	if _, asked := nodeusers.Ask.Get(&req.UnknownTags); asked {
+		nodeusers.Answer.Put(&resp.UnknownTags, env.NodeUsers)
 	}
 	im, times := env.Image(), map[string]int{}
 	for _, u := range req.Users {

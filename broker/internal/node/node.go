@@ -325,6 +325,9 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},
 		Quotas: n.quotas, Requests: n.listeners.metrics.Requests, ScrubMetadata: n.control.StartScrub, Report: n.report,
 	}
+	for _, u := range n.security.NodeUsers() {
+		env.NodeUsers = append(env.NodeUsers, u.Name)
+	}
 	if n.security.Authorizer != nil { // A nil pointer in the interface would not count as nil.
 		env.Authorizer = n.security.Authorizer
 	}

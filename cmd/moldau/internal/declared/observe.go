@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
 // State is what a cluster has of the sections that a file has.
@@ -18,6 +19,7 @@ type State struct {
 	Topics          map[string]ExistingTopic
 	Internal        client.InternalTopics
 	Users           map[string]Password
+	NodeUsers       []string // As which the nodes log in to each other. Apache Kafka does not tell them.
 	ACLs            []client.ACL
 	ACLsOff         bool
 	Quotas          []client.Quota
@@ -124,10 +126,13 @@ func (s *State) readTopics(ctx context.Context, cl *client.Client, declared []To
 }
 
 func (s *State) readUsers(ctx context.Context, cl *client.Client, declared []User, try PasswordTester) error {
-	resp, err := client.SendRequest[*kmsg.DescribeUserSCRAMCredentialsResponse](ctx, cl, kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())
+	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
+	nodeusers.Ask.Put(&req.UnknownTags, struct{}{})
+	resp, err := client.SendRequest[*kmsg.DescribeUserSCRAMCredentialsResponse](ctx, cl, req)
 	if err != nil {
 		return err
 	}
+	s.NodeUsers, _ = nodeusers.Answer.Get(&resp.UnknownTags)
 	for _, u := range resp.Results {
 		s.Users[u.User] = PasswordUnknown
 		i := slices.IndexFunc(declared, func(d User) bool { return d.Name == u.User })

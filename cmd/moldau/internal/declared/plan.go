@@ -89,6 +89,12 @@ func NewPlan(f *File, s *State, o Options) *Plan {
 	p.compareUsers(f, s, isKept)
 	p.compareACLs(f, s, isKept)
 	p.compareQuotas(f, s, isKept)
+	for _, c := range p.Changes {
+		// Open connections survive a new password, so the harm would show only at the next restart.
+		if c.Kind == Users && c.Action != Create && slices.Contains(s.NodeUsers, c.Name) {
+			p.refuse("the nodes log in to each other as user %s, so apply does not change or delete it; name it only under keep.users", c.Name)
+		}
+	}
 	if !s.MayAlterCluster && slices.ContainsFunc(p.Changes, func(c Change) bool { return c.Kind == Users || c.Kind == ACLs }) {
 		p.refuse("to change users or ACLs, this login needs the right alter on the cluster")
 	}
