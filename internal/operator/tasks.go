@@ -69,6 +69,8 @@ type Departure struct {
 	// Successors take the replicas and votes of the nodes. Without any, all other nodes share them.
 	Successors  []int32
 	IgnoreRacks bool // See placement.Goal.
+	// MayBeGone lets Remove go on if it finds none of the nodes, so that a job can repeat it.
+	MayBeGone bool
 }
 
 // Drain cordons brokers, and moves all their replicas away.
@@ -131,6 +133,13 @@ func awaitEmptyStep(id int32) Step {
 // the nodes that are stopped; a node that runs would register again.
 func Remove(d Departure) Task {
 	return func(s *State) (Plan, error) {
+		// One known node is enough, because an interrupted run may have unregistered the others.
+		isKnown := func(id int32) bool {
+			return s.checkNodesExist(id) == nil || slices.Contains(s.quorum.newestFirst(), id)
+		}
+		if err := s.checkNodesExist(d.Nodes...); err != nil && !d.MayBeGone && len(s.taken) == 0 && !slices.ContainsFunc(d.Nodes, isKnown) {
+			return Plan{}, fmt.Errorf("%w; to unregister a stopped controller that has no vote, use `moldau cluster remove --stopped`", err)
+		}
 		plan, err := s.planDrain(d)
 		if err != nil {
 			return plan, err

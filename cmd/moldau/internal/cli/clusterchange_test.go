@@ -387,6 +387,7 @@ func TestRemovedBrokerLeavesNothingBehind(t *testing.T) {
 			c.t.Errorf("the registered brokers are %v (%v), want three", left, err)
 		}
 		c.run("remove 4 --stopped --apply", 0)
+		c.run("remove 7 --apply", ExitNotThere, "node 7")
 		c.Restart(4)
 		c.run("balance --apply", 0)
 		c.wantReplicas(4, 5, 5, 4)

@@ -97,6 +97,7 @@ func removeCommand(a *app) *cobra.Command {
 		if d.Nodes, err = parseNodeIDs(args); err == nil && stopped {
 			err = awaitStopped(ctx, cl, d.Nodes)
 		}
+		d.MayBeGone = stopped
 		return operator.Remove(d), err
 	})
 }
