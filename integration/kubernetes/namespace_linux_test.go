@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"flag"
 	"fmt"
@@ -35,7 +36,7 @@ func newNamespace(t *testing.T, level string) *namespace {
 	}
 	t.Parallel()
 	// Another run may have used this bed, and its bucket.
-	name := fmt.Sprint(strings.ToLower(strings.NewReplacer("Test", "", "/", "-").Replace(t.Name())), "-", time.Now().Unix()%1e5)
+	name := fmt.Sprint(strings.ToLower(strings.NewReplacer("Test", "", "/", "-").Replace(t.Name())), "-", strings.ToLower(rand.Text()[:5]))
 	n := &namespace{t: t, name: name, dir: t.TempDir(), guide: readGuide(t)}
 	n.must(os.Symlink(integration.RepoPath("deploy"), filepath.Join(n.dir, "deploy")))
 	n.write("kubeconfig", string(integration.ReadFile(t, os.Getenv("KUBECONFIG"))))

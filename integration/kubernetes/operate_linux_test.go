@@ -23,6 +23,7 @@ func TestScaling(t *testing.T) {
 	}
 	grow()
 	n.wantRefusal("helm rollback moldau 1 || { kubectl logs job/moldau-rollback; false; }", "would lose a replica")
+	n.wantSamePods(func() { n.run("helm rollback moldau $(kubectl get configmap moldau -o jsonpath='{.data.revision}')") })
 	n.play("Remove brokers")
 	l.note("from five to three")
 	// Otherwise the alert MoldauBrokerFenced fires. Only the active controller counts.
