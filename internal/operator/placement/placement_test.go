@@ -37,7 +37,7 @@ func TestPlan(t *testing.T) {
 		"a replica stays in its rack":      {newCluster("abcba", []int32{1, 2, 3}), nil, leave1, "t-0 [5 2 3]", ""},
 		"a rack would be lost":             {newCluster("abcb", []int32{1, 2, 3}), nil, leave1, "", `t-0: it is in the racks ["a" "b" "c"]`},
 		"the operator gives the rack up":   {newCluster("abcb", []int32{1, 2, 3}), nil, Goal{Leave: []int32{1}, IgnoreRacks: true}, "t-0 [4 2 3]", ""},
-		"too few brokers stay":             {newCluster("aaa", []int32{1, 2, 3}), nil, leave1, "", "it needs 3 brokers, and only 2"},
+		"too few brokers stay":             {newCluster("aaa", []int32{1, 2, 3}), nil, leave1, "", "it needs 3 brokers, but only 2"},
 		"a successor takes every replica":  {newCluster("aaa", []int32{1}, []int32{1}), nil, Goal{Leave: []int32{1}, Successors: []int32{3}}, "t-0 [3] t-1 [3]", ""},
 		"balance repairs racks":            {newCluster("aab", []int32{1, 2}), nil, Goal{Balance: true}, "t-0 [3 2]", ""},
 		"balance evens out leaders":        {newCluster("aa", []int32{1, 2}, []int32{1, 2}), nil, Goal{Balance: true}, "t-0 [2 1]", ""},
