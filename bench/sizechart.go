@@ -34,14 +34,14 @@ func renderSizeChart(sizes []int, costs []stepCosts) string {
 		fmt.Fprintf(&b, `<g transform="translate(%d,%d)"><text x="%d" y="14" font-weight="bold">%s</text>`, i%columns*width, top+i/columns*height, left, html.EscapeString(c.step))
 		fmt.Fprintf(&b, `<path d="M%d %dv%dh%d" fill="none" stroke="#555"/>`, left, plotTop, plotHeight, plotWidth)
 		fmt.Fprintf(&b, `<path d="M%d %dh%d" stroke="#e69f00" stroke-dasharray="4"/>`, left, y(target), plotWidth)
-		points := ""
+		var points strings.Builder
 		for j, micros := range c.micros {
 			at := x(sizes[j])
-			points += fmt.Sprintf("%d,%d ", at, y(micros))
+			fmt.Fprintf(&points, "%d,%d ", at, y(micros))
 			fmt.Fprintf(&b, `<circle cx="%d" cy="%d" r="3" fill="#0072b2"/><text x="%[1]d" y="%[3]d" text-anchor="middle">%.0f</text>`, at, y(micros), y(micros)-6, micros)
 			fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="middle" fill="#555">%d</text>`, at, plotTop+plotHeight+14, sizes[j])
 		}
-		fmt.Fprintf(&b, `<polyline points="%s" fill="none" stroke="#0072b2" stroke-width="2"/></g>`+"\n", points)
+		fmt.Fprintf(&b, `<polyline points="%s" fill="none" stroke="#0072b2" stroke-width="2"/></g>`+"\n", points.String())
 	}
 	b.WriteString("</svg>\n")
 	return b.String()

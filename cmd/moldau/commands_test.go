@@ -30,8 +30,11 @@ func TestDeletionsShowAPreviewFirst(t *testing.T) {
 	sh.expect("", "acls create --principal User:ann --topic t --operation read", 0)
 	sh.expect("", "quotas set user=ann -c request_percentage=5", 0)
 	for _, tc := range [][2]string{
-		{"groups delete g", "would delete group g"}, {"users delete ann", "would delete user ann"}, {"acls delete --topic t", "User:ann: allow read on topic t"},
-		{"quotas delete user=ann", "request_percentage=5"}, {"topics delete t", "2 partitions with up to 1 records"},
+		{"groups delete g", "would delete group g"},
+		{"users delete ann", "would delete user ann"},
+		{"acls delete --topic t", "User:ann: allow read on topic t"},
+		{"quotas delete user=ann", "request_percentage=5"},
+		{"topics delete t", "2 partitions with up to 1 records"},
 	} {
 		sh.expect("", tc[0], cli.ExitUsage, tc[1], "nothing was changed at "+addr+"; add --apply")
 		sh.expect("", tc[0]+" --apply --dry-run --format json", 0, `"applied": false`, `"action": "delete"`)

@@ -28,8 +28,11 @@ var aclResourceFlags = [...]struct {
 	name     string
 	resource kmsg.ACLResourceType
 }{
-	{"topic", kmsg.ACLResourceTypeTopic}, {"group", kmsg.ACLResourceTypeGroup}, {"transactional-id", kmsg.ACLResourceTypeTransactionalId},
-	{"delegation-token", kmsg.ACLResourceTypeDelegationToken}, {"user-principal", kmsg.ACLResourceTypeUser},
+	{"topic", kmsg.ACLResourceTypeTopic},
+	{"group", kmsg.ACLResourceTypeGroup},
+	{"transactional-id", kmsg.ACLResourceTypeTransactionalId},
+	{"delegation-token", kmsg.ACLResourceTypeDelegationToken},
+	{"user-principal", kmsg.ACLResourceTypeUser},
 }
 
 func (f *aclFlags) registerFlags(c *cobra.Command) {
