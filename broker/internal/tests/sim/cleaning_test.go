@@ -81,6 +81,9 @@ func (p *process) runCleaner() {
 	if !p.w.runsCleaner() {
 		return
 	}
+	for k := range partCount {
+		p.w.checkReplica(p, k) // A high watermark may have risen in this step. The history must learn that before the cleaner uses it.
+	}
 	if p.w.rand.IntN(int(p.id)) == 0 {
 		p.compactLogs()
 	}
