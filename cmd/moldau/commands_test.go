@@ -55,6 +55,8 @@ func TestACLsAndQuotas(t *testing.T) {
 	sh.expect("", "acls list --topic other", 0, "!User:")
 	sh.expect("", "acls delete --apply", 2)
 	sh.expect("", "acls delete --topic orders --principal= --apply", 2)
+	sh.expect("", "acls delete --topic orders --operation= --apply", 2)
+	sh.expect("", "acls add --topic orders --principal User:ann --operation write --host=", 2)
 	sh.expect("", "acls delete --topic orders --apply", 0, "deleted acl User:ann: allow read on topic orders")
 	sh.expect("", "acls list", 0, "User:* allow", "deny write", "read group g", "!read topic")
 

@@ -46,6 +46,15 @@ func (f *aclFlags) registerFlags(c *cobra.Command) {
 	flags.BoolVar(&f.prefix, "prefix", false, "the names are prefixes")
 	flags.BoolVar(&f.deny, "deny", false, "the ACLs forbid the operations")
 	flags.StringVar(&f.host, "host", "", "the client's IP `address`, or a range; default: all")
+	// A variable of a script may be empty, and that must not allow or select more.
+	c.PreRunE = func(*cobra.Command, []string) error {
+		for _, name := range []string{"principal", "operation", "host"} {
+			if value := flags.Lookup(name).Value.String(); flags.Changed(name) && (value == "" || value == "[]") {
+				return usageErrorf("--%s is empty; give it a value, or leave it out", name)
+			}
+		}
+		return nil
+	}
 }
 
 // resources returns an ACL without an operation for each named resource.
@@ -161,8 +170,7 @@ func aclsDeleteCommand(a *app) *cobra.Command {
 		Long:    "Delete the ACLs that fit all given flags. Names must be equal. Without --deny, only ACLs that allow are deleted.",
 		Example: "  moldau acls delete --principal User:shop --apply",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			// A variable of a script may be empty, and that must not select more ACLs.
-			if f.principal == "" && (f.resources() == nil || cmd.Flags().Changed("principal")) {
+			if f.principal == "" && f.resources() == nil {
 				return usageErrorf("name a principal or a resource; see %s --help", cmd.CommandPath())
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
