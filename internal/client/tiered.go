@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -159,4 +160,19 @@ func (cl *Client) EpochEnd(ctx context.Context, o *TieredOffsets, epoch int32) (
 	}
 	p := resp.Topics[0].Partitions[0]
 	return p.LeaderEpoch, p.EndOffset, kerr.ErrorForCode(p.ErrorCode)
+}
+
+// MayBeTiered reports whether an offset may have left the leader's disk. An empty response to a fetch then means that the
+// records are being loaded from the bucket, and not that there are none.
+func MayBeTiered(ctx context.Context, leader *kgo.Broker, topic string, partition int32, offset int64) bool {
+	const earliestLocal = -4
+	req, wanted := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
+	wanted.Partition, wanted.Timestamp = partition, earliestLocal
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{wanted}}}
+	resp, err := req.RequestWith(ctx, leader)
+	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return true
+	}
+	got := resp.Topics[0].Partitions[0] // A broker without tiered storage may refuse the question for good.
+	return offset < got.Offset || kerr.IsRetriable(kerr.ErrorForCode(got.ErrorCode))
 }

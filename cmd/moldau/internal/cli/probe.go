@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // checkForUnreadRecords fetches once from each partition in next, to check whether it still has
@@ -71,6 +73,9 @@ func (r *topicReader) checkPartitionForUnreadRecords(ctx context.Context, leader
 		end = got.LastStableOffset
 	}
 	if len(got.RecordBatches) == 0 {
+		if client.MayBeTiered(ctx, leader, r.topic, partition, offset) {
+			return offset, false, nil
+		}
 		return max(offset, end), false, nil // No records from here to the end.
 	}
 	found, after := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -47,7 +48,7 @@ func NewLeaderFetchFunc(cl *kgo.Client, topic kmsg.MetadataResponseTopic) FetchF
 		req.IsolationLevel = 1 // Only a read_committed response lists the aborted transactions.
 		leader, outcome := cl.Broker(int(topic.Partitions[partition].Leader)), Committed
 		got, err := sendFetch(ctx, leader, req)
-		for err == nil && len(got.RecordBatches) == 0 && offset < got.LastStableOffset && isTiered(ctx, leader, *topic.Topic, partition, offset) {
+		for err == nil && len(got.RecordBatches) == 0 && offset < got.LastStableOffset && client.MayBeTiered(ctx, leader, *topic.Topic, partition, offset) {
 			req.MaxWaitMillis, req.MinBytes = 500, 1
 			got, err = sendFetch(ctx, leader, req)
 		}
@@ -65,16 +66,6 @@ func NewLeaderFetchFunc(cl *kgo.Client, topic kmsg.MetadataResponseTopic) FetchF
 		}
 		return batches, nil
 	}
-}
-
-// isTiered reports whether an offset has left the leader's disk. An empty response then means that it is being loaded.
-func isTiered(ctx context.Context, leader *kgo.Broker, topic string, partition int32, offset int64) bool {
-	const earliestLocal = -4
-	req, wanted := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
-	wanted.Partition, wanted.Timestamp = partition, earliestLocal
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{wanted}}}
-	resp, err := req.RequestWith(ctx, leader)
-	return err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 && offset < resp.Topics[0].Partitions[0].Offset
 }
 
 func sendFetch(ctx context.Context, leader *kgo.Broker, req *kmsg.FetchRequest) (*kmsg.FetchResponseTopicPartition, error) {
