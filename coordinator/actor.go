@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // reloadPause is the minimum time between two reloads of a failing shard. A shard that fails again
@@ -247,7 +249,7 @@ func (a *shardActor) failAndMaybeReloadShard(err error) {
 		a.mu.phase, a.mu.err = offline, fmt.Errorf("%w: partition %d is offline after a failure", ErrUnavailable, a.partition)
 		a.logger.LogAttrs(a.ctx, slog.LevelError,
 			"shard went offline after failing again; it comes back when the partition is elected anew, or on restart",
-			slog.Any("err", err))
+			slog.Any("err", err), runbook.NoCoordinator.Attr())
 	}
 	a.mu.running = false
 }

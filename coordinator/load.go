@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -35,7 +36,7 @@ func (a *shardActor) loadShard() {
 	}
 	if err != nil {
 		if a.ctx.Err() == nil {
-			a.logger.LogAttrs(a.ctx, slog.LevelError, "shard was not loaded", slog.Any("err", err))
+			a.logger.LogAttrs(a.ctx, slog.LevelError, "shard was not loaded", slog.Any("err", err), runbook.NoCoordinator.Attr())
 		}
 		a.failAndMaybeReloadShard(err)
 		return

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // workItem is the work for one iteration of a shardActor's event loop. It holds either one queued
@@ -324,7 +326,7 @@ func (a *shardActor) runWithPanicRecovery(f func() error) (err error) {
 		if p := recover(); p != nil {
 			a.rt.opts.Metrics.Panics.Inc()
 			a.logger.LogAttrs(a.ctx, slog.LevelError, "shard panicked; please report this with the stack",
-				slog.Any("panic", p), slog.String("stack", string(debug.Stack())))
+				slog.Any("panic", p), slog.String("stack", string(debug.Stack())), runbook.Bug.Attr())
 			err = fmt.Errorf("shard panicked: %v", p)
 		}
 	}()

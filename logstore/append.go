@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -226,7 +227,7 @@ func (l *Log) writeBatches(now time.Time, batches []byte, x batchSummary) error 
 	case refused == l.writer.refused:
 	case refused:
 		l.logger.Error("appends to a log fail; check the disk and its free space", slog.String("dir", l.Dir()),
-			slog.Int64("end_offset", l.EndOffset()), slog.Any("err", err))
+			slog.Int64("end_offset", l.EndOffset()), slog.Any("err", err), runbook.DiskFailed.Attr())
 	default:
 		l.logger.Info("appends to a log succeed again", slog.String("dir", l.Dir()))
 	}

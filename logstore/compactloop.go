@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -173,7 +174,7 @@ func (l *Log) compact(r *plannedCompaction) error {
 	case corrupt:
 		l.cleanerGaveUp.Store(true)
 		l.logger.Error("log is damaged and is not compacted until the broker starts again; find the damage with `moldau dump-log`",
-			slog.String("dir", l.Dir()), slog.Any("err", err))
+			slog.String("dir", l.Dir()), slog.Any("err", err), runbook.RecordsDamaged.Attr())
 	default:
 		l.logger.Warn("compaction failed, trying again later", slog.String("dir", l.Dir()), slog.Any("err", err))
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -225,7 +226,7 @@ func (l *Log) noteDamagedEnd(from int64) {
 
 func (l *Log) logHole(seg *segment.Segment, h segment.Hole) {
 	if h.From < h.To {
-		l.logger.LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", holeAttrs(seg, h)...)
+		l.logger.LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", append(holeAttrs(seg, h), runbook.RecordsDamaged.Attr())...)
 	} else {
 		l.logger.LogAttrs(context.Background(), slog.LevelWarn, "a segment has bytes that are no records; check the disk", holeAttrs(seg, h)...)
 	}
@@ -271,7 +272,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 				l.writer.noRoom = &h
 				l.logger.LogAttrs(context.Background(), slog.LevelError,
 					"readers stop at damaged records, because aborted transactions could pass for committed behind them; restore the segment from a backup, "+
-						"or save the earlier records and delete them up to to_offset with: moldau tool kafka-delete-records", holeAttrs(seg, h)...)
+						"or save the earlier records and delete them up to to_offset with: moldau tool kafka-delete-records", append(holeAttrs(seg, h), runbook.ReadersStop.Attr())...)
 				return err
 			}
 			if err == nil {
@@ -285,7 +286,8 @@ func (l *Log) SkipDamage(from, to int64) error {
 			l.lost.Store(new(append(l.Lost(), h)))
 			l.logger.LogAttrs(context.Background(), slog.LevelError,
 				"records lost: they are damaged and no other replica has them, so readers skip them; only a backup can bring them back",
-				append(holeAttrs(seg, h), slog.String("topic", l.topic), slog.Int("partition", int(l.partition)), slog.Int("markers_rewritten", len(markers)))...)
+				append(holeAttrs(seg, h), slog.String("topic", l.topic), slog.Int("partition", int(l.partition)), slog.Int("markers_rewritten", len(markers)),
+					runbook.RecordsDamaged.Attr())...)
 		}
 	}
 	return nil

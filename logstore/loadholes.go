@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -221,7 +222,8 @@ func (l *Log) noteMissingEnd(end int64, known *earlierState) {
 		return
 	}
 	if !l.logInterruptedCut(end, known) {
-		l.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end), slog.Int64("to_offset", expected))
+		l.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end), slog.Int64("to_offset", expected),
+			runbook.RecordsDamaged.Attr())
 	}
 	l.writer.lostEnd = &lostBatches{from: end, to: math.MaxInt64, doubt: abortAll, damaged: true}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -119,7 +120,7 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 			continue
 		default:
 			l.logger.LogAttrs(context.Background(), slog.LevelError,
-				"a transaction may have lost its marker, so its records before the damage count as aborted", attrs...)
+				"a transaction may have lost its marker, so its records before the damage count as aborted", append(attrs, runbook.RecordsDamaged.Attr())...)
 			list = &guessed
 		}
 		*list = append(*list, batch.NewEndTxnMarker(meta, commit, max(e.CoordinatorEpoch, 0), max(e.TimestampMs, 0)))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -107,7 +108,7 @@ func (l *Log) restoreFiles(st *logState, i int) error {
 	if len(paths) > 0 {
 		l.writer.touched = true
 		l.sync.names.recordChange()
-		l.logger.Error("files of a segment were cut or deleted; check the disk", slog.Any("paths", paths))
+		l.logger.Error("files of a segment were cut or deleted; check the disk", slog.Any("paths", paths), runbook.RecordsDamaged.Attr())
 		seg.MarkForRewrite()
 		l.needsRewrite.Store(true)
 	}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -194,7 +195,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	if isCorruptionError(err) {
 		l.closeIdleFiles()
 		s.mu.failed[key] = &logLoadFailure{id, s.points[key], err}
-		s.logger.Error("log cannot be opened, the partition is offline; correct the cause and restart", slog.String("path", path), slog.Any("err", err))
+		s.logger.Error("log cannot be opened, the partition is offline; correct the cause and restart", slog.String("path", path), slog.Any("err", err), runbook.DiskFailed.Attr())
 		return nil
 	}
 	if err == nil {

@@ -18,7 +18,7 @@ func repairMetadataCommand() *cobra.Command {
 			"their partitions. It cannot restore lost ACLs, users, quotas and settings. The old files\n" +
 			"stay in the data directory.\n\n" +
 			"Without --apply it only shows what it would do. Give it the same settings as\n" +
-			"`moldau serve`. See\n" + cli.DocsURL + "docs/guide/operations.md",
+			"`moldau serve`. See\n" + cli.DocsURL + "docs/guide/runbook.md#the-metadata-log-is-damaged",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := f.loadConfig()
 			if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/service/balancer"
 	"github.com/moldau-broker/moldau/internal/service/console"
 	"github.com/moldau-broker/moldau/internal/service/registry"
@@ -84,7 +85,7 @@ func serveCommand() *cobra.Command {
 			if err != nil && f.logFormat == "json" {
 				// Also log the error as JSON. main prints it as plain text, and log collectors often
 				// drop lines that are not JSON.
-				slog.New(slog.NewJSONHandler(os.Stdout, nil)).Error("the broker failed", slog.Any("err", err))
+				slog.New(slog.NewJSONHandler(os.Stdout, nil)).Error("the broker failed", slog.Any("err", err), runbook.NodeDown.Attr())
 			}
 			return err
 		},
@@ -231,7 +232,7 @@ func awaitReady(b *broker.Broker, done <-chan error, log *slog.Logger) (bool, er
 func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, addr string) {
 	if f.portFile != "" {
 		if err := writePortFile(f.portFile, addr); err != nil {
-			log.Error("the port file was not written", slog.String("path", f.portFile), slog.Any("err", err))
+			log.Error("the port file was not written", slog.String("path", f.portFile), slog.Any("err", err), runbook.WrongSetting.Attr())
 		}
 	}
 	notifySystemd(log, "READY=1")

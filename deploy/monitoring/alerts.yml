@@ -9,6 +9,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer."
           description: Check the process, and ask /readyz whether the node is still starting.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-is-down
       - alert: MoldauNodeNotReady
         expr: moldau_node_ready == 0
         for: 10m
@@ -16,6 +17,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready."
           description: The node's /readyz gives the reason.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-runs-but-does-not-work
       - alert: MoldauNodeCannotWork
         expr: moldau_node_troubles{kind="disk"} > 0 or moldau_node_troubles{kind="fetch"} > 0 or moldau_node_troubles{kind="metadata"} > 0
         for: 1m
@@ -23,6 +25,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answers, but cannot do its work. The reason is: {{ $labels.kind }}."
           description: Stop no other node. moldau cluster status says what to do.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-runs-but-does-not-work
       - alert: MoldauUploadsFenced
         expr: moldau_node_troubles{kind="fenced"} > 0
         for: 1m
@@ -30,6 +33,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} may no longer write to its bucket."
           description: A restored cluster may use the same bucket. moldau cluster status says what to do.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#two-clusters-use-one-bucket
       - alert: MoldauNoActiveController
         expr: sum by (job) (moldau_controller_active) == 0
         for: 1m
@@ -37,12 +41,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no active controller."
           description: A majority of the controllers must run and reach each other.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#two-of-three-nodes-are-gone
       - alert: MoldauFrequentQuorumElections
         expr: max by (job) (changes(moldau_quorum_epoch[15m])) > 5
         labels: {severity: warning}
         annotations:
           summary: "The controllers of {{ $labels.job }} keep electing a leader."
           description: Check their network and the latency of their disks.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#two-of-three-nodes-are-gone
       - alert: MoldauMetadataLogDamaged
         expr: moldau_quorum_log_damaged > 0
         for: 2m
@@ -50,12 +56,14 @@ groups:
         annotations:
           summary: "The metadata log of {{ $labels.instance }} is damaged and not repaired."
           description: Start all controllers, and do not restart this node. Its log names the file or the offsets.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#the-metadata-log-is-damaged
       - alert: MoldauMetadataLogRepaired
         expr: increase(moldau_quorum_log_repairs_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has repaired its metadata log."
           description: Nothing is lost. Check the disk.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#the-metadata-log-is-damaged
       - alert: MoldauBrokerFenced
         expr: max by (job) (moldau_controller_fenced_brokers) > 0
         for: 10m
@@ -63,6 +71,7 @@ groups:
         annotations:
           summary: "{{ $value }} brokers of {{ $labels.job }} are fenced."
           description: Start them, or unregister them if they are gone for good.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-is-down
       - alert: MoldauOfflinePartitions
         expr: max by (job) (moldau_controller_offline_partitions) > 0
         for: 1m
@@ -70,6 +79,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} have no leader."
           description: Find them with kafka-topics.sh --describe --unavailable-partitions, and start their brokers.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-partition-has-no-leader
       - alert: MoldauPartitionsBelowMinISR
         expr: sum by (job) (moldau_replica_under_min_isr_partitions) > 0
         for: 1m
@@ -77,6 +87,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} reject writes with acks=all."
           description: Find the missing replicas with kafka-topics.sh --describe --under-min-isr-partitions.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-is-down
       - alert: MoldauUnderReplicatedPartitions
         expr: sum by (job) (moldau_replica_under_replicated_partitions) > 0
         for: 10m
@@ -84,48 +95,56 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} have a replica that is not in sync."
           description: Look for a broker that is stopped or slow.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-is-down
       - alert: MoldauUncleanLeaderElection
         expr: increase(moldau_controller_unclean_elections_total[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has elected a leader that may lack committed records."
           description: Check whether producers must send records again.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#records-were-cut-off
       - alert: MoldauOfflineReplicas
         expr: moldau_replica_offline > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} logs on {{ $labels.instance }} have failed."
           description: Repair the disk and restart the node.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-disk-has-failed
       - alert: MoldauDamagedReplicas
         expr: moldau_replica_damaged > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have damaged records."
           description: They are repaired when another replica has the records. Check the disk.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#records-are-damaged
       - alert: MoldauRecordsLost
         expr: moldau_replica_lost_offsets > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} offsets of {{ $labels.topic }}-{{ $labels.partition }} from {{ $labels.first_offset }} on are lost."
           description: No replica has them intact, so readers skip them. Only a backup can bring them back.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#records-are-damaged
       - alert: MoldauRecordsCutOff
         expr: moldau_logstore_aside_tails > 0
         labels: {severity: critical}
         annotations:
           summary: "Replicas on {{ $labels.instance }} have cut off records that may have been committed."
           description: They are kept aside for a limited time. Save and discard them with moldau cluster aside.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#records-were-cut-off
       - alert: MoldauDiskOffline
         expr: moldau_logstore_disk_offline > 0
         labels: {severity: critical}
         annotations:
           summary: "The directory {{ $labels.dir }} of {{ $labels.instance }} is offline."
           description: Mend, mount or replace its disk, and restart the node.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-disk-has-failed
       - alert: MoldauDiskFull
         expr: moldau_logstore_disk_full > 0
         labels: {severity: critical}
         annotations:
           summary: "The directory {{ $labels.dir }} of {{ $labels.instance }} is full and refuses producers."
           description: Enlarge the volume, lower the retention, or move replicas.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-disk-is-full
       - alert: MoldauDiskAlmostFull
         expr: moldau_logstore_disk_free_bytes / moldau_logstore_disk_size_bytes < 0.1
         for: 5m
@@ -133,6 +152,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less than 10% of {{ $labels.dir }} left."
           description: Enlarge the volume or lower the retention.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-disk-is-full
       - alert: MoldauDiskFillingUp
         expr: predict_linear(moldau_logstore_disk_free_bytes[6h], 24 * 3600) < 0 and moldau_logstore_disk_free_bytes / moldau_logstore_disk_size_bytes < 0.4
         for: 1h
@@ -140,12 +160,14 @@ groups:
         annotations:
           summary: "The disk {{ $labels.dir }} of {{ $labels.instance }} will be full within a day."
           description: Enlarge the volume or lower the retention.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-disk-is-full
       - alert: MoldauCompactionStopped
         expr: moldau_logstore_uncompactable_logs > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} damaged logs on {{ $labels.instance }} are not compacted."
           description: The node's log names them.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#records-are-damaged
       - alert: MoldauFileDescriptorsLow
         expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) moldau_node_info
         for: 5m
@@ -153,6 +175,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses over 90% of its file descriptors."
           description: Raise the limit or set max.connections.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-node-runs-out-of-file-descriptors
       - alert: MoldauCoordinatorUnavailable
         expr: moldau_coordinator_unavailable_shards > 0
         for: 5m
@@ -160,6 +183,7 @@ groups:
         annotations:
           summary: "The {{ $labels.coordinator }} coordinator on {{ $labels.instance }} does not serve {{ $value }} partitions."
           description: Check the node's log and the replicas of the internal topics.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-coordinator-does-not-answer
       - alert: MoldauGroupLagging
         expr: max by (job, group) (moldau_group_lag_seconds and moldau_group_members > 0) > 300
         for: 10m
@@ -167,12 +191,14 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind."
           description: Check its consumers, or add more.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-consumer-group-is-behind
       - alert: MoldauGroupAhead
         expr: moldau_group_ahead_offsets > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} committed offsets beyond the end of their partitions."
           description: A partition may have lost its end, and the group would skip the next records. `moldau cluster` names the group.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-consumer-group-is-ahead-of-its-partition
       - alert: MoldauLagIncomplete
         expr: moldau_group_unmeasured_offsets + moldau_group_omitted_groups > 0
         for: 15m
@@ -180,6 +206,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot report the lag of all its groups."
           description: Look for offline partitions, or delete abandoned groups.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-consumer-group-is-behind
       - alert: MoldauLongTransaction
         expr: moldau_txn_oldest_open_seconds > 600
         for: 1m
@@ -187,6 +214,7 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for over ten minutes."
           description: It blocks consumers with read_committed. Find it with kafka-transactions.sh list.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-transaction-stays-open
       - alert: MoldauBackupLate
         expr: min by (job) (moldau_backup_age_seconds) > 300
         for: 1m
@@ -194,6 +222,7 @@ groups:
         annotations:
           summary: "A disaster would lose the last {{ $value | humanizeDuration }}, because the backup has no newer whole cut."
           description: moldau cluster status names the reason.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#the-backup-is-late
       - alert: MoldauUploadsStalled
         expr: moldau_tiered_stalled_partitions > 0
         for: 15m
@@ -201,6 +230,7 @@ groups:
         annotations:
           summary: "{{ $value }} tiered partitions on {{ $labels.instance }} do not advance in the bucket. The reason is: {{ $labels.reason }}."
           description: Their disks grow. The node's log has the error, and the guide to tiered storage says what to do.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#uploads-to-the-bucket-have-stopped
       - alert: MoldauBucketReadsFail
         expr: moldau_tiered_unreadable_objects > 0
         for: 5m
@@ -208,6 +238,7 @@ groups:
         annotations:
           summary: "Records in the bucket cannot be read on {{ $labels.instance }}."
           description: Consumers of old records wait. The node's log names the object; run moldau remote check.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#old-records-cannot-be-read
       - alert: MoldauBucketReadsWait
         expr: min_over_time(moldau_tiered_waiting_loads[15m]) > 0
         for: 15m
@@ -215,9 +246,11 @@ groups:
         annotations:
           summary: "Reads from the bucket have waited for their turn on {{ $labels.instance }} for half an hour."
           description: Consumers of old records are slow. Raise moldau.remote.cache.bytes or remote.log.reader.threads.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#old-records-cannot-be-read
       - alert: MoldauInternalError
         expr: increase(moldau_server_panics_total[15m]) > 0 or increase(moldau_coordinator_shard_panics_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has hit a bug."
           description: Please report it with the stack trace from the node's log.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#moldau-has-hit-a-bug

@@ -49,7 +49,9 @@ func playRecordsCutOff(p *player) {
 	p.wantOutput(p.Nodes[leader-1].LogOutput(), "cut off and kept aside")
 	id := "ID=" + p.wantOutput(p.runStep("aside -b"), p.columnsOf("KEPT-UNTIL")+`\n(\w+) +orders`)[1]
 	p.wantOutput(p.run("moldau dump-log --records "+p.Nodes[leader-1].DataDir+`/moldau-aside-0.*-stray/*/*.log | grep -c 'key "key'`), "^3000\n")
-	p.wantOutput(p.runStep("print", id), `(?s)^1\tkey1\t.*\n3000\tkey3000\t0+3000\n.*wrote 3000 records`)
+	p.wantOutput(p.runStep("print", id), `(?s)^1\tkey1\t.*\n3000\tkey3000\t0+3000\n`)
+	p.wantOutput(p.runStep("aside copy", id, "TOPIC=orders"), "wrote 3000 records")
+	p.runStep("discard", id)
 	p.run(`moldau consume orders-lost -b $B --output '%k:%v\n' | cmp - lost`)
 	p.wantOutput(p.run("moldau cluster aside -b $B"), "no records are kept aside")
 }

@@ -200,7 +200,9 @@ func playUncleanElection(p *player) {
 			}
 			return err
 		})
-		p.wantOutput(p.runStep("recover"), p.columnsOf("ITS ELECTION LOSES")+"(?s).*what only broker 4 has.*have a leader now")
+		p.wantOutput(p.runStep("recover"), p.columnsOf("ITS ELECTION LOSES")+"(?s).*what only broker 4 has")
+		p.wantOutput(p.runStep("--apply"), "have a leader now")
+		p.awaitStep("recover", "no partition is without a leader")
 		p.StartNode(p.t, 3)
 		p.AwaitReady(p.t, 3)
 	})

@@ -77,7 +77,32 @@ func readProcedures(t *testing.T) map[string]procedure {
 			all[page+": "+name] = p
 		}
 	}
+	for name, p := range findEntries(string(integration.ReadFile(t, "../../docs/guide/runbook.md"))) {
+		all["runbook.md: "+name] = p
+	}
 	return all
+}
+
+var blockOfStep = regexp.MustCompile("(?ms)^   ```\\w*\n(.*?)^   ```$")
+
+// findEntries returns the entries of the runbook. Their steps are their code blocks, and the code spans that are
+// commands with a variable or that use the bucket.
+func findEntries(page string) map[string]procedure {
+	found := map[string]procedure{}
+	for _, section := range heading.Split(page, -1)[1:] {
+		p := procedure{text: section}
+		for _, block := range blockOfStep.FindAllStringSubmatch(section, -1) {
+			p.steps = append(p.steps, block[1])
+		}
+		for _, span := range codeSpan.FindAllStringSubmatch(blockOfStep.ReplaceAllString(section, ""), -1) {
+			if strings.Contains(span[1], "$") || strings.HasPrefix(span[1], "moldau remote ") {
+				p.steps = append(p.steps, span[1])
+			}
+		}
+		title, _, _ := strings.Cut(section, "\n")
+		found[title] = p
+	}
+	return found
 }
 
 func TestFindProcedures(t *testing.T) {

@@ -49,9 +49,6 @@ var plays = map[string]struct {
 	"cluster.md: A quorum that can change": {quick, playDynamicQuorum},
 	"cluster.md: Watch it":                 {quick, playWatchIt},
 
-	"cluster.md: A partition without a leader": {quick, playUncleanElection},
-	"cluster.md: Records that were cut off":    {quick, playRecordsCutOff},
-
 	"cluster.md: restart all nodes":                     {quick, playRestartAll},
 	"cluster.md: balance the leaders":                   {quick, playBalanceLeaders},
 	"cluster.md: From one node to three":                {long, playGrowAndShrink},
@@ -60,8 +57,6 @@ var plays = map[string]struct {
 	"cluster.md: Move partitions by your own plan":      {long, playOwnPlan},
 	"cluster.md: turn on new features after an upgrade": {quick, playUpgradeFeatures},
 	"cluster.md: keep new replicas away from a broker":  {quick, playCordon},
-	"cluster.md: replace a dead node":                   {long, playReplaceDeadNode},
-	"cluster.md: replace a disk":                        {quick, playReplaceDisks},
 	"cluster.md: add a controller":                      {long, playAddController},
 	"cluster.md: remove a controller":                   {quick, playRemoveController},
 	"cluster.md: let fixed voters change":               {long, playAllowVoterChanges},
@@ -91,6 +86,33 @@ var plays = map[string]struct {
 
 	"operations.md: Restart a node of a cluster": {long, playGuardedRestart},
 
+	"runbook.md: A node is down":                             {quick, playNodeDown},
+	"runbook.md: A node runs but does not work":              {long, playNodeCannotWork},
+	"runbook.md: A node has lost its data":                   {quick, playReplaceDisks},
+	"runbook.md: A node is gone for good":                    {long, playReplaceDeadNode},
+	"runbook.md: Two of three nodes are gone":                {long, playMajorityGone},
+	"runbook.md: A node runs out of file descriptors":        {quick, playFileDescriptors},
+	"runbook.md: A disk is full":                             {isolated, playDiskFull},
+	"runbook.md: A disk has failed":                          {long, playDiskFailed},
+	"runbook.md: Records are damaged":                        {long, playRecordsDamaged},
+	"runbook.md: Readers stop at damaged records":            {quick, playReadersStop},
+	"runbook.md: A partition has no leader":                  {quick, playUncleanElection},
+	"runbook.md: Records were cut off":                       {quick, playRecordsCutOff},
+	"runbook.md: A topic was deleted by mistake":             {quick, playTopicDeleted},
+	"runbook.md: Schemas are lost":                           {quick, playSchemasLost},
+	"runbook.md: The metadata log is damaged":                {quick, playMetadataDamaged},
+	"runbook.md: The quorum has two leaders":                 {long, playTwoLeaders},
+	"runbook.md: A consumer group is behind":                 {quick, playGroupBehind},
+	"runbook.md: A consumer group is ahead of its partition": {quick, playGroupAhead},
+	"runbook.md: A transaction stays open":                   {quick, playOpenTransaction},
+	"runbook.md: A coordinator does not answer":              {long, playNoCoordinator},
+	"runbook.md: The backup is late":                         {long, playBackupLate},
+	"runbook.md: Uploads to the bucket have stopped":         {long, playUploadsStopped},
+	"runbook.md: Old records cannot be read":                 {long, playOldRecordsUnreadable},
+	"runbook.md: Two clusters use one bucket":                {long, playSharedBucket},
+	"runbook.md: A setting does not work":                    {quick, playWrongSetting},
+	"runbook.md: Moldau has hit a bug":                       {quick, playBugReport},
+
 	"tiered-storage.md: Begin": {isolated, playTieredStorage},
 
 	"security.md: One node in two settings": {isolated, playSecuredNode},
@@ -114,7 +136,7 @@ var notPlayedHere = map[string]string{
 
 	"disks.md: Move replicas": "the play of remove a working disk, which does read its commands",
 
-	"tiered-storage.md: A full bucket does not free itself": "nothing: its only step is to give the store more room",
+	"runbook.md: All nodes are gone": "integration/backup, which plays the section of backup.md to which it links",
 
 	"migrate.md: Check":               "the play of In place, which does read its commands",
 	"migrate.md: With systemd":        "the same, with a script in place of systemd",
@@ -122,9 +144,8 @@ var notPlayedHere = map[string]string{
 	"migrate.md: With Docker Compose": "TestMigrateWithCompose in integration/containers, which does read its commands",
 	"migrate.md: With Kubernetes":     "nothing: it needs Kubernetes",
 
-	"operations.md: Repair the metadata log": "TestDamagedFiles, without load",
-	"operations.md: Docker Compose":          "TestCompose and TestComposeCluster in integration/containers",
-	"security.md: Testing any broker":        "make check WHAT=suite-security",
+	"operations.md: Docker Compose":   "TestCompose and TestComposeCluster in integration/containers",
+	"security.md: Testing any broker": "make check WHAT=suite-security",
 }
 
 // TestProcedures does what the docs tell an operator to do, with the commands and settings that it reads
@@ -167,6 +188,7 @@ type shell struct {
 	t      *testing.T
 	dir    string          // The working directory. Its folder bin is first in PATH.
 	played map[string]bool // By step.
+	env    []string        // Variables that the operator has set, such as "TOPIC=orders".
 }
 
 func newPlayer(t *testing.T, all map[string]procedure, name string) *player {
@@ -244,7 +266,7 @@ func (s *shell) try(commands string, variables ...string) (string, error) {
 	if s.Cluster != nil {
 		cmd.Env = append(cmd.Env, "B="+strings.Join(s.Addrs(), ","))
 	}
-	cmd.Env = append(cmd.Env, variables...)
+	cmd.Env = slices.Concat(cmd.Env, s.env, variables)
 	out, err := os.CreateTemp(s.dir, "output") // With a pipe, Run would wait for the background, too.
 	s.must(err)
 	defer out.Close()

@@ -180,7 +180,7 @@ func playDynamicQuorum(p *player) {
 	p.underLoad(func() {
 		p.wantOutput(p.run("moldau tool kafka-features --bootstrap-server $B describe"), `kraft.version.*FinalizedVersionLevel: 1`)
 		if *allProcedures {
-			p.follow("cluster.md: replace a disk").replaceDisksOfVoters()
+			p.follow("runbook.md: A node has lost its data").replaceDisksOfVoters()
 		}
 	})
 }

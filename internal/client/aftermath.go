@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // This file looks for what a loss of records leaves behind: transactions that hang, and groups that are ahead of their logs.
@@ -72,7 +74,7 @@ func (cl *Client) judgeTransactions(ctx context.Context, h *Health) error {
 		return err
 	}
 	t := hanging[0]
-	h.add(Problem, fmt.Sprintf("no coordinator will end %s, so read_committed consumers of %s stop at offset %d",
+	h.addWithSteps(Problem, runbook.OpenTransaction, fmt.Sprintf("no coordinator will end %s, so read_committed consumers of %s stop at offset %d",
 		countOf(len(hanging), "hanging transaction"), t.TopicPartition, t.CurrentTxnStartOffset),
 		fmt.Sprintf("if it stays, run `moldau tool kafka-transactions --bootstrap-server HOST:PORT abort --topic %s --partition %d --start-offset %d`",
 			t.Topic, t.Partition, t.CurrentTxnStartOffset))
@@ -105,7 +107,7 @@ func (cl *Client) judgeGroups(ctx context.Context, h *Health) error {
 		}
 		if len(ahead) > 0 {
 			p := slices.MinFunc(ahead, TopicPartition.Compare)
-			h.add(Warning, fmt.Sprintf("group %s is ahead of %s: it is at offset %d of %s, which ends at %d",
+			h.addWithSteps(Warning, runbook.GroupAhead, fmt.Sprintf("group %s is ahead of %s: it is at offset %d of %s, which ends at %d",
 				name, countOf(len(ahead), "partition"), committed[name][p], p, ends[p].At), AheadAdvice)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
 )
 
@@ -104,5 +105,5 @@ func (h *Health) judgeTails(d LogDir) {
 	if missing > 0 {
 		what += fmt.Sprintf("; %d offsets could not be kept aside", missing)
 	}
-	h.add(Warning, what, "`moldau cluster aside` shows what is kept, and until when")
+	h.addWithSteps(Warning, runbook.RecordsCutOff, what, "`moldau cluster aside` shows what is kept, and until when")
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
@@ -32,13 +33,18 @@ type Finding struct {
 	Level  Level  `json:"level"`
 	What   string `json:"what"`
 	Advice string `json:"advice"`
+	// Runbook is the URL of the steps that solve it, if there are any.
+	Runbook string `json:"runbook,omitempty"`
 }
 
 func (f Finding) String() string { return f.What + "; " + f.Advice }
 
-// add keeps the findings sorted by level, and within a level in the order of the calls.
-func (h *Health) add(level Level, what, advice string) {
-	h.Findings = append(h.Findings, Finding{level, what, advice})
+// add adds a finding whose advice says all that is to do.
+func (h *Health) add(level Level, what, advice string) { h.addWithSteps(level, "", what, advice) }
+
+// addWithSteps keeps the findings sorted by level, and within a level in the order of the calls.
+func (h *Health) addWithSteps(level Level, steps runbook.Entry, what, advice string) {
+	h.Findings = append(h.Findings, Finding{level, what, advice, steps.URL()})
 	slices.SortStableFunc(h.Findings, func(a, b Finding) int { return slices.Index(levels, a.Level) - slices.Index(levels, b.Level) })
 }
 
@@ -74,10 +80,10 @@ func (cl *Client) Examine(ctx context.Context) (*Health, error) {
 // judge adds the findings about the quorum, the nodes and the partitions.
 func (h *Health) judge(dirs []LogDir) {
 	if h.NoQuorum {
-		h.add(Problem, "no active controller answers, so the rest may be out of date", "a majority of the controllers must run")
+		h.addWithSteps(Problem, runbook.MajorityGone, "no active controller answers, so the rest may be out of date", "a majority of the controllers must run")
 	}
 	if h.Offline > 0 {
-		h.add(Problem, "clients cannot use "+countOf(h.Offline, "partition")+" without a leader", "start the brokers that have the replicas; `moldau cluster recover` shows why a partition waits")
+		h.addWithSteps(Problem, runbook.NoLeader, "clients cannot use "+countOf(h.Offline, "partition")+" without a leader", "start the brokers that have the replicas; `moldau cluster recover` shows why a partition waits")
 	}
 	var unknown []string
 	for _, n := range h.Nodes {
@@ -88,18 +94,18 @@ func (h *Health) judge(dirs []LogDir) {
 	}
 	for _, d := range dirs {
 		if d.State == "offline" {
-			h.add(Problem, d.DescribeProblem(), "mend, mount or replace its disk, and restart the node")
+			h.addWithSteps(Problem, runbook.DiskFailed, d.DescribeProblem(), "mend, mount or replace its disk, and restart the node")
 		}
 		for _, text := range d.DescribeDamage("") {
-			h.add(Warning, strings.TrimSuffix(text, "."), `see "Scrub and repair" in docs/guide/disks.md`)
+			h.addWithSteps(Warning, runbook.RecordsDamaged, strings.TrimSuffix(text, "."), "start all its replicas, and run `moldau cluster scrub`")
 		}
 		h.judgeTails(d)
 	}
 	if h.UnderReplicated > 0 {
-		h.add(Problem, "replicas are out of sync in "+countOf(h.UnderReplicated, "partition"), "if they do not catch up, read the logs of their brokers")
+		h.addWithSteps(Problem, runbook.NodeDown, "replicas are out of sync in "+countOf(h.UnderReplicated, "partition"), "if they do not catch up, read the logs of their brokers")
 	}
 	if h.OfflineReplicas > 0 {
-		h.add(Problem, countOf(h.OfflineReplicas, "replica")+" of running brokers cannot lead", "read the logs of these brokers")
+		h.addWithSteps(Problem, runbook.DiskFailed, countOf(h.OfflineReplicas, "replica")+" of running brokers cannot lead", "read the logs of these brokers")
 	}
 	if len(unknown) > 0 {
 		h.add(Note, "it is not known whether node "+strings.Join(unknown, ", ")+" can write, sync and fetch",
@@ -107,33 +113,38 @@ func (h *Health) judge(dirs []LogDir) {
 	}
 }
 
+// stepsForTrouble has the entry of the runbook for the troubles that have a more exact one than NodeCannotWork.
+var stepsForTrouble = map[nodestate.Kind]runbook.Entry{
+	nodestate.Disk: runbook.DiskFailed, nodestate.Full: runbook.DiskFull, nodestate.Fenced: runbook.SharedBucket,
+}
+
 func (h *Health) judgeNode(n NodeStatus) {
 	switch n.Broker {
 	case "down":
-		h.add(Problem, fmt.Sprintf("broker %d is down, and holds %s", n.ID, countOf(n.Replicas, "replica")), "start it, or read in its log why it is fenced")
+		h.addWithSteps(Problem, runbook.NodeDown, fmt.Sprintf("broker %d is down, and holds %s", n.ID, countOf(n.Replicas, "replica")), "start it, or read in its log why it is fenced")
 	case "no answer":
-		h.add(Problem, fmt.Sprintf("broker %d does not answer at %s, but still counts as the leader of %s", n.ID, n.Address, countOf(n.Leads, "partition")),
+		h.addWithSteps(Problem, runbook.NodeDown, fmt.Sprintf("broker %d does not answer at %s, but still counts as the leader of %s", n.ID, n.Address, countOf(n.Leads, "partition")),
 			"check its process and the network")
 	}
 	for _, t := range n.Troubles {
 		switch what := fmt.Sprintf("node %d %s", n.ID, t.What); {
 		case t.Kind == nodestate.Metadata && h.NoQuorum: // Every node would say so.
 		case t.Kind == nodestate.Uploads:
-			h.add(Warning, what, t.Advice)
+			h.addWithSteps(Warning, runbook.UploadsStopped, what, t.Advice)
 		default:
-			h.add(Problem, what, t.Advice)
+			h.addWithSteps(Problem, cmp.Or(stepsForTrouble[t.Kind], runbook.NodeCannotWork), what, t.Advice)
 		}
 	}
 	const reachable = "check that it runs, its disk, and its connection to the active controller"
 	switch {
 	case n.Quorum == "lost disk":
-		h.add(Problem, fmt.Sprintf("controller %d has a new disk and does not vote", n.ID), "its log says what to do")
+		h.addWithSteps(Problem, runbook.NodeLostData, fmt.Sprintf("controller %d has a new disk and does not vote", n.ID), fmt.Sprintf("run `moldau cluster replace %d`", n.ID))
 	case n.Quorum == "silent voter":
-		h.add(Problem, fmt.Sprintf("controller %d does not follow the metadata log", n.ID), reachable)
+		h.addWithSteps(Problem, runbook.NodeDown, fmt.Sprintf("controller %d does not follow the metadata log", n.ID), reachable)
 	case n.Quorum == "lagging voter":
-		h.add(Problem, fmt.Sprintf("controller %d fetches the metadata log, but does not store its newest records", n.ID), "check its disk")
+		h.addWithSteps(Problem, runbook.NodeCannotWork, fmt.Sprintf("controller %d fetches the metadata log, but does not store its newest records", n.ID), "check its disk")
 	case n.Behind && n.Broker == "up":
-		h.add(Problem, fmt.Sprintf("the metadata of broker %d stands still", n.ID), reachable)
+		h.addWithSteps(Problem, runbook.NodeCannotWork, fmt.Sprintf("the metadata of broker %d stands still", n.ID), reachable)
 	}
 }
 
@@ -183,7 +194,7 @@ func (h *Health) judgeRisks(settings map[Resource]map[string]Setting) {
 		}
 	}
 	if b := h.Backup; b != nil && b.Late {
-		h.add(Risk, "the backup is late: "+cmp.Or(b.Trouble, "its uploads are slow"), "see docs/guide/backup.md")
+		h.addWithSteps(Risk, runbook.BackupLate, "the backup is late: "+cmp.Or(b.Trouble, "its uploads are slow"), "`moldau remote check` tries the bucket")
 	}
 }
 

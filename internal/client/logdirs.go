@@ -24,6 +24,7 @@ type LogDir struct {
 	State, Problem string
 	// Replicas does not count the Arriving ones, which are being copied from another directory.
 	Replicas, Arriving int
+	TopicBytes         map[string]int64 // The size of the replicas here, by topic.
 	// TotalBytes and FreeBytes are those of the volume; -1 if unknown.
 	TotalBytes, FreeBytes int64
 	// UntilFull is negative if the disk does not fill, or if the broker does not tell, as Apache Kafka.
@@ -124,8 +125,10 @@ func toLogDir(broker int32, d *kmsg.DescribeLogDirsResponseDir) LogDir {
 	case d.IsCordoned:
 		dir.State = "cordoned"
 	}
+	dir.TopicBytes = map[string]int64{}
 	for _, t := range d.Topics {
 		for _, p := range t.Partitions {
+			dir.TopicBytes[t.Topic] += p.Size
 			if p.IsFuture {
 				dir.Arriving++
 			} else {

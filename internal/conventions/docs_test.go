@@ -61,8 +61,13 @@ func findMissingPaths(root, document, text string) []string {
 func hasAnchor(file, anchor string) bool {
 	text, err := os.ReadFile(file)
 	return err == nil && slices.ContainsFunc(heading.FindAllSubmatch(fenced.ReplaceAll(text, nil), -1), func(m [][]byte) bool {
-		return strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(string(m[1])), ""), " ", "-") == anchor
+		return anchorOf(string(m[1])) == anchor
 	})
+}
+
+// anchorOf returns the anchor that GitHub gives to a heading.
+func anchorOf(heading string) string {
+	return strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
 }
 
 // isExternalImport reports whether a code span is an import path of another module or of the standard library.

@@ -26,6 +26,7 @@ var allowedImports = map[string][]string{
 	"internal/conventions":  {},
 	"internal/retry":        {},
 	"internal/roots":        {},
+	"internal/runbook":      {},
 	"internal/slots":        {},
 	"internal/units":        {},
 	"internal/auth":         {"protocol"},
@@ -54,7 +55,7 @@ var allowedImports = map[string][]string{
 }
 
 // basicPackages import nothing of this repository. Every folder that has no empty entry in allowedImports may import them.
-var basicPackages = []string{"internal/retry", "internal/roots", "internal/units"}
+var basicPackages = []string{"internal/retry", "internal/roots", "internal/runbook", "internal/units"}
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are
 // exempt. The field why is printed with each violation.

@@ -14,6 +14,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 const (
@@ -64,7 +66,7 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, o Options) error
 	})
 	defer stop()
 	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		log.Error("an HTTP listener failed; restart the node to open it again", slog.Any("err", err))
+		log.Error("an HTTP listener failed; restart the node to open it again", slog.Any("err", err), runbook.NodeCannotWork.Attr())
 		return err
 	}
 	<-stopped // http.Server.Serve does not wait for current requests.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -237,9 +238,10 @@ func (k *Keeper) Finish(isCut bool) {
 	}
 	if missing := t.MissingOffsets(); missing > 0 {
 		s.opt.Logger.Error("records that may have been committed were cut off, and not all could be kept aside; run: moldau cluster aside",
-			append(attrs, slog.Int64("missing_offsets", missing))...)
+			append(attrs, slog.Int64("missing_offsets", missing), runbook.RecordsCutOff.Attr())...)
 		s.removeRootIfEmpty()
 		return
 	}
-	s.opt.Logger.Warn("records that may have been committed were cut off and kept aside; run: moldau cluster aside", attrs...)
+	s.opt.Logger.Warn("records that may have been committed were cut off and kept aside; run: moldau cluster aside",
+		append(attrs, runbook.RecordsCutOff.Attr())...)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
@@ -232,7 +233,7 @@ func (l *Leader) load(ctx context.Context) error {
 		if !isUnreadable(err) {
 			return err
 		}
-		l.cfg.Logger.Error("a cut of the backup cannot be read, so the backup continues an older one; run moldau remote verify", slog.Any("err", err))
+		l.cfg.Logger.Error("a cut of the backup cannot be read, so the backup continues an older one; run moldau remote verify", slog.Any("err", err), runbook.BackupLate.Attr())
 		bound.Ms = listing.Chain(name)[0].Ms - 1
 	}
 	if older, ok := listing.Newest(func(catalog.Name) bool { return true }); ok && older.Generation < generation {
@@ -360,7 +361,7 @@ func (l *Leader) checkStore(ctx context.Context) error {
 		err = fmt.Errorf("broker %d has stored a cut, too; if this repeats, a copy of this cluster's disks is running", rival.Node)
 	case missing >= 0:
 		l.cfg.Logger.Error("the store has lost cuts of the backup; the records are uploaded again. Check that no lifecycle rule or person deletes objects",
-			slog.String("first", t.chain[missing].Key()))
+			slog.String("first", t.chain[missing].Key()), runbook.BackupLate.Attr())
 		l.onLoss()
 		err = fmt.Errorf("the store has lost %s", t.chain[missing].Key())
 	default:
@@ -381,7 +382,8 @@ func (l *Leader) announce(ctx context.Context, trouble string) {
 	lasts := l.trouble != "" || time.Since(l.began) > time.Minute // With a store that hangs, one round takes minutes.
 	switch {
 	case trouble != "" && lasts && (l.warned.IsZero() || time.Since(l.warned) > 10*time.Minute):
-		l.cfg.Logger.Error("the backup has no new whole cut, so a disaster would lose more and more", slog.String("reason", trouble), slog.Time("newest", l.whole))
+		l.cfg.Logger.Error("the backup has no new consistent cut, so a disaster would lose more and more", slog.String("reason", trouble), slog.Time("newest", l.whole),
+			runbook.BackupLate.Attr())
 		l.warned = time.Now()
 	case trouble == "" && !l.warned.IsZero():
 		l.cfg.Logger.Info("the backup has whole cuts again")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
@@ -104,7 +105,7 @@ func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool
 		found.checked = true
 		if lost := t.DropLost(found.Inventory); len(lost) > 0 {
 			l.cfg.Logger.Error("the store has lost objects of the backup; the records are uploaded again, but older cuts cannot be restored. "+
-				"Check that no lifecycle rule or person deletes objects", slog.Int("count", len(lost)), slog.String("first", catalog.PacksFolder+lost[0]))
+				"Check that no lifecycle rule or person deletes objects", slog.Int("count", len(lost)), slog.String("first", catalog.PacksFolder+lost[0]), runbook.BackupLate.Attr())
 			l.onLoss()
 		}
 	}

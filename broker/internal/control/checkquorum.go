@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -96,7 +97,7 @@ func (p *Plane) checkVotersMatchQuorum(ctx context.Context) error {
 		if v.ID == p.dir.Meta.NodeID && v.DirectoryID != p.dir.Meta.DirectoryID && !p.settings.Quorum.AutoJoin {
 			p.log.Error("this controller has a new disk and does not vote: run moldau cluster replace, or kafka-metadata-quorum remove-controller "+
 				"with the old directory id, then add-controller",
-				slog.Int("node_id", int(v.ID)), slog.String("old_directory_id", base64.RawURLEncoding.EncodeToString(v.DirectoryID[:])))
+				slog.Int("node_id", int(v.ID)), slog.String("old_directory_id", base64.RawURLEncoding.EncodeToString(v.DirectoryID[:])), runbook.NodeLostData.Attr())
 		}
 	}
 	return nil

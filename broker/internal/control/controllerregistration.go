@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -39,7 +40,7 @@ func (p *Plane) keepControllerRegistered(ctx context.Context) {
 			// minute before registering again, or the two would overwrite each other's registration
 			// without pause.
 			p.log.Error("another controller runs with the node.id of this one: give each node an id of its own",
-				slog.Int("node_id", int(req.ControllerID)))
+				slog.Int("node_id", int(req.ControllerID)), runbook.WrongSetting.Attr())
 			replaced = registered
 			moved, retry = nil, time.After(time.Minute)
 		case accepted && registered == replaced:

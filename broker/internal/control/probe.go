@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // probeTimeout limits one attempt to connect to a broker. A machine that runs answers within a round trip.
@@ -32,7 +33,7 @@ func handleControllerMessage(p *Plane, peers peer.Options, message any) {
 	case controller.RecoveryWaits:
 		p.log.Error("partitions have no leader, because a replica that is away may have records that the others lack; start all their replicas. "+
 			"To see what an election without that replica would lose, run: moldau cluster recover",
-			slog.Int("count", len(m.Partitions)), slog.Any("partitions", m.Partitions[:min(len(m.Partitions), 20)]))
+			slog.Int("count", len(m.Partitions)), slog.Any("partitions", m.Partitions[:min(len(m.Partitions), 20)]), runbook.NoLeader.Attr())
 	default:
 		panic(fmt.Sprintf("BUG: the controller has sent a %T", m))
 	}

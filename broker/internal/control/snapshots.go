@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -36,7 +37,7 @@ func (p *Plane) WriteSnapshots(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 		case err != nil && !failing:
-			p.log.Error("metadata snapshot failed, it is tried again every ten seconds; check the disk and its free space", slog.Any("err", err))
+			p.log.Error("metadata snapshot failed, it is tried again every ten seconds; check the disk and its free space", slog.Any("err", err), runbook.DiskFailed.Attr())
 		case err == nil && failing:
 			p.log.Info("metadata snapshots are written again")
 		}

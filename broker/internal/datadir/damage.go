@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -24,8 +25,8 @@ func (e *DamagedError) Error() string {
 		command = "`moldau repair-metadata --config FILE`"
 	}
 	return fmt.Sprintf("metadata log %s is damaged: %s. The node does not start, because it might serve without some topics, ACLs or users. "+
-		"Restore the whole data directory from a backup, or see what can be saved with %s",
-		filepath.Join(e.Dir, MetadataDir), e.Reason, command)
+		"Restore the whole data directory from a backup, or see what can be saved with %s. See %s",
+		filepath.Join(e.Dir, MetadataDir), e.Reason, command, runbook.MetadataDamaged.URL())
 }
 
 // findLogDamage says why the metadata log has lost records. It returns "" if there is no sign of that.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/lineage"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -148,7 +149,7 @@ func (d *Dir) ReplaceMetadataLog(log *logstore.Log, lost *quorum.UnrecoverableLo
 	kept := log.Dir()
 	if d.Findings.HasRecords {
 		d.Logger.Error("metadata log lost, copying it from the other controllers",
-			slog.String("reason", lost.Reason), slog.String("dir", lost.Dir), slog.String("kept_files", kept))
+			slog.String("reason", lost.Reason), slog.String("dir", lost.Dir), slog.String("kept_files", kept), runbook.NodeLostData.Attr())
 	}
 	if err := d.writeFirstSnapshot(d.Meta, Founding{}); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir/policy"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -101,5 +102,5 @@ func (d *Dir) Fail(cause error) {
 		return
 	}
 	s.opt.Logger.Error("log directory is offline, and so are its replicas; the other directories serve on. "+
-		"Mend, mount or replace its disk, or take it out of log.dirs, and restart the node", slog.String("dir", d.Path), slog.Any("err", cause))
+		"Mend, mount or replace its disk, or take it out of log.dirs, and restart the node", slog.String("dir", d.Path), slog.Any("err", cause), runbook.DiskFailed.Attr())
 }

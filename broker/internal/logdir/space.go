@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // Usage describes the volume of a directory.
@@ -53,7 +55,7 @@ func (d *Dir) Measure(now time.Time) {
 	switch log := d.set.opt.Logger; {
 	case full && !was:
 		log.Error("disk is full, so its replicas take no more records; shorten the retention of topics, delete or move some, or enlarge the disk",
-			slog.String("dir", d.Path), slog.Int64("free_bytes", usable), slog.Int64("reserve_bytes", reserve))
+			slog.String("dir", d.Path), slog.Int64("free_bytes", usable), slog.Int64("reserve_bytes", reserve), runbook.DiskFull.Attr())
 	case was && !full:
 		log.Info("disk has room again", slog.String("dir", d.Path), slog.Int64("free_bytes", usable))
 	}

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"strings"
 	"time"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // KeepUp runs the maintenance of a directory without replicas each second, until ctx ends. Without it, the
@@ -34,7 +36,7 @@ func (d *Dir) RunMaintenance(now time.Time, failing bool) bool {
 	case err != nil && !failing:
 		line, _, _ := strings.Cut(err.Error(), "\n")
 		log.Error("maintenance of the data directory failed, it is tried again each second; check the disk and its free space",
-			slog.String("dir", d.Path), slog.String("err", line))
+			slog.String("dir", d.Path), slog.String("err", line), runbook.DiskFailed.Attr())
 	case err == nil && failing:
 		log.Info("maintenance of the data directory works again", slog.String("dir", d.Path))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -40,7 +41,7 @@ func (b *brokerRole) applyImages() {
 			b.onListenersChanged()
 		}
 		if changed, err := b.connLimits.Update(im); err != nil {
-			n.Logger.Error("the connection limits were not changed; correct the dynamic setting", slog.Any("err", err))
+			n.Logger.Error("the connection limits were not changed; correct the dynamic setting", slog.Any("err", err), runbook.WrongSetting.Attr())
 		} else if changed {
 			b.server.Load().SetConnLimits(b.connLimits.ConnLimits)
 		}

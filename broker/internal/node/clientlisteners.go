@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // clientListeners opens and closes a broker's client listeners as its dynamic settings change. Any goroutine
@@ -67,7 +68,7 @@ func (c *clientListeners) update(im *controller.Image, srv *server.Server) (chan
 	c.mu.dynamic = dynamic
 	plan, err := c.settings.PlanListeners(dynamic)
 	if err != nil {
-		c.log.Error("the listeners were not changed; correct the dynamic setting", slog.Any("err", err))
+		c.log.Error("the listeners were not changed; correct the dynamic setting", slog.Any("err", err), runbook.WrongSetting.Attr())
 		return false
 	}
 	before := *c.current.Load()
@@ -107,7 +108,7 @@ func (c *clientListeners) addLocked(srv *server.Server, plan settings.ListenerPl
 	if err != nil && !errors.Is(err, net.ErrClosed) {
 		c.security.RemoveListener(l.Name)
 		c.log.Error("a listener of the dynamic settings stays closed; the next change of this broker's settings, or a restart, tries it again",
-			slog.String("name", l.Name), slog.Any("err", err))
+			slog.String("name", l.Name), slog.Any("err", err), runbook.WrongSetting.Attr())
 	}
 	return err
 }

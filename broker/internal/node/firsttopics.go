@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // brokersWait is how long a starting node waits until the cluster has enough brokers for the
@@ -26,7 +27,8 @@ func (b *brokerRole) createFirstTopics(ctx context.Context) {
 			continue
 		}
 		if err := b.createFirstTopic(ctx, topic, until); err != nil {
-			b.node.Logger.Error("a topic of the configuration could not be created; correct it and restart, or use `moldau topics create`", slog.String("topic", topic.Topic), slog.Any("err", err))
+			b.node.Logger.Error("a topic of the configuration could not be created; correct it and restart, or use `moldau topics create`", slog.String("topic", topic.Topic), slog.Any("err", err),
+				runbook.WrongSetting.Attr())
 		} else {
 			b.node.Logger.Info("topic created at the start", slog.String("topic", topic.Topic))
 		}

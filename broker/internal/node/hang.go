@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -62,7 +63,7 @@ func (g *diskGuard) runUnlessHung(run func() error) error {
 	}
 	cause, logged := context.Cause(g.hung), make(chan struct{})
 	go func() { // The node's log may be on that disk, too.
-		g.node.Logger.Error("a disk hangs, so this node has closed its ports and connections, and stops", slog.Any("err", cause))
+		g.node.Logger.Error("a disk hangs, so this node has closed its ports and connections, and stops", slog.Any("err", cause), runbook.DiskFailed.Attr())
 		close(logged)
 	}()
 	limit := time.After(logdir.Patience)

@@ -95,7 +95,7 @@ func (c *selfCheck) checkUploads() {
 	b := c.node.broker
 	if t := b.replicas.Tiering(); t != nil {
 		for _, s := range t.LastingStalls() {
-			kind, advice := nodestate.Uploads, fmt.Sprintf("see the reason %q in docs/guide/tiered-storage.md", s.Reason)
+			kind, advice := nodestate.Uploads, fmt.Sprintf("the runbook says what to do for the reason %q", s.Reason)
 			if s.Reason == tiering.StallFenced {
 				kind, advice = nodestate.Fenced, "if a restored cluster uses the same bucket, stop one of the two; "+advice
 			}

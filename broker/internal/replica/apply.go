@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -426,7 +427,7 @@ func (p *Partition) mayHaveOverruledRecords(now *controller.Partition) bool {
 func (a *metadataImageApplier) recordOfflineError(message string, off *OfflineError) {
 	a.errs = append(a.errs, off)
 	a.m.logger.Error(message, slog.String("topic", off.Topic), slog.Int("partition", int(off.Partition)), //nolint:sloglint // The callers' messages are literals.
-		slog.Any("err", off.Err))
+		slog.Any("err", off.Err), runbook.DiskFailed.Attr())
 }
 
 // cloneTopicReplicas returns a copy of a topic's replica set. The caller may modify the copy and store it

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -100,7 +101,7 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 		if err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To); err != nil {
 			// The next read or the next periodic check tries again.
 			if !errors.Is(err, logstore.ErrNoRoomForMarkers) {
-				p.logger.Error("damaged records could not be skipped; check the disk and its free space", slog.String("dir", p.log.Dir()), slog.Any("err", err))
+				p.logger.Error("damaged records could not be skipped; check the disk and its free space", slog.String("dir", p.log.Dir()), slog.Any("err", err), runbook.DiskFailed.Attr())
 			}
 			return false
 		}

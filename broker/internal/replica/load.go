@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/logdir/policy"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -128,7 +129,7 @@ func (l *loader) locateReplicas() error {
 		}
 		if l.history.RolledBack[d] {
 			m.logger.Error("the data directory is older than the last run of this broker, so its replicas do not lead until they have copied the newer records",
-				slog.String("dir", d.Path))
+				slog.String("dir", d.Path), runbook.NodeLostData.Attr())
 		}
 		for _, f := range d.Store.Futures() {
 			p, _ := l.im.Partition(f.Topic, f.Partition)

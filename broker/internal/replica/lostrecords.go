@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -72,7 +73,7 @@ func (a *metadataImageApplier) logLostRecords() {
 	const listed = 20
 	if names := a.losses.gone; len(names) > 0 {
 		a.m.logger.Error("records are lost: the data directory lacks them, and their partitions have no other replica; these partitions go on with what is left",
-			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]))
+			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]), runbook.NodeLostData.Attr())
 	}
 	if names := a.losses.offline; len(names) > 0 {
 		a.m.logger.Warn("partitions have no leader, and this broker has lost their records; start their other replicas. "+

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -247,7 +248,7 @@ func (m *Manager) stopMove(mv *move, err error) {
 	}
 	if err != nil && !isErrorOfType[*logstore.ClosedError](err) { // Otherwise the replica was removed.
 		m.logger.LogAttrs(context.Background(), slog.LevelError, "move to another log directory failed; correct the cause and ask for it again",
-			p.logAttrs(slog.String("to", mv.to.Path), slog.Any("err", err))...)
+			p.logAttrs(slog.String("to", mv.to.Path), slog.Any("err", err), runbook.DiskFailed.Attr())...)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -123,7 +124,7 @@ func (p *Partition) Compare(ctx context.Context, ask AskReplica) (progress bool,
 		p.logger.LogAttrs(ctx, slog.LevelInfo, "log compared", p.logAttrs(slog.Int("with_broker", int(result.Source)), slog.Int64("to_offset", c.Range.To))...)
 	} else {
 		p.logger.LogAttrs(ctx, slog.LevelError, "a leader may serve deleted keys and aborted records: compaction had overtaken it, and no other replica "+
-			"could serve a comparison; when the others are back, run: moldau cluster verify", p.logAttrs()...)
+			"could serve a comparison; when the others are back, run: moldau cluster verify", p.logAttrs(runbook.RecordsDamaged.Attr())...)
 	}
 	if err := p.log.SetOvertaken(false); err != nil {
 		p.stepStateMachineLocked(now, state.Overtaken{End: c.Range.To}) // It must not join the ISR with a log that refuses reads.

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
@@ -301,7 +302,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	if t.BelowHW {
 		p.logger.LogAttrs(context.Background(), slog.LevelError,
 			"committed records were cut off, the leader was elected without having them",
-			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset))...)
+			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset), runbook.RecordsCutOff.Attr())...)
 	}
 	defer p.tiered.ForgetLedger()
 	truncate, truncateFully := p.log.Truncate, p.log.TruncateFully
@@ -324,7 +325,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		if t.Kind != state.ToBucket || p.Err() != nil { // If it has changed nothing, the follower must try again.
 			return
 		}
-		p.logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.logAttrs(slog.Any("err", err))...)
+		p.logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.logAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
 	}
 	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.LogStartOffset(), LocalStart: p.LocalStartOffset(), End: p.LogEndOffset()})
 	if damaged := p.log.Damage() != nil; damaged != p.damaged.Load() {
@@ -374,7 +375,7 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 	if p.offline.CompareAndSwap(nil, off) {
 		if dirErr == nil { // The directory has its own message.
 			p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
-				p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err))...)
+				p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err), runbook.DiskFailed.Attr())...)
 		}
 		for t := range p.owner.waits {
 			p.completeOffsetWaiterLocked(state.OffsetWaitResult{Ticket: t, Err: off, LowWatermark: -1})

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
@@ -283,7 +284,7 @@ func (c *caretaker) scrubSegment(ctx context.Context, p *Partition, offset int64
 		return stopped
 	})
 	if err != nil && stopped == nil {
-		c.m.logger.LogAttrs(ctx, slog.LevelError, "a segment could not be scrubbed; check the disk", p.logAttrs(slog.Int64("offset", offset), slog.Any("err", err))...)
+		c.m.logger.LogAttrs(ctx, slog.LevelError, "a segment could not be scrubbed; check the disk", p.logAttrs(slog.Int64("offset", offset), slog.Any("err", err), runbook.DiskFailed.Attr())...)
 	}
 	if p.NeedsRepair() {
 		c.mayNeedRepair.Store(true)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/auth/keystore"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -49,7 +50,8 @@ func (n *Manager) ReloadCertificates() {
 		switch changed, err := l.reload(n.dynamicSettings()); {
 		case err != nil && err.Error() != l.lastFailure:
 			l.lastFailure = err.Error()
-			n.cfg.Logger.Error("new certificates are invalid, the listener keeps the old ones; correct the files, no restart is needed", slog.String("listener", name), slog.Any("err", err))
+			n.cfg.Logger.Error("new certificates are invalid, the listener keeps the old ones; correct the files, no restart is needed", slog.String("listener", name), slog.Any("err", err),
+				runbook.WrongSetting.Attr())
 		case changed:
 			l.lastFailure = ""
 			n.cfg.Logger.Info("certificates reloaded", slog.String("listener", name))

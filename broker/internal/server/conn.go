@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -296,7 +297,7 @@ func (c *conn) reportPanic(r any, attrs []slog.Attr) {
 	}
 	c.server.cfg.Metrics.Panics.Inc()
 	c.server.cfg.Logger.LogAttrs(context.Background(), slog.LevelError, "connection lost to a defect",
-		append(attrs, slog.Any("panic", r), slog.String("stack", string(debug.Stack())))...)
+		append(attrs, slog.Any("panic", r), slog.String("stack", string(debug.Stack())), runbook.Bug.Attr())...)
 }
 
 // logCloseReason logs why the connection ended: a warning if the client was at fault, otherwise a

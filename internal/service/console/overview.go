@@ -70,13 +70,14 @@ func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node 
 	for _, f := range health.Findings {
 		text := strings.ReplaceAll(f.String(), "`", "") + "."
 		sentence := strings.ToUpper(text[:1]) + text[1:]
+		steps := g.If(f.Runbook != "", g.Group{g.Text(" "), ui.Link("What to do", f.Runbook)})
 		switch f.Level {
 		case client.Problem:
-			notices = append(notices, ui.NoticeBox(ui.Bad, sentence))
+			notices = append(notices, ui.NoticeBox(ui.Bad, sentence, steps))
 		case client.Risk:
-			notices = append(notices, ui.NoticeBox(ui.Warning, "The cluster would not survive the loss of a node: "+text))
+			notices = append(notices, ui.NoticeBox(ui.Warning, "The cluster would not survive the loss of a node: "+text, steps))
 		case client.Warning:
-			notices = append(notices, ui.NoticeBox(ui.Warning, sentence))
+			notices = append(notices, ui.NoticeBox(ui.Warning, sentence, steps))
 		case client.Note:
 			notes = append(notes, ui.MutedText(sentence+" "))
 		}

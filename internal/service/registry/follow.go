@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -190,7 +191,7 @@ func (r *reader) readToEnd(ctx context.Context, exact bool) error {
 	}
 	if errors.Is(err, errDiverged) {
 		r.log.Error("the topic of the schema registry has lost records; register the lost schemas again with their ids, in the mode IMPORT",
-			slog.Int64("was_read_to", r.end))
+			slog.Int64("was_read_to", r.end), runbook.SchemasLost.Attr())
 		r.restart(true)
 		err = r.readFromLeader(ctx, p)
 	}
@@ -284,6 +285,6 @@ func (r *reader) noteSkipped(offset int64, why error) {
 	r.metrics.skipped.WithLabelValues(reason).Inc()
 	if r.skipLines++; r.skipLines <= maxSkipLines {
 		r.log.LogAttrs(context.Background(), level, "the schema registry skipped a record; `moldau consume` shows it",
-			slog.Int64("offset", offset), slog.Any("err", why))
+			slog.Int64("offset", offset), slog.Any("err", why), runbook.SchemasLost.Attr())
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -87,7 +88,8 @@ func (n *Node) dropLog(reason error) {
 			"or see what can be saved with `moldau repair-metadata` and the node's --config", reason)
 		return
 	}
-	n.opts.Logger.Error("the metadata log is damaged, copying it from the other controllers; check the disk", slog.String("dir", n.log.Dir()), slog.Any("reason", reason))
+	n.opts.Logger.Error("the metadata log is damaged, copying it from the other controllers; check the disk", slog.String("dir", n.log.Dir()), slog.Any("reason", reason),
+		runbook.MetadataDamaged.Attr())
 	if n.failed = KeepDamagedLog(n.opts.FS, n.log.Dir(), n.opts.Quorum.Replica.DirectoryID); n.failed == nil {
 		n.failed = n.applyEffects(eff, fetchResponsePayload{})
 		n.emptied.Add(1)
@@ -102,7 +104,8 @@ func (n *Node) noteDamage(reason error) {
 	if n.damaged.Swap(true) {
 		return
 	}
-	n.opts.Logger.Error("the metadata log is damaged, replacing it by a snapshot; check the disk", slog.String("dir", n.log.Dir()), slog.Any("reason", reason))
+	n.opts.Logger.Error("the metadata log is damaged, replacing it by a snapshot; check the disk", slog.String("dir", n.log.Dir()), slog.Any("reason", reason),
+		runbook.MetadataDamaged.Attr())
 	select {
 	case n.damageFound <- struct{}{}:
 	default:

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -66,7 +67,7 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 		if n.refusedSnapshot != id {
 			n.refusedSnapshot = id
 			n.opts.Logger.Error("another controller has sent a damaged metadata snapshot; if this node does not catch up, restart the active controller",
-				slog.String("snapshot", snapshotFileName(id)), slog.Any("reason", err))
+				slog.String("snapshot", snapshotFileName(id)), slog.Any("reason", err), runbook.MetadataDamaged.Attr())
 		}
 		return kraft.SnapshotInstalled{Damaged: true}, nil
 	}
@@ -102,7 +103,7 @@ func (n *Node) addSnapshotChunkToResponse(p *kmsg.FetchSnapshotResponseTopicPart
 		p.ErrorCode = kerr.SnapshotNotFound.Code
 	case err != nil:
 		n.opts.Logger.Error("a metadata snapshot cannot be sent; check the disk, or stop this node so that another controller leads",
-			slog.String("dir", n.log.Dir()), slog.Int64("offset", id.End), slog.Any("err", err))
+			slog.String("dir", n.log.Dir()), slog.Int64("offset", id.End), slog.Any("err", err), runbook.MetadataDamaged.Attr())
 		p.ErrorCode = kerr.UnknownServerError.Code
 	case p.Position >= size:
 		p.ErrorCode = kerr.PositionOutOfRange.Code

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -53,7 +54,7 @@ func (n *Node) logSecondLeader(other int32) {
 		"the metadata logs may differ. Ask moldau cluster which node leads now. Stop each node that logs this with another node as its leader, "+
 		"move only its metadata log out of the data directory, and start it again; one node at a time, and only while the quorum has a leader",
 		slog.Int("epoch", int(n.splitEpoch)), slog.Int("leader", int(n.state.Leader().ID)), slog.Int("other_leader", int(other)),
-		slog.String("metadata_log", n.log.Dir()))
+		slog.String("metadata_log", n.log.Dir()), runbook.TwoLeaders.Attr())
 }
 
 // voterJSON is an element of currentVoters in the file quorum-state.
@@ -125,7 +126,7 @@ func recordLossAtStart(opts Options, log kraft.LogSummary, election *kraft.Elect
 		return log, nil, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d on are missing", log.End)}
 	}
 	opts.Logger.Error("the metadata log lost records while the node was stopped, copying them from the other controllers",
-		slog.String("dir", dir), slog.Int64("from_offset", log.End))
+		slog.String("dir", dir), slog.Int64("from_offset", log.End), runbook.NodeLostData.Attr())
 	if opts.Quorum.Controller {
 		if had.End == 0 {
 			had.Epoch = -1 // Only other files show that there were records.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/lineage"
 )
@@ -143,7 +144,7 @@ func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response, theirs strin
 	known, wasForeign := n.foreign[from.Endpoint]
 	err := &ClusterIDMismatchError{At: from.Endpoint, ClusterID: n.opts.ClusterID, Dir: n.log.Dir(), Theirs: cmp.Or(theirs, known)}
 	if !wasForeign || known != err.Theirs {
-		n.opts.Logger.Error("a controller was ignored", slog.Any("err", err))
+		n.opts.Logger.Error("a controller was ignored", slog.Any("err", err), runbook.WrongSetting.Attr())
 	}
 	n.foreign[from.Endpoint] = err.Theirs
 	if !n.hasMetOwn && len(n.foreign) >= n.countKnownPeers() && n.failed == nil {

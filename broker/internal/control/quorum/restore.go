@@ -8,6 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 // This file gets lost records back while there is no leader. If all voters have lost records, none can be
@@ -50,9 +51,8 @@ func (n *Node) restore(ctx context.Context) {
 			wait += pause
 		case reported != from && ctx.Err() == nil:
 			reported = from
-			n.opts.Logger.Error("records of the metadata log are lost here, no controller that answers has them, and there is no leader: start the other controllers. "+
-				"If no controller has them, see \"Repair the metadata log\" in the guide",
-				slog.String("dir", n.log.Dir()), slog.Int64("from_offset", from), slog.Int64("to_offset", lost.End))
+			n.opts.Logger.Error("records of the metadata log are lost here, no controller that answers has them, and there is no leader: start the other controllers",
+				slog.String("dir", n.log.Dir()), slog.Int64("from_offset", from), slog.Int64("to_offset", lost.End), runbook.MetadataDamaged.Attr())
 		}
 	}
 }

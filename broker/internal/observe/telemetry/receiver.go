@@ -20,6 +20,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry/clients"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
@@ -162,7 +163,8 @@ func (r *Receiver) refreshSubscriptions() {
 	invalid := r.refreshSubscriptionsLocked()
 	r.mu.Unlock()
 	for name, err := range invalid { // A controller of Apache Kafka accepts patterns that only Java can compile.
-		r.cfg.Logger.Error("a client metrics subscription was ignored; change it with kafka-client-metrics", slog.String("name", name), slog.Any("err", err))
+		r.cfg.Logger.Error("a client metrics subscription was ignored; change it with kafka-client-metrics", slog.String("name", name), slog.Any("err", err),
+			runbook.WrongSetting.Attr())
 	}
 }
 

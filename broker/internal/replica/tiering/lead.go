@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
@@ -223,7 +224,7 @@ func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logs
 func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 	lead := b.mu.lead
 	for _, notice := range lead.writer.TakeNotices() {
-		p.logger.LogAttrs(context.Background(), slog.LevelError, "records in the bucket are lost", p.logAttrs(slog.Any("err", notice))...)
+		p.logger.LogAttrs(context.Background(), slog.LevelError, "records in the bucket are lost", p.logAttrs(slog.Any("err", notice), runbook.OldRecordsUnreadable.Attr())...)
 	}
 	l, end := lead.writer.Confirmed(), lead.writer.End()
 	if l == nil || l == lead.known && end == p.log.UploadedEnd() {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
@@ -165,7 +166,7 @@ func (l *loop) report(now time.Time, stalled map[StallReason][]error) {
 		case !r.logged && now.Sub(r.since) >= patience:
 			r.logged = true
 			l.opt.Logger.Error("uploads or deletions in the bucket are stalled; segments stay on disk until they are uploaded",
-				slog.String("reason", string(reason)), slog.Int("partitions", len(errs)), slog.Any("err", errs[0]))
+				slog.String("reason", string(reason)), slog.Int("partitions", len(errs)), slog.Any("err", errs[0]), runbook.UploadsStopped.Attr())
 		}
 		if len(errs) > 0 && r != nil && r.logged {
 			lasting = append(lasting, LastingStall{reason, len(errs), errs[0]})
@@ -174,6 +175,7 @@ func (l *loop) report(now time.Time, stalled map[StallReason][]error) {
 	l.lasting.Store(&lasting)
 	if err := l.readFailure.Swap(nil); err != nil && now.Sub(l.readWarned) >= time.Minute {
 		l.readWarned = now
-		l.opt.Logger.Warn("a read from the bucket has failed, it is tried again while somebody wants the records", slog.Any("err", *err))
+		l.opt.Logger.Warn("a read from the bucket has failed, it is tried again while somebody wants the records",
+			slog.Any("err", *err), runbook.OldRecordsUnreadable.Attr())
 	}
 }

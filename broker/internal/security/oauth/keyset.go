@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 )
 
 const (
@@ -97,7 +98,7 @@ func (s *KeySet) refresh(ctx context.Context) {
 	if err != nil {
 		keys, lifetime = s.cached.Load().keys, retryInterval
 		s.log.Error("the identity provider's keys were not fetched; check sasl.oauthbearer.jwks.endpoint.url",
-			slog.String("url", s.url.Redacted()), slog.Int("cached_keys", len(keys)), slog.Any("err", err))
+			slog.String("url", s.url.Redacted()), slog.Int("cached_keys", len(keys)), slog.Any("err", err), runbook.WrongSetting.Attr())
 	}
 	now := time.Now()
 	s.cached.Store(&cachedSigningKeys{keys: keys, fetchedAt: now, staleAt: now.Add(lifetime)})

@@ -25,6 +25,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
@@ -119,7 +120,8 @@ func (l *List) Apply(ctx context.Context, store sasl.CredentialStore, send SendF
 		err = l.removeRestoreMark()
 	}
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-		l.Logger.Error("a change of moldau.users was not applied; restart this node, or use `moldau users set` and `moldau users delete`", slog.Any("err", err))
+		l.Logger.Error("a change of moldau.users was not applied; restart this node, or use `moldau users set` and `moldau users delete`", slog.Any("err", err),
+			runbook.WrongSetting.Attr())
 	}
 	return changed
 }

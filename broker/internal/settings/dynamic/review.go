@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -105,7 +106,7 @@ func (w *Watcher) log(f config.Finding, holders []controller.ConfigResource) {
 	}
 	log := w.Logger.With(slog.String("setting", f.Name), slog.String("of", of), slog.String("instead", f.Instead))
 	if f.StopsStart(w.Static[config.AcceptUnsupported]) {
-		log.Error("dynamic setting has no effect, and will stop the next start of this node; delete it with kafka-configs")
+		log.Error("dynamic setting has no effect, and will stop the next start of this node; delete it with kafka-configs", runbook.WrongSetting.Attr())
 	} else {
 		log.Warn("dynamic setting has no effect")
 	}

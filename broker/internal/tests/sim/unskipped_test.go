@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// This file plays what docs/guide/cluster.md asks for if damage cannot be skipped, because the markers do not fit into it.
+// This file plays what docs/guide/runbook.md asks for if damage cannot be skipped, because the markers do not fit into it.
 
 // readersStopAlarm reads the errors that the log store of a process logs.
 type readersStopAlarm struct{ atomic.Bool }

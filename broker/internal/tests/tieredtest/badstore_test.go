@@ -71,7 +71,7 @@ func TestBadStoreCostsNoRecordAndIsReported(t *testing.T) {
 				if age := c.metric("moldau_backup_age_seconds"); age < 200 {
 					t.Errorf("the backup claims to be %v s old", age)
 				}
-				c.expectLog("the backup has no new whole cut", 1)
+				c.expectLog("the backup has no new consistent cut", 1)
 
 				c.store.SetFaults(nil)
 				c.must(objectstore.PutBytes(c.ctx(), c.store, objectstore.ClusterKey, owner))

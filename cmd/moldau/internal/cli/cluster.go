@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -121,13 +122,20 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 		fmt.Fprintln(w, "backup:", h.Backup.Summary)
 	}
 	shown := map[client.Level]int{}
+	var links []string
 	for _, f := range h.Findings {
+		if f.Runbook != "" && !slices.Contains(links, f.Runbook) {
+			links = append(links, f.Runbook)
+		}
 		switch shown[f.Level]++; {
 		case shown[f.Level] <= shownRows:
 			fmt.Fprintf(w, "%s: %s.\n", f.Level, f)
 		case shown[f.Level] == shownRows+1:
 			fmt.Fprintf(w, "%s: there are more; --format json lists all.\n", f.Level)
 		}
+	}
+	for _, link := range links {
+		fmt.Fprintln(w, "runbook:", link)
 	}
 	nodes := newTable("NODE", "ADDRESS", "RACK", "BROKER", "LEADS", "REPLICAS", "QUORUM")
 	for _, n := range h.Nodes {

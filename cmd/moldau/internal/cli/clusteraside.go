@@ -23,7 +23,7 @@ func asideCommand(a *app) *cobra.Command {
 	c.Long = "After an unclean election, a replica cuts off the records that the new leader lacks. Its broker keeps them\n" +
 		"aside for moldau.aside.retention.ms. Without a command, this lists what is kept. That needs the right\n" +
 		"DESCRIBE on the cluster. The commands need ALTER, and print and copy also READ on the topic.\n" +
-		"See\n" + DocsURL + "docs/guide/cluster.md"
+		"See\n" + DocsURL + "docs/guide/runbook.md#records-were-cut-off"
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 			tails, incomplete, err := cl.Tails(ctx, r)

@@ -1,14 +1,19 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 func disksCommand(a *app) *cobra.Command {
@@ -35,13 +40,13 @@ func disksCommand(a *app) *cobra.Command {
 }
 
 func tabulateDisks(dirs []client.LogDir) (t *table, problems error) {
-	t = newTable("BROKER", "DIRECTORY", "STATE", "REPLICAS", "ARRIVING", "USED-PERCENT", "FREE-MIB", "FULL-IN")
+	t = newTable("BROKER", "DIRECTORY", "STATE", "REPLICAS", "ARRIVING", "USED-PERCENT", "FREE-MIB", "FULL-IN", "LARGEST-TOPICS")
 	for _, d := range dirs {
 		var used, free any
 		if d.UsedPercent() >= 0 {
 			used, free = d.UsedPercent(), d.FreeBytes>>20
 		}
-		t.addRow(d.Broker, d.Path, d.State, d.Replicas, d.Arriving, used, free, d.FormatUntilFull())
+		t.addRow(d.Broker, d.Path, d.State, d.Replicas, d.Arriving, used, free, d.FormatUntilFull(), largestTopics(d.TopicBytes))
 		switch d.State {
 		case "full", "offline":
 			problems = errors.Join(problems, errors.New(d.DescribeProblem()))
@@ -50,4 +55,17 @@ func tabulateDisks(dirs []client.LogDir) (t *table, problems error) {
 		}
 	}
 	return t, problems
+}
+
+// largestTopics names the three topics that take the most room, with their sizes.
+func largestTopics(sizes map[string]int64) string {
+	names := slices.Collect(maps.Keys(sizes))
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b)) })
+	var texts []string
+	for _, name := range names[:min(len(names), 3)] {
+		if sizes[name] > 0 {
+			texts = append(texts, name+" "+units.FormatBytes(sizes[name]))
+		}
+	}
+	return strings.Join(texts, ", ")
 }

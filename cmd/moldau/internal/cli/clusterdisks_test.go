@@ -15,8 +15,8 @@ import (
 
 func TestClusterDisks(t *testing.T) {
 	for name, tc := range map[string]struct{ reserve, row, problem string }{
-		"a disk has room": {"-1", `1 +/data +online +3 +0 +0 +\d+ +-\n`, ""},
-		"a disk is full":  {"9000000000000", `1 +/data +full +3 .* now\n`, " is full"},
+		"a disk has room": {"-1", `1 +/data +online +3 +0 +0 +\d+ +- +-\n`, ""},
+		"a disk is full":  {"9000000000000", `1 +/data +full +3 .* now +-\n`, " is full"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -27,7 +27,7 @@ func recoverCommand(a *app) *cobra.Command {
 			"can, start the replica. This command shows the log of each replica, and what its election would lose.\n" +
 			"With --apply it elects the best replica that runs. This is an unclean election: a replica that returns\n" +
 			"later cuts off what the new leader lacks, and keeps it for `moldau cluster aside`. It needs the right ALTER\n" +
-			"on the cluster. See\n" + DocsURL + "docs/guide/cluster.md",
+			"on the cluster. See\n" + DocsURL + "docs/guide/runbook.md#a-partition-has-no-leader",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.topic = strings.Join(args, "")
 			if r.topic == "" && r.partition >= 0 {

@@ -25,6 +25,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -183,7 +184,7 @@ func (m *Meeting) Run(ctx context.Context) {
 		_, refused := errors.AsType[refusal](err)
 		switch answers := err == nil || refused; {
 		case refused && !wasRefused:
-			m.log.Error("ZooKeeper contradicts this broker; it goes on, but would not start again", slog.Any("err", err))
+			m.log.Error("ZooKeeper contradicts this broker; it goes on, but would not start again", slog.Any("err", err), runbook.WrongSetting.Attr())
 		case !answers && connected && ctx.Err() == nil:
 			m.log.Warn("ZooKeeper does not answer; the cluster goes on, but no new broker can join", slog.Any("err", err))
 		case answers && !connected:
@@ -231,7 +232,7 @@ func (m *Meeting) step(ctx context.Context) (d decision, err error) {
 		if err := next.save(m.dir); err != nil && m.cluster == "" {
 			return d, refusal(err.Error())
 		} else if err != nil { // A full disk must not stop a running broker.
-			m.log.Error("the list of brokers was not stored", slog.Any("err", err))
+			m.log.Error("the list of brokers was not stored", slog.Any("err", err), runbook.WrongSetting.Attr())
 		}
 		m.state = next
 	}
@@ -286,7 +287,7 @@ func (m *Meeting) checkNoKafka() error {
 			"replace ZooKeeper by an empty one (docker compose down -v), or add a path such as /moldau to zookeeper.connect")
 	case found && !m.sawKafka:
 		m.sawKafka = true
-		m.log.Error("a broker of Apache Kafka uses the same ZooKeeper and is another cluster, with other topics; give all brokers the same image")
+		m.log.Error("a broker of Apache Kafka uses the same ZooKeeper and is another cluster, with other topics; give all brokers the same image", runbook.WrongSetting.Attr())
 	}
 	return err
 }

@@ -136,8 +136,8 @@ func Badge(tone StatusColor, text string) g.Node {
 }
 
 // NoticeBox is a message in a box.
-func NoticeBox(tone StatusColor, text string) g.Node {
-	return h.P(h.Class("notice "+string(tone)), TruncatedText(text))
+func NoticeBox(tone StatusColor, text string, more ...g.Node) g.Node {
+	return h.P(h.Class("notice "+string(tone)), TruncatedText(text), g.Group(more))
 }
 
 // NoticeWithList is a message in a box, with its reasons.

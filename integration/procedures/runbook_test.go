@@ -1,0 +1,236 @@
+package procedures
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/moldau-broker/moldau/integration"
+	"github.com/moldau-broker/moldau/integration/cluster"
+	"github.com/moldau-broker/moldau/integration/testbed"
+)
+
+// This file plays the entries of docs/guide/runbook.md about nodes, disks and the metadata.
+
+// set sets variables of the runbook for all later commands.
+func (s *shell) set(variables ...string) { s.env = append(s.env, variables...) }
+
+// startOne starts a single node, and sets the variables that describe it.
+func (s *shell) startOne(settings ...string) {
+	admin := integration.FindFreeAddr(s.t)
+	s.configure(settingsFile("process.roles=broker,controller\ncontroller.quorum.voters=1@host-1:9093\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n").
+		with("moldau.admin.listener="+admin, "offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1").
+		with(settings...))
+	s.Start(s.t)
+	s.set("N=1", "FILE="+s.Configs[0], "DATA="+s.Nodes[0].DataDir, "ADMIN="+admin, "TOPIC=orders", "PARTITION=0", "GROUP=billing")
+}
+
+// fillOrders creates the topic orders with one partition, and writes the numbers from 1 to 100.
+func (s *shell) fillOrders(flags string) {
+	s.run("moldau topics create orders -b $B -p 1 " + flags + "; seq 100 | sed 's/.*/&:&/' | moldau produce orders -b $B -k :")
+}
+
+// awaitStep repeats a step until its output matches the pattern, and returns the submatches. The step may fail, as
+// `moldau cluster` does if it finds a problem.
+func (p *player) awaitStep(words, pattern string) (match []string) {
+	p.t.Helper()
+	cluster.Retry(p.t, "the output "+pattern, func(context.Context) error {
+		out, _ := p.try(p.step(words))
+		if match = regexp.MustCompile(pattern).FindStringSubmatch(out); match == nil {
+			return errors.New(out)
+		}
+		return nil
+	})
+	return match
+}
+
+// link returns a pattern for the link to this entry.
+func (p *player) link() string {
+	title, _, _ := strings.Cut(p.text, "\n")
+	return `/runbook\.md#` + strings.ReplaceAll(strings.ToLower(title), " ", "-") + `\b`
+}
+
+// awaitLog waits until node i logs a line that has the words and links to this entry. The entry must quote the words.
+func (p *player) awaitLog(i int, words string) {
+	p.t.Helper()
+	p.wantOutput(p.text, "`"+words+"`")
+	cluster.Retry(p.t, "the log line", func(context.Context) error {
+		if !regexp.MustCompile(words + ".*" + p.link()).MatchString(p.Nodes[i].LogOutput()) {
+			return fmt.Errorf("no %q with a link to the entry", words)
+		}
+		return nil
+	})
+}
+
+// flipByte damages the middle of the first segment of a partition.
+func (s *shell) flipByte(dir string) {
+	path := filepath.Join(dir, "00000000000000000000.log")
+	data := integration.ReadFile(s.t, path)
+	data[len(data)/2] ^= 0xff
+	s.must(os.WriteFile(path, data, 0o600))
+}
+
+func playNodeDown(p *player) {
+	p.startThree(p.pageFile())
+	p.underLoad(func() {
+		p.Nodes[0].Kill(p.t)
+		p.awaitStep("moldau cluster", "(?s)broker 1 is down.*"+p.link())
+		p.StartNode(p.t, 0)
+		p.runStep("until")
+		p.checkInSyncNow(0)
+	})
+}
+
+func playNodeCannotWork(p *player) {
+	admin, f := integration.FindFreeAddr(p.t), p.pageFile()
+	p.configure(f.with("moldau.admin.listener="+admin), f, f)
+	p.Start(p.t)
+	p.set("N=1", "ADMIN="+admin)
+	signalOthers := func(s syscall.Signal) {
+		p.must(errors.Join(p.Nodes[1].Cmd.Process.Signal(s), p.Nodes[2].Cmd.Process.Signal(s)))
+	}
+	signalOthers(syscall.SIGSTOP)
+	p.awaitStep("curl -s", "controller|quorum")
+	signalOthers(syscall.SIGCONT)
+	p.runStep("until")
+	p.awaitStep("moldau cluster -b", "3 brokers")
+	p.awaitOutput(func() (string, error) { return p.try(p.step("may-stop")) }, "")
+}
+
+// playMajorityGone first brings one node back, and then loses two disks.
+func playMajorityGone(p *player) {
+	p.startThree(p.pageFile())
+	p.fillOrders("")
+	p.run("until moldau cluster verify -b $B; do sleep 0.1; done")
+	killTwo := func() {
+		p.Nodes[1].Kill(p.t)
+		p.Nodes[2].Kill(p.t)
+		p.awaitStep("moldau cluster -b", "(?s)no active controller answers.*"+p.link())
+	}
+	killTwo()
+	p.StartNode(p.t, 1)
+	p.run("until echo 101 | moldau produce orders -b $B; do sleep 0.1; done")
+	p.StartNode(p.t, 2)
+	p.runStep("until")
+
+	killTwo()
+	p.Nodes[0].Stop(p.t)
+	for i := 1; i <= 2; i++ {
+		p.must(os.RemoveAll(p.Nodes[i].DataDir))
+		p.runStep("kafka-storage", "COPY="+p.Nodes[0].DataDir, "FILE="+p.Configs[i], "DATA="+p.Nodes[i].DataDir)
+	}
+	p.startNodes(1, 2, 3)
+	p.runStep("until")
+	p.wantOutput(p.run("echo 102 | moldau produce orders -b $B -q; moldau consume orders -b $B"), `(?s)^1\n.*\n100\n101\n.*102\n$`)
+	p.CheckReplicas(p.t)
+}
+
+func playFileDescriptors(p *player) {
+	p.startOne()
+	p.fillOrders("")
+	p.wantOutput(p.runStep("/metrics"), `(?s)moldau_server_connections.*process_max_fds.*process_open_fds`)
+	p.runStep("configs alter")
+}
+
+func playDiskFull(p *player) {
+	disk := testbed.NewRAMDisk(p.t, 64<<20)
+	p.startOne("metadata.log.dir="+p.t.TempDir(), "log.segment.delete.delay.ms=0")
+	p.restart(0, func() {
+		p.run(`cp -a $DATA/. ` + disk.Dir)
+		p.changeSettings(0, func(f settingsFile) settingsFile { return f.with("log.dirs=" + disk.Dir) })
+	})
+	p.AwaitReady(p.t, 0)
+	p.fillOrders("")
+	if _, err := p.try(`yes $(printf %01000d 0) | head -100000 | moldau produce orders -b $B -z none --timeout 3s`); err == nil {
+		p.t.Fatal("the disk has taken more than its size")
+	}
+	p.awaitLog(0, "disk is full")
+	p.awaitStep("cluster disks", `full .* orders \d+`)
+	p.runStep("retention.ms", "KEEP=1s")
+	p.runStep("until")
+	p.run("echo more | moldau produce orders -b $B")
+}
+
+func playDiskFailed(p *player) {
+	p.onTwoDisks(func() {
+		p.must(os.Rename(p.disk(0, "b"), p.disk(0, "b")+".unmounted"))
+		p.awaitLog(0, "log directory is offline")
+		p.awaitStep("cluster disks", "of broker 1 is offline")
+		p.restart(0, func() { p.must(os.Rename(p.disk(0, "b")+".unmounted", p.disk(0, "b"))) })
+		p.runStep("until")
+		p.awaitDisks(map[string]string{"a": someReplicas, "b": someReplicas})
+	})
+}
+
+func playRecordsDamaged(p *player) {
+	p.startThree(p.pageFile())
+	p.fillOrders("")
+	p.set("TOPIC=orders")
+	p.run("until moldau cluster verify -b $B; do sleep 0.1; done")
+	p.flipByte(filepath.Join(p.Nodes[0].DataDir, "orders-0"))
+	p.runStep("cluster scrub")
+	p.awaitLog(0, "a segment is damaged")
+	p.awaitStep("cluster verify", "agree")
+	p.CheckReplicas(p.t)
+}
+
+// playReadersStop plays the commands on an intact topic. The simulation takes the same steps at real damage; see
+// broker/internal/tests/sim/unskipped_test.go.
+func playReadersStop(p *player) {
+	p.startOne()
+	p.fillOrders("--set cleanup.policy=compact")
+	p.runStep("saved.jsonl")
+	p.wantOutput(p.run("wc -l <saved.jsonl"), `^100\n`)
+	p.wantOutput(p.runStep("configs describe"), "cleanup.policy +compact")
+	p.runStep("compact,delete")
+	p.runStep("kafka-delete-records", "TO=60")
+	p.wantOutput(p.runStep("--read-committed"), `^61\n$`)
+}
+
+func playMetadataDamaged(p *player) {
+	p.startOne()
+	p.fillOrders("")
+	p.Nodes[0].Stop(p.t)
+	p.flipByte(filepath.Join(p.Nodes[0].DataDir, "__cluster_metadata-0"))
+	out, _ := p.try("timeout 60 moldau serve --config $FILE")
+	p.wantOutput(out, "(?s)moldau repair-metadata.*"+p.link())
+	p.wantOutput(p.runStep("repair-metadata"), "(?s)Nothing was changed.*The metadata log was repaired")
+	p.StartNode(p.t, 0)
+	p.runStep("until")
+	p.wantOutput(p.run("moldau consume orders -b $B | wc -l"), `^100\n`)
+}
+
+// playTwoLeaders plays the steps on a sound follower, because only a rare race gives an epoch two leaders.
+func playTwoLeaders(p *player) {
+	p.startThree(p.pageFile())
+	p.underLoad(func() {
+		i := slices.Index([]string{"1", "2", "3"}, p.awaitStep("moldau cluster -b", `(?m)^(\d) .*  voter$`)[1])
+		p.restart(i, func() { p.runStep("mv ", "DATA="+p.Nodes[i].DataDir) })
+		p.runStep("until")
+		p.checkInSyncNow(i)
+	})
+	p.CheckReplicas(p.t)
+}
+
+func playWrongSetting(p *player) {
+	p.startOne()
+	p.run("moldau configs alter --broker 1 -b $B --set max.connections=500")
+	p.runStep("--check")
+	p.awaitStep("configs describe", "max.connections +500")
+	p.runStep("--unset", "SETTING=max.connections")
+	p.run("while moldau configs describe --broker 1 -b $B | grep max.connections; do sleep 0.1; done; echo num.partitions=many >>$FILE")
+	p.awaitStep("--check", "num.partitions")
+}
+
+func playBugReport(p *player) {
+	p.startOne()
+	p.runStep("moldau cluster")
+	p.runStep("goroutine")
+	p.run("grep -q '^goroutine 1 ' goroutines.txt")
+}

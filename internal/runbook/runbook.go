@@ -1,0 +1,50 @@
+// Package runbook names the headings of docs/guide/runbook.md, so that an error can link to the steps that mend it.
+// internal/conventions/runbook_test.go checks that the headings exist, and that each logged error has a link.
+package runbook
+
+import (
+	"log/slog"
+	"strings"
+)
+
+// Entry is a heading of the runbook.
+type Entry string
+
+// The entries to which code links.
+const (
+	NodeDown             Entry = "A node is down"
+	NodeCannotWork       Entry = "A node runs but does not work"
+	NodeLostData         Entry = "A node has lost its data"
+	MajorityGone         Entry = "Two of three nodes are gone"
+	DiskFull             Entry = "A disk is full"
+	DiskFailed           Entry = "A disk has failed"
+	RecordsDamaged       Entry = "Records are damaged"
+	ReadersStop          Entry = "Readers stop at damaged records"
+	NoLeader             Entry = "A partition has no leader"
+	RecordsCutOff        Entry = "Records were cut off"
+	SchemasLost          Entry = "Schemas are lost"
+	MetadataDamaged      Entry = "The metadata log is damaged"
+	TwoLeaders           Entry = "The quorum has two leaders"
+	GroupAhead           Entry = "A consumer group is ahead of its partition"
+	OpenTransaction      Entry = "A transaction stays open"
+	NoCoordinator        Entry = "A coordinator does not answer"
+	BackupLate           Entry = "The backup is late"
+	UploadsStopped       Entry = "Uploads to the bucket have stopped"
+	OldRecordsUnreadable Entry = "Old records cannot be read"
+	SharedBucket         Entry = "Two clusters use one bucket"
+	WrongSetting         Entry = "A setting does not work"
+	Bug                  Entry = "Moldau has hit a bug"
+)
+
+const page = "https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md"
+
+// URL returns the address of the entry. The empty entry has none.
+func (e Entry) URL() string {
+	if e == "" {
+		return ""
+	}
+	return page + "#" + strings.ReplaceAll(strings.ToLower(string(e)), " ", "-")
+}
+
+// Attr returns the link for a line of the log.
+func (e Entry) Attr() slog.Attr { return slog.String("runbook", e.URL()) }
