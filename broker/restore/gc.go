@@ -26,7 +26,7 @@ type Collection struct {
 	Apply bool
 }
 
-// CollectGarbage lists or deletes the objects of the backup that no restore needs. The newest whole cut always stays. It
+// CollectGarbage lists or deletes the objects of the backup that no restore needs. The newest consistent cut always stays. It
 // also lists the folders of unknown tiered topics, and never deletes those.
 func CollectGarbage(ctx context.Context, store objectstore.Store, c Collection, out io.Writer) error {
 	s, err := openSource(ctx, store)
@@ -49,6 +49,7 @@ func CollectGarbage(ctx context.Context, store objectstore.Store, c Collection, 
 		return err
 	}
 	fmt.Fprintf(out, "No restore to %s or later needs %d cuts and %d packs with %s.\n", formatTime(oldest), len(g.Cuts), len(g.Packs), units.FormatBytes(g.Bytes))
+	addFact(out, "garbage", map[string]any{"cuts": len(g.Cuts), "packs": len(g.Packs), "bytes": g.Bytes})
 	switch {
 	case len(g.Cuts)+len(g.Packs) == 0:
 	case !c.Apply:

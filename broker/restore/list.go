@@ -31,16 +31,19 @@ func List(ctx context.Context, store objectstore.Store, all bool, out io.Writer)
 	}
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "TIME\tAGE\tGENERATION\tKIND\tCUT")
+	facts := []map[string]any{}
 	for _, n := range cuts {
-		kind, at := map[bool]string{true: "whole", false: "loose"}[n.Whole], s.times[n]
+		kind, at := map[bool]string{true: "consistent", false: "loose"}[n.Whole], s.times[n]
 		if n.Keep != "" {
 			kind = string(n.Keep)
 		}
+		facts = append(facts, map[string]any{"cut": n.String(), "time": formatTime(at), "generation": n.Generation, "kind": kind, "wrong_clock": !at.Equal(n.Noted())})
 		if !at.Equal(n.Noted()) {
 			kind += ", wrong clock"
 		}
 		fmt.Fprintf(table, "%s\t%v\t%d\t%s\t%v\n", formatTime(at), time.Since(at).Round(time.Second), n.Generation, kind, n)
 	}
+	addFact(out, "cuts", facts)
 	if err := table.Flush(); err != nil {
 		return err
 	}
@@ -62,7 +65,7 @@ func (s *source) sampleCuts() []catalog.Name {
 	return sample
 }
 
-// ListTopic prints each topic of a name that the backup has, with its last whole cut. It reads all cuts.
+// ListTopic prints each topic of a name that the backup has, with its last consistent cut. It reads all cuts.
 func ListTopic(ctx context.Context, store objectstore.Store, name string, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {

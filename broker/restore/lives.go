@@ -20,7 +20,7 @@ import (
 type life struct {
 	id    [16]byte
 	first catalog.Name // The first cut that has it.
-	// last is the last whole cut that has its records, and chosen is the last one that fits the choice. Both may be zero.
+	// last is the last consistent cut that has its records, and chosen is the last one that fits the choice. Both may be zero.
 	last, chosen catalog.Name
 	partitions   int
 	offsets      int64 // In last.
@@ -88,15 +88,21 @@ func noteLife(lives []*life, cut *catalog.Cut, t *controller.Topic, fits bool) [
 
 func (s *source) printLives(out io.Writer, lives []*life) {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "TOPIC ID\tFROM\tTO\tPARTITIONS\tOFFSETS\tLAST WHOLE CUT")
+	fmt.Fprintln(table, "TOPIC ID\tFROM\tTO\tPARTITIONS\tOFFSETS\tLAST CONSISTENT CUT")
+	var facts []map[string]any
 	for _, l := range lives {
-		fmt.Fprintf(table, "%s\t%s\t", base64.RawURLEncoding.EncodeToString(l.id[:]), formatTime(s.times[l.first]))
+		id, from := base64.RawURLEncoding.EncodeToString(l.id[:]), formatTime(s.times[l.first])
+		fact := map[string]any{"topic_id": id, "from": from}
+		facts = append(facts, fact)
+		fmt.Fprintf(table, "%s\t%s\t", id, from)
 		if l.last == (catalog.Name{}) {
 			fmt.Fprintln(table, "-\t-\t-\tnone has its records")
 			continue
 		}
+		fact["to"], fact["partitions"], fact["offsets"], fact["cut"] = formatTime(s.times[l.last]), l.partitions, l.offsets, l.last.String()
 		fmt.Fprintf(table, "%s\t%d\t%d\t%v\n", formatTime(s.times[l.last]), l.partitions, l.offsets, l.last)
 	}
+	addFact(out, "topics", facts)
 	_ = table.Flush() // The reports ignore errors of their writer.
 }
 
@@ -118,7 +124,7 @@ func (s *source) chooseLife(ctx context.Context, c Choice, name string, out io.W
 		}
 	}
 	if newest.chosen == (catalog.Name{}) {
-		return catalog.Name{}, fmt.Errorf("no whole cut of that time or before has the records of %s; it is newer, or was left out. See moldau backup list --topic %[1]s", name)
+		return catalog.Name{}, fmt.Errorf("no consistent cut of that time or before has the records of %s; it is newer, or was left out. See moldau backup list --topic %[1]s", name)
 	}
 	return newest.chosen, nil
 }

@@ -82,7 +82,7 @@ func (s *source) choose(c Choice) (catalog.Name, error) {
 	case !c.At.IsZero() && s.times[cuts[0]].After(c.At):
 		return name, fmt.Errorf("the store has no cut from before %s; the oldest is from %s", formatTime(c.At), formatTime(s.times[cuts[0]]))
 	}
-	return name, errors.New("the store has no whole cut for that time; --loose takes what there is, in which transactions may be torn")
+	return name, errors.New("the store has no consistent cut for that time; --loose takes what there is, in which transactions may be torn")
 }
 
 // load reads a cut and its metadata.
@@ -121,6 +121,9 @@ func (s *source) describe(out io.Writer, cut *catalog.Cut, im *controller.Image)
 	for _, p := range cut.Partitions {
 		size += catalog.SizeOf(p.Extents)
 	}
+	addFact(out, "cut", cut.Name.String())
+	addFact(out, "time", formatTime(s.times[cut.Name]))
+	addFact(out, "consistent", cut.Name.Whole)
 	fmt.Fprintf(out, "Cluster %s, cut %v\n", s.clusterID, cut.Name)
 	fmt.Fprintf(out, "It shows the cluster at %s, %v ago: %d topics, %d partitions, %s.\n",
 		formatTime(s.times[cut.Name]), time.Since(s.times[cut.Name]).Round(time.Second), im.TopicCount(), len(cut.Partitions), units.FormatBytes(size))

@@ -174,7 +174,7 @@ func (f *findings) print(out io.Writer) int {
 func (s *source) describeCuts(out io.Writer) {
 	whole := slices.DeleteFunc(slices.Clone(s.listing.Cuts), func(n catalog.Name) bool { return !n.Whole })
 	if len(whole) > 0 {
-		fmt.Fprintf(out, "The store has %d whole cuts, from %s to %s, and %d loose ones.\n", len(whole),
+		fmt.Fprintf(out, "The store has %d consistent cuts, from %s to %s, and %d loose ones.\n", len(whole),
 			formatTime(s.times[whole[0]]), formatTime(s.times[whole[len(whole)-1]]), len(s.listing.Cuts)-len(whole))
 	}
 }

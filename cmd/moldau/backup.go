@@ -33,6 +33,6 @@ func backupCommand() *cobra.Command {
 	list.Flags().BoolVar(&all, "all", false, "list each cut, also the loose ones")
 	list.MarkFlagsMutuallyExclusive("topic", "all")
 	cmd := &cobra.Command{Use: "backup", Short: "Look at the backup in an object store"}
-	cmd.AddCommand(list)
+	cmd.AddCommand(cli.ReportInJSON(list))
 	return cmd
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -35,11 +36,12 @@ func printEnvSettingsCommand() *cobra.Command {
 					cfg.Settings[name] = "[hidden]"
 				}
 			}
+			cli.AddFact(cmd.OutOrStdout(), "settings", cfg.Settings)
 			_, err = cmd.OutOrStdout().Write(config.FormatProperties(cfg.Settings))
 			return err
 		},
 	}
 	cmd.Flags().StringVar(&f.configFile, "config", "", "read this server.properties `file` instead of a mounted one")
 	cmd.Flags().StringVar(&f.writeConfig, "write-config", "", "write to this `file` instead of standard output")
-	return cmd
+	return cli.ReportInJSON(cmd)
 }

@@ -49,19 +49,36 @@ func expectExceptions(t *testing.T, rule string, violations []string, exceptions
 }
 
 func TestGrammarOfFormats(t *testing.T) {
-	var without []string
 	for path, c := range allCommands() {
-		if f := c.Flags().Lookup("format"); f != nil {
-			if f.Value.Set("json") != nil || f.Value.Set("xml") == nil {
-				t.Errorf("%s: --format must take json, and refuse xml", path)
-			}
-		} else if !c.HasSubCommands() {
-			without = append(without, path)
+		switch f := c.Flags().Lookup("format"); {
+		case f == nil && c.HasSubCommands() && c.Flags().Lookup("apply") == nil: // It only prints its help.
+		case f == nil || f.Value.Set("json") != nil:
+			t.Errorf("%s needs --format json", path)
+		case f.Value.Set("xml") == nil:
+			t.Errorf("%s takes --format xml", path)
 		}
 	}
-	expectExceptions(t, "a command has --format", without,
-		"serve", "environment", "version", "health", "doctor", "dump-log", "repair-metadata", "backup list", "cluster aside copy",
-		"remote check", "remote verify", "remote gc", "remote new-key", "remote copy", "restore topic", "restore undo")
+}
+
+// TestGrammarOfEmptyValues gives each flag and each argument an empty value, as a script does whose variable is not set.
+func TestGrammarOfEmptyValues(t *testing.T) {
+	var takers []string
+	for path, c := range allCommands() {
+		if err := c.ValidateArgs([]string{"name", ""}); err == nil || !strings.Contains(err.Error(), "is empty") {
+			takers = append(takers, path)
+			continue
+		}
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if c.Flags().Set(f.Name, "") != nil {
+				return
+			}
+			defer func() { f.Changed = false }()
+			if err := c.ValidateArgs(nil); err == nil || !strings.Contains(err.Error(), "is empty") {
+				t.Errorf("%s takes an empty --%s", path, f.Name)
+			}
+		})
+	}
+	expectExceptions(t, "a command refuses empty values", takers, "profiles set")
 }
 
 func TestGrammarOfFlags(t *testing.T) {
@@ -80,6 +97,9 @@ func TestGrammarOfFlags(t *testing.T) {
 			add(kinds, "--"+f.Name, regexp.MustCompile(`\d+|Slice|Array`).ReplaceAllString(f.Value.Type(), ""))
 			if f.Shorthand != "" {
 				add(names, "-"+f.Shorthand, strings.TrimSuffix(f.Name, "s"))
+			}
+			if strings.Contains(f.Usage, "`bytes`") && (f.Value.Set("1.5GiB") != nil || f.Value.Set("much") == nil) {
+				t.Errorf("%s --%s does not take a size with a unit", path, f.Name)
 			}
 			if f.Value.Type() == "duration" && (f.Value.Set("1d 12h") != nil || f.Value.String() != "36h0m0s") {
 				t.Errorf("%s --%s does not take days", path, f.Name)

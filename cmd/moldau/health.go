@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -48,6 +49,7 @@ func healthCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			cli.AddFact(cmd.OutOrStdout(), "address", addr)
 			ctx, cancel := context.WithTimeout(cmd.Context(), pingTimeout)
 			defer cancel()
 			useTLS := listenerUsesTLS(cfg.Settings, name)
@@ -60,7 +62,7 @@ func healthCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&f.configFile, "config", "", "the settings `file` of the broker")
-	return cmd
+	return cli.ReportInJSON(cmd)
 }
 
 // findHealthCheckListener returns the name of the first client listener in the settings, and the address at which

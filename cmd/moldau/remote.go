@@ -28,7 +28,7 @@ func remoteCommand() *cobra.Command {
 func openStore(args []string) (objectstore.Store, error) { return cli.OpenStore(cmp.Or(args...)) }
 
 func remoteCheckCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.ReportInJSON(&cobra.Command{
 		Use:   "check [URL]",
 		Short: "Try whether a store and its credentials can do all that Moldau needs",
 		Args:  cobra.MaximumNArgs(1),
@@ -42,6 +42,7 @@ func remoteCheckCommand() *cobra.Command {
 				return err
 			}
 			if e, ok := store.(*objectstore.Encrypted); ok {
+				cli.AddFact(out, "keys", e.Keys())
 				fmt.Fprintf(out, "Objects are encrypted with the first of these keys: %v\n", e.Keys())
 			}
 			err = objectstore.Check(cmd.Context(), store, func(step string, took time.Duration) {
@@ -56,11 +57,12 @@ func remoteCheckCommand() *cobra.Command {
 			case err != nil:
 				return err
 			default:
+				cli.AddFact(out, "cluster_id", owner)
 				fmt.Fprintf(out, "The store works. It belongs to the cluster %s.\n", owner)
 			}
 			return nil
 		},
-	}
+	})
 }
 
 func remoteVerifyCommand() *cobra.Command {
@@ -78,7 +80,7 @@ func remoteVerifyCommand() *cobra.Command {
 		},
 	}
 	cli.AddChoiceFlags(cmd, &choice)
-	return cmd
+	return cli.ReportInJSON(cmd)
 }
 
 func remoteGCCommand() *cobra.Command {
@@ -87,7 +89,7 @@ func remoteGCCommand() *cobra.Command {
 		Use:   "gc [URL]",
 		Short: "Delete the objects of the backup that no restore needs any more",
 		Long: "A running cluster does this by itself. Use the command for the backup of a cluster that is gone,\n" +
-			"or to erase records sooner. The newest whole cut always stays.\n\n" +
+			"or to erase records sooner. The newest consistent cut always stays.\n\n" +
 			"It also lists the folders of tiered topics that the backup does not know. It never deletes those.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -104,5 +106,5 @@ func remoteGCCommand() *cobra.Command {
 	cmd.Flags().DurationVar(&c.Keep, "keep", 24*time.Hour, "how far back a restore must be able to go")
 	cmd.Flags().BoolVar(&c.DailyAndWeekly, "daily-and-weekly", false, "also delete the daily and weekly cuts that are older than --keep")
 	cmd.Flags().BoolVar(&c.Apply, "apply", false, "delete the objects")
-	return cmd
+	return cli.ReportInJSON(cmd)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func remoteNewKeyCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.ReportInJSON(&cobra.Command{
 		Use:   "new-key FILE",
 		Short: "Write a new file with a key that encrypts a store",
 		Long:  "Name the file in the URL of the store, as key-file=FILE. It has the format of age-keygen.",
@@ -31,14 +31,15 @@ func remoteNewKeyCommand() *cobra.Command {
 			if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 				return err
 			}
+			cli.AddFact(cmd.OutOrStdout(), "file", args[0])
 			fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s. Keep a copy outside the cluster and the bucket: without it, nobody can read the store.\n", args[0])
 			return nil
 		},
-	}
+	})
 }
 
 func remoteCopyCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.ReportInJSON(&cobra.Command{
 		Use:   "copy FROM TO",
 		Short: "Copy the store of a stopped cluster to a new place, with another key or without one",
 		Long: "Each URL has its own key-file, or none. Stop all brokers first. The command changes nothing in FROM.\n" +
@@ -55,6 +56,7 @@ func remoteCopyCommand() *cobra.Command {
 			}
 			out, printed := cmd.OutOrStdout(), time.Now()
 			err = objectstore.Copy(cmd.Context(), from, to, func(done, total int) {
+				cli.AddFact(out, "objects", done)
 				if done == total || time.Since(printed) >= 5*time.Second {
 					printed = time.Now()
 					fmt.Fprintf(out, "  copied %d of %d objects\n", done, total)
@@ -65,5 +67,5 @@ func remoteCopyCommand() *cobra.Command {
 			}
 			return err
 		},
-	}
+	})
 }

@@ -29,5 +29,5 @@ func repairMetadataCommand() *cobra.Command {
 	}
 	f.defineSettingFlags(cmd)
 	cmd.Flags().BoolVar(&apply, "apply", false, "change the files")
-	return cmd
+	return cli.ReportInJSON(cmd)
 }

@@ -28,6 +28,7 @@ func restoreCommand() *cobra.Command {
 				return err
 			}
 			if err = restore.Node(cmd.Context(), o, cmd.OutOrStdout()); ifEmpty && errors.Is(err, restore.ErrNotEmpty) {
+				cli.AddFact(cmd.OutOrStdout(), "applied", false)
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), "The node has data, so nothing is restored.")
 			}
 			return err
@@ -46,7 +47,7 @@ func restoreCommand() *cobra.Command {
 	flags.BoolVar(&ifEmpty, "if-empty", false, "succeed without a change if the node has data, as an init container must")
 	flags.BoolVar(&o.Apply, "apply", false, "write the files")
 	cmd.AddCommand(cli.RestoreTopicCommand(), restoreUndoCommand())
-	return cmd
+	return cli.ReportInJSON(cmd)
 }
 
 func restoreUndoCommand() *cobra.Command {
@@ -69,10 +70,11 @@ func restoreUndoCommand() *cobra.Command {
 				return err
 			}
 			o.Generation = int32(generation)
+			cli.AddFact(cmd.OutOrStdout(), "generation", generation)
 			return restore.Undo(cmd.Context(), store, o, cmd.OutOrStdout())
 		},
 	}
 	cmd.Flags().StringVar(&from, "from", "", "the `URL` of the store (default: MOLDAU_REMOTE_URL)")
 	cmd.Flags().BoolVar(&o.Apply, "apply", false, "change the store")
-	return cmd
+	return cli.ReportInJSON(cmd)
 }

@@ -34,13 +34,14 @@ func rootCommand() *cobra.Command {
 }
 
 func versionCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.ReportInJSON(&cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			cli.AddFact(cmd.OutOrStdout(), "version", version)
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), "moldau", version)
 			return err
 		},
-	}
+	})
 }

@@ -98,6 +98,7 @@ func serveCommand() *cobra.Command {
 	flags.StringVar(&f.portFile, "port-file", "", "write the port number to this `file` when the broker is ready")
 	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.logFormat, "log-format", cmp.Or(os.Getenv("MOLDAU_LOG_FORMAT"), "kafka"), "text, json or kafka; MOLDAU_LOG_FORMAT sets the default")
+	cli.AddFormatFlag(cmd, &f.logFormat, "the same as --log-format, because the log is the output of this command", "kafka", "text", "json")
 	flags.AddGoFlagSet(f.testAPI.defineFlags())
 	return cmd
 }

@@ -220,7 +220,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A disaster would lose the last {{ $value | humanizeDuration }}, because the backup has no newer whole cut."
+          summary: "A disaster would lose the last {{ $value | humanizeDuration }}, because there is no newer consistent backup."
           description: moldau cluster status names the reason.
           runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#the-backup-is-late
       - alert: MoldauUploadsStalled

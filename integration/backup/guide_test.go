@@ -144,15 +144,15 @@ func playGuide(t *testing.T, url string, interval time.Duration) {
 	load := startLoad(t, p.addrs, 0)
 	waitUntil(t, "the pipeline has run for three intervals", func() bool { return load.hasRunFor(3 * interval) })
 	status := p.next("moldau remote check")
-	waitUntil(t, "a whole cut", func() bool {
+	waitUntil(t, "a consistent cut", func() bool {
 		<-time.After(interval / 4)
 		out, _ := exec.Command(integration.BinaryPath(t), "cluster", "status", "-b", p.addrs[0]).Output()
-		return strings.Contains(string(out), "the newest whole cut")
+		return strings.Contains(string(out), "the newest consistent backup")
 	})
-	p.run(0, status, `(?s)The store works.*backup: the newest whole cut is \w+ old`)
+	p.run(0, status, `(?s)The store works.*backup: the newest consistent backup is \w+ old`)
 	p.env = append(p.env, "MOLDAU_REMOTE_URL="+url) // The block has exported it.
 	p.run(0, p.next("verify"), "The cut can be restored")
-	p.run(0, p.next("backup list"), `whole +0000-`)
+	p.run(0, p.next("backup list"), `consistent +0000-`)
 
 	disaster := time.Now()
 	for i, m := range p.nodes {

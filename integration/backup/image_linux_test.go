@@ -111,7 +111,7 @@ func TestImageRestoresFiveNodesOnThree(t *testing.T) {
 		produceRecords(t, old.addrs, "ticks", 1, 1) // An idle cluster takes no cut.
 		return cut.After(tiered)
 	})
-	old.waitFor(old.find("moldau remote check"), `The store works.*backup: the newest whole cut is`)
+	old.waitFor(old.find("moldau remote check"), `The store works.*backup: the newest consistent backup is`)
 	kill()
 
 	p, kill := newImagePlayer(t, *image, url, 3)
@@ -126,7 +126,7 @@ func TestImageRestoresFiveNodesOnThree(t *testing.T) {
 	p.startCluster()
 	expectRecords(t, p.addrs, "history", history)
 	expectRecords(t, p.addrs, "orders", orders)
-	p.waitFor("moldau cluster status -b "+p.addrs[0], "backup: the newest whole cut is")
+	p.waitFor("moldau cluster status -b "+p.addrs[0], "backup: the newest consistent backup is")
 	p.waitFor(p.find("remote verify"), `cut 0001-.*The cut can be restored`)
 
 	kill()

@@ -261,7 +261,7 @@ func BenchmarkRestore(b *testing.B) {
 		<-time.After(time.Second)
 		since := time.Since(filled)
 		out, _ := exec.Command(integration.BinaryPath(b), "cluster", "status", "-b", old.Addr()).Output() // It has the age also if it warns.
-		_, rest, _ := strings.Cut(string(out), "the newest whole cut is ")
+		_, rest, _ := strings.Cut(string(out), "the newest consistent backup is ")
 		text, _, _ := strings.Cut(rest, " ")
 		age, err := time.ParseDuration(text)
 		return err == nil && age+time.Second < since

@@ -85,8 +85,8 @@ func (r *faultRun) awaitBackup(what string, fits func(backupStatus) bool) {
 
 func (r *faultRun) awaitWholeCut() {
 	began := time.Now()
-	r.awaitBackup("a new whole cut", func(s backupStatus) bool {
-		return strings.HasPrefix(s.Summary, "the newest whole cut") && s.AgeSeconds < time.Since(began).Seconds()
+	r.awaitBackup("a new consistent cut", func(s backupStatus) bool {
+		return strings.HasPrefix(s.Summary, "the newest consistent backup") && s.AgeSeconds < time.Since(began).Seconds()
 	})
 }
 

@@ -24,7 +24,7 @@ func TestRestore(t *testing.T) {
 	before.retry("the backup has all records", func(context.Context) error {
 		since := time.Since(stopped)
 		status, _ := n.try("cluster status")
-		if match := regexp.MustCompile(`newest whole cut is (\w+) old`).FindStringSubmatch(status); match != nil {
+		if match := regexp.MustCompile(`newest consistent backup is (\w+) old`).FindStringSubmatch(status); match != nil {
 			if age, err := time.ParseDuration(match[1]); err == nil && age+time.Second < since {
 				return nil
 			}

@@ -133,7 +133,7 @@ type Agent struct {
 	}
 	mu struct {
 		sync.Mutex
-		whole     time.Time // When the cluster was last as the newest whole cut has it, or the start.
+		whole     time.Time // When the cluster was last as the newest consistent cut has it, or the start.
 		known     bool
 		trouble   string
 		announced time.Time

@@ -34,13 +34,13 @@ type Leader struct {
 	cfg  Config
 	term *term // Nil until the leader has read the store, and after it has lost its role.
 
-	whole   time.Time // When the cluster was last as the newest whole cut has it; zero if unknown.
+	whole   time.Time // When the cluster was last as the newest consistent cut has it; zero if unknown.
 	began   time.Time // Of this round.
 	trouble string    // Of the last round.
 	lack    string    // See moment.
 	warned  time.Time // When a trouble was last logged; zero if all is well.
 
-	// lost is true from when the store has lost objects of the newest cut until it has a whole cut again.
+	// lost is true from when the store has lost objects of the newest cut until it has a consistent cut again.
 	lost bool
 
 	keptIn map[[16]byte]bool // The topics that leaveOut has warned of.
@@ -386,7 +386,7 @@ func (l *Leader) announce(ctx context.Context, trouble string) {
 			runbook.BackupLate.Attr())
 		l.warned = time.Now()
 	case trouble == "" && !l.warned.IsZero():
-		l.cfg.Logger.Info("the backup has whole cuts again")
+		l.cfg.Logger.Info("the backup has consistent cuts again")
 		l.warned = time.Time{}
 	}
 	if l.trouble = trouble; trouble != "" {

@@ -17,7 +17,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 	return &Metrics{
 		UploadedBytes: counter("moldau_backup_uploaded_bytes_total", "Bytes of packs and cuts that this broker has stored."),
-		FailedRounds:  counter("moldau_backup_failed_rounds_total", "Rounds that this broker has led without getting a whole cut."),
+		FailedRounds:  counter("moldau_backup_failed_rounds_total", "Rounds that this broker has led without getting a consistent cut."),
 	}
 }
 
@@ -25,6 +25,6 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 func (a *Agent) RegisterAge(reg prometheus.Registerer) {
 	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "moldau_backup_age_seconds",
-		Help: "What a disaster would lose now: the age of the newest whole cut, or the time since the start if this broker knows of none.",
+		Help: "What a disaster would lose now: the age of the newest consistent backup, or the time since the start if this broker knows of none.",
 	}, func() float64 { return a.State().Age.Seconds() })
 }

@@ -16,13 +16,13 @@ import (
 
 // State is what a broker knows about the backup of its cluster.
 type State struct {
-	// Age is what a disaster would lose now: the time since the cluster was last as the newest whole cut has it. If
-	// Known is false, the broker has heard of no whole cut, and Age is the time since it started.
+	// Age is what a disaster would lose now: the time since the cluster was last as the newest consistent cut has it. If
+	// Known is false, the broker has heard of no consistent cut, and Age is the time since it started.
 	Age   time.Duration
 	Known bool
 	// Interval is moldau.backup.interval.ms.
 	Interval time.Duration
-	// Trouble says why the last round gave no whole cut; it is empty if all is well.
+	// Trouble says why the last round gave no consistent cut; it is empty if all is well.
 	Trouble string
 }
 
@@ -31,9 +31,9 @@ func (s State) IsLate() bool { return s.Age > max(6*s.Interval, time.Minute) }
 
 // String describes the state for a person.
 func (s State) String() string {
-	text := "the newest whole cut is " + s.Age.Round(time.Second).String() + " old"
+	text := "the newest consistent backup is " + s.Age.Round(time.Second).String() + " old"
 	if !s.Known {
-		text = "no whole cut since the broker started " + s.Age.Round(time.Second).String() + " ago"
+		text = "no consistent backup since the broker started " + s.Age.Round(time.Second).String() + " ago"
 	}
 	if s.Trouble != "" {
 		text += ": " + s.Trouble

@@ -106,7 +106,7 @@ type Result struct {
 type Catalog struct {
 	tracks  map[ID]*track
 	noted   time.Time // Of the round.
-	trouble string    // The first reason why the round cannot give a whole cut.
+	trouble string    // The first reason why the round cannot give a consistent cut.
 }
 
 // track follows one partition.

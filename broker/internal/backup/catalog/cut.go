@@ -86,7 +86,7 @@ type Partition struct {
 	// Start is the first offset that a restore writes to the disks. LogStart is lower if the topic is tiered.
 	Start    int64 `json:"start"`
 	LogStart int64 `json:"log_start"`
-	// HighWatermark is the newest that is known. In a whole cut it equals End.
+	// HighWatermark is the newest that is known. In a consistent cut it equals End.
 	HighWatermark int64 `json:"high_watermark"`
 	LeaderEpoch   int32 `json:"leader_epoch"`
 	// Unfinished is true until the extents have reached the high watermark for the first time.
@@ -132,7 +132,7 @@ type Cut struct {
 	Retention Retention
 	// IntervalMs is moldau.backup.interval.ms, or 0 in the cuts of earlier builds.
 	IntervalMs int64
-	// Trouble says why the cut is not whole; it is empty for a whole cut.
+	// Trouble says why the cut is not whole; it is empty for a consistent cut.
 	Trouble    string
 	Metadata   *Metadata
 	Partitions map[ID]Partition

@@ -21,7 +21,7 @@ func (r Retention) of(k Keep) int64 {
 	return map[Keep]int64{Daily: r.DailyMs, Weekly: max(r.DailyMs, r.WeeklyMs)}[k]
 }
 
-// Due returns what a whole cut of this age must be kept as, and the age with which it is stored.
+// Due returns what a consistent cut of this age must be kept as, and the age with which it is stored.
 func (a Age) Due(r Retention, dayMs int64) (Keep, Age) {
 	next := func(due, every int64) int64 { return due + ((a.RanMs-due)/every+1)*every } // Late cuts do not add up.
 	var keep Keep
@@ -36,7 +36,7 @@ func (a Age) Due(r Retention, dayMs int64) (Keep, Age) {
 
 // Expiry says which cuts may go. The zero value keeps all.
 type Expiry struct {
-	// Floor is a whole cut that is older than the retention. It stays, and so do all later cuts.
+	// Floor is a consistent cut that is older than the retention. It stays, and so do all later cuts.
 	Floor Name
 	// Spared has earlier cuts that stay, too.
 	Spared map[Name]bool

@@ -46,6 +46,8 @@ func asideCopyCommand(a *app) *cobra.Command {
 				}
 				w.mu.Lock()
 				defer w.mu.Unlock()
+				AddFact(cmd.OutOrStdout(), "records", w.mu.written)
+				AddFact(cmd.OutOrStdout(), "next_offset", w.mu.next)
 				fmt.Fprintf(cmd.OutOrStdout(), "wrote %d records to %s-%d\n", w.mu.written, w.topic, w.partition)
 				if err != nil {
 					return fmt.Errorf("%w; to go on, add --from %d, which may repeat the records that got no answer", a.addErrorHint(err), w.mu.next)
@@ -57,7 +59,7 @@ func asideCopyCommand(a *app) *cobra.Command {
 	s.registerFlags(c)
 	c.Flags().StringVar(&w.topic, "to", "", "the `topic` to write to")
 	c.Flags().Int32VarP(&w.partition, "partition", "p", 0, "the `partition` to write to; default: the number of the old one")
-	return c
+	return ReportInJSON(c)
 }
 
 // A tailWriter sends at most flushBytes at a time, so that its batches fit the default of max.message.bytes. A larger

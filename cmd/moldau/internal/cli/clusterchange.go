@@ -22,28 +22,27 @@ import (
 // changeFlags holds the flags of the commands that change a cluster.
 type changeFlags struct {
 	apply    bool
-	throttle string
+	throttle int64
 	patience time.Duration
 }
 
 // addChangeFlags makes c a command that previews or applies the task of newTask.
 func (a *app) addChangeFlags(c *cobra.Command, newTask func(ctx context.Context, cl *client.Client, args []string) (operator.Task, error)) *cobra.Command {
-	var f changeFlags
+	f := changeFlags{throttle: operator.DefaultThrottle}
 	c.Flags().BoolVar(&f.apply, "apply", false, "change the cluster; without it, only show the plan")
-	c.Flags().StringVar(&f.throttle, "throttle", fmt.Sprintf("%dMiB", operator.DefaultThrottle>>20),
-		"the `bytes` per second that each broker copies, such as 500KiB or 1GiB; 0 for no limit")
+	usage := fmt.Sprintf("the `bytes` per second that each broker copies, such as 500KiB or 1GiB; 0 for no limit (default %dMiB)", f.throttle>>20)
+	c.Flags().Func("throttle", usage, func(text string) (err error) {
+		f.throttle, err = parseRate(text)
+		return err
+	})
 	c.Flags().DurationVar(&f.patience, "patience", time.Minute, "how long a move waits for a broker that is down, before another broker is chosen")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		rate, err := parseRate(f.throttle)
-		if err != nil {
-			return err
-		}
 		return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 			task, err := newTask(ctx, cl, args)
 			if err != nil {
 				return err
 			}
-			return a.runTask(cmd, &operator.Operator{Client: cl, Throttle: rate, Patience: f.patience}, task, f.apply)
+			return a.runTask(cmd, &operator.Operator{Client: cl, Throttle: f.throttle, Patience: f.patience}, task, f.apply)
 		})
 	}
 	return a.addFormatFlag(c)
@@ -59,10 +58,10 @@ func parseRate(text string) (int64, error) {
 	}
 	rate, ok := units.ParseBytes(size)
 	if !ok {
-		return 0, usageErrorf("--throttle %s: use bytes per second, such as 50MiB", text)
+		return 0, usageErrorf("use bytes per second, such as 50MiB")
 	}
 	if rate > 0 && rate < 10<<10 {
-		return 0, usageErrorf("--throttle %s: the lowest limit is 10KiB; is the unit missing?", text)
+		return 0, usageErrorf("the lowest limit is 10KiB; is the unit missing?")
 	}
 	return rate, nil
 }

@@ -19,14 +19,14 @@ import (
 const dialTimeout = 3 * time.Second
 
 func doctorCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	return ReportInJSON(&cobra.Command{
 		Use:   "doctor",
 		Short: "Find out why clients cannot connect",
 		Long: "Ask a broker for the addresses that it advertises, connect to each of them from here,\n" +
 			"and say what to change if that fails.",
 		Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.diagnoseConnectivity(cmd) },
-	}
+	})
 }
 
 // errUnreachable is returned by `moldau doctor` after it has found and printed a connection
@@ -59,11 +59,13 @@ func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 			return err
 		}
 		fmt.Fprintf(out, "cluster %s answers with %d broker(s)\n", m.Cluster, len(m.Brokers))
+		var brokers []map[string]any
 		for _, b := range m.Brokers {
-			if !a.checkBrokerReachable(ctx, out, dialer, b.NodeID, b.Host, b.Port) {
-				unwell = true
-			}
+			ok := a.checkBrokerReachable(ctx, out, dialer, b.NodeID, b.Host, b.Port)
+			brokers, unwell = append(brokers, map[string]any{"id": b.NodeID, "host": b.Host, "port": b.Port, "reachable": ok}), unwell || !ok
 		}
+		AddFact(out, "cluster_id", m.Cluster)
+		AddFact(out, "brokers", orEmpty(brokers))
 		return nil
 	})
 	if err == nil && unwell {

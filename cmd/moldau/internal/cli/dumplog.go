@@ -26,6 +26,7 @@ const maxRecordBytes = 128 << 20
 
 func dumpLogCommand() *cobra.Command {
 	var records bool
+	var format string
 	c := &cobra.Command{
 		Use:   "dump-log FILE...",
 		Short: "Print the contents of log files, of Moldau or Kafka",
@@ -37,7 +38,7 @@ func dumpLogCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, files []string) error {
 			var errs []error
 			for _, name := range files {
-				if err := dumpLogOrIndexFile(cmd.OutOrStdout(), name, records); err != nil {
+				if err := dumpLogOrIndexFile(dumpOutput{cmd.OutOrStdout(), format == "json"}, name, records); err != nil {
 					errs = append(errs, fmt.Errorf("%s: %w", name, err))
 				}
 			}
@@ -45,30 +46,51 @@ func dumpLogCommand() *cobra.Command {
 		},
 	}
 	c.Flags().BoolVarP(&records, "records", "r", false, "also print the records of ordinary topics, not only their batches")
+	addFormatChoices(c, &format, "`text`, or json for one object in each line", "text", "json")
 	return c
 }
 
-func dumpLogOrIndexFile(w io.Writer, name string, records bool) error {
+// dumpOutput prints each file, batch, record and index entry as one line.
+type dumpOutput struct {
+	w      io.Writer
+	isJSON bool
+}
+
+// dumpFields are the fields of a line of JSON.
+type dumpFields = map[string]any
+
+func (o dumpOutput) print(kind string, fields dumpFields, text string) {
+	if fields["type"] = kind; o.isJSON {
+		line, _ := json.Marshal(fields) // It has only numbers, strings and bytes.
+		text = string(line)
+	}
+	fmt.Fprintln(o.w, text)
+}
+
+func dumpLogOrIndexFile(w dumpOutput, name string, records bool) error {
 	in, err := os.ReadFile(name)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "%s (%d bytes)\n", name, len(in))
+	w.print("file", dumpFields{"name": name, "bytes": len(in)}, fmt.Sprintf("%s (%d bytes)", name, len(in)))
 	switch filepath.Ext(name) {
 	case ".log", ".checkpoint":
 		return dumpBatches(w, in, decoderForLogFile(name), records)
 	case ".index":
-		return dumpIndexEntries(w, in, 8, func(e []byte) string {
-			return fmt.Sprintf("offset +%d at byte %d", binary.BigEndian.Uint32(e), binary.BigEndian.Uint32(e[4:]))
+		return dumpIndexEntries(w, in, 8, func(e []byte) (dumpFields, string) {
+			offset, position := binary.BigEndian.Uint32(e), binary.BigEndian.Uint32(e[4:])
+			return dumpFields{"relative_offset": offset, "position": position}, fmt.Sprintf("offset +%d at byte %d", offset, position)
 		})
 	case ".timeindex":
-		return dumpIndexEntries(w, in, 12, func(e []byte) string {
-			return fmt.Sprintf("timestamp %d at offset +%d", int64(binary.BigEndian.Uint64(e)), binary.BigEndian.Uint32(e[8:]))
+		return dumpIndexEntries(w, in, 12, func(e []byte) (dumpFields, string) {
+			timestamp, offset := int64(binary.BigEndian.Uint64(e)), binary.BigEndian.Uint32(e[8:])
+			return dumpFields{"timestamp": timestamp, "relative_offset": offset}, fmt.Sprintf("timestamp %d at offset +%d", timestamp, offset)
 		})
 	case ".txnindex":
-		return dumpIndexEntries(w, in, 34, func(e []byte) string {
+		return dumpIndexEntries(w, in, 34, func(e []byte) (dumpFields, string) {
 			at := func(i int) int64 { return int64(binary.BigEndian.Uint64(e[i:])) }
-			return fmt.Sprintf("producer %d aborted %d to %d, stable offset then %d", at(2), at(10), at(18), at(26))
+			return dumpFields{"producer_id": at(2), "first_offset": at(10), "last_offset": at(18), "last_stable_offset": at(26)},
+				fmt.Sprintf("producer %d aborted %d to %d, stable offset then %d", at(2), at(10), at(18), at(26))
 		})
 	}
 	return errors.New("unknown kind of file; use .log, .index, .timeindex, .txnindex or .checkpoint")
@@ -77,12 +99,13 @@ func dumpLogOrIndexFile(w io.Writer, name string, records bool) error {
 // dumpIndexEntries prints the fixed-size entries of an index file. It stops at an all-zero entry,
 // unless that is the first entry. A running Kafka broker preallocates its index files, so their
 // unused part contains zeros.
-func dumpIndexEntries(w io.Writer, in []byte, size int, show func([]byte) string) error {
+func dumpIndexEntries(w dumpOutput, in []byte, size int, show func([]byte) (dumpFields, string)) error {
 	for i := 0; len(in) >= size; i++ {
 		if i > 0 && bytes.Equal(in[:size], make([]byte, size)) {
 			return nil
 		}
-		fmt.Fprintf(w, "  %s\n", show(in[:size]))
+		fields, text := show(in[:size])
+		w.print("entry", fields, "  "+text)
 		in = in[size:]
 	}
 	if len(in) > 0 {
@@ -114,7 +137,7 @@ func decoderForLogFile(name string) recordDecoder {
 	return nil
 }
 
-func dumpBatches(w io.Writer, in []byte, decode recordDecoder, records bool) error {
+func dumpBatches(w dumpOutput, in []byte, decode recordDecoder, records bool) error {
 	position := 0
 	var errs []error
 	for len(in) > 0 {
@@ -130,9 +153,13 @@ func dumpBatches(w io.Writer, in []byte, decode recordDecoder, records bool) err
 			state += fmt.Sprintf(", message format %d", batch.Batch(in).Magic())
 		}
 		size := len(in) - len(rest)
-		fmt.Fprintf(w, "  offsets %d to %d, %d records, epoch %d, %s, producer %d/%d seq %d, time %d%s, %d bytes at %d, %s\n",
+		w.print("batch", dumpFields{
+			"first_offset": b.BaseOffset(), "last_offset": b.LastOffset(), "records": b.RecordCount(), "leader_epoch": b.LeaderEpoch(),
+			"compression": fmt.Sprint(b.Codec()), "producer_id": b.ProducerID(), "producer_epoch": b.ProducerEpoch(), "sequence": b.BaseSequence(),
+			"max_timestamp": b.MaxTimestamp(), "transactional": b.IsTransactional(), "control": b.IsControl(), "bytes": size, "position": position, "state": state,
+		}, fmt.Sprintf("  offsets %d to %d, %d records, epoch %d, %s, producer %d/%d seq %d, time %d%s, %d bytes at %d, %s",
 			b.BaseOffset(), b.LastOffset(), b.RecordCount(), b.LeaderEpoch(), b.Codec(), b.ProducerID(), b.ProducerEpoch(),
-			b.BaseSequence(), b.MaxTimestamp(), formatBatchFlags(b), size, position, state)
+			b.BaseSequence(), b.MaxTimestamp(), formatBatchFlags(b), size, position, state))
 		if records || decode != nil || b.IsControl() {
 			if err := dumpRecords(w, b, decode); err != nil {
 				errs = append(errs, fmt.Errorf("at byte %d: %w", position, err)) // The next batch may be fine.
@@ -158,7 +185,7 @@ func formatBatchFlags(b batch.Batch) string {
 	return s
 }
 
-func dumpRecords(w io.Writer, b batch.Batch, decode recordDecoder) error {
+func dumpRecords(w dumpOutput, b batch.Batch, decode recordDecoder) error {
 	it := b.Records(maxRecordBytes)
 	defer it.Close()
 	for it.Next() {
@@ -170,10 +197,12 @@ func dumpRecords(w io.Writer, b batch.Batch, decode recordDecoder) error {
 		case decode != nil:
 			line = decode(r.Key, r.Value)
 		}
+		fields := dumpFields{"offset": it.Offset(), "decoded": line} // Without the bytes, which may have the secrets that line hides.
 		if line == "" {
+			fields = dumpFields{"offset": it.Offset(), "key_base64": r.Key, "value_base64": r.Value}
 			line = fmt.Sprintf("key %s value %s", quoteOrNull(r.Key), quoteOrNull(r.Value))
 		}
-		fmt.Fprintf(w, "    %d: %s\n", it.Offset(), line)
+		w.print("record", fields, fmt.Sprintf("    %d: %s", it.Offset(), line))
 	}
 	return it.Err()
 }

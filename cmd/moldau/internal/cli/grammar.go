@@ -19,20 +19,22 @@ import (
 // DocsURL comes before the path of a page in a help text, because an installed binary has no pages beside it.
 const DocsURL = "https://github.com/moldau-broker/moldau/blob/main/"
 
-// ApplyGrammar makes all commands below c take durations such as 7d, and refuse wrong arguments with ExitUsage.
+// ApplyGrammar makes all commands below c take durations such as 7d, and refuse wrong arguments and empty values with ExitUsage.
 func ApplyGrammar(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		if sub.HasSubCommands() && !sub.Runnable() { // Cobra would answer an unknown command with the help, and succeed.
 			refuseUnknownCommands(sub)
 		}
-		if check := sub.Args; check != nil {
-			sub.Args = func(cmd *cobra.Command, args []string) error {
-				err := check(cmd, args)
-				if err != nil && ExitCode(err) != ExitUsage {
-					return usageErrorf("%w; see %s --help", err, cmd.CommandPath())
-				}
-				return err
+		check := sub.Args
+		sub.Args = func(cmd *cobra.Command, args []string) error {
+			err := refuseEmptyValues(cmd, args)
+			if err == nil && check != nil {
+				err = check(cmd, args)
 			}
+			if err != nil && ExitCode(err) != ExitUsage {
+				return usageErrorf("%w; see %s --help", err, cmd.CommandPath())
+			}
+			return err
 		}
 		for _, flags := range []*pflag.FlagSet{sub.Flags(), sub.PersistentFlags()} {
 			flags.VisitAll(func(f *pflag.Flag) {
@@ -43,6 +45,36 @@ func ApplyGrammar(c *cobra.Command) {
 		}
 		ApplyGrammar(sub)
 	}
+}
+
+// takesEmptyValues is the annotation of a command for which an empty value has a meaning. It holds for its subcommands, too.
+const takesEmptyValues = "takes-empty-values"
+
+// refuseEmptyValues protects scripts, which pass an empty value if their variable is not set. Most commands would take
+// that for no value, and so act on all topics, on all versions, or on the default cluster.
+func refuseEmptyValues(cmd *cobra.Command, args []string) (err error) {
+	for c := cmd; c != nil; c = c.Parent() {
+		if c.DisableFlagParsing || c.Hidden || c.Annotations[takesEmptyValues] != "" { // Kafka's tools keep Kafka's rules.
+			return nil
+		}
+	}
+	const advice = "is a variable not set? Give a value, or leave it out"
+	if i := slices.Index(args, ""); i >= 0 {
+		return usageErrorf("argument %d is empty; %s", i+1, advice)
+	}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Changed || f.Value.Type() == "func" { // A func does not keep its value, and checks it itself.
+			return
+		}
+		values := []string{f.Value.String()}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		if len(values) == 0 || slices.Contains(values, "") {
+			err = usageErrorf("--%s is empty; %s", f.Name, advice)
+		}
+	})
+	return err
 }
 
 // durationValue adds the console's units to Go's.
@@ -68,7 +100,7 @@ func (v formatValue) String() string { return *v.format }
 func (v formatValue) Type() string   { return "format" }
 
 func (v formatValue) Set(text string) error {
-	if text == "text" || text == "table" {
+	if (text == "text" || text == "table") && !slices.Contains(v.choices, text) {
 		text = v.choices[0]
 	}
 	if !slices.Contains(v.choices, text) {
@@ -80,6 +112,11 @@ func (v formatValue) Set(text string) error {
 
 func addFormatChoices(c *cobra.Command, format *string, usage string, choices ...string) {
 	*format = choices[0]
+	AddFormatFlag(c, format, usage, choices...)
+}
+
+// AddFormatFlag adds the flag --format. Its default is the value that format has.
+func AddFormatFlag(c *cobra.Command, format *string, usage string, choices ...string) {
 	c.Flags().Var(formatValue{format, choices}, "format", usage)
 }
 

@@ -92,7 +92,7 @@ func RestoreTopicCommand() *cobra.Command {
 	c.Flags().StringVar(&r.name, "as", "", "the `name` of the new topic (default NAME)")
 	c.Flags().BoolVar(&r.resume, "resume", false, "go on after an interruption")
 	c.Flags().BoolVar(&r.apply, "apply", false, "create and fill the topic")
-	return c
+	return ReportInJSON(c)
 }
 
 type topicRestore struct {
@@ -133,6 +133,8 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 			"and --as makes a copy to read", r.name)
 	}
 	fmt.Fprintf(r.out, "Cut %s has the topic as it was at %s: %d partitions with %d offsets.\n", r.Cut, r.Time.UTC().Format(time.RFC3339), r.Partitions, r.Offsets)
+	AddFact(r.out, "cut", fmt.Sprint(r.Cut))
+	AddFact(r.out, "topic", r.name)
 	if !r.Whole {
 		fmt.Fprintln(r.out, "WARNING: the cut is loose, so transactions may be torn.")
 	}
@@ -175,6 +177,8 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 		return fmt.Errorf("the topic %s is not complete: %w; let nobody write to it, and go on with --resume --cut %s", r.name, err, r.Cut)
 	}
 	fmt.Fprintf(r.out, "The topic %s has %d records. It keeps them until you set its retention.\n", r.name, r.written)
+	AddFact(r.out, "records", r.written)
+	AddFact(r.out, "keeps_offsets", r.keepsOffsets)
 	if r.keepsOffsets {
 		fmt.Fprintln(r.out, "The records have their old offsets.")
 	} else {

@@ -43,6 +43,7 @@ func testAPICommand() *cobra.Command {
 // buildTestAPICommandTree returns a command for each operation of the test API.
 func buildTestAPICommandTree() *cobra.Command {
 	test := newParentCommand("test", testSummary)
+	test.Annotations = map[string]string{takesEmptyValues: "yes"} // They go to the API as they are.
 	test.Long = testSummary + ".\n\nEach command prints the JSON response. See\n" + DocsURL + "docs/reference/test-api.md"
 	address := test.PersistentFlags().String("admin", "127.0.0.1:"+testapi.DefaultPort,
 		"`HOST:PORT` of the broker's admin listener; MOLDAU_ADMIN sets the default")
