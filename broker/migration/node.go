@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -23,6 +24,8 @@ type Node struct {
 	Dir      string            // If it is not empty, it replaces log.dirs.
 	FS       vfs.FS            // Of the data directories.
 	SkipData bool              // The node may be running, so its directories are not read.
+	// Dial connects to other nodes, to try the node's logins there. If it is nil, none is tried.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 const inSettings = "the settings"
@@ -37,7 +40,10 @@ func (r *Report) CheckNode(ctx context.Context, n Node) {
 	if r.To.isKafka() {
 		r.checkKeystoresForKafka(s)
 	} else {
-		r.checkSecurity(inSettings, s)
+		static := r.checkSecurity(inSettings, s)
+		if n.Dial != nil {
+			r.tryLogins(ctx, s, static, n.Dial)
+		}
 	}
 	if !n.SkipData {
 		r.checkDirs(ctx, n.FS, s)

@@ -89,7 +89,8 @@ func (r *Report) checkAuthorizer(where string, s *settings.Settings) map[string]
 }
 
 // checkSecurity checks the authorizer, and the TLS and SASL of each listener. It reads the files that they name.
-func (r *Report) checkSecurity(where string, s *settings.Settings) {
+// It returns what checkAuthorizer returns.
+func (r *Report) checkSecurity(where string, s *settings.Settings) map[string]string {
 	static := r.checkAuthorizer(where, s)
 	for _, l := range s.Security.Listeners {
 		var tlsErr error
@@ -107,6 +108,7 @@ func (r *Report) checkSecurity(where string, s *settings.Settings) {
 			r.Add(Stops, kindOfError(err, KindLogin), where, err.Error(), "")
 		}
 	}
+	return static
 }
 
 func withProtocol(l security.Listener, p security.Protocol) security.Listener {

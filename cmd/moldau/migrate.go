@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"net"
 
 	"github.com/spf13/cobra"
 
@@ -34,5 +35,5 @@ func (f *nodeToCheck) Load(r *migration.Report) (*migration.Node, error) {
 			r.Add(migration.Differs, migration.KindEnvironment, where, w, "")
 		}
 	}
-	return &migration.Node{Settings: cfg.Settings, Dir: cfg.Dir, FS: vfs.OS}, nil
+	return &migration.Node{Settings: cfg.Settings, Dir: cfg.Dir, FS: vfs.OS, Dial: new(net.Dialer).DialContext}, nil
 }
