@@ -119,6 +119,13 @@ type Disks struct {
 	TotalBytes, FreeBytes int64
 	Cordoned              bool // No directory takes replicas.
 	Replicas              map[TopicPartition]ReplicaFiles
+	Open                  []OpenDir
+}
+
+// OpenDir is a log directory that takes replicas. The sizes are those of its volume, or 0.
+type OpenDir struct {
+	Path                  string
+	TotalBytes, FreeBytes int64
 }
 
 // ReplicaFiles says where a replica is, and how large.
@@ -150,6 +157,7 @@ func sumUpDirs(dirs []kmsg.DescribeLogDirsResponseDir) Disks {
 	for _, d := range dirs {
 		if d.ErrorCode == 0 && !d.IsCordoned {
 			disks.Cordoned = false
+			disks.Open = append(disks.Open, OpenDir{d.Dir, max(d.TotalBytes, 0), max(d.UsableBytes, 0)})
 			volumes[[2]int64{max(d.TotalBytes, 0), max(d.UsableBytes, 0)}] = true
 		}
 		for _, t := range d.Topics {

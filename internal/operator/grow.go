@@ -127,7 +127,7 @@ func (s *State) planMinISR(plan *Plan, g Growth, fewest map[string]int) {
 		case isNamed:
 			raise = append(raise, topic)
 		case s.settings[client.TopicResource(topic)][config.MinInsyncReplicas].IsOwn:
-			plan.notef("topic %s keeps its own min.insync.replicas of %d; --topic raises it", topic, now)
+			plan.notef("topic %s sets min.insync.replicas=%d itself, so that stays; to raise it, run this command with --topic %[1]s", topic, now)
 		}
 	}
 	if len(raise) > 0 {

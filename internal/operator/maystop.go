@@ -155,7 +155,11 @@ func (s *State) whyNotStop(h *client.Health, ids []int32, forGood bool) (reasons
 		}
 		reasons = append(reasons, fmt.Sprintf("no majority of the %d voters would be left%s", len(s.quorum.voters), because))
 	}
+	var refusals []placement.Refusal
 	for _, p := range s.Partitions {
+		refuse := func(reason string) {
+			refusals = append(refusals, placement.Refusal{Partition: p.String(), Reason: reason})
+		}
 		others := placement.Without(p.ISR, ids...)
 		stops := len(others) < len(p.ISR)
 		var because string
@@ -165,12 +169,15 @@ func (s *State) whyNotStop(h *client.Health, ids []int32, forGood bool) (reasons
 		others = slices.DeleteFunc(others, func(id int32) bool { return !s.broker(id).Up || noReplica[id] != "" })
 		switch needed := min(p.MinISR, len(p.Replicas)); {
 		case forGood && (stops || len(placement.Without(p.Replicas, ids...)) < len(p.Replicas)):
-			reasons = append(reasons, fmt.Sprintf("%s would lose a replica; run `moldau cluster drain` first", &p))
+			refuse("would lose a replica; run `moldau cluster drain` first")
 		case stops && len(others) == 0:
-			reasons = append(reasons, fmt.Sprintf("%s would have no leader%s", &p, because))
+			refuse("would have no leader" + because)
 		case stops && len(others) < needed:
-			reasons = append(reasons, fmt.Sprintf("%s would have %d replicas in sync, and min.insync.replicas asks for %d%s", &p, len(others), needed, because))
+			refuse(fmt.Sprintf("would have %d replicas in sync, and min.insync.replicas asks for %d%s", len(others), needed, because))
 		}
+	}
+	for _, r := range s.ByTopic(refusals) {
+		reasons = append(reasons, r.Partition+" "+r.Reason)
 	}
 	return reasons, nil
 }

@@ -48,11 +48,13 @@ type Task func(*State) (Plan, error)
 
 // Plan is what remains to be done for a task.
 type Plan struct {
-	Before  []Step              `json:"before"` // The steps before the moves.
-	Moves   []placement.Move    `json:"moves"`
-	After   []Step              `json:"after"`
-	Refused []placement.Refusal `json:"refused"` // If there is any, Apply changes nothing.
-	Notes   []string            `json:"notes"`   // What the user should know.
+	Before []Step           `json:"before"` // The steps before the moves.
+	Moves  []placement.Move `json:"moves"`
+	After  []Step           `json:"after"`
+	// DiskMoves has the details of those steps of After that move replicas between the disks of a broker.
+	DiskMoves []placement.DiskMove `json:"disk_moves"`
+	Refused   []placement.Refusal  `json:"refused"` // If there is any, Apply changes nothing.
+	Notes     []string             `json:"notes"`   // What the user should know.
 }
 
 // Step is a change other than a move. It is safe to take it twice.

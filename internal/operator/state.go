@@ -40,7 +40,7 @@ type node struct {
 	host     string
 	isLive   bool                      // The controller has not fenced it. It may still not answer.
 	settings map[string]client.Setting // Nil if it does not answer.
-	replicas int                       // On its disks, also of topics that the user may not describe.
+	disks    client.Disks              // With the replicas of topics that the user may not describe.
 }
 
 // factorSettings are the broker settings with the replication factors of new topics.
@@ -224,7 +224,7 @@ func (s *State) readBrokers(ctx context.Context, cl *client.Client, via int32, m
 		if r.Rack != nil {
 			b.Rack = *r.Rack
 		}
-		brokers[id], s.nodes[id] = b, node{r.Host, !r.IsFenced, settings[id], len(d.Replicas)}
+		brokers[id], s.nodes[id] = b, node{r.Host, !r.IsFenced, settings[id], d}
 	}
 	s.Brokers = slices.SortedFunc(maps.Values(brokers), func(a, b placement.Broker) int { return cmp.Compare(a.ID, b.ID) })
 	return disks, nil

@@ -17,6 +17,7 @@ func (s *State) PlanMoves(goal placement.Goal) Plan {
 	var plan Plan
 	goal.BalanceBytes = goal.BalanceBytes && !s.hasMoved
 	plan.Moves, plan.Refused = placement.Plan(s.Cluster, goal)
+	slices.SortStableFunc(plan.Refused, s.userTopicsFirst)
 	if len(s.Moving) > 0 {
 		plan.notef("%d partitions are moving already; the plan takes them as moved, and waits for them", len(s.Moving))
 	}
@@ -33,10 +34,12 @@ func (s *State) PlanMoves(goal placement.Goal) Plan {
 	return plan
 }
 
-// Balance evens out racks, replicas, bytes and leaders.
+// Balance evens out racks, replicas, bytes and leaders, and then the disks of each broker.
 func Balance() Task {
 	return func(s *State) (Plan, error) {
-		return s.PlanMoves(placement.Goal{Balance: true, BalanceBytes: true}), nil
+		plan := s.PlanMoves(placement.Goal{Balance: true, BalanceBytes: true})
+		s.planDisks(&plan)
+		return plan, nil
 	}
 }
 
@@ -100,7 +103,7 @@ func (s *State) planDrain(d Departure) (Plan, error) {
 		} else if !b.Cordoned {
 			plan.Before = append(plan.Before, cordonStep(id))
 		}
-		if s.nodes[id].replicas > 0 {
+		if len(s.nodes[id].disks.Replicas) > 0 {
 			plan.After = append(plan.After, awaitEmptyStep(id))
 		}
 	}

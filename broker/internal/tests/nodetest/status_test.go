@@ -140,7 +140,7 @@ func TestNodeThatAnswersButCannotWorkIsNotHealthy(t *testing.T) {
 				mend := tc.harm(t, n, sick)
 				time.Sleep(8 * time.Second)
 				j.expect("problem: node 3 " + tc.text)
-				j.expectMayStop(2, "orders-0 would have 1 replicas in sync, and min.insync.replicas asks for 2, because node 3 "+tc.text)
+				j.expectMayStop(2, " would have 1 replicas in sync, and min.insync.replicas asks for 2, because node 3 "+tc.text)
 				j.expectMayStop(3, "")
 				n.expectAdminResponse(3, "/readyz", 503, tc.text)
 				n.expectAdminResponse(3, "/metrics", 200, "moldau_node_ready 0")

@@ -114,6 +114,7 @@ func (a *app) runTask(cmd *cobra.Command, o *operator.Operator, task operator.Ta
 	if a.format == "json" {
 		p := &report.Plan // Scripts get lists, and never null.
 		p.Before, p.Moves, p.After, p.Refused, p.Notes = orEmpty(p.Before), orEmpty(p.Moves), orEmpty(p.After), orEmpty(p.Refused), orEmpty(p.Notes)
+		p.DiskMoves = orEmpty(p.DiskMoves)
 		err = cmp.Or(err, writeJSON(cmd.OutOrStdout(), report))
 	}
 	return err
@@ -124,7 +125,7 @@ func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
 func printPlan(w io.Writer, s *operator.State, r changeReport, apply bool) error {
 	if len(r.Refused) > 0 {
 		refused := newTable("PARTITION", "REFUSED BECAUSE")
-		for _, refusal := range r.Refused {
+		for _, refusal := range s.ByTopic(r.Refused) {
 			refused.addRow(refusal.Partition, refusal.Reason)
 		}
 		fmt.Fprintln(w, "Nothing was changed.")

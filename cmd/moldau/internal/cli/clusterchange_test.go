@@ -272,7 +272,7 @@ func TestThrottleOfTheOperatorStays(t *testing.T) {
 
 func TestRefusalsChangeNothing(t *testing.T) {
 	inCluster(t, 4, []int32{1, 2, 3}, func(c testCluster) {
-		c.run("set-replication orders 1 --apply", 1, "orders-5 +1 replicas are fewer than its min.insync.replicas of 2")
+		c.run("set-replication orders 1 --apply", 1, "orders-0 .and 5 more of orders. +1 replicas are fewer than its min.insync.replicas of 2")
 		c.run("set-replication orders 5 --apply", 1, "orders-0: it needs 5 brokers")
 		c.run("drain 1 --apply", 1, `orders-0: it is in the racks \["" "a"\]`)
 		c.run("drain 9", ExitNotThere)
@@ -295,7 +295,7 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 		c.WaitForTopic("__transaction_state")
 		c.run("", 0, "risk: __transaction_state has one replica")
 		c.run("status", ExitAtRisk, "would not survive")
-		c.run("may-stop 1", 1, "orders-0 would have no leader")
+		c.run("may-stop 1", 1, `(?s)\norders-0 \(and 5 more of orders\) would have no leader\n__transaction_state-0 would have no leader\n`)
 		c.run("grow --replicas 4", 1, "4 replicas need 4 brokers")
 		c.run("grow --apply", 0, "(?s)replicas=1 for __transaction_state while it is copied.*move 7 partitions.*replicas=2 for __transaction_state.*replicas=2 for the cluster",
 			"broker 2 has transaction.state.log.replication.factor=1")
@@ -304,11 +304,11 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 		c.run("status", 0)
 
 		c.run("may-stop 1", 0, "node 1 may stop")
-		c.run("may-stop 1 --for-good", 1, "orders-0 would lose a replica")
+		c.run("may-stop 1 --for-good", 1, "orders-0 .* would lose a replica")
 		c.Kill(3) // The controller may not know yet.
 		c.run("may-stop 1", 1)
 		time.Sleep(30 * time.Second)
-		c.run("may-stop 1", 1, "no majority", "orders-0 would have 1 replicas in sync, and min.insync.replicas asks for 2")
+		c.run("may-stop 1", 1, "no majority", "orders-0 .* would have 1 replicas in sync, and min.insync.replicas asks for 2")
 		c.run("may-stop 3 --format json", 0, `"may_stop": true`)
 		var waiting sync.WaitGroup
 		waiting.Go(func() { c.run("may-stop 1 --wait", 0) })

@@ -62,9 +62,10 @@ func awaitBrokers(ctx context.Context, cl *client.Client, wanted int) error {
 
 func balanceCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
-		Use: "balance", Short: "Spread replicas and leaders evenly over racks and brokers", Args: requireArgs(),
+		Use: "balance", Short: "Spread replicas and leaders evenly over racks, brokers and disks", Args: requireArgs(),
 		Long: "Move few replicas, so that those of a partition are in different racks, and that each broker has\n" +
-			"the same number of each topic, about the same bytes, and the same number of leaders.",
+			"the same number of each topic, about the same bytes, and the same number of leaders.\n" +
+			"Then fill the disks of each broker in proportion to their sizes.",
 	}
 	return a.addChangeFlags(c, func(context.Context, *client.Client, []string) (operator.Task, error) { return operator.Balance(), nil })
 }

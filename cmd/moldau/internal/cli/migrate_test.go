@@ -45,6 +45,6 @@ func TestMigrateStatus(t *testing.T) {
 
 func TestMigrateStatusKeepsPartitionsOnline(t *testing.T) {
 	inCluster(t, 3, []int32{1}, func(c testCluster) {
-		c.migrate("status --to kafka", 0, `(?s)1 +Moldau +up +\w+ +no: orders-0 would have no leader.*next: node [23]`)
+		c.migrate("status --to kafka", 0, `(?s)1 +Moldau +up +\w+ +no: orders-0 [^\n]*would have no leader.*next: node [23]`)
 	})
 }
