@@ -180,49 +180,6 @@ func (l *Log) findHolesInSealedSegments() bool {
 	return l.Damage() != nil
 }
 
-// CheckEnd checks the offset and the leader epoch of the last batch, which no checksum and no later batch
-// can confirm. current is the partition's leader epoch. Call it after Load, and only if other replicas
-// exist, because it removes a batch that is only doubtful. LostEnd or Damage then report the result.
-func (l *Log) CheckEnd(current int32) error {
-	if from := l.doubtfulEnd; from != nil {
-		l.doubtfulEnd = nil
-		l.logger.Warn("the last batch of a log follows a gap, so its offset may be damaged; it is kept aside and copied again",
-			slog.String("dir", l.Dir()), slog.Int64("offset", *from))
-		l.noteDamagedEnd(*from)
-		return l.KeepAndTruncate(*from) // Its records are intact, and no other replica may have them.
-	}
-	last := l.LastEpoch()
-	if max(last, l.scanned.Epoch) <= current || !l.onDisk.Load() {
-		return nil
-	}
-	_, from := l.EndOffsetForEpoch(last - 1)
-	if last <= current {
-		from = l.scanned.Start
-	}
-	st := l.state.Load()
-	i := st.segmentIndexOf(from)
-	seg, within := st.segments[i], l.boundsOf(st, i)
-	within.MaxEpoch = current
-	found, err := seg.FindHoles(st.maxReadPositionInSegment(i, st.end), seg.Truncations(), within)
-	for _, h := range found {
-		l.logHole(seg, h)
-		// With the batch, the true epoch of the log's end is lost. As a leader, this replica would take
-		// the good copies of its followers for diverged, and make them truncate.
-		if h.From < h.To && h.To == st.end.Offset && err == nil {
-			l.noteDamagedEnd(h.From)
-			return l.Truncate(h.From)
-		}
-	}
-	return err
-}
-
-// noteDamagedEnd makes LostEnd report the batches from the given offset on.
-func (l *Log) noteDamagedEnd(from int64) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	l.writer.lostEnd = &lostBatches{from: from, to: math.MaxInt64, damaged: true}
-}
-
 func (l *Log) logHole(seg *segment.Segment, h segment.Hole) {
 	if h.From < h.To {
 		l.logger.LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", holeAttrs(seg, h)...)

@@ -560,3 +560,29 @@ func TestHoleStaysKnownAfterATruncationAndARoll(t *testing.T) {
 	_, l = openLog(t, disk, cfg)
 	wantDamage("after a restart")
 }
+
+// A follower whose log ends at a rewritten marker names the epoch of that marker in its next fetch.
+func TestRewrittenMarkerHasTheEpochOfItsOffset(t *testing.T) {
+	mem := vfs.NewMemFS()
+	s, l := openLog(t, mem, holesConfig)
+	_, err := l.Append(t0, producerBatch(1, 0, 0, 1, true, t0), 1, 0)
+	from := l.Size()
+	_, secondErr := l.Append(t0, plainBatch(1, t0, "value"), 1, 0)
+	_, markerErr := l.AppendMarker(t0, markerBatch(1, 0, false, t0), 2, 0)
+	to := l.Size()
+	_, lastErr := l.Append(t0, plainBatch(1, t0, "value"), 2, 0)
+	closeStore(t, s)
+	damageFile(t, mem, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { clear(b[from:to]); return b })
+	_, l = openLog(t, mem, holesConfig)
+	_, scrubErr := l.Scrub(0, ScrubOptions{})
+	if err := errors.Join(err, secondErr, markerErr, lastErr, scrubErr, l.SkipDamage(1, 3)); err != nil {
+		t.Fatal(err)
+	}
+	var epochs []int32
+	for _, f := range readValidBatches(t, l) {
+		epochs = append(epochs, batch.Batch(f.bytes).LeaderEpoch())
+	}
+	if !slices.Equal(epochs, []int32{1, 2, 2}) {
+		t.Errorf("the batches have the epochs %v", epochs)
+	}
+}

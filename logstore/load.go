@@ -88,6 +88,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if !clean {
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))
 		l.sync.isNew.Store(p.mayBeUnsynced())
+		l.epochsScanned = p.flushed < st.end.Offset
 	}
 	l.sync.activeNamed.Store(l.sync.names.changed.Load())
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)

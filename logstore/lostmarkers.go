@@ -30,6 +30,17 @@ type lostBatches struct {
 	damaged  bool // For the end of a log: more than a crash explains the loss.
 }
 
+// addEvidence adds what is known about the batches beside these.
+func (l *lostBatches) addEvidence(more lostBatches) {
+	l.aborted, l.doubt = append(l.aborted, more.aborted...), max(l.doubt, more.doubt)
+	if more.marker != nil {
+		if l.marker != nil {
+			l.doubt = max(l.doubt, leaveOpen) // The index still knows the other marker if it was an abort.
+		}
+		l.marker = more.marker
+	}
+}
+
 // markerDoubt says what becomes of an open transaction that the evidence does not name.
 type markerDoubt int8
 
@@ -101,7 +112,7 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		own := func(a producer.AbortedTxn) bool {
 			return a.ProducerID == e.ProducerID && a.First <= e.TxnFirst && a.Last >= lost.from
 		}
-		meta := batch.DefaultHeaderFields(lost.from, l.EpochForOffset(lost.from))
+		meta := batch.DefaultHeaderFields(lost.from, batch.NoLeaderEpoch)
 		meta.ProducerID, meta.ProducerEpoch = e.ProducerID, e.Epoch
 		commit, list := false, &markers
 		attrs := []slog.Attr{slog.String("dir", l.Dir()), slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst)}
@@ -132,6 +143,9 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		}
 		m.SetBaseOffset(max(free, lost.from))
 		markers = append(markers, m)
+	}
+	for _, m := range markers { // With another epoch than the log knows, a follower that ends at the marker would diverge for ever.
+		m.SetLeaderEpoch(l.EpochForOffset(m.BaseOffset()))
 	}
 	slices.SortStableFunc(markers, func(a, b batch.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
 	return markers

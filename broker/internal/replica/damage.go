@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -79,14 +80,23 @@ func (p *Partition) checkNoDamage() error {
 }
 
 // checkEpochsAreKnown returns a *logstore.DamagedError if only a damaged batch could tell whether a follower's log has diverged.
-// A start gives a hole the leader epoch before it, but any epoch up to the next known one may have begun in it.
-func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64) error {
-	if !p.damaged.Load() {
+// repair/epochs.go has the reasons. byEpochs is the result of state.CheckLogDivergence.
+func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs *state.EpochEndOffset) error {
+	// A second crash makes the log forget a hole, but not the epochs that it has guessed for it.
+	if byEpochs != nil {
+		for range p.log.Batches(byEpochs.End-1, byEpochs.End) {
+			break // The read has recorded any hole.
+		}
+	} else if !p.damaged.Load() {
 		return nil
 	}
-	for _, h := range p.log.Holes() {
-		if offset > h.From && p.log.EpochForOffset(h.To-1) <= lastEpoch && lastEpoch < p.log.EpochForOffset(h.To) {
-			return p.checkNoDamage()
+	holes := offsetsOf(p.log.Holes())
+	for i, h := range holes {
+		if offset <= h.From {
+			break
+		}
+		if next := repair.NextIntact(p.log, holes[i:], p.LogEndOffset()); p.log.EpochForOffset(next-1) <= lastEpoch && lastEpoch < p.log.EpochForOffset(next) {
+			return &logstore.DamagedError{Dir: p.log.Dir(), From: h.From, To: h.To}
 		}
 	}
 	return nil

@@ -129,10 +129,12 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		return r, nil
 	}
 	if q.LastFetchedEpoch >= 0 {
-		if err := p.checkEpochsAreKnown(q.LastFetchedEpoch, q.Offset); err != nil && q.Follower != nil {
-			return ReadResult{}, err
-		}
 		d, ok := state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
+		if q.Follower != nil {
+			if err := p.checkEpochsAreKnown(q.LastFetchedEpoch, q.Offset, d); err != nil {
+				return ReadResult{}, err
+			}
+		}
 		if !ok {
 			return ReadResult{}, &OffsetError{Want: q.Offset, Start: r.LogStart, End: r.End}
 		}

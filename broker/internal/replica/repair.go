@@ -38,9 +38,7 @@ func (p *Partition) Repair(ctx context.Context, ask AskReplica) (segments int, e
 		return d
 	}
 	job.Sealed.From, job.Sealed.To = patch.Range()
-	for _, h := range patch.Holes() {
-		job.Holes = append(job.Holes, repair.Range{From: h.From, To: h.To})
-	}
+	job.Holes = offsetsOf(patch.Holes())
 	result, err := repair.Run(job)
 	if err == nil && ctx.Err() == nil {
 		err = patch.Prepare()
@@ -70,6 +68,13 @@ func (p *Partition) Repair(ctx context.Context, ask AskReplica) (segments int, e
 			slog.Int64("offsets_copied", result.Filled), slog.Int("holes_left", len(p.log.Holes())))...)
 	}
 	return segments, nil
+}
+
+func offsetsOf(holes []logstore.Hole) (ranges []repair.Range) {
+	for _, h := range holes {
+		ranges = append(ranges, repair.Range{From: h.From, To: h.To})
+	}
+	return ranges
 }
 
 // beginPatch returns nil if the replica must not be repaired now.

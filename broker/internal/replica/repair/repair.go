@@ -29,7 +29,7 @@ type Job struct {
 	End    int64 // The log end offset.
 	// Compacted says that the replicas may have removed different records.
 	Compacted bool
-	// Damaged returns the bytes of one of Holes, or none. Only the repair of a compacted log calls it.
+	// Damaged returns the bytes of one of Holes, or none.
 	Damaged func(Range) DamagedBytes
 
 	Others []int32 // The other replicas.
@@ -62,38 +62,13 @@ type attempt struct {
 	// only as far as trust allows.
 	sawUnproven bool
 	trust       epochTrust
+	intact      []int64 // The results of intactAfter, by hole, or 0.
 
 	// The rest is for a compacted log.
 	hole         Range          // The one that is being filled.
 	damaged      DamagedBytes   // Its bytes.
 	complete     map[int32]bool // The results of source.showsAllDeletions.
 	ownMisplaced map[int64]bool // The result of findOwnMisplaced, or nil.
-}
-
-// epochTrust says which batches count as ours by their leader epoch alone.
-type epochTrust int8
-
-const (
-	noEpochs     epochTrust = iota
-	hiddenEpochs            // Those that have begun in a hole. A replica with an earlier one there has diverged.
-	allEpochs
-)
-
-func (a *attempt) trusts(b batch.Batch) bool {
-	return a.trust == allEpochs || a.trust == hiddenEpochs && b.LeaderEpoch() > a.Log.EpochForOffset(b.BaseOffset())
-}
-
-// mayHaveEpochOf reports whether our log may have had the leader epoch of b at its offset. A start gives a hole the epoch
-// before it, so an epoch up to the one after the hole may have begun in it.
-func (a *attempt) mayHaveEpochOf(b batch.Batch) bool {
-	least := a.Log.EpochForOffset(b.BaseOffset())
-	most := least
-	for _, h := range a.Holes {
-		if h.From <= b.BaseOffset() && b.BaseOffset() < h.To && a.Log.EpochForOffset(h.To-1) == least {
-			most = max(most, a.Log.EpochForOffset(h.To))
-		}
-	}
-	return least <= b.LeaderEpoch() && b.LeaderEpoch() <= most
 }
 
 // Run fills as much of the holes as the other replicas have. After an error, the caller must discard what Job.Replace
@@ -130,9 +105,6 @@ func (a *attempt) run() error {
 	}
 	return nil
 }
-
-// epochAfter returns a leader epoch of our log that is not below those of the batches in a hole.
-func (a *attempt) epochAfter(h Range) int32 { return a.Log.EpochForOffset(min(h.To, a.End-1)) }
 
 // piece is what takes the place of the offsets below until. It is not found if no replica can tell.
 type piece struct {

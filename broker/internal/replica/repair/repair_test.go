@@ -42,7 +42,7 @@ func newReplicas(t *testing.T, n int, compact bool) (all []testReplica) {
 	cfg := logstore.Config{SegmentBytes: 600, Compact: compact, DeleteRetention: time.Minute, MinCleanableRatio: 0.001, RetentionAge: -1}
 	for range n {
 		disk := vfs.NewMemFS()
-		s, err := logstore.Open(logstore.Options{Dir: "/data", FS: disk})
+		s, err := logstore.Open(logstore.Options{Dir: "/data", FS: sameBootFS{disk}})
 		must(t, err)
 		must(t, s.Load(t.Context(), nil))
 		l, err := s.CreateLog("t", 0, [16]byte{1}, cfg)
@@ -80,6 +80,15 @@ func (r testReplica) endTxn(epoch int32, commit bool) {
 func (r testReplica) harm(h Range) { r.harmWith(h, func(b batch.Batch) { clear(b) }) }
 
 func (r testReplica) harmWith(h Range, change func(batch.Batch)) {
+	r.changeBatches(h, change)
+	for offset := int64(0); offset >= 0; {
+		var err error
+		offset, err = r.Scrub(offset, logstore.ScrubOptions{Replicated: true})
+		must(r.t, err)
+	}
+}
+
+func (r testReplica) changeBatches(h Range, change func(batch.Batch)) {
 	entries, _ := r.disk.ReadDir(r.Dir())
 	for _, e := range entries {
 		if file := path.Join(r.Dir(), e.Name()); strings.HasSuffix(file, ".log") {
@@ -94,11 +103,6 @@ func (r testReplica) harmWith(h Range, change func(batch.Batch)) {
 			_, err = f.WriteAt(content, 0)
 			must(r.t, errors.Join(err, f.Close()))
 		}
-	}
-	for offset := int64(0); offset >= 0; {
-		var err error
-		offset, err = r.Scrub(offset, logstore.ScrubOptions{Replicated: true})
-		must(r.t, err)
 	}
 }
 
@@ -147,6 +151,9 @@ func (r testReplica) repairAs(leader int32, others ...testReplica) Result {
 		job.Holes = append(job.Holes, Range{h.From, h.To})
 	}
 	result, err := Run(job)
+	if errors.Is(err, logstore.ErrStale) {
+		return Result{Unanswered: true} // The next attempt knows more.
+	}
 	must(r.t, errors.Join(err, p.Prepare()))
 	_, err = p.Install()
 	must(r.t, err)

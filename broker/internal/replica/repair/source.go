@@ -110,14 +110,16 @@ func (s *source) fetch(offset int64, epoch int32) {
 	if epoch >= 0 {
 		a = s.Ask(Request{s.id, offset, epoch})
 	}
-	isOurs := func(b batch.Batch) bool { return b.LeaderEpoch() <= epoch }
 	differs := a.Status == Differs
-	if differs {
-		// It may only lag behind, or compaction has removed the whole epoch there. What it has committed is ours, too.
+	if differs { // It may only lag behind, or compaction has removed the whole epoch there.
 		a = s.Ask(Request{s.id, offset, -1})
-		isOurs = func(b batch.Batch) bool {
-			return s.mayHaveEpochOf(b) && (b.NextOffset() <= a.HighWatermark || s.trusts(b))
-		}
+	}
+	// A hole at the end of our log may hide a later epoch than the request has named.
+	mayBeOurs := func(b batch.Batch) bool { return (differs || s.hasHiddenEpoch(b)) && s.mayHaveEpochOf(b) }
+	isOurs := func(b batch.Batch) bool {
+		isProven := !differs && b.LeaderEpoch() <= epoch
+		isCommitted := b.NextOffset() <= a.HighWatermark // What it has committed is ours, too.
+		return isProven || mayBeOurs(b) && (isCommitted || s.trusts(b)) || s.beginsHole(b)
 	}
 	s.batches, s.until, s.knowsPassed = nil, offset, s.knowsPassed && offset == s.until
 	intact := true
@@ -130,7 +132,7 @@ func (s *source) fetch(offset int64, epoch int32) {
 	}
 	if i := slices.IndexFunc(s.batches, func(b batch.Batch) bool { return !isOurs(b) }); i >= 0 {
 		// A replica that lags may not know yet that the batch is committed. It may still be ours.
-		if b := s.batches[i]; differs && b.BaseOffset() <= offset && s.mayHaveEpochOf(b) {
+		if b := s.batches[i]; b.BaseOffset() <= offset && mayBeOurs(b) {
 			s.sawUnproven = true
 		}
 		s.batches, s.until = s.batches[:i], max(s.batches[i].BaseOffset(), offset)

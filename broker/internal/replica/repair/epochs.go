@@ -1,0 +1,93 @@
+package repair
+
+import (
+	"bytes"
+	"math"
+	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// A start after a crash reads the newest leader epochs from the batches. It gives a hole the epoch before it, although later
+// ones may have begun in it. Only the next intact batch bounds them, and further holes or a gap of compaction may come first.
+
+// NextIntact returns the offset of the first intact batch after holes[0], or end if there is none. holes are ascending.
+func NextIntact(log Log, holes []Range, end int64) int64 {
+	for i, h := range holes {
+		to := end
+		if i+1 < len(holes) {
+			to = holes[i+1].From
+		}
+		if h.To >= to {
+			continue
+		}
+		for b, err := range log.Batches(h.To, to) {
+			if err != nil {
+				return h.To // The next attempt knows of this hole, too.
+			}
+			return b.BaseOffset()
+		}
+	}
+	return end
+}
+
+// intactAfter is NextIntact for the hole with an offset. It returns false if the offset is in no hole.
+func (a *attempt) intactAfter(offset int64) (next int64, ok bool) {
+	for i, h := range a.Holes {
+		if offset < h.From || h.To <= offset {
+			continue
+		}
+		if a.intact == nil {
+			a.intact = make([]int64, len(a.Holes))
+		}
+		if a.intact[i] == 0 {
+			a.intact[i] = NextIntact(a.Log, a.Holes[i:], a.End)
+		}
+		return a.intact[i], true
+	}
+	return 0, false
+}
+
+// epochAfter returns the leader epoch that a request for the batches of a hole names. If an intact batch follows the hole, none
+// of them has a later epoch.
+func (a *attempt) epochAfter(h Range) int32 {
+	next, _ := a.intactAfter(h.From)
+	return a.Log.EpochForOffset(min(max(next, h.To), a.End-1))
+}
+
+// mayHaveEpochOf reports whether our log may have had the leader epoch of b at its offset.
+func (a *attempt) mayHaveEpochOf(b batch.Batch) bool {
+	least := a.Log.EpochForOffset(b.BaseOffset())
+	most := least
+	if next, inHole := a.intactAfter(b.BaseOffset()); inHole && a.Log.EpochForOffset(next-1) == least {
+		if most = a.Log.EpochForOffset(next); most < 0 { // The log has no intact batch with an epoch.
+			most = math.MaxInt32
+		}
+	}
+	return least <= b.LeaderEpoch() && b.LeaderEpoch() <= most
+}
+
+// hasHiddenEpoch reports whether b has a later leader epoch than our log knows at its offset.
+func (a *attempt) hasHiddenEpoch(b batch.Batch) bool {
+	return b.LeaderEpoch() > a.Log.EpochForOffset(b.BaseOffset())
+}
+
+// beginsHole reports whether the damaged bytes begin with the header of b, which proves that b is ours. If two neighbors have their
+// epochs in the wrong order, a scan may blame the intact one, and a start then believes the epoch of the other.
+func (a *attempt) beginsHole(b batch.Batch) bool {
+	i := slices.IndexFunc(a.Holes, func(h Range) bool { return h.From <= b.BaseOffset() && b.BaseOffset() < h.To })
+	return i >= 0 && bytes.HasPrefix(a.Damaged(a.Holes[i]).Bytes, b[:batch.HeaderLen])
+}
+
+// epochTrust says which batches count as ours by their leader epoch alone.
+type epochTrust int8
+
+const (
+	noEpochs     epochTrust = iota
+	hiddenEpochs            // Those that have begun in a hole. A replica with an earlier one there has diverged.
+	allEpochs
+)
+
+func (a *attempt) trusts(b batch.Batch) bool {
+	return a.trust == allEpochs || a.trust == hiddenEpochs && a.hasHiddenEpoch(b)
+}

@@ -1,0 +1,99 @@
+package logstore
+
+import (
+	"log/slog"
+	"math"
+	"slices"
+)
+
+// This file makes sure that the log of a replicated partition ends in a batch that can be believed. Replicas compare
+// their last batches to find out whether they have diverged, and which of them should lead.
+
+// CheckEnd checks the offset and the leader epoch of the last batch, which no checksum and no later batch
+// can confirm. current is the partition's leader epoch. Call it after Load, and only if other replicas
+// exist, because it removes a batch that is only doubtful. LostEnd or Damage then report the result.
+func (l *Log) CheckEnd(current int32) error {
+	if from := l.doubtfulEnd; from != nil {
+		l.doubtfulEnd = nil
+		l.logger.Warn("the last batch of a log follows a gap, so its offset may be damaged; it is kept aside and copied again",
+			slog.String("dir", l.Dir()), slog.Int64("offset", *from))
+		l.noteDamagedEnd(*from)
+		return l.KeepAndTruncate(*from) // Its records are intact, and no other replica may have them.
+	}
+	if err := l.cutHolesAtEnd(); err != nil {
+		return err
+	}
+	last := l.LastEpoch()
+	if max(last, l.scanned.Epoch) <= current || !l.onDisk.Load() {
+		return nil
+	}
+	_, from := l.EndOffsetForEpoch(last - 1)
+	if last <= current {
+		from = l.scanned.Start
+	}
+	st := l.state.Load()
+	i := st.segmentIndexOf(from)
+	seg, within := st.segments[i], l.boundsOf(st, i)
+	within.MaxEpoch = current
+	found, err := seg.FindHoles(st.maxReadPositionInSegment(i, st.end), seg.Truncations(), within)
+	for _, h := range found {
+		l.logHole(seg, h)
+		// With the batch, the true epoch of the log's end is lost. As a leader, this replica would take
+		// the good copies of its followers for diverged, and make them truncate.
+		if h.From < h.To && h.To == st.end.Offset && err == nil {
+			l.noteDamagedEnd(h.From)
+			return l.Truncate(h.From)
+		}
+	}
+	return err
+}
+
+// cutHolesAtEnd removes the holes that end the log after a crash. The start has already done that in the newest segment, but
+// that one may be empty. The leader epochs in these holes may never have been stored. With the epoch before them, this replica
+// would look like one that has diverged, and would take a diverged copy for the right one.
+func (l *Log) cutHolesAtEnd() error {
+	if !l.epochsScanned {
+		return nil
+	}
+	l.epochsScanned = false
+	st := l.state.Load()
+	lost := lostBatches{from: st.end.Offset, to: math.MaxInt64, damaged: true}
+	for _, seg := range slices.Backward(st.segments) {
+		for _, h := range slices.Backward(seg.Holes()) {
+			if h.From == h.To || h.To != lost.from || h.To <= st.start {
+				continue
+			}
+			found, err := inspectHole(seg, h, abortedTxnsOf(seg))
+			if err != nil {
+				return err
+			}
+			lost.from = max(h.From, st.start)
+			lost.addEvidence(found)
+		}
+		if seg.BaseOffset() < lost.from {
+			break
+		}
+	}
+	if lost.from == st.end.Offset {
+		return nil
+	}
+	l.logger.Warn("the last batches of a log are damaged; they are cut off and copied again",
+		slog.String("dir", l.Dir()), slog.Int64("from_offset", lost.from), slog.Int64("to_offset", st.end.Offset))
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if later := l.writer.lostEnd; later != nil {
+		lost.addEvidence(*later)
+	}
+	l.writer.lostEnd = &lost
+	if err := l.checkWritableLocked(); err != nil {
+		return err
+	}
+	return l.truncateToLocked(lost.from)
+}
+
+// noteDamagedEnd makes LostEnd report the batches from the given offset on.
+func (l *Log) noteDamagedEnd(from int64) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	l.writer.lostEnd = &lostBatches{from: from, to: math.MaxInt64, damaged: true}
+}
