@@ -46,14 +46,18 @@ func (p *Partition) bestLog(logs []reportedLog, lastLeader int32) reportedLog {
 	logs = slices.Clone(logs)
 	slices.SortStableFunc(logs, func(a, b reportedLog) int { return p.lineageOf(b).compare(p.lineageOf(a)) })
 	best := logs[0]
-	for _, l := range logs[1:] {
-		// The log with the latest lineage may have lost its end, and another one may still have that end.
-		isBetter := l.End > best.End || !l.Damaged && (best.Damaged || l.broker == lastLeader && !l.Lacking)
-		if isBetter && commonEnd(&best.Log, &l.Log) == best.End && !p.mayBeOverruled(l, best) {
-			best = l
+	// A log that lacks an epoch of the first choice may still agree with the second, so each choice is compared with all logs.
+	for {
+		i := slices.IndexFunc(logs, func(l reportedLog) bool {
+			// The log with the latest lineage may have lost its end, and another one may still have that end.
+			isBetter := l.End > best.End || !l.Damaged && (best.Damaged || l.broker == lastLeader && !l.Lacking)
+			return l != best && isBetter && commonEnd(&best.Log, &l.Log) == best.End && !p.mayBeOverruled(l, best)
+		})
+		if i < 0 {
+			return best
 		}
+		best = logs[i]
 	}
-	return best
 }
 
 // mayBeOverruled reports whether the end offset of an empty log may stem from before an unclean election, and the
@@ -78,7 +82,7 @@ func commonEnd(a, b *logreport.Log) int64 {
 			}
 		}
 	}
-	for x, y := a.Epochs, b.Epochs; len(x) > 0 && len(y) > 0; {
+	for x, y := withUnseenEpochs(a.Epochs, b.Epochs), withUnseenEpochs(b.Epochs, a.Epochs); len(x) > 0 && len(y) > 0; {
 		switch {
 		case x[0].Epoch == y[0].Epoch: // First, because a hole or a gap of compaction makes an epoch seem to begin later.
 			return end
@@ -91,4 +95,17 @@ func commonEnd(a, b *logreport.Log) int64 {
 		}
 	}
 	return end
+}
+
+// withUnseenEpochs returns the epochs of a log, and those of another one that begin where the log has no batch to contradict them.
+func withUnseenEpochs(own, other []logreport.Epoch) (all []logreport.Epoch) {
+	for i, e := range own {
+		for _, o := range other {
+			if i > 0 && e.Epoch < o.Epoch && o.Epoch < own[i-1].Epoch && own[i-1].Start-e.Unseen <= o.Start && o.Start < own[i-1].Start {
+				all = append(all, o)
+			}
+		}
+		all = append(all, e)
+	}
+	return all
 }

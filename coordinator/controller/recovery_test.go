@@ -372,6 +372,23 @@ func TestUncleanElectionAndItsPreview(t *testing.T) {
 	c.expectLeader(2, "with unclean.leader.election.enable")
 }
 
+// withUnseen says that the oldest epoch of a log ends in so many offsets without a batch.
+func withUnseen(l logreport.Log, offsets int64) logreport.Log {
+	l.Epochs[len(l.Epochs)-1].Unseen = offsets
+	return l
+}
+
+// The longest log has forgotten the hole that hides the epochs of the shortest one.
+func TestBestLogIsFoundThroughAnother(t *testing.T) {
+	var logs []reportedLog
+	for id, l := range []logreport.Log{logOf(5, 8, 4, 0, 0), logOf(16, 12, 8, 0, 0), logOf(12, 12, 8, 8, 4, 0, 0)} {
+		logs = append(logs, reportedLog{&logreport.Report{Log: l}, int32(id)})
+	}
+	if best := (&Partition{LeaderEpoch: 13, ISR: []int32{0}}).bestLog(logs, 0); best.broker != 1 {
+		t.Errorf("the log of broker %d is chosen, which ends at %d", best.broker, best.End)
+	}
+}
+
 func TestCommonEnd(t *testing.T) {
 	for name, tc := range map[string]struct {
 		a, b logreport.Log
@@ -384,6 +401,9 @@ func TestCommonEnd(t *testing.T) {
 		"one has deleted what the other has": {logOf(5, 0, 0), logOf(90, 4, 70), 5},
 		"an older epoch at higher offsets":   {logOf(50, 3, 10, 1, 0), logOf(90, 1, 60), 10},
 		"a hole hides where an epoch begins": {logOf(2, 1, 1, 0, 0), logOf(4, 1, 2, 0, 0), 2},
+		"a hole hides whole epochs":          {logOf(5, 8, 4, 2, 2, 0, 0), withUnseen(logOf(16, 11, 6, 0, 0), 4), 5},
+		"they differ before the hole":        {logOf(5, 8, 1, 0, 0), withUnseen(logOf(16, 11, 6, 0, 0), 4), 1},
+		"the epoch is too new for the hole":  {logOf(5, 12, 4, 0, 0), withUnseen(logOf(16, 11, 6, 0, 0), 4), 4},
 		"they differ from the first record":  {logOf(5, 1, 0), logOf(5, 2, 0), 0},
 	} {
 		if ab, ba := commonEnd(&tc.a, &tc.b), commonEnd(&tc.b, &tc.a); ab != tc.want || ba != tc.want {

@@ -72,6 +72,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	}
 	r.Dir, r.Kept = p.Dir().ID, p.keptAtStart
 	r.Log = logreport.Log{End: p.LogEndOffset(), Damaged: p.owner.state.Damaged() || p.log.IsOvertaken(), Lacking: p.owner.state.LacksRecords()}
+	holes := append(p.log.Holes(), p.log.Lost()...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.
 	for end := r.End; end > 0 && len(r.Epochs) < logreport.MaxEpochs; {
 		epoch := p.log.EpochForOffset(end - 1)
@@ -79,8 +80,25 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 			break
 		}
 		_, start := p.log.EndOffsetForEpoch(epoch - 1)
-		end = max(min(start, end-1), 0)
-		r.Epochs = append(r.Epochs, logreport.Epoch{Epoch: epoch, Start: end})
+		start = max(min(start, end-1), 0)
+		r.Epochs = append(r.Epochs, logreport.Epoch{Epoch: epoch, Start: start, Unseen: end - p.endOfSeenBatches(start, end, holes)})
+		end = start
 	}
 	return true
+}
+
+// endOfSeenBatches returns from where on the log may have no batch in [from, to). It reads nothing, because the disk may hang.
+func (p *Partition) endOfSeenBatches(from, to int64, holes []logstore.Hole) int64 {
+	hasGaps := p.log.MayBeCompacted()
+	if hasGaps && to <= p.HighWatermark() {
+		return from // The replica may have copied these offsets after a cleaner had removed whole epochs from them.
+	}
+	for from < to {
+		i := slices.IndexFunc(holes, func(h logstore.Hole) bool { return h.From < to && (to <= h.To || hasGaps && from < h.To) })
+		if i < 0 {
+			return to
+		}
+		to = holes[i].From
+	}
+	return from
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file tests replicas whose log may have diverged although the leader epochs do not show it.
@@ -75,6 +76,72 @@ func TestRemovedReplicaKeepsWhatAnUncleanElectionHasDiscarded(t *testing.T) {
 }
 
 // The leader cannot tell whether epoch 1 has begun at offset 1 or 2.
+// No read has found the hole yet. The follower must not cut off its copy before the leader knows that it needs it.
+func TestLeaderLooksForAHoleBeforeItJudgesAFollower(t *testing.T) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+		a := c.homes[0]
+		mustProduce(t, a.partition(), "a")
+		position := a.partition().log.Size()
+		mustProduce(t, a.partition(), "damaged")
+		for range 2 {
+			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
+		}
+		mustProduce(t, a.partition(), "c")
+		f, err := a.mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
+		if err == nil {
+			_, err = f.WriteAt([]byte("?"), position+70)
+			err = errors.Join(err, f.Close())
+		}
+		if err != nil || a.partition().log.Damage() != nil {
+			t.Fatal(err, a.partition().log.Damage())
+		}
+		res, err := a.partition().Read(time.Now(), ReadRequest{
+			Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: LogEnd, Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 11, HighWatermark: 2},
+		})
+		if res.Span.Release(); !isErrorOfType[*logstore.DamagedError](err) {
+			t.Errorf("the follower gets %v and the divergence %v", err, res.Diverging)
+		}
+	})
+}
+
+// The second hole is in another segment. The follower ends before it, with an epoch that may have begun in the first.
+func TestLeaderJudgesNoFollowerByTheEpochsOfTwoHoles(t *testing.T) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+		a := c.homes[0]
+		p := a.partition()
+		mustProduce(t, p, "a")
+		for _, file := range []string{"00000000000000000000.log", "00000000000000000002.log"} {
+			mustProduce(t, p, "damaged")
+			path := "/data/t-0/" + file
+			info, err := a.mem.Stat(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			f, err := a.mem.OpenFile(path, os.O_RDWR, 0)
+			if err == nil {
+				_, err = f.WriteAt([]byte("?"), info.Size()-3)
+				err = errors.Join(err, f.Close())
+			}
+			for offset := int64(0); offset >= 0 && err == nil; {
+				offset, err = p.log.Scrub(offset, logstore.ScrubOptions{Replicated: true})
+			}
+			patch, sealErr := p.log.BeginPatch()
+			if err != nil || sealErr != nil {
+				t.Fatal(err, sealErr)
+			}
+			patch.Close()
+		}
+		for range 2 {
+			c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
+		}
+		p.reportDamage(time.Now())
+		res, err := p.Read(time.Now(), ReadRequest{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 1, Isolation: LogEnd, Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 11}})
+		if res.Span.Release(); len(p.log.Holes()) != 2 || !isErrorOfType[*logstore.DamagedError](err) {
+			t.Errorf("with the holes %v, the follower gets %v and the divergence %v", p.log.Holes(), err, res.Diverging)
+		}
+	})
+}
+
 func TestLeaderJudgesNoFollowerByTheEpochsOfAHole(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a := c.homes[0]
@@ -90,6 +157,10 @@ func TestLeaderJudgesNoFollowerByTheEpochsOfAHole(t *testing.T) {
 		}
 		if _, scrubErr := a.partition().Scrub(0, nil); err != nil || scrubErr != nil {
 			t.Fatal(err, scrubErr)
+		}
+		report := logreport.Report{TopicID: id1, LeaderEpoch: 1}
+		if !a.partition().describeLog(&report) || !slices.Equal(report.Epochs, []logreport.Epoch{{Epoch: 1, Start: 2}, {Epoch: 0, Unseen: 1}}) {
+			t.Errorf("the report for an election has the epochs %+v", report.Epochs)
 		}
 		for epoch, wantRefusal := range []bool{true, false} {
 			res, err := a.partition().Read(time.Now(), ReadRequest{

@@ -39,6 +39,9 @@ type Log struct {
 type Epoch struct {
 	Epoch int32 `json:"epoch"`
 	Start int64 `json:"start"`
+	// Unseen counts the offsets before the next epoch at which the log may have no batch, because of damage or compaction.
+	// Epochs that the log does not know may have begun there.
+	Unseen int64 `json:"unseen,omitempty"`
 }
 
 // LastEpoch returns the leader epoch of the last record, or -1.
