@@ -39,9 +39,10 @@ var actions = map[coveragePoint]func(action){
 	"bounce leader":     action.bounceLeader,
 	"power cut at roll": action.cutPowerAtRoll,
 
-	"throttled move": action.moveWithThrottle,
-	"rot":            action.rot,
-	"scrub":          func(a action) { a.scrub(a.Part) },
+	"throttled move":   action.moveWithThrottle,
+	"rot":              action.rot,
+	"rot in new epoch": action.rotNewEpoch,
+	"scrub":            func(a action) { a.scrub(a.Part) },
 
 	// The following actions are in loss_test.go.
 	"black out":        action.blackOut,

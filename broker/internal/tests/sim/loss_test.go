@@ -348,7 +348,7 @@ func (a action) rotAtPowerCut() {
 	}
 	a.process, a.ForMs = a.w.nodes[at.Leader-1].running, a.ForMs+int(sessionTimeout.Milliseconds())
 	a.cutPower()
-	a.rotReplicas(at.Replicas)
+	a.rotReplicas(at.Replicas, false)
 }
 
 // electImpatiently is an operator who does not wait for the replicas that are away.

@@ -19,24 +19,47 @@ import (
 // rot harms committed batches in running replicas of a partition, other ones in each, and scrubs them.
 func (a action) rot() {
 	replicas := a.w.history.assigned[a.Part].Replicas
-	a.rotReplicas(pick(a.dice, []int32{a.id}, replicas))
+	a.rotReplicas(pick(a.dice, []int32{a.id}, replicas), false)
 }
 
-func (a action) rotReplicas(ids []int32) {
+// rotNewEpoch harms the first batches of a new leader epoch, and kills all nodes before they have stored that epoch.
+func (a action) rotNewEpoch() {
+	w := a.w
+	a.Part %= dataParts
+	at := w.history.assigned[a.Part]
+	others := slices.DeleteFunc(slices.Clone(at.Replicas), func(id int32) bool { return id == at.Leader })
+	if len(at.ISR) != replicationFactor || len(at.Replicas) != replicationFactor {
+		return
+	}
+	w.reassignAndElect(a.Part, append(others, at.Leader))
+	w.clients.after(millis(100+a.dice.IntN(500)), func() {
+		if !w.load.stopping {
+			a.rotReplicas(pick(a.dice, others[:1], others[1:], at.Replicas), true)
+			a.killAll()
+		}
+	})
+}
+
+// rotReplicas harms the newest batches if atEnd is true.
+func (a action) rotReplicas(ids []int32, atEnd bool) {
 	for _, id := range ids {
 		if p := a.w.nodes[id-1].running; p.replica(a.Part) != nil && !p.hasOfflineDisk() && len(p.replicas.Moves()) == 0 {
-			action{a.operation, p, a.dice}.rotReplica()
+			action{a.operation, p, a.dice}.rotReplica(atEnd)
 		}
 	}
 }
 
-func (a action) rotReplica() {
+func (a action) rotReplica(atEnd bool) {
 	w, k := a.w, a.Part
 	log, ok := a.log(k)
 	if !ok || log.TopicID() != w.history.topicIDs[k] || a.flipped[k].to > 0 || w.isCleaned(k) || a.repairing[k] || log.EndOffset() == 0 {
 		return
 	}
-	file := pick(a.dice, a.dataFiles(log)...)
+	files := a.dataFiles(log)
+	if atEnd {
+		files = files[max(len(files)-1-a.dice.IntN(2), 0):][:1]
+	}
+	file := pick(a.dice, files...)
 	content, err := vfs.ReadFile(a.disk, file)
 	must(err)
 	batches := splitBatches(content)
@@ -44,6 +67,9 @@ func (a action) rotReplica() {
 		return
 	}
 	how, first := pick(a.dice, "bit", "zeros", "cut", "deleted"), a.dice.IntN(len(batches))
+	if atEnd {
+		first = max(first, len(batches)-3)
+	}
 	harmed := map[string][]int{"bit": {first, first + 1}, "zeros": {first, min(first+3, len(batches))}, "cut": {first, len(batches)}, "deleted": {0, len(batches)}}[how]
 	last := batches[harmed[1]-1]
 	hit := flippedBatch{topicID: log.TopicID(), from: batches[harmed[0]].BaseOffset(), to: last.NextOffset()}
