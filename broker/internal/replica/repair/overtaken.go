@@ -150,7 +150,7 @@ func (p *pass) run() error {
 			if keep := misplaced[own.BaseOffset()] || moved != nil && (p.Leads || !p.contains(moved)); !keep {
 				err = p.adopt(own, nil)
 			}
-		case isSameBatch(own, theirs) && own.LeaderEpoch() == theirs.LeaderEpoch():
+		case isSameBatch(own, theirs) && p.haveSameOrigin(own, theirs):
 			p.passed, p.theirs, err = theirs, p.theirs[1:], p.adopt(own, theirs)
 		default:
 			err = errNoSource
@@ -161,6 +161,12 @@ func (p *pass) run() error {
 	}
 	_, err := p.advanceTo(p.Range.To)
 	return err
+}
+
+// haveSameOrigin reports whether two equal batches stem from one leader. No checksum covers their leader epochs, and a flipped bit
+// there must not stop all passes. A follower's requests have proven that its log is the leader's.
+func (p *pass) haveSameOrigin(own, theirs batch.Batch) bool {
+	return !p.Leads || own.LeaderEpoch() == theirs.LeaderEpoch() || p.Log.EpochForOffset(own.BaseOffset()) == theirs.LeaderEpoch()
 }
 
 func (p *pass) contains(b batch.Batch) bool {

@@ -159,3 +159,20 @@ func TestRepairedValueMeetsItsTombstoneAgain(t *testing.T) {
 		}
 	})
 }
+
+// A crash has made the log forget that a scrub had found the flipped bit.
+func TestFlippedEpochStopsNoComparison(t *testing.T) {
+	for _, leads := range []bool{false, true} {
+		all := newReplicas(t, 2, true)
+		for _, r := range all {
+			r.add(1, false, "a=1")
+			r.add(1, false, "b=1")
+			r.SetHighWatermark(2)
+		}
+		all[0].changeBatches(Range{0, 1}, func(b batch.Batch) { b.SetLeaderEpoch(1 | 1<<30) })
+		must(t, all[0].SetOvertaken(true))
+		if got := all[0].compareAs(leads, all[1], func() {}); got != Same {
+			t.Errorf("leads: %t: the outcome is %d", leads, got)
+		}
+	}
+}
