@@ -76,7 +76,14 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	if err != nil {
 		return AppendResult{}, err
 	}
-	switch v, err := l.checkBatchAgainstProducerState(b, marker, o, g, txnVersion); {
+	v, err := l.checkBatchAgainstProducerState(b, marker, o, g, txnVersion)
+	if err != nil && o == producer.Client {
+		if err := l.recallEarlierBatches(b, recallBytes); err != nil {
+			return AppendResult{}, err
+		}
+		v, err = l.checkBatchAgainstProducerState(b, marker, o, g, txnVersion)
+	}
+	switch {
 	case err != nil:
 		return AppendResult{}, err
 	case v.Duplicate:

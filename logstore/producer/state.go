@@ -10,7 +10,7 @@
 // The package follows the rules of Kafka's classes ProducerStateManager and ProducerAppendInfo
 // (KIP-98, KIP-360, KIP-890). It remembers the last five batches of each producer. A new batch is a
 // duplicate only if it matches one of them exactly. A snapshot stores only the last batch of each
-// producer.
+// producer, so recall.go finds the others when a producer repeats them.
 //
 // A transaction may begin in a partition only if the coordinator has added the partition to the
 // transaction; guard.go checks this. Otherwise the coordinator would never write a marker to that
@@ -66,6 +66,7 @@ type producerEntry struct {
 	coordinatorEpoch int32 // From the last marker, or -1.
 	epoch            int16
 	n                int8 // Number of batches in window, oldest first.
+	isFromSnapshot   bool // The log may have batches of this epoch before those in window.
 	window           [windowBatches]batchMetadata
 }
 
@@ -75,6 +76,10 @@ type batchMetadata struct {
 	timestampMs int64
 	lastSeq     int32
 	offsetDelta int32 // Last offset minus first offset.
+}
+
+func metadataOf(h batch.Batch) batchMetadata {
+	return batchMetadata{lastOffset: h.LastOffset(), timestampMs: h.MaxTimestamp(), lastSeq: h.LastSequence(), offsetDelta: h.LastOffsetDelta()}
 }
 
 func (a batchMetadata) firstSeq() int32    { return (a.lastSeq - a.offsetDelta) & math.MaxInt32 }
@@ -161,12 +166,7 @@ func (s *StateManager) applyDataBatch(h batch.Batch) {
 	e := s.getOrCreateEntry(h.ProducerID())
 	e.setEpoch(h.ProducerEpoch())
 	e.timestampMs = h.MaxTimestamp()
-	e.addRecentBatch(batchMetadata{
-		lastOffset:  h.LastOffset(),
-		timestampMs: h.MaxTimestamp(),
-		lastSeq:     h.LastSequence(),
-		offsetDelta: h.LastOffsetDelta(),
-	})
+	e.addRecentBatch(metadataOf(h))
 	if h.IsTransactional() && e.txnFirst < 0 {
 		e.txnFirst = h.BaseOffset()
 		s.beginTxn(txnOffsetRange{first: e.txnFirst, last: -1, producerID: h.ProducerID()})
@@ -207,7 +207,7 @@ func (s *StateManager) getOrCreateEntry(producerID int64) *producerEntry {
 // because sequence numbers restart.
 func (e *producerEntry) setEpoch(epoch int16) {
 	if e.epoch != epoch {
-		e.epoch, e.n = epoch, 0
+		e.epoch, e.n, e.isFromSnapshot = epoch, 0, false
 	}
 }
 
@@ -376,6 +376,7 @@ func (s *StateManager) LoadSnapshot(entries []SnapshotEntry, end, nowMs int64) {
 		e.epoch, e.timestampMs, e.coordinatorEpoch = d.Epoch, d.TimestampMs, d.CoordinatorEpoch
 		if d.LastOffset >= 0 {
 			e.addRecentBatch(batchMetadata{d.LastOffset, d.TimestampMs, d.LastSequence, d.OffsetDelta})
+			e.isFromSnapshot = true
 		}
 		if e.txnFirst = d.TxnFirst; e.txnFirst >= 0 {
 			s.beginTxn(txnOffsetRange{first: e.txnFirst, last: -1, producerID: d.ProducerID})

@@ -296,21 +296,19 @@ func TestProducersSurvive(t *testing.T) {
 		for s := range int32(7) {
 			l.RequireNoErrorCode("produce", l.ProduceIdempotent(topic, id, epoch, s, 1).ErrorCode)
 		}
-		// After a kill, the broker reads the log again and knows the last five batches. After a clean
-		// stop, it loads a producer snapshot in Kafka's format, which has only the last batch.
+		// The broker knows the last five batches, although the snapshot of a clean stop has only one.
 		for _, end := range []struct {
-			name   string
-			run    func(...int)
-			oldest int32
-		}{{"kill", l.mb.Kill, 2}, {"stop", l.mb.Stop, 6}} {
+			name string
+			run  func(...int)
+		}{{"kill", l.mb.Kill}, {"stop", l.mb.Stop}} {
 			l.SetFailurePrefix(end.name)
 			l.restart(end.run)
-			for s := end.oldest; s < 7; s++ {
+			for s := int32(2); s < 7; s++ {
 				p := l.ProduceIdempotent(topic, id, epoch, s, 1)
 				l.RequireNoErrorCode("duplicate", p.ErrorCode)
 				scenario.RequireEqual(l.T, "base offset of a duplicate", p.BaseOffset, int64(s))
 			}
-			l.RequireErrorCode("older", l.ProduceIdempotent(topic, id, epoch, end.oldest-1, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
+			l.RequireErrorCode("older", l.ProduceIdempotent(topic, id, epoch, 1, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
 			l.RequireErrorCode("gap", l.ProduceIdempotent(topic, id, epoch, 8, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
 			scenario.RequireEqual(l.T, "end", l.EndOffset(topic), 7)
 			other, _ := l.NewProducerID()

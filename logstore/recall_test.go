@@ -1,0 +1,78 @@
+package logstore
+
+import (
+	"errors"
+	"math"
+	"testing"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+func wantOutOfOrder(t *testing.T, l *Log, b batch.Batch) {
+	t.Helper()
+	a, err := l.Append(t0, b, 1, producer.Client)
+	if _, ok := errors.AsType[*producer.OutOfOrderSequenceError](err); !ok {
+		t.Errorf("sequence %d: got %+v and %v, want that it is out of order", b.BaseSequence(), a, err)
+	}
+}
+
+// A snapshot has one batch of each producer, and a producer repeats up to five.
+func TestRepeatedBatchesAreKnownAfterARestart(t *testing.T) {
+	for name, tc := range map[string]struct {
+		segmentBytes int64
+		first        int32
+		isTxn        bool
+	}{
+		"one segment":               {1 << 20, 0, false},
+		"across segments":           {400, 0, false},
+		"sequences that wrap":       {1 << 20, math.MaxInt32 - 9, false},
+		"an unfinished transaction": {1 << 20, 0, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fs, cfg := vfs.NewMemFS(), holesConfig
+			cfg.SegmentBytes = tc.segmentBytes
+			s, l := openLog(t, fs, cfg)
+			nth := func(i int32) batch.Batch {
+				return producerBatch(7, 0, batch.IncrementSequence(tc.first, 3*i), 3, tc.isTxn, t0)
+			}
+			var stored []AppendResult
+			for i := range int32(7) {
+				stored = append(stored, mustAppend(t, l, nth(i)))
+				mustAppend(t, l, producerBatch(8, 0, 3*i, 3, false, t0))
+				appendCopies(t, l, 5, plainBatch(2, t0, "other"))
+			}
+			closeStore(t, s)
+			s, l = openLog(t, fs, cfg)
+			defer closeStore(t, s)
+			for _, i := range []int32{5, 2, 3, 4, 6} {
+				if a := mustAppend(t, l, nth(i)); !a.Duplicate || a.Base != stored[i].Base || a.Last != stored[i].Last {
+					t.Errorf("batch %d again: got %+v, want a duplicate of %+v", i, a, stored[i])
+				}
+			}
+			wantOutOfOrder(t, l, nth(1))
+			wantOutOfOrder(t, l, nth(8))
+			if a := mustAppend(t, l, nth(7)); a.Duplicate {
+				t.Error("the next batch counts as a duplicate")
+			}
+		})
+	}
+}
+
+// A client must not be able to make the broker read a whole log while appends wait.
+func TestSearchForARepeatedBatchIsLimited(t *testing.T) {
+	fs, cfg := vfs.NewMemFS(), holesConfig
+	s, l := openLog(t, fs, cfg)
+	mustAppend(t, l, producerBatch(7, 0, 0, 1, false, t0))
+	appendCopies(t, l, 100, plainBatch(1, t0, "other"))
+	mustAppend(t, l, producerBatch(7, 0, 1, 1, false, t0))
+	closeStore(t, s)
+	s, l = openLog(t, fs, cfg)
+	defer closeStore(t, s)
+	first := producerBatch(7, 0, 0, 1, false, t0)
+	if err := l.recallEarlierBatches(first, 1000); err != nil {
+		t.Fatal(err)
+	}
+	wantOutOfOrder(t, l, first) // A second search would find it.
+}
