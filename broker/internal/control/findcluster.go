@@ -20,8 +20,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// askTimeout is the timeout for asking one controller for the cluster id.
-const askTimeout = 500 * time.Millisecond
+const (
+	// askTimeout is the timeout for asking one controller for the cluster id.
+	askTimeout = 500 * time.Millisecond
+	// maxAskTimeout is how far it grows while a node waits for answers. A question includes a lookup in DNS, a handshake of
+	// TLS and a login, which may never fit into askTimeout on a busy machine or over a long distance.
+	maxAskTimeout = 8 * time.Second
+)
 
 // Prober asks the controllers in a node's settings who they are and which cluster they belong to. It
 // needs no metadata and keeps no connection. Any goroutine may call it.
@@ -115,8 +120,12 @@ func (p *Prober) negotiate(ctx context.Context, dir *datadir.Dir, serve ServeIde
 func (p *Prober) chooseBootstrapPlan(ctx context.Context, dir *datadir.Dir, self *formation.UnformattedController) (formation.BootstrapPlan, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
 	warn := time.Tick(quorumPatience)
-	for {
-		servers, answers := p.askAll(ctx)
+	for timeout := askTimeout; ; {
+		began := time.Now()
+		servers, answers := p.askAll(ctx, timeout)
+		if time.Since(began) >= timeout {
+			timeout = min(2*timeout, maxAskTimeout)
+		}
 		if self != nil && (p.settings.Quorum.ListsSelf || len(p.settings.Quorum.Voters) > 0) {
 			servers, answers["this node"] = append(servers, "this node"), formation.ClusterIDProbeResponse{Node: *self}
 		}
@@ -148,7 +157,7 @@ func (p *Prober) CheckNoDuplicateVoter(ctx context.Context) error {
 			continue
 		}
 		at := peer.Endpoint{Listener: s.Quorum.Listener, Host: v.Host, Port: v.Port}
-		if _, taken := p.ask(ctx, at); taken {
+		if _, taken := p.ask(ctx, at, askTimeout); taken {
 			return &settings.Error{
 				Name: "node.id", Value: strconv.Itoa(int(s.NodeID)),
 				Mend: "the controller with this id already runs at " + at.Address() + "; give each node an id of its own",
@@ -161,13 +170,13 @@ func (p *Prober) CheckNoDuplicateVoter(ctx context.Context) error {
 // CheckNoSecondCluster returns an error if the other controllers in the settings have formed a
 // cluster without this node, which is the only voter of its own cluster.
 func (p *Prober) CheckNoSecondCluster(ctx context.Context, clusterID string) error {
-	servers, answers := p.askAll(ctx)
+	servers, answers := p.askAll(ctx, askTimeout)
 	return formation.CheckNoSecondCluster(p.settings.NodeID, clusterID, servers, answers)
 }
 
 // anyHasMetadata reports whether another controller answers and has metadata records.
 func (p *Prober) anyHasMetadata(ctx context.Context) bool {
-	_, answers := p.askAll(ctx)
+	_, answers := p.askAll(ctx, askTimeout)
 	for _, a := range answers {
 		if a.HasLog {
 			return true
@@ -178,7 +187,7 @@ func (p *Prober) anyHasMetadata(ctx context.Context) bool {
 
 // anySucceeds reports whether another controller answers, and belongs to a later generation of the given cluster.
 func (p *Prober) anySucceeds(ctx context.Context, clusterID string) bool {
-	_, answers := p.askAll(ctx)
+	_, answers := p.askAll(ctx, askTimeout)
 	for _, a := range answers {
 		if lineage.Succeeds(a.ClusterID, clusterID) {
 			return true
@@ -189,14 +198,14 @@ func (p *Prober) anySucceeds(ctx context.Context, clusterID string) bool {
 
 // askAll queries the identity of all other controllers concurrently. It returns their
 // addresses, and the answers keyed by address.
-func (p *Prober) askAll(ctx context.Context) (servers []string, answers map[string]formation.ClusterIDProbeResponse) {
+func (p *Prober) askAll(ctx context.Context, timeout time.Duration) (servers []string, answers map[string]formation.ClusterIDProbeResponse) {
 	answers = make(map[string]formation.ClusterIDProbeResponse)
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, at := range p.settings.OtherControllers() {
 		servers = append(servers, at.Address())
 		asking.Go(func() {
-			if id, ok := p.ask(ctx, at); ok {
+			if id, ok := p.ask(ctx, at, timeout); ok {
 				mu.Lock()
 				defer mu.Unlock()
 				answers[at.Address()] = formation.ClusterIDProbeResponse(id)
@@ -209,8 +218,8 @@ func (p *Prober) askAll(ctx context.Context) (servers []string, answers map[stri
 
 // ask requests the identity of one controller with DescribeCluster. It returns false
 // if the controller does not answer.
-func (p *Prober) ask(ctx context.Context, at peer.Endpoint) (api.ControllerIdentity, bool) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (p *Prober) ask(ctx context.Context, at peer.Endpoint, timeout time.Duration) (api.ControllerIdentity, bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c := peer.NewClient(p.peers, at)
 	defer c.Close()
