@@ -22,7 +22,7 @@ type action struct {
 var actions = map[coveragePoint]func(action){
 	"kill":         action.kill,
 	"power cut":    action.cutPower,
-	"stop":         action.stop,
+	"stop":         action.stopOrAsk,
 	"pause":        func(a action) { a.pausedUntil = max(a.pausedUntil, a.endTime()) },
 	"slow disk":    func(a action) { a.quorum.slowUntil = a.endTime() },
 	"sync":         action.syncLogs,

@@ -42,6 +42,9 @@ var tieredFaults = []injectedBug{
 }
 
 var faults = []injectedBug{
+	{"the permission to stop does not end when its holder is back", []sourceEdit{
+		{controllerDir + "stoppermit.go", "s.processOf(id) == process", "FAULT || CODE"},
+	}},
 	{"a follower does not notice that compaction has overtaken it", []sourceEdit{
 		{replicaDir + "overtaken.go", "if end == 0 ||", "if FAULT || end == 0 ||"},
 	}},

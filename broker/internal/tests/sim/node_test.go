@@ -115,6 +115,8 @@ type node struct {
 	backup    *backup          // The disk before the last start; nil if there is none.
 	whileDown func(clean bool) // Runs once, when the process has ended; may be nil.
 
+	wantsToStop bool // It asks for the permission to stop.
+
 	// Only the invariant checks and fault actions use these fields.
 	syncedMetadata int64
 	metadataEpoch  int32 // The last epoch of the metadata log.
