@@ -101,6 +101,13 @@ func (h *Health) judge(dirs []LogDir) {
 	if h.OfflineReplicas > 0 {
 		h.add(Problem, countOf(h.OfflineReplicas, "replica")+" of running brokers cannot lead", "read the logs of these brokers")
 	}
+	const rights = "use a login with the right Describe on all topics"
+	if h.hidden.Unhealthy > 0 {
+		h.add(Problem, "a leader or a replica in sync is missing in "+countOf(h.hidden.Unhealthy, "partition")+" that this login cannot see", rights)
+	}
+	if h.hidden.Topics > 0 {
+		h.add(Warning, "this login cannot see "+countOf(h.hidden.Topics, "topic")+", so the counts and risks are not complete", rights)
+	}
 	if len(unknown) > 0 {
 		h.add(Note, "it is not known whether node "+strings.Join(unknown, ", ")+" can write, sync and fetch",
 			"Apache Kafka and release 0.1.0 do not report that, and other nodes need the right to describe the cluster")

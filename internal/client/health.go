@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/tagged/hiddentopics"
 	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
@@ -39,6 +40,7 @@ type Health struct {
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
 
 	internal []internalTopic // Sorted by name.
+	hidden   hiddentopics.Counts
 }
 
 // internalTopic is a topic that has the state of coordinators, or of the schema registry.
@@ -87,7 +89,7 @@ func (cl *Client) healthPatience() time.Duration { return cmp.Or(cl.QuorumTimeou
 // Health returns the status of the cluster's nodes and partitions, with the findings about them. It succeeds even if
 // the metadata quorum has no leader.
 func (cl *Client) Health(ctx context.Context) (*Health, error) {
-	m, err := cl.ReadMetadata(ctx, AnyBroker, nil)
+	m, err := cl.readAllTopics(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +99,7 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 		searching, cancel := context.WithTimeout(ctx, 3*time.Second) // Enough for sendPastSilence to ask another broker.
 		defer cancel()
 		if cl.PreferConnectedBroker(searching) {
-			if m, err = cl.ReadMetadata(ctx, AnyBroker, nil); err != nil {
+			if m, err = cl.readAllTopics(ctx); err != nil {
 				return nil, err
 			}
 			h = cl.readHealth(ctx, m)
@@ -108,9 +110,16 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	return h, nil
 }
 
+func (cl *Client) readAllTopics(ctx context.Context) (*kmsg.MetadataResponse, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	hiddentopics.Ask.Put(&req.UnknownTags, struct{}{})
+	return sendToAnyBroker[*kmsg.MetadataResponse](ctx, cl, req)
+}
+
 func (cl *Client) readHealth(ctx context.Context, m *kmsg.MetadataResponse) *Health {
 	h := &Health{ID: stringOrEmpty(m.ClusterID), Brokers: len(m.Brokers), Topics: len(m.Topics), Problems: []UnhealthyPartition{}}
 	h.Moves, h.Findings = []MoveProgress{}, []Finding{}
+	h.hidden, _ = hiddentopics.Answer.Get(&m.UnknownTags)
 	nodes := nodeStatusByID{}
 	for _, b := range m.Brokers {
 		n := nodes.getOrCreate(b.NodeID)

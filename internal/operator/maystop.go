@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
 	"github.com/moldau-broker/moldau/internal/retry"
@@ -86,9 +84,6 @@ func (q Stop) check(ctx context.Context, cl *client.Client) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkNoTopicIsHidden(ctx, cl); err != nil {
-		return nil, err
-	}
 	h, err := cl.Health(ctx)
 	switch {
 	case err != nil:
@@ -104,25 +99,6 @@ func (q Stop) check(ctx context.Context, cl *client.Client) ([]string, error) {
 		}
 	}
 	return s.whyNotStop(h, ids, q.ForGood)
-}
-
-// checkNoTopicIsHidden prevents a yes that knows only some of the topics. It asks for the unlisted topics by name, because
-// they may also have just been created or deleted.
-func (s *State) checkNoTopicIsHidden(ctx context.Context, cl *client.Client) error {
-	if len(s.unlisted) == 0 {
-		return nil
-	}
-	m, err := cl.ReadMetadata(ctx, client.AnyBroker, slices.Collect(maps.Keys(s.unlisted)))
-	if err != nil {
-		return err
-	}
-	for _, t := range m.Topics {
-		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return fmt.Errorf("this login cannot tell what a stop does to topic %s; it needs the rights Describe and DescribeConfigs on all topics: %w",
-				*t.Topic, kerr.TopicAuthorizationFailed)
-		}
-	}
-	return nil
 }
 
 // readPermit returns a free permit after an error. Observe meets the same error, and explains it better.

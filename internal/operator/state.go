@@ -28,7 +28,6 @@ type State struct {
 	quorum   quorum
 	nodes    map[int32]node // The brokers, also those that are down.
 	internal map[string]bool
-	unlisted map[string]bool                               // The topics that are on a disk, but not in the metadata that the user gets.
 	settings map[client.Resource]map[string]client.Setting // Of the topics and of client.AllBrokers.
 	// hasMoved is true after the first moves of a run. Sizes change all the time, so later plans leave them alone.
 	hasMoved bool
@@ -65,7 +64,7 @@ func Observe(ctx context.Context, cl *client.Client) (*State, error) {
 	if _, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); err != nil {
 		return nil, err
 	}
-	s := &State{nodes: map[int32]node{}, internal: map[string]bool{}, unlisted: map[string]bool{}}
+	s := &State{nodes: map[int32]node{}, internal: map[string]bool{}}
 	var err error
 	if s.quorum, err = describeQuorum(ctx, cl); errors.Is(err, ErrNoQuorum) && cl.PreferConnectedBroker(ctx) {
 		s.quorum, err = describeQuorum(ctx, cl)
@@ -89,12 +88,8 @@ func Observe(ctx context.Context, cl *client.Client) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range disks {
-		for p := range d.Replicas {
-			if _, listed := s.internal[p.Topic]; !listed {
-				s.unlisted[p.Topic] = true
-			}
-		}
+	if err := s.checkNoTopicIsHidden(ctx, cl, disks); err != nil {
+		return nil, err
 	}
 	for _, b := range s.Brokers { // For Kafka's protocol, the topic of the schema registry is an ordinary one.
 		s.internal[cmp.Or(s.nodes[b.ID].settings[config.RegistryTopic].Value, "_schemas")] = true
@@ -107,6 +102,32 @@ func Observe(ctx context.Context, cl *client.Client) (*State, error) {
 		}
 	}
 	return s, nil
+}
+
+// checkNoTopicIsHidden prevents a plan or a yes that knows only some of the topics. The disks also list those that the
+// metadata leaves out. It asks for them by name, because they may also have just been created or deleted.
+func (s *State) checkNoTopicIsHidden(ctx context.Context, cl *client.Client, disks map[int32]client.Disks) error {
+	unlisted := map[string]bool{}
+	for _, d := range disks {
+		for p := range d.Replicas {
+			if _, listed := s.internal[p.Topic]; !listed {
+				unlisted[p.Topic] = true
+			}
+		}
+	}
+	if len(unlisted) == 0 {
+		return nil
+	}
+	m, err := cl.ReadMetadata(ctx, client.AnyBroker, slices.Collect(maps.Keys(unlisted)))
+	if err != nil {
+		return err
+	}
+	for _, t := range m.Topics {
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return fmt.Errorf("this login cannot see topic %s; it needs the rights Describe and DescribeConfigs on all topics: %w", *t.Topic, kerr.TopicAuthorizationFailed)
+		}
+	}
+	return nil
 }
 
 func describeQuorum(ctx context.Context, cl *client.Client) (quorum, error) {

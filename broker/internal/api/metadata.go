@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/hiddentopics"
 )
 
 // serveMetadata serves Metadata (3), versions 0 to 13. It returns the brokers, and the partitions and
@@ -47,6 +48,9 @@ func serveMetadata(ctx context.Context, env *HandlerEnv, call *rpc.Request, req 
 
 	m := topicMetadataBuilder{env: env, call: call, req: req, im: im}
 	resp.Topics = m.describeRequestedTopics(ctx)
+	if _, asked := hiddentopics.Ask.Get(&req.UnknownTags); asked && env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe) {
+		hiddentopics.Answer.Put(&resp.UnknownTags, m.hidden)
+	}
 	return resp, nil
 }
 
@@ -57,6 +61,8 @@ type topicMetadataBuilder struct {
 	call *rpc.Request
 	req  *kmsg.MetadataRequest
 	im   *controller.Image
+
+	hidden hiddentopics.Counts // What describeAllTopics has left out.
 }
 
 func (m *topicMetadataBuilder) describeRequestedTopics(ctx context.Context) []kmsg.MetadataResponseTopic {
@@ -101,9 +107,21 @@ func (m *topicMetadataBuilder) describeAllTopics() []kmsg.MetadataResponseTopic 
 	for t := range m.im.Topics() {
 		if m.env.isAuthorizedNoAudit(m.call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Name) {
 			out = append(out, m.describeExistingTopic(t))
+		} else if m.req.UnknownTags.Len() > 0 { // Other clients do not pay for the count.
+			m.countHidden(t)
 		}
 	}
 	return out
+}
+
+func (m *topicMetadataBuilder) countHidden(t *controller.Topic) {
+	m.hidden.Topics++
+	for _, p := range t.Partitions {
+		isMissing := func(id int32) bool { return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) }
+		if p.Leader < 0 || slices.ContainsFunc(p.Replicas, isMissing) {
+			m.hidden.Unhealthy++
+		}
+	}
 }
 
 // describeTopicsByID returns the metadata of the topics requested by id. Unknown ids come first, and topics
