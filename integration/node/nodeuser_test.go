@@ -9,7 +9,7 @@ import (
 )
 
 // The test needs processes, because the nodes of brokertest do not log in to each other.
-func TestApplyLeavesTheUserOfTheNodesAlone(t *testing.T) {
+func TestCommandsLeaveTheUserOfTheNodesAlone(t *testing.T) {
 	integration.SkipUnlessMoldau(t)
 	free := func() []string {
 		return []string{integration.FindFreeAddr(t), integration.FindFreeAddr(t), integration.FindFreeAddr(t)}
@@ -28,6 +28,14 @@ func TestApplyLeavesTheUserOfTheNodesAlone(t *testing.T) {
 		apply.Stdin = strings.NewReader(tc.file)
 		if out, err := apply.CombinedOutput(); !strings.Contains(string(out), tc.want) || (err != nil) != (tc.want == refusal) {
 			t.Errorf("%s with the password %q: want %q, got %v:\n%s", tc.file, tc.password, tc.want, err, out)
+		}
+	}
+	// Setting the password that the nodes have is harmless, and it mends a change that another way has made.
+	for password, want := range map[string]string{"other": "The nodes log in to each other as the user node", "node-secret": "set user node"} {
+		set := c.Command(t.Context(), "users", "set", "node")
+		set.Stdin = strings.NewReader(password)
+		if out, _ := set.CombinedOutput(); !strings.Contains(string(out), want) {
+			t.Errorf("users set with the password %q: want %q, got:\n%s", password, want, out)
 		}
 	}
 }

@@ -40,7 +40,8 @@ type HandlerEnv struct {
 
 	// TokenSecret is Kafka's delegation.token.secret.key. Empty disables delegation tokens.
 	TokenSecret string
-	NodeUsers   []string // As which this node logs in to other nodes.
+	// NodePasswords has the users as which this node logs in to other nodes, by name.
+	NodePasswords map[string]string
 	// FetchMaxBytes is Kafka's fetch.max.bytes, the limit for the records of one Fetch response.
 	FetchMaxBytes int
 	// ReadFromRack is true if replica.selector.class names Kafka's RackAwareReplicaSelector.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"crypto/hmac"
 	"maps"
 	"slices"
 
@@ -24,7 +25,7 @@ func serveDescribeSCRAMCredentials(_ context.Context, env *HandlerEnv, call *rpc
 		return resp, nil
 	}
 	if _, asked := nodeusers.Ask.Get(&req.UnknownTags); asked {
-		nodeusers.Answer.Put(&resp.UnknownTags, env.NodeUsers)
+		nodeusers.Answer.Put(&resp.UnknownTags, slices.Sorted(maps.Keys(env.NodePasswords)))
 	}
 	im, times := env.Image(), map[string]int{}
 	for _, u := range req.Users {
@@ -55,7 +56,7 @@ func serveDescribeSCRAMCredentials(_ context.Context, env *HandlerEnv, call *rpc
 
 // serveAlterSCRAMCredentials serves AlterUserScramCredentials (51), version 0.
 func serveAlterSCRAMCredentials(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AlterUserSCRAMCredentialsRequest) (kmsg.Response, error) {
-	return env.callControllerIfAuthorized(ctx, call, kmsg.ACLOperationAlter, req, func(code int16, message *string) kmsg.Response {
+	fail := func(code int16, message *string) kmsg.Response {
 		var users []string
 		for _, d := range req.Deletions {
 			users = append(users, d.Name)
@@ -69,5 +70,34 @@ func serveAlterSCRAMCredentials(ctx context.Context, env *HandlerEnv, call *rpc.
 			resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: code, ErrorMessage: message})
 		}
 		return resp
-	})
+	}
+	if env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationAlter) {
+		if user, ok := env.findLockedOutNodeUser(req); ok {
+			return fail(kerr.UnacceptableCredential.Code, new("The nodes log in to each other as the user "+user+
+				", and could not do so with another password; give them another user first")), nil
+		}
+	}
+	return env.callControllerIfAuthorized(ctx, call, kmsg.ACLOperationAlter, req, fail)
+}
+
+// findLockedOutNodeUser returns a user of this node to which the request gives another password than the node has.
+// Open connections would survive that, so the cluster would look well until a node restarts.
+func (e *HandlerEnv) findLockedOutNodeUser(req *kmsg.AlterUserSCRAMCredentialsRequest) (user string, ok bool) {
+	if _, ok := nodeusers.FromSettings.Get(&req.UnknownTags); ok {
+		return "", false
+	}
+	hashed := map[string]bool{}
+	for _, u := range req.Upsertions {
+		password, isNodeUser := e.NodePasswords[u.Name]
+		m := scram.Mechanism(u.Mechanism)
+		// The controller refuses these for other reasons, and a user that is named twice.
+		if !isNodeUser || hashed[u.Name] || !m.IsValid() || u.Iterations < scram.MinIterations || u.Iterations > scram.MaxIterations {
+			continue
+		}
+		hashed[u.Name] = true
+		if own, err := m.SaltPassword(password, u.Salt, u.Iterations); err != nil || !hmac.Equal(own, u.SaltedPassword) {
+			return u.Name, true
+		}
+	}
+	return "", false
 }

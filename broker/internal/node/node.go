@@ -325,8 +325,9 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},
 		Quotas: n.quotas, Requests: n.listeners.metrics.Requests, ScrubMetadata: n.control.StartScrub, Report: n.report,
 	}
+	env.NodePasswords = map[string]string{}
 	for _, u := range n.security.NodeUsers() {
-		env.NodeUsers = append(env.NodeUsers, u.Name)
+		env.NodePasswords[u.Name] = u.Password
 	}
 	if n.security.Authorizer != nil { // A nil pointer in the interface would not count as nil.
 		env.Authorizer = n.security.Authorizer

@@ -1,11 +1,14 @@
-// Package nodeusers lets a client ask as which users a node logs in to other nodes. It uses a tagged field of
-// DescribeUserScramCredentials, which Apache Kafka ignores. The client needs the permission Describe on the cluster.
+// Package nodeusers has the tagged fields about the users as which nodes log in to each other. Apache Kafka ignores them.
 package nodeusers
 
 import "github.com/moldau-broker/moldau/protocol/tagged"
 
-// The fields.
+// With these fields of DescribeUserScramCredentials, a client asks for the users. It needs the permission Describe on the cluster.
 const (
 	Ask    tagged.Field[struct{}] = tagged.NodeUsers // In the request.
 	Answer tagged.Field[[]string] = tagged.NodeUsers // In the response.
 )
+
+// FromSettings marks an AlterUserScramCredentials request with which a node applies its own settings. Only such a request
+// may give these users a password that the controller does not have.
+const FromSettings tagged.Field[struct{}] = tagged.NodeUsers

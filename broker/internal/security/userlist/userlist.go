@@ -28,6 +28,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
 // fileName is the file in the data directory that holds the last applied list, as JSON.
@@ -245,6 +246,7 @@ func hasPassword(store sasl.CredentialStore, u security.User) bool {
 func (c change) send(ctx context.Context, send SendFunc) error {
 	for _, m := range scram.Mechanisms {
 		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+		nodeusers.FromSettings.Put(&req.UnknownTags, struct{}{})
 		if c.Password == "" {
 			req.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: c.Name, Mechanism: int8(m)}}
 		} else {
