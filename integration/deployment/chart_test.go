@@ -261,12 +261,22 @@ func TestUpgradesThatWouldOpenAccessAreRefused(t *testing.T) {
 		{withoutVolumes, withoutVolumes + "sasl: {client: {users: [other]}}", "without persistence"},
 		{withoutVolumes, withoutVolumes + "sasl: {client: {passwords: [other]}}", "without persistence"},
 		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own}", ""},
-		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, client: {users: [other]}}", "existingSecretHasUsers"},
-		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, existingSecretHasUsers: true, client: {users: [other]}}", ""},
+		{"sasl: {existingSecret: own}", "sasl: {existingSecret: own, client: {users: [other]}}", `must have "other" in its key client-users`},
+		{"externalAccess: {enabled: true}", "externalAccess: {enabled: true, port: 9999}", "externalAccess.port must stay"},
 	} {
 		_, err := renderChart(c.after, append(must(renderChart(c.before, nil)), own))
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", c.after, err, c.want)
 		}
+	}
+}
+
+// The user changes that Secret before the upgrade, so a pod of the old revision must not bring its own names.
+func TestNamesComeWithThePasswordsOfAnExistingSecret(t *testing.T) {
+	env := findObject[*apps.StatefulSet](t, must(renderChart("sasl: {existingSecret: own}", nil)), "moldau").Spec.Template.Spec.Containers[0].Env
+	if !slices.ContainsFunc(env, func(v core.EnvVar) bool {
+		return v.Name == "KAFKA_CLIENT_USERS" && v.ValueFrom != nil && v.ValueFrom.SecretKeyRef.Name == "own"
+	}) {
+		t.Errorf("the variables are %+v", env)
 	}
 }

@@ -149,6 +149,16 @@ func TestValues(t *testing.T) {
 	if _, stays := users["shop"]; stays || len(users) != 3 {
 		t.Errorf("the users are %v", users)
 	}
+	// A rollback takes the ACLs back, and keeps a topic that the older list lacks.
+	n.wantSamePods(func() {
+		n.run(`upgrade --set 'provisioning.delete={acls,topics},provisioning.keep.topics={ledger}'
+			good=$(kubectl get configmap moldau -o jsonpath='{.data.revision}')
+			upgrade --set-json 'provisioning={"topics": [{"name": "newer"}], "acls": [{"principal": "User:*", "topic": "*", "operations": ["all"]}], "delete": []}'
+			helm rollback moldau $good --wait`)
+	})
+	const asNode = " -b localhost:9094 --command-config /etc/moldau/chart/client.properties --user inter_broker_user"
+	n.await("acls=$(kubectl exec moldau-0 -- moldau acls list" + asNode + `); grep User:shop <<<"$acls"; [[ $acls != *'User:*'* ]]`)
+	n.want("kubectl exec moldau-0 -- moldau topics list"+asNode, "newer")
 	l.finish()
 }
 
@@ -182,7 +192,7 @@ func TestOtherShapes(t *testing.T) {
 		pods                        int
 	}{
 		{"sed s/moldau:dev/moldau:0.1.0/ deploy/kubernetes/moldau.yaml | kubectl create -f -", "kubectl delete -f deploy/kubernetes/moldau.yaml --cascade=foreground", "moldau", 3},
-		{"helm install one-moldau deploy/helm/moldau --set controller.replicaCount=1", "helm uninstall one-moldau --cascade foreground --wait", "one-moldau", 1},
+		{"helm install one-moldau deploy/helm/moldau --set controller.replicaCount=1", "helm uninstall one-moldau; kubectl wait pod/one-moldau-0 --for delete --timeout 5m", "one-moldau", 1},
 		{
 			"helm install ssl-moldau deploy/helm/moldau --set listeners.client.protocol=SASL_SSL,listeners.interbroker.protocol=SSL,listeners.controller.protocol=SSL" +
 				" --set acls.enabled=true,acls.superUsers={User:user1},provisioning.topics[0].name=orders", "helm uninstall ssl-moldau", "ssl-moldau", 3,

@@ -54,11 +54,9 @@ sasl:
   controller:
     user: controller_user
     password: ""
-  # A Secret with the keys client-passwords, inter-broker-password and controller-password.
+  # A Secret with the keys client-users, client-passwords, inter-broker-password and controller-password.
+  # The first has the names of client.users, with commas, in the order of the passwords.
   existingSecret: ""
-  # It also has the key client-users, with the names of client.users. Set this before you change the users:
-  # otherwise a pod that restarts meanwhile pairs the old names with the new passwords.
-  existingSecretHasUsers: false
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. The certificate must be

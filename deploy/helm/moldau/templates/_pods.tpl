@@ -68,12 +68,8 @@ env:
     value: {{ print (include "moldau.advertised" .) (empty $listeners.EXTERNAL | ternary "" ",EXTERNAL://outside.invalid:9095") | quote }}
   {{- end }}
   {{- if print $listeners.CLIENT.protocol (dig "EXTERNAL" "protocol" "" $listeners) | contains "SASL" }}
-  {{- if and $values.sasl.existingSecret (not $values.sasl.existingSecretHasUsers) }}
-  - {name: KAFKA_CLIENT_USERS, value: {{ join "," $values.sasl.client.users | quote }}}
-  {{- else }}
   {{- /* A pod that returns during an upgrade reads the new passwords, so it needs the new names, too. */}}
   - {name: KAFKA_CLIENT_USERS, valueFrom: {secretKeyRef: {name: {{ quote .passwords }}, key: client-users}}}
-  {{- end }}
   - {name: KAFKA_CLIENT_PASSWORDS, valueFrom: {secretKeyRef: {name: {{ quote .passwords }}, key: client-passwords}}}
   {{- end }}
   {{- if contains "SASL" $listeners.INTERNAL.protocol }}

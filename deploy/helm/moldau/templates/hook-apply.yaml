@@ -21,10 +21,17 @@
 {{- range $kind, $list := dict "topics" $wanted.topics "users" $users "acls" $wanted.acls "quotas" $wanted.quotas }}
 {{- if or $list (has $kind $wanted.delete) }}{{ $_ := set $file $kind $list }}{{ end }}
 {{- end }}
+{{- /* A rollback to this revision takes back who may do what. It leaves the topics alone, because an older list could delete records. */}}
+{{- $again := dict "name" "apply-again" "hook" "post-rollback" "file" (omit $file "topics") "delete" (without $wanted.delete "topics" "settings") }}
+{{- range $job := list (dict "name" "apply" "hook" "post-install,post-upgrade" "file" $file "delete" $wanted.delete) $again }}
+{{- if omit $job.file "keep" }}
 {{- $command := list "moldau" "apply" "-f" "/etc/moldau/job/file" }}
-{{- with $wanted.delete }}{{ $command = append $command (print "--delete=" (join "," .)) }}{{ end }}
+{{- with $job.delete }}{{ $command = append $command (print "--delete=" (join "," .)) }}{{ end }}
 {{- /* The command compares passwords by a login, which needs SASL. */}}
-{{- if and $users (not (contains "SASL" .Values.listeners.interbroker.protocol)) }}{{ $command = append $command "--set-passwords" }}{{ end }}
+{{- if and $users (not (contains "SASL" $.Values.listeners.interbroker.protocol)) }}{{ $command = append $command "--set-passwords" }}{{ end }}
 {{- /* The retries cover the first start of the brokers, and a pod that restarts. */}}
-{{ include "moldau.commandJob" (dict "root" . "name" "apply" "hook" "post-install,post-upgrade" "retries" 4 "command" $command "env" $env "file" (toJson $file)) }}
+---
+{{ include "moldau.commandJob" (dict "root" $ "name" $job.name "hook" $job.hook "retries" 4 "command" $command "env" $env "file" (toJson $job.file)) }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -69,6 +69,16 @@ could not join the running ones, or would not find their data.
   {{- end }}
 {{- end }}
 
+{{- /* With the names in the pods, one that restarts after a change of the Secret would give users each other's passwords. */}}
+{{- $users := join "," .Values.sasl.client.users }}
+{{- if and .Values.sasl.existingSecret (include "moldau.protocolMap" . | regexMatch "(CLIENT|EXTERNAL):SASL") }}
+  {{- with lookup "v1" "Secret" $namespace .Values.sasl.existingSecret }}
+    {{- if ne $users (dig "data" "client-users" "" . | b64dec) }}
+    {{- fail (printf "the Secret %s must have %q in its key client-users: the names of sasl.client.users, in the order of the passwords" .metadata.name $users) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- if $running }}
   {{- $betweenNodes := print .Values.listeners.interbroker.protocol .Values.listeners.controller.protocol }}
   {{- $pod := $running.spec.template.spec }}
@@ -87,10 +97,6 @@ could not join the running ones, or would not find their data.
     {{- if or (ne $user $login.user) (and $was (ne $was $password)) }}
     {{- fail (printf "the user and the password of sasl.%s must stay, because old and new pods must log in to each other" $key) }}
     {{- end }}
-  {{- end }}
-  {{- $users := join "," .Values.sasl.client.users }}
-  {{- if and .Values.sasl.existingSecret (not .Values.sasl.existingSecretHasUsers) (ne $users (dig "KAFKA_CLIENT_USERS" "value" $users $env)) }}
-  {{- fail (printf "to change sasl.client.users, the Secret %s must have the names in its key client-users, and sasl.existingSecretHasUsers must be set" .Values.sasl.existingSecret) }}
   {{- end }}
   {{- /* A node finds a change of its users by a file on its volume. */}}
   {{- if and (not .Values.controller.persistence.enabled) (hasKey $env "KAFKA_CLIENT_USERS") }}
@@ -125,6 +131,10 @@ could not join the running ones, or would not find their data.
 {{- if .Values.externalAccess.enabled }}
   {{- range $i, $pod := concat $sets.controller.pods $sets.broker.pods }}
     {{- range dig "spec" "ports" list (lookup "v1" "Service" $namespace (print .name "-external")) }}
+      {{- /* The Services would change at once, but each pod advertises its old port until it restarts. */}}
+      {{- if ne (int .port) (int $.Values.externalAccess.port) }}
+      {{- fail (printf "externalAccess.port must stay %v, because clients could not reach the old pods; to change it, turn externalAccess off first" .port) }}
+      {{- end }}
       {{- if and .nodePort (eq $.Values.externalAccess.type "NodePort") (lt $i (len $.Values.externalAccess.nodePorts)) }}
       {{- if ne (int .nodePort) (index $.Values.externalAccess.nodePorts $i | int) }}
       {{- fail (printf "%s advertises the port %v; keep it in externalAccess.nodePorts, or turn externalAccess off first" $pod.name .nodePort) }}

@@ -30,7 +30,7 @@ spec:
         checksum/users: {{ join "," .Values.sasl.client.users | sha256sum | quote }}
         {{- if .Values.externalAccess.enabled }}
         {{- /* A pod reads its address only at its start. */}}
-        checksum/external-access: {{ pick .Values.externalAccess "type" "port" "loadBalancerClass" | toJson | sha256sum | quote }}
+        checksum/external-access: {{ pick .Values.externalAccess "type" "loadBalancerClass" | toJson | sha256sum | quote }}
         {{- end }}
         kubectl.kubernetes.io/default-container: kafka
         {{- with $set.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
