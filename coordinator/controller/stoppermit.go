@@ -24,8 +24,13 @@ const (
 // maxPermitHolders keeps the stored permit below the 32 KiB that a setting may have.
 const maxPermitHolders = 500
 
-// permitReview is how often the controller looks whether the holders are back.
-const permitReview = 250 * time.Millisecond
+const (
+	// permitReview is the shortest time between two looks whether the holders are back.
+	permitReview = 250 * time.Millisecond
+	// permitReviewPerReplica lengthens it, because a look may visit all partitions for each holder. A visit takes about
+	// 12 ns for each replica, so the looks take less than a hundredth of the controller's time.
+	permitReviewPerReplica = 3 * time.Microsecond
+)
 
 // storedPermit has no point in time, because the clocks of two controllers may differ.
 type storedPermit struct {
@@ -110,12 +115,12 @@ func (s *Shard) describePermit(st *handlerContext) stoppermit.Permit {
 // whyNotBack continues the sentence "node 1 ...". It returns "" if the node has returned, or is not needed any more.
 func (s *Shard) whyNotBack(st *handlerContext, id int32, process string) string {
 	b, isBroker := s.brokers.Get(id)
-	hasReplica := func(_ *Topic, p *Partition) bool { return slices.Contains(p.Replicas, id) }
+	_, hasReplica := s.replicaCounts.Get(id)
 	lags := func(_ *Topic, p *Partition) bool {
 		return !isLeaderless(p) && slices.Contains(p.Replicas, id) && !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id)
 	}
 	switch {
-	case (!isBroker || b.Fenced && !s.hasPartition(hasReplica)) && !slices.Contains(s.cfg.Voters(), id):
+	case (!isBroker || b.Fenced && !hasReplica) && !slices.Contains(s.cfg.Voters(), id):
 		return "" // A cluster that shrinks must not wait for the nodes that it has given up.
 	case s.processOf(id) == process:
 		return "has not restarted yet"
@@ -140,12 +145,18 @@ func (s *Shard) hasPartition(matches func(*Topic, *Partition) bool) bool {
 
 // deleteEndedPermit deletes the permit when it has ended, so that a later trouble of its holder does not revive it.
 func (s *Shard) deleteEndedPermit(st *handlerContext) []metadata.Record {
-	if _, isHeld := s.permit(); !isHeld {
+	p, isHeld := s.permit()
+	if !isHeld {
 		return nil
 	}
 	if len(s.describePermit(st).Nodes) == 0 {
 		return permitRecord(nil)
 	}
-	st.setTimer(permitTimerKey{}, st.Now.Add(permitReview))
+	// The next node does not wait for this timer, because each question makes its own look.
+	var pause time.Duration
+	for replicas := range btreeValues(s.replicaCounts) {
+		pause += time.Duration(replicas) * time.Duration(len(p.Processes)) * permitReviewPerReplica
+	}
+	st.setTimer(permitTimerKey{}, st.Now.Add(max(pause, permitReview)))
 	return nil
 }

@@ -95,6 +95,26 @@ func TestPermitToStop(t *testing.T) {
 	}
 }
 
+// A look may visit all partitions once for each holder.
+func TestLargePermitIsReviewedLessOften(t *testing.T) {
+	c := newWatchedCluster(t, true)
+	c.createTopics(kmsg.CreateTopicsRequestTopic{Topic: "large", NumPartitions: 300, ReplicationFactor: 3})
+	holders := make([]int32, maxPermitHolders)
+	for i := range holders {
+		holders[i] = int32(i)
+	}
+	c.reserve(2*permitReview, holders...)
+	for _, step := range []struct {
+		after    time.Duration
+		isStored bool
+	}{{permitReview, true}, {2 * permitReview, true}, {time.Second, false}} {
+		c.AdvanceClock(step.after)
+		if _, isStored := c.shard().permit(); isStored != step.isStored {
+			t.Fatalf("after another %v, the permit is stored: %v", step.after, isStored)
+		}
+	}
+}
+
 func TestPermitToStopRefusesBadRequests(t *testing.T) {
 	c := newCluster(t, 1)
 	many := make([]int32, maxPermitHolders+1)
