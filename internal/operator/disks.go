@@ -57,7 +57,7 @@ func (s *State) disksOf(broker int32) (disks []placement.Disk) {
 	for _, dir := range all.Open {
 		d := placement.Disk{Path: dir.Path, TotalBytes: dir.TotalBytes, FreeBytes: dir.FreeBytes}
 		for p, files := range all.Replicas {
-			if cmp.Or(files.FutureDir, files.Dir) == d.Path && !s.unlisted[p.Topic] {
+			if _, isListed := s.internal[p.Topic]; isListed && cmp.Or(files.FutureDir, files.Dir) == d.Path {
 				d.Replicas = append(d.Replicas, placement.DiskReplica{Topic: p.Topic, Partition: p.Partition, Bytes: files.Bytes})
 			}
 		}
