@@ -98,6 +98,14 @@ test("pages", async (t) => {
       await inspect(page, name);
     });
   }
+  await t.test("a phone shows sizes and lags", async () => {
+    await page.setViewportSize(appearances[0][2]);
+    for (const [path, table] of [["topics", "Topics"], ["topics/orders/partitions", "Partitions"], ["groups/details?id=billing", "Offsets"]]) {
+      await page.goto(path);
+      assert.equal(await page.getByRole("group", { name: table }).evaluate((e) => e.scrollWidth - e.clientWidth), 0, path);
+    }
+    await page.setViewportSize(wideScreen);
+  });
   await t.test("dialog", async () => {
     await page.goto("topics");
     await click(page, "button", "Create topic");
@@ -190,6 +198,10 @@ test("schemas", async (t) => {
   });
   await t.test("encode, decode and filter", async () => {
     await page.goto("topics/orders");
+    await click(page, "button", "Produce");
+    await click(page, "link", "Begin with an example from the schema");
+    assert.deepEqual(JSON.parse(await page.inputValue("[name=value]")), { id: 0, customer: { city: "" }, note: "" });
+    await page.goto("topics/orders");
     await submitDialog(page, "Produce", { key: "7", value: '{"id": "seven"}' }, "does not fit");
     assert.equal(await page.inputValue("[name=key]"), "7");
     await inspect(page, "form-refused");
@@ -197,8 +209,14 @@ test("schemas", async (t) => {
     await submitDialog(page, "Produce", { value: '{"id": 8, "customer": {"city": "Brno"}, "note": ""}' }, '"city":"Brno"');
     await submit(page, "Apply", { field: "customer.city = Prague" });
     await waitForText(page, "Found 1 record in 2 of 2 offsets");
+    await submit(page, "Apply", { columns: "id, customer.city" });
+    await page.locator("#records .field", { hasText: "Prague" }).waitFor();
     await inspect(page, "decoded-records");
-    await page.locator("#records td a").click();
+    await page.locator("#records summary").click();
+    await waitForText(page, "Copy value");
+    await page.getByText("How to write conditions").click();
+    await inspect(page, "opened-record");
+    await page.locator("#records td a").first().click();
     await waitForText(page, "<img src=x");
     await inspect(page, "decoded-record");
   });
@@ -207,9 +225,9 @@ test("schemas", async (t) => {
     const at = new Date(await time.getAttribute("datetime"));
     const format = (hours) => new Date(at.getTime() + hours * 3_600_000).toISOString().replace("T", " ").replace("Z", "");
     assert.equal(await time.textContent(), format(5.5));
-    await click(page, "button", "Local");
+    await click(page, "button", "Time: local");
     assert.equal(await time.textContent(), format(0));
-    await click(page, "button", "UTC");
+    await click(page, "button", "Time: UTC");
     await page.goto("topics/orders");
     await submit(page, "Apply", { from: format(5.5) });
     await page.waitForURL(/%2B05%3A30/);

@@ -149,6 +149,9 @@ func (cl *Client) readHealth(ctx context.Context, m *kmsg.MetadataResponse) *Hea
 	return h
 }
 
+// CountInternalTopics returns how many of Topics are those of the coordinators and of the schema registry.
+func (h *Health) CountInternalTopics() int { return len(h.internal) }
+
 // addPartitions counts the replicas of the nodes, and lists the partitions with problems.
 func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeStatusByID) {
 	adding := map[TopicPartition][]int32{}

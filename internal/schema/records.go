@@ -72,6 +72,18 @@ func (s *Schema) Encode(text []byte, message string) (path, payload []byte, err 
 	return path, payload, err
 }
 
+// Example returns JSON with the fields of the schema, from which a person can begin to write a record. It is empty if
+// it would be too long. message is as for Encode. The example may not meet the patterns and bounds of a JSON Schema.
+func (s *Schema) Example(message string) string {
+	switch s.typ {
+	case Avro:
+		return s.avro.Example()
+	case Protobuf:
+		return s.protobuf.Example(message)
+	}
+	return s.json.Example()
+}
+
 func appendCompact(dst, text []byte) ([]byte, error) {
 	if !utf8.Valid(text) {
 		return dst, errNotUTF8

@@ -3,6 +3,7 @@ package schema
 import (
 	"cmp"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -85,6 +86,36 @@ func TestRecords(t *testing.T) {
 				t.Errorf("decoded as %s, error %v", got, err)
 			}
 		})
+	}
+}
+
+func TestExamplesFitTheirSchemas(t *testing.T) {
+	for name, tc := range recordCases {
+		s := mustParse(t, tc.typ, tc.schema)
+		if _, _, err := s.Encode([]byte(s.Example(tc.message)), tc.message); err != nil {
+			t.Errorf("%s: %s: %v", name, s.Example(tc.message), err)
+		}
+	}
+}
+
+func TestExamples(t *testing.T) {
+	doubling := record("T0", `a:"int"`)
+	for i := 1; i < 30; i++ {
+		doubling = fmt.Sprintf(`{"type":"record","name":"T%d","fields":[{"name":"a","type":%s},{"name":"b","type":"T%d"}]}`, i, doubling, i-1)
+	}
+	for _, tc := range []struct {
+		typ          Type
+		schema, want string
+	}{
+		{Avro, record("N", `next:["null","N"]`), `{"next":null}`},
+		{Avro, record("N", `note:["null","string"]`), `{"note":""}`},
+		{Avro, doubling, ""},
+		{Protobuf, proto3 + "message M { repeated M m = 1; oneof o { bool a = 3; bool b = 4; } }", `{"m":[],"a":false}`},
+		{JSON, `{"type":"object","properties":{"s":{"type":"string","enum":["new"]},"n":{"type":["null","integer"]},"r":{"$ref":"#"}}}`, `{"s":"new","n":0,"r":null}`},
+	} {
+		if got := mustParse(t, tc.typ, tc.schema).Example(""); got != tc.want {
+			t.Errorf("%.100s: got %.100s, want %s", tc.schema, got, tc.want)
+		}
 	}
 }
 

@@ -43,6 +43,9 @@ func NewEncoder(ctx context.Context, registry *schemas.Client, subject string, v
 	return &Encoder{parsed, schemaid.ID{Number: v.ID}, message}, nil
 }
 
+// Example returns JSON with the fields of the schema, or "".
+func (e *Encoder) Example() string { return e.schema.Example(e.message) }
+
 // Encode returns the key or the value for one JSON value. The error names the field that does not fit.
 func (e *Encoder) Encode(text []byte) ([]byte, error) {
 	path, payload, err := e.schema.Encode(text, e.message)

@@ -25,6 +25,8 @@ type condition struct {
 	text     []byte
 	isQuoted bool
 	number   number // The text as a number.
+	// collect, if it is set, gets each value at the path, and none meets the condition.
+	collect func(value []byte)
 }
 
 // IsEmpty reports whether the filter has no condition.
@@ -124,6 +126,10 @@ func cutName(path string, name []byte) (rest string, ok bool) {
 }
 
 func (c *condition) isMetBy(value []byte) bool {
+	if c.collect != nil {
+		c.collect(value)
+		return false
+	}
 	isNull, text := string(value) == "null", unquote(value)
 	switch c.operator {
 	case isPresent:

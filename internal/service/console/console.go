@@ -143,6 +143,7 @@ func (s *server) newRouter() http.Handler {
 		"groups":                       groupsPage,
 		"groups/details":               groupPage, // The id is a query parameter, because it may be "..".
 		"groups/reset":                 resetOffsetsPage,
+		"topics/{topic}/example":       exampleRecordPage,
 		"topics/{topic}/edit":          editRecordPage,
 		"schemas":                      subjectsPage,
 		"schemas/subject":              subjectPage, // The name is a query parameter, like the id of a group.

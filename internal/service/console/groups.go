@@ -185,6 +185,7 @@ func (v *userRequest) renderGroupOffsetsTable(gr *group, members []client.GroupM
 	}
 	table := ui.NewTable("Offsets", emptyText, "Topic", "Partition", "Client", offsetLabel, "End offset", "Lag")
 	v.addSortLinks(table, "Topic", "Lag")
+	table.HideOnPhones("Client", offsetLabel, "End offset")
 	all := slices.SortedFunc(maps.Keys(clients), client.TopicPartition.Compare)
 	if v.formValue("sort") == "lag" {
 		sortLargestFirst(all, gr.lags.getOrNil)

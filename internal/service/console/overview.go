@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
@@ -26,12 +27,16 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 		return ui.Page{}, err
 	}
 	mayDescribeCluster := len(throughput) > 0 || health.Quorum != nil
-	partitions := health.Offline
+	partitions, brokers, brokersUp := health.Offline, 0, 0
 	nodes := ui.NewTable("Nodes", "", "Node", "Broker", "Quorum", "Address", "Rack", "Leaders", "Replicas", "In", "Out")
 	for _, n := range health.Nodes {
 		partitions += n.Leads
+		if n.Broker != "" {
+			brokers++
+		}
 		name := g.Textf("Node %d", n.ID)
 		if n.Broker == "up" {
+			brokersUp++
 			name = ui.Link(fmt.Sprintf("Node %d", n.ID), fmt.Sprintf("%snodes/%d", ui.Root, n.ID))
 		}
 		var in, out any
@@ -46,10 +51,12 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 		problems.AddRow(ui.Link(p.Topic, topicURL(p.Topic)+"/partitions"), p.Partition,
 			renderStateBadge(p.Problem), v.renderReplicaBadges(p.Replicas, p.ISR))
 	}
+	internal := health.CountInternalTopics() // The list of topics hides them.
 	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefreshRegion(
 		renderHealthNotices(health, mayDescribeCluster),
-		ui.StatCardRow(ui.StatCard("Brokers", health.Brokers), ui.StatCard("Topics", health.Topics), ui.StatCard("Partitions", partitions),
-			ui.StatCard("Under-replicated", health.UnderReplicated), ui.StatCard("Offline", health.Offline)),
+		ui.StatCardRow(ui.StatCard("Brokers up", fmt.Sprintf("%d of %d", brokersUp, brokers)),
+			ui.StatCard("Topics", health.Topics-internal, g.If(internal > 0, h.Small(g.Textf("and %d internal", internal)))),
+			ui.StatCard("Partitions", partitions), ui.StatCard("Under-replicated", health.UnderReplicated), ui.StatCard("Offline", health.Offline)),
 		v.renderThroughputSection(throughput),
 		ui.Section("Nodes", nodes),
 		renderDisksSection(disks),

@@ -168,7 +168,7 @@ func TestClusterWithAFailedBroker(t *testing.T) {
 		b.submitAction("create-topic", "topic=single&partitions=3&replicas=1")
 		c.Settle()
 		produceOrders(c)
-		b.get("").expectText("all replicas are in sync", "Brokers 3", "leads in epoch").click("Node 2").expectText(":9093 static broker")
+		b.get("").expectText("all replicas are in sync", "Brokers up 3 of 3", "leads in epoch").click("Node 2").expectText(":9093 static broker")
 		c.Stop(2)
 		c.Settle()
 		b.get("").expectText("Broker 2 is down", "1 partition without a leader", "2 out of sync")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/console/records"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
 )
@@ -30,7 +31,8 @@ func subjectField(part serde.Part) string { return part.String() + "-subject" }
 
 func messageField(part serde.Part) string { return part.String() + "-message" }
 
-func (v *userRequest) newProduceForm(topic string) ui.Form {
+// newProduceForm asks for the names of Protobuf messages only if withMessages is true.
+func (v *userRequest) newProduceForm(topic string, withMessages bool) ui.Form {
 	subject := func(label string, part serde.Part) g.Node {
 		return ui.Input(label, subjectField(part), "", h.Placeholder("None: send the text as it is"))
 	}
@@ -38,6 +40,8 @@ func (v *userRequest) newProduceForm(topic string) ui.Form {
 		ui.Input("Key", "key", "", h.Placeholder("null")), ui.TextArea("Value", "value", "null (a tombstone)"),
 		g.If(v.hasRegistry(), g.Group{
 			subject("Encode the key by the subject", serde.Key), subject("Encode the value by the subject", serde.Value),
+		}),
+		g.If(v.hasRegistry() && withMessages, g.Group{
 			ui.Input("Protobuf message of the key", messageField(serde.Key), "", h.Placeholder("The first one")),
 			ui.Input("Protobuf message of the value", messageField(serde.Value), "", h.Placeholder("The first one")),
 		}),
@@ -46,22 +50,63 @@ func (v *userRequest) newProduceForm(topic string) ui.Form {
 	}}
 }
 
-// renderProduceDialog fills in the topic's subjects, because plain text would break the topic's consumers.
-func (v *userRequest) renderProduceDialog(t topic) g.Node {
-	if !v.mayChange || t.isInternal {
-		return nil
-	}
-	form := v.newProduceForm(t.name)
+// newFormWithSubjects fills in the topic's subjects, because plain text would break the topic's consumers. It returns their parts.
+func (v *userRequest) newFormWithSubjects(topic string) (form ui.Form, parts []serde.Part) {
+	values, hasProtobuf := url.Values{}, false
 	if registry, _ := v.registry(); registry != nil { // The list of records reports the error.
 		ctx, cancel := context.WithTimeout(v.ctx, v.registryTimeout()/2)
 		defer cancel()
 		for _, part := range recordParts {
-			if _, err := registry.Versions(ctx, part.Subject(t.name), false); err == nil {
-				ui.Fill(form.Fields, url.Values{subjectField(part): {part.Subject(t.name)}})
+			if newest, err := registry.Version(ctx, part.Subject(topic), schemas.Latest); err == nil {
+				values.Set(subjectField(part), part.Subject(topic))
+				parts, hasProtobuf = append(parts, part), hasProtobuf || newest.Type == schema.Protobuf
 			}
 		}
 	}
+	form = v.newProduceForm(topic, hasProtobuf || len(parts) == 0) // Without subjects, the user may type one of any kind.
+	ui.Fill(form.Fields, values)
+	return form, parts
+}
+
+func (v *userRequest) renderProduceDialog(t topic) g.Node {
+	if !v.mayChange || t.isInternal {
+		return nil
+	}
+	form, parts := v.newFormWithSubjects(t.name)
+	if len(parts) > 0 { // The dialog stays empty, so that nobody sends an example by mistake.
+		form.Fields = slices.Insert(form.Fields, 0, ui.Link("Begin with an example from the schema", topicURL(t.name)+"/example"))
+	}
 	return form.AsDialog()
+}
+
+// exampleRecordPage is the form of Produce with the fields of the topic's schemas.
+func exampleRecordPage(v *userRequest) (ui.Page, error) {
+	if !v.mayChange {
+		return ui.Page{}, newHTTPError(http.StatusForbidden, readOnlyMessage)
+	}
+	t, err := v.loadTopic()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	form, parts := v.newFormWithSubjects(t.name)
+	for _, part := range parts {
+		err = cmp.Or(err, v.withRegistry(func(ctx context.Context, registry *schemas.Client) error {
+			encoder, err := serde.NewEncoder(ctx, registry, part.Subject(t.name), schemas.Latest, "")
+			if err != nil {
+				return err
+			}
+			text := encoder.Example()
+			if text == "" {
+				return newHTTPError(http.StatusUnprocessableEntity, "The schema of the %v is too large for an example.", part)
+			}
+			if part == serde.Value { // The field of the key has one line.
+				text = ui.IndentJSON(text)
+			}
+			ui.Fill(form.Fields, url.Values{part.String(): {text}})
+			return nil
+		}))
+	}
+	return form.AsPage(topicParents(t.name, "")...), err
 }
 
 // fillProduceForm returns the values of the form that would write a record. ok is false if the form cannot hold
@@ -115,14 +160,14 @@ func editRecordPage(v *userRequest) (ui.Page, error) {
 	if !ok || r.Problem != "" {
 		return ui.Page{}, newHTTPError(http.StatusUnprocessableEntity, "This record cannot be edited as text. It can be sent again as it is.")
 	}
-	form := v.newProduceForm(r.topic.name)
+	form := v.newProduceForm(r.topic.name, values.Get(messageField(serde.Key))+values.Get(messageField(serde.Value)) != "")
 	ui.Fill(form.Fields, values)
 	return form.AsPage(topicParents(r.topic.name, "")...), nil
 }
 
 func produceRecord(v *userRequest) (string, error) {
 	record := &kgo.Record{Topic: v.formValue("topic")}
-	v.keepFormOnError(v.newProduceForm(record.Topic), topicParents(record.Topic, "")...)
+	v.keepFormOnError(v.newProduceForm(record.Topic, v.request.Form.Has(messageField(serde.Value))), topicParents(record.Topic, "")...)
 	partition, partitionErr := v.parseIntParam("partition", 32)
 	headers, err := v.parseNameValueLines("headers")
 	if err = cmp.Or(err, partitionErr); err != nil {
@@ -205,9 +250,9 @@ func (v *userRequest) produce(record *kgo.Record, topicField, partitionField str
 	return err
 }
 
-func (v *userRequest) newSendAgainForm(topic string) ui.Form {
+func (v *userRequest) newSendAgainForm(topic, offset string) ui.Form {
 	return ui.Form{
-		Tone: ui.Neutral, Label: "Send again", URL: formActionURL("send-again", "topic", topic, "partition", v.formValue("partition"), "offset", v.formValue("offset")),
+		Tone: ui.Neutral, Label: "Send again", URL: formActionURL("send-again", "topic", topic, "partition", v.formValue("partition"), "offset", offset),
 		Fields: g.Group{
 			ui.MutedText("This writes a new record with the same bytes in key, value and headers, and with the current time."),
 			ui.Input("Topic", "target", topic, h.Required()),
@@ -217,7 +262,7 @@ func (v *userRequest) newSendAgainForm(topic string) ui.Form {
 }
 
 func sendRecordAgain(v *userRequest) (string, error) {
-	v.keepFormOnError(v.newSendAgainForm(v.formValue("topic")), topicParents(v.formValue("topic"), "")...)
+	v.keepFormOnError(v.newSendAgainForm(v.formValue("topic"), v.formValue("offset")), topicParents(v.formValue("topic"), "")...)
 	partition, err := v.parseIntParam("target-partition", 32)
 	if err != nil {
 		return "", err

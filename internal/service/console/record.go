@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
@@ -20,12 +21,19 @@ type loadedRecord struct {
 	records.Record
 
 	topic   topic
-	formats records.Filter // It has no conditions.
+	formats records.Filter      // It has no conditions.
+	within  records.OffsetRange // The offsets that its partition has.
 }
 
 // loadRecord returns the record that the request parameters "partition" and "offset" select. It truncates the
 // record's key, value and headers to keepBytes bytes each. If decode is false, it asks no registry.
-func (v *userRequest) loadRecord(keepBytes int, decode bool) (r loadedRecord, err error) {
+func (v *userRequest) loadRecord(keepBytes int, decode bool) (loadedRecord, error) {
+	return v.loadNeighbor("", keepBytes, decode)
+}
+
+// loadNeighbor is loadRecord for the "next" or the "previous" record. Compaction and transaction markers leave gaps, so the
+// offset of that record is not known before.
+func (v *userRequest) loadNeighbor(step string, keepBytes int, decode bool) (r loadedRecord, err error) {
 	if r.topic, err = v.loadTopic(); err != nil {
 		return r, err
 	}
@@ -37,13 +45,25 @@ func (v *userRequest) loadRecord(keepBytes int, decode bool) (r loadedRecord, er
 	if r.formats = (records.Filter{KeyFormat: sel.Filter.KeyFormat, ValueFormat: sel.Filter.ValueFormat}); !decode {
 		sel.Decoder = nil
 	}
+	r.within = sel.Ranges[0]
+	wanted, missing := r.within, "There is no record at this offset. Retention or compaction may have removed it."
+	switch step {
+	case "next":
+		wanted.Start, missing = max(wanted.Start, min(offset, wanted.End)+1), "No later record was found in this partition."
+	case "previous":
+		wanted.End, missing = min(wanted.End, offset), "No earlier record was found in this partition."
+	default:
+		wanted.Start, wanted.End = max(wanted.Start, offset), min(wanted.End-1, offset)+1
+	}
 	var page records.Page
-	if only := sel.Ranges[0]; offset >= only.Start && offset < only.End {
-		only.Start, only.End = offset, offset+1
-		page, err = records.Scan(v.ctx, sel.fetch, records.Query{Ranges: []records.OffsetRange{only}, Filter: r.formats, Decoder: sel.Decoder, Limit: 1, KeepBytes: keepBytes})
+	if wanted.Start < wanted.End {
+		page, err = records.Scan(v.ctx, sel.fetch, records.Query{
+			Ranges: []records.OffsetRange{wanted}, NewestFirst: step == "previous", Filter: r.formats, Decoder: sel.Decoder,
+			Limit: 1, KeepBytes: keepBytes, BudgetBytes: records.DefaultBudgetBytes,
+		})
 	}
 	if len(page.Records) == 0 {
-		return r, cmp.Or(err, newHTTPError(http.StatusNotFound, "There is no record at this offset. Retention or compaction may have removed it."))
+		return r, cmp.Or(err, newHTTPError(http.StatusNotFound, "%s", missing))
 	}
 	r.Record = page.Records[0]
 	return r, nil
@@ -59,7 +79,7 @@ func (v *userRequest) loadWholeRecord(decode bool) (loadedRecord, error) {
 }
 
 func recordDetailPage(v *userRequest) (ui.Page, error) {
-	r, err := v.loadRecord(detailFieldBytes, true)
+	r, err := v.loadNeighbor(v.formValue("step"), detailFieldBytes, true)
 	if err != nil {
 		return ui.Page{}, err
 	}
@@ -69,20 +89,23 @@ func recordDetailPage(v *userRequest) (ui.Page, error) {
 	}
 	name, maySend := r.topic.name, v.mayChange && r.Problem == "" && !r.topic.isInternal
 	_, isEditable := v.fillProduceForm(r)
+	offset, url := strconv.FormatInt(r.Offset, 10), v.recordURL(name, "record", r.Partition, r.Offset)
 	return ui.Page{
 		Title: fmt.Sprintf("Offset %d", r.Offset), Badges: renderStateBadge(string(r.Outcome)), Parents: topicParents(name, ""),
 		Actions: g.Group{
-			ui.ButtonLink("Read from here", setQueryParams(topicURL(name), "partition", v.formValue("partition"), "from", v.formValue("offset"))),
+			g.If(r.Offset > r.within.Start, ui.ButtonLink("Previous", setQueryParams(url, "step", "previous"))),
+			g.If(r.Offset+1 < r.within.End, ui.ButtonLink("Next", setQueryParams(url, "step", "next"))),
+			ui.ButtonLink("Read from here", setQueryParams(topicURL(name), "partition", v.formValue("partition"), "from", offset)),
 			ui.CopyButton("Copy record", setQueryParams(v.recordURL(name, "download", r.Partition, r.Offset), "part", "record")),
 			g.If(maySend && isEditable, ui.ButtonLink("Edit and send", v.recordURL(name, "edit", r.Partition, r.Offset))),
-			g.If(maySend, v.newSendAgainForm(name).AsDialog()),
+			g.If(maySend, v.newSendAgainForm(name, offset).AsDialog()),
 		},
 		Content: g.Group{
 			g.If(r.Problem != "", ui.NoticeBox(ui.Warning, r.Problem)),
 			ui.StatCardRow(ui.StatCard("Time (UTC)", ui.Timestamp(r.TimestampMs)), ui.StatCard("Partition", r.Partition), ui.StatCard("Compression", r.Codec.String())),
-			ui.Toolbar("Apply", ui.HiddenInput("partition", v.formValue("partition")), ui.HiddenInput("offset", v.formValue("offset")), v.renderFormatDropdowns()),
-			v.renderKeyOrValueSection("Key", r, serde.Key), v.renderKeyOrValueSection("Value", r, serde.Value),
-			g.If(len(r.Headers) > 0, ui.Section("Headers", headers)),
+			ui.Toolbar("Apply", ui.HiddenInput("partition", v.formValue("partition")), ui.HiddenInput("offset", offset), v.renderFormatDropdowns()),
+			h.Div(h.ID("record"), v.renderKeyOrValueSection("Key", r, serde.Key), v.renderKeyOrValueSection("Value", r, serde.Value),
+				g.If(len(r.Headers) > 0, ui.Section("Headers", headers))),
 		},
 	}, nil
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/client/serde"
 )
 
 const ownRegistry = "moldau.registry.listener=127.0.0.1:0"
@@ -41,6 +42,36 @@ func TestRecordsWithSchemas(t *testing.T) {
 	record.click("Download value").expectText("\x00\x00\x00\x00\x01\x08Brno")
 	record.click("Edit and send").expectText(`"city": "Brno"`)
 	record.click("Schema 1").expectText("orders-value 1", "Order")
+}
+
+func TestColumnsAndNeighbors(t *testing.T) {
+	b := newBrowser(t, startBroker(t, readWrite))
+	for _, city := range []string{"Brno", "Linz"} {
+		b.submitAction("produce", "topic=orders&partition=0&value="+url.QueryEscape(`{"pad":"`+strings.Repeat("x", 300)+`","to":{"city":"`+city+`"},"items":[{"n":1},{"n":2}]}`))
+	}
+	list := b.get("topics/orders?columns=to.city,items.n").expectText("Key to.city items.n Value", "Brno 1, 2", "Linz 1, 2")
+	b.get("topics/orders?columns=a%3D1").expect(http.StatusBadRequest).expectMarked("columns", "a=1")
+	second := list.click("0").expectText("Brno", "!Previous").click("Next").expectText("Offset 1", "Linz", "!Next")
+	if !strings.Contains(second.Body.String(), "send-again?offset=1&") {
+		t.Error("Send again would send another record than the page shows")
+	}
+	second.click("Previous").expectText("Offset 0", "Brno")
+	b.get("topics/orders/record?partition=0&offset=1&step=next").expect(http.StatusNotFound, "No later record")
+}
+
+func TestExampleFromTheSchema(t *testing.T) {
+	b := newBrowser(t, startBroker(t, readWrite, ownRegistry))
+	b.get("topics/orders").expectText("Protobuf message", "!an example")
+	b.submitAction("register", orderSchema(""))
+	b.get("topics/orders").expectText("!Protobuf message").click("Begin with an example from the schema").expectText(`"city": ""`)
+	b.get("").expectText("Brokers up 1 of 1", "Topics 1 and 1 internal")
+}
+
+func TestFilterHelpIsValid(t *testing.T) {
+	for _, row := range filterHelp {
+		_, err := serde.ParseFieldFilter(row[0])
+		must(t, err)
+	}
 }
 
 func TestEditKeepsTheProtobufMessage(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
+	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/service/console/records"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
 	"github.com/moldau-broker/moldau/internal/slots"
@@ -30,6 +31,7 @@ type recordList struct {
 	v       *userRequest
 	topic   topic
 	query   topicRecordsQuery // Its ranges are those that scanner reads.
+	columns []serde.Column
 	scanner *records.Scanner
 	step    records.Page // The newest one.
 
@@ -39,9 +41,12 @@ type recordList struct {
 	err          error          // Why a search has ended early.
 }
 
-func newRecordList(v *userRequest, t topic, query topicRecordsQuery) *recordList {
+func newRecordList(v *userRequest, t topic, query topicRecordsQuery, columns []serde.Column) *recordList {
 	query.Limit, query.KeepBytes = rowsPerPage, listFieldBytes
-	l := &recordList{v: v, topic: t, query: query, scanner: records.NewScanner(query.Query), step: records.Page{Rest: query.Ranges}}
+	if len(columns) > 0 {
+		query.KeepBytes = detailFieldBytes
+	}
+	l := &recordList{v: v, topic: t, query: query, columns: columns, scanner: records.NewScanner(query.Query), step: records.Page{Rest: query.Ranges}}
 	l.totalOffsets = l.countRemainingOffsets()
 	return l
 }

@@ -42,6 +42,7 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 	recent := v.loadOffsetsAtTimestamp(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).subtractFromEndOffsets(ends)
 	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Records", "Size", "Rate (5 min)")
 	v.addSortLinks(table, "Topic", "Partitions", "Size")
+	table.HideOnPhones("Partitions", "Replicas", "Rate (5 min)")
 	for _, t := range shown {
 		var rate any
 		if n := recent.sum(t); n != nil {
@@ -136,6 +137,7 @@ func partitionsPage(v *userRequest) (ui.Page, error) {
 	starts, ends := v.loadOffsetsAtTimestamp(onlinePartitions(t), client.Earliest), v.loadOffsetsAtTimestamp(onlinePartitions(t), client.Latest)
 	counts, sizes := starts.subtractFromEndOffsets(ends), v.loadPartitionSizes(t)
 	table := ui.NewTable("Partitions", "", "Partition", "Leader", "Replicas", "First offset", "End offset", "Records", "Size")
+	table.HideOnPhones("Leader", "First offset", "End offset")
 	v.addSortLinks(table, "Partition", "Records", "Size")
 	sorted := slices.Clone(t.partitions)
 	if numbers, ok := map[string]int64ByPartition{"records": counts, "size": sizes}[v.formValue("sort")]; ok {

@@ -25,9 +25,15 @@ func compareURL(subject string, older, newer int) string {
 // compareVersionsPage shows the difference between two versions, and whether each can read the other's records.
 func compareVersionsPage(v *userRequest) (ui.Page, error) {
 	subject := v.formValue("subject")
-	versionInput := func(label, name string) g.Node {
-		return ui.Input(label, name, v.formValue(name), h.Type("number"), h.Min("1"), h.Required())
-	}
+	var choices []string
+	_ = v.withRegistry(func(ctx context.Context, registry *schemas.Client) error { // The next request meets the same error.
+		numbers, err := registry.Versions(ctx, subject, false)
+		for _, n := range numbers {
+			choices = append(choices, strconv.Itoa(n))
+		}
+		return err
+	})
+	versionInput := func(label, name string) g.Node { return ui.Select(label, name, v.formValue(name), choices...) }
 	page := ui.Page{Title: "Compare versions", Parents: subjectParents(subject), Content: g.Group{
 		v.renderToolbar("Compare", ui.HiddenInput("subject", subject), versionInput("Old", "old"), versionInput("New", "new")),
 	}}

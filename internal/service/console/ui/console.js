@@ -1,5 +1,5 @@
 // The console works without this script. It adds the theme switch, local time, the search shortcut, the
-// progress of a search, copying, the live tail and pages that refresh themselves.
+// progress of a search, copying, opening a record in its list, the live tail and pages that refresh themselves.
 //
 // A search keeps its page loading, and stopping it ends the page early. So nothing here waits for the end of
 // the document.
@@ -37,7 +37,7 @@ function showTimes() {
     if (!isNaN(shifted)) setText(element, shifted.toISOString().replace("T", " ").replace("Z", ""));
   }
   for (const element of document.querySelectorAll(".zone")) setText(element, usesLocalTime() ? "(local)" : "(UTC)");
-  setText(find("#zone"), usesLocalTime() ? "Local" : "UTC");
+  setText(find("#zone"), usesLocalTime() ? "Time: local" : "Time: UTC");
 }
 
 function switchZone() {
@@ -141,6 +141,16 @@ async function prependNewRecords() {
   while (body.rows.length > maxTailRows) body.deleteRow(-1);
 }
 
+// openRecord replaces the beginning of a value by the whole record. A list has only beginnings, so that it stays small.
+async function openRecord(details) {
+  if (!details.open || !details.dataset.record || details.querySelector(".opened")) return;
+  const record = await loadElement(details.dataset.record, "#record");
+  if (!record || details.querySelector(".opened")) return;
+  record.removeAttribute("id");
+  record.className = "opened";
+  details.append(record);
+}
+
 function toggleTail(button) {
   button.ariaPressed = String(button.ariaPressed !== "true");
   if (document.readyState === "loading") stopSearch(); // Old and new records would mix.
@@ -153,6 +163,7 @@ addEventListener("click", (event) => {
   if (button) (button.dataset.copy ? copy : actions[button.id])?.(button);
 });
 
+addEventListener("toggle", (event) => openRecord(event.target), { capture: true }); // The event does not bubble.
 addEventListener("submit", (event) => addOffsets(event.target));
 document.addEventListener("readystatechange", showProgress);
 

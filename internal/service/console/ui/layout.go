@@ -90,7 +90,7 @@ func HTMLDocument(p Page, sections []NavLink, status g.Node) g.Node {
 				g.If(sections != nil, g.Group{
 					h.Nav(h.Aria("label", "Sections"), g.Map(sections, NavLink.render)),
 					h.Div(h.Class("status"), status,
-						h.Button(h.ID("zone"), h.Class("quiet needs-script"), h.Title("Switch between local time and UTC"), g.Text("UTC")),
+						h.Button(h.ID("zone"), h.Class("quiet needs-script"), h.Title("Switch between local time and UTC"), g.Text("Time: UTC")),
 						h.Button(h.ID("theme"), h.Class("quiet needs-script"), h.Aria("label", "Switch between light and dark"), svgIcon("M20 14a8 8 0 1 1-10-10 7 7 0 0 0 10 10z"))),
 				}),
 			),

@@ -3,6 +3,7 @@ package ui
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	g "maragu.dev/gomponents"
@@ -19,6 +20,7 @@ type Table struct {
 	columns          []string
 	isNumeric        []bool
 	rows             [][]g.Node
+	minor            []string // The columns that narrow screens leave out.
 	rowCount         int
 	sortLinks        map[string]NavLink // By column.
 	// LateRows follows the rows. It may render more of them with RenderRow, while the browser shows the page.
@@ -54,10 +56,13 @@ func (t *Table) RenderRow(values ...any) g.Node { return t.renderRow("td", t.ren
 func (t *Table) renderRow(element string, cells []g.Node) g.Node {
 	row := make(g.Group, len(cells))
 	for i, cell := range cells {
-		row[i] = g.El(element, g.If(t.isNumeric[i], h.Class("number")), cell)
+		row[i] = g.El(element, g.If(t.isNumeric[i], h.Class("number")), g.If(slices.Contains(t.minor, t.columns[i]), g.Attr("data-minor")), cell)
 	}
 	return g.Group{h.Tr(row), g.Text("\n")} // One row per line helps people who use curl and grep.
 }
+
+// HideOnPhones leaves columns out on a narrow screen, so that the others fit.
+func (t *Table) HideOnPhones(columns ...string) { t.minor = columns }
 
 // SetSortLink makes the heading of a column a link to the table in that order.
 func (t *Table) SetSortLink(column, url string, isCurrent bool) {
