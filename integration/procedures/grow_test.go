@@ -120,7 +120,7 @@ func playGrowAndShrink(p *player) {
 }
 
 func (p *player) runBeforeRestart(i int) {
-	p.follow("cluster.md: restart all nodes").runStep("may-stop", fmt.Sprint("N=", i+1))
+	p.follow("cluster.md: Restart all nodes").runStep("may-stop", fmt.Sprint("N=", i+1))
 }
 
 func playFillAndDrainBroker(p *player) {

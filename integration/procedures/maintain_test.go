@@ -253,7 +253,7 @@ func (s *shell) awaitVoters(want ...int32) {
 func (p *player) addFourthController() {
 	p.join(3)
 	p.awaitOutput(func() (string, error) { return p.Nodes[3].LogOutput(), nil }, "Kafka Server started")
-	p.follow("cluster.md: add a controller").runStep("add-controller", "FILE="+p.Configs[3])
+	p.follow("cluster.md: Add a controller").runStep("add-controller", "FILE="+p.Configs[3])
 	p.awaitVoters(1, 2, 3, 4)
 }
 
@@ -288,7 +288,7 @@ func playNewControllerAddresses(p *player) {
 				p.Controllers[i] = integration.FindFreeAddr(p.t)
 				p.writeSettings(i, p.dynamicFile())
 			})
-			p.follow("cluster.md: restart all nodes").runStep("until")
+			p.follow("cluster.md: Restart all nodes").runStep("until")
 			p.run("until moldau tool kafka-metadata-quorum --bootstrap-server $B describe --status | grep " + p.Controllers[i] + "; do sleep 0.1; done")
 		}
 	})

@@ -20,7 +20,7 @@ type procedure struct {
 
 var (
 	codeSpan  = regexp.MustCompile("`([^`]+)`")
-	codeBlock = regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```$|\n\n((?:\n?    [^\n]*\n)+)")
+	codeBlock = regexp.MustCompile("(?ms)^(?:   )?```\\w*\n(.*?)^(?:   )?```$|\n\n((?:\n?    [^\n]*\n)+)")
 	heading   = regexp.MustCompile(`(?m)^#{2,} `)
 	taskTable = regexp.MustCompile(`(?m)^\| (task|case) \|.*\n.*\n((?:\|.*\n)+)`)
 	boldItem  = regexp.MustCompile(`(?m)(?:^- |\n\n)\*\*(.+?)\.?\*\*(.*(?:\n[^-\n].*)*)`)
@@ -83,18 +83,16 @@ func readProcedures(t *testing.T) map[string]procedure {
 	return all
 }
 
-var blockOfStep = regexp.MustCompile("(?ms)^   ```\\w*\n(.*?)^   ```$")
-
 // findEntries returns the entries of the runbook. Their steps are their code blocks, and the code spans that are
 // commands with a variable or that use the bucket.
 func findEntries(page string) map[string]procedure {
 	found := map[string]procedure{}
 	for _, section := range heading.Split(page, -1)[1:] {
 		p := procedure{text: section}
-		for _, block := range blockOfStep.FindAllStringSubmatch(section, -1) {
+		for _, block := range codeBlock.FindAllStringSubmatch(section, -1) {
 			p.steps = append(p.steps, block[1])
 		}
-		for _, span := range codeSpan.FindAllStringSubmatch(blockOfStep.ReplaceAllString(section, ""), -1) {
+		for _, span := range codeSpan.FindAllStringSubmatch(codeBlock.ReplaceAllString(section, ""), -1) {
 			if strings.Contains(span[1], "$") || strings.HasPrefix(span[1], "moldau remote ") {
 				p.steps = append(p.steps, span[1])
 			}

@@ -49,7 +49,7 @@ var plays = map[string]struct {
 	"cluster.md: A quorum that can change": {quick, playDynamicQuorum},
 	"cluster.md: Watch it":                 {quick, playWatchIt},
 
-	"cluster.md: restart all nodes":                     {quick, playRestartAll},
+	"cluster.md: Restart all nodes":                     {quick, playRestartAll},
 	"cluster.md: balance the leaders":                   {quick, playBalanceLeaders},
 	"cluster.md: From one node to three":                {long, playGrowAndShrink},
 	"cluster.md: The balancer":                          {long, playBalancer},
@@ -57,8 +57,8 @@ var plays = map[string]struct {
 	"cluster.md: Move partitions by your own plan":      {long, playOwnPlan},
 	"cluster.md: turn on new features after an upgrade": {quick, playUpgradeFeatures},
 	"cluster.md: keep new replicas away from a broker":  {quick, playCordon},
-	"cluster.md: add a controller":                      {long, playAddController},
-	"cluster.md: remove a controller":                   {quick, playRemoveController},
+	"cluster.md: Add a controller":                      {long, playAddController},
+	"cluster.md: Remove a controller":                   {quick, playRemoveController},
 	"cluster.md: let fixed voters change":               {long, playAllowVoterChanges},
 	"cluster.md: let controllers join by themselves":    {long, playAutoJoin},
 	"cluster.md: give a controller another address":     {quick, playNewControllerAddresses},
@@ -69,7 +69,7 @@ var plays = map[string]struct {
 	"disks.md: Disks: several, full and rotting ones": {quick, playSeveralDisks},
 	"disks.md: add a disk, or replace one":            {long, playAddAndReplaceDisk},
 	"disks.md: give up a failed disk":                 {long, playGiveUpDisk},
-	"disks.md: remove a working disk":                 {long, playRemoveDisk},
+	"disks.md: Remove a working disk":                 {long, playRemoveDisk},
 	"disks.md: merge directories":                     {long, playMergeDirectories},
 	"disks.md: go back to release 0.1.0":              {long, playBackToOneDirectory},
 
@@ -134,7 +134,7 @@ var notPlayedHere = map[string]string{
 	"cluster.md: spread the partitions evenly":  "the play of empty a broker, which does read its command",
 	"cluster.md: change the replication factor": "the same",
 
-	"disks.md: Move replicas": "the play of remove a working disk, which does read its commands",
+	"disks.md: Move replicas": "the play of Remove a working disk, which does read its commands",
 
 	"runbook.md: All nodes are gone": "integration/backup, which plays the section of backup.md to which it links",
 
