@@ -51,13 +51,21 @@ func (p *Partition) bestLog(logs []reportedLog, lastLeader int32) reportedLog {
 		i := slices.IndexFunc(logs, func(l reportedLog) bool {
 			// The log with the latest lineage may have lost its end, and another one may still have that end.
 			isBetter := l.End > best.End || !l.Damaged && (best.Damaged || l.broker == lastLeader && !l.Lacking)
-			return l != best && isBetter && commonEnd(&best.Log, &l.Log) == best.End && !p.mayBeOverruled(l, best)
+			return l != best && isBetter && p.covers(l, best)
 		})
 		if i < 0 {
 			return best
 		}
 		best = logs[i]
 	}
+}
+
+// covers reports whether a log has all committed records of another one.
+func (p *Partition) covers(l, other reportedLog) bool {
+	// The epochs may differ although the logs have not diverged. A replica that has copied across a gap, of compaction or of records
+	// that were given up, has never seen the epochs in it.
+	hasCommittedAll := l.HighWatermark >= other.End && l.LastEpoch() >= p.LastUncleanEpoch()
+	return hasCommittedAll || commonEnd(&other.Log, &l.Log) == other.End && !p.mayBeOverruled(l, other)
 }
 
 // mayBeOverruled reports whether the end offset of an empty log may stem from before an unclean election, and the

@@ -389,6 +389,18 @@ func TestBestLogIsFoundThroughAnother(t *testing.T) {
 	}
 }
 
+// The longer log was copied after compaction had removed all batches of epoch 5.
+func TestCommittedLogCoversOneWithOtherEpochs(t *testing.T) {
+	for hw, want := range map[int64]int32{17: 0, 18: 1} {
+		longer := logOf(34, 8, 18, 3, 0)
+		longer.HighWatermark = hw
+		logs := []reportedLog{{&logreport.Report{Log: logOf(18, 5, 11, 3, 0)}, 0}, {&logreport.Report{Log: longer}, 1}}
+		if best := (&Partition{LeaderEpoch: 10, ISR: []int32{0}}).bestLog(logs, 0); best.broker != want {
+			t.Errorf("with the high watermark %d, the log of broker %d is chosen", hw, best.broker)
+		}
+	}
+}
+
 func TestCommonEnd(t *testing.T) {
 	for name, tc := range map[string]struct {
 		a, b logreport.Log

@@ -71,7 +71,10 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 		return false
 	}
 	r.Dir, r.Kept = p.Dir().ID, p.keptAtStart
-	r.Log = logreport.Log{End: p.LogEndOffset(), Damaged: p.owner.state.Damaged() || p.log.IsOvertaken(), Lacking: p.owner.state.LacksRecords()}
+	r.Log = logreport.Log{
+		End: p.LogEndOffset(), HighWatermark: p.HighWatermark(),
+		Damaged: p.owner.state.Damaged() || p.log.IsOvertaken(), Lacking: p.owner.state.LacksRecords(),
+	}
 	holes := append(p.log.Holes(), p.log.Lost()...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.
 	for end := r.End; end > 0 && len(r.Epochs) < logreport.MaxEpochs; {
@@ -87,12 +90,9 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	return true
 }
 
-// endOfSeenBatches returns from where on the log may have no batch in [from, to). It reads nothing, because the disk may hang.
+// endOfSeenBatches returns where the holes begin that end the offsets [from, to), or "to". It reads nothing, because the disk may hang.
 func (p *Partition) endOfSeenBatches(from, to int64, holes []logstore.Hole) int64 {
 	hasGaps := p.log.MayBeCompacted()
-	if hasGaps && to <= p.HighWatermark() {
-		return from // The replica may have copied these offsets after a cleaner had removed whole epochs from them.
-	}
 	for from < to {
 		i := slices.IndexFunc(holes, func(h logstore.Hole) bool { return h.From < to && (to <= h.To || hasGaps && from < h.To) })
 		if i < 0 {

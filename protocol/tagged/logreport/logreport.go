@@ -27,6 +27,8 @@ const (
 // Log describes the log of one replica.
 type Log struct {
 	End int64 `json:"end"` // The offset after the last record.
+	// HighWatermark is an offset below which the records are committed. After a crash it may be too low.
+	HighWatermark int64 `json:"high_watermark,omitempty"`
 	// Epochs lists the newest leader epochs that have records in the log, the newest first.
 	Epochs []Epoch `json:"epochs,omitempty"`
 	// Damaged says that the log has a hole that waits for a repair, or that compaction has overtaken it.
@@ -39,7 +41,7 @@ type Log struct {
 type Epoch struct {
 	Epoch int32 `json:"epoch"`
 	Start int64 `json:"start"`
-	// Unseen counts the offsets before the next epoch at which the log may have no batch, because of damage or compaction.
+	// Unseen counts the offsets before the next epoch whose batches are damaged.
 	// Epochs that the log does not know may have begun there.
 	Unseen int64 `json:"unseen,omitempty"`
 }
