@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"syscall"
 	"time"
 
@@ -86,6 +87,7 @@ type partitionFetchState struct {
 	out       fetchPartitionResult
 	span      logstore.BatchSpan
 	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
+	readLater bool // A fetch in a few seconds must do so.
 	slowed    bool // The leader throttle has limited the read.
 	cold      bool // The records are from the bucket.
 	loading   bool // They are not in memory yet.
@@ -138,6 +140,11 @@ func (f *fetchOperation) toSessionRequest() fetchsession.FetchRequest {
 	if s.Epoch == 0 { // Only a new session needs it.
 		s.Client = f.call.Conn.ClientKey()
 	}
+	count := 0
+	for _, t := range f.req.Topics {
+		count += len(t.Partitions)
+	}
+	s.Parts = slices.Grow(s.Parts, count)
 	for _, t := range f.req.Topics {
 		for _, p := range t.Partitions {
 			s.Parts = append(s.Parts, fetchsession.RequestedPartition{
@@ -224,6 +231,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 	if !ok {
 		return true // The response will be an error.
 	}
+	f.reads = slices.Grow(f.reads, len(asks))
 	for _, a := range asks {
 		f.reads = append(f.reads, f.findAndAuthorizePartition(a))
 	}
@@ -362,10 +370,11 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		r.out.diverging = &epochEndOffset{res.Diverging.Epoch, res.Diverging.End}
 	}
 	// Decide whether the session's next fetch must read this partition even if it has not changed. A
-	// follower needs that in two cases: it is not in the ISR, or this fetch has rejected a partition.
+	// follower needs that in two cases: it is not in the ISR and not recorded, or this fetch has rejected a partition.
 	// The reason is that the leader records a follower's offset and broker epoch only during the
 	// first read of each fetch.
-	r.readAgain = res.HasReadableRecords || res.OutOfSync || f.isFromFollower() && f.hadRefusal
+	r.readAgain = res.HasReadableRecords || res.OutOfSync && !res.IsRecorded || f.isFromFollower() && f.hadRefusal
+	r.readLater = res.OutOfSync // A late fetch may overwrite what is recorded, and the broker epoch may change.
 	r.span, r.cold, r.loading = res.Span, res.FromBucket, res.Loading
 	if r.slowed {
 		f.throttle.left -= r.span.Len()
@@ -401,7 +410,13 @@ func (f *fetchOperation) releaseRecords() {
 // encodeResponse encodes the response.
 func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) rpc.Response {
 	resp := fetchResponse{version: f.req.Version, code: errorCode, sessionID: sessionID}
-	bytes := 0
+	bytes, included := 0, 0
+	for i := range f.reads {
+		if f.reads[i].included {
+			included++
+		}
+	}
+	resp.parts = slices.Grow(resp.parts, included)
 	for i := range f.reads {
 		if r := &f.reads[i]; r.included {
 			f.addLeaderHint(r)

@@ -188,7 +188,8 @@ func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionContext, rea
 		r := &reads[i]
 		r.included = poll.RecordReadResult(r.ask.CachedPartition, fetchsession.PartitionReadResult{
 			Bytes: r.out.recordsSize(), HighWatermark: r.out.highWatermark, LogStart: r.out.logStart,
-			Failed: r.out.code != 0, Diverging: r.out.diverging != nil, Preferred: r.out.preferred >= 0, ReadAgain: r.readAgain,
+			Failed: r.out.code != 0, Diverging: r.out.diverging != nil, Preferred: r.out.preferred >= 0,
+			ReadAgain: r.readAgain, ReadLater: r.readLater,
 		})
 	}
 	id, cached, err := f.finishInCache(now, poll.FetchContext)

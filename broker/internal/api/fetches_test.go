@@ -323,3 +323,26 @@ func TestIdleFollowerOutsideISRIsRecorded(t *testing.T) {
 		}
 	})
 }
+
+// TestFollowerOutsideISRIsReadOnlyNowAndThen checks that the idle partitions of a follower that waits for the ISR do not
+// cost a read in each fetch, and that the leader still corrects what a late fetch has told it.
+func TestFollowerOutsideISRIsReadOnlyNowAndThen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2)
+		topic := n.createTopic("t", 1, 1, 1, 2)
+		n.appendValues("t", 0, "a")
+		shrink := record.NewPartitionChangeRecord(topic, 0)
+		shrink.ISR = []int32{1}
+		n.commitMetadata(shrink)
+		id := askFetch(t, n, followerFetch(topic, 0, 0, fetchAt{0, 1})).SessionID
+		askFetch(t, n, followerFetch(topic, 0, -1, fetchAt{0, 0})) // The late fetch.
+		recorded := func() int64 { return n.partition("t", 0).FollowerProgress()[0].End }
+		if askFetch(t, n, followerFetch(topic, id, 1)); recorded() != 0 {
+			t.Error("the next fetch has read the idle partition again")
+		}
+		time.Sleep(5 * time.Second)
+		if askFetch(t, n, followerFetch(topic, id, 2)); recorded() != 1 {
+			t.Errorf("after five seconds the leader still has the offset %d of the late fetch", recorded())
+		}
+	})
+}

@@ -66,6 +66,9 @@ type ReadResult struct {
 	FromBucket, Loading bool
 	// OutOfSync is set if the reader is a follower that is not in the ISR.
 	OutOfSync bool
+	// IsRecorded is set with OutOfSync if the leader knows all that this fetch says. The follower then needs no other
+	// fetch to join the ISR.
+	IsRecorded bool
 }
 
 // Read returns records for a consumer or a follower. It waits neither for new records nor for the bucket.
@@ -182,7 +185,14 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 			return ReadResult{}, err
 		}
 	}
+	r.IsRecorded = r.OutOfSync && p.hasRecordedFetch(&q)
 	return r, nil
+}
+
+func (p *Partition) hasRecordedFetch(q *ReadRequest) bool {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	return p.owner.state.HasRecordedFetch(q.Follower.ID, q.Follower.BrokerEpoch, q.Offset)
 }
 
 // divergenceOfEmptyFollower returns nil unless state.ReplicaStateMachine.EmptyFollowerDiverges says otherwise.

@@ -99,7 +99,7 @@ func (c *Cache) Stats() CacheStats {
 // partition.
 func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error) {
 	if !f.IsIncremental() {
-		return c.beginFullFetch(f), nil
+		return c.beginFullFetch(now, f), nil
 	}
 	s, ok := c.sessions[f.SessionID]
 	switch {
@@ -110,7 +110,7 @@ func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error)
 	case s.usesIDs != f.UsesIDs:
 		return nil, ErrTopicID
 	}
-	p := &FetchContext{cache: c, Session: s, epoch: nextEpoch(f.Epoch), kind: incremental}
+	p := &FetchContext{cache: c, began: now, Session: s, epoch: nextEpoch(f.Epoch), kind: incremental}
 	p.Removed = s.updatePartitions(f.Parts, f.Forgotten)
 	// A session that outgrows its limit ends. The client's next request then lists all partitions.
 	if len(s.entries) == 0 || !c.tryChargeGrowth(s) {
@@ -120,13 +120,14 @@ func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error)
 		return p, nil
 	}
 	s.markUsed(now)
+	s.markLaterPartitionsIfDue(now)
 	s.epoch = p.epoch
 	return p, nil
 }
 
 // beginFullFetch starts a full (not incremental) fetch and closes the client's previous session.
-func (c *Cache) beginFullFetch(f FetchRequest) *FetchContext {
-	p := &FetchContext{cache: c, Session: newFetchSession(f), kind: full}
+func (c *Cache) beginFullFetch(now time.Time, f FetchRequest) *FetchContext {
+	p := &FetchContext{cache: c, began: now, Session: newFetchSession(f), kind: full}
 	if !f.IsWithoutSession() {
 		if s, ok := c.sessions[f.SessionID]; ok {
 			c.remove(s)

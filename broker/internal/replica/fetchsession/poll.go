@@ -17,6 +17,7 @@ type FetchContext struct {
 	Closed []*FetchSession
 
 	cache *Cache
+	began time.Time
 	kind  fetchKind
 	epoch int32 // The session epoch that Finish expects to find unchanged.
 }
@@ -62,6 +63,8 @@ type PartitionReadResult struct {
 	// ReadAgain makes the next fetch read the partition even if it has not changed. Set it, for
 	// example, if the partition had more records than the size limit allowed.
 	ReadAgain bool
+	// ReadLater is ReadAgain for a fetch in a few seconds.
+	ReadLater bool
 }
 
 // RecordReadResult records the result of reading a partition, and reports whether the response must
@@ -78,6 +81,9 @@ func (p *FetchContext) RecordReadResult(e *CachedPartition, r PartitionReadResul
 		// Invalidate the cached high watermark, so that the partition is included in a
 		// response again after the error clears.
 		e.highWatermark = -1
+	}
+	if e.later = false; r.ReadLater {
+		p.Session.readLater(e, p.began)
 	}
 	switch {
 	case r.Bytes > 0:

@@ -68,6 +68,7 @@ type CachedPartition struct {
 	turn                    uint64 // Position in the serving order; lower values are read first.
 	ready                   bool
 	listed                  bool // True if the entry is in FetchSession.listed.
+	later                   bool // See later.go.
 }
 
 // FetchSession is the set of partitions that one client fetches.
@@ -89,6 +90,7 @@ type FetchSession struct {
 	entries    map[PartitionKey]*CachedPartition
 	turns      uint64
 	listed     []*CachedPartition // All ready entries and some that are no longer ready, unordered.
+	laterAt    time.Time          // See later.go; zero if no entry waits for it.
 }
 
 func newFetchSession(f FetchRequest) *FetchSession {

@@ -282,6 +282,12 @@ func (s *ReplicaStateMachine) onFollowerFetchServed(now time.Time, ev FollowerFe
 	return eff
 }
 
+// HasRecordedFetch reports whether the follower's last fetch that counts had this broker epoch and offset.
+func (s *ReplicaStateMachine) HasRecordedFetch(id int32, brokerEpoch, offset int64) bool {
+	i := followerIndex(s.followers, id)
+	return i >= 0 && s.followers[i].HasEpoch && s.followers[i].BrokerEpoch == brokerEpoch && s.followers[i].End == offset
+}
+
 // LowWatermark returns the smallest log start offset of the live replicas. Every live replica
 // has deleted the records below this offset.
 func (s *ReplicaStateMachine) LowWatermark() int64 {
