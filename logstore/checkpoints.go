@@ -57,16 +57,17 @@ type checkpointScratch struct {
 	text    []byte
 }
 
-var checkpointScratches = sync.Pool{New: func() any { return new(checkpointScratch) }}
-
 // write durably replaces the checkpoint file with the offsets from collectCheckpointOffsets. It does
-// nothing if the file already contains them. Calls must not overlap.
+// nothing if the file already contains them. The caller holds s.pointsFile.
 func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) error {
+	return f.writeCollected(s, func(empty offsetList) offsetList { return s.collectCheckpointOffsets(empty, tell, found) })
+}
+
+func (f *offsetCheckpointFile) writeCollected(s *Store, collect func(empty offsetList) offsetList) error {
 	// Collect under the lock. Otherwise mayExceed could miss the offset of a log that was just deleted.
-	scratch := checkpointScratches.Get().(*checkpointScratch)
-	defer checkpointScratches.Put(scratch)
+	scratch := &s.pointsFile.scratch
 	f.mu.Lock()
-	values := s.collectCheckpointOffsets(scratch.offsets[:0], tell, found)
+	values := collect(scratch.offsets[:0])
 	scratch.offsets = values
 	f.writing = values
 	f.mu.Unlock()
@@ -137,18 +138,6 @@ func (s *Store) collectCheckpointOffsets(all offsetList, tell func(*Log) (int64,
 		return mergeByHighest(all, sortedCheckpointEntries(failed))
 	}
 	return all
-}
-
-func (s *Store) writeHighWatermarks() error {
-	s.pointsFile.Lock()
-	defer s.pointsFile.Unlock()
-	return s.writeHighWatermarksLocked()
-}
-
-func (s *Store) writeHighWatermarksLocked() error {
-	// An entry tells the next start that the log's topic id was synced.
-	return s.highWatermarks.write(s, func(l *Log) (int64, bool) { return l.HighWatermark(), !l.sync.isNew.Load() },
-		func(p checkpointOffsets) int64 { return p.hw })
 }
 
 // writeOffsetCheckpoints writes the recovery points and the log start offsets.

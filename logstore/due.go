@@ -20,7 +20,8 @@ func (d *dueLogs) add(l *Log) {
 	d.logs = append(d.logs, l)
 }
 
-// requestFlushCheck asks the next call of Store.RunMaintenance to check whether this log or its creation needs a sync.
+// requestFlushCheck asks the next call of Store.RunMaintenance to check whether this log or its creation needs a sync,
+// and to take its high watermark into the next checkpoint.
 func (l *Log) requestFlushCheck() {
 	if !l.due.Load() && !l.due.Swap(true) {
 		l.Store().due.add(l)
@@ -37,6 +38,8 @@ func (s *Store) takeDueLogs() []*Log {
 	s.mu.Lock()
 	logs = slices.DeleteFunc(logs, func(l *Log) bool { return s.mu.logs[l.key()] != l && s.mu.metadata != l })
 	s.mu.Unlock()
-	slices.SortFunc(logs, func(a, b *Log) int { return a.key().compare(b.key()) })
+	slices.SortFunc(logs, compareLogs)
 	return slices.Compact(logs)
 }
+
+func compareLogs(a, b *Log) int { return a.key().compare(b.key()) }

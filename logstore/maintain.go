@@ -12,6 +12,8 @@ import (
 // lastMaintenanceTimes records when RunMaintenance last ran each periodic task. Only RunMaintenance uses it.
 type lastMaintenanceTimes struct {
 	highWatermarks, points, retention, idle, producers time.Time
+
+	changed map[*Log]struct{} // The logs that were due since the last checkpoint of high watermarks.
 }
 
 // pendingDeletion is a removal of files or of a directory that is not due yet.
@@ -36,8 +38,12 @@ func (s *Store) scheduleDeletion(due time.Time, run func() error) {
 func (s *Store) RunMaintenance(now time.Time) error {
 	logs := s.takeDueLogs()
 	errs := []error{s.syncNewLogs(logs)}
+	if s.upkeep.changed == nil {
+		s.upkeep.changed = map[*Log]struct{}{}
+	}
 	for _, l := range logs {
 		l.due.Store(false)
+		s.upkeep.changed[l] = struct{}{}
 		errs = append(errs, l.runPeriodicFlush(now))
 		if l.sync.isNew.Load() && l.Err() == nil {
 			l.requestFlushCheck()
@@ -65,7 +71,10 @@ func (s *Store) RunMaintenance(now time.Time) error {
 		}
 		return nil
 	})
-	every(s.opt.HighWatermarkInterval, &s.upkeep.highWatermarks, s.writeHighWatermarks)
+	every(s.opt.HighWatermarkInterval, &s.upkeep.highWatermarks, func() error {
+		defer func() { s.upkeep.changed = nil }() // After an error the file is doubtful, and all logs are read.
+		return s.updateHighWatermarks(s.upkeep.changed)
+	})
 	every(s.opt.PointsInterval, &s.upkeep.points, s.writeOffsetCheckpoints)
 	if s.opt.Sibling == nil {
 		every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.CloseIdleFiles(); return nil })

@@ -164,6 +164,9 @@ type Store struct {
 	pointsFile struct {
 		sync.Mutex
 		recovery, starts offsetCheckpointFile
+		scratch          checkpointScratch
+		// watermarksOf has the logs from which the checkpoint of high watermarks was made; nil if that is not known.
+		watermarksOf []*Log
 	}
 }
 
