@@ -31,10 +31,11 @@ type Partition struct {
 	opt    *Options // The Manager's options.
 
 	dir         atomic.Pointer[logdir.Dir]
-	trustedDir  [16]byte    // See foundReplica.trusted; zero if there is none.
-	keptAtStart bool        // See logreport.Report.Kept.
-	internal    bool        // See isInternalTopic.
-	full        atomic.Bool // The replication state knows that the disk is full.
+	trustedDir  [16]byte        // See foundReplica.trusted; zero if there is none.
+	keptAtStart bool            // See logreport.Report.Kept.
+	internal    bool            // See isInternalTopic.
+	directory   state.Directory // Goes with assigned.
+	full        atomic.Bool     // The replication state knows that the disk is full.
 
 	view     atomic.Pointer[state.LeaderAndISR]
 	config   atomic.Pointer[TopicConfig]
@@ -45,9 +46,7 @@ type Partition struct {
 	flushing atomic.Bool           // True while a background flush is in progress.
 	damaged  atomic.Bool           // The replication state knows of a hole in the log.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
-	// directory is the replica's directory in assigned. Only Manager.ApplyMetadataImage uses it.
-	directory state.Directory
-	// offlineReplicas goes with assigned, too. See state.PartitionMetadataReceived.Offline.
+	// offlineReplicas goes with assigned. See state.PartitionMetadataReceived.Offline.
 	offlineReplicas []int32
 
 	// mayBeShort is true from a start that may have lost records until the replica leads or is in sync.

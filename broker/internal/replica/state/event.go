@@ -26,16 +26,16 @@ type PartitionMetadataReceived struct {
 	ISR            []int32
 	Adding         []int32 // Replicas that a reassignment is adding.
 	ELR            []int32 // Eligible leader replicas (KIP-966).
-	// Directory is where the controller believes this broker's replica to be.
-	Directory Directory
 	// Offline lists the replicas whose directory is offline or lost. It is set only if this broker leads.
 	Offline []int32
+	// Directory is where the controller believes this broker's replica to be.
+	Directory Directory
 	// Unclean is true if the leader was chosen although it may lack committed records.
 	Unclean bool
-	// LastUncleanEpoch is the newest leader epoch whose leader may have been chosen so, or 0.
-	LastUncleanEpoch int32
 	// Substitute is true if this broker leads, and another in-sync replica could be elected.
 	Substitute bool
+	// LastUncleanEpoch is the newest leader epoch whose leader may have been chosen uncleanly, or 0.
+	LastUncleanEpoch int32
 }
 
 // RegisteredBrokers is the event that lists all registered brokers, ordered by id. All partitions

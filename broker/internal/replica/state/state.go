@@ -63,15 +63,11 @@ func (r Role) String() string { return [...]string{"idle", "leader", "follower"}
 //
 // The high watermark falls only if the log is truncated.
 type ReplicaStateMachine struct {
-	node   int32
 	cfg    Config
 	epochs LeaderEpochReader
 	known  PartitionMetadataReceived // The newest partition metadata; its epochs are -1 if there is none yet.
-	role   Role
 
 	start, end, flushed, hw int64
-	// confirmedEpoch is the last leader epoch in which the log is known to have agreed with the leader's, or 0.
-	confirmedEpoch int32
 
 	// The following fields are used only while this broker is the leader.
 	isr        []int32 // The ISR as committed by the controller.
@@ -84,13 +80,20 @@ type ReplicaStateMachine struct {
 	proposals  uint64
 
 	fetch followerFetchState // Used by a follower.
-	loss  lossState
 
 	overtaken overtakenState
-	// damaged is true if the log has a hole that is not skipped.
-	damaged bool
 	// hopelessSince is the time since which all other replicas have shown that they lack the records of the hole.
 	hopelessSince time.Time
+
+	// The small fields stand together, because padding counts with 100,000 replicas.
+
+	node int32
+	// confirmedEpoch is the last leader epoch in which the log is known to have agreed with the leader's, or 0.
+	confirmedEpoch int32
+	role           Role
+	loss           lossState
+	// damaged is true if the log has a hole that is not skipped.
+	damaged bool
 	// isNewCopy is true until a replica that is being filled has synced what it has copied.
 	isNewCopy bool
 	// full is true if the replica has refused records, and its disk has had no room since.

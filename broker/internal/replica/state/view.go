@@ -5,7 +5,9 @@ import "slices"
 // LeaderAndISR is an immutable snapshot of a partition's leader, epochs and ISR, and of this
 // broker's role.
 type LeaderAndISR struct {
-	Role           Role
+	Role Role
+	// InSync is true if the newest metadata has this broker in the ISR.
+	InSync         bool
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
 	PartitionEpoch int32
@@ -13,8 +15,6 @@ type LeaderAndISR struct {
 	Adding         []int32
 	// ISR lists the committed in-sync replicas; nil at a follower.
 	ISR []int32
-	// InSync is true if the newest metadata has this broker in the ISR.
-	InSync bool
 	// EpochStart is the end of the log when the leader epoch began; -1 at a follower.
 	EpochStart int64
 }
