@@ -125,6 +125,10 @@ func (s *Shard) checkProposedISR(broker int32, p *Partition, rp *kmsg.AlterParti
 		if !ok || !b.IsActive() || m.BrokerEpoch != -1 && m.BrokerEpoch != b.Epoch {
 			return kerr.IneligibleReplica
 		}
+		// A silent broker may still fetch. If it could return between the batches that fence it, they might never end.
+		if !slices.Contains(p.ISR, b.ID) && s.isBeingFenced(b) {
+			return kerr.IneligibleReplica
+		}
 		// A replica joins only after it has claimed its directory, so that a full ISR means that every
 		// replica can lead. An eligible leader replica claims its directory after it has joined.
 		if !slices.Contains(p.ISR, b.ID) && !slices.Contains(p.ELR, b.ID) && !s.isReplicaDirOnline(p, b.ID) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
@@ -167,5 +168,33 @@ func TestStoppingFollowerDoesNotRejoin(t *testing.T) {
 		if c.heartbeat(1); beats == 3 {
 			t.Fatal("it is not let go")
 		}
+	}
+}
+
+// A broker that has lost only its way to the controller still fetches, too.
+func TestSilentFollowerDoesNotRejoinWhileItIsFenced(t *testing.T) {
+	c := newCluster(t, 2)
+	for _, name := range []string{"t", "u", "v"} {
+		replicas, order := map[int32][]int32{}, []int32(nil)
+		for p := range int32(4000) {
+			replicas[p], order = []int32{1, 2}, append(order, p)
+		}
+		c.createTopics(newAssignedTopic(name, replicas, order...))
+	}
+	c.AdvanceClock(5 * time.Second)
+	for until := c.Now().Add(time.Minute); len(c.partition("t", 0).ISR) == 2; {
+		if c.heartbeat(1); !c.FireNextTimer(until) {
+			t.Fatal("the silent broker stays in the ISR")
+		}
+	}
+	if b, _ := c.image().Broker(2); b.Fenced {
+		t.Fatal("one batch was enough")
+	}
+	if code := c.proposeISR(1, []int32{1, 2}).ErrorCode; code != kerr.IneligibleReplica.Code {
+		t.Errorf("between two batches, its return gets the error %d", code)
+	}
+	c.heartbeat(2)
+	if code := c.proposeISR(1, []int32{1, 2}).ErrorCode; code != 0 {
+		t.Errorf("after a heartbeat, its return gets the error %d", code)
 	}
 }

@@ -139,6 +139,11 @@ func (s *Shard) fenceIfSessionEnded(st *handlerContext, key sessionTimerKey) []m
 	return recs
 }
 
+func (s *Shard) isBeingFenced(b *Broker) bool {
+	ses := s.sessions[b.ID]
+	return ses != nil && ses.epoch == b.Epoch && ses.fencing
+}
+
 // isLastBeforeUncleanElection reports whether fencing a broker could elect a replica that lacks records.
 func (s *Shard) isLastBeforeUncleanElection(id int32) bool {
 	isLast := func(p *Partition) bool { return len(p.Replicas) > 1 && slices.Equal(p.ISR, []int32{id}) }

@@ -103,19 +103,25 @@ func (m *ShardSimulator) SubmitAndGetReply(in any) (coordinator.Reply, bool) {
 // reaches the timer's scheduled time.
 func (m *ShardSimulator) AdvanceClock(d time.Duration) {
 	until := m.now.Add(d)
-	for {
-		key, at, ok := m.nextTimer()
-		if !ok || at.After(until) {
-			break
-		}
-		delete(m.timers, key)
-		if at.After(m.now) {
-			m.now = at
-		}
-		m.emitEvent(SimulationEvent{Due: key})
-		m.callShardAndApplyEffects(0, key, func(at coordinator.CallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
+	for fired := true; fired; {
+		fired = m.FireNextTimer(until)
 	}
 	m.now = until
+}
+
+// FireNextTimer moves the clock to the next timer and fires it. It returns false if none is due by the given time.
+func (m *ShardSimulator) FireNextTimer(until time.Time) bool {
+	key, at, ok := m.nextTimer()
+	if !ok || at.After(until) {
+		return false
+	}
+	delete(m.timers, key)
+	if at.After(m.now) {
+		m.now = at
+	}
+	m.emitEvent(SimulationEvent{Due: key})
+	m.callShardAndApplyEffects(0, key, func(at coordinator.CallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
+	return true
 }
 
 // ShiftWallClock simulates a jump of the wall clock by d, which may be negative. The remaining time
