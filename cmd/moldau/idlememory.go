@@ -14,7 +14,8 @@ import (
 
 const (
 	idlePeriod = 10 * time.Second
-	// idleBytes is the most that an idle node allocates in an idlePeriod.
+	// idleBytes is the most that a small idle node allocates in an idlePeriod. A large one may allocate a sixteenth of
+	// its live memory, because it has more fetchers, and timers that go through its partitions.
 	idleBytes = 4 << 20
 	// minSpareBytes keeps small nodes from collecting for little gain.
 	minSpareBytes = 32 << 20
@@ -42,7 +43,7 @@ func readHeapUsage() heapUsage {
 // released is the usage after the last release. It shows how much a release cannot give back, such as stacks.
 func isReleaseDue(released, before, now heapUsage) bool {
 	spare := (now.held - now.live) - (released.held - released.live)
-	return now.allocated-before.allocated <= idleBytes && spare > max(minSpareBytes, now.live/8)
+	return now.allocated-before.allocated <= max(idleBytes, now.live/16) && spare > max(minSpareBytes, now.live/8)
 }
 
 // releaseMemoryWhenIdle runs until ctx ends.
