@@ -127,7 +127,7 @@ func (b *controllerBench) measureSteps(ctx context.Context) error {
 	} {
 		stopProfiles := func() {}
 		if b.profiles != "" {
-			stopProfiles = c.startProfiles(ctx, filepath.Join(b.profiles, fmt.Sprint("step", len(b.rows))))
+			stopProfiles = c.startProfiles(ctx, filepath.Join(b.profiles, fmt.Sprint("step", len(b.rows))), profilePeriod)
 		}
 		began := time.Now()
 		err := step.work(ctx)

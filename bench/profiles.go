@@ -12,21 +12,24 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 )
 
+// profilePeriod is short, so that a profile has little of the next step.
+const profilePeriod = 2 * time.Second
+
 // startProfiles writes CPU profiles of all nodes to files that begin with prefix, until stop is called. stop adds a
-// profile of the heap. A node needs the length of a profile in advance, so there is a file for every two seconds. "go tool
+// profile of the heap. A node needs the length of a profile in advance, so there is a file for every period. "go tool
 // pprof" adds up the files that it is given. A node that does not answer leaves no file.
-func (c *cluster) startProfiles(ctx context.Context, prefix string) (stop func()) {
+func (c *cluster) startProfiles(ctx context.Context, prefix string, period time.Duration) (stop func()) {
 	running, end := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	for node, addr := range c.admins {
 		all.Go(func() {
 			url := "http://" + addr + "/debug/pprof/"
 			for part := 0; running.Err() == nil; part++ {
-				if download(ctx, url+"profile?seconds=2", fmt.Sprintf("%s.node%d.cpu%03d", prefix, node, part)) != nil {
+				if download(ctx, fmt.Sprintf("%sprofile?seconds=%.0f", url, period.Seconds()), fmt.Sprintf("%s.node%d.cpu%03d", prefix, node, part)) != nil {
 					_ = retry.Sleep(running, 100*time.Millisecond) // The loop's condition sees the error.
 				}
 			}
-			_ = download(ctx, url+"heap", fmt.Sprintf("%s.node%d.heap", prefix, node)) // The node may be stopped.
+			_ = download(ctx, url+"heap?gc=1", fmt.Sprintf("%s.node%d.heap", prefix, node)) // The node may be stopped.
 		})
 	}
 	return func() { end(); all.Wait() }

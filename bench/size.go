@@ -42,7 +42,7 @@ func newSizeBenchCommand() *cobra.Command {
 	set := cmd.Flags()
 	set.IntSliceVar(&b.sizes, "partitions", []int{10_000, 50_000, 100_000}, "the numbers of partitions, each a multiple of 1000")
 	set.DurationVar(&b.settle, "settle", 25*time.Second, "the wait between the sync of the last new log and the idle time")
-	set.DurationVar(&b.idle, "idle", 30*time.Second, "for how long the idle nodes are measured")
+	set.DurationVar(&b.idle, "idle", 2*time.Minute, "for how long idle nodes are measured at the last size, and an eighth of it at the others")
 	set.StringVar(&b.profiles, "profiles", "", "write the nodes' profiles of each step to this `directory`")
 	set.StringVar(&b.chart, "chart", "", "draw the cost against the size into this SVG `file`")
 	return cmd
@@ -86,6 +86,8 @@ type sizeRun struct {
 	// probe writes one record to a small topic. Its longest wait shows whether a step delays other clients.
 	probe func(context.Context) error
 	rows  []kafkaComparisonRow
+	// idleBytes has the anonymous memory of the steady nodes in each second of the idle time.
+	idleBytes []int64
 }
 
 // measureSize also returns the rows of the steps before an error.
@@ -164,7 +166,7 @@ func (r *sizeRun) measureSteps(ctx context.Context) error {
 		{"create", create, usualStep},
 		{"one record into each", fill, usualStep},
 		{"sync of the new logs", r.awaitSettled, waitingStep},
-		{"idle", func(ctx context.Context) error { return retry.Sleep(ctx, r.idle) }, idleStep},
+		{"idle", r.watchIdleMemory, idleStep},
 		{"leaders after kill -9", kill, killStep},
 		{"in sync after the start that follows", restart, usualStep},
 		{"clean stop", func(context.Context) error { return failing.stop() }, usualStep},
@@ -181,9 +183,13 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 	ctx, cancel := context.WithTimeout(ctx, partLimit+r.settle+r.idle)
 	defer cancel()
 	steady := cluster{nodes: r.cluster.nodes[:failingNode]}
-	if r.profiles != "" {
+	if r.profiles != "" && step.kind != waitingStep { // Each profile makes megabytes of garbage, so the nodes would not be idle.
+		period := profilePeriod
+		if step.kind == idleStep {
+			period = r.idleTime() + time.Second
+		}
 		name := fmt.Sprintf("%d-%s", r.partitions, strings.ReplaceAll(step.name, " ", "-"))
-		defer r.cluster.startProfiles(ctx, filepath.Join(r.profiles, name))()
+		defer r.cluster.startProfiles(ctx, filepath.Join(r.profiles, name), period)()
 	}
 	var took, pause time.Duration
 	cpu, err := steady.measureCPUTime(func() (err error) {
@@ -200,12 +206,10 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 	pauseGoals := []performanceGoal{{text: "≤ 500 ms", limit: 500}}
 	switch step.kind {
 	case idleStep:
-		memory, err := readProcessMemory(steady.nodes[0].pid())
-		if err != nil {
-			return err
-		}
+		perReplica := func(bytes int64) float64 { return float64(bytes) / 1000 / float64(r.partitions) }
 		add("CPU of a node", "%.1f %% of a core", 100*cpu.Seconds()/took.Seconds(), performanceGoal{text: "≤ 2 %", limit: 2})
-		add("anonymous memory for a replica", "%.1f kB", float64(memory.anonBytes)/1000/float64(r.partitions), performanceGoal{text: "≤ 5 kB", limit: 5})
+		add("anonymous memory for a replica, least", "%.2f kB", perReplica(slices.Min(r.idleBytes)))
+		add("anonymous memory for a replica, most", "%.2f kB", perReplica(slices.Max(r.idleBytes)), performanceGoal{text: "≤ 5 kB", limit: 5})
 	case killStep:
 		add("time", "%.1f s", took.Seconds(), performanceGoal{text: "≤ 2 s", limit: 2})
 		pauseGoals = nil
@@ -223,6 +227,31 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 	}
 	add("the other producer's pause", "%.0f ms", pause.Seconds()*1000, pauseGoals...)
 	fmt.Fprintf(os.Stderr, "%d partitions: %s took %.1f s and %.1f s of a node's CPU, with a pause of %d ms\n", r.partitions, step.name, took.Seconds(), cpu.Seconds(), pause.Milliseconds())
+	return nil
+}
+
+// idleTime is long at the size for which the targets are set. Go collects garbage at least every two minutes, and a
+// shorter time could miss both the cost of that and the memory before it.
+func (r *sizeRun) idleTime() time.Duration {
+	if r.partitions == r.sizes[len(r.sizes)-1] {
+		return r.idle
+	}
+	return r.idle / 8
+}
+
+func (r *sizeRun) watchIdleMemory(ctx context.Context) error {
+	for range max(1, r.idleTime()/time.Second) {
+		if err := retry.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+		for _, p := range r.cluster.nodes[:failingNode] {
+			memory, err := readProcessMemory(p.pid())
+			if err != nil {
+				return err
+			}
+			r.idleBytes = append(r.idleBytes, memory.anonBytes)
+		}
+	}
 	return nil
 }
 
