@@ -29,6 +29,13 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 		return err
 	}
 	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, gapEnd: l.readGapEnd(found.files), droppedEnd: found.droppedEnd}
+	list, complete := l.readSegmentList(found.files)
+	if complete && was == nil && l.MayBeCompacted() {
+		known.listed = list
+	}
+	if found, err = l.setForeignSegmentsAside(now, found, known); err != nil {
+		return err
+	}
 	if found, err = l.replaceLostFirstSegment(now, found, known); err != nil {
 		return err
 	}
@@ -39,14 +46,10 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.requestFlushCheck()
 
 	segs := found.openSegments(l, now)
-	list, complete := l.readSegmentList(found.files)
 	known.wrongSums = findWrongAbortSums(segs, list)
 	resumed, err := l.resumeInterruptedPatch(segs, found.files, known)
 	if err != nil {
 		return err
-	}
-	if complete && !clean && l.config.Load().Compact { // After a clean stop, the manifest tells.
-		known.listed = list
 	}
 	if l.topic == metadataTopic {
 		intact, err := l.checkMetadataBatches(segs, clean)
@@ -70,7 +73,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 		segs, scanned, err = l.recoverSegments(now, segs, known)
 	} else {
 		err = l.repairIndexes(now, segs, len(segs), known, func(i int) error {
-			return cmp.Or(known.lossAfter(segs, i), checkSegmentAfterCleanShutdown(segs[i], i+1 == len(segs), found.files, was))
+			return cmp.Or(known.lossAfter(segs, i), checkSegmentAfterCleanShutdown(segs[i], i+1 == len(segs), found.files, known))
 		})
 	}
 	if err != nil {
@@ -198,16 +201,20 @@ func (f *logDirListing) openSegments(l *Log, now time.Time) []*segment.Segment {
 }
 
 // checkSegmentAfterCleanShutdown returns an error if the segment must be scanned although the last
-// shutdown was clean. The error gives the reason. "was" holds the file sizes and modification times
-// that the shutdown saved; it may be nil.
+// shutdown was clean. The error gives the reason.
 //
 // The segment needs a scan if a file has a new size, or if only some files have new modification
 // times. If all files have new times but the same sizes, the directory was probably copied. The
 // function then checks only the indexes and, in the newest segment, the last batch.
-func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fileStatsByName, was *shutdownManifestEntry) error {
+func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fileStatsByName, known *earlierState) error {
+	was := known.manifest
 	if was == nil {
 		if err := seg.SanityCheckIndexes(newest); err != nil || !newest {
 			return err
+		}
+		// No checksum covers the offset of the last batch.
+		if end, err := seg.ScanForEndOffset(); err != nil || known.flushed > 0 && end > max(known.flushed, known.hw, seg.BaseOffset()) {
+			return cmp.Or(err, fmt.Errorf("it ends at offset %d, and the recovery point is %d", end, known.flushed))
 		}
 		return seg.CheckLastBatch()
 	}

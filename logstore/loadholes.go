@@ -26,7 +26,7 @@ type earlierState struct {
 	// firstLost is true if the first segment is an empty one in place of a lost file.
 	firstLost  bool
 	wrongSums  map[int64]error // See findWrongAbortSums.
-	listed     []listedSegment // The closed segments of a compacted log before a crash.
+	listed     []listedSegment // The closed segments of a compacted log, if there is no manifest.
 	gapEnd     int64           // See gapEndName.
 	droppedEnd int64           // See endOfDroppedSegments.
 }
@@ -94,11 +94,11 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	start := found.bases[0]
 	if known.manifest != nil {
 		start = known.manifest.start
-	} else if !known.clean {
+	} else {
 		switch epochs, _ := checkpoint.ReadLeaderEpochs(l.store.fs, l.filePath(checkpoint.LeaderEpochs)); {
 		case len(epochs) > 0 && !l.epochsReachIntoBucket(epochs[0].Start):
 			start = max(known.start, epochs[0].Start)
-		case len(epochs) == 0 && known.flushed > found.bases[0]:
+		case len(epochs) == 0 && known.flushed > found.bases[0] && !known.clean:
 			start = known.start // The epochs and the start were stored before that recovery point, so the epochs are lost, too.
 		case len(epochs) == 0 && len(found.orphans) > 0:
 			start = max(known.start, slices.Min(found.orphans)) // The epochs of a young log are not stored yet.

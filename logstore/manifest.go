@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -64,6 +65,21 @@ type fileSizeAndModTime struct{ sizeBytes, modTimeNs int64 }
 // name. It excludes the temporary files that recoverInterruptedCompaction cleans up.
 type fileStatsByName map[string]fileSizeAndModTime
 
+// expect makes the listing name the data files that the segments should have. If somebody has deleted, cut or added one while
+// the broker ran, the next start then notices that.
+func (files fileStatsByName) expect(segs []*segment.Segment) {
+	maps.DeleteFunc(files, func(name string, _ fileSizeAndModTime) bool {
+		base, kind, ok := logfiles.ParseFileName(name)
+		return ok && kind == logfiles.LogSuffix && segmentAt(segs, base) == nil
+	})
+	for _, seg := range segs {
+		name := logfiles.FileName(seg.BaseOffset(), logfiles.LogSuffix)
+		if found, exists := files[name]; !exists || found.sizeBytes < seg.Size() {
+			files[name] = fileSizeAndModTime{sizeBytes: seg.Size()}
+		}
+	}
+}
+
 // listFiles lists the files in a directory. unsettled is true if the directory contains files
 // that await deletion, or temporary files of a compaction.
 func listFiles(fsys vfs.FS, dir string) (files fileStatsByName, unsettled bool, err error) {
@@ -104,6 +120,7 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	if len(l.writer.retired) > 0 || l.writer.tail < l.LocalStartOffset() {
 		return shutdownManifestEntry{}, false
 	}
+	files.expect(l.state.Load().segments)
 	var holes map[int64][]damagedBytes
 	for _, seg := range l.state.Load().segments {
 		for _, h := range seg.Holes() {

@@ -44,7 +44,7 @@ func (l *Log) writeSegmentList(withActive bool) {
 	for i, seg := range segs {
 		sum, hasAborts, err := seg.TxnIndexChecksum()
 		closed := i+1 < len(segs)
-		needsSum, needsSize := hasAborts && (closed || withActive), closed && l.config.Load().Compact
+		needsSum, needsSize := hasAborts && (closed || withActive), closed && l.MayBeCompacted()
 		if err == nil && (needsSum || needsSize) {
 			lines = fmt.Appendf(lines, segmentLineFormat, seg.BaseOffset(), seg.Size(), sum)
 		}

@@ -124,6 +124,14 @@ func (d *Dir) CommitSwap(name string) error {
 	return d.use(name, func(path string) error { return d.pool.fs.Rename(path, path[:len(path)-len(SwapSuffix)]) })
 }
 
+// RenameDurably gives a file another name, and syncs the directory. It is for a start, when no segment has the file yet.
+func (d *Dir) RenameDurably(name, to string) error {
+	if err := d.use(name, func(path string) error { return d.pool.fs.Rename(path, path[:len(path)-len(name)]+to) }); err != nil {
+		return err
+	}
+	return d.Sync()
+}
+
 // Delete removes a file, if it exists.
 func (d *Dir) Delete(name string) error { return ignoreMissing(d.use(name, d.pool.fs.Remove)) }
 

@@ -92,10 +92,12 @@ func (c *scanner) whatFollows(pos int64) (offset int64, epoch int32) {
 
 func oneBitApart(a, b int64) bool { return bits.OnesCount64(uint64(a^b)) == 1 }
 
-// hasFlippedOffset reports whether the offset of the valid batch b at pos is too high by one flipped bit.
+// hasFlippedOffset reports whether the offset of the valid batch b at pos is too high by one flipped bit, or by any damage
+// if b is the last batch.
 // Without this check it would pass for a gap that compaction has left.
 func (c *scanner) hasFlippedOffset(b batch.Batch, pos int64) bool {
-	if c.afterHole || !oneBitApart(b.BaseOffset(), c.next) {
+	isLast := pos+int64(b.Size()) == c.size
+	if c.afterHole || !oneBitApart(b.BaseOffset(), c.next) && (!isLast || b.BaseOffset() <= c.next) {
 		return false
 	}
 	end, trueEnd := b.NextOffset(), c.next+int64(b.LastOffsetDelta())+1

@@ -1,0 +1,58 @@
+package logstore
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+)
+
+// foreignPrefix begins the name of a data file that somebody has copied between the segments of a log. Nothing reads or deletes it.
+const foreignPrefix = "foreign-"
+
+// setForeignSegmentsAside renames the data files that lie between two segments which were neighbors, and returns the new
+// listing. Such a file is usually an old segment that compaction has merged into the first of the two. It would hide the later
+// batches of that segment, and bring deleted keys back.
+func (l *Log) setForeignSegmentsAside(now time.Time, found logDirListing, known *earlierState) (logDirListing, error) {
+	sizes := map[int64]int64{}
+	for _, s := range known.listed {
+		sizes[s.base] = s.sizeBytes
+	}
+	if m := known.manifest; m != nil {
+		for _, base := range m.segmentBases() {
+			sizes[base] = m.files[logfiles.FileName(base, logfiles.LogSuffix)].sizeBytes
+		}
+	}
+	isUnchanged := func(base int64) bool {
+		files, exists := found.segments[base]
+		return exists && files.Log == sizes[base]
+	}
+	bases, renamed := slices.Sorted(maps.Keys(sizes)), false
+	for _, base := range found.bases {
+		i, isKnown := slices.BinarySearch(bases, base)
+		if isKnown || i == 0 || i == len(bases) || !isUnchanged(bases[i-1]) || !isUnchanged(bases[i]) {
+			continue
+		}
+		if known.manifest == nil { // The list leaves segments out if it is from before the topic was compacted.
+			before := segment.Open(l.dir, bases[i-1], "", 0, found.segments[bases[i-1]], now)
+			end, err := before.ScanForEndOffset()
+			if before.Files().Close(); err != nil || end <= base {
+				continue
+			}
+		}
+		name := logfiles.FileName(base, logfiles.LogSuffix)
+		l.logger.Warn("a file among the segments is not part of the log, and is renamed; delete it if you do not need it",
+			slog.String("path", l.filePath(foreignPrefix+name)))
+		if err := l.dir.RenameDurably(name, foreignPrefix+name); err != nil {
+			return found, err
+		}
+		renamed = true
+	}
+	if !renamed {
+		return found, nil
+	}
+	return l.listDirectory()
+}
