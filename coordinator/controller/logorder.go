@@ -28,6 +28,10 @@ func (a lineage) compare(b lineage) int {
 func (p *Partition) lineageOf(l reportedLog) lineage {
 	// A record of an epoch proves more than a place in that epoch's ISR, which a replica keeps for a while without a fetch.
 	byRecord := lineage{l.LastEpoch(), math.MaxInt32}
+	// No record has the epoch without a leader. No checksum covers the epoch of a batch, so only the epoch before it counts.
+	if len(l.Epochs) > 0 && l.LastEpoch() >= p.LeaderEpoch {
+		byRecord = lineage{(&logreport.Log{Epochs: l.Epochs[1:]}).LastEpoch(), -1}
+	}
 	d, departed := p.departureOf(l.broker)
 	byISR := lineage{d.leaderEpoch, d.partitionEpoch}
 	if p.isComplete(l.broker) {

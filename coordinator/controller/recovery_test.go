@@ -245,13 +245,13 @@ func TestRecoveryElectsNoLogThatWasOverruled(t *testing.T) {
 }
 
 func TestRecoveryAmongEqualLogs(t *testing.T) {
-	for name, tc := range map[string]struct{ damaged, want int32 }{"the last leader comes first": {1, 3}, "unless it is damaged": {3, 1}} {
+	for name, tc := range map[string]struct{ damaged, want int32 }{"the last leader comes first": {1, 3}, "unless it is damaged": {3, 2}} {
 		t.Run(name, func(t *testing.T) {
 			c := newRecoveryCluster(t, metadata.Level42IV1, "2")
 			c.stop(1, 2, 3)
 			c.restart(1, 2, 3)
 			for id := int32(1); id <= 3; id++ {
-				c.report(id, logOf(5, 9, 0), func(r *logreport.Report) { r.Damaged = id == tc.damaged })
+				c.report(id, logOf(5, 0, 0), func(r *logreport.Report) { r.Damaged = id == tc.damaged })
 			}
 			c.expectLeader(tc.want, "after all reports")
 		})
@@ -398,6 +398,14 @@ func TestCommittedLogCoversOneWithOtherEpochs(t *testing.T) {
 		if best := (&Partition{LeaderEpoch: 10, ISR: []int32{0}}).bestLog(logs, 0); best.broker != want {
 			t.Errorf("with the high watermark %d, the log of broker %d is chosen", hw, best.broker)
 		}
+	}
+}
+
+// One flipped bit gives the last batch of a stale log the epoch in which the partition has no leader.
+func TestImpossibleEpochWinsNoElection(t *testing.T) {
+	logs := []reportedLog{{&logreport.Report{Log: logOf(9, 1, 8, 0, 0)}, 0}, {&logreport.Report{Log: logOf(45, 0, 0)}, 1}}
+	if best := (&Partition{LeaderEpoch: 1}).bestLog(logs, 1); best.broker != 1 {
+		t.Errorf("the log of broker %d is chosen, which ends at %d", best.broker, best.End)
 	}
 }
 
