@@ -65,6 +65,7 @@ func (w *simulation) onUncleanElection(k partitionIndex, was, now *controller.Pa
 	case e.asked > 0:
 		w.countCoverage(operatorElected)
 		e.excused = append(e.excused, away...)
+		w.nodes[now.Leader-1].removedEnd[k] = 0 // The operator has chosen this log as it is.
 	case len(away) > 0:
 		w.countCoverage(electedWithoutIt)
 	case slices.Contains(was.LastKnownELR, now.Leader):
@@ -98,6 +99,12 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, log *logstore.L
 		return // No follower cuts anything off yet, and a crash may still lead to another election.
 	}
 	l.verifyAndExtend(c, log, min(log.EndOffset(), l.end), nil)
+	for b, err := range log.Batches(c.end, min(log.EndOffset(), l.end)) {
+		if err == nil && l.isCleaned && l.batches[b.BaseOffset()] != nil {
+			c.end = b.BaseOffset() // The leader's first own batch follows a gap. checkTable judges the gaps.
+		}
+		break
+	}
 	w.loseEnd(p, k, c.end)
 }
 
