@@ -8,6 +8,7 @@
 package ledger
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -132,9 +133,16 @@ func EpochAt(epochs []Epoch, offset int64) int32 {
 // returns l.End if they agree as far as both know their epochs.
 func (l *Ledger) DivergesAt(epochs []Epoch, logEnd int64) int64 {
 	at := min(l.End, logEnd)
-	for _, e := range slices.Concat(l.Epochs, epochs) { // Only where an epoch begins can they begin to differ.
-		if ours, theirs := EpochAt(l.Epochs, e.Start), EpochAt(epochs, e.Start); ours != theirs && ours >= 0 && theirs >= 0 {
-			at = min(at, e.Start)
+	starts := slices.Concat(l.Epochs, epochs) // Only where an epoch begins can they begin to differ.
+	slices.SortFunc(starts, func(a, b Epoch) int { return cmp.Compare(b.Start, a.Start) })
+	for _, e := range starts {
+		switch ours, theirs := EpochAt(l.Epochs, e.Start), EpochAt(epochs, e.Start); {
+		case e.Start >= at, ours < 0, theirs < 0:
+		case ours == theirs:
+			// Then all earlier records are the same. The epochs may not be: a replica has never seen those of records that were given up.
+			return at
+		default:
+			at = e.Start
 		}
 	}
 	return at

@@ -270,7 +270,7 @@ func (w *simulation) checkBucket(k partitionIndex) {
 			next = e.End
 		}
 	}
-	if next < end {
+	if w.history.parts[k].skipGaps(next) < end { // Records that were given up are nowhere.
 		failInvariant("complete bucket", "offset %d of %s has left a disk, and is not in the bucket: %+v", next, parts[k], l)
 	}
 }

@@ -1,0 +1,22 @@
+package ledger
+
+import "testing"
+
+func TestDivergesAt(t *testing.T) {
+	l := &Ledger{End: 200, Epochs: []Epoch{{3, 0}, {4, 73}, {8, 83}}}
+	for name, tc := range map[string]struct {
+		epochs []Epoch
+		want   int64
+	}{
+		"the same epochs":                  {l.Epochs, 200},
+		"a later epoch has other records":  {[]Epoch{{3, 0}, {4, 73}, {8, 83}, {9, 150}}, 150},
+		"an older epoch goes on":           {[]Epoch{{3, 0}, {9, 100}}, 73},
+		"a gap hides an epoch":             {[]Epoch{{3, 0}, {8, 83}}, 200},
+		"it does, and they diverge later":  {[]Epoch{{3, 0}, {8, 83}, {9, 150}}, 150},
+		"the log knows no earlier offsets": {[]Epoch{{8, 120}}, 200},
+	} {
+		if got := l.DivergesAt(tc.epochs, 300); got != tc.want {
+			t.Errorf("%s: %d, want %d", name, got, tc.want)
+		}
+	}
+}
