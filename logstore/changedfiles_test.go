@@ -108,3 +108,25 @@ func TestStartDoubtsAnyWrongOffsetOfTheLastBatch(t *testing.T) {
 		}
 	}
 }
+
+func TestStartBelievesNoEmptySegmentBeyondTheEnd(t *testing.T) {
+	for _, compact := range []bool{false, true} {
+		cfg := Config{SegmentBytes: 1 << 20, SegmentIndexBytes: 1 << 20, RetentionAge: -1, Compact: compact}
+		for _, how := range []ending{byStop, byStopWithoutManifest, byKill} {
+			l := restartAfter(t, how, cfg, cfg, func(disk vfs.FS, l *Log) error { return vfs.WriteFileAtomic(disk, dataFileOf(l, 5000), nil) })
+			if l.EndOffset() != 8 || l.Damage() != nil {
+				t.Errorf("%s, compacted: %t: the log ends at %d, and has the hole %v", how, compact, l.EndOffset(), l.Damage())
+			}
+		}
+	}
+}
+
+func TestDamagedBytesDoNotCountForRetention(t *testing.T) {
+	cfg := Config{SegmentBytes: 1 << 20, SegmentIndexBytes: 1 << 20, RetentionAge: -1, RetentionBytes: 10_000, Delete: true}
+	l := restartAfter(t, byKill, cfg, cfg, func(disk vfs.FS, l *Log) error {
+		return vfs.WriteFileAtomic(disk, dataFileOf(l, 4), append(batchesAt(4, 5), make([]byte, 20_000)...))
+	})
+	if _, err := l.ApplyRetention(t0); err != nil || l.StartOffset() != 0 {
+		t.Errorf("the log begins at %d: %v", l.StartOffset(), err)
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"math"
 	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
 // This file makes sure that the log of a replicated partition ends in a batch that can be believed. Replicas compare
@@ -15,7 +17,7 @@ import (
 func (l *Log) CheckEnd(current int32) error {
 	if from := l.doubtfulEnd; from != nil {
 		l.doubtfulEnd = nil
-		l.logger.Warn("the last batch of a log follows a gap, so its offset may be damaged; it is kept aside and copied again",
+		l.logger.Warn("the end of a log follows a gap, so its offset may be wrong; a batch there is kept aside and copied again",
 			slog.String("dir", l.Dir()), slog.Int64("offset", *from))
 		l.noteDamagedEnd(*from)
 		return l.KeepAndTruncate(*from) // Its records are intact, and no other replica may have them.
@@ -46,6 +48,19 @@ func (l *Log) CheckEnd(current int32) error {
 		}
 	}
 	return err
+}
+
+// doubtEmptyEnd makes CheckEnd remove an empty newest segment if only its name says that the log has reached its offset. Such a log
+// would look the longest, and no follower could reach its end.
+func (l *Log) doubtEmptyEnd(segs []*segment.Segment, known *earlierState) {
+	last := segs[len(segs)-1]
+	if len(segs) == 1 || last.Size() > 0 || last.BaseOffset() <= max(known.end(true), known.gapEnd, known.start) {
+		return
+	}
+	before := segs[len(segs)-2]
+	if end, err := before.ScanForEndOffset(); err == nil && end < last.BaseOffset() && len(before.Holes()) == 0 {
+		l.doubtfulEnd = &end
+	}
 }
 
 // cutHolesAtEnd removes the holes that end the log after a crash. The start has already done that in the newest segment, but

@@ -87,6 +87,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 		return err
 	}
 	l.noteMissingEnd(st.end.Offset, known)
+	l.doubtEmptyEnd(st.segments, known)
 	l.sync.flushed.Store(st.end.Offset)
 	if !clean {
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))

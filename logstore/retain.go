@@ -100,6 +100,9 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 	list := make([]segmentRetentionInfo, len(st.segments))
 	for i, s := range st.segments {
 		r := segmentRetentionInfo{end: st.end.Offset, active: true, bytes: s.Size()}
+		for _, h := range s.Holes() { // Damage can make a file larger, and the other replicas delete what this one deletes.
+			r.bytes -= h.SizeBytes
+		}
 		if i+1 < len(st.segments) {
 			r.end, r.active = st.segments[i+1].BaseOffset(), false
 		}
