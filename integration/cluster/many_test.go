@@ -35,7 +35,6 @@ func TestManyNodes(t *testing.T) {
 	wide := newWideLoad(t, c, int32(10**manyNodes))
 	load := c.NewSteadyWorkload(t, 50*time.Millisecond)
 	c.AwaitFullISR(t)
-	c.OnlyNodeRestarts.Store(true)
 	load.RunClientsDuring(func() {
 		defer wide.start(t)()
 		load.AwaitProgress()
