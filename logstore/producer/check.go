@@ -107,7 +107,7 @@ func (s *StateManager) CheckDataBatch(h batch.Batch, o AppendOrigin, g Verificat
 	if h.ProducerID() < 0 || h.IsControl() || o == Replica {
 		return BatchCheckResult{}, nil
 	}
-	e, ok := s.producers[h.ProducerID()]
+	e, ok := s.producers.get(h.ProducerID())
 	// Look for a duplicate first: its sequence is old, so the checks below would refuse it.
 	if ok && o == Client {
 		if a, ok := e.findDuplicateBatch(h); ok {
@@ -184,7 +184,7 @@ func (e *producerEntry) nextSeq(epoch int16) (want int32, any bool) {
 //     maximum.
 //   - If no transaction is open, the marker is a retry and is accepted.
 func (s *StateManager) CheckTxnMarker(h batch.Batch, m TxnMarker, o AppendOrigin, txnVersion int16) error {
-	e, ok := s.producers[h.ProducerID()]
+	e, ok := s.producers.get(h.ProducerID())
 	if !ok || o == Replica {
 		return nil
 	}

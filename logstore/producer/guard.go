@@ -53,7 +53,7 @@ type pendingTxnVerification struct {
 // The result is NoGuard if the transaction is already open in this partition. The only possible error
 // is *StaleEpochError.
 func (s *StateManager) StartTxnVerification(v TxnVerificationRequest, nowMs int64) (VerificationGuard, error) {
-	if e, ok := s.producers[v.ProducerID]; ok {
+	if e, ok := s.producers.get(v.ProducerID); ok {
 		switch {
 		case v.Epoch < e.epoch:
 			return NoGuard, &StaleEpochError{ProducerID: v.ProducerID, Epoch: v.Epoch, Current: e.epoch}
@@ -102,7 +102,7 @@ func (s *StateManager) clearTxnVerification(marker batch.Batch) {
 
 // hasOpenTxn reports whether the producer has an open transaction in this epoch.
 func (s *StateManager) hasOpenTxn(producerID int64, epoch int16) bool {
-	e, ok := s.producers[producerID]
+	e, ok := s.producers.get(producerID)
 	return ok && e.txnFirst >= 0 && e.epoch == epoch
 }
 
@@ -111,7 +111,7 @@ func (s *StateManager) checkVerificationGuard(h batch.Batch, g VerificationGuard
 	if !h.IsTransactional() || g == Trusted || s.hasOpenTxn(h.ProducerID(), h.ProducerEpoch()) {
 		return nil
 	}
-	if e, ok := s.producers[h.ProducerID()]; ok && h.ProducerEpoch() < e.epoch {
+	if e, ok := s.producers.get(h.ProducerID()); ok && h.ProducerEpoch() < e.epoch {
 		return &StaleEpochError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), Current: e.epoch}
 	}
 	if p := s.verifying[h.ProducerID()]; p == nil || p.guard != g {
@@ -129,7 +129,7 @@ func (s *StateManager) checkSequenceDuringTxnVerification(h batch.Batch) error {
 		return nil
 	}
 	wrong := &OutOfOrderSequenceError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), First: h.BaseSequence()}
-	_, known := s.producers[h.ProducerID()]
+	_, known := s.producers.get(h.ProducerID())
 	switch {
 	case p.epochBump && !known && h.BaseSequence() != 0:
 		return wrong

@@ -14,7 +14,7 @@ const maxProducers = 100_000
 // producers, because their epochs fence older instances.
 func (s *StateManager) forgetOldestProducers() {
 	const step = maxProducers / 10 // The loops below run once for this many new producers.
-	if len(s.producers) < maxProducers || len(s.producers)%step != 0 {
+	if s.producers.len() < maxProducers || s.producers.len()%step != 0 {
 		return
 	}
 	lastOffset := func(e *producerEntry) (int64, bool) {
@@ -22,7 +22,7 @@ func (s *StateManager) forgetOldestProducers() {
 		return last.lastOffset, ok && e.txnFirst < 0 && e.coordinatorEpoch < 0
 	}
 	var offsets []int64
-	for _, e := range s.producers {
+	for _, e := range s.producers.all() {
 		if offset, idempotent := lastOffset(e); idempotent {
 			offsets = append(offsets, offset)
 		}
@@ -32,7 +32,7 @@ func (s *StateManager) forgetOldestProducers() {
 	}
 	slices.Sort(offsets)
 	oldestKept := offsets[len(offsets)-(maxProducers-step)]
-	maps.DeleteFunc(s.producers, func(_ int64, e *producerEntry) bool {
+	s.producers.removeIf(func(e *producerEntry) bool {
 		offset, idempotent := lastOffset(e)
 		return idempotent && offset < oldestKept
 	})

@@ -24,7 +24,7 @@ type Recall struct {
 
 // StartRecall returns nil unless h may repeat a batch that a snapshot has left out.
 func (s *StateManager) StartRecall(h batch.Batch) *Recall {
-	e, ok := s.producers[h.ProducerID()]
+	e, ok := s.producers.get(h.ProducerID())
 	if !ok || h.ProducerEpoch() != e.epoch || !e.mayHaveForgotten(h.BaseSequence()) {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (r *Recall) See(h batch.Batch) {
 
 // AddRecalled adds what r has seen to the producer's recent batches. It reports whether the search must go on.
 func (s *StateManager) AddRecalled(r *Recall) (goOn bool) {
-	e, ok := s.producers[r.producerID]
+	e, ok := s.producers.get(r.producerID)
 	if !ok {
 		return false
 	}
@@ -66,7 +66,7 @@ func (s *StateManager) AddRecalled(r *Recall) (goOn bool) {
 
 // GiveUpRecall ends a search that has failed, so that the producer cannot cause it again.
 func (s *StateManager) GiveUpRecall(r *Recall) {
-	if e, ok := s.producers[r.producerID]; ok {
+	if e, ok := s.producers.get(r.producerID); ok {
 		e.isFromSnapshot = false
 	}
 }

@@ -23,7 +23,6 @@ package producer
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -47,7 +46,7 @@ const windowBatches = 5
 //   - Every stored offset is below mapEnd, the offset up to which batches have been applied.
 type StateManager struct {
 	expiry    time.Duration
-	producers map[int64]*producerEntry // Nil if there are none, as in most partitions.
+	producers producerTable
 
 	ongoing      []txnOffsetRange // Open transactions, by first offset.
 	unreplicated []txnOffsetRange // Ended transactions whose marker is not yet below the high watermark.
@@ -139,7 +138,7 @@ func (s *StateManager) AppliedEndOffset() int64 { return s.mapEnd }
 func (s *StateManager) SetAppliedEndOffset(offset int64) { s.mapEnd = max(s.mapEnd, offset) }
 
 // ProducerCount returns the number of producers.
-func (s *StateManager) ProducerCount() int { return len(s.producers) }
+func (s *StateManager) ProducerCount() int { return s.producers.len() }
 
 // ApplyBatch updates the state after a batch was appended. m is the transaction marker of a control
 // batch, or nil. If the batch ends a transaction, ApplyBatch returns that transaction.
@@ -191,15 +190,12 @@ func (s *StateManager) applyTxnMarker(h batch.Batch, m TxnMarker) (completed *Co
 
 // getOrCreateEntry returns the producer's entry, and creates it if necessary.
 func (s *StateManager) getOrCreateEntry(producerID int64) *producerEntry {
-	if e, ok := s.producers[producerID]; ok {
+	if e, ok := s.producers.get(producerID); ok {
 		return e
 	}
 	s.forgetOldestProducers()
-	if s.producers == nil {
-		s.producers = make(map[int64]*producerEntry)
-	}
 	e := &producerEntry{epoch: batch.NoProducerEpoch, coordinatorEpoch: -1, timestampMs: batch.NoTimestamp, txnFirst: -1}
-	s.producers[producerID] = e
+	s.producers.add(producerID, e)
 	return e
 }
 
@@ -288,22 +284,11 @@ func (s *StateManager) AdvanceLogStartOffset(start int64) {
 
 // ExpireIdleProducers removes idle producers without an open transaction, and returns how many.
 func (s *StateManager) ExpireIdleProducers(nowMs int64) (expired int) {
-	for id, e := range s.producers {
-		if s.isProducerExpired(e.txnFirst, e.timestampMs, nowMs) {
-			delete(s.producers, id)
-			expired++
-		}
-	}
+	expired = s.producers.removeIf(func(e *producerEntry) bool { return s.isProducerExpired(e.txnFirst, e.timestampMs, nowMs) })
 	for id, v := range s.verifying {
 		if nowMs-v.timestampMs >= s.expiry.Milliseconds() {
 			delete(s.verifying, id)
 		}
-	}
-	switch { // Go's maps do not shrink, so replace the map after many producers have expired.
-	case len(s.producers) == 0:
-		s.producers = nil
-	case expired > 3*len(s.producers):
-		s.producers = maps.Collect(maps.All(s.producers)) // maps.Clone would keep the size of the table.
 	}
 	return expired
 }
@@ -314,7 +299,7 @@ func (s *StateManager) isProducerExpired(txnFirst, timestampMs, nowMs int64) boo
 
 // LookupProducer returns the state of one producer, or false if the producer is unknown.
 func (s *StateManager) LookupProducer(producerID int64) (SnapshotEntry, bool) {
-	e, ok := s.producers[producerID]
+	e, ok := s.producers.get(producerID)
 	if !ok {
 		return SnapshotEntry{}, false
 	}
@@ -323,8 +308,8 @@ func (s *StateManager) LookupProducer(producerID int64) (SnapshotEntry, bool) {
 
 // ListProducers returns all producers, sorted by id.
 func (s *StateManager) ListProducers() []SnapshotEntry {
-	list := make([]SnapshotEntry, 0, len(s.producers))
-	for id, e := range s.producers {
+	list := make([]SnapshotEntry, 0, s.producers.len())
+	for id, e := range s.producers.all() {
 		list = append(list, e.toSnapshotEntry(id))
 	}
 	slices.SortFunc(list, func(a, b SnapshotEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
@@ -334,7 +319,8 @@ func (s *StateManager) ListProducers() []SnapshotEntry {
 // ListOpenTxns returns the producers with an open transaction, oldest first.
 func (s *StateManager) ListOpenTxns() (list []SnapshotEntry) {
 	for _, t := range s.ongoing {
-		list = append(list, s.producers[t.producerID].toSnapshotEntry(t.producerID))
+		e, _ := s.producers.get(t.producerID)
+		list = append(list, e.toSnapshotEntry(t.producerID))
 	}
 	return list
 }

@@ -57,7 +57,7 @@ func (h testHeader) batch() batch.Batch {
 // checkInvariants returns an error if the StateManager violates one of its invariants.
 func (s *StateManager) checkInvariants() error {
 	open := 0
-	for id, e := range s.producers {
+	for id, e := range s.producers.all() {
 		if e.txnFirst >= 0 {
 			open++
 			found := false
@@ -276,8 +276,8 @@ func TestExpiryFreesMemory(t *testing.T) {
 	before := heapBytes()
 	const producers = 100_000
 	applyAll(t, s, testHeader{offset: 0, pid: 0, ts: 1000})
-	for i := range int64(producers) {
-		s.producers[i] = s.producers[0] // applyAll would check all producers after each batch.
+	for i := int64(1); i < producers; i++ {
+		s.producers.add(i, s.producers.first) // applyAll would check all producers after each batch.
 	}
 	applyAll(t, s, testHeader{offset: 1, pid: producers, ts: 2000})
 	s.ExpireIdleProducers(2000)
