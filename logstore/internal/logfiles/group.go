@@ -41,6 +41,9 @@ func (g *Group) Init(dir *Dir, base int64, suffix string, exists bool) {
 	}
 }
 
+// Base returns the offset in the names of the files.
+func (g *Group) Base() int64 { return g.base }
+
 // File returns one of the files.
 func (g *Group) File(kind Kind) *File { return &g.files[kind] }
 

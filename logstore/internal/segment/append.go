@@ -15,7 +15,7 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	if err := s.ensureMaxTimestampsLoaded(); err != nil {
 		return err
 	}
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (s *Segment) WriteBatches(batches []byte) error {
 
 // Preallocate reserves disk space for n more bytes, if the file system supports that.
 func (s *Segment) Preallocate(n int64) error {
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return err
 	}
@@ -84,9 +84,9 @@ func (s *Segment) maybeAddIndexEntries(h batch.Batch, pos int64) {
 	}
 	newest, newestOff := s.mu.maxTS, s.mu.maxOff
 	s.mu.Unlock()
-	if s.sinceEntry > s.interval {
+	if s.sinceEntry > int64(s.interval) {
 		var buf [offsetEntryBytes]byte
-		s.offsets.add(appendOffsetIndexEntry(buf[:0], offsetIndexEntry{int32(last - s.base), int32(pos)}))
+		s.offsets.add(appendOffsetIndexEntry(buf[:0], offsetIndexEntry{int32(last - s.BaseOffset()), int32(pos)}))
 		s.maybeAddTimeIndexEntry(newest, newestOff)
 		s.sinceEntry = 0
 	}
@@ -108,7 +108,7 @@ func (s *Segment) maybeAddTimeIndexEntry(ts, offset int64) {
 		return
 	}
 	var buf [timeEntryBytes]byte
-	s.times.add(appendTimeIndexEntry(buf[:0], timeIndexEntry{ts, int32(offset - s.base)}))
+	s.times.add(appendTimeIndexEntry(buf[:0], timeIndexEntry{ts, int32(offset - s.BaseOffset())}))
 	s.lastTime.value = ts
 }
 
@@ -152,7 +152,7 @@ func (s *Segment) FinalizeIndexes() error {
 // recovery will skip this segment. Otherwise the indexes need no sync, because recovery rebuilds
 // them.
 func (s *Segment) Sync(sealed bool) error {
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (s *Segment) Sync(sealed bool) error {
 // batch's last offset. indexBytes is the size limit of each index.
 func (s *Segment) HasIndexCapacity(last, indexBytes int64) bool {
 	switch {
-	case last-s.base > math.MaxInt32:
+	case last-s.BaseOffset() > math.MaxInt32:
 		return false
 	case s.offsets.entryCount() >= indexBytes/offsetEntryBytes:
 		return false
@@ -290,14 +290,14 @@ func (s *Segment) hasTimestampAt(offset, least, most int64) (has bool) {
 func (s *Segment) lastTimeIndexEntry() (ts, offset int64, err error) {
 	n := s.times.entryCount()
 	if n == 0 {
-		return NoTimestamp, s.base, nil
+		return NoTimestamp, s.BaseOffset(), nil
 	}
 	var b [timeEntryBytes]byte
 	if err := s.times.readEntry(n-1, b[:]); err != nil {
 		return 0, 0, err
 	}
 	e := parseTimeIndexEntry(b[:])
-	return e.ts, s.base + int64(e.rel), nil
+	return e.ts, s.BaseOffset() + int64(e.rel), nil
 }
 
 func (s *Segment) setMaxTimestamp(ts, offset int64) {

@@ -90,7 +90,7 @@ func (s *Segment) Check(offset, stop, size int64, within Bounds) (end int64, int
 	if err != nil {
 		return 0, false, err
 	}
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return 0, false, err
 	}
@@ -116,7 +116,7 @@ func (s *Segment) Check(offset, stop, size int64, within Bounds) (end int64, int
 // were not known. within.End must be known. FindHoles records nothing if the result of Truncations is no longer
 // truncations.
 func (s *Segment) FindHoles(size int64, truncations uint32, within Bounds) (found []Hole, err error) {
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return nil, err
 	}

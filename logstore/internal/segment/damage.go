@@ -59,7 +59,7 @@ func (s *Segment) SkipHole(h Hole, batches []batch.Batch) error {
 		return nil
 	}
 	if written := slices.Concat(batches...); len(written) > 0 {
-		f, err := s.data.Pin(false)
+		f, err := s.data().Pin(false)
 		if err != nil {
 			return err
 		}
@@ -87,7 +87,7 @@ func (s *Segment) ReadHole(h Hole, n int64) ([]byte, error) {
 	if h.SizeBytes == 0 {
 		return nil, nil
 	}
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ const searchWindowBytes = 64 << 10
 // The parameter "size" is the file position where the search ends, and "from" is the lowest
 // acceptable base offset.
 func (s *Segment) findNextValidBatch(r *readAheadReader, pos, size, from int64) (at int64, ok bool, err error) {
-	if h, err := r.bytesAt(pos, min(batch.HeaderLen, size-pos)); err == nil && s.mayBeginBatch(h, s.base, size-pos) {
+	if h, err := r.bytesAt(pos, min(batch.HeaderLen, size-pos)); err == nil && s.mayBeginBatch(h, s.BaseOffset(), size-pos) {
 		after := pos + int64(batch.Batch(h).Size()) // Correct if the length field is not damaged.
 		if b, why, err := s.readValidBatch(r, after, size); why == nil && err == nil && b.BaseOffset() >= from {
 			return after, true, nil
@@ -155,7 +155,7 @@ func (s *Segment) findNextValidBatch(r *readAheadReader, pos, size, from int64) 
 // a size of at most room.
 func (s *Segment) mayBeginBatch(h batch.Batch, from, room int64) bool {
 	return len(h) >= batch.MinStoredLen && uint8(h.Magic()) <= batch.Magic && h.Size() >= batch.MinStoredLen &&
-		int64(h.Size()) <= room && h.BaseOffset() >= from && h.BaseOffset()-s.base <= math.MaxInt32 &&
+		int64(h.Size()) <= room && h.BaseOffset() >= from && h.BaseOffset()-s.BaseOffset() <= math.MaxInt32 &&
 		(h.Magic() == batch.Magic || batch.OldLengthsAgree(h))
 }
 

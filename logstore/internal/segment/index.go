@@ -25,8 +25,7 @@ const tailBytes = 4096
 // indexFile is a sorted file of fixed-size entries. The newest entries may still be buffered in
 // memory. A single writer adds entries; any goroutine may search them.
 type indexFile struct {
-	file      *logfiles.File
-	entrySize int64
+	file *logfiles.File
 
 	mu sync.Mutex // Never held during a system call.
 
@@ -34,12 +33,16 @@ type indexFile struct {
 	stored int64  // Bytes of entries in the file.
 	tail   []byte // Newest entries, not yet written to the file.
 	exists bool   // The file exists.
+
+	entryBytes uint8 // Never changes.
 }
+
+func (x *indexFile) entrySize() int64 { return int64(x.entryBytes) }
 
 func (x *indexFile) entryCount() int64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return (x.stored + int64(len(x.tail))) / x.entrySize
+	return (x.stored + int64(len(x.tail))) / x.entrySize()
 }
 
 // add appends an entry to the index. Only the goroutine that is writing to the log may call it.
@@ -90,7 +93,7 @@ func (x *indexFile) sync() error {
 // truncate keeps only the first n index entries. Only the goroutine that writes to the segment may
 // call it.
 func (x *indexFile) truncate(n int64) error {
-	size := n * x.entrySize
+	size := n * x.entrySize()
 	if size < x.stored {
 		f, err := x.file.Pin(true)
 		if err != nil {
@@ -129,11 +132,11 @@ func (x *indexFile) search(above func(entry []byte) bool) (i, n int64, err error
 
 func (x *indexFile) searchWithoutRetry(above func(entry []byte) bool) (i, n int64, err error) {
 	x.mu.Lock()
-	stored, tail := x.stored/x.entrySize, x.tail // Safe after unlock: existing bytes in tail never change.
+	stored, tail := x.stored/x.entrySize(), x.tail // Safe after unlock: existing bytes in tail never change.
 	x.mu.Unlock()
-	n = stored + int64(len(tail))/x.entrySize
-	if stored == 0 || len(tail) > 0 && !above(tail[:x.entrySize]) {
-		return stored + searchEntriesInMemory(tail, x.entrySize, above), n, nil
+	n = stored + int64(len(tail))/x.entrySize()
+	if stored == 0 || len(tail) > 0 && !above(tail[:x.entrySize()]) {
+		return stored + searchEntriesInMemory(tail, x.entrySize(), above), n, nil
 	}
 	i, err = x.searchEntriesOnDisk(stored, above)
 	return i, n, err
@@ -162,22 +165,22 @@ func (x *indexFile) searchEntriesOnDisk(n int64, above func([]byte) bool) (int64
 	buf := getBuffer()
 	defer putBuffer(buf)
 	lo, hi := int64(0), n // The predicate is false for entries < lo, true for entries >= hi.
-	for (hi-lo)*x.entrySize > int64(len(buf)) {
+	for (hi-lo)*x.entrySize() > int64(len(buf)) {
 		mid := lo + (hi-lo)/2
-		if _, err := f.ReadAt(buf[:x.entrySize], mid*x.entrySize); err != nil {
+		if _, err := f.ReadAt(buf[:x.entrySize()], mid*x.entrySize()); err != nil {
 			return 0, err
 		}
-		if above(buf[:x.entrySize]) {
+		if above(buf[:x.entrySize()]) {
 			hi = mid
 		} else {
 			lo = mid + 1
 		}
 	}
-	block := buf[:(hi-lo)*x.entrySize]
-	if _, err := f.ReadAt(block, lo*x.entrySize); err != nil && len(block) > 0 {
+	block := buf[:(hi-lo)*x.entrySize()]
+	if _, err := f.ReadAt(block, lo*x.entrySize()); err != nil && len(block) > 0 {
 		return 0, err
 	}
-	return lo + searchEntriesInMemory(block, x.entrySize, above), nil
+	return lo + searchEntriesInMemory(block, x.entrySize(), above), nil
 }
 
 // readEntry copies the i-th entry to dst.
@@ -185,12 +188,12 @@ func (x *indexFile) readEntry(i int64, dst []byte) error {
 	x.mu.Lock()
 	stored, tail := x.stored, x.tail
 	x.mu.Unlock()
-	pos := i * x.entrySize
+	pos := i * x.entrySize()
 	if pos >= stored {
-		if pos-stored+x.entrySize > int64(len(tail)) {
+		if pos-stored+x.entrySize() > int64(len(tail)) {
 			return io.ErrUnexpectedEOF // The index was truncated meanwhile.
 		}
-		copy(dst, tail[pos-stored:pos-stored+x.entrySize])
+		copy(dst, tail[pos-stored:pos-stored+x.entrySize()])
 		return nil
 	}
 	f, err := x.file.Pin(false)
@@ -198,7 +201,7 @@ func (x *indexFile) readEntry(i int64, dst []byte) error {
 		return err
 	}
 	defer f.Unpin()
-	_, err = f.ReadAt(dst[:x.entrySize], pos)
+	_, err = f.ReadAt(dst[:x.entrySize()], pos)
 	return err
 }
 

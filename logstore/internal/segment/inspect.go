@@ -36,14 +36,14 @@ type Inspection struct {
 // Inspect checks each batch, and compares the offset index and the time index with the batches. visit gets each
 // valid batch and its position.
 func (in Inspector) Inspect(s *Segment, visit func(b batch.Batch, pos int64) error) (Inspection, error) {
-	check := indexCheck{base: s.base, newest: NoTimestamp, indexed: NoTimestamp}
+	check := indexCheck{base: s.BaseOffset(), newest: NoTimestamp, indexed: NoTimestamp}
 	var offsetErr, timeErr error
 	check.offsets, check.offsetFault, offsetErr = in.readIndex(&s.offsets)
 	check.times, check.timeFault, timeErr = in.readIndex(&s.times)
 	if err := cmp.Or(offsetErr, timeErr); err != nil {
 		return Inspection{}, err
 	}
-	f, err := s.data.OpenUncached(in.Pace)
+	f, err := s.data().OpenUncached(in.Pace)
 	if err != nil {
 		return Inspection{}, err
 	}
@@ -93,11 +93,11 @@ func (in Inspector) readIndex(x *indexFile) (entries []byte, fault, err error) {
 	switch n := int64(len(entries)); {
 	case !exists && in.Sealed:
 		return nil, errors.New("the file is missing"), err
-	case n < stored || n%x.entrySize != 0:
+	case n < stored || n%x.entrySize() != 0:
 		return nil, fmt.Errorf("the file is cut off after %d bytes", n), err
 	case in.Padded:
 		n = int64(len(bytes.TrimRight(entries, "\x00")))
-		entries = entries[:(n+x.entrySize-1)/x.entrySize*x.entrySize]
+		entries = entries[:(n+x.entrySize()-1)/x.entrySize()*x.entrySize()]
 	}
 	return entries, nil, err
 }

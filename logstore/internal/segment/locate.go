@@ -27,7 +27,7 @@ func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, e
 	if err != nil {
 		return BatchPosition{}, false, err
 	}
-	from := s.base
+	from := s.BaseOffset()
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
@@ -56,7 +56,7 @@ const maxBadEntries = 4
 // below the entry's offset. So a damaged index can slow a search down, but cannot make it miss a
 // batch.
 func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (int64, error) {
-	rel := min(offset-s.base, math.MaxInt32)
+	rel := min(offset-s.BaseOffset(), math.MaxInt32)
 	if rel <= 0 {
 		return 0, nil
 	}
@@ -71,7 +71,7 @@ func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (int
 		if e.pos < 0 || int64(e.pos) >= w.limit {
 			continue // The entry is past the reader's limit, or damaged.
 		}
-		if h, err := w.readHeaderAt(int64(e.pos)); err == nil && int64(e.rel) <= rel && h.BaseOffset() <= s.base+int64(e.rel) {
+		if h, err := w.readHeaderAt(int64(e.pos)); err == nil && int64(e.rel) <= rel && h.BaseOffset() <= s.BaseOffset()+int64(e.rel) {
 			return int64(e.pos), nil
 		}
 	}
@@ -107,7 +107,7 @@ func (s *Segment) OffsetUpperBoundForPosition(position int64) (int64, bool, erro
 	if err := s.offsets.readEntry(i, b[:]); err != nil {
 		return 0, false, ignoreEOF(err)
 	}
-	return s.base + int64(parseOffsetIndexEntry(b[:]).rel), true, nil
+	return s.BaseOffset() + int64(parseOffsetIndexEntry(b[:]).rel), true, nil
 }
 
 // FindEndOfLastWholeBatch returns the last batch boundary in the file range [from, limit]. A boundary is
@@ -151,7 +151,7 @@ func (s *Segment) FindEndOfLastWholeBatch(from, limit int64) (int64, error) {
 // ScanForEndOffset returns the offset after the last batch, or the base offset if there is none. It scans the
 // data file, starting at the last indexed batch.
 func (s *Segment) ScanForEndOffset() (int64, error) {
-	end, size := s.base, s.Size()
+	end, size := s.BaseOffset(), s.Size()
 	w := s.newBatchHeaderReader(size)
 	defer w.close()
 	start, err := s.findScanStartPosition(w, math.MaxInt64)
@@ -175,7 +175,7 @@ func (s *Segment) ScanForEndOffset() (int64, error) {
 // ForEachBatchHeader calls visit for the header of each batch until visit returns false. It skips
 // damaged bytes. visit must not keep the header after it returns.
 func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) error {
-	size, from := s.Size(), s.base
+	size, from := s.Size(), s.BaseOffset()
 	w := s.newBatchHeaderReader(size)
 	defer w.close()
 	for pos := int64(0); pos < size; {
@@ -234,7 +234,7 @@ type batchHeaderReader struct {
 
 func (s *Segment) newBatchHeaderReader(limit int64) *batchHeaderReader {
 	w := &batchHeaderReader{s: s, limit: limit, buf: getBuffer()}
-	w.f, w.err = s.data.Pin(false)
+	w.f, w.err = s.data().Pin(false)
 	return w
 }
 

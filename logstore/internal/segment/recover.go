@@ -49,7 +49,7 @@ func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole f
 	if err := s.deleteIndexes(); err != nil {
 		return found, err
 	}
-	f, err := s.data.Pin(true)
+	f, err := s.data().Pin(true)
 	if err != nil {
 		return found, err
 	}
@@ -100,7 +100,7 @@ func (s *Segment) deleteIndexes() error {
 	s.sinceEntry = 0
 	s.firstTime = optionalInt64{}
 	s.lastTime = optionalInt64{NoTimestamp, true}
-	s.setMaxTimestamp(NoTimestamp, s.base)
+	s.setMaxTimestamp(NoTimestamp, s.BaseOffset())
 	return nil
 }
 
@@ -125,7 +125,7 @@ type scanner struct {
 
 // newScanner returns a scanner for the file positions [start, size). The caller closes its reader.
 func (s *Segment) newScanner(f vfs.File, start, size int64, within Bounds) *scanner {
-	return &scanner{s: s, r: newReadAheadReader(f, start, size), size: size, within: within, doubtful: -1, next: s.base, epoch: batch.NoLeaderEpoch}
+	return &scanner{s: s, r: newReadAheadReader(f, start, size), size: size, within: within, doubtful: -1, next: s.BaseOffset(), epoch: batch.NoLeaderEpoch}
 }
 
 // scan visits the valid batches that begin in the file range [pos, stop). It returns the position after

@@ -38,7 +38,7 @@ func (s *Segment) RestoreFiles() (paths []string, err error) {
 			paths, err = append(paths, f.Path()), do()
 		}
 	}
-	restore(s.data, true, s.Size(), func() error { return s.data.Restore(s.Size()) })
+	restore(s.data(), true, s.Size(), func() error { return s.data().Restore(s.Size()) })
 	restore(s.txns.file, s.HasAbortedTxns(), s.txns.size.Load(), func() error { return s.txns.file.Restore(s.txns.size.Load()) })
 	for _, x := range []*indexFile{&s.offsets, &s.times} {
 		restore(x.file, x.exists, x.stored, func() error {
@@ -54,7 +54,7 @@ func (s *Segment) RestoreFiles() (paths []string, err error) {
 
 // CopyHole writes the bytes of a hole to w. Bytes that cannot be read become zeros.
 func (s *Segment) CopyHole(w io.Writer, h Hole) error {
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (s *Segment) CopyHole(w io.Writer, h Hole) error {
 
 // AppendHole appends a hole to a segment that a repair is writing. fill writes its h.SizeBytes bytes.
 func (s *Segment) AppendHole(h Hole, fill func(io.Writer) error) error {
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return err
 	}

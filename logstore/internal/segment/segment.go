@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,12 +30,9 @@ func (d *Dir) HasSeenHoles() bool { return d.seenHoles.Load() }
 // Segment is one segment of a log. Only the goroutine that writes the log may call the methods that
 // modify the segment. Any goroutine may call the read-only methods.
 type Segment struct {
-	base     int64
-	dir      *Dir
-	interval int64 // index.interval.bytes.
+	dir *Dir
 
 	files   logfiles.Group
-	data    *logfiles.File
 	offsets indexFile
 	times   indexFile
 	txns    txnIndex
@@ -47,6 +45,7 @@ type Segment struct {
 	checks checkedBytes
 
 	// Only the goroutine that writes the log uses the following fields.
+	interval   int32         // index.interval.bytes.
 	reserved   bool          // More disk space is reserved than used.
 	sinceEntry int64         // Size of the batches since the last offset index entry.
 	created    time.Time     // Gives the segment's age if it has no timestamps.
@@ -69,17 +68,19 @@ type optionalInt64 struct {
 
 // BaseOffset returns the segment's base offset, which is in its file names. No offset in the segment
 // is lower.
-func (s *Segment) BaseOffset() int64 { return s.base }
+func (s *Segment) BaseOffset() int64 { return s.files.Base() }
+
+func (s *Segment) data() *logfiles.File { return s.files.File(logfiles.Data) }
 
 // Size returns the size of all batches in bytes.
 func (s *Segment) Size() int64 { return s.size.Load() }
 
 // PinDataFile returns a handle to the segment's data file. The file stays open until the caller
 // calls Unpin.
-func (s *Segment) PinDataFile() (*logfiles.Handle, error) { return s.data.Pin(false) }
+func (s *Segment) PinDataFile() (*logfiles.Handle, error) { return s.data().Pin(false) }
 
 // DataFilePath returns the path of the data file.
-func (s *Segment) DataFilePath() string { return s.data.Path() }
+func (s *Segment) DataFilePath() string { return s.data().Path() }
 
 // Dir returns the directory of the segment's log.
 func (s *Segment) Dir() *Dir { return s.dir }
@@ -93,18 +94,18 @@ type FileSizes struct {
 	Log, Index, TimeIndex, TxnIndex int64
 }
 
-func newSegment(dir *Dir, base, interval int64, now time.Time) *Segment {
-	s := &Segment{base: base, dir: dir, interval: interval, created: now}
-	s.data, s.txns.file = s.files.File(logfiles.Data), s.files.File(logfiles.TxnIndex)
+func newSegment(dir *Dir, interval int64, now time.Time) *Segment {
+	s := &Segment{dir: dir, interval: int32(min(interval, math.MaxInt32)), created: now}
+	s.txns.file = s.files.File(logfiles.TxnIndex)
 	s.offsets.file, s.times.file = s.files.File(logfiles.OffsetIndex), s.files.File(logfiles.TimeIndex)
-	s.offsets.entrySize, s.times.entrySize = offsetEntryBytes, timeEntryBytes
+	s.offsets.entryBytes, s.times.entryBytes = offsetEntryBytes, timeEntryBytes
 	return s
 }
 
 // New returns an empty segment that has no files yet. Call CreateDataFile to create its data file.
 // suffix follows the names of its files, such as logfiles.CleanedSuffix.
 func New(dir *Dir, base int64, suffix string, interval int64, now time.Time) *Segment {
-	s := newSegment(dir, base, interval, now)
+	s := newSegment(dir, interval, now)
 	s.files.Init(dir.Dir, base, suffix, false)
 	s.lastTime = optionalInt64{NoTimestamp, true}
 	s.mu.known, s.mu.maxTS, s.mu.maxOff = true, NoTimestamp, base
@@ -123,14 +124,14 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 
 // CreateDataFileInNewDir is CreateDataFile for a directory that can have no old files. It saves eight system calls.
 func (s *Segment) CreateDataFileInNewDir(reserveBytes int64) error {
-	f, err := s.data.Pin(true)
+	f, err := s.data().Pin(true)
 	if err != nil {
 		return err
 	}
 	defer f.Unpin()
 	if reserveBytes > 0 {
 		if err := f.Preallocate(0, reserveBytes); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			return errors.Join(err, s.data.Delete())
+			return errors.Join(err, s.data().Delete())
 		}
 		s.reserved = true
 	}
@@ -139,7 +140,7 @@ func (s *Segment) CreateDataFileInNewDir(reserveBytes int64) error {
 
 // Open returns a Segment for files that already exist on disk. It does not read them.
 func Open(dir *Dir, base int64, suffix string, interval int64, have FileSizes, now time.Time) *Segment {
-	s := newSegment(dir, base, interval, now)
+	s := newSegment(dir, interval, now)
 	s.files.Init(dir.Dir, base, suffix, true)
 	s.size.Store(have.Log)
 	s.checks.trustedFrom.Store(have.Log)
@@ -162,7 +163,7 @@ func (s *Segment) SanityCheckIndexes(thorough bool) error {
 	case s.times.stored%timeEntryBytes != 0:
 		return fmt.Errorf("time index has %d bytes, not a multiple of %d", s.times.stored, timeEntryBytes)
 	}
-	if err := s.txns.validate(s.base, thorough); err != nil {
+	if err := s.txns.validate(s.BaseOffset(), thorough); err != nil {
 		return err
 	}
 	if !thorough {

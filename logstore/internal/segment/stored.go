@@ -76,10 +76,10 @@ func (s *Segment) checkPlace(base int64, lastDelta int32, pos, size, limit int64
 	switch last := base + int64(lastDelta); {
 	case pos+size > limit:
 		reason = fmt.Sprintf("batch of %d bytes ends after %d, where the valid bytes end", size, limit)
-	case lastDelta < 0 || base < s.base || base > math.MaxInt64-math.MaxInt32-1:
-		reason = fmt.Sprintf("offsets %d+%d do not belong to segment %d", base, lastDelta, s.base)
-	case last-s.base > math.MaxInt32:
-		reason = fmt.Sprintf("offset %d is too far above segment %d", last, s.base)
+	case lastDelta < 0 || base < s.BaseOffset() || base > math.MaxInt64-math.MaxInt32-1:
+		reason = fmt.Sprintf("offsets %d+%d do not belong to segment %d", base, lastDelta, s.BaseOffset())
+	case last-s.BaseOffset() > math.MaxInt32:
+		reason = fmt.Sprintf("offset %d is too far above segment %d", last, s.BaseOffset())
 	default:
 		return nil
 	}

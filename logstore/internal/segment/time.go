@@ -52,7 +52,7 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 		if err := s.times.readEntry(i-1, b[:]); err != nil {
 			return 0, ignoreEOF(err)
 		}
-		from = max(from, s.base+int64(parseTimeIndexEntry(b[:]).rel))
+		from = max(from, s.BaseOffset()+int64(parseTimeIndexEntry(b[:]).rel))
 	}
 	return s.lookupPositionByOffset(from)
 }
@@ -66,7 +66,7 @@ func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Bat
 	for pos := start; pos < limit; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamagedRange(pos, s.base, err); err != nil {
+			if pos, err = w.skipDamagedRange(pos, s.BaseOffset(), err); err != nil {
 				return TimestampAndOffset{}, false, err
 			}
 			continue
@@ -111,7 +111,7 @@ func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset,
 // verify checksums. visit must not keep the batch after it returns. It gets old messages converted, so a batch's
 // length need not be its size in the file.
 func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 // the parameter "past" is true, it skips damaged bytes. Otherwise it returns a *CorruptBatchError at
 // the first damage.
 func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
-	from := s.base
+	from := s.BaseOffset()
 	for {
 		err := s.ForEachBatch(start, limit, func(b batch.Batch, pos int64) (bool, error) {
 			if err := b.CheckCRC(); err != nil {
@@ -156,7 +156,7 @@ func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b 
 		if !is || !past {
 			return err
 		}
-		f, err := s.data.Pin(false)
+		f, err := s.data().Pin(false)
 		if err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ func (s *Segment) Truncate(to int64, now time.Time) error {
 	if err := s.truncateIndexes(to); err != nil {
 		return err
 	}
-	if to <= s.base && s.Size() > 0 { // Damaged bytes go too. A segment with bytes but no offsets could not be rolled.
+	if to <= s.BaseOffset() && s.Size() > 0 { // Damaged bytes go too. A segment with bytes but no offsets could not be rolled.
 		p.Position, ok = 0, true
 	}
 	if ok {
@@ -32,7 +32,7 @@ func (s *Segment) Truncate(to int64, now time.Time) error {
 }
 
 func (s *Segment) truncateData(pos int64) error {
-	f, err := s.data.Pin(false)
+	f, err := s.data().Pin(false)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (s *Segment) truncateData(pos int64) error {
 }
 
 func (s *Segment) truncateIndexes(to int64) error {
-	rel := to - s.base
+	rel := to - s.BaseOffset()
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).rel) >= rel })
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (s *Segment) reloadMaxTimestamp() error {
 	for pos := start; pos < limit; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamagedRange(pos, s.base, err); err != nil {
+			if pos, err = w.skipDamagedRange(pos, s.BaseOffset(), err); err != nil {
 				return err
 			}
 			continue
@@ -94,7 +94,7 @@ func (s *Segment) reloadMaxTimestamp() error {
 
 // ModTime returns the time of the last write to the data file.
 func (s *Segment) ModTime() (time.Time, error) {
-	info, err := s.data.Stat()
+	info, err := s.data().Stat()
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -19,7 +19,7 @@ type txnIndexSum struct {
 
 	entries int64
 	crc     uint32
-	checked time.Time // When the file last had this checksum.
+	checked *time.Time // When the file last had this checksum; nil before the first check.
 }
 
 // add extends the checksum by the i-th entry, if it covers the earlier ones.
@@ -73,7 +73,7 @@ func (s *Segment) TxnIndexIsIntact(now time.Time) bool {
 	x.sum.Lock()
 	defer x.sum.Unlock()
 	// A check counts for some hundred times as long as it takes, so that busy readers pay little for it.
-	if now.Sub(x.sum.checked) < time.Millisecond+time.Duration(x.entryCount())*10*time.Microsecond {
+	if at := x.sum.checked; at != nil && now.Sub(*at) < time.Millisecond+time.Duration(x.entryCount())*10*time.Microsecond {
 		return true
 	}
 	same, err := x.readSumLocked()
@@ -81,7 +81,7 @@ func (s *Segment) TxnIndexIsIntact(now time.Time) bool {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
 	if same {
-		x.sum.checked = now
+		x.sum.checked = new(now)
 	}
 	return same
 }

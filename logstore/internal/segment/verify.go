@@ -38,7 +38,7 @@ func (s *Segment) CheckAllIndexEntries() error {
 	if err != nil || last.rel < 0 || s.Size() == 0 {
 		return err
 	}
-	at, ok, err := s.FindBatchByOffset(s.base+int64(last.rel), s.Size())
+	at, ok, err := s.FindBatchByOffset(s.BaseOffset()+int64(last.rel), s.Size())
 	if err != nil || !ok {
 		return errors.Join(err, errors.New("last time index entry leads to no batch"))
 	}
@@ -63,8 +63,8 @@ func (x *indexFile) forEachEntry(visit func(entry []byte) error) error {
 	defer f.Unpin()
 	r := newReadAheadReader(f, 0, x.stored)
 	defer r.close()
-	for at := int64(0); at < x.stored; at += x.entrySize {
-		entry, err := r.bytesAt(at, x.entrySize)
+	for at := int64(0); at < x.stored; at += x.entrySize() {
+		entry, err := r.bytesAt(at, x.entrySize())
 		if err != nil {
 			return err
 		}
