@@ -136,7 +136,8 @@ type sizeStepKind int8
 const (
 	usualStep sizeStepKind = iota
 	waitingStep
-	idleStep
+	idleStep // It has no probe.
+	probeStep
 	killStep
 )
 
@@ -167,6 +168,7 @@ func (r *sizeRun) measureSteps(ctx context.Context) error {
 		{"one record into each", fill, usualStep},
 		{"sync of the new logs", r.awaitSettled, waitingStep},
 		{"idle", r.watchIdleMemory, idleStep},
+		{"only the other producer", func(ctx context.Context) error { return retry.Sleep(ctx, r.idle/8) }, probeStep},
 		{"leaders after kill -9", kill, killStep},
 		{"in sync after the start that follows", restart, usualStep},
 		{"clean stop", func(context.Context) error { return failing.stop() }, usualStep},
@@ -183,7 +185,7 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 	ctx, cancel := context.WithTimeout(ctx, partLimit+r.settle+r.idle)
 	defer cancel()
 	steady := cluster{nodes: r.cluster.nodes[:failingNode]}
-	if r.profiles != "" && step.kind != waitingStep { // Each profile makes megabytes of garbage, so the nodes would not be idle.
+	if r.profiles != "" && step.kind != waitingStep && step.kind != probeStep { // Each profile makes megabytes of garbage, so the nodes would not be idle.
 		period := profilePeriod
 		if step.kind == idleStep {
 			period = r.idleTime() + time.Second
@@ -193,6 +195,10 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 	}
 	var took, pause time.Duration
 	cpu, err := steady.measureCPUTime(func() (err error) {
+		if step.kind == idleStep {
+			defer func(began time.Time) { took = time.Since(began) }(time.Now())
+			return step.work(ctx)
+		}
 		took, pause, err = r.runBesideProbe(ctx, step.work)
 		return err
 	})
@@ -210,6 +216,8 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 		add("CPU of a node", "%.1f %% of a core", 100*cpu.Seconds()/took.Seconds(), performanceGoal{text: "≤ 2 %", limit: 2})
 		add("anonymous memory for a replica, least", "%.2f kB", perReplica(slices.Min(r.idleBytes)))
 		add("anonymous memory for a replica, most", "%.2f kB", perReplica(slices.Max(r.idleBytes)), performanceGoal{text: "≤ 5 kB", limit: 5})
+	case probeStep:
+		add("CPU of a node", "%.1f %% of a core", 100*cpu.Seconds()/took.Seconds())
 	case killStep:
 		add("time", "%.1f s", took.Seconds(), performanceGoal{text: "≤ 2 s", limit: 2})
 		pauseGoals = nil
@@ -217,7 +225,7 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 		add("time", "%.1f s", took.Seconds())
 	case waitingStep:
 	}
-	if step.kind != idleStep {
+	if step.kind != idleStep && step.kind != probeStep {
 		cost := float64(cpu.Microseconds()) / float64(r.partitions)
 		var goals []performanceGoal
 		if first := r.addCost(step.name, cost); r.partitions != r.sizes[0] {
@@ -225,7 +233,9 @@ func (r *sizeRun) measureStep(ctx context.Context, step sizeStep) error {
 		}
 		add("CPU of a node for a partition", "%.0f µs", cost, goals...)
 	}
-	add("the other producer's pause", "%.0f ms", pause.Seconds()*1000, pauseGoals...)
+	if step.kind != idleStep {
+		add("the other producer's pause", "%.0f ms", pause.Seconds()*1000, pauseGoals...)
+	}
 	fmt.Fprintf(os.Stderr, "%d partitions: %s took %.1f s and %.1f s of a node's CPU, with a pause of %d ms\n", r.partitions, step.name, took.Seconds(), cpu.Seconds(), pause.Milliseconds())
 	return nil
 }
