@@ -11,8 +11,9 @@ import (
 // fetcher drops most of these records, and asks for them again a few partitions at a time.
 
 // newLogsPerFetch is how many logs a response may create without waiting, and how many waiting ones each request adds.
-// With fewer, the round trips let a follower fall behind a leader that creates logs all the time.
-const newLogsPerFetch = 64
+// A record of another topic waits for about three such responses. With very few, the round trips would let a follower
+// fall behind a leader that creates logs all the time.
+const newLogsPerFetch = 16
 
 // newLogQueue holds the partitions whose first records were dropped. Topics take turns, so that a small topic does not
 // wait for a large one. Only the fetcher's goroutine uses it.
