@@ -28,6 +28,10 @@ func (a lineage) compare(b lineage) int {
 func (p *Partition) lineageOf(l reportedLog) lineage {
 	// A record of an epoch proves more than a place in that epoch's ISR, which a replica keeps for a while without a fetch.
 	byRecord := lineage{l.LastEpoch(), math.MaxInt32}
+	// No record has the epoch without a leader. No checksum covers the epoch of a batch, so only the epoch before it counts.
+	if len(l.Epochs) > 0 && l.LastEpoch() >= p.LeaderEpoch {
+		byRecord = lineage{(&logreport.Log{Epochs: l.Epochs[1:]}).LastEpoch(), -1}
+	}
 	d, departed := p.departureOf(l.broker)
 	byISR := lineage{d.leaderEpoch, d.partitionEpoch}
 	if p.isComplete(l.broker) {
@@ -51,13 +55,21 @@ func (p *Partition) bestLog(logs []reportedLog, lastLeader int32) reportedLog {
 		i := slices.IndexFunc(logs, func(l reportedLog) bool {
 			// The log with the latest lineage may have lost its end, and another one may still have that end.
 			isBetter := l.End > best.End || !l.Damaged && (best.Damaged || l.broker == lastLeader && !l.Lacking)
-			return l != best && isBetter && commonEnd(&best.Log, &l.Log) == best.End && !p.mayBeOverruled(l, best)
+			return l != best && isBetter && p.covers(l, best)
 		})
 		if i < 0 {
 			return best
 		}
 		best = logs[i]
 	}
+}
+
+// covers reports whether a log has all committed records of another one.
+func (p *Partition) covers(l, other reportedLog) bool {
+	// The epochs may differ although the logs have not diverged. A replica that has copied across a gap, of compaction or of records
+	// that were given up, has never seen the epochs in it.
+	hasCommittedAll := l.HighWatermark >= other.End && l.LastEpoch() >= p.LastUncleanEpoch()
+	return hasCommittedAll || commonEnd(&other.Log, &l.Log) == other.End && !p.mayBeOverruled(l, other)
 }
 
 // mayBeOverruled reports whether the end offset of an empty log may stem from before an unclean election, and the
