@@ -123,6 +123,7 @@ type Store struct {
 	loadBegun   bool // Load was called, and may have changed logs.
 
 	logsToLoad atomic.Int64           // See RemainingLogsToLoad.
+	anyFailed  atomic.Bool            // A log has failed; see FailedLog.
 	lastConfig atomic.Pointer[Config] // See shareConfig.
 
 	// Open fills these maps with the per-partition data from the checkpoint files and from the
@@ -427,6 +428,18 @@ func (s *Store) LogCount() int {
 
 // Logs returns all logs except the metadata log, ordered by topic and partition, so that a simulation repeats.
 func (s *Store) Logs() []*Log { return slices.Clone(s.sortedLogs()) }
+
+// FailedLog returns the error of a log that refuses writes until a restart, or nil. It waits for no disk.
+func (s *Store) FailedLog() *LogFailedError {
+	if s.anyFailed.Load() {
+		for _, l := range s.sortedLogs() {
+			if err := l.failed.Load(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
 
 // sortedLogs is Logs for a caller that does not modify the result. It sorts only the logs that have changed.
 func (s *Store) sortedLogs() []*Log {

@@ -313,3 +313,12 @@ func TestIdleRestartWritesNoOffsets(t *testing.T) {
 		}
 	}
 }
+
+func TestStoreNamesAFailedLog(t *testing.T) {
+	s, l := openLog(t, vfs.NewMemFS(), Config{})
+	before := s.FailedLog()
+	_ = l.markFailed(errors.New("no descriptor"))
+	if failed := s.FailedLog(); before != nil || failed == nil || failed.Dir != l.Dir() {
+		t.Errorf("the store names %v before the failure, and %v after it", before, failed)
+	}
+}

@@ -32,7 +32,7 @@ type Options struct {
 	Name   string
 	Logger *slog.Logger
 	// MaxConns limits the open connections, because each takes memory and one of the file descriptors that the
-	// logs also need. The default is 512.
+	// logs also need. The default is 512. A listener never gets more than a sixteenth of the descriptors.
 	MaxConns int
 	// MaxHeaderBytes limits the headers of a request. The default is 16 KiB.
 	MaxHeaderBytes int
@@ -52,7 +52,7 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, o Options) error
 		WriteTimeout:   time.Minute, // A handler that needs longer moves the deadline, as package pprof does.
 		IdleTimeout:    time.Minute,
 		MaxHeaderBytes: cmp.Or(o.MaxHeaderBytes, defaultMaxHeaderBytes),
-		ConnState:      newConnLimiter(cmp.Or(o.MaxConns, defaultMaxConns), log).track,
+		ConnState:      newConnLimiter(min(cmp.Or(o.MaxConns, defaultMaxConns), shareOfDescriptors()), log).track,
 		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	stopped := make(chan struct{})

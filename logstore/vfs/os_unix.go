@@ -35,7 +35,20 @@ func diskUsage(name string) (total, usable int64, err error) {
 		return 0, 0, &fs.PathError{Op: "statfs", Path: name, Err: err}
 	}
 	blockBytes := uint64(st.Bsize)
-	return clampToInt64(uint64(st.Blocks) * blockBytes), clampToInt64(uint64(st.Bavail) * blockBytes), nil
+	usable = usableWithInodes(clampToInt64(uint64(st.Bavail)*blockBytes), clampToInt64(st.Files), clampToInt64(st.Ffree))
+	return clampToInt64(uint64(st.Blocks) * blockBytes), usable, nil
+}
+
+// spareInodes is what a disk keeps for checkpoints, elections and retention, or 2.5 % of its inodes if that is less.
+const spareInodes = 1024
+
+// usableWithInodes lets a disk that is running out of inodes count as full, because its free bytes are of no use without
+// new files. It then reports one byte for each free inode. Some file systems report no inodes at all.
+func usableWithInodes(freeBytes, inodes, freeInodes int64) int64 {
+	if freeInodes < min(inodes/40, spareInodes) {
+		return min(freeBytes, freeInodes)
+	}
+	return freeBytes
 }
 
 func clampToInt64(n uint64) int64 { return int64(min(n, math.MaxInt64)) }

@@ -65,6 +65,8 @@ func (c *selfCheck) checkDisks() {
 			c.add(nodestate.Full, essential, fmt.Sprintf("has no byte free in %s, which is full", d.Path), "free some space there, or enlarge the disk")
 		case err != nil:
 			c.add(nodestate.Disk, essential, fmt.Sprintf("cannot write and sync in %s (%v)", d.Path, err), "check that disk and its mount")
+		case d.Store.FailedLog() != nil: // The replica of an idle partition would stay in the ISR.
+			c.add(nodestate.Disk, false, fmt.Sprintf("has a log that takes no writes (%v)", d.Store.FailedLog()), "remove the cause, and restart the node")
 		case isFull(d) && set.IndexOf(d.ID) >= 0:
 			c.add(nodestate.Full, noneWorks, fmt.Sprintf("refuses producers, because %s is full", d.Path), makeRoom)
 		}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -39,7 +40,14 @@ func (d *Dir) WithPath(read func(path string) error) error { return d.use("", re
 func (d *Dir) use(name string, do func(path string) error) error {
 	d.moving.RLock()
 	defer d.moving.RUnlock()
-	return do(filepath.Join(d.Path(), name))
+	path := filepath.Join(d.Path(), name)
+	err := do(path)
+	// Connections may have taken the descriptors. A failed sync would end the log for good, and then the node.
+	if errors.Is(err, syscall.EMFILE) {
+		d.pool.closeUpToHalfOfFiles()
+		err = do(path)
+	}
+	return err
 }
 
 // MoveTo renames the directory. The rename is not durable.

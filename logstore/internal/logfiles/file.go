@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -112,10 +111,7 @@ func (f *File) openLocked(create bool) (file vfs.File, err error) {
 		flag |= os.O_CREATE
 	}
 	err = f.lookUpLocked(create, func(path string) error {
-		if file, err = f.pool().fs.OpenFile(path, flag, 0o644); errors.Is(err, syscall.EMFILE) {
-			f.pool().closeUpToHalfOfFiles()
-			file, err = f.pool().fs.OpenFile(path, flag, 0o644)
-		}
+		file, err = f.pool().fs.OpenFile(path, flag, 0o644)
 		return err
 	})
 	return file, err

@@ -74,3 +74,24 @@ func TestPoolWithoutDescriptors(t *testing.T) {
 		h.Unpin()
 	}
 }
+
+// TestSmallFileWithoutDescriptors checks that idle segments give way to a checkpoint, whose failure would end the log.
+func TestSmallFileWithoutDescriptors(t *testing.T) {
+	few := &openFileLimitFS{FS: vfs.NewMemFS(), limit: 4}
+	if err := few.MkdirAll("/d", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	dir := NewDir(NewPool(few, 100), "/d")
+	for base := range few.limit {
+		g := new(Group)
+		g.Init(dir, base, "", false)
+		h, err := g.File(Data).Pin(true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.Unpin()
+	}
+	if err := dir.ReplaceFile("small", nil); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,6 @@
+package httpserver
+
+import "math"
+
+// shareOfDescriptors returns no limit, because Windows has none for descriptors.
+func shareOfDescriptors() int { return math.MaxInt32 }
