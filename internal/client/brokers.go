@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -176,4 +178,12 @@ func sumUpDirs(dirs []kmsg.DescribeLogDirsResponseDir) Disks {
 		disks.TotalBytes, disks.FreeBytes = disks.TotalBytes+v[0], disks.FreeBytes+v[1]
 	}
 	return disks
+}
+
+// MoveToDisk asks a broker to move its replica of a partition to another of its log directories. It does not wait for the move.
+func (cl *Client) MoveToDisk(ctx context.Context, broker int32, p TopicPartition, dir string) error {
+	var req kadm.AlterReplicaLogDirsReq
+	req.Add(dir, kadm.TopicsSet{p.Topic: {p.Partition: {}}})
+	resp, err := cl.AlterBrokerReplicaLogDirs(ctx, broker, req)
+	return cmp.Or(err, resp[p.Topic][p.Partition].Err)
 }

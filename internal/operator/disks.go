@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
 	"github.com/moldau-broker/moldau/internal/retry"
@@ -73,19 +71,13 @@ func (o *Operator) moveToDisk(ctx context.Context, m placement.DiskMove) error {
 		disks, failures := o.Client.DescribeDisks(ctx, []int32{m.Broker}, []client.TopicPartition{partition})
 		return disks[m.Broker].Replicas[partition], failures[m.Broker]
 	}
-	ask := func(ctx context.Context, dir string) error {
-		var req kadm.AlterReplicaLogDirsReq
-		req.Add(dir, kadm.TopicsSet{m.Topic: {m.Partition: {}}})
-		resp, err := o.Client.AlterBrokerReplicaLogDirs(ctx, m.Broker, req)
-		return cmp.Or(err, resp[m.Topic][m.Partition].Err)
-	}
 	defer func() {
 		if ctx.Err() == nil {
 			return
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTime)
 		defer cancel()
-		if now, _ := locate(ctx); now.FutureDir == m.To && ask(ctx, now.Dir) != nil {
+		if now, _ := locate(ctx); now.FutureDir == m.To && o.Client.MoveToDisk(ctx, m.Broker, partition, now.Dir) != nil {
 			o.OnEvent(fmt.Sprintf("the move of %s to %s could not be cancelled, and ends by itself", partition, m.To))
 		}
 	}()
@@ -97,7 +89,7 @@ func (o *Operator) moveToDisk(ctx context.Context, m placement.DiskMove) error {
 		case now.Dir == "" || now.Dir == m.To && now.FutureDir == "": // The replica may have been deleted meanwhile.
 			return nil
 		case !asked:
-			err = ask(ctx, m.To)
+			err = o.Client.MoveToDisk(ctx, m.Broker, partition, m.To)
 		case now.FutureDir != m.To:
 			err = errors.New("the broker has given the move up; its log says why")
 		default:
