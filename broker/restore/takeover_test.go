@@ -103,6 +103,7 @@ func TestUndoWarnsIfNoCutHasHeldTheOldTieredRecords(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 1, "moldau.backup.daily.retention.ms=604800000").start()
 		old.createTopic("t", 1)
+		waitForCut() // Otherwise the first cut, which is the daily one, may also be the last.
 		tier(old, "k=0")
 		old.stop(nil)
 		newCluster(t, store, 1).restore(restore.Options{})

@@ -295,7 +295,7 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 		c.WaitForTopic("__transaction_state")
 		c.run("", 0, "risk: __transaction_state has one replica")
 		c.run("status", ExitAtRisk, "would not survive")
-		c.run("may-stop 1", 1, `(?s)\norders-0 \(and 5 more of orders\) would have no leader\n__transaction_state-0 would have no leader\n`)
+		c.run("may-stop 1", 1, `may not stop: orders-0 \(and 5 more of orders\) would have no leader`) // The internal topic may be on any node.
 		c.run("grow --replicas 4", 1, "4 replicas need 4 brokers")
 		c.run("grow --apply", 0, "(?s)replicas=1 for __transaction_state while it is copied.*move 7 partitions.*replicas=2 for __transaction_state.*replicas=2 for the cluster",
 			"broker 2 has transaction.state.log.replication.factor=1")
