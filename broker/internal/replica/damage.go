@@ -85,7 +85,7 @@ func (p *Partition) checkNoDamage() error {
 func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs *state.EpochEndOffset) error {
 	// A second crash makes the log forget a hole, but not the epochs that it has guessed for it.
 	if byEpochs != nil {
-		for range p.log.Batches(byEpochs.End-1, byEpochs.End) {
+		for range p.log.Batches(byEpochs.End-1, byEpochs.End) { //nolint:errcheck // The next lines look at the holes.
 			break // The read has recorded any hole.
 		}
 	} else if !p.damaged.Load() {

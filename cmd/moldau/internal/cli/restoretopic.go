@@ -133,7 +133,7 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 			"and --as makes a copy to read", r.name)
 	}
 	fmt.Fprintf(r.out, "Cut %s has the topic as it was at %s: %d partitions with %d offsets.\n", r.Cut, r.Time.UTC().Format(time.RFC3339), r.Partitions, r.Offsets)
-	AddFact(r.out, "cut", fmt.Sprint(r.Cut))
+	AddFact(r.out, "cut", r.Cut)
 	AddFact(r.out, "topic", r.name)
 	if !r.Whole {
 		fmt.Fprintln(r.out, "WARNING: the cut is loose, so transactions may be torn.")
