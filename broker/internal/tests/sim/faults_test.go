@@ -44,6 +44,7 @@ var aims = map[string]string{
 	"a broker is unfenced before the controller knows of its lost records":          "roll back disk,delete log",
 	"a leader keeps the followers' progress if it also led the epoch before":        "remove and add replica",
 	"a hole at the end of a log hides a leader epoch":                               "rot in new epoch",
+	"the controller accepts a proposal with an old partition epoch":                 "hold,delay,reassign",
 	"a damaged replica serves no repair":                                            "rot",
 	"a proposal without a response counts as refused":                               "crash joiner,pause",
 	"a new disk counts as the voter that it replaces":                               "raise kraft.version,replace disk",
