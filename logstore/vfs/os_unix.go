@@ -45,7 +45,7 @@ const spareInodes = 1024
 // usableWithInodes lets a disk that is running out of inodes count as full, because its free bytes are of no use without
 // new files. It then reports one byte for each free inode. Some file systems report no inodes at all.
 func usableWithInodes(freeBytes, inodes, freeInodes int64) int64 {
-	if freeInodes < min(inodes/40, spareInodes) {
+	if freeInodes < spareInodes && 40*freeInodes < inodes {
 		return min(freeBytes, freeInodes)
 	}
 	return freeBytes
