@@ -126,6 +126,14 @@ func playMajorityGone(p *player) {
 		p.runStep("kafka-storage", "COPY="+p.Nodes[0].DataDir, "FILE="+p.Configs[i], "DATA="+p.Nodes[i].DataDir)
 	}
 	p.startNodes(1, 2, 3)
+	// The partition stays offline if node 1 is back first, because it then leaves the in-sync replicas.
+	cluster.Retry(p.t, "a leader", func(context.Context) error {
+		out, err := p.try(p.step("moldau cluster -b"))
+		if strings.Contains(out, "[2 3] cannot lead") && strings.Contains(out, "1 offline") {
+			_, err = p.try(p.follow("runbook.md: A partition has no leader").step("recover -b $B --apply"))
+		}
+		return err
+	})
 	p.runStep("until")
 	p.wantOutput(p.run("echo 102 | moldau produce orders -b $B -q; moldau consume orders -b $B"), `(?s)^1\n.*\n100\n101\n.*102\n$`)
 	p.CheckReplicas(p.t)
