@@ -29,8 +29,8 @@ type Config struct {
 	// FirstUsersApplied reports whether the cluster has had FirstUsers before. The controller then does
 	// not create them again, so that deleted users stay deleted. It may be nil.
 	FirstUsersApplied func() bool
-	// NodeUsers lists the users as which this node logs in to other nodes. They cannot be deleted.
-	NodeUsers []string
+	// NodeUsers returns the users as which this node logs in to other nodes. They cannot be deleted. It may be nil.
+	NodeUsers func() []string
 	// Tokens configures delegation tokens. Default: disabled.
 	Tokens DelegationTokenConfig
 	// Supported holds the feature levels that this controller supports. Default

@@ -5,6 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/login"
 )
 
 // ClientRequest is the input of Shard.Step. The reply is the kmsg response to Body, in the same
@@ -23,6 +25,9 @@ type ClientRequest struct {
 	AllowMutations func(partitions int) bool
 	// Principal is the client's principal. Only requests about delegation tokens need it.
 	Principal string
+	// Login is the client's credential, or nil if the metadata log does not hold it. The broker has checked it, but
+	// a request that deletes it may have come first. The result is then ErrLoginRevoked.
+	Login *login.Credential
 	// Local is true if the request comes from the broker in the controller's own process. After a
 	// restart, this broker may register without waiting for its old session to expire, because the old
 	// process has certainly ended.

@@ -98,6 +98,9 @@ func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in 
 		// append.
 		return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: coordinator.ErrLoading}}}
 	}
+	if req.Login != nil && s.isRevoked(req.Login) {
+		return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: ErrLoginRevoked}}}
+	}
 	st := &handlerContext{CallContext: call, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
 	st.connection = req.Connection
 	var recs []metadata.Record

@@ -1,6 +1,9 @@
 package controller
 
 import (
+	"bytes"
+	"errors"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -8,6 +11,8 @@ import (
 
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
+	"github.com/moldau-broker/moldau/protocol/tagged/login"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
 // alterSCRAMCredentials handles AlterUserScramCredentials (KIP-554). As in Kafka, a request may
@@ -30,7 +35,7 @@ func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest
 		if _, exists := s.credentials.Get(scramCredentialKey(d.Mechanism, d.Name)); refusal == nil && !exists {
 			refusal = newAPIError(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
-		if refusal == nil && slices.Contains(s.cfg.NodeUsers, d.Name) {
+		if refusal == nil && s.cfg.NodeUsers != nil && slices.Contains(s.cfg.NodeUsers(), d.Name) {
 			refusal = newAPIError(kerr.UnacceptableCredential, "The nodes log in to each other as this user; give them another user first")
 		}
 		ended[d.Name] = true
@@ -68,7 +73,43 @@ func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest
 			User: user, ErrorCode: refusal.code(), ErrorMessage: refusal.messageOrNil(),
 		})
 	}
-	return append(recs, s.removeTokensOfUsers(ended)...), resp
+	return slices.Concat(recs, s.removeTokensOfUsers(ended), userEditRecords(req)), resp
+}
+
+// The texts of nodeusers.Edits are settings of a broker id that no node can have, one for each user. They contain
+// hashes, and the word "password" in their names makes `moldau dump-log` hide them.
+const (
+	userEditResource = "-3"
+	userEditPrefix   = "moldau.listed.password."
+)
+
+// LastUserEdit returns the text that nodeusers.Edits has stored for a user, or "".
+func (im *Image) LastUserEdit(user string) string {
+	return im.ResourceConfig(KindBroker, userEditResource)[userEditPrefix+user]
+}
+
+func userEditRecords(req *kmsg.AlterUserSCRAMCredentialsRequest) (recs []metadata.Record) {
+	edits, _ := nodeusers.Edits.Get(&req.UnknownTags)
+	for _, user := range slices.Sorted(maps.Keys(edits)) {
+		key, text := userEditPrefix+user, edits[user]
+		if checkMetadataStringLengths(key, text) == nil && len(recs) < maxRecords {
+			recs = append(recs, &metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: userEditResource, Name: key, Value: &text})
+		}
+	}
+	return recs
+}
+
+// ErrLoginRevoked is the result of a request whose ClientRequest.Login has been deleted or replaced.
+var ErrLoginRevoked = errors.New("the password or the delegation token of the login was deleted or replaced")
+
+// isRevoked also sees the changes that are not committed yet, and that no broker knows.
+func (s *Shard) isRevoked(c *login.Credential) bool {
+	if c.TokenID != "" {
+		_, ok := s.tokens.Get(c.TokenID)
+		return !ok
+	}
+	current, ok := s.credentials.Get(scramCredentialKey(c.Mechanism, c.User))
+	return !ok || !bytes.Equal(current.StoredKey, c.StoredKey)
 }
 
 func (s *Shard) checkSCRAMUser(user string, mechanism int8) *APIError {

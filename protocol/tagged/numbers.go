@@ -16,6 +16,8 @@ const (
 	Capacity         = 0x4d43 // BrokerHeartbeat; package capacity.
 	StopPermit       = 0x4d50 // AlterPartitionReassignments and ListPartitionReassignments; package stoppermit.
 	NodeUsers        = 0x4d55 // DescribeUserScramCredentials and AlterUserScramCredentials; package nodeusers.
+	UserEdits        = 0x4d45 // AlterUserScramCredentials; package nodeusers.
+	Login            = 0x4d4c // Envelope; package login.
 	HiddenTopics     = 0x4d48 // Metadata; package hiddentopics.
 	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.

@@ -73,7 +73,7 @@ func (e *HandlerEnv) callControllerIfAuthorized(ctx context.Context, call *rpc.R
 	if !e.mayAccessCluster(call.Conn, op) {
 		return fail(kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
 	}
-	resp, err := e.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
+	resp, err := e.callController(ctx, call, controller.ClientRequest{Body: req})
 	if err != nil {
 		return fail(controllerErrorCode(err), nil), ctx.Err()
 	}

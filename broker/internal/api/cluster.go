@@ -368,7 +368,7 @@ func serveElectLeaders(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return newElectLeadersErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
+	out, err := env.callController(ctx, call, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newElectLeadersErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -401,7 +401,7 @@ func serveAlterReassignments(ctx context.Context, env *HandlerEnv, call *rpc.Req
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return newAlterReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
+	out, err := env.callController(ctx, call, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newAlterReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -432,7 +432,7 @@ func serveListReassignments(ctx context.Context, env *HandlerEnv, call *rpc.Requ
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		return newListReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
+	out, err := env.callController(ctx, call, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newListReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -466,6 +466,8 @@ func controllerErrorCode(err error) int16 {
 		return kerr.RequestTimedOut.Code
 	case errors.Is(err, coordinator.ErrNotCoordinator), errors.Is(err, coordinator.ErrLoading):
 		return kerr.NotController.Code
+	case errors.Is(err, controller.ErrLoginRevoked):
+		return kerr.ClusterAuthorizationFailed.Code
 	}
 	return kerr.RequestTimedOut.Code
 }

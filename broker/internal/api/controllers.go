@@ -138,7 +138,7 @@ func unregisterNode[R kmsg.Response](ctx context.Context, env *HandlerEnv, call 
 		*errorCode = kerr.ClusterAuthorizationFailed.Code
 		return failed, nil
 	}
-	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
+	out, err := env.callController(ctx, call, controller.ClientRequest{Body: req})
 	if err != nil {
 		*errorCode = controllerErrorCode(err)
 		return failed, ctx.Err()

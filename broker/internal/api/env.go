@@ -40,8 +40,8 @@ type HandlerEnv struct {
 
 	// TokenSecret is Kafka's delegation.token.secret.key. Empty disables delegation tokens.
 	TokenSecret string
-	// NodePasswords has the users as which this node logs in to other nodes, by name.
-	NodePasswords map[string]string
+	// NodePasswords returns the passwords of the users as which this node logs in to other nodes, by name.
+	NodePasswords func() map[string]string
 	// FetchMaxBytes is Kafka's fetch.max.bytes, the limit for the records of one Fetch response.
 	FetchMaxBytes int
 	// ReadFromRack is true if replica.selector.class names Kafka's RackAwareReplicaSelector.

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/tagged/login"
 )
 
 // forwardToController sends a client's request to the active controller. It wraps the request in an
@@ -28,6 +29,9 @@ func (e *HandlerEnv) forwardToController(ctx context.Context, call *rpc.Request)
 	req.RequestData = append(req.RequestData, call.Body...)
 	req.RequestPrincipal = protocol.AppendPrincipal(nil, call.Conn.Principal, call.Conn.ByToken)
 	req.ClientHostAddress = clientIPBytes(call.Conn)
+	if call.Conn.Login != nil {
+		login.Field.Put(&req.UnknownTags, call.Conn.Login)
+	}
 	resp, err := e.Controller.Forward(ctx, req)
 	if err != nil || resp.ErrorCode != 0 {
 		return rpc.Response{}, false
@@ -43,6 +47,12 @@ func (e *HandlerEnv) mustForwardToController(call *rpc.Request) bool {
 	return !call.Conn.Controller && !e.Controller.IsActive()
 }
 
+// callController passes the request of the client that sent call to the controller in this process.
+func (e *HandlerEnv) callController(ctx context.Context, call *rpc.Request, req controller.ClientRequest) (kmsg.Response, error) {
+	req.Login = call.Conn.Login
+	return e.Controller.CallAndApply(ctx, req)
+}
+
 // sendToControllerOnBehalfOfClient sends req to the active controller on behalf of the client that sent call.
 // The controller applies that client's permissions and controller_mutation_rate quota to req.
 func (e *HandlerEnv) sendToControllerOnBehalfOfClient(ctx context.Context, call *rpc.Request, req kmsg.Request) (kmsg.Response, error) {
@@ -53,7 +63,7 @@ func (e *HandlerEnv) sendToControllerOnBehalfOfClient(ctx context.Context, call 
 			return decodeForwardedResponse(&changed, answer)
 		}
 	}
-	return e.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req, Principal: call.Conn.Principal, AllowMutations: call.Meter.AllowAutoCreate})
+	return e.callController(ctx, call, controller.ClientRequest{Body: req, Principal: call.Conn.Principal, AllowMutations: call.Meter.AllowAutoCreate})
 }
 
 func decodeForwardedResponse(call *rpc.Request, answer rpc.Response) (kmsg.Response, error) {
@@ -125,6 +135,7 @@ func serveEnvelope(ctx context.Context, env *HandlerEnv, call *rpc.Request, req 
 	}
 	conn := *call.Conn
 	conn.Principal, conn.ByToken, conn.Peer = principal, byToken, &net.TCPAddr{IP: req.ClientHostAddress}
+	conn.Login, _ = login.Field.Get(&req.UnknownTags)
 	inner := &rpc.Request{
 		Key: header.Key, Version: header.Version, Correlation: header.Correlation, Body: body,
 		Conn: &conn, Received: call.Received, Reserve: call.Reserve, Forwarded: true,

@@ -38,6 +38,8 @@ func newEnv() *HandlerEnv {
 		OnNextID:           func(context.Context) (int64, error) { return 1000, nil },
 	}
 	f.env = &HandlerEnv{
+		NodePasswords: func() map[string]string { return nil },
+
 		NodeID: 1, ClusterID: "cluster", Logger: slog.New(slog.DiscardHandler), Buffers: new(protocol.BufferPool),
 		FetchMaxBytes: 55 << 20, AutoCreateTopics: true,
 		Metadata: f, Settings: f, Controller: f, Quorum: f, Advertiser: f, Topics: f, TxnRouter: f, ProducerIDs: f,

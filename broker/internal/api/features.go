@@ -27,7 +27,7 @@ func serveUpdateFeatures(ctx context.Context, env *HandlerEnv, call *rpc.Request
 		// whole request first, because kraft.version cannot be lowered if another update fails.
 		check := *req
 		check.ValidateOnly = true
-		if checked, err := env.updateFeatures(ctx, &check); err != nil || checked.ErrorCode != 0 {
+		if checked, err := env.updateFeatures(ctx, call, &check); err != nil || checked.ErrorCode != 0 {
 			return checked, err
 		}
 		switch err := env.Quorum.RaiseKRaftVersion(ctx, req.ValidateOnly); {
@@ -43,7 +43,7 @@ func serveUpdateFeatures(ctx context.Context, env *HandlerEnv, call *rpc.Request
 			return resp, ctx.Err()
 		}
 	}
-	return env.updateFeatures(ctx, req)
+	return env.updateFeatures(ctx, call, req)
 }
 
 func asksForDynamicVoters(u kmsg.UpdateFeaturesRequestFeatureUpdate) bool {
@@ -51,8 +51,8 @@ func asksForDynamicVoters(u kmsg.UpdateFeaturesRequestFeatureUpdate) bool {
 }
 
 // updateFeatures passes a request to the controller in this process.
-func (e *HandlerEnv) updateFeatures(ctx context.Context, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
-	out, err := e.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
+func (e *HandlerEnv) updateFeatures(ctx context.Context, call *rpc.Request, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
+	out, err := e.callController(ctx, call, controller.ClientRequest{Body: req})
 	if err != nil {
 		resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 		resp.ErrorCode = controllerErrorCode(err)

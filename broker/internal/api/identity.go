@@ -40,7 +40,7 @@ func (noMetadata) Features() Features       { return Features{Epoch: -1} }
 func (id ControllerIdentity) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	r := controllerRoutes[call.Key]
 	switch {
-	case r.early || checkAuthenticated(call, r) != nil:
+	case r.early || checkAuthenticated(call) != nil:
 		return envWithoutMetadata.Serve(ctx, call)
 	case call.Key != int16(kmsg.DescribeCluster) || call.Version < r.min || call.Version > r.max:
 		return rpc.Response{None: true, Close: true}, nil // This node is not ready yet; the sender will retry.

@@ -11,21 +11,19 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-var errSessionRevoked = errors.New("the password or the delegation token of the login was deleted or replaced")
-
 // checkAuthenticated returns an error if the client has not authenticated, or if its session has ended.
-func checkAuthenticated(c *rpc.Request, r route) error {
+func checkAuthenticated(c *rpc.Request) error {
 	if !c.Conn.Authenticated {
 		return &notAuthenticatedError{Key: c.Key, Listener: c.Conn.Listener, Protocol: c.Conn.Protocol}
 	}
 	if expires := c.Conn.SASL.ExpiryTime(); !expires.IsZero() && c.Received.After(expires) {
 		return rpc.ErrSessionExpired
 	}
-	// Check each request for the controller, or a deleted user could create itself again or get a token.
-	if c.Conn.SASL.IsRevoked(c.Received, r.forwarded) {
-		return errSessionRevoked
+	if c.Conn.SASL.IsRevoked(c.Received) {
+		return controller.ErrLoginRevoked
 	}
 	return nil
 }

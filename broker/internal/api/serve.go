@@ -69,7 +69,7 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *rpc.Request) (rpc.Response
 		return rpc.Response{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
 	if !r.early {
-		if err := checkAuthenticated(call, r); err != nil {
+		if err := checkAuthenticated(call); err != nil {
 			return rpc.Response{}, err
 		}
 	}

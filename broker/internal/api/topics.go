@@ -36,7 +36,7 @@ func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 		rt.ErrorMessage = kmsg.StringPtr("Authorization failed.")
 		refused = append(refused, rt)
 	}
-	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{
+	out, err := env.callController(ctx, call, controller.ClientRequest{
 		Body: &body, Describable: env.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribeConfigs), AllowMutations: call.Meter.MutationChecker(req.Version >= 6),
 	})
 	if err != nil {
@@ -79,7 +79,7 @@ func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 		}
 		body.Topics = append(body.Topics, t)
 	}
-	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.Meter.MutationChecker(req.Version >= 5)})
+	out, err := env.callController(ctx, call, controller.ClientRequest{Body: &body, AllowMutations: call.Meter.MutationChecker(req.Version >= 5)})
 	if err != nil {
 		for _, name := range body.TopicNames {
 			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, [16]byte{}, controllerErrorCode(err)))
@@ -241,7 +241,7 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.Meter.MutationChecker(req.Version >= 3)})
+	out, err := env.callController(ctx, call, controller.ClientRequest{Body: &body, AllowMutations: call.Meter.MutationChecker(req.Version >= 3)})
 	if err != nil {
 		for _, t := range body.Topics {
 			refuse(t.Topic, controllerErrorCode(err))

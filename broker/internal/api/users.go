@@ -25,7 +25,7 @@ func serveDescribeSCRAMCredentials(_ context.Context, env *HandlerEnv, call *rpc
 		return resp, nil
 	}
 	if _, asked := nodeusers.Ask.Get(&req.UnknownTags); asked {
-		nodeusers.Answer.Put(&resp.UnknownTags, slices.Sorted(maps.Keys(env.NodePasswords)))
+		nodeusers.Answer.Put(&resp.UnknownTags, slices.Sorted(maps.Keys(env.NodePasswords())))
 	}
 	im, times := env.Image(), map[string]int{}
 	for _, u := range req.Users {
@@ -86,9 +86,9 @@ func (e *HandlerEnv) findLockedOutNodeUser(req *kmsg.AlterUserSCRAMCredentialsRe
 	if _, ok := nodeusers.FromSettings.Get(&req.UnknownTags); ok {
 		return "", false
 	}
-	hashed := map[string]bool{}
+	passwords, hashed := e.NodePasswords(), map[string]bool{}
 	for _, u := range req.Upsertions {
-		password, isNodeUser := e.NodePasswords[u.Name]
+		password, isNodeUser := passwords[u.Name]
 		m := scram.Mechanism(u.Mechanism)
 		// The controller refuses these for other reasons, and a user that is named twice.
 		if !isNodeUser || hashed[u.Name] || !m.IsValid() || u.Iterations < scram.MinIterations || u.Iterations > scram.MaxIterations {

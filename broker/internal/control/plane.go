@@ -107,7 +107,7 @@ func New(ctx context.Context, o Options) (*Plane, error) {
 		return nil, err
 	}
 	cfg.ClusterID, cfg.FirstProducerID, cfg.Supported = o.Dir.Meta.ClusterID, o.FirstProducerID, controller.SupportedFeatures()
-	cfg.FirstUsersApplied, cfg.NodeUsers = o.Users.WasApplied, o.Users.NodeUserNames()
+	cfg.FirstUsersApplied, cfg.NodeUsers = o.Users.WasApplied, o.Users.NodeUserNames
 	cfg.Voters, cfg.KRaftVersion = p.voterIDs, func() int16 { return p.Quorum.Status().KRaftVersion }
 
 	shardMetrics := coordinator.NewMetrics(o.Metrics, "controller")

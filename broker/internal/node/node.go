@@ -243,7 +243,7 @@ func (n *Node) watchCertificates(context.Context) error {
 func (n *Node) openControlPlane(ctx context.Context) error {
 	n.set(admin.Starting, "the metadata log")
 	users, err := userlist.Load(userlist.Config{
-		Users: n.Settings.Security.Users, NodeUsers: n.security.NodeUsers(), Controller: n.Settings.Roles.Controller,
+		Users: n.Settings.Security.Users, NodeUsers: n.security.NodeUsers, Controller: n.Settings.Roles.Controller,
 		FS: n.FS, Dir: n.dir.Path, Logger: n.Logger,
 	})
 	if err == nil && users.IsRestorePending() {
@@ -325,9 +325,12 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},
 		Quotas: n.quotas, Requests: n.listeners.metrics.Requests, ScrubMetadata: n.control.StartScrub, Report: n.report,
 	}
-	env.NodePasswords = map[string]string{}
-	for _, u := range n.security.NodeUsers() {
-		env.NodePasswords[u.Name] = u.Password
+	env.NodePasswords = func() map[string]string {
+		passwords := map[string]string{}
+		for _, u := range n.security.NodeUsers() {
+			passwords[u.Name] = u.Password
+		}
+		return passwords
 	}
 	if n.security.Authorizer != nil { // A nil pointer in the interface would not count as nil.
 		env.Authorizer = n.security.Authorizer

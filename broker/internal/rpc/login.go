@@ -32,7 +32,7 @@ func (c *Conn) ServeRawSASLMessage(ctx context.Context, message []byte) Response
 func (c *Conn) Authenticate(ctx context.Context, message []byte) ([]byte, *sasl.AuthenticationError) {
 	reply, failure := c.SASL.Authenticate(ctx, time.Now(), message)
 	if id, ok := c.SASL.Identity(); ok {
-		c.Authenticated, c.Principal, c.ByToken = true, "User:"+id.User, id.ByToken
+		c.Authenticated, c.Principal, c.ByToken, c.Login = true, "User:"+id.User, id.ByToken, c.SASL.Credential()
 	}
 	return reply, failure
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/protocol/tagged/login"
 )
 
 // Conn holds the information about a connection that is available to handlers. It is owned by
@@ -32,6 +33,8 @@ type Conn struct {
 	Principal     string
 	ByToken       bool          // The client authenticated with a delegation token.
 	SASL          *sasl.Session // Nil on listeners without SASL.
+	// Login is the credential that the controller must still have when it serves a request of this client, or nil.
+	Login *login.Credential
 
 	// SoftwareName and SoftwareVersion are what the client sent in ApiVersions (KIP-511).
 	// They are empty if it sent none.

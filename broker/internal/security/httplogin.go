@@ -107,7 +107,7 @@ func (l *HTTPLogin) recall(credentials [sha256.Size]byte) *sasl.Identity {
 	l.mu.Lock()
 	known := l.mu.logins[credentials]
 	l.mu.Unlock()
-	if !time.Now().Before(known.until) || known.IsRevoked() {
+	if !time.Now().Before(known.until) || known.IsRevoked(time.Now()) {
 		return nil
 	}
 	return known.Identity

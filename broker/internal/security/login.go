@@ -98,15 +98,29 @@ func interNodeUserAndPassword(s listenerSettings, jaasOptions map[string]string)
 	return users[0], nil
 }
 
-// NodeUsers returns the users of the metadata log as which this node logs in to other nodes. A single
-// node has none.
+// NodeUsers returns the users of the metadata log as which this node logs in to other nodes. The only
+// voter has none until its cluster has another broker.
 func (n *Manager) NodeUsers() (users []User) {
+	if n.cfg.OnlyVoter && !n.hasOtherBroker() {
+		return nil
+	}
 	for _, l := range n.logins {
-		if l.storedUser.Name != "" && !n.cfg.OnlyVoter {
+		if l.storedUser.Name != "" {
 			users = append(users, l.storedUser)
 		}
 	}
 	return users
+}
+
+func (n *Manager) hasOtherBroker() bool {
+	if im := n.cfg.Image(); im != nil {
+		for b := range im.Brokers() {
+			if b.ID != n.cfg.NodeID {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // PreferNodeUsers lets the passwords of NodeUsers count in place of those in the metadata, as long as isPending returns

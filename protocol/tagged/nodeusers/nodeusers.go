@@ -12,3 +12,7 @@ const (
 // FromSettings marks an AlterUserScramCredentials request with which a node applies its own settings. Only such a request
 // may give these users a password that the controller does not have.
 const FromSettings tagged.Field[struct{}] = tagged.NodeUsers
+
+// Edits is in an AlterUserScramCredentials request without other changes. It has a text for each user whose entry in
+// moldau.users a node has applied. The controller stores the texts, and does not read them.
+const Edits tagged.Field[map[string]string] = tagged.UserEdits

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/login"
 )
 
 // Identity is the result of a successful authentication.
@@ -20,13 +22,14 @@ type Identity struct {
 	User    string
 	Expires time.Time // When the credential expires; zero for never.
 	ByToken bool      // The client used a delegation token.
-	// revoked reports whether the credential of the login has been deleted or replaced. It is nil for a
+	// revoked reports whether the credential of the login has been deleted or replaced. Both are nil for a
 	// credential that is not in the metadata log.
-	revoked func() bool
+	revoked    func(now time.Time) bool
+	credential *login.Credential
 }
 
 // IsRevoked reports whether the credential of the login has been deleted or replaced.
-func (id *Identity) IsRevoked() bool { return id.revoked != nil && id.revoked() }
+func (id *Identity) IsRevoked(now time.Time) bool { return id.revoked != nil && id.revoked(now) }
 
 // AuthExchange is the broker's side of one authentication. It takes the client's next message and
 // returns the reply. After it has returned an identity or an error, it is not called again.
@@ -86,10 +89,6 @@ const maxMessageBytes = 72 << 10
 // minReauthInterval is the shortest time between two re-authentications, as in Kafka.
 const minReauthInterval = time.Second
 
-// revocationCheckInterval is how long a connection may still read and write after its credential was
-// deleted or replaced. It saves a lookup in each request. Kafka never ends such a connection.
-const revocationCheckInterval = 10 * time.Second
-
 // Session is the authentication state of one connection. Only the connection's goroutine may use it.
 //
 // Identity.User and Identity.ByToken never change after the first successful authentication.
@@ -102,7 +101,6 @@ type Session struct {
 	authenticated bool         // False during re-authentication, and after a failure.
 	expires       time.Time    // Zero for never.
 	reauthAt      time.Time
-	checkedAt     time.Time // When the credential was last seen to be valid.
 }
 
 // NewSession returns the state of a new connection.
@@ -121,18 +119,21 @@ func (s *Session) ExpiryTime() time.Time {
 	return s.expires
 }
 
-// IsRevoked reports whether the credential of the login has been deleted or replaced. Unless exact is
-// true, it may give the result of the last revocationCheckInterval. s may be nil.
-func (s *Session) IsRevoked(now time.Time, exact bool) bool {
-	if s == nil || s.identity == nil || s.identity.revoked == nil || !exact && now.Sub(s.checkedAt) < revocationCheckInterval {
-		return false
-	}
-	if s.identity.revoked() && (s.identity.ByToken || s.identity.User != s.NodeUser) {
-		return true
-	}
-	s.checkedAt = now
-	return false
+// IsRevoked reports whether the session has ended because its credential was deleted or replaced. Kafka never ends
+// such a session. s may be nil.
+func (s *Session) IsRevoked(now time.Time) bool {
+	return s.Credential() != nil && s.identity.IsRevoked(now)
 }
+
+// Credential returns the entry of the metadata log on which the session depends, or nil. s may be nil.
+func (s *Session) Credential() *login.Credential {
+	if s == nil || s.identity == nil || s.isNodeUser(s.identity) {
+		return nil
+	}
+	return s.identity.credential
+}
+
+func (c *Config) isNodeUser(id *Identity) bool { return !id.ByToken && id.User == c.NodeUser }
 
 // ExpectsAuthMessage reports whether the caller may call Authenticate. s may be nil.
 func (s *Session) ExpectsAuthMessage() bool { return s != nil && s.exchange != nil }
@@ -182,12 +183,13 @@ func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byt
 		return nil, s.fail(err)
 	case id == nil:
 		return []byte(reply), nil
+	case id.IsRevoked(now) && !s.isNodeUser(id): // SCRAM takes the credential at the client's first message.
+		return nil, s.fail(errors.New("the credential was deleted or replaced during the login"))
 	case s.identity != nil && (id.User != s.identity.User || id.ByToken != s.identity.ByToken):
 		return nil, s.fail(&AuthenticationError{Message: fmt.Sprintf(
 			"Cannot change principals during re-authentication from User.%s: User.%s", s.identity.User, id.User)})
 	}
 	s.exchange, s.identity, s.authenticated, s.expires = nil, id, true, id.Expires
-	s.checkedAt = now
 	if limit := s.mechanism.MaxSession; limit > 0 && (s.expires.IsZero() || s.expires.Sub(now) > limit) {
 		s.expires = now.Add(limit)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
+	"github.com/moldau-broker/moldau/protocol/tagged/login"
 )
 
 // CredentialStore looks up the cluster's SCRAM credentials and delegation tokens. controller.Image,
@@ -71,11 +72,12 @@ func (a scramAccount) verifyStoredKey(key []byte) error {
 func (u *UserAuthenticator) userAccount(m scram.Mechanism, name string) scramAccount {
 	invented := u.newDecoyAccount(m, name, errUnknownUser) // Always built, so that known and unknown users take the same time.
 	if c, ok := u.store().SCRAMCredential(int8(m), name); ok && c.Iterations >= scram.MinIterations {
-		revoked := func() bool {
+		revoked := func(time.Time) bool {
 			current, ok := u.store().SCRAMCredential(int8(m), c.Name)
 			return !ok || !bytes.Equal(current.StoredKey, c.StoredKey)
 		}
-		return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: c.Name, revoked: revoked}}
+		credential := &login.Credential{User: c.Name, Mechanism: int8(m), StoredKey: c.StoredKey}
+		return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: c.Name, revoked: revoked, credential: credential}}
 	}
 	return invented
 }
@@ -118,13 +120,13 @@ func (u *UserAuthenticator) delegationTokenAccount(ctx context.Context, now time
 		return u.newDecoyAccount(m, id, err)
 	}
 	_, owner, _ := strings.Cut(t.Owner, ":")
-	revoked := func() bool {
+	revoked := func(now time.Time) bool {
 		current, ok := u.store().DelegationToken(t.TokenID)
-		return !ok || current.ExpirationTimestamp < time.Now().UnixMilli()
+		return !ok || current.ExpirationTimestamp < now.UnixMilli()
 	}
-	return scramAccount{
-		UserScramCredentialRecord: c, identity: Identity{User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true, revoked: revoked},
-	}
+	return scramAccount{UserScramCredentialRecord: c, identity: Identity{
+		User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true, revoked: revoked, credential: &login.Credential{TokenID: t.TokenID},
+	}}
 }
 
 // CheckPassword verifies a plain password against the user's SCRAM credential. It uses the

@@ -29,10 +29,10 @@ func MarkRestored(fsys vfs.FS, dir string) error {
 }
 
 // ChangedByRestore returns the names of the listed users that the first start creates, or gives another password.
-func ChangedByRestore(backup sasl.CredentialStore, users []security.User) (names []string, err error) {
-	l := &List{Config: Config{Users: users, Logger: slog.New(slog.DiscardHandler)}}
+func ChangedByRestore(backup Store, users []security.User) (names []string, err error) {
+	l := &List{Config: Config{Users: users, NodeUsers: func() []security.User { return nil }, Logger: slog.New(slog.DiscardHandler)}}
 	l.restored.Store(true)
-	changes, _, err := l.plan(backup)
+	changes, _, _, err := l.plan(backup)
 	for _, c := range changes {
 		names = append(names, c.Name)
 	}
@@ -59,7 +59,7 @@ func (l *List) removeRestoreMark() error {
 
 // planUnlistedNodeUsers sets the passwords that a restored node has only in its JAAS settings.
 func (l *List) planUnlistedNodeUsers(store sasl.CredentialStore, listed map[string]entry) (changes []change) {
-	for _, u := range l.NodeUsers {
+	for _, u := range l.NodeUsers() {
 		_, isListed := listed[u.Name]
 		if c := (change{u, "new password"}); l.IsRestorePending() && !isListed && !hasPassword(store, u) && !slices.Contains(changes, c) {
 			changes = append(changes, c)

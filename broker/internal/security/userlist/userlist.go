@@ -3,7 +3,7 @@
 //
 // Each node remembers in a file which list it had at its last start, and applies only the difference.
 // So a node that still has the old list during a rolling restart undoes nothing, and a restart undoes
-// no change that an administrator has made with a request.
+// no change that an administrator has made with a request. edits.go keeps the other nodes from applying it again.
 package userlist
 
 import (
@@ -45,8 +45,8 @@ type entry struct {
 // Config configures a List. All fields are required.
 type Config struct {
 	Users []security.User // The setting moldau.users.
-	// NodeUsers lists the users as which this node logs in to other nodes.
-	NodeUsers []security.User
+	// NodeUsers returns the users as which this node logs in to other nodes.
+	NodeUsers func() []security.User
 	// Controller is true if the node has the controller role.
 	Controller bool
 	FS         vfs.FS
@@ -81,7 +81,7 @@ func Load(cfg Config) (*List, error) {
 
 // NodeUserNames returns the names of Config.NodeUsers.
 func (l *List) NodeUserNames() (names []string) {
-	for _, u := range l.NodeUsers {
+	for _, u := range l.NodeUsers() {
 		names = append(names, u.Name)
 	}
 	return names
@@ -101,19 +101,22 @@ func (l *List) IsUnused() bool {
 
 // Apply changes the cluster's users as the list has changed since the last start, and warns about all
 // other differences. It reports whether it has changed a user. After a failure, the next start tries again.
-func (l *List) Apply(ctx context.Context, store sasl.CredentialStore, send SendFunc) (changed bool) {
+func (l *List) Apply(ctx context.Context, store Store, send SendFunc) (changed bool) {
 	if l.IsUnused() {
 		return false
 	}
-	changes, next, err := l.plan(store)
+	changes, next, edits, err := l.plan(store)
 	for _, c := range changes {
 		failure := c.send(ctx, send)
 		if failure == nil {
 			changed = true
 			l.Logger.Warn("a user was changed, because moldau.users has changed", slog.String("user", c.Name), slog.String("change", c.kind))
+		} else {
+			delete(edits, c.Name)
 		}
 		err = errors.Join(err, failure)
 	}
+	err = errors.Join(err, storeEdits(ctx, send, edits))
 	if err == nil {
 		err = l.remember(next)
 	}
@@ -133,25 +136,43 @@ type change struct {
 	kind string // For the log.
 }
 
-// plan returns the changes to make, and the new content of the file.
-func (l *List) plan(store sasl.CredentialStore) (changes []change, next map[string]entry, err error) {
+func (l *List) passwords() map[string]string {
 	passwords := map[string]string{}
 	for _, u := range l.Users {
 		passwords[u.Name] = u.Password
 	}
-	next, isNew := map[string]entry{}, l.previous == nil && l.isNewToCluster(store)
-	for _, name := range slices.Sorted(maps.Keys(passwords)) {
-		u, old := security.User{Name: name, Password: passwords[name]}, l.previous[name]
-		salt := old.Salt
+	return passwords
+}
+
+// hashList returns the new content of the file.
+func (l *List) hashList() (map[string]entry, error) {
+	next := map[string]entry{}
+	for name, password := range l.passwords() {
+		salt := l.previous[name].Salt
 		if len(salt) == 0 {
 			salt = []byte(rand.Text())
 		}
-		c, err := scram.SHA256.CredentialFromPassword(name, u.Password, salt, scram.MinIterations)
+		c, err := scram.SHA256.CredentialFromPassword(name, password, salt, scram.MinIterations)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		next[name] = entry{salt, c.StoredKey, l.isNodeUser(name)}
-		edited := l.previous != nil && !bytes.Equal(old.StoredKey, c.StoredKey)
+	}
+	return next, nil
+}
+
+// plan returns the changes to make, the new content of the file, and the edits that the cluster must store afterwards.
+func (l *List) plan(store Store) (changes []change, next, edits map[string]entry, err error) {
+	if next, err = l.hashList(); err == nil {
+		edits, err = l.findNewEdits(store, next)
+	}
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	passwords, isNew := l.passwords(), l.previous == nil && l.isNewToCluster(store)
+	for _, name := range slices.Sorted(maps.Keys(passwords)) {
+		u := security.User{Name: name, Password: passwords[name]}
+		_, edited := edits[name]
 		switch exists := userExists(store, name); {
 		case hasPassword(store, u):
 		case !exists && (edited || isNew || l.IsRestorePending() && l.isNodeUser(name)):
@@ -164,10 +185,10 @@ func (l *List) plan(store sasl.CredentialStore) (changes []change, next map[stri
 			l.warn(name, "it does not exist in the cluster and cannot log in; remove it from the list, or give it a new password there")
 		}
 	}
-	return slices.Concat(changes, l.planUnlistedNodeUsers(store, next), l.planDeletions(store, next)), next, nil
+	return slices.Concat(changes, l.planUnlistedNodeUsers(store, next), l.planDeletions(store, next, edits)), next, edits, nil
 }
 
-func (l *List) planDeletions(store sasl.CredentialStore, listed map[string]entry) (changes []change) {
+func (l *List) planDeletions(store sasl.CredentialStore, listed, edits map[string]entry) (changes []change) {
 	unlisted := map[string]bool{}
 	for c := range store.SCRAMCredentials() {
 		if _, ok := listed[c.Name]; !ok {
@@ -175,6 +196,7 @@ func (l *List) planDeletions(store sasl.CredentialStore, listed map[string]entry
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(unlisted)) {
+		_, edited := edits[name]
 		switch old, wasListed := l.previous[name]; {
 		case l.previous == nil && len(listed) > 0 && !l.isNodeUser(name):
 			l.warn(name, "it is not in the list and can log in; if that is wrong, use `moldau users delete`")
@@ -183,8 +205,10 @@ func (l *List) planDeletions(store sasl.CredentialStore, listed map[string]entry
 			l.warn(name, "the setting is gone, but the user can still log in; if that is wrong, use `moldau users delete`")
 		case old.NodeUser || l.isNodeUser(name):
 			l.warn(name, "it can still log in, because nodes may need it; use `moldau users delete` when all nodes have another user")
-		default:
+		case edited:
 			changes = append(changes, change{security.User{Name: name}, "deleted"})
+		default:
+			l.warn(name, "it was created again after it had left the list, and can log in; if that is wrong, use `moldau users delete`")
 		}
 	}
 	return changes

@@ -2,6 +2,8 @@ package securitytest
 
 import (
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,14 +26,18 @@ func (c *conn) deleteUser(user string) {
 	}
 }
 
+func setPasswordRequest(t testing.TB, user, password string, m scram.Mechanism) kmsg.Request {
+	salt := []byte("a salt of 18 bytes")
+	salted, err := m.SaltPassword(password, salt, scram.MinIterations)
+	requireNoError(t, err)
+	return &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
+		Name: user, Mechanism: int8(m), Iterations: scram.MinIterations, Salt: salt, SaltedPassword: salted,
+	}}}
+}
+
 func (c *conn) setPassword(user, password string) {
 	for _, m := range scram.Mechanisms {
-		salt := []byte("a salt of 18 bytes")
-		salted, err := m.SaltPassword(password, salt, scram.MinIterations)
-		requireNoError(c.t, err)
-		c.applyChange(&kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
-			Name: user, Mechanism: int8(m), Iterations: scram.MinIterations, Salt: salt, SaltedPassword: salted,
-		}}})
+		c.applyChange(setPasswordRequest(c.t, user, password, m))
 	}
 }
 
@@ -66,7 +72,6 @@ func TestDeletedOrChangedUserLosesAllAccess(t *testing.T) {
 				hurried.expectDisconnect(createTokenRequest())
 				bed.checkLogins(saslTLSAddress, "alice", passwordOf("alice"), kerr.SaslAuthenticationFailed)
 				checkError(t, "login with the token", bed.connect(saslAddress, nil).logIn(tokenLogin(token)), kerr.SaslAuthenticationFailed)
-				time.Sleep(10 * time.Second)
 				for _, c := range open {
 					c.expectDisconnect(metadataRequest(topic))
 				}
@@ -79,6 +84,60 @@ func TestDeletedOrChangedUserLosesAllAccess(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLoginFailsIfItsUserIsDeletedMeanwhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := startSingleNode(t, nil)
+		c, login := bed.connect(saslAddress, nil), userLogin("alice")
+		c.expect(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: login.Name()}, nil)
+		session, message, err := login.Authenticate(t.Context(), "")
+		requireNoError(t, err)
+		message, err = c.exchangeSASLMessages(message, 1)
+		requireNoError(t, err)
+		_, message, err = session.Challenge(message)
+		requireNoError(t, err)
+
+		bed.connectAs("admin").deleteUser("alice")
+		_, err = c.exchangeSASLMessages(message, 1)
+		checkError(t, "the last message", err, kerr.SaslAuthenticationFailed)
+	})
+}
+
+// TestNoTokenOutlivesItsUser sends requests while the controller has the deletion, and no broker knows it yet.
+func TestNoTokenOutlivesItsUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := newTestbed(t)
+		configs := bed.clusterConfigs()
+		var isSlow atomic.Bool
+		for i := range configs {
+			disk := vfs.NewFaultFS(configs[i].FS)
+			disk.SetBeforeSyncHook(func(vfs.FileSystemCall) {
+				if isSlow.Load() {
+					time.Sleep(10 * time.Millisecond)
+				}
+			})
+			configs[i].FS, configs[i].Settings["delegation.token.secret.key"] = disk, "a secret"
+		}
+		bed.startCluster(configs)
+		admin := bed.connectToBroker(1, "admin")
+		admin.setPassword("alice", passwordOf("alice"))
+		time.Sleep(time.Second)
+		var requests sync.WaitGroup
+		for id := 1; id <= 3; id++ {
+			c := bed.connectToBroker(id, "alice")
+			requests.Go(func() {
+				time.Sleep(time.Millisecond)
+				c.expect(createTokenRequest(), kerr.ClusterAuthorizationFailed)
+			})
+		}
+		isSlow.Store(true)
+		admin.applyChange(deleteUserRequest("alice", scram.SHA256))
+		isSlow.Store(false)
+		requests.Wait()
+		time.Sleep(time.Second)
+		checkEqual(t, "tokens", admin.countTokens(), 0)
+	})
 }
 
 func TestLastUserStaysDeleted(t *testing.T) {
@@ -152,6 +211,61 @@ func TestNodesWithAnOldListUndoNothing(t *testing.T) {
 		restart(1)
 		bed.checkLogged("a user was changed", 2)
 		bed.connectToBroker(1, "admin").expect(deleteUserRequest("node", scram.SHA512), kerr.UnacceptableCredential)
+	})
+}
+
+func TestEditOfTheListIsAppliedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := newTestbed(t)
+		configs := bed.clusterConfigs()
+		var nodes []*node
+		for _, cfg := range configs {
+			cfg.Settings["moldau.users"] = formatUsers("node", "admin", "bob", "dave")
+			nodes = append(nodes, bed.startAsync(cfg))
+		}
+		for _, n := range nodes {
+			bed.awaitReady(n)
+		}
+		restartWith := func(i int, users string) {
+			nodes[i].stop()
+			configs[i].Settings["moldau.users"] = users
+			nodes[i] = bed.start(configs[i])
+			time.Sleep(time.Second) // The other nodes read the changes.
+		}
+		edited := formatUsers("node", "admin", "carol") + ",bob:leaked"
+		restartWith(0, edited)
+		bed.checkLogged("a user was changed", 3)
+		admin := bed.connectToBroker(1, "admin")
+		admin.deleteUser("carol")
+		admin.setPassword("bob", passwordOf("bob"))
+		admin.setPassword("dave", passwordOf("dave"))
+
+		restartWith(1, edited)
+		bed.checkLogged("a user was changed", 3)
+		bed.connectToBroker(2, "bob")
+		bed.connectToBroker(2, "dave")
+		checkError(t, "login of carol", bed.connect("host-2:9092", bed.clientTLS()).logIn(userLogin("carol")), kerr.SaslAuthenticationFailed)
+
+		// An entry that leaves the list and comes back is a new edit, although its user was already gone.
+		restartWith(2, formatUsers("node", "admin")+",bob:leaked")
+		restartWith(0, formatUsers("node", "admin")+",bob:leaked")
+		restartWith(0, edited)
+		bed.connectToBroker(3, "carol")
+	})
+}
+
+func TestOnlyVoterKeepsItsUserForOtherBrokers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := newTestbed(t)
+		configs := bed.clusterConfigs()[:2]
+		for _, cfg := range configs {
+			cfg.Settings["controller.quorum.voters"] = "1@host-1:9093"
+		}
+		configs[1].Settings["process.roles"], configs[1].Settings["listeners"] = "broker", "BROKER://:9092"
+		bed.startCluster(configs)
+		admin := bed.connectToBroker(2, "admin")
+		admin.expect(deleteUserRequest("node", scram.SHA512), kerr.UnacceptableCredential)
+		admin.expect(setPasswordRequest(t, "node", "other", scram.SHA512), kerr.UnacceptableCredential)
 	})
 }
 
