@@ -433,6 +433,93 @@ func TestSecondLeaderOfAnEpoch(t *testing.T) {
 	})
 }
 
+// TestSecondHistoryIsRefused lets two voters with new disks begin a log while the third is away. Whether the epochs and
+// offsets of the two logs fit or not, the third voter must stop and keep its records.
+func TestSecondHistoryIsRefused(t *testing.T) {
+	for name, fits := range map[string]bool{"the epochs fit": true, "the first epoch of the new log is shorter": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t)
+				c.start(1, 2, 3)
+				c.waitForLeader().commitLevels(t, 1)
+				c.expectCommitted(1)
+				epoch, end := c.nodes[3].Status().Epoch, c.nodes[3].Status().End
+				for id := range c.nodes {
+					c.kill(id)
+				}
+				delete(c.disks, 1)
+				delete(c.disks, 2)
+				c.start(1, 2)
+				l := c.waitForLeader()
+				if l.Epoch() != epoch {
+					t.Fatalf("the first epochs of the two logs are %d and %d", epoch, l.Epoch())
+				}
+				if fits {
+					l.commitLevels(t, 2) // The first epoch of the new log is now as long as that of the old one.
+				}
+				for l.Epoch() < epoch+2 {
+					c.kill(1)
+					c.kill(2)
+					c.start(1, 2)
+					l = c.waitForLeader()
+				}
+				l.commitLevels(t, 3)
+				c.expectStopWithLog(3, end)
+			})
+		})
+	}
+}
+
+// TestStartKnowsCommittedRecords lets the second log lack the epoch of the first log's records.
+func TestStartKnowsCommittedRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.start(1, 2, 3)
+		c.waitForLeader()
+		c.expectCommitted()
+		for id := range c.nodes {
+			c.kill(id)
+		}
+		c.start(1, 2, 3)
+		c.waitForLeader().commitLevels(t, 1) // The records are in the second epoch.
+		c.expectCommitted(1)
+		end := c.nodes[3].Status().End
+		for id := range c.nodes {
+			c.kill(id)
+		}
+		delete(c.disks, 1)
+		delete(c.disks, 2)
+		c.start(1, 2)
+		c.waitForLeader()
+		election := kraft.NoElection
+		election.Epoch = 10
+		for id := range c.nodes {
+			c.kill(id)
+			if err := writeElectionState(c.disks[id], metaDir, election, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.start(1, 2)
+		c.waitForLeader()
+		c.expectStopWithLog(3, end)
+	})
+}
+
+// expectStopWithLog starts a node, which must stop for good and keep its log.
+func (c *cluster) expectStopWithLog(id int32, end int64) {
+	c.t.Helper()
+	c.start(id)
+	time.Sleep(time.Minute)
+	n := c.nodes[id]
+	if len(n.done) == 0 {
+		c.t.Fatal("the node runs")
+	}
+	if err := <-n.done; err == nil || n.Status().End != end || checkNoFatalErrorMarker(c.disks[id], metaDir) == nil {
+		c.t.Errorf("the node has ended with %v; its log ends at %d, want %d and a file that prevents a start", err, n.Status().End, end)
+	}
+	n.done <- nil // For its stop.
+}
+
 // TestLeaderThatOnceFetchedASnapshot lets a voter lead whose log begins at a fetched snapshot, while its
 // bootstrap snapshot is still on its disk. A new node and a node that is far behind must catch up with it.
 func TestLeaderThatOnceFetchedASnapshot(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 // destroy committed metadata.
 
 // conflictFile is the name of a marker file that prevents the node from starting. A node writes this
-// file and stops if it has committed records that the leader lacks. After a restart, the node would
+// file and stops if it has committed records that the leader lacks. After a restart, the node might
 // no longer know that these records were committed. It could then truncate its log and delete the
 // last copy of them.
 const conflictFile = "quorum-conflict"
@@ -26,7 +26,7 @@ const conflictFile = "quorum-conflict"
 // writeFatalErrorMarker writes the text of the given error to conflictFile. It returns that error,
 // joined with any write error.
 func writeFatalErrorMarker(fsys vfs.FS, dir string, reason error) error {
-	return errors.Join(reason, vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
+	return errors.Join(fmt.Errorf("%w; see %s", reason, runbook.MajorityGone.URL()), vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
 }
 
 // checkNoFatalErrorMarker returns an error if the file quorum-conflict exists. A node writes this
@@ -40,7 +40,7 @@ func checkNoFatalErrorMarker(fsys vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("this node had stopped because %s; back up %s, decide which log is right, then delete %s", reason, dir, path)
+	return fmt.Errorf("this node had stopped because %s; back up %s, decide which log is right, then delete %s; see %s", reason, dir, path, runbook.MajorityGone.URL())
 }
 
 // logSecondLeader logs, once for each epoch, that the epoch has two leaders. The node does not stop,

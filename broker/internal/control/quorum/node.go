@@ -87,6 +87,8 @@ type Node struct {
 	damageFound   chan struct{}
 	keptForRepair bool // Only Repair uses it.
 
+	hasComparedLogs atomic.Bool // See compareLogs.
+
 	// Only the event loop (Run) accesses these fields.
 	state      *kraft.StateMachine
 	begin      kraft.Effects // The initial effects returned by kraft.New.
@@ -216,7 +218,7 @@ func Open(opts Options) (*Node, error) {
 	}
 	n.repairing = hadRecords && stored.LacksRecords()
 	n.opts.Peers.Traffic = &n.activity.Traffic
-	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.PersistedState{Election: stored, Log: log})
+	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.PersistedState{Election: stored, Log: log, Committed: findCommittedOffset(opts.Log, log)})
 	// In epoch 0, these flags are persisted with the next epoch change.
 	n.begin.Persist = n.begin.Persist || stored.Epoch > 0 && (stored.CatchingUp || !peekElectionState(opts.FS, opts.Log.Dir()).StoresSyncedEnd)
 	// If this node is the only voter, it is already the leader. Otherwise it needs the address

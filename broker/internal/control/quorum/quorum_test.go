@@ -52,6 +52,7 @@ type node struct {
 
 	store *logstore.Store
 	stop  func()
+	done  chan error // Gets the result of Run.
 }
 
 // startNode runs a node on the metadata log in fsys, until the test ends or calls stop.
@@ -92,7 +93,7 @@ func tryStartNode(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, e
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
 	stopped := false
-	out := &node{Node: n, store: store, stop: func() {
+	out := &node{Node: n, store: store, done: done, stop: func() {
 		if !stopped {
 			stopped = true
 			cancel()

@@ -66,6 +66,12 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 	l, ctx := n.preparePeerConnection(s.To)
 	n.background.Go(func() {
 		resp, in, err := n.roundTrip(ctx, l.client, s.Request)
+		var conflict error
+		if answer, ok := resp.(*kraft.FetchResponse); ok {
+			if conflict, err = n.compareLogs(ctx, l.client, s.To.ID, s.Request.(*kraft.FetchRequest), answer); err != nil {
+				resp = nil
+			}
+		}
 		if err != nil {
 			n.opts.Logger.Debug("a controller did not answer", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
 		}
@@ -75,6 +81,9 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 			theirs = askClusterID(ctx, l.client)
 		}
 		n.postToEventLoop(func() {
+			if conflict != nil && n.failed == nil {
+				n.failed = writeFatalErrorMarker(n.opts.FS, n.log.Dir(), conflict)
+			}
 			n.checkClusterID(s.To, resp, theirs)
 			n.stepStateMachine(kraft.OutboundRequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})

@@ -94,7 +94,7 @@ func TestCloneKnowsAllFields(t *testing.T) {
 		value  any
 		fields int
 	}{
-		{StateMachine{}, 18},
+		{StateMachine{}, 19},
 		{LogSummary{}, 7},
 		{voteCounter{}, 2},
 		{followerState{}, 7},

@@ -95,7 +95,7 @@ func requestID(to int) uint64 { return uint64(to + 1) }
 func (x *explorer) startNode(i int, n nodeState) *stepResult {
 	log := x.logs.values[n.log]
 	var eff Effects
-	n.state, eff = New(epoch0, testRand(), testConfig(i, nodes), PersistedState{n.disk, logSummaryOf(log)})
+	n.state, eff = New(epoch0, testRand(), testConfig(i, nodes), PersistedState{Election: n.disk, Log: logSummaryOf(log)})
 	return x.completeStep(i, &n, log, eff, nil, false)
 }
 

@@ -131,7 +131,9 @@ func (st *eventHandler) resetFetchTimeout() {
 }
 
 // committedOffset is the offset below which this node must never remove a record.
-func (s *StateMachine) committedOffset() int64 { return max(s.hw, s.log.Newest.End) }
+func (s *StateMachine) committedOffset() int64 {
+	return max(s.hw, s.log.Newest.End, s.committedAtStart)
+}
 
 // truncateLog removes records that the leader does not have.
 func (st *eventHandler) truncateLog(to int64) {

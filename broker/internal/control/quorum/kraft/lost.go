@@ -84,6 +84,7 @@ func (st *eventHandler) onRecordsDamaged() {
 	st.log.truncate(to.End)
 	st.log.Start, st.log.Flushed, st.log.Oldest, st.log.Epochs = to.End, to.End, to, nil
 	st.syncing, st.hw = min(st.syncing, to.End), min(st.hw, to.End)
+	st.committedAtStart = 0
 	st.eff.EmptyLog = true
 }
 

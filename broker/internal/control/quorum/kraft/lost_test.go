@@ -17,7 +17,7 @@ func startAfterLoss(voters int, log []entry) *StateMachine {
 	election := ElectionState{Epoch: 4, LeaderID: -1, Voted: noReplica, Lost: EpochEndOffset{3, 5}}
 	cfg := testConfig(2, 3)
 	cfg.StaticVoters = cfg.StaticVoters[3-voters:]
-	s, _ := New(epoch0, testRand(), cfg, PersistedState{election, logSummaryOf(log)})
+	s, _ := New(epoch0, testRand(), cfg, PersistedState{Election: election, Log: logSummaryOf(log)})
 	return s
 }
 

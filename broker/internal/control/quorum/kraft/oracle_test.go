@@ -128,7 +128,7 @@ func newScriptRun(o *oracle, seed uint64) *scriptRun {
 	var eff Effects
 	cfg := testConfig(int(p.id), int(p.voters))
 	cfg.FirstElectionTimeout = 0 // Kafka has no such timeout.
-	p.state, eff = New(p.now, p.zero, cfg, PersistedState{e, logSummaryOf(p.log)})
+	p.state, eff = New(p.now, p.zero, cfg, PersistedState{Election: e, Log: logSummaryOf(p.log)})
 	p.compareWithOracle("start", eff, nil, "new %d %d %d %d %d %s", p.id, p.voters, e.Epoch, e.LeaderID, e.Voted.ID, list)
 	return p
 }

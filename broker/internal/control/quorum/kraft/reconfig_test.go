@@ -23,7 +23,7 @@ func testVoterSet(ids ...int) *metadata.VotersRecord {
 
 // electNodeZero returns node 0 as the leader of three voters, which are static unless the log names them.
 func electNodeZero(log ...entry) *StateMachine {
-	s, _ := New(epoch0, testRand(), testConfig(0, 3), PersistedState{NoElection, logSummaryOf(log)})
+	s, _ := New(epoch0, testRand(), testConfig(0, 3), PersistedState{Election: NoElection, Log: logSummaryOf(log)})
 	st := &eventHandler{StateMachine: s, now: epoch0, rand: testRand()}
 	st.becomeCandidate()
 	st.becomeLeader()

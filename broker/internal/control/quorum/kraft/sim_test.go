@@ -206,7 +206,7 @@ func (c *simCluster) startNode(n *simNode) {
 	var eff Effects
 	cfg := testConfig(n.id, c.voters)
 	cfg.ElectionStagger = cfg.ElectionTimeout / 10
-	n.state, eff = New(c.now, c.rand, cfg, PersistedState{n.election, log})
+	n.state, eff = New(c.now, c.rand, cfg, PersistedState{Election: n.election, Log: log})
 	c.applyEffects(n, eff, nil)
 }
 

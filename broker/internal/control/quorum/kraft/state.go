@@ -61,6 +61,9 @@ type Config struct {
 type PersistedState struct {
 	Election ElectionState
 	Log      LogSummary
+	// Committed is an offset below which the log is known to be committed, or 0. It is not a high watermark, and only
+	// keeps the node from removing these records.
+	Committed int64
 }
 
 // ElectionState is the election state that must survive a crash: the newest epoch that the node
@@ -133,6 +136,8 @@ type StateMachine struct {
 	// hw is the largest high watermark that this node has learned; -1 if it has not learned
 	// one yet.
 	hw int64
+	// committedAtStart is PersistedState.Committed, or less after a loss.
+	committedAtStart int64
 
 	timers [timerCount]time.Time // Zero: not set.
 	peers  []peerRequestState
@@ -177,7 +182,7 @@ type eventHandler struct {
 // New returns the StateMachine of a starting node and the first actions that the caller must perform.
 // A node that is the only voter becomes leader immediately.
 func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*StateMachine, Effects) {
-	s := &StateMachine{cfg: cfg, election: stored.Election, log: stored.Log, syncing: -1, hw: -1}
+	s := &StateMachine{cfg: cfg, election: stored.Election, log: stored.Log, syncing: -1, hw: -1, committedAtStart: stored.Committed}
 	st := &eventHandler{StateMachine: s, now: now, rand: rnd}
 	before := *s
 	st.chooseInitialRole()

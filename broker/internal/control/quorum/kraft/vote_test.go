@@ -38,7 +38,7 @@ func TestVotes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for _, preVote := range []bool{true, false} {
 				for end, upToDate := range map[int64]bool{4: false, 5: true, 6: true} {
-					s, _ := New(epoch0, testRand(), testConfig(2, 3), PersistedState{c.election, logSummaryOf(log)})
+					s, _ := New(epoch0, testRand(), testConfig(2, 3), PersistedState{Election: c.election, Log: logSummaryOf(log)})
 					c.prepare(s)
 					if s.role != c.role {
 						t.Fatalf("node 2 is %v, want %v", s.role, c.role)
