@@ -44,6 +44,8 @@ func (l *Log) CheckEnd(current int32) error {
 		// the good copies of its followers for diverged, and make them truncate.
 		if h.From < h.To && h.To == st.end.Offset && err == nil {
 			l.noteDamagedEnd(h.From)
+			// Its records are intact. The epoch is true, too, if it is the metadata that is old.
+			l.logger.Warn("the last batch of a log is cut off; a copy of it is kept for a day", slog.String("path", l.keepDamagedBytes(seg, h)))
 			return l.Truncate(h.From)
 		}
 	}

@@ -87,6 +87,48 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 	return nil
 }
 
+// CorrectEpochsAt compares the list of leader epochs with the batches around an offset, and reports whether it has rebuilt
+// the list. No checksum covers the file of the list, or the epoch of a batch. So two batches must agree against the list.
+func (l *Log) CorrectEpochsAt(offset int64) bool {
+	against, previous := false, int32(-1)
+	for b, err := range l.Batches(max(offset-1, l.LocalStartOffset()), l.EndOffset()) {
+		if err != nil {
+			break
+		}
+		epoch, listed := b.LeaderEpoch(), l.EpochForOffset(b.BaseOffset())
+		if epoch == listed || epoch < 0 {
+			epoch = -1
+		}
+		if against = epoch >= 0 && epoch == previous; against || b.BaseOffset() > offset || epoch < 0 && b.NextOffset() > offset {
+			break
+		}
+		previous = epoch
+	}
+	if !against {
+		return false
+	}
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	st := l.state.Load()
+	list, err := epochsFromBatches(st.segments)
+	if err != nil || l.checkWritableLocked() != nil {
+		return false
+	}
+	list.TruncateFromStart(st.start)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if last, ok := l.mu.epochs.Latest(); ok && last.Start == st.end.Offset { // The leader has no batch yet.
+		list.Assign(last.Epoch, last.Start)
+	}
+	if slices.Equal(list, l.mu.epochs) {
+		return false
+	}
+	l.mu.epochs, l.mu.epochsDirty = list, true
+	l.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)),
+		slog.String("reason", fmt.Sprintf("the batches at offset %d contradict the file", offset)))
+	return true
+}
+
 // haveSameLogFiles reports whether the two listings have the same .log files.
 func haveSameLogFiles(a, b fileStatsByName) bool {
 	logs := func(files fileStatsByName) fileStatsByName {

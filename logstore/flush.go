@@ -2,10 +2,12 @@ package logstore
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
@@ -74,21 +76,50 @@ func (u *dirSyncTracker) syncAndMarkDurable(do func() error) error {
 // FlushedOffset returns the offset below which all records are durable.
 func (l *Log) FlushedOffset() int64 { return l.sync.flushed.Load() }
 
-// recoveryPoint returns the offset below which batches and indexes are durable, so crash
-// recovery need not check them. While the log is open, the recovery point is at most the base
-// offset of the active segment, whose indexes are not durable. After a clean shutdown it is
-// the log end offset.
+// recoveryPoint returns an offset below which all batches are durable. A start after a crash scans from the segment that
+// has this offset, and trusts the indexes of the earlier ones. Invalid bytes below the offset are damage, and no torn write.
+// After a clean shutdown it is the log end offset.
 func (l *Log) recoveryPoint() int64 {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
-	point := l.sync.flushed.Load()
+	flushed, st := l.sync.flushed.Load(), l.state.Load()
 	if l.closed.Load() {
-		return point
+		return flushed
 	}
+	base := st.activeSegment().BaseOffset() // Of the first segment whose indexes are not durable.
 	if len(l.sync.mu.sealed) > 0 {
-		point = min(point, l.sync.mu.sealed[0].BaseOffset())
+		base = min(base, l.sync.mu.sealed[0].BaseOffset())
 	}
-	return min(point, l.state.Load().activeSegment().BaseOffset())
+	if flushed <= base || l.topic == metadataTopic {
+		return min(flushed, base)
+	}
+	// A follower often truncates above the high watermark, which need not rewrite the checkpoint.
+	end := min(flushed, st.hw.Offset)
+	if next := st.segmentIndexOf(base) + 1; next < len(st.segments) {
+		end = min(end, st.segments[next].BaseOffset())
+	}
+	return max(base, end-1) // The offset "end" may become the base of the next segment.
+}
+
+// passHoles makes the stored recovery point pass the known holes. Otherwise the start after a power cut would take
+// such a hole for a torn write, and cut off all records after it.
+func (l *Log) passHoles() error {
+	if !l.dir.HasSeenHoles() {
+		return nil
+	}
+	s, last := l.Store(), int64(-1)
+	for _, seg := range l.state.Load().segments {
+		if holes := seg.Holes(); len(holes) > 0 {
+			last = holes[len(holes)-1].From
+		}
+	}
+	if s.pointsFile.recovery.mayExceed(l.key(), last) {
+		return nil
+	}
+	if err := l.Flush(); err != nil || l.recoveryPoint() <= last {
+		return err
+	}
+	return s.writeOffsetCheckpoints()
 }
 
 // Flush syncs everything that was appended before the call. Concurrent calls share one sync.
@@ -144,6 +175,9 @@ func (l *Log) flushTo(target int64, active bool) error {
 		if errors.Is(err, fs.ErrNotExist) && l.closed.Load() {
 			return &ClosedError{l.Dir()} // Another goroutine deleted the log.
 		}
+		if !active && errors.Is(err, errNoRoomForEpochs) {
+			return err // No sync has failed, and maintenance tries again. The log must live, so that retention can make room.
+		}
 		if err != nil {
 			// Do not retry. The kernel may have dropped the data, and would report success for the next sync.
 			return l.markFailed(err)
@@ -197,13 +231,21 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	return end, nil
 }
 
+var errNoRoomForEpochs = errors.New("the leader epochs cannot be stored")
+
+func isNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
 // syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file, the topic id and the directory
 // entries.
 func (l *Log) syncAuxiliaryFiles() error {
 	if err := l.syncProducerSnapshots(); err != nil {
 		return err
 	}
-	if err := l.writeEpochs(); err != nil {
+	if err := l.writeEpochs(); isNoSpace(err) {
+		return fmt.Errorf("%w: %w", errNoRoomForEpochs, err)
+	} else if err != nil {
 		return err
 	}
 	if err := l.syncCreation(); err != nil {

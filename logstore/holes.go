@@ -182,6 +182,7 @@ func (l *Log) findHolesInSealedSegments() bool {
 }
 
 func (l *Log) logHole(seg *segment.Segment, h segment.Hole) {
+	l.requestFlushCheck() // For passHoles.
 	if h.From < h.To {
 		l.logger.LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", append(holeAttrs(seg, h), runbook.RecordsDamaged.Attr())...)
 	} else {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -131,6 +132,77 @@ func TestNegativeEpochIsNoticedAfterAPowerCut(t *testing.T) {
 	damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(last.segment, logfiles.LogSuffix), func(b []byte) []byte { b[last.position+12] ^= 0x80; return b })
 	if _, l := openLog(t, disk, holesConfig); !l.LostEnd() {
 		t.Errorf("the log ends at %d and reports no loss", l.EndOffset())
+	}
+}
+
+// TestBadSectorAndPowerCut damages an old batch of the active segment. It must not pass for a torn write if the log was
+// synced there, or if the hole was known. Otherwise the batches after it are cut off, but a file keeps them.
+func TestBadSectorAndPowerCut(t *testing.T) {
+	const batches = 10
+	for name, tc := range map[string]struct {
+		before  func(*Store, *Log) error // Runs after the damage.
+		wantEnd int64
+	}{
+		"a sync and a checkpoint": {func(s *Store, l *Log) error { return errors.Join(l.Flush(), s.writeOffsetCheckpoints()) }, batches},
+		"a known hole": {func(s *Store, l *Log) error {
+			_, err := l.Scrub(0, ScrubOptions{})
+			return errors.Join(err, l.SkipDamage(0, batches), s.RunMaintenance(t0))
+		}, batches},
+		"no sync": {func(*Store, *Log) error { return nil }, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewMemFS()
+			s, l := openLog(t, disk, Config{})
+			for i := range int32(batches) {
+				if _, err := l.Append(t0, producerBatch(1, 0, i, 1, false, t0), 0, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			l.SetHighWatermark(batches)
+			all := readValidBatches(t, l)
+			if err := s.RunMaintenance(t0); err != nil {
+				t.Fatal(err)
+			}
+			f, err := disk.OpenFile(l.Dir()+"/"+logfiles.FileName(0, logfiles.LogSuffix), os.O_WRONLY, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = f.WriteAt(make([]byte, 40), all[2].position+5)
+			if err := errors.Join(err, f.Close(), tc.before(s, l)); err != nil {
+				t.Fatal(err)
+			}
+			disk = disk.SimulateCrash(nil, vfs.CrashKeepAll)
+			_, l = openLog(t, disk, Config{})
+			kept, _ := vfs.ReadFile(disk, fmt.Sprintf("%s/%s0-at-%d", l.Dir(), damagedPrefix, all[3].position))
+			if wantKept := tc.wantEnd < batches; l.EndOffset() != tc.wantEnd || (len(kept) == (batches-3)*len(all[3].bytes)) != wantKept {
+				t.Errorf("the log ends at %d, want %d; %d bytes are kept", l.EndOffset(), tc.wantEnd, len(kept))
+			}
+		})
+	}
+}
+
+func TestPowerCutExplainsNoMissingDirectory(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, Config{})
+	if _, err := l.Append(t0, producerBatch(1, 0, 0, 3, false, t0), 0, 0); err != nil {
+		t.Fatal(err)
+	}
+	l.SetHighWatermark(3)
+	if err := s.RunMaintenance(t0.Add(time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	for want, harm := range map[int64]func(vfs.FS) error{0: func(vfs.FS) error { return nil }, 3: func(d vfs.FS) error { return d.RemoveAll(l.Dir()) }} {
+		after := disk.SimulateCrash(nil, vfs.CrashKeepAll)
+		if err := harm(after); err != nil {
+			t.Fatal(err)
+		}
+		s, err := Open(Options{Dir: dataDir, FS: after})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := s.ExpectedLogEnds()[PartitionDir{l.topic, l.partition}]; got != want {
+			t.Errorf("the log must reach the offset %d, want %d", got, want)
+		}
 	}
 }
 

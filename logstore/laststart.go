@@ -75,10 +75,16 @@ func (s *Store) ExpectedLogEnds() map[PartitionDir]int64 {
 	ends := make(map[PartitionDir]int64, len(s.points))
 	for key, p := range s.points {
 		end := p.flushed
-		if s.HasKeptAllWrites() { // A power cut may lose records below the high watermark.
+		// A power cut may lose records below the high watermark, but not the directory: see syncCreation.
+		if s.HasKeptAllWrites() || p.hw > end && s.lacksDirectory(key) {
 			end = max(end, p.hw)
 		}
 		ends[PartitionDir{key.topic, key.partition}] = end
 	}
 	return ends
+}
+
+func (s *Store) lacksDirectory(key partitionKey) bool {
+	_, err := s.fs.Stat(s.pathInDataDir(partitionDirName(key.topic, key.partition)))
+	return errors.Is(err, fs.ErrNotExist)
 }

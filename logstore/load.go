@@ -301,7 +301,7 @@ func (l *Log) newSegmentRecoveryCallback(seg *segment.Segment, p *producer.State
 // in the log, and the producer state at the end of the log.
 //
 // If the machine was rebooted, any unsynced data may be missing, so the log is truncated at the first
-// invalid batch. If only the process was restarted, the kernel has kept all writes. An invalid batch
+// invalid batch above the recovery point. If only the process was restarted, the kernel has kept all writes. An invalid batch
 // then means damage, and the scan records a hole. The metadata log is truncated in both cases,
 // because it must have no gap.
 func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlierState) ([]*segment.Segment, *producer.StateManager, error) {
@@ -346,7 +346,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 		if err != nil {
 			return nil, nil, err
 		}
-		if (past || found.Flipped && l.topic != metadataTopic) && i+1 < len(segs) {
+		if (past || found.Damaged && l.topic != metadataTopic) && i+1 < len(segs) {
 			continue
 		}
 		bytes, reason := found.TailBytes, found.Reason
@@ -360,6 +360,10 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 		}
 		l.logger.Warn("log truncated at the first invalid batch", slog.String("dir", l.Dir()),
 			slog.Int64("cut_bytes", bytes), slog.Int("segments_removed", len(segs)-i-1), slog.Any("reason", reason))
+		if found.IntactBytes > 0 { // They were never synced, but they may be old, and the invalid bytes may be a bad sector.
+			path := l.keepDamagedBytes(segs[i], segment.Hole{Position: segs[i].Size() - found.IntactBytes, SizeBytes: found.IntactBytes})
+			l.logger.Warn("valid batches follow the invalid one; a copy of them is kept for a day", slog.String("path", path))
+		}
 		// Remove the segments from newest to oldest. Otherwise a power failure could leave a
 		// gap between segments, and recovery would mistake that gap for the result of
 		// compaction.

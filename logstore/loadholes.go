@@ -119,7 +119,7 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 
 // scanSegment rebuilds the indexes of segs[i], and passes its batches to visit, which must apply them to
 // the producer state p. The scan records the holes, and applies the markers that they held. If past
-// is false, there was a power cut, and the scan stops at any damage but a flipped bit.
+// is false, there was a power cut, and the scan stops at any invalid bytes that it may have left.
 //
 // The caller must remove the invalid bytes at the end of the log.
 func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, past bool, visit func(batch.Batch) error, p *producer.StateManager) (segment.RecoveryResult, error) {
@@ -136,6 +136,9 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 		within.End = known.manifest.end
 	}
 	within.Reached, within.PowerCut = max(known.hw, known.flushed, known.gapEnd), !past
+	if l.topic != metadataTopic {
+		within.Synced = known.flushed
+	}
 	var onHole func(segment.Hole) error
 	if l.topic != metadataTopic || past {
 		onHole = func(h segment.Hole) error { return l.applyLostMarkers(seg, h, index, p) }
@@ -155,9 +158,9 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 		tail.Reason = found.Reason.Error()
 	}
 	switch {
-	case !newest && found.Flipped: // No power cut flips a bit, so the next segments stay.
+	case !newest && found.Damaged: // No power cut has done this, so the next segments stay.
 	case newest, !past && found.Reason != nil:
-		return found, l.noteInvalidEnd(seg, tail, index, past, found.Flipped, known)
+		return found, l.noteInvalidEnd(seg, tail, index, past, found.Damaged, known)
 	case !past && lost == nil:
 		return found, nil
 	case found.TailBytes == 0:
@@ -188,7 +191,7 @@ func (l *Log) applyLostMarkers(seg *segment.Segment, h segment.Hole, index []pro
 }
 
 // noteInvalidEnd keeps what the invalid bytes h at the end of the log say, before they are removed.
-func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []producer.AbortedTxn, past, flipped bool, known *earlierState) error {
+func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []producer.AbortedTxn, past, damaged bool, known *earlierState) error {
 	expected := known.end(l.store.sameBoot)
 	head, err := seg.ReadHole(h, batch.HeaderLen)
 	if err != nil {
@@ -197,7 +200,7 @@ func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []produ
 	// A killed process can leave the beginning of a batch, and a power cut anything that was not synced.
 	torn := !past || len(head) < batch.HeaderLen || (batch.Batch(head).Magic() == batch.Magic || batch.IsOldMessage(head)) && int64(batch.Batch(head).Size()) > h.SizeBytes
 	h.To = max(expected, h.From)
-	if (flipped || !torn) && known.manifest == nil {
+	if (damaged || !torn) && known.manifest == nil {
 		h.To = max(h.To, h.From+1)
 	}
 	lost, err := inspectHole(seg, h, index)

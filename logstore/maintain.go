@@ -101,13 +101,14 @@ func (s *Store) ApplyRetention(now time.Time) error {
 	s.pointsFile.Lock()
 	err := s.writeStartOffsetsLocked()
 	s.pointsFile.Unlock()
-	if err != nil {
-		return errors.Join(append(errs, err)...)
+	// A disk without a free byte gets room only by the deletion. After a crash, the start may then take the segments for lost.
+	if errs = append(errs, err); err != nil && !isNoSpace(err) {
+		return errors.Join(errs...)
 	}
 	for _, l := range logs {
 		// Add the elapsed time to "now", because checking all logs may have taken long. Otherwise the
 		// files would be deleted before Config.FileDeleteDelay has passed.
-		errs = append(errs, ignoreClosedOrFailedLogError(l.deleteFilesOfRemovedSegments(s, now.Add(s.now().Sub(began)))))
+		errs = append(errs, ignoreClosedOrFailedLogError(l.deleteFilesOfRemovedSegments(s, now.Add(s.now().Sub(began)), err == nil)))
 	}
 	return errors.Join(errs...)
 }
@@ -140,6 +141,9 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 		err = l.Flush()
 	} else {
 		err = l.flushSealedSegments()
+	}
+	if err == nil {
+		err = l.passHoles()
 	}
 	if err == nil {
 		err = l.SaveTieredStart()

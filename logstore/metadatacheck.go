@@ -72,7 +72,7 @@ func (l *Log) DeleteSegmentsBelowStart(now time.Time) error {
 	if _, err := l.ApplyRetention(now); err != nil {
 		return err
 	}
-	return l.deleteFilesOfRemovedSegments(l.Store(), now)
+	return l.deleteFilesOfRemovedSegments(l.Store(), now, false)
 }
 
 func (l *Log) rollUnlessEmpty(now time.Time) error {

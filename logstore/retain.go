@@ -214,6 +214,9 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	if n == len(st.segments) {
 		// The name of the new, empty segment keeps the log's end offset over a restart.
 		if err := l.roll(now, l.writer.tail); err != nil {
+			if isNoSpace(err) && n > 1 && l.Err() == nil { // The closed segments make room for the next attempt.
+				err = errors.Join(err, l.removeOldestSegments(now, n-1))
+			}
 			return l.wrapIOError("roll", err)
 		}
 		st = l.state.Load()
@@ -226,11 +229,10 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 }
 
 // deleteFilesOfRemovedSegments deletes the files of segments that retention has removed from the log.
-// The new log start offset must already be durable in the store s.
 //
-// The metadata log does not store its start offset; it starts at its oldest segment file. Its
-// segments are therefore deleted one at a time, so that a crash cannot leave a gap.
-func (l *Log) deleteFilesOfRemovedSegments(s *Store, now time.Time) error {
+// Unless the new log start offset is durable in the store s, the segments are deleted one at a time, so that a
+// crash cannot leave a gap. The metadata log never stores its start offset; it starts at its oldest segment file.
+func (l *Log) deleteFilesOfRemovedSegments(s *Store, now time.Time, isStartDurable bool) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil || l.Store() != s {
@@ -238,7 +240,7 @@ func (l *Log) deleteFilesOfRemovedSegments(s *Store, now time.Time) error {
 	}
 	doomed := l.writer.retired
 	l.writer.retired = nil
-	if l.topic != metadataTopic {
+	if isStartDurable && l.topic != metadataTopic {
 		return l.dropSegments(now, doomed)
 	}
 	for i := range doomed {

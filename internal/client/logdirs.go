@@ -41,7 +41,7 @@ func (d LogDir) DescribeDamage(topic string) (texts []string) {
 	for _, h := range d.Scrub.Damage {
 		state := "are damaged, and no other replica has supplied them yet"
 		if h.Lost {
-			state = "are lost, because no replica has them intact"
+			state = "are lost, because no replica had them intact when they were given up"
 		}
 		if topic == "" || h.Topic == topic {
 			texts = append(texts, fmt.Sprintf("Offsets %d to %d of %s-%d on node %d %s.", h.First, h.Last, h.Topic, h.Partition, d.Broker, state))

@@ -85,8 +85,9 @@ func (p *Partition) checkNoDamage() error {
 func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs *state.EpochEndOffset) error {
 	// A second crash makes the log forget a hole, but not the epochs that it has guessed for it.
 	if byEpochs != nil {
-		for range p.log.Batches(byEpochs.End-1, byEpochs.End) { //nolint:errcheck // The next lines look at the holes.
-			break // The read has recorded any hole.
+		// The read also records any hole. With a wrong list, the follower would cut off committed records.
+		if p.log.CorrectEpochsAt(byEpochs.End) {
+			return &logstore.DamagedError{Dir: p.log.Dir(), From: byEpochs.End, To: byEpochs.End + 1} // The follower asks again.
 		}
 	} else if !p.damaged.Load() {
 		return nil

@@ -42,7 +42,7 @@ type foundReplica struct {
 // safe for concurrent use.
 //
 // If a log's topic id file is missing or damaged, LoadLogs assigns the log to the current topic of
-// the same name.
+// the same name, unless another broker leads the partition.
 func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
 	l := &loader{m: m, im: im, cfg: cfg, expected: make([]map[logstore.PartitionDir]int64, len(m.dirs.Dirs))}
 	errs := make([]error, len(m.dirs.Dirs))
@@ -82,7 +82,13 @@ func (l *loader) loadDir(ctx context.Context, i int, d *logdir.Dir) error {
 			strays.Store(logstore.PartitionDir{Topic: topic, Partition: n}, true)
 			return logstore.Config{}, logstore.KeepStray
 		}
-		if p, ok := t.Partition(n); !ok || !slices.Contains(p.Replicas, l.m.opt.NodeID) {
+		p, ok := t.Partition(n)
+		if !ok || !slices.Contains(p.Replicas, l.m.opt.NodeID) {
+			return logstore.Config{}, logstore.KeepStray
+		}
+		if l.mayBeOfEarlierTopic(id, p) {
+			l.m.logger.Warn("a log has lost its topic id and may belong to a deleted topic, so it is set aside and copied again",
+				slog.String("dir", d.Path), slog.String("topic", topic), slog.Int("partition", int(n)))
 			return logstore.Config{}, logstore.KeepStray
 		}
 		return l.cfg(topic).Log, logstore.KeepLog
@@ -109,6 +115,12 @@ func (l *loader) topicOf(name string, id [16]byte) (*controller.Topic, bool) {
 	return t, ok && (t.ID == id || logstore.IsCorruptedTopicID(id, t.ID))
 }
 
+// mayBeOfEarlierTopic reports whether a log must not pass for that of p. Nothing but the topic id tells the records of a
+// deleted topic apart, because offsets and leader epochs begin again. Without a leader, the log may be the last copy.
+func (l *loader) mayBeOfEarlierTopic(id [16]byte, p *controller.Partition) bool {
+	return id == [16]byte{} && p.Leader >= 0 && p.Leader != l.m.opt.NodeID
+}
+
 // locateReplicas decides for each replica which log it uses, and whether that may lack records.
 func (l *loader) locateReplicas() error {
 	m := l.m
@@ -133,7 +145,7 @@ func (l *loader) locateReplicas() error {
 		}
 		for _, f := range d.Store.Futures() {
 			p, _ := l.im.Partition(f.Topic, f.Partition)
-			if _, ok := l.topicOf(f.Topic, f.TopicID); !ok || p == nil || !slices.Contains(p.Replicas, m.opt.NodeID) {
+			if _, ok := l.topicOf(f.Topic, f.TopicID); !ok || p == nil || !slices.Contains(p.Replicas, m.opt.NodeID) || l.mayBeOfEarlierTopic(f.TopicID, p) {
 				m.logger.Warn("directory of an unfinished move ignored: its partition is not assigned to this broker", slog.String("path", f.Path))
 				continue
 			}

@@ -17,7 +17,10 @@ type RecoveryResult struct {
 	Reason    error // Why the trailing bytes are invalid; nil if there are none.
 	End       int64 // Offset after the last valid batch.
 	Epoch     int32 // Highest leader epoch of the valid batches.
-	Flipped   bool  // The trailing bytes are a batch with a flipped bit, which no crash leaves.
+	// Damaged says that no crash can have left the trailing bytes: they begin below Bounds.Synced, or are a batch with a flipped bit.
+	Damaged bool
+	// IntactBytes counts the trailing bytes from the first valid batch among them on. Only a scan with Bounds.PowerCut leaves any.
+	IntactBytes int64
 	// Doubtful is the offset that the last batch should have, if its own may have a flipped bit, or -1.
 	Doubtful int64
 }
@@ -30,8 +33,10 @@ type Bounds struct {
 	// other batches, so that a wrong bound cannot condemn more than one.
 	MaxEpoch int32
 	Reached  int64 // If End is unknown: the log is known to have reached this offset, or was about to.
-	// PowerCut says that unsynced bytes may be missing or old. A scan then passes only flipped bits.
+	// PowerCut says that unsynced bytes may be missing or old. A scan then passes only flipped bits, and damage that
+	// begins below the offset Synced.
 	PowerCut bool
+	Synced   int64
 }
 
 // NoBounds says nothing about a segment.
@@ -72,7 +77,7 @@ func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole f
 	s.size.Store(size)
 	s.checks.trustedFrom.Store(0)
 	s.setHoles(c.holes)
-	return RecoveryResult{size - valid, c.reason, c.next, c.epoch, c.hasFlippedBit(valid, size-valid), c.doubtful}, s.FinalizeIndexes()
+	return RecoveryResult{size - valid, c.reason, c.next, c.epoch, c.isDamage(valid, size-valid), c.intactBytes, c.doubtful}, s.FinalizeIndexes()
 }
 
 // TruncateInvalidTail durably removes the invalid bytes at the end of the file.
@@ -121,6 +126,8 @@ type scanner struct {
 	holes     []Hole
 	doubtful  int64 // See RecoveryResult.Doubtful.
 	reason    error // Why the scan ended early.
+
+	intactBytes int64 // See RecoveryResult.IntactBytes.
 }
 
 // newScanner returns a scanner for the file positions [start, size). The caller closes its reader.
@@ -151,8 +158,12 @@ func (c *scanner) scan(pos, stop int64, visit func(b batch.Batch, pos int64) err
 			return valid, nil
 		}
 		next, to, ok, err := c.findEndOfHole(pos)
-		if err != nil || !ok || c.within.PowerCut && !c.hasFlippedBit(pos, next-pos) {
+		if err != nil || !ok {
 			return valid, err
+		}
+		if c.within.PowerCut && !c.isDamage(pos, next-pos) {
+			c.intactBytes = c.size - next
+			return valid, nil
 		}
 		h := Hole{Position: pos, SizeBytes: next - pos, From: c.next, To: to, Reason: describe(why)}
 		if err := c.onHole(h); err != nil {
@@ -161,6 +172,11 @@ func (c *scanner) scan(pos, stop int64, visit func(b batch.Batch, pos int64) err
 		c.holes, c.reason, pos = append(c.holes, h), nil, next
 	}
 	return valid, nil
+}
+
+// isDamage reports whether no power cut can have left the size invalid bytes at pos.
+func (c *scanner) isDamage(pos, size int64) bool {
+	return size > 0 && c.next < c.within.Synced || c.hasFlippedBit(pos, size)
 }
 
 // findEndOfHole returns the position and the offset of the first valid batch after pos.

@@ -23,6 +23,9 @@ type followerFetchState struct {
 	// detect a truncation that changed nothing.
 	cutEnd   int64
 	cutEpoch int32
+	// sameCuts counts the truncations in a row after which the log ended at lastCut, up to maxSameCuts.
+	sameCuts int32
+	lastCut  int64
 	// compare lets a damaged follower fetch until the leader confirms its log. It appends nothing.
 	// It lets an overtaken follower fetch once, to learn where it must truncate.
 	compare bool
@@ -212,6 +215,9 @@ func (s *ReplicaStateMachine) requestTruncation(kind TruncationKind, offset int6
 	eff.Truncate = LogTruncationRequest{Kind: kind, Offset: offset, BelowHW: max(offset, s.start) < s.hw}
 }
 
+// maxSameCuts is more than a follower needs to find its place in the leader's log.
+const maxSameCuts = 4
+
 func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Effects {
 	if s.fetch.status != cutting {
 		panic("BUG: log truncated, which was not asked for")
@@ -224,9 +230,13 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 	s.flushed = max(min(s.flushed, s.end), ev.LocalStart)
 	s.hw = max(min(s.hw, s.end), s.start, ev.LocalStart)
 	s.fetch.status = fetching
-	if s.fetch.cutEnd == s.end && s.fetch.cutEpoch == s.epochs.LastEpoch() {
-		// Back off, because the truncation changed nothing and the leader would send the same
-		// response again.
+	if s.fetch.lastCut != s.end {
+		s.fetch.lastCut, s.fetch.sameCuts = s.end, 0
+	}
+	s.fetch.sameCuts = min(s.fetch.sameCuts+1, maxSameCuts)
+	if s.fetch.cutEnd == s.end && s.fetch.cutEpoch == s.epochs.LastEpoch() || s.fetch.sameCuts == maxSameCuts {
+		// Back off, because the truncation changed nothing, or undoes the same copy again and again. The
+		// leader would send the same response again.
 		s.startFetchBackoff(now)
 	}
 	eff := newEmptyEffects()

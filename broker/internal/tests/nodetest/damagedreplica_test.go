@@ -67,6 +67,72 @@ func TestDamagedReplicaDoesNotLead(t *testing.T) {
 	}
 }
 
+// TestLogOfDeletedTopicIsNotAdopted makes a topic again while one replica is away, and loses that replica's topic id.
+// Offsets and leader epochs of the two topics fit.
+func TestLogOfDeletedTopicIsNotAdopted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		n.launchThreeNodes("broker,controller")
+		createWith := func(value string) {
+			n.createTopicOn("lines", 1, 2, 3)
+			mustSucceed(t, n.client(1).ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte(value)}).FirstErr())
+		}
+		createWith("deleted")
+		n.stopNode(3)
+		_, err := n.admin(1).DeleteTopic(t.Context(), "lines")
+		mustSucceed(t, err)
+		time.Sleep(time.Second)
+		createWith("current")
+		mustSucceed(t, errors.Join(n.disks[3].Remove("/data/lines-0/partition.metadata"), n.disks[3].Remove("/data/.kafka_cleanshutdown")))
+		n.launch(3, "broker,controller")
+		n.awaitReady(3)
+		time.Sleep(time.Minute)
+		if log, err := vfs.ReadFile(n.disks[3], "/data/lines-0/00000000000000000000.log"); !strings.Contains(string(log), "current") {
+			t.Errorf("the replica has %q, %v", log, err)
+		}
+	})
+}
+
+// TestWrongListOfEpochsCutsNoFollower flips a bit in the leader's leader-epoch-checkpoint, and gives its follower a new disk.
+func TestWrongListOfEpochsCutsNoFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		n.extra["log.roll.ms"], n.extra["replica.fetch.max.bytes"], n.extra["min.insync.replicas"] = "1000", "100", "1"
+		n.launchThreeNodes("controller")
+		restart := func(id int, whileDown func()) {
+			n.stopNode(id)
+			whileDown()
+			n.launch(id, "broker")
+			n.awaitReady(id)
+		}
+		restart(4, func() {})
+		restart(5, func() {})
+		n.createTopicOn("lines", 4, 5)
+		produceSegments := func() {
+			client := n.client(4)
+			for i := range 6 {
+				time.Sleep(time.Duration(i%2) * 5 * time.Second)
+				mustSucceed(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("acknowledged")}).FirstErr())
+			}
+		}
+		produceSegments()
+		n.stopNode(5)
+		restart(4, func() {})
+		produceSegments()
+		restart(4, func() {
+			mustSucceed(t, n.disks[4].Remove("/data/.moldau_manifest"))
+			mustSucceed(t, editFile(n.disks[4], "/data/lines-0/leader-epoch-checkpoint", func(b []byte) []byte { b[4] ^= 1; return b }))
+		})
+		restart(5, func() { n.disks[5] = nil })
+		time.Sleep(time.Minute)
+		topics, err := n.admin(4).ListTopics(t.Context(), "lines")
+		mustSucceed(t, err)
+		if isr := topics["lines"].Partitions[0].ISR; len(isr) != 2 || strings.Contains(n.all[5].log.String(), "cut off") {
+			t.Errorf("the ISR is %v; the follower has logged:\n%.3000s", isr, n.all[5].log)
+		}
+	})
+}
+
 // TestControllerWithShortenedLogDoesNotVote checks that a controller does not vote after it has lost
 // the end of its log. Only nodes 1 and 2 have a committed topic, so the damaged node 2 must not elect
 // node 3.
