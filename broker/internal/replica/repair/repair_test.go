@@ -25,8 +25,9 @@ import (
 type testReplica struct {
 	*logstore.Log
 
-	t    *testing.T
-	disk *vfs.MemFS
+	times map[[2]int64]int64 // Shared by the replicas; see nextTimestamp.
+	t     *testing.T
+	disk  *vfs.MemFS
 	// staleHighWatermark is what the replica answers instead of its high watermark, unless it is 0.
 	staleHighWatermark int64
 }
@@ -40,6 +41,7 @@ func must(t *testing.T, err error) {
 
 func newReplicas(t *testing.T, n int, compact bool) (all []testReplica) {
 	cfg := logstore.Config{SegmentBytes: 600, Compact: compact, DeleteRetention: time.Minute, MinCleanableRatio: 0.001, RetentionAge: -1}
+	times := map[[2]int64]int64{}
 	for range n {
 		disk := vfs.NewMemFS()
 		s, err := logstore.Open(logstore.Options{Dir: "/data", FS: sameBootFS{disk}})
@@ -47,9 +49,19 @@ func newReplicas(t *testing.T, n int, compact bool) (all []testReplica) {
 		must(t, s.Load(t.Context(), nil))
 		l, err := s.CreateLog("t", 0, [16]byte{1}, cfg)
 		must(t, err)
-		all = append(all, testReplica{Log: l, t: t, disk: disk})
+		all = append(all, testReplica{Log: l, t: t, disk: disk, times: times})
 	}
 	return all
+}
+
+// nextTimestamp returns the time at which the first replica has got the next batch. All copies of a batch must be equal,
+// although the clock goes on between the appends.
+func (r testReplica) nextTimestamp(epoch int32) int64 {
+	key := [2]int64{r.EndOffset(), int64(epoch)}
+	if r.times[key] == 0 {
+		r.times[key] = time.Now().UnixMilli()
+	}
+	return r.times[key]
 }
 
 // add appends a batch with records such as "k=v" and, for a tombstone, "k".
@@ -65,7 +77,7 @@ func (r testReplica) add(epoch int32, inTxn bool, records ...string) {
 		if ok {
 			value = []byte(v)
 		}
-		b.Append(time.Now().UnixMilli(), []byte(key), value)
+		b.Append(r.nextTimestamp(epoch), []byte(key), value)
 	}
 	must(r.t, r.AppendAsFollower(time.Now(), b.Build()))
 }
@@ -73,7 +85,7 @@ func (r testReplica) add(epoch int32, inTxn bool, records ...string) {
 func (r testReplica) endTxn(epoch int32, commit bool) {
 	meta := batch.DefaultHeaderFields(r.EndOffset(), epoch)
 	meta.ProducerID, meta.ProducerEpoch = 1, 0
-	must(r.t, r.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(meta, commit, 0, time.Now().UnixMilli())))
+	must(r.t, r.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(meta, commit, 0, r.nextTimestamp(epoch))))
 }
 
 // harm zeroes the batches that overlap some offsets, and lets the scrub find that.
