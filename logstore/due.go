@@ -5,16 +5,18 @@ import (
 	"sync"
 )
 
-// dueLogs lists the logs that wait for the next Store.RunMaintenance, so that idle logs cost nothing. It may have a log
+// Store.due lists the logs that wait for the next Store.RunMaintenance, so that idle logs cost nothing. It may have a log
 // twice, and logs that the store does not have. A log that arrives by a move is always added, because Log.due may be
 // set although only the list of the old store has the log.
-type dueLogs struct {
+
+// logList is a list to which any goroutine may add.
+type logList struct {
 	sync.Mutex // No other lock is taken under it.
 
 	logs []*Log
 }
 
-func (d *dueLogs) add(l *Log) {
+func (d *logList) add(l *Log) {
 	d.Lock()
 	defer d.Unlock()
 	d.logs = append(d.logs, l)

@@ -123,7 +123,7 @@ type Store struct {
 	loadBegun   bool // Load was called, and may have changed logs.
 
 	logsToLoad atomic.Int64           // See RemainingLogsToLoad.
-	anyFailed  atomic.Bool            // A log has failed; see FailedLog.
+	failedLogs logList                // Only grows, so it also has logs that were deleted; see FailedLog.
 	lastConfig atomic.Pointer[Config] // See shareConfig.
 
 	// Open fills these maps with the per-partition data from the checkpoint files and from the
@@ -150,7 +150,7 @@ type Store struct {
 		*rand.Rand
 	}
 	upkeep lastMaintenanceTimes
-	due    dueLogs
+	due    logList        // See due.go.
 	dirs   dirSyncTracker // Tracks unsynced creations of partition directories; one sync covers many.
 
 	cleanerSecret  [16]byte             // Secret for hashing record keys; see compact.NewOffsetMap.
@@ -431,11 +431,14 @@ func (s *Store) Logs() []*Log { return slices.Clone(s.sortedLogs()) }
 
 // FailedLog returns the error of a log that refuses writes until a restart, or nil. It waits for no disk.
 func (s *Store) FailedLog() *LogFailedError {
-	if s.anyFailed.Load() {
-		for _, l := range s.sortedLogs() {
-			if err := l.failed.Load(); err != nil {
-				return err
-			}
+	s.failedLogs.Lock()
+	failed := s.failedLogs.logs
+	s.failedLogs.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range failed {
+		if s.mu.logs[l.key()] == l {
+			return l.failed.Load()
 		}
 	}
 	return nil

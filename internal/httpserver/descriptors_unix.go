@@ -13,5 +13,5 @@ func shareOfDescriptors() int {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
 		return math.MaxInt32
 	}
-	return int(max(min(l.Cur, math.MaxInt32)/16, 16))
+	return int(max(min(l.Cur, math.MaxInt32)/32, 16))
 }

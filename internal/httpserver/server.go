@@ -32,7 +32,7 @@ type Options struct {
 	Name   string
 	Logger *slog.Logger
 	// MaxConns limits the open connections, because each takes memory and one of the file descriptors that the
-	// logs also need. The default is 512. A listener never gets more than a sixteenth of the descriptors.
+	// logs also need. The default is 512. A listener never gets more than 1/32 of the descriptors.
 	MaxConns int
 	// MaxHeaderBytes limits the headers of a request. The default is 16 KiB.
 	MaxHeaderBytes int

@@ -362,3 +362,6 @@ func (f *FaultFS) BootID() string { return BootID(f.inner) }
 func (f *FaultFS) Usage(name string) (total, usable int64, err error) {
 	return DiskUsage(f.inner, name)
 }
+
+// Inodes returns those of the wrapped file system; see vfs.InodesAt.
+func (f *FaultFS) Inodes(name string) Inodes { return InodesAt(f.inner, name) }

@@ -35,20 +35,18 @@ func diskUsage(name string) (total, usable int64, err error) {
 		return 0, 0, &fs.PathError{Op: "statfs", Path: name, Err: err}
 	}
 	blockBytes := uint64(st.Bsize)
-	usable = usableWithInodes(clampToInt64(uint64(st.Bavail)*blockBytes), clampToInt64(st.Files), clampToInt64(st.Ffree))
-	return clampToInt64(uint64(st.Blocks) * blockBytes), usable, nil
+	return clampToInt64(uint64(st.Blocks) * blockBytes), clampToInt64(uint64(st.Bavail) * blockBytes), nil
 }
 
-// spareInodes is what a disk keeps for checkpoints, elections and retention, or 2.5 % of its inodes if that is less.
-const spareInodes = 1024
-
-// usableWithInodes lets a disk that is running out of inodes count as full, because its free bytes are of no use without
-// new files. It then reports one byte for each free inode. Some file systems report no inodes at all.
-func usableWithInodes(freeBytes, inodes, freeInodes int64) int64 {
-	if freeInodes < spareInodes && 40*freeInodes < inodes {
-		return min(freeBytes, freeInodes)
+// Inodes is for InodesAt.
+func (osFS) Inodes(name string) Inodes {
+	var st unix.Statfs_t
+	err := retryOnEINTR(func() error { return unix.Statfs(name, &st) })
+	// Some shared folders of virtual machines invent their numbers, and have more free inodes than inodes.
+	if i := (Inodes{clampToInt64(st.Files), clampToInt64(uint64(st.Ffree))}); err == nil && i.Free <= i.Total { //nolint:unconvert // The type depends on the platform.
+		return i
 	}
-	return freeBytes
+	return Inodes{}
 }
 
 func clampToInt64(n uint64) int64 { return int64(min(n, math.MaxInt64)) }

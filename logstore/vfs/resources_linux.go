@@ -11,16 +11,12 @@ import (
 )
 
 // Resources is for ResourcesAt.
-func (osFS) Resources(name string) (r Resources) {
+func (f osFS) Resources(name string) (r Resources) {
 	var info unix.Sysinfo_t
 	if unix.Sysinfo(&info) == nil {
 		r.MemoryBytes = lowerByControlGroup(os.DirFS("/"), clampToInt64(uint64(info.Totalram)*uint64(info.Unit))) //nolint:unconvert // The type depends on the platform.
 	}
-	var st unix.Statfs_t
-	// Some shared folders of virtual machines invent their numbers, and have more free inodes than inodes.
-	if retryOnEINTR(func() error { return unix.Statfs(name, &st) }) == nil && st.Ffree <= st.Files {
-		r.Inodes = clampToInt64(st.Files)
-	}
+	r.Inodes = f.Inodes(name).Total
 	return r
 }
 

@@ -139,6 +139,12 @@ func (g *guardedFS) Usage(name string) (total, usable int64, err error) {
 	return sizes[0], sizes[1], err
 }
 
+// Inodes is for vfs.InodesAt.
+func (g *guardedFS) Inodes(name string) vfs.Inodes {
+	i, _ := get(g.dirOf(name), func() (vfs.Inodes, error) { return vfs.InodesAt(g.inner, name), nil })
+	return i
+}
+
 // Resources is for vfs.ResourcesAt.
 func (g *guardedFS) Resources(name string) vfs.Resources {
 	r, _ := get(g.dirOf(name), func() (vfs.Resources, error) { return vfs.ResourcesAt(g.inner, name), nil })

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // Usage describes the volume of a directory.
@@ -16,6 +17,8 @@ type Usage struct {
 	// ReserveBytes is the part of the free space that producers cannot use. Full is true if no more is left.
 	ReserveBytes int64
 	Full         bool
+	// LacksInodes is true if the disk counts as full because it can hold only a few more files.
+	LacksInodes bool
 	// UntilFull is when the disk will be full at the rate of the last hour; -1 if it does not fill.
 	UntilFull time.Duration
 }
@@ -30,6 +33,7 @@ func (d *Dir) Usage() Usage {
 		return u
 	}
 	u.TotalBytes, u.UsableBytes, u.ReserveBytes, u.Full = s.TotalBytes, s.UsableBytes, s.ReserveBytes(), s.IsFull()
+	u.LacksInodes = s.LacksInodes()
 	if left, ok := s.TimeUntilFull(); ok {
 		u.UntilFull = left
 	}
@@ -45,14 +49,19 @@ func (d *Dir) Measure(now time.Time) {
 	if err != nil {
 		return // Writes find out whether the disk works.
 	}
+	inodes := vfs.InodesAt(d.set.FS, d.Path)
 	d.mu.Lock()
 	s := &d.mu.space
 	was := s.IsFull()
+	s.ObserveInodes(inodes.Total, inodes.Free)
 	s.Observe(now, total, usable, d.room.Load() < 0)
 	d.room.Store(s.RoomBytes())
-	full, reserve := s.IsFull(), s.ReserveBytes()
+	full, lacksInodes, reserve := s.IsFull(), s.LacksInodes(), s.ReserveBytes()
 	d.mu.Unlock()
 	switch log := d.set.opt.Logger; {
+	case lacksInodes && !was:
+		log.Error("disk is nearly out of inodes, so its replicas take no more records; delete or move topics, delete other files, or enlarge the disk",
+			slog.String("dir", d.Path), slog.Int64("free_inodes", inodes.Free), slog.Int64("inodes", inodes.Total), runbook.DiskFull.Attr())
 	case full && !was:
 		log.Error("disk is full, so its replicas take no more records; shorten the retention of topics, delete or move some, or enlarge the disk",
 			slog.String("dir", d.Path), slog.Int64("free_bytes", usable), slog.Int64("reserve_bytes", reserve), runbook.DiskFull.Attr())
@@ -72,6 +81,10 @@ func (d *Dir) Admit(n int) error {
 	if d.room.Load() > plentyBytes || d.room.Add(-int64(n)) >= 0 {
 		return nil
 	}
+	u := d.Usage()
+	if u.LacksInodes {
+		return fmt.Errorf("%w: log directory %s keeps its last inodes for metadata and retention, and takes records again when files are deleted", ErrFull, d.Path)
+	}
 	return fmt.Errorf("%w: log directory %s keeps its last %d bytes for metadata and retention, and takes records again when there is room",
-		ErrFull, d.Path, d.Usage().ReserveBytes)
+		ErrFull, d.Path, u.ReserveBytes)
 }

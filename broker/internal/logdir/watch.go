@@ -140,8 +140,14 @@ func (d *Dir) probe() (err error) {
 	if total, usable, err := vfs.DiskUsage(d.set.FS, d.Path); err == nil && total > 0 && usable == 0 {
 		return syscall.ENOSPC
 	}
+	if inodes := vfs.InodesAt(d.set.FS, d.Path); inodes.Total > 0 && inodes.Free == 0 {
+		return ErrNoInodes
+	}
 	return nil
 }
+
+// ErrNoInodes is the Problem of a disk that can hold no more files. IsNoSpace is true for it.
+var ErrNoInodes = fmt.Errorf("no inode is free: %w", syscall.ENOSPC)
 
 // isBadSector reports whether the error of a read is about that place only, because the disk still takes a write. The
 // scrub repairs such a place. If it took the directory offline instead, it would do so again after each start.

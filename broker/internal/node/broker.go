@@ -174,7 +174,7 @@ func (b *brokerRole) createServer(context.Context) (err error) {
 	if n.Harness.Wrap != nil {
 		handler = n.Harness.Wrap(handler)
 	}
-	if b.connLimits, err = settings.NewConnLimits(n.Settings, n.Settings.Listeners); err != nil {
+	if b.connLimits, err = settings.NewConnLimits(n.Settings); err != nil {
 		return err
 	}
 	srv, err := n.listeners.newClientServer(handler, b.env.Buffers, b.connLimits.ConnLimits, n.quotas)

@@ -105,11 +105,11 @@ func (ls *listeners) newServer(cfg server.Config) (*server.Server, error) {
 
 // serveControllers serves a handler on the controller listeners.
 func (ls *listeners) serveControllers(h server.Handler, buffers *protocol.BufferPool) (*server.Server, error) {
-	limits, err := settings.NewConnLimits(ls.settings, ls.settings.ControllerListeners)
+	limits, err := settings.ControllerConnLimits(ls.settings)
 	if err != nil {
 		return nil, err
 	}
-	srv, err := ls.newServer(ls.serverConfig(h, buffers, limits.ConnLimits, true))
+	srv, err := ls.newServer(ls.serverConfig(h, buffers, limits, true))
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -57,16 +58,21 @@ func (c *selfCheck) checkDisks() {
 	for _, d := range set.Online() {
 		noneWorks = noneWorks && (d.Problem() != nil || isFull(d))
 	}
+	const freeInodes = "delete or move topics, delete other files, or enlarge the disk"
 	const makeRoom = "shorten the retention of topics, delete or move some, or enlarge the disk"
 	for _, d := range set.All {
 		switch err, essential := d.Problem(), noneWorks || d == set.Metadata; {
 		case d.Err() != nil:
+		case errors.Is(err, logdir.ErrNoInodes):
+			c.add(nodestate.Full, essential, fmt.Sprintf("has no inode free in %s, which is full", d.Path), freeInodes)
 		case logdir.IsNoSpace(err):
 			c.add(nodestate.Full, essential, fmt.Sprintf("has no byte free in %s, which is full", d.Path), "free some space there, or enlarge the disk")
 		case err != nil:
 			c.add(nodestate.Disk, essential, fmt.Sprintf("cannot write and sync in %s (%v)", d.Path, err), "check that disk and its mount")
 		case d.Store.FailedLog() != nil: // The replica of an idle partition would stay in the ISR.
 			c.add(nodestate.Disk, false, fmt.Sprintf("has a log that takes no writes (%v)", d.Store.FailedLog()), "remove the cause, and restart the node")
+		case isFull(d) && set.IndexOf(d.ID) >= 0 && d.Usage().LacksInodes:
+			c.add(nodestate.Full, noneWorks, fmt.Sprintf("refuses producers, because %s is nearly out of inodes", d.Path), freeInodes)
 		case isFull(d) && set.IndexOf(d.ID) >= 0:
 			c.add(nodestate.Full, noneWorks, fmt.Sprintf("refuses producers, because %s is full", d.Path), makeRoom)
 		}

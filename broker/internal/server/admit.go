@@ -109,8 +109,11 @@ func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 func (a *connLimiter) checkAcceptLimits(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.total.isAtLimit(a.mu.limits.MaxConnections) && !l.InterBroker ||
-		a.mu.listeners[l.Name].isAtLimit(a.mu.limits.PerListener[l.Name].MaxConnections) {
+	most := a.mu.limits.MaxConnections
+	if l.InterBroker {
+		most = a.mu.limits.MaxWithInterBroker
+	}
+	if a.mu.total.isAtLimit(most) || a.mu.listeners[l.Name].isAtLimit(a.mu.limits.PerListener[l.Name].MaxConnections) {
 		return a.mu.changed, 0
 	}
 	return nil, a.updateRatesAndGetDelayLocked(l, now, 0)

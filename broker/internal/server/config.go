@@ -85,6 +85,8 @@ type ConnLimits struct {
 	// MaxConnections is the maximum number of open connections (max.connections, default 2147483647).
 	// Further clients wait to be accepted. A negative value allows no connections, as 0 does in Kafka.
 	MaxConnections int
+	// MaxWithInterBroker takes the place of MaxConnections for the listener between brokers. Default 2147483647.
+	MaxWithInterBroker int
 	// MaxConnectionsPerIP is the maximum number of connections from one address
 	// (max.connections.per.ip, default 2147483647). Further connections are closed immediately. A
 	// negative value allows no connections, as 0 does in Kafka.
@@ -115,7 +117,7 @@ type Listener struct {
 	// Controller is set if the listener is in controller.listener.names.
 	Controller bool
 	// InterBroker exempts the listener from the server's MaxConnections and AcceptRate, so that
-	// clients cannot stop replication.
+	// clients cannot stop replication. MaxWithInterBroker holds instead.
 	InterBroker bool
 	// Upgrade, if not nil, runs the TLS handshake. It returns the encrypted connection and the
 	// principal of the client certificate. It must return when ctx ends. It must not block except to

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,9 +26,10 @@ import (
 type conn struct {
 	server   *Server
 	listener Listener
-	raw      net.Conn     // The accepted socket; the only field that other goroutines may use.
+	raw      net.Conn     // The accepted socket; other goroutines may use only this field, listener and isKnown.
 	nc       net.Conn     // Same as raw, or the TLS connection that wraps raw.
 	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile.
+	isKnown  atomic.Bool  // The peer has sent a request after its login; see strangers.go.
 	info     rpc.Conn
 	life     context.Context // Canceled when the connection closes.
 	ctx      context.Context // The context for handlers; a handlerContext that wraps conn.life.
@@ -105,6 +107,7 @@ func (c *conn) serveNextRequest() error {
 	if err != nil {
 		return err
 	}
+	c.noteRequest()
 	c.yieldCPUIfUnauthenticated()
 	answer, err := c.handleRequest(size)
 	if err != nil {

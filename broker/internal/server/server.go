@@ -223,7 +223,7 @@ func (s *Server) interruptReads() {
 func (s *Server) acceptLoop(l Listener, bound net.Listener) {
 	failures := 0
 	activity := s.cfg.Metrics.statsForListener(l.Name)
-	for began := time.Now(); s.admission.waitForCapacity(s.accepting, l) == nil; began = time.Now() {
+	for began := time.Now(); s.awaitRoom(l) == nil; began = time.Now() {
 		activity.BlockedNanos.Add(int64(time.Since(began)))
 		nc, err := bound.Accept()
 		if err != nil {

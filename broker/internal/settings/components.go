@@ -115,7 +115,7 @@ func (s parser) parseComponents() {
 			Paths: s.LogDirs, MetadataPath: s.Dir, ReserveBytes: v.Int(config.DirReserveBytes), HangTimeout: v.DurationFromMillis(config.DirHangTimeout),
 		},
 		Store: logstore.Options{
-			MaxFiles:              maxOpenFiles() / 4 * 3, // The rest is for the quorum, other brokers, checkpoints and syncs.
+			MaxFiles:              descriptorsForLogs(),
 			LoadThreads:           int(v.Int("num.recovery.threads.per.data.dir")),
 			HighWatermarkInterval: v.NonZeroDuration("replica.high.watermark.checkpoint.interval.ms"),
 			PointsInterval:        v.NonZeroDuration("log.flush.offset.checkpoint.interval.ms"),

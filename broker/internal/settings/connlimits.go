@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"net"
 	"strconv"
 	"strings"
@@ -28,12 +29,21 @@ type ConnLimits struct {
 	values    map[string]string // The settings that were read last.
 }
 
-// NewConnLimits returns the static limits of some listeners. Parse does not read them, because that may
+// NewConnLimits returns the static limits of a broker's listeners. Parse does not read them, because that may
 // need to look up host names.
-func NewConnLimits(s *Settings, listeners []Listener) (c *ConnLimits, err error) {
-	c = &ConnLimits{settings: s, listeners: listeners, values: connLimitSettings(s.Static)}
-	c.ConnLimits, err = parseConnLimits(context.Background(), c.values, listeners)
+func NewConnLimits(s *Settings) (c *ConnLimits, err error) {
+	c = &ConnLimits{settings: s, listeners: s.Listeners, values: connLimitSettings(s.Static)}
+	c.ConnLimits, err = parseConnLimits(context.Background(), c.values, c.listeners, maxOpenFiles())
 	return c, err
+}
+
+// ControllerConnLimits returns the limits of the controller's listeners. Without a broker, they get the share of its clients.
+func ControllerConnLimits(s *Settings) (server.ConnLimits, error) {
+	descriptors := maxOpenFiles()
+	if s.Roles.Broker {
+		descriptors = descriptorsForNodes()
+	}
+	return parseConnLimits(context.Background(), connLimitSettings(s.Static), s.ControllerListeners, descriptors)
 }
 
 // SetListeners makes the next Update read the limits of other listeners.
@@ -50,7 +60,7 @@ func (c *ConnLimits) Update(im *controller.Image) (changed bool, err error) {
 	c.values = values
 	ctx, cancel := context.WithTimeout(context.Background(), hostLookupTimeout)
 	defer cancel()
-	limits, err := parseConnLimits(ctx, values, c.listeners)
+	limits, err := parseConnLimits(ctx, values, c.listeners, maxOpenFiles())
 	if err == nil {
 		c.ConnLimits = limits
 	}
@@ -71,8 +81,8 @@ func connLimitSettings(layers ...map[string]string) map[string]string {
 }
 
 // parseConnLimits parses the connection limit settings in values. It returns the server-wide limits
-// and the limits of each given listener.
-func parseConnLimits(ctx context.Context, values map[string]string, listeners []Listener) (limits server.ConnLimits, err error) {
+// and the limits of each given listener. descriptors is the server's share of them, or 0 if they have no limit.
+func parseConnLimits(ctx context.Context, values map[string]string, listeners []Listener, descriptors int) (limits server.ConnLimits, err error) {
 	// In server.ConnLimits, 0 means "no limit". So if the user configures a limit of 0, one of these
 	// constants is passed instead.
 	const (
@@ -93,8 +103,12 @@ func parseConnLimits(ctx context.Context, values map[string]string, listeners []
 		PerListener:         map[string]server.ListenerLimits{},
 	}
 	// Without these defaults, one client could take the file descriptors that the logs need.
-	limits.MaxConnections = cmp.Or(limits.MaxConnections, maxOpenFiles())
-	limits.MaxConnectionsPerIP = cmp.Or(limits.MaxConnectionsPerIP, max(limits.MaxConnections, maxOpenFiles())/10*9)
+	limits.MaxConnections = cmp.Or(limits.MaxConnections, descriptors)
+	most := max(limits.MaxConnections, descriptors)
+	limits.MaxConnectionsPerIP = cmp.Or(limits.MaxConnectionsPerIP, most/10*9)
+	if descriptors > 0 {
+		limits.MaxWithInterBroker = min(most, math.MaxInt32-descriptorsForNodes()) + descriptorsForNodes()
+	}
 	for _, l := range listeners {
 		limits.PerListener[l.Name] = server.ListenerLimits{
 			MaxConnections: parse(l.perListenerSettingName("max.connections"), noConnections),

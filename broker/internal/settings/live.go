@@ -64,7 +64,7 @@ func (l *Live) CheckDynamic(node string, after map[string]string) error {
 	if !maps.Equal(connLimitSettings(before), connLimitSettings(after)) {
 		ctx, cancel := context.WithTimeout(context.Background(), hostLookupTimeout)
 		defer cancel()
-		if _, err := parseConnLimits(ctx, connLimitSettings(layers.Static, layers.ClusterDefault, layers.Broker), nil); err != nil {
+		if _, err := parseConnLimits(ctx, connLimitSettings(layers.Static, layers.ClusterDefault, layers.Broker), nil, 0); err != nil {
 			return err
 		}
 	}

@@ -94,3 +94,17 @@ func TestTimeUntilFull(t *testing.T) {
 		t.Errorf("full in %v, want 2h", left)
 	}
 }
+
+func TestDiskWithFewInodesIsFull(t *testing.T) {
+	for _, tc := range []struct {
+		inodes, free int64
+		full         bool
+	}{{0, 0, false}, {30, 0, true}, {4000, 100, false}, {4000, 99, true}, {1 << 30, 1024, false}, {1 << 30, 1023, true}} {
+		s := Space{Setting: AutoReserve}
+		s.ObserveInodes(tc.inodes, tc.free)
+		s.Observe(time.Time{}, 1<<40, 1<<39, false)
+		if s.IsFull() != tc.full || (s.RoomBytes() == 0) != tc.full {
+			t.Errorf("%+v: full is %v, with room for %d bytes", tc, s.IsFull(), s.RoomBytes())
+		}
+	}
+}

@@ -28,9 +28,9 @@ type Space struct {
 	// The last measurement; 0 if there is none.
 	TotalBytes, UsableBytes int64
 
-	full  bool
-	now   time.Time
-	trend []spaceSample // One for each trendStep, oldest first.
+	full, lacksInodes bool
+	now               time.Time
+	trend             []spaceSample // One for each trendStep, oldest first.
 }
 
 type spaceSample struct {
@@ -60,13 +60,24 @@ func (s *Space) Observe(now time.Time, totalBytes, usableBytes int64, usedUp boo
 	}
 }
 
-// IsFull reports whether only the reserve is left.
-func (s *Space) IsFull() bool { return s.full }
+// spareInodes is what a disk keeps for checkpoints, elections and retention, or 2.5 % of its inodes if that is less.
+const spareInodes = 1024
+
+// ObserveInodes takes a measurement. total is 0 if the disk has no limit.
+func (s *Space) ObserveInodes(total, free int64) {
+	s.lacksInodes = s.Setting != 0 && free < spareInodes && 40*free < total
+}
+
+// LacksInodes reports whether only the spare inodes are left. Free bytes are then of no use.
+func (s *Space) LacksInodes() bool { return s.lacksInodes }
+
+// IsFull reports whether only the reserve of bytes or of inodes is left.
+func (s *Space) IsFull() bool { return s.full || s.lacksInodes }
 
 // RoomBytes returns how many bytes producers may write before the next measurement.
 func (s *Space) RoomBytes() int64 {
 	switch {
-	case s.full:
+	case s.IsFull():
 		return 0
 	case s.TotalBytes <= 0 || s.ReserveBytes() == 0:
 		return math.MaxInt64
@@ -77,7 +88,7 @@ func (s *Space) RoomBytes() int64 {
 // TimeUntilFull says when only the reserve is left, if the disk fills as fast as in the last hour. ok is false
 // if it does not fill, and in the first minute.
 func (s *Space) TimeUntilFull() (d time.Duration, ok bool) {
-	if s.full {
+	if s.IsFull() {
 		return 0, true
 	}
 	if len(s.trend) < 2 || s.trend[0].usable <= s.UsableBytes {

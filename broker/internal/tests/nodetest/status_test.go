@@ -60,8 +60,8 @@ func (j judge) expectMayStop(id int, text string) {
 type sickNode struct {
 	*hangingDisk
 
-	free       atomic.Int64
-	cannotDial map[string]*atomic.Bool // By port.
+	free, usedInodes atomic.Int64
+	cannotDial       map[string]*atomic.Bool // By port.
 }
 
 func (n *testCluster) launchWithAdmin(id int, roles string) {
@@ -73,7 +73,7 @@ func (n *testCluster) launchSickNode(id int, roles string) *sickNode {
 	s := &sickNode{cannotDial: map[string]*atomic.Bool{"9092": {}, "9093": {}}}
 	s.free.Store(50 << 20)
 	n.disks[id] = vfs.NewMemFS()
-	s.hangingDisk = &hangingDisk{FaultFS: vfs.NewFaultFS(sizedDisk{n.disks[id], &s.free})}
+	s.hangingDisk = &hangingDisk{FaultFS: vfs.NewFaultFS(sizedDisk{n.disks[id], &s.free, &s.usedInodes})}
 	n.faults = map[int]vfs.FS{id: s.FaultFS}
 	n.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := n.net.Dial(ctx, network, address)
@@ -91,7 +91,11 @@ func (n *testCluster) launchSickNode(id int, roles string) *sickNode {
 type sizedDisk struct {
 	*vfs.MemFS
 
-	free *atomic.Int64
+	free, usedInodes *atomic.Int64
+}
+
+func (d sizedDisk) Inodes(string) vfs.Inodes {
+	return vfs.Inodes{Total: 4000, Free: 4000 - d.usedInodes.Load()}
 }
 
 func (d sizedDisk) Usage(string) (total, usable int64, err error) {
@@ -112,6 +116,14 @@ func TestNodeThatAnswersButCannotWorkIsNotHealthy(t *testing.T) {
 			s.free.Store(1)
 			return func() { s.free.Store(50 << 20) }
 		}, "refuses producers, because /data is full"},
+		"its disk has few inodes": {func(_ *testing.T, _ *testCluster, s *sickNode) func() {
+			s.usedInodes.Store(3990)
+			return func() { s.usedInodes.Store(0) }
+		}, "refuses producers, because /data is nearly out of inodes"},
+		"its disk has no inode": {func(_ *testing.T, _ *testCluster, s *sickNode) func() {
+			s.usedInodes.Store(4000)
+			return func() { s.usedInodes.Store(0) }
+		}, "has no inode free in /data"},
 		"it cannot reach the leader": {func(_ *testing.T, _ *testCluster, s *sickNode) func() {
 			s.cannotDial["9092"].Store(true)
 			return func() { s.cannotDial["9092"].Store(false) }
