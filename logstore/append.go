@@ -233,10 +233,10 @@ func (l *Log) writeBatches(now time.Time, batches []byte, x batchSummary) error 
 	switch refused := err != nil; {
 	case refused == l.writer.refused:
 	case refused:
-		l.logger.Error("appends to a log fail; check the disk and its free space", slog.String("dir", l.Dir()),
+		l.store.logger.Error("appends to a log fail; check the disk and its free space", slog.String("dir", l.Dir()),
 			slog.Int64("end_offset", l.EndOffset()), slog.Any("err", err), runbook.DiskFailed.Attr())
 	default:
-		l.logger.Info("appends to a log succeed again", slog.String("dir", l.Dir()))
+		l.store.logger.Info("appends to a log succeed again", slog.String("dir", l.Dir()))
 	}
 	l.writer.refused = err != nil
 	return err

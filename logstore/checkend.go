@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
@@ -17,7 +18,7 @@ import (
 func (l *Log) CheckEnd(current int32) error {
 	if from := l.doubtfulEnd; from != nil {
 		l.doubtfulEnd = nil
-		l.logger.Warn("the end of a log follows a gap, so its offset may be wrong; a batch there is kept aside and copied again",
+		l.store.logger.Warn("the end of a log follows a gap, so its offset may be wrong; a batch there is kept aside and copied again",
 			slog.String("dir", l.Dir()), slog.Int64("offset", *from))
 		l.noteDamagedEnd(*from)
 		return l.KeepAndTruncate(*from) // Its records are intact, and no other replica may have them.
@@ -25,13 +26,13 @@ func (l *Log) CheckEnd(current int32) error {
 	if err := l.cutHolesAtEnd(); err != nil {
 		return err
 	}
-	last := l.LastEpoch()
-	if max(last, l.scanned.Epoch) <= current || !l.onDisk.Load() {
+	last, scanned := l.LastEpoch(), l.highestScannedEpoch()
+	if max(last, scanned.Epoch) <= current || !l.onDisk.Load() {
 		return nil
 	}
 	_, from := l.EndOffsetForEpoch(last - 1)
 	if last <= current {
-		from = l.scanned.Start
+		from = scanned.Start
 	}
 	st := l.state.Load()
 	i := st.segmentIndexOf(from)
@@ -48,6 +49,13 @@ func (l *Log) CheckEnd(current int32) error {
 		}
 	}
 	return err
+}
+
+func (l *Log) highestScannedEpoch() (e checkpoint.EpochEntry) {
+	if l.scanned != nil {
+		e = *l.scanned
+	}
+	return e
 }
 
 // doubtEmptyEnd makes CheckEnd remove an empty newest segment if only its name says that the log has reached its offset. Such a log
@@ -92,7 +100,7 @@ func (l *Log) cutHolesAtEnd() error {
 	if lost.from == st.end.Offset {
 		return nil
 	}
-	l.logger.Warn("the last batches of a log are damaged; they are cut off and copied again",
+	l.store.logger.Warn("the last batches of a log are damaged; they are cut off and copied again",
 		slog.String("dir", l.Dir()), slog.Int64("from_offset", lost.from), slog.Int64("to_offset", st.end.Offset))
 	l.writer.Lock()
 	defer l.writer.Unlock()

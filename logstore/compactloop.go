@@ -120,7 +120,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 		if err != nil {
 			except[l] = true
 			if !errors.Is(l.staleOr(st, err), ErrStale) { // Ignore a file that retention has just removed.
-				l.logger.Warn("log cannot be compacted, trying again later", slog.String("dir", l.Dir()), slog.Any("err", err))
+				l.store.logger.Warn("log cannot be compacted, trying again later", slog.String("dir", l.Dir()), slog.Any("err", err))
 			}
 			continue
 		}
@@ -164,19 +164,19 @@ func (l *Log) compact(r *plannedCompaction) error {
 	case err == nil:
 		l.advanceCompactedOffset(r.st, end)
 		l.writeSegmentList(false)
-		l.logger.Info("log compacted", slog.String("dir", l.Dir()), slog.Int64("from", r.plan.From), slog.Int64("to", end),
+		l.store.logger.Info("log compacted", slog.String("dir", l.Dir()), slog.Int64("from", r.plan.From), slog.Int64("to", end),
 			slog.Int64("records", stats.Records), slog.Int64("records_kept", stats.RecordsKept),
 			slog.Int64("bytes", stats.Bytes), slog.Int64("bytes_kept", stats.BytesKept),
 			slog.Int64("took_ms", l.store.now().Sub(began).Milliseconds()))
 	case errors.Is(l.staleOr(r.st, err), ErrStale), r.errIfStopped() != nil:
-		l.logger.Info("compaction interrupted", slog.String("dir", l.Dir()))
+		l.store.logger.Info("compaction interrupted", slog.String("dir", l.Dir()))
 	case corrupt && l.findHolesInSealedSegments(): // The replica repairs or skips them.
 	case corrupt:
 		l.cleanerGaveUp.Store(true)
-		l.logger.Error("log is damaged and is not compacted until the broker starts again; find the damage with `moldau dump-log`",
+		l.store.logger.Error("log is damaged and is not compacted until the broker starts again; find the damage with `moldau dump-log`",
 			slog.String("dir", l.Dir()), slog.Any("err", err), runbook.RecordsDamaged.Attr())
 	default:
-		l.logger.Warn("compaction failed, trying again later", slog.String("dir", l.Dir()), slog.Any("err", err))
+		l.store.logger.Warn("compaction failed, trying again later", slog.String("dir", l.Dir()), slog.Any("err", err))
 	}
 	return err
 }

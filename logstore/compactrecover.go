@@ -44,7 +44,7 @@ func (l *Log) recoverInterruptedCompaction(entries []fs.DirEntry) error {
 		}
 	}
 	if len(plan.adopt) > 0 {
-		l.logger.Info("interrupted compaction completed", slog.String("dir", l.Dir()), slog.Int("files", len(plan.adopt)))
+		l.store.logger.Info("interrupted compaction completed", slog.String("dir", l.Dir()), slog.Int("files", len(plan.adopt)))
 	}
 	// Sync the directory to make the renames durable. Compaction has already deleted the old segments,
 	// so a crash that loses the compacted segment would leave a gap in the log.

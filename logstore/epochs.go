@@ -82,7 +82,7 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 	l.mu.epochs = list
 	if reason != nil {
 		l.mu.epochsDirty = true
-		l.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)), slog.Any("reason", reason))
+		l.store.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)), slog.Any("reason", reason))
 	}
 	return nil
 }

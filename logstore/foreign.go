@@ -44,7 +44,7 @@ func (l *Log) setForeignSegmentsAside(now time.Time, found logDirListing, known 
 			}
 		}
 		name := logfiles.FileName(base, logfiles.LogSuffix)
-		l.logger.Warn("a file among the segments is not part of the log, and is renamed; delete it if you do not need it",
+		l.store.logger.Warn("a file among the segments is not part of the log, and is renamed; delete it if you do not need it",
 			slog.String("path", l.filePath(foreignPrefix+name)))
 		if err := l.dir.RenameDurably(name, foreignPrefix+name); err != nil {
 			return found, err

@@ -183,9 +183,9 @@ func (l *Log) findHolesInSealedSegments() bool {
 
 func (l *Log) logHole(seg *segment.Segment, h segment.Hole) {
 	if h.From < h.To {
-		l.logger.LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", append(holeAttrs(seg, h), runbook.RecordsDamaged.Attr())...)
+		l.store.logger.LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", append(holeAttrs(seg, h), runbook.RecordsDamaged.Attr())...)
 	} else {
-		l.logger.LogAttrs(context.Background(), slog.LevelWarn, "a segment has bytes that are no records; check the disk", holeAttrs(seg, h)...)
+		l.store.logger.LogAttrs(context.Background(), slog.LevelWarn, "a segment has bytes that are no records; check the disk", holeAttrs(seg, h)...)
 	}
 }
 
@@ -227,7 +227,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 			markers, err := l.markersToRewrite(st, i, h)
 			if errors.Is(err, ErrNoRoomForMarkers) {
 				l.writer.noRoom = &h
-				l.logger.LogAttrs(context.Background(), slog.LevelError,
+				l.store.logger.LogAttrs(context.Background(), slog.LevelError,
 					"readers stop at damaged records, because aborted transactions could pass for committed behind them; restore the segment from a backup, "+
 						"or save the earlier records and delete them up to to_offset with: moldau tool kafka-delete-records", append(holeAttrs(seg, h), runbook.ReadersStop.Attr())...)
 				return err
@@ -241,7 +241,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 				return l.wrapIOError("skip damage", err)
 			}
 			l.lost.Store(new(append(l.Lost(), h)))
-			l.logger.LogAttrs(context.Background(), slog.LevelError,
+			l.store.logger.LogAttrs(context.Background(), slog.LevelError,
 				"records lost: they are damaged and no other replica has them, so readers skip them; only a backup can bring them back",
 				append(holeAttrs(seg, h), slog.String("topic", l.topic), slog.Int("partition", int(l.partition)), slog.Int("markers_rewritten", len(markers)),
 					runbook.RecordsDamaged.Attr())...)

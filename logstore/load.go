@@ -185,7 +185,7 @@ func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 // deleteOrphanedIndexes deletes index files that have no .log file.
 func (l *Log) deleteOrphanedIndexes(bases []int64) error {
 	for _, base := range bases {
-		l.logger.Warn("index files without a segment removed", slog.String("dir", l.Dir()), slog.Int64("base_offset", base))
+		l.store.logger.Warn("index files without a segment removed", slog.String("dir", l.Dir()), slog.Int64("base_offset", base))
 		if err := segment.Open(l.dir, base, "", 0, segment.FileSizes{}, time.Time{}).Files().Delete(); err != nil {
 			return err
 		}
@@ -260,7 +260,7 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known
 		if reason == nil {
 			continue
 		}
-		l.logger.Warn("segment was changed or its indexes are damaged, scanning it and rebuilding the indexes", slog.String("path", seg.DataFilePath()), slog.Any("reason", reason))
+		l.store.logger.Warn("segment was changed or its indexes are damaged, scanning it and rebuilding the indexes", slog.String("path", seg.DataFilePath()), slog.Any("reason", reason))
 		state, err := l.producerStateAt(now, segs[:i], seg.BaseOffset())
 		if err != nil {
 			return err
@@ -358,7 +358,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 		if reason == nil {
 			continue
 		}
-		l.logger.Warn("log truncated at the first invalid batch", slog.String("dir", l.Dir()),
+		l.store.logger.Warn("log truncated at the first invalid batch", slog.String("dir", l.Dir()),
 			slog.Int64("cut_bytes", bytes), slog.Int("segments_removed", len(segs)-i-1), slog.Any("reason", reason))
 		// Remove the segments from newest to oldest. Otherwise a power failure could leave a
 		// gap between segments, and recovery would mistake that gap for the result of
@@ -457,7 +457,7 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 			return nil, err
 		}
 		if end = last; end < p.start {
-			l.logger.Warn("log ends below its start offset because files are missing, starting with an empty log", slog.String("dir", l.Dir()),
+			l.store.logger.Warn("log ends below its start offset because files are missing, starting with an empty log", slog.String("dir", l.Dir()),
 				slog.Int64("end", end), slog.Int64("start", p.start))
 			if err := l.removeTrailingSegments(segs); err != nil {
 				return nil, err

@@ -144,8 +144,8 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	if err != nil || l.topic == metadataTopic {
 		return found, err
 	}
-	if found.Epoch > l.scanned.Epoch {
-		l.scanned = checkpoint.EpochEntry{Epoch: found.Epoch, Start: found.End - 1}
+	if found.Epoch > l.highestScannedEpoch().Epoch {
+		l.scanned = &checkpoint.EpochEntry{Epoch: found.Epoch, Start: found.End - 1}
 	}
 	if newest && found.Doubtful >= 0 {
 		l.doubtfulEnd = &found.Doubtful
@@ -222,7 +222,7 @@ func (l *Log) noteMissingEnd(end int64, known *earlierState) {
 		return
 	}
 	if !l.logInterruptedCut(end, known) {
-		l.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end), slog.Int64("to_offset", expected),
+		l.store.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end), slog.Int64("to_offset", expected),
 			runbook.RecordsDamaged.Attr())
 	}
 	l.writer.lostEnd = &lostBatches{from: end, to: math.MaxInt64, doubt: abortAll, damaged: true}
@@ -234,7 +234,7 @@ func (l *Log) logInterruptedCut(end int64, known *earlierState) bool {
 	if end >= known.droppedEnd && !l.Store().aside.HasUnfinishedTailAt(l.TopicID(), l.partition, end) {
 		return false
 	}
-	l.logger.Warn("a crash has interrupted the truncation of a log", slog.String("dir", l.Dir()), slog.Int64("end_offset", end))
+	l.store.logger.Warn("a crash has interrupted the truncation of a log", slog.String("dir", l.Dir()), slog.Int64("end_offset", end))
 	return true
 }
 

@@ -126,11 +126,11 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		case i >= 0, lost.doubt == noMarkers:
 			continue
 		case lost.doubt == leaveOpen:
-			l.logger.LogAttrs(context.Background(), slog.LevelWarn,
+			l.store.logger.LogAttrs(context.Background(), slog.LevelWarn,
 				"a transaction may have lost its commit marker; if read_committed consumers stop at it, Kafka's kafka-transactions tool can abort it", attrs...)
 			continue
 		default:
-			l.logger.LogAttrs(context.Background(), slog.LevelError,
+			l.store.logger.LogAttrs(context.Background(), slog.LevelError,
 				"a transaction may have lost its marker, so its records before the damage count as aborted", append(attrs, runbook.RecordsDamaged.Attr())...)
 			list = &guessed
 		}

@@ -27,7 +27,7 @@ func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) 
 			continue
 		}
 		if cleanShutdown || position >= 0 {
-			l.logger.Warn("metadata log is damaged", slog.String("dir", l.Dir()), slog.Any("reason", reason))
+			l.store.logger.Warn("metadata log is damaged", slog.String("dir", l.Dir()), slog.Any("reason", reason))
 		}
 		if position >= 0 {
 			err = seg.TruncateInvalidTail(seg.Size() - position)

@@ -411,7 +411,7 @@ func (m *Move) switchDirs() error {
 		return l.markFailed(errors.Join(fmt.Errorf("%w; the old files are kept in %s", err, kept), from.dirAt(old).MoveDurablyTo(kept)))
 	}
 	from.scheduleDeletion(from.now().Add(l.config.Load().FileDeleteDelay), from.dirAt(old).Purge)
-	l.logger.Info("log moved", slog.String("from", from.dir), slog.String("to", l.Dir()), slog.Int64("bytes", l.Size()))
+	l.store.logger.Info("log moved", slog.String("from", from.dir), slog.String("to", l.Dir()), slog.Int64("bytes", l.Size()))
 	return nil
 }
 

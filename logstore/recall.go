@@ -41,7 +41,7 @@ func (l *Log) recallEarlierBatches(b batch.Batch, maxBytes int) error {
 			return nil
 		}
 	}
-	l.logger.Warn("a producer repeats a batch that was not found near the end of the log; it may store the records twice",
+	l.store.logger.Warn("a producer repeats a batch that was not found near the end of the log; it may store the records twice",
 		slog.String("dir", l.Dir()), slog.Int64("producer_id", b.ProducerID()), slog.Int("sequence", int(b.BaseSequence())))
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -80,7 +80,7 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 			return removed, err
 		}
 		removed += n
-		l.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", rule.name),
+		l.store.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", rule.name),
 			slog.Int("count", n), slog.Int64("log_start", l.LocalStartOffset()))
 	}
 	l.checkInvariants()

@@ -63,7 +63,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 	if err := l.applyLocked(edit{kind: rollEdit, add: []*segment.Segment{fresh}, adjust: endIn(fresh)}); err != nil {
 		return err
 	}
-	l.logger.Debug("segment rolled", slog.String("dir", l.Dir()), slog.Int64("base_offset", base),
+	l.store.logger.Debug("segment rolled", slog.String("dir", l.Dir()), slog.Int64("base_offset", base),
 		slog.Int64("sealed_bytes", old.Size()), slog.Int64("took_us", l.store.now().Sub(began).Microseconds()))
 	l.store.metrics.countSegmentRoll()
 	return nil

@@ -108,7 +108,7 @@ func (l *Log) restoreFiles(st *logState, i int) error {
 	if len(paths) > 0 {
 		l.writer.touched = true
 		l.sync.names.recordChange()
-		l.logger.Error("files of a segment were cut or deleted; check the disk", slog.Any("paths", paths), runbook.RecordsDamaged.Attr())
+		l.store.logger.Error("files of a segment were cut or deleted; check the disk", slog.Any("paths", paths), runbook.RecordsDamaged.Attr())
 		seg.MarkForRewrite()
 		l.needsRewrite.Store(true)
 	}
@@ -118,7 +118,7 @@ func (l *Log) restoreFiles(st *logState, i int) error {
 // markForRewrite records a fault that the log can mend without another replica.
 func (l *Log) markForRewrite(seg *segment.Segment, fault error) {
 	if seg.MarkForRewrite() {
-		l.logger.Warn("a segment has a fault that costs no records, and is written again; check the disk", slog.String("path", seg.DataFilePath()), slog.Any("err", fault))
+		l.store.logger.Warn("a segment has a fault that costs no records, and is written again; check the disk", slog.String("path", seg.DataFilePath()), slog.Any("err", fault))
 	}
 	l.needsRewrite.Store(true)
 }
@@ -172,6 +172,6 @@ func (l *Log) scrubEpochFile() error {
 		return nil
 	}
 	l.writer.touched = true
-	l.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)), slog.String("reason", "the file has changed"))
+	l.store.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)), slog.String("reason", "the file has changed"))
 	return l.writeEpochs()
 }

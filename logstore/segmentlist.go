@@ -29,9 +29,9 @@ type segmentListFile struct {
 	sync.Mutex // Held while the file is written or removed.
 
 	exists   bool
+	changing int32  // The number of operations that are changing closed segments.
 	written  string // The content, if this process has written it.
-	changing int    // The number of operations that are changing closed segments.
-	changed  int64  // The number of those that have ended.
+	changed  int64  // The number of those operations that have ended.
 }
 
 // writeSegmentList stores the list of the closed segments, which must be synced. If withActive is true, the
@@ -56,7 +56,7 @@ func (l *Log) writeSegmentList(withActive bool) {
 	}
 	l.list.exists = true
 	if err := l.dir.ReplaceFile(segmentListName, []byte(text)); err != nil {
-		l.logger.Warn("list of segments not written, the next start may not notice damage", slog.String("dir", l.Dir()), slog.Any("err", err))
+		l.store.logger.Warn("list of segments not written, the next start may not notice damage", slog.String("dir", l.Dir()), slog.Any("err", err))
 		return
 	}
 	l.list.written = text

@@ -125,7 +125,7 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 		if _, damaged := errors.AsType[*producer.CorruptSnapshotError](err); !damaged && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		l.logger.Warn("damaged producer snapshot deleted, using an older one",
+		l.store.logger.Warn("damaged producer snapshot deleted, using an older one",
 			slog.String("dir", l.Dir()), slog.Int64("offset", offset), slog.Any("err", err))
 		if err := l.removeProducerSnapshots(func(o int64) bool { return o == offset }); err != nil {
 			return nil, err

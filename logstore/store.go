@@ -509,15 +509,20 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 
 // newLog returns a log that is not loaded yet.
 func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
-	l := &Log{store: s, logger: s.logger, topic: topic, partition: partition}
+	l := &Log{store: s, topic: topic, partition: partition}
 	l.home.Store(s)
-	l.dir = segment.NewDir(s.pool, s.pathInDataDir(partitionDirName(topic, partition)))
+	l.dir = segment.NewDirAt(s.pool, firstPath{l})
 	shared := s.shareConfig(cfg)
 	l.config.Store(shared)
 	l.mu.producers = producer.New(shared.ProducerIDExpiry)
 	l.writer.jitter = s.randomJitter(shared.SegmentJitter)
 	return l
 }
+
+// firstPath is where a log's directory is until it moves. It uses only fields that never change.
+type firstPath struct{ l *Log }
+
+func (p firstPath) Path() string { return p.l.store.pathInDataDir(p.l.name()) }
 
 // shareConfig fills in the defaults. Logs that get equal settings one after the other, as those of a topic do, share
 // the result. Nobody may modify it.

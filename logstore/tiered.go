@@ -160,7 +160,7 @@ func (l *Log) readTiered(exists bool) error {
 	}
 	t, ok := decodeTiered(data)
 	if !ok {
-		l.logger.Warn("file is damaged, the log start offset is taken from the bucket or the leader", slog.String("path", l.filePath(tieredName)))
+		l.store.logger.Warn("file is damaged, the log start offset is taken from the bucket or the leader", slog.String("path", l.filePath(tieredName)))
 		t = &tieredState{isGuess: true}
 	}
 	l.tiered.saved = t
@@ -301,7 +301,7 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 	if err := l.removeOldestSegments(now, removed); err != nil {
 		return 0, err
 	}
-	l.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", "local retention"),
+	l.store.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", "local retention"),
 		slog.Int("count", removed), slog.Int64("local_start", l.LocalStartOffset()))
 	return removed, nil
 }

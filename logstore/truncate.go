@@ -32,7 +32,7 @@ func (l *Log) truncateToLocked(to int64) error {
 		return nil
 	}
 	if to < st.hw.Offset {
-		l.logger.Warn("log truncated below its high watermark", slog.String("dir", l.Dir()),
+		l.store.logger.Warn("log truncated below its high watermark", slog.String("dir", l.Dir()),
 			slog.Int64("to", to), slog.Int64("high_watermark", st.hw.Offset))
 	}
 	now := l.store.now()
@@ -121,7 +121,7 @@ func (l *Log) invalidateCachesAboveOffset(offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.recent.evictAboveOffset(offset)
-	l.mu.located = false
+	l.mu.unstable = nil
 	if l.mu.epochs.TruncateFromEnd(offset) {
 		l.mu.epochsDirty = true
 	}
@@ -158,7 +158,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	l.writer.tail = start
 	l.mu.Lock()
 	l.mu.recent.clear()
-	l.mu.located = false
+	l.mu.unstable = nil
 	if len(l.mu.epochs) > 0 {
 		l.mu.epochs, l.mu.epochsDirty = nil, true
 	}

@@ -194,12 +194,14 @@ func (mr *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) er
 	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, r.PartitionID, err)
 	}
-	mr.setPartition(t, &Partition{
+	p := &Partition{
 		ID: r.PartitionID, Replicas: r.Replicas, ISR: r.ISR, Adding: r.AddingReplicas, Removing: r.RemovingReplicas,
 		Directories: dirs, ELR: nilIfEmpty(r.ELR), LastKnownELR: nilIfEmpty(r.LastKnownELR),
 		Leader: r.Leader, LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch,
 		Recovering: r.LeaderRecoveryState == metadata.Recovering, uncleanEpoch: r.LeaderEpoch,
-	})
+	}
+	p.shareLists(t)
+	mr.setPartition(t, p)
 	mr.changes.markTopicChanged(r.TopicID)
 	return nil
 }
@@ -238,6 +240,7 @@ func (mr *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChan
 	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
+	next.shareLists(t)
 	mr.noteDepartures(p, next)
 	mr.setPartition(t, next)
 	mr.changes.markTopicChanged(r.TopicID)

@@ -48,13 +48,25 @@ type StateManager struct {
 	expiry    time.Duration
 	producers producerTable
 
-	ongoing      []txnOffsetRange // Open transactions, by first offset.
-	unreplicated []txnOffsetRange // Ended transactions whose marker is not yet below the high watermark.
+	txns *txnLists // Nil until the first transaction, which most partitions never have.
 
 	mapEnd int64
 
 	verifying map[int64]*pendingTxnVerification // Pending transaction verifications, by producer id.
 	lastGuard VerificationGuard                 // Most recently issued verification guard.
+}
+
+type txnLists struct {
+	ongoing      []txnOffsetRange // Open transactions, by first offset.
+	unreplicated []txnOffsetRange // Ended transactions whose marker is not yet below the high watermark.
+}
+
+// readTxns returns the lists for a caller that does not change them.
+func (s *StateManager) readTxns() (t txnLists) {
+	if s.txns != nil {
+		t = *s.txns
+	}
+	return t
 }
 
 // producerEntry is the state of one producer. Keep it small and free of pointers, because every client
@@ -225,30 +237,33 @@ func (e *producerEntry) lastBatch() (batchMetadata, bool) {
 	return e.window[e.n-1], true
 }
 
-// beginTxn inserts an open transaction into s.ongoing, and keeps that list sorted by first offset. A
+// beginTxn inserts an open transaction into its list, and keeps that list sorted by first offset. A
 // simple append is not enough, because a snapshot may list the transactions in any order.
 func (s *StateManager) beginTxn(t txnOffsetRange) {
-	i, _ := slices.BinarySearchFunc(s.ongoing, t, compareTxnsByFirstOffset)
-	s.ongoing = slices.Insert(s.ongoing, i, t)
+	if s.txns == nil {
+		s.txns = new(txnLists)
+	}
+	i, _ := slices.BinarySearchFunc(s.txns.ongoing, t, compareTxnsByFirstOffset)
+	s.txns.ongoing = slices.Insert(s.txns.ongoing, i, t)
 }
 
 // completeTxn moves an ended transaction from the list of open transactions to the list of
 // transactions whose marker is not replicated yet.
 func (s *StateManager) completeTxn(done *CompletedTxn) {
 	mine := func(t txnOffsetRange) bool { return t.producerID == done.ProducerID }
-	i := slices.IndexFunc(s.ongoing, mine)
+	i := slices.IndexFunc(s.readTxns().ongoing, mine)
 	if i < 0 {
 		panic(fmt.Sprintf("BUG: producer %d ends a transaction from offset %d that is not open", done.ProducerID, done.First))
 	}
-	t := s.ongoing[i]
-	s.ongoing = slices.Delete(s.ongoing, i, i+1)
+	t := s.txns.ongoing[i]
+	s.txns.ongoing = slices.Delete(s.txns.ongoing, i, i+1)
 	t.last = done.Last
-	i, _ = slices.BinarySearchFunc(s.unreplicated, t, compareTxnsByFirstOffset)
-	s.unreplicated = slices.Insert(s.unreplicated, i, t)
+	i, _ = slices.BinarySearchFunc(s.txns.unreplicated, t, compareTxnsByFirstOffset)
+	s.txns.unreplicated = slices.Insert(s.txns.unreplicated, i, t)
 
 	done.LastStable = done.Last + 1
-	if len(s.ongoing) > 0 {
-		done.LastStable = s.ongoing[0].first
+	if len(s.txns.ongoing) > 0 {
+		done.LastStable = s.txns.ongoing[0].first
 	}
 }
 
@@ -260,19 +275,21 @@ func (s *StateManager) completeTxn(done *CompletedTxn) {
 //	max(log start offset, min(first unstable offset, high watermark))
 func (s *StateManager) FirstUnstableOffset() (int64, bool) {
 	switch {
-	case len(s.ongoing) == 0 && len(s.unreplicated) == 0:
+	case s.txns == nil, len(s.txns.ongoing) == 0 && len(s.txns.unreplicated) == 0:
 		return 0, false
-	case len(s.unreplicated) == 0:
-		return s.ongoing[0].first, true
-	case len(s.ongoing) == 0:
-		return s.unreplicated[0].first, true
+	case len(s.txns.unreplicated) == 0:
+		return s.txns.ongoing[0].first, true
+	case len(s.txns.ongoing) == 0:
+		return s.txns.unreplicated[0].first, true
 	}
-	return min(s.ongoing[0].first, s.unreplicated[0].first), true
+	return min(s.txns.ongoing[0].first, s.txns.unreplicated[0].first), true
 }
 
 // RemoveTxnsBelowHighWatermark removes ended transactions whose markers are below the high watermark.
 func (s *StateManager) RemoveTxnsBelowHighWatermark(hw int64) {
-	s.unreplicated = slices.DeleteFunc(s.unreplicated, func(t txnOffsetRange) bool { return t.last < hw })
+	if s.txns != nil {
+		s.txns.unreplicated = slices.DeleteFunc(s.txns.unreplicated, func(t txnOffsetRange) bool { return t.last < hw })
+	}
 }
 
 // AdvanceLogStartOffset drops ended transactions below the new log start offset. It keeps the
@@ -318,7 +335,7 @@ func (s *StateManager) ListProducers() []SnapshotEntry {
 
 // ListOpenTxns returns the producers with an open transaction, oldest first.
 func (s *StateManager) ListOpenTxns() (list []SnapshotEntry) {
-	for _, t := range s.ongoing {
+	for _, t := range s.readTxns().ongoing {
 		e, _ := s.producers.get(t.producerID)
 		list = append(list, e.toSnapshotEntry(t.producerID))
 	}

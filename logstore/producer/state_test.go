@@ -61,7 +61,7 @@ func (s *StateManager) checkInvariants() error {
 		if e.txnFirst >= 0 {
 			open++
 			found := false
-			for _, t := range s.ongoing {
+			for _, t := range s.readTxns().ongoing {
 				found = found || (t.producerID == id && t.first == e.txnFirst)
 			}
 			if !found {
@@ -69,10 +69,10 @@ func (s *StateManager) checkInvariants() error {
 			}
 		}
 	}
-	if open != len(s.ongoing) {
+	if open != len(s.readTxns().ongoing) {
 		return errors.New("ongoing has transactions that are not open")
 	}
-	for _, list := range [][]txnOffsetRange{s.ongoing, s.unreplicated} {
+	for _, list := range [][]txnOffsetRange{s.readTxns().ongoing, s.readTxns().unreplicated} {
 		for i, t := range list {
 			if t.first >= s.mapEnd || t.last >= s.mapEnd {
 				return errors.New("a transaction lies behind mapEnd")

@@ -111,7 +111,7 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 		if err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To); err != nil {
 			// The next read or the next periodic check tries again.
 			if !errors.Is(err, logstore.ErrNoRoomForMarkers) {
-				p.logger.Error("damaged records could not be skipped; check the disk and its free space", slog.String("dir", p.log.Dir()), slog.Any("err", err), runbook.DiskFailed.Attr())
+				p.opt.Logger.Error("damaged records could not be skipped; check the disk and its free space", slog.String("dir", p.log.Dir()), slog.Any("err", err), runbook.DiskFailed.Attr())
 			}
 			return false
 		}

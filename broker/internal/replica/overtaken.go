@@ -42,7 +42,7 @@ func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) er
 		return nil
 	}
 	if !p.log.IsOvertaken() {
-		p.logger.LogAttrs(context.Background(), slog.LevelInfo, "compaction has overtaken a replica; it compares its log with the leader's before it joins the ISR",
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelInfo, "compaction has overtaken a replica; it compares its log with the leader's before it joins the ISR",
 			p.logAttrs(slog.Int64("log_end", p.LogEndOffset()))...)
 	}
 	if err := p.log.SetOvertaken(true); err != nil {
@@ -121,9 +121,9 @@ func (p *Partition) Compare(ctx context.Context, ask AskReplica) (progress bool,
 		return complete || result.Outcome == repair.Behind, nil
 	}
 	if complete {
-		p.logger.LogAttrs(ctx, slog.LevelInfo, "log compared", p.logAttrs(slog.Int("with_broker", int(result.Source)), slog.Int64("to_offset", c.Range.To))...)
+		p.opt.Logger.LogAttrs(ctx, slog.LevelInfo, "log compared", p.logAttrs(slog.Int("with_broker", int(result.Source)), slog.Int64("to_offset", c.Range.To))...)
 	} else {
-		p.logger.LogAttrs(ctx, slog.LevelError, "a leader may serve deleted keys and aborted records: compaction had overtaken it, and no other replica "+
+		p.opt.Logger.LogAttrs(ctx, slog.LevelError, "a leader may serve deleted keys and aborted records: compaction had overtaken it, and no other replica "+
 			"could serve a comparison; when the others are back, run: moldau cluster verify", p.logAttrs(runbook.RecordsDamaged.Attr())...)
 	}
 	if err := p.log.SetOvertaken(false); err != nil {
@@ -250,7 +250,7 @@ func (p *Partition) compareInSlot(ctx context.Context, slots chan struct{}) time
 	defer p.repairing.Store(false)
 	switch progress, err := p.Compare(ctx, askWithinThrottle); {
 	case err != nil:
-		p.logger.LogAttrs(ctx, slog.LevelWarn, "comparison of a log failed, it is tried again; the replica stays out of the ISR", p.logAttrs(slog.Any("err", err))...)
+		p.opt.Logger.LogAttrs(ctx, slog.LevelWarn, "comparison of a log failed, it is tried again; the replica stays out of the ISR", p.logAttrs(slog.Any("err", err))...)
 		return retryFailedRepair
 	case progress:
 		return 0

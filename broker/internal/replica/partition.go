@@ -25,11 +25,13 @@ import (
 type Partition struct {
 	topic  string
 	number int32
-	id     [16]byte // Topic id.
-	log    *logstore.Log
-	tiered *tiering.Partition
-	logger *slog.Logger
-	opt    *Options // The Manager's options.
+	// resignations counts how many times the replica has lost leadership. It is changed only
+	// while the mutex p.owner is held.
+	resignations atomic.Uint32
+	id           [16]byte // Topic id.
+	log          *logstore.Log
+	tiered       tiering.Partition
+	opt          *Options // The Manager's options.
 
 	dir         atomic.Pointer[logdir.Dir]
 	trustedDir  [16]byte        // See foundReplica.trusted; zero if there is none.
@@ -58,7 +60,7 @@ type Partition struct {
 
 	unreadable   atomic.Bool // A read has failed as if files were cut or deleted.
 	repairing    atomic.Bool // A goroutine is in Repair or Compare, and owns repairFailed.
-	repairFailed time.Time   // When an attempt last ended with an error.
+	repairFailed *time.Time  // When an attempt last ended with an error, or nil.
 
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 
@@ -66,10 +68,6 @@ type Partition struct {
 	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.
 	leaderThrottled     atomic.Bool      // TopicConfig.ThrottledLeaders has this partition.
 	slowed              atomic.Bool      // See IsSlowed. It is changed only while p.owner is held.
-
-	// resignations counts how many times the replica has lost leadership. It is changed only
-	// while the mutex p.owner is held.
-	resignations atomic.Uint32
 
 	// owner is the mutex that guards the replication state and serializes changes to the log.
 	// It is held during writes to the log, but not during a sync.
@@ -103,9 +101,9 @@ type watchedOffsets struct{ start, end, watermark, stable int64 }
 func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *TrafficCounters, o *Options) *Partition {
 	p := &Partition{
 		topic: log.Topic(), number: log.Partition(), id: log.TopicID(), log: log,
-		logger: o.Logger, opt: o, traffic: traffic, internal: isInternalTopic(log.Topic()),
+		opt: o, traffic: traffic, internal: isInternalTopic(log.Topic()),
 	}
-	p.tiered = tiering.NewPartition(o.Tiering, tieredReplica{p}, log, o.Logger)
+	p.tiered.Init(o.Tiering, tieredReplica{p}, log)
 	p.dir.Store(o.Dirs.Of(log))
 	p.config.Store(cfg)
 	p.setThrottledLocked(cfg)
@@ -125,7 +123,7 @@ var unassigned = &state.LeaderAndISR{Leader: -1, LeaderEpoch: -1, PartitionEpoch
 
 func (p *Partition) replicationConfig(cfg *TopicConfig) state.Config {
 	return state.Config{
-		MinISR: cfg.MinISR, LagTime: p.opt.Timing.LagTime, Backoff: p.opt.Timing.Backoff,
+		MinISR: int32(cfg.MinISR), LagTime: p.opt.Timing.LagTime, Backoff: p.opt.Timing.Backoff,
 		FlushedOnly: cfg.commitRequiresFlush(),
 	}
 }
@@ -299,7 +297,7 @@ func (p *Partition) watchedOffsets() watchedOffsets {
 
 func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) {
 	if t.BelowHW {
-		p.logger.LogAttrs(context.Background(), slog.LevelError,
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError,
 			"committed records were cut off, the leader was elected without having them",
 			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark()), slog.Int64("offset", t.Offset), runbook.RecordsCutOff.Attr())...)
 	}
@@ -324,7 +322,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		if t.Kind != state.ToBucket || p.Err() != nil { // If it has changed nothing, the follower must try again.
 			return
 		}
-		p.logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.logAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.logAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
 	}
 	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.LogStartOffset(), LocalStart: p.LocalStartOffset(), End: p.LogEndOffset()})
 	if damaged := p.log.Damage() != nil; damaged != p.damaged.Load() {
@@ -373,7 +371,7 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 	off := &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id}
 	if p.offline.CompareAndSwap(nil, off) {
 		if dirErr == nil { // The directory has its own message.
-			p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
+			p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
 				p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err), runbook.DiskFailed.Attr())...)
 		}
 		for t := range p.owner.waits {

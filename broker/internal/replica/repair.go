@@ -64,7 +64,7 @@ func (p *Partition) Repair(ctx context.Context, ask AskReplica) (segments int, e
 		})
 	}
 	if segments > 0 {
-		p.logger.LogAttrs(ctx, slog.LevelInfo, "log repaired", p.logAttrs(slog.Int("segments", segments),
+		p.opt.Logger.LogAttrs(ctx, slog.LevelInfo, "log repaired", p.logAttrs(slog.Int("segments", segments),
 			slog.Int64("offsets_copied", result.Filled), slog.Int("holes_left", len(p.log.Holes())))...)
 	}
 	return segments, nil

@@ -155,12 +155,12 @@ func (c *caretaker) repairAll(ctx context.Context) {
 		if ctx.Err() != nil || !p.NeedsRepair() || p.repairing.Swap(true) { // After a move, two caretakers may meet.
 			continue
 		}
-		if time.Since(p.repairFailed) >= retryFailedRepair {
+		if p.repairFailed == nil || time.Since(*p.repairFailed) >= retryFailedRepair {
 			n, err := p.Repair(ctx, c.m.opt.AskReplica)
 			c.repaired.Add(int64(n))
 			c.m.opt.Metrics.Repairs.Add(float64(n))
 			if err != nil {
-				p.repairFailed = time.Now()
+				p.repairFailed = new(time.Now())
 				c.m.logger.LogAttrs(ctx, slog.LevelWarn, "repair of a log failed, it is tried again", p.logAttrs(slog.Any("err", err))...)
 			}
 		}

@@ -54,7 +54,7 @@ func (p *Partition) chargeThrottle(now time.Time, l *throttle.Limiter, setting s
 	case slowed:
 		l.Charge(now, bytes)
 	case l.Count(now, bytes):
-		p.logger.Warn("throttled replicas make no progress, because the traffic of in-sync replicas alone exceeds the rate; raise it",
+		p.opt.Logger.Warn("throttled replicas make no progress, because the traffic of in-sync replicas alone exceeds the rate; raise it",
 			slog.String("setting", setting), slog.Int64("bytes_per_second", l.Rate()))
 	}
 }

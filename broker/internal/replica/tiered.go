@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -13,13 +14,13 @@ import (
 // This file connects a replica with package tiering.
 
 // Tiered returns the part of the replica that tiered storage needs. It is never nil.
-func (p *Partition) Tiered() *tiering.Partition { return p.tiered }
+func (p *Partition) Tiered() *tiering.Partition { return &p.tiered }
 
 // RunTiering runs tiering.Service.Run for all replicas, until ctx ends. Call it only if Options.Tiering is set.
 func (m *Manager) RunTiering(ctx context.Context, ask tiering.AskLeader) {
 	m.opt.Tiering.Run(ctx, ask, func(yield func(*tiering.Partition) bool) {
 		for p := range m.Partitions() {
-			if !yield(p.tiered) {
+			if !yield(&p.tiered) {
 				return
 			}
 		}
@@ -53,6 +54,8 @@ func (p *Partition) AwaitBucket(ctx context.Context, ask func() error) error {
 type tieredReplica struct{ *Partition }
 
 func (p tieredReplica) LogConfig() *logstore.Config { return &p.config.Load().Log }
+
+func (p tieredReplica) Logger() *slog.Logger { return p.opt.Logger }
 
 func (p tieredReplica) IsStalled() bool { return p.Dir().IsStalled() }
 

@@ -112,7 +112,7 @@ func (m *Manager) Refresh(now time.Time, d *logdir.Dir) {
 func (c *caretaker) takeReplicasToRefresh() (turn []*Partition) {
 	isUrgent := c.needsRefresh.Swap(false)
 	if isUrgent || len(c.unrefreshed) == 0 {
-		c.unrefreshed = slices.Collect(c.m.partitionsIn(c.dir))
+		c.unrefreshed = slices.AppendSeq(make([]*Partition, 0, c.dir.Store.LogCount()), c.m.partitionsIn(c.dir))
 	}
 	if isUrgent || len(c.unrefreshed) <= maxRefreshes {
 		turn, c.unrefreshed = c.unrefreshed, nil

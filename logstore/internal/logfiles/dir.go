@@ -15,23 +15,37 @@ import (
 // Dir is the directory of a log. It stays the same value when the directory is renamed, or moves to another disk. Any
 // goroutine may use it, but only one at a time may write to a given name.
 type Dir struct {
-	pool *Pool
-	path atomic.Pointer[string]
+	pool  *Pool
+	first PathSource
+	path  atomic.Pointer[string] // Nil until the directory moves.
 	// moving orders system calls: a rename of the directory holds it, and each use of the path holds it for reading.
 	moving sync.RWMutex
 
 	deleted deletedNames
 }
 
+// PathSource tells the first path of a Dir, and always the same. A log can build it from its name, and so needs no memory for it.
+type PathSource interface{ Path() string }
+
+// FixedPath is a PathSource that holds its path.
+type FixedPath string
+
+// Path returns p.
+func (p FixedPath) Path() string { return string(p) }
+
 // NewDir returns the directory at a path, which need not exist. It touches no file.
-func NewDir(pool *Pool, path string) *Dir {
-	d := &Dir{pool: pool}
-	d.path.Store(&path)
-	return d
-}
+func NewDir(pool *Pool, path string) *Dir { return &Dir{pool: pool, first: FixedPath(path)} }
+
+// Init prepares a zero Dir, as NewDir does.
+func (d *Dir) Init(pool *Pool, path PathSource) { d.pool, d.first = pool, path }
 
 // Path returns the current path. Use it for messages, or while the directory cannot move.
-func (d *Dir) Path() string { return *d.path.Load() }
+func (d *Dir) Path() string {
+	if moved := d.path.Load(); moved != nil {
+		return *moved
+	}
+	return d.first.Path()
+}
 
 // WithPath runs a function that reads the directory. The directory keeps its path meanwhile. The function must not
 // call d.

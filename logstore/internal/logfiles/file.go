@@ -20,13 +20,11 @@ var ErrRemoved = fmt.Errorf("the file is not part of the log: %w", fs.ErrNotExis
 type File struct {
 	group *Group
 	kind  Kind
-	named bool        // The file with this name is this one. Guarded by mu.
-	used  atomic.Bool // Used since the last eviction attempt.
+	named bool // The file with this name is this one. Guarded by mu.
 
 	mu     sync.Mutex             // Orders the system calls that open, rename and remove the file.
 	suffix atomic.Pointer[string] // Follows the name; nil for none. Changed under mu.
 	h      *Handle                // Nil while the file is closed. Guarded by mu.
-	slot   int                    // Index in pool.mu.open. Guarded by the pool's lock.
 }
 
 func (f *File) pool() *Pool { return f.group.dir.pool }
@@ -96,11 +94,11 @@ func (f *File) Pin(create bool) (*Handle, error) {
 			return nil, err
 		}
 		f.h = &Handle{File: file, owner: f}
-		f.pool().addOpenFile(f)
+		f.pool().addOpenFile(f.h)
 	}
 	f.h.pins++
-	if !f.used.Load() { // Avoid a write to memory that many readers share.
-		f.used.Store(true)
+	if !f.h.used.Load() { // Avoid a write to memory that many readers share.
+		f.h.used.Store(true)
 	}
 	return f.h, nil
 }

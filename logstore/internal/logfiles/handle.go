@@ -1,6 +1,10 @@
 package logfiles
 
-import "github.com/moldau-broker/moldau/logstore/vfs"
+import (
+	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
 
 // Handle is an open file that File.Pin returns. It stays usable until the caller calls
 // Unpin, even if the file is renamed or deleted.
@@ -8,6 +12,8 @@ type Handle struct {
 	vfs.File
 
 	owner *File
+	slot  int         // Index in pool.mu.open. Guarded by the pool's lock.
+	used  atomic.Bool // Used since the last eviction attempt.
 	// Guarded by owner.mu.
 	pins     int
 	detached bool // Close at the last Unpin, because owner.h is another handle now.

@@ -19,7 +19,7 @@ type Pool struct {
 	mu struct {
 		sync.Mutex // Never held during a system call or while waiting for a File's lock.
 
-		open []*File // Unordered; open[hand] is the next candidate for eviction.
+		open []*Handle // Unordered; open[hand] is the next candidate for eviction.
 		hand int
 	}
 }
@@ -58,12 +58,12 @@ func (p *Pool) CloseIdleFiles() {
 	closeHandles(closing)
 }
 
-// addOpenFile adds the newly opened file f to the pool. If the pool then has too many open files, it
-// closes idle files. The caller holds f.mu.
-func (p *Pool) addOpenFile(f *File) {
+// addOpenFile adds the newly opened file h to the pool. If the pool then has too many open files, it
+// closes idle files. The caller holds h.owner.mu.
+func (p *Pool) addOpenFile(h *Handle) {
 	p.mu.Lock()
-	f.slot = len(p.mu.open)
-	p.mu.open = append(p.mu.open, f)
+	h.slot = len(p.mu.open)
+	p.mu.open = append(p.mu.open, h)
 	closing := p.evictFilesLocked(func() bool { return len(p.mu.open) <= p.maxFiles })
 	p.mu.Unlock()
 	closeHandles(closing)
@@ -105,8 +105,8 @@ func (p *Pool) evictFilesLocked(enough func() bool) (closing []*Handle) {
 // It locks the file with TryLock to avoid a deadlock. The caller already holds the pool's lock, but
 // other code locks the file first and the pool second.
 func (p *Pool) tryEvictFileLocked(i int) *Handle {
-	f := p.mu.open[i]
-	if f.used.Swap(false) || !f.mu.TryLock() {
+	f := p.mu.open[i].owner
+	if p.mu.open[i].used.Swap(false) || !f.mu.TryLock() {
 		return nil
 	}
 	defer f.mu.Unlock()
@@ -119,12 +119,11 @@ func (p *Pool) tryEvictFileLocked(i int) *Handle {
 // removeOpenFileLocked removes f from the pool's list of open files and returns its handle. The handle
 // stays open until its last user releases it. The caller holds p.mu and f.mu.
 func (p *Pool) removeOpenFileLocked(f *File) *Handle {
-	last := len(p.mu.open) - 1
+	h, last := f.h, len(p.mu.open)-1
 	moved := p.mu.open[last]
-	p.mu.open[f.slot], moved.slot = moved, f.slot
+	p.mu.open[h.slot], moved.slot = moved, h.slot
 	p.mu.open[last] = nil
 	p.mu.open = p.mu.open[:last]
-	h := f.h
 	f.h, h.detached = nil, true
 	return h
 }

@@ -57,7 +57,7 @@ func (s *Segment) Preallocate(n int64) error {
 // ensureMaxTimestampsLoaded loads the segment's newest timestamp and the last time index entry. They are
 // initially unknown for a segment that was opened from disk.
 func (s *Segment) ensureMaxTimestampsLoaded() error {
-	if s.lastTime.known {
+	if s.knowsLastTime {
 		return nil
 	}
 	if _, _, err := s.MaxTimestampAndOffset(); err != nil {
@@ -67,7 +67,7 @@ func (s *Segment) ensureMaxTimestampsLoaded() error {
 	if err != nil {
 		return err
 	}
-	s.lastTime = optionalInt64{ts, true}
+	s.lastTime, s.knowsLastTime = ts, true
 	return nil
 }
 
@@ -76,7 +76,7 @@ func (s *Segment) ensureMaxTimestampsLoaded() error {
 func (s *Segment) maybeAddIndexEntries(h batch.Batch, pos int64) {
 	last, ts := h.LastOffset(), maxRecordTimestamp(h)
 	if pos == 0 {
-		s.firstTime = optionalInt64{ts, true}
+		s.firstTime, s.knowsFirstTime = ts, true
 	}
 	s.mu.Lock()
 	if ts > s.mu.maxTS {
@@ -104,12 +104,12 @@ func maxRecordTimestamp(h batch.Batch) int64 {
 
 // maybeAddTimeIndexEntry adds an entry to the time index if ts is newer than the last entry.
 func (s *Segment) maybeAddTimeIndexEntry(ts, offset int64) {
-	if ts <= s.lastTime.value {
+	if ts <= s.lastTime {
 		return
 	}
 	var buf [timeEntryBytes]byte
 	s.times.add(appendTimeIndexEntry(buf[:0], timeIndexEntry{ts, int32(offset - s.BaseOffset())}))
-	s.lastTime.value = ts
+	s.lastTime = ts
 }
 
 // maybeFlushIndexes writes the buffered index entries to their files once enough have accumulated.
@@ -191,7 +191,7 @@ func (s *Segment) AgeForRollCheck(newest int64, now time.Time) (time.Duration, e
 		return 0, err
 	}
 	if !ok {
-		return now.Sub(s.created), nil
+		return now.Sub(time.Unix(0, s.createdNs)), nil
 	}
 	// Clients choose the timestamps, so the difference may overflow.
 	ms := newest - first
@@ -211,21 +211,21 @@ func (s *Segment) FirstBatchTimestamp() (int64, bool, error) {
 	if s.Size() == 0 {
 		return 0, false, nil
 	}
-	if !s.firstTime.known {
+	if !s.knowsFirstTime {
 		w := s.newBatchHeaderReader(s.Size())
 		defer w.close()
 		h, err := w.readHeaderAt(0)
 		_, damaged := errors.AsType[*CorruptBatchError](err)
 		switch {
 		case damaged: // Use the age of the segment, as if the batch had no timestamp.
-			s.firstTime = optionalInt64{NoTimestamp, true}
+			s.firstTime, s.knowsFirstTime = NoTimestamp, true
 		case err != nil:
 			return 0, false, err
 		default:
-			s.firstTime = optionalInt64{h.MaxTimestamp(), true}
+			s.firstTime, s.knowsFirstTime = h.MaxTimestamp(), true
 		}
 	}
-	return s.firstTime.value, s.firstTime.value >= 0, nil
+	return s.firstTime, s.firstTime >= 0, nil
 }
 
 // MaxTimestampAndOffset returns the segment's largest record timestamp and the last offset of the

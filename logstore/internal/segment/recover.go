@@ -98,8 +98,8 @@ func (s *Segment) deleteIndexes() error {
 	s.size.Store(0)
 	s.setHoles(nil)
 	s.sinceEntry = 0
-	s.firstTime = optionalInt64{}
-	s.lastTime = optionalInt64{NoTimestamp, true}
+	s.knowsFirstTime = false
+	s.lastTime, s.knowsLastTime = NoTimestamp, true
 	s.setMaxTimestamp(NoTimestamp, s.BaseOffset())
 	return nil
 }

@@ -16,13 +16,20 @@ const NoTimestamp = -1
 
 // Dir is the directory of a log, with what its segments share.
 type Dir struct {
-	*logfiles.Dir
+	logfiles.Dir
 
 	seenHoles atomic.Bool
 }
 
 // NewDir returns the directory at a path. It touches no file.
-func NewDir(pool *logfiles.Pool, path string) *Dir { return &Dir{Dir: logfiles.NewDir(pool, path)} }
+func NewDir(pool *logfiles.Pool, path string) *Dir { return NewDirAt(pool, logfiles.FixedPath(path)) }
+
+// NewDirAt is NewDir for a path that is built when it is needed.
+func NewDirAt(pool *logfiles.Pool, path logfiles.PathSource) *Dir {
+	d := new(Dir)
+	d.Init(pool, path)
+	return d
+}
 
 // HasSeenHoles reports whether any segment ever had a hole. While it is false, readers need not look for holes.
 func (d *Dir) HasSeenHoles() bool { return d.seenHoles.Load() }
@@ -45,12 +52,13 @@ type Segment struct {
 	checks checkedBytes
 
 	// Only the goroutine that writes the log uses the following fields.
-	interval   int32         // index.interval.bytes.
-	reserved   bool          // More disk space is reserved than used.
-	sinceEntry int64         // Size of the batches since the last offset index entry.
-	created    time.Time     // Gives the segment's age if it has no timestamps.
-	firstTime  optionalInt64 // Newest timestamp of the first batch.
-	lastTime   optionalInt64 // Timestamp of the last time index entry.
+	interval                      int32 // index.interval.bytes.
+	reserved                      bool  // More disk space is reserved than used.
+	knowsFirstTime, knowsLastTime bool
+	sinceEntry                    int64 // Size of the batches since the last offset index entry.
+	createdNs                     int64 // Unix time. Gives the segment's age if it has no timestamps.
+	firstTime                     int64 // Newest timestamp of the first batch, if knowsFirstTime.
+	lastTime                      int64 // Timestamp of the last time index entry, if knowsLastTime.
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -59,11 +67,6 @@ type Segment struct {
 		maxTS  int64 // Newest timestamp, or NoTimestamp.
 		maxOff int64 // Last offset of the batch with timestamp maxTS.
 	}
-}
-
-type optionalInt64 struct {
-	value int64
-	known bool
 }
 
 // BaseOffset returns the segment's base offset, which is in its file names. No offset in the segment
@@ -95,7 +98,7 @@ type FileSizes struct {
 }
 
 func newSegment(dir *Dir, interval int64, now time.Time) *Segment {
-	s := &Segment{dir: dir, interval: int32(min(interval, math.MaxInt32)), created: now}
+	s := &Segment{dir: dir, interval: int32(min(interval, math.MaxInt32)), createdNs: now.UnixNano()}
 	s.txns.file = s.files.File(logfiles.TxnIndex)
 	s.offsets.file, s.times.file = s.files.File(logfiles.OffsetIndex), s.files.File(logfiles.TimeIndex)
 	s.offsets.entryBytes, s.times.entryBytes = offsetEntryBytes, timeEntryBytes
@@ -106,8 +109,8 @@ func newSegment(dir *Dir, interval int64, now time.Time) *Segment {
 // suffix follows the names of its files, such as logfiles.CleanedSuffix.
 func New(dir *Dir, base int64, suffix string, interval int64, now time.Time) *Segment {
 	s := newSegment(dir, interval, now)
-	s.files.Init(dir.Dir, base, suffix, false)
-	s.lastTime = optionalInt64{NoTimestamp, true}
+	s.files.Init(&dir.Dir, base, suffix, false)
+	s.lastTime, s.knowsLastTime = NoTimestamp, true
 	s.mu.known, s.mu.maxTS, s.mu.maxOff = true, NoTimestamp, base
 	return s
 }
@@ -141,7 +144,7 @@ func (s *Segment) CreateDataFileInNewDir(reserveBytes int64) error {
 // Open returns a Segment for files that already exist on disk. It does not read them.
 func Open(dir *Dir, base int64, suffix string, interval int64, have FileSizes, now time.Time) *Segment {
 	s := newSegment(dir, interval, now)
-	s.files.Init(dir.Dir, base, suffix, true)
+	s.files.Init(&dir.Dir, base, suffix, true)
 	s.size.Store(have.Log)
 	s.checks.trustedFrom.Store(have.Log)
 	s.offsets.stored, s.offsets.exists = max(have.Index, 0), have.Index >= 0

@@ -26,7 +26,7 @@ func (s *Segment) Truncate(to int64, now time.Time) error {
 	s.endHolesAt(to)
 	s.sinceEntry = 0 // As in Kafka; this may delay the next index entry.
 	if s.Size() == 0 {
-		s.created, s.firstTime = now, optionalInt64{}
+		s.createdNs, s.knowsFirstTime = now.UnixNano(), false
 	}
 	return s.reloadMaxTimestamp()
 }
@@ -67,7 +67,7 @@ func (s *Segment) reloadMaxTimestamp() error {
 	if err != nil {
 		return err
 	}
-	s.lastTime = optionalInt64{ts, true}
+	s.lastTime, s.knowsLastTime = ts, true
 	start, err := s.lookupPositionByOffset(offset)
 	if err != nil {
 		return err

@@ -68,12 +68,15 @@ func (l *stallLog) observe(now time.Time, key fetchsession.PartitionKey, topic s
 
 // forget is for a partition that is no longer fetched from this leader.
 func (l *stallLog) forget(key fetchsession.PartitionKey) {
-	if l.stalls[key].logged {
+	s, known := l.stalls[key]
+	if s.logged {
 		if l.logged--; l.logged == 0 {
 			l.lasting.Store(nil)
 		}
 	}
-	delete(l.stalls, key)
+	if delete(l.stalls, key); known && len(l.stalls) == 0 {
+		l.stalls = map[fetchsession.PartitionKey]stall{} // Maps do not shrink.
+	}
 }
 
 // flush logs what the calls of observe have found.

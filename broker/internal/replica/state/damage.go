@@ -55,7 +55,7 @@ func (s *ReplicaStateMachine) onDamageChanged(ev DamageChanged) Effects {
 	eff := newEmptyEffects()
 	s.damaged, eff.Fetch = ev.Damaged, s.damaged && !ev.Damaged
 	if !s.damaged {
-		s.hopelessSince, s.fetch.compare = time.Time{}, false
+		s.hopelessSince, s.fetch.compare = nil, false
 	}
 	return eff
 }
@@ -63,7 +63,7 @@ func (s *ReplicaStateMachine) onDamageChanged(ev DamageChanged) Effects {
 func (s *ReplicaStateMachine) onRepairAttempted(now time.Time, ev RepairAttempted) Effects {
 	eff := newEmptyEffects()
 	if !s.damaged || ev.LeaderEpoch != s.known.LeaderEpoch || !slices.Equal(ev.Replicas, s.known.Replicas) {
-		s.hopelessSince = time.Time{}
+		s.hopelessSince = nil
 		return eff
 	}
 	if s.role == Follower && ev.LeaderDiffers {
@@ -74,11 +74,11 @@ func (s *ReplicaStateMachine) onRepairAttempted(now time.Time, ev RepairAttempte
 	hopeless := ev.Filled == 0 && !ev.Unanswered && s.known.Leader >= 0 && !ev.LeaderIsDamaged && !ev.LeaderDiffers
 	switch {
 	case !hopeless:
-		s.hopelessSince = time.Time{}
-	case s.hopelessSince.IsZero():
-		s.hopelessSince = now
+		s.hopelessSince = nil
+	case s.hopelessSince == nil:
+		s.hopelessSince = new(now)
 	// One attempt proves little. A follower that lags behind may not know yet that its copy is committed.
-	case now.Sub(s.hopelessSince) >= s.cfg.LagTime:
+	case now.Sub(*s.hopelessSince) >= s.cfg.LagTime:
 		s.damaged, eff.Skip = false, ev.Hole
 		eff.Fetch = true // Nothing else wakes the fetcher before the next leader epoch.
 	}

@@ -9,9 +9,8 @@ import (
 // followerFetchState tracks how a follower is fetching from its leader. It holds no fetch offset,
 // because the next fetch always begins at the end of the follower's log.
 type followerFetchState struct {
-	status followerFetchPhase
-	after  time.Time     // No fetch before this time, after a failure.
-	early  time.Duration // Last backoff after a failure of kind Early in this leader epoch.
+	after time.Time     // No fetch before this time, after a failure.
+	early time.Duration // Last backoff after a failure of kind Early in this leader epoch.
 
 	// The leader's high watermark and log start offset, from the fetch response that is being
 	// appended.
@@ -26,6 +25,7 @@ type followerFetchState struct {
 	// compare lets a damaged follower fetch until the leader confirms its log. It appends nothing.
 	// It lets an overtaken follower fetch once, to learn where it must truncate.
 	compare bool
+	status  followerFetchPhase
 }
 
 // firstEarlyPause is the initial backoff after a fetch from a broker that does not know yet that it

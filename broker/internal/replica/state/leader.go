@@ -9,6 +9,8 @@ import (
 // FollowerProgress is the replication progress of one follower, as tracked by the leader.
 type FollowerProgress struct {
 	ID int32
+	// HasEpoch is false until the follower's first fetch in this leader epoch, and again after it has left the ISR.
+	HasEpoch bool
 	// End is the end of the follower's log: the offset of its last fetch. It is -1 if the
 	// follower has not fetched in this leader epoch.
 	End int64
@@ -20,10 +22,8 @@ type FollowerProgress struct {
 	LeaderEnd int64
 	// LastCaughtUp is the last time at which the follower had all of the leader's records.
 	LastCaughtUp time.Time
-	// BrokerEpoch is the broker epoch in the follower's last fetch request. HasEpoch is false
-	// until the follower's first fetch in this leader epoch, and again after it has left the ISR.
+	// BrokerEpoch is the broker epoch in the follower's last fetch request, if HasEpoch is true.
 	BrokerEpoch int64
-	HasEpoch    bool
 }
 
 // isCaughtUp reports whether the follower has all of the leader's records, or was last caught up
@@ -98,14 +98,15 @@ func (s *ReplicaStateMachine) setISR(isr []int32) {
 			p.LastFetch, p.LastCaughtUp = time.Time{}, time.Time{}
 		}
 	}
-	s.isr = slices.Clone(isr)
+	s.isr = isr
 }
 
 // rebuildFollowerList rebuilds the follower list from the partition's replicas. Existing followers keep
 // their replication progress.
 func (s *ReplicaStateMachine) rebuildFollowerList(replicas []int32) {
-	old := s.followers
-	s.followers = make([]FollowerProgress, 0, len(replicas))
+	var room [4]FollowerProgress // On the stack, so that a change of the metadata makes no garbage.
+	old := append(room[:0], s.followers...)
+	s.followers = slices.Grow(s.followers[:0], max(len(replicas)-1, 0))
 	for _, id := range replicas {
 		if id == s.node {
 			continue
@@ -150,7 +151,7 @@ func (s *ReplicaStateMachine) CheckAppendAllowed(acksAll bool) error {
 // minISR returns the smaller of min.insync.replicas and the number of replicas. As in Kafka, the
 // number of replicas includes those that a reassignment is adding.
 func (s *ReplicaStateMachine) minISR() int {
-	return min(max(s.cfg.MinISR, 1), len(s.followers)+1)
+	return min(max(int(s.cfg.MinISR), 1), len(s.followers)+1)
 }
 
 func (s *ReplicaStateMachine) onLeaderLogAppended(now time.Time, ev LeaderLogAppended) Effects {

@@ -13,9 +13,8 @@ import (
 // A follower is overtaken when it copies a part of the log from which compaction has removed records. These may have been
 // tombstones or markers for records that it has. It stays out of the ISR until it has compared its log with the leader's.
 
-// overtakenState describes an overtaken replica. It is zero in any other.
+// overtakenState describes an overtaken replica.
 type overtakenState struct {
-	is bool
 	// end is the offset below which deletions may be missing.
 	end int64
 	// source is a replica that has removed each deletion that is missing here. It is zero if none is known.
@@ -44,18 +43,18 @@ func (Overtaken) isEvent()   {}
 func (LogCompared) isEvent() {}
 
 // IsOvertaken reports whether the log may have records whose deletion it has missed.
-func (s *ReplicaStateMachine) IsOvertaken() bool { return s.overtaken.is }
+func (s *ReplicaStateMachine) IsOvertaken() bool { return s.overtaken != nil }
 
 // waitsForComparison reports whether the next fetch could bring an overtaken follower into the ISR. That is also so
 // while it does not know the high watermark of its leader.
 func (s *ReplicaStateMachine) waitsForComparison() bool {
-	return s.overtaken.is && s.end >= s.fetch.leaderHW && !s.fetch.compare
+	return s.IsOvertaken() && s.end >= s.fetch.leaderHW && !s.fetch.compare
 }
 
 // NextComparison returns the pass that is due, without its functions and its log. The caller limits the range to what it
 // can replace.
 func (s *ReplicaStateMachine) NextComparison() (c repair.Comparison, due bool) {
-	if !s.overtaken.is || s.damaged {
+	if !s.IsOvertaken() || s.damaged {
 		return c, false
 	}
 	c = repair.Comparison{Range: repair.Range{From: s.start, To: s.overtaken.end}, End: s.end, Leads: s.role == Leader}
@@ -68,10 +67,11 @@ func (s *ReplicaStateMachine) NextComparison() (c repair.Comparison, due bool) {
 }
 
 func (s *ReplicaStateMachine) onOvertaken(ev Overtaken) Effects {
-	o, leader := &s.overtaken, overtakenSource{true, s.known.Leader, s.known.LeaderEpoch}
-	if !o.is {
-		o.is, o.source = true, leader
+	leader := overtakenSource{true, s.known.Leader, s.known.LeaderEpoch}
+	if s.overtaken == nil {
+		s.overtaken = &overtakenState{source: leader}
 	}
+	o := s.overtaken
 	if o.source != leader {
 		o.source = overtakenSource{}
 	}
@@ -80,8 +80,11 @@ func (s *ReplicaStateMachine) onOvertaken(ev Overtaken) Effects {
 }
 
 func (s *ReplicaStateMachine) onLogCompared(now time.Time, ev LogCompared) Effects {
-	eff, o := newEmptyEffects(), &s.overtaken
-	if !o.is || ev.LeaderEpoch != s.known.LeaderEpoch {
+	eff, o := newEmptyEffects(), s.overtaken
+	if o == nil {
+		return eff
+	}
+	if ev.LeaderEpoch != s.known.LeaderEpoch {
 		o.source, o.aloneSince = overtakenSource{}, time.Time{}
 		return eff
 	}
@@ -94,7 +97,7 @@ func (s *ReplicaStateMachine) onLogCompared(now time.Time, ev LogCompared) Effec
 	switch source := (overtakenSource{true, ev.Source, ev.LeaderEpoch}); ev.Outcome {
 	case repair.NoSource:
 		if s.role == Leader && (len(s.known.Replicas) == 1 || now.Sub(o.aloneSince) >= s.cfg.LagTime) {
-			*o = overtakenState{}
+			s.overtaken = nil
 		}
 	case repair.Diverged:
 		s.fetch.compare = true
@@ -104,7 +107,7 @@ func (s *ReplicaStateMachine) onLogCompared(now time.Time, ev LogCompared) Effec
 		o.source = source
 	case repair.Same:
 		if o.source == source {
-			*o = overtakenState{}
+			s.overtaken = nil
 		} else {
 			o.source = source
 		}

@@ -25,5 +25,5 @@ func (s *ReplicaStateMachine) makesRoom() bool {
 	if slices.Contains(a.ISR, s.node) {
 		others--
 	}
-	return others >= max(s.cfg.MinISR, 1)
+	return others >= max(int(s.cfg.MinISR), 1)
 }

@@ -170,7 +170,8 @@ func (p *scriptRunner) createCluster(args []string) {
 	n, _ := strconv.Atoi(args[0])
 	cfg := Config{MinISR: 1, LagTime: 30 * time.Second, Backoff: time.Second, FlushedOnly: slices.Contains(args, "flushed")}
 	if i := slices.Index(args, "min"); i > 0 {
-		cfg.MinISR, _ = strconv.Atoi(args[i+1])
+		n, _ := strconv.ParseInt(args[i+1], 10, 32)
+		cfg.MinISR = int32(n)
 	}
 	p.c, p.asks, p.got = newCluster(n, cfg), nil, nil
 	p.c.trace = p.print

@@ -10,16 +10,16 @@ type Config struct {
 	// MinISR is Kafka's min.insync.replicas: the number of in-sync replicas that acks=all requires.
 	// It is at least 1. If the partition has fewer than MinISR replicas, all its replicas must be in
 	// sync.
-	MinISR int
+	MinISR int32
+	// FlushedOnly lets the high watermark cover only synced records, so that consumers never
+	// see unsynced records. It is set for flush.messages=1.
+	FlushedOnly bool
 	// LagTime is how long a follower may lag behind before it leaves the in-sync replicas.
 	// Kafka's replica.lag.time.max.ms, default 30 s.
 	LagTime time.Duration
 	// Backoff is the pause after a failed fetch. Kafka's replica.fetch.backoff.ms, default
 	// 1 s.
 	Backoff time.Duration
-	// FlushedOnly lets the high watermark cover only synced records, so that consumers never
-	// see unsynced records. It is set for flush.messages=1.
-	FlushedOnly bool
 }
 
 // LeaderEpochReader gives read access to the leader epochs of the replica's log.
@@ -70,7 +70,7 @@ type ReplicaStateMachine struct {
 	start, end, flushed, hw int64
 
 	// The following fields are used only while this broker is the leader.
-	isr        []int32 // The ISR as committed by the controller.
+	isr        []int32 // The ISR as committed by the controller. It is shared, so it is only replaced.
 	pending    *pendingISR
 	epochStart int64 // Start offset of the current leader epoch; -1 if not the leader.
 	followers  []FollowerProgress
@@ -81,9 +81,9 @@ type ReplicaStateMachine struct {
 
 	fetch followerFetchState // Used by a follower.
 
-	overtaken overtakenState
-	// hopelessSince is the time since which all other replicas have shown that they lack the records of the hole.
-	hopelessSince time.Time
+	overtaken *overtakenState // Nil unless the replica is overtaken.
+	// hopelessSince is the time since which all other replicas have shown that they lack the records of the hole, or nil.
+	hopelessSince *time.Time
 
 	// The small fields stand together, because padding counts with 100,000 replicas.
 
@@ -112,7 +112,7 @@ func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets
 		epochStart: -1,
 	}
 	if log.Overtaken {
-		s.overtaken = overtakenState{is: true, end: log.End}
+		s.overtaken = &overtakenState{end: log.End}
 	}
 	return s
 }

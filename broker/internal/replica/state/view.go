@@ -26,7 +26,7 @@ func (s *ReplicaStateMachine) LeaderAndISR() *LeaderAndISR {
 		Role: s.role, Leader: s.known.Leader,
 		LeaderEpoch: s.known.LeaderEpoch, PartitionEpoch: s.known.PartitionEpoch,
 		Replicas: s.known.Replicas, Adding: s.known.Adding,
-		ISR: slices.Clone(s.isr), InSync: s.IsInSyncByMetadata(), EpochStart: s.epochStart,
+		ISR: s.isr, InSync: s.IsInSyncByMetadata(), EpochStart: s.epochStart,
 	}
 }
 

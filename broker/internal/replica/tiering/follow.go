@@ -141,7 +141,7 @@ func (s *Start) ResetLog() error {
 	if err := p.log.ContinueFromBucket(max(s.logStart, p.log.StartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers); err != nil {
 		return fmt.Errorf("begin at offset %d, after the records in the bucket: %w", s.end, err)
 	}
-	p.logger.LogAttrs(context.Background(), slog.LevelInfo, "replica skipped the records that are in the bucket",
+	p.replica.Logger().LogAttrs(context.Background(), slog.LevelInfo, "replica skipped the records that are in the bucket",
 		p.logAttrs(slog.Int64("from_offset", was), slog.Int64("to_offset", s.end))...)
 	return nil
 }

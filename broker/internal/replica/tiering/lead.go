@@ -224,7 +224,7 @@ func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logs
 func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 	lead := b.mu.lead
 	for _, notice := range lead.writer.TakeNotices() {
-		p.logger.LogAttrs(context.Background(), slog.LevelError, "records in the bucket are lost", p.logAttrs(slog.Any("err", notice), runbook.OldRecordsUnreadable.Attr())...)
+		p.replica.Logger().LogAttrs(context.Background(), slog.LevelError, "records in the bucket are lost", p.logAttrs(slog.Any("err", notice), runbook.OldRecordsUnreadable.Attr())...)
 	}
 	l, end := lead.writer.Confirmed(), lead.writer.End()
 	if l == nil || l == lead.known && end == p.log.UploadedEnd() {

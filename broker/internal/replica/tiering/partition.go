@@ -28,6 +28,7 @@ type Replica interface {
 	LeaderAndISR() *state.LeaderAndISR
 	// LogConfig returns the topic's settings. The caller must not change them.
 	LogConfig() *logstore.Config
+	Logger() *slog.Logger
 	// Err returns why the replica is offline, or nil.
 	Err() error
 	// IsStalled reports whether the replica's disk hangs.
@@ -50,13 +51,12 @@ type Partition struct {
 	service *Service // Nil if the broker has no store.
 	replica Replica
 	log     *logstore.Log
-	logger  *slog.Logger
 	used    atomic.Pointer[partitionBucket] // Nil until tiered storage is used.
 }
 
-// NewPartition returns the Partition of a replica. s may be nil. Reads of records in a bucket then fail.
-func NewPartition(s *Service, r Replica, log *logstore.Log, logger *slog.Logger) *Partition {
-	return &Partition{service: s, replica: r, log: log, logger: logger}
+// Init prepares the zero Partition of a replica. s may be nil. Reads of records in a bucket then fail.
+func (p *Partition) Init(s *Service, r Replica, log *logstore.Log) {
+	p.service, p.replica, p.log = s, r, log
 }
 
 // Topic returns the topic's name.
