@@ -231,7 +231,7 @@ func (a *metadataImageApplier) localPartitionsOfTopic(topic string) []*Partition
 	if !ok {
 		return nil
 	}
-	return slices.SortedFunc(maps.Values(h.(*topicReplicas).partitions), func(x, y *Partition) int { return int(x.number - y.number) })
+	return slices.Collect(h.(*topicReplicas).partitions.all)
 }
 
 // removeDeletedTopic removes the local replicas that have the given topic name but not the given
@@ -260,7 +260,7 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 	next := a.m.cloneTopicReplicas(t.Name)
 	var gone, overruled []*Partition
 	for _, want := range t.Partitions {
-		have := next.partitions[want.ID]
+		have := next.partitions.at(want.ID)
 		switch assigned := slices.Contains(want.Replicas, a.m.opt.NodeID); {
 		case !assigned && have != nil && have.mayHaveOverruledRecords(want):
 			overruled = append(overruled, a.removeReplica(next, have))
@@ -278,7 +278,7 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 		a.setLogAside(p, "partition set aside, it has moved away and may have records that an unclean election has discarded")
 	}
 	for _, want := range t.Partitions {
-		if p := next.partitions[want.ID]; p != nil {
+		if p := next.partitions.at(want.ID); p != nil {
 			a.becomeLeaderOrFollower(p, want)
 		} else if offline := next.broken[want.ID]; offline != nil {
 			a.handleUnopenedReplica(want, offline)
@@ -301,13 +301,13 @@ func (a *metadataImageApplier) applyChangedRoles(t *controller.Topic) bool {
 		if want == was.Partitions[i] { // Images share the partitions that have not changed.
 			continue
 		}
-		if slices.Contains(want.Replicas, a.m.opt.NodeID) != (here[want.ID] != nil) {
+		if slices.Contains(want.Replicas, a.m.opt.NodeID) != (here.at(want.ID) != nil) {
 			return false
 		}
 		changed = append(changed, want)
 	}
 	for _, want := range changed {
-		if p := here[want.ID]; p != nil {
+		if p := here.at(want.ID); p != nil {
 			a.becomeLeaderOrFollower(p, want)
 		}
 		a.noteLeader(t, want)
@@ -383,14 +383,14 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	}
 	p.mayBeShort.Store(a.m.apply.offset < 0 && mayHaveLostAtStart(p, found))
 	p.reportDamageOfStart(a.now)
-	into.partitions[n] = p
+	into.partitions.set(n, p)
 }
 
 // removeReplica stops serving p and removes it from the given set of replicas. The caller must store
 // the updated set with setTopicReplicas, and then pass p to deleteLogs.
 func (a *metadataImageApplier) removeReplica(from *topicReplicas, p *Partition) *Partition {
 	a.m.stopReplica(a.now, p, true)
-	delete(from.partitions, p.number)
+	from.partitions[p.number] = nil
 	return p
 }
 
@@ -435,14 +435,14 @@ func (a *metadataImageApplier) recordOfflineError(message string, off *OfflineEr
 func (m *Manager) cloneTopicReplicas(topic string) *topicReplicas {
 	h, ok := m.table.Load(topic)
 	if !ok {
-		return &topicReplicas{partitions: map[int32]*Partition{}, broken: map[int32]*OfflineError{}, traffic: new(TrafficCounters)}
+		return &topicReplicas{broken: map[int32]*OfflineError{}, traffic: new(TrafficCounters)}
 	}
 	old := h.(*topicReplicas)
-	return &topicReplicas{partitions: maps.Clone(old.partitions), broken: maps.Clone(old.broken), traffic: old.traffic}
+	return &topicReplicas{partitions: slices.Clone(old.partitions), broken: maps.Clone(old.broken), traffic: old.traffic}
 }
 
 func (m *Manager) setTopicReplicas(topic string, h *topicReplicas) {
-	if len(h.partitions)+len(h.broken) == 0 {
+	if h.partitions.isEmpty() && len(h.broken) == 0 {
 		m.table.Delete(topic)
 		return
 	}

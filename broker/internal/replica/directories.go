@@ -157,7 +157,7 @@ type assignment struct {
 // a disk that does not answer, because their lock may be held for a long time. Their next step asks again.
 func (m *Manager) assignments(all bool) (list []assignment) {
 	m.table.Range(func(_, h any) bool {
-		for _, p := range h.(*topicReplicas).partitions {
+		for p := range h.(*topicReplicas).partitions.all {
 			if !all && p.Dir().IsStalled() && p.Dir().Err() == nil {
 				continue
 			}

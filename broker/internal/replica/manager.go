@@ -138,7 +138,7 @@ type Manager struct {
 
 // topicReplicas holds the replicas of one topic. It is immutable.
 type topicReplicas struct {
-	partitions map[int32]*Partition
+	partitions partitionList
 	broken     map[int32]*OfflineError // Partitions whose log could not be opened.
 	traffic    *TrafficCounters
 }
@@ -146,7 +146,7 @@ type topicReplicas struct {
 // hasTopicIDMismatch reports whether any of these replicas has a topic id that differs from id. Such
 // a replica belongs to a deleted topic with the same name.
 func (h *topicReplicas) hasTopicIDMismatch(id [16]byte) bool {
-	for _, p := range h.partitions {
+	for p := range h.partitions.all {
 		if p.id != id {
 			return true
 		}
@@ -182,7 +182,7 @@ func New(o Options) *Manager {
 func (m *Manager) Partition(topic string, n int32) (*Partition, error) {
 	if h, ok := m.table.Load(topic); ok {
 		h := h.(*topicReplicas)
-		if p, ok := h.partitions[n]; ok {
+		if p := h.partitions.at(n); p != nil {
 			return p, nil
 		}
 		if off, ok := h.broken[n]; ok {
@@ -199,7 +199,7 @@ func (m *Manager) Tiering() *tiering.Service { return m.opt.Tiering }
 func (m *Manager) Partitions() iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
 		m.table.Range(func(_, h any) bool {
-			for _, p := range h.(*topicReplicas).partitions {
+			for p := range h.(*topicReplicas).partitions.all {
 				if !yield(p) {
 					return false
 				}
