@@ -137,6 +137,7 @@ func serve(ctx context.Context, f serveFlags) error {
 	// often gets the same SIGHUP as the broker, and the broker must still finish its stop.
 	signal.Ignore(syscall.SIGPIPE)
 	limitMemory()
+	relaxTimers()
 	if err := f.testAPI.validate(); err != nil {
 		return err
 	}

@@ -1,0 +1,26 @@
+package main
+
+import (
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// After each idle moment, Go's monitor thread wakes about fifty times, and sleeps for 20 µs in between. A broker goes idle
+// between any two requests, so with small batches these wake-ups take much of its CPU time. Linux may prolong each sleep of
+// a thread by its timer slack. No request waits for such a sleep, because sockets and locks wake a thread at once.
+// docs/evidence/tail.md has the measurements.
+
+const (
+	linuxTimerSlack = 50 * time.Microsecond
+	timerSlack      = 500 * time.Microsecond
+)
+
+// relaxTimers sets the timer slack of all threads, unless the operator has chosen one. New threads inherit it. It does
+// nothing in a binary that was built with cgo, where Go cannot reach all threads.
+func relaxTimers() {
+	if slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err == nil && time.Duration(slack) == linuxTimerSlack {
+		_, _, _ = syscall.AllThreadsSyscall(syscall.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0) // A failure only costs CPU time.
+	}
+}
