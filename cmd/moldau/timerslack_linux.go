@@ -3,8 +3,6 @@ package main
 import (
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // After each idle moment, Go's monitor thread wakes about fifty times, and sleeps for 20 µs in between. A broker goes idle
@@ -20,7 +18,7 @@ const (
 // relaxTimers sets the timer slack of all threads, unless the operator has chosen one. New threads inherit it. It does
 // nothing in a binary that was built with cgo, where Go cannot reach all threads.
 func relaxTimers() {
-	if slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err == nil && time.Duration(slack) == linuxTimerSlack {
-		_, _, _ = syscall.AllThreadsSyscall(syscall.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0) // A failure only costs CPU time.
+	if slack, _, errno := syscall.Syscall(syscall.SYS_PRCTL, syscall.PR_GET_TIMERSLACK, 0, 0); errno == 0 && time.Duration(slack) == linuxTimerSlack {
+		_, _, _ = syscall.AllThreadsSyscall(syscall.SYS_PRCTL, syscall.PR_SET_TIMERSLACK, uintptr(timerSlack), 0) // A failure only costs CPU time.
 	}
 }
