@@ -82,7 +82,7 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 	l.mu.epochs = list
 	if reason != nil {
 		l.mu.epochsDirty = true
-		l.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)), slog.Any("reason", reason))
+		l.store.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)), slog.Any("reason", reason))
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ func (l *Log) CorrectEpochsAt(offset int64) bool {
 		return false
 	}
 	l.mu.epochs, l.mu.epochsDirty = list, true
-	l.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)),
+	l.store.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)),
 		slog.String("reason", fmt.Sprintf("the batches at offset %d contradict the file", offset)))
 	return true
 }

@@ -123,7 +123,7 @@ type Store struct {
 	loadBegun   bool // Load was called, and may have changed logs.
 
 	logsToLoad atomic.Int64           // See RemainingLogsToLoad.
-	anyFailed  atomic.Bool            // A log has failed; see FailedLog.
+	failedLogs logList                // Only grows, so it also has logs that were deleted; see FailedLog.
 	lastConfig atomic.Pointer[Config] // See shareConfig.
 
 	// Open fills these maps with the per-partition data from the checkpoint files and from the
@@ -150,7 +150,7 @@ type Store struct {
 		*rand.Rand
 	}
 	upkeep lastMaintenanceTimes
-	due    dueLogs
+	due    logList        // See due.go.
 	dirs   dirSyncTracker // Tracks unsynced creations of partition directories; one sync covers many.
 
 	cleanerSecret  [16]byte             // Secret for hashing record keys; see compact.NewOffsetMap.
@@ -431,11 +431,14 @@ func (s *Store) Logs() []*Log { return slices.Clone(s.sortedLogs()) }
 
 // FailedLog returns the error of a log that refuses writes until a restart, or nil. It waits for no disk.
 func (s *Store) FailedLog() *LogFailedError {
-	if s.anyFailed.Load() {
-		for _, l := range s.sortedLogs() {
-			if err := l.failed.Load(); err != nil {
-				return err
-			}
+	s.failedLogs.Lock()
+	failed := s.failedLogs.logs
+	s.failedLogs.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range failed {
+		if s.mu.logs[l.key()] == l {
+			return l.failed.Load()
 		}
 	}
 	return nil
@@ -506,15 +509,20 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 
 // newLog returns a log that is not loaded yet.
 func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
-	l := &Log{store: s, logger: s.logger, topic: topic, partition: partition}
+	l := &Log{store: s, topic: topic, partition: partition}
 	l.home.Store(s)
-	l.dir = segment.NewDir(s.pool, s.pathInDataDir(partitionDirName(topic, partition)))
+	l.dir = segment.NewDirAt(s.pool, firstPath{l})
 	shared := s.shareConfig(cfg)
 	l.config.Store(shared)
 	l.mu.producers = producer.New(shared.ProducerIDExpiry)
 	l.writer.jitter = s.randomJitter(shared.SegmentJitter)
 	return l
 }
+
+// firstPath is where a log's directory is until it moves. It uses only fields that never change.
+type firstPath struct{ l *Log }
+
+func (p firstPath) Path() string { return p.l.store.pathInDataDir(p.l.name()) }
 
 // shareConfig fills in the defaults. Logs that get equal settings one after the other, as those of a topic do, share
 // the result. Nobody may modify it.
