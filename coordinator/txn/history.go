@@ -88,8 +88,12 @@ func (h history) provesCommit(t OpenTxn) bool {
 	return !o.hasAbort && !o.lacksStart && (!o.lacksEnd || t.BeginsEpoch) && containsPartition(o.committed, t.Topic, t.Partition)
 }
 
-// mayBeAborted reports whether the records of an open transaction have the same epoch as an aborted one.
-func (h history) mayBeAborted(t OpenTxn) bool {
+// mayBeAborted reports whether the records of an open transaction may have the same epoch as an aborted one. sharedEpoch
+// says whether the producer uses the older protocol. Compaction may then have removed the abort.
+func (h history) mayBeAborted(t OpenTxn, sharedEpoch bool) bool {
 	i := h.find(t.ProducerID, t.Epoch)
-	return i >= 0 && h[i].hasAbort
+	if i < 0 {
+		return sharedEpoch
+	}
+	return h[i].hasAbort || h[i].lacksStart
 }

@@ -84,7 +84,7 @@ func (s *Shard) judge(e *transactionalIDState, t OpenTxn, binding bool) Verdict 
 		}
 		// The transaction may lack records, or the open records may be of an earlier one with the same epoch.
 	case listed && e.status == prepareCommit && e.epochOfRecords() == t.Epoch:
-		if t.Doubted && e.history.mayBeAborted(t) {
+		if t.Doubted && e.history.mayBeAborted(t, e.clientVersion < epochBump) {
 			return Abort // The marker would commit both transactions.
 		}
 		return Leave

@@ -122,6 +122,9 @@ func TestVerdicts(t *testing.T) {
 		"one epoch has other partitions":      {sharedEpoch("commit"), OpenTxn{Partition: 1}, Abort, true},
 		"one epoch may have lost a later one": {sharedEpoch("commit") + "loss", OpenTxn{}, Abort, false},
 		"it is the first one of its epoch":    {sharedEpoch("commit") + "loss", OpenTxn{BeginsEpoch: true}, Commit, false},
+		"compaction may hide an abort":        {sharedEpoch("abort") + "compacted; " + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
+		"compaction has left only the commit": {sharedEpoch("abort") + open + "end a 100/0 commit v=3; compacted", OpenTxn{Doubted: true}, Abort, false},
+		"a commit follows only commits":       {sharedEpoch("commit") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Leave, false},
 		"a commit would include an abort":     {sharedEpoch("abort") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
 	} {
 		t.Run(name, func(t *testing.T) {
