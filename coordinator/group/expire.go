@@ -114,19 +114,29 @@ func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeletedEvent) (done
 	if tracker, ok := g.typed.(TopicDeletionHandler); ok && !s.queueTombstonesIfUnderLimit(tracker.RecordsForDeletedTopics(d.IDs)...) {
 		return false
 	}
-	var none [16]byte
 	for i, topic := range d.Names {
 		for _, p := range g.partitionsWithOffsets(topic) {
-			c := g.offsets[topic][p]
-			if d.IDs != nil && c.topicID != none && c.topicID != d.IDs[i] {
+			k := offsetKey{g.id, topic, p}
+			if d.IDs != nil && s.hasOffsetOfOtherTopic(g, k, d.IDs[i]) {
 				continue
 			}
-			if !s.queueTombstonesIfUnderLimit(offsetTombstone(offsetKey{g.id, topic, p})) {
+			if !s.queueTombstonesIfUnderLimit(offsetTombstone(k)) {
 				return false
 			}
 		}
 	}
 	return true
+}
+
+// hasOffsetOfOtherTopic also looks at the offsets of open transactions, because a tombstone would remove them, too.
+func (s *Shard) hasOffsetOfOtherTopic(g *group, k offsetKey, id [16]byte) bool {
+	isOther := func(c committedOffset) bool { return c.topicID != [16]byte{} && c.topicID != id }
+	for producerID := range g.open[k.topic][k.partition] {
+		if isOther(s.pending[producerID][k]) {
+			return true
+		}
+	}
+	return isOther(g.offsets[k.topic][k.partition])
 }
 
 // expireGroupOffsets deletes a group's expired offsets. It also deletes the group if it has no members and

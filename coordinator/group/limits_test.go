@@ -273,6 +273,8 @@ func TestDeletedTopicsByID(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	inTransaction := offsetRecord(offsetKey{"g", "t", 3}, committedOffset{expireMs: -1, topicID: again})
+	must(s.Replay(coordinator.RecordMetadata{Offset: 3, ProducerID: 7}, inTransaction))
 	eff := s.Step(m, 1, TopicsDeletedEvent{Names: []string{"t"}, IDs: [][16]byte{old}})
 	var gone []int32
 	for _, r := range eff.Records {
