@@ -117,6 +117,9 @@ func (s *Store) ApplyRetention(now time.Time) error {
 // previous value.
 func (s *Store) HoldRetention(hold bool) (was bool) { return s.holdsRetention.Swap(hold) }
 
+// HoldsRetention returns the last value of HoldRetention.
+func (s *Store) HoldsRetention() bool { return s.holdsRetention.Load() }
+
 // allLogs returns all logs. The metadata log comes last.
 func (s *Store) allLogs() []*Log {
 	logs := s.sortedLogs()

@@ -59,6 +59,11 @@ func (p tieredReplica) Logger() *slog.Logger { return p.opt.Logger }
 
 func (p tieredReplica) IsStalled() bool { return p.Dir().IsStalled() }
 
+// HoldsRetention also asks whether the broker is cut off right now. A process that was frozen may get here before its upkeep.
+func (p tieredReplica) HoldsRetention() bool {
+	return p.log.Store().HoldsRetention() || p.opt.IsCutOff != nil && p.opt.IsCutOff()
+}
+
 func (p tieredReplica) WakeReaders() { p.watches.notifyPartitionChanged(changedBucket) }
 
 func (p tieredReplica) OnTaskEnded(now time.Time, err error) { p.handleDamage(now, err) }

@@ -190,7 +190,7 @@ func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 	if c.Tiered && !c.Compact && !c.CopyDisabled {
 		f.Ready = backlog.Due
 	}
-	if effective := p.log.Config(); c.Delete {
+	if effective := p.log.Config(); c.Delete && !p.replica.HoldsRetention() {
 		if f.RetentionBytes = effective.RetentionBytes; effective.RetentionAge >= 0 {
 			f.RetentionMs = effective.RetentionAge.Milliseconds()
 		}

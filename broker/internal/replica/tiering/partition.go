@@ -33,6 +33,8 @@ type Replica interface {
 	Err() error
 	// IsStalled reports whether the replica's disk hangs.
 	IsStalled() bool
+	// HoldsRetention reports whether the topic's settings may be outdated, so that no record may expire by them.
+	HoldsRetention() bool
 	// WakeReaders tells the readers that have got remote.ErrLoading to ask again.
 	WakeReaders()
 

@@ -146,3 +146,20 @@ func TestNewReplicaWaitsForWhatTheBucketLacks(t *testing.T) {
 		c.expectRecords(2, 0)
 	})
 }
+
+// TestLeaderWithoutControllerExpiresNothing cuts the leader off, so that it would not learn of a longer retention.
+func TestLeaderWithoutControllerExpiresNothing(t *testing.T) {
+	run(t, 3, "", "retention.ms=120000", func(c *cluster) {
+		c.produce(6)
+		leader := c.leader("t")
+		c.awaitEmptyDisks("t", leader)
+		others := []int{leader%3 + 1, (leader+1)%3 + 1}
+		c.must(c.Kill(others...))
+		c.wait(3 * time.Minute)
+		if p := c.listAt(leader, "t", earliest); p.ErrorCode != 0 || p.Offset != 0 {
+			t.Errorf("the log starts at %d, with the error code %d", p.Offset, p.ErrorCode)
+		}
+		c.must(c.Restart(others...))
+		c.await("the records expire", func() bool { return c.listAt(leader, "t", earliest).Offset > 0 })
+	})
+}
