@@ -223,6 +223,9 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	n := b.node
 	n.set(admin.Recovery, "the controller")
 	b.applyImages()
+	if err := n.security.LoadDynamicStores(); err != nil { // Only now, because the images may have removed a listener.
+		return err
+	}
 	n.loops.Go(b.applyImagesLoop)
 	n.loops.Go(b.proposals.Run)
 	n.loops.Go(b.directories.Run)

@@ -44,7 +44,6 @@ func (c *clientListeners) list() []settings.Listener { return c.current.Load().L
 
 // open starts accepting connections from clients and other brokers. A second call does nothing.
 func (c *clientListeners) open(srv *server.Server) error {
-	c.security.ReloadCertificates() // Dynamic settings may name other keystores.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.serves = true

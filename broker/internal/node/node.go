@@ -256,6 +256,9 @@ func (n *Node) openControlPlane(ctx context.Context) error {
 		Settings: n.Settings, Dir: n.dir, Images: n.images, Prober: n.prober, Peers: n.peers, Users: users,
 		Logger: n.Logger, Metrics: n.Metrics, Fail: n.fail, Seed: n.Harness.Seed, FirstProducerID: n.Harness.FirstProducerID,
 	})
+	if err == nil {
+		err = n.security.LoadControllerStores(n.FS, n.dir.Path, n.dir.Meta.ClusterID, n.control.Quorum.Status().End)
+	}
 	if err != nil || len(n.Settings.ControllerListeners) == 0 {
 		return err
 	}
@@ -305,6 +308,9 @@ func (n *Node) checkStoredSettings(context.Context) error {
 
 // startControllerLoops finishes the start of a node that is only a controller.
 func (n *Node) startControllerLoops(context.Context) error {
+	if err := n.security.LoadDynamicStores(); err != nil {
+		return err
+	}
 	n.loops.Go(n.control.WriteSnapshots)
 	n.loops.Go(n.dir.Set.Metadata.KeepUp) // On a broker, the replica manager does this.
 	n.live.WarnIfMinISROverridden(n.Logger)

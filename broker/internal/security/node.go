@@ -1,8 +1,8 @@
 // Package security builds the encryption, authentication and authorization of a node from Kafka's
 // settings. docs/guide/security.md describes the settings.
 //
-// Start reading at New. tls.go and reload.go load certificates, mechanisms.go sets up SASL for
-// listeners, login.go provides the credentials for connections to other nodes, and authorizer.go
+// Start reading at New. tls.go, reload.go and startstores.go load certificates, mechanisms.go sets up
+// SASL for listeners, login.go provides the credentials for connections to other nodes, and authorizer.go
 // checks ACLs. If a setting asks for an unsupported security feature, New returns an error. Errors
 // and log lines never contain secrets.
 package security
@@ -78,7 +78,8 @@ type Manager struct {
 	users     *sasl.UserAuthenticator
 	generated generatedCertificate
 	replays   kerberos.ReplayCache
-	reloading chan struct{}                  // Holds a value while ReloadCertificates runs.
+	reloading chan struct{} // Holds a value while keystores are loaded.
+	stores    storesFile
 	watching  atomic.Bool                    // WatchCertificates runs.
 	preferred atomic.Pointer[preferredUsers] // Nil unless this is the first start after a restore.
 

@@ -1,6 +1,7 @@
 package security
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -35,6 +36,7 @@ func (n *Manager) WatchCertificates(ctx context.Context) {
 		case <-tick.C:
 			n.ReloadCertificates()
 		case <-ctx.Done():
+			n.ReloadCertificates() // It saves a change of the last second for the next start.
 			return
 		}
 	}
@@ -46,8 +48,9 @@ func (n *Manager) WatchCertificates(ctx context.Context) {
 func (n *Manager) ReloadCertificates() {
 	n.reloading <- struct{}{}
 	defer func() { <-n.reloading }()
+	dynamic := n.currentStoreSettings()
 	for name, l := range n.tlsListeners() {
-		switch changed, err := l.reload(n.dynamicSettings()); {
+		switch changed, err := l.reload(dynamic); {
 		case err != nil && err.Error() != l.lastFailure:
 			l.lastFailure = err.Error()
 			n.cfg.Logger.Error("new certificates are invalid, the listener keeps the old ones; correct the files, no restart is needed", slog.String("listener", name), slog.Any("err", err),
@@ -59,8 +62,8 @@ func (n *Manager) ReloadCertificates() {
 	}
 }
 
-func (n *Manager) dynamicSettings() map[string]string {
-	if im := n.cfg.Image(); im != nil {
+func (n *Manager) dynamicSettingsIn(im *controller.Image) map[string]string {
+	if im != nil {
 		return im.ResourceConfig(controller.KindBroker, strconv.Itoa(int(n.cfg.NodeID)))
 	}
 	return nil
@@ -75,11 +78,10 @@ func (l *listenerTLSConfig) readKeyAndTrustStores(dynamic map[string]string) (ke
 func (l *listenerTLSConfig) reload(dynamic map[string]string) (changed bool, err error) {
 	source, err := l.readKeyAndTrustStores(dynamic)
 	if err != nil || source == l.lastSource {
-		return false, err
+		return false, cmp.Or(err, l.lastInvalid)
 	}
-	l.lastSource = source
 	loaded, err := l.parseKeyAndTrustStores(source)
-	if err != nil {
+	if l.lastSource, l.lastInvalid = source, err; err != nil {
 		return false, err
 	}
 	l.use(loaded)
@@ -90,7 +92,7 @@ func (l *listenerTLSConfig) reload(dynamic map[string]string) (changed bool, err
 // The argument holds all dynamic settings of the node, including the change. The change removes the
 // listeners in closing. CheckListener validates the listeners that it adds.
 func (n *Manager) ValidateDynamicSettings(after map[string]string, closing ...string) error {
-	before, open := n.dynamicSettings(), n.allListeners()
+	before, open := n.dynamicSettingsIn(n.cfg.Image()), n.allListeners()
 	for _, name := range closing {
 		delete(open, name)
 	}

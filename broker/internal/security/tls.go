@@ -24,8 +24,9 @@ type listenerTLSConfig struct {
 	log       *slog.Logger
 	current   atomic.Pointer[loadedTLSStores]
 
-	// Only ReloadCertificates uses these fields.
+	// Only the holder of Manager.reloading uses these fields.
 	lastSource  keystore.UnparsedStores // The last content that was parsed, even if it was invalid.
+	lastInvalid error                   // Why lastSource is invalid, or nil.
 	lastFailure string                  // The last error that was logged.
 }
 
