@@ -114,6 +114,25 @@ func (s parser) warnUnusedSecuritySettings() {
 	}
 }
 
+// clientAuth returns the value of ssl.client.auth that counts for a listener, in lower case.
+func (s parser) clientAuth(l Listener) string {
+	return strings.ToLower(security.Listener{Name: l.Name, Protocol: l.Protocol}.Settings(s.Static)("ssl.client.auth"))
+}
+
+// warnIgnoredClientAuth adds a warning for each SASL_SSL listener that ignores ssl.client.auth, because the
+// setting lacks the listener's prefix. Kafka ignores it, too (KIP-684).
+func (s parser) warnIgnoredClientAuth() {
+	auth := strings.ToLower(s.Values("ssl.client.auth"))
+	for _, l := range slices.Concat(s.Listeners, s.ControllerListeners) {
+		own := l.perListenerSettingName("ssl.client.auth")
+		if _, set := s.Static[own]; !set && l.Protocol == "SASL_SSL" && (auth == "required" || auth == "requested") {
+			s.Warnings = append(s.Warnings, config.Finding{
+				Name: "ssl.client.auth", Instead: fmt.Sprintf("the listener %s has SASL, so it asks for no client certificate; set %s to %s or to none", l.Name, own, auth),
+			})
+		}
+	}
+}
+
 // listenerSecurityConfigs returns the listeners whose security must be set up: those that accept connections,
 // and those used to connect to other nodes.
 func (s parser) listenerSecurityConfigs() []security.Listener {

@@ -45,3 +45,28 @@ func TestSecurityShortcutsCloseThePlaintextControllerListener(t *testing.T) {
 		t.Errorf("the node would open %v", s.ControllerListeners)
 	}
 }
+
+func TestServicesTakeTheListenerThatRequiresCertificates(t *testing.T) {
+	for name, auth := range map[string]map[string]string{
+		"only the second requires them": {"listener.name.out.ssl.client.auth": "REQUIRED"},
+		"only the first does not":       {"ssl.client.auth": "required", "listener.name.in.ssl.client.auth": "none"},
+		"the first only asks for them":  {"ssl.client.auth": "required", "listener.name.in.ssl.client.auth": "requested"},
+	} {
+		auth["listeners"], auth["listener.security.protocol.map"] = "IN://:1,OUT://:2", "IN:SSL,OUT:SSL"
+		if s, err := Parse(auth, "/data", ""); err != nil {
+			t.Fatal(err)
+		} else if s.ServiceListener.Name != "OUT" {
+			t.Errorf("%s: the services use %s", name, s.ServiceListener.Name)
+		}
+	}
+}
+
+func TestIgnoredClientAuthIsReported(t *testing.T) {
+	for setting, want := range map[string]int{"ssl.client.auth": 1, "listener.name.sasl_ssl.ssl.client.auth": 0} {
+		if s, err := Parse(map[string]string{"listeners": "SASL_SSL://:1", setting: "required"}, "/data", ""); err != nil {
+			t.Fatal(err)
+		} else if len(s.Warnings) != want {
+			t.Errorf("%s: the warnings are %v, want %d", setting, s.Warnings, want)
+		}
+	}
+}

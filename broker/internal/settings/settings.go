@@ -149,6 +149,7 @@ func Parse(properties map[string]string, dir, listen string) (*Settings, error) 
 		return nil, err
 	}
 	s.warnUnusedSecuritySettings()
+	s.warnIgnoredClientAuth()
 	s.parseComponents()
 	s.parseCoordinators()
 	return s.Settings, nil
