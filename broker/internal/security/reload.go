@@ -36,7 +36,7 @@ func (n *Manager) WatchCertificates(ctx context.Context) {
 		case <-tick.C:
 			n.ReloadCertificates()
 		case <-ctx.Done():
-			n.ReloadCertificates() // It saves a change of the last second for the next start.
+			n.saveStoreSettings()
 			return
 		}
 	}

@@ -92,6 +92,13 @@ func (l *listenerTLSConfig) storeSettings(dynamic map[string]string) map[string]
 	return own
 }
 
+// saveStoreSettings brings the copy up to date, so that a node that stops does not lose a change of its last second.
+func (n *Manager) saveStoreSettings() {
+	n.reloading <- struct{}{}
+	defer func() { <-n.reloading }()
+	n.currentStoreSettings()
+}
+
 // currentStoreSettings returns the node's dynamic settings from the image or from the copy, whichever is newer. It keeps the copy up to date.
 func (n *Manager) currentStoreSettings() map[string]string {
 	f, im := &n.stores, n.cfg.Image()
