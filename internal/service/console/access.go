@@ -58,7 +58,7 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 	if !s.needsLogin() {
 		return &s.anonymous, nil
 	}
-	if user := s.sessions.find(s.sessionToken(r), time.Now()); user != nil {
+	if user := s.sessions.find(s.sessionToken(r), time.Now()); user != nil && user.credentialVersion == s.node.CredentialVersion(user.name) {
 		return user, nil
 	}
 	if name, password, ok := r.BasicAuth(); ok {
@@ -70,7 +70,7 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 // logIn checks a user's name and password, and returns a session.
 func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
 	if !s.usesSASL() {
-		name = "" // The console's own password has no user.
+		name = "console" // Its own password has no user, and failures without a name are not counted.
 	}
 	err = s.logins.Try(ctx, clientAddress, name, func() (err error) {
 		user, err = s.checkCredentials(ctx, name, password)
@@ -100,7 +100,7 @@ func (s *server) checkCredentials(ctx context.Context, name, password string) (*
 		if !slices.Contains(s.node.SASLMechanisms, mechanism.Name()) {
 			continue
 		}
-		user := &session{name: name, password: password, mechanism: mechanism}
+		user := &session{name: name, password: password, mechanism: mechanism, credentialVersion: s.node.CredentialVersion(name)}
 		err := user.runWithClient(s.node, func(cl *client.Client) error {
 			_, err := cl.Raw.SeedBrokers()[0].Request(ctx, kmsg.NewPtrApiVersionsRequest()) // Only this node surely answers.
 			return err
@@ -157,7 +157,10 @@ func (s *server) setSessionCookie(w http.ResponseWriter, r *http.Request, token 
 }
 
 func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next string, reason error) {
-	_, failure := explainError(reason)
+	status, failure := explainError(reason)
+	if status != http.StatusTooManyRequests {
+		status = http.StatusUnauthorized
+	}
 	page := ui.Page{Title: "Log in", Content: g.Group{
 		g.If(!errors.Is(reason, errNotLoggedIn), ui.NoticeBox(ui.Bad, failure)),
 		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.HiddenInput("next", next),
@@ -169,5 +172,5 @@ func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next str
 			ui.SubmitButton("Log in"),
 		),
 	}}
-	writeCompressedResponse(w, r, http.StatusUnauthorized, htmlMediaType, ui.HTMLDocument(page, nil, nil))
+	writeCompressedResponse(w, r, status, htmlMediaType, ui.HTMLDocument(page, nil, nil))
 }

@@ -77,6 +77,10 @@ func TestPasswordLogin(t *testing.T) {
 		b.get("topics").expect(http.StatusUnauthorized)
 		(&http.Request{Header: b.header}).SetBasicAuth("", "secret")
 		b.get("topics").expectText()
+		for i := range 9 { // With the failure above, these are ten.
+			b.post("login", "password=wrong&user="+strings.Repeat("x", i)).expect(http.StatusUnauthorized)
+		}
+		b.post("login", "password=secret").expect(http.StatusTooManyRequests)
 	})
 }
 
@@ -158,6 +162,7 @@ func TestSessionEndsAtOnceWithItsPassword(t *testing.T) {
 		user.post("login", form).expect(http.StatusSeeOther)
 		user.get("topics").expectText("orders")
 		admin.submitAction(action, form+"2")
+		admin.submitAction("set-user", form) // The old password does not bring the session back.
 		user.get("topics").expect(http.StatusUnauthorized)
 	}
 }

@@ -194,6 +194,7 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 	case err == nil:
 		return v
 	case s.usesSASL() && client.IsLoginError(err): // The password has changed since the login.
+		s.sessions.remove(s.sessionToken(r))
 		s.writeLoginPage(w, r, r.URL.RequestURI(), errNotLoggedIn)
 	default:
 		status := v.showError(err)

@@ -24,7 +24,7 @@ const (
 	sessionLifetime = 12 * time.Hour
 	// clientLifetime is how long a session reuses its Kafka client. After this time, the session logs
 	// in to Kafka again. That login fails, and so ends the session, if the user was deleted or the
-	// password was changed. For users in the metadata log, the session does that at once.
+	// password was changed. The session of a user in the metadata log ends at once.
 	clientLifetime = 30 * time.Second
 	kafkaTimeout   = 5 * time.Second
 )
@@ -36,30 +36,28 @@ type session struct {
 	mechanism sasl.Mechanism // Holds the password. Nil without SASL.
 	expiresAt time.Time      // Zero unless the session is in a sessionStore.
 	idle      atomic.Pointer[cachedKafkaClient]
+
+	// credentialVersion is that of the login. It never returns, because each stored password has a new salt.
+	credentialVersion string
 }
 
 type cachedKafkaClient struct {
 	*client.Client
 
-	expiresAt         time.Time
-	credentialVersion string // At the time of the login.
+	expiresAt time.Time
 }
 
 // runWithClient calls work with a Kafka client that no other request uses at the same time. If the
 // session is in a sessionStore, it keeps one client open for its next request. This saves CPU time,
 // because a SCRAM login to each broker costs more than building a page.
 func (s *session) runWithClient(node broker.ClientAccess, work func(*client.Client) error) error {
-	cl, version := s.idle.Swap(nil), node.CredentialVersion(s.name)
-	if cl != nil && cl.credentialVersion != version {
-		cl.Close()
-		cl = nil
-	}
+	cl := s.idle.Swap(nil)
 	if cl == nil {
 		fresh, err := s.newClient(node, nil)
 		if err != nil {
 			return err
 		}
-		cl = &cachedKafkaClient{fresh, time.Now().Add(clientLifetime), version}
+		cl = &cachedKafkaClient{fresh, time.Now().Add(clientLifetime)}
 	}
 	reusable := false
 	defer func() {
