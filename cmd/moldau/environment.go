@@ -31,8 +31,8 @@ func printEnvSettingsCommand() *cobra.Command {
 			if f.writeConfig != "" {
 				return f.writeSettings(cfg.Settings)
 			}
-			for name := range cfg.Settings {
-				if mayBeSecret(name) {
+			for name, value := range cfg.Settings {
+				if cfg.Settings[name] = config.HideURLLogins(value); mayBeSecret(name) {
 					cfg.Settings[name] = "[hidden]"
 				}
 			}

@@ -34,7 +34,10 @@ func (f *serveFlags) writeSettings(settings map[string]string) error {
 // because a container may run as a user who can write to the file but not to its
 // directory. Only the owner can read a file that is new or has a secret.
 func writePropertiesFile(path string, settings map[string]string) error {
-	if slices.ContainsFunc(slices.Collect(maps.Keys(settings)), mayBeSecret) {
+	hasSecret := func(name string) bool {
+		return mayBeSecret(name) || config.HideURLLogins(settings[name]) != settings[name]
+	}
+	if slices.ContainsFunc(slices.Collect(maps.Keys(settings)), hasSecret) {
 		if err := hideFileFromOthers(path); err != nil {
 			return fmt.Errorf("the settings have secrets, and other users could read %s; make this user its owner: %w", path, err)
 		}

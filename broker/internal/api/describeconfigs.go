@@ -265,13 +265,13 @@ func (d *configDescriber) describeClientMetrics(name string) ([]kmsg.DescribeCon
 	return out, nil
 }
 
-// normalizeConfigValue normalizes a config value in the way Kafka displays it. It returns an invalid value
-// unchanged.
+// normalizeConfigValue normalizes a config value in the way Kafka displays it. It keeps an invalid value.
+// Unlike Kafka, it hides the login in a URL.
 func normalizeConfigValue(def *config.SettingDefinition, value string) string {
 	if normal, err := def.NormalizeValue(value); err == nil {
-		return normal
+		value = normal
 	}
-	return value
+	return config.HideURLLogins(value)
 }
 
 // describeConfigEntry returns the description of one setting.

@@ -34,6 +34,7 @@ func TestNoSecretInLogsOrResponses(t *testing.T) {
 			"ssl.keystore.key":                              string(key),
 			"ssl.keystore.certificate.chain":                string(bytes.TrimSuffix(keystore, key)),
 			"ssl.truststore.password":                       passwordOf("truststore"),
+			"sasl.oauthbearer.token.endpoint.url":           "https://node:" + passwordOf("url") + "@localhost/token",
 			"ssl.misspelled.password":                       passwordOf("unknown-setting"),
 			"listener.name.sasl_ssl.plain.sasl.jaas.config": fmt.Sprintf("%s required user_carol=%q;", jaas.PlainModule, passwordOf("carol")),
 		})
