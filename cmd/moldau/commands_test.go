@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -71,15 +73,51 @@ func TestACLsAndQuotas(t *testing.T) {
 	shell{t, "-b " + brokertest.Start(t).Addr()}.expect("", "acls list", 1, "ACLs are off")
 }
 
+func TestACLsApplyAsTheyAreWritten(t *testing.T) {
+	sh, _ := startWithACLs(t)
+	const deny = "acls create --deny --operation all "
+	sh.expect("", deny+"--principal User:ann --principal User:bo --host 10.0.0.1 --host 10.0.0.2 --topic orders", 0,
+		"ann: deny all on topic orders from 10.0.0.1", "ann: deny all on topic orders from 10.0.0.2", "bo: deny all on topic orders from 10.0.0.1")
+	for _, principal := range []string{"User:ann,User:bo", "User:an*", "Users:ann"} {
+		sh.expect("", deny+"--topic a --principal "+principal, 2, principal)
+	}
+	sh.expect("", deny+"--principal User:ann --topic a,b", 2, "each topic")
+	sh.expect("", deny+"--principal User:CN=*.example.com,O=shop --topic a", 0)
+
+	sh.expect("", "acls create --principal User:cy --topic x --operation read --host ::1", 0)
+	sh.expect("", "acls create --principal User:cy --topic y --operation read --deny", 0)
+	sh.expect("", "acls list --operation describe --host 0:0:0:0:0:0:0:1", 0, "cy allow read", "!cy deny")
+	sh.expect("", "acls list --host 10.0.0.2/31", 0, "10.0.0.2", "!10.0.0.1")
+	sh.expect("", "acls list --topic ord --prefix", 0, "orders")
+	sh.expect("", "acls list --host localhost", 2, "IP address")
+	sh.expect("", "acls delete --principal User:cy --host ::0001 --apply", 0, "deleted")
+}
+
+func TestForbiddenGroupFailsOnAnEmptyTopic(t *testing.T) {
+	mb := brokertest.Start(t, brokertest.Users(map[string]string{"admin": "s", "shop": "s"}), brokertest.ACLs("User:admin"), brokertest.Topic("orders", 1))
+	t.Setenv("MOLDAU_PASSWORD", "s")
+	sh := shell{t, "-b " + mb.Addr()}
+	sh.expect("", "acls create --user admin --principal User:shop --topic orders --group shop --operation read", 0)
+	sh.expect("", "consume orders --user shop -g shop", 0)
+	sh.expect("", "consume orders --user shop -g wrong", 1, "GROUP_AUTHORIZATION_FAILED")
+}
+
+func TestMissingStoreIsNamed(t *testing.T) {
+	t.Setenv("MOLDAU_REMOTE_URL", "")
+	shell{t, ""}.expect("", "backup list", 2, "export MOLDAU_REMOTE_URL")
+}
+
 func TestUnitsAndOldFlags(t *testing.T) {
 	mb := brokertest.Start(t)
 	sh := shell{t, "-b " + mb.Addr()}
 	sh.expect("", "topics create t --set retention.ms=7d --config segment.bytes=1GiB", 0)
 	sh.expect("", "topics alter t -c retention.bytes=1MB", 0, "changed topic t: retention.bytes=1000000")
 	sh.expect("", "topics alter t -c retention.ms=1M", 2, "like 7d")
+	sh.expect("", "topics alter t -c cleanup.policy=compact -c cleanup.policy=delete", 2, "two values")
 	sh.expect("", "configs describe --topic t", 0, "604800000", "1073741824", "1000000")
 	mb.Produce("t", brokertest.Record{Value: []byte("old"), Time: time.Now().Add(-48 * time.Hour)}, brokertest.Record{Value: []byte("new"), Time: time.Now()})
 	sh.expect("", "consume t --from 1d", 0, "new", "!old")
+	sh.expect("", "consume t --from -1d", 0, "new", "!old")
 	sh.expect("", "consume t --from 2026-01-31T14:00", 2, "with its zone")
 	sh.expect("", "groups list --state running", 2, "Stable")
 	shell{t, ""}.expect("", "config retention", 0, "log.retention.hours", "retention.bytes")
@@ -111,7 +149,11 @@ func TestJSONLinesAreReadBack(t *testing.T) {
 	if a, b := describe("a"), describe("b"); a != b {
 		t.Errorf("the copy of\n%shas\n%s", a, b)
 	}
-	sh.expect(lines, "produce c --format json", 1, "does not have")
+	sh.expect(lines, "produce c --format json", 1, "does not have", "--partition -1")
+	const decoded = `{"partition":7,"value":{"id":1},"value_encoding":"schema","headers":[{"key":"__value_schema_id","value":"old"}]}`
+	sh.expect(decoded, "produce plain --format json", 1, "--plain-json")
+	sh.expect(decoded, "produce plain --format json --plain-json --partition -1", 0)
+	sh.expect("", "consume plain --format json", 0, `"value":"{\"id\":1}","headers":[]`)
 	for line, want := range map[string]string{
 		`{"key": "7"}`: "null for a tombstone", `{"city": "Prague"}`: "unknown field", `{"value": 1} {"value": 2}`: "one JSON object",
 		`{"value": {}, "value_encoding": "schema"}`: "--value-subject", `{"value": "00", "value_encoding": "hex"}`: "base64",
@@ -181,10 +223,42 @@ func TestProfilesAndCompletion(t *testing.T) {
 	t.Setenv("MOLDAU_CLI_BOOTSTRAP_SERVER", local.Addr())
 	sh.expect("", "topics list", 0, "scratch")
 	sh.expect("", "topics list --profile prod", 0, "orders")
+	for _, line := range []string{"kafka-topics --profile prod --create --topic made", "kafka-features --profile=prod describe", "kafka-cluster cluster-id --profile prod"} {
+		if name, args, _ := strings.Cut(line, " "); runKafkaTool(t.Context(), name, strings.Fields(args)) != 0 {
+			t.Errorf("%s has failed", line)
+		}
+	}
 	sh.expect("", "topics list --profile prd", 3, "no profile prd")
 	sh.expect("", "topics list --profile=", 2)
 	sh.expect("", "profiles delete prod --apply", 0)
 	sh.expect("", "profiles list", 0, "!prod")
+}
+
+func TestProfileLeavesAnotherLoginAlone(t *testing.T) {
+	mb := brokertest.Start(t, brokertest.Users(map[string]string{"alice": "a", "bob": "b"}))
+	t.Setenv("MOLDAU_CLI_PROFILES_DIR", t.TempDir())
+	file := func(password string) string {
+		return writeTempFile(t, "security.protocol=SASL_PLAINTEXT\nsasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=bob password="+password+";")
+	}
+	sh := shell{t, ""}
+	sh.expect("", "profiles set prod --registry http://alice:a@localhost:1", 2, "keeps no password")
+	sh.expect("", "profiles set prod --user alice -b "+mb.Addr()+" --password-file "+writeTempFile(t, "a"), 0)
+	sh.expect("", "profiles use prod", 0)
+	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
+	defer registry.Close()
+	sh.expect("", "profiles set prod --registry "+registry.URL, 0)
+	sh.expect("", "topics create t", 0)
+	sh.expect("\x00\x00\x00\x00\x01a", "produce t", 0)
+	for _, line := range []string{"schemas list", "produce t --value-subject s", "consume t --decode"} {
+		sh.expect("", line, 1, "moldau profiles set prod --registry-user alice")
+	}
+	sh.expect("", "topics list --command-config "+file("b"), 0)
+	sh.expect("", "topics list --command-config "+file("wrong"), 1, "refused the login")
+	t.Setenv("MOLDAU_PASSWORD", "b")
+	sh.expect("", "topics list --user bob", 0)
+	sh.expect("", "topics list --user alice", 0)
+	t.Setenv("MOLDAU_CLI_COMMAND_CONFIG", file("wrong"))
+	sh.expect("", "topics list", 1, "refused the login")
 }
 
 func TestStorageToolAddsADiskToAnyNode(t *testing.T) {

@@ -81,6 +81,29 @@ func TestGrammarOfEmptyValues(t *testing.T) {
 	expectExceptions(t, "a command refuses empty values", takers, "profiles set")
 }
 
+// TestGrammarOfRepeatedFlags gives each flag two values. A flag must keep both, or refuse the second.
+func TestGrammarOfRepeatedFlags(t *testing.T) {
+	for path, c := range allCommands() {
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if _, isList := f.Value.(pflag.SliceValue); isList {
+				return
+			}
+			var valid []string
+			f.Changed = false // Commands share the flags of their parents.
+			for _, value := range []string{"1", "0", "2", "1h", "2h", "json", "text", "1MiB", "2MiB"} {
+				if f.Value.Set(value) == nil {
+					valid = append(valid, value)
+				}
+			}
+			if len(valid) < 2 {
+				t.Errorf("%s --%s: this test needs two values that the flag takes", path, f.Name)
+			} else if c.Flags().Set(f.Name, valid[0]) != nil || c.Flags().Set(f.Name, valid[1]) == nil {
+				t.Errorf("%s keeps only the last --%s", path, f.Name)
+			}
+		})
+	}
+}
+
 func TestGrammarOfFlags(t *testing.T) {
 	kinds, names := map[string]map[string]bool{}, map[string]map[string]bool{} // By name, and by letter.
 	add := func(m map[string]map[string]bool, key, value string) {

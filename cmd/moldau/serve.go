@@ -63,7 +63,8 @@ func serveCommand() *cobra.Command {
 			"It formats an empty data directory as a cluster of one node. The other settings are\n" +
 			"those of the files that Kafka ships; with a settings file they are Kafka's documented\n" +
 			"defaults. `moldau settings` lists all settings.\n\n" +
-			"Several nodes form a cluster if all have the same controller.quorum.voters; see\n" +
+			"Several nodes form a cluster if all have the same controller.quorum.voters, or the same\n" +
+			"controller.quorum.bootstrap.servers; see\n" +
 			cli.DocsURL + "docs/guide/cluster.md\nFor TLS, authentication and ACLs, see\n" + cli.DocsURL + "docs/guide/security.md\n\n" +
 			"Metrics and health are off until they have an address:\n" +
 			"  moldau serve --set moldau.admin.listener=localhost:9464\n" +

@@ -21,7 +21,8 @@ func kafkaToolCommand() *cobra.Command {
 		Short: "Run one of Kafka's command-line tools, e.g. kafka-topics",
 		Long: "Run one of Kafka's command-line tools, with its flags, its output and its exit codes.\n" +
 			"The binary does the same if it is called by the name of the tool, with or without\n" +
-			".sh, for example through a symbolic link.\n\nTools: " + strings.Join(names, ", ") + ".",
+			".sh, for example through a symbolic link.\n\n" +
+			"In place of --bootstrap-server, --profile NAME gives a tool the address, the login and TLS of a profile.\n\nTools: " + strings.Join(names, ", ") + ".",
 		DisableFlagParsing: true,
 		ValidArgs:          names,
 		// The function run in main.go starts a known tool before cobra parses the arguments. So this
@@ -50,8 +51,13 @@ func parseKafkaToolInvocation(argv []string) (name string, args []string, ok boo
 
 // runKafkaTool runs one of Kafka's tools and returns its exit code.
 func runKafkaTool(ctx context.Context, name string, args []string) int {
+	args, login, err := cli.ApplyProfileToTool(args)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "moldau:", err)
+		return cli.ExitCode(err)
+	}
 	return kafkatools.Run(ctx, &kafkatools.Env{
-		In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
+		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Login: login,
 		Serve: func(ctx context.Context, file string, overrides map[string]string) error {
 			f := serveFlags{configFile: file, logLevel: "info", logFormat: os.Getenv("MOLDAU_LOG_FORMAT")}
 			f.testAPI.defineFlags() // Reads the environment variables.

@@ -108,23 +108,69 @@ func CheckPrincipal(principal string) error {
 	if kind, name, _ := strings.Cut(principal, ":"); kind == "" || name == "" || kind != "User" && strings.EqualFold(kind, "User") {
 		return fmt.Errorf("%q is not a principal; write it like User:alice, or User:* for everybody", principal)
 	}
+	if strings.Contains(strings.ReplaceAll(principal, " ", ""), ",User:") {
+		return fmt.Errorf("%q would be the name of one user; name each principal by itself", principal)
+	}
 	return nil
+}
+
+// CheckACLHost returns an error if an ACL with this host would match no client.
+func CheckACLHost(host string) error {
+	if host != "*" && !parseACLHost(host).IsValid() {
+		return fmt.Errorf("the host %q would match no client; use an IP address, a range such as 10.0.0.0/8, or *", host)
+	}
+	return nil
+}
+
+// parseACLHost returns the addresses of a host, which is one address or a range. The result is invalid for other texts.
+func parseACLHost(host string) netip.Prefix {
+	addresses, err := netip.ParsePrefix(host)
+	if address, notAddress := netip.ParseAddr(host); err != nil && notAddress == nil {
+		addresses = netip.PrefixFrom(address, address.BitLen())
+	}
+	const mappingBits = 96 // The length of the prefix that maps IPv4 addresses to IPv6.
+	if addresses = addresses.Masked(); addresses.Addr().Is4In6() {
+		return netip.PrefixFrom(addresses.Addr().Unmap(), addresses.Bits()-mappingBits)
+	}
+	return addresses
+}
+
+// HasHost reports whether the ACL has this host, in any spelling.
+func (a ACL) HasHost(host string) bool {
+	return a.Host == host || parseACLHost(host).IsValid() && parseACLHost(host) == parseACLHost(a.Host)
+}
+
+// OverlapsHost reports whether the ACL applies to an address, or to some address of a range.
+func (a ACL) OverlapsHost(host string) bool {
+	return a.Host == "*" || parseACLHost(a.Host).Overlaps(parseACLHost(host))
+}
+
+// Decides reports whether the ACL allows or denies an operation, or a part of the operation ALL.
+func (a ACL) Decides(op kmsg.ACLOperation) bool {
+	includedIn := map[kmsg.ACLOperation][]kmsg.ACLOperation{ // As in Kafka, this holds only for ACLs that allow.
+		kmsg.ACLOperationDescribe:        {kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter},
+		kmsg.ACLOperationDescribeConfigs: {kmsg.ACLOperationAlterConfigs},
+	}
+	return a.Operation == op || a.Operation == kmsg.ACLOperationAll || op == kmsg.ACLOperationAll || !a.Deny && slices.Contains(includedIn[op], a.Operation)
 }
 
 // WithOperations returns a copy of a for each operation. It refuses ACLs that a broker would store although they can
 // never apply, because the user would believe in a right or a protection that does not exist.
 func (a ACL) WithOperations(operations []string) ([]ACL, error) {
-	if err := CheckPrincipal(a.Principal); err != nil {
+	if err := cmp.Or(CheckPrincipal(a.Principal), CheckACLHost(a.Host)); err != nil {
 		return nil, err
 	}
-	_, notAddress := netip.ParseAddr(a.Host)
-	_, notRange := netip.ParsePrefix(a.Host)
+	user, isUser := strings.CutPrefix(a.Principal, "User:")
 	_, _, resource := a.Words()
 	valid := ACLOperations(a.Resource)
 	choices := lowerWithDashes(strings.Join(valid, ", "))
 	switch {
-	case a.Host != "*" && notAddress != nil && notRange != nil:
-		return nil, fmt.Errorf("the host %q would match no client; use an IP address, a range such as 10.0.0.0/8, or *", a.Host)
+	case !isUser || user != strings.TrimSpace(user):
+		return nil, fmt.Errorf("no client logs in as %q; write it like User:alice", a.Principal)
+	case strings.Contains(user, "*") && user != "*" && !strings.Contains(user, "=*."): // A certificate may be for CN=*.example.com.
+		return nil, fmt.Errorf("%s: a * works only alone, as in User:*; name each principal by itself", a.Principal)
+	case a.Resource == kmsg.ACLResourceTypeTopic && strings.Contains(a.Name, ","):
+		return nil, fmt.Errorf("no topic can have the name %q; name each topic by itself", a.Name)
 	case a.Name == "":
 		return nil, fmt.Errorf("the name of the %s is empty; * means all", resource)
 	case strings.Contains(a.Name, "*") && (a.Name != "*" || a.Prefix):

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/units"
@@ -45,7 +46,7 @@ func parseResetTarget(text string) (ResetTarget, error) {
 	case err == nil:
 		return ResetTarget{ToOffset, n}, nil
 	}
-	when, ok := units.ParseMoment(text, time.Now())
+	when, ok := units.ParseMoment(strings.TrimPrefix(text, "-"), time.Now()) // -10 goes back, so people also write -10m.
 	if !ok {
 		return ResetTarget{}, ErrInvalidResetTarget
 	}

@@ -1,8 +1,8 @@
 package cli
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -18,7 +18,7 @@ func aclsCommand(a *app) *cobra.Command {
 
 // aclFlags describe new ACLs, or select existing ones.
 type aclFlags struct {
-	principal, host       string
+	principals, hosts     []string
 	operations            []string
 	names                 [len(aclResourceFlags)][]string
 	cluster, prefix, deny bool
@@ -37,7 +37,7 @@ var aclResourceFlags = [...]struct {
 
 func (f *aclFlags) registerFlags(c *cobra.Command) {
 	flags := c.Flags()
-	flags.StringVar(&f.principal, "principal", "", "the `principal`, such as User:alice, or User:* for everybody")
+	flags.StringArrayVar(&f.principals, "principal", nil, "the `principal`, such as User:alice, or User:* for everybody (may be repeated)")
 	flags.StringSliceVar(&f.operations, "operation", nil, "the `operations`, such as read,write or all")
 	for i, r := range aclResourceFlags {
 		flags.StringArrayVar(&f.names[i], r.name, nil, "the `name` of a "+strings.ReplaceAll(r.name, "-", " ")+", or * (may be repeated)")
@@ -45,21 +45,12 @@ func (f *aclFlags) registerFlags(c *cobra.Command) {
 	flags.BoolVar(&f.cluster, "cluster", false, "the resource is the cluster")
 	flags.BoolVar(&f.prefix, "prefix", false, "the names are prefixes")
 	flags.BoolVar(&f.deny, "deny", false, "the ACLs forbid the operations")
-	flags.StringVar(&f.host, "host", "", "the client's IP `address`, or a range; default: all")
-	// A variable of a script may be empty, and that must not allow or select more.
-	c.PreRunE = func(*cobra.Command, []string) error {
-		for _, name := range []string{"principal", "operation", "host"} {
-			if value := flags.Lookup(name).Value.String(); flags.Changed(name) && (value == "" || value == "[]") {
-				return usageErrorf("--%s is empty; give it a value, or leave it out", name)
-			}
-		}
-		return nil
-	}
+	flags.StringSliceVar(&f.hosts, "host", nil, "the IP `addresses` of the clients, or ranges; default: all")
 }
 
-// resources returns an ACL without an operation for each named resource.
+// resources returns an ACL without a principal, a host and an operation for each named resource.
 func (f *aclFlags) resources() (acls []client.ACL) {
-	a := client.ACL{Principal: f.principal, Host: cmp.Or(f.host, "*"), Deny: f.deny, Prefix: f.prefix}
+	a := client.ACL{Deny: f.deny, Prefix: f.prefix}
 	for i, r := range aclResourceFlags {
 		for _, name := range f.names[i] {
 			a.Resource, a.Name = r.resource, name
@@ -73,11 +64,46 @@ func (f *aclFlags) resources() (acls []client.ACL) {
 	return acls
 }
 
-// find returns the ACLs that fit all given flags. If wide is set, it also returns those that apply through *, a prefix
-// or the operation ALL.
+// newACLs returns an ACL for each combination of the flags.
+func (f *aclFlags) newACLs() (acls []client.ACL, _ error) {
+	hosts := f.hosts
+	if hosts == nil {
+		hosts = []string{"*"}
+	}
+	for _, a := range f.resources() {
+		for _, a.Principal = range f.principals {
+			for _, a.Host = range hosts {
+				more, err := a.WithOperations(f.operations)
+				if err != nil {
+					return nil, err
+				}
+				acls = append(acls, more...)
+			}
+		}
+	}
+	if acls == nil {
+		return nil, errors.New("name a principal and a resource, such as --principal User:alice and --topic orders or --cluster")
+	}
+	return acls, nil
+}
+
+// fitsAny reports whether a flag has no values, or one that fits.
+func fitsAny[T any](values []T, fits func(T) bool) bool {
+	return len(values) == 0 || slices.ContainsFunc(values, fits)
+}
+
+// find returns the ACLs that fit all given flags. If wide is set, it also returns those that apply through *, a prefix,
+// a range of addresses or an operation that includes another.
 func (f *aclFlags) find(ctx context.Context, cl *client.Client, wide bool) ([]client.ACL, error) {
-	if err := client.CheckPrincipal(f.principal); f.principal != "" && err != nil {
-		return nil, &UsageError{err}
+	for _, principal := range f.principals {
+		if err := client.CheckPrincipal(principal); err != nil {
+			return nil, &UsageError{err}
+		}
+	}
+	for _, host := range f.hosts {
+		if err := client.CheckACLHost(host); wide && err != nil { // A deletion may name the host of an ACL that never applies.
+			return nil, &UsageError{err}
+		}
 	}
 	var operations []kmsg.ACLOperation
 	for _, name := range f.operations {
@@ -89,12 +115,13 @@ func (f *aclFlags) find(ctx context.Context, cl *client.Client, wide bool) ([]cl
 	all, err := cl.ListACLs(ctx)
 	return slices.DeleteFunc(all, func(a client.ACL) bool {
 		isNamed := func(r client.ACL) bool {
-			return r.Resource == a.Resource && (r.Name == a.Name && r.Prefix == a.Prefix || wide && (a.Name == "*" || a.Prefix && strings.HasPrefix(r.Name, a.Name)))
+			overlaps := a.Name == "*" || a.Prefix && strings.HasPrefix(r.Name, a.Name) || r.Prefix && strings.HasPrefix(a.Name, r.Name)
+			return r.Resource == a.Resource && (r.Name == a.Name && r.Prefix == a.Prefix || wide && overlaps)
 		}
-		fits := (f.principal == "" || a.Principal == f.principal || wide && a.Principal == "User:*") &&
+		fits := fitsAny(f.principals, func(p string) bool { return a.Principal == p || wide && a.Principal == "User:*" }) &&
 			(resources == nil && (!f.prefix || a.Prefix) || slices.ContainsFunc(resources, isNamed)) &&
-			(operations == nil || slices.Contains(operations, a.Operation) || wide && a.Operation == kmsg.ACLOperationAll) &&
-			(f.host == "" || a.Host == f.host || wide && a.Host == "*") &&
+			fitsAny(operations, func(op kmsg.ACLOperation) bool { return a.Operation == op || wide && a.Decides(op) }) &&
+			fitsAny(f.hosts, func(host string) bool { return a.HasHost(host) || wide && a.OverlapsHost(host) }) &&
 			// To delete a prohibition gives a right, so a deletion takes those only if the user says so.
 			(a.Deny == f.deny || wide && !f.deny)
 		return !fits
@@ -139,16 +166,9 @@ func aclsCreateCommand(a *app) *cobra.Command {
 		Example: "  moldau acls create --principal User:shop --topic orders --operation write\n" +
 			"  moldau acls create --principal User:billing --topic orders --group billing --operation read",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var acls []client.ACL
-			for _, r := range f.resources() {
-				more, err := r.WithOperations(f.operations)
-				if err != nil {
-					return usageErrorf("%w; see %s --help", err, cmd.CommandPath())
-				}
-				acls = append(acls, more...)
-			}
-			if acls == nil {
-				return usageErrorf("name a resource, such as --topic orders or --cluster; see %s --help", cmd.CommandPath())
+			acls, err := f.newACLs()
+			if err != nil {
+				return usageErrorf("%w; see %s --help", err, cmd.CommandPath())
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				if err := cl.AddACLs(ctx, acls); err != nil {
@@ -170,7 +190,7 @@ func aclsDeleteCommand(a *app) *cobra.Command {
 		Long:    "Delete the ACLs that fit all given flags. Names must be equal. Without --deny, only ACLs that allow are deleted.",
 		Example: "  moldau acls delete --principal User:shop --apply",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.principal == "" && f.resources() == nil {
+			if f.principals == nil && f.resources() == nil {
 				return usageErrorf("name a principal or a resource; see %s --help", cmd.CommandPath())
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {

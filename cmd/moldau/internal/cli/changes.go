@@ -38,8 +38,8 @@ func (a *app) printChanges(cmd *cobra.Command, applied bool, changes ...change) 
 type consent struct{ apply, dryRun bool }
 
 func (f *consent) registerFlags(c *cobra.Command) {
-	c.Flags().BoolVar(&f.apply, "apply", false, "do it; without this, only show what would happen, and fail")
-	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show what would happen, and succeed")
+	c.Flags().BoolVar(&f.apply, "apply", false, "make the change; without this flag, the command shows a preview and ends with the exit code 2")
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the preview, and end with the exit code 0")
 }
 
 func (f consent) isGiven() bool { return f.apply && !f.dryRun }

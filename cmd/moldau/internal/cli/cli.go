@@ -20,6 +20,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,6 +90,19 @@ type app struct {
 	security  securityFlags
 	registry  registryFlags
 	dial      func(ctx context.Context, network, addr string) (net.Conn, error) // If nil, the client's default dialer is used.
+	reached   reachedHook
+}
+
+const defaultBootstrap = "localhost:9092"
+
+// reachedHook notes that a client has connected to some broker.
+type reachedHook struct{ atomic.Bool }
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (h *reachedHook) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	if err == nil {
+		h.Store(true)
+	}
 }
 
 // Commands returns all commands of this package.
@@ -107,7 +121,7 @@ func Commands() []*cobra.Command {
 // addConnectionFlags adds the flags that say how c and its subcommands reach a cluster.
 func (a *app) addConnectionFlags(c *cobra.Command) {
 	flags := c.PersistentFlags()
-	flags.StringVarP(&a.bootstrap, "bootstrap-server", "b", "localhost:9092", "bootstrap brokers as `HOST:PORT[,...]`")
+	flags.StringVarP(&a.bootstrap, "bootstrap-server", "b", defaultBootstrap, "bootstrap brokers as `HOST:PORT[,...]`")
 	flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
 	a.security.registerFlags(c)
 	acceptKafkaFlags(c)
@@ -127,7 +141,7 @@ func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*client.Client, e
 		opts = append(opts, kgo.Dialer(a.dial))
 	}
 	cl, err := client.NewClient(a.timeout, slices.Concat([]kgo.Opt{
-		kgo.SeedBrokers(seeds...), kgo.ClientID("moldau-cli"), kgo.RequestRetries(3),
+		kgo.SeedBrokers(seeds...), kgo.ClientID("moldau-cli"), kgo.RequestRetries(3), kgo.WithHooks(&a.reached),
 	}, opts, security)...)
 	if err != nil {
 		return nil, usageErrorf("--bootstrap-server %s: %w", a.bootstrap, err)
@@ -170,8 +184,13 @@ func (a *app) addErrorHint(err error) error {
 		return fmt.Errorf("%s refused the login: %w; check --user, --mechanism, and --password-file or $%s", a.bootstrap, err, passwordVariable)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("no answer from %s within %v; `moldau doctor -b %[1]s` looks for the reason", a.bootstrap, a.timeout)
-	case strings.Contains(err.Error(), "unable to dial"):
-		return fmt.Errorf("no broker answers at %s: %w; is one running? `moldau serve` starts one", a.bootstrap, err)
+	case !strings.Contains(err.Error(), "unable to dial"):
+	case a.reached.Load():
+		return fmt.Errorf("a broker that this command needs does not answer: %w; `moldau cluster` shows which nodes are down, and `moldau doctor` checks their addresses", err)
+	case a.bootstrap == defaultBootstrap:
+		return fmt.Errorf("no broker answers at %s: %w; name another with -b, or start one with `moldau serve`", a.bootstrap, err)
+	default:
+		return fmt.Errorf("no broker answers at %s: %w; check the address, and that the nodes run", a.bootstrap, err)
 	}
 	return err
 }

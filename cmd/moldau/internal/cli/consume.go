@@ -101,6 +101,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 			return err
 		}
 		defer registry.Close()
+		r.decoding.hint = func(err error) string { return a.registryHint(cmd, err) }
 	}
 	r.decoding.decoder, r.decoding.warnings, r.decoding.unseen = serde.NewDecoder(topic, registry, a.timeout), cmd.ErrOrStderr(), r.decoding.filter.Fields()
 	if f.group != "" {
@@ -118,7 +119,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		}
 		if !f.follow {
 			r.setEndOffsets(starts, ends, f.group == "")
-			if len(ends) == 0 {
+			if len(ends) == 0 && f.group == "" { // A group joins all the same, so that a refusal shows.
 				return nil
 			}
 		}

@@ -19,7 +19,7 @@ import (
 // DocsURL comes before the path of a page in a help text, because an installed binary has no pages beside it.
 const DocsURL = "https://github.com/moldau-broker/moldau/blob/main/"
 
-// ApplyGrammar makes all commands below c take durations such as 7d, and refuse wrong arguments and empty values with ExitUsage.
+// ApplyGrammar makes all commands below c take durations such as 7d, and refuse wrong arguments, empty values and repeated flags with ExitUsage.
 func ApplyGrammar(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		if sub.HasSubCommands() && !sub.Runnable() { // Cobra would answer an unknown command with the help, and succeed.
@@ -41,6 +41,7 @@ func ApplyGrammar(c *cobra.Command) {
 				if f.Value.Type() == "duration" {
 					f.Value = durationValue{f.Value}
 				}
+				refuseSecondValue(f)
 			})
 		}
 		ApplyGrammar(sub)
@@ -75,6 +76,32 @@ func refuseEmptyValues(cmd *cobra.Command, args []string) (err error) {
 		}
 	})
 	return err
+}
+
+// refuseSecondValue lets a flag that is no list refuse a second, different value. Otherwise it would keep only the last one.
+func refuseSecondValue(f *pflag.Flag) {
+	switch f.Value.(type) {
+	case pflag.SliceValue, *singleValue:
+	default:
+		f.Value = &singleValue{Value: f.Value, flag: f}
+	}
+}
+
+var errGivenTwice = errors.New("the flag is given twice, but takes only one value")
+
+type singleValue struct {
+	pflag.Value
+
+	flag *pflag.Flag
+	text string
+}
+
+func (v *singleValue) Set(text string) error {
+	if v.flag.Changed && text != v.text {
+		return errGivenTwice
+	}
+	v.text = text
+	return v.Value.Set(text)
 }
 
 // durationValue adds the console's units to Go's.

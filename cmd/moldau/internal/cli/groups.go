@@ -130,7 +130,9 @@ func groupsResetOffsetsCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "reset-offsets GROUP",
 		Short: "Change the committed offsets of a group without members",
-		Args:  requireArgs("GROUP"),
+		Example: "  moldau groups reset-offsets shop --to 10m --apply    # read the last ten minutes again\n" +
+			"  moldau groups reset-offsets shop --to -10 --apply    # read the last ten records of each partition again",
+		Args: requireArgs("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if to == "" {
 				return usageErrorf("--to is needed: beginning, end, an offset, +N or -N from the committed offset, %s", units.MomentExamples)

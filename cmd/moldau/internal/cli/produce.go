@@ -33,6 +33,8 @@ type produceFlags struct {
 	quiet       bool
 	subjects    [2]subjectFlags // By serde.Part.
 	format      string
+	plainJSON   bool
+	byKey       bool // --partition -1 overrides the partitions of JSON lines.
 }
 
 func produceCommand(a *app) *cobra.Command {
@@ -43,8 +45,10 @@ func produceCommand(a *app) *cobra.Command {
 		Long: "Send each line of a file, or of standard input, as a record.\n\n" +
 			"With --key-separator the part of a line before the first separator is the key.\n\n" +
 			"With --format json, each line is an object with the keys value, key, headers, partition and timestamp.\n" +
-			"Only value is required. This copies a topic with its partitions and times:\n" +
-			"  moldau consume orders --format json | moldau produce orders-copy --format json\n\n" +
+			"Only value is required. This copies a topic with its partitions and times, to a topic that has as many partitions:\n" +
+			"  moldau consume orders --format json | moldau produce orders-copy --format json\n" +
+			"This copies decoded records as JSON text, to a topic with any number of partitions:\n" +
+			"  moldau consume orders --decode --format json | moldau produce plain --format json --plain-json --partition -1\n\n" +
 			"With --value-subject, each value is JSON and is encoded by that subject's schema:\n" +
 			"  echo '{\"id\": 7}' | moldau produce orders --value-subject orders-value\n" +
 			"An empty value after a key is then a tombstone. At the first line that does not fit, the\n" +
@@ -58,11 +62,12 @@ func produceCommand(a *app) *cobra.Command {
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "a header of every record as `key=value` (may be repeated)")
 	flags.StringVarP(&f.compression, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd")
 	flags.StringVar(&f.acks, "acks", "all", "how many replicas must acknowledge: `all`, 1 or 0")
-	flags.Int32VarP(&f.partition, "partition", "p", -1, "the `partition` for all records; -1 chooses by key")
+	flags.Int32VarP(&f.partition, "partition", "p", -1, "the `partition` for all records; -1 chooses by key, also for JSON lines that name a partition")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print no progress and no summary")
 	f.subjects[serde.Key].registerFlags(c, serde.Key)
 	f.subjects[serde.Value].registerFlags(c, serde.Value)
 	addFormatChoices(c, &f.format, "what each line is: `text`, or json as moldau consume prints it", "text", "json")
+	flags.BoolVar(&f.plainJSON, "plain-json", false, "with --format json: send the keys and values that consume --decode has decoded as JSON text, without a schema")
 	a.registry.registerFlags(flags)
 	return c
 }
@@ -83,6 +88,9 @@ func (f produceFlags) clientOptions(topic string) ([]kgo.Opt, error) {
 	if f.format == "json" && f.separator != "" {
 		return nil, usageErrorf("use either --format json or --key-separator")
 	}
+	if f.plainJSON && f.format != "json" {
+		return nil, usageErrorf("--plain-json needs --format json")
+	}
 	if f.partition >= 0 || f.format == "json" {
 		opts = append(opts, kgo.RecordPartitioner(linePartitioner{kgo.StickyKeyPartitioner(nil).ForTopic(topic)}))
 	}
@@ -90,6 +98,7 @@ func (f produceFlags) clientOptions(topic string) ([]kgo.Opt, error) {
 }
 
 func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
+	f.byKey = cmd.Flags().Changed("partition") && f.partition < 0
 	opts, err := f.clientOptions(topic)
 	if err != nil {
 		return err
@@ -139,7 +148,8 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 		err = fmt.Errorf("the broker refused a record (INVALID_RECORD): %s", cl.ExplainInvalidRecord(asking, topic))
 	}
 	if err != nil && strings.Contains(err.Error(), "invalid record partitioning choice") { // franz-go does not export this error.
-		err = fmt.Errorf("a record names a partition that topic %s does not have; add partitions, or name another partition or none", topic)
+		err = fmt.Errorf("a record names a partition that topic %s does not have; add partitions with `moldau topics alter --partitions`, "+
+			"or give --partition -1 to choose the partitions by key", topic)
 	}
 	if !f.quiet {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%d records sent, %d acknowledged\n", s.sent.Load(), s.acked.Load())
@@ -186,11 +196,11 @@ func (s *lineProducer) produceLines(ctx context.Context, in io.Reader) error {
 
 func (s *lineProducer) parseLine(line []byte) (*kgo.Record, error) {
 	if s.f.format == "json" {
-		r, err := parseJSONLine(line, s.encoders)
+		r, err := parseJSONLine(line, s.encoders, s.f.plainJSON)
 		if err != nil {
 			return nil, err
 		}
-		if r.Headers = append(r.Headers, s.headers...); s.f.partition >= 0 {
+		if r.Headers = append(r.Headers, s.headers...); s.f.partition >= 0 || s.f.byKey {
 			r.Partition = s.f.partition
 		}
 		return r, nil

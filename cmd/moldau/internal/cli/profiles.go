@@ -124,14 +124,46 @@ func applyProfile(cmd *cobra.Command, address string) (err error) {
 	if !flags.Changed("profile") && (flags.Changed("registry") || values["registry"] != "") {
 		maps.DeleteFunc(stored, func(flag, _ string) bool { return strings.HasPrefix(flag, "registry") })
 	}
+	given := map[string]string{}
 	for _, flag := range profileFlags {
-		if f, value := flags.Lookup(flag), cmp.Or(values[flag], stored[flag]); f != nil && !f.Changed && value != "" {
+		if flags.Changed(flag) {
+			given[flag] = flags.Lookup(flag).Value.String()
+		}
+	}
+	for flag, value := range overlayLogin(given, overlayLogin(values, stored)) {
+		if f := flags.Lookup(flag); f != nil && !f.Changed && value != "" {
 			if err := f.Value.Set(value); err != nil {
 				return usageErrorf("%s=%s, from the profile or from $%s: %w", flag, value, variableOf(flag), err)
 			}
 		}
 	}
+	if name != "" && !flags.Changed("profile") {
+		return flags.Lookup("profile").Value.Set(name) // For error messages.
+	}
 	return nil
+}
+
+// overlayLogin returns the values of both sources; those of strong win. A login counts as a whole. Otherwise a command
+// could act as the user of a profile although the command line has another, or send one user's password for another.
+func overlayLogin(strong, weak map[string]string) map[string]string {
+	out := map[string]string{}
+	maps.Copy(out, weak)
+	drop := func(flags ...string) {
+		maps.DeleteFunc(out, func(flag, _ string) bool { return slices.Contains(flags, flag) })
+	}
+	replaces := func(flag string) bool { return strong[flag] != "" && weak[flag] != "" && strong[flag] != weak[flag] }
+	hasFile := strong["command-config"] != ""
+	if hasFile {
+		drop("user", "password-file", "mechanism", "tls", "ca-file")
+	}
+	if replaces("user") {
+		drop("password-file")
+	}
+	if replaces("registry-user") || (hasFile || replaces("user")) && weak["user"] != "" && weak["registry-user"] == weak["user"] {
+		drop("registry-user", "registry-password-file")
+	}
+	maps.Copy(out, strong)
+	return out
 }
 
 func profilesCommand(a *app) *cobra.Command {
@@ -139,10 +171,11 @@ func profilesCommand(a *app) *cobra.Command {
 		profilesListCommand(a), profilesSetCommand(a), profilesUseCommand(a), profilesDeleteCommand(a))
 	c.Long = `A profile keeps the address of a cluster, the login, TLS and the schema registry. A command uses the profile
 of --profile, or else that of $MOLDAU_CLI_PROFILE, or else that of ` + "`moldau profiles use`" + `. If you give an
-address, only --profile counts.
+address, the command uses a profile only if --profile names it.
 
 Each of these flags also has a variable, such as MOLDAU_CLI_BOOTSTRAP_SERVER or MOLDAU_CLI_CA_FILE. A flag
-comes before its variable, and the variable before the profile. With --profile, variables do not count.`
+overrides its variable, and the variable overrides the profile. With --profile, the variables are ignored.
+--command-config replaces the whole login and the TLS settings of a profile.`
 	c.Example = "  moldau profiles set prod -b kafka-1:9092 --user alice --password-file alice.txt --ca-file ca.pem\n" +
 		"  moldau topics list --profile prod\n  moldau profiles use prod"
 	for _, sub := range c.Commands() {
@@ -186,6 +219,8 @@ func profilesSetCommand(a *app) *cobra.Command {
 				case !f.Changed:
 				case f.Value.String() == "":
 					delete(values, flag)
+				case flag == "registry" && strings.Contains(f.Value.String(), "@"):
+					return usageErrorf("a profile keeps no password, so take the login out of the URL; use --registry-user and --registry-password-file")
 				case strings.HasSuffix(flag, "-file") || flag == "command-config": // The profile is used in other directories.
 					if values[flag], err = filepath.Abs(f.Value.String()); err != nil {
 						return err

@@ -101,13 +101,15 @@ func appendJSONLine(dst []byte, r *kgo.Record, decoded [2]bool) []byte {
 	return marshalPlainly(dst, line)
 }
 
-// fromJSON returns the bytes of a key or a value. encoder may be nil.
-func fromJSON(raw json.RawMessage, encoding string, encoder *serde.Encoder, part serde.Part) (data []byte, isEncoded bool, err error) {
+// fromJSON returns the bytes of a key or a value. encoder may be nil. isNew says that they are not in their old schema any more.
+func fromJSON(raw json.RawMessage, encoding string, encoder *serde.Encoder, part serde.Part, plain bool) (data []byte, isNew bool, err error) {
 	var text string
 	isString := len(raw) > 0 && raw[0] == '"' && json.Unmarshal(raw, &text) == nil
 	switch {
+	case encoding == schemaEncoding && encoder == nil && plain:
+		return raw, true, nil
 	case encoding == schemaEncoding && encoder == nil:
-		return nil, false, fmt.Errorf("the %v was decoded by a schema; name one with --%[1]v-subject, or consume without --decode", part)
+		return nil, false, fmt.Errorf("the %v was decoded by a schema; add --plain-json to send it as JSON text, or --%[1]v-subject to encode it again", part)
 	case encoding == schemaEncoding:
 		data = raw
 	case encoding == base64Encoding && isString:
@@ -130,8 +132,9 @@ func fromJSON(raw json.RawMessage, encoding string, encoder *serde.Encoder, part
 	return data, encoder != nil, err
 }
 
-// parseJSONLine is the reverse of appendJSONLine. The partition is -1 if the line has none.
-func parseJSONLine(text []byte, encoders [2]*serde.Encoder) (*kgo.Record, error) {
+// parseJSONLine is the reverse of appendJSONLine. The partition is -1 if the line has none. With plain, a decoded
+// part without an encoder stays JSON text.
+func parseJSONLine(text []byte, encoders [2]*serde.Encoder, plain bool) (*kgo.Record, error) {
 	const example = `write it like {"key": "7", "value": "tea"}`
 	line, dec := jsonRecord{Partition: -1, Timestamp: -1}, json.NewDecoder(bytes.NewReader(text))
 	dec.DisallowUnknownFields()
@@ -143,18 +146,18 @@ func parseJSONLine(text []byte, encoders [2]*serde.Encoder) (*kgo.Record, error)
 	case line.Value == nil: // A tombstone deletes its key, so it must not come from a slip.
 		return nil, errors.New(`it has no "value", which is null for a tombstone; ` + example)
 	}
-	key, keyIsEncoded, keyErr := fromJSON(line.Key, line.KeyEncoding, encoders[serde.Key], serde.Key)
-	value, valueIsEncoded, valueErr := fromJSON(line.Value, line.ValueEncoding, encoders[serde.Value], serde.Value)
+	key, keyIsNew, keyErr := fromJSON(line.Key, line.KeyEncoding, encoders[serde.Key], serde.Key, plain)
+	value, valueIsNew, valueErr := fromJSON(line.Value, line.ValueEncoding, encoders[serde.Value], serde.Value, plain)
 	r, err := &kgo.Record{Key: key, Value: value, Partition: line.Partition}, cmp.Or(keyErr, valueErr)
 	if line.Timestamp >= 0 {
 		r.Timestamp = time.UnixMilli(line.Timestamp)
 	}
 	for _, h := range line.Headers {
-		key, _, keyErr := fromJSON(h.Key, h.KeyEncoding, nil, serde.Key)
-		value, _, valueErr := fromJSON(h.Value, h.ValueEncoding, nil, serde.Value)
+		key, _, keyErr := fromJSON(h.Key, h.KeyEncoding, nil, serde.Key, false)
+		value, _, valueErr := fromJSON(h.Value, h.ValueEncoding, nil, serde.Value, false)
 		err = cmp.Or(err, keyErr, valueErr)
-		// An encoder puts its id before the bytes. Readers would prefer the old id in a header.
-		if name := string(key); (!keyIsEncoded || name != serde.Key.IDHeader()) && (!valueIsEncoded || name != serde.Value.IDHeader()) {
+		// An encoder puts its id before the bytes, and plain JSON has no id. Readers would prefer the old id in a header.
+		if name := string(key); (!keyIsNew || name != serde.Key.IDHeader()) && (!valueIsNew || name != serde.Value.IDHeader()) {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: value})
 		}
 	}

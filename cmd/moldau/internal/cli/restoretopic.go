@@ -38,6 +38,9 @@ func OpenStore(url string) (objectstore.Store, error) {
 			return nil, fmt.Errorf("no URL of a store is given, and the settings of this container cannot be read: %w", err)
 		}
 	}
+	if url == "" {
+		return nil, usageErrorf("no store is given; export MOLDAU_REMOTE_URL with the value of the brokers' setting %s, or give that URL as --help shows", config.RemoteURL)
+	}
 	store, err := objectstore.Open(url, vfs.OS)
 	if err != nil {
 		return nil, usageErrorf("the URL of the store: %w", err)

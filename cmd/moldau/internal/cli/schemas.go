@@ -74,13 +74,10 @@ func (a *schemasApp) run(cmd *cobra.Command, f func(context.Context, *schemas.Cl
 	switch err := f(ctx, cl); {
 	case schemas.StatusOf(err) == http.StatusNotFound:
 		return &NotFoundError{err.Error()}
-	case schemas.StatusOf(err) == http.StatusUnauthorized:
-		return fmt.Errorf("%w; check --user and $%s", err, passwordVariable)
-	case err != nil && strings.Contains(err.Error(), "connection refused"):
-		return fmt.Errorf("%w; a broker serves one with --set moldau.registry.listener=localhost:8081", err)
-	default:
-		return err
+	case err != nil:
+		return fmt.Errorf("%w%s", err, a.registryHint(cmd, err))
 	}
+	return nil
 }
 
 func schemasListCommand(a *schemasApp) *cobra.Command {

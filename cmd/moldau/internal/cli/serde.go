@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -24,10 +26,12 @@ const registryPasswordVariable = "MOLDAU_REGISTRY_PASSWORD"
 // registryFlags say where commands find schemas.
 type registryFlags struct{ url, user, passwordFile string }
 
+const defaultRegistry = "http://localhost:8081"
+
 func (f *registryFlags) registerFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&f.url, "registry", "http://localhost:8081", "the `URL` of the schema registry")
+	flags.StringVar(&f.url, "registry", defaultRegistry, "the `URL` of the schema registry, or the URLs of several of its nodes with commas")
 	flags.StringVar(&f.user, "registry-user", "", "log in to the registry with this `name` and the password in $"+registryPasswordVariable+
-		"; for the name of --user, its password is enough")
+		"; if the name is that of --user, the default is the password of --user")
 	flags.StringVar(&f.passwordFile, "registry-password-file", "", "read the password of --registry-user from this `file` instead")
 }
 
@@ -51,6 +55,30 @@ func (a *app) connectToRegistry(cmd *cobra.Command) (_ *schemas.Client, err erro
 	return a.newRegistryClient(schemas.Options{URL: f.url, User: f.user, Password: password})
 }
 
+// registryHint says what to do about an error of the registry. It begins with a semicolon, or is empty.
+func (a *app) registryHint(cmd *cobra.Command, err error) string {
+	wrongName, isWrongName := errors.AsType[x509.HostnameError](err)
+	switch refused := schemas.StatusOf(err) == http.StatusUnauthorized; {
+	case refused && (a.registry.user != "" || strings.Contains(a.registry.url, "@")):
+		return "; check --registry-user, and --registry-password-file or $" + registryPasswordVariable
+	case refused && cmd.Flags().Lookup("bootstrap-server") == nil && cmd.Flags().Changed("user"):
+		return "; check --user, and --password-file or $" + passwordVariable
+	case refused:
+		flag := "--registry-user " + cmp.Or(a.security.user, "NAME")
+		if profile, _ := cmd.Flags().GetString("profile"); profile != "" {
+			flag += fmt.Sprintf(", or run `moldau profiles set %s %s`", profile, flag)
+		}
+		return "; the registry got no login, because the cluster's password is not sent there unless you ask; add " + flag
+	case isWrongName:
+		return "; the registry's certificate needs " + wrongName.Host + " in its subjectAltName"
+	case strings.Contains(err.Error(), "connection refused") && a.registry.url == defaultRegistry:
+		return "; check --registry; a broker serves a registry with --set moldau.registry.listener=localhost:8081"
+	case strings.Contains(err.Error(), "connection refused"):
+		return "; check --registry, which takes the URLs of several nodes with commas"
+	}
+	return ""
+}
+
 // maxDecodeWarnings limits the warnings, because all records of a topic may fail in the same way.
 const maxDecodeWarnings = 10
 
@@ -60,6 +88,7 @@ type recordDecoding struct {
 	decodes  bool // Otherwise the decoder only tells which records it could decode.
 	filter   serde.FieldFilter
 	warnings io.Writer
+	hint     func(error) string // See registryHint.
 	failures int
 	buffers  [2][]byte // By serde.Part.
 
@@ -123,7 +152,7 @@ func (d *recordDecoding) decode(ctx context.Context, rec *kgo.Record, part serde
 	}
 	where := fmt.Sprintf("the %v at offset %d of partition %d", part, rec.Offset, rec.Partition)
 	if errors.Is(err, serde.ErrRegistry) {
-		return false, fmt.Errorf("decoding %s: %s; check --registry and --registry-user", where, appendForTerminal(nil, []byte(err.Error())))
+		return false, fmt.Errorf("decoding %s: %s%s", where, appendForTerminal(nil, []byte(err.Error())), cmp.Or(d.hint(err), "; check --registry"))
 	}
 	if d.failures++; d.failures <= maxDecodeWarnings {
 		fmt.Fprintf(d.warnings, "warning: %s is not decoded, because %.500s\n", where, appendForTerminal(nil, []byte(err.Error())))
@@ -193,7 +222,7 @@ func (a *app) newEncoders(cmd *cobra.Command, f produceFlags, headers []kgo.Reco
 		if encoders[part], err = serde.NewEncoder(ctx, registry, s.subject, s.version, s.message); schemas.StatusOf(err) == http.StatusNotFound {
 			return encoders, &NotFoundError{err.Error()}
 		} else if err != nil {
-			return encoders, err
+			return encoders, fmt.Errorf("%w%s", err, a.registryHint(cmd, err))
 		}
 	}
 	return encoders, nil

@@ -48,6 +48,7 @@ func buildTestAPICommandTree() *cobra.Command {
 	address := test.PersistentFlags().String("admin", "127.0.0.1:"+testapi.DefaultPort,
 		"`HOST:PORT` of the broker's admin listener; MOLDAU_ADMIN sets the default")
 	*address = cmp.Or(os.Getenv("MOLDAU_ADMIN"), *address)
+	refuseSecondValue(test.PersistentFlags().Lookup("admin"))
 	parents := map[string]*cobra.Command{"": test}
 	for name, summary := range map[string]string{
 		"topics": "Create, show and delete topics", "wait": "Wait for topics, records, groups, transactions or nodes",
@@ -168,6 +169,8 @@ func (f *testAPIParameterFlag) Set(text string) error {
 			object = map[string]any{}
 		}
 		object[key], f.input[f.name] = values.ParseParameter(value), object
+	case f.input[f.name] != nil:
+		return errGivenTwice
 	default:
 		f.input[f.name] = f.schema.ParseParameter(text)
 	}

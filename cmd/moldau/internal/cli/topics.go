@@ -106,7 +106,11 @@ func parseKeyValuePairs(flag string, items []string) (map[string]string, error) 
 		if !ok || k == "" {
 			return nil, usageErrorf("%s %s: write it as key=value", flag, item)
 		}
-		out[strings.TrimSpace(k)] = v
+		k = strings.TrimSpace(k)
+		if earlier, ok := out[k]; ok && earlier != v {
+			return nil, usageErrorf("%s gives %s two values; write a list with commas", flag, k)
+		}
+		out[k] = v
 	}
 	return out, nil
 }

@@ -51,10 +51,14 @@ func usersSetPasswordCommand(a *app) *cobra.Command {
 				return err
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				done := change{"set", "user", args[0], "a new password"}
+				if users, err := cl.DescribeUserSCRAMs(ctx, args[0]); errors.Is(cmp.Or(err, users.Error()), kerr.ResourceNotFound) {
+					done = change{"create", "user", args[0], ""} // So a typing mistake in the name shows.
+				}
 				if err := cl.SetUserPassword(ctx, args[0], password); err != nil {
 					return err
 				}
-				return a.printChanges(cmd, true, change{"set", "user", args[0], "a new password"})
+				return a.printChanges(cmd, true, done)
 			})
 		},
 	})

@@ -81,7 +81,10 @@ func (p properties) connectionSetupTimeout() time.Duration {
 }
 
 // securityOptions returns the client options for TLS and SASL.
-func (p properties) securityOptions() ([]kgo.Opt, error) {
+func (e *Env) securityOptions(settings properties) ([]kgo.Opt, error) {
+	p := properties{}
+	maps.Copy(p, e.Login)
+	maps.Copy(p, settings)
 	opts, err := client.SecurityOptions(p, p.connectionSetupTimeout())
 	if err != nil {
 		return nil, newConfigException(err.Error())
@@ -90,8 +93,8 @@ func (p properties) securityOptions() ([]kgo.Opt, error) {
 }
 
 // newClientAndCheckLogin creates a producer or consumer. It fails if a broker refuses the login.
-func newClientAndCheckLogin(ctx context.Context, seeds []string, settings properties, opts []kgo.Opt) (*kgo.Client, error) {
-	security, err := settings.securityOptions()
+func (e *Env) newClientAndCheckLogin(ctx context.Context, seeds []string, settings properties, opts []kgo.Opt) (*kgo.Client, error) {
+	security, err := e.securityOptions(settings)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +142,7 @@ func (c connectionConfig) forCall(call string) connectionConfig {
 // connect creates a client and waits until a broker responds. Like Kafka's admin client, it gives
 // up after default.api.timeout.ms (default 1 minute).
 func (e *Env) connect(ctx context.Context, c connectionConfig) (*client.Client, error) {
-	security, err := c.settings.securityOptions()
+	security, err := e.securityOptions(c.settings)
 	if err != nil {
 		return nil, err
 	}

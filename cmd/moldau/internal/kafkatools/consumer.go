@@ -275,7 +275,7 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	if err != nil {
 		return newClientCreationException(noConsumer)
 	}
-	cl, err := newClientAndCheckLogin(ctx, seeds, c.settings, opts)
+	cl, err := c.e.newClientAndCheckLogin(ctx, seeds, c.settings, opts)
 	if err != nil {
 		return err
 	}

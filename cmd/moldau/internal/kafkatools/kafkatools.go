@@ -29,6 +29,8 @@ import (
 type Env struct {
 	In       io.Reader
 	Out, Err io.Writer
+	// Login has the client settings of a profile. The settings of the command line override them. It may be nil.
+	Login map[string]string
 	// Serve runs a broker until ctx is done. configFile is the path of a server.properties file. The
 	// overrides take precedence over the settings in that file.
 	Serve func(ctx context.Context, configFile string, overrides map[string]string) error

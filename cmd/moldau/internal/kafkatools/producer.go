@@ -69,7 +69,7 @@ func runKafkaConsoleProducer(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithException(newClientCreationException(noProducer))
 	}
-	cl, err := newClientAndCheckLogin(ctx, seeds, settings, opts)
+	cl, err := e.newClientAndCheckLogin(ctx, seeds, settings, opts)
 	if err != nil {
 		return e.exitWithException(err)
 	}
