@@ -118,6 +118,7 @@ var plays = map[string]struct {
 	"security.md: One node in two settings": {isolated, playSecuredNode},
 	"security.md: Moldau's commands":        {isolated, playCommandsWithLogin},
 	"security.md: Kerberos":                 {withJava, playKerberos},
+	"security.md: Make certificates":        {quick, playMakeCertificates},
 	"security.md: A cluster":                {quick, playSecuredCluster},
 
 	"verify.md: A stopped node":    {quick, playVerifyStoppedNode},

@@ -2,8 +2,11 @@ package procedures
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -223,6 +226,22 @@ func playReplaceNodePassword(p *player) {
 			return nil
 		})
 	})
+}
+
+func playMakeCertificates(p *player) {
+	if _, err := exec.LookPath("openssl"); err != nil {
+		p.t.Skip("SKIP certificates: openssl is not installed")
+	}
+	p.runStep("openssl")
+	p.run("moldau serve --check --set listeners=SSL://:9092 --set ssl.keystore.location=host-2.pem --set ssl.truststore.location=ca.pem")
+	pair, err := tls.LoadX509KeyPair(filepath.Join(p.dir, "host-2.pem"), filepath.Join(p.dir, "host-2.pem"))
+	p.must(err)
+	authority, err := os.ReadFile(filepath.Join(p.dir, "ca.pem"))
+	p.must(err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(authority)
+	_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: "host-2"})
+	p.must(err)
 }
 
 func playSecuredCluster(p *player) {
