@@ -39,6 +39,7 @@ type draftDisk struct {
 	Disk
 
 	weight float64
+	bytes  int64
 }
 
 // load is what PlanDiskMoves evens out: the part of the disk that replicas take.
@@ -58,7 +59,7 @@ func PlanDiskMoves(broker int32, disks []Disk) (moves []DiskMove) {
 			return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 		})
 		for _, r := range d.Replicas {
-			d.weight += r.weight()
+			d.weight, d.bytes = d.weight+r.weight(), d.bytes+r.Bytes
 		}
 		drafts = append(drafts, d)
 	}
@@ -72,7 +73,7 @@ func PlanDiskMoves(broker int32, disks []Disk) (moves []DiskMove) {
 	}
 }
 
-// moveOneReplica moves the largest replica that helps, from the fullest disk that has one to the emptiest that takes it.
+// moveOneReplica moves a replica that helps, from the fullest disk that has one to the emptiest that takes it.
 func moveOneReplica(disks []*draftDisk) (DiskMove, bool) {
 	slices.SortStableFunc(disks, func(a, b *draftDisk) int { return cmp.Compare(b.load(), a.load()) })
 	for _, from := range disks {
@@ -80,18 +81,36 @@ func moveOneReplica(disks []*draftDisk) (DiskMove, bool) {
 			if to.load() >= 0.9*from.load() {
 				break
 			}
-			room := to.FreeBytes - min(to.TotalBytes/10, maxReserveBytes)
-			i := slices.IndexFunc(from.Replicas, func(r DiskReplica) bool {
-				return r.Bytes <= room && (to.weight+r.weight())/float64(to.TotalBytes) <= (from.weight-r.weight())/float64(from.TotalBytes)
-			})
+			i := from.chooseFor(to)
 			if i < 0 {
 				continue
 			}
 			r := from.Replicas[i]
 			from.Replicas = slices.Delete(from.Replicas, i, i+1)
 			from.weight, to.weight, to.FreeBytes = from.weight-r.weight(), to.weight+r.weight(), to.FreeBytes-r.Bytes
+			from.bytes, to.bytes = from.bytes-r.Bytes, to.bytes+r.Bytes
 			return DiskMove{DiskReplica: r, From: from.Path, To: to.Path}, true
 		}
 	}
 	return DiskMove{}, false
+}
+
+// chooseFor returns the index of the replica that d gives to an emptier disk, or -1. That is the largest replica that
+// leaves d both the higher load and the higher share of bytes. If there is none, it is the smallest that leaves d the
+// higher load. The load alone would give away all bytes, if the replicas are smaller than emptyReplicaBytes.
+func (d *draftDisk) chooseFor(to *draftDisk) int {
+	staysFuller := func(own, other, moved float64) bool {
+		return (other+moved)/float64(to.TotalBytes) <= (own-moved)/float64(d.TotalBytes)
+	}
+	room, smallest := to.FreeBytes-min(to.TotalBytes/10, maxReserveBytes), -1
+	for i, r := range d.Replicas {
+		switch {
+		case r.Bytes > room || !staysFuller(d.weight, to.weight, r.weight()):
+		case staysFuller(float64(d.bytes), float64(to.bytes), float64(r.Bytes)):
+			return i
+		default:
+			smallest = i
+		}
+	}
+	return smallest
 }

@@ -38,3 +38,19 @@ func TestPlanDiskMoves(t *testing.T) {
 		}
 	}
 }
+
+// Replicas of less than emptyReplicaBytes weigh almost the same, so the largest half of them has nearly all bytes.
+func TestSmallReplicasAreSpreadByBytesAndByNumber(t *testing.T) {
+	old := Disk{Path: "old", TotalBytes: 1 << 40, FreeBytes: 1 << 39}
+	for i := range int32(44) {
+		old.Replicas = append(old.Replicas, DiskReplica{"t", i, int64(toInt(i < 12)) * 700_000})
+	}
+	var bytes int64
+	moves := PlanDiskMoves(1, []Disk{old, {Path: "new", TotalBytes: 1 << 40, FreeBytes: 1 << 39}})
+	for _, m := range moves {
+		bytes += m.Bytes
+	}
+	if bytes != 6*700_000 || len(moves) < 17 || len(moves) > 22 {
+		t.Errorf("%d of 44 replicas move, with %d of %d bytes", len(moves), bytes, 12*700_000)
+	}
+}
