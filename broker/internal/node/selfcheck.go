@@ -57,7 +57,7 @@ func (c *selfCheck) checkDisks() {
 	for _, d := range set.Online() {
 		noneWorks = noneWorks && (d.Problem() != nil || isFull(d))
 	}
-	const makeRoom = "shorten the retention of topics, delete or move some, or enlarge the disk"
+	const makeRoom = "enlarge the disk, move replicas to the node's other disks with `moldau cluster balance`, or give up old records"
 	for _, d := range set.All {
 		switch err, essential := d.Problem(), noneWorks || d == set.Metadata; {
 		case d.Err() != nil:
@@ -78,7 +78,7 @@ const applyPatience = 10 * time.Second
 
 func (c *selfCheck) checkMetadata() {
 	switch n := c.node; {
-	case !n.control.Quorum.HasLiveLeader():
+	case n.control.Quorum.IsCutOff():
 		c.add(nodestate.Metadata, true, "gets no metadata, because no leader of the metadata quorum answers it", needsMajority)
 	case n.images.StalledFor() > applyPatience:
 		c.add(nodestate.Metadata, true, "does not apply new metadata", "check its disks and its log, and restart it if they are well")

@@ -116,6 +116,8 @@ type Node struct {
 		changed chan struct{} // Closed and renewed when status changes.
 		// fetchedAt is the time at which a leader last answered a fetch of this node without an error.
 		fetchedAt time.Time
+		// ledUntil is the time at which this node last stopped being the leader.
+		ledUntil time.Time
 	}
 }
 
@@ -475,6 +477,9 @@ func (n *Node) publishStatus() {
 	n.mu.Lock()
 	last := n.mu.status
 	n.mu.status = next
+	if last.Role == kraft.Leader && next.Role != kraft.Leader {
+		n.mu.ledUntil = time.Now()
+	}
 	if next.Leadership != nil { // Under the lock, so that the controller never sees a commit that Status lacks.
 		next.Leadership.committed.Store(next.Committed)
 	}
@@ -517,6 +522,15 @@ func (n *Node) HasLiveLeader() bool {
 	defer n.mu.Unlock()
 	// Allow two fetch timeouts: one until an election begins, and one for the election to finish.
 	return n.mu.status.Role == kraft.Leader || time.Since(n.mu.fetchedAt) < 2*n.opts.Quorum.FetchTimeout
+}
+
+// IsCutOff is the opposite of HasLiveLeader, but it gives a leader that has resigned the time to find its successor.
+// A leader does not fetch, so its last fetch may be days old.
+func (n *Node) IsCutOff() bool {
+	hasLeader := n.HasLiveLeader()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return !hasLeader && time.Since(n.mu.ledUntil) >= 2*n.opts.Quorum.FetchTimeout
 }
 
 // DescribeQuorum returns the quorum status and the replication progress of voters and observers (see

@@ -177,7 +177,8 @@ func (l *List) planDeletions(store sasl.CredentialStore, listed map[string]entry
 	for _, name := range slices.Sorted(maps.Keys(unlisted)) {
 		switch old, wasListed := l.previous[name]; {
 		case l.previous == nil && len(listed) > 0 && !l.isNodeUser(name):
-			l.warn(name, "it is not in the list and can log in; if that is wrong, use `moldau users delete`")
+			l.warn(name, "it is not in the list and can log in, which is right for a user that `moldau users set` has created; "+
+				"only if you have taken it off the list, delete it with `moldau users delete`")
 		case !wasListed: // A request or another node has created it.
 		case len(listed) == 0:
 			l.warn(name, "the setting is gone, but the user can still log in; if that is wrong, use `moldau users delete`")
