@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,6 +57,37 @@ func (h *Health) First(level Level) string {
 	return ""
 }
 
+// causes has the entries of the runbook for problems that bring others with them. An earlier one is solved first.
+var causes = []runbook.Entry{runbook.MajorityGone, runbook.DiskFull, runbook.DiskFailed, runbook.NodeLostData, runbook.NodeDown}
+
+// cause returns the entry for replicas that are out of sync or cannot lead.
+func (h *Health) cause() runbook.Entry {
+	for _, e := range causes {
+		if slices.ContainsFunc(h.Findings, func(f Finding) bool { return f.Runbook == e.URL() }) {
+			return e
+		}
+	}
+	return runbook.NodeCannotWork
+}
+
+// RunbookLinks returns the links of the findings, each once, in the order in which to follow them.
+func (h *Health) RunbookLinks() (links []string) {
+	if h.NoQuorum { // The other findings follow from that, or are out of date.
+		return []string{runbook.MajorityGone.URL()}
+	}
+	cause := h.cause()
+	if cause != runbook.NodeCannotWork {
+		links = append(links, cause.URL())
+	}
+	for _, f := range h.Findings {
+		isEffect := cause != runbook.NodeCannotWork && f.Runbook == runbook.NodeCannotWork.URL() // Others cannot fetch.
+		if f.Runbook != "" && !isEffect && !slices.Contains(links, f.Runbook) {
+			links = append(links, f.Runbook)
+		}
+	}
+	return links
+}
+
 // Examine is Health, and also looks for what does not depend on one node. It leaves out what the user may not describe.
 func (cl *Client) Examine(ctx context.Context) (*Health, error) {
 	h, err := cl.Health(ctx)
@@ -64,14 +96,18 @@ func (cl *Client) Examine(ctx context.Context) (*Health, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, cl.healthPatience())
 	defer cancel()
-	var internal []Resource
+	topics := map[Resource]bool{}
 	for _, t := range h.internal {
-		internal = append(internal, TopicResource(t.name))
+		topics[TopicResource(t.name)] = true
+	}
+	for _, p := range h.filling {
+		topics[TopicResource(p.Topic)] = true
 	}
 	var settings map[Resource]map[string]Setting
 	if via, ok := h.anyAnsweringBroker(); ok {
-		settings, _ = cl.ReadSettings(ctx, via, internal, config.MinInsyncReplicas)
+		settings, _ = cl.ReadSettings(ctx, via, slices.Collect(maps.Keys(topics)), config.MinInsyncReplicas)
 	}
+	h.judgeMoves(settings)
 	h.judgeRisks(settings)
 	cl.judgeAftermath(ctx, h)
 	return h, nil
@@ -94,18 +130,19 @@ func (h *Health) judge(dirs []LogDir) {
 	}
 	for _, d := range dirs {
 		if d.State == "offline" {
-			h.addWithSteps(Problem, runbook.DiskFailed, d.DescribeProblem(), "mend, mount or replace its disk, and restart the node")
+			h.addWithSteps(Problem, runbook.DiskFailed, d.DescribeProblem(), "repair, mount or replace its disk, and restart the node")
 		}
 		for _, text := range d.DescribeDamage("") {
 			h.addWithSteps(Warning, runbook.RecordsDamaged, strings.TrimSuffix(text, "."), "start all its replicas, and run `moldau cluster scrub`")
 		}
 		h.judgeTails(d)
 	}
+	cause := h.cause()
 	if h.UnderReplicated > 0 {
-		h.addWithSteps(Problem, runbook.NodeDown, "replicas are out of sync in "+countOf(h.UnderReplicated, "partition"), "if they do not catch up, read the logs of their brokers")
+		h.addWithSteps(Problem, cause, "replicas are out of sync in "+countOf(h.UnderReplicated, "partition"), "if they do not catch up, read the logs of their brokers")
 	}
 	if h.OfflineReplicas > 0 {
-		h.addWithSteps(Problem, runbook.DiskFailed, countOf(h.OfflineReplicas, "replica")+" of running brokers cannot lead", "read the logs of these brokers")
+		h.addWithSteps(Problem, cause, countOf(h.OfflineReplicas, "replica")+" of running brokers cannot lead", "read the logs of these brokers")
 	}
 	const rights = "use a login with the right Describe on all topics"
 	if h.hidden.Unhealthy > 0 {
@@ -142,10 +179,13 @@ func (h *Health) judgeNode(n NodeStatus) {
 			h.addWithSteps(Problem, cmp.Or(stepsForTrouble[t.Kind], runbook.NodeCannotWork), what, t.Advice)
 		}
 	}
+	if n.hasTwin {
+		h.addWithSteps(Problem, runbook.WrongSetting, fmt.Sprintf("two nodes run with node.id=%d", n.ID), "stop the new one, or give it another id")
+	}
 	const reachable = "check that it runs, its disk, and its connection to the active controller"
 	switch {
 	case n.Quorum == "lost disk":
-		h.addWithSteps(Problem, runbook.NodeLostData, fmt.Sprintf("controller %d has a new disk and does not vote", n.ID), fmt.Sprintf("run `moldau cluster replace %d`", n.ID))
+		h.addWithSteps(Problem, runbook.NodeLostData, fmt.Sprintf("controller %d has a new disk and does not vote", n.ID), fmt.Sprintf("run `moldau cluster replace %d --apply`", n.ID))
 	case n.Quorum == "silent voter":
 		h.addWithSteps(Problem, runbook.NodeDown, fmt.Sprintf("controller %d does not follow the metadata log", n.ID), reachable)
 	case n.Quorum == "lagging voter":
@@ -174,6 +214,21 @@ func (n NodeStatus) whyUnfit(harmless ...nodestate.Kind) string {
 		return fmt.Sprintf("node %d does not keep up with the metadata log", n.ID)
 	}
 	return ""
+}
+
+// judgeMoves looks for moves that stop producers. Brokers ask for no more replicas than a partition has, but count the
+// new ones from the start of a move.
+func (h *Health) judgeMoves(settings map[Resource]map[string]Setting) {
+	var refusing []TopicPartition
+	for _, p := range h.filling {
+		if needed, _ := strconv.Atoi(settings[TopicResource(p.Topic)][config.MinInsyncReplicas].Value); p.inSync < needed {
+			refusing = append(refusing, p.TopicPartition)
+		}
+	}
+	if len(refusing) > 0 {
+		h.add(Problem, fmt.Sprintf("writes with acks=all are refused in %s, such as %s, because a move has fewer replicas in sync than min.insync.replicas",
+			countOf(len(refusing), "partition"), slices.MinFunc(refusing, TopicPartition.Compare)), "wait for the moves, or lower that setting of the topic")
+	}
 }
 
 // judgeRisks looks for what a cluster keeps from its time as a single node, or from Kafka's defaults. settings has

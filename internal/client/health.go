@@ -30,7 +30,7 @@ type Health struct {
 	// roles are then missing.
 	QuorumError string               `json:"quorum_error,omitempty"`
 	Nodes       []NodeStatus         `json:"nodes"`    // Sorted by node id.
-	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
+	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first, and the user's topics before the internal ones.
 	Moves       []MoveProgress       `json:"moves"`    // Empty if the user may not describe the cluster.
 	// Findings says what is wrong, the worst first.
 	Findings []Finding `json:"findings"`
@@ -40,7 +40,15 @@ type Health struct {
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
 
 	internal []internalTopic // Sorted by name.
+	filling  []fillingPartition
 	hidden   hiddentopics.Counts
+}
+
+// fillingPartition is a partition whose move has a new replica that is not yet in sync.
+type fillingPartition struct {
+	TopicPartition
+
+	inSync int
 }
 
 // internalTopic is a topic that has the state of coordinators, or of the schema registry.
@@ -64,6 +72,10 @@ type NodeStatus struct {
 	// Reports is true if the node has told its Troubles.
 	Reports  bool                `json:"reports"`
 	Troubles []nodestate.Trouble `json:"troubles,omitempty"`
+
+	// isSilentObserver is true for a node without a vote that has stopped. The quorum lists it for five more minutes.
+	isSilentObserver bool
+	hasTwin          bool // The node votes, and another one runs with its id.
 }
 
 // UnhealthyPartition is a partition that is offline, under-replicated, or has an offline replica.
@@ -129,7 +141,7 @@ func (cl *Client) readHealth(ctx context.Context, m *kmsg.MetadataResponse) *Hea
 	ctx, cancel := context.WithTimeout(ctx, cl.healthPatience())
 	defer cancel()
 	h.Backup = cl.backupStatus(ctx)
-	switch q, _, err := cl.DescribeMetadataQuorum(ctx); {
+	switch q, err := cl.DescribeSettledQuorum(ctx); {
 	case err == nil:
 		h.Quorum = q
 		nodes.addQuorumMembers(q)
@@ -144,7 +156,9 @@ func (cl *Client) readHealth(ctx context.Context, m *kmsg.MetadataResponse) *Hea
 	}
 	h.addPartitions(m.Topics, nodes)
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
-		h.Nodes = append(h.Nodes, *nodes[id])
+		if n := nodes[id]; n.Broker != "" || !n.isSilentObserver {
+			h.Nodes = append(h.Nodes, *n)
+		}
 	}
 	return h
 }
@@ -166,16 +180,24 @@ func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeSt
 		for _, p := range t.Partitions {
 			nodes.incrementReplicaCounts(p)
 			// A replica that a move still fills is not missing.
+			all := len(p.Replicas)
 			p.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool {
 				return slices.Contains(adding[TopicPartition{stringOrEmpty(t.Topic), p.Partition}], id) && !slices.Contains(p.ISR, id)
 			})
+			if len(p.Replicas) < all && p.Leader >= 0 {
+				h.filling = append(h.filling, fillingPartition{TopicPartition{stringOrEmpty(t.Topic), p.Partition}, len(p.ISR)})
+			}
 			h.addPartitionIfUnhealthy(stringOrEmpty(t.Topic), p, nodes)
 		}
 	}
 	slices.SortFunc(h.internal, func(a, b internalTopic) int { return cmp.Compare(a.name, b.name) })
+	isInternal := map[string]int{}
+	for _, t := range h.internal {
+		isInternal[t.name] = 1
+	}
 	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
 		offlineFirst := cmp.Compare(min(a.Leader, 0), min(b.Leader, 0))
-		return cmp.Or(offlineFirst, cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+		return cmp.Or(offlineFirst, isInternal[a.Topic]-isInternal[b.Topic], cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 }
 
@@ -248,6 +270,7 @@ func (s nodeStatusByID) addQuorumMembers(q *kmsg.DescribeQuorumResponseTopicPart
 	}
 	for _, o := range q.Observers {
 		n := s.getOrCreate(o.ReplicaID)
+		n.isSilentObserver = isOld(o.LastFetchTimestamp) && (n.Quorum == "" || n.isSilentObserver)
 		n.Quorum, n.Behind = "observer", isBehind(o) && (n.Quorum == "" || n.Behind) // Its earlier disks may be listed, too.
 	}
 	for _, v := range q.CurrentVoters {
@@ -256,11 +279,11 @@ func (s nodeStatusByID) addQuorumMembers(q *kmsg.DescribeQuorumResponseTopicPart
 			return o.ReplicaID == v.ReplicaID && o.LastFetchTimestamp > v.LastFetchTimestamp
 		}
 		n := s.getOrCreate(v.ReplicaID)
-		n.Behind = v.ReplicaID != q.LeaderID && isBehind(v)
+		n.Behind, n.isSilentObserver, n.hasTwin = v.ReplicaID != q.LeaderID && isBehind(v), false, hasTwin(q, v)
 		switch {
 		case v.ReplicaID == q.LeaderID:
 			n.Quorum = "leader"
-		case slices.ContainsFunc(q.Observers, isNewDisk):
+		case !n.hasTwin && slices.ContainsFunc(q.Observers, isNewDisk):
 			n.Quorum, n.Behind = "lost disk", false // Its new disk follows the log.
 		case isOld(v.LastFetchTimestamp):
 			n.Quorum = "silent voter"

@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
 func TestReplicaInSyncThatCannotLeadIsAProblem(t *testing.T) {
@@ -69,6 +72,32 @@ func TestNodesOfApacheKafka(t *testing.T) {
 		unfit := nodes[2].WhyNoVote() + nodes[3].WhyNoReplica()
 		if h.First(Problem) != tc.problem || h.First(Note) == "" || (unfit == "") != (tc.problem == "") {
 			t.Errorf("%s: %+v, unfit: %q", name, h.Findings, unfit)
+		}
+	}
+}
+
+func TestFullDiskLinksToOneEntry(t *testing.T) {
+	h := Health{UnderReplicated: 3, OfflineReplicas: 3, Nodes: []NodeStatus{
+		{ID: 1, Troubles: []nodestate.Trouble{{Kind: nodestate.Fetch}}}, {ID: 2, Troubles: []nodestate.Trouble{{Kind: nodestate.Full}}},
+	}}
+	h.judge(nil)
+	if links := h.RunbookLinks(); len(links) != 1 || links[0] != runbook.DiskFull.URL() {
+		t.Errorf("the links are %q", links)
+	}
+}
+
+func TestVoterWithTwin(t *testing.T) {
+	for _, twinFetched := range []int64{9_500, 9_900} { // Either of the two may have fetched last.
+		nodes := nodeStatusByID{}
+		nodes.addQuorumMembers(&kmsg.DescribeQuorumResponseTopicPartition{
+			LeaderID:      1,
+			CurrentVoters: []replicaState{{ReplicaID: 1, LastFetchTimestamp: 10_000}, {ReplicaID: 2, ReplicaDirectoryID: [16]byte{1}, LastFetchTimestamp: 9_700}},
+			Observers:     []replicaState{{ReplicaID: 2, ReplicaDirectoryID: [16]byte{2}, LastFetchTimestamp: twinFetched}},
+		})
+		h := Health{Nodes: []NodeStatus{*nodes[2]}}
+		h.judge(nil)
+		if got := h.First(Problem); got != "two nodes run with node.id=2" || nodes[2].Quorum != "voter" {
+			t.Errorf("the node is a %s with the problem %q", nodes[2].Quorum, got)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -59,9 +60,11 @@ type PartitionOffsetReset struct {
 	AfterLast bool  // No record is as new as the target's time, so To is the end.
 }
 
-// PlanTopicsReset is PlanOffsetReset for all partitions of topics. The target is "beginning", "end", an
-// offset, a shift (+N or -N), or what units.ParseMoment takes.
-func (cl *Client) PlanTopicsReset(ctx context.Context, topics []string, current map[TopicPartition]int64, text string) ([]PartitionOffsetReset, error) {
+// PlanTopicsReset is PlanOffsetReset for the given partitions of topics, or for all. The target is "beginning",
+// "end", an offset, a shift (+N or -N), or what units.ParseMoment takes.
+func (cl *Client) PlanTopicsReset(
+	ctx context.Context, topics []string, current map[TopicPartition]int64, text string, partitions ...int32,
+) ([]PartitionOffsetReset, error) {
 	target, err := parseResetTarget(text)
 	if err != nil {
 		return nil, err
@@ -72,7 +75,14 @@ func (cl *Client) PlanTopicsReset(ctx context.Context, topics []string, current 
 	}
 	targets := map[TopicPartition]ResetTarget{}
 	for _, topic := range topics { // Not details: without a name, it has every topic.
-		for number := range details[topic].Partitions {
+		numbers := partitions
+		if len(numbers) == 0 {
+			numbers = details[topic].Partitions.Numbers()
+		}
+		for _, number := range numbers {
+			if _, ok := details[topic].Partitions[number]; !ok {
+				return nil, fmt.Errorf("it has no partition %d, only 0 to %d", number, len(details[topic].Partitions)-1)
+			}
 			targets[TopicPartition{topic, number}] = target
 		}
 	}

@@ -95,7 +95,7 @@ func (q Stop) check(ctx context.Context, cl *client.Client) ([]string, error) {
 	if q.AllBut {
 		ids = nil
 		for _, p := range s.Partitions {
-			ids = append(ids, placement.Without(placement.Without(p.Replicas, q.Nodes...), ids...)...)
+			ids = append(ids, placement.Without(placement.Without(p.Holders(), q.Nodes...), ids...)...)
 		}
 	}
 	return s.whyNotStop(h, ids, q.ForGood)
@@ -143,8 +143,9 @@ func (s *State) whyNotStop(h *client.Health, ids []int32, forGood bool) (reasons
 			because = cmp.Or(because, noReplica[id])
 		}
 		others = slices.DeleteFunc(others, func(id int32) bool { return !s.broker(id).Up || noReplica[id] != "" })
-		switch needed := min(p.MinISR, len(p.Replicas)); {
-		case forGood && (stops || len(placement.Without(p.Replicas, ids...)) < len(p.Replicas)):
+		holders := p.Holders()
+		switch needed := min(p.MinISR, len(holders)); {
+		case forGood && len(placement.Without(holders, ids...)) < len(holders):
 			refuse("would lose a replica; run `moldau cluster drain` first")
 		case stops && len(others) == 0:
 			refuse("would have no leader" + because)

@@ -89,7 +89,7 @@ const (
 	// settleTime is how long Apply waits for a refusal to go away that has come up during the run.
 	settleTime = 10 * time.Second
 	// noticeTime is how long a node that has died may still seem to follow the metadata log.
-	noticeTime = maxFetchAgeMs*time.Millisecond + time.Second
+	noticeTime = client.MaxFetchAge + time.Second
 	// cleanUpTime limits the requests after an interrupt.
 	cleanUpTime = 15 * time.Second
 	retryPause  = 250 * time.Millisecond

@@ -97,7 +97,7 @@ func Observe(ctx context.Context, cl *client.Client) (*State, error) {
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		p.MinISR = s.minISR(p.Topic)
-		for _, id := range slices.Concat(p.Replicas, p.ISR) {
+		for _, id := range p.Holders() {
 			p.Bytes = max(p.Bytes, disks[id].Replicas[client.TopicPartition{Topic: p.Topic, Partition: p.Number}].Bytes)
 		}
 	}
@@ -133,7 +133,7 @@ func (s *State) checkNoTopicIsHidden(ctx context.Context, cl *client.Client, dis
 func describeQuorum(ctx context.Context, cl *client.Client) (quorum, error) {
 	asking, cancel := context.WithTimeout(ctx, quorumPatience)
 	defer cancel()
-	switch q, _, err := cl.DescribeMetadataQuorum(asking); {
+	switch q, err := cl.DescribeSettledQuorum(asking); {
 	case err == nil:
 		return newQuorum(q), nil
 	case client.IsUnsupportedAPIError(err): // A cluster with ZooKeeper has no voters.
@@ -190,7 +190,7 @@ func (s *State) setPartitions(m *kmsg.MetadataResponse, moves []client.Reassignm
 	for name, p := range partitionsByName(m) {
 		partition := placement.Partition{Topic: name.Topic, Number: name.Partition, Replicas: p.Replicas, ISR: p.ISR, Leader: p.Leader}
 		if to, ok := targets[name]; ok {
-			partition.Replicas, partition.Moving = to, true
+			partition.Replicas, partition.Leaving, partition.Moving = to, placement.Without(p.Replicas, to...), true
 		}
 		s.Partitions = append(s.Partitions, partition)
 	}
@@ -235,7 +235,7 @@ func (s *State) readBrokers(ctx context.Context, cl *client.Client, via int32, m
 	}
 	brokers := map[int32]placement.Broker{}
 	for _, p := range s.Partitions { // A broker can keep replicas after it was unregistered.
-		for _, id := range p.Replicas {
+		for _, id := range p.Holders() {
 			brokers[id], s.nodes[id] = placement.Broker{ID: id}, node{}
 		}
 	}

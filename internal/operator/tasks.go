@@ -30,6 +30,7 @@ func (s *State) PlanMoves(goal placement.Goal) Plan {
 			plan.notef("broker %d is cordoned, so it gets no replicas, and its partitions are not balanced; deleting its %s undoes that", b.ID, config.CordonedLogDirs)
 		}
 	}
+	s.noteUnbalancedTopics(&plan, goal)
 	s.noteOtherThrottles(&plan)
 	return plan
 }
@@ -38,8 +39,30 @@ func (s *State) PlanMoves(goal placement.Goal) Plan {
 func Balance() Task {
 	return func(s *State) (Plan, error) {
 		plan := s.PlanMoves(placement.Goal{Balance: true, BalanceBytes: true})
+		s.planElections(&plan)
 		s.planDisks(&plan)
 		return plan, nil
+	}
+}
+
+// planElections lets the preferred leaders of the partitions that do not move lead, too. After its restart, a broker
+// leads nothing until the controller's next check.
+func (s *State) planElections(plan *Plan) {
+	moves := map[client.TopicPartition]bool{}
+	for _, m := range plan.Moves {
+		moves[partitionOf(m)] = true
+	}
+	var partitions []client.TopicPartition
+	for _, p := range s.Partitions {
+		name, first := client.TopicPartition{Topic: p.Topic, Partition: p.Number}, p.Replicas[0]
+		if !moves[name] && !p.Moving && p.Leader != first && slices.Contains(p.ISR, first) && s.broker(first).Up {
+			partitions = append(partitions, name)
+		}
+	}
+	if len(partitions) > 0 {
+		plan.After = append(plan.After, Step{"let the first replica of each partition lead", func(ctx context.Context, o *Operator) error {
+			return o.Client.ElectPreferredLeaders(ctx, partitions)
+		}})
 	}
 }
 
@@ -55,14 +78,28 @@ func SetReplication(topic string, factor int, ignoreRacks bool) Task {
 	}
 }
 
-// noteIfWritesWait warns about a topic with fewer replicas than min.insync.replicas. Brokers ask for no more
-// replicas than a partition has, but count the new ones from the start of a move.
-func (s *State) noteIfWritesWait(plan *Plan, topic string) {
-	if slices.ContainsFunc(plan.Moves, func(m placement.Move) bool {
-		return m.Topic == topic && len(m.From) < min(len(m.To), s.minISR(topic))
-	}) {
-		plan.notef("topic %s has fewer replicas than its min.insync.replicas of %d, so writes with acks=all wait while a partition is copied; "+
-			"to avoid that, lower the setting first", topic, s.minISR(topic))
+// noteIfWritesWait warns about the topics whose moves stop producers; see placement.Partition.RefusesWritesIfCopied.
+// Without topics, it looks at all.
+func (s *State) noteIfWritesWait(plan *Plan, topics ...string) {
+	var last string
+	for _, m := range plan.Moves {
+		if m.Topic != last && (len(topics) == 0 || slices.Contains(topics, m.Topic)) && len(m.Added()) > 0 && len(m.From) < s.minISR(m.Topic) {
+			last = m.Topic
+			plan.notef("topic %s has fewer replicas than its min.insync.replicas of %d, so writes with acks=all wait while a partition is copied; "+
+				"to avoid that, first run `moldau topics alter %[1]s --set min.insync.replicas=%[3]d`", m.Topic, s.minISR(m.Topic), len(m.From))
+		}
+	}
+}
+
+// noteUnbalancedTopics names the topics that a balance leaves alone, because their producers would wait.
+func (s *State) noteUnbalancedTopics(plan *Plan, goal placement.Goal) {
+	var last string
+	for _, p := range s.Partitions {
+		if goal.Balance && len(s.Brokers) > len(p.Replicas) && p.Topic != last && p.RefusesWritesIfCopied() && goal.Factors[p.Topic] <= len(p.Replicas) {
+			last = p.Topic
+			plan.notef("topic %s is not balanced, because it has fewer replicas than its min.insync.replicas of %d, and a move would stop "+
+				"writes with acks=all; lower that setting, or give the topic more replicas", p.Topic, p.MinISR)
+		}
 	}
 }
 
@@ -93,6 +130,7 @@ func (s *State) planDrain(d Departure) (Plan, error) {
 		}
 	}
 	plan := s.PlanMoves(placement.Goal{Leave: d.Nodes, Successors: d.Successors, IgnoreRacks: d.IgnoreRacks})
+	s.noteIfWritesWait(&plan)
 	for _, id := range d.Nodes {
 		b := s.broker(id)
 		if !b.Up {
@@ -214,6 +252,8 @@ func ReplaceDisk(id int32) Task {
 		isController := len(s.controllerListeners(id)) > 0
 		switch {
 		case s.quorum.isStatic || !isObserver || i >= 0 && s.quorum.voters[i].directory == now.directory:
+		case i >= 0 && s.quorum.voters[i].follows:
+			return plan, fmt.Errorf("two nodes run with node.id=%d, and the one that votes has not lost its disk; stop one of the two, or give it another id", id)
 		case i >= 0 && !isController:
 			return plan, fmt.Errorf("no broker tells the address of controller %d; use remove-controller and add-controller of kafka-metadata-quorum", id)
 		case i >= 0:

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -32,8 +33,7 @@ type member struct {
 	follows   bool // It has fetched a moment ago.
 }
 
-// maxFetchAgeMs is four times the time after which an idle voter fetches again.
-const maxFetchAgeMs = 2000
+const maxFetchAgeMs = int64(client.MaxFetchAge / time.Millisecond)
 
 func newQuorum(q *kmsg.DescribeQuorumResponseTopicPartition) quorum {
 	var now int64 // The leader reports its current time as its own last fetch.

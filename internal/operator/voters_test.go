@@ -107,3 +107,15 @@ func TestLostDiskIsNotMadeVoterAgain(t *testing.T) {
 		t.Errorf("grow and remove would add %+v", spares)
 	}
 }
+
+func TestReplaceLeavesTheVoteWithANodeThatHasATwin(t *testing.T) {
+	s := newState("Lvv")
+	s.quorum.observers = []member{{id: 2, directory: [16]byte{1}, follows: true}}
+	if plan, err := ReplaceDisk(2)(s); err == nil {
+		t.Errorf("the plan is %v", plan.After)
+	}
+	s.quorum.voters[1].follows = false
+	if plan, err := ReplaceDisk(2)(s); err != nil || len(plan.After) != 2 {
+		t.Errorf("after the loss of the disk, the plan is %v: %v", plan.After, err)
+	}
+}

@@ -42,6 +42,7 @@ type Partition struct {
 	Topic    string
 	Number   int32
 	Replicas []int32 // The preferred leader is first. If Moving is set, these are the replicas after the move.
+	Leaving  []int32 // The replicas that the move in progress removes at its end. They may have the only complete copy.
 	ISR      []int32
 	Leader   int32 // -1 if the partition is offline.
 	Bytes    int64 // The size of the largest replica.
@@ -51,6 +52,13 @@ type Partition struct {
 	// puts another broker in its place.
 	Stuck bool
 }
+
+// Holders returns all brokers that have a replica now.
+func (p *Partition) Holders() []int32 { return slices.Concat(p.Replicas, p.Leaving) }
+
+// RefusesWritesIfCopied reports whether a new replica stops writes with acks=all until it is in sync. Brokers ask for
+// no more replicas than a partition has, but count the new ones from the start of a move.
+func (p *Partition) RefusesWritesIfCopied() bool { return len(p.Replicas) < p.MinISR }
 
 func (p *Partition) String() string { return p.Topic + "-" + strconv.Itoa(int(p.Number)) }
 
@@ -166,9 +174,9 @@ func newDraft(c Cluster, goal Goal) *draft {
 			d.topics = append(d.topics, t)
 		}
 		p := &draftPartition{Partition: partition, topic: t}
-		// Balance is not worth a move of a partition that lacks a replica, and the controller refuses a move
-		// that names a cordoned broker.
-		p.free = goal.Balance && !p.Moving && p.Leader >= 0 && !slices.ContainsFunc(p.Replicas, func(id int32) bool {
+		// Balance is not worth a move of a partition that lacks a replica, or whose producers would wait. The
+		// controller refuses a move that names a cordoned broker.
+		p.free = goal.Balance && !p.Moving && p.Leader >= 0 && !p.RefusesWritesIfCopied() && !slices.ContainsFunc(p.Replicas, func(id int32) bool {
 			return !d.brokers[id].isTarget || !slices.Contains(p.ISR, id)
 		})
 		d.assign(p, slices.Clone(p.Replicas))

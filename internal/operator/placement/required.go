@@ -12,6 +12,9 @@ import (
 // changes nothing and returns the reason.
 func (d *draft) meetGoal(p *draftPartition) (refusal string) {
 	factor := cmp.Or(d.goal.Factors[p.Topic], len(p.Replicas))
+	if holders := p.Holders(); p.Moving && p.Leader < 0 && len(Without(holders, d.goal.Leave...)) < len(holders) {
+		return d.describeNoLeader(p)
+	}
 	if !p.Stuck && (p.Moving || factor == len(p.Replicas) && len(Without(p.Replicas, d.goal.Leave...)) == factor) {
 		return ""
 	}
@@ -27,7 +30,7 @@ func (d *draft) isDown(id int32) bool { return !d.brokers[id].Up }
 func (d *draft) chooseReplicas(p *draftPartition, factor int) (refusal string) {
 	switch {
 	case p.Leader < 0:
-		return fmt.Sprintf("it has no leader to copy from; start one of the brokers %v", p.Replicas)
+		return d.describeNoLeader(p)
 	case factor < len(p.Replicas) && factor < p.MinISR:
 		return fmt.Sprintf("%d replicas are fewer than its min.insync.replicas of %d; lower that setting first", factor, p.MinISR)
 	}
@@ -64,6 +67,15 @@ func (d *draft) chooseReplicas(p *draftPartition, factor int) (refusal string) {
 		return describeFullDisk(p, full)
 	}
 	return fmt.Sprintf("it is in the racks %q, and would be only in %q; add a broker in another rack, or use --ignore-racks", before, after)
+}
+
+func (d *draft) describeNoLeader(p *draftPartition) string {
+	down := slices.DeleteFunc(p.Holders(), func(id int32) bool { return !d.isDown(id) })
+	if len(down) == 0 {
+		return "it has no leader to copy from; `moldau cluster recover` shows why"
+	}
+	return fmt.Sprintf("it has no leader to copy from; start one of the brokers %v; if their disks are lost, see `moldau cluster recover`, "+
+		"delete the topic, or start them with an empty data directory", down)
 }
 
 func describeFullDisk(p *draftPartition, b *draftBroker) string {

@@ -146,7 +146,7 @@ func addPartitions(v *userRequest) (string, error) {
 	name := v.formValue("topic")
 	v.keepFormOnError(newAddPartitionsForm(name, 0), topicParents(name, "/partitions")...)
 	total, err := v.parseIntParam("partitions", 32)
-	if err == nil {
+	if err = cmp.Or(err, client.CheckMayGetPartitions(name)); err == nil {
 		err = v.requireQuorum()
 	}
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,9 +22,10 @@ const shownRows = 20
 func clusterCommand(a *app) *cobra.Command {
 	c := newStatusCommand(a, false)
 	c.Use, c.Short = "cluster", "Show a cluster, and grow, balance or shrink it"
-	c.Long = "Without a command, this is `moldau cluster status`, except that a cluster that only looks\n" +
-		"well has the exit code 0. The commands that change a cluster show a preview, and act only\n" +
-		"with --apply. You can interrupt them and run them again. See\n" + DocsURL + "docs/guide/cluster.md"
+	c.Long = "Without a command, this prints the same as `moldau cluster status`. Only the exit code differs: it is\n" +
+		"0, and not 4, for a cluster that works but would not survive the loss of a node.\n" +
+		"The commands that change a cluster show a preview, and act only with --apply. You can interrupt\n" +
+		"them and run them again. See\n" + DocsURL + "docs/guide/cluster.md"
 	c.Args = newParentCommand("", "").Args
 	c.AddCommand(newStatusCommand(a, true), disksCommand(a), scrubCommand(a), mayStopCommand(a), growCommand(a), balanceCommand(a), drainCommand(a),
 		clusterVerifyCommand(a), recoverCommand(a), asideCommand(a), removeCommand(a), replaceCommand(a), setReplicationCommand(a))
@@ -113,8 +113,11 @@ func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Cl
 }
 
 func printHealthTables(w io.Writer, h *client.Health) error {
-	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions under-replicated, %d offline\n",
-		h.ID, h.Brokers, h.Topics, h.UnderReplicated, h.Offline)
+	partitions := fmt.Sprintf(", %d partitions under-replicated, %d offline", h.UnderReplicated, h.Offline)
+	if h.NoQuorum { // Nobody takes the lead from a dead broker, so its partitions would not count as offline.
+		partitions = "; the present state of the partitions is not known"
+	}
+	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics%s\n", h.ID, h.Brokers, h.Topics, partitions)
 	if h.QuorumError != "" && !h.NoQuorum {
 		fmt.Fprintf(w, "the state of the quorum is unknown: %s\n", h.QuorumError)
 	}
@@ -122,11 +125,7 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 		fmt.Fprintln(w, "backup:", h.Backup.Summary)
 	}
 	shown := map[client.Level]int{}
-	var links []string
 	for _, f := range h.Findings {
-		if f.Runbook != "" && !slices.Contains(links, f.Runbook) {
-			links = append(links, f.Runbook)
-		}
 		switch shown[f.Level]++; {
 		case shown[f.Level] <= shownRows:
 			fmt.Fprintf(w, "%s: %s.\n", f.Level, f)
@@ -134,8 +133,12 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 			fmt.Fprintf(w, "%s: there are more; --format json lists all.\n", f.Level)
 		}
 	}
-	for _, link := range links {
-		fmt.Fprintln(w, "runbook:", link)
+	for i, link := range h.RunbookLinks() {
+		if i == 0 {
+			fmt.Fprintln(w, "runbook: begin with", link)
+		} else {
+			fmt.Fprintln(w, "runbook: afterwards, if its finding is still there,", link)
+		}
 	}
 	nodes := newTable("NODE", "ADDRESS", "RACK", "BROKER", "LEADS", "REPLICAS", "QUORUM")
 	for _, n := range h.Nodes {

@@ -116,3 +116,18 @@ func TestConsumeWaitsForNewLeader(t *testing.T) {
 		}
 	})
 }
+
+// TestStatusLinksOnlyToTheCause has one cause each time, and several findings that follow from it.
+func TestStatusLinksOnlyToTheCause(t *testing.T) {
+	inCluster(t, 3, []int32{1, 2, 3}, func(c testCluster) {
+		c.cl.FindGroupCoordinators(c.t.Context(), "readers")
+		c.WaitForTopic("__consumer_offsets")
+		c.Kill(3)
+		c.wait(30 * time.Second)
+		c.run("status", 1, `\.\nrunbook: begin with \S+#a-node-is-down\n\n`, `ISR\norders `)
+		c.Kill(2)
+		c.wait(30 * time.Second)
+		c.run("status", 1, `^cluster .* topics; .* not known`, `\.\nrunbook: begin with \S+#two-of-three-nodes-are-gone\n\n`)
+		c.Restart(2, 3)
+	})
+}

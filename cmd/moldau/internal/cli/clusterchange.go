@@ -135,6 +135,9 @@ func printPlan(w io.Writer, s *operator.State, r changeReport, apply bool) error
 	for _, step := range r.Before {
 		steps = append(steps, step.String())
 	}
+	if len(s.Moving) > 0 {
+		steps = append(steps, fmt.Sprintf("wait for %d partitions that are moving already", len(s.Moving)))
+	}
 	if len(r.Moves) > 0 {
 		steps = append(steps, describeMoves(r))
 	}

@@ -415,3 +415,59 @@ func TestReplaceMovesTheReplicasOfADeadFixedVoter(t *testing.T) {
 		c.run("drain 1", 0, `^1\. cordon broker 1.*\n\nThis is a preview`) // No move is left.
 	})
 }
+
+func TestBalanceGivesARestartedBrokerItsLeadersBack(t *testing.T) {
+	inCluster(t, 3, []int32{1, 2, 3}, func(c testCluster) {
+		c.run("balance --apply", 0)
+		c.Stop(2)
+		c.Restart(2)
+		c.wait(20 * time.Second)
+		c.run("status", 0, `\n2 .* up +0 +6 `)
+		c.run("balance --apply", 0)
+		c.wait(time.Second)
+		c.run("status", 0, `\n2 .* up +2 +6 `)
+	})
+}
+
+func TestStatusRaisesNoAlarmAboutARemovedNode(t *testing.T) {
+	inCluster(t, 4, []int32{1, 2}, func(c testCluster) {
+		id := c.Controller()
+		c.wait(time.Minute) // The active controller fetches nothing meanwhile.
+		c.run(fmt.Sprintf("remove %d --apply", id), 0)
+		for range 20 {
+			c.run("", 0)
+			c.wait(250 * time.Millisecond)
+		}
+		c.Stop(id)
+		c.run(fmt.Sprintf("remove %d --stopped --apply", id), 0)
+		c.wait(10 * time.Second)
+		if out := c.run("", 0); strings.Contains(out, fmt.Sprintf("\n%d ", id)) {
+			c.t.Errorf("node %d is still listed:\n%s", id, out)
+		}
+	})
+}
+
+func TestRefusalsNameAWayOnIfTheOnlyReplicaIsGone(t *testing.T) {
+	inCluster(t, 4, []int32{4}, func(c testCluster) {
+		c.Kill(4)
+		c.wait(30 * time.Second)
+		for _, line := range []string{"replace 4 --with 3 --apply", "remove 4 --apply", "drain 4", "recover --apply"} {
+			c.run(line, 1, "delete the topic", "empty data directory")
+		}
+		c.Restart(4)
+	})
+}
+
+// A broker counts the new replica of a move from the start, when it applies min.insync.replicas.
+func TestMovesThatStopProducers(t *testing.T) {
+	inCluster(t, 3, []int32{1}, func(c testCluster) {
+		c.run("balance", 0, "nothing to change", "topic orders is not balanced")
+		c.run("drain 1", 0, "writes with acks=all wait")
+		wait := c.inBackground(func() { c.run("drain 1"+slowly, 0) })
+		c.run("status", 1, "problem: writes with acks=all are refused in 6 partitions, such as orders-0")
+		c.run("drain 1", 0, `\d\. wait for 6 partitions`)
+		wait()
+		c.wait(time.Second)
+		c.run("status", 0)
+	}, brokertest.Config("min.insync.replicas=2"))
+}

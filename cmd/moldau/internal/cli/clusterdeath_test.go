@@ -168,6 +168,11 @@ func TestDrainEndsIfTheOnlyReplicaDies(t *testing.T) {
 		})
 		c.Kill(4)
 		wait()
+		// The move goes on, and its target has only a part of the records.
+		c.run("may-stop 4 --for-good", 1, "would lose a replica")
+		c.run("may-stop 1 2 3 --for-good --all-but", 1, "would lose a replica")
+		c.run("drain 4", 1, `start one of the brokers \[4\]`)
+		c.run("remove 4", 1, `start one of the brokers \[4\]`)
 		c.Restart(4)
 		c.run("drain 4 --apply", 0)
 	})

@@ -148,7 +148,8 @@ func (r *recoverRun) choose(offline []logreport.OfflinePartition) (elect map[int
 	case len(left) > 0 && r.leader >= 0:
 		problems = append(problems, fmt.Errorf("broker %d has no replica that can lead for %d partitions, such as %s", r.leader, len(left), left[0]))
 	case len(left) > 0:
-		problems = append(problems, fmt.Errorf("%d partitions have no replica that can be elected now, such as %s; start their brokers", len(left), left[0]))
+		problems = append(problems, fmt.Errorf("%d partitions have no replica that can be elected now, such as %s; start their brokers; "+
+			"if all disks of a partition are lost, delete the topic, or start its brokers with an empty data directory", len(left), left[0]))
 	}
 	return elect, problems
 }

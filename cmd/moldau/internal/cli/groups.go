@@ -126,6 +126,7 @@ func buildMembersTable(groups []client.Group) *table {
 func groupsResetOffsetsCommand(a *app) *cobra.Command {
 	var to string
 	var topics []string
+	var partitions []int32
 	var ok consent
 	c := &cobra.Command{
 		Use:   "reset-offsets GROUP",
@@ -135,18 +136,22 @@ func groupsResetOffsetsCommand(a *app) *cobra.Command {
 			if to == "" {
 				return usageErrorf("--to is needed: beginning, end, an offset, +N or -N from the committed offset, %s", units.MomentExamples)
 			}
+			if len(partitions) > 0 && len(topics) != 1 || strings.Contains(strings.Join(topics, ""), ":") {
+				return usageErrorf("for single partitions, name one topic: --topic orders --partition 0,2")
+			}
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, ok)
+				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, partitions, ok)
 			})
 		},
 	}
 	c.Flags().StringVar(&to, "to", "", "the new `offset`: beginning, end, a number, +N or -N from the committed offset, an age such as 15m, or a time")
 	c.Flags().StringSliceVar(&topics, "topic", nil, "only these `topics`; default: all topics with committed offsets")
+	c.Flags().Int32SliceVarP(&partitions, "partition", "p", nil, "only these `partitions` of the one --topic; default: all")
 	ok.registerFlags(c)
 	return a.addFormatFlag(c)
 }
 
-func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, ok consent) error {
+func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, partitions []int32, ok consent) error {
 	fetch, alter := adm.CommittedOffsets, adm.AlterCommittedOffsets
 	if g, _ := adm.DescribeGroupOfAnyType(ctx, name); g.IsShare { // A reset may also create the group.
 		fetch, alter = adm.ShareStartOffsets, adm.AlterShareOffsets
@@ -164,7 +169,7 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.
 	if len(topics) == 0 {
 		return &NotFoundError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
 	}
-	plan, err := adm.PlanTopicsReset(ctx, topics, current, to)
+	plan, err := adm.PlanTopicsReset(ctx, topics, current, to, partitions...)
 	if errors.Is(err, client.ErrInvalidResetTarget) {
 		return usageErrorf("--to %s: %w", to, err)
 	} else if err != nil {
@@ -172,9 +177,16 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.
 	}
 	next := map[client.TopicPartition]int64{}
 	t := newTable("TOPIC", "PARTITION", "FROM", "TO")
+	var skipped int64
 	for _, c := range plan {
 		next[c.Partition] = c.To
 		t.addRow(c.Partition.Topic, c.Partition.Partition, c.From, c.To)
+		if c.From >= 0 {
+			skipped += max(c.To-c.From, 0)
+		}
+	}
+	if skipped > 0 { // A time in the past moves a partition forward, too, if the group lags there.
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: where TO is above FROM, the group moves forward, and skips up to %d records in all\n", skipped)
 	}
 	if !ok.isGiven() {
 		return cmp.Or(a.printTable(cmd, t), ok.endPreview(a.bootstrap))

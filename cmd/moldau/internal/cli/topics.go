@@ -171,6 +171,9 @@ func topicsAlterCommand(a *app) *cobra.Command {
 			if partitions <= 0 && cmd.Flags().Changed("partitions") {
 				return usageErrorf("--partitions %d: give the new number of partitions", partitions)
 			}
+			if err := client.CheckMayGetPartitions(names...); partitions > 0 && err != nil {
+				return err
+			}
 			if partitions == 0 && len(changes) == 0 {
 				return usageErrorf("nothing to change: give --partitions, --set or --unset")
 			}
