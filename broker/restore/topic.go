@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Topic is a topic as a cut has it. Any goroutine may call its methods.
+// Topic is a topic as a cut has it. Any goroutine may call its methods, except GroupOffsets.
 type Topic struct {
 	ID         [16]byte
 	Cut        string
@@ -28,11 +28,14 @@ type Topic struct {
 	// Losses has a sentence for each partition whose oldest records were tiered, and are no longer in the store.
 	Losses []string
 
+	name   string
 	source *source
 	logs   []catalog.Partition
 	tiered []tieredPart // For each of logs.
 	cut    catalog.Name
 	small  smallExtents
+	// commits is __consumer_offsets in the same cut, or nil. Only GroupOffsets reads it.
+	commits *Topic
 }
 
 // OpenTopic finds the newest cut that fits the choice and has a topic of this name. So it finds a deleted topic, too. If
@@ -57,16 +60,25 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 	if !ok || isLeftOut(cut, t) {
 		return nil, fmt.Errorf("the cut %v has no topic %s, or has left it out; see moldau backup list --topic %[2]s", chosen, name)
 	}
+	found := s.newTopic(cut, im, t)
+	if offsets, ok := im.Topic(offsetsTopic); ok {
+		found.commits = s.newTopic(cut, im, offsets)
+	}
+	return found, found.openLedgers(ctx)
+}
+
+// newTopic returns a topic whose records can be read after openLedgers.
+func (s *source) newTopic(cut *catalog.Cut, im *controller.Image, t *controller.Topic) *Topic {
 	found := &Topic{
-		Cut: chosen.String(), Time: s.times[chosen], Whole: chosen.Whole, Partitions: int32(len(t.Partitions)),
-		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: im.ResourceConfig(controller.KindTopic, name),
-		ID: t.ID, source: s, cut: chosen,
+		Cut: cut.Name.String(), Time: s.times[cut.Name], Whole: cut.Name.Whole, Partitions: int32(len(t.Partitions)),
+		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: im.ResourceConfig(controller.KindTopic, t.Name),
+		ID: t.ID, name: t.Name, source: s, cut: cut.Name,
 	}
 	for _, p := range t.Partitions {
 		log := cut.Partitions[idOf(t, p)]
 		found.logs, found.Offsets = append(found.logs, log), found.Offsets+log.End()-log.LogStart
 	}
-	return found, found.openLedgers(ctx, name)
+	return found
 }
 
 // Range returns the first offset of a partition, and the one after its last.
@@ -75,7 +87,7 @@ func (t *Topic) Range(partition int32) (start, end int64) {
 }
 
 // openLedgers finds the tiered records. It does that once, so that all passes over a partition begin at the same offset.
-func (t *Topic) openLedgers(ctx context.Context, name string) error {
+func (t *Topic) openLedgers(ctx context.Context) error {
 	for i := range t.Partitions {
 		log := &t.logs[i]
 		part, err := t.source.openTiered(ctx, t.cut.Generation, catalog.ID{Topic: t.ID, Index: i}, *log)
@@ -83,7 +95,7 @@ func (t *Topic) openLedgers(ctx context.Context, name string) error {
 			return err
 		}
 		if t.tiered = append(t.tiered, part); part.start > log.LogStart {
-			t.Losses = append(t.Losses, describeLoss(name, i, log.LogStart, part.start))
+			t.Losses = append(t.Losses, describeLoss(t.name, i, log.LogStart, part.start))
 			t.Offsets, log.LogStart = t.Offsets-(part.start-log.LogStart), part.start
 		}
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
@@ -69,17 +70,19 @@ func RestoreTopicCommand() *cobra.Command {
 		Use: "topic NAME", Short: "Copy a topic from a backup into a running cluster", Args: requireArgs("NAME"),
 		Long: "Create a topic in a running cluster, and fill it with the committed records that a backup has of\n" +
 			"the topic NAME, which may be deleted. Records keep their partition, order, timestamp, key, value\n" +
-			"and headers. In a cluster of Moldau they keep their offsets, too. The command only reads the store.\n" +
-			"See\n" + DocsURL + "docs/guide/backup.md",
+			"and headers. In a cluster of Moldau they keep their offsets, too. If the topic keeps its name,\n" +
+			"the consumer groups get their offsets back, so stop their consumers first. The command only reads\n" +
+			"the store. See\n" + DocsURL + "docs/guide/backup.md",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if r.resume && choice.Cut == "" {
-				return usageErrorf("--resume needs the --cut of the first run")
+			if (r.resume || r.onlyGroups) && choice.Cut == "" || r.resume && r.onlyGroups {
+				return usageErrorf("use either --resume or --only-groups, together with the --cut that the first run has printed")
 			}
 			store, err := OpenStore(from)
 			if err != nil {
 				return err
 			}
 			r.name, r.out = cmp.Or(r.name, args[0]), cmd.OutOrStdout()
+			r.isRenamed = r.name != args[0]
 			if r.Topic, err = restore.OpenTopic(cmd.Context(), store, choice, args[0], r.out); err != nil {
 				return err
 			}
@@ -91,16 +94,19 @@ func RestoreTopicCommand() *cobra.Command {
 	c.Flags().StringVar(&from, "from", "", "the `URL` of the store (default $MOLDAU_REMOTE_URL)")
 	c.Flags().StringVar(&r.name, "as", "", "the `name` of the new topic (default NAME)")
 	c.Flags().BoolVar(&r.resume, "resume", false, "go on after an interruption")
+	c.Flags().BoolVar(&r.onlyGroups, "only-groups", false, "copy no records, but give the consumer groups their old offsets in a topic that was restored before")
 	c.Flags().BoolVar(&r.apply, "apply", false, "create and fill the topic")
 	return ReportInJSON(c)
 }
 
 type topicRestore struct {
 	*restore.Topic
-	name          string
-	resume, apply bool
-	out           io.Writer
+	name                      string
+	isRenamed                 bool
+	resume, onlyGroups, apply bool
+	out                       io.Writer
 
+	groups       map[string]map[int32]int64 // The offsets in the backup, by group and partition.
 	client       *kgo.Client
 	patience     time.Duration // How long the cluster may take no records.
 	topicID      [16]byte
@@ -128,7 +134,7 @@ var copySettings = map[string]string{
 }
 
 func (r *topicRestore) run(ctx context.Context, a *app) error {
-	if slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, r.name) {
+	if client.IsCoordinatorTopic(r.name) {
 		return fmt.Errorf("the topic %s is internal, and only brokers write to it; a restore of the whole cluster brings the groups back, "+
 			"and --as makes a copy to read", r.name)
 	}
@@ -147,8 +153,11 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 	if r.resume && len(r.Losses) > 0 { // The first run may have begun at an earlier offset, so its count says nothing.
 		return fmt.Errorf("the store has lost records, so the copy cannot go on; delete the topic %s and begin again", r.name)
 	}
+	if err := r.readGroups(ctx); err != nil {
+		return err
+	}
 	if !r.apply {
-		fmt.Fprintf(r.out, "Nothing was changed. To create the topic %s from it, run this command again with --apply.\n", r.name)
+		fmt.Fprintf(r.out, "Nothing was changed. To restore this into the topic %s, run this command again with --apply.\n", r.name)
 		return nil
 	}
 	cl, err := a.newClient(ctx, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MaxBufferedBytes(2*largestBatch),
@@ -158,7 +167,20 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 	}
 	defer cl.Close()
 	r.client, r.printed, r.patience = cl.Raw, time.Now(), max(4*a.timeout, time.Second)
-	have, err := r.createOrResume(ctx, a.timeout)
+	if r.onlyGroups {
+		err = r.checkIsCopy(ctx, cl)
+	} else {
+		err = r.copyTopic(ctx, a.timeout)
+	}
+	if err != nil || !r.keepsOffsets || r.isRenamed && !r.onlyGroups {
+		return err
+	}
+	return r.commitGroups(ctx, cl, a.timeout)
+}
+
+// copyTopic creates and fills the topic.
+func (r *topicRestore) copyTopic(ctx context.Context, timeout time.Duration) error {
+	have, err := r.createOrResume(ctx, timeout)
 	if err != nil {
 		return err
 	}
@@ -171,24 +193,29 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 		err = r.copyAll(ctx, have)
 	}
 	if err == nil {
-		err = r.restoreSettings(ctx, a.timeout)
+		err = r.restoreSettings(ctx, timeout)
 	}
 	if err != nil {
 		return fmt.Errorf("the topic %s is not complete: %w; let nobody write to it, and go on with --resume --cut %s", r.name, err, r.Cut)
 	}
-	fmt.Fprintf(r.out, "The topic %s has %d records. It keeps them until you set its retention.\n", r.name, r.written)
+	fmt.Fprintf(r.out, "The topic %s has %d records.\n", r.name, r.written)
 	AddFact(r.out, "records", r.written)
 	AddFact(r.out, "keeps_offsets", r.keepsOffsets)
 	if r.keepsOffsets {
 		fmt.Fprintln(r.out, "The records have their old offsets.")
 	} else {
-		fmt.Fprintln(r.out, "WARNING: the offsets begin at 0 and have no gaps, so they may differ from the old ones. Only Moldau lets a copy keep them.")
+		fmt.Fprintln(r.out, "WARNING: the offsets begin at 0 and have no gaps, so they may differ from the old ones. Only Moldau lets a copy keep them. "+
+			"So the groups do not get their offsets; move them to a time with `moldau groups reset-offsets`.")
 	}
+	command := "moldau topics alter " + r.name
 	for _, name := range []string{config.RetentionMs, config.RetentionBytes} {
 		if value, ok := r.Settings[name]; ok {
-			fmt.Fprintf(r.out, "The old topic had %s=%s.\n", name, value)
+			command += " --set " + name + "=" + value
+		} else {
+			command += " --unset " + name
 		}
 	}
+	fmt.Fprintf(r.out, "The topic has retention.ms=-1 and retention.bytes=-1, so it deletes no records. This gives it its old retention:\n  %s\n", command)
 	return nil
 }
 

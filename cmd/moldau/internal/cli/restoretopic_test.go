@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // TestRestoreTopicCopiesOldRecords also checks that only a cluster that takes no records makes the copy give up.
@@ -180,4 +182,78 @@ func TestRestoreTopicWritesOnlyToItsOwnCopy(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestoreTopicGivesGroupsTheirOffsets(t *testing.T) {
+	url := "file://" + filepath.ToSlash(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		check := func(err error) {
+			if t.Helper(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := brokertest.Start(t, brokertest.Disk(), brokertest.Topic("orders", 2, "retention.ms=3600000"), brokertest.Topic("other", 2),
+			brokertest.Config("moldau.remote.url="+url, "moldau.backup.enable=true"))
+		for i := range int32(10) {
+			c.Produce("orders", brokertest.Record{Partition: i % 2, Value: []byte("order")})
+			c.Produce("other", brokertest.Record{Partition: i % 2, Value: []byte("other")})
+		}
+		cl, err := client.NewClient(30*time.Second, kgo.SeedBrokers(c.Addr()), kgo.Dialer(c.Dial))
+		check(err)
+		defer cl.Close()
+		type offsets = map[client.TopicPartition]int64
+		at := func(topic string, first, second int64) offsets {
+			return offsets{{Topic: topic}: first, {Topic: topic, Partition: 1}: second}
+		}
+		for group, commits := range map[string][]offsets{
+			"busy": {at("orders", 1, 1)}, "shop": {at("orders", 1, 1), at("orders", 2, 99)}, "deleted": {at("orders", 3, 3)}, "stranger": {at("other", 4, 4)},
+		} {
+			for _, commit := range commits {
+				check(cl.AlterCommittedOffsets(t.Context(), group, commit))
+			}
+		}
+		_, err = cl.DeleteGroup(t.Context(), "deleted")
+		check(err)
+		<-time.After(30 * time.Second)
+		_, err = cl.DeleteTopic(t.Context(), "orders")
+		check(err)
+		<-time.After(30 * time.Second)
+		store, err := OpenStore(url)
+		check(err)
+		var out strings.Builder
+		var choice restore.Choice
+		run := func(name string, onlyGroups bool) error {
+			topic, err := restore.OpenTopic(t.Context(), store, choice, "orders", io.Discard)
+			check(err)
+			choice.Cut = topic.Cut
+			r := &topicRestore{Topic: topic, name: name, isRenamed: name != "orders", apply: true, onlyGroups: onlyGroups, out: &out}
+			return r.run(t.Context(), &app{bootstrap: c.Addr(), timeout: time.Second, dial: c.Dial})
+		}
+		expect := func(group string, want offsets) {
+			t.Helper()
+			if got, _ := cl.CommittedOffsets(t.Context(), group); !maps.Equal(got, want) {
+				t.Errorf("group %s has %v, want %v:\n%s", group, got, want, &out)
+			}
+		}
+
+		check(run("copy", false))
+		if err := run("other", true); err == nil || !strings.Contains(err.Error(), "has another record") {
+			t.Errorf("the offsets of a topic that is no copy: %v", err)
+		}
+		expect("shop", nil)
+
+		c.On(kmsg.OffsetCommit).Times(1).Fail(kerr.UnknownMemberID.Code) // As for a group with members.
+		if err := run("orders", false); err == nil || !strings.Contains(err.Error(), "group busy") || !strings.Contains(err.Error(), "--only-groups") {
+			t.Errorf("with a group that refuses: %v", err)
+		}
+		expect("busy", nil)
+		expect("shop", at("orders", 2, 5))
+		check(run("orders", true))
+		expect("busy", at("orders", 1, 1))
+		expect("deleted", nil)
+		expect("stranger", at("other", 4, 4))
+		if want := "moldau topics alter orders --set retention.ms=3600000 --unset retention.bytes"; !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in:\n%s", want, &out)
+		}
+	})
 }

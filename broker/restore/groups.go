@@ -1,0 +1,62 @@
+package restore
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+const offsetsTopic = "__consumer_offsets"
+
+// GroupOffsets returns what the consumer groups had committed for the topic at the time of its cut, by group and
+// partition. No offset is beyond the end of its partition. It reads all of __consumer_offsets. Call it at most once.
+func (t *Topic) GroupOffsets(ctx context.Context) (map[string]map[int32]int64, error) {
+	groups := map[string]map[int32]int64{}
+	if t.commits == nil {
+		return groups, nil
+	}
+	if err := t.commits.openLedgers(ctx); err != nil {
+		return nil, err
+	}
+	for partition := range t.commits.Partitions {
+		err := t.commits.ForEachRecord(ctx, partition, func(_, _ int64, r *batch.Record) error { return t.replayCommit(groups, r) })
+		if err != nil {
+			return nil, fmt.Errorf("%s-%d: %w", offsetsTopic, partition, err)
+		}
+	}
+	return groups, nil
+}
+
+// replayCommit applies a record of __consumer_offsets to groups, if it is about an offset in this topic.
+func (t *Topic) replayCommit(groups map[string]map[int32]int64, r *batch.Record) error {
+	const lastOffsetKeyType = 1 // The other types describe groups and their members.
+	if len(r.Key) < 2 || binary.BigEndian.Uint16(r.Key) > lastOffsetKeyType {
+		return nil
+	}
+	var key kmsg.OffsetCommitKey
+	if err := key.ReadFrom(r.Key); err != nil || key.Topic != t.name || key.Partition < 0 || key.Partition >= t.Partitions {
+		return err
+	}
+	value := kmsg.OffsetCommitValue{Offset: -1}
+	if r.Value != nil {
+		if err := value.ReadFrom(r.Value); err != nil {
+			return err
+		}
+	}
+	if isOfEarlierTopic := value.TopicID != [16]byte{} && value.TopicID != t.ID; value.Offset < 0 || isOfEarlierTopic {
+		if delete(groups[key.Group], key.Partition); len(groups[key.Group]) == 0 {
+			delete(groups, key.Group)
+		}
+		return nil
+	}
+	if groups[key.Group] == nil {
+		groups[key.Group] = map[int32]int64{}
+	}
+	_, end := t.Range(key.Partition)
+	groups[key.Group][key.Partition] = min(value.Offset, end)
+	return nil
+}
