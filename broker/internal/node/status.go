@@ -101,11 +101,23 @@ func checkHealth(n *Node) admin.Health {
 		if n.Settings.Roles.Broker {
 			health.NotReadyReason = n.broker.notReadyReason()
 		}
-		health.NotReadyReason = cmp.Or(health.NotReadyReason, checkSelf(n).notReady)
+		health.NotReadyReason = cmp.Or(health.NotReadyReason, checkSelf(n).notReady, lacksVoteReason(n))
 	case admin.PendingControlledShutdown:
 		health.NotReadyReason = "the node is stopping"
 	}
 	return health
+}
+
+// lacksVoteReason is not empty for a voter that has a new disk. A rolling restart that went on would leave no majority.
+func lacksVoteReason(n *Node) string {
+	if st := n.control.Quorum.Status(); n.Settings.Roles.Controller && st.KRaftVersion > 0 {
+		for _, v := range st.Voters {
+			if v.ID == n.Settings.NodeID && v.DirectoryID != n.dir.Meta.DirectoryID {
+				return fmt.Sprintf("this controller has a new disk and does not vote; run `moldau cluster replace %d --apply`", v.ID)
+			}
+		}
+	}
+	return ""
 }
 
 const needsMajority = "a majority of the controllers must run and be reachable"
