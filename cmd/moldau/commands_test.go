@@ -204,3 +204,25 @@ func TestStorageToolAddsADiskToAnyNode(t *testing.T) {
 		}
 	}
 }
+
+func TestTopicsOfCoordinatorsGetNoPartitions(t *testing.T) {
+	sh, _ := startWithACLs(t)
+	sh.expect("", "topics create t", 0)
+	sh.expect("", "groups reset-offsets g --topic t --to 0 --apply", 0)
+	sh.expect("", "topics alter t __consumer_offsets -p 99", 1, "cannot get more partitions")
+	sh.expect("", "topics describe t", 0, "!98")
+}
+
+func TestResetOfSinglePartitions(t *testing.T) {
+	sh, _ := startWithACLs(t)
+	sh.expect("", "topics create t -p 2", 0)
+	sh.expect("a\nb\nc\n", "produce t -p 0", 0)
+	sh.expect("a\nb\nc\n", "produce t -p 1", 0)
+	sh.expect("", "groups reset-offsets g --topic t --to 1 --apply", 0, "!skip")
+	sh.expect("", "groups reset-offsets g --to 3 --dry-run", 0, "skips up to 4 records")
+	sh.expect("", "groups reset-offsets g --topic t -p 1 --to 0 --apply", 0, "!skip")
+	sh.expect("", "groups describe g", 0, "t 0 1 3 2", "t 1 0 3 3")
+	sh.expect("", "groups reset-offsets g --topic t -p 2 --to 0 --apply", 1, "no partition 2")
+	sh.expect("", "groups reset-offsets g -p 1 --to 0 --apply", cli.ExitUsage, "--topic")
+	sh.expect("", "groups reset-offsets g --topic t:1 --to 0 --apply", cli.ExitUsage, "--partition")
+}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -44,13 +43,4 @@ func (t InternalTopics) HoldsSchemas(topic string) bool {
 // IsCoordinatorTopic reports whether coordinators keep their state in a topic.
 func IsCoordinatorTopic(topic string) bool {
 	return slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, topic)
-}
-
-// CheckMayGetPartitions refuses what brokers accept, as those of Kafka do, although it loses state after their next start.
-func CheckMayGetPartitions(topics ...string) error {
-	if i := slices.IndexFunc(topics, IsCoordinatorTopic); i >= 0 {
-		return fmt.Errorf("the topic %s cannot get more partitions: their number decides where the state of each group or transaction is, "+
-			"so the brokers would no longer find that state", topics[i])
-	}
-	return nil
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -85,6 +86,14 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPar
 	found := make(map[TopicPartition]OffsetLookupResult, len(partitions))
 	err := cl.retryWhile(ctx, cl.isFailoverError, func() error {
 		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
+			if errors.Is(shard.Err, kerr.LeaderNotAvailable) { // One offline partition must not hide the others.
+				for _, rt := range shard.Req.(*kmsg.ListOffsetsRequest).Topics {
+					for _, rp := range rt.Partitions {
+						found[TopicPartition{rt.Topic, rp.Partition}] = OffsetLookupResult{-1, -1, shard.Err}
+					}
+				}
+				continue
+			}
 			if shard.Err != nil {
 				return shard.Err
 			}

@@ -40,18 +40,20 @@ type mover struct {
 	stuck map[client.TopicPartition][]int32
 	// redirected has the stuck moves that this run has given another target. A cancel would leave the dead
 	// broker as one more replica, because the controller no longer knows that it was being added.
-	redirected  map[client.TopicPartition]bool
-	finished    Progress
-	downSince   map[int32]time.Time
-	throttle    throttle
-	lastRefusal error // Why the controller has last refused a move.
+	redirected map[client.TopicPartition]bool
+	finished   Progress
+	downSince  map[int32]time.Time
+	// offlineSince has the moves whose new replica is offline on a broker that runs.
+	offlineSince map[client.TopicPartition]time.Time
+	throttle     throttle
+	lastRefusal  error // Why the controller has last refused a move.
 }
 
 func newMover(o *Operator) *mover {
 	return &mover{
 		Operator: o, started: map[client.TopicPartition]placement.Move{}, downSince: map[int32]time.Time{},
 		redirected: map[client.TopicPartition]bool{},
-		throttle:   throttle{cl: o.Client, rate: o.Throttle, written: map[string]bool{}},
+		throttle:   throttle{cl: o.Client, rate: o.Throttle, keeps: o.KeepRate, written: map[string]bool{}},
 	}
 }
 
@@ -249,9 +251,41 @@ func (m *mover) giveUpOnDeadBrokers(ctx context.Context, v view, next []placemen
 		return slices.ContainsFunc(ids, func(id int32) bool { return !m.downSince[id].IsZero() && time.Since(m.downSince[id]) > m.patience() })
 	}
 	m.pending = slices.DeleteFunc(m.pending, func(move placement.Move) bool { return needsDead(move.Added()) })
+	lostTarget := m.findOfflineTargets(v)
 	var err error
-	m.stuck, err = m.cancel(ctx, v, func(r client.Reassignment) bool { return needsDead(v.awaitedBrokers(r)) })
+	m.stuck, err = m.cancel(ctx, v, func(r client.Reassignment) bool {
+		return needsDead(v.awaitedBrokers(r)) || lostTarget[r.TopicPartition()] != nil
+	})
+	for p, brokers := range lostTarget {
+		if m.stuck[p] != nil && err == nil { // A plan replaces only brokers that are down.
+			err = fmt.Errorf("the move of %s can neither end nor be cancelled, because its new replica is offline on broker %d; see `moldau cluster disks`", p, brokers[0])
+		}
+	}
 	return err
+}
+
+// findOfflineTargets returns the running brokers whose new replica of a partition has been offline for too long, as after
+// the failure of its disk.
+func (m *mover) findOfflineTargets(v view) map[client.TopicPartition][]int32 {
+	found, since := map[client.TopicPartition][]int32{}, map[client.TopicPartition]time.Time{}
+	for _, r := range v.running {
+		p := r.TopicPartition()
+		offline := slices.DeleteFunc(slices.Clone(r.Adding), func(id int32) bool {
+			return !slices.Contains(v.live, id) || !slices.Contains(v.partitions[p].OfflineReplicas, id)
+		})
+		if len(offline) == 0 {
+			continue
+		}
+		if since[p] = m.offlineSince[p]; since[p].IsZero() {
+			since[p] = time.Now()
+			m.OnEvent(fmt.Sprintf("the new replica of %s is offline on broker %d; its move is given up in %v", p, offline[0], m.patience()))
+		}
+		if time.Since(since[p]) > m.patience() {
+			found[p] = offline
+		}
+	}
+	m.offlineSince = since
+	return found
 }
 
 // cancel cancels the chosen moves, and returns the targets of those that go on.
@@ -305,6 +339,9 @@ func (m *mover) reportProgress(ctx context.Context, v view) {
 
 // cleanUp cancels the moves of this run that have not ended, and removes all temporary throttles that no move needs.
 func (m *mover) cleanUp(ctx context.Context) error {
+	if len(m.started) > 0 { // The run has failed, perhaps at a frozen broker. There is no time to wait for that one again.
+		m.Client.PreferConnectedBroker(ctx)
+	}
 	err := m.retry(ctx, func() error {
 		if len(m.started) == 0 || m.KeepMoves {
 			return nil

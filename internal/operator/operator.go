@@ -33,6 +33,8 @@ type Operator struct {
 	Client *client.Client
 	// Throttle limits the bytes per second that each broker sends and receives for moves. 0 means no limit.
 	Throttle int64
+	// KeepRate leaves the rate alone that another run has set. Throttle then applies only if there is none.
+	KeepRate bool
 	// Patience is how long a broker of a move, or the active controller, may be away. Default one minute.
 	Patience time.Duration
 	// KeepMoves lets the moves go on if Apply ends early. Otherwise Apply cancels those that it has started.
@@ -55,6 +57,8 @@ type Plan struct {
 	DiskMoves []placement.DiskMove `json:"disk_moves"`
 	Refused   []placement.Refusal  `json:"refused"` // If there is any, Apply changes nothing.
 	Notes     []string             `json:"notes"`   // What the user should know.
+	// IgnoresMoves is true if the task need not wait for the moves that others have started.
+	IgnoresMoves bool `json:"-"`
 }
 
 // Step is a change other than a move. It is safe to take it twice.
@@ -113,7 +117,7 @@ func (o *Operator) Apply(ctx context.Context, s *State, task Task) (plan Plan, e
 	taken := map[string]bool{}
 	isNew := func(s Step) bool { return !taken[s.text] }
 	for round, failures := 0, 0; ; {
-		hasMoves := len(plan.Moves) > 0 || len(s.Moving) > 0
+		hasMoves := len(plan.Moves) > 0 || len(s.Moving) > 0 && !plan.IgnoresMoves
 		steps := plan.Before
 		if !hasMoves {
 			steps = slices.Concat(steps, plan.After)
@@ -185,8 +189,12 @@ func (o *Operator) patience() time.Duration { return cmp.Or(o.Patience, time.Min
 
 // retry calls f until it succeeds, the cluster gives a final answer, or the patience ends.
 func (o *Operator) retry(ctx context.Context, f func() error) error {
-	began, pausing := time.Now(), false
+	var began time.Time // At the first failure, because one request to a frozen broker can outlast the patience.
+	pausing := false
 	err := retry.Policy{Pause: retry.Every(retryPause), IsFinal: func(err error) bool {
+		if began.IsZero() {
+			began = time.Now()
+		}
 		pausing = !isFinal(err) && time.Since(began) <= o.patience()
 		return !pausing
 	}}.Do(ctx, func() error {

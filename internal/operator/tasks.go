@@ -244,6 +244,7 @@ func ReplaceDisk(id int32) Task {
 		if err := s.checkNodesExist(id); err != nil {
 			return plan, err
 		}
+		plan.IgnoresMoves = true // Moves can take hours, and the quorum lacks a vote meanwhile.
 		now, isObserver := s.quorum.observer(id)
 		if !s.broker(id).Up && !slices.Contains(s.quorum.newestFirst(), id) {
 			return plan, fmt.Errorf("node %d is down; start it with an empty data directory, or name another node with --with", id)

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -20,6 +22,7 @@ import (
 type throttle struct {
 	cl      *client.Client
 	rate    int64           // Bytes per second; 0 for none.
+	keeps   bool            // See Operator.KeepRate.
 	isSet   bool            // This run has set the rate. A later run may change it.
 	written map[string]bool // The topics whose lists this run has set.
 }
@@ -71,7 +74,7 @@ func (t *throttle) cover(ctx context.Context, running []client.Reassignment, nex
 	}
 	for _, name := range config.ThrottleRates {
 		switch s := now[client.AllBrokers][name]; {
-		case isForeign(name, s) || s.IsOwn && t.isSet:
+		case isForeign(name, s) || s.IsOwn && (t.isSet || t.keeps):
 		case t.rate > 0 && (s.IsOwn || len(lists) > 0):
 			changes.Add(client.AllBrokers, name, new(config.TemporaryRate(t.rate)))
 		case s.IsOwn: // An earlier run has set it.
@@ -149,6 +152,11 @@ func (t *throttle) deleteTemporary(ctx context.Context, resources []client.Resou
 
 // noteOtherThrottles names the settings that take the place of the temporary throttle.
 func (s *State) noteOtherThrottles(plan *Plan) {
+	name := config.ThrottleRates[0]
+	if rate := s.settings[client.AllBrokers][name]; rate.IsOwn && config.IsTemporaryThrottle(name, rate.Value) && len(plan.Moves)+len(s.Moving) > 0 {
+		bytes, _ := strconv.ParseInt(rate.Value, 10, 64)
+		plan.notef("a command limits all moves to %s/s now; that rate stays, unless you give --throttle", units.FormatBytes(bytes))
+	}
 	noted := map[client.Resource]bool{}
 	check := func(r client.Resource, settings map[string]client.Setting, names []string) {
 		for _, name := range names {

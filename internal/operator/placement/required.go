@@ -12,7 +12,8 @@ import (
 // changes nothing and returns the reason.
 func (d *draft) meetGoal(p *draftPartition) (refusal string) {
 	factor := cmp.Or(d.goal.Factors[p.Topic], len(p.Replicas))
-	if holders := p.Holders(); p.Moving && p.Leader < 0 && len(Without(holders, d.goal.Leave...)) < len(holders) {
+	// A move that waits for a dead broker must not pass for done. If all brokers run, a leader is about to be elected.
+	if all := p.Holders(); p.Moving && p.Leader < 0 && slices.ContainsFunc(all, d.isDown) && len(Without(all, d.goal.Leave...)) < len(all) {
 		return d.describeNoLeader(p)
 	}
 	if !p.Stuck && (p.Moving || factor == len(p.Replicas) && len(Without(p.Replicas, d.goal.Leave...)) == factor) {

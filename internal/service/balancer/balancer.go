@@ -95,7 +95,7 @@ func (b *balancer) check(ctx context.Context) error {
 	log := b.node.Logger.With(slog.Any("gone_brokers", goal.Leave))
 	log.Info("the balancer started to move partitions", slog.Int("partitions", len(plan.Moves)))
 	o := operator.Operator{
-		Client: cl, Throttle: b.node.Settings.Int(config.BalancerThrottle),
+		Client: cl, KeepRate: true, Throttle: b.node.Settings.Int(config.BalancerThrottle),
 		KeepMoves: true, // A restart of this node must not throw copies away.
 		OnEvent:   func(text string) { log.Warn("a move of the balancer was held up", slog.String("reason", text)) },
 	}

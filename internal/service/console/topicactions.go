@@ -146,8 +146,11 @@ func addPartitions(v *userRequest) (string, error) {
 	name := v.formValue("topic")
 	v.keepFormOnError(newAddPartitionsForm(name, 0), topicParents(name, "/partitions")...)
 	total, err := v.parseIntParam("partitions", 32)
-	if err = cmp.Or(err, client.CheckMayGetPartitions(name)); err == nil {
+	if err == nil {
 		err = v.requireQuorum()
+	}
+	if err == nil {
+		err = v.kafka.CheckMayGetPartitions(v.ctx, name)
 	}
 	if err != nil {
 		return "", err

@@ -128,13 +128,15 @@ func (v *userRequest) loadOffsetsAtTimestamp(partitions []client.TopicPartition,
 		return offsets
 	}
 	found, err := v.kafka.OffsetsForTimestamp(v.ctx, partitions, timestampMs)
-	v.warnIfLoadFailed("Offsets", err)
-	v.offsetsFailed = err != nil
 	for p, result := range found {
 		if result.Err == nil {
 			offsets[p] = result.At
+		} else if errors.Is(result.Err, kerr.LeaderNotAvailable) {
+			err = result.Err
 		}
 	}
+	v.warnIfLoadFailed("Offsets", err)
+	v.offsetsFailed = err != nil
 	return offsets
 }
 

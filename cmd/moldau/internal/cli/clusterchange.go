@@ -42,7 +42,8 @@ func (a *app) addChangeFlags(c *cobra.Command, newTask func(ctx context.Context,
 			if err != nil {
 				return err
 			}
-			return a.runTask(cmd, &operator.Operator{Client: cl, Throttle: f.throttle, Patience: f.patience}, task, f.apply)
+			o := &operator.Operator{Client: cl, Throttle: f.throttle, KeepRate: !cmd.Flags().Changed("throttle"), Patience: f.patience}
+			return a.runTask(cmd, o, task, f.apply)
 		})
 	}
 	return a.addFormatFlag(c)
@@ -135,8 +136,8 @@ func printPlan(w io.Writer, s *operator.State, r changeReport, apply bool) error
 	for _, step := range r.Before {
 		steps = append(steps, step.String())
 	}
-	if len(s.Moving) > 0 {
-		steps = append(steps, fmt.Sprintf("wait for %d partitions that are moving already", len(s.Moving)))
+	if len(s.Moving) > 0 && !r.IgnoresMoves {
+		steps = append(steps, fmt.Sprintf("wait for %d partitions that are moving already, and then see whether they must move again", len(s.Moving)))
 	}
 	if len(r.Moves) > 0 {
 		steps = append(steps, describeMoves(r))

@@ -153,7 +153,8 @@ func groupsResetOffsetsCommand(a *app) *cobra.Command {
 
 func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, partitions []int32, ok consent) error {
 	fetch, alter := adm.CommittedOffsets, adm.AlterCommittedOffsets
-	if g, _ := adm.DescribeGroupOfAnyType(ctx, name); g.IsShare { // A reset may also create the group.
+	g, _ := adm.DescribeGroupOfAnyType(ctx, name) // A reset may also create the group.
+	if g.IsShare {
 		fetch, alter = adm.ShareStartOffsets, adm.AlterShareOffsets
 	}
 	current, err := fetch(ctx, name)
@@ -189,12 +190,20 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: where TO is above FROM, the group moves forward, and skips up to %d records in all\n", skipped)
 	}
 	if !ok.isGiven() {
-		return cmp.Or(a.printTable(cmd, t), ok.endPreview(a.bootstrap))
+		return cmp.Or(a.printTable(cmd, t), checkHasNoMembers(g), ok.endPreview(a.bootstrap))
 	}
 	if err := alter(ctx, name, next); err != nil {
 		return fmt.Errorf("the offsets of group %s were not changed: %w; if the group has members, stop them first", name, err)
 	}
 	return a.printTable(cmd, t)
+}
+
+// checkHasNoMembers lets a preview fail as the change would.
+func checkHasNoMembers(g client.Group) error {
+	if len(g.Members) > 0 {
+		return fmt.Errorf("group %s has %d members, so the cluster would refuse this; stop its consumers first", g.Name, len(g.Members))
+	}
+	return nil
 }
 
 func groupsDeleteCommand(a *app) *cobra.Command {
@@ -210,7 +219,10 @@ func groupsDeleteCommand(a *app) *cobra.Command {
 						if err != nil {
 							return wrapTopicOrGroupError("group", name, err)
 						}
-						changes = append(changes, change{"delete", "group", name, fmt.Sprintf("all its offsets; it is %s, with %d members", g.State, len(g.Members))})
+						if err := checkHasNoMembers(g); err != nil {
+							return err
+						}
+						changes = append(changes, change{"delete", "group", name, "all its offsets"})
 					}
 					return a.preview(cmd, ok, a.bootstrap, changes...)
 				}

@@ -120,24 +120,33 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				starts, err := adm.ListStartOffsets(ctx, names...)
-				if err != nil {
-					return err
-				}
-				ends, err := adm.ListEndOffsets(ctx, names...)
-				if err != nil {
-					return err
-				}
-				t := newTable("TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
+				var partitions []client.TopicPartition
 				for _, d := range topics.Sorted() {
 					if d.Err != nil {
 						return wrapTopicOrGroupError("topic", d.Topic, d.Err)
 					}
 					for _, p := range d.Partitions.Sorted() {
-						start, _ := starts.Lookup(d.Topic, p.Partition)
-						end, _ := ends.Lookup(d.Topic, p.Partition)
-						t.addRow(d.Topic, p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, start.Offset, end.Offset)
+						partitions = append(partitions, client.TopicPartition{Topic: d.Topic, Partition: p.Partition})
 					}
+				}
+				starts, err := adm.OffsetsForTimestamp(ctx, partitions, client.Earliest)
+				if err != nil {
+					return err
+				}
+				ends, err := adm.OffsetsForTimestamp(ctx, partitions, client.Latest)
+				if err != nil {
+					return err
+				}
+				cell := func(offset client.OffsetLookupResult) any {
+					if offset.Err != nil { // The partition is offline.
+						return nil
+					}
+					return offset.At
+				}
+				t := newTable("TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
+				for _, at := range partitions {
+					p := topics[at.Topic].Partitions[at.Partition]
+					t.addRow(at.Topic, p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, cell(starts[at]), cell(ends[at]))
 				}
 				return a.printTable(cmd, t)
 			})
@@ -171,14 +180,16 @@ func topicsAlterCommand(a *app) *cobra.Command {
 			if partitions <= 0 && cmd.Flags().Changed("partitions") {
 				return usageErrorf("--partitions %d: give the new number of partitions", partitions)
 			}
-			if err := client.CheckMayGetPartitions(names...); partitions > 0 && err != nil {
-				return err
-			}
 			if partitions == 0 && len(changes) == 0 {
 				return usageErrorf("nothing to change: give --partitions, --set or --unset")
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				// Check all before the first change, because added partitions cannot be removed.
+				if partitions > 0 {
+					if err := adm.CheckMayGetPartitions(ctx, names...); err != nil {
+						return err
+					}
+				}
 				if err := alterTopics(ctx, adm.ValidateUpdatePartitions, adm.ValidateAlterTopicConfigs, names, partitions, changes); err != nil {
 					return err
 				}

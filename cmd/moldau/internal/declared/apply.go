@@ -139,6 +139,9 @@ func addPartitions(ctx context.Context, cl *client.Client, changes []Change, onl
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.ValidateOnly = onlyCheck
 	for _, c := range changes {
+		if err := cl.CheckMayGetPartitions(ctx, c.Name); err != nil {
+			return err
+		}
 		req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: c.Name, Count: int32(c.topic.Partitions)})
 	}
 	resp, err := client.SendRequest[*kmsg.CreatePartitionsResponse](ctx, cl, req)
