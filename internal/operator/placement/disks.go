@@ -98,6 +98,8 @@ func moveOneReplica(disks []*draftDisk) (DiskMove, bool) {
 // chooseFor returns the index of the replica that d gives to an emptier disk, or -1. That is the largest replica that
 // leaves d both the higher load and the higher share of bytes. If there is none, it is the smallest that leaves d the
 // higher load. The load alone would give away all bytes, if the replicas are smaller than emptyReplicaBytes.
+//
+// A replica may also go to a disk that then has at most half of d's present load. So one replica that fills a small disk moves.
 func (d *draftDisk) chooseFor(to *draftDisk) int {
 	staysFuller := func(own, other, moved float64) bool {
 		return (other+moved)/float64(to.TotalBytes) <= (own-moved)/float64(d.TotalBytes)
@@ -105,7 +107,11 @@ func (d *draftDisk) chooseFor(to *draftDisk) int {
 	room, smallest := to.FreeBytes-min(to.TotalBytes/10, maxReserveBytes), -1
 	for i, r := range d.Replicas {
 		switch {
-		case r.Bytes > room || !staysFuller(d.weight, to.weight, r.weight()):
+		case r.Bytes > room:
+		case !staysFuller(d.weight, to.weight, r.weight()):
+			if smallest < 0 && (to.weight+r.weight())/float64(to.TotalBytes) <= d.load()/2 {
+				smallest = i
+			}
 		case staysFuller(float64(d.bytes), float64(to.bytes), float64(r.Bytes)):
 			return i
 		default:
