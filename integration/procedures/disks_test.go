@@ -66,8 +66,8 @@ func playSeveralDisks(p *player) {
 
 func playAddAndReplaceDisk(p *player) {
 	p.onTwoDisks(func() {
-		meta := settingsFile(integration.ReadFile(p.t, filepath.Join(p.Nodes[0].DataDir, "meta.properties")))
-		format := strings.NewReplacer(" ID", " "+meta.value("cluster.id"), "FILE", p.Configs[0]).Replace(p.step("kafka-storage format"))
+		p.set("FILE="+p.Configs[0], "DATA="+p.disk(0, "a"))
+		format := p.step("kafka-storage format")
 		p.restart(0, func() {
 			p.useDisks("a", "b", "c")
 			p.run(format)

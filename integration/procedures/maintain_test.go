@@ -226,8 +226,12 @@ func (p *player) replaceDisksOfVoters() {
 		p.replaceDisk(i)
 		p.AwaitReady(p.t, i)
 		p.run("until { moldau cluster -b $B || true; } | grep 'lost disk'; do sleep 0.1; done")
+		if i == 0 {
+			p.awaitOutput(func() (string, error) { return p.try("curl -s $ADMIN/readyz") }, "does not vote")
+		}
 		p.runStep("replace", fmt.Sprint("N=", i+1))
 		p.runStep("until")
+		p.run("until curl -fs $ADMIN/readyz; do sleep 0.1; done")
 		p.checkInSyncNow(i)
 	}
 }

@@ -67,7 +67,7 @@ var plays = map[string]struct {
 	"data-centres.md: Two sites":   {withJava, playTwoSites},
 
 	"disks.md: Disks: several, full and rotting ones": {quick, playSeveralDisks},
-	"disks.md: add a disk, or replace one":            {long, playAddAndReplaceDisk},
+	"disks.md: Add or replace a disk":                 {long, playAddAndReplaceDisk},
 	"disks.md: give up a failed disk":                 {long, playGiveUpDisk},
 	"disks.md: Remove a working disk":                 {long, playRemoveDisk},
 	"disks.md: merge directories":                     {long, playMergeDirectories},

@@ -121,6 +121,7 @@ func playMajorityGone(p *player) {
 
 	killTwo()
 	p.Nodes[0].Stop(p.t)
+	p.wantOutput(p.runStep("dump-log", "DATA="+p.Nodes[0].DataDir), `^  offsets \d+ to \d+, .* epoch [1-9].*\n$`)
 	for i := 1; i <= 2; i++ {
 		p.must(os.RemoveAll(p.Nodes[i].DataDir))
 		p.runStep("kafka-storage", "COPY="+p.Nodes[0].DataDir, "FILE="+p.Configs[i], "DATA="+p.Nodes[i].DataDir)
@@ -138,22 +139,44 @@ func playFileDescriptors(p *player) {
 	p.runStep("configs alter")
 }
 
+// playDiskFull fills the only disk of a node, and gives up records. Then it fills the disk again, and adds another one.
 func playDiskFull(p *player) {
-	disk := testbed.NewRAMDisk(p.t, 64<<20)
+	disk, spare := testbed.NewRAMDisk(p.t, 64<<20), testbed.NewRAMDisk(p.t, 512<<20)
 	p.startOne("metadata.log.dir="+p.t.TempDir(), "log.segment.delete.delay.ms=0")
+	useDirs := func(dirs string) {
+		p.changeSettings(0, func(f settingsFile) settingsFile { return f.with("log.dirs=" + dirs) })
+	}
 	p.restart(0, func() {
 		p.run(`cp -a $DATA/. ` + disk.Dir)
-		p.changeSettings(0, func(f settingsFile) settingsFile { return f.with("log.dirs=" + disk.Dir) })
+		useDirs(disk.Dir)
 	})
 	p.AwaitReady(p.t, 0)
 	p.fillOrders("")
-	if _, err := p.try(`yes $(printf %01000d 0) | head -100000 | moldau produce orders -b $B -z none --timeout 3s`); err == nil {
-		p.t.Fatal("the disk has taken more than its size")
+	fill := func() {
+		if _, err := p.try(`yes $(printf %01000d 0) | head -100000 | moldau produce orders -b $B -z none --timeout 3s`); err == nil {
+			p.t.Fatal("the disk has taken more than its size")
+		}
+		p.awaitStep("cluster disks", `full .* orders \d+`)
 	}
+	fill()
 	p.awaitLog(0, "disk is full")
-	p.awaitStep("cluster disks", `full .* orders \d+`)
+	p.wantOutput(p.runStep("balance"), "nothing to change")
+	p.runStep("configs describe")
 	p.runStep("retention.ms", "KEEP=1s")
 	p.runStep("until")
+	p.runStep("retention.ms", "KEEP=7d")
+
+	fill()
+	p.restart(0, func() {
+		useDirs(disk.Dir + "," + spare.Dir)
+		p.follow("disks.md: Add or replace a disk").runStep("kafka-storage", "DATA="+disk.Dir)
+	})
+	p.awaitStep("cluster disks", "(?s)full.*online|online.*full")
+	const count = "moldau consume orders -b $B | wc -l"
+	before := p.run(count)
+	p.wantOutput(p.runStep("balance"), "even out the disks")
+	p.runStep("until")
+	p.wantOutput(p.run(count), "^"+before)
 	p.run("echo more | moldau produce orders -b $B")
 }
 

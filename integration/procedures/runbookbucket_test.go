@@ -32,9 +32,12 @@ func (s *shell) startWithBackup() {
 
 func playTopicDeleted(p *player) {
 	p.startWithBackup()
+	p.commit(40)
+	p.run("until moldau restore topic orders -b $B | grep -E '^billing +0 +40'; do sleep 0.2; done")
 	p.run("moldau topics delete orders -b $B --apply")
 	p.runStep("backup list")
-	p.runStep("restore topic")
+	p.run(p.wantOutput(p.runStep("restore topic"), "moldau topics alter .*")[0] + " -b $B")
+	p.wantOutput(p.runStep("groups describe"), `orders +0 +40 +100 +60\b`)
 	p.wantOutput(p.runStep("topics describe"), `\b100\b`)
 	p.run("moldau consume orders -b $B | cmp - <(seq 100)")
 }

@@ -176,7 +176,10 @@ func playTwoBrokers(p *player) {
 
 // playDynamicQuorum also replaces disks, because that has more steps with this kind of quorum.
 func playDynamicQuorum(p *player) {
-	p.startThree(p.dynamicFile())
+	admin, f := integration.FindFreeAddr(p.t), p.dynamicFile()
+	p.configure(f.with("moldau.admin.listener="+admin), f, f)
+	p.Start(p.t)
+	p.set("ADMIN=" + admin)
 	p.underLoad(func() {
 		p.wantOutput(p.run("moldau tool kafka-features --bootstrap-server $B describe"), `kraft.version.*FinalizedVersionLevel: 1`)
 		if *allProcedures {

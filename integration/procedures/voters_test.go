@@ -29,7 +29,7 @@ func playAutoJoin(p *player) {
 		for i := range 3 {
 			p.replaceDisk(i)
 			p.AwaitReady(p.t, i)
-			p.follow("cluster.md: replace a disk").runStep("until")
+			p.follow("runbook.md: A node has lost its data").runStep("until")
 			p.checkInSyncNow(i)
 		}
 		p.join(3)
