@@ -63,7 +63,7 @@ func (d *Dir) Measure(now time.Time) {
 		log.Error("disk is nearly out of inodes, so its replicas take no more records; delete or move topics, delete other files, or enlarge the disk",
 			slog.String("dir", d.Path), slog.Int64("free_inodes", inodes.Free), slog.Int64("inodes", inodes.Total), runbook.DiskFull.Attr())
 	case full && !was:
-		log.Error("disk is full, so its replicas take no more records; shorten the retention of topics, delete or move some, or enlarge the disk",
+		log.Error("disk is full, so its replicas take no more records; enlarge the disk, move replicas to another disk, or give up old records",
 			slog.String("dir", d.Path), slog.Int64("free_bytes", usable), slog.Int64("reserve_bytes", reserve), runbook.DiskFull.Attr())
 	case was && !full:
 		log.Info("disk has room again", slog.String("dir", d.Path), slog.Int64("free_bytes", usable))

@@ -149,6 +149,9 @@ func addPartitions(v *userRequest) (string, error) {
 	if err == nil {
 		err = v.requireQuorum()
 	}
+	if err == nil {
+		err = v.kafka.CheckMayGetPartitions(v.ctx, name)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -126,6 +126,7 @@ func buildMembersTable(groups []client.Group) *table {
 func groupsResetOffsetsCommand(a *app) *cobra.Command {
 	var to string
 	var topics []string
+	var partitions []int32
 	var ok consent
 	c := &cobra.Command{
 		Use:   "reset-offsets GROUP",
@@ -137,20 +138,25 @@ func groupsResetOffsetsCommand(a *app) *cobra.Command {
 			if to == "" {
 				return usageErrorf("--to is needed: beginning, end, an offset, +N or -N from the committed offset, %s", units.MomentExamples)
 			}
+			if len(partitions) > 0 && len(topics) != 1 || strings.Contains(strings.Join(topics, ""), ":") {
+				return usageErrorf("for single partitions, name one topic: --topic orders --partition 0,2")
+			}
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, ok)
+				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, partitions, ok)
 			})
 		},
 	}
 	c.Flags().StringVar(&to, "to", "", "the new `offset`: beginning, end, a number, +N or -N from the committed offset, an age such as 15m, or a time")
 	c.Flags().StringSliceVar(&topics, "topic", nil, "only these `topics`; default: all topics with committed offsets")
+	c.Flags().Int32SliceVarP(&partitions, "partition", "p", nil, "only these `partitions` of the one --topic; default: all")
 	ok.registerFlags(c)
 	return a.addFormatFlag(c)
 }
 
-func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, ok consent) error {
+func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, partitions []int32, ok consent) error {
 	fetch, alter := adm.CommittedOffsets, adm.AlterCommittedOffsets
-	if g, _ := adm.DescribeGroupOfAnyType(ctx, name); g.IsShare { // A reset may also create the group.
+	g, _ := adm.DescribeGroupOfAnyType(ctx, name) // A reset may also create the group.
+	if g.IsShare {
 		fetch, alter = adm.ShareStartOffsets, adm.AlterShareOffsets
 	}
 	current, err := fetch(ctx, name)
@@ -166,7 +172,7 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.
 	if len(topics) == 0 {
 		return &NotFoundError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
 	}
-	plan, err := adm.PlanTopicsReset(ctx, topics, current, to)
+	plan, err := adm.PlanTopicsReset(ctx, topics, current, to, partitions...)
 	if errors.Is(err, client.ErrInvalidResetTarget) {
 		return usageErrorf("--to %s: %w", to, err)
 	} else if err != nil {
@@ -174,17 +180,32 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.
 	}
 	next := map[client.TopicPartition]int64{}
 	t := newTable("TOPIC", "PARTITION", "FROM", "TO")
+	var skipped int64
 	for _, c := range plan {
 		next[c.Partition] = c.To
 		t.addRow(c.Partition.Topic, c.Partition.Partition, c.From, c.To)
+		if c.From >= 0 {
+			skipped += max(c.To-c.From, 0)
+		}
+	}
+	if skipped > 0 { // A time in the past moves a partition forward, too, if the group lags there.
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: where TO is above FROM, the group moves forward, and skips up to %d records in all\n", skipped)
 	}
 	if !ok.isGiven() {
-		return cmp.Or(a.printTable(cmd, t), ok.endPreview(a.bootstrap))
+		return cmp.Or(a.printTable(cmd, t), checkHasNoMembers(g), ok.endPreview(a.bootstrap))
 	}
 	if err := alter(ctx, name, next); err != nil {
 		return fmt.Errorf("the offsets of group %s were not changed: %w; if the group has members, stop them first", name, err)
 	}
 	return a.printTable(cmd, t)
+}
+
+// checkHasNoMembers lets a preview fail as the change would.
+func checkHasNoMembers(g client.Group) error {
+	if len(g.Members) > 0 {
+		return fmt.Errorf("group %s has %d members, so the cluster would refuse this; stop its consumers first", g.Name, len(g.Members))
+	}
+	return nil
 }
 
 func groupsDeleteCommand(a *app) *cobra.Command {
@@ -200,7 +221,10 @@ func groupsDeleteCommand(a *app) *cobra.Command {
 						if err != nil {
 							return wrapTopicOrGroupError("group", name, err)
 						}
-						changes = append(changes, change{"delete", "group", name, fmt.Sprintf("all its offsets; it is %s, with %d members", g.State, len(g.Members))})
+						if err := checkHasNoMembers(g); err != nil {
+							return err
+						}
+						changes = append(changes, change{"delete", "group", name, "all its offsets"})
 					}
 					return a.preview(cmd, ok, a.bootstrap, changes...)
 				}
