@@ -182,7 +182,7 @@ func (a *app) addErrorHint(err error) error {
 		return err
 	case client.IsLoginError(err):
 		return fmt.Errorf("%s refused the login: %w; check --user, --mechanism, and --password-file or $%s", a.bootstrap, err, passwordVariable)
-	case errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, context.DeadlineExceeded) && !strings.Contains(err.Error(), "unable to dial"): // A dial has a shorter limit, and names its address.
 		return fmt.Errorf("no answer from %s within %v; `moldau doctor -b %[1]s` looks for the reason", a.bootstrap, a.timeout)
 	case !strings.Contains(err.Error(), "unable to dial"):
 	case a.reached.Load():
