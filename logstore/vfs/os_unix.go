@@ -43,7 +43,7 @@ func (osFS) Inodes(name string) Inodes {
 	var st unix.Statfs_t
 	err := retryOnEINTR(func() error { return unix.Statfs(name, &st) })
 	// Some shared folders of virtual machines invent their numbers, and have more free inodes than inodes.
-	if i := (Inodes{clampToInt64(st.Files), clampToInt64(uint64(st.Ffree))}); err == nil && i.Free <= i.Total { //nolint:unconvert // The type depends on the platform.
+	if i := (Inodes{clampToInt64(st.Files), clampToInt64(uint64(st.Ffree))}); err == nil && i.Free <= i.Total {
 		return i
 	}
 	return Inodes{}

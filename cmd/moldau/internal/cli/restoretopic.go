@@ -210,15 +210,15 @@ func (r *topicRestore) copyTopic(ctx context.Context, timeout time.Duration) err
 		fmt.Fprintln(r.out, "WARNING: the offsets begin at 0 and have no gaps, so they may differ from the old ones. Only Moldau lets a copy keep them. "+
 			"So the groups do not get their offsets; move them to a time with `moldau groups reset-offsets`.")
 	}
-	command := "moldau topics alter " + r.name
+	command := []string{"moldau topics alter", r.name}
 	for _, name := range []string{config.RetentionMs, config.RetentionBytes} {
 		if value, ok := r.Settings[name]; ok {
-			command += " --set " + name + "=" + value
+			command = append(command, "--set", name+"="+value)
 		} else {
-			command += " --unset " + name
+			command = append(command, "--unset", name)
 		}
 	}
-	fmt.Fprintf(r.out, "The topic has retention.ms=-1 and retention.bytes=-1, so it deletes no records. This gives it its old retention:\n  %s\n", command)
+	fmt.Fprintf(r.out, "The topic has retention.ms=-1 and retention.bytes=-1, so it deletes no records. This gives it its old retention:\n  %s\n", strings.Join(command, " "))
 	return nil
 }
 
