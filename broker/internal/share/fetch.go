@@ -157,6 +157,11 @@ func (f *activeFetch) loadPartitionsAndQueueFetch() (usable bool) {
 				added = append(added, src.partition)
 			}
 		}
+		if p := src.partition; src.Err == nil && p.window != nil && (src.inSession.lastUsed == nil || p.needsCheck) {
+			p.needsCheck = true // The fetch does not wait for the check, so that a slow coordinator delays no records.
+			p.queueStateWriteLocked()
+			g.startStateWritesLocked(p)
+		}
 		src.inSession.lastUsed = src.partition
 		src.wasLoading = src.Err == nil && src.partition.window == nil
 		usable, f.mayDecline = usable || src.Err == nil, f.mayDecline || src.Err != nil

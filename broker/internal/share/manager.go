@@ -6,7 +6,8 @@
 // of in-flight records, and waits until the share coordinator has stored that state (store.go).
 // MemberSession.Fetch loads partitions on first use, and acquires records or waits for them
 // (fetch.go). A partition is removed from memory when this broker stops leading it, when the
-// coordinator fences it, or when its group has no session on this broker (partition.go).
+// coordinator fences it, when its group has no session on this broker (partition.go), and when
+// its stored state was replaced (replaced.go).
 //
 // One mutex guards all state of a group. It is never held during I/O. Locks are taken in this order:
 // Manager.mu or sharePartition.reading, then shareGroup.mu. Without sessions, the package has no

@@ -29,6 +29,8 @@ type sharePartition struct {
 	window                  *inflight.Window // Nil during loading and after eviction.
 	evicted                 error            // The reason for the eviction, which is final.
 	leaderEpoch, stateEpoch int32
+	known                   knownState
+	needsCheck              bool // The next write must begin with checkStoredState.
 	// Only one write to the share coordinator runs at a time. Changes made during that write are
 	// collected in nextWrite.
 	runningWrite, nextWrite *pendingStateWrite

@@ -59,14 +59,37 @@ func (g *shareGroup) startStateWritesLocked(partitions ...*sharePartition) {
 		p.runningWrite, p.nextWrite = p.nextWrite, nil
 		req := &kmsg.WriteShareGroupStateRequest{GroupID: g.id}
 		p.addStateUpdateToRequestLocked(req, p.window.BeginStateWrite())
-		g.manager.goroutines.Go(func() {
-			errs := g.writePartitionStates(req, []*sharePartition{p})
-			g.mu.Lock()
-			defer g.mu.Unlock()
-			p.finishStateWriteLocked(errs[0])
-			g.startStateWritesLocked(p)
-		})
+		check := p.needsCheck || g.manager.now()-p.known.at > stateTrustTime
+		p.needsCheck = false
+		g.manager.goroutines.Go(func() { p.runStateWrite(req, check) })
 	}
+}
+
+// runStateWrite checks the stored state if asked to, and sends req unless it has no changes.
+func (p *sharePartition) runStateWrite(req *kmsg.WriteShareGroupStateRequest, check bool) {
+	g, update := p.group, req.Topics[0].Partitions[0]
+	var err error
+	if check {
+		err = p.checkStoredState(update.LeaderEpoch)
+	}
+	hasChanges := len(update.StateBatches) > 0
+	if hasChanges && err == nil {
+		err = g.writePartitionStates(req, []*sharePartition{p})[0]
+	} else if hasChanges {
+		p.reportFailedWrite(err)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if hasChanges && err == nil {
+		p.known = knownState{at: g.manager.now(), start: update.StartOffset, hasBatches: true}
+	}
+	p.finishStateWriteLocked(err)
+	g.startStateWritesLocked(p)
+}
+
+func (p *sharePartition) reportFailedWrite(err error) {
+	p.group.manager.metrics().failedWrites.Inc()
+	p.logWarning("the state of a share partition was not stored, so records may be delivered again", err)
 }
 
 func sortPartitionsByTopicID(partitions []*sharePartition) {
@@ -97,8 +120,7 @@ func (g *shareGroup) writePartitionStates(req *kmsg.WriteShareGroupStateRequest,
 		for _, result := range topic.Partitions {
 			err := coordinatorErrorFromCode(result.ErrorCode, result.ErrorMessage)
 			if err != nil {
-				m.metrics().failedWrites.Inc()
-				partitions[len(errs)].logWarning("the state of a share partition was not stored, so records may be delivered again", err)
+				partitions[len(errs)].reportFailedWrite(err)
 			}
 			errs = append(errs, err)
 		}
@@ -198,7 +220,9 @@ func (g *shareGroup) loadPartitionStates(req *kmsg.ReadShareGroupStateRequest, p
 		}
 		g.mu.Lock()
 		p.stateEpoch = states[i].StateEpoch
+		p.known = knownState{at: g.manager.now(), start: states[i].StartOffset, hasBatches: len(states[i].StateBatches) > 0}
 		if err == nil && states[i].StartOffset < 0 && settings.offsetReset != "earliest" {
+			p.known.start = window.StartOffset()
 			p.addStateUpdateToRequestLocked(starts, window.BeginStateWrite())
 			unstored, windows = append(unstored, p), append(windows, window)
 		} else {
