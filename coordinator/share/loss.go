@@ -2,19 +2,15 @@ package share
 
 // LogLoss says that a partition may have lost its records from offset End on, before the leader epoch Epoch.
 type LogLoss struct {
-	End    int64
-	Epoch  int32
-	NowEnd int64 // The present end of the log.
+	End   int64
+	Epoch int32
 }
 
 // After returns the state without the offsets that the partition has lost.
 func (state PartitionState) After(loss LogLoss) (_ PartitionState, changed bool) {
 	end := loss.End
-	switch {
-	case state.LeaderEpoch >= loss.Epoch:
+	if state.LeaderEpoch >= loss.Epoch {
 		return state, false
-	case state.LeaderEpoch == 0 && len(state.Batches) == 0:
-		end = loss.NowEnd // An administrator may have set the offset after the loss.
 	}
 	rewound := state
 	rewound.StartOffset, rewound.Batches, rewound.DeliveryCompleteCount = min(state.StartOffset, end), nil, 0

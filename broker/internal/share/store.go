@@ -251,8 +251,7 @@ func (g *shareGroup) rewindStatesAfterLoss(req *kmsg.ReadShareGroupStateRequest,
 			partitions = partitions[1:]
 			if loss := r.LastLoss(); loss != nil {
 				key := sharestate.PartitionKey{Group: g.id, TopicID: topic.TopicID, Partition: asked.Partition}
-				err := g.manager.cfg.Store.RewindState(g.manager.lifetime, key, asked.LeaderEpoch,
-					sharestate.LogLoss{End: loss.End, Epoch: loss.Epoch, NowEnd: r.LogEndOffset()})
+				err := g.manager.cfg.Store.RewindState(g.manager.lifetime, key, asked.LeaderEpoch, sharestate.LogLoss(*loss))
 				if err != nil {
 					return err
 				}

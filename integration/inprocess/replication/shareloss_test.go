@@ -28,6 +28,17 @@ func onShareClusters(t *testing.T, unsynced string, test func(cluster)) {
 	}
 }
 
+func (c cluster) resetShared(group string, offset int64) {
+	c.Helper()
+	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+		Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}},
+	}}}
+	resp, err := req.RequestWith(c.Context(), c.newClient())
+	c.must(err)
+	c.must(kerr.ErrorForCode(resp.ErrorCode))
+	c.must(kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+}
+
 func TestShareGroupThatIsAheadOfItsPartitionSkipsNothing(t *testing.T) {
 	onShareClusters(t, topic, func(c cluster) {
 		c.write("lost")
@@ -37,6 +48,21 @@ func TestShareGroupThatIsAheadOfItsPartitionSkipsNothing(t *testing.T) {
 		c.write("sugar")
 		c.wantShared("workers", "milk", "sugar")
 		c.wantShared("workers")
+	})
+}
+
+func TestShareGroupWithoutAcknowledgementsIsMovedBackUnlessResetAfterTheLoss(t *testing.T) {
+	onShareClusters(t, topic, func(c cluster) {
+		c.write("lost")
+		c.wantShared("latest")
+		c.resetShared("before", 2)
+		c.loseEnds(topic)
+		c.write("milk")
+		c.write("sugar")
+		c.resetShared("after", 2)
+		c.wantShared("after", "sugar")
+		c.wantShared("latest", "milk", "sugar")
+		c.wantShared("before", "milk", "sugar")
 	})
 }
 
@@ -59,10 +85,7 @@ func TestShareGroupWhoseEpochIsLostGoesOn(t *testing.T) {
 			beat := &kmsg.ShareGroupHeartbeatRequest{GroupID: "workers", MemberID: "visitor", MemberEpoch: -(i % 2), SubscribedTopicNames: []string{"none"}}
 			c.must(kerr.ErrorForCode(send(beat).(*kmsg.ShareGroupHeartbeatResponse).ErrorCode))
 		}
-		alter := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
-			Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 1}},
-		}}}
-		c.must(kerr.ErrorForCode(send(alter).(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode))
+		c.resetShared("workers", 1)
 		c.loseEnds(offsetsTopic)
 		c.write("milk")
 		c.wantShared("workers", "milk")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,12 +16,11 @@ import (
 )
 
 // sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code
-// for each topic that has a failed partition.
-func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest, keepsNewer bool) map[[16]byte]int16 {
+// for each topic that has a failed partition. The harmless codes count as success.
+func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest, harmless ...int16) map[[16]byte]int16 {
 	codes := map[[16]byte]int16{}
 	for i, result := range c.sendAllWithRetries(ctx, requests) {
-		// If the group's log has lost records, its epoch can be below that of a state. The group goes on with that state.
-		if result.ErrorCode == 0 || keepsNewer && result.ErrorCode == kerr.FencedStateEpoch.Code {
+		if result.ErrorCode == 0 || slices.Contains(harmless, result.ErrorCode) {
 			continue
 		}
 		if len(codes) == 0 && ctx.Err() == nil {
@@ -36,12 +36,12 @@ func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share
 // result to the group coordinator. It returns an error code for each topic that failed. The error
 // is non-nil if the group coordinator did not accept the report.
 func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest) (map[[16]byte]int16, error) {
-	return c.initializeStates(ctx, in, true)
+	// If the group's log has lost records, its epoch can be below that of a state. The group goes on with that state.
+	codes := c.sendAndCollectTopicErrors(ctx, newInitializeRequests(in), kerr.FencedStateEpoch.Code)
+	return codes, c.reportInitialization(ctx, in, codes)
 }
 
-// initializeStates takes a state with a higher epoch as a success if keepsNewer is set.
-func (c *Client) initializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest, keepsNewer bool) (map[[16]byte]int16, error) {
-	var requests []share.PartitionStateRequest
+func newInitializeRequests(in sharegroup.InitializeShareStateRequest) (requests []share.PartitionStateRequest) {
 	for topicID, offsets := range in.StartOffsets {
 		for partition, offset := range offsets {
 			requests = append(requests, share.PartitionStateRequest{
@@ -50,12 +50,15 @@ func (c *Client) initializeStates(ctx context.Context, in sharegroup.InitializeS
 			})
 		}
 	}
-	codes := c.sendAndCollectTopicErrors(ctx, requests, keepsNewer)
+	return requests
+}
+
+func (c *Client) reportInitialization(ctx context.Context, in sharegroup.InitializeShareStateRequest, codes map[[16]byte]int16) error {
 	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializeShareStateResult{InitializeShareStateRequest: in, Errors: codes})
 	if err == nil && !current.(bool) {
-		err = coordinator.ErrUnavailable
+		return coordinator.ErrUnavailable
 	}
-	return codes, err
+	return err
 }
 
 // deleteStates deletes a share group's state for the given topics, and reports the outcome to the
@@ -70,7 +73,7 @@ func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteShareStat
 			requests = append(requests, share.PartitionStateRequest{Operation: share.Delete, PartitionKey: share.PartitionKey{Group: in.Group, TopicID: topicID, Partition: partition}})
 		}
 	}
-	codes = c.sendAndCollectTopicErrors(ctx, requests, false)
+	codes = c.sendAndCollectTopicErrors(ctx, requests)
 	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeleteShareStateResult{DeleteShareStateRequest: in, Errors: codes})
 	return codes, err
 }
@@ -88,7 +91,9 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Cli
 	if len(alteration.StartOffsets) == 0 {
 		return alteration.Response, nil
 	}
-	codes, err := c.initializeStates(ctx, alteration.InitializeShareStateRequest, false)
+	requests := newInitializeRequests(alteration.InitializeShareStateRequest)
+	codes := c.sendAndCollectTopicErrors(ctx, requests)
+	c.markLeaderEpochs(ctx, requests, codes)
 	for _, topic := range alteration.Response.Topics {
 		for i := range topic.Partitions {
 			if p, code := &topic.Partitions[i], codes[topic.TopicID]; code != 0 && p.ErrorCode == 0 {
@@ -96,7 +101,7 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Cli
 			}
 		}
 	}
-	return alteration.Response, err
+	return alteration.Response, c.reportInitialization(ctx, alteration.InitializeShareStateRequest, codes)
 }
 
 // DeleteOffsets executes a DeleteShareGroupOffsets request. It returns an error only if a call to

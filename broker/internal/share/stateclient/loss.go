@@ -3,6 +3,7 @@ package stateclient
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -43,6 +44,20 @@ func (c *Client) RewindState(ctx context.Context, key share.PartitionKey, leader
 			slog.String("share_partition", key.String()), slog.Int64("first_lost_offset", loss.End))
 	}
 	return kerr.ErrorForCode(code)
+}
+
+// markLeaderEpochs stores the present leader epochs in states that an administrator has just set. So RewindState can tell
+// an offset that was set after a loss from one that was set before it. It adds its failures to codes.
+func (c *Client) markLeaderEpochs(ctx context.Context, set []share.PartitionStateRequest, codes map[[16]byte]int16) {
+	var reads []share.PartitionStateRequest
+	for _, r := range set {
+		if topic, ok := c.opts.Image().TopicByID(r.TopicID); ok && codes[r.TopicID] == 0 {
+			if p, ok := topic.Partition(r.Partition); ok && p.LeaderEpoch > 0 {
+				reads = append(reads, share.PartitionStateRequest{Operation: share.Read, PartitionKey: r.PartitionKey, PartitionState: share.PartitionState{LeaderEpoch: p.LeaderEpoch}})
+			}
+		}
+	}
+	maps.Copy(codes, c.sendAndCollectTopicErrors(ctx, reads, kerr.FencedLeaderEpoch.Code))
 }
 
 // recreateLostStates creates the missing states that a group lists as initialized. It reports whether there was one.
