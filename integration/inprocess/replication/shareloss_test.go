@@ -91,3 +91,12 @@ func TestShareGroupWhoseEpochIsLostGoesOn(t *testing.T) {
 		c.wantShared("workers", "milk")
 	})
 }
+
+func TestShareGroupThatIsLostKeepsItsBacklog(t *testing.T) {
+	onShareClusters(t, offsetsTopic, func(c cluster) {
+		c.wantShared("latest")
+		c.write("backlog")
+		c.loseEnds(offsetsTopic)
+		c.wantShared("latest", "backlog")
+	})
+}

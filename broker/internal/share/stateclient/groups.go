@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,24 +21,29 @@ import (
 func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest, harmless ...int16) map[[16]byte]int16 {
 	codes := map[[16]byte]int16{}
 	for i, result := range c.sendAllWithRetries(ctx, requests) {
-		if result.ErrorCode == 0 || slices.Contains(harmless, result.ErrorCode) {
-			continue
+		if result.ErrorCode != 0 && !slices.Contains(harmless, result.ErrorCode) {
+			c.noteTopicError(ctx, codes, requests[i], result)
 		}
-		if len(codes) == 0 && ctx.Err() == nil {
-			c.opts.Logger.Warn("share group state was not initialized or deleted", slog.String("share_partition", requests[i].String()),
-				slog.String("err", *cmp.Or(result.ErrorMessage, errorMessageForCode(result.ErrorCode))))
-		}
-		codes[requests[i].TopicID] = result.ErrorCode
 	}
 	return codes
+}
+
+// noteTopicError adds a failure to codes, and logs the first one.
+func (c *Client) noteTopicError(ctx context.Context, codes map[[16]byte]int16, req share.PartitionStateRequest, result share.PartitionStateResult) {
+	if len(codes) == 0 && ctx.Err() == nil {
+		c.opts.Logger.Warn("share group state was not initialized or deleted", slog.String("share_partition", req.String()),
+			slog.String("err", *cmp.Or(result.ErrorMessage, errorMessageForCode(result.ErrorCode))))
+	}
+	codes[req.TopicID] = result.ErrorCode
 }
 
 // InitializeStates creates a group's partition states at the share coordinators, and then reports the
 // result to the group coordinator. It returns an error code for each topic that failed. The error
 // is non-nil if the group coordinator did not accept the report.
 func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest) (map[[16]byte]int16, error) {
+	requests, codes := c.dropStartedPartitions(ctx, newInitializeRequests(in))
 	// If the group's log has lost records, its epoch can be below that of a state. The group goes on with that state.
-	codes := c.sendAndCollectTopicErrors(ctx, newInitializeRequests(in), kerr.FencedStateEpoch.Code)
+	maps.Copy(codes, c.sendAndCollectTopicErrors(ctx, requests, kerr.FencedStateEpoch.Code))
 	return codes, c.reportInitialization(ctx, in, codes)
 }
 

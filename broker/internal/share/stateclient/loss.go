@@ -60,6 +60,25 @@ func (c *Client) markLeaderEpochs(ctx context.Context, set []share.PartitionStat
 	maps.Copy(codes, c.sendAndCollectTopicErrors(ctx, reads, kerr.FencedLeaderEpoch.Code))
 }
 
+// dropStartedPartitions returns the initializations whose state has no start offset yet, and an error code for each topic
+// where that is unknown. A group whose log has lost records takes its partitions for new, and would overwrite their states.
+func (c *Client) dropStartedPartitions(ctx context.Context, all []share.PartitionStateRequest) (fresh []share.PartitionStateRequest, codes map[[16]byte]int16) {
+	summaries := make([]share.PartitionStateRequest, len(all))
+	for i, r := range all {
+		summaries[i] = share.PartitionStateRequest{Operation: share.ReadSummary, PartitionKey: r.PartitionKey}
+	}
+	codes = map[[16]byte]int16{}
+	for i, summary := range c.sendAllWithRetries(ctx, summaries) {
+		switch {
+		case summary.ErrorCode != 0:
+			c.noteTopicError(ctx, codes, all[i], summary)
+		case summary.StartOffset == share.Unknown:
+			fresh = append(fresh, all[i])
+		}
+	}
+	return fresh, codes
+}
+
 // recreateLostStates creates the missing states that a group lists as initialized. It reports whether there was one.
 func (c *Client) recreateLostStates(ctx context.Context, req *kmsg.ReadShareGroupStateRequest, resp *kmsg.ReadShareGroupStateResponse) bool {
 	var missing []share.PartitionStateRequest
