@@ -138,7 +138,9 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *
 	if !layers.TopicSettingGetter().Bool(deadLetterOptInSetting) {
 		return nil, nil, fmt.Errorf("the topic %s needs %s=true: %w", name, deadLetterOptInSetting, kerr.InvalidConfig)
 	}
-	return topic, new(replica.NewTopicConfig(layers.TopicSettingGetter()).Rules), nil
+	cfg := replica.NewTopicConfig(layers.TopicSettingGetter())
+	cfg.Rules.MaxBytes = int(min(int64(cfg.Rules.MaxBytes), cfg.Log.SegmentBytes)) // A log refuses a batch that is larger than a segment.
+	return topic, &cfg.Rules, nil
 }
 
 // buildDeadLetterBatch puts as many dead letters as fit into one batch. It also returns the offset

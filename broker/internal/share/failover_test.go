@@ -3,6 +3,7 @@ package share_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -187,6 +188,18 @@ func TestDeadLettersFitTheirTopic(t *testing.T) {
 8 bytes jobs 0 4 workers 2 Offset delivery count exceeded the threshold.
 `)
 	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "max.message.bytes=1000"))
+}
+
+func TestDeadLettersFitTheSegmentsOfTheirTopic(t *testing.T) {
+	runWithQueue(t, 1, func(q *queueCluster) {
+		q.configureGroup(deadLetterSettings...)
+		q.produce(0, append(make([]string, 49), strings.Repeat("a", 5000))...)
+		a := q.newMember("a")
+		a.fetch(50)
+		q.expectEqual(a.acknowledge(0, slices.Repeat([]int8{inflight.Reject}, 50)...), "")
+		synctest.Wait()
+		q.expectEqual(strconv.Itoa(len(q.Records("dlq.jobs"))), "50")
+	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "segment.bytes=4096"))
 }
 
 func TestOversizedCompressedRecordDoesNotEmptyLaterDeadLetters(t *testing.T) {
