@@ -132,7 +132,7 @@ func (c *compactionRound) errIfStopped() error {
 // mayCompact reports whether the settings and the condition of the log allow compaction.
 func (l *Log) mayCompact() bool {
 	writable := !l.closed.Load() && l.Err() == nil
-	return writable && l.config.Load().Compact && !l.IsOvertaken()
+	return writable && l.config.Load().Compact && !l.IsOvertaken() && !l.Store().holdsRetention.Load()
 }
 
 // buildOffsetMap returns a map from each key to its last offset, for the part of the log that is not

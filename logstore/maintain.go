@@ -113,8 +113,8 @@ func (s *Store) ApplyRetention(now time.Time) error {
 	return errors.Join(errs...)
 }
 
-// HoldRetention makes the logs of partitions ignore retention.ms and retention.bytes while hold is true. It returns the
-// previous value.
+// HoldRetention makes the logs of partitions ignore retention.ms and retention.bytes while hold is true, and stops their
+// compaction. It returns the previous value.
 func (s *Store) HoldRetention(hold bool) (was bool) { return s.holdsRetention.Swap(hold) }
 
 // allLogs returns all logs. The metadata log comes last.

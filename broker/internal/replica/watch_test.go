@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -92,6 +93,27 @@ func TestRetentionIsNoticed(t *testing.T) {
 	if _, tags := drainWaiter(w); len(tags) != 0 {
 		t.Error("nothing moved, and it was noticed")
 	}
+}
+
+func TestCompactionWaitsForTheController(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, cfg := newSingleBroker(t), defaultTopicConfig()
+		cfg.Log.Compact, cfg.Log.SegmentBytes = true, 100
+		h.cfg["t"] = cfg
+		h.c.createTopic()
+		for range 3 {
+			mustProduce(t, h.partition(), "a")
+		}
+		for _, isCutOff := range []bool{true, false} {
+			h.m.opt.IsCutOff = func() bool { return isCutOff }
+			h.runFor(time.Minute, ScrubOptions{})
+			log := h.partition().log
+			before := log.Size()
+			if log.Store().CompactNow(t.Context(), logstore.CleanerConfig{MapBytes: 1 << 14}); (log.Size() == before) != isCutOff {
+				t.Errorf("cut off %v: the cleaner has left %d of %d bytes", isCutOff, log.Size(), before)
+			}
+		}
+	})
 }
 
 func TestRetentionWaitsForTheController(t *testing.T) {
