@@ -27,8 +27,8 @@ func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
 // noteRole must be called before the replica gets its next role. was is nil for the first.
 func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 	switch {
-	case next.Leader == node && (was == nil || was.Leader != node):
-		wasComplete := was != nil && slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node)
+	case next.Leader == node && (was == nil || was.Leader != node || was.LeaderEpoch != next.LeaderEpoch):
+		wasComplete := was != nil && slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node) && !mayHaveMissedCommits(node, was, next)
 		if p.mayBeShort.Load() || next.Recovering && !wasComplete {
 			p.leadsAfterLoss.Store(true)
 		}
@@ -36,6 +36,18 @@ func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 	case next.Leader >= 0 && slices.Contains(next.ISR, node):
 		p.mayBeShort.Store(false) // It has copied what it had lost.
 	}
+}
+
+// mayHaveMissedCommits reports whether another leader may have committed records without this node between two images. A
+// broker that was frozen or cut off gets many changes in one image.
+func mayHaveMissedCommits(node int32, was, next *controller.Partition) bool {
+	switch {
+	case len(was.Replicas) == 1 && len(next.Replicas) == 1:
+		return false
+	case was.Leader >= 0 && was.Leader != node:
+		return next.PartitionEpoch > was.PartitionEpoch+1
+	}
+	return next.LeaderEpoch > was.LeaderEpoch+1
 }
 
 // forgetPowerCutIfSettled runs periodically. It forgets the power cut of a directory at the second run in which all replicas
