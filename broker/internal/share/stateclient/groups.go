@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,33 +17,37 @@ import (
 )
 
 // sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code
-// for each topic that has a failed partition.
-func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest, keepsNewer bool) map[[16]byte]int16 {
+// for each topic that has a failed partition. The harmless codes count as success.
+func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest, harmless ...int16) map[[16]byte]int16 {
 	codes := map[[16]byte]int16{}
 	for i, result := range c.sendAllWithRetries(ctx, requests) {
-		// If the group's log has lost records, its epoch can be below that of a state. The group goes on with that state.
-		if result.ErrorCode == 0 || keepsNewer && result.ErrorCode == kerr.FencedStateEpoch.Code {
-			continue
+		if result.ErrorCode != 0 && !slices.Contains(harmless, result.ErrorCode) {
+			c.noteTopicError(ctx, codes, requests[i], result)
 		}
-		if len(codes) == 0 && ctx.Err() == nil {
-			c.opts.Logger.Warn("share group state was not initialized or deleted", slog.String("share_partition", requests[i].String()),
-				slog.String("err", *cmp.Or(result.ErrorMessage, errorMessageForCode(result.ErrorCode))))
-		}
-		codes[requests[i].TopicID] = result.ErrorCode
 	}
 	return codes
+}
+
+// noteTopicError adds a failure to codes, and logs the first one.
+func (c *Client) noteTopicError(ctx context.Context, codes map[[16]byte]int16, req share.PartitionStateRequest, result share.PartitionStateResult) {
+	if len(codes) == 0 && ctx.Err() == nil {
+		c.opts.Logger.Warn("share group state was not initialized or deleted", slog.String("share_partition", req.String()),
+			slog.String("err", *cmp.Or(result.ErrorMessage, errorMessageForCode(result.ErrorCode))))
+	}
+	codes[req.TopicID] = result.ErrorCode
 }
 
 // InitializeStates creates a group's partition states at the share coordinators, and then reports the
 // result to the group coordinator. It returns an error code for each topic that failed. The error
 // is non-nil if the group coordinator did not accept the report.
 func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest) (map[[16]byte]int16, error) {
-	return c.initializeStates(ctx, in, true)
+	requests, codes := c.dropStartedPartitions(ctx, newInitializeRequests(in))
+	// If the group's log has lost records, its epoch can be below that of a state. The group goes on with that state.
+	maps.Copy(codes, c.sendAndCollectTopicErrors(ctx, requests, kerr.FencedStateEpoch.Code))
+	return codes, c.reportInitialization(ctx, in, codes)
 }
 
-// initializeStates takes a state with a higher epoch as a success if keepsNewer is set.
-func (c *Client) initializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest, keepsNewer bool) (map[[16]byte]int16, error) {
-	var requests []share.PartitionStateRequest
+func newInitializeRequests(in sharegroup.InitializeShareStateRequest) (requests []share.PartitionStateRequest) {
 	for topicID, offsets := range in.StartOffsets {
 		for partition, offset := range offsets {
 			requests = append(requests, share.PartitionStateRequest{
@@ -50,12 +56,15 @@ func (c *Client) initializeStates(ctx context.Context, in sharegroup.InitializeS
 			})
 		}
 	}
-	codes := c.sendAndCollectTopicErrors(ctx, requests, keepsNewer)
+	return requests
+}
+
+func (c *Client) reportInitialization(ctx context.Context, in sharegroup.InitializeShareStateRequest, codes map[[16]byte]int16) error {
 	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializeShareStateResult{InitializeShareStateRequest: in, Errors: codes})
 	if err == nil && !current.(bool) {
-		err = coordinator.ErrUnavailable
+		return coordinator.ErrUnavailable
 	}
-	return codes, err
+	return err
 }
 
 // deleteStates deletes a share group's state for the given topics, and reports the outcome to the
@@ -70,7 +79,7 @@ func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteShareStat
 			requests = append(requests, share.PartitionStateRequest{Operation: share.Delete, PartitionKey: share.PartitionKey{Group: in.Group, TopicID: topicID, Partition: partition}})
 		}
 	}
-	codes = c.sendAndCollectTopicErrors(ctx, requests, false)
+	codes = c.sendAndCollectTopicErrors(ctx, requests)
 	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeleteShareStateResult{DeleteShareStateRequest: in, Errors: codes})
 	return codes, err
 }
@@ -88,7 +97,9 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Cli
 	if len(alteration.StartOffsets) == 0 {
 		return alteration.Response, nil
 	}
-	codes, err := c.initializeStates(ctx, alteration.InitializeShareStateRequest, false)
+	requests := newInitializeRequests(alteration.InitializeShareStateRequest)
+	codes := c.sendAndCollectTopicErrors(ctx, requests)
+	c.markLeaderEpochs(ctx, requests, codes)
 	for _, topic := range alteration.Response.Topics {
 		for i := range topic.Partitions {
 			if p, code := &topic.Partitions[i], codes[topic.TopicID]; code != 0 && p.ErrorCode == 0 {
@@ -96,7 +107,7 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Cli
 			}
 		}
 	}
-	return alteration.Response, err
+	return alteration.Response, c.reportInitialization(ctx, alteration.InitializeShareStateRequest, codes)
 }
 
 // DeleteOffsets executes a DeleteShareGroupOffsets request. It returns an error only if a call to
