@@ -72,15 +72,17 @@ type ObjectID struct {
 // A dot follows the base offset, because kafka-dump-log reads the offset from the name up to the first dot.
 const stemFormat = "%020d.%d-%d-%016x"
 
+const logSuffix, auxSuffix = ".log", ".aux"
+
 func (e Entry) stem() string {
 	return fmt.Sprintf(stemFormat, e.Base, e.ID.Generation, e.ID.Epoch, e.ID.Random)
 }
 
 // LogKey returns the key of a segment's batches.
-func (e Entry) LogKey() string { return e.stem() + ".log" }
+func (e Entry) LogKey() string { return e.stem() + logSuffix }
 
 // AuxKey returns the key of a segment's Aux.
-func (e Entry) AuxKey() string { return e.stem() + ".aux" }
+func (e Entry) AuxKey() string { return e.stem() + auxSuffix }
 
 // PageKey returns the key of a page.
 func (e Entry) PageKey() string { return PageFolder + e.stem() }

@@ -36,6 +36,7 @@ type Writer struct {
 	obsolete  []string
 	uploaded  *Entry // Stored, but in no ledger yet.
 	pages     map[ObjectID][]Entry
+	isStored  map[string]bool // By Entry.stem, for the segments that dropAbsent has looked for.
 	chores    chores
 	notices   []error
 
@@ -168,7 +169,7 @@ var errNotListed = errors.New("the store does not list an object that it has jus
 
 // NewWriter returns the writer of a term. It draws the ids of objects and the pauses after failures from rng.
 func NewWriter(term Term, rng *rand.Rand) *Writer {
-	return &Writer{term: term, rng: rng, pages: map[ObjectID][]Entry{}}
+	return &Writer{term: term, rng: rng, isStored: map[string]bool{}, pages: map[ObjectID][]Entry{}}
 }
 
 // Confirmed returns the newest confirmed ledger, or nil.
@@ -283,12 +284,22 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 		}
 		next.Start = min(next.Start, max(end, f.Start))
 	}
+	namedEnd := next.End
+	if look := w.dropAbsent(next, f); look.Kind != None {
+		w.puts, w.notices = nil, w.notices[:notices] // The next call begins anew.
+		return look
+	}
+	clear(w.isStored)
+	hasDropped := next.End < namedEnd
 	isEmpty := next.End <= max(next.Start, f.Start) // Nothing can be read from the bucket.
 	// Without its log start offset, a replica cannot tell whether an empty bucket should have anything.
-	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !f.StartIsGuess) {
+	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !f.StartIsGuess || hasDropped) {
 		w.phase, w.current, w.puts, w.notices = listing, nil, nil, w.notices[:notices] // The objects may come back.
 		w.fail(nowMs, ledgerLane, &MissingError{from, f.LocalStart})
 		return Task{}
+	}
+	if hasDropped {
+		w.notices = append(w.notices, fmt.Errorf("the bucket lacks the objects of the offsets %d to %d; this leader still has the records, and uploads them again", next.End, namedEnd-1))
 	}
 	if isEmpty {
 		next.raiseStart(nowMs, f, f.LocalStart)
@@ -298,14 +309,42 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 	return Task{}
 }
 
+// dropAbsent cuts off the newest entries of a ledger as long as their objects are not in the bucket. A copy that was made
+// while brokers ran has such a ledger. It stops at the first entry that has left the disk. It may return a task that must come first.
+func (w *Writer) dropAbsent(l *Ledger, f Facts) Task {
+	for start := max(l.Start, f.Start, l.Deleted); l.End > start; {
+		page, load := w.pageAt(l.End - 1)
+		entries := Above(page, l.End-1)
+		if len(entries) == 0 || entries[0].Base >= l.End {
+			return load
+		}
+		e := entries[0]
+		switch isStored, known := w.isStored[e.stem()]; {
+		case !known:
+			return Task{Kind: List, Key: e.stem()}
+		case isStored:
+			return Task{}
+		}
+		if l.Cut(max(e.Base, start), page); l.End < f.LocalStart {
+			break
+		}
+	}
+	return Task{}
+}
+
 // takeOver brings the ledger of an older generation back to the time of the restore. It may return a task that must
 // come first.
 func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
 	// What is on disk is uploaded again: the old cluster may have committed a transaction that the restore has aborted.
 	at := f.LocalStart
 	entries, load := w.pageAt(at - 1)
-	if entries = Above(entries, at-1); len(entries) > 0 && entries[0].Base < at {
-		at = entries[0].End
+	if entries = Above(entries, at-1); len(entries) > 0 && entries[0].Base < at && at < entries[0].End {
+		switch {
+		case f.Start < at: // The segment was uploaded before the cut, because a part of it had left the disk.
+			at = entries[0].End
+		case l.Version.Generation < w.term.Generation: // The old cluster's later cuts may need the object, so no trim may reach it.
+			at = entries[0].Base
+		}
 	}
 	if load.Kind == None {
 		entries, load = w.pageAt(at)
@@ -433,6 +472,10 @@ func (w *Writer) apply(t Task, r Result) (err error) {
 	case confirming:
 		return w.onListedAfterLedger(r.Keys)
 	case deciding, fenced:
+		if t.Kind == List && !w.confirmed {
+			w.isStored[t.Key] = slices.Contains(r.Keys, t.Key+logSuffix) && slices.Contains(r.Keys, t.Key+auxSuffix)
+			return nil
+		}
 		if t.Kind != Upload {
 			return w.applyChore(t, r)
 		}
@@ -477,6 +520,10 @@ func (w *Writer) onListedAfterLedger(keys []string) error {
 	if v, _ := Newest(keys); v != w.draft.Version {
 		w.phase, w.puts = storing, []Task{{Kind: Put, Key: own, Data: w.draft.Encode()}}
 		return errNotListed
+	}
+	if w.confirmed && !slices.Contains(keys, w.current.Version.Key()) { // Only this writer or a higher term deletes it.
+		w.notices = append(w.notices, fmt.Errorf("the bucket has lost %s, so it may have gone back to an earlier state; "+
+			"run moldau remote verify, and bring back the segments below offset %d that it lacks", w.current.Version.Key(), w.current.End))
 	}
 	w.current, w.confirmed, w.draft, w.phase = w.draft, true, nil, deciding
 	// The claim stays. A listing is no snapshot, so it could miss both a ledger and the one that replaces it.

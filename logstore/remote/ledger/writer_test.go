@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -23,7 +24,7 @@ func newBucket(segments int, change func(*Ledger)) bucket {
 		if page := l.Append(e, []Epoch{{}}); page != nil {
 			b[l.Pages[len(l.Pages)-1].PageKey()] = EncodePage(page)
 		}
-		b[e.LogKey()] = nil
+		b[e.LogKey()], b[e.AuxKey()] = nil, nil
 	}
 	change(l)
 	b[l.Version.Key()] = l.Encode()
@@ -105,6 +106,71 @@ func TestFirstLedger(t *testing.T) {
 	}
 }
 
+// The partition was added after the cut, and again after the restore. So both logs begin with the leader epoch 0.
+func TestRestoredLogWithoutTieredRecordsAdoptsNone(t *testing.T) {
+	for _, start := range []int64{0, 1, 10, 15} {
+		b, w := newBucket(5, func(*Ledger) {}), NewWriter(Term{Generation: 1}, rand.New(rand.NewPCG(1, 1)))
+		f := Facts{Start: start, LocalStart: start, End: 60, Epochs: []Epoch{{0, 0}}, RetentionBytes: -1, RetentionMs: -1}
+		if b.run(w, 1000, f); w.Confirmed() == nil || w.End() > start || w.Start(1000, f) != start {
+			t.Errorf("a log that starts at %d has the ledger %+v", start, w.Confirmed())
+		}
+		if b.run(w, 2000, f); b.segments() != 5-int(start/10) { // The later cuts of the old cluster need the others.
+			t.Errorf("a log that starts at %d leaves %d segments", start, b.segments())
+		}
+	}
+}
+
+// The bucket was copied while brokers ran: first the segments, and later a ledger that names newer ones, too.
+func TestLedgerCountsOnlyAsFarAsItsSegmentsAreThere(t *testing.T) {
+	for name, c := range map[string]struct {
+		segments, copied int
+		facts            Facts
+		wantEnd          int64 // 0 if the writer must stall.
+	}{
+		"they have left the disk":        {5, 3, Facts{LocalStart: 50}, 0},
+		"one has left the disk":          {5, 3, Facts{LocalStart: 40}, 0},
+		"the log start is not known":     {1, 0, Facts{LocalStart: 10, StartIsGuess: true}, 0},
+		"the disk still has them":        {5, 3, Facts{LocalStart: 30}, 30},
+		"some of them are in a page":     {1300, 1000, Facts{LocalStart: 30}, 10_000},
+		"the operator has given them up": {5, 3, Facts{Start: 45, LocalStart: 45}, 45},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, w := newBucket(c.segments, func(*Ledger) {}), NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
+			whole, f := maps.Clone(b), c.facts
+			for i := c.copied; i < c.segments; i++ {
+				e := Entry{Base: 10 * int64(i), ID: ObjectID{Random: uint64(i)}}
+				if delete(b, e.AuxKey()); i > c.copied {
+					delete(b, e.LogKey())
+				}
+			}
+			f.End, f.RetentionBytes, f.RetentionMs, f.DeleteDelayMs = 10*int64(c.segments), -1, -1, 100
+			b.run(w, 1000, f)
+			if _, stalls := errors.AsType[*MissingError](w.Err()); w.End() != c.wantEnd || stalls != (c.wantEnd == 0) {
+				t.Fatalf("the ledger ends at %d, and the error is %v", w.End(), w.Err())
+			}
+			if c.wantEnd == 0 {
+				maps.Copy(b, whole)
+				if b.run(w, 2000, f); w.End() != f.End || w.Err() != nil {
+					t.Errorf("with all objects, the ledger ends at %d, and the error is %v", w.End(), w.Err())
+				}
+			}
+		})
+	}
+}
+
+func TestBucketThatGoesBackUnderALeaderIsReported(t *testing.T) {
+	b, w := bucket{}, NewWriter(Term{}, rand.New(rand.NewPCG(1, 1)))
+	upload := func(b bucket, end int64) int {
+		b.run(w, end, Facts{End: end, Ready: end, RetentionBytes: -1, RetentionMs: -1})
+		return len(w.TakeNotices())
+	}
+	first := upload(b, 10)
+	snapshot := maps.Clone(b)
+	if second, third := upload(b, 20), upload(snapshot, 30); first+second != 0 || third != 1 {
+		t.Errorf("the uploads have %d, %d and %d notices", first, second, third)
+	}
+}
+
 // The new leader has written beyond the ledger's log start before it reads the ledger.
 func TestDeletionBeforeAnUncleanElectionSparesNewRecords(t *testing.T) {
 	for _, segments := range []int{0, 5} {
@@ -126,15 +192,16 @@ func TestAMillionSegmentsExpire(t *testing.T) {
 			b[l.Pages[len(l.Pages)-1].PageKey()] = EncodePage(page)
 		}
 	}
-	b[l.Version.Key()] = l.Encode()
+	last := l.Entries[len(l.Entries)-1]
+	b[l.Version.Key()], b[last.LogKey()], b[last.AuxKey()] = l.Encode(), nil, nil
 	f := Facts{LocalStart: l.End, End: l.End, RetentionBytes: 10 * kept, RetentionMs: -1}
 	w, deleted := NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1))), 0
 	for now := range int64(segments/PageEntries + 10) { // A round passes one page.
 		f.Start = w.Start(now, f)
 		deleted += b.run(w, now, f)
 	}
-	if size := len(w.Confirmed().Encode()); deleted != segments-kept || size > 1000 || len(b) != 2 {
-		t.Errorf("%d segments are deleted, the ledger has %d bytes, and the bucket has %d pages, ledgers and claims", deleted, size, len(b))
+	if size := len(w.Confirmed().Encode()); deleted != segments-kept || size > 1000 || len(b) != 4 {
+		t.Errorf("%d segments are deleted, the ledger has %d bytes, and the bucket has %d objects", deleted, size, len(b))
 	}
 }
 
