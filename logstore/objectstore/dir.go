@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -19,14 +20,15 @@ import (
 // Dir is a [Store] in a directory, with one file for each object. Several processes may share it.
 //
 // The directory must exist. Dir never creates it, because a missing directory may be a volume that is
-// not mounted. A call to a file system that hangs cannot be canceled.
+// not mounted. A call fails if the file system hangs; see dirwait.go.
 type Dir struct {
-	fs   vfs.FS
-	root string
+	fs      vfs.FS
+	root    string
+	overdue atomic.Int32 // Counts the calls that have had their time, and still wait for the file system.
 }
 
 // NewDir returns the store in the directory root.
-func NewDir(fsys vfs.FS, root string) *Dir { return &Dir{fsys, filepath.Clean(root)} }
+func NewDir(fsys vfs.FS, root string) *Dir { return &Dir{fs: fsys, root: filepath.Clean(root)} }
 
 func (d *Dir) path(key string) string { return filepath.Join(d.root, filepath.FromSlash(key)) }
 
@@ -39,8 +41,7 @@ func (d *Dir) checkRoot() error {
 	return err
 }
 
-// Put implements [Store]. The object is durable when Put returns.
-func (d *Dir) Put(ctx context.Context, key string, body io.ReaderAt, size int64) error {
+func (d *Dir) put(ctx context.Context, key string, body io.ReaderAt, size int64) error {
 	if err := errors.Join(ctx.Err(), checkKey(key), d.checkRoot()); err != nil {
 		return err
 	}
@@ -85,8 +86,7 @@ func (d *Dir) write(name string, body io.ReaderAt, size int64) (err error) {
 	return f.Sync()
 }
 
-// Get implements [Store].
-func (d *Dir) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+func (d *Dir) get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
 	if err := errors.Join(ctx.Err(), checkKey(key)); err != nil {
 		return nil, err
 	}
@@ -118,8 +118,7 @@ func (d *Dir) Get(ctx context.Context, key string, offset, length int64) ([]byte
 	return data, nil
 }
 
-// List implements [Store].
-func (d *Dir) List(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
+func (d *Dir) list(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
 	l := dirListing{Dir: d, prefix: prefix, after: after, limit: limit}
 	if err := l.walk(ctx, prefix[:strings.LastIndex(prefix, "/")+1]); err != nil {
 		return nil, err
@@ -181,8 +180,8 @@ func (l *dirListing) visit(ctx context.Context, key string) error {
 	return nil
 }
 
-// Delete implements [Store]. Empty folders stay, because a Put may be about to use them.
-func (d *Dir) Delete(ctx context.Context, key string) error {
+// remove leaves empty folders, because a Put may be about to use them.
+func (d *Dir) remove(ctx context.Context, key string) error {
 	if err := errors.Join(ctx.Err(), checkKey(key)); err != nil {
 		return err
 	}

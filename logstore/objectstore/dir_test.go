@@ -1,0 +1,61 @@
+package objectstore
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// countedBody counts its reads.
+type countedBody struct{ reads atomic.Int32 }
+
+func (b *countedBody) ReadAt(p []byte, _ int64) (int, error) { b.reads.Add(1); return len(p), nil }
+
+func TestDirectoryThatHangsFailsItsCalls(t *testing.T) {
+	body := new(countedBody)
+	for name, call := range map[string]func(context.Context, Store) error{
+		"put":    func(ctx context.Context, s Store) error { return s.Put(ctx, "a", body, 1) },
+		"get":    func(ctx context.Context, s Store) error { _, err := s.Get(ctx, "b", 0, ToEnd); return err },
+		"list":   func(ctx context.Context, s Store) error { _, err := s.List(ctx, "", "", 0); return err },
+		"delete": func(ctx context.Context, s Store) error { return s.Delete(ctx, "c") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := vfs.NewFaultFS(vfs.NewMemFS())
+				d, back := NewDir(disk, "/store"), make(chan struct{})
+				if err := errors.Join(disk.MkdirAll("/store", 0o755), PutBytes(t.Context(), d, "b", nil)); err != nil {
+					t.Fatal(err)
+				}
+				var waiting atomic.Int32
+				disk.SetBeforeCallHook(func(vfs.FileSystemCall) { waiting.Add(1); <-back })
+				time.AfterFunc(24*time.Hour, func() { close(back) })
+				body.reads.Store(0)
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				if err := call(ctx, d); !errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("a call that is canceled returns %v", err)
+				}
+				for range 10 {
+					if err := call(t.Context(), d); !errors.Is(err, errHangs) {
+						t.Errorf("a call returns %v", err)
+					}
+				}
+				if waiting.Load() > 2 {
+					t.Errorf("%d calls wait for the file system", waiting.Load())
+				}
+				if time.Sleep(24 * time.Hour); body.reads.Load() > 0 {
+					t.Error("the body was read after Put had returned")
+				}
+				if err := call(t.Context(), d); err != nil {
+					t.Errorf("after the file system is back: %v", err)
+				}
+			})
+		})
+	}
+}
