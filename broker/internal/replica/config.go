@@ -87,6 +87,9 @@ func (c *TopicConfig) setTiering(v config.SettingValueGetter) {
 	if l.Tiered, l.DeleteTiered = v.Bool(config.RemoteStorageEnable), v.Bool(config.RemoteDeleteOnDisable); !l.Tiered {
 		return
 	}
+	// The controller refuses both for a topic, but the brokers' default can change later. A cleaner would drop tombstones
+	// whose keys stay in the bucket.
+	l.Compact, c.Rules.Compacted = false, false
 	localBytes, localAge := v.LocalRetention(config.LocalRetentionBytes), v.DurationFromMillis(config.LocalRetentionMs)
 	if v.Int(config.LocalRetentionMs) == -2 {
 		localAge = v.DurationFromMillis(config.RetentionMs)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -318,6 +319,22 @@ func TestRestoredClusterStopsThisOne(t *testing.T) {
 		if c.wait(30 * time.Second); c.objects(".log") != before {
 			t.Errorf("%d of %d segments are left", c.objects(".log"), before)
 		}
+	})
+}
+
+func TestCompactionByDefaultLeavesATieredTopicAlone(t *testing.T) {
+	run(t, 1, "", "", func(c *cluster) {
+		c.must(c.admin(func(a *kadm.Client) error {
+			results, err := a.AlterBrokerConfigs(c.ctx(), []kadm.AlterConfig{{Name: "log.cleanup.policy", Value: new("compact")}})
+			if err != nil {
+				return err
+			}
+			return results[0].Err
+		}))
+		c.wait(time.Second)
+		c.produce(6)
+		c.awaitEmptyDisks("t", 1)
+		c.expectRecords(1, 0)
 	})
 }
 
