@@ -396,7 +396,7 @@ func TestEmptyClusterLeavesTheBackupAlone(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		old := newCluster(t, store, 3).start()
 		old.createTopic("t", 1)
-		waitForCut()
+		letPass(time.Minute) // Two brokers may both lead the first round. It then takes two more until the newest cut has the topic.
 		old.stop(broker.ErrAbort)
 		keys := store.Keys()
 		empty := newCluster(t, store, 3).start() // The same voters give the same cluster id.

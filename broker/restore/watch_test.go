@@ -62,6 +62,25 @@ func TestBackupBeginsAgainAfterItsObjectsAreDeleted(t *testing.T) {
 	}
 }
 
+func TestDamagedCutIsReplaced(t *testing.T) {
+	for name, which := range map[string]int{"the full cut": 0, "a cut that builds on it": 1} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+				c := startWithChain(t, store)
+				key := keysBelow(store, catalog.CutsFolder)[which]
+				data, err := objectstore.GetAll(t.Context(), store, key)
+				must(t, err)
+				data[len(data)/2] ^= 1
+				must(t, objectstore.PutBytes(t.Context(), store, key, data))
+				letPass(62 * time.Minute)
+				must(t, restore.Verify(t.Context(), store, restore.Choice{}, io.Discard))
+				expectCopy(t, store, restore.Choice{}, "0 1")
+				expectText(t, c.log, "a cut of the backup is damaged")
+			})
+		})
+	}
+}
+
 func TestAgeCountsNoCutThatIsGone(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		c := startWithChain(t, store)

@@ -165,6 +165,12 @@ func (f Folder) Claim(ctx context.Context, t ledger.Term) error {
 	return f.put(ctx, ledger.Version{Term: t}.Key(), nil)
 }
 
+// HasClaim reports whether the store has the claim of a term. It stays as long as no higher term has come.
+func (f Folder) HasClaim(ctx context.Context, t ledger.Term) (bool, error) {
+	keys, err := f.list(ctx, ledger.Version{Term: t}.Key(), "")
+	return len(keys) > 0, err
+}
+
 // PutLedger stores a ledger under its version. It is for tools that know that no rival has their generation.
 func (f Folder) PutLedger(ctx context.Context, l *ledger.Ledger) error {
 	return f.put(ctx, l.Version.Key(), l.Encode())

@@ -81,6 +81,7 @@ const (
 	stepGroups   step = "groups"
 	stepRecords  step = "records"
 	stepFinish   step = "finish"
+	stepProbe    step = "probe"
 	stepUpload   step = "upload"
 	stepAnnounce step = "announce"
 )
@@ -100,6 +101,8 @@ func stepOf(topic string) step {
 type request struct {
 	Step  step
 	Round uint64 `json:",omitzero"`
+
+	Key string `json:",omitzero"` // Of the probe.
 
 	Jobs   []catalog.Job `json:",omitempty"`
 	Stamp  catalog.Stamp `json:",omitzero"` // For the names of the packs.
@@ -160,6 +163,8 @@ func (a *Agent) ServeStep(ctx context.Context, message []byte) []byte {
 	err := json.Unmarshal(message, &q)
 	switch {
 	case err != nil:
+	case q.Step == stepProbe:
+		err = a.findProbe(ctx, q.Key)
 	case q.Step == stepUpload:
 		r.Results, err = a.upload(ctx, q)
 	case q.Step == stepAnnounce:

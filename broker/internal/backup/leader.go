@@ -43,7 +43,8 @@ type Leader struct {
 	// lost is true from when the store has lost objects of the newest cut until it has a consistent cut again.
 	lost bool
 
-	keptIn map[[16]byte]bool // The topics that leaveOut has warned of.
+	keptIn  map[[16]byte]bool // The topics that leaveOut has warned of.
+	sharing map[int32]int64   // The epochs of the brokers that have seen a probe.
 
 	replaced atomic.Pointer[ReplacedError]
 	sweeper  sweeper
@@ -76,7 +77,9 @@ func (t *term) ageAt(at time.Time) catalog.Age {
 }
 
 // NewLeader returns a leader that has not read the store yet.
-func NewLeader(cfg Config) *Leader { return &Leader{cfg: cfg, keptIn: map[[16]byte]bool{}} }
+func NewLeader(cfg Config) *Leader {
+	return &Leader{cfg: cfg, keptIn: map[[16]byte]bool{}, sharing: map[int32]int64{}}
+}
 
 // Run runs a round in each interval, until ctx is done. It waits for the sweep that it may have begun.
 func (l *Leader) Run(ctx context.Context) {
@@ -121,9 +124,13 @@ func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
 			return "", err
 		}
 	}
-	m := l.observe(ctx)
+	unshared, err := l.probeStores(ctx)
+	if err != nil {
+		return "", err
+	}
+	m := l.observe(ctx, unshared)
 	for try := 1; try < 3 && m.trouble != "" && retry.Sleep(ctx, l.cfg.Interval/20) == nil; try++ {
-		m = l.observe(ctx) // A new topic or leader spoils only one try, and a try costs no request to the store.
+		m = l.observe(ctx, unshared) // A new topic or leader spoils only one try, and a try costs no request to the store.
 	}
 	if ctx.Err() != nil {
 		return "", ctx.Err()
@@ -306,6 +313,7 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 	if err := l.checkStore(ctx); err != nil { // Also without a new cut, because the age says that the last one is there.
 		return "", err
 	}
+	l.leaveDamagedChain()
 	t := l.term
 	cut := t.Cut()
 	cut.IntervalMs = l.cfg.Interval.Milliseconds()

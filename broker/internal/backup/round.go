@@ -44,10 +44,20 @@ func liveBrokers(im *controller.Image) (ids []int32) {
 	return ids
 }
 
-// observe takes all live brokers through the steps of a round.
-func (l *Leader) observe(ctx context.Context) moment {
+// observe takes all live brokers that share the store through the steps of a round. unshared is the trouble of probeStores.
+func (l *Leader) observe(ctx context.Context, unshared string) moment {
 	m := moment{at: time.Now(), wall: l.cfg.WallClock(), notes: map[catalog.ID]*catalog.Note{}}
-	nodes, round := liveBrokers(l.cfg.Cluster.Image()), l.cfg.Random()|1
+	var nodes []int32
+	for b := range l.cfg.Cluster.Image().Brokers() {
+		switch {
+		case b.Fenced:
+		case l.sharesStore(b.ID, b.Epoch):
+			nodes = append(nodes, b.ID)
+		default:
+			m.trouble = cmp.Or(unshared, fmt.Sprintf("broker %d has only just started", b.ID))
+		}
+	}
+	round := l.cfg.Random() | 1
 	var replies map[int32]reply
 	for _, s := range []step{stepBegin, stepHold, stepGroups, stepRecords, stepFinish} {
 		if s == stepHold && m.trouble != "" {

@@ -57,7 +57,7 @@ func TestRoundNeedsMetadataAsNewAsThatOfEachBroker(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b, cfg := newFakeBroker(t)
 			b.answer.MetadataOffset = offset
-			expectTrouble(t, NewLeader(cfg).observe(t.Context()).trouble, want)
+			expectTrouble(t, NewLeader(cfg).observe(t.Context(), "").trouble, want)
 		})
 	}
 }

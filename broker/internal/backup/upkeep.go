@@ -31,6 +31,7 @@ type sweeper struct {
 	running atomic.Bool
 	done    sync.WaitGroup
 	found   atomic.Pointer[sweptPacks]
+	damaged atomic.Pointer[catalog.Name] // A cut that the newest one needed when the sweep began.
 }
 
 // sweptPacks is what a sweep has left, as seen by one term.
@@ -59,11 +60,19 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 	if l.sweeper.hurry *= 2; l.sweeper.hurry >= l.cfg.chore() {
 		l.sweeper.hurry = 0
 	}
-	head, age, young, stored := t.head, t.ageAt(time.Now()), l.sweeper.head, t.Packs()
+	head, age, young, stored, chain := t.head, t.ageAt(time.Now()), l.sweeper.head, t.Packs(), slices.Clone(t.chain)
 	l.sweeper.began, l.sweeper.head = time.Now(), head.Stamp
 	l.sweeper.done.Go(func() {
 		defer l.sweeper.running.Store(false)
 		r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
+		for _, name := range chain {
+			if _, err := r.readObject(ctx, name); err != nil { // The rounds and the sweep report the other errors.
+				if errors.Is(err, catalog.ErrDamaged) {
+					l.sweeper.damaged.Store(&name)
+				}
+				break
+			}
+		}
 		garbage, err := l.cfg.findExpired(ctx, r, head, age)
 		if err == nil {
 			l.sweeper.found.Store(&sweptPacks{Inventory: catalog.Inventory{Sizes: garbage.PackSizes, Stored: stored}, term: t, young: young})
@@ -73,6 +82,16 @@ func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 			l.cfg.Logger.Warn("old objects of the backup were not deleted, this is tried again later", slog.Any("err", err))
 		}
 	})
+}
+
+// leaveDamagedChain makes the next cut a full one if a sweep has found damage in a cut that it would build on.
+func (l *Leader) leaveDamagedChain() {
+	if name := l.sweeper.damaged.Swap(nil); name != nil && slices.Contains(l.term.chain, *name) {
+		l.cfg.Logger.Error("a cut of the backup is damaged, so the cuts that build on it cannot be restored; a new full cut is stored",
+			slog.String("key", name.Key()), runbook.BackupLate.Attr())
+		l.term.last = nil
+		l.onLoss()
+	}
 }
 
 // findExpired returns the garbage, as the leader sees it whose last cut is head.

@@ -2,6 +2,7 @@ package tiering
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -73,6 +74,46 @@ func (p *Partition) NextQuestion() (q Question, ok bool) {
 // OnUploadedOffset takes the leader's answer to LatestTiered.
 func (q Question) OnUploadedOffset(last int64) {
 	q.Partition.setUploadedEnd(q.LeaderEpoch, last+1)
+}
+
+// errOtherStore is the stall of a follower.
+var errOtherStore = errors.New("the leader has uploaded segments that this broker cannot see, so they do not share one store; " +
+	"give all brokers the same moldau.remote.url, and mount its directory on each")
+
+// sighting is what a follower knows about the store of the leader of one epoch.
+type sighting struct {
+	epoch  int32
+	shared bool  // The leader's claim is in this broker's store.
+	err    error // Why it was not seen.
+}
+
+// seesLeadersStore reports whether this follower has seen its leader's claim. Without that, a leader whose volume is
+// not mounted would make all replicas delete their records. If looks is true, the caller must call lookForClaim.
+func (q Question) seesLeadersStore() (shared, looks bool) {
+	b := q.Partition.bucket()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if s := b.mu.sighting; s.shared && s.epoch == q.LeaderEpoch {
+		return true, false
+	}
+	looks, b.mu.looking = !b.mu.looking, true
+	return false, looks
+}
+
+// lookForClaim waits for the store, and reports whether that has the leader's claim.
+func (q Question) lookForClaim(ctx context.Context) bool {
+	service, b := q.Partition.service, q.Partition.bucket()
+	s := sighting{epoch: q.LeaderEpoch}
+	service.chores.run(ctx, func() {
+		s.shared, s.err = b.folder.HasClaim(ctx, ledger.Term{Generation: service.opt.Generation(), Epoch: q.LeaderEpoch})
+	})
+	if s.err == nil && !s.shared {
+		s.err = errOtherStore
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.sighting, b.mu.looking = s, false
+	return s.shared
 }
 
 // Start is where a follower begins, and what it would know if it had copied all earlier records.

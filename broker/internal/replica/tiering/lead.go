@@ -25,7 +25,7 @@ type leadership struct {
 	hold   backupHold
 }
 
-// Status says how far the uploads of a partition are. It is zero unless this broker leads a tiered partition.
+// Status says how far the uploads of a partition are. A follower has at most a stall.
 type Status struct {
 	// SizeBytes and Segments count what is in the bucket.
 	SizeBytes, Segments int64
@@ -43,7 +43,7 @@ type StallReason string
 // The reasons of a stall.
 const (
 	StallStore       StallReason = "store"       // A call fails, or an object is missing or damaged.
-	StallMissing     StallReason = "missing"     // The bucket's ledger lacks records that have left this disk.
+	StallMissing     StallReason = "missing"     // The bucket's ledger lacks records that have left this disk, or the leader has another bucket.
 	StallFenced      StallReason = "fenced"      // A newer leader or a restored cluster has the partition.
 	StallDamage      StallReason = "damage"      // The segment on this disk is damaged.
 	StallTransaction StallReason = "transaction" // An open transaction keeps the last stable offset in a closed segment.
@@ -60,7 +60,14 @@ func (p *Partition) Status() Status {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.mu.status
+	switch s := b.mu.sighting; {
+	case s.err == nil || s.epoch != p.replica.LeaderAndISR().LeaderEpoch || !p.replica.LogConfig().Tiered:
+		return b.mu.status
+	case errors.Is(s.err, errOtherStore):
+		return Status{Stall: StallMissing, Err: s.err}
+	default:
+		return Status{Stall: StallStore, Err: s.err}
+	}
 }
 
 // usesBucket reports whether the partition has or may get records in the bucket, or must delete them there.

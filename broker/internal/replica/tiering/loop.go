@@ -105,7 +105,7 @@ func (l *loop) askLeader(ctx context.Context, leader int32, questions []Question
 		switch offset, ok := answers[q.Partition]; {
 		case !ok:
 		case !q.BeginsAnew():
-			q.OnUploadedOffset(offset)
+			l.onUploadedOffset(ctx, q, offset)
 		case offset > 0:
 			l.work.Go(func() {
 				if err := q.StartFromBucket(ctx, time.Now, offset); ctx.Err() == nil {
@@ -113,6 +113,23 @@ func (l *loop) askLeader(ctx context.Context, leader int32, questions []Question
 				}
 			})
 		}
+	}
+}
+
+// onUploadedOffset lets the segments of a follower leave its disk, once it has seen that it shares the leader's store.
+func (l *loop) onUploadedOffset(ctx context.Context, q Question, last int64) {
+	if last < 0 {
+		q.OnUploadedOffset(last)
+		return
+	}
+	if shared, looks := q.seesLeadersStore(); shared {
+		q.OnUploadedOffset(last)
+	} else if looks {
+		l.work.Go(func() {
+			if q.lookForClaim(ctx) {
+				q.OnUploadedOffset(last)
+			}
+		})
 	}
 }
 

@@ -84,6 +84,8 @@ type partitionBucket struct {
 
 		moved    *state.FetchRequest // A follower's fetch that the leader has answered with error 109.
 		starting bool                // The follower is reading from the bucket where it begins.
+		sighting sighting
+		looking  bool // The follower is looking for its leader's claim.
 	}
 }
 
