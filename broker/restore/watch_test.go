@@ -26,6 +26,7 @@ func deleteKeys(t *testing.T, store *objectstore.Mem, keys ...string) {
 // startWithChain returns an idle node whose topic t has two records, in a cut that builds on others.
 func startWithChain(t *testing.T, store *objectstore.Mem) *cluster {
 	c := newCluster(t, store, 1).start()
+	letPass(time.Second) // The first cut is stored now, so it never has a record.
 	c.createTopic("t", 1)
 	tier(c, "k=0")
 	tier(c, "k=1")

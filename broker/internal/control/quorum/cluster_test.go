@@ -443,7 +443,9 @@ func TestSecondHistoryIsRefused(t *testing.T) {
 				c.start(1, 2, 3)
 				c.waitForLeader().commitLevels(t, 1)
 				c.expectCommitted(1)
+				synctest.Wait() // Node 3 syncs its log.
 				epoch, end := c.nodes[3].Status().Epoch, c.nodes[3].Status().End
+				c.kill(3) // First, because the stop of a leader begins another epoch.
 				for id := range c.nodes {
 					c.kill(id)
 				}
@@ -483,7 +485,9 @@ func TestStartKnowsCommittedRecords(t *testing.T) {
 		c.start(1, 2, 3)
 		c.waitForLeader().commitLevels(t, 1) // The records are in the second epoch.
 		c.expectCommitted(1)
+		synctest.Wait() // Node 3 syncs its log.
 		end := c.nodes[3].Status().End
+		c.kill(3) // First, because the stop of a leader begins another epoch.
 		for id := range c.nodes {
 			c.kill(id)
 		}
