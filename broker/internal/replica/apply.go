@@ -167,8 +167,8 @@ func (a *metadataImageApplier) applyDelta(d *controller.MetadataDelta) {
 	}
 	if len(d.Brokers) > 0 { // A directory can fail or return without a change of its partitions.
 		for p := range a.m.Partitions() {
-			if want, ok := a.im.Partition(p.topic, p.number); ok && !slices.Equal(p.offlineReplicas, a.offlineFollowers(want)) {
-				a.becomeLeaderOrFollower(p, want)
+			if a.leads(p.assigned) && !slices.Equal(p.offlineReplicas, a.offlineFollowers(p.assigned)) {
+				a.becomeLeaderOrFollower(p, p.assigned)
 			}
 		}
 	}
@@ -213,7 +213,8 @@ func (a *metadataImageApplier) updatePartitionConfig(p *Partition) {
 	}
 }
 
-// applyBrokerRegistrations tells all partitions which brokers are alive.
+// applyBrokerRegistrations tells the leaders which brokers are alive. A follower does not need to know,
+// and learns it when it becomes the leader.
 func (a *metadataImageApplier) applyBrokerRegistrations() {
 	var all state.RegisteredBrokers
 	for b := range a.im.Brokers() {
@@ -221,8 +222,15 @@ func (a *metadataImageApplier) applyBrokerRegistrations() {
 	}
 	a.m.apply.brokers = all
 	for p := range a.m.Partitions() {
-		p.stepStateMachine(a.now, all)
+		if a.leads(p.assigned) {
+			p.stepStateMachine(a.now, all)
+		}
 	}
+}
+
+// leads reports whether the metadata of a partition, which may be nil, names this broker as the leader.
+func (a *metadataImageApplier) leads(p *controller.Partition) bool {
+	return p != nil && p.Leader == a.m.opt.NodeID
 }
 
 // localPartitionsOfTopic returns this broker's partitions of a topic, ordered by number.
@@ -322,6 +330,9 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	if p.assigned == want && p.directory == dir && slices.Equal(p.offlineReplicas, offline) {
 		return // This partition is unchanged.
 	}
+	if a.leads(want) && !a.leads(p.assigned) {
+		p.stepStateMachine(a.now, a.m.apply.brokers)
+	}
 	p.noteRole(a.m.opt.NodeID, p.assigned, want)
 	p.assigned, p.directory, p.offlineReplicas = want, dir, offline
 	if set := a.m.dirs; len(set.Dirs) > 1 {
@@ -369,7 +380,6 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 		return
 	}
 	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
-	p.stepStateMachine(a.now, a.m.apply.brokers)
 	found := a.found(logstore.PartitionDir{Topic: t.Name, Partition: n})
 	p.keptAtStart = log.Store().HasKeptAllWrites()
 	if found.lost {

@@ -39,7 +39,7 @@ type PartitionMetadataReceived struct {
 }
 
 // RegisteredBrokers is the event that lists all registered brokers, ordered by id. All partitions
-// share the same slice, so it must not be modified.
+// share the same slice, so it must not be modified. Only a leader needs it, before the metadata that makes it one.
 type RegisteredBrokers []BrokerRegistration
 
 // BrokerRegistration is one registered broker.
