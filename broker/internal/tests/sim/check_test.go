@@ -71,6 +71,7 @@ func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to in
 	if c.log != log || log.EndOffset() < c.end {
 		*c = verifyCursor{log: log}
 	}
+	l.reviveGivenUpBatches()
 	c.end = max(c.end, min(log.LocalStartOffset(), l.end)) // checkBucket has the records before that.
 	c.end = max(c.end, min(l.skipGaps(c.end), log.EndOffset()))
 	if gap := l.nextGap(c.end, to); gap < to && log.EndOffset() >= to {

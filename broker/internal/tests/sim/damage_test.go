@@ -86,7 +86,7 @@ func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
 	case f.to == 0:
 	case f.topicID != log.TopicID() || log.EndOffset() <= f.from:
 		*f = flippedBatch{}
-	case p.checked[k].log != log || p.checked[k].end < f.to:
+	case p.checked[k].log != log || p.checked[k].end < f.to || log.EndOffset() < p.checked[k].end: // The check would begin again.
 		if f.inOffset { // The batch could pass for a later one.
 			view := log.View()
 			span, _ := view.Read(logstore.ReadRequest{From: f.from, UpTo: logstore.ToEnd, MaxBytes: 1, MinOne: true, Check: true})

@@ -318,6 +318,18 @@ func (w *simulation) reviveLostBatches(p *process, k partitionIndex, log *logsto
 	}
 }
 
+// reviveGivenUpBatches extends the history by lost batches in whose place a later leader had a hole, and has given it up.
+// No log can show them again, but the next batch follows them.
+func (l *committedLog) reviveGivenUpBatches() {
+	for _, lost := range slices.Backward(l.losses) {
+		for _, b := range lost.batches {
+			if b.BaseOffset() == l.end && l.skipGaps(l.end) >= b.NextOffset() {
+				l.batches[l.end], l.end = b, b.NextOffset()
+			}
+		}
+	}
+}
+
 // isBeforeLoss reports whether a loss has happened after a leader epoch.
 func (l *committedLog) isBeforeLoss(epoch int32) bool {
 	return len(l.losses) > 0 && epoch < l.losses[len(l.losses)-1].epoch
