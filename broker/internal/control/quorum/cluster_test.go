@@ -436,19 +436,25 @@ func TestSecondLeaderOfAnEpoch(t *testing.T) {
 // TestSecondHistoryIsRefused lets two voters with new disks begin a log while the third is away. Whether the epochs and
 // offsets of the two logs fit or not, the third voter must stop and keep its records.
 func TestSecondHistoryIsRefused(t *testing.T) {
-	for name, fits := range map[string]bool{"the epochs fit": true, "the first epoch of the new log is shorter": false} {
+	for name, tc := range map[string]struct{ fits, runs bool }{
+		"the epochs fit": {fits: true}, "the first epoch of the new log is shorter": {}, "the third voter is only cut off": {fits: true, runs: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t)
-				c.start(1, 2, 3)
+				c.start(1, 2)
 				c.waitForLeader().commitLevels(t, 1)
+				c.start(3)
 				c.expectCommitted(1)
 				synctest.Wait() // Node 3 syncs its log.
 				epoch, end := c.nodes[3].Status().Epoch, c.nodes[3].Status().End
-				c.kill(3) // First, because the stop of a leader begins another epoch.
-				for id := range c.nodes {
-					c.kill(id)
+				if tc.runs { // First, because the stop of a leader begins another epoch.
+					c.isolate(3)
+				} else {
+					c.kill(3)
 				}
+				c.kill(1)
+				c.kill(2)
 				delete(c.disks, 1)
 				delete(c.disks, 2)
 				c.start(1, 2)
@@ -456,7 +462,7 @@ func TestSecondHistoryIsRefused(t *testing.T) {
 				if l.Epoch() != epoch {
 					t.Fatalf("the first epochs of the two logs are %d and %d", epoch, l.Epoch())
 				}
-				if fits {
+				if tc.fits {
 					l.commitLevels(t, 2) // The first epoch of the new log is now as long as that of the old one.
 				}
 				for l.Epoch() < epoch+2 {
@@ -509,10 +515,12 @@ func TestStartKnowsCommittedRecords(t *testing.T) {
 	})
 }
 
-// expectStopWithLog starts a node, which must stop for good and keep its log.
+// expectStopWithLog starts a node or connects it again. It must stop for good and keep its log.
 func (c *cluster) expectStopWithLog(id int32, end int64) {
 	c.t.Helper()
-	c.start(id)
+	if c.alone.Store(0); c.nodes[id] == nil {
+		c.start(id)
+	}
 	time.Sleep(time.Minute)
 	n := c.nodes[id]
 	if len(n.done) == 0 {

@@ -72,6 +72,9 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 				resp = nil
 			}
 		}
+		if answer, ok := resp.(*kraft.FetchResponse); !ok || answer.Err != nil {
+			n.hasComparedLogs.Store(false) // The next answer may come from another leader, with another log.
+		}
 		if err != nil {
 			n.opts.Logger.Debug("a controller did not answer", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
 		}
