@@ -46,7 +46,9 @@ func (l *Log) CheckEnd(current int32) error {
 		if h.From < h.To && h.To == st.end.Offset && err == nil {
 			l.noteDamagedEnd(h.From)
 			// Its records are intact. The epoch is true, too, if it is the metadata that is old.
-			l.store.logger.Warn("the last batch of a log is cut off; a copy of it is kept for a day", slog.String("path", l.keepDamagedBytes(seg, h)))
+			if path := l.keepDamagedBytes(seg, h); path != "" {
+				l.store.logger.Warn("the last batch of a log is cut off; a copy of it is kept for a day", slog.String("path", path))
+			}
 			return l.Truncate(h.From)
 		}
 	}

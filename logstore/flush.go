@@ -7,11 +7,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // diskSyncState tracks which changes are durable.
@@ -116,7 +116,7 @@ func (l *Log) passHoles() error {
 	if s.pointsFile.recovery.mayExceed(l.key(), last) {
 		return nil
 	}
-	if err := l.Flush(); err != nil || l.recoveryPoint() <= last {
+	if err := l.flushInBackground(); err != nil || l.recoveryPoint() <= last {
 		return err
 	}
 	return s.writeOffsetCheckpoints()
@@ -127,6 +127,15 @@ func (l *Log) passHoles() error {
 // If a sync fails, Flush returns a *LogFailedError, and the log refuses writes until the broker
 // restarts.
 func (l *Log) Flush() error { return l.flushTo(l.EndOffset(), true) }
+
+// flushInBackground is Flush for maintenance, which tries again. A disk without room for the leader epochs does not
+// fail the log, because retention must still be able to make room.
+func (l *Log) flushInBackground() error {
+	if err := l.writeEpochs(); vfs.IsNoSpace(err) {
+		return fmt.Errorf("%w: %w", errNoRoomForEpochs, err)
+	}
+	return l.Flush()
+}
 
 // flushSealedSegments syncs the data and the indexes of all rolled (no longer active) segments.
 func (l *Log) flushSealedSegments() error {
@@ -233,17 +242,13 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 
 var errNoRoomForEpochs = errors.New("the leader epochs cannot be stored")
 
-func isNoSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
 // syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file, the topic id and the directory
 // entries.
 func (l *Log) syncAuxiliaryFiles() error {
 	if err := l.syncProducerSnapshots(); err != nil {
 		return err
 	}
-	if err := l.writeEpochs(); isNoSpace(err) {
+	if err := l.writeEpochs(); vfs.IsNoSpace(err) {
 		return fmt.Errorf("%w: %w", errNoRoomForEpochs, err)
 	} else if err != nil {
 		return err

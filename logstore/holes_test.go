@@ -173,6 +173,7 @@ func TestBadSectorAndPowerCut(t *testing.T) {
 			}
 			disk = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 			_, l = openLog(t, disk, Config{})
+			disk = disk.SimulateCrash(nil, vfs.CrashLoseAll) // The copy must survive another power cut.
 			kept, _ := vfs.ReadFile(disk, fmt.Sprintf("%s/%s0-at-%d", l.Dir(), damagedPrefix, all[3].position))
 			if wantKept := tc.wantEnd < batches; l.EndOffset() != tc.wantEnd || (len(kept) == (batches-3)*len(all[3].bytes)) != wantKept {
 				t.Errorf("the log ends at %d, want %d; %d bytes are kept", l.EndOffset(), tc.wantEnd, len(kept))

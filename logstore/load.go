@@ -362,7 +362,9 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 			slog.Int64("cut_bytes", bytes), slog.Int("segments_removed", len(segs)-i-1), slog.Any("reason", reason))
 		if found.IntactBytes > 0 { // They were never synced, but they may be old, and the invalid bytes may be a bad sector.
 			path := l.keepDamagedBytes(segs[i], segment.Hole{Position: segs[i].Size() - found.IntactBytes, SizeBytes: found.IntactBytes})
-			l.store.logger.Warn("valid batches follow the invalid one; a copy of them is kept for a day", slog.String("path", path))
+			if path != "" {
+				l.store.logger.Warn("valid batches follow the invalid one; a copy of them is kept for a day", slog.String("path", path))
+			}
 		}
 		// Remove the segments from newest to oldest. Otherwise a power failure could leave a
 		// gap between segments, and recovery would mistake that gap for the result of

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // lastMaintenanceTimes records when RunMaintenance last ran each periodic task. Only RunMaintenance uses it.
@@ -102,7 +103,7 @@ func (s *Store) ApplyRetention(now time.Time) error {
 	err := s.writeStartOffsetsLocked()
 	s.pointsFile.Unlock()
 	// A disk without a free byte gets room only by the deletion. After a crash, the start may then take the segments for lost.
-	if errs = append(errs, err); err != nil && !isNoSpace(err) {
+	if errs = append(errs, err); err != nil && !vfs.IsNoSpace(err) {
 		return errors.Join(errs...)
 	}
 	for _, l := range logs {
@@ -141,7 +142,7 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 		l.requestFlushCheck() // Check the flush interval again in the next call.
 	}
 	if l.isFlushIntervalExceeded(now) {
-		err = l.Flush()
+		err = l.flushInBackground()
 	} else {
 		err = l.flushSealedSegments()
 	}

@@ -51,3 +51,20 @@ func TestRetentionMakesRoomWithoutAFreeByte(t *testing.T) {
 		})
 	}
 }
+
+// TestFlushIntervalWithoutAFreeByte lets flush.ms pass while the file of leader epochs cannot be written.
+func TestFlushIntervalWithoutAFreeByte(t *testing.T) {
+	disk := vfs.NewFaultFS(vfs.NewMemFS())
+	s, l := openLog(t, disk, Config{FlushInterval: time.Second})
+	if _, err := l.Append(t0, plainBatch(3, t0, "x"), 1, 0); err != nil {
+		t.Fatal(err)
+	}
+	disk.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Times: -1, Err: syscall.ENOSPC})
+	if err := s.RunMaintenance(t0.Add(time.Hour)); !errors.Is(err, syscall.ENOSPC) || l.Err() != nil {
+		t.Fatalf("maintenance: %v; the log: %v", err, l.Err())
+	}
+	disk.ClearRules()
+	if err := s.RunMaintenance(t0.Add(2 * time.Hour)); err != nil || l.FlushedOffset() != 3 {
+		t.Errorf("the log is synced up to %d, want 3: %v", l.FlushedOffset(), err)
+	}
+}

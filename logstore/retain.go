@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // ApplyRetention removes old segments and returns how many it removed. It first removes the segments
@@ -214,7 +215,7 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	if n == len(st.segments) {
 		// The name of the new, empty segment keeps the log's end offset over a restart.
 		if err := l.roll(now, l.writer.tail); err != nil {
-			if isNoSpace(err) && n > 1 && l.Err() == nil { // The closed segments make room for the next attempt.
+			if vfs.IsNoSpace(err) && n > 1 && l.Err() == nil { // The closed segments make room for the next attempt.
 				err = errors.Join(err, l.removeOldestSegments(now, n-1))
 			}
 			return l.wrapIOError("roll", err)

@@ -252,7 +252,7 @@ func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep
 		s.logger.Warn("directory ignored: its partition is not assigned to this broker, and it cannot be renamed", slog.String("path", path), slog.Any("err", err))
 		return nil
 	}
-	s.logger.Warn("directory renamed because its partition is not assigned to this broker", slog.String("from", path), slog.String("to", to))
+	s.logger.Warn("directory renamed because it is not that of a partition on this broker", slog.String("from", path), slog.String("to", to))
 	if keep == KeepDelete {
 		s.scheduleDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), s.dirAt(to).Purge)
 	}

@@ -1,5 +1,10 @@
 package vfs
 
+import (
+	"errors"
+	"syscall"
+)
+
 // Resources are what a machine has for its logs, apart from disk space. 0 means unknown or unlimited.
 type Resources struct {
 	MemoryBytes int64 // Of the machine, or of the process's container if that has less.
@@ -12,4 +17,9 @@ func ResourcesAt(fsys FS, path string) Resources {
 		return r.Resources(path)
 	}
 	return Resources{}
+}
+
+// IsNoSpace reports whether a write failed because a disk or a quota is full.
+func IsNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }

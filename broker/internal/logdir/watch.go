@@ -146,7 +146,7 @@ func (d *Dir) probe() (err error) {
 	return nil
 }
 
-// ErrNoInodes is the Problem of a disk that can hold no more files. IsNoSpace is true for it.
+// ErrNoInodes is the Problem of a disk that can hold no more files. vfs.IsNoSpace is true for it.
 var ErrNoInodes = fmt.Errorf("no inode is free: %w", syscall.ENOSPC)
 
 // isBadSector reports whether the error of a read is about that place only, because the disk still takes a write. The
@@ -164,12 +164,9 @@ func isOneOf(err error, list ...syscall.Errno) bool {
 	return ok && slices.Contains(list, errno)
 }
 
-// IsNoSpace reports whether a write failed because a disk or a quota is full.
-func IsNoSpace(err error) bool { return isOneOf(err, syscall.ENOSPC, syscall.EDQUOT) }
-
 // isShortage reports whether err only says that something has run out. The disk works.
 func isShortage(err error) bool {
-	return IsNoSpace(err) || isOneOf(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM)
+	return vfs.IsNoSpace(err) || isOneOf(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM)
 }
 
 // isBrokenDisk reports whether err is about the disk or its mount, and not about one file.

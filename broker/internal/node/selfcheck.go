@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
@@ -65,7 +66,7 @@ func (c *selfCheck) checkDisks() {
 		case d.Err() != nil:
 		case errors.Is(err, logdir.ErrNoInodes):
 			c.add(nodestate.Full, essential, fmt.Sprintf("has no inode free in %s, which is full", d.Path), freeInodes)
-		case logdir.IsNoSpace(err):
+		case vfs.IsNoSpace(err):
 			c.add(nodestate.Full, essential, fmt.Sprintf("has no byte free in %s, which is full", d.Path), "free some space there, or enlarge the disk")
 		case err != nil:
 			c.add(nodestate.Disk, essential, fmt.Sprintf("cannot write and sync in %s (%v)", d.Path, err), "check that disk and its mount")

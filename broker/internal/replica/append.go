@@ -9,6 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -206,7 +207,7 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 		p.stepStateMachineLocked(now, state.LeaderLogAppended{End: end})
 	}
 	if err != nil {
-		if logdir.IsNoSpace(err) { // A full disk is not a failed one.
+		if vfs.IsNoSpace(err) { // A full disk is not a failed one.
 			p.setFullLocked(now, true)
 		} else if isDiskFailure(err) {
 			p.reportLeaderWriteFailure(err)

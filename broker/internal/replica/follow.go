@@ -4,10 +4,10 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -100,7 +100,7 @@ func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte) (flush
 			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err), runbook.RecordsDamaged.Attr())
 	}
 	flush = p.stepStateMachineLocked(now, state.FollowerAppendFailed{End: end}).Flush
-	if logdir.IsNoSpace(err) {
+	if vfs.IsNoSpace(err) {
 		p.setFullLocked(now, true)
 	}
 	return flush
