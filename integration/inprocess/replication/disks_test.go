@@ -159,6 +159,29 @@ func TestLastLeaderWithLostRecordsDoesNotLead(t *testing.T) {
 	}
 }
 
+// TestOldDiskReturnsToAnIdlePartition lets a replica that counts as incomplete cut its log off at the leader's end.
+func TestOldDiskReturnsToAnIdlePartition(t *testing.T) {
+	runOnDisks(t, 3, func(c diskCluster) {
+		c.createTopic([]int32{1, 2}, "min.insync.replicas=1")
+		c.write("a")
+		c.Stop(2)
+		c.write("b")
+		c.Stop(1)
+		older := filepath.Join(c.root, "unmounted")
+		c.must(os.Rename(c.dir(1), older))
+		c.Restart(1, 2)
+		wait(time.Minute)
+		c.must(c.electLeader(unclean))
+		c.Settle()
+		c.Stop(1)
+		c.remove(c.dir(1))
+		c.must(os.Rename(older, c.dir(1)))
+		c.Restart(1)
+		c.wantEveryReplicaLeads("a")
+		c.wantLogged("kept aside")
+	})
+}
+
 func TestOnlyReplicaGoesOnWithANewDisk(t *testing.T) {
 	runOnDisks(t, 3, func(c diskCluster) {
 		c.createTopic([]int32{1})
