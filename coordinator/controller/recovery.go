@@ -170,7 +170,7 @@ func (c *partitionChange) reportedLogs() (logs []reportedLog, count map[logrepor
 	for _, id := range c.replicas {
 		state, report := c.replicaLog(id)
 		if state == logreport.Away && !c.s.reportsLogs(id) {
-			continue // Waiting for it would tell nothing.
+			continue // Waiting for its report would tell nothing. See maySilentLogBeBetter.
 		}
 		if count[state]++; report != nil {
 			logs = append(logs, reportedLog{report, id})
@@ -182,7 +182,8 @@ func (c *partitionChange) reportedLogs() (logs []reportedLog, count map[logrepor
 // chooseByLogs returns the replica with the best log, or -1 if a replica that has not reported may have a better one.
 func (c *partitionChange) chooseByLogs() int32 {
 	logs, count := c.reportedLogs()
-	hasAll := count[logreport.Away]+count[logreport.Pending]+count[logreport.Unreadable] == 0 && !c.haveLogsVanished(logs)
+	hasAll := count[logreport.Away]+count[logreport.Pending]+count[logreport.Unreadable] == 0 &&
+		!c.haveLogsVanished(logs) && !c.maySilentLogBeBetter(logs)
 	if len(logs) == 0 || !hasAll && (!c.recovery().overdue || !slices.ContainsFunc(logs, c.hasKeptAllRecords)) {
 		return metadata.NoLeader
 	}
@@ -190,26 +191,43 @@ func (c *partitionChange) chooseByLogs() int32 {
 }
 
 // haveLogsVanished reports whether committed records may be only on disks that have gone from their nodes. Such a disk
-// may only be unmounted.
+// may only be unmounted. At least minISR replicas got each record, but a power cut may have taken it from the others.
 func (c *partitionChange) haveLogsVanished(logs []reportedLog) bool {
-	vanished, last := 0, c.lastLeader()
+	if !slices.ContainsFunc(logs, func(l reportedLog) bool { return l.Lacking && l.LastEpoch() < 0 }) {
+		return false
+	}
+	doubtful := 0
 	for _, l := range logs {
 		switch {
-		case l.Lacking && l.LastEpoch() < 0:
-			vanished++
-		case l.broker == last:
+		case !c.hasKeptItsWrites(l):
+			doubtful++
+		case l.broker == c.lastLeader():
 			return false
 		}
 	}
-	return vanished >= c.minISR
+	return doubtful >= c.minISR
 }
 
-// hasKeptAllRecords reports whether a replica was complete when the partition lost its leader, and has lost at most its
-// process since. After a second restart that is unknown, because the first one may have followed a power cut.
+// maySilentLogBeBetter reports whether Kafka's rule forbids an election, if a replica cannot report. That rule waits for
+// an eligible replica, and otherwise trusts only the last leader. The best log has at least the records of that leader.
+func (c *partitionChange) maySilentLogBeBetter(logs []reportedLog) bool {
+	isSilent := func(id int32) bool { return !c.s.reportsLogs(id) }
+	hasLastLeader := slices.ContainsFunc(logs, func(l reportedLog) bool { return l.broker == c.lastLeader() && !l.Lacking })
+	return slices.ContainsFunc(c.eligible, isSilent) || !hasLastLeader && slices.ContainsFunc(c.replicas, isSilent)
+}
+
+// hasKeptAllRecords reports whether a replica was complete when the partition lost its leader, and has lost nothing since.
 func (c *partitionChange) hasKeptAllRecords(l reportedLog) bool {
+	d, ok := c.p.departureOf(l.broker)
+	return ok && d.leaderEpoch == c.p.LeaderEpoch && c.hasKeptItsWrites(l)
+}
+
+// hasKeptItsWrites reports whether a replica has lost at most its process since it was last complete. After a second
+// restart that is unknown, because the first one may have followed a power cut.
+func (c *partitionChange) hasKeptItsWrites(l reportedLog) bool {
 	b, _ := c.s.brokers.Get(l.broker)
 	d, ok := c.p.departureOf(l.broker)
-	return ok && !l.Lacking && d.leaderEpoch == c.p.LeaderEpoch && (d.brokerEpoch == b.Epoch || d.brokerEpoch == b.previousEpoch && l.Kept)
+	return !l.Lacking && (c.p.isComplete(l.broker) || ok && (d.brokerEpoch == b.Epoch || d.brokerEpoch == b.previousEpoch && l.Kept))
 }
 
 // chooseUncleanly returns the best of the replicas that run, or -1 if there is none or its report is on the way.

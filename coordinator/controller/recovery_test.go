@@ -262,12 +262,15 @@ func TestRecoveryWithVanishedLogs(t *testing.T) {
 	for name, tc := range map[string]struct {
 		minISR   string
 		vanished []int32 // The last leader is broker 3.
+		powerCut bool
 		want     int32
 	}{
-		"another disk has had each record":     {"2", []int32{3}, 1},
-		"two disks are gone":                   {"2", []int32{2, 3}, -1},
-		"the last leader could commit alone":   {"1", []int32{3}, -1},
-		"the last leader has kept its own log": {"1", []int32{2}, 1},
+		"another disk has had each record":     {"2", []int32{3}, false, 1},
+		"but it has lost its power":            {"2", []int32{3}, true, -1},
+		"two disks are gone":                   {"2", []int32{2, 3}, false, -1},
+		"the last leader could commit alone":   {"1", []int32{3}, false, -1},
+		"the last leader has kept its own log": {"1", []int32{2}, false, 1},
+		"but not its power":                    {"2", []int32{2}, true, -1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newRecoveryCluster(t, metadata.Level42IV1, tc.minISR)
@@ -278,7 +281,7 @@ func TestRecoveryWithVanishedLogs(t *testing.T) {
 					c.assignDirectory(id, LostDirID())
 					c.report(id, logOf(0), lacking)
 				} else {
-					c.report(id, logOf(int64(10-id), 0, 0))
+					c.report(id, logOf(int64(10-id), 0, 0), func(r *logreport.Report) { r.Kept = !tc.powerCut })
 				}
 			}
 			c.expectLeader(tc.want, "after all reports")
@@ -329,6 +332,29 @@ func TestRecoveryBesideApacheKafka(t *testing.T) {
 			c.report(1, logOf(9, 0, 0))
 			c.report(5-tc.silent, logOf(4, 0, 0))
 			c.expectLeader(tc.want, "after the reports")
+		})
+	}
+}
+
+// TestRecoveryWaitsWhereKafkaDoes has a broker 2 that cannot report, and that has all records. Broker 3 has led last.
+func TestRecoveryWaitsWhereKafkaDoes(t *testing.T) {
+	for name, play := range map[string]func(*recoveryCluster){
+		"broker 2 is eligible and away": func(c *recoveryCluster) { c.restart(1, 3); c.report(3, logOf(4, 0, 0)) },
+		"the last leader has lost its disk": func(c *recoveryCluster) {
+			c.restart(1, 2, 3)
+			c.assignDirectory(3, LostDirID())
+			c.report(3, logOf(0), lacking)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, metadata.Level42IV1, "2", 2)
+			c.stop(1, 2, 3)
+			play(c)
+			c.report(1, logOf(4, 0, 0), kept)
+			c.AdvanceClock(time.Hour)
+			c.expectLeader(-1, "without a word from broker 2")
+			c.electUncleanly(1)
+			c.expectLeader(1, "after the operator's choice")
 		})
 	}
 }

@@ -99,6 +99,7 @@ type node struct {
 	second   secondDisk
 	election kraft.ElectionState // The content of the file quorum-state.
 	boots    int                 // How often the machine has lost its power.
+	starts   int                 // How many processes it has run.
 	running  *process            // Nil while the node is down.
 
 	powerless     bool          // The machine answers no packet until the next start.
@@ -183,6 +184,7 @@ type process struct {
 // startProcess starts a process on a node that is down.
 func (w *simulation) startProcess(n *node) {
 	w.tracef("node %d starts", n.id)
+	n.starts++
 	before := &backup{vfs.CloneMemFileSystems(n.disk)[0], n.election, n.flipped}
 	p := &process{node: n, w: w}
 	p.openDirs()

@@ -234,7 +234,8 @@ func (w *simulation) hasDirectory(p *controller.Partition, id int32) bool {
 }
 
 // electWhereLogsHaveVanished runs an unclean election in the one case in which docs/guide/cluster.md asks for it although
-// all replicas run: as many of them as min.insync.replicas says have come back without a log.
+// all replicas run: one has come back without a log, and together with those that may have lost writes, they are as many
+// as min.insync.replicas says.
 func (w *simulation) electWhereLogsHaveVanished() {
 	if slices.ContainsFunc(w.nodes, func(n *node) bool { return n.second.broken || n.running == nil }) {
 		return // The records may come back.
@@ -247,7 +248,12 @@ func (w *simulation) electWhereLogsHaveVanished() {
 			r := w.nodes[id-1].running.replica(partitionIndex(k))
 			return r == nil || !r.LacksRecords() || r.LogEndOffset() > r.LocalStartOffset()
 		})
-		if len(vanished) >= minISR {
+		doubtful := slices.DeleteFunc(slices.Clone(at.Replicas), func(id int32) bool {
+			n := w.nodes[id-1]
+			r := n.running.replica(partitionIndex(k))
+			return r != nil && !r.LacksRecords() && n.boots == 0 && n.starts <= 2
+		})
+		if len(vanished) > 0 && len(doubtful) >= minISR {
 			w.askForUncleanElection(partitionIndex(k))
 		}
 	}
