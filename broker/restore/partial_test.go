@@ -85,6 +85,7 @@ type partial struct {
 	cut      restore.Choice
 	verified map[string][]string // What the cut has.
 	lost     map[int]bool        // The nodes that have lost a disk of the old cluster.
+	killed   bool                // A node has ended without a clean stop. On these disks, that looks like a power cut.
 	taken    bool                // A restore has taken the store over.
 }
 
@@ -226,12 +227,18 @@ func (p *partial) strike() {
 	var queues [][]func()
 	if p.dice.IntN(3) == 0 {
 		p.note("", "all nodes stop")
+		p.killed = true
 		p.stop(broker.ErrAbort)
 	}
 	victim, isAlone := 1+p.dice.IntN(len(p.nodes)), p.dice.IntN(2) == 0
 	for id := 1; id <= len(p.nodes); id++ {
 		var old vfs.FS
-		stop := func() { p.note("", "node %d stops", id); p.stopNode(id, []error{nil, broker.ErrAbort}[p.dice.IntN(2)]) }
+		stop := func() {
+			p.note("", "node %d stops", id)
+			cause := []error{nil, broker.ErrAbort}[p.dice.IntN(2)]
+			p.killed = p.killed || cause != nil
+			p.stopNode(id, cause)
+		}
 		lose := func() { p.note("", "node %d is lost", id); old, p.lost[id] = p.loseNode(id), true }
 		start := func() { p.note("", "node %d starts", id); p.startNode(id) }
 		fill := func() { p.restoreOne(id) }
@@ -375,7 +382,11 @@ func (p *partial) keepOldCluster() {
 		p.counts[takeoverUndone]++
 		must(p.t, p.undo(1))
 	}
-	p.start()
+	if p.start(); p.killed && len(p.lost) > 0 { // Only the operator knows that the lost disk will not come back.
+		time.Sleep(15 * time.Second)
+		_, err := p.admin.ElectLeaders(p.t.Context(), kadm.ElectLiveReplica, nil)
+		must(p.t, err)
+	}
 	p.awaitInSync()
 	p.write("plain", "tiered", "later")
 	expectTopics(p.cluster, p.acked)
