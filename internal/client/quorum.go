@@ -35,14 +35,22 @@ func (cl *Client) DescribeMetadataQuorum(ctx context.Context) (*kmsg.DescribeQuo
 // which an idle node fetches again.
 const MaxFetchAge = 2 * time.Second
 
-// DescribeSettledQuorum is DescribeMetadataQuorum, but it asks again if a voter seems to have a twin. A node that has come
-// back with a new disk looks the same for a moment.
+// DescribeSettledQuorum is DescribeMetadataQuorum, but it asks again just after an election, and if a voter seems to have a twin.
+// A node that has come back with a new disk looks like one for a moment.
 func (cl *Client) DescribeSettledQuorum(ctx context.Context) (*kmsg.DescribeQuorumResponseTopicPartition, error) {
 	q, _, err := cl.DescribeMetadataQuorum(ctx)
-	if err != nil || !slices.ContainsFunc(q.CurrentVoters, func(v replicaState) bool { return hasTwin(q, v) }) {
+	if err != nil {
 		return q, err
 	}
-	if retry.Sleep(ctx, MaxFetchAge+100*time.Millisecond) == nil {
+	wait := 100 * time.Millisecond
+	switch {
+	case slices.ContainsFunc(q.CurrentVoters, func(v replicaState) bool { return hasTwin(q, v) }):
+		wait += MaxFetchAge
+	// A new leader knows that a node has caught up only after that node's second fetch.
+	case !slices.ContainsFunc(slices.Concat(q.CurrentVoters, q.Observers), func(r replicaState) bool { return r.LastCaughtUpTimestamp < 0 }):
+		return q, nil
+	}
+	if retry.Sleep(ctx, wait) == nil {
 		if later, _, err := cl.DescribeMetadataQuorum(ctx); err == nil {
 			return later, nil
 		}
