@@ -103,7 +103,7 @@ func playNodeCannotWork(p *player) {
 	p.awaitOutput(func() (string, error) { return p.try(p.step("may-stop")) }, "")
 }
 
-// playMajorityGone first brings one node back, and then loses two disks.
+// playMajorityGone first brings one node back, and then loses two disks. At last two empty voters begin another history.
 func playMajorityGone(p *player) {
 	p.startThree(p.pageFile())
 	p.fillOrders("")
@@ -126,18 +126,57 @@ func playMajorityGone(p *player) {
 		p.must(os.RemoveAll(p.Nodes[i].DataDir))
 		p.runStep("kafka-storage", "COPY="+p.Nodes[0].DataDir, "FILE="+p.Configs[i], "DATA="+p.Nodes[i].DataDir)
 	}
-	p.startNodes(1, 2, 3)
-	// The partition stays offline if node 1 is back first, because it then leaves the in-sync replicas.
-	cluster.Retry(p.t, "a leader", func(context.Context) error {
-		out, err := p.try(p.step("moldau cluster -b"))
-		if strings.Contains(out, "[2 3] cannot lead") && strings.Contains(out, "1 offline") {
-			_, err = p.try(p.follow("runbook.md: A partition has no leader").step("recover -b $B --apply"))
+	startAll := func(next, want string) {
+		p.startNodes(1, 2, 3)
+		// The partition stays offline if node 1 is back first, because it then leaves the in-sync replicas.
+		cluster.Retry(p.t, "a leader", func(context.Context) error {
+			out, err := p.try(p.step("moldau cluster -b"))
+			if strings.Contains(out, "2 replicas of running brokers cannot lead") && strings.Contains(out, "1 offline") {
+				_, err = p.try(p.follow("runbook.md: A partition has no leader").step("recover -b $B --apply"))
+			}
+			if err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			return nil
+		})
+		p.runStep("until")
+		p.wantOutput(p.run("echo "+next+" | moldau produce orders -b $B -q; moldau consume orders -b $B"), `(?s)^1\n.*\n100\n101\n.*`+want)
+		p.CheckReplicas(p.t)
+	}
+	startAll("102", `102\n$`)
+
+	p.beginSecondHistory()
+	saved := filepath.Join(p.t.TempDir(), "copy")
+	p.must(os.CopyFS(saved, os.DirFS(p.Nodes[0].DataDir)))
+	for _, n := range p.Nodes {
+		p.runStep("quorum-conflict", "COPY="+saved, "DATA="+n.DataDir)
+	}
+	startAll("103", `102\n103\n$`)
+}
+
+// beginSecondHistory lets the nodes 2 and 3 elect a leader on formatted disks, and then meet node 1. All nodes are stopped
+// before and after it.
+func (p *player) beginSecondHistory() {
+	for i := 1; i <= 2; i++ {
+		p.must(os.RemoveAll(p.Nodes[i].DataDir))
+		format, _, _ := strings.Cut(p.step("kafka-storage"), "\n")
+		p.run(format, "COPY="+p.Nodes[0].DataDir, "FILE="+p.Configs[i])
+	}
+	p.startNodes(2, 3)
+	p.AwaitReady(p.t, 1)
+	p.AwaitReady(p.t, 2)
+	p.startNodes(1)
+	cluster.Retry(p.t, "a node that stops", func(context.Context) error {
+		if !slices.ContainsFunc(p.Nodes, func(n *integration.MoldauBroker) bool {
+			return n.HasCrashed() && strings.Contains(n.LogOutput(), "the logs cannot belong to the same quorum")
+		}) {
+			return errors.New("no node has noticed the second history")
 		}
-		return err
+		return nil
 	})
-	p.runStep("until")
-	p.wantOutput(p.run("echo 102 | moldau produce orders -b $B -q; moldau consume orders -b $B"), `(?s)^1\n.*\n100\n101\n.*102\n$`)
-	p.CheckReplicas(p.t)
+	for _, n := range p.Nodes {
+		n.Kill(p.t)
+	}
 }
 
 func playFileDescriptors(p *player) {
