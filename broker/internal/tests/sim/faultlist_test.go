@@ -257,10 +257,6 @@ var faults = []injectedBug{
 	{"old bytes are sent without a check", []sourceEdit{
 		{"logstore/holes.go", "if q.sizeOnly ||", "if FAULT || q.sizeOnly ||"},
 	}},
-	{"a hole at the end of a log hides a leader epoch", []sourceEdit{
-		{"logstore/checkend.go", "!l.epochsScanned", "FAULT || CODE"},
-		{"broker/internal/replica/repair/source.go", "differs || s.hasHiddenEpoch(b)", "differs || !FAULT && s.hasHiddenEpoch(b)"},
-	}},
 	{"a start that is killed hides a power cut from the next one", []sourceEdit{
 		{"logstore/store.go", "s.sameBoot = s.isSameBoot()", "CODE; if FAULT { s.clean = true; s.saveBootID() }"},
 	}},

@@ -43,7 +43,6 @@ var aims = map[string]string{
 	"a missing log is not noticed":                                                  "delete log",
 	"a broker is unfenced before the controller knows of its lost records":          "roll back disk,delete log",
 	"a leader keeps the followers' progress if it also led the epoch before":        "remove and add replica",
-	"a hole at the end of a log hides a leader epoch":                               "rot in new epoch",
 	"the controller accepts a proposal with an old partition epoch":                 "hold,delay,reassign",
 	"a damaged replica serves no repair":                                            "rot",
 	"a proposal without a response counts as refused":                               "crash joiner,pause",
@@ -74,9 +73,9 @@ func TestPlantedVerifiedFaults(t *testing.T) {
 	findFaults(t, verifiedFaults, "TestVerifiedCuts", "-sim.verified=")
 }
 
-// rareFaults break the rules of the backup and the restore that drawn plans do not reach. The first three need several
-// faults within the milliseconds of a round, and the last one needs two restores of the same cut. So each is looked for
-// by a test that sets its case up, in the package of the edited file.
+// rareFaults break the rules that drawn plans do not reach, or only in one seed of hundreds. The first three need several
+// faults within the milliseconds of a round, and the fourth needs two restores of the same cut. A second defence hides
+// the last two. So each is looked for by a test that sets its case up, in the package of the edited file.
 var rareFaults = []struct {
 	name, test string
 	sourceEdit
@@ -96,6 +95,14 @@ var rareFaults = []struct {
 	{
 		"a node is restored twice in one generation", "TestNodeIsRestoredOnceInAGeneration",
 		sourceEdit{restoreDir + "generation.go", "err != nil || last.hadNode", "err != nil || !FAULT && last.hadNode"},
+	},
+	{
+		"a hole at the end of a log hides a leader epoch", "TestHoleBeforeAnEmptySegmentIsALostEnd",
+		sourceEdit{"logstore/checkend.go", "!l.epochsScanned", "FAULT || CODE"},
+	},
+	{
+		"a repair refuses the batches of a hidden leader epoch", "TestHiddenEpochWithoutAnIntactNeighbor",
+		sourceEdit{"broker/internal/replica/repair/source.go", "differs || s.hasHiddenEpoch(b)", "differs || !FAULT && s.hasHiddenEpoch(b)"},
 	},
 }
 
