@@ -46,7 +46,7 @@ lint: ## run go vet and golangci-lint, which is built from source the first time
 check: $(if $(WHAT),build) ## run the checks that WHAT names, such as WHAT=suite; without WHAT, list them
 	@scripts/check $(WHAT)
 
-nightly: build ## run the long checks: simulation, faults, fuzzing, clients' suites; under an hour on two cores
+nightly: build ## run the long checks: simulation, faults, fuzzing, clients' suites; allow two hours on two cores
 	@scripts/check nightly
 
 control: build ## run the scenarios and clients' suites on Apache Kafka, to show that they are right
