@@ -37,8 +37,9 @@ func findCommittedOffset(log *logstore.Log, summary kraft.LogSummary) int64 {
 	return 0
 }
 
-// compareLogs checks the leader's answer to a fetch, until one check has succeeded since the last break in the fetches. The answer says up to where the two logs
-// have the same epoch. In one history they have the same batch there. conflict says that they do not. After an error nothing is known.
+// compareLogs checks the leader's answer to a fetch, until one check has succeeded since the last break in the fetches.
+// The answer says up to where the two logs have the same epoch. In one history they have the same batch there.
+// conflict says that they do not. After an error nothing is known.
 func (n *Node) compareLogs(ctx context.Context, c *peer.Client, leader int32, req *kraft.FetchRequest, answer *kraft.FetchResponse) (conflict, err error) {
 	if n.hasComparedLogs.Load() || answer.Err != nil || answer.Snapshot != nil {
 		return nil, nil
