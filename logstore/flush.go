@@ -116,7 +116,7 @@ func (l *Log) passHoles() error {
 	if s.pointsFile.recovery.mayExceed(l.key(), last) {
 		return nil
 	}
-	if err := l.flushInBackground(); err != nil || l.recoveryPoint() <= last {
+	if err := l.flushTo(l.EndOffset(), flushForUpkeep); err != nil || l.recoveryPoint() <= last {
 		return err
 	}
 	return s.writeOffsetCheckpoints()
@@ -126,23 +126,14 @@ func (l *Log) passHoles() error {
 //
 // If a sync fails, Flush returns a *LogFailedError, and the log refuses writes until the broker
 // restarts.
-func (l *Log) Flush() error { return l.flushTo(l.EndOffset(), true) }
-
-// flushInBackground is Flush for maintenance, which tries again. A disk without room for the leader epochs does not
-// fail the log, because retention must still be able to make room.
-func (l *Log) flushInBackground() error {
-	if err := l.writeEpochs(); vfs.IsNoSpace(err) {
-		return fmt.Errorf("%w: %w", errNoRoomForEpochs, err)
-	}
-	return l.Flush()
-}
+func (l *Log) Flush() error { return l.flushTo(l.EndOffset(), flushForWriter) }
 
 // flushSealedSegments syncs the data and the indexes of all rolled (no longer active) segments.
 func (l *Log) flushSealedSegments() error {
 	if !l.hasUnsyncedSealedSegments() {
 		return nil
 	}
-	return l.flushTo(l.state.Load().activeSegment().BaseOffset(), false)
+	return l.flushTo(l.state.Load().activeSegment().BaseOffset(), flushSealed)
 }
 
 // hasUnsyncedSealedSegments reports whether any rolled (no longer active) segment still needs an
@@ -153,10 +144,18 @@ func (l *Log) hasUnsyncedSealedSegments() bool {
 	return len(l.sync.mu.sealed) > 0
 }
 
-// flushTo blocks until all records below the target offset are durable. If active is true, the sync
-// includes the active segment. If active is false, flushTo also waits until the indexes of all rolled
-// segments are durable.
-func (l *Log) flushTo(target int64, active bool) error {
+// flushKind says what flushTo syncs, and whether its caller can try again.
+type flushKind int8
+
+const (
+	flushForWriter flushKind = iota // With the active segment. Each error fails the log.
+	flushForUpkeep                  // The same, but a disk without room for the leader epochs does not fail the log.
+	flushSealed                     // Like flushForUpkeep, but only the rolled segments, with their indexes.
+)
+
+// flushTo blocks until all records below the target offset are durable.
+func (l *Log) flushTo(target int64, kind flushKind) error {
+	active := kind != flushSealed
 	for l.sync.flushed.Load() < target || !active && l.hasUnsyncedSealedSegments() {
 		if err := l.Err(); err != nil {
 			return err
@@ -184,7 +183,7 @@ func (l *Log) flushTo(target int64, active bool) error {
 		if errors.Is(err, fs.ErrNotExist) && l.closed.Load() {
 			return &ClosedError{l.Dir()} // Another goroutine deleted the log.
 		}
-		if !active && errors.Is(err, errNoRoomForEpochs) {
+		if kind != flushForWriter && errors.Is(err, errNoRoomForEpochs) {
 			return err // No sync has failed, and maintenance tries again. The log must live, so that retention can make room.
 		}
 		if err != nil {

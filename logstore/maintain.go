@@ -142,7 +142,7 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 		l.requestFlushCheck() // Check the flush interval again in the next call.
 	}
 	if l.isFlushIntervalExceeded(now) {
-		err = l.flushInBackground()
+		err = l.flushTo(l.EndOffset(), flushForUpkeep)
 	} else {
 		err = l.flushSealedSegments()
 	}
