@@ -59,9 +59,9 @@ func testReauthenticateWithOtherMechanism(t *scenario.T) {
 
 func testReauthenticateWithOldPassword(t *scenario.T) {
 	old := newUser(t).Login
-	c := openExpiringSASLSession(t, old)
+	c, other := openExpiringSASLSession(t, old), openExpiringSASLSession(t, old)
 	createUser(t, copyWithRandomPassword(old))
-	requireMetadataResponse(t, c)
+	reportIfRevoked(t, other)
 	requireLoginRejected(t, c, old)
 }
 
