@@ -383,6 +383,7 @@ func TestRemovedBrokerLeavesNothingBehind(t *testing.T) {
 		c.wait(5 * time.Second)
 		c.Stop(4)
 		removing.Wait()
+		c.wait(time.Second) // The controller answers before broker 1 has applied the change.
 		if left, err := c.cl.RegisteredBrokers(c.t.Context(), 1); err != nil || len(left) != 3 {
 			c.t.Errorf("the registered brokers are %v (%v), want three", left, err)
 		}
