@@ -207,6 +207,7 @@ func (m *Membership) newMetadataAppliedEvent(offset int64) lifecycle.MetadataApp
 		for b := range im.Brokers() {
 			ev.Awaited = ev.Awaited || b.ShuttingDown && !b.Fenced
 		}
+		ev.Alone = m.state() == lifecycle.Leaving && !m.isOutlived()
 	}
 	return ev
 }

@@ -78,6 +78,8 @@ type (
 	MetadataApplied struct {
 		Offset  int64
 		Awaited bool
+		// Alone is as in StopRequested. It ends a controlled shutdown that began on older metadata.
+		Alone bool
 		// CanCordon is true if the cluster's metadata.version supports cordoned log directories
 		// (KIP-1066), which accept no new partitions. Cordoned has the ids of those of this broker.
 		CanCordon bool

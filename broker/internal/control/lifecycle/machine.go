@@ -80,6 +80,9 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 		}
 		m.canCordon, m.cordoned = ev.CanCordon, ev.Cordoned
 		m.onAmendment(now, ev.Amend)
+		if ev.Alone && m.state == Leaving {
+			m.state = Left
+		}
 	case ControllerChanged:
 		m.scheduleRequestNow(now)
 	case LogsLoaded:

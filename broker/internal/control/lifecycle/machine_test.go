@@ -267,6 +267,18 @@ func TestLastBrokerLeavesAtOnce(t *testing.T) {
 	l.expectState(Left)
 }
 
+// TestLastBrokerLearnsItLate checks the broker whose metadata still had another one when it began to leave.
+func TestLastBrokerLearnsItLate(t *testing.T) {
+	l := newHarness(t)
+	l.startBroker()
+	l.step(MetadataApplied{Offset: 100, Alone: true})
+	l.expectState(Running)
+	l.step(StopRequested{})
+	l.expectState(Leaving)
+	l.step(MetadataApplied{Offset: 101, Alone: true})
+	l.expectState(Left)
+}
+
 // TestProperties sends random events and checks three invariants. At most one request is in flight.
 // The state never goes back. Until the broker has left or failed, it waits for a response or a tick.
 func TestProperties(t *testing.T) {

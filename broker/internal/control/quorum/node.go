@@ -251,6 +251,9 @@ func (n *Node) countKnownPeers() int {
 // stopTimeout is how long the leader waits during shutdown for another voter to take over.
 const stopTimeout = 2 * time.Second
 
+// tellTimeout is how long the leader waits before that, until the voters know its last commit.
+const tellTimeout = 100 * time.Millisecond
+
 // ErrNoHandover makes Run return at once, without handing leadership over to another voter. To use
 // it, cancel the context of Run with ErrNoHandover as the cause.
 var ErrNoHandover = errors.New("the node stops without handing over its leadership")
@@ -290,6 +293,7 @@ func (n *Node) Run(ctx context.Context) error {
 			if errors.Is(context.Cause(ctx), ErrNoHandover) {
 				return nil
 			}
+			n.awaitNewsTold()
 			stop, giveUp = nil, time.After(stopTimeout)
 			n.stepStateMachine(kraft.StopRequested{}, fetchResponsePayload{})
 		case <-giveUp:
@@ -307,6 +311,20 @@ func (n *Node) Run(ctx context.Context) error {
 		return foreign
 	}
 	return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", n.log.Dir(), n.failed)
+}
+
+// awaitNewsTold serves requests until the voters know the last commit, or for tellTimeout. The leader's resignation could
+// overtake that news. A voter that stays behind without a majority would then never learn that this node has left.
+func (n *Node) awaitNewsTold() {
+	giveUp := time.After(tellTimeout)
+	for n.failed == nil && n.state.HasUntoldNews() {
+		select {
+		case f := <-n.work:
+			f()
+		case <-giveUp:
+			return
+		}
+	}
 }
 
 // runOnEventLoop runs f on the node's event loop and waits until f returns.

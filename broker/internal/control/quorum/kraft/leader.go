@@ -179,6 +179,19 @@ func (st *eventHandler) completeDelayedFetches(news bool) {
 	})
 }
 
+// HasUntoldNews reports whether this node leads, and is not yet sure that a majority of the voters knows its
+// records and its high watermark. A voter whose fetch is delayed knows both.
+func (s *StateMachine) HasUntoldNews() bool {
+	told := 0
+	for _, v := range s.Voters().Voters {
+		isWaiting := func(w delayedFetch) bool { return voterMatchesReplica(&v, w.request.Replica) }
+		if voterMatchesReplica(&v, s.cfg.Replica) || slices.ContainsFunc(s.waiting, isWaiting) {
+			told++
+		}
+	}
+	return s.role == Leader && told < s.majoritySize()
+}
+
 // updateReplicaProgress updates a replica's replication progress from its fetch request.
 func (st *eventHandler) updateReplicaProgress(r *FetchRequest) {
 	if r.Replica.ID < 0 {
