@@ -67,6 +67,8 @@ func (testCluster) wait(d time.Duration) { time.Sleep(d) }
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
 func (c testCluster) try(ctx context.Context, dial dialFunc, line string) (string, error) {
+	// A real command needs a moment to start. Without it, a broker may not have applied what the test did last.
+	c.wait(time.Millisecond)
 	var out strings.Builder
 	cmd := clusterCommand(&app{bootstrap: c.Addr(), timeout: 30 * time.Second, dial: dial})
 	cmd.SetArgs(strings.Fields(line))
