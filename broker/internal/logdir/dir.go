@@ -29,6 +29,7 @@ type Dir struct {
 	stalls  atomic.Int32  // Operations that their callers have given up, and that still run.
 	problem atomic.Pointer[error]
 	room    atomic.Int64 // Bytes that producers may write until the next measurement.
+	refused atomic.Int64 // The size of the first write for which that room did not suffice, or 0.
 
 	powerCut atomic.Bool // See HadPowerCut.
 

@@ -54,6 +54,7 @@ func (d *Dir) Measure(now time.Time) {
 	s := &d.mu.space
 	was := s.IsFull()
 	s.ObserveInodes(inodes.Total, inodes.Free)
+	s.ObserveRefusal(d.refused.Swap(0))
 	s.Observe(now, total, usable, d.room.Load() < 0)
 	d.room.Store(s.RoomBytes())
 	full, lacksInodes, reserve := s.IsFull(), s.LacksInodes(), s.ReserveBytes()
@@ -81,6 +82,7 @@ func (d *Dir) Admit(n int) error {
 	if d.room.Load() > plentyBytes || d.room.Add(-int64(n)) >= 0 {
 		return nil
 	}
+	d.refused.CompareAndSwap(0, int64(n))
 	u := d.Usage()
 	if u.LacksInodes {
 		return fmt.Errorf("%w: log directory %s keeps its last inodes for metadata and retention, and takes records again when files are deleted", ErrFull, d.Path)

@@ -108,3 +108,24 @@ func TestDiskWithFewInodesIsFull(t *testing.T) {
 		}
 	}
 }
+
+func TestDiskThatRefusesALargeBatchIsFull(t *testing.T) {
+	s := Space{Setting: 400}
+	for i, step := range []struct {
+		usable, refused int64
+		full            bool
+	}{
+		{600, 0, false},
+		{600, 150, false}, // Smaller writes have used up the room, and retention has freed it again.
+		{600, 250, true},
+		{600, 0, true},
+		{650, 0, false},
+		{650, 5000, true},
+		{800, 0, false}, // A batch that may never fit does not keep the disk full.
+	} {
+		s.ObserveRefusal(step.refused)
+		if s.Observe(time.Time{}, 2000, step.usable, step.refused > 0); s.IsFull() != step.full {
+			t.Errorf("step %d: full is %v, want %v", i, s.IsFull(), step.full)
+		}
+	}
+}

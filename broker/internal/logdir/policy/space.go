@@ -29,6 +29,7 @@ type Space struct {
 	TotalBytes, UsableBytes int64
 
 	full, lacksInodes bool
+	refusedBytes      int64 // See ObserveRefusal.
 	now               time.Time
 	trend             []spaceSample // One for each trendStep, oldest first.
 }
@@ -46,12 +47,21 @@ func (s *Space) ReserveBytes() int64 {
 	return s.Setting
 }
 
+// ObserveRefusal takes the size of the write that used up the last RoomBytes, or 0. Call it before Observe.
+func (s *Space) ObserveRefusal(bytes int64) {
+	if !s.full {
+		s.refusedBytes = bytes
+	}
+}
+
 // Observe takes a measurement. usedUp is true if the last RoomBytes did not last until now.
 func (s *Space) Observe(now time.Time, totalBytes, usableBytes int64, usedUp bool) {
 	s.now, s.TotalBytes, s.UsableBytes = now, totalBytes, usableBytes
 	reserve := s.ReserveBytes()
 	// A full disk needs a quarter of the reserve more, so that its state does not change with each batch.
-	s.full = reserve > 0 && totalBytes > 0 && (usableBytes <= reserve || (s.full || usedUp) && usableBytes-reserve < reserve/4)
+	// On a small disk a batch can be larger than that. It would be refused for ever by a disk that is not full.
+	margin := max(reserve/4, min(s.refusedBytes, reserve))
+	s.full = reserve > 0 && totalBytes > 0 && (usableBytes <= reserve || (s.full || usedUp) && usableBytes-reserve < margin)
 	if n := len(s.trend); n == 0 || now.Sub(s.trend[n-1].at) >= trendStep {
 		s.trend = append(s.trend, spaceSample{now, usableBytes})
 	}
