@@ -40,6 +40,7 @@ type draftDisk struct {
 
 	weight float64
 	bytes  int64
+	room   int64 // The bytes that may still move here.
 }
 
 // load is what PlanDiskMoves evens out: the part of the disk that replicas take.
@@ -54,7 +55,8 @@ func PlanDiskMoves(broker int32, disks []Disk) (moves []DiskMove) {
 		if disk.TotalBytes <= 0 {
 			return nil
 		}
-		d := &draftDisk{Disk: disk}
+		// The rule is that of moves between brokers; see hasRoomFor.
+		d := &draftDisk{Disk: disk, room: max(disk.FreeBytes-min(disk.TotalBytes/10, maxReserveBytes), disk.FreeBytes/1000)}
 		d.Replicas = slices.SortedFunc(slices.Values(disk.Replicas), func(a, b DiskReplica) int {
 			return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 		})
@@ -87,7 +89,7 @@ func moveOneReplica(disks []*draftDisk) (DiskMove, bool) {
 			}
 			r := from.Replicas[i]
 			from.Replicas = slices.Delete(from.Replicas, i, i+1)
-			from.weight, to.weight, to.FreeBytes = from.weight-r.weight(), to.weight+r.weight(), to.FreeBytes-r.Bytes
+			from.weight, to.weight, to.room = from.weight-r.weight(), to.weight+r.weight(), to.room-r.Bytes
 			from.bytes, to.bytes = from.bytes-r.Bytes, to.bytes+r.Bytes
 			return DiskMove{DiskReplica: r, From: from.Path, To: to.Path}, true
 		}
@@ -104,10 +106,10 @@ func (d *draftDisk) chooseFor(to *draftDisk) int {
 	staysFuller := func(own, other, moved float64) bool {
 		return (other+moved)/float64(to.TotalBytes) <= (own-moved)/float64(d.TotalBytes)
 	}
-	room, smallest := to.FreeBytes-min(to.TotalBytes/10, maxReserveBytes), -1
+	smallest := -1
 	for i, r := range d.Replicas {
 		switch {
-		case r.Bytes > room:
+		case r.Bytes > to.room:
 		case !staysFuller(d.weight, to.weight, r.weight()):
 			if smallest < 0 && (to.weight+r.weight())/float64(to.TotalBytes) <= d.load()/2 {
 				smallest = i

@@ -28,6 +28,7 @@ func TestPlanDiskMoves(t *testing.T) {
 		"one replica fills a small disk":          {[]Disk{disk("a", 10, 0, 10), disk("b", 100, 100)}, []string{"10 a>b"}},
 		"a small difference stays":                {[]Disk{disk("a", 100, 48, 50, 1, 1), disk("b", 100, 50, 50)}, nil},
 		"other files leave room for one":          {[]Disk{disk("a", 100, 60, 10, 10, 10, 10), disk("b", 100, 29)}, []string{"10 a>b"}},
+		"a disk below its reserve takes little":   {[]Disk{disk("a", 100, 5, 1, 0, 0, 0), disk("b", 100, 5)}, []string{"0 a>b", "0 a>b", "0 a>b"}},
 		"disks of an unknown size are left alone": {[]Disk{disk("a", 0, 0, 10, 10), disk("b", 0, 0)}, nil},
 	} {
 		var got []string
