@@ -247,13 +247,16 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 	if err := l.createFiles(); err != nil {
 		return l.wrapIOError("append", err)
 	}
+	if err := l.lowerCheckpointsLocked(); err != nil {
+		return l.wrapIOError("append", err)
+	}
 	if err := l.storeGapEnd(x); err != nil {
 		return l.wrapIOError("append", err)
 	}
 	before := l.state.Load()
 	due, err := l.shouldRollSegment(now, x)
 	if err == nil && due {
-		base := l.writer.tail
+		base := l.writer.tail.Load()
 		if x.last-base > maxRelative {
 			base = x.first // Compaction on the leader left a very large offset gap.
 		}
@@ -268,7 +271,7 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 			// A part of a batch is in the file. Recovery would take later batches for damage, or cut them off.
 			return l.markFailed(torn)
 		}
-		if active.BaseOffset() > l.writer.tail {
+		if active.BaseOffset() > l.writer.tail.Load() {
 			if undo := l.undoRoll(before); undo != nil {
 				return l.markFailed(errors.Join(err, undo))
 			}
@@ -290,7 +293,7 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 		at.Position = 0
 	}
 	end := logPosition{b.NextOffset(), active.BaseOffset(), at.Position + int64(b.Size())}
-	l.writer.tail = end.Offset
+	l.writer.tail.Store(end.Offset)
 
 	l.mu.Lock()
 	if b.LeaderEpoch() >= 0 && l.mu.epochs.Assign(b.LeaderEpoch(), b.BaseOffset()) || l.mu.epochWaits {

@@ -194,6 +194,18 @@ func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	return nil
 }
 
+// lowerCheckpointsLocked must be called before a log gets a batch or a segment. If the start found the log shorter than its
+// checkpoints say, the next start would take the new batches for synced and committed. The start does not lower the
+// checkpoints itself, because they are the proof that records are missing.
+func (l *Log) lowerCheckpointsLocked() error {
+	if !l.writer.behind {
+		return nil
+	}
+	err := l.Store().rewriteCheckpointsIfAheadOfLog(l)
+	l.writer.behind = err != nil
+	return err
+}
+
 // ForgetEarlierLog removes the offsets of a deleted log with the name of l from the checkpoints. Until then,
 // a start after a crash would think that the empty log l has lost records. l may be in another store.
 func (s *Store) ForgetEarlierLog(l *Log) error { return s.rewriteCheckpointsIfAheadOfLog(l) }

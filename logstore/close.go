@@ -67,7 +67,7 @@ func (l *Log) prepareClose() error {
 	// Take the producer state snapshot at the end offset of the last batch on disk, because the log
 	// will end there after a restart. Do not use the current log end offset, which can be higher after
 	// a truncation.
-	if err := l.takeProducerSnapshot(l.writer.tail); err != nil {
+	if err := l.takeProducerSnapshot(l.writer.tail.Load()); err != nil {
 		return l.wrapIOError("close", err)
 	}
 	// Queue the active segment for a sync like a rolled segment, so that the next sync covers its
@@ -102,7 +102,7 @@ func (l *Log) syncAndCloseFiles() error {
 		return l.markFailed(err)
 	}
 	if l.writer.touched {
-		l.sync.flushed.Store(min(l.sync.flushed.Load(), l.writer.tail)) // See recoveryPoint.
+		l.sync.flushed.Store(min(l.sync.flushed.Load(), l.writer.tail.Load())) // See recoveryPoint.
 	}
 	return nil
 }

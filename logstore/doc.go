@@ -79,7 +79,7 @@
 //     previous segment has lost its last batches. The only exception is a segment that follows a gap
 //     of 2^31 offsets.
 //   - Offsets in checkpoints are never too high. An operation that lowers a log start offset or a
-//     recovery point writes the checkpoint before it returns.
+//     recovery point writes the checkpoint before it returns. A log that has lost its end does so before its next write.
 //
 // The first append creates a log's files without a sync. If a power failure comes before the next flush
 // or maintenance and destroys the topic id, startup sets the directory aside (create.go).

@@ -82,6 +82,7 @@ func (l *Log) FlushedOffset() int64 { return l.sync.flushed.Load() }
 func (l *Log) recoveryPoint() int64 {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
+	tail := l.writer.tail.Load() // Before the state, which then has each segment that begins below it.
 	flushed, st := l.sync.flushed.Load(), l.state.Load()
 	if l.closed.Load() {
 		return flushed
@@ -94,7 +95,7 @@ func (l *Log) recoveryPoint() int64 {
 		return min(flushed, base)
 	}
 	// A follower often truncates above the high watermark, which need not rewrite the checkpoint.
-	end := min(flushed, st.hw.Offset)
+	end := min(flushed, st.hw.Offset, tail)
 	if next := st.segmentIndexOf(base) + 1; next < len(st.segments) {
 		end = min(end, st.segments[next].BaseOffset())
 	}

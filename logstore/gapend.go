@@ -9,7 +9,7 @@ const gapEndName = ".moldau_gap_end"
 
 // storeGapEnd must be called before batches are appended. It syncs only if they have a gap, or follow one.
 func (l *Log) storeGapEnd(x batchSummary) error {
-	if !x.hasGap && x.first <= l.writer.tail || l.topic == metadataTopic {
+	if !x.hasGap && x.first <= l.writer.tail.Load() || l.topic == metadataTopic {
 		return nil
 	}
 	return l.dir.ReplaceFile(gapEndName, []byte(strconv.FormatInt(x.last+1, 10)))

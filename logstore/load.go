@@ -88,6 +88,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	}
 	l.noteMissingEnd(st.end.Offset, known)
 	l.doubtEmptyEnd(st.segments, known)
+	l.writer.behind = max(p.flushed, p.hw) > st.end.Offset
 	l.sync.flushed.Store(st.end.Offset)
 	if !clean {
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))
@@ -482,7 +483,7 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 		segs = append(segs, fresh)
 		l.sync.names.recordChange()
 	}
-	l.writer.tail = end
+	l.writer.tail.Store(end)
 	last := segs[len(segs)-1]
 	st := &logState{segments: segs, start: max(p.start, segs[0].BaseOffset()), end: logPosition{end, last.BaseOffset(), last.Size()}}
 	st.edits = l.state.Load().edits

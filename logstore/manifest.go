@@ -117,7 +117,7 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	// Do not save this log's state in two cases: retention has removed segments whose files are still
 	// on disk, or all batches are below the log start offset. The next startup then reads the log's
 	// files.
-	if len(l.writer.retired) > 0 || l.writer.tail < l.LocalStartOffset() {
+	if len(l.writer.retired) > 0 || l.writer.tail.Load() < l.LocalStartOffset() {
 		return shutdownManifestEntry{}, false
 	}
 	files.expect(l.state.Load().segments)
@@ -133,7 +133,7 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return shutdownManifestEntry{
-		topicID: l.mu.topicID, start: l.LocalStartOffset(), hw: l.HighWatermark(), end: l.writer.tail,
+		topicID: l.mu.topicID, start: l.LocalStartOffset(), hw: l.HighWatermark(), end: l.writer.tail.Load(),
 		producers: l.mu.producers.ProducerCount() > 0, epochs: l.mu.epochs.Clone(), files: files, holes: holes,
 	}, true
 }
@@ -226,7 +226,8 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	if err != nil {
 		return err
 	}
-	l.mu.epochs, l.writer.snapshots, l.writer.tail = r.epochs, found.snapshots, r.end
+	l.mu.epochs, l.writer.snapshots = r.epochs, found.snapshots
+	l.writer.tail.Store(r.end)
 	l.expireDamagedBytes(found.files)
 	// If the newest leader epoch has no batch yet, it may be missing from the leader epoch file.
 	// Remember that it still has to be written.

@@ -81,7 +81,7 @@ func (l *Log) rollUnlessEmpty(now time.Time) error {
 	if err := l.checkWritableLocked(); err != nil || l.state.Load().activeSegment().Size() == 0 {
 		return err
 	}
-	if err := l.roll(now, l.writer.tail); err != nil {
+	if err := l.roll(now, l.writer.tail.Load()); err != nil {
 		return l.wrapIOError("roll", err)
 	}
 	return nil

@@ -81,7 +81,7 @@ func (l *Log) BeginPatch() (*Patch, error) {
 // sealActiveSegmentLocked begins a new segment, unless the active one is empty.
 func (l *Log) sealActiveSegmentLocked() error {
 	st := l.state.Load()
-	active, base := st.activeSegment(), l.writer.tail
+	active, base := st.activeSegment(), l.writer.tail.Load()
 	if holes := active.Holes(); len(holes) > 0 {
 		base = max(base, min(holes[len(holes)-1].To, st.end.Offset))
 	}
@@ -91,7 +91,7 @@ func (l *Log) sealActiveSegmentLocked() error {
 	if _, err := active.RestoreFiles(); err != nil {
 		return err
 	}
-	l.writer.tail = base
+	l.writer.tail.Store(base)
 	return l.roll(l.store.now(), base)
 }
 

@@ -214,7 +214,7 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	start := st.end.Offset
 	if n == len(st.segments) {
 		// The name of the new, empty segment keeps the log's end offset over a restart.
-		if err := l.roll(now, l.writer.tail); err != nil {
+		if err := l.roll(now, l.writer.tail.Load()); err != nil {
 			if vfs.IsNoSpace(err) && n > 1 && l.Err() == nil { // The closed segments make room for the next attempt.
 				err = errors.Join(err, l.removeOldestSegments(now, n-1))
 			}

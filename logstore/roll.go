@@ -43,6 +43,9 @@ func (l *Log) roll(now time.Time, base int64) error {
 	if base <= old.BaseOffset() { // The new segment would take the files of the old one.
 		return fmt.Errorf("the active segment begins at offset %d, so no other can begin at %d", old.BaseOffset(), base)
 	}
+	if err := l.lowerCheckpointsLocked(); err != nil {
+		return err
+	}
 	if err := old.FinalizeIndexes(); err != nil {
 		return err
 	}
@@ -118,10 +121,10 @@ func (l *Log) undoRoll(before *logState) error {
 	if err := l.applyLocked(edit{kind: truncationEdit, drop: drop, adjust: endIn(before.activeSegment())}); err != nil {
 		return err
 	}
-	if err := l.removeProducerSnapshots(func(offset int64) bool { return offset > l.writer.tail }); err != nil {
+	if err := l.removeProducerSnapshots(func(offset int64) bool { return offset > l.writer.tail.Load() }); err != nil {
 		return err
 	}
-	if err := l.rewindFlushedOffset(l.writer.tail); err != nil {
+	if err := l.rewindFlushedOffset(l.writer.tail.Load()); err != nil {
 		return err
 	}
 	return l.syncDirectories()

@@ -171,5 +171,5 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.mu.Unlock()
 	l.publishLocked(func(*logState) {})
-	return l.takeProducerSnapshot(l.writer.tail)
+	return l.takeProducerSnapshot(l.writer.tail.Load())
 }

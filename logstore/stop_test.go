@@ -207,7 +207,7 @@ func (w *shutdownFixture) runRandomOps(n int) {
 			w.append(l)
 		case p < 66:
 			w.must(l.Flush())
-			w.flushed[l.Dir()] = l.writer.tail // End of the last batch. After a truncation, it may be below the end offset.
+			w.flushed[l.Dir()] = l.writer.tail.Load() // End of the last batch. After a truncation, it may be below the end offset.
 		case p < 72:
 			l.SetHighWatermark(l.EndOffset())
 		case p < 78:
@@ -219,7 +219,7 @@ func (w *shutdownFixture) runRandomOps(n int) {
 				}
 			}
 			w.must(l.Truncate(to))
-			w.flushed[l.Dir()] = min(w.flushed[l.Dir()], l.writer.tail)
+			w.flushed[l.Dir()] = min(w.flushed[l.Dir()], l.writer.tail.Load())
 		case p < 81:
 			w.flushed[l.Dir()] = 0
 			w.must(l.TruncateFully(l.LocalStartOffset() + w.rng.Int64N(20)))
@@ -295,7 +295,7 @@ func (w *shutdownFixture) captureLogs() map[string]capturedLog {
 			producers += fmt.Sprintf("%+v\n", e)
 		}
 		// A truncation inside a batch leaves an offset gap at the end, which a restart forgets.
-		end := max(l.writer.tail, l.LocalStartOffset())
+		end := max(l.writer.tail.Load(), l.LocalStartOffset())
 		all[l.Dir()] = capturedLog{
 			l.LocalStartOffset(), end, min(l.HighWatermark(), end), formatBatches(batchesOf(w.t, l)),
 			fmt.Sprint(epochsBelow(l, end)), producers, fmt.Sprint(aborted),

@@ -290,7 +290,7 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 	removed = min(due, countOldestSegmentsWhile(segs, func(r segmentRetentionInfo) bool { return !r.active && r.end <= limit }))
 	// While older segments wait for their upload, a roll would only make small segments.
 	if due == len(segs) && removed == due-1 && segs[removed].bytes > 0 {
-		if err := l.roll(now, l.writer.tail); err != nil {
+		if err := l.roll(now, l.writer.tail.Load()); err != nil {
 			return 0, l.wrapIOError("roll", err)
 		}
 		l.requestFlushCheck()

@@ -95,15 +95,17 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 	if err := seg.Truncate(to, now); err != nil {
 		return err
 	}
-	if l.writer.tail, err = seg.ScanForEndOffset(); err != nil {
+	tail, err := seg.ScanForEndOffset()
+	if err != nil {
 		return err
 	}
 	if holes := seg.Holes(); len(holes) > 0 { // A next segment that began below their end would hide them.
-		l.writer.tail = max(l.writer.tail, min(holes[len(holes)-1].To, to))
+		tail = max(tail, min(holes[len(holes)-1].To, to))
 	}
-	if l.writer.tail == seg.BaseOffset() && seg.Size() > 0 { // Only damage is left. The next segment needs another name.
-		l.writer.tail = to
+	if tail == seg.BaseOffset() && seg.Size() > 0 { // Only damage is left. The next segment needs another name.
+		tail = to
 	}
+	l.writer.tail.Store(tail)
 	// Lower the recovery point on disk. If it stayed above the new end of the log, crash
 	// recovery would not check the records that are appended next.
 	if err := l.rewindFlushedOffset(to); err != nil {
@@ -155,7 +157,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	defer l.excludeSyncs()() // The new segment is published before it has a file.
 	fresh := segment.New(l.dir, start, "", l.config.Load().IndexIntervalBytes, now)
 	at := logPosition{start, start, 0}
-	l.writer.tail = start
+	l.writer.tail.Store(start)
 	l.mu.Lock()
 	l.mu.recent.clear()
 	l.mu.unstable = nil
