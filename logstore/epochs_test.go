@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -113,6 +114,32 @@ func TestFreshLogsAreNotSynced(t *testing.T) {
 	for _, l := range s.Logs() {
 		if got := l.LastEpoch(); got != 7 {
 			t.Errorf("%s: leader epoch %d, want 7", l.Dir(), got)
+		}
+	}
+}
+
+// The epoch file is older than the batches, and these are all below the start offset.
+func TestEpochOfTheStartComesFromTheBatchesBelowIt(t *testing.T) {
+	for _, first := range []int64{0, 3} { // Where the file begins.
+		disk := vfs.NewMemFS()
+		s, l := openLog(t, disk, Config{})
+		mustReplicate(t, l, leaderBatch(first, 0, "replaced"))
+		if err := errors.Join(l.Flush(), l.Truncate(0)); err != nil {
+			t.Fatal(err)
+		}
+		mustReplicate(t, l, leaderBatch(0, 1, "deleted"))
+		l.SetHighWatermark(3)
+		if err := errors.Join(l.AdvanceStartOffset(3), s.writeOffsetCheckpoints()); err != nil {
+			t.Fatal(err)
+		}
+		closeWithoutFlush(t, s)
+		if stored := ReadLeaderEpochs(disk, l.Dir()); latestEpoch(stored) != 0 {
+			t.Fatalf("the file has %v, want the epoch of the replaced batch", stored)
+		}
+		s, l = openLog(t, disk, Config{})
+		defer closeStore(t, s)
+		if got := l.LastEpoch(); got != 1 {
+			t.Errorf("the last epoch is %d, want 1", got)
 		}
 	}
 }

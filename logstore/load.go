@@ -434,10 +434,15 @@ func overflowsRelativeOffset(seg *segment.Segment, from int64) (beyond bool, err
 // leader epoch file disagree, the batch takes precedence.
 func (l *Log) updateEpochsFromBatch(b batch.Batch, start int64) {
 	epoch, from := b.LeaderEpoch(), max(b.BaseOffset(), start)
-	if epoch < 0 || b.NextOffset() <= start {
-		return
+	listed := l.mu.epochs.EpochForOffset(b.LastOffset())
+	if b.NextOffset() <= start {
+		// The list may begin after this batch. But if it contradicts the batch, the start offset would get a wrong epoch.
+		if e := l.mu.epochs; listed == epoch || len(e) == 0 || listed < 0 && e[0].Epoch >= epoch {
+			return
+		}
+		from = b.BaseOffset()
 	}
-	if e := l.mu.epochs; e.EpochForOffset(from) == epoch && e.EpochForOffset(b.LastOffset()) == epoch {
+	if epoch < 0 || listed == epoch && l.mu.epochs.EpochForOffset(from) == epoch {
 		return
 	}
 	if l.mu.epochs.Assign(epoch, from) {
