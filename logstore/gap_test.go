@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -190,6 +191,33 @@ func TestGapIsNoHole(t *testing.T) {
 	}
 	_, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
 	compareBatches(t, l, want)
+}
+
+// TestGapIsNoHoleAfterTruncation removes the batch that was too far away for the segment before the gap.
+func TestGapIsNoHoleAfterTruncation(t *testing.T) {
+	for _, deleted := range []int{0, 1} { // Segments that retention removes first.
+		disk := vfs.NewMemFS()
+		_, l := openLog(t, disk, Config{})
+		want := []batch.Batch{mustReplicate(t, l, leaderBatch(0, 1, "near")), leaderBatch(maxRelative-10, 1, "kept")}
+		mustReplicate(t, l, slices.Concat(want[1], leaderBatch(maxRelative+10, 1, "too far")))
+		l.SetHighWatermark(want[1].NextOffset())
+		if deleted > 0 {
+			l.SetConfig(Config{Delete: true, RetentionAge: -1, RetentionBytes: 1})
+			if _, err := l.ApplyRetention(t0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := errors.Join(l.Truncate(want[1].NextOffset()), l.Flush()); err != nil || l.SegmentCount() != 2-deleted {
+			t.Fatalf("%d segments, %v", l.SegmentCount(), err)
+		}
+		_, after := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
+		for _, l := range []*Log{l, after} {
+			compareBatches(t, l, want[deleted:])
+			if l.findHolesInSealedSegments() {
+				t.Error(l.Damage())
+			}
+		}
+	}
 }
 
 // TestHoleBeforeDamage removes the end of one segment, and damages a batch or the index of the next

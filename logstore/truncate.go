@@ -53,6 +53,9 @@ func (l *Log) truncateToLocked(to int64) error {
 	if err := l.checkBatchAt(st, i, to); err != nil {
 		return l.markFailed(err)
 	}
+	if err := l.allowWideGapBefore(st, i); err != nil {
+		return l.wrapIOError("truncate", err)
+	}
 	truncate := func() error { return l.truncateLocked(now, st, i, to) }
 	var err error
 	if i+1 < len(st.segments) {
@@ -65,6 +68,28 @@ func (l *Log) truncateToLocked(to int64) error {
 	}
 	l.checkInvariants()
 	return nil
+}
+
+// allowWideGapBefore must be called before the i-th segment is truncated. If the segment follows a gap, only its batches may
+// show that they were too far away for the segment before it. Without them, the gap would look like lost records.
+func (l *Log) allowWideGapBefore(st *logState, i int) error {
+	if gone := l.writer.retired; i == 0 && len(gone) > 0 && st.end.Offset-gone[len(gone)-1].BaseOffset() > maxRelative {
+		return l.Store().writeOffsetCheckpoints() // Only the stored start offset keeps the segment before the gap away.
+	}
+	if i == 0 || st.end.Offset-st.segments[i-1].BaseOffset() <= maxRelative {
+		return nil
+	}
+	end, err := st.segments[i-1].ScanForEndOffset()
+	if err != nil || end == st.segments[i].BaseOffset() {
+		return err
+	}
+	if wide, err := overflowsRelativeOffset(st.segments[i], end); err != nil || !wide {
+		return err
+	}
+	if err := l.flushSealedSegments(); err != nil {
+		return err
+	}
+	return l.allowGaps()
 }
 
 // truncateLocked truncates the log to the offset "to", and makes the i-th segment the active one.
