@@ -126,6 +126,7 @@ const (
 	ScrubInterval       = "moldau.scrub.interval.ms"
 	CompactionHold      = "moldau.compaction.hold.ms"
 	ScrubRate           = "moldau.scrub.bytes.per.second"
+	StopDelay           = "moldau.stop.delay.ms"
 	MaxReplicas         = "moldau.max.replicas"
 	AsideBytes          = "moldau.aside.bytes"
 	AsideRetention      = "moldau.aside.retention.ms"
@@ -290,6 +291,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: EarlyFencing, Type: Boolean, Default: "true", Class: Works,
 			Doc: "Whether the controller ends a broker's session as soon as its process has ended. Kafka always waits for broker.session.timeout.ms.",
+		},
+		{
+			Name: StopDelay, Type: Int, Default: "0", Class: Works, check: minValidator(0),
+			Doc: "How long a stopping broker still answers after it has handed its partitions over, so that clients learn the new leaders from it. Set it where the address of a stopped node stays silent, as on Kubernetes.",
 		},
 		{
 			Name: FirstUsers, Type: Password, NoDefault: true, Class: Works,

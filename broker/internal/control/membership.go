@@ -302,10 +302,15 @@ func (m *Membership) AwaitState(ctx context.Context, want lifecycle.BrokerState)
 }
 
 // Leave asks the controller to move partition leadership away from this broker, and waits until Run has
-// returned. The broker must keep serving requests in the meantime.
+// returned, and then for moldau.stop.delay.ms. The broker must keep serving requests in the meantime.
 func (m *Membership) Leave() {
-	m.SendEvent(lifecycle.StopRequested{Alone: !m.settings.Membership.ControlledShutdown || !m.isOutlived()})
+	alone := !m.settings.Membership.ControlledShutdown || !m.isOutlived()
+	m.SendEvent(lifecycle.StopRequested{Alone: alone})
 	<-m.ended
+	if !alone {
+		// A client learns of the new leaders only with its next request. If that finds no address, it waits for its timeout.
+		time.Sleep(m.settings.Membership.StopDelay) //nolint:forbidigo // No event says that all clients have asked.
+	}
 }
 
 // isOutlived reports whether another broker, or a quorum of nodes that are only controllers, goes on after this broker.

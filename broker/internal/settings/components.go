@@ -65,7 +65,7 @@ type Metadata struct {
 // Membership holds the settings with which a broker joins and leaves its cluster.
 type Membership struct {
 	HeartbeatInterval, SessionTimeout, RegistrationTimeout time.Duration
-	DirFailureTimeout                                      time.Duration
+	DirFailureTimeout, StopDelay                           time.Duration
 	ControlledShutdown                                     bool
 	MaxReplicas                                            int64 // -1 means as many as fit, and 0 no limit.
 }
@@ -132,6 +132,7 @@ func (s parser) parseComponents() {
 		SessionTimeout:      v.DurationFromMillis("broker.session.timeout.ms"),
 		RegistrationTimeout: v.DurationFromMillis("initial.broker.registration.timeout.ms"),
 		DirFailureTimeout:   v.DurationFromMillis("log.dir.failure.timeout.ms"),
+		StopDelay:           v.DurationFromMillis(config.StopDelay),
 		ControlledShutdown:  v.Bool("controlled.shutdown.enable"),
 		MaxReplicas:         v.Int(config.MaxReplicas),
 	}

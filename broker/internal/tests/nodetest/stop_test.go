@@ -5,10 +5,12 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -21,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -190,6 +193,46 @@ func TestCleanStopIsNotLoggedAsADeath(t *testing.T) {
 				}
 				launch(tc.brokers...)
 				produce(t, n.client(last), "orders", 10, 20)
+			})
+		})
+	}
+}
+
+// TestStopDelayRedirectsClients stops a leader whose address then stays silent, as that of a pod does.
+func TestStopDelayRedirectsClients(t *testing.T) {
+	const dialTimeout = 10 * time.Second
+	for delay, waitsForTimeout := range map[string]bool{"0": true, "2000": false} {
+		t.Run(delay, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestCluster(t)
+				n.extra["moldau.stop.delay.ms"] = delay
+				n.launchThreeNodes("broker,controller")
+				n.createTopicOn("orders", 1, 2, 3)
+				var gone atomic.Bool
+				cl, err := kgo.NewClient(kgo.SeedBrokers("node-2:9092"), kgo.MetadataMinAge(100*time.Millisecond),
+					kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+						if address == "node-1:9092" && gone.Load() {
+							_ = retry.Sleep(t.Context(), dialTimeout)
+						}
+						return n.net.Dial(ctx, network, address)
+					}))
+				mustSucceed(t, err)
+				defer cl.Close()
+				produce(t, cl, "orders", 0, 1)
+				go func() {
+					n.stopNode(1)
+					gone.Store(true)
+				}()
+				var longest time.Duration
+				for i := 1; i < 5; i++ {
+					time.Sleep(time.Second)
+					began := time.Now()
+					produce(t, cl, "orders", i, i+1)
+					longest = max(longest, time.Since(began))
+				}
+				if !gone.Load() || (longest >= dialTimeout) != waitsForTimeout {
+					t.Errorf("the longest wait was %v; the node has stopped: %v", longest, gone.Load())
+				}
 			})
 		})
 	}

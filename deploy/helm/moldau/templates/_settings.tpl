@@ -26,6 +26,7 @@ moldau.remote.url={{ required "a backup needs remote.url" .Values.remote.url }}
   {{- if .Values.remote.existingKeySecret }}{{ contains "?" .Values.remote.url | ternary "&" "?" }}key-file=/etc/moldau/remote-key/backup.key{{ end }}
 moldau.backup.enable={{ .Values.backup.enabled }}
 {{- end }}
+moldau.stop.delay.ms=2000
 moldau.admin.listener=:9464
 moldau.admin.hosts={{ $name }}.{{ .Release.Namespace }},
   {{- range list $sets.controller.service $sets.broker.service | uniq }}{{ . }}.{{ $.Release.Namespace }},*.{{ . }}.{{ $.Release.Namespace }},{{ end -}}
