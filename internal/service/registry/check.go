@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/moldau-broker/moldau/internal/service/journal"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
@@ -13,22 +14,22 @@ func (r *registry) CheckSchemaID(ctx context.Context, use schemaid.Use) (allowed
 	summaries := func(key state.ParseKey, summarize func() (*state.Summary, error)) (*state.Summary, error) {
 		return r.summarizeForProducer(ctx, key, summarize)
 	}
-	if v := r.follower.newest.Load(); v != nil {
-		if allowed, err := v.Allows(use, summaries); allowed || err != nil {
+	if v := r.follower.Newest(); v != nil {
+		if allowed, err := v.State.Allows(use, summaries); allowed || err != nil {
 			return allowed, err
 		}
 	}
 	// Another node may have given the id a moment ago. There is only one try, because the producer retries.
-	asking, cancel := context.WithTimeout(ctx, askTimeout)
+	asking, cancel := context.WithTimeout(ctx, journal.AskTimeout)
 	defer cancel()
-	v, err := r.follower.catchUp(asking)
+	v, err := r.follower.CatchUp(asking)
 	if err == nil {
-		if allowed, err = v.Allows(use, summaries); !allowed && err == nil {
-			err = r.follower.topic.confirmLeader(asking, v.partition)
+		if allowed, err = v.State.Allows(use, summaries); !allowed && err == nil {
+			err = r.topic.ConfirmLeader(asking, v.Partition)
 		}
 	}
 	if err != nil {
-		return false, fmt.Errorf("the topic %s is not available: %w", r.follower.topic.name, err)
+		return false, fmt.Errorf("the topic %s is not available: %w", r.topic.Name, err)
 	}
 	return allowed, nil
 }

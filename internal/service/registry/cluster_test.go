@@ -278,7 +278,8 @@ func TestNoGoroutineWhileOff(t *testing.T) {
 		isRunning := func() bool {
 			synctest.Wait()
 			stacks := make([]byte, 4<<20)
-			return strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "service/registry.")
+			all := string(stacks[:runtime.Stack(stacks, true)])
+			return strings.Contains(all, "service/registry.") || strings.Contains(all, "service/journal.")
 		}
 		c := brokertest.Start(t, brokertest.Topic("free", 1), brokertest.Topic("checked", 1, "confluent.value.schema.validation=true"))
 		c.Produce("free", brokertest.Record{Value: withID(1)})

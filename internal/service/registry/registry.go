@@ -4,7 +4,7 @@
 //
 // There is no elected registry. Each node follows the topic into an immutable image (follow.go). For a write it
 // catches up, lets package state decide, and appends the records on the condition that the log still ends where
-// it has stopped reading (write.go). topic.go has the Kafka requests for both.
+// it has stopped reading (topic.go). Package journal does the reading and the appending.
 //
 // An HTTP request passes http.go, which finds its function in routes.go. request.go has what these functions
 // share: parameters, ACLs, and the choice of an image that is new enough. check.go serves the broker's check of
@@ -22,6 +22,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/service/journal"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -40,8 +41,9 @@ type registry struct {
 	life     context.Context // Ends in Close.
 	end      context.CancelFunc
 	metrics  *metrics
-	follower *follower
-	writer   *writer
+	topic    *journal.Topic
+	follower *journal.Follower[*state.Image]
+	writer   *journal.Writer[*state.Image]
 	parsed   parseCache
 
 	stopServing                        func() // Nil without a listener.
@@ -57,9 +59,12 @@ func Start(node broker.NodeAccess) (broker.Registry, error) {
 		uploads: slots.NewPool(maxTransfers), answers: slots.NewPool(maxTransfers), parsers: slots.NewPool(max(runtime.GOMAXPROCS(0), 2)),
 	}
 	r.life, r.end = context.WithCancel(context.Background())
-	t := &topic{name: node.Settings(config.RegistryTopic), node: node}
-	r.follower = newFollower(r.life, t, state.NewImage(strings.ToUpper(node.Settings(config.RegistryCompatibility))), r.metrics)
-	r.writer = &writer{topic: t, follower: r.follower, metrics: r.metrics, turn: make(chan struct{}, 1)}
+	r.topic = &journal.Topic{Name: node.Settings(config.RegistryTopic), Node: node, Reword: r.reword}
+	r.follower = journal.NewFollower[*state.Image](r.life, r.topic, &replayer{
+		image: state.NewImage(strings.ToUpper(node.Settings(config.RegistryCompatibility))), metrics: r.metrics, registerer: node.Metrics,
+		log: node.Logger.With(slog.String("topic", r.topic.Name)),
+	})
+	r.writer = r.newWriter()
 	address := node.Settings(config.RegistryListener)
 	if address == "" {
 		return r, nil
@@ -69,9 +74,9 @@ func Start(node broker.NodeAccess) (broker.Registry, error) {
 		r.end()
 		return nil, fmt.Errorf("the schema registry cannot listen on %s: %w; set another address by %s", address, err, config.RegistryListener)
 	}
-	r.follower.start()
+	r.follower.Start()
 	r.stopServing = r.serve(l)
-	node.Logger.Info("schema registry started", slog.String("address", l.Addr().String()), slog.Bool("tls", node.UsesTLS), slog.String("topic", t.name))
+	node.Logger.Info("schema registry started", slog.String("address", l.Addr().String()), slog.Bool("tls", node.UsesTLS), slog.String("topic", r.topic.Name))
 	return r, nil
 }
 
@@ -89,5 +94,5 @@ func (r *registry) Close() {
 		r.stopServing()
 	}
 	r.end()
-	r.follower.wait()
+	r.follower.Wait()
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/service/journal"
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
 	"github.com/moldau-broker/moldau/internal/service/registry/state"
 	"github.com/moldau-broker/moldau/internal/slots"
@@ -169,39 +170,39 @@ func (q *request) readNewest(read reading) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return read(v.Image)
+	return read(v.State)
 }
 
 // awaitNewest catches up until it succeeds and the optional function accept returns nil.
 func (q *request) awaitNewest(timeout time.Duration, accept func(context.Context, *view) error) (v *view, err error) {
 	ctx := q.ctx
-	if q.follower.newest.Load() != nil {
+	if q.follower.Newest() != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	err = untilAnswer(ctx, func() (err error) {
-		if v, err = q.follower.catchUp(ctx); err != nil || accept == nil {
+	err = journal.UntilAnswer(ctx, func() (err error) {
+		if v, err = q.follower.CatchUp(ctx); err != nil || accept == nil {
 			return err
 		}
 		return accept(ctx, v)
 	})
-	return v, q.follower.topic.explain(state.StoreFailed, "Try again, or ask another node", err)
+	return v, q.explain(state.StoreFailed, "Try again, or ask another node", err)
 }
 
 // readKnown answers from what this node knows, if that has the schema. A consumer takes "not found" for a bad
 // record, so that answer needs proof that the image is the newest.
 func (q *request) readKnown(read reading) (answer any, err error) {
-	if v := q.follower.newest.Load(); v != nil {
-		if answer, err := read(v.Image); err == nil {
+	if v := q.follower.Newest(); v != nil {
+		if answer, err := read(v.State); err == nil {
 			return answer, nil
 		}
 	}
 	_, unavailable := q.awaitNewest(readTimeout, func(ctx context.Context, v *view) error {
-		if answer, err = read(v.Image); err == nil {
+		if answer, err = read(v.State); err == nil {
 			return nil
 		}
-		return q.follower.topic.confirmLeader(ctx, v.partition)
+		return q.topic.ConfirmLeader(ctx, v.Partition)
 	})
 	if unavailable != nil {
 		return nil, unavailable
@@ -212,13 +213,13 @@ func (q *request) readKnown(read reading) (answer any, err error) {
 // readNewestOrKnown is like readNewest. But while the topic has no leader, it gives a positive answer from what
 // this node knows, so that clients whose schemas are registered can start.
 func (q *request) readNewestOrKnown(timeout time.Duration, read reading) (any, error) {
-	if known := q.follower.newest.Load(); known != nil {
+	if known := q.follower.Newest(); known != nil {
 		ctx, cancel := context.WithTimeout(q.ctx, patience)
 		defer cancel()
-		if v, err := q.follower.catchUp(ctx); err == nil {
-			return read(v.Image)
+		if v, err := q.follower.CatchUp(ctx); err == nil {
+			return read(v.State)
 		}
-		if answer, err := read(known.Image); err == nil && answer != nil {
+		if answer, err := read(known.State); err == nil && answer != nil {
 			return answer, nil
 		}
 	}
@@ -226,7 +227,7 @@ func (q *request) readNewestOrKnown(timeout time.Duration, read reading) (any, e
 	if err != nil {
 		return nil, err
 	}
-	return read(v.Image)
+	return read(v.State)
 }
 
 // parsing makes a reading wait until a processor is free for it.
@@ -266,7 +267,7 @@ func (q *request) change(decide func(*state.Image) (any, []record.Record, error)
 	write := func() {
 		for answer == nil && err == nil {
 			q.hasTurn = true
-			err = q.writer.write(q.ctx, func(im *state.Image) (_ []record.Record, err error) {
+			err = q.write(q.ctx, func(im *state.Image) (_ []record.Record, err error) {
 				answer, records, err = decide(im)
 				return records, err
 			})
@@ -274,7 +275,7 @@ func (q *request) change(decide func(*state.Image) (any, []record.Record, error)
 				return
 			}
 			// The subject has changed since the last decision. Let the others write while we parse.
-			answer, err = decideWithoutTurn(q.follower.newest.Load().Image)
+			answer, err = decideWithoutTurn(q.follower.Newest().State)
 		}
 	}
 	if !q.writers.Run(q.ctx, q.client(), write) {

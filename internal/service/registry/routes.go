@@ -67,10 +67,9 @@ func listNothing(*request) (any, error) { return []any{}, nil }
 func listTypes(*request) (any, error) { return []string{"JSON", "PROTOBUF", "AVRO"}, nil }
 
 func getClusterID(q *request) (any, error) {
-	t := q.follower.topic
-	resp, err := t.metadata(q.ctx, t.name)
+	resp, err := q.topic.Metadata(q.ctx, q.topic.Name)
 	if err != nil {
-		return nil, t.explain(state.StoreFailed, "Try again", err)
+		return nil, q.explain(state.StoreFailed, "Try again", err)
 	}
 	clusters := map[string]any{"kafka-cluster": resp.ClusterID, "schema-registry-cluster": q.node.Settings(config.RegistryGroup)}
 	return map[string]any{"scope": map[string]any{"path": []string{}, "clusters": clusters}}, nil

@@ -78,7 +78,7 @@ func (q *request) readID(read func(*state.Image, *state.Version) (any, error)) (
 	if err != nil {
 		return nil, state.Errorf(http.StatusNotFound, "%.40q is not the id of a schema.", q.args[0])
 	}
-	subject, caughtUp := q.query.Get("subject"), q.follower.newest.Load() == nil
+	subject, caughtUp := q.query.Get("subject"), q.follower.Newest() == nil
 	return q.readKnown(func(im *state.Image) (any, error) {
 		target, isOld := im.Target(state.Qualify(q.context, subject)), !caughtUp
 		context, _ := state.Split(target)
