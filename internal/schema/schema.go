@@ -1,5 +1,5 @@
 // Package schema parses, prints and compares Avro, Protobuf and JSON schemas as Confluent's Schema Registry
-// does, and turns the records that they describe into JSON and back.
+// does, and turns the records that they describe into JSON and back, or into typed values for a table.
 //
 // The package is pure: it reads no file and fetches no URL. Other schemas come in only through a [Resolver].
 // Every function ends within bounded time and memory for any input, and returns an error at a limit.

@@ -12,17 +12,30 @@ import (
 // Decode appends the JSON for a payload in Avro's binary encoding. It differs from Avro's JSON encoding in two
 // ways. Logical types are readable. A union is its plain value, unless two of its branches look alike in JSON.
 func (s *Schema) Decode(dst, payload []byte) ([]byte, error) {
-	d := decoder{in: payload, out: dst, maxOut: len(dst) + walk.MaxOutput(len(payload)), budget: walk.ForRecord(len(payload))}
-	if s.root.kind == kindBytes { // Confluent's serializers write the schema "bytes" without a length.
-		d.in = append(binary.AppendVarint(nil, int64(len(payload))), payload...)
-	}
+	d := s.newDecoder(payload, len(dst)+walk.MaxOutput(len(payload)))
+	d.out = dst
 	if err := d.value(s.root); err != nil {
 		return dst, err
 	}
-	if len(d.in) > 0 {
-		return dst, walk.Errorf("%d bytes are left after the value", len(d.in))
+	if err := d.checkEnd(); err != nil {
+		return dst, err
 	}
 	return d.out, nil
+}
+
+func (s *Schema) newDecoder(payload []byte, maxOut int) decoder {
+	d := decoder{in: payload, maxOut: maxOut, budget: walk.ForRecord(len(payload))}
+	if s.root.kind == kindBytes { // Confluent's serializers write the schema "bytes" without a length.
+		d.in = append(binary.AppendVarint(nil, int64(len(payload))), payload...)
+	}
+	return d
+}
+
+func (d *decoder) checkEnd() error {
+	if len(d.in) > 0 {
+		return walk.Errorf("%d bytes are left after the value", len(d.in))
+	}
+	return nil
 }
 
 // jsonKinds is a set of the kinds of JSON values.
@@ -81,6 +94,44 @@ func (d *decoder) bytes() ([]byte, error) {
 	return d.take(n)
 }
 
+// bytesOf reads a string, bytes or a fixed.
+func (d *decoder) bytesOf(n *node) ([]byte, error) {
+	if n.kind == kindFixed {
+		return d.take(int64(n.size))
+	}
+	return d.bytes()
+}
+
+func (d *decoder) boolean() (bool, error) {
+	b, err := d.take(1)
+	if err != nil {
+		return false, err
+	}
+	if b[0] > 1 {
+		return false, walk.Errorf("a boolean is the byte 0 or 1, not %d", b[0])
+	}
+	return b[0] == 1, nil
+}
+
+// number reads an int or a long.
+func (d *decoder) number(n *node) (int64, error) {
+	v, err := d.long()
+	if n.kind == kindInt && v != int64(int32(v)) {
+		return 0, walk.Errorf("%d is too large for an int", v)
+	}
+	return v, err
+}
+
+// blockCount reads the number of elements in the next block of an array or a map. 0 is the end.
+func (d *decoder) blockCount() (int64, error) {
+	count, err := d.long()
+	if count < 0 { // The size of the block follows.
+		count = -max(count, -math.MaxInt64)
+		_, err = d.long()
+	}
+	return count, err
+}
+
 // choice reads the index of a symbol or a branch of n.
 func (d *decoder) choice(n *node) (int64, error) {
 	i, err := d.long()
@@ -99,14 +150,9 @@ func (d *decoder) value(n *node) error {
 	case kindNull:
 		d.out = append(d.out, "null"...)
 	case kindBoolean:
-		b, err := d.take(1)
-		if err != nil {
-			return err
-		}
-		if b[0] > 1 {
-			return walk.Errorf("a boolean is the byte 0 or 1, not %d", b[0])
-		}
-		d.out = strconv.AppendBool(d.out, b[0] == 1)
+		b, err := d.boolean()
+		d.out = strconv.AppendBool(d.out, b)
+		return err
 	case kindInt, kindLong:
 		return d.integer(n)
 	case kindFloat:
@@ -164,12 +210,9 @@ func (d *decoder) value(n *node) error {
 }
 
 func (d *decoder) integer(n *node) error {
-	v, err := d.long()
+	v, err := d.number(n)
 	if err != nil {
 		return err
-	}
-	if n.kind == kindInt && v != int64(int32(v)) {
-		return walk.Errorf("%d is too large for an int", v)
 	}
 	done := false
 	if n.logical.layout != "" {
@@ -181,13 +224,8 @@ func (d *decoder) integer(n *node) error {
 	return nil
 }
 
-func (d *decoder) binary(n *node) (err error) {
-	var b []byte
-	if n.kind == kindFixed {
-		b, err = d.take(int64(n.size))
-	} else {
-		b, err = d.bytes()
-	}
+func (d *decoder) binary(n *node) error {
+	b, err := d.bytesOf(n)
 	switch {
 	case err != nil:
 	case n.logical.precision > 0:
@@ -218,11 +256,7 @@ func appendBytes(dst, b []byte) []byte {
 func (d *decoder) blocks(n *node, opener, closer byte) error {
 	d.out = append(d.out, opener)
 	for i := 0; ; {
-		count, err := d.long()
-		if count < 0 { // The size of the block follows.
-			count = -max(count, -math.MaxInt64)
-			_, err = d.long()
-		}
+		count, err := d.blockCount()
 		if err != nil {
 			return err
 		}

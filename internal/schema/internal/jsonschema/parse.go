@@ -372,6 +372,7 @@ func (r *reader) readConstraints(k kind) *constraints {
 		if pattern := r.get("pattern", jsontree.String); pattern != nil {
 			c.pattern = &pattern.Text
 		}
+		c.format, _ = r.value.GetString("format")
 	case kindArray:
 		if r.value.Get("items").Is(jsontree.Array) { // Before draft 2020-12.
 			c.prefixItems, c.items = r.children("items"), r.child("additionalItems")

@@ -79,6 +79,7 @@ type constraints struct {
 	lower, upper bound
 	multipleOf   *big.Rat
 	pattern      *string
+	format       string // Only the types of a table use it.
 
 	prefixItems []*node
 	items       *node // The items after the prefix.
