@@ -1,0 +1,329 @@
+package columns
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"iter"
+	"math"
+	"slices"
+)
+
+// Column holds the entries of one leaf. An entry is a value, a null, or an empty list or map. It has Parquet's two
+// levels: the repetition level says in which list it begins a new element, or is 0 for a new row. The definition level
+// says how many of the fields around it are set.
+type Column struct {
+	Levels  []Run // A column that is always null, as most are in a wide table, so takes almost no memory.
+	Entries int   // The sum of the counts of Levels.
+	// Data has the values as Parquet's encoding PLAIN writes them. But a Boolean is a byte, and a Decimal always has
+	// 16 bytes, big-endian.
+	Data []byte
+}
+
+// Run is a row of entries with the same levels.
+type Run struct {
+	Repetition, Definition uint8
+	Count                  uint16
+}
+
+const runBytes = 4
+
+// AddLevels adds count entries. The caller adds their values.
+func (c *Column) AddLevels(repetition, definition uint8, count int) {
+	c.Entries += count
+	if n := len(c.Levels); n > 0 {
+		if last := &c.Levels[n-1]; last.Repetition == repetition && last.Definition == definition && int(last.Count)+count <= math.MaxUint16 {
+			last.Count += uint16(count)
+			return
+		}
+	}
+	for ; count > 0; count -= math.MaxUint16 {
+		c.Levels = append(c.Levels, Run{repetition, definition, uint16(min(count, math.MaxUint16))})
+	}
+}
+
+// room returns Data with room for n more bytes. It grows by half, because append would copy a large column five times over.
+func (c *Column) room(n int) []byte {
+	if cap(c.Data)-len(c.Data) >= n {
+		return c.Data
+	}
+	return slices.Grow(c.Data, max(n, len(c.Data)/2))
+}
+
+func (c *Column) addBytes(b []byte) {
+	c.Data = append(binary.LittleEndian.AppendUint32(c.room(4+len(b)), uint32(len(b))), b...)
+}
+
+// Width returns the bytes of each value in [Column.Data], or 0 if each value begins with its length.
+func Width(kind Kind) int {
+	switch kind {
+	case String, Binary:
+		return 0
+	case Boolean:
+		return 1
+	case Int, Date, Float:
+		return 4
+	case Decimal, UUID:
+		return 16
+	}
+	return 8
+}
+
+// cutValue returns the first value of data without its length, and the rest. ok is false if data is too short.
+func cutValue(data []byte, width int) (value, rest []byte, ok bool) {
+	n := uint64(width)
+	if width == 0 {
+		if len(data) < 4 {
+			return nil, nil, false
+		}
+		n, data = uint64(binary.LittleEndian.Uint32(data)), data[4:]
+	}
+	if n > uint64(len(data)) {
+		return nil, nil, false
+	}
+	return data[:n], data[n:], true
+}
+
+// Values returns the bytes of each value that is not null.
+func (c *Column) Values(kind Kind) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		width := Width(kind)
+		for value, rest, ok := cutValue(c.Data, width); ok && yield(value); {
+			value, rest, ok = cutValue(rest, width)
+		}
+	}
+}
+
+// Batch holds rows column by column. It becomes one row group of a file. The owner only may use it, one call at a time.
+type Batch struct {
+	schema  *Schema
+	columns []Column // One for each leaf.
+	rows    int
+}
+
+// NewBatch returns a batch without rows.
+func NewBatch(s *Schema) *Batch { return &Batch{schema: s, columns: make([]Column, len(s.leaves))} }
+
+// BatchOf returns a batch that takes over the columns of a file, one for each leaf. It checks that each has the rows,
+// and the values that its levels promise.
+func BatchOf(s *Schema, rows int, columns []Column) (*Batch, error) {
+	for i, leaf := range s.leaves {
+		c, rowCount, defined, values, bytes := &columns[i], 0, 0, 0, 0
+		for k, run := range c.Levels {
+			if run.Repetition > leaf.MaxRepetition || run.Definition > leaf.MaxDefinition || k == 0 && run.Repetition > 0 {
+				return nil, fmt.Errorf("the column %q has invalid levels", leaf.Path)
+			}
+			if run.Repetition == 0 {
+				rowCount += int(run.Count)
+			}
+			if run.Definition == leaf.MaxDefinition {
+				defined += int(run.Count)
+			}
+		}
+		for v := range c.Values(leaf.Kind) {
+			values, bytes = values+1, bytes+len(v)
+		}
+		if Width(leaf.Kind) == 0 {
+			bytes += 4 * values
+		}
+		isRequired := leaf.ID == PartitionID || leaf.ID == OffsetID
+		if rowCount != rows || values != defined || bytes != len(c.Data) || isRequired && values != rows {
+			return nil, fmt.Errorf("the column %q has %d rows of %d, and %d values of %d", leaf.Path, rowCount, rows, values, defined)
+		}
+	}
+	return &Batch{s, columns, rows}, nil
+}
+
+// Schema returns the schema of the rows.
+func (b *Batch) Schema() *Schema { return b.schema }
+
+// Columns returns a column for each leaf of the schema. The caller must not change them.
+func (b *Batch) Columns() []Column { return b.columns }
+
+// Len returns the number of rows.
+func (b *Batch) Len() int { return b.rows }
+
+// Errors returns the number of rows whose record could not be decoded.
+func (b *Batch) Errors() (n int) {
+	for range b.kafka()[errorLeaf].Values(String) {
+		n++
+	}
+	return n
+}
+
+// Size returns the bytes of memory that the rows hold. Each entry counts at least as one bit, so a limit on the size
+// also limits the entries. One record of n bytes adds at most 16 MiB and 200n to what is in use.
+func (b *Batch) Size() (bytes int) {
+	for i := range b.columns {
+		c := &b.columns[i]
+		bytes += cap(c.Data) + runBytes*cap(c.Levels) + c.Entries/8
+	}
+	return bytes
+}
+
+// Reset removes the rows, and gives up their memory.
+func (b *Batch) Reset() {
+	clear(b.columns)
+	b.rows = 0
+}
+
+func (b *Batch) kafka() []Column { return b.columns[len(b.columns)-kafkaLeaves:] }
+
+// addEmpty adds an entry without a value to each leaf of the field.
+func (b *Batch) addEmpty(f *Field, repetition, definition uint8) {
+	for i := f.first; i < f.end; i++ {
+		b.columns[i].AddLevels(repetition, definition, 1)
+	}
+}
+
+// Join adds a copy of the rows of another batch, which must have the same schema.
+func (b *Batch) Join(other *Batch) {
+	if other.schema != b.schema {
+		panic(fmt.Sprintf("BUG: rows of the schema %d join a batch of the schema %d", other.schema.ID, b.schema.ID))
+	}
+	for i, from := range other.columns {
+		c := &b.columns[i]
+		for _, run := range from.Levels {
+			c.AddLevels(run.Repetition, run.Definition, int(run.Count))
+		}
+		c.Data = append(c.room(len(from.Data)), from.Data...)
+	}
+	b.rows += other.rows
+}
+
+// maxWidenedBytes bounds the levels that Widen makes. A new field in a list needs an entry for each element.
+const maxWidenedBytes = 256 << 20
+
+// ErrTooLarge says that the rows would take too much memory in the wider schema. Write them out in their own.
+var ErrTooLarge = errors.New("the rows would take too much memory with the new columns")
+
+// Widen gives the batch a later schema of its table. The rows stay as they are, with nulls in the new columns.
+// After an error the batch is unchanged.
+func (b *Batch) Widen(s *Schema) error {
+	if s == b.schema {
+		return nil
+	}
+	w := widener{old: b.columns, columns: make([]Column, len(s.leaves))}
+	var nulls Column
+	nulls.AddLevels(0, 0, b.rows)
+	if err := w.widenFields(b.schema.Fields, s.Fields, func() Column { return nulls }); err != nil {
+		return fmt.Errorf("rows of the schema %d do not fit the schema %d: %w", b.schema.ID, s.ID, err)
+	}
+	b.schema, b.columns = s, w.columns
+	return nil
+}
+
+type widener struct {
+	old, columns []Column
+	bytes        int
+}
+
+// widenFields fills the columns of the parts of one field. nulls returns the entries of a part that is always null.
+func (w *widener) widenFields(old, fields []*Field, nulls func() Column) error {
+	left := map[int32]*Field{}
+	for _, f := range old {
+		left[f.ID] = f
+	}
+	var empty Column
+	for _, f := range fields {
+		if from := left[f.ID]; from != nil {
+			if err := w.widen(from, f); err != nil {
+				return err
+			}
+			delete(left, f.ID)
+			continue
+		}
+		if empty.Levels == nil {
+			empty = nulls()
+		}
+		for i := f.first; i < f.end; i++ {
+			if w.bytes += runBytes * len(empty.Levels); w.bytes > maxWidenedBytes {
+				return ErrTooLarge
+			}
+			w.columns[i] = Column{Levels: slices.Clone(empty.Levels), Entries: empty.Entries}
+		}
+	}
+	if i := slices.IndexFunc(old, func(f *Field) bool { return left[f.ID] != nil }); i >= 0 {
+		return fmt.Errorf("it lacks the field %q", old[i].Name)
+	}
+	return nil
+}
+
+func (w *widener) widen(from, to *Field) error {
+	isSame := from.Kind == to.Kind && from.Precision == to.Precision
+	if from.Name != to.Name || from.Scale != to.Scale || !isSame && !isNarrower(from, to.Kind, to.Precision) {
+		return fmt.Errorf("the field with the id %d is %q of the type %s, and was %q of the type %s", to.ID, to.Name, to.Kind, from.Name, from.Kind)
+	}
+	c := w.old[from.first]
+	if to.Kind >= Struct {
+		// Any leaf in a struct shows where the struct is, and whether it is null.
+		return w.widenFields(from.Fields, to.Fields, func() (nulls Column) {
+			for _, run := range c.Levels {
+				if run.Repetition <= from.repetition {
+					nulls.AddLevels(run.Repetition, min(run.Definition, from.definition), int(run.Count))
+				}
+			}
+			return nulls
+		})
+	}
+	if from.Kind != to.Kind {
+		wide := make([]byte, 0, 2*len(c.Data))
+		for v := range c.Values(from.Kind) {
+			if n := binary.LittleEndian.Uint32(v); to.Kind == Long {
+				wide = binary.LittleEndian.AppendUint64(wide, uint64(int32(n)))
+			} else {
+				wide = binary.LittleEndian.AppendUint64(wide, math.Float64bits(float64(math.Float32frombits(n))))
+			}
+		}
+		c.Data = wide
+	}
+	w.columns[to.first] = c
+	return nil
+}
+
+// Row is enough of a row to compare a table with its topic.
+type Row struct {
+	Partition int32
+	Offset    int64
+	Error     string // Why the record could not be decoded, or empty.
+	Digest    uint64 // Of all columns. Two rows can be compared only if their batches have the same schema.
+}
+
+// Rows returns the rows in their order.
+func (b *Batch) Rows() iter.Seq[Row] {
+	return func(yield func(Row) bool) {
+		rows := make([]Row, b.rows)
+		for i, leaf := range b.schema.leaves {
+			at, data, width := -1, b.columns[i].Data, Width(leaf.Kind)
+			for _, run := range b.columns[i].Levels {
+				for range run.Count {
+					if run.Repetition == 0 {
+						at++
+					}
+					var value []byte
+					if run.Definition == leaf.MaxDefinition {
+						value, data, _ = cutValue(data, width)
+						rows[at].note(leaf.ID, value)
+					}
+					const prime = 1099511628211 // Of the hash FNV.
+					entry := uint64(crc32.ChecksumIEEE(value))<<32 | uint64(uint16(len(value)))<<16 | uint64(run.Repetition)<<8 | uint64(run.Definition)
+					digest := (rows[at].Digest ^ entry) * prime
+					rows[at].Digest = digest ^ digest>>29 + 1
+				}
+			}
+		}
+		slices.Values(rows)(yield)
+	}
+}
+
+func (r *Row) note(id int32, value []byte) {
+	switch id {
+	case PartitionID:
+		r.Partition = int32(binary.LittleEndian.Uint32(value))
+	case OffsetID:
+		r.Offset = int64(binary.LittleEndian.Uint64(value))
+	case ErrorID:
+		r.Error = string(value)
+	}
+}

@@ -1,0 +1,124 @@
+package columns
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/moldau-broker/moldau/internal/schema/typed"
+)
+
+// plan says where the values of one type go in one schema. It is a tree of the type's shape.
+type plan struct {
+	column *Field
+	parts  []plan
+	absent []*Field // The fields of a struct for which the type has no value.
+}
+
+// planFields plans the fields of a struct. ok is false if the schema must be wider for them.
+func planFields(columns []*Field, fields []typed.Field) (p plan, ok bool) {
+	isUsed := map[*Field]bool{}
+	for i, c := range match(columns, fields) {
+		if c == nil || len(newSources(c, fields[i])) > 0 {
+			return p, false
+		}
+		part, ok := planValue(c, fields[i].Type)
+		if !ok {
+			return p, false
+		}
+		isUsed[c], p.parts = true, append(p.parts, part)
+	}
+	p.absent = slices.DeleteFunc(slices.Clone(columns), func(c *Field) bool { return isUsed[c] })
+	return p, true
+}
+
+func planValue(c *Field, t *typed.Type) (p plan, ok bool) {
+	switch c.Kind {
+	case Struct:
+		p, ok = planFields(c.Fields, t.Fields)
+	case List, Map:
+		p.parts = make([]plan, len(c.Fields))
+		for i := range p.parts {
+			if p.parts[i], ok = planValue(c.Fields[i], t.Fields[i].Type); !ok {
+				break
+			}
+		}
+	default:
+		ok = !isNarrower(c, t.Kind, t.Precision)
+	}
+	p.column = c
+	return p, ok
+}
+
+// add adds the item i, with its parts, to the batch. repetition is the level of the first entry of each leaf.
+func (p *plan) add(b *Batch, v *typed.Values, i int, repetition uint8) {
+	item, f := v.Items[i], p.column
+	switch {
+	case item.IsNull():
+		b.addEmpty(f, repetition, f.definition-1)
+	case f.Kind < Struct:
+		c := &b.columns[f.first]
+		c.AddLevels(repetition, f.definition, 1)
+		switch f.Kind {
+		case String, Binary:
+			c.addBytes(v.BytesOf(item))
+		case Decimal, UUID:
+			c.Data = append(c.room(16), v.BytesOf(item)...)
+		case Boolean:
+			c.Data = append(c.room(1), byte(item.Number))
+		case Int, Date:
+			c.Data = binary.LittleEndian.AppendUint32(c.room(4), uint32(item.Number))
+		case Float:
+			c.Data = binary.LittleEndian.AppendUint32(c.room(4), math.Float32bits(float32(math.Float64frombits(uint64(item.Number)))))
+		default:
+			c.Data = binary.LittleEndian.AppendUint64(c.room(8), uint64(item.Number))
+		}
+	case f.Kind == Struct:
+		p.addFields(b, v, i+1, repetition)
+	case item.Number == 0:
+		b.addEmpty(f, repetition, f.definition)
+	default:
+		i++
+		for range item.Number {
+			i, repetition = p.addFields(b, v, i, repetition), f.repetition+1
+		}
+	}
+}
+
+// addFields adds a value for each of the plan's parts, from the item i on. It returns the index that follows them.
+func (p *plan) addFields(b *Batch, v *typed.Values, i int, repetition uint8) int {
+	for k := range p.parts {
+		p.parts[k].add(b, v, i, repetition)
+		i = v.Next(i)
+	}
+	for _, f := range p.absent {
+		b.addEmpty(f, repetition, f.definition-1)
+	}
+	return i
+}
+
+// countEntries returns how many entries addFields would add, and the same index.
+func (p *plan) countEntries(v *typed.Values, i int) (entries, next int) {
+	for k := range p.parts {
+		part, repeats := &p.parts[k], int64(0)
+		switch item := v.Items[i]; {
+		case item.IsNull():
+		case part.column.Kind == Struct:
+			repeats = 1
+		case part.column.Kind > Struct:
+			repeats = item.Number
+		}
+		if repeats == 0 {
+			entries += part.column.end - part.column.first
+		}
+		for inner, n := i+1, 0; repeats > 0; repeats-- {
+			n, inner = part.countEntries(v, inner)
+			entries += n
+		}
+		i = v.Next(i)
+	}
+	for _, f := range p.absent {
+		entries += f.end - f.first
+	}
+	return entries, i
+}

@@ -1,0 +1,206 @@
+// Package columns turns the records of a topic into the rows of a table. It is pure.
+//
+// A [Converter] adds each record to a [Batch], which holds rows column by column, as Parquet does. The columns are
+// those of a [Schema], which is the union of all schemas that the table has seen. These rules hold:
+//
+//   - A record is exactly one row. If it cannot be decoded, the row has the reason and the record's bytes.
+//   - If the columns lack something that the record has, the row has the record's bytes too.
+//   - A schema only grows. A column keeps its id and its name, and its type changes only as Iceberg allows. So every
+//     old row is a row of every later schema ([Batch.Widen]).
+//   - The result depends only on the record, its schema and the table's schema. So all brokers agree on it.
+//
+// Start reading at [Converter.Append]. union.go matches fields with columns, and plan.go turns values into levels.
+package columns
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/internal/schema/typed"
+)
+
+// Mode says how the values of a topic are read. It is the topic's setting moldau.table.
+type Mode string
+
+// The modes.
+const (
+	ModeSchema Mode = "schema" // A value has the id of a schema, whose fields are the columns.
+	ModeRaw    Mode = "raw"    // The column value has the bytes.
+	ModeText   Mode = "text"   // The column value has a string. A value that is not UTF-8 is an error.
+)
+
+// ParseMode returns the mode of that name.
+func ParseMode(text string) (Mode, error) {
+	if m := Mode(text); m == ModeSchema || m == ModeRaw || m == ModeText {
+		return m, nil
+	}
+	return "", fmt.Errorf("%.40q is not schema, raw or text", text)
+}
+
+// Kind is one of Iceberg's types, without its parts.
+type Kind = typed.Kind
+
+// The kinds.
+const (
+	Boolean     = typed.Boolean
+	Int         = typed.Int
+	Long        = typed.Long
+	Float       = typed.Float
+	Double      = typed.Double
+	Decimal     = typed.Decimal
+	Date        = typed.Date
+	Time        = typed.Time
+	Timestamp   = typed.Timestamp
+	TimestampTZ = typed.TimestampTZ
+	String      = typed.String
+	UUID        = typed.UUID
+	Binary      = typed.Binary
+	Struct      = typed.Struct
+	List        = typed.List
+	Map         = typed.Map
+)
+
+// Field is a column, or a part of one. All fields are optional, except for the keys of maps.
+type Field struct {
+	ID               int32 // Iceberg's field id.
+	Name             string
+	Kind             Kind
+	Precision, Scale int      // Of a Decimal.
+	Fields           []*Field // Those of a Struct; "element" of a List; "key" and "value" of a Map.
+	Sources          []string // The keys and aliases of the fields of schemas whose values go here.
+
+	// The field's leaves are those from first to end.
+	first, end int
+	// A value that is not null has this definition level. It lies in as many lists and maps as repetition says.
+	definition, repetition uint8
+}
+
+// TypeName returns the type for people, such as list<string>. For a type without parts it is Iceberg's name.
+func (f *Field) TypeName() string {
+	if f.Kind == Decimal {
+		return fmt.Sprintf("decimal(%d, %d)", f.Precision, f.Scale)
+	}
+	if len(f.Fields) == 0 {
+		return f.Kind.String()
+	}
+	var parts []string
+	for _, part := range f.Fields {
+		if f.Kind == Struct {
+			parts = append(parts, part.Name+": "+part.TypeName())
+		} else {
+			parts = append(parts, part.TypeName())
+		}
+	}
+	return f.Kind.String() + "<" + strings.Join(parts, ", ") + ">"
+}
+
+// Leaf is a field without parts. Parquet calls it a column.
+type Leaf struct {
+	*Field
+
+	Path                         []string // As in Parquet, with "list" and "key_value".
+	MaxRepetition, MaxDefinition uint8
+}
+
+// Schema lists the columns of a table. It is immutable, and any goroutine may use it. Only this package makes one.
+type Schema struct {
+	ID     int32    // Iceberg's schema-id. It is 0 at first, and each wider schema has the next one.
+	Fields []*Field // The last one is _kafka.
+
+	leaves []Leaf
+	lastID int32
+}
+
+// The field ids of some parts of the column _kafka. They are the same in all tables.
+const (
+	PartitionID int32 = 2
+	OffsetID    int32 = 3
+	TimestampID int32 = 4
+	ErrorID     int32 = 11
+)
+
+// The leaves of _kafka, which are the last ones of a schema.
+const (
+	partitionLeaf = iota
+	offsetLeaf
+	timestampLeaf
+	keyLeaf
+	headerKeyLeaf
+	headerValueLeaf
+	schemaIDLeaf
+	errorLeaf
+	rawLeaf
+	kafkaLeaves
+)
+
+func newKafkaField() *Field {
+	header := &Field{ID: 7, Name: "element", Kind: Struct, Fields: []*Field{{ID: 8, Name: "key", Kind: String}, {ID: 9, Name: "value", Kind: Binary}}}
+	return &Field{ID: 1, Name: "_kafka", Kind: Struct, Fields: []*Field{
+		{ID: PartitionID, Name: "partition", Kind: Int},
+		{ID: OffsetID, Name: "offset", Kind: Long},
+		{ID: TimestampID, Name: "timestamp", Kind: TimestampTZ},
+		{ID: 5, Name: "key", Kind: Binary},
+		{ID: 6, Name: "headers", Kind: List, Fields: []*Field{header}},
+		{ID: 10, Name: "schema_id", Kind: String}, // It is a number or a guid.
+		{ID: ErrorID, Name: "error", Kind: String},
+		{ID: 12, Name: "raw", Kind: Binary},
+	}}
+}
+
+// NewSchema returns the first schema of a table.
+func NewSchema(mode Mode) *Schema {
+	s := newSchema(0, []*Field{newKafkaField()})
+	if t := mode.valueType(); t != nil {
+		s = newSchema(0, unite(s, t).Fields)
+	}
+	return s
+}
+
+// valueType returns the type of all values, or nil if their schemas have it.
+func (m Mode) valueType() *typed.Type {
+	switch m {
+	case ModeRaw:
+		return &typed.Type{Kind: Binary}
+	case ModeText:
+		return &typed.Type{Kind: String}
+	}
+	return nil
+}
+
+// newSchema numbers the leaves and levels of the fields, which it takes over.
+func newSchema(id int32, fields []*Field) *Schema {
+	s := &Schema{ID: id, Fields: fields}
+	for _, f := range fields {
+		s.place(f, nil, 1, 0)
+	}
+	return s
+}
+
+func (s *Schema) place(f *Field, path []string, definition, repetition uint8) {
+	f.first, f.definition, f.repetition = len(s.leaves), definition, repetition
+	s.lastID, path = max(s.lastID, f.ID), append(path, f.Name)
+	switch f.Kind {
+	case Struct:
+		for _, part := range f.Fields {
+			s.place(part, path, definition+1, repetition)
+		}
+	case List:
+		s.place(f.Fields[0], append(path, "list"), definition+2, repetition+1)
+	case Map:
+		s.place(f.Fields[0], append(path, "key_value"), definition+1, repetition+1)
+		s.place(f.Fields[1], append(path, "key_value"), definition+2, repetition+1)
+	default:
+		s.leaves = append(s.leaves, Leaf{f, slices.Clone(path), repetition, definition})
+	}
+	f.end = len(s.leaves)
+}
+
+// LastColumnID returns the highest field id, which is Iceberg's last-column-id.
+func (s *Schema) LastColumnID() int32 { return s.lastID }
+
+// Leaves returns the fields without parts, in the order of the schema. The caller must not change them.
+func (s *Schema) Leaves() []Leaf { return s.leaves }
+
+// valueFields returns the fields without _kafka.
+func (s *Schema) valueFields() []*Field { return s.Fields[:len(s.Fields)-1] }

@@ -1,0 +1,211 @@
+package columns
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/moldau-broker/moldau/internal/schema/typed"
+)
+
+// These limits bound the schema in metadata.json, whatever the schemas of the records are.
+const (
+	maxNameRunes   = 128
+	maxSourceBytes = 200
+	maxSources     = 32
+)
+
+// reservedNames cannot be the names of top columns. Spark refuses a table that uses a name of Iceberg's hidden columns.
+var reservedNames = [...]string{
+	"_kafka", "_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number",
+	"_change_type", "_change_ordinal", "_commit_snapshot_id",
+}
+
+// topFields returns the fields of a value that are the top columns.
+func topFields(t *typed.Type) []typed.Field {
+	if isRecord(t) {
+		return t.Fields
+	}
+	return []typed.Field{{Name: "value", Key: "value", Type: t}}
+}
+
+func isRecord(t *typed.Type) bool { return t.Kind == Struct && !t.IsUnion }
+
+// unite returns the next schema, which has columns for all values of the type.
+func unite(s *Schema, t *typed.Type) *Schema {
+	u := uniter{s.lastID}
+	fields := u.uniteFields(cloneFields(s.valueFields()), topFields(t), reservedNames[:])
+	return newSchema(s.ID+1, append(fields, newKafkaField()))
+}
+
+func (s *Schema) isTooWide() bool { return len(s.leaves)-kafkaLeaves > typed.MaxColumns }
+
+func cloneFields(fields []*Field) (clones []*Field) {
+	for _, f := range fields {
+		clone := *f
+		clone.Fields, clone.Sources = cloneFields(f.Fields), slices.Clip(f.Sources)
+		clones = append(clones, &clone)
+	}
+	return clones
+}
+
+// uniter changes a copy of a schema's fields.
+type uniter struct{ lastID int32 }
+
+func (u *uniter) uniteFields(columns []*Field, fields []typed.Field, reserved []string) []*Field {
+	taken := map[string]bool{}
+	for _, name := range reserved {
+		taken[name] = true
+	}
+	for _, c := range columns {
+		taken[foldCase(c.Name)] = true
+	}
+	for i, c := range match(columns, fields) {
+		if c == nil {
+			c = u.newField(chooseName(fields[i].Name, taken), fields[i].Type)
+			columns = append(columns, c)
+		}
+		u.widen(c, fields[i].Type)
+		c.Sources = append(c.Sources, newSources(c, fields[i])...)
+	}
+	return columns
+}
+
+// newField returns a field of the type's kind. A struct has no fields until widen adds them.
+func (u *uniter) newField(name string, t *typed.Type) *Field {
+	u.lastID++
+	f := &Field{ID: u.lastID, Name: name, Kind: t.Kind, Precision: t.Precision, Scale: t.Scale}
+	switch t.Kind {
+	case List:
+		f.Fields = []*Field{u.newField("element", t.Fields[0].Type)}
+	case Map:
+		f.Fields = []*Field{u.newField("key", t.Fields[0].Type), u.newField("value", t.Fields[1].Type)}
+	}
+	return f
+}
+
+// widen lets the column hold the values of a type that fits it.
+func (u *uniter) widen(c *Field, t *typed.Type) {
+	switch {
+	case c.Kind == Struct:
+		c.Fields = u.uniteFields(c.Fields, t.Fields, nil)
+	case c.Kind > Struct:
+		u.widen(c.Fields[len(c.Fields)-1], t.Fields[len(t.Fields)-1].Type)
+	case isNarrower(c, t.Kind, t.Precision):
+		c.Kind, c.Precision = t.Kind, t.Precision
+	}
+}
+
+// isNarrower reports whether Iceberg can promote the column to the kind and precision. The caller compares scales.
+func isNarrower(c *Field, kind Kind, precision int) bool {
+	return c.Kind == Int && kind == Long || c.Kind == Float && kind == Double || c.Kind == Decimal && kind == Decimal && c.Precision < precision
+}
+
+// fits reports whether the column holds the values of the type, or can be widened to hold them.
+func fits(c *Field, t *typed.Type) bool {
+	switch c.Kind {
+	case Int, Long:
+		return t.Kind == Int || t.Kind == Long
+	case Float, Double:
+		return t.Kind == Float || t.Kind == Double
+	case List:
+		return t.Kind == List && fits(c.Fields[0], t.Fields[0].Type)
+	case Map: // Iceberg cannot change the keys of a map.
+		return t.Kind == Map && c.Fields[0].Kind == t.Fields[0].Type.Kind && fits(c.Fields[1], t.Fields[1].Type)
+	}
+	return c.Kind == t.Kind && c.Scale == t.Scale
+}
+
+// match returns the column of each field, or nil if it has none. No two fields get the same column. If several
+// fields claim one, it goes to the field for which it was made, else to a field that has used it, else by an alias.
+func match(columns []*Field, fields []typed.Field) []*Field {
+	bySource := map[string][]*Field{}
+	for _, c := range columns {
+		for _, source := range c.Sources {
+			bySource[source] = append(bySource[source], c)
+		}
+	}
+	matched, isTaken := make([]*Field, len(fields)), map[*Field]bool{}
+	try := func(i int, source string, allows func(*Field) bool) {
+		for _, c := range bySource[shortenSource(source)] {
+			if matched[i] == nil && !isTaken[c] && fits(c, fields[i].Type) && allows(c) {
+				matched[i], isTaken[c] = c, true
+			}
+		}
+	}
+	always := func(*Field) bool { return true }
+	for i, f := range fields {
+		try(i, f.Key, func(c *Field) bool { return c.Sources[0] == shortenSource(f.Key) })
+	}
+	for i, f := range fields {
+		try(i, f.Key, always)
+	}
+	for i, f := range fields {
+		for _, alias := range f.Aliases[:min(len(f.Aliases), maxSources)] {
+			try(i, alias, always)
+		}
+	}
+	// Numbers mean nothing between two Protobuf messages, or between Protobuf and Avro. So the name counts there.
+	for i, f := range fields {
+		if f.Scope != "" {
+			isInScope := func(source string) bool {
+				return strings.HasPrefix(source, f.Scope[:min(len(f.Scope), maxSourceBytes/2)])
+			}
+			try(i, f.Name, func(c *Field) bool { return !slices.ContainsFunc(c.Sources, isInScope) })
+		}
+	}
+	return matched
+}
+
+// newSources returns the key and the aliases of the field that the column does not know yet, as far as it has room.
+func newSources(c *Field, f typed.Field) (sources []string) {
+	add := func(source string) {
+		source = shortenSource(source)
+		if len(c.Sources)+len(sources) < maxSources && !slices.Contains(c.Sources, source) && !slices.Contains(sources, source) {
+			sources = append(sources, source)
+		}
+	}
+	if add(f.Key); f.Scope != "" {
+		add(f.Name)
+	}
+	for _, alias := range f.Aliases[:min(len(f.Aliases), maxSources/4)] {
+		add(alias)
+	}
+	return sources
+}
+
+// shortenSource returns a text of bounded length that JSON can hold.
+func shortenSource(source string) string {
+	if len(source) <= maxSourceBytes && strings.ToValidUTF8(source, "") == source {
+		return source
+	}
+	return fmt.Sprintf("%s~%.16x", strings.ToValidUTF8(source[:min(len(source), maxSourceBytes/2)], ""), sha256.Sum256([]byte(source)))
+}
+
+// chooseName returns a free name of letters, digits and _, and takes it. For Iceberg, a dot would mean a nested field.
+func chooseName(wanted string, taken map[string]bool) string {
+	var runes []rune
+	for _, r := range wanted {
+		if r > 0xffff || !unicode.IsLetter(r) && !unicode.IsDigit(r) { // Java sees no letter in two chars.
+			r = '_'
+		}
+		if runes = append(runes, r); len(runes) == maxNameRunes {
+			break
+		}
+	}
+	if len(runes) == 0 {
+		runes = []rune{'_'}
+	}
+	name := string(runes)
+	for n := 2; taken[foldCase(name)]; n++ {
+		name = string(runes) + "_" + strconv.Itoa(n)
+	}
+	taken[foldCase(name)] = true
+	return name
+}
+
+// foldCase returns the same text for names that SQL cannot tell apart.
+func foldCase(name string) string { return strings.ToLower(strings.ToUpper(name)) }
