@@ -158,6 +158,14 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 	return nil
 }
 
+// AppendError adds a row that has the reason as its error, and the record's value as its raw bytes. It is for a record
+// that the caller itself could not read whole.
+func (c *Converter) AppendError(b *Batch, r *Record, reason string) {
+	addNoValue(b)
+	addKafka(b, r, nil, errors.New(reason), r.Value)
+	b.rows++
+}
+
 func findSchemaID(r *Record) (schemaid.Data, error) {
 	var header []byte
 	for _, h := range r.Headers {

@@ -118,6 +118,7 @@ const (
 	OffsetID    int32 = 3
 	TimestampID int32 = 4
 	ErrorID     int32 = 11
+	RawID       int32 = 12
 )
 
 // The leaves of _kafka, which are the last ones of a schema.
@@ -144,7 +145,7 @@ func newKafkaField() *Field {
 		{ID: 6, Name: "headers", Kind: List, Fields: []*Field{header}},
 		{ID: 10, Name: "schema_id", Kind: String}, // It is a number or a guid.
 		{ID: ErrorID, Name: "error", Kind: String},
-		{ID: 12, Name: "raw", Kind: Binary},
+		{ID: RawID, Name: "raw", Kind: Binary},
 	}}
 }
 

@@ -179,7 +179,8 @@ func TestModes(t *testing.T) {
 			tb.add(columns.Record{Value: value})
 		}
 	}
-	tb.check(t, "value: binary, value_2: string", "value=''", "", `value='\xff'`, "value_2=''", "", "ERROR not UTF-8")
+	tb.converter.AppendError(tb.batch, &columns.Record{Value: []byte("x")}, "too large")
+	tb.check(t, "value: binary, value_2: string", "value=''", "", `value='\xff'`, "value_2=''", "", "ERROR not UTF-8", "ERROR too large")
 }
 
 func TestSchemaIDInAHeader(t *testing.T) {
