@@ -7,7 +7,8 @@ package typed
 
 import "fmt"
 
-// Kind is a type without its parts. The kinds are those of Apache Iceberg.
+// Kind is a type without its parts. The kinds are those of Apache Iceberg, without time and uuid. One
+// column of either makes Spark refuse a whole Parquet file, so they are strings.
 type Kind uint8
 
 // The kinds. The comments say how [Values] holds each one.
@@ -19,11 +20,9 @@ const (
 	Double                  // Number: the bits of a float64.
 	Decimal                 // 16 bytes: the digits as an integer in two's complement, big-endian.
 	Date                    // Number: days since 1970, in the years 1 to 9999.
-	Time                    // Number: microseconds since midnight.
 	Timestamp               // Number: microseconds since 1970 on a clock without a zone, in the years 1 to 9999.
 	TimestampTZ             // Number: the same in UTC.
 	String                  // Bytes, which are valid UTF-8.
-	UUID                    // 16 bytes.
 	Binary                  // Bytes.
 	Struct                  // A value for each field follows.
 	List                    // Number elements follow.
@@ -33,7 +32,7 @@ const (
 // String returns the name that Iceberg has for the kind.
 func (k Kind) String() string {
 	return [...]string{
-		"boolean", "int", "long", "float", "double", "decimal", "date", "time", "timestamp", "timestamptz", "string", "uuid", "binary",
+		"boolean", "int", "long", "float", "double", "decimal", "date", "timestamp", "timestamptz", "string", "binary",
 		"struct", "list", "map",
 	}[k]
 }

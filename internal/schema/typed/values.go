@@ -3,7 +3,6 @@ package typed
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/hex"
 	"math"
 	"math/bits"
 	"time"
@@ -91,21 +90,6 @@ func (v *Values) AddString(b []byte) {
 	v.AddBytes(b)
 }
 
-// AddUUID adds the UUID that text writes with 36 characters.
-func (v *Values) AddUUID(text []byte) {
-	if len(text) == 36 && text[8] == '-' && text[13] == '-' && text[18] == '-' && text[23] == '-' {
-		digits := make([]byte, 0, 32)
-		for _, part := range [...][]byte{text[:8], text[9:13], text[14:18], text[19:23], text[24:]} {
-			digits = append(digits, part...)
-		}
-		if data, err := hex.AppendDecode(v.Data, digits); err == nil {
-			v.AddAppended(data)
-			return
-		}
-	}
-	v.AddUnfit()
-}
-
 // AddDecimal adds a Decimal of at most precision digits. b is an integer in two's complement, big-endian.
 func (v *Values) AddDecimal(b []byte, precision int) {
 	var wide [16]byte
@@ -156,13 +140,13 @@ func (v *Values) AddDate(days int64) {
 	v.AddNumber(days)
 }
 
-// AddTime adds a Time that is n units after midnight. unit is a millisecond or a microsecond.
+// AddTime adds a String such as 14:30:00.000000 for the time n units after midnight. unit is a millisecond or a microsecond.
 func (v *Values) AddTime(n int64, unit time.Duration) {
 	if n < 0 || n >= int64(secondsPerDay*time.Second/unit) {
 		v.AddUnfit()
 		return
 	}
-	v.AddNumber(n * int64(unit/time.Microsecond))
+	v.AddAppended(time.Unix(0, n*int64(unit)).UTC().AppendFormat(v.Data, "15:04:05.000000"))
 }
 
 // AddTimestamp adds a Timestamp or a TimestampTZ. nanos is less than a second, and may be negative. It is rounded

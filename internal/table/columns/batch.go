@@ -64,7 +64,7 @@ func Width(kind Kind) int {
 		return 1
 	case Int, Date, Float:
 		return 4
-	case Decimal, UUID:
+	case Decimal:
 		return 16
 	}
 	return 8

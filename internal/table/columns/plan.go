@@ -62,7 +62,7 @@ func (p *plan) add(b *Batch, v *typed.Values, i int, repetition uint8) {
 		switch f.Kind {
 		case String, Binary:
 			c.addBytes(v.BytesOf(item))
-		case Decimal, UUID:
+		case Decimal:
 			c.Data = append(c.room(16), v.BytesOf(item)...)
 		case Boolean:
 			c.Data = append(c.room(1), byte(item.Number))

@@ -50,11 +50,9 @@ const (
 	Double      = typed.Double
 	Decimal     = typed.Decimal
 	Date        = typed.Date
-	Time        = typed.Time
 	Timestamp   = typed.Timestamp
 	TimestampTZ = typed.TimestampTZ
 	String      = typed.String
-	UUID        = typed.UUID
 	Binary      = typed.Binary
 	Struct      = typed.Struct
 	List        = typed.List

@@ -48,9 +48,6 @@ func orderOf(kind columns.Kind) func(a, b []byte) int {
 }
 
 func findBounds(kind columns.Kind, c *columns.Column) (b bounds) {
-	if kind == columns.UUID { // Java compares UUIDs as signed numbers, and others as bytes.
-		return b
-	}
 	compare := orderOf(kind)
 	for v := range c.Values(kind) {
 		switch {

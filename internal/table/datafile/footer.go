@@ -54,7 +54,7 @@ func physicalType(f *columns.Field) format.Type {
 		return format.Double
 	case width == 0:
 		return format.ByteArray
-	case f.Kind == columns.UUID, f.Precision > maxLongDigits:
+	case f.Precision > maxLongDigits:
 		return format.FixedLenByteArray
 	case width == 4:
 		return format.Int32
@@ -85,21 +85,17 @@ func appendElements(dst []format.SchemaElement, f *columns.Field, repetition for
 	annotate := func(logical format.LogicalTypeValue, converted deprecated.ConvertedType) {
 		e.LogicalType.Value, e.ConvertedType = logical, thrift.New(converted)
 	}
-	micros := format.TimeUnit{Value: &format.MicroSeconds{}}
 	switch f.Kind {
 	case columns.String:
 		annotate(&format.StringType{}, deprecated.UTF8)
 	case columns.Date:
 		annotate(&format.DateType{}, deprecated.Date)
-	case columns.Time:
-		annotate(&format.TimeType{Unit: micros}, deprecated.TimeMicros)
 	case columns.Timestamp, columns.TimestampTZ:
+		micros := format.TimeUnit{Value: &format.MicroSeconds{}}
 		annotate(&format.TimestampType{IsAdjustedToUTC: f.Kind == columns.TimestampTZ, Unit: micros}, deprecated.TimestampMicros)
 	case columns.Decimal:
 		annotate(&format.DecimalType{Precision: int32(f.Precision), Scale: int32(f.Scale)}, deprecated.Decimal)
 		e.Precision, e.Scale = thrift.New(int32(f.Precision)), thrift.New(int32(f.Scale))
-	case columns.UUID:
-		e.LogicalType.Value = &format.UUIDType{}
 	case columns.List:
 		annotate(&format.ListType{}, deprecated.List)
 	case columns.Map:

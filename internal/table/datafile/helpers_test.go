@@ -246,12 +246,8 @@ func showValue(e format.SchemaElement, v parquet.Value) string {
 	switch logical := e.LogicalType.Value.(type) {
 	case *format.DateType:
 		return time.Unix(int64(v.Int32())*24*3600, 0).UTC().Format(time.DateOnly)
-	case *format.TimeType:
-		return (time.Duration(v.Int64()) * time.Microsecond).String()
 	case *format.TimestampType:
 		return time.UnixMicro(v.Int64()).UTC().Format(time.RFC3339Nano)
-	case *format.UUIDType:
-		return schemaid.GUID(v.Bytes()).String()
 	case *format.DecimalType:
 		b := v.Bytes()
 		if v.Kind() != parquet.FixedLenByteArray {

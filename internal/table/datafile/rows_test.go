@@ -40,12 +40,12 @@ func TestAvroTypes(t *testing.T) {
 
 	const id = "e4d94c3f-c345-bad6-d759-ac6f42ea94f7"
 	play(avro(avroRecord("R", "d "+logical("int", "date"), "t "+logical("int", "time-millis"), "n "+logical("long", "timestamp-nanos"),
-		"l "+logical("long", "local-timestamp-micros"), "u "+logical("string", "uuid"), "w "+decimal(39, 1), "m "+decimal(38, 0)),
+		"l "+logical("long", "local-timestamp-micros"), `u {"type":"fixed","name":"U","size":16,"logicalType":"uuid"}`, "w "+decimal(39, 1), "m "+decimal(38, 0)),
 		`{"d":-1,"t":1500,"n":-1,"l":1,"u":"`+id+`","w":-1.5,"m":-`+strings.Repeat("9", 38)+`}`,
-		`{"d":3000000,"t":-1,"n":1999,"l":0,"u":"x","w":0,"m":0}`,
-	)).check(t, "d: date, t: time, n: timestamptz, l: timestamp, u: uuid, w: string, m: decimal(38, 0)",
-		"d=1969-12-31 t=1.5s n=1969-12-31T23:59:59.999999Z l=1970-01-01T00:00:00.000001Z u="+id+" w='-1.5' m=-"+strings.Repeat("9", 38),
-		"n=1970-01-01T00:00:00.000001Z l=1970-01-01T00:00:00Z w='0.0' m=0 RAW")
+		`{"d":3000000,"t":-1,"n":1999,"l":0,"u":"`+id+`","w":0,"m":0}`,
+	)).check(t, "d: date, t: string, n: timestamptz, l: timestamp, u: string, w: string, m: decimal(38, 0)",
+		"d=1969-12-31 t='00:00:01.500000' n=1969-12-31T23:59:59.999999Z l=1970-01-01T00:00:00.000001Z u='"+id+"' w='-1.5' m=-"+strings.Repeat("9", 38),
+		"n=1970-01-01T00:00:00.000001Z l=1970-01-01T00:00:00Z u='"+id+"' w='0.0' m=0 RAW")
 
 	play(avro(`["null","int",`+avroRecord("a.A", "x int")+`]`, `1`, `{"x":2}`, `null`), avro(`[`+avroRecord("a.A", "x int")+`,"string"]`, `{"x":3}`)).
 		check(t, "value: struct<int: int, A: struct<x: int>, string: string>", "value={int=1}", "value={A={x=2}}", "", "value={A={x=3}}")
@@ -78,8 +78,8 @@ func TestProtobufTypes(t *testing.T) {
 		google.type.TimeOfDay at = 5; confluent.type.Decimal price = 6 [(confluent.field_meta) = {params: [{key: "precision", value: "5"}, {key: "scale", value: "2"}]}]; }`,
 		`{"t":"2026-01-02T03:04:05.123456789Z","w":0,"d":"1.5s","day":{"year":2024,"month":2,"day":29},"at":{"hours":1},"price":{"value":"/w==","scale":2}}`,
 		`{"day":{"month":2,"day":1}}`, `{"price":{"value":"/w==","scale":1}}`,
-	)).check(t, "t: timestamptz, w: int, d: struct<seconds: long, nanos: int>, day: date, at: time, price: decimal(5, 2)",
-		"t=2026-01-02T03:04:05.123456Z w=0 d={seconds=1 nanos=500000000} day=2024-02-29 at=1h0m0s price=-0.01", "RAW", "RAW")
+	)).check(t, "t: timestamptz, w: int, d: struct<seconds: long, nanos: int>, day: date, at: string, price: decimal(5, 2)",
+		"t=2026-01-02T03:04:05.123456Z w=0 d={seconds=1 nanos=500000000} day=2024-02-29 at='01:00:00.000000' price=-0.01", "RAW", "RAW")
 }
 
 func TestJSONSchemaTypes(t *testing.T) {

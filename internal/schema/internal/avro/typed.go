@@ -7,6 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/walk"
 	"github.com/moldau-broker/moldau/internal/schema/typed"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // Type returns the shape of the schema's values.
@@ -83,18 +84,11 @@ func (n *node) scalarType() *typed.Type {
 		return &typed.Type{Kind: typed.Decimal, Precision: l.precision, Scale: l.scale}
 	case l.unit == day:
 		kind = typed.Date
-	case l.layout == layoutTime:
-		kind = typed.Time
+	case l.layout == layoutTime, l.isUUID: // They are strings.
 	case l.layout == layoutLocalTime:
 		kind = typed.Timestamp
 	case l.layout != "":
 		kind = typed.TimestampTZ
-	case l.isUUID:
-		kind = typed.UUID
-	case n.kind == kindString:
-		if name, _ := n.props.GetString("logicalType"); name == "uuid" {
-			kind = typed.UUID
-		}
 	case n.kind == kindBytes, n.kind == kindFixed:
 		kind = typed.Binary
 	case n.kind >= kindBoolean && n.kind <= kindDouble:
@@ -217,7 +211,7 @@ func (r *typedReader) readScalar(n *node, t *typed.Type) error {
 		switch unit := n.logical.unit; t.Kind {
 		case typed.Date:
 			v.AddDate(number)
-		case typed.Time:
+		case typed.String:
 			v.AddTime(number, unit)
 		case typed.Timestamp, typed.TimestampTZ:
 			perSecond := int64(time.Second / unit)
@@ -247,12 +241,13 @@ func (r *typedReader) readScalar(n *node, t *typed.Type) error {
 	}
 	b, err := r.bytesOf(n)
 	switch {
+	case err != nil:
+	case n.logical.isUUID:
+		v.AddAppended(append(v.Data, schemaid.GUID(b).String()...))
 	case t.Kind == typed.String:
 		v.AddString(b)
 	case t.Kind == typed.Decimal:
 		v.AddDecimal(b, t.Precision)
-	case n.kind == kindString:
-		v.AddUUID(b)
 	default:
 		v.AddBytes(b)
 	}

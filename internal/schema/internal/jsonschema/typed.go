@@ -160,8 +160,6 @@ func stringType(found []*node) *typed.Type {
 			kind = typed.TimestampTZ
 		case "date":
 			kind = typed.Date
-		case "uuid":
-			kind = typed.UUID
 		}
 	}
 	return &typed.Type{Kind: kind}
@@ -306,9 +304,6 @@ func (r typedReader) readString(text string, kind typed.Kind) {
 	switch kind {
 	case typed.String:
 		r.AddAppended(append(r.Data, text...))
-		return
-	case typed.UUID:
-		r.AddUUID([]byte(text))
 		return
 	case typed.Date:
 		if t, err := time.Parse(time.DateOnly, text); err == nil {

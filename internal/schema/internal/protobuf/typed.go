@@ -111,7 +111,7 @@ func (s shaper) messageType(m *message, options []option, depth int) *typed.Type
 	case m.fullName == dateName:
 		return &typed.Type{Kind: typed.Date}
 	case m.fullName == timeName:
-		return &typed.Type{Kind: typed.Time}
+		return &typed.Type{Kind: typed.String}
 	case m.fullName == decimalName && precision >= 1 && precision <= typed.MaxPrecision && scale >= 0 && scale <= precision:
 		return &typed.Type{Kind: typed.Decimal, Precision: precision, Scale: scale}
 	case m.wellKnown != nil && specialFormOf(m.fullName) != formDuration, len(m.usable) == 0, depth >= typed.MaxDepth-1, s.IsOpaque(m, depth):
