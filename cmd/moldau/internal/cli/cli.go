@@ -109,7 +109,7 @@ func (h *reachedHook) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ n
 func Commands() []*cobra.Command {
 	a := &app{}
 	cmds := []*cobra.Command{
-		topicsCommand(a), produceCommand(a), consumeCommand(a), groupsCommand(a),
+		topicsCommand(a), produceCommand(a), consumeCommand(a), exportCommand(a), groupsCommand(a),
 		configsCommand(a), usersCommand(a), aclsCommand(a), quotasCommand(a), applyCommand(a), clusterCommand(a), doctorCommand(a),
 	}
 	for _, c := range cmds {

@@ -54,9 +54,13 @@ func (b *progressBar) update(p operator.Progress) {
 func (b *progressBar) draw(p operator.Progress, unit string) {
 	// Each partition counts as a mebibyte more, so that the bar also moves for empty ones.
 	part := float64(p.Copied+int64(p.Done)<<20) / float64(max(p.Bytes+int64(p.Moves)<<20, 1))
+	b.show(part, fmt.Sprintf("%d of %d %s, %s of %s", p.Done, p.Moves, unit, units.FormatBytes(p.Copied), units.FormatBytes(p.Bytes)))
+}
+
+// show shows a bar of which a part, from 0 to 1, is full, and a text beside it.
+func (b *progressBar) show(part float64, text string) {
 	full := int(part * barWidth)
-	b.line = fmt.Sprintf("[%s%s] %3.0f%%  %d of %d %s, %s of %s", strings.Repeat("#", full), strings.Repeat(".", barWidth-full),
-		100*part, p.Done, p.Moves, unit, units.FormatBytes(p.Copied), units.FormatBytes(p.Bytes))
+	b.line = fmt.Sprintf("[%s%s] %3.0f%%  %s", strings.Repeat("#", full), strings.Repeat(".", barWidth-full), 100*part, text)
 	if b.isTerminal {
 		fmt.Fprintf(b.w, "\r%-*s", len(b.printed), b.line)
 		b.printed = b.line

@@ -1,0 +1,367 @@
+// Package export writes the records of a topic as Parquet files. It is the work of `moldau export`.
+//
+// An export first fixes a range of offsets for each partition. It then reads all partitions as a consumer with
+// read_committed, and uploads one file after the other. After each file it replaces the object _export.json, which lists
+// the files and says where each partition goes on. That is its only commit. These rules hold:
+//
+//   - The listed files have each committed record from a partition's start to its next offset once, except for the gaps.
+//   - Each file has a new random name. A file that is not listed counts for nothing, and is deleted.
+//   - _SUCCESS comes last, when the place holds exactly the listed files.
+//   - A run that finds another run's mark in _export.json stops.
+//
+// So a run may die at any moment, and the next one goes on. Start reading at [Run].
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/datafile"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
+)
+
+const (
+	// maxGroupBytes is the memory of a row group. It holds some 100,000 common rows, as readers like it.
+	maxGroupBytes = 32 << 20
+	// maxGroups ends a file whose rows shrink to almost nothing, before its footer gets large.
+	maxGroups = 100
+	// probeRows is the number of values after which an export gives up, if it could decode none.
+	probeRows = 100
+)
+
+// The errors that the command explains with its flags.
+var (
+	ErrNoTopic   = errors.New("the topic does not exist")
+	ErrGap       = errors.New("records were deleted before the export could read them")
+	ErrUndecoded = errors.New("none of the first values can be decoded")
+	ErrRegistry  = errors.New("the schema registry cannot be used")
+)
+
+// Moment is an end of a range of time. The zero value is no end.
+type Moment struct {
+	Text string    `json:"text"` // As the user wrote it. An age is another time in each run, but the same export.
+	Time time.Time `json:"time"`
+}
+
+// Options says what to export, and where to.
+type Options struct {
+	Topic       string
+	From, Until Moment
+	Mode        columns.Mode
+	// KeepUndecoded goes on although none of the first values can be decoded. Otherwise that is [ErrUndecoded].
+	KeepUndecoded bool
+	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap].
+	AllowGaps bool
+	FileBytes int64 // A file ends with the row group that passes this size.
+
+	Cluster  *client.Client // Its Timeout also says how long the registry and the store may fail.
+	Registry *schemas.Client
+	Store    objectstore.Store
+
+	// Run calls these from its own goroutine. A warning may quote a record or the registry.
+	Warn     func(text string)
+	Progress func(done, total int64) // In offsets.
+}
+
+// Run exports the topic, or goes on with the same export, and returns the content of _SUCCESS. If ctx ends or the
+// cluster fails, it first saves the rows that it has read.
+func Run(ctx context.Context, o Options) (*State, error) {
+	e := &exporter{Options: o, place: place{store: o.Store, patience: o.Cluster.Timeout}, converter: columns.NewConverter(o.Mode)}
+	if err := e.begin(ctx); err != nil || !e.state.Finished.IsZero() {
+		return e.state, err
+	}
+	defer e.closeFile()
+	e.batch, e.isProbing = columns.NewBatch(e.state.Schema), !o.KeepUndecoded && len(e.state.Files) == 0
+
+	// An interrupt must not end an upload at once, or its rows would have to be read again.
+	saveCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		_ = retry.Sleep(saveCtx, o.Cluster.Timeout)
+		cancel()
+	})()
+	stopped, err := e.copyRecords(ctx, saveCtx)
+	if err == nil && stopped == nil {
+		err = e.checkProbe(ctx, 1)
+	}
+	if err == nil && (!e.isProbing || e.values == 0) { // The next run must probe the same values.
+		err = e.commitFile(saveCtx, stopped == nil && len(e.state.Files) == 0)
+	}
+	if err = errors.Join(stopped, err); err != nil {
+		return nil, err
+	}
+	return e.state, e.finish(ctx)
+}
+
+// exporter is one run. After an error of the store or of the temporary file, it must commit nothing more.
+type exporter struct {
+	Options
+
+	place place
+	// state is ahead of the stored one by the rows in file and batch.
+	state     *State
+	converter *columns.Converter
+	batch     *columns.Batch
+	file      *tempFile // Nil until the batch is first written.
+	writer    *datafile.Writer
+
+	isProbing  bool // No value was decoded yet.
+	values     int  // Counted while isProbing.
+	firstError string
+}
+
+// begin takes the place over, with a new export or with the one that is there.
+func (e *exporter) begin(ctx context.Context) error {
+	wanted, err := describe(ctx, e.Options)
+	if err != nil {
+		return err
+	}
+	switch e.state, err = e.place.open(ctx); {
+	case err != nil:
+		return err
+	case e.state == nil:
+		e.state = wanted
+		if err := e.state.findRanges(ctx, e.Cluster, e.Warn); err != nil {
+			return err
+		}
+		return e.place.claim(ctx, e.state)
+	case e.state.differsFrom(wanted) != "":
+		return fmt.Errorf("the place holds another export (%s); choose an empty place", e.state.differsFrom(wanted))
+	case !e.state.Finished.IsZero():
+		e.Warn("this export was finished at " + e.state.Finished.Format(time.RFC3339) + ", and nothing is added to it; for newer records, choose an empty place")
+		return e.place.checkFiles(ctx, e.state, false)
+	}
+	e.Warn(fmt.Sprintf("going on with the export of %s, which has %d rows", e.state.Begun.Format(time.RFC3339), e.state.Rows))
+	if err := e.place.claim(ctx, e.state); err != nil {
+		return err
+	}
+	return e.place.checkFiles(ctx, e.state, true)
+}
+
+// copyRecords turns the records into rows. stopped says why it did not reach the ends, although its rows are sound.
+func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) {
+	e.Progress(e.state.progress())
+	for c, err := range fetch(ctx, e.Cluster, e.state) {
+		if err != nil {
+			return err, nil
+		}
+		p := &e.state.Partitions[c.partition]
+		if c.isGap {
+			gap := Gap{c.partition, p.Next, c.next}
+			if !e.AllowGaps {
+				return fmt.Errorf("%w: %v", ErrGap, gap), nil
+			}
+			e.state.Gaps = append(e.state.Gaps, gap)
+		}
+		for _, r := range c.records {
+			if stopped, err := e.addRow(ctx, saveCtx, r); stopped != nil || err != nil {
+				return stopped, err
+			}
+			p.Next = r.Offset + 1
+			if err := e.writeIfFull(saveCtx); err != nil {
+				return nil, err
+			}
+		}
+		p.Next = c.next
+		e.Progress(e.state.progress())
+	}
+	return nil, nil
+}
+
+func (e *exporter) addRow(ctx, saveCtx context.Context, r *kgo.Record) (stopped, _ error) {
+	record := columns.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UnixMilli(), Key: r.Key, Value: r.Value}
+	for _, h := range r.Headers {
+		record.Headers = append(record.Headers, columns.Header(h))
+	}
+	for need := e.converter.Append(e.batch, &record); need != nil; need = e.converter.Append(e.batch, &record) {
+		if need.Wider != nil {
+			if err := e.widen(saveCtx, need.Wider); err != nil {
+				return nil, err
+			}
+		} else if err := e.learn(ctx, need.ID); err != nil {
+			return err, nil
+		}
+	}
+	if from, until := e.state.From.Time, e.state.Until.Time; !from.IsZero() && r.Timestamp.Before(from) || !until.IsZero() && !r.Timestamp.Before(until) {
+		e.state.RowsOutOfTime++
+	}
+	if e.isProbing && r.Value != nil {
+		e.values++
+		e.noteFirstError()
+		e.isProbing = e.batch.Errors() == e.values
+		return nil, e.checkProbe(ctx, probeRows)
+	}
+	return nil, nil
+}
+
+// checkProbe gives the place up if at least so many values were read and none was decoded. The user has then most
+// likely chosen the wrong mode or registry.
+func (e *exporter) checkProbe(ctx context.Context, values int) error {
+	if !e.isProbing || e.values < values {
+		return nil
+	}
+	return errors.Join(fmt.Errorf("%w (%s)", ErrUndecoded, e.firstError), e.place.release(ctx, e.state))
+}
+
+func (e *exporter) noteFirstError() {
+	if e.firstError != "" || e.batch.Errors() == 0 {
+		return
+	}
+	for row := range e.batch.Rows() {
+		if row.Error != "" {
+			e.firstError = fmt.Sprintf("offset %d of partition %d: %s", row.Offset, row.Partition, row.Error)
+			return
+		}
+	}
+}
+
+func (e *exporter) learn(ctx context.Context, id schemaid.ID) error {
+	ctx, cancel := context.WithTimeout(ctx, e.Cluster.Timeout)
+	defer cancel()
+	isFinal := func(err error) bool { return errors.Is(err, serde.ErrNoSchema) || schemas.StatusOf(err)/100 == 4 && schemas.StatusOf(err) != 429 }
+	var cause error
+	err := retry.Policy{Pause: pause, IsFinal: isFinal}.Do(ctx, func() error {
+		s, err := serde.FetchSchema(ctx, e.Registry, id, serde.Value.Subject(e.Topic))
+		if err == nil {
+			e.converter.Learn(id, s)
+		} else if cause == nil || ctx.Err() == nil {
+			if cause == nil && !isFinal(err) {
+				e.Warn("waiting for the registry: " + err.Error())
+			}
+			cause = err
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, serde.ErrNoSchema):
+		e.converter.Reject(id, err.Error())
+	case err != nil:
+		return fmt.Errorf("%w: %w", ErrRegistry, cause)
+	}
+	return nil
+}
+
+// widen changes the schema. A file has only one, so a file that has row groups ends here.
+func (e *exporter) widen(ctx context.Context, wider *columns.Schema) error {
+	if e.writer != nil || e.batch.Widen(wider) != nil {
+		if err := e.commitFile(ctx, false); err != nil {
+			return err
+		}
+		e.batch = columns.NewBatch(wider)
+	}
+	e.state.Schema = wider
+	return nil
+}
+
+func (e *exporter) writeIfFull(ctx context.Context) error {
+	if int64(e.batch.Size()) < min(maxGroupBytes, e.FileBytes) {
+		return nil
+	}
+	if err := e.writeGroup(); err != nil || e.writer.Size() < e.FileBytes && e.writer.Groups() < maxGroups {
+		return err
+	}
+	return e.commitFile(ctx, false)
+}
+
+func (e *exporter) writeGroup() (err error) {
+	if e.writer == nil {
+		if e.file, err = newTempFile(); err != nil {
+			return err
+		}
+		e.writer = datafile.NewWriter(e.file, e.batch.Schema())
+	}
+	e.noteFirstError()
+	e.isProbing = false
+	err = e.writer.Write(e.batch)
+	e.batch.Reset()
+	return err
+}
+
+func (e *exporter) closeFile() {
+	if e.file != nil {
+		e.file.close()
+	}
+	e.file, e.writer = nil, nil
+}
+
+// commitFile uploads all rows that were read, and stores the state. Without rows there is a file only if evenEmpty is set.
+func (e *exporter) commitFile(ctx context.Context, evenEmpty bool) error {
+	if e.writer == nil && e.batch.Len() == 0 && !evenEmpty {
+		return e.place.commit(ctx, e.state, "")
+	}
+	defer e.closeFile()
+	if err := e.writeGroup(); err != nil {
+		return err
+	}
+	info, err := e.writer.Close()
+	if err != nil {
+		return err
+	}
+	s := e.state
+	f, err := e.place.upload(ctx, s, len(s.Files), e.file, info, e.writer.Schema())
+	if err != nil {
+		return err
+	}
+	raw := info.Columns[slices.IndexFunc(info.Columns, func(c datafile.Column) bool { return c.ID == columns.RawID })]
+	s.Rows, s.ErrorRows, s.PartialRows = s.Rows+info.Rows, s.ErrorRows+info.ErrorRows, s.PartialRows+raw.Values-raw.Nulls-info.ErrorRows
+	s.Files, s.FirstError = append(s.Files, f), cmp.Or(s.FirstError, e.firstError)
+	return e.place.commit(ctx, s, f.Name)
+}
+
+// finish gives all files the newest schema, because most readers take the columns of a folder from one of its files.
+func (e *exporter) finish(ctx context.Context) error {
+	isOld := func(f File) bool { return f.SchemaID != e.state.Schema.ID }
+	if slices.ContainsFunc(e.state.Files, isOld) {
+		e.Warn("the schema has changed, so the earlier files are written again with all columns")
+	}
+	for i, f := range e.state.Files {
+		if !isOld(f) {
+			continue
+		}
+		if err := e.rewrite(ctx, i); errors.Is(err, columns.ErrTooLarge) {
+			e.Warn(f.Name + " keeps its own columns: " + err.Error())
+		} else if err != nil {
+			return fmt.Errorf("giving %s the newest columns: %w", f.Name, err)
+		}
+	}
+	return e.place.finish(ctx, e.state)
+}
+
+func (e *exporter) rewrite(ctx context.Context, i int) error {
+	file, err := newTempFile()
+	if err != nil {
+		return err
+	}
+	defer file.close()
+	s, old := e.state, e.state.Files[i]
+	info, err := datafile.Merge(file, s.Schema, []datafile.File{e.place.file(ctx, old)}, 0)
+	if err != nil {
+		return err
+	}
+	if info.Rows != old.Rows {
+		return fmt.Errorf("it has %d rows, and had %d", info.Rows, old.Rows)
+	}
+	if s.Files[i], err = e.place.upload(ctx, s, i, file, info, s.Schema); err != nil {
+		return err
+	}
+	if err := e.place.commit(ctx, s, s.Files[i].Name); err != nil {
+		return err
+	}
+	return e.place.delete(ctx, old.Name)
+}
+
+func pause(failures int) time.Duration {
+	return retry.Doubling(50*time.Millisecond, 2*time.Second)(failures)
+}

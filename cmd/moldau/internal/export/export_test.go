@@ -1,0 +1,372 @@
+package export
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/datafile"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// rig has a cluster with the topic t, a registry with the ids 1 and 2, and a store. It lives in a synctest bubble.
+type rig struct {
+	*brokertest.Cluster
+	t            *testing.T
+	store        *objectstore.Mem
+	options      Options
+	warnings     string
+	registryDown bool
+}
+
+func withRig(t *testing.T, partitions int, test func(*rig), opts ...brokertest.Option) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{Cluster: brokertest.Start(t, append(opts, brokertest.Topic("t", partitions))...), t: t, store: objectstore.NewMem()}
+		registry, _ := schemas.New(schemas.Options{Handler: r})
+		r.options = Options{
+			Topic: "t", Mode: columns.ModeSchema, FileBytes: 1 << 20, Cluster: r.newClient(), Registry: registry, Store: r.store,
+			Warn: func(text string) { r.warnings += text + "\n" }, Progress: func(int64, int64) {},
+		}
+		test(r)
+	})
+}
+
+func (r *rig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	switch {
+	case req.URL.Path == "/schemas/ids/1":
+		io.WriteString(w, `{"schema":"\"int\""}`)
+	case r.registryDown:
+		w.WriteHeader(http.StatusServiceUnavailable)
+	case req.URL.Path == "/schemas/ids/2":
+		io.WriteString(w, `{"schema":"\"long\""}`)
+	default:
+		w.WriteHeader(http.StatusNotFound)
+		io.WriteString(w, `{"error_code":40403}`)
+	}
+}
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) newClient(opts ...kgo.Opt) *client.Client {
+	cl, err := client.NewClient(30*time.Second, append(opts, kgo.SeedBrokers(r.Addrs()...), kgo.Dialer(r.Dial))...)
+	r.must(err)
+	r.t.Cleanup(cl.Close)
+	return cl
+}
+
+func value(id byte) []byte { return []byte{0, 0, 0, 0, id, 2} }
+
+func (r *rig) add(partition int32, id byte, count int) {
+	r.Produce("t", slices.Repeat([]brokertest.Record{{Partition: partition, Key: []byte("a key of some length"), Value: value(id)}}, count)...)
+}
+
+// transact writes a record in a transaction, and returns the function that ends it.
+func (r *rig) transact(id string) func(kgo.TransactionEndTry) {
+	cl := r.newClient(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner())).Raw
+	r.must(cl.BeginTransaction())
+	r.must(cl.ProduceSync(r.t.Context(), &kgo.Record{Topic: "t", Value: value(1)}).FirstErr())
+	return func(end kgo.TransactionEndTry) {
+		r.must(cl.EndTransaction(r.t.Context(), end))
+		time.Sleep(time.Second)
+	}
+}
+
+func (r *rig) fails(want string) {
+	r.t.Helper()
+	if _, err := Run(r.t.Context(), r.options); err == nil || !strings.Contains(err.Error(), want) {
+		r.t.Fatalf("got %v, want an error with %q", err, want)
+	}
+}
+
+// offsetsOf returns "partition/offset" for each record.
+func offsetsOf(records []brokertest.Record) (offsets []string) {
+	for _, record := range records {
+		offsets = append(offsets, fmt.Sprintf("%d/%d", record.Partition, record.Offset))
+	}
+	return offsets
+}
+
+// gives runs the export, and reads all Parquet files of the place, as a query does. They must have one schema.
+func (r *rig) gives(want ...string) *State {
+	r.t.Helper()
+	s, err := Run(r.t.Context(), r.options)
+	r.must(err)
+	var got []string
+	for _, key := range r.store.Keys() {
+		if !strings.HasSuffix(key, ".parquet") {
+			continue
+		}
+		file, _ := objectstore.GetAll(r.t.Context(), r.store, key)
+		if text, _ := s.Schema.MarshalJSON(); !bytes.Contains(file, text) {
+			r.t.Errorf("%s has another schema", key)
+		}
+		for b, err := range datafile.Read(datafile.File{ReaderAt: bytes.NewReader(file), Size: int64(len(file))}, s.Schema) {
+			r.must(err)
+			for row := range b.Rows() {
+				got = append(got, fmt.Sprintf("%d/%d", row.Partition, row.Offset))
+			}
+		}
+	}
+	slices.Sort(got)
+	if want = slices.Sorted(slices.Values(want)); !slices.Equal(got, want) || s.Rows != int64(len(want)) || !slices.Contains(r.store.Keys(), successKey) {
+		r.t.Fatalf("the files %v have the rows %v, and %d are counted; want %v", r.store.Keys(), got, s.Rows, want)
+	}
+	return s
+}
+
+func (r *rig) moveTo(store *objectstore.Mem) { r.store, r.options.Store = store, store }
+
+// TestDeathAtEachCall lets a run die at each call to the store, before and after the call takes effect. The next run
+// must complete the export. The schema changes in the middle, so the deaths also hit the rewriting of files.
+func TestDeathAtEachCall(t *testing.T) {
+	withRig(t, 2, func(r *rig) {
+		r.add(0, 1, 100)
+		r.add(1, 2, 40)
+		r.options.FileBytes = 1 << 10
+		want, deaths := offsetsOf(r.Records("t")), 0
+		for isDead := true; isDead; deaths++ {
+			r.moveTo(objectstore.NewMem())
+			calls := 0
+			r.options.Store = r.store.With(func(objectstore.Call) objectstore.Fault {
+				if calls++; calls <= deaths/2 {
+					return objectstore.Fault{}
+				}
+				return objectstore.Fault{Err: objectstore.ErrDenied, Applied: deaths%2 == 1 && calls == deaths/2+1}
+			})
+			_, err := Run(r.t.Context(), r.options)
+			isDead, r.options.Store = err != nil, r.store
+			r.gives(want...)
+		}
+		if deaths < 40 || !strings.Contains(r.warnings, "written again") || !strings.Contains(r.warnings, "going on") {
+			r.t.Errorf("%d deaths, and the warnings %s", deaths, r.warnings)
+		}
+	})
+}
+
+func TestAnInterruptSavesTheRowsAndKeepsTheEnds(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		big := brokertest.Record{Value: make([]byte, 500_000)}
+		for range 30 {
+			r.Produce("t", big)
+		}
+		want := offsetsOf(r.Records("t"))
+		r.options.Mode, r.options.FileBytes = columns.ModeRaw, 1<<30
+		ctx, cancel := context.WithCancel(r.t.Context())
+		defer cancel()
+		r.options.Progress = func(done, _ int64) {
+			if done > 0 {
+				cancel()
+			}
+		}
+		if _, err := Run(ctx, r.options); !errors.Is(err, context.Canceled) {
+			r.t.Fatal(err)
+		}
+		r.Produce("t", big)
+		if s := r.gives(want...); len(s.Files) != 2 {
+			r.t.Errorf("the files are %v", s.Files)
+		}
+		r.gives(want...)
+	})
+}
+
+func TestTransactions(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.transact("a")(kgo.TryAbort)
+		r.transact("b")(kgo.TryCommit)
+		r.transact("c")(kgo.TryAbort)
+		r.gives("0/2") // It ends with an aborted record and a marker.
+
+		end := r.transact("d")
+		r.add(0, 1, 1)
+		r.moveTo(objectstore.NewMem())
+		if r.gives("0/2"); !strings.Contains(r.warnings, "a transaction is open") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+		time.Sleep(2 * time.Second)
+		r.moveTo(objectstore.NewMem())
+		r.options.Until = Moment{"1s", time.Now().Add(-time.Second)}
+		r.fails("still open")
+		end(kgo.TryCommit)
+		r.gives("0/2", "0/6", "0/7")
+	})
+}
+
+func TestRangesThatMeetHaveEachRecordOnce(t *testing.T) {
+	withRig(t, 2, func(r *rig) {
+		at := func(minute int) time.Time { return time.Now().Add(time.Duration(minute-60) * time.Minute) }
+		for _, minute := range []int{1, 10, 5, 19, 20, 12} {
+			r.Produce("t", brokertest.Record{Time: at(minute), Value: value(1)})
+		}
+		moments := []Moment{{}, {"a", at(10)}, {"b", at(20)}, {"c", at(30)}, {}}
+		for i, want := range [][]string{{"0/0"}, {"0/1", "0/2", "0/3"}, {"0/4", "0/5"}, nil} {
+			r.moveTo(objectstore.NewMem())
+			r.options.From, r.options.Until = moments[i], moments[i+1]
+			if s := r.gives(want...); s.RowsOutOfTime != []int64{0, 1, 1, 0}[i] || len(s.Files) != 1 {
+				r.t.Errorf("range %d has %d rows out of time, and the files %v", i, s.RowsOutOfTime, s.Files)
+			}
+		}
+	})
+}
+
+func TestARegistryThatIsDownMakesNoErrorRow(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		for _, id := range []byte{1, 2, 3} {
+			r.add(0, id, 1)
+		}
+		r.registryDown = true
+		r.fails("error 503")
+		r.registryDown = false
+		if s := r.gives("0/0", "0/1", "0/2"); s.ErrorRows != 1 || !strings.Contains(s.FirstError, "offset 2 of partition 0: no usable schema") {
+			r.t.Errorf("%d errors; the first is %q", s.ErrorRows, s.FirstError)
+		}
+	})
+}
+
+func TestDeletedRecordsAreNeverPassedInSilence(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.add(0, 2, 3)
+		r.registryDown = true
+		r.fails("registry")
+		r.registryDown = false
+		var first kadm.Offsets
+		first.AddOffset("t", 0, 3, -1)
+		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
+		r.must(err)
+		r.fails("offsets 1 to 2 of partition 0")
+		r.options.AllowGaps = true
+		if s := r.gives("0/0", "0/3"); !slices.Equal(s.Gaps, []Gap{{0, 1, 3}}) {
+			r.t.Errorf("the gaps are %v", s.Gaps)
+		}
+		r.moveTo(objectstore.NewMem())
+		r.options.From = Moment{"1h", time.Now().Add(-time.Hour)}
+		if r.gives("0/3"); !strings.Contains(r.warnings, "retention may have deleted") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}
+
+func TestForeignPlacesAreRefused(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.must(objectstore.PutBytes(r.t.Context(), r.store, "part-1.parquet", nil))
+		r.fails(`holds "part-1.parquet"`)
+		r.must(objectstore.PutBytes(r.t.Context(), r.store, successKey, nil))
+		r.fails("another program")
+
+		r.moveTo(objectstore.NewMem())
+		s, same := r.gives("0/0"), r.options
+		r.options.Mode = columns.ModeRaw
+		r.fails("another export (with --mode")
+		r.options = same
+		r.options.From = Moment{"1h", time.Now().Add(-time.Hour)}
+		r.fails("another export (from")
+		r.options = same
+		r.must(r.store.Delete(r.t.Context(), s.Files[0].Name))
+		r.fails("is missing")
+		r.DeleteTopic("t")
+		r.fails("does not exist")
+		r.CreateTopic("t", 1)
+		r.fails("an earlier topic")
+	})
+}
+
+func TestValuesWithoutSchemasLeaveThePlaceEmpty(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.Produce("t", brokertest.Record{}, brokertest.Record{Value: []byte("text")})
+		if r.fails("none of the first values"); len(r.store.Keys()) > 0 {
+			r.t.Errorf("the place has %v", r.store.Keys())
+		}
+		r.options.KeepUndecoded = true
+		r.gives("0/0", "0/1")
+	})
+}
+
+// TestALaterRunTakesOver freezes a run at each of its uploads, while another does the whole export.
+func TestALaterRunTakesOver(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 100)
+		r.options.FileBytes = 1 << 10
+		for frozenAt := range 2 {
+			r.moveTo(objectstore.NewMem())
+			first, uploads := r.options, 0
+			first.Store = r.store.With(func(c objectstore.Call) (f objectstore.Fault) {
+				if c.Op == objectstore.OpPut && isPartName(c.Key) {
+					if uploads++; uploads == frozenAt+1 {
+						f.Delay = 20 * time.Second
+					}
+				}
+				return f
+			})
+			done := make(chan error)
+			go func() {
+				_, err := Run(r.t.Context(), first)
+				done <- err
+			}()
+			time.Sleep(5 * time.Second)
+			r.gives(offsetsOf(r.Records("t"))...)
+			if err := <-done; !errors.Is(err, errTakenOver) {
+				r.t.Errorf("the first run ends with %v", err)
+			}
+			r.gives(offsetsOf(r.Records("t"))...)
+		}
+	})
+}
+
+func TestLeadersThatFail(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		for p := range int32(3) {
+			r.add(p, 1, 5)
+		}
+		want := offsetsOf(r.Records("t"))
+		refusals := r.On(kmsg.Fetch).Client("kgo").Times(4).Fail(kerr.NotLeaderForPartition.Code)
+		r.options.Progress = func(done, _ int64) {
+			if done == 0 {
+				r.Kill(r.Leader("t", 0))
+			}
+		}
+		r.gives(want...)
+		r.WaitForRequests(refusals, 4)
+	}, brokertest.Nodes(3))
+}
+
+// TestEmptyAnswers checks that the export believes only a leader that has no reason to hold records back.
+func TestEmptyAnswers(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 2)
+		throttle, stable := int32(1), int64(2)
+		r.On(kmsg.Fetch).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
+			resp.ThrottleMillis = throttle
+			resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{{LastStableOffset: stable}}}}
+			return resp, nil
+		})
+		r.fails("stays at offset 0 of 2")
+		throttle, stable = 0, 1
+		r.fails("may have lost records")
+		stable = 2
+		r.gives()
+	})
+}

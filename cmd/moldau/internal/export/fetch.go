@@ -1,0 +1,272 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+)
+
+// The export sends its own Fetch requests. The client's consumer does not tell how far it has come in a partition
+// that ends with aborted or compacted records.
+
+const (
+	fetchBytes     = 8 << 20
+	partitionBytes = 2 << 20
+	// emptyAnswers is how often a leader must say that there are no records up to the end, before that is believed.
+	emptyAnswers = 3
+)
+
+// chunk has all committed records of a partition from the end of its previous chunk up to next.
+type chunk struct {
+	partition int32
+	records   []*kgo.Record
+	next      int64
+	isGap     bool // The records up to next were deleted.
+}
+
+// fetch returns the chunks of all partitions from their next offsets to their ends, or an error as the last thing. It
+// reads one chunk ahead. All partitions advance together, because retention takes the oldest records of all.
+func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, error] {
+	return func(yield func(chunk, error) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		chunks := make(chan chunk, 1)
+		f := &fetcher{cl: cl, topic: s.Topic, topicID: s.TopicID, chunks: chunks, decompressor: kgo.DefaultDecompressor()}
+		for _, p := range s.Partitions {
+			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next, end: p.End})
+		}
+		var err error
+		go func() {
+			defer close(chunks)
+			err = f.run(ctx)
+		}()
+		isWanted := true
+		for c := range chunks {
+			if isWanted = isWanted && yield(c, nil); !isWanted {
+				cancel()
+			}
+		}
+		if cancel(); isWanted && err != nil {
+			yield(chunk{}, err)
+		}
+	}
+}
+
+type fetcher struct {
+	cl             *client.Client
+	topic, topicID string
+	chunks         chan<- chunk
+	decompressor   kgo.Decompressor
+
+	id      [16]byte
+	left    []*cursor // The partitions that were served longest ago come first.
+	movedAt time.Time
+}
+
+type cursor struct {
+	partition int32
+	next, end int64
+	leader  int32
+	empties int
+	hasMoved bool // In this round.
+}
+
+// finalError is an error after which another try is of no use.
+type finalError struct{ error }
+
+func (e finalError) Unwrap() error { return e.error }
+
+func (f *fetcher) run(ctx context.Context) error {
+	f.movedAt = time.Now()
+	var trouble error
+	for round, idle := 0, 0; ; round++ {
+		if f.left = slices.DeleteFunc(f.left, func(c *cursor) bool { return c.next >= c.end }); len(f.left) == 0 {
+			return nil
+		}
+		if idle > 0 && time.Since(f.movedAt) > f.cl.Timeout {
+			c := f.left[0]
+			return fmt.Errorf("partition %d stays at offset %d of %d: %w", c.partition, c.next, c.end, cmp.Or(trouble, errors.New("its leader sends no records")))
+		}
+		if idle > 0 {
+			_ = retry.Sleep(ctx, pause(idle)) // The round notices the end of ctx.
+		}
+		trouble = f.fetchRound(ctx, round == 0 || trouble != nil, idle > 0)
+		if _, isFinal := errors.AsType[finalError](trouble); ctx.Err() != nil || isFinal {
+			return cmp.Or(ctx.Err(), trouble)
+		}
+		var waiting, moved []*cursor
+		for _, c := range f.left {
+			if c.hasMoved {
+				moved, c.hasMoved = append(moved, c), false
+			} else {
+				waiting = append(waiting, c)
+			}
+		}
+		if f.left, idle = append(waiting, moved...), idle+1; len(moved) > 0 {
+			idle = 0
+		}
+	}
+}
+
+// fetchRound asks each leader once, or once for each partition if oneByOne is set.
+func (f *fetcher) fetchRound(ctx context.Context, findLeaders, oneByOne bool) (trouble error) {
+	if findLeaders {
+		if err := f.findLeaders(ctx); err != nil {
+			return err
+		}
+	}
+	var requests [][]*cursor
+	byLeader := map[int32]int{}
+	for _, c := range f.left {
+		if i, ok := byLeader[c.leader]; ok && !oneByOne {
+			requests[i] = append(requests[i], c)
+		} else {
+			byLeader[c.leader], requests = len(requests), append(requests, []*cursor{c})
+		}
+	}
+	for _, cursors := range requests {
+		err := f.fetchFrom(ctx, cursors)
+		if _, isFinal := errors.AsType[finalError](err); isFinal || ctx.Err() != nil {
+			return err
+		}
+		trouble = cmp.Or(trouble, err)
+	}
+	return trouble
+}
+
+// findTopic returns the id of the cluster and the topic's metadata, which is never from a cache.
+func findTopic(ctx context.Context, cl *client.Client, name string) (cluster string, _ *kmsg.MetadataResponseTopic, _ error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	resp, err := req.RequestWith(ctx, cl.Raw)
+	switch {
+	case err != nil:
+		return "", nil, err
+	case len(resp.Topics) != 1 || resp.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code:
+		return "", nil, ErrNoTopic
+	case resp.ClusterID != nil:
+		cluster = *resp.ClusterID
+	}
+	return cluster, &resp.Topics[0], kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+}
+
+func (f *fetcher) findLeaders(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, f.cl.Timeout)
+	defer cancel()
+	_, topic, err := findTopic(ctx, f.cl, f.topic)
+	if err != nil {
+		return err
+	}
+	if f.id = topic.TopicID; kadm.TopicID(f.id).String() != f.topicID {
+		return finalError{errors.New("the topic was deleted and made again")}
+	}
+	leaders := map[int32]int32{}
+	for _, p := range topic.Partitions {
+		leaders[p.Partition] = p.Leader
+	}
+	for _, c := range f.left {
+		var ok bool
+		if c.leader, ok = leaders[c.partition]; !ok {
+			c.leader = -1
+		}
+	}
+	return nil
+}
+
+func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble error) {
+	if cursors[0].leader < 0 {
+		return kerr.LeaderNotAvailable
+	}
+	req := kmsg.NewPtrFetchRequest()
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch, req.IsolationLevel = 500, 1, fetchBytes, -1, 1
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: f.topic, TopicID: f.id}}
+	asked := map[int32]*cursor{}
+	for _, c := range cursors {
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.FetchOffset, p.PartitionMaxBytes = c.partition, c.next, partitionBytes
+		req.Topics[0].Partitions, asked[p.Partition] = append(req.Topics[0].Partitions, p), c
+	}
+	limited, cancel := context.WithTimeout(ctx, f.cl.Timeout)
+	defer cancel()
+	resp, err := req.RequestWith(limited, f.cl.Raw.Broker(int(cursors[0].leader)))
+	if err != nil {
+		return err
+	}
+	for _, topic := range resp.Topics {
+		for i := range topic.Partitions {
+			p := &topic.Partitions[i]
+			c := asked[p.Partition]
+			if c == nil {
+				continue
+			}
+			delete(asked, p.Partition)
+			// An answer to several partitions may be empty because it is full, and any answer because of a quota.
+			err := f.take(ctx, c, p, len(cursors) == 1 && resp.ThrottleMillis == 0)
+			if _, isFinal := errors.AsType[finalError](err); isFinal || ctx.Err() != nil {
+				return fmt.Errorf("reading partition %d at offset %d: %w", p.Partition, c.next, cmp.Or(err, ctx.Err()))
+			}
+			trouble = cmp.Or(trouble, err)
+		}
+	}
+	return cmp.Or(trouble, kerr.ErrorForCode(resp.ErrorCode))
+}
+
+// take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
+func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopicPartition, isComplete bool) error {
+	out := chunk{partition: p.Partition, next: c.next}
+	switch err := kerr.ErrorForCode(p.ErrorCode); {
+	case errors.Is(err, kerr.OffsetOutOfRange):
+		partition := client.TopicPartition{Topic: f.topic, Partition: p.Partition}
+		firsts, err := f.cl.OffsetsForTimestamp(ctx, []client.TopicPartition{partition}, client.Earliest)
+		if err = cmp.Or(err, firsts[partition].Err); err != nil {
+			return err
+		}
+		if out.next, out.isGap = firsts[partition].At, true; out.next <= c.next {
+			return errors.New("its leader does not have that offset; the cluster may have lost records")
+		}
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return finalError{err}
+	case err != nil:
+		return err
+	case len(p.RecordBatches) > 0:
+		opts := kgo.ProcessFetchPartitionOpts{Offset: c.next, IsolationLevel: kgo.ReadCommitted(), Topic: f.topic, Partition: p.Partition}
+		found, next := kgo.ProcessFetchPartition(opts, p, f.decompressor, nil)
+		if found.Err != nil && next <= c.next {
+			return finalError{found.Err}
+		}
+		out.next, out.records = next, slices.DeleteFunc(found.Records, func(r *kgo.Record) bool { return r.Offset >= c.end })
+	case p.LastStableOffset < c.end:
+		return fmt.Errorf("its leader has committed records only up to offset %d; the cluster may have lost records", p.LastStableOffset)
+	case isComplete && !f.mayBeTiered(ctx, c): // Compaction has removed the last records.
+		if c.empties++; c.empties >= emptyAnswers {
+			out.next = c.end
+		}
+	}
+	if out.next = min(out.next, c.end); out.next <= c.next {
+		return nil
+	}
+	select {
+	case f.chunks <- out:
+		c.next, c.hasMoved, c.empties, f.movedAt = out.next, true, 0, time.Now()
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (f *fetcher) mayBeTiered(ctx context.Context, c *cursor) bool {
+	ctx, cancel := context.WithTimeout(ctx, f.cl.Timeout)
+	defer cancel()
+	return client.MayBeTiered(ctx, f.cl.Raw.Broker(int(c.leader)), f.topic, c.partition, c.next)
+}
