@@ -1,0 +1,156 @@
+"""Sends drawn records of drawn schemas through Moldau, and compares what each reader returns. See ./run."""
+
+import collections
+import datetime
+import itertools
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from decimal import Decimal
+
+import pyarrow.parquet
+import requests
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+
+import draw
+import judges
+
+SEED, SCHEMAS, SPARK_SCHEMAS = (int(os.environ[name]) for name in ("SEED", "SCHEMAS", "SPARK_SCHEMAS"))
+MOLDAU, BOOTSTRAP, REGISTRY = (os.environ[name] for name in ("MOLDAU", "BOOTSTRAP", "REGISTRY"))
+verdicts = collections.Counter()
+
+
+class Case:
+    """A topic with the versions of one schema, whose records take turns."""
+
+    def __init__(self, number):
+        self.topic, self.rng = f"s{SEED}_{number}", random.Random(f"{SEED}/{number}")
+        self.versions = (draw.draw_avro, draw.draw_protobuf)[number % 2](self.rng)
+        self.rows = [row for rows in zip(*(v.rows for v in self.versions)) for row in rows]
+        self.choose_filter()
+
+    def choose_filter(self):
+        """Asks for the lowest or highest value of a column, which a wrong bound would hide."""
+        columns = collections.defaultdict(list)
+        for name, v in itertools.chain(*(row.items() for row in self.rows)):
+            if type(v) in (int, float, str, bytes, Decimal, datetime.date, datetime.datetime) and v == v:
+                columns[name].append(v)
+        self.column = self.value = None
+        if columns:
+            self.column = self.rng.choice(sorted(columns))
+            self.value = self.rng.choice([min, max])(columns[self.column])
+            self.matches = [row for row in self.rows if row.get(self.column) == self.value]
+
+    def spark_filter(self):
+        match v := self.value:
+            case str() | bytes():
+                return f"{self.column} = " + (f"X'{v.hex()}'" if isinstance(v, bytes) else f"CAST(X'{v.encode().hex()}' AS STRING)")
+            case datetime.date():
+                return f"{self.column} = '{v.isoformat()}'"
+        return f"{self.column} = " + (f"DOUBLE('{v}')" if isinstance(v, float) else f"{Decimal(v):f}")
+
+    def send(self, http, producer):
+        prefixes = []
+        for v in self.versions:
+            answer = http.post(f"{REGISTRY}/subjects/{self.topic}-value/versions", json=v.request)
+            assert answer.ok, (answer.text, v.request)
+            prefixes.append(b"\0" + answer.json()["id"].to_bytes(4))
+        for payloads in zip(*(v.payloads for v in self.versions)):
+            for prefix, payload in zip(prefixes, payloads):
+                producer.produce(self.topic, prefix + payload)
+
+    def judge(self, reader, want, read):
+        """read returns rows with the column _kafka."""
+        try:
+            got = sorted(read(), key=lambda row: row["_kafka"]["offset"])
+            kafka = [row.pop("_kafka") for row in got]
+            problems = [f"the row has an error or raw bytes: {k}" for k in kafka if k.get("raw") is not None]
+            problems += [f"want {w!r}\n got {g!r}" for w, g in itertools.zip_longest(want, got) if not draw.is_same(w, g)]
+        except Exception as e:
+            problems = [repr(e)]
+        verdicts[reader, "differs" if problems else "agrees"] += 1
+        if problems and verdicts[reader, "differs"] <= 3:
+            print(f"FAIL {reader}, {self.topic}, filter {self.column} = {self.value!r}:\n{problems[0][:3000]}\n{json.dumps(self.versions[-1].request)[:2000]}\n")
+
+    def judge_duckdb(self, reader, db, source):
+        query = lambda where, *args: db.execute(f"SELECT * FROM {source} {where}", args).to_arrow_table().to_pylist()
+        self.judge(reader, self.rows, lambda: query(""))
+        if self.column:
+            self.judge(reader + ", filtered", self.matches, lambda: query(f"WHERE {self.column} = ?", self.value))
+
+
+def judge_spark(reader, cases, source, catalog=""):
+    jobs = [(c, reader, c.rows, "true") for c in cases] + [(c, reader + ", filtered", c.matches, c.spark_filter()) for c in cases if c.column]
+    results = judges.query_spark([f"SELECT * FROM {source(c)} WHERE {where}" for c, _, _, where in jobs], catalog) if jobs else []
+    for (case, name, want, _), result in zip(jobs, results):
+
+        def read():
+            if isinstance(result, Exception):
+                raise result
+            return result
+
+        case.judge(name, want, read)
+
+
+def moldau(*args):
+    done = subprocess.run([MOLDAU, *args, "-b", BOOTSTRAP], capture_output=True, text=True)
+    assert done.returncode == 0, (args, done.stdout, done.stderr)
+
+
+def judge_exports(cases, folder):
+    db = judges.connect_duckdb()
+    for c in cases:
+        # With the smallest size, some exports have several files, and must give all of them the newest columns.
+        moldau("export", c.topic, "--to", f"{folder}/{c.topic}", "--registry", REGISTRY, "--file-size", c.rng.choice(["1KiB"] + ["1MiB"] * 3))
+        c.judge_duckdb("export, DuckDB", db, f"'{folder}/{c.topic}/*.parquet'")
+        c.judge("export, pyarrow", c.rows, lambda: pyarrow.parquet.read_table(f"{folder}/{c.topic}", page_checksum_verification=True).to_pylist())
+    judge_spark("export, Spark", cases[:SPARK_SCHEMAS], lambda c: f"parquet.`{folder}/{c.topic}`")
+
+
+def judge_guide(producer, folder):
+    """Runs the commands and the queries of docs/guide/export.md."""
+    schema = {"type": "record", "name": "Order", "fields": [{"name": "country", "type": "string"}, {"name": "amount", "type": "long"}]}
+    prefix = b"\0" + requests.post(f"{REGISTRY}/subjects/orders-value/versions", json={"schema": json.dumps(schema)}).json()["id"].to_bytes(4)
+    for key, value in ("a", prefix + b"\4CZ\2"), ("b", prefix + b"\4CZ\4"), ("a", prefix + b"\4CZ\6"), ("b", None), ("c", b"?"):
+        producer.produce("orders", value, key)
+    producer.produce("logs", "a line")
+    assert producer.flush(60) == 0
+    env = os.environ | {"MOLDAU_CLI_BOOTSTRAP_SERVER": BOOTSTRAP, "MOLDAU_CLI_REGISTRY": REGISTRY}
+    db, answers = judges.connect_duckdb(), []
+    db.execute(f"SET file_search_path = '{folder}'")
+    for language, text in re.findall(r"```(sh|sql)\n(.*?)```", (judges.HERE / "../../docs/guide/export.md").read_text(), re.DOTALL):
+        if language == "sh":
+            subprocess.run(["bash", "-ec", f'moldau() {{ "$MOLDAU" "$@"; }}\n{text}'], cwd=folder, env=env, check=True, capture_output=True)
+        else:
+            answers.append({row[:2] for row in db.execute(text).fetchall()})
+    assert len(answers) == 3 and answers[0] == {("CZ", 6), (None, None)} and [a[0] for a in answers[1]] == [4] and answers[2] == {("CZ", 3), (None, None)}, answers
+
+
+def main():
+    cases = [Case(number) for number in range(SCHEMAS)]
+    settings = {"bootstrap.servers": BOOTSTRAP, "enable.metrics.push": False}
+    admin, producer, http = AdminClient(settings), Producer(settings | {"enable.idempotence": True}), requests.Session()
+    for created in admin.create_topics([NewTopic(name, 1) for name in ["orders", "logs"] + [c.topic for c in cases]]).values():
+        created.result()
+    deadline = time.monotonic() + 60
+    while not http.put(f"{REGISTRY}/config", json={"compatibility": "NONE"}).ok and time.monotonic() < deadline:
+        time.sleep(0.1)
+    for c in cases:
+        c.send(http, producer)
+    assert producer.flush(120) == 0
+    with tempfile.TemporaryDirectory() as folder:
+        judge_guide(producer, folder)
+        judge_exports(cases, folder)
+    for (reader, verdict), count in sorted(verdicts.items()):
+        print(f"{reader}: {verdict} for {count} schemas")
+    if any(verdict == "differs" for _, verdict in verdicts):
+        sys.exit(f"repeat it with: make check WHAT=rows SEED={SEED} SCHEMAS={SCHEMAS}")
+
+
+main()
