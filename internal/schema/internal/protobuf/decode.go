@@ -132,6 +132,9 @@ func (d *decoder) release(items []item) { d.items = d.items[:len(d.items)-len(it
 
 // arrange sorts the items by field. Of each oneof it keeps only the field that came last.
 func arrange(items []item) []item {
+	if isArranged(items) {
+		return items
+	}
 	last := map[*oneof]*field{}
 	keep := len(items)
 	for _, it := range slices.Backward(items) {
@@ -148,6 +151,17 @@ func arrange(items []item) []item {
 	items = items[keep:]
 	slices.SortStableFunc(items, func(a, b item) int { return a.field.index - b.field.index })
 	return items
+}
+
+// isArranged reports whether arrange would change nothing, as it is for most serializers and schemas.
+func isArranged(items []item) bool {
+	for i := 1; i < len(items); i++ {
+		// The fields of a oneof are neighbours.
+		if a, b := items[i-1].field, items[i].field; a != b && (a.index >= b.index || a.oneof != nil && a.oneof == b.oneof) {
+			return false
+		}
+	}
+	return true
 }
 
 // cut returns the items of the field, which must be at the front, and the rest.
