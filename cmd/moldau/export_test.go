@@ -26,8 +26,10 @@ func TestExport(t *testing.T) {
 	sh.expect("", export, cli.ExitFailed, "no part of this export")
 	sh.expect("", "export t --to file://"+dir+"/errors --mode schema --from 2026-01-31 --format json", 0, `"error_rows": 1`, "does not have the id 7")
 	sh.expect("", "export none --to "+dir, cli.ExitNotThere)
-	for _, wrong := range []string{"export t", export + " --from 2026-01-31 --until 2026-01-31", export + " --from monday", export + " --mode off",
-		export + " --file-size 1", "export t --to gs://bucket", "export t --to s3://bucket?key-file=key"} {
+	for _, wrong := range []string{
+		"export t", export + " --from 2026-01-31 --until 2026-01-31", export + " --from monday", export + " --mode off",
+		export + " --file-size 1", "export t --to gs://bucket", "export t --to s3://bucket?key-file=key",
+	} {
 		sh.expect("", wrong, cli.ExitUsage)
 	}
 }

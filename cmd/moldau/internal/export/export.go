@@ -230,7 +230,9 @@ func (e *exporter) noteFirstError() {
 func (e *exporter) learn(ctx context.Context, id schemaid.ID) error {
 	ctx, cancel := context.WithTimeout(ctx, e.Cluster.Timeout)
 	defer cancel()
-	isFinal := func(err error) bool { return errors.Is(err, serde.ErrNoSchema) || schemas.StatusOf(err)/100 == 4 && schemas.StatusOf(err) != 429 }
+	isFinal := func(err error) bool {
+		return errors.Is(err, serde.ErrNoSchema) || schemas.StatusOf(err)/100 == 4 && schemas.StatusOf(err) != 429
+	}
 	var cause error
 	err := retry.Policy{Pause: pause, IsFinal: isFinal}.Do(ctx, func() error {
 		s, err := serde.FetchSchema(ctx, e.Registry, id, serde.Value.Subject(e.Topic))

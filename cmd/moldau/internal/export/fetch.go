@@ -77,9 +77,9 @@ type fetcher struct {
 type cursor struct {
 	partition int32
 	next, end int64
-	leader  int32
-	empties int
-	hasMoved bool // In this round.
+	leader    int32
+	empties   int
+	hasMoved  bool // In this round.
 }
 
 // finalError is an error after which another try is of no use.
@@ -113,7 +113,7 @@ func (f *fetcher) run(ctx context.Context) error {
 				waiting = append(waiting, c)
 			}
 		}
-		if f.left, idle = append(waiting, moved...), idle+1; len(moved) > 0 {
+		if f.left, idle = slices.Concat(waiting, moved), idle+1; len(moved) > 0 {
 			idle = 0
 		}
 	}
