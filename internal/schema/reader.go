@@ -13,10 +13,11 @@ import (
 // Reader turns the keys or values of one schema into typed values. It works within the same budgets as
 // [Schema.Decode]. One goroutine at a time may use it.
 type Reader struct {
-	schema   *Schema
-	protobuf *protobuf.Reader
-	typ      *typed.Type // Of Avro and JSON Schema.
-	err      error       // Why there is no typ.
+	schema    *Schema
+	protobuf  *protobuf.Reader
+	typ       *typed.Type // Of Avro and JSON Schema.
+	err       error       // Why there is no typ.
+	typeBytes int
 }
 
 // NewReader returns a reader.
@@ -30,7 +31,17 @@ func (s *Schema) NewReader() *Reader {
 	default:
 		r.typ, r.err = s.json.Type()
 	}
+	r.typeBytes = r.typ.Size()
 	return r
+}
+
+// Size returns an estimate of the reader's memory without its schema, in bytes. It grows with each Protobuf message
+// that the reader meets.
+func (r *Reader) Size() int {
+	if r.protobuf != nil {
+		return r.protobuf.Size()
+	}
+	return r.typeBytes
 }
 
 // Read replaces the content of v with a key or a value, and returns its type. Records of one type mostly get the

@@ -72,6 +72,17 @@ type Field struct {
 	Scope string
 }
 
+// Size returns an estimate of the type's memory, in bytes. A short schema can have a large type. It is 0 for nil.
+func (t *Type) Size() (bytes int) {
+	if t == nil {
+		return 0
+	}
+	for _, f := range t.Fields {
+		bytes += 100 + len(f.Key) + f.Type.Size()
+	}
+	return 64 + bytes
+}
+
 // JSON returns the type of a string with JSON.
 func JSON() *Type { return &Type{Kind: String, IsJSON: true} }
 

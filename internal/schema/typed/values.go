@@ -181,7 +181,7 @@ func (v *Values) EndMap(at int, keyKind Kind) {
 		text   string
 	}
 	keyAt := func(i int) key {
-		if keyKind == String || keyKind == Decimal {
+		if keyKind == String || keyKind == Binary || keyKind == Decimal {
 			return key{text: string(v.BytesOf(v.Items[i]))}
 		}
 		return key{number: v.Items[i].Number}

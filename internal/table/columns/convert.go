@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// maxCachedBytes bounds what a converter remembers. At the limit it forgets all, and asks again.
+	// maxCachedBytes bounds each of the schemas, the readers and the plans that a converter remembers. At the limit it
+	// forgets all of that kind.
 	maxCachedBytes = 32 << 20
 	maxErrorBytes  = 1000
 	// lastMillisecond is the end of the year 9999.
@@ -57,8 +58,9 @@ type Converter struct {
 	valueType *typed.Type // Nil for ModeSchema.
 	values    typed.Values
 
-	known      map[schemaid.ID]*knownSchema
-	knownBytes int
+	known       map[schemaid.ID]*knownSchema
+	knownBytes  int
+	readerBytes int
 
 	planned   *Schema // The schema of the plans.
 	plans     map[*typed.Type]*plan
@@ -67,9 +69,10 @@ type Converter struct {
 
 type knownSchema struct {
 	id     []byte // As text.
-	reader *schema.Reader
-	err    error // Why there is no reader.
+	schema *schema.Schema
+	err    error // Why there is no schema.
 	bytes  int
+	reader *schema.Reader // Nil until a record needs it.
 }
 
 // NewConverter returns a converter that knows no schema.
@@ -79,7 +82,7 @@ func NewConverter(mode Mode) *Converter {
 
 // Learn gives the converter the schema that it has asked for.
 func (c *Converter) Learn(id schemaid.ID, s *schema.Schema) {
-	c.remember(id, &knownSchema{reader: s.NewReader(), bytes: s.Size()})
+	c.remember(id, &knownSchema{schema: s, bytes: s.Size()})
 }
 
 // Reject makes the records with the id rows with an error. That cannot be undone for a committed row. So call it only
@@ -90,10 +93,19 @@ func (c *Converter) Reject(id schemaid.ID, reason string) {
 
 func (c *Converter) remember(id schemaid.ID, s *knownSchema) {
 	if c.knownBytes += s.bytes; c.knownBytes > maxCachedBytes {
+		c.forgetReaders()
 		clear(c.known)
 		c.knownBytes = s.bytes
 	}
 	s.id, c.known[id] = []byte(id.String()), s
+}
+
+func (c *Converter) forgetReaders() {
+	for _, s := range c.known {
+		s.reader = nil
+	}
+	clear(c.plans) // Their keys are the readers' types.
+	c.readerBytes, c.planBytes = 0, 0
 }
 
 // ForgetRejected lets the converter ask again for the rejected ids, because somebody may have imported them since.
@@ -107,7 +119,7 @@ func (c *Converter) ForgetRejected() {
 }
 
 // Size returns an estimate of the converter's memory, in bytes.
-func (c *Converter) Size() int { return c.knownBytes + c.planBytes }
+func (c *Converter) Size() int { return c.knownBytes + c.readerBytes + c.planBytes }
 
 // Append adds one row to the batch and returns nil. Or it adds nothing, and returns what it needs first. It keeps no
 // part of the record.
@@ -131,7 +143,7 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 			return &Need{ID: data.ID}
 		}
 		if id, err = s.id, s.err; err == nil {
-			t, err = s.reader.Read(v, data)
+			t, err = c.read(s, data)
 		}
 	}
 	if t != nil && err == nil {
@@ -166,6 +178,21 @@ func (c *Converter) AppendError(b *Batch, r *Record, reason string) {
 	b.rows++
 }
 
+// read decodes a value into c.values.
+func (c *Converter) read(s *knownSchema, data schemaid.Data) (*typed.Type, error) {
+	if c.readerBytes > maxCachedBytes {
+		c.forgetReaders()
+	}
+	if s.reader == nil {
+		s.reader = s.schema.NewReader()
+	} else {
+		c.readerBytes -= s.reader.Size()
+	}
+	t, err := s.reader.Read(&c.values, data)
+	c.readerBytes += s.reader.Size()
+	return t, err
+}
+
 func findSchemaID(r *Record) (schemaid.Data, error) {
 	var header []byte
 	for _, h := range r.Headers {
@@ -189,7 +216,7 @@ func (c *Converter) findPlan(s *Schema, t *typed.Type) (_ *plan, wider *Schema) 
 	if p, ok := c.plans[t]; ok {
 		return p, nil
 	}
-	const leafBytes = 200 // Of a plan and of its type.
+	const leafBytes = 100
 	c.planBytes += leafBytes * len(s.leaves)
 	if p, ok := planFields(s.valueFields(), topFields(t)); ok {
 		c.plans[t] = &p

@@ -171,6 +171,23 @@ func TestTooManyColumnsAreErrorRows(t *testing.T) {
 	tb.check(t, tb.columnTypes(), "", "ERROR more than 2000 columns", "", "ERROR more than 2000 columns", "ERROR more than 2000 columns")
 }
 
+// TestShortSchemasWithLargeTypes checks that the converter counts the memory of types, and keeps it bounded.
+func TestShortSchemasWithLargeTypes(t *testing.T) {
+	text := "package " + strings.Repeat("p", 400) + "; message T0 { bool b = 1; }"
+	for i := range 10 {
+		text += fmt.Sprintf("message T%d { T%d a = 1; T%[2]d b = 2; }", i+1, i)
+	}
+	tb, largest := play(protobuf(text)), 0
+	for id := range int32(30) {
+		tb.schemas = append(tb.schemas, tb.schemas[0])
+		tb.addJSON(id+1, "!\x02\x14") // An empty T10.
+		largest = max(largest, tb.converter.Size())
+	}
+	if size := tb.converter.Size(); largest < 32<<20 || size > 20<<20 || tb.batch.Errors() > 0 {
+		t.Errorf("the converter has %d bytes, and had %d; %d rows have errors", size, largest, tb.batch.Errors())
+	}
+}
+
 func TestModes(t *testing.T) {
 	tb := newTable(columns.ModeRaw)
 	for _, mode := range []columns.Mode{columns.ModeRaw, columns.ModeText} {

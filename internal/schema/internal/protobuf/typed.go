@@ -29,9 +29,10 @@ type Reader struct {
 	schema *Schema
 	values *typed.Values
 	// The type of the latest message, and of all others.
-	message *message
-	shape   shape
-	shapes  map[*message]shape
+	message    *message
+	shape      shape
+	shapes     map[*message]shape
+	shapeBytes int
 }
 
 type shape struct {
@@ -44,6 +45,9 @@ func (s *Schema) NewReader() *Reader {
 	return &Reader{decoder: decoder{symbols: s.symbols}, schema: s, shapes: map[*message]shape{}}
 }
 
+// Size returns an estimate of the memory of the types that the reader has made, in bytes.
+func (r *Reader) Size() int { return r.shapeBytes }
+
 // Read adds the message at the path to v, and returns its type. All messages of one path share the pointer.
 func (r *Reader) Read(v *typed.Values, path []int, payload []byte) (*typed.Type, error) {
 	m, err := r.schema.messageAt(path)
@@ -53,13 +57,9 @@ func (r *Reader) Read(v *typed.Values, path []int, payload []byte) (*typed.Type,
 	if m != r.message {
 		known, ok := r.shapes[m]
 		if !ok {
-			const maxShapes = 256 // A schema may have thousands of messages, each with thousands of columns.
-			if len(r.shapes) == maxShapes {
-				clear(r.shapes)
-			}
 			s := shaper{walk.NewShaper((*message).parts)}
 			known.typ, known.err = s.Result(s.messageType(m, nil, 0))
-			r.shapes[m] = known
+			r.shapes[m], r.shapeBytes = known, r.shapeBytes+known.typ.Size()
 		}
 		r.message, r.shape = m, known
 	}
