@@ -153,13 +153,31 @@ func (b *Batch) Errors() (n int) {
 }
 
 // Size returns the bytes of memory that the rows hold. Each entry counts at least as one bit, so a limit on the size
-// also limits the entries. One record of n bytes adds at most 16 MiB and 200n to what is in use.
+// also limits the entries. One record of n bytes adds at most 16 MiB and 200n to Used.
 func (b *Batch) Size() (bytes int) {
 	for i := range b.columns {
 		c := &b.columns[i]
 		bytes += cap(c.Data) + runBytes*cap(c.Levels) + c.Entries/8
 	}
 	return bytes
+}
+
+// Used returns the part of Size that is in use.
+func (b *Batch) Used() (bytes int) {
+	for i := range b.columns {
+		c := &b.columns[i]
+		bytes += len(c.Data) + runBytes*len(c.Levels) + c.Entries/8
+	}
+	return bytes
+}
+
+// Clear removes the rows, and keeps their memory for the next ones. That saves a caller with a stream of large row
+// groups much of its time.
+func (b *Batch) Clear() {
+	for i, c := range b.columns {
+		b.columns[i] = Column{Levels: c.Levels[:0], Data: c.Data[:0]}
+	}
+	b.rows = 0
 }
 
 // Reset removes the rows, and gives up their memory.

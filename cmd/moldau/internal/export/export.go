@@ -33,8 +33,8 @@ import (
 )
 
 const (
-	// maxGroupBytes is the memory of a row group. It holds some 100,000 common rows, as readers like it.
-	maxGroupBytes = 32 << 20
+	// maxGroupBytes is the memory of a row group. It holds some 60,000 rows of 200 bytes.
+	maxGroupBytes = 16 << 20
 	// maxGroups ends a file whose rows shrink to almost nothing, before its footer gets large.
 	maxGroups = 100
 	// probeRows is the number of values after which an export gives up, if it could decode none.
@@ -268,7 +268,7 @@ func (e *exporter) widen(ctx context.Context, wider *columns.Schema) error {
 }
 
 func (e *exporter) writeIfFull(ctx context.Context) error {
-	if int64(e.batch.Size()) < min(maxGroupBytes, e.FileBytes) {
+	if int64(e.batch.Used()) < min(maxGroupBytes, e.FileBytes) {
 		return nil
 	}
 	if err := e.writeGroup(); err != nil || e.writer.Size() < e.FileBytes && e.writer.Groups() < maxGroups {
@@ -287,7 +287,9 @@ func (e *exporter) writeGroup() (err error) {
 	e.noteFirstError()
 	e.isProbing = false
 	err = e.writer.Write(e.batch)
-	e.batch.Reset()
+	if e.batch.Clear(); e.batch.Size() > 2*maxGroupBytes { // The large columns change from group to group.
+		e.batch.Reset()
+	}
 	return err
 }
 
