@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -81,39 +80,17 @@ func sendFetch(ctx context.Context, leader *kgo.Broker, req *kmsg.FetchRequest) 
 	return got, kerr.ErrorForCode(got.ErrorCode)
 }
 
-// splitBatches splits the data of a Fetch response into batches. It leaves out batches that lie
-// entirely before offset, and an incomplete last batch. A transactional batch is marked Aborted if
-// the response lists its transaction as aborted. Other transactional batches are marked with the
-// given outcome.
+// splitBatches gives the outcome to each transactional batch that the response does not list as aborted.
 func splitBatches(got *kmsg.FetchResponseTopicPartition, offset int64, outcome TransactionOutcome) (batches []Batch, _ error) {
-	aborted := got.AbortedTransactions
-	slices.SortFunc(aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
-	abortingProducers := map[int64]bool{}
-	for data := got.RecordBatches; len(data) > 0; {
-		b, rest, err := batch.ParseStored(data)
-		if err != nil && len(batches) == 0 {
-			return nil, err
-		} else if err != nil {
-			break // A response may end in the middle of a batch.
-		}
-		for ; len(aborted) > 0 && aborted[0].FirstOffset <= b.LastOffset(); aborted = aborted[1:] {
-			abortingProducers[aborted[0].ProducerID] = true
-		}
-		next := Batch{Batch: b}
-		switch {
-		case b.IsControl():
-			delete(abortingProducers, b.ProducerID())
-		case b.IsTransactional() && abortingProducers[b.ProducerID()]:
+	fetched, err := client.SplitFetched(got, offset)
+	for _, b := range fetched {
+		next := Batch{Batch: b.Batch}
+		if b.IsAborted {
 			next.Outcome = Aborted
-		case b.IsTransactional():
+		} else if b.IsTransactional() && !b.IsControl() {
 			next.Outcome = outcome
 		}
-		if b.NextOffset() > offset {
-			batches = append(batches, next)
-		}
-		data = rest
+		batches = append(batches, next)
 	}
-	return batches, nil
+	return batches, err
 }

@@ -1,0 +1,47 @@
+package client
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// FetchedBatch is a batch of a Fetch response.
+type FetchedBatch struct {
+	batch.Batch
+
+	// IsAborted is true if the response lists the batch's transaction as aborted. Only a response for read_committed does.
+	IsAborted bool
+}
+
+// SplitFetched returns the batches of a partition in a Fetch response, without those that end before the offset, and
+// without a last one that is cut off. It does not check their CRCs.
+func SplitFetched(got *kmsg.FetchResponseTopicPartition, offset int64) (batches []FetchedBatch, _ error) {
+	aborted := got.AbortedTransactions
+	slices.SortFunc(aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+		return cmp.Compare(a.FirstOffset, b.FirstOffset)
+	})
+	abortingProducers := map[int64]bool{}
+	for data := got.RecordBatches; len(data) > 0; {
+		b, rest, err := batch.ParseStored(data)
+		if err != nil && len(batches) == 0 {
+			return nil, err
+		} else if err != nil {
+			break // A response may end in the middle of a batch.
+		}
+		for ; len(aborted) > 0 && aborted[0].FirstOffset <= b.LastOffset(); aborted = aborted[1:] {
+			abortingProducers[aborted[0].ProducerID] = true
+		}
+		if b.IsControl() {
+			delete(abortingProducers, b.ProducerID())
+		}
+		if b.NextOffset() > offset {
+			batches = append(batches, FetchedBatch{b, b.IsTransactional() && abortingProducers[b.ProducerID()]})
+		}
+		data = rest
+	}
+	return batches, nil
+}
