@@ -1,0 +1,236 @@
+package plan
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/moldau-broker/moldau/internal/table/columns"
+)
+
+// format changes when an older release would harm a table by writing its head.
+const format = 1
+
+// Head is the state of a table. It has all that is needed to see that there is nothing to do, so an idle table makes
+// no request to the store. A Head never changes. All times are Unix milliseconds.
+type Head struct {
+	Format int `json:"format"`
+	Identity
+
+	// Serial rises with each change. Version rises with each metadata.json, and is the N of vN.metadata.json.
+	Serial   int64 `json:"serial"`
+	Version  int64 `json:"version"`
+	Metadata Ref   `json:"metadata"`
+	// Generation is that of the cluster which has written the head. FirstVersion is its first version, or 0.
+	Generation   int32 `json:"generation,omitzero"`
+	FirstVersion int64 `json:"first_version,omitzero"`
+	UpdatedAt    int64 `json:"updated_at"` // Of the metadata.
+
+	// Ends lacks the partitions that were never read.
+	Ends     map[int32]End  `json:"ends"`
+	Modes    []columns.Mode `json:"modes,omitempty"` // With which rows were made.
+	Totals   Totals         `json:"totals"`
+	Gaps     []Gap          `json:"gaps,omitempty"` // The newest maxGaps.
+	Diverged *Divergence    `json:"diverged,omitempty"`
+	Dropped  *Drop          `json:"dropped,omitempty"`
+
+	Unmerged     int   `json:"unmerged,omitzero"`      // The manifests of appends that upkeep has not seen.
+	MergeIsDue   bool  `json:"merge_is_due,omitzero"`  // Upkeep has left a merge for its next step.
+	HasHistory   bool  `json:"has_history,omitzero"`   // There is more than one snapshot.
+	FirstToGo    int64 `json:"first_to_go,omitzero"`   // No file's newest row is older.
+	RetainedAt   int64 `json:"retained_at,omitzero"`   // When retention has last looked at all files.
+	MarkedAt     int64 `json:"marked_at"`              // The time of the last mark, or of the creation.
+	MarkedSerial int64 `json:"marked_serial,omitzero"` // The last Serial that was a mark, or that ended a sweep behind one.
+
+	// Floors has for each generation the lowest serial that the name of a new file may have.
+	Floors map[int32]int64 `json:"floors,omitempty"`
+	Marks  []Mark          `json:"marks,omitempty"` // The oldest first.
+}
+
+// Identity is what never changes in a table's life.
+type Identity struct {
+	ID      string `json:"id"` // Iceberg's table-uuid, and the key in the journal.
+	Name    string `json:"name"`
+	Topic   string `json:"topic"`
+	TopicID string `json:"topic_id"`
+	// Partitions is how many the topic had at first. These begin at their first record, and later ones at offset 0.
+	Partitions int32 `json:"partitions"`
+	// Place is the URL of the store, without parameters and without a slash at its end.
+	Place string `json:"place"`
+}
+
+// Ref names a file of the table.
+type Ref struct {
+	Key   string `json:"key"` // In the store.
+	Bytes int64  `json:"bytes"`
+}
+
+// End is how far a table has a partition.
+type End struct {
+	Offset int64 `json:"offset"` // The first that is not included.
+	// Epoch is the leader epoch of the last batch that was read, or -1. The first such batch began at EpochStart.
+	Epoch      int32 `json:"epoch"`
+	EpochStart int64 `json:"epoch_start,omitzero"`
+	// ReadEpoch is the newest leader epoch in which the partition was read. An older leader may lack some of the rows.
+	ReadEpoch int32 `json:"read_epoch,omitzero"`
+}
+
+// Totals counts what the current snapshot has, and what the table has lost.
+type Totals struct {
+	Rows        int64 `json:"rows"`
+	ErrorRows   int64 `json:"error_rows,omitzero"`
+	Files       int64 `json:"files"`
+	Bytes       int64 `json:"bytes"`
+	GapOffsets  int64 `json:"gap_offsets,omitzero"`
+	ExpiredRows int64 `json:"expired_rows,omitzero"`
+	// ExpiredUpTo is the time of the newest row that the table's retention has removed.
+	ExpiredUpTo int64 `json:"expired_up_to,omitzero"`
+}
+
+// maxGaps bounds the size of a head. Totals.GapOffsets counts all gaps.
+const maxGaps = 100
+
+// A Gap is a range of offsets in which the table and the topic differ.
+type Gap struct {
+	Partition int32 `json:"partition"`
+	Start     int64 `json:"start"`
+	End       int64 `json:"end"`
+	At        int64 `json:"at"`
+	// IsFork means that the table has rows that the topic has lost, so an offset may have two rows. Otherwise the
+	// topic has deleted the records before the table read them.
+	IsFork bool `json:"is_fork,omitzero"`
+}
+
+// Divergence says that the topic has lost records which the table has.
+type Divergence struct {
+	Partition int32 `json:"partition"`
+	// Common is the end of what the table and the topic share.
+	Common End `json:"common"`
+}
+
+// Drop says that a table is gone for its readers, and that its files are to be deleted.
+type Drop struct {
+	At int64 `json:"at"`
+	// MetadataOffset is that of a cluster's metadata in which the table was off. A broker with older metadata must not
+	// make the table again.
+	MetadataOffset int64 `json:"metadata_offset"`
+	// EmptiedAt is when the files were deleted, or 0. A second pass follows, for uploads that were under way.
+	EmptiedAt int64 `json:"emptied_at,omitzero"`
+}
+
+// Heads are all tables of a cluster by their ids, also the dropped ones whose files are not gone yet.
+type Heads map[string]*Head
+
+// Named returns the table with a name, or nil. Dropped tables have no name.
+func (hs Heads) Named(name string) *Head {
+	for _, h := range hs {
+		if h.Name == name && h.Dropped == nil {
+			return h
+		}
+	}
+	return nil
+}
+
+// CheckCreate returns ErrTaken or ErrDropped unless a broker with the cluster's metadata up to an offset may create a table.
+func (hs Heads) CheckCreate(id Identity, metadataOffset int64) error {
+	if hs.Named(id.Name) != nil {
+		return ErrTaken
+	}
+	for _, h := range hs {
+		if h.Dropped != nil && h.TopicID == id.TopicID && metadataOffset < h.Dropped.MetadataOffset {
+			return ErrDropped
+		}
+	}
+	return nil
+}
+
+// NameOf returns the name of a topic's table.
+func NameOf(topic string) string {
+	return strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToLower(topic))
+}
+
+// Folder returns the folder of all files in the store. It has a part of the id, so that a table of the same name never
+// meets the files of an earlier one, or those of another cluster.
+func (id Identity) Folder() string {
+	return id.Name[:min(len(id.Name), 200)] + "-" + id.ID[:8] // File systems allow 255 bytes.
+}
+
+// Location returns the URL of the folder.
+func (id Identity) Location() string { return id.Place + "/" + id.Folder() }
+
+// URL returns the URL of a key.
+func (id Identity) URL(key string) string { return id.Place + "/" + key }
+
+// Key returns the key of a file's URL.
+func (id Identity) Key(url string) string { return strings.TrimPrefix(url, id.Place+"/") }
+
+// Is reports whether two heads are the same state of a table. Either may be nil.
+func (h *Head) Is(other *Head) bool {
+	return h == other || h != nil && other != nil && h.Serial == other.Serial && h.Generation == other.Generation && h.Metadata == other.Metadata
+}
+
+// next returns a copy that may be changed.
+func (h *Head) next() *Head {
+	n := *h
+	n.Serial++
+	n.Ends, n.Floors, n.Gaps, n.Marks = maps.Clone(h.Ends), maps.Clone(h.Floors), slices.Clone(h.Gaps), slices.Clone(h.Marks)
+	return &n
+}
+
+// Encode returns the value of the record in the journal.
+func (h *Head) Encode() []byte { return mustEncode(h) }
+
+func mustEncode(v any) []byte {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic(fmt.Sprintf("BUG: %T cannot be encoded: %v", v, err))
+	}
+	return text
+}
+
+// DecodeHead reads the result of Head.Encode.
+func DecodeHead(text []byte) (*Head, error) {
+	h := new(Head)
+	switch err := json.Unmarshal(text, h); {
+	case err != nil:
+		return nil, err
+	case h.Format != format:
+		return nil, fmt.Errorf("it has the format %d, and this release knows only %d", h.Format, format)
+	case len(h.ID) != 36 || h.Name != NameOf(h.Topic) || !folderPattern.MatchString(h.Folder()) || h.Ends == nil:
+		return nil, errors.New("it does not describe a table")
+	}
+	return h, nil
+}
+
+var folderPattern = regexp.MustCompile(`^\w+-[0-9a-f]{8}$`)
+
+// EndsProperty has the ends as JSON, such as {"0":120,"1":98}. It is a property of the table, and a note in each
+// snapshot's manifest list. GapsProperty has Head.Gaps.
+const (
+	EndsProperty = "moldau.ends"
+	GapsProperty = "moldau.gaps"
+)
+
+func (h *Head) endsText() string {
+	offsets := map[int32]int64{}
+	for p, end := range h.Ends {
+		offsets[p] = end.Offset
+	}
+	return string(mustEncode(offsets))
+}
+
+func (h *Head) properties() map[string]string {
+	p := map[string]string{
+		"moldau.topic": h.Topic, "moldau.topic.id": h.TopicID, EndsProperty: h.endsText(),
+		"gc.enabled": "false", // Spark's procedures then refuse to delete files.
+	}
+	if len(h.Gaps) > 0 {
+		p[GapsProperty], p["moldau.gaps.offsets"] = string(mustEncode(h.Gaps)), strconv.FormatInt(h.Totals.GapOffsets, 10)
+	}
+	return p
+}

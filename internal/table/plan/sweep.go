@@ -1,0 +1,101 @@
+package plan
+
+import (
+	"path"
+	"slices"
+)
+
+// A Mark is a state of the table at which its floor was raised. A file below that floor which this state does not
+// name is in no later state either, because a commit adds only files that are not below the floor. So a sweep by a
+// mark is right however late it comes, and needs no new view.
+type Mark struct {
+	At       int64 `json:"at"`
+	Serial   int64 `json:"serial"` // The new floor of the head's generation.
+	Version  int64 `json:"version"`
+	Metadata Ref   `json:"metadata"`
+}
+
+// Mark raises the floor above all files that have been begun so far, and remembers the present state.
+func (h *Head) Mark(now int64, p Policy, r Rules) *Head {
+	n := h.next()
+	if n.Floors == nil {
+		n.Floors = map[int32]int64{}
+	}
+	if ripe, ok := h.RipeMark(now, p, r); ok { // Sweeps fail. The next one needs only the newest.
+		n.Marks = slices.DeleteFunc(n.Marks, func(m Mark) bool { return m.Serial < ripe.Serial })
+	}
+	n.Floors[n.Generation], n.MarkedAt, n.MarkedSerial = n.Serial, now, n.Serial
+	n.Marks = append(n.Marks, Mark{now, n.Serial, n.Version, n.Metadata})
+	return n
+}
+
+// Hold returns how long a mark waits for its sweep: no query and no restore may need an earlier state then.
+func (p Policy) Hold(r Rules) int64 { return r.Grace + p.BackupReach }
+
+// RipeMark returns the newest mark that has waited long enough.
+func (h *Head) RipeMark(now int64, p Policy, r Rules) (ripe Mark, ok bool) {
+	for _, m := range h.Marks {
+		if now < m.At+p.Hold(r) {
+			break
+		}
+		ripe, ok = m, true
+	}
+	return ripe, ok
+}
+
+// Owns reports whether a key is in the table's folder, and has a name that this package makes. The store may list any key.
+func (h *Head) Owns(key string) bool {
+	_, isCopy := versionOfCopy(key)
+	_, hasStamp := StampOf(key)
+	folder := path.Dir(key)
+	return key == h.HintKey() || (isCopy || hasStamp) && key == path.Clean(key) && (folder == h.Folder()+"/data" || folder == h.Folder()+"/metadata")
+}
+
+// IsGarbage reports whether a sweep by one of the head's marks deletes an object of the table's folder. named has the
+// keys of the mark's metadata.json, and of all files that any of its snapshots name.
+func (h *Head) IsGarbage(key string, m Mark, named map[string]bool) bool {
+	if !h.Owns(key) || named[key] {
+		return false
+	}
+	if version, ok := versionOfCopy(key); ok {
+		return version >= h.FirstVersion && version < m.Version
+	}
+	s, ok := StampOf(key)
+	if s.Generation == h.Generation {
+		return ok && s.Serial < m.Serial
+	}
+	return ok && s.Serial < h.Floors[s.Generation]
+}
+
+// Swept forgets a mark, and those before it.
+func (h *Head) Swept(done Mark) *Head {
+	n := h.next()
+	n.Marks = slices.DeleteFunc(n.Marks, func(m Mark) bool { return m.Serial <= done.Serial })
+	if h.MarkedSerial == h.Serial {
+		n.MarkedSerial = n.Serial
+	}
+	return n
+}
+
+// MayEmpty reports whether all files of a table may be deleted now. A restore would bring the table back, so they
+// wait for the backup.
+func (h *Head) MayEmpty(now int64, p Policy, r Rules) bool {
+	switch d := h.Dropped; {
+	case d == nil:
+		return false
+	case d.EmptiedAt != 0:
+		return now >= d.EmptiedAt+r.Grace
+	default:
+		return p.BackupReach == 0 || now >= d.At+p.Hold(r)
+	}
+}
+
+// Emptied notes that the folder of a dropped table was emptied. It returns nil the second time, which removes the head.
+func (h *Head) Emptied(now int64) *Head {
+	if h.Dropped.EmptiedAt != 0 {
+		return nil
+	}
+	n := h.next()
+	n.Dropped = &Drop{h.Dropped.At, h.Dropped.MetadataOffset, now}
+	return n
+}

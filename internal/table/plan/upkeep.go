@@ -1,0 +1,82 @@
+package plan
+
+import "time"
+
+// Rules are the numbers of upkeep. The simulation makes them small. Times are milliseconds.
+type Rules struct {
+	// FileBytes is the size at which a file is closed. A file of half this size is never merged.
+	FileBytes int64
+	// FanIn has for each level how many small files make a merge. The last number also holds for higher levels.
+	FanIn []int
+	// Appends is how many manifests of appends upkeep waits for.
+	Appends int
+	// SealedFiles is how many large files fill a manifest.
+	SealedFiles int
+
+	// Of the snapshots, the newest RecentSnapshots of the last Recent are kept, and one for each Step of the last History.
+	RecentSnapshots       int
+	Recent, Step, History int64
+
+	// Grace is how long a file stays after the last snapshot that names it. So a query may run for that long.
+	Grace int64
+}
+
+// DefaultRules keep at most 141 small files, whose rows are written at most three times again in 98,000 commits, and
+// at most 130 snapshots.
+func DefaultRules() Rules {
+	const minute = int64(time.Minute / time.Millisecond)
+	return Rules{
+		FileBytes: 128 << 20, FanIn: []int{32, 48, 64}, Appends: 16, SealedFiles: 128,
+		RecentSnapshots: 32, Recent: 10 * minute, Step: 15 * minute, History: 24 * 60 * minute, Grace: 60 * minute,
+	}
+}
+
+// Policy is what the settings say about a table's upkeep. Times are milliseconds.
+type Policy struct {
+	Generation int32
+	// Retention is moldau.table.retention.ms. It is negative for none.
+	Retention int64
+	// BackupReach is how far back a restore can go; 0 without a backup.
+	BackupReach int64
+}
+
+// A Chore is one step of upkeep.
+type Chore int
+
+// Each names the function that does it.
+const (
+	NoChore     Chore = iota
+	AdoptChore        // Table.Adopt.
+	SweepChore        // Head.RipeMark, Head.IsGarbage and Head.Swept.
+	MarkChore         // Head.Mark.
+	RetainChore       // Table.Retain.
+	MergeChore        // Table.Merge.
+	ExpireChore       // Table.Expire.
+	EmptyChore        // Head.Emptied.
+)
+
+// Due returns the next chores of a table, the most urgent first. The caller does the first that it can.
+func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
+	if h.Dropped != nil {
+		if h.MayEmpty(now, p, r) {
+			return []Chore{EmptyChore}
+		}
+		return nil
+	}
+	if h.Generation != p.Generation {
+		return []Chore{AdoptChore}
+	}
+	add := func(c Chore, isDue bool) {
+		if isDue {
+			chores = append(chores, c)
+		}
+	}
+	_, isRipe := h.RipeMark(now, p, r)
+	add(SweepChore, isRipe)
+	// A head has few marks, however long the backup reaches.
+	add(MarkChore, h.MarkedSerial != h.Serial && now >= h.MarkedAt+max(r.Grace, p.BackupReach/8))
+	add(RetainChore, p.Retention >= 0 && h.Totals.Files > 0 && h.FirstToGo < now-p.Retention && now >= h.RetainedAt+min(r.Grace, p.window()))
+	add(MergeChore, h.MergeIsDue || h.Unmerged >= r.Appends)
+	add(ExpireChore, h.HasHistory && now > h.UpdatedAt+r.History)
+	return chores
+}
