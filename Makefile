@@ -4,6 +4,8 @@ DATA    ?= moldau-data
 LISTEN  ?= localhost:9092
 ADMIN   ?= localhost:9464
 SCHEMAS ?= localhost:8081
+TABLES  ?= moldau-tables
+CATALOG ?= localhost:8181
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 export VERSION
 
@@ -27,8 +29,10 @@ build: ## build bin/moldau, bin/moldau-bench and bin/moldau-compat
 install: ## install moldau into Go's folder of programs, ~/go/bin (GOBIN)
 	$(release_env) go install $(release_flags) ./cmd/moldau
 
-run: build ## serve on localhost:9092 with the console on port 9464 and the schema registry on 8081, data in ./moldau-data (LISTEN, ADMIN, SCHEMAS, DATA)
-	bin/moldau serve --listen $(LISTEN) --data-dir $(DATA) --set moldau.admin.listener=$(ADMIN) --set moldau.registry.listener=$(SCHEMAS)
+run: build ## serve on localhost:9092 with the console on port 9464, the schema registry on 8081 and the catalog of tables on 8181, data in ./moldau-data (LISTEN, ADMIN, SCHEMAS, CATALOG, DATA, TABLES)
+	@mkdir -p $(TABLES)
+	bin/moldau serve --listen $(LISTEN) --data-dir $(DATA) --set moldau.admin.listener=$(ADMIN) --set moldau.registry.listener=$(SCHEMAS) \
+		--set "moldau.tables.url=file://$$(cd $(TABLES) && pwd | sed 's/%/%25/g; s/ /%20/g; s/#/%23/g')" --set moldau.tables.listener=$(CATALOG)
 
 cluster: build ## serve three nodes on 127.0.0.1:9092 to 9094, each with the console and the schema registry, data in ./cluster-data (FIRST_PORT)
 	@scripts/local-cluster cluster-data $(FIRST_PORT)

@@ -49,6 +49,9 @@ type Config struct {
 	// Registry starts the schema registry, when the broker is about to serve clients. The moldau command and
 	// package brokertest set it. Without it, moldau.registry.listener is refused.
 	Registry func(NodeAccess) (Registry, error)
+	// Tables starts the service for Iceberg tables, if moldau.tables.url is set. It needs Registry. The moldau command
+	// sets it. Without it, that setting is refused.
+	Tables func(TablesAccess) (Tables, error)
 
 	// FS is the file system of Dir. Default vfs.OS.
 	FS vfs.FS
@@ -96,7 +99,7 @@ func (c Config) dirOptions() (datadir.Options, error) {
 func (c Config) nodeOptions() (o node.Options, err error) {
 	o = node.Options{
 		Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer, Harness: node.Harness(c.Harness),
-		Registry: c.Registry,
+		Registry: c.Registry, Tables: c.Tables,
 	}
 	if o.Options, err = c.dirOptions(); err != nil {
 		return o, err

@@ -231,6 +231,29 @@ groups:
           summary: "{{ $value }} tiered partitions on {{ $labels.instance }} do not advance in the bucket. The reason is: {{ $labels.reason }}."
           description: Their disks grow. The node's log has the error, and the guide to tiered storage says what to do.
           runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#uploads-to-the-bucket-have-stopped
+      - alert: MoldauTableWaits
+        expr: moldau_table_trouble > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The table of {{ $labels.topic }} waits or has stopped on {{ $labels.instance }}. The cause is: {{ $labels.cause }}."
+          description: moldau tables status has the error.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-table-waits-or-has-stopped
+      - alert: MoldauTableNearRetention
+        expr: moldau_table_retention_used_ratio > 0.5
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The table of {{ $labels.topic }} lacks records that have used {{ $value | humanizePercentage }} of their retention."
+          description: When the topic deletes them, the table gets a gap. Raise retention.ms.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-table-waits-or-has-stopped
+      - alert: MoldauTableGap
+        expr: max by (topic) (moldau_table_gap_offsets) > max by (topic) (moldau_table_gap_offsets offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "The topic {{ $labels.topic }} has deleted records before its table read them."
+          description: moldau tables status lists the gaps.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-table-waits-or-has-stopped
       - alert: MoldauBucketReadsFail
         expr: moldau_tiered_unreadable_objects > 0
         for: 5m

@@ -110,8 +110,11 @@ var plays = map[string]struct {
 	"runbook.md: Uploads to the bucket have stopped":         {long, playUploadsStopped},
 	"runbook.md: Old records cannot be read":                 {long, playOldRecordsUnreadable},
 	"runbook.md: Two clusters use one bucket":                {long, playSharedBucket},
+	"runbook.md: A table waits or has stopped":               {quick, playTableStopped},
 	"runbook.md: A setting does not work":                    {quick, playWrongSetting},
 	"runbook.md: Moldau has hit a bug":                       {quick, playBugReport},
+
+	"tables.md: Begin": {isolated, playTables},
 
 	"tiered-storage.md: Begin": {isolated, playTieredStorage},
 
@@ -138,6 +141,9 @@ var notPlayedHere = map[string]string{
 	"disks.md: Move replicas": "the play of Remove a working disk, which does read its commands",
 
 	"runbook.md: All nodes are gone": "integration/backup, which plays the section of backup.md to which it links",
+
+	"tables.md: Read a table":    "the play of Begin, which does read its commands",
+	"tables.md: Watch and check": "the same",
 
 	"migrate.md: Check":               "the play of In place, which does read its commands",
 	"migrate.md: With systemd":        "the same, with a script in place of systemd",

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/hiddentopics"
 	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
@@ -173,7 +174,7 @@ func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeSt
 		adding[m.TopicPartition()] = m.Adding
 	}
 	for _, t := range topics {
-		if name := stringOrEmpty(t.Topic); len(t.Partitions) > 0 && (t.IsInternal || name == DefaultRegistryTopic) {
+		if name := stringOrEmpty(t.Topic); len(t.Partitions) > 0 && (t.IsInternal || name == DefaultRegistryTopic || config.IsJournalTopic(name)) {
 			fewest := slices.MinFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return len(a.Replicas) - len(b.Replicas) })
 			h.internal = append(h.internal, internalTopic{name, len(fewest.Replicas)})
 		}

@@ -35,7 +35,7 @@ var allowedImports = map[string][]string{
 	"internal/httpserver":   {"internal/slots", "protocol"},
 	"internal/client":       {"internal/auth", "internal/schema", "protocol"},
 	"internal/operator":     {"internal/client", "protocol"},
-	"internal/service":      {"broker", "internal/client", "internal/httpserver", "internal/operator", "internal/schema", "internal/slots", "internal/table", "logstore/vfs", "protocol"},
+	"internal/service":      {"broker", "internal/client", "internal/httpserver", "internal/operator", "internal/schema", "internal/slots", "internal/table", "logstore/objectstore", "logstore/vfs", "protocol"},
 	"cmd/moldau":            {"broker", "internal/auth", "internal/client", "internal/operator", "internal/schema", "internal/service", "internal/slots", "internal/table", "logstore/objectstore", "logstore/vfs", "protocol"},
 	"cmd/moldau-bench":      {"bench"},
 	"bench":                 {"broker/brokertest"},
@@ -52,7 +52,8 @@ var allowedImports = map[string][]string{
 	// The brokers of tests have the schema registry, as those of the command have.
 	"broker/internal/harness/testcluster": {"broker", "coordinator", "internal/service/registry", "logstore", "protocol"},
 	// This folder has only tests. They harm disks in memory, and check what `moldau cluster` makes of that.
-	"broker/internal/tests/nodetest": {"broker", "coordinator", "internal/client", "internal/operator", "logstore", "protocol"},
+	"broker/internal/tests/tablestest": {"broker", "internal/client", "internal/schema", "internal/service", "internal/table", "logstore", "protocol"},
+	"broker/internal/tests/nodetest":   {"broker", "coordinator", "internal/client", "internal/operator", "logstore", "protocol"},
 }
 
 // basicPackages import nothing of this repository. Every folder that has no empty entry in allowedImports may import them.
@@ -157,7 +158,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "internal/schema/internal/protobuf", "compat/schemas"}, true},
 	{[]string{"github.com/parquet-go/parquet-go"}, []string{"internal/table/datafile"}, true},
 	{[]string{"github.com/bufbuild/protocompile"}, []string{"compat/schemas"}, true}, // Its init would run at every start.
-	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "internal/service/registry", "logstore"}, false},
+	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "internal/service/registry", "internal/service/tables", "logstore"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
@@ -184,7 +185,7 @@ var purePackages = []string{
 	"broker/internal/observe/telemetry/clients",
 	"internal/operator/placement",
 	"internal/service/registry/record", "internal/service/registry/state",
-	"internal/table/columns",
+	"internal/table/columns", "internal/table/iceberg", "internal/table/plan",
 	"logstore/compact",
 	"logstore/producer",
 	"logstore/remote/ledger",

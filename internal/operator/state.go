@@ -78,7 +78,7 @@ func Observe(ctx context.Context, cl *client.Client) (*State, error) {
 	}
 	resources := []client.Resource{client.AllBrokers}
 	for _, t := range m.Topics {
-		resources, s.internal[*t.Topic] = append(resources, client.TopicResource(*t.Topic)), t.IsInternal
+		resources, s.internal[*t.Topic] = append(resources, client.TopicResource(*t.Topic)), t.IsInternal || config.IsJournalTopic(*t.Topic)
 	}
 	s.settings, err = cl.ReadSettings(ctx, via, resources, slices.Concat(config.ThrottleLists, config.ThrottleRates, []string{config.MinInsyncReplicas})...)
 	if err != nil {

@@ -32,6 +32,7 @@ const (
 	UploadsStopped       Entry = "Uploads to the bucket have stopped"
 	OldRecordsUnreadable Entry = "Old records cannot be read"
 	SharedBucket         Entry = "Two clusters use one bucket"
+	TableStopped         Entry = "A table waits or has stopped"
 	WrongSetting         Entry = "A setting does not work"
 	Bug                  Entry = "Moldau has hit a bug"
 )

@@ -49,7 +49,7 @@ const (
 	hour    = 60 * minute
 )
 
-var topicDefs = newSettingsTable(append(topicSettings(), schemaIDSettings()...))
+var topicDefs = newSettingsTable(slices.Concat(topicSettings(), schemaIDSettings(), tableSettings()))
 
 // LookupTopicSetting returns the definition of a topic setting.
 func LookupTopicSetting(name string) (*SettingDefinition, bool) {
@@ -66,7 +66,7 @@ func TopicSettingsToDescribe(set map[string]string) []*SettingDefinition {
 	all := append(slices.Clone(topicDefs.sorted), topicDefs.byName[InternalSegmentBytes])
 	return slices.DeleteFunc(all, func(d *SettingDefinition) bool {
 		_, isSet := set[d.Name]
-		return !isSet && (d.Internal || strings.HasPrefix(d.Name, "confluent."))
+		return !isSet && (d.Internal || strings.HasPrefix(d.Name, "confluent.") || strings.HasPrefix(d.Name, "moldau."))
 	})
 }
 

@@ -7,6 +7,7 @@ const (
 	Backup           = 0x4d42 // DescribeCluster and WriteTxnMarkers; package backupstate.
 	NodeState        = 0x4d48 // DescribeCluster; package nodestate.
 	Traffic          = 0x4d54 // DescribeCluster; package traffic.
+	Tables           = 0x4d49 // DescribeCluster; package tablestate.
 	NodeDirectory    = 10_000 // DescribeCluster; a node tells the id of its directory while a cluster forms.
 	HasMetadataLog   = 10_001 // DescribeCluster; a node tells that its metadata log is not empty.
 	DirState         = 0x4d44 // DescribeLogDirs; package dirstate.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"strconv"
@@ -96,7 +97,7 @@ func alterResourceConfigs[Q, R any](env *HandlerEnv, call *rpc.Request, asked []
 		r := resources[i]
 		err := env.checkAlterConfigsResource(call, r, times[r.configResource], older)
 		if err == nil {
-			err = env.checkSchemasDoNotExpire(r, older)
+			err = cmp.Or(env.checkSchemasDoNotExpire(r, older), env.checkTopicChanges(call.Conn, r))
 		}
 		if err == nil && r.kind == kmsg.ConfigResourceTypeBrokerLogger { // The controller does not store log levels.
 			if !validateOnly {

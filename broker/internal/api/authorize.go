@@ -5,6 +5,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // Authorizer decides whether the ACLs allow an action. security.Authorizer implements it.
@@ -34,6 +35,12 @@ func (e *HandlerEnv) IsAuthorized(conn *rpc.Conn, op kmsg.ACLOperation, kind kms
 // it where a denial does not fail the request: to filter a list, or when another permission may
 // still allow the request.
 func (e *HandlerEnv) isAuthorizedNoAudit(conn *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	if kind == kmsg.ACLResourceTypeTopic && config.IsJournalTopic(name) {
+		// The nodes act on the records of a journal, so a right on all topics must not cover them.
+		if isNode := e.hasClusterActionPermission(conn); isNode || op != kmsg.ACLOperationDescribe && op != kmsg.ACLOperationDescribeConfigs {
+			return isNode
+		}
+	}
 	return e.Authorizer == nil || e.Authorizer.Allows(newACLAccessRequest(conn, op, kind), name)
 }
 

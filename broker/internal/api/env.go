@@ -68,7 +68,8 @@ type HandlerEnv struct {
 	Replicas        ReplicaManager
 	Fetches         *FetchSessions
 	SharePartitions *share.Manager
-	Backup          Backup // Nil unless moldau.backup.enable is true.
+	Backup          Backup      // Nil unless moldau.backup.enable is true.
+	Tables          ServeTables // Nil without moldau.tables.url.
 
 	// Authorizer decides what clients may do. Nil allows everything, as Kafka does without an
 	// authorizer. Handlers call IsAuthorized.

@@ -192,7 +192,7 @@ func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.
 // the background (docs/reference/deviations.md#auto-create-wait).
 func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string) (*controller.Topic, error) {
 	allowed := m.req.AllowAutoTopicCreation || m.req.Version < 4
-	if !allowed || !m.env.AutoCreateTopics {
+	if !allowed || !m.env.AutoCreateTopics || config.IsJournalTopic(name) { // A journal needs its own settings.
 		if controller.CheckTopicName(name) != "" {
 			return nil, kerr.InvalidTopicException
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // serveProduce serves Produce (0), versions 3 to 13. It appends one batch to each partition. Each
@@ -278,6 +279,9 @@ func (p *produceOperation) appendToPartition(ctx context.Context, topic *control
 	case isInternalTopic(topic.Name) && p.call.ClientIDOrEmpty() != adminClient:
 		refuse(kerr.InvalidTopicException.Code)
 		return
+	case config.IsJournalTopic(topic.Name) && !hasAppendCondition(records): // Without ACLs, this stops a producer that has the wrong topic.
+		refuse(kerr.InvalidTopicException.Code)
+		return
 	}
 	r, err := p.localReplica(topic, part.index)
 	if err != nil {
@@ -393,4 +397,12 @@ func ProduceToLocalLeader(ctx context.Context, replicas ReplicaManager, topic st
 		return fmt.Errorf("%w: %w", err, kerr.ErrorForCode(errorCodeOf(err)))
 	}
 	return nil
+}
+
+func hasAppendCondition(b batch.Batch) bool {
+	if len(b) < batch.HeaderLen {
+		return false
+	}
+	_, ok := b.AppendCondition()
+	return ok
 }

@@ -43,20 +43,28 @@ func (e *HandlerEnv) posesAsRegistry(conn *rpc.Conn, req *kmsg.JoinGroupRequest)
 		slices.ContainsFunc(schemasTopics(im), func(topic string) bool { return !e.mayAccessTopic(conn, kmsg.ACLOperationWrite, topic) })
 }
 
-// protectedTopics returns the topics of the cluster's schema registries, unless a setting allows their loss.
+// protectedTopics returns the topics of the cluster's schema registries, unless a setting allows their loss, and the
+// journal of the tables.
 func (e *HandlerEnv) protectedTopics(im *controller.Image) []string {
 	topics := slices.DeleteFunc(schemasTopics(im), func(topic string) bool {
 		_, exists := im.Topic(topic)
 		return !exists
 	})
 	if len(topics) == 0 || !e.Settings.Layers(im).BrokerSettingGetter().Bool(config.RegistryProtectTopic) {
-		return nil
+		topics = nil
+	}
+	if keepsTables(im) {
+		topics = append(topics, config.TablesTopic)
 	}
 	return topics
 }
 
 // newProtectionError explains a refusal. consequence continues the sentence "This would".
 func newProtectionError(topic, consequence string) *controller.APIError {
+	if topic == config.TablesTopic {
+		return newConfigError(kerr.PolicyViolation, "The topic %s has the state of all tables, which this would harm. "+
+			"To remove a table, run moldau tables drop. To remove this topic, first start all brokers without %s.", topic, config.TablesURL)
+	}
 	return newConfigError(kerr.PolicyViolation, "The schema registry keeps its schemas in the topic %s. This would %s, and records that "+
 		"name a schema would be unreadable. If you want that, first run: moldau configs alter --broker all --set %s=false",
 		topic, consequence, config.RegistryProtectTopic)

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group/streams"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+	"github.com/moldau-broker/moldau/protocol/config"
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -62,7 +63,7 @@ func (e *HandlerEnv) checkStreamsHeartbeat(conn *rpc.Conn, req *kmsg.StreamsGrou
 		topics = append(topics, listSubtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.RepartitionSourceTopics, s.StateChangelogTopics)...)
 	}
 	for _, topic := range removeDuplicates(topics) {
-		if isInternalTopic(topic) {
+		if isInternalTopic(topic) || config.IsJournalTopic(topic) {
 			reserved = append(reserved, topic)
 		} else if controller.CheckTopicName(topic) != "" {
 			invalid = append(invalid, topic)
@@ -107,6 +108,9 @@ func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *rpc.Request,
 		topic := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
 		for _, c := range t.Configs {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
+		}
+		if refusal := e.checkNewTopic(call.Conn, topic); refusal != nil {
+			return "Creation failed: " + t.Topic + " (" + refusal.Message + ")"
 		}
 		req.Topics = append(req.Topics, topic)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // serveCreateTopics serves CreateTopics (19), versions 0 to 7. It responds when the topics are
@@ -29,7 +30,13 @@ func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 		// Duplicate topics and the metadata topic need no authorization check, because the controller
 		// always rejects them.
 		if every || times[t.Topic] > 1 || t.Topic == metadataTopic || env.mayAccessTopic(call.Conn, kmsg.ACLOperationCreate, t.Topic) {
-			body.Topics = append(body.Topics, t)
+			if refusal := env.checkNewTopic(call.Conn, t); refusal != nil && times[t.Topic] == 1 {
+				rt := newCreateTopicErrorResult(t.Topic, refusal.Kerr)
+				rt.ErrorMessage = &refusal.Message
+				refused = append(refused, rt)
+			} else {
+				body.Topics = append(body.Topics, t)
+			}
 			continue
 		}
 		rt := newCreateTopicErrorResult(t.Topic, kerr.TopicAuthorizationFailed)
@@ -125,7 +132,7 @@ func (e *HandlerEnv) newTopicDeletionAuthorizer(c *rpc.Conn, req *kmsg.DeleteTop
 }
 
 func (d *topicDeletionAuthorizer) isAllowed(op kmsg.ACLOperation, name string) bool {
-	return d.every || d.env.mayAccessTopic(d.conn, op, name)
+	return d.every && !config.IsJournalTopic(name) || d.env.mayAccessTopic(d.conn, op, name)
 }
 
 // protect returns the error entry for the topic of a schema registry, and nil for other topics.
@@ -180,11 +187,10 @@ func (d *topicDeletionAuthorizer) authorizeByName(name string) *kmsg.DeleteTopic
 // The broker cannot check the ACLs for an id that it does not know. It rejects such an id, unless
 // the client may delete all topics.
 func (d *topicDeletionAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
-	if d.ids[id] > 1 || d.every {
-		return nil
-	}
 	t, ok := d.im.TopicByID(id)
 	switch {
+	case d.ids[id] > 1 || d.every && !ok:
+		return nil
 	case !ok:
 		return newDetailedDeleteTopicError(nil, id, kerr.UnknownTopicID)
 	case d.isAllowed(kmsg.ACLOperationDelete, t.Name):

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
@@ -89,7 +90,7 @@ const (
 // stepOf returns the step that notes the high watermarks of a topic. What refers to something else comes before it.
 func stepOf(topic string) step {
 	switch topic {
-	case "__consumer_offsets", "__share_group_state":
+	case "__consumer_offsets", "__share_group_state", config.TablesTopic:
 		return stepGroups
 	case "_schemas":
 		return stepFinish

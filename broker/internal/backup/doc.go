@@ -5,7 +5,7 @@
 //
 //  1. Begin: note the partitions that this broker leads, and their start offsets.
 //  2. Hold: hold back the markers of transactions that end from now on, and wait until the others have all of theirs.
-//  3. Groups: note the high watermarks of the groups' topics.
+//  3. Groups: note the high watermarks of the groups' topics, and of the journal of the tables.
 //  4. Records: note those of all other topics.
 //  5. Finish: note that of the schemas, end the hold, and return the notes.
 //
@@ -17,6 +17,7 @@
 //   - Each transaction has all its records and all its markers in the cut, or no marker. A restore aborts the second kind.
 //   - No offset of a group is ahead of its partition, of the output that was acknowledged before its commit, or behind
 //     records that were deleted after a later commit.
+//   - No table is ahead of its topic.
 //   - The cut has the schema of each record, and the topic of each partition.
 //
 // Otherwise the cut is stored as loose, so that the uploads are not wasted.

@@ -96,6 +96,9 @@ func brokerRegistrationRequest(s *settings.Settings, dir *datadir.Dir, listeners
 	if s.Values(config.RegistryListener) != "" {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: api.FeatureSchemasTopic + s.Values(config.RegistryTopic), MaxSupportedVersion: 1})
 	}
+	if s.Tables.URL != "" {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: api.FeatureTables, MaxSupportedVersion: 1})
+	}
 	return req
 }
 

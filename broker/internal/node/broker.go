@@ -157,6 +157,9 @@ func (b *brokerRole) createHandlers(context.Context) error {
 	e.Transactions, e.TxnRouter, e.ProducerIDs = c.Transactions, c.Transactions, c.Transactions.ProducerIDs
 	e.Replicas, e.SharePartitions, e.Telemetry = b.replicas, b.sharePartitions, b.telemetry
 	e.Fetches = api.NewFetchSessions(s.Requests.FetchSessions, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
+	if s.Tables.URL != "" {
+		e.Tables = n.tables.serve
+	}
 	b.env = e
 	b.backup.create(b)
 	return nil

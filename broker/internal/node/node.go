@@ -43,6 +43,7 @@ type Options struct {
 	Topics   []kmsg.CreateTopicsRequestTopic
 	Services []Service
 	Registry func(RegistryAccess) (Registry, error)
+	Tables   func(TablesAccess) (Tables, error)
 	Listen   func(network, address string) (net.Listener, error)
 	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	LogLevel *slog.LevelVar
@@ -96,6 +97,7 @@ type Node struct {
 
 	broker   *brokerRole // Stays empty on a node that is only a controller.
 	registry *registryHost
+	tables   *tablesHost
 
 	probes, certificates, loops, services loopGroup
 
@@ -113,7 +115,7 @@ func New(o Options) *Node {
 	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: func() admin.Health { return checkHealth(n) }}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
-	n.broker, n.registry = &brokerRole{node: n}, &registryHost{node: n}
+	n.broker, n.registry, n.tables = &brokerRole{node: n}, &registryHost{node: n}, &tablesHost{node: n}
 	return n
 }
 

@@ -25,6 +25,8 @@ import (
 type Registry interface {
 	// Handler returns the REST API, or nil if the registry has no listener.
 	Handler() http.Handler
+	// OwnHandler returns the REST API for the node itself, which may read all schemas without a login, and change none.
+	OwnHandler() http.Handler
 	// CheckSchemaID reports whether a topic may take a key or a value with this id. It may block for a few
 	// seconds, until the context ends. An error means that it cannot tell now.
 	CheckSchemaID(context.Context, schemaid.Use) (allowed bool, err error)
@@ -94,12 +96,22 @@ func (h *registryHost) start(context.Context) error {
 	}
 	h.peers = n.broker.newBrokers()
 	h.life, h.end = context.WithCancel(context.Background())
+	r, err := n.Registry(h.newAccess("registry"))
+	if err == nil {
+		h.running.Store(&r)
+	}
+	return err
+}
+
+// newAccess also serves the tables. name stands for the service in the log.
+func (h *registryHost) newAccess(name string) RegistryAccess {
+	n := h.node
 	l, offsets := n.Settings.ServiceListener, n.Settings.Groups.Topic
 	access := RegistryAccess{
 		Settings: n.Settings.Values, Logger: n.Logger, Metrics: n.Metrics, Request: h.request,
 		Replicas: offsets.ReplicationFactor, FewerReplicas: offsets.FewerReplicas,
 		Listen: h.listen, UsesTLS: l.Protocol.UsesTLS(), Hosts: n.Settings.Admin.Hosts,
-		Authenticate: n.security.NewHTTPLogin(l.Name, httpserver.NewLogins("registry", n.Logger)).Authenticate,
+		Authenticate: n.security.NewHTTPLogin(l.Name, httpserver.NewLogins(name, n.Logger)).Authenticate,
 	}
 	if access.UsesTLS || n.security.SASLConfig(l.Name) != nil {
 		// A web page has no password, and a browser does not take our certificate for the page's name.
@@ -108,11 +120,7 @@ func (h *registryHost) start(context.Context) error {
 	if n.security.Authorizer != nil {
 		access.Authorize = h.authorize
 	}
-	r, err := n.Registry(access)
-	if err == nil {
-		h.running.Store(&r)
-	}
-	return err
+	return access
 }
 
 func (h *registryHost) stop() {

@@ -61,6 +61,7 @@ func (n *Node) steps() []step {
 		{b.openToClients, b.leaveCluster, broker},
 		// Below the last row, so that the last cut is taken while this broker still leads.
 		{b.backup.start, b.backup.stop, n.Settings.Remote.Backup},
+		{n.tables.start, n.tables.stop, broker && n.Settings.Tables.URL != ""},
 		{n.startControllerLoops, nil, !broker},
 
 		{n.startServices, n.services.stop, always},
@@ -103,10 +104,16 @@ func (o *Options) logSettings() {
 func Check(ctx context.Context, o Options) error {
 	n := New(o)
 	n.logSettings()
-	if err := n.setUpSecurity(ctx); err != nil || !n.Settings.Roles.Broker || n.Settings.Remote.URL == "" {
+	if err := n.setUpSecurity(ctx); err != nil || !n.Settings.Roles.Broker {
 		return err
 	}
-	_, err := n.openStore()
+	var err error
+	if n.Settings.Remote.URL != "" {
+		_, err = n.openStore()
+	}
+	if err == nil && n.Settings.Tables.URL != "" {
+		_, err = n.openTablesStore()
+	}
 	return err
 }
 

@@ -21,7 +21,7 @@ func (a *metadataImageApplier) noteFlushedTopics(d *controller.MetadataDelta) (c
 	note := func(r controller.ConfigResource) {
 		switch {
 		case r.Kind != controller.KindTopic, isInternalTopic(r.Name):
-		case r.Name == a.m.opt.SchemasTopic: // The registry uses no coordinator.
+		case r.Name == a.m.opt.SchemasTopic, config.IsJournalTopic(r.Name): // They use no coordinator.
 		case a.hasOwnFlushSetting(r.Name) && a.topicConfig(r.Name).commitRequiresFlush():
 			flushed[r.Name] = struct{}{}
 		default:

@@ -68,8 +68,8 @@ func (s *Settings) reasonListenerStays(name string) string {
 		return "brokers reach each other on it (inter.broker.listener.name)"
 	case slices.Contains(config.SplitList(strings.ToUpper(s.Values("controller.listener.names"))), name):
 		return "it is in controller.listener.names"
-	case name == s.ServiceListener.Name && (s.Admin.Address != "" || s.Values(config.RegistryListener) != ""):
-		return "the web console or the schema registry has its logins checked there (" + config.ConsoleListener + ")"
+	case name == s.ServiceListener.Name && (s.Admin.Address != "" || s.Values(config.RegistryListener) != "" || s.Values(config.TablesListener) != ""):
+		return "the web console, the schema registry or the catalog of tables has its logins checked there (" + config.ConsoleListener + ")"
 	}
 	return ""
 }

@@ -52,6 +52,7 @@ type Settings struct {
 	Replication Replication
 	Requests    Requests
 	Remote      Remote
+	Tables      Tables
 
 	Groups       Groups
 	Transactions Transactions
@@ -146,6 +147,9 @@ func Parse(properties map[string]string, dir, listen string) (*Settings, error) 
 		}
 	}
 	if err := s.parseRemote(); err != nil {
+		return nil, err
+	}
+	if err := s.parseTables(); err != nil {
 		return nil, err
 	}
 	s.warnUnusedSecuritySettings()

@@ -33,6 +33,8 @@ type Topic struct {
 	Name string
 	// Node needs the fields Request, Replicas, FewerReplicas and Logger.
 	Node broker.NodeAccess
+	// Settings are further settings for a new topic.
+	Settings map[string]string
 	// Reword may be nil. It puts a refusal into the words of the journal's owner.
 	Reword func(Refusal) error
 }
@@ -242,6 +244,9 @@ func (t *Topic) create(ctx context.Context, validateOnly bool) error {
 		{config.MaxMessageBytes, strconv.Itoa(maxBatchBytes)},
 	} {
 		wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c[0], Value: &c[1]})
+	}
+	for name, value := range t.Settings {
+		wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	req := &kmsg.CreateTopicsRequest{
 		Version: 7, Topics: []kmsg.CreateTopicsRequestTopic{wanted}, TimeoutMillis: int32(AskTimeout.Milliseconds()), ValidateOnly: validateOnly,

@@ -66,7 +66,9 @@ type (
 )
 
 // ServeHTTP answers a request to the REST API.
-func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) { r.serveRequest(w, req, false) }
+
+func (r *registry) serveRequest(w http.ResponseWriter, req *http.Request, isOwn bool) {
 	mediaType, acceptable := chooseMediaType(req.Header.Get("Accept"))
 	w.Header().Set("Content-Type", mediaType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -77,7 +79,7 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(req.Context(), requestTimeout)
 	defer cancel()
-	q := &request{registry: r, ctx: ctx, http: req.WithContext(ctx), query: req.URL.Query(), context: state.DefaultContext}
+	q := &request{registry: r, ctx: ctx, http: req.WithContext(ctx), query: req.URL.Query(), context: state.DefaultContext, isOwn: isOwn}
 	serve, err := q.admit()
 	if err == nil {
 		err = q.serveWithinLimits(w, serve)
@@ -170,6 +172,10 @@ func withoutParameters(mediaType string) string {
 
 // admit logs the client in, and returns the function of the request's route.
 func (q *request) admit() (serve func(*request) (any, error), err error) {
+	if q.isOwn {
+		q.principal = "this node"
+		return q.findRoute()
+	}
 	// Without a login, any web page could otherwise change the registry on a developer's machine.
 	if err := new(http.CrossOriginProtection).Check(q.http); err != nil {
 		return nil, state.Errorf(state.Forbidden, "Web pages of other sites may not change the registry.")

@@ -88,6 +88,11 @@ func (r *registry) Handler() http.Handler {
 	return r
 }
 
+// OwnHandler implements broker.Registry.
+func (r *registry) OwnHandler() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { r.serveRequest(w, req, req.Method == http.MethodGet) })
+}
+
 // Close implements broker.Registry.
 func (r *registry) Close() {
 	if r.stopServing != nil {

@@ -39,6 +39,7 @@ type request struct {
 	principal string
 	context   string   // From the prefix /contexts/NAME of the path.
 	args      []string // The variable parts of the path.
+	isOwn     bool     // The node itself reads, and needs no right.
 	hasTurn   bool     // Of the writer. All other writes of the node wait for this request.
 }
 
@@ -105,7 +106,7 @@ func page[T any](q *request, elements iter.Seq[T]) list {
 // may reports whether the ACLs allow an operation on a subject. What stands for many subjects needs the right
 // on the cluster.
 func (q *request) may(op kmsg.ACLOperation, subject string, logDenial bool) bool {
-	if q.node.Authorize == nil {
+	if q.node.Authorize == nil || q.isOwn {
 		return true
 	}
 	access := broker.Access{Principal: q.principal, Address: q.http.RemoteAddr, Operation: op, LogDenial: logDenial}

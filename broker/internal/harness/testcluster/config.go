@@ -67,6 +67,8 @@ type Config struct {
 	Services   []broker.Service
 	// Remote replaces the store of moldau.remote.url; see broker.Harness.
 	Remote objectstore.Store
+	// Tables is broker.Config.Tables.
+	Tables func(broker.TablesAccess) (broker.Tables, error)
 
 	caCertificate []byte
 }

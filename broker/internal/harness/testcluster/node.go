@@ -154,8 +154,8 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
 		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Services: c.cfg.Services,
-		Registry: registry.Start,
-		Harness:  broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID, Remote: c.cfg.Remote},
+		Registry: registry.Start, Tables: c.cfg.Tables,
+		Harness: broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID, Remote: c.cfg.Remote},
 	}
 	if c.brokerStarts++; c.cfg.Seed != 0 {
 		// Use a different seed for each broker start, so that topic ids do not repeat after a reset.

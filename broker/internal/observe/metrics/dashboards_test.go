@@ -161,6 +161,9 @@ func TestOwnDashboardsAndAlerts(t *testing.T) {
 		}
 		for _, m := range metric.FindAllStringSubmatch(query, -1) {
 			selector := m[1] + "{" + addedByPrometheus.ReplaceAllString(m[2]+labels, "") + "}"
+			if strings.HasPrefix(m[1], "moldau_table_") { // The traps 3 and 14 in package tablestest check these.
+				continue
+			}
 			// That series exists only after a loss; see TestLostRecordsAreNamed in package replica.
 			if _, found := scraped.sum(selector); !found && !isUnavailableOnThisSystem(m[1]) && m[1] != "moldau_replica_lost_offsets" {
 				t.Errorf("no series matches %s in %s", selector, query)

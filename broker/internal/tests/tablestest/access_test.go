@@ -1,0 +1,182 @@
+package tablestest
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+)
+
+const catalog = "http://127.0.0.1:8181/v1/"
+
+// runWithUsers has these users besides admin: reader may read the topic "open", manager may do all but read, and
+// wide has all rights on all topics. The methods of testcluster.Cluster act as the user self.
+func runWithUsers(t *testing.T, self string, play func(*cluster)) {
+	runWith(t, testcluster.Config{
+		Nodes: 1, Settings: parse("moldau.tables.listener=127.0.0.1:8181 moldau.registry.listener=127.0.0.1:8081"), ACLs: true, SuperUsers: []string{"admin"},
+		Principal: "User:" + self, Users: parse("admin=admin reader=reader manager=manager wide=wide"),
+	}, func(c *cluster) {
+		allow := func(user string) *kadm.ACLBuilder {
+			return kadm.NewACLs().Allow("User:" + user).ResourcePatternType(kadm.ACLPatternLiteral)
+		}
+		for _, b := range []*kadm.ACLBuilder{
+			allow("reader").Topics("open").Operations(kadm.OpRead),
+			allow("manager").Topics("*").Operations(kadm.OpCreate, kadm.OpDelete, kadm.OpAlterConfigs, kadm.OpWrite),
+			allow("manager").Groups("*").Operations(kadm.OpRead),
+			allow("wide").Topics("*").Operations(kadm.OpAll),
+			allow("wide").Clusters().Operations(kadm.OpCreate, kadm.OpDelete),
+		} {
+			_, err := c.admin.CreateACLs(c.ctx(), b)
+			c.must(err)
+		}
+		play(c)
+	})
+}
+
+func TestToTurnATableOnNeedsRead(t *testing.T) {
+	runWithUsers(t, "manager", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table=off")
+		for user, want := range map[string]error{"manager": kerr.TopicAuthorizationFailed, "wide": nil} {
+			cl, raw := c.clientOf(user), new(" raw")
+			_, created := cl.CreateTopic(c.ctx(), 1, 1, map[string]*string{config.Table: raw}, "by-"+user)
+			replaced, err := cl.AlterTopicConfigsState(c.ctx(), []kadm.AlterConfig{{Name: config.Table, Value: raw}}, "t")
+			c.must(err)
+			for request, got := range map[string]error{
+				"CreateTopics": created, "AlterConfigs": replaced[0].Err, "IncrementalAlterConfigs": set(c.ctx(), cl, "t", "moldau.table=raw"),
+			} {
+				if !errors.Is(got, want) {
+					t.Errorf("%s by %s gives %v, want %v", request, user, got, want)
+				}
+			}
+			c.must(set(c.ctx(), cl, "t", "moldau.table=off"))
+		}
+
+		req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.ProcessID = "app", "m", 1000, new("p")
+		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{
+			SubtopologyID: "0", SourceTopics: []string{"t"},
+			StateChangelogTopics: []kmsg.TopicInfo{{Topic: "changelog", Configs: []kmsg.TopicInfoConfig{{Key: config.Table, Value: "raw"}}}},
+		}}}
+		c.await(func() error {
+			c.SendToAnyNode(c.ctx(), &kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{"app"}}) // It creates the coordinator.
+			answer, err := c.SendToAnyNode(c.ctx(), req)
+			c.must(err)
+			resp := answer.(*kmsg.StreamsGroupHeartbeatResponse)
+			if len(resp.Status) == 0 {
+				return cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errors.New("there is no status"))
+			}
+			if detail := resp.Status[0].StatusDetail; !strings.Contains(detail, "needs the right READ") {
+				t.Errorf("a streams group gets %q", detail)
+			}
+			return nil
+		})
+	})
+}
+
+func TestOnlyReadersLearnOfATable(t *testing.T) {
+	runWithUsers(t, "admin", func(c *cluster) {
+		if code, body := c.call("admin", http.MethodPost, c.RegistryURLs()[0]+"/subjects/secret-value/versions", `{"schema":"\"int\""}`); code != http.StatusOK {
+			t.Fatal(body)
+		}
+		c.createTopic("open", 1)
+		c.createTopic("secret", 1, "moldau.table=schema")
+		c.produce("secret", 0, framed(1, 2))
+		c.wantRows("secret", "0:0") // The node needs no login at its registry.
+		c.wantRows("open", "")
+		const tables = "namespaces/kafka/tables"
+		for _, want := range []struct {
+			user, method, path string
+			code               int
+			text               string
+		}{
+			{"", "GET", "config", 401, "NotAuthorizedException"},
+			{"", "GET", tables + "/open", 401, "NotAuthorizedException"},
+			{"reader", "GET", "config", 200, `"GET /v1/{prefix}/namespaces"`},
+			{"reader", "GET", "namespaces", 200, `[["kafka"]]`},
+			{"reader", "GET", "namespaces?parent=kafka", 200, `[]`},
+			{"reader", "GET", "namespaces/other", 404, "NoSuchNamespaceException"},
+			{"reader", "GET", "namespaces/kafka%1Fopen/tables/files", 404, "NoSuchTableException"},
+			{"reader", "GET", tables, 200, `[{"namespace":["kafka"],"name":"open"}]`},
+			{"manager", "GET", tables, 200, `[]`},
+			{"reader", "GET", tables + "/open", 200, `"format-version":2`},
+			{"reader", "HEAD", tables + "/open", 204, ""},
+			{"reader", "GET", tables + "/secret", 404, `There is no table \"secret\", or User:reader lacks`},
+			{"reader", "GET", tables + "/absent", 404, `There is no table \"absent\", or User:reader lacks`},
+			{"reader", "HEAD", tables + "/secret", 404, ""},
+			{"reader", "POST", tables + "/open/metrics", 204, ""},
+			{"admin", "POST", tables + "/open", 403, "read-only"},
+			{"admin", "DELETE", tables + "/open", 403, "read-only"},
+		} {
+			if code, body := c.call(want.user, want.method, catalog+want.path, ""); code != want.code || !strings.Contains(body, want.text) {
+				t.Errorf("%+v: got %d %.200s", want, code, body)
+			}
+		}
+
+		reader, secret, open := c.clientOf("reader"), c.head("secret"), c.head("open")
+		if r, err := reader.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Status}); err != nil || len(r.Tables) != 1 || r.Tables[0].Name != "open" {
+			t.Errorf("the status has %+v, %v", r.Tables, err)
+		}
+		c.set("secret", "moldau.table=off")
+		c.set("open", "moldau.table=off")
+		for _, q := range []tablestate.Request{
+			{Action: tablestate.Status, Topic: "secret"},
+			{Action: tablestate.Flush, Topic: "secret"},
+			{Action: tablestate.Preview, Topic: "secret", Mode: "raw"},
+			{Action: tablestate.Drop, Topic: "open", TableID: open.ID},
+			{Action: tablestate.Resume, Topic: "open", TableID: open.ID},
+		} {
+			if _, err := reader.AskTables(c.ctx(), 1, q); err == nil || !strings.Contains(err.Error(), "needs the right") {
+				t.Errorf("%+v gives %v", q, err)
+			}
+		}
+		if _, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Drop, Topic: "open", TableID: secret.ID}); err == nil {
+			t.Error("the right on one topic drops the table of another")
+		}
+	})
+}
+
+func TestOnlyNodesUseTheJournal(t *testing.T) {
+	runWithUsers(t, "admin", func(c *cluster) {
+		wide, denied := c.clientOf("wide", kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(1)), kerr.TopicAuthorizationFailed
+		want := func(what string, got, want error) {
+			t.Helper()
+			if !errors.Is(got, want) {
+				t.Errorf("%s gives %v, want %v", what, got, want)
+			}
+		}
+		produce := func(cl *kgo.Client) error {
+			return cl.ProduceSync(c.ctx(), &kgo.Record{Topic: config.TablesTopic, Value: []byte("x")}).FirstErr()
+		}
+		_, err := wide.CreateTopic(c.ctx(), 2, 1, nil, config.TablesTopic)
+		want("its creation", err, denied)
+		want("its creation by a producer", produce(wide.Raw), kerr.UnknownTopicOrPartition)
+
+		c.createTopic("t", 1)
+		c.wantRows("t", "")
+		wide = c.clientOf("wide")
+		want("a write", produce(wide.Raw), denied)
+		want("a change of its settings", set(c.ctx(), wide, config.TablesTopic, "flush.messages=5"), denied)
+		_, err = wide.DeleteTopic(c.ctx(), config.TablesTopic)
+		want("its deletion", err, denied)
+		consumer := c.clientOf("wide", kgo.ConsumeTopics(config.TablesTopic))
+		want("a read", consumer.Raw.PollFetches(c.ctx()).Err(), denied)
+
+		// A superuser is protected from mistakes.
+		want("a write without a condition", produce(c.admin.Raw), kerr.InvalidTopicException)
+		want("a retention", set(c.ctx(), c.admin, config.TablesTopic, "cleanup.policy=delete"), kerr.PolicyViolation)
+		want("a table of it", set(c.ctx(), c.admin, config.TablesTopic, "moldau.table=raw"), kerr.InvalidConfig)
+		_, err = c.admin.DeleteTopic(c.ctx(), config.TablesTopic)
+		want("its deletion by a superuser", err, kerr.PolicyViolation)
+	})
+}

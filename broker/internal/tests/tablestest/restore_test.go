@@ -1,0 +1,147 @@
+package tablestest
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/registry"
+	"github.com/moldau-broker/moldau/internal/service/tables"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// backedUp is one node with a backup. Its cluster has no testcluster.Cluster.
+type backedUp struct {
+	*cluster
+	config broker.Config
+	net    *memnet.Network
+	stop   func()
+}
+
+func newBackedUp(t *testing.T, lake, backup *objectstore.Mem) *backedUp {
+	n := &backedUp{cluster: &cluster{t: t, lake: lake.With(nil), reader: reader{lake}, log: new(logBuffer)}, net: memnet.New()}
+	n.config = broker.Config{
+		Settings: parse("log.dirs=/data listeners=PLAINTEXT://n:9092 moldau.remote.url=s3://backup moldau.backup.enable=true",
+			"moldau.backup.retention.ms=300000 moldau.tables.url="+place),
+		FS: vfs.NewMemFS(), ListenFunc: n.net.Listen, DialFunc: n.net.Dial, Harness: broker.Harness{Remote: backup}, Registry: registry.Start,
+		Logger: slog.New(slog.NewTextHandler(n.log, nil)),
+		Tables: func(node broker.TablesAccess) (broker.Tables, error) {
+			node.Store = n.lake
+			return tables.StartWithRules(node, quickRules())
+		},
+	}
+	return n
+}
+
+func (n *backedUp) start() {
+	b, err := broker.New(n.config)
+	n.must(err)
+	ctx, cancel := context.WithCancelCause(context.Background())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		b.Run(ctx)
+	}()
+	<-b.Ready()
+	n.admin, err = client.NewClient(time.Minute, kgo.SeedBrokers("n:9092"), kgo.Dialer(n.net.Dial))
+	n.must(err)
+	n.stop = func() {
+		n.admin.Close()
+		cancel(broker.ErrAbort)
+		<-ended
+	}
+	n.t.Cleanup(n.stop)
+}
+
+func (n *backedUp) fill(commits int) {
+	for range commits {
+		n.must(n.admin.Raw.ProduceSync(n.ctx(), &kgo.Record{Topic: "t", Value: []byte("a")}).FirstErr())
+		pass(2 * time.Second)
+	}
+}
+
+// startWithHistory returns a node whose table had three rows at the returned time. Its files were merged away since,
+// and would be deleted by now without the backup.
+func startWithHistory(t *testing.T, lake, backup *objectstore.Mem) (*backedUp, time.Time) {
+	n := newBackedUp(t, lake, backup)
+	n.start()
+	_, err := n.admin.CreateTopic(n.ctx(), 1, 1, map[string]*string{"moldau.table": new("raw"), "moldau.table.interval.ms": new("1000")}, "t")
+	n.must(err)
+	n.fill(3)
+	pass(30 * time.Second)
+	then := time.Now()
+	pass(time.Second)
+	n.fill(20)
+	pass(4 * time.Minute)
+	return n, then
+}
+
+func (n *backedUp) restore(o restore.Options) {
+	o.Node, o.Apply = n.config, true
+	n.must(restore.Node(n.ctx(), o, io.Discard))
+	n.start()
+}
+
+func TestTrap22RestoreToAnEarlierTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, backup := objectstore.NewMem(), objectstore.NewMem()
+		old, then := startWithHistory(t, lake, backup)
+		future := old.head("t")
+		restored := newBackedUp(t, lake, backup)
+		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+
+		// The old cluster is still alive, and would sweep the files that the restored table has again.
+		pass(2 * time.Minute)
+		old.fill(1)
+		old.awaitTrouble("t", "restore")
+		restored.wantRows("t", "0:0 0:1 0:2")
+		pass(10 * time.Minute)
+		restored.wantRows("t", "0:0 0:1 0:2")
+		old.stop()
+
+		before := lake.Count(objectstore.OpDelete)
+		restored.fill(10)
+		pass(10 * time.Minute)
+		restored.wantRows("t", offsets(0, 0, 13))
+		if lake.Count(objectstore.OpDelete) == before {
+			t.Error("the restored cluster deletes nothing at all")
+		}
+		if rows, err := restored.currentRows(restored.metadata(future.Metadata.Key)); len(rows) != 23 {
+			t.Errorf("the old cluster's table has %d rows left: %v", len(rows), err)
+		}
+	})
+}
+
+func TestTrap22DrillWritesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, backup := objectstore.NewMem(), objectstore.NewMem()
+		old, then := startWithHistory(t, lake, backup)
+		old.stop()
+		keys, puts := lake.Keys(), lake.Count(objectstore.OpPut)
+		drill := newBackedUp(t, lake, backup)
+		drill.restore(restore.Options{Choice: restore.Choice{At: then}, ReadOnly: true})
+		drill.fill(3)
+		if trouble := drill.awaitTrouble("t", "restore"); !strings.Contains(trouble, "--read-only") {
+			t.Errorf("the trouble is %q", trouble)
+		}
+		pass(10 * time.Minute)
+		if lake.Count(objectstore.OpPut) != puts || !slices.Equal(lake.Keys(), keys) {
+			t.Error("the drill has changed the store")
+		}
+		if rows, err := drill.currentRows(drill.metadata(drill.head("t").Metadata.Key)); describeRows(rows) != "0:0 0:1 0:2" {
+			t.Errorf("the drill's table has %q: %v", describeRows(rows), err)
+		}
+	})
+}

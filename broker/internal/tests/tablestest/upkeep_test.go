@@ -1,0 +1,193 @@
+package tablestest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+)
+
+func (c *cluster) requests() (n int) {
+	for _, op := range []objectstore.Op{objectstore.OpPut, objectstore.OpGet, objectstore.OpList, objectstore.OpDelete} {
+		n += c.lake.Count(op)
+	}
+	return n
+}
+
+func (c *cluster) fill(topic string, commits int) {
+	for range commits {
+		c.produce(topic, 0, "a")
+		pass(2 * time.Second)
+	}
+}
+
+func TestIdleTableIsTidyAndMakesNoRequest(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 2)
+		c.fill("t", 20)
+		foreign := c.head("t").Folder() + "/data/notes.txt"
+		c.must(objectstore.PutBytes(c.ctx(), c.store, foreign, nil))
+		pass(4 * time.Minute)
+		c.wantRows("t", offsets(0, 0, 20))
+		h := c.head("t")
+		m, err := c.metadata(h.Metadata.Key)
+		c.must(err)
+		found, err := c.snapshot(m.Current())
+		c.must(err)
+		// The other five are the metadata, its copy, the hint, the list, and the file of somebody else.
+		if keys := c.lake.Keys(); len(found.files) > 6 || len(keys) != len(found.files)+len(found.manifests)+5 || !slices.Contains(keys, foreign) {
+			t.Errorf("the table has %d files, and the store has %q", len(found.files), keys)
+		}
+		before := c.requests()
+		pass(10 * time.Minute)
+		if n := c.requests() - before; n != 0 || c.head("t").Serial != h.Serial {
+			t.Errorf("the idle table has made %d requests and %d commits", n, c.head("t").Serial-h.Serial)
+		}
+	})
+}
+
+func TestFreshness(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table.interval.ms=60000")
+		c.wantRows("t", "")
+		c.produce("t", 0, "a")
+		if pass(30 * time.Second); c.head("t").Totals.Rows != 0 {
+			t.Error("the table has not waited for its interval")
+		}
+		if pass(30 * time.Second); c.head("t").Totals.Rows != 1 {
+			t.Error("the record is not in the table after the interval")
+		}
+		c.produce("t", 0, "b")
+		began := time.Now()
+		r, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Flush, Topic: "t"})
+		if c.must(err); r.Tables[0].Rows != 2 || time.Since(began) > time.Second {
+			t.Errorf("a flush gives %d rows after %v", r.Tables[0].Rows, time.Since(began))
+		}
+	})
+}
+
+func TestRetentionOfATable(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "retention.ms=-1")
+		for _, age := range []time.Duration{3 * time.Hour, 0} {
+			c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Value: []byte("a"), Time: time.Now().Add(-age)}}))
+			pass(2 * time.Second)
+		}
+		c.wantRows("t", "0:0 0:1")
+		c.set("t", "moldau.table.retention.ms=7200000")
+		c.wantRows("t", "0:1")
+	})
+}
+
+func TestPartitionsAreAdded(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		c.createTopic("t", 3)
+		for p := range int32(3) {
+			c.produce("t", p, "a")
+		}
+		c.wantRows("t", "0:0 1:0 2:0")
+		_, err := c.admin.CreatePartitions(c.ctx(), 1, "t")
+		c.must(err)
+		c.leader("t", 3)
+		c.produce("t", 3, "a")
+		c.wantRows("t", "0:0 1:0 2:0 3:0")
+	})
+}
+
+func TestBucketIsNotTrusted(t *testing.T) {
+	flip := func(c *cluster, key string) (undo func()) {
+		data, err := c.get(key)
+		c.must(err)
+		changed := slices.Clone(data)
+		changed[len(changed)/2] ^= 1
+		c.must(objectstore.PutBytes(c.ctx(), c.store, key, changed))
+		return func() { c.must(objectstore.PutBytes(c.ctx(), c.store, key, data)) }
+	}
+	t.Run("a changed metadata.json stops the table, and nothing is deleted", func(t *testing.T) {
+		run(t, 1, "", func(c *cluster) {
+			c.createTopic("t", 1)
+			c.fill("t", 1)
+			undo := flip(c, c.head("t").Metadata.Key)
+			c.fill("t", 1)
+			c.awaitTrouble("t", "store")
+			if pass(5 * time.Minute); c.lake.Count(objectstore.OpDelete) > 0 {
+				t.Error("files were deleted")
+			}
+			undo()
+			c.wantRows("t", "0:0 0:1")
+		})
+	})
+	t.Run("a changed data file is never merged, and the others are", func(t *testing.T) {
+		run(t, 1, "", func(c *cluster) {
+			c.createTopic("t", 1)
+			c.fill("t", 1)
+			key := c.lake.Keys()[0]
+			undo := flip(c, key)
+			c.fill("t", 12)
+			if trouble := c.awaitTrouble("t", "store"); !strings.Contains(trouble, key) || c.head("t").Totals.Files > 7 {
+				t.Errorf("the table has %d files, and the trouble %q", c.head("t").Totals.Files, trouble)
+			}
+			undo()
+			c.wantRows("t", offsets(0, 0, 13))
+		})
+	})
+}
+
+func TestDropLeavesNothing(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.fill("t", 6)
+		h := c.head("t")
+		if _, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Drop, Topic: "t", TableID: h.ID}); err == nil {
+			t.Fatal("a table that is on was dropped")
+		}
+		c.set("t", "moldau.table=off")
+		c.ask(tablestate.Drop, h)
+		pass(2 * time.Second)
+		c.must(objectstore.PutBytes(c.ctx(), c.store, h.DataKey(plan.Origin{}, [32]byte{}), nil)) // An upload that was under way.
+		pass(2 * time.Minute)
+		if _, left, _ := status(c.ctx(), c.admin, "t"); left != nil || len(c.lake.Keys()) > 0 {
+			t.Errorf("%v and %q are left", left, c.lake.Keys())
+		}
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", offsets(0, 0, 6))
+	})
+}
+
+func TestNothingWhileOff(t *testing.T) {
+	hasGoroutine := func() bool {
+		stacks := make([]byte, 4<<20)
+		all := string(stacks[:runtime.Stack(stacks, true)])
+		return strings.Contains(all, "service/tables.") || strings.Contains(all, "service/journal.")
+	}
+	hasJournal := func(ctx context.Context, c *cluster) bool {
+		_, err := c.DescribeTopic(ctx, "__moldau_tables")
+		return err == nil
+	}
+	run(t, 1, "moldau.tables.url=", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table=off")
+		if err := set(c.ctx(), c.admin, "t", "moldau.table=raw"); !errors.Is(err, kerr.InvalidConfig) || !strings.Contains(fmt.Sprint(err), "moldau.tables.url") {
+			t.Errorf("a table without a store gives %v", err)
+		}
+		if pass(time.Minute); hasGoroutine() || hasJournal(c.ctx(), c) {
+			t.Error("tables cost a goroutine or a topic while they are off")
+		}
+	})
+	run(t, 1, "", func(c *cluster) {
+		status(c.ctx(), c.admin, "")
+		if pass(time.Minute); !hasGoroutine() || hasJournal(c.ctx(), c) || c.requests() > 0 {
+			t.Error("a broker with a store and without tables needs its goroutines, and neither a topic nor a request")
+		}
+	})
+}

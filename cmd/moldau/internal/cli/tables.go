@@ -1,0 +1,457 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+)
+
+const (
+	tablesGuide = DocsURL + "docs/guide/tables.md"
+	// tablesPause is the time between two questions to the brokers.
+	tablesPause = 200 * time.Millisecond
+)
+
+func tablesCommand(a *app) *cobra.Command {
+	c := newParentCommand("tables", "Keep topics as Iceberg tables that DuckDB and Spark can query",
+		enableTableCommand(a), tableStatusCommand(a), flushTableCommand(a), verifyTableCommand(a), resumeTableCommand(a), dropTableCommand(a))
+	c.Long = "Keep topics as Apache Iceberg tables, with one row for each committed record. The brokers need the setting\n" +
+		config.TablesURL + ", and each command needs the right READ on the topic. See\n" + tablesGuide
+	return c
+}
+
+// untilTablesAnswer repeats a call while a broker starts, or has older metadata than another.
+func untilTablesAnswer(ctx context.Context, call func() error) (last error) {
+	_ = retry.Policy{Pause: retry.Every(tablesPause), Tries: 25, IsFinal: isFinalForTables}.Do(ctx, func() error {
+		err := call()
+		if last == nil || ctx.Err() == nil || err == nil { // The end of the time is not the reason.
+			last = err
+		}
+		return err
+	})
+	return last
+}
+
+func isFinalForTables(err error) bool {
+	_, isRefusal := errors.AsType[*client.TablesRefusal](err)
+	return isRefusal || errors.Is(err, client.ErrNoTables) || ExitCode(err) == ExitNotThere || errors.Is(err, kerr.TopicAuthorizationFailed)
+}
+
+// askAnyBroker sends a request to the first broker that answers.
+func askAnyBroker(ctx context.Context, cl *client.Client, q tablestate.Request) error {
+	return untilTablesAnswer(ctx, func() error {
+		m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{q.Topic})
+		if err != nil {
+			return err
+		}
+		failures := []error{}
+		for _, b := range m.Brokers {
+			if _, err = cl.AskTables(ctx, b.NodeID, q); err == nil || isFinalForTables(err) {
+				return err
+			}
+			failures = append(failures, err)
+		}
+		return cmp.Or(append(failures, errors.New("no broker is running"))...)
+	})
+}
+
+// readTopic returns the metadata of a topic that exists.
+func readTopic(ctx context.Context, cl *client.Client, name string) (t kmsg.MetadataResponseTopic, _ error) {
+	m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{name})
+	switch {
+	case err != nil:
+		return t, err
+	case len(m.Topics) != 1 || m.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code:
+		return t, &NotFoundError{fmt.Sprintf("there is no topic %s; `moldau topics` lists them", name)}
+	}
+	if err := client.ErrorFromCode(m.Topics[0].ErrorCode, nil); err != nil {
+		return t, fmt.Errorf("topic %s: %w", name, err)
+	}
+	return m.Topics[0], nil
+}
+
+// topicTable is the table of a topic, or of its earlier namesake.
+type topicTable struct {
+	tablestate.Table
+	head *plan.Head
+	url  string
+}
+
+func newNoTableError(topic string) error {
+	return &NotFoundError{fmt.Sprintf("the topic %s has no table; `moldau tables status` lists the tables", topic)}
+}
+
+func readTable(ctx context.Context, cl *client.Client, topic string) (t topicTable, _ error) {
+	var all client.Tables
+	err := untilTablesAnswer(ctx, func() (err error) {
+		all, err = cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Status, Topic: topic})
+		return err
+	})
+	if err != nil {
+		return t, err
+	}
+	if len(all.Tables) == 0 || all.Tables[0].ID == "" { // A table sorts before a topic that waits.
+		return t, newNoTableError(topic)
+	}
+	t.Table, t.url = all.Tables[0], all.URL
+	t.head, err = plan.DecodeHead(t.Head)
+	return t, err
+}
+
+func enableTableCommand(a *app) *cobra.Command {
+	var f consent
+	var mode string
+	c := a.addFormatFlag(&cobra.Command{
+		Use: "enable TOPIC", Short: "Give a topic a table", Args: requireArgs("TOPIC"),
+		Long: "Show the columns that the newest 100 records of a topic give, and with --apply set " + config.Table + ". The table begins\n" +
+			"at the topic's first record. Whoever can read the bucket can read the table. It needs the rights READ and\n" +
+			"ALTER_CONFIGS on the topic. To pause a table, set " + config.Table + "=off. See\n" + tablesGuide,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !slices.Contains([]string{"schema", "raw", "text"}, mode) {
+				return usageErrorf("--mode %s: use schema, raw or text", mode)
+			}
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				return a.enableTable(ctx, cmd, cl, args[0], mode, f)
+			})
+		},
+	})
+	c.Flags().StringVar(&mode, "mode", "schema", "what the values are: `schema` for those with a schema id, raw for bytes, text for UTF-8 such as JSON")
+	f.registerFlags(c)
+	return c
+}
+
+// sampleTopic asks the leaders in turn, until one has records.
+func sampleTopic(ctx context.Context, cl *client.Client, topic, mode string) (sample *tablestate.Sample, err error) {
+	err = untilTablesAnswer(ctx, func() error {
+		t, err := readTopic(ctx, cl, topic)
+		if err != nil {
+			return err
+		}
+		asked := map[int32]bool{-1: true}
+		for _, p := range t.Partitions {
+			if asked[p.Leader] || sample != nil && sample.Rows > 0 {
+				continue
+			}
+			r, err := cl.AskTables(ctx, p.Leader, tablestate.Request{Action: tablestate.Preview, Topic: topic, Mode: mode})
+			if err != nil {
+				return err
+			}
+			asked[p.Leader], sample = true, r.Preview
+		}
+		if sample == nil {
+			return fmt.Errorf("no partition of %s has a leader", topic)
+		}
+		return nil
+	})
+	return sample, err
+}
+
+func (a *app) enableTable(ctx context.Context, cmd *cobra.Command, cl *client.Client, topic, mode string, f consent) error {
+	sample, err := sampleTopic(ctx, cl, topic, mode)
+	if err != nil {
+		return err
+	}
+	if sample.Rows > 0 && sample.ErrorRows == sample.Rows {
+		return fmt.Errorf("none of the newest %d records can be decoded: %s; choose --mode text or --mode raw, or set %s=%s with `moldau configs alter` if you want rows with errors",
+			sample.Rows, appendForTerminal(nil, []byte(sample.FirstError)), config.Table, mode)
+	}
+	if f.isGiven() {
+		if err := cl.ChangeSettings(ctx, client.SettingChanges{client.TopicResource(topic): {config.Table: &mode}}); err != nil {
+			return err
+		}
+	}
+	done := change{Action: "enable", Kind: "table", Name: "kafka." + sample.Name, What: fmt.Sprintf("%s=%s on the topic %s", config.Table, mode, topic)}
+	if w := cmd.OutOrStdout(); a.format == "json" {
+		err = writeJSON(w, map[string]any{"changes": []change{done}, "applied": f.isGiven(), "sample": sample})
+	} else {
+		err = errors.Join(printSample(w, sample), a.printChanges(cmd, f.isGiven(), done))
+	}
+	if err != nil || f.isGiven() {
+		return err
+	}
+	return f.endPreview(a.bootstrap)
+}
+
+func printSample(w io.Writer, s *tablestate.Sample) error {
+	t := newTable("COLUMN", "TYPE")
+	for _, c := range s.Columns {
+		t.addRow(escaped(c.Name), escaped(c.Type))
+	}
+	err := t.writeText(w)
+	switch {
+	case s.Rows == 0:
+		fmt.Fprintln(w, "\nThe topic has no records yet. Columns are added when records bring them.")
+	case s.ErrorRows == 0:
+		fmt.Fprintf(w, "\nAll of the newest %d records can be decoded.\n", s.Rows)
+	default:
+		fmt.Fprintf(w, "\n%d of the newest %d records become rows with an error, such as: %s\n", s.ErrorRows, s.Rows, escaped(s.FirstError))
+	}
+	return err
+}
+
+func escaped(text string) string { return string(appendForTerminal(nil, []byte(text))) }
+
+func tableStatusCommand(a *app) *cobra.Command {
+	return a.addFormatFlag(&cobra.Command{
+		Use: "status [TOPIC]", Short: "Show the rows, files, lag and troubles of tables", Args: cobra.MaximumNArgs(1),
+		Long: "Show the tables of the topics that you may read. With TOPIC, also show where the table is, and its gaps. The exit\n" +
+			"code is 4 if a table waits or has stopped, or if a broker does not answer.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				topic := strings.Join(args, "")
+				all, err := cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Status, Topic: topic})
+				if err != nil {
+					return err
+				}
+				if topic != "" && len(all.Tables) == 0 {
+					return newNoTableError(topic)
+				}
+				return a.printTables(cmd, all)
+			})
+		},
+	})
+}
+
+// tableStatus is a table in the JSON of `moldau tables status`.
+type tableStatus struct {
+	tablestate.Table
+	State string          `json:"state"`
+	Ends  map[int32]int64 `json:"ends,omitempty"`
+	Gaps  []plan.Gap      `json:"gaps,omitempty"`
+}
+
+func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
+	t, statuses, notes := newTable("TABLE", "TOPIC", "MODE", "STATE", "ROWS", "ERROR ROWS", "FILES", "SIZE", "LAG", "GAPS"), []tableStatus{}, []string{}
+	troubled := 0
+	for _, table := range all.Tables {
+		s := tableStatus{Table: table, State: table.State()}
+		if s.Trouble != "" {
+			notes, troubled = append(notes, fmt.Sprintf("%s (%s): %s", s.Topic, s.Cause, escaped(s.Trouble))), troubled+1
+		}
+		if h, err := plan.DecodeHead(s.Head); err == nil {
+			s.Head, s.Ends, s.Gaps, notes = nil, map[int32]int64{}, h.Gaps, append(notes, "location: "+s.Location)
+			for p, end := range h.Ends {
+				s.Ends[p] = end.Offset
+			}
+			for _, g := range h.Gaps {
+				what := map[bool]string{false: "were deleted before the table read them", true: "have rows that the topic has lost, and may have a second row"}[g.IsFork]
+				notes = append(notes, fmt.Sprintf("partition %d: the offsets %d to %d %s", g.Partition, g.Start, g.End-1, what))
+			}
+		}
+		lag := strconv.FormatInt(s.LagOffsets, 10)
+		if s.LagOffsets > 0 {
+			lag += fmt.Sprintf(" (%v)", time.Duration(s.LagSeconds)*time.Second)
+		}
+		t.addRow(s.Name, s.Topic, s.Mode, s.State, s.Rows, s.ErrorRows, s.Files, units.FormatBytes(s.Bytes), lag, s.GapOffsets)
+		statuses = append(statuses, s)
+	}
+	var err error
+	if w := cmd.OutOrStdout(); a.format == "json" {
+		err = writeJSON(w, statuses)
+	} else if err = t.writeText(w); len(notes) > 0 {
+		fmt.Fprintf(w, "\n%s\n", strings.Join(notes, "\n"))
+	}
+	switch {
+	case err != nil:
+		return err
+	case all.Unanswered != nil:
+		return atRiskError{fmt.Errorf("the lags are not whole: %w", all.Unanswered)}
+	case troubled > 0:
+		return atRiskError{fmt.Errorf("%d of %d tables wait or have stopped; see %s", troubled, len(all.Tables), runbook.TableStopped.URL())}
+	}
+	return nil
+}
+
+// atRiskError gives an error the code ExitAtRisk.
+type atRiskError struct{ error }
+
+func (atRiskError) Is(target error) bool { return target == errAtRisk }
+
+func flushTableCommand(a *app) *cobra.Command {
+	return a.addFormatFlag(&cobra.Command{
+		Use: "flush TOPIC", Short: "Wait until a table has all records that its topic has now", Args: requireArgs("TOPIC"),
+		Long: "Make the brokers commit now, and wait until the table has all records that were committed before. It also waits\n" +
+			"for the transactions that are open. It fails if the table makes no progress for the time of --timeout.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				t, err := readTopic(ctx, cl, args[0])
+				if err != nil {
+					return err
+				}
+				// Not the last stable offsets, because a commit is acknowledged before its markers are written.
+				ends, err := cl.ListEndOffsets(ctx, args[0])
+				if err = cmp.Or(err, ends.Error()); err != nil {
+					return err
+				}
+				f := tableFlush{cl: cl, topic: args[0], topicID: keeper.TopicIDText(t.TopicID), wanted: map[int32]int64{}}
+				for p, end := range ends[args[0]] {
+					f.wanted[p] = end.Offset
+				}
+				table, err := f.await(cmd.Context(), cmd.ErrOrStderr(), a.timeout)
+				if err != nil {
+					return err
+				}
+				return a.printChanges(cmd, true, change{Action: "flush", Kind: "table", Name: "kafka." + table.Name, What: fmt.Sprintf("%d rows", table.Rows)})
+			})
+		},
+	})
+}
+
+// tableFlush is one run of `moldau tables flush`.
+type tableFlush struct {
+	cl             *client.Client
+	topic, topicID string
+	wanted         map[int32]int64
+}
+
+func (f *tableFlush) await(ctx context.Context, progress io.Writer, patience time.Duration) (tablestate.Table, error) {
+	began := time.Now()
+	least, movedAt, shownAt := int64(-1), began, began
+	for {
+		t, lacking, err := f.try(ctx)
+		// The setting may be so new that the brokers do not know it yet.
+		isFinal := isFinalForTables(err) && (ExitCode(err) != ExitNotThere || time.Since(began) > 5*tablesPause)
+		if err == nil || isFinal {
+			return t, err
+		}
+		if lacking > 0 && (least < 0 || lacking < least) {
+			least, movedAt = lacking, time.Now()
+		}
+		if time.Since(movedAt) > patience || retry.Sleep(ctx, tablesPause) != nil {
+			return t, fmt.Errorf("the table is not flushed: %v", err) //nolint:errorlint // A deadline in it is not that of the command.
+		}
+		if time.Since(shownAt) > logInterval/2 {
+			fmt.Fprintln(progress, "waiting:", escaped(err.Error()))
+			shownAt = time.Now()
+		}
+	}
+}
+
+// try returns nil if the table has all that is wanted.
+func (f *tableFlush) try(ctx context.Context) (t tablestate.Table, lacking int64, _ error) {
+	all, err := f.cl.AskAllTables(ctx, tablestate.Request{Action: tablestate.Flush, Topic: f.topic})
+	if err != nil {
+		return t, 0, err
+	}
+	i := slices.IndexFunc(all.Tables, func(t tablestate.Table) bool { return t.Mode != config.TableOff })
+	if i < 0 {
+		return t, 0, &NotFoundError{fmt.Sprintf("the topic %s feeds no table; run: moldau tables enable %[1]s", f.topic)}
+	}
+	t = all.Tables[i]
+	if t.State() == tablestate.Stopped {
+		return t, 0, &client.TablesRefusal{Message: t.Trouble}
+	}
+	h, err := plan.DecodeHead(t.Head)
+	if err != nil || h.TopicID != f.topicID {
+		return t, 0, errors.New(cmp.Or(t.Trouble, "the table does not exist yet"))
+	}
+	for p, end := range f.wanted {
+		lacking += max(end-h.Ends[p].Offset, 0)
+	}
+	switch {
+	case lacking == 0 && !strings.Contains(t.Trouble, keeper.ErrNotPublished.Error()):
+		return t, 0, nil
+	case t.Trouble != "":
+		return t, lacking, errors.New(t.Trouble)
+	case all.Unanswered != nil:
+		return t, lacking, all.Unanswered
+	case t.LagOffsets == 0:
+		return t, lacking, fmt.Errorf("%d offsets lie behind an open transaction, or in a partition without a leader", lacking)
+	}
+	return t, lacking, fmt.Errorf("it lacks %d offsets", lacking)
+}
+
+func resumeTableCommand(a *app) *cobra.Command {
+	var f consent
+	c := a.addFormatFlag(&cobra.Command{
+		Use: "resume TOPIC", Short: "Let a table go on whose topic has lost records", Args: requireArgs("TOPIC"),
+		Long: "A table stops if an unclean election or a power cut has taken records from its topic that it has as rows. This\n" +
+			"command keeps those rows, and reads on from where the two differ. Some offsets then have two rows. If you want\n" +
+			"exactly what the topic has, drop the table and enable it again. It needs the right ALTER_CONFIGS on the topic.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				t, err := readTable(ctx, cl, args[0])
+				if err != nil {
+					return err
+				}
+				d := t.head.Diverged
+				if d == nil {
+					fmt.Fprintf(cmd.ErrOrStderr(), "the table %s has not diverged\n", t.Name)
+					return a.printChanges(cmd, f.isGiven())
+				}
+				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name, What: fmt.Sprintf(
+					"partition %d goes on at offset %d, and keeps the rows of its lost offsets up to %d", d.Partition, d.Common.Offset, t.head.Ends[d.Partition].Offset-1)}
+				if !f.isGiven() {
+					return a.preview(cmd, f, a.bootstrap, done)
+				}
+				if err := askAnyBroker(ctx, cl, tablestate.Request{Action: tablestate.Resume, Topic: t.Topic, TableID: t.ID}); err != nil {
+					return err
+				}
+				return a.printChanges(cmd, true, done)
+			})
+		},
+	})
+	f.registerFlags(c)
+	return c
+}
+
+func dropTableCommand(a *app) *cobra.Command {
+	var f consent
+	c := a.addFormatFlag(&cobra.Command{
+		Use: "drop TOPIC", Short: "Delete a table and its files", Args: requireArgs("TOPIC"),
+		Long: "Turn the table of a topic off, take it out of the catalog, and let the brokers delete its files. The topic stays.\n" +
+			"With a backup, the files stay for as long as a restore could need them. If the table is that of an earlier topic\n" +
+			"of this name, the present topic then gets its own. It needs the rights DELETE and ALTER_CONFIGS on the topic.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				t, err := readTable(ctx, cl, args[0])
+				if err != nil {
+					return err
+				}
+				done := change{Action: "delete", Kind: "table", Name: "kafka." + t.Name, What: fmt.Sprintf("%d rows, %s in %s", t.Rows, units.FormatBytes(t.Bytes), t.Location)}
+				if !f.isGiven() {
+					return a.preview(cmd, f, a.bootstrap, done)
+				}
+				if err := dropTable(ctx, cl, t); err != nil {
+					return err
+				}
+				return a.printChanges(cmd, true, done)
+			})
+		},
+	})
+	f.registerFlags(c)
+	return c
+}
+
+func dropTable(ctx context.Context, cl *client.Client, t topicTable) error {
+	q := tablestate.Request{Action: tablestate.Drop, Topic: t.Topic, TableID: t.ID}
+	if t.Mode != config.TableOff {
+		// A user who may not drop the table must not leave it turned off.
+		if err := askAnyBroker(ctx, cl, tablestate.Request{Action: q.Action, Topic: q.Topic, TableID: q.TableID, OnlyCheck: true}); err != nil {
+			return err
+		}
+		if err := cl.ChangeSettings(ctx, client.SettingChanges{client.TopicResource(t.Topic): {config.Table: nil}}); err != nil {
+			return err
+		}
+	}
+	return askAnyBroker(ctx, cl, q)
+}

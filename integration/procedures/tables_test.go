@@ -1,0 +1,59 @@
+package procedures
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/moldau-broker/moldau/integration"
+)
+
+// playTables plays all commands of docs/guide/tables.md. The program duckdb is a script for the library of the same release.
+func playTables(p *player) {
+	python := filepath.Join(cmp.Or(os.Getenv("JUDGES"), integration.RepoPath("compat/tables/out")), "python/bin/python")
+	if _, err := os.Stat(python); err != nil {
+		p.t.Skip("SKIP tables.md: it needs the readers; run make check WHAT=tables")
+	}
+	p.set("PYTHONPATH=" + integration.RepoPath("compat/tables"))
+	p.installScript("duckdb", python+` -c 'import judges, sys; print(judges.connect_duckdb().execute(sys.argv[1]).fetchall())' "$2"`)
+	p.enterRepository()
+	p.must(os.Symlink(integration.RepoPath("examples"), filepath.Join(p.dir, "examples")))
+	p.inBackground(p.step("make run"))
+	p.run("until grep -qs 'Kafka Server started' log; do sleep 0.1; done")
+	prepare, query, _ := strings.Cut(p.step("tables enable"), "duckdb")
+	p.wantOutput(p.run(prepare), `(?s)country +string.*All of the newest 3 records.*enabled table kafka.orders`)
+	p.awaitOutput(func() (string, error) { return p.try("duckdb" + query) }, "[('CZ', 10), ('DE', 5)]")
+
+	read := p.follow("tables.md: Read a table")
+	p.wantOutput(p.run(python+` -c "$CODE"`, "CODE="+read.step("pyiceberg")), `(?m)^3$`)
+	p.wantOutput(read.runStep("iceberg_scan"), `\[\(3,\)\]`)
+
+	p.run(`echo garbage | moldau produce orders`)
+	p.wantOutput(p.follow("tables.md: Watch and check").runStep("status"),
+		`(?s)orders +orders +schema +running +3 +0 +1 .*flushed table kafka.orders: 4 rows.*4 rows in 2 files: 4 equal.*deleted table kafka.orders`)
+	p.run(`while find moldau-tables -type f | grep -q .; do sleep 0.1; done`)
+}
+
+func playTableStopped(p *player) {
+	p.must(os.Mkdir(p.bucket(), 0o700))
+	p.startOne("moldau.tables.url=file://" + p.bucket())
+	p.set("TOPIC=orders")
+	p.fillOrders("")
+	p.run("moldau tables enable orders --mode text -b $B --apply; moldau tables flush orders -b $B")
+	p.withoutBucket(func() {
+		p.run("echo 101 | moldau produce orders -b $B; ! moldau tables flush orders -b $B --timeout 1s")
+		p.awaitStep("tables status", `(?s)waiting.*orders \(store\).*`+p.link())
+	})
+	p.wantOutput(p.runStep("tables flush"), "101 rows")
+	p.wantOutput(p.runStep("tables verify"), "101 equal")
+	p.wantOutput(p.runStep("tables resume"), "has not diverged")
+
+	p.run(`f=$(find bucket -name '*.parquet' | head -1); printf x | dd of="$f" bs=1 seek=10 conv=notrunc`)
+	out, _ := p.try(p.step("tables verify"))
+	p.wantOutput(out, `parquet: it does not have the bytes that were stored`)
+	p.runStep("tables drop")
+	p.run("moldau tables enable orders --mode text -b $B --apply")
+	p.wantOutput(p.runStep("tables flush"), "101 rows")
+	p.runStep("tables verify")
+}

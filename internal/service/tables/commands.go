@@ -1,0 +1,289 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+)
+
+const (
+	// commandTimeout is below the ten seconds that clients wait for a response.
+	commandTimeout = 8 * time.Second
+	flushWait      = 4 * time.Second
+	// journalPatience is how long a reader waits for the newest heads, before it gets those that this broker knows.
+	journalPatience = 2 * time.Second
+	// slowJob is how long a job may take before the status says so.
+	slowJob = 2 * time.Minute
+)
+
+// refusal is an error that does not pass by itself.
+type refusal struct{ error }
+
+func refusef(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
+
+// Serve implements broker.Tables.
+func (s *service) Serve(ctx context.Context, q tablestate.Request, principal string, may func(kmsg.ACLOperation, string) bool) (r tablestate.Reply) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	defer context.AfterFunc(s.life, cancel)()
+	err := errors.New("the broker is busy with other commands for tables")
+	s.commands.Run(ctx, principal, func() { r, err = s.serve(ctx, q, principal, may) })
+	if err != nil {
+		_, isFinal := errors.AsType[refusal](err)
+		return tablestate.Reply{Error: err.Error(), IsTemporary: !isFinal}
+	}
+	return r
+}
+
+func (s *service) serve(ctx context.Context, q tablestate.Request, principal string, may func(kmsg.ACLOperation, string) bool) (r tablestate.Reply, err error) {
+	rights := []kmsg.ACLOperation{kmsg.ACLOperationRead}
+	switch q.Action {
+	case tablestate.Status, tablestate.Flush, tablestate.Preview:
+	case tablestate.Resume:
+		rights = append(rights, kmsg.ACLOperationAlterConfigs)
+	case tablestate.Drop:
+		rights = append(rights, kmsg.ACLOperationDelete)
+	default:
+		return r, refusef("this release does not know the action %.40q", q.Action)
+	}
+	if q.Topic == "" && q.Action != tablestate.Status {
+		return r, refusef("the request names no topic")
+	}
+	for _, op := range rights {
+		if q.Topic != "" && !may(op, q.Topic) {
+			return r, refusef("%s needs the right %s on the topic %s", principal, op, q.Topic)
+		}
+	}
+	switch q.Action {
+	case tablestate.Preview:
+		err = errors.New("the broker is busy with other previews")
+		s.previews.Run(ctx, principal, func() { r.Preview, err = s.preview(ctx, q) })
+		return r, err
+	case tablestate.Flush:
+		s.flush(ctx, q.Topic)
+	case tablestate.Resume, tablestate.Drop:
+		if err := s.change(ctx, q); err != nil || q.OnlyCheck {
+			return r, err
+		}
+		s.log.Info("a table was changed", slog.String("action", string(q.Action)), slog.String("topic", q.Topic), slog.String("principal", principal))
+	case tablestate.Status:
+	}
+	r.Tables, err = s.status(ctx, q.Topic, func(topic string) bool { return q.Topic == topic || q.Topic == "" && may(kmsg.ACLOperationRead, topic) })
+	if len(r.Tables) > 0 {
+		r.URL = s.node.Settings(config.TablesURL)
+	}
+	return r, err
+}
+
+// readHeads returns the newest heads. If the journal does not answer, it returns the known ones, if any, with the error.
+func (s *service) readHeads(ctx context.Context) (plan.Heads, error) {
+	ctx, cancel := context.WithTimeout(ctx, journalPatience)
+	defer cancel()
+	heads, err := s.journal.Read(ctx)
+	if err != nil {
+		return s.journal.known(), keeper.Blame(keeper.CauseJournal, err)
+	}
+	return heads, nil
+}
+
+func (s *service) flush(ctx context.Context, name string) {
+	s.mu.Lock()
+	s.refreshLocked()
+	f := s.mu.feeds[name]
+	if f == nil || len(f.topic.Leaders) == 0 {
+		s.mu.Unlock()
+		return
+	}
+	if f.flushed == nil {
+		f.flushed = make(chan struct{})
+	}
+	flushed := f.flushed
+	s.mu.Unlock()
+	s.wakeUp()
+	ctx, cancel := context.WithTimeout(ctx, flushWait)
+	defer cancel()
+	select {
+	case <-flushed:
+	case <-ctx.Done():
+	}
+}
+
+func (s *service) change(ctx context.Context, q tablestate.Request) error {
+	if err := s.checkMayWrite(ctx); err != nil {
+		return refusal{err}
+	}
+	heads, err := s.journal.Read(ctx)
+	if err != nil {
+		return err
+	}
+	h := heads[q.TableID]
+	if h == nil || h.Topic != q.Topic {
+		return refusef("the topic %s has no such table", q.Topic)
+	}
+	if q.OnlyCheck {
+		return nil
+	}
+	if q.Action == tablestate.Resume {
+		return s.keeper.Resume(ctx, h.ID)
+	}
+	m := s.node.Metadata()
+	if t := s.readTopic(m, q.Topic); t != nil && keeper.CheckOwner(h, &t.Source) == nil {
+		return fmt.Errorf("the topic %s still has %s=%s, so its table would be made again", q.Topic, config.Table, t.Mode)
+	}
+	defer s.wakeUp()
+	return s.keeper.Drop(ctx, h.ID, m.Offset())
+}
+
+func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestate.Sample, error) {
+	mode, err := columns.ParseMode(q.Mode)
+	if err != nil {
+		return nil, refusal{err}
+	}
+	source, ok := s.readSource(s.node.Metadata(), q.Topic, mode)
+	if !ok {
+		return nil, fmt.Errorf("there is no topic %s", q.Topic)
+	}
+	heads, err := s.journal.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	name := plan.NameOf(q.Topic)
+	if err := keeper.CheckOwner(heads.Named(name), &source); err != nil {
+		return nil, refusal{err}
+	}
+	if _, err := s.node.Store.List(ctx, name+"-", "", 1); err != nil && !errors.Is(err, objectstore.ErrNotFound) {
+		return nil, refusef("the store of %s does not work: %w", config.TablesURL, err)
+	}
+	p, err := s.keeper.Preview(ctx, &source, heads.Named(name))
+	if keeper.CauseOf(err) == keeper.CauseRegistry {
+		return nil, refusal{err}
+	} else if err != nil {
+		return nil, err
+	}
+	sample := &tablestate.Sample{Name: name, Rows: p.Rows, ErrorRows: p.ErrorRows, FirstError: p.FirstError}
+	for _, f := range p.Schema.Fields {
+		sample.Columns = append(sample.Columns, tablestate.Column{Name: f.Name, Type: f.TypeName()})
+	}
+	return sample, nil
+}
+
+// An entry is a table with the topic that feeds it. Either may be nil.
+type entry struct {
+	head  *plan.Head
+	topic *topic
+	lag   keeper.Lag // After the last run.
+	err   error
+	// failingSince is when the jobs began to fail.
+	failingSince time.Time
+}
+
+// entries returns what this broker knows of the tables of some topics.
+func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (entries []entry) {
+	s.mu.Lock()
+	s.refreshLocked()
+	fed := map[string]bool{}
+	note := func(e *entry, j *job) {
+		if e.err == nil && j.err != nil {
+			e.err, e.failingSince = j.err, j.failingSince
+		}
+	}
+	feed := func(e *entry, f *feed) {
+		e.topic, e.lag, fed[f.topic.Topic] = f.topic, f.lag, true
+		if note(e, &f.job); e.err == nil && f.isRunning && time.Since(f.startedAt) > slowJob {
+			e.failingSince = f.startedAt
+			e.err = keeper.Blame(keeper.CauseSlow, fmt.Errorf("its job has not ended for %v; the store or the disk is slow, or %s is too low",
+				time.Since(f.startedAt).Round(time.Second), config.TablesThreads))
+		}
+	}
+	for _, h := range heads {
+		if h.Dropped != nil {
+			continue
+		}
+		e := entry{head: h}
+		if f := s.mu.feeds[h.Topic]; f != nil && keeper.CheckOwner(h, &f.topic.Source) == nil {
+			feed(&e, f)
+		}
+		if c := s.mu.chores[h.ID]; c != nil {
+			note(&e, &c.job)
+		}
+		entries = append(entries, e)
+	}
+	for name, f := range s.mu.feeds {
+		if !fed[name] {
+			entries = append(entries, entry{})
+			feed(&entries[len(entries)-1], f)
+		}
+	}
+	s.mu.Unlock()
+
+	entries = slices.DeleteFunc(entries, func(e entry) bool { return !isWanted(e.topicName()) })
+	for i, e := range entries {
+		if e.head == nil || e.err != nil {
+			continue
+		}
+		if url := s.keeper.DamagedFile(e.head); url != "" {
+			entries[i].err = keeper.Blame(keeper.CauseStore, fmt.Errorf("%s is damaged or missing; run: moldau tables verify %s", url, e.head.Topic))
+		}
+	}
+	return entries
+}
+
+func (e entry) topicName() string {
+	if e.head != nil {
+		return e.head.Topic
+	}
+	return e.topic.Topic
+}
+
+func (s *service) status(ctx context.Context, asked string, isWanted func(topic string) bool) (tables []tablestate.Table, _ error) {
+	heads, journalErr := s.readHeads(ctx)
+	if heads == nil {
+		return nil, journalErr
+	}
+	for _, e := range s.entries(heads, isWanted) {
+		t := tablestate.Table{Name: plan.NameOf(e.topicName()), Topic: e.topicName(), Mode: config.TableOff}
+		if h := e.head; h != nil {
+			t.ID, t.Location, t.Serial, t.UpdatedAt = h.ID, h.Location(), h.Serial, h.UpdatedAt
+			t.Rows, t.ErrorRows, t.Files, t.Bytes, t.GapOffsets = h.Totals.Rows, h.Totals.ErrorRows, h.Totals.Files, h.Totals.Bytes, h.Totals.GapOffsets
+			if asked != "" {
+				t.Head = h.Encode()
+			}
+		}
+		if e.topic != nil {
+			named := e.head
+			if named == nil {
+				named = heads.Named(t.Name)
+			}
+			lag, err := s.look(ctx, e.topic, named)
+			if cause := keeper.CauseOf(e.err); cause == keeper.CauseName || cause == keeper.CauseDiverged && (named == nil || named.Diverged == nil) {
+				e.err = nil // The look is newer.
+			}
+			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err)
+		}
+		if err := cmp.Or(e.err, journalErr); err != nil {
+			t.Cause, t.Trouble = string(cmp.Or(keeper.CauseOf(err), keeper.CauseSlow)), err.Error()
+		}
+		tables = append(tables, t)
+	}
+	return tables, nil
+}
+
+func lagSeconds(lag keeper.Lag) float64 {
+	if lag.Oldest.IsZero() {
+		return 0
+	}
+	return max(time.Since(lag.Oldest).Seconds(), 0)
+}

@@ -1,0 +1,337 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/datafile"
+	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+)
+
+const (
+	fetchBytes = 1 << 20
+	// maxTurn is how long a table that is behind keeps the others from a processor.
+	maxTurn = 10 * time.Second
+	// maxEmptyFetches is how often a job waits for records that come from tiered storage.
+	maxEmptyFetches = 4
+	// maxGroups bounds the footer of a file whose rows shrink to nearly nothing.
+	maxGroups = 512
+)
+
+// Lag is what a table lacks of some partitions.
+type Lag struct {
+	Offsets int64
+	// Oldest is the time of the first batch that the table lacks. It is zero if that is unknown.
+	Oldest time.Time
+	// HasWork is false if Append would do nothing.
+	HasWork bool
+}
+
+// Look compares a head, which may be old or nil, with the log. It needs neither the store nor the journal.
+func (k *Keeper) Look(ctx context.Context, s *Source, h *plan.Head) (lag Lag, err error) {
+	for _, l := range s.Leaders {
+		c := newCursor(h, l)
+		f, fetchErr := k.Log.Fetch(ctx, s, l, c.To, 1)
+		if fetchErr == nil && f.Start > c.To.Offset {
+			f, fetchErr = k.Log.Fetch(ctx, s, l, plan.End{Offset: f.Start, Epoch: -1}, 1)
+		}
+		err = cmp.Or(err, c.explain(fetchErr))
+		lag.Offsets += max(f.Stable-max(c.To.Offset, f.Start), 0)
+		lag.HasWork = lag.HasWork || fetchErr == nil && (c.From == nil || f.Fork != nil || max(f.Stable, f.Start) > c.To.Offset)
+		if len(f.Batches) > 0 && f.Batches[0].MaxTimestamp() >= 0 {
+			if at := time.UnixMilli(f.Batches[0].MaxTimestamp()); lag.Oldest.IsZero() || at.Before(lag.Oldest) {
+				lag.Oldest = at
+			}
+		}
+	}
+	return lag, err
+}
+
+// A cursor is how far a job has read a partition. The job has a row for each committed record from From up to To.
+type cursor struct {
+	Leader
+	plan.Range
+
+	mayJump      bool  // The log may begin later without a gap.
+	target       int64 // The last stable offset of the first answer, or -1 before it.
+	emptyFetches int
+	isDone       bool
+	fork         *Fork
+}
+
+func newCursor(h *plan.Head, l Leader) *cursor {
+	c := &cursor{Leader: l, Range: plan.Range{To: plan.End{Epoch: -1}}, target: -1, mayJump: h == nil || h.BeginsAtFirstRecord(l.Partition)}
+	if h != nil {
+		if end, ok := h.Ends[l.Partition]; ok {
+			c.From, c.To = &end, end
+		}
+	}
+	c.To.ReadEpoch = max(c.To.ReadEpoch, l.Epoch)
+	return c
+}
+
+func (c *cursor) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return blamef(CauseLog, "reading partition %d at offset %d: %w", c.Partition, c.To.Offset, err)
+}
+
+// advance moves the end to an offset in a batch of this epoch, or to its end.
+func (c *cursor) advance(offset int64, epoch int32) {
+	if epoch != c.To.Epoch {
+		c.To.Epoch, c.To.EpochStart = epoch, c.To.Offset
+	}
+	c.To.Offset, c.mayJump = offset, false
+}
+
+// Appended is the result of Append.
+type Appended struct {
+	Rows, ErrorRows, Bytes int64
+	Gaps                   []plan.Gap
+	// HasMore means that the job has left records that were committed before it began. Call Append again.
+	HasMore bool
+}
+
+// Append moves the records that the table lacks into it, as many as fit into one file. It creates the table if there
+// is none. If a partition or a schema fails, it commits the rest and returns the error.
+func (k *Keeper) Append(ctx context.Context, s *Source) (Appended, error) {
+	a := &appending{Keeper: k, source: s, spool: k.newSpool()}
+	defer a.spool.close()
+	err := a.run(ctx)
+	if isRefusal(err) {
+		return Appended{HasMore: true}, nil
+	}
+	if errors.Is(err, plan.ErrDiverged) {
+		return a.result, ExplainDivergence(s.Topic)
+	}
+	return a.result, err
+}
+
+// ExplainDivergence returns the error of a table that has diverged.
+func ExplainDivergence(topic string) error {
+	return blamef(CauseDiverged, "%w, after an unclean election or a power cut; see: moldau tables resume %s", plan.ErrDiverged, topic)
+}
+
+// appending is one call of Append.
+type appending struct {
+	*Keeper
+	source  *Source
+	id      string
+	cursors []*cursor
+	result  Appended
+
+	rows   *rowMaker
+	spool  *spool
+	writer *datafile.Writer // Nil until the file has a row group.
+	files  []spooled
+	// stalled is why a cursor has stopped. The rows before it are good.
+	stalled error
+}
+
+func (a *appending) run(ctx context.Context) error {
+	h, err := a.open(ctx, a.source)
+	if err != nil {
+		return err
+	}
+	if h.Diverged != nil {
+		return plan.ErrDiverged
+	}
+	// If the store is down, the job ends here, before it has cost any work.
+	s, err := a.Columns(ctx, h)
+	if err != nil {
+		return err
+	}
+	a.id = h.ID
+	for _, l := range a.source.Leaders {
+		a.cursors = append(a.cursors, newCursor(h, l))
+	}
+	if n := uint64(len(a.cursors)); n > 0 { // A job may be full before each partition has had its turn.
+		first := a.Random() % n
+		a.cursors = slices.Concat(a.cursors[first:], a.cursors[:first])
+	}
+	err = a.Work(ctx, func() error {
+		a.rows = a.newRowMaker(a.source.Topic, a.source.Mode, s)
+		a.rows.widen = a.widen
+		defer func() { a.rows, a.writer = nil, nil }() // Their memory belongs to the next job.
+		return a.read(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(a.cursors, func(c *cursor) bool { return c.fork != nil }); i >= 0 {
+		return a.diverge(ctx, a.cursors[i])
+	}
+	return cmp.Or(a.commitFiles(ctx), a.stalled)
+}
+
+// read gives the partitions turns, so that a file has the rows of about the same time.
+func (a *appending) read(ctx context.Context) error {
+	began := a.Now()
+	for isOpen := true; isOpen; {
+		isOpen = false
+		for _, c := range a.cursors {
+			if c.isDone {
+				continue
+			}
+			if a.spool.size >= a.Rules.FileBytes || a.Now().Sub(began) > maxTurn {
+				a.result.HasMore = true
+				return a.closeFile()
+			}
+			if err := cmp.Or(ctx.Err(), a.readOnce(ctx, c)); CauseOf(err) == CauseLog || CauseOf(err) == CauseRegistry {
+				a.stalled, c.isDone = cmp.Or(a.stalled, err), true
+			} else if err != nil {
+				return err
+			}
+			isOpen = isOpen || !c.isDone
+		}
+	}
+	return a.closeFile()
+}
+
+func (a *appending) readOnce(ctx context.Context, c *cursor) error {
+	f, err := a.Log.Fetch(ctx, a.source, c.Leader, c.To, fetchBytes)
+	switch {
+	case err != nil:
+		return c.explain(err)
+	case f.Fork != nil:
+		c.fork, c.isDone = f.Fork, true
+		return nil
+	case f.Start > c.To.Offset:
+		if !c.mayJump {
+			c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
+		}
+		c.To = plan.End{Offset: f.Start, Epoch: -1, ReadEpoch: c.To.ReadEpoch}
+		return nil
+	case c.target < 0:
+		c.target = f.Stable
+	}
+	for _, b := range f.Batches {
+		err := eachRecord(b, c.Partition, c.To.Offset, func(r *record) error {
+			if err := a.rows.add(ctx, r); err != nil {
+				return err
+			}
+			c.advance(r.Offset+1, b.LeaderEpoch())
+			if a.rows.batch.Size() < a.GroupBytes {
+				return nil
+			}
+			return cmp.Or(ctx.Err(), a.writeGroup())
+		})
+		if err != nil {
+			return err
+		}
+		c.advance(b.NextOffset(), b.LeaderEpoch())
+	}
+	if c.isDone = c.To.Offset >= c.target; c.isDone || len(f.Batches) > 0 {
+		c.emptyFetches = 0
+	} else if c.emptyFetches++; c.emptyFetches == maxEmptyFetches {
+		return c.explain(errors.New("the leader gives no records; tiered storage may be slow or down"))
+	}
+	return nil
+}
+
+func (a *appending) writeGroup() error {
+	b := a.rows.batch
+	if b.Len() == 0 {
+		return nil
+	}
+	if a.writer == nil {
+		a.writer = datafile.NewWriter(a.spool, b.Schema())
+	}
+	err := a.writer.Write(b)
+	if b.Reset(); err == nil && a.writer.Groups() == maxGroups {
+		return a.endWriter()
+	}
+	return err
+}
+
+func (a *appending) endWriter() error {
+	if a.writer == nil {
+		return nil
+	}
+	info, err := a.writer.Close()
+	a.files, a.writer = append(a.files, a.spool.cut(info)), nil
+	return err
+}
+
+func (a *appending) closeFile() error {
+	if err := a.writeGroup(); err != nil {
+		return err
+	}
+	return a.endWriter()
+}
+
+// widen commits a schema before any row uses it, so that all brokers give a column the same id.
+func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
+	var current *iceberg.Metadata
+	_, err := a.commit(ctx, a.id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		current = t.Content
+		return t.Widen(toIceberg(wider), wider.LastColumnID(), m)
+	})
+	if errors.Is(err, plan.ErrTaken) {
+		if wider, err = columnsOf(current); err == nil && wider.ID <= a.rows.batch.Schema().ID {
+			err = blamef(CauseJournal, "the table has gone back to the schema %d", wider.ID)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if err := a.endWriter(); err != nil { // A file has one schema.
+		return err
+	}
+	return a.rows.batch.Widen(wider)
+}
+
+func (a *appending) diverge(ctx context.Context, c *cursor) error {
+	if c.From == nil || c.From.Offset != c.To.Offset { // The lost records are only in this job.
+		return plan.ErrTaken
+	}
+	err := a.changeHead(ctx, a.id, func(h *plan.Head) (*plan.Head, error) {
+		return h.Diverge(c.Partition, *c.From, c.Epoch, c.fork.Epoch, c.fork.End)
+	})
+	if errors.Is(err, plan.ErrTaken) {
+		return c.explain(errors.New("this broker seems to be its leader no more"))
+	}
+	return cmp.Or(err, plan.ErrDiverged)
+}
+
+func (a *appending) commitFiles(ctx context.Context) error {
+	ranges, result := map[int32]plan.Range{}, a.result
+	for _, c := range a.cursors {
+		if c.From == nil && c.target >= 0 || c.To.Offset > cmp.Or(c.From, new(plan.End)).Offset {
+			ranges[c.Partition], result.Gaps = c.Range, append(result.Gaps, c.Gaps...)
+		}
+	}
+	if len(ranges) == 0 {
+		return nil
+	}
+	h, err := a.head(ctx, a.id) // The newer the stamp, the rarer it is below the floor.
+	if err != nil {
+		return err
+	}
+	if err := h.CheckAppend(ranges, nil); err != nil {
+		return err
+	}
+	var files []iceberg.DataFile
+	for _, f := range a.files {
+		file, err := a.upload(ctx, h, f, plan.Origin{Born: a.now()})
+		if err != nil {
+			return fmt.Errorf("uploading a file: %w", err)
+		}
+		files = append(files, file)
+		result.Rows, result.ErrorRows, result.Bytes = result.Rows+f.info.Rows, result.ErrorRows+f.info.ErrorRows, result.Bytes+f.Size
+	}
+	c, err := a.commit(ctx, a.id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		return t.Append(ranges, files, a.source.Mode, m)
+	})
+	if c != nil {
+		a.result = result
+	}
+	return err
+}

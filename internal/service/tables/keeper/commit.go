@@ -1,0 +1,271 @@
+package keeper
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+const (
+	// storeTries lets a job outlive one bad answer. After a longer outage it begins again.
+	storeTries = 3
+	storePause = 100 * time.Millisecond
+	// maxConflicts ends a job that never wins. Each conflict means that another broker has committed.
+	maxConflicts = 50
+)
+
+var errConflict = errors.New("other brokers change the table all the time")
+
+// ErrNotPublished means that a commit has succeeded, and that readers without a catalog do not see it yet. Publish mends that.
+var ErrNotPublished = errors.New("version-hint.text is not up to date")
+
+// retry makes a call to the store.
+func (k *Keeper) retry(ctx context.Context, call func() error) error {
+	for tries := 1; ; tries++ {
+		err := call()
+		if err == nil || tries == storeTries || objectstore.IsFinal(err) || k.Sleep(ctx, storePause) != nil {
+			return Blame(CauseStore, err)
+		}
+	}
+}
+
+func (k *Keeper) now() int64 { return k.Now().UnixMilli() }
+
+func (k *Keeper) moment() plan.Moment {
+	return plan.Moment{Now: k.now(), SnapshotID: int64(k.Random()>>1) | 1, Rules: k.Rules}
+}
+
+// head returns the present head of a table, if this broker may change it.
+func (k *Keeper) head(ctx context.Context, id string) (*plan.Head, error) {
+	heads, err := k.Journal.Read(ctx)
+	switch h := heads[id]; {
+	case err != nil:
+		return nil, Blame(CauseJournal, err)
+	case h == nil || h.Dropped != nil:
+		return nil, plan.ErrDropped
+	default:
+		return h, k.CheckPlace(h)
+	}
+}
+
+// CheckPlace returns an error unless a table is in this broker's store.
+func (k *Keeper) CheckPlace(h *plan.Head) error {
+	if h.Place != k.Place {
+		return blamef(CauseStore, "the table is in %s, but moldau.tables.url of this broker names %s; a table cannot move, so set the URL back", h.Place, k.Place)
+	}
+	return nil
+}
+
+// replace stores a head if the journal still has the old one. Otherwise the error is errConflict.
+func (k *Keeper) replace(ctx context.Context, old, next *plan.Head) error {
+	return Blame(CauseJournal, k.Journal.Write(ctx, old.ID, next, func(heads plan.Heads) error {
+		if !old.Is(heads[old.ID]) {
+			return errConflict
+		}
+		return nil
+	}))
+}
+
+// untilNoConflict calls try with the present head, and again whenever another broker has come first.
+func (k *Keeper) untilNoConflict(ctx context.Context, id string, try func(*plan.Head) error) error {
+	for conflicts := 1; ; conflicts++ {
+		began := k.Now()
+		h, err := k.head(ctx, id)
+		if err == nil {
+			err = try(h)
+		}
+		if !errors.Is(err, errConflict) || conflicts == maxConflicts {
+			return err
+		}
+		// The brokers that have lost would else all meet again.
+		longest := min(max(k.Now().Sub(began), time.Millisecond)*time.Duration(conflicts), 5*time.Second)
+		if err := k.Sleep(ctx, time.Duration(k.Random()%uint64(longest))); err != nil {
+			return err
+		}
+	}
+}
+
+// changeHead makes a change that needs no file.
+func (k *Keeper) changeHead(ctx context.Context, id string, change func(*plan.Head) (*plan.Head, error)) error {
+	return k.untilNoConflict(ctx, id, func(h *plan.Head) error {
+		next, err := change(h)
+		if err != nil {
+			return err
+		}
+		return k.replace(ctx, h, next)
+	})
+}
+
+// commit makes a change of the table with an id. It stores all files first, and the head last. After any error the
+// change may still count, so nothing is deleted. The result is not nil if it counts for certain.
+func (k *Keeper) commit(ctx context.Context, id string, change func(*plan.Table, plan.Moment) (*plan.Commit, error)) (*plan.Commit, error) {
+	var c *plan.Commit
+	err := k.untilNoConflict(ctx, id, func(h *plan.Head) error {
+		t, err := k.load(ctx, h)
+		if err == nil {
+			c, err = change(t, k.moment())
+		}
+		if err == nil {
+			err = k.put(ctx, c.Objects)
+		}
+		if err != nil {
+			return err
+		}
+		return k.replace(ctx, h, c.Head)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c, k.publish(ctx, c.Head, c.Objects[len(c.Objects)-1].Data)
+}
+
+func (k *Keeper) put(ctx context.Context, objects []plan.Object) error {
+	for _, o := range objects {
+		if err := k.retry(ctx, func() error { return objectstore.PutBytes(ctx, k.Store, o.Key, o.Data) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Publish stores the files for readers without a catalog again.
+func (k *Keeper) Publish(ctx context.Context, id string) error {
+	h, err := k.head(ctx, id)
+	if err == nil {
+		err = k.publish(ctx, h, nil)
+	}
+	if isRefusal(err) {
+		return nil
+	}
+	return err
+}
+
+// publish takes the metadata.json of the head, or nil.
+func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (err error) {
+	for range storeTries {
+		if metadata == nil {
+			metadata, err = k.MetadataText(ctx, h)
+		}
+		if err == nil {
+			err = k.put(ctx, h.Copies(metadata))
+		}
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrNotPublished, err)
+		}
+		// The winner of a later commit may have been faster, and then we have just set its hint back.
+		newest, err := k.head(ctx, h.ID)
+		if err != nil || newest.Version <= h.Version {
+			return nil
+		}
+		h, metadata = newest, nil
+	}
+	return nil // The table is busy, so the next commit is near.
+}
+
+// TopicIDText returns a topic's id as Kafka prints it.
+func TopicIDText(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+
+// CheckOwner returns an error unless the table with the name of a topic is that topic's. h may be nil.
+func CheckOwner(h *plan.Head, s *Source) error {
+	switch {
+	case h == nil || h.TopicID == TopicIDText(s.TopicID):
+		return nil
+	case h.Topic == s.Topic:
+		return blamef(CauseName, "the table %s belongs to an earlier topic of this name; copy what you need of it, and run: moldau tables drop %s", h.Name, h.Topic)
+	}
+	// Leave the other topic out, because the reader may have no right on it.
+	return blamef(CauseName, "the name %s is taken by the table of another topic", h.Name)
+}
+
+// open returns the head of a topic's table, which it creates or adopts if necessary.
+func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
+	heads, err := k.Journal.Read(ctx)
+	if err != nil {
+		return nil, Blame(CauseJournal, err)
+	}
+	h := heads.Named(plan.NameOf(s.Topic))
+	if h == nil {
+		return k.create(ctx, s, heads)
+	}
+	if err := errors.Join(CheckOwner(h, s), k.CheckPlace(h)); err != nil || h.Generation == k.Generation {
+		return h, err
+	}
+	c, err := k.adopt(ctx, h)
+	if err != nil {
+		return nil, err
+	}
+	return c.Head, nil
+}
+
+func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan.Head, error) {
+	a, b := k.Random(), k.Random()
+	id := plan.Identity{
+		ID:   fmt.Sprintf("%08x-%04x-4%03x-8%03x-%012x", a>>32, a>>16&0xffff, a&0xfff, b>>52, b&(1<<48-1)),
+		Name: plan.NameOf(s.Topic), Topic: s.Topic, TopicID: TopicIDText(s.TopicID), Partitions: s.Partitions, Place: k.Place,
+	}
+	check := func(heads plan.Heads) error { return heads.CheckCreate(id, s.MetadataOffset) }
+	if err := check(heads); err != nil {
+		return nil, err
+	}
+	first := columns.NewSchema(s.Mode)
+	c := plan.Create(id, k.Generation, toIceberg(first), first.LastColumnID(), k.moment())
+	if err := k.put(ctx, c.Objects); err != nil {
+		return nil, err
+	}
+	var isLost bool
+	err := k.Journal.Write(ctx, id.ID, c.Head, func(heads plan.Heads) error {
+		other := heads.Named(id.Name)
+		isLost = other != nil && heads[id.ID] == nil
+		return check(heads)
+	})
+	if isLost {
+		// No table will ever sweep this folder. The log has gone on without our head, so that can never be stored.
+		_ = k.Store.Delete(ctx, c.Metadata.Key) // At worst 2 kB stay.
+	}
+	if err != nil {
+		return nil, Blame(CauseJournal, err)
+	}
+	return c.Head, nil
+}
+
+func (k *Keeper) adopt(ctx context.Context, h *plan.Head) (*plan.Commit, error) {
+	return k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Adopt(k.Generation, m) })
+}
+
+func toIceberg(s *columns.Schema) iceberg.Schema {
+	text, err := s.MarshalJSON()
+	if err != nil {
+		panic(fmt.Sprintf("BUG: a schema cannot be encoded: %v", err))
+	}
+	return iceberg.Schema{ID: s.ID, JSON: text}
+}
+
+// Resume lets a table go on that has diverged; see plan.Table.Resume.
+func (k *Keeper) Resume(ctx context.Context, id string) error {
+	_, err := k.commit(ctx, id, (*plan.Table).Resume)
+	if isRefusal(err) {
+		return nil
+	}
+	return err
+}
+
+// Drop takes a table away from its readers, and lets upkeep delete it. It needs no store. In the cluster's metadata
+// up to the offset, the topic must not ask for this table.
+func (k *Keeper) Drop(ctx context.Context, id string, metadataOffset int64) error {
+	for {
+		heads, err := k.Journal.Read(ctx)
+		if h := heads[id]; err == nil && h != nil && h.Dropped == nil {
+			err = k.replace(ctx, h, h.Drop(k.now(), metadataOffset))
+		}
+		if !errors.Is(err, errConflict) {
+			return Blame(CauseJournal, err)
+		}
+	}
+}

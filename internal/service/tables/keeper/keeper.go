@@ -1,0 +1,151 @@
+// Package keeper does the work of tables, one job in each call: it moves records into a table (append.go), tidies it
+// (upkeep.go, sweep.go), and compares it with its topic (verify.go). Package plan decides, and this package reads and
+// writes for it (commit.go).
+//
+// It has no goroutine and no timer, and takes the time, randomness and all I/O from its caller. So the simulation in
+// broker/internal/tests/tablestest runs this very code, and can stop a broker between any two calls.
+//
+// A job keeps nothing for the next one. The log is the buffer: rows that were not committed are read again.
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
+)
+
+// Keeper is one broker's part in all tables. Any goroutine may call it. No field changes after the first call.
+type Keeper struct {
+	Store objectstore.Store
+	// Place is the URL of the store; see plan.Identity.
+	Place      string
+	Generation int32
+	Journal    Journal
+	Log        Log
+	// FetchSchema returns a schema, or an error that wraps serde.ErrNoSchema if there is none for certain.
+	FetchSchema func(ctx context.Context, id schemaid.ID, topic string) (*schema.Schema, error)
+	// MayDelete returns an error unless it is certain that no later generation of the cluster uses the tables.
+	MayDelete func(context.Context) error
+
+	Rules plan.Rules
+	// GroupBytes is the memory for the rows of one row group.
+	GroupBytes int
+	// Work waits until the caller may use a processor and the memory for rows, and calls the function then.
+	Work func(context.Context, func() error) error
+	// NewFile returns an empty temporary file, which goes when it is closed.
+	NewFile func() (File, error)
+
+	Now    func() time.Time
+	Sleep  func(context.Context, time.Duration) error
+	Random func() uint64
+
+	// damaged has the URLs of data files that a merge could not read, with the time.
+	damaged sync.Map
+}
+
+// Journal has the heads of all tables.
+type Journal interface {
+	// Read returns the heads. They are usually the newest, but nothing depends on that.
+	Read(context.Context) (plan.Heads, error)
+	// Write stores a head, or removes it if next is nil, directly behind a state for which check returns nil.
+	// After an error, also after that of check, it may have been stored.
+	Write(ctx context.Context, id string, next *plan.Head, check func(plan.Heads) error) error
+}
+
+// Source is a topic that has a table, as a broker sees it.
+type Source struct {
+	Topic      string
+	TopicID    [16]byte
+	Partitions int32
+	Mode       columns.Mode
+	// Leaders has the partitions to read.
+	Leaders []Leader
+	// MetadataOffset is that of the cluster's metadata from which all this comes.
+	MetadataOffset int64
+}
+
+// Leader names a partition and its leader.
+type Leader struct{ Partition, Broker, Epoch int32 }
+
+// Log reads as a consumer with read_committed.
+type Log interface {
+	// Fetch returns batches from an end on. Only the first may exceed maxBytes. If maxBytes is 1, it does not wait for
+	// a tiered record.
+	Fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error)
+}
+
+// Fetched is the answer of a partition's leader.
+type Fetched struct {
+	// Start is the log start offset. If it is above the requested offset, there are no batches.
+	Start int64
+	// Stable is the last stable offset.
+	Stable  int64
+	Batches []client.FetchedBatch
+	// Fork, if not nil, says that the log lacks records below the requested end. Nothing else is set then.
+	Fork *Fork
+}
+
+// Fork is the newest epoch of a log that is not above the requested one, and its end.
+type Fork struct {
+	Epoch int32
+	End   int64
+}
+
+// A Cause is what keeps a table from going on.
+type Cause string
+
+// The causes are names in the status and in metrics.
+const (
+	CauseStore    Cause = "store"
+	CauseRegistry Cause = "registry"
+	CauseLog      Cause = "log"     // The topic cannot be read.
+	CauseJournal  Cause = "journal" // The topic of the heads cannot be read or written.
+	CauseDisk     Cause = "disk"    // A temporary file.
+	CauseDiverged Cause = "diverged"
+	CauseName     Cause = "name"    // Another table has the name.
+	CauseRestore  Cause = "restore" // The cluster is a drill, or was replaced by a restored one.
+	CauseSlow     Cause = "slow"    // Nothing has failed, but a job takes very long.
+)
+
+// Trouble is an error with its cause.
+type Trouble struct {
+	Cause Cause
+	Err   error
+}
+
+func (t *Trouble) Error() string { return t.Err.Error() }
+func (t *Trouble) Unwrap() error { return t.Err }
+
+// Blame gives an error a cause, unless it is nil or has one.
+func Blame(c Cause, err error) error {
+	if _, has := errors.AsType[*Trouble](err); err == nil || has {
+		return err
+	}
+	return &Trouble{c, err}
+}
+
+// CauseOf returns the cause of an error, or "".
+func CauseOf(err error) Cause {
+	if t, ok := errors.AsType[*Trouble](err); ok {
+		return t.Cause
+	}
+	return ""
+}
+
+func blamef(c Cause, format string, args ...any) error {
+	return &Trouble{c, fmt.Errorf(format, args...)}
+}
+
+// isRefusal reports whether an error only means that another job has come first.
+func isRefusal(err error) bool {
+	return errors.Is(err, plan.ErrTaken) || errors.Is(err, plan.ErrTooLate) || errors.Is(err, plan.ErrDropped)
+}

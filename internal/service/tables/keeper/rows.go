@@ -1,0 +1,124 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// maxRecordBytes bounds the memory for a record of a compressed batch. A larger one is a row with an error.
+const maxRecordBytes = 16 << 20
+
+// A record is what a consumer with read_committed gets. It is valid until the next one.
+type record struct {
+	columns.Record
+	isTooLarge bool // It has no key, value or headers then.
+}
+
+// eachRecord calls use for the committed records of a batch from an offset on, in their order, until it fails.
+func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*record) error) error {
+	damaged := func(err error) error {
+		return blamef(CauseLog, "the batch at offset %d of partition %d is damaged: %w; run: moldau cluster scrub", b.BaseOffset(), partition, err)
+	}
+	if err := b.CheckCRC(); err != nil { // Also for a batch without rows, because the CRC covers its flags and its end.
+		return damaged(err)
+	}
+	if b.IsControl() || b.IsAborted {
+		return nil
+	}
+	r := &record{Record: columns.Record{Partition: partition}}
+	it := b.Records(maxRecordBytes)
+	defer it.Close()
+	for it.Next() {
+		if it.Offset() < from {
+			continue
+		}
+		if err := use(r.set(it)); err != nil {
+			return err
+		}
+		from = it.Offset() + 1
+	}
+	if it.Err() == nil {
+		return nil
+	}
+	// A record may be too large. The scanner sees all records without holding them, and the iterator sees the others.
+	all, small := b.NewRecordScanner(), b.Records(maxRecordBytes)
+	defer all.Close()
+	defer small.Close()
+	small.SkipOversizedRecords()
+	for hasSmall := small.Next(); all.Next(io.Discard) && small.Err() == nil; {
+		isSmall := hasSmall && small.Offset() == all.Offset()
+		if *r = (record{columns.Record{Partition: partition, Offset: all.Offset(), Timestamp: all.Timestamp()}, true}); isSmall {
+			r.set(small)
+		}
+		if r.Offset >= from {
+			if err := use(r); err != nil {
+				return err
+			}
+		}
+		hasSmall = hasSmall && (!isSmall || small.Next())
+	}
+	if err := errors.Join(all.Err(), small.Err()); err != nil {
+		return damaged(err)
+	}
+	return nil
+}
+
+func (r *record) set(it *batch.RecordIterator) *record {
+	in := it.Record()
+	r.Offset, r.Timestamp, r.Key, r.Value, r.Headers, r.isTooLarge = it.Offset(), it.Timestamp(), in.Key, in.Value, r.Headers[:0], false
+	for _, h := range in.Headers {
+		r.Headers = append(r.Headers, columns.Header{Key: string(h.Key), Value: h.Value})
+	}
+	return r
+}
+
+// rowMaker turns records into the rows of a batch.
+type rowMaker struct {
+	keeper    *Keeper
+	topic     string
+	converter *columns.Converter
+	batch     *columns.Batch
+	// widen makes the batch wider, though maybe not as the argument says.
+	widen func(context.Context, *columns.Schema) error
+}
+
+func (k *Keeper) newRowMaker(topic string, mode columns.Mode, s *columns.Schema) *rowMaker {
+	m := &rowMaker{keeper: k, topic: topic, converter: columns.NewConverter(mode), batch: columns.NewBatch(s)}
+	m.widen = func(_ context.Context, wider *columns.Schema) error { return m.batch.Widen(wider) }
+	return m
+}
+
+// add adds exactly one row, or returns an error and adds none.
+func (m *rowMaker) add(ctx context.Context, r *record) error {
+	if r.isTooLarge {
+		m.converter.AppendError(m.batch, &r.Record, fmt.Sprintf("the record has more than %d bytes, so the table has none of them", maxRecordBytes))
+		return nil
+	}
+	for {
+		need := m.converter.Append(m.batch, &r.Record)
+		if need == nil {
+			return nil
+		}
+		if need.Wider != nil {
+			if err := m.widen(ctx, need.Wider); err != nil {
+				return err
+			}
+			continue
+		}
+		switch s, err := m.keeper.FetchSchema(ctx, need.ID, m.topic); {
+		case errors.Is(err, serde.ErrNoSchema):
+			m.converter.Reject(need.ID, err.Error())
+		case err != nil:
+			return Blame(CauseRegistry, err)
+		default:
+			m.converter.Learn(need.ID, s)
+		}
+	}
+}

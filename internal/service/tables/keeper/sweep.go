@@ -1,0 +1,148 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// This file has all deletions of a table's files.
+
+const listLimit = 1000
+
+// sweep deletes what a ripe mark does not name. It deletes nothing unless it has read all that the mark names.
+func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
+	mark, ok := h.RipeMark(k.now(), p, k.Rules)
+	if !ok {
+		return nil
+	}
+	// One wrong clock must not take files from a query or a backup.
+	now, err := k.storeTime(ctx, h)
+	if err != nil {
+		return err
+	}
+	stored, err := k.modified(ctx, mark.Metadata.Key)
+	if err != nil {
+		return err
+	}
+	if age := now - stored; age < p.Hold(k.Rules)-clockSlackMillis(k.Rules) {
+		return blamef(CauseStore, "old files stay, because by the clock of the store they are old for only %v; check the clocks of the brokers",
+			time.Duration(age)*time.Millisecond)
+	}
+	named, err := k.namedBy(ctx, h, mark.Metadata)
+	if err == nil {
+		err = k.deleteIf(ctx, h, func(key string) bool { return h.IsGarbage(key, mark, named) }, result)
+	}
+	if err != nil {
+		return err
+	}
+	return k.changeHead(ctx, h.ID, func(h *plan.Head) (*plan.Head, error) { return h.Swept(mark), nil })
+}
+
+// clockSlackMillis allows for stores that round their times, and for clocks that differ a little.
+func clockSlackMillis(r plan.Rules) int64 { return r.Grace / 60 }
+
+// storeTime returns the time of the store. It also makes sure that the hint names no version that a sweep deletes.
+func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (int64, error) {
+	if err := k.Publish(ctx, h.ID); err != nil {
+		return 0, err
+	}
+	return k.modified(ctx, h.HintKey())
+}
+
+func (k *Keeper) modified(ctx context.Context, key string) (millis int64, err error) {
+	err = k.retry(ctx, func() error {
+		found, err := k.Store.List(ctx, key, "", 1)
+		if err != nil {
+			return err
+		}
+		if len(found) == 0 || found[0].Key != key {
+			return fmt.Errorf("%s: %w", key, objectstore.ErrNotFound)
+		}
+		millis = found[0].Modified.UnixMilli()
+		return nil
+	})
+	return millis, err
+}
+
+// namedBy returns the keys of a metadata.json, and of all files that its snapshots need.
+func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref) (map[string]bool, error) {
+	content, err := k.readMetadata(ctx, metadata)
+	if err != nil {
+		return nil, err
+	}
+	named := map[string]bool{metadata.Key: true}
+	for _, s := range content.Snapshots {
+		named[h.Key(s.ManifestList)] = true
+		manifests, err := k.readList(ctx, h, &s)
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range manifests {
+			if named[h.Key(m.Path)] {
+				continue
+			}
+			named[h.Key(m.Path)] = true
+			entries, err := k.readManifest(ctx, h, m)
+			if err != nil {
+				return nil, err
+			}
+			for _, e := range entries {
+				if e.Status != iceberg.Deleted {
+					named[h.Key(e.File.Path)] = true
+				}
+			}
+		}
+	}
+	return named, nil
+}
+
+func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key string) bool, result *Tidied) error {
+	for _, folder := range []string{"/data/", "/metadata/"} {
+		for after := ""; ; {
+			var page []objectstore.Object
+			err := k.retry(ctx, func() (err error) {
+				page, err = k.Store.List(ctx, h.Folder()+folder, after, listLimit)
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			if err := k.MayDelete(ctx); err != nil {
+				return Blame(CauseRestore, err)
+			}
+			for _, o := range page {
+				if o.Key <= after {
+					return blamef(CauseStore, "the store lists %s out of order", h.Folder())
+				}
+				if after = o.Key; !isGarbage(o.Key) {
+					continue
+				}
+				if err := k.retry(ctx, func() error { return k.Store.Delete(ctx, o.Key) }); err != nil {
+					return err
+				}
+				result.DeletedFiles++
+			}
+			if len(page) < listLimit {
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// empty deletes the files of a dropped table. A drop is never taken back, so an old head is as good as a new one.
+func (k *Keeper) empty(ctx context.Context, h *plan.Head, result *Tidied) error {
+	if err := k.deleteIf(ctx, h, h.Owns, result); err != nil {
+		return err
+	}
+	if err := k.replace(ctx, h, h.Emptied(k.now())); !errors.Is(err, errConflict) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,196 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/table/datafile"
+	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+)
+
+// Tidied is the result of Upkeep.
+type Tidied struct{ MergedBytes, DeletedFiles int64 }
+
+// Upkeep does each chore that is due for a table once. A chore that fails does not keep the others from their turn.
+// Any number of brokers may call it at once; that only wastes work.
+func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result Tidied, err error) {
+	var failures []error
+	for tried := map[plan.Chore]bool{}; ; {
+		heads, err := k.Journal.Read(ctx)
+		h, next := heads[id], plan.NoChore
+		if err == nil && h != nil {
+			err = k.CheckPlace(h)
+			for _, c := range h.Due(k.now(), p, k.Rules) {
+				if !tried[c] && next == plan.NoChore {
+					next, tried[c] = c, true
+				}
+			}
+		}
+		if err != nil || next == plan.NoChore {
+			return result, errors.Join(append(failures, Blame(CauseJournal, err))...)
+		}
+		if err := k.do(ctx, next, h, p, &result); err != nil && !isRefusal(err) {
+			failures = append(failures, err)
+		}
+	}
+}
+
+func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Policy, result *Tidied) (err error) {
+	switch c {
+	case plan.AdoptChore:
+		_, err = k.adopt(ctx, h)
+	case plan.SweepChore:
+		err = k.sweep(ctx, h, p, result)
+	case plan.MarkChore:
+		err = k.changeHead(ctx, h.ID, func(newest *plan.Head) (*plan.Head, error) {
+			if newest.MarkedAt != h.MarkedAt {
+				return nil, plan.ErrTaken
+			}
+			return newest.Mark(k.now(), p, k.Rules), nil
+		})
+		if err == nil { // A broker may have died between its commit and the hint.
+			err = k.Publish(ctx, h.ID)
+		}
+	case plan.RetainChore:
+		err = k.retain(ctx, h, p)
+	case plan.MergeChore:
+		err = k.merge(ctx, h, p, result)
+	case plan.ExpireChore:
+		_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Expire(m), nil })
+	case plan.EmptyChore:
+		err = k.empty(ctx, h, result)
+	case plan.NoChore:
+	}
+	return err
+}
+
+// damageLifetime is how long merges leave a damaged file out. Somebody may have mended it since.
+const damageLifetime = time.Hour
+
+func (k *Keeper) isDamaged(url string) bool {
+	at, ok := k.damaged.Load(url)
+	if ok && k.Now().Sub(at.(time.Time)) > damageLifetime {
+		k.damaged.Delete(url)
+		return false
+	}
+	return ok
+}
+
+// DamagedFile returns the URL of a file of the table that a merge has found damaged lately, or "".
+func (k *Keeper) DamagedFile(h *plan.Head) (url string) {
+	k.damaged.Range(func(key, _ any) bool {
+		if found := key.(string); strings.HasPrefix(found, h.Location()+"/") && k.isDamaged(found) {
+			url = found
+		}
+		return url == ""
+	})
+	return url
+}
+
+// merge joins the open manifests, and small files if there are enough.
+func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
+	t, err := k.load(ctx, h)
+	if err != nil {
+		return err
+	}
+	var x plan.Excerpt
+	for _, m := range t.OpenManifests() {
+		entries, err := k.readManifest(ctx, h, m)
+		if err != nil {
+			return err
+		}
+		x.Add(m.Path, entries)
+	}
+	var merged []iceberg.DataFile
+	inputs, origin := plan.ChooseMerge(x.Entries, k.isDamaged, k.now(), p, k.Rules)
+	if len(inputs) > 0 {
+		file, err := k.mergeFiles(ctx, t, inputs, origin)
+		if err != nil {
+			return fmt.Errorf("merging %d files: %w", len(inputs), err)
+		}
+		merged, result.MergedBytes = append(merged, file), result.MergedBytes+file.Bytes
+	}
+	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		return t.Merge(x, inputs, merged, k.isDamaged, p, m)
+	})
+	return err
+}
+
+func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg.DataFile, origin plan.Origin) (merged iceberg.DataFile, err error) {
+	s, err := columnsOf(t.Content)
+	if err != nil {
+		return merged, err
+	}
+	in, out := k.newSpool(), k.newSpool()
+	defer in.close()
+	defer out.close()
+	var files []datafile.File
+	for _, f := range inputs {
+		got, err := k.download(ctx, t.Head, f, in)
+		if isDamage(err) { // The bytes may have changed only on their way.
+			got, err = k.download(ctx, t.Head, f, in)
+		}
+		if isDamage(err) {
+			k.damaged.Store(f.Path, k.Now())
+		}
+		if err != nil {
+			return merged, err
+		}
+		files = append(files, got.File)
+	}
+	var info datafile.Info
+	err = k.Work(ctx, func() (err error) {
+		info, err = datafile.Merge(interruptible{ctx, out}, s, files, k.GroupBytes)
+		return Blame(CauseDisk, err)
+	})
+	if err != nil {
+		return merged, err
+	}
+	h, err := k.head(ctx, t.ID)
+	if err != nil {
+		return merged, err
+	}
+	return k.upload(ctx, h, out.cut(info), origin)
+}
+
+// interruptible lets a broker stop in the middle of a merge.
+type interruptible struct {
+	ctx context.Context
+	to  *spool
+}
+
+func (w interruptible) Write(p []byte) (int, error) {
+	if err := w.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return w.to.Write(p)
+}
+
+// retain removes the files whose rows are too old by the clocks of this broker and of the store.
+func (k *Keeper) retain(ctx context.Context, h *plan.Head, p plan.Policy) error {
+	now, err := k.storeTime(ctx, h)
+	if err != nil {
+		return err
+	}
+	now = min(now, k.now())
+	t, err := k.load(ctx, h)
+	if err != nil {
+		return err
+	}
+	r := h.BeginRetention()
+	for _, m := range t.Manifests {
+		entries, err := k.readManifest(ctx, h, m)
+		if err != nil {
+			return err
+		}
+		if !r.See(m.Path, entries, now, p, k.Rules) {
+			break
+		}
+	}
+	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Retain(r, now, p, m) })
+	return err
+}

@@ -1,0 +1,280 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/datafile"
+	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+)
+
+// maxProblems is how many problems a Report describes.
+const maxProblems = 20
+
+// Report is the result of Verify.
+type Report struct {
+	Files int64 `json:"files"`
+	Rows  int64 `json:"rows"`
+	// Equal rows have the values of their records.
+	Equal int64 `json:"equal"`
+	// Undecoded rows have a record, but it could not be decoded then or now.
+	Undecoded int64 `json:"undecoded"`
+	// Outlived rows have no record any more, because of the topic's retention or compaction, or of a fork.
+	Outlived int64 `json:"outlived"`
+
+	ProblemCount int64    `json:"problem_count"`
+	Problems     []string `json:"problems"` // The first few.
+}
+
+// Verification says what Verify compares.
+type Verification struct {
+	Head *plan.Head
+	// Source has all partitions. It is nil if the topic is gone; then only the files are checked.
+	Source      *Source
+	IsCompacted bool
+	// Progress, if not nil, is called after each file, with the files and the bytes so far.
+	Progress func(files, bytes int64)
+}
+
+// Verify reads all files of a head's current snapshot, and the topic twice. It needs only the fields Store, Log,
+// FetchSchema, NewFile and Sleep, and one bit of memory for each offset. An error means that it could not finish.
+func (k *Keeper) Verify(ctx context.Context, of Verification) (Report, error) {
+	v := &verifier{Keeper: k, Verification: of, seen: map[offsetBlock]*[blockOffsets / 64]uint64{}, report: Report{Problems: []string{}}}
+	err := v.checkFiles(ctx)
+	if isDamage(err) {
+		v.problemf("%v", err)
+		return v.report, nil
+	}
+	if err == nil && v.Source != nil {
+		err = v.findMissingRows(ctx)
+	}
+	return v.report, err
+}
+
+const blockOffsets = 4096
+
+type offsetBlock struct {
+	partition int32
+	number    int64
+}
+
+type verifier struct {
+	*Keeper
+	Verification
+	schema *columns.Schema
+	makers []*rowMaker // One for each mode.
+	seen   map[offsetBlock]*[blockOffsets / 64]uint64
+	report Report
+}
+
+func (v *verifier) problemf(format string, args ...any) {
+	if v.report.ProblemCount++; v.report.ProblemCount <= maxProblems {
+		v.report.Problems = append(v.report.Problems, fmt.Sprintf(format, args...))
+	}
+}
+
+// see notes that an offset has a row, and reports whether it had one before.
+func (v *verifier) see(partition int32, offset int64) (again bool) {
+	block := offsetBlock{partition, offset / blockOffsets}
+	if v.seen[block] == nil {
+		v.seen[block] = new([blockOffsets / 64]uint64)
+	}
+	word, bit := &v.seen[block][uint64(offset)%blockOffsets/64], uint64(1)<<(uint64(offset)%64)
+	again = *word&bit != 0
+	*word |= bit
+	return again
+}
+
+func (v *verifier) isInFork(partition int32, offset int64) bool {
+	d := v.Head.Diverged
+	return d != nil && d.Partition == partition && offset >= d.Common.Offset || slices.ContainsFunc(v.Head.Gaps, func(g plan.Gap) bool {
+		return g.IsFork && g.Partition == partition && offset >= g.Start && offset < g.End
+	})
+}
+
+var errNoColumn = errors.New("the table has no column for this record")
+
+func (v *verifier) checkFiles(ctx context.Context) error {
+	t, err := v.load(ctx, v.Head)
+	if err != nil {
+		return err
+	}
+	if v.schema, err = columnsOf(t.Content); err != nil {
+		return err
+	}
+	for _, mode := range v.Head.Modes {
+		m := v.newRowMaker(v.Head.Topic, mode, v.schema)
+		m.widen = func(context.Context, *columns.Schema) error { return errNoColumn }
+		v.makers = append(v.makers, m)
+	}
+	var bytes int64
+	for _, m := range t.Manifests {
+		entries, err := v.readManifest(ctx, v.Head, m)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if e.Status == iceberg.Deleted {
+				continue
+			}
+			if err := v.checkFile(ctx, e.File); isDamage(err) {
+				v.problemf("%v", err)
+			} else if err != nil {
+				return err
+			}
+			if v.report.Files, bytes = v.report.Files+1, bytes+e.File.Bytes; v.Progress != nil {
+				v.Progress(v.report.Files, bytes)
+			}
+		}
+	}
+	if v.report.Rows != v.Head.Totals.Rows {
+		v.problemf("the files have %d rows, and the table counts %d", v.report.Rows, v.Head.Totals.Rows)
+	}
+	return nil
+}
+
+func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
+	in := v.newSpool()
+	defer in.close()
+	got, err := v.download(ctx, v.Head, f, in)
+	if err != nil {
+		return err
+	}
+	for b, err := range datafile.Read(got.File, v.schema) {
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.Path, err)
+		}
+		rows := map[int32]map[int64]columns.Row{}
+		for row := range b.Rows() {
+			v.report.Rows++
+			switch again := v.see(row.Partition, row.Offset); {
+			case v.Source == nil || v.isInFork(row.Partition, row.Offset):
+				v.report.Outlived++
+			case again:
+				v.problemf("partition %d, offset %d: there is more than one row", row.Partition, row.Offset)
+			case row.Offset >= v.Head.Ends[row.Partition].Offset:
+				v.problemf("partition %d, offset %d: the row is beyond the end of the table", row.Partition, row.Offset)
+			case rows[row.Partition] == nil:
+				rows[row.Partition] = map[int64]columns.Row{row.Offset: row}
+			default:
+				rows[row.Partition][row.Offset] = row
+			}
+		}
+		for _, partition := range slices.Sorted(maps.Keys(rows)) {
+			if err := v.compare(ctx, partition, rows[partition]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// compare compares some rows of a partition with their records.
+func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]columns.Row) error {
+	offsets := slices.Sorted(maps.Keys(rows))
+	start, err := v.scan(ctx, v.Source, partition, offsets[0], offsets[len(offsets)-1]+1, func(r *record) error {
+		row, ok := rows[r.Offset]
+		if !ok {
+			return nil
+		}
+		delete(rows, r.Offset)
+		isUndecoded := row.Error != ""
+		for _, m := range v.makers {
+			m.batch.Reset()
+			if err := m.add(ctx, r); err != nil && !errors.Is(err, errNoColumn) {
+				return err
+			}
+			for made := range m.batch.Rows() {
+				if made.Digest == row.Digest {
+					v.report.Equal++
+					return nil
+				}
+				isUndecoded = isUndecoded || made.Error != ""
+			}
+		}
+		if isUndecoded {
+			v.report.Undecoded++
+		} else {
+			v.problemf("partition %d, offset %d: the row differs from the record", partition, r.Offset)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, offset := range slices.Sorted(maps.Keys(rows)) {
+		if offset < start || v.IsCompacted {
+			v.report.Outlived++
+		} else {
+			v.problemf("partition %d, offset %d: the row has no committed record", partition, offset)
+		}
+	}
+	return nil
+}
+
+func (v *verifier) findMissingRows(ctx context.Context) error {
+	for _, partition := range slices.Sorted(maps.Keys(v.Head.Ends)) {
+		end := v.Head.Ends[partition].Offset
+		if d := v.Head.Diverged; d != nil && d.Partition == partition {
+			end = d.Common.Offset
+		}
+		_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *record) error {
+			mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && r.Timestamp <= v.Head.Totals.ExpiredUpTo
+			if !v.see(partition, r.Offset) && !mayHaveExpired {
+				v.problemf("partition %d, offset %d: the record has no row", partition, r.Offset)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scan calls use for the committed records of a partition from an offset up to an end. It returns the log start offset.
+func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end int64, use func(*record) error) (start int64, _ error) {
+	i := slices.IndexFunc(s.Leaders, func(l Leader) bool { return l.Partition == partition })
+	if i < 0 {
+		return 0, blamef(CauseLog, "partition %d has no leader", partition)
+	}
+	c := &cursor{Leader: s.Leaders[i], Range: plan.Range{To: plan.End{Offset: from, Epoch: -1}}}
+	for c.To.Offset < end {
+		f, err := k.Log.Fetch(ctx, s, c.Leader, c.To, fetchBytes)
+		switch start = max(start, f.Start); {
+		case err != nil:
+			return 0, c.explain(err)
+		case f.Fork != nil:
+			return start, nil
+		case f.Start > c.To.Offset:
+			c.To.Offset = f.Start
+		case len(f.Batches) > 0:
+			c.emptyFetches = 0
+		case c.emptyFetches == 10*maxEmptyFetches:
+			return 0, c.explain(errors.New("the leader gives no records"))
+		default:
+			c.emptyFetches++
+		}
+		for _, b := range f.Batches {
+			if b.BaseOffset() >= end {
+				return start, nil
+			}
+			err := eachRecord(b, partition, c.To.Offset, func(r *record) error {
+				if r.Offset >= end {
+					return nil
+				}
+				return use(r)
+			})
+			if err != nil {
+				return 0, err
+			}
+			c.To.Offset = b.NextOffset()
+		}
+	}
+	return start, nil
+}

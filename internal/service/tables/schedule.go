@@ -1,0 +1,310 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	tick = 500 * time.Millisecond
+	// minGap bounds the commits that a reader can cause with flushes.
+	minGap = 500 * time.Millisecond
+	// patience is how long a trouble is not logged. A change of leaders is over by then.
+	patience = 30 * time.Second
+)
+
+// topic is a topic that asks for a table. It never changes.
+type topic struct {
+	keeper.Source // Its leaders are this broker.
+
+	interval       time.Duration
+	retention      int64 // Of the table, in milliseconds.
+	topicRetention int64 // Negative for none.
+}
+
+// readTopic returns nil unless the topic asks for a table.
+func (s *service) readTopic(m broker.Metadata, name string) *topic {
+	t, ok := m.Topic(name)
+	if !ok {
+		return nil
+	}
+	mode, err := columns.ParseMode(t.Settings(config.Table))
+	if err != nil {
+		return nil
+	}
+	source, _ := s.readSource(m, name, mode)
+	out := &topic{source, t.Settings.DurationFromMillis(config.TableInterval), t.Settings.Int(config.TableRetention), t.Settings.Int(config.RetentionMs)}
+	if t.Settings(config.CleanupPolicy) == "compact" {
+		out.topicRetention = -1
+	}
+	return out
+}
+
+func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) (keeper.Source, bool) {
+	t, ok := m.Topic(name)
+	source := keeper.Source{Topic: name, TopicID: t.ID, Partitions: int32(len(t.Partitions)), Mode: mode, MetadataOffset: m.Offset()}
+	for i, l := range t.Partitions {
+		if l.Broker == s.node.NodeID {
+			source.Leaders = append(source.Leaders, keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch})
+		}
+	}
+	return source, ok
+}
+
+// job is what appends and upkeep have in common. The lock of the service guards it.
+type job struct {
+	isRunning bool
+	startedAt time.Time
+	// isUnpublished means that version-hint.text lacks a commit of this job.
+	isUnpublished bool
+
+	err          error // Of the last run.
+	failures     int
+	failingSince time.Time
+	isLogged     bool
+	retryAt      time.Time
+}
+
+// feed is the state of the appends for one topic.
+type feed struct {
+	job
+	topic *topic
+
+	took    time.Duration
+	hasMore bool
+	lag     keeper.Lag
+	// flushed is closed after the next run. It is nil unless somebody waits.
+	flushed chan struct{}
+}
+
+// chore is the state of the upkeep of one table.
+type chore struct{ job }
+
+func (f *feed) isDue(now time.Time) bool {
+	switch since := now.Sub(f.startedAt); {
+	case f.isRunning || len(f.topic.Leaders) == 0:
+		return false
+	case f.flushed != nil && since >= minGap:
+		return true
+	case f.err != nil:
+		return !now.Before(f.retryAt)
+	default:
+		// A record that has just missed a run is in the table when the next one ends. So begin that earlier.
+		return f.hasMore || since >= max(f.topic.interval-f.took, f.topic.interval/2)
+	}
+}
+
+func (s *service) schedule() {
+	timer := time.NewTicker(tick)
+	defer timer.Stop()
+	for {
+		s.startDueJobs()
+		select {
+		case <-timer.C:
+		case <-s.wake:
+		case <-s.life.Done():
+			return
+		}
+	}
+}
+
+func (s *service) wakeUp() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// refreshLocked brings the feeds up to the newest metadata.
+func (s *service) refreshLocked() broker.Metadata {
+	m := s.node.Metadata()
+	if m.Offset() == s.mu.metadataOffset {
+		return m
+	}
+	before := s.mu.feeds
+	s.mu.metadataOffset, s.mu.feeds = m.Offset(), map[string]*feed{}
+	for _, name := range m.TopicsWith(config.Table) {
+		t, f := s.readTopic(m, name), before[name]
+		if t == nil {
+			continue
+		}
+		if f == nil || f.topic.TopicID != t.TopicID || len(t.Leaders) == 0 { // What another broker leads is its trouble.
+			f = new(feed)
+		}
+		f.topic, s.mu.feeds[name] = t, f
+	}
+	return m
+}
+
+func (s *service) startDueJobs() {
+	now, heads, reach := time.Now(), s.journal.known(), s.node.BackupReach()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := s.refreshLocked()
+	for _, f := range s.mu.feeds {
+		if f.isDue(now) {
+			t, flushed, publish := f.topic, f.flushed, f.isUnpublished
+			f.isRunning, f.startedAt, f.flushed = true, now, nil
+			s.running.Go(func() { s.runFeed(f, t, publish, flushed) })
+		}
+	}
+	for id := range s.mu.chores {
+		if heads[id] == nil {
+			delete(s.mu.chores, id)
+		}
+	}
+	for id, h := range heads {
+		c, p := s.mu.chores[id], s.policyLocked(h, reach)
+		if c != nil && (c.isRunning || now.Before(c.retryAt)) {
+			continue
+		}
+		publish := c != nil && c.isUnpublished
+		if !publish && (s.node.IsDrill || len(h.Due(now.UnixMilli(), p, s.keeper.Rules)) == 0 || !s.keepsUp(m, h)) {
+			delete(s.mu.chores, id)
+			continue
+		}
+		c = cmp.Or(c, new(chore))
+		c.isRunning, c.startedAt, s.mu.chores[id] = true, now, c
+		s.running.Go(func() { s.runUpkeep(c, h, publish) })
+	}
+}
+
+// policyLocked has no retention for a table that is off, because its topic may be gone or another one.
+func (s *service) policyLocked(h *plan.Head, reach time.Duration) plan.Policy {
+	p := plan.Policy{Generation: s.node.Generation, Retention: -1, BackupReach: reach.Milliseconds()}
+	if f := s.mu.feeds[h.Topic]; f != nil && f.topic.retention >= 0 && keeper.CheckOwner(h, &f.topic.Source) == nil {
+		p.Retention = f.topic.retention
+	}
+	return p
+}
+
+// keepsUp reports whether this broker does the upkeep of a table: the leader of its first partition, or else that of the journal.
+func (s *service) keepsUp(m broker.Metadata, h *plan.Head) bool {
+	t, ok := m.Topic(h.Topic)
+	if !ok || t.Partitions[0].Broker < 0 {
+		t, ok = m.Topic(config.TablesTopic)
+	}
+	return ok && t.Partitions[0].Broker == s.node.NodeID
+}
+
+func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.Lag, err error) {
+	if err := keeper.CheckOwner(h, &t.Source); err != nil {
+		return lag, err
+	}
+	err = s.looks.run(ctx, func() (err error) {
+		lag, err = s.keeper.Look(ctx, &t.Source, h)
+		return err
+	})
+	if h != nil && h.Diverged != nil {
+		lag.HasWork, err = false, keeper.ExplainDivergence(t.Topic)
+	}
+	return lag, err
+}
+
+func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}) {
+	ctx, name := s.life, plan.NameOf(t.Topic)
+	if s.journal.known() == nil || flushed != nil {
+		_, _ = s.journal.Read(ctx) // Append reports the error.
+	}
+	h := s.journal.known().Named(name)
+	lag, err := s.look(ctx, t, h)
+	s.mu.Lock()
+	f.lag = lag // The job may wait for long.
+	s.mu.Unlock()
+
+	var result keeper.Appended
+	var took time.Duration
+	if publish = publish && h != nil; lag.HasWork || publish {
+		err = s.appends.run(ctx, func() (err error) {
+			began := time.Now()
+			if err = s.checkMayWrite(ctx); err == nil && publish {
+				err = s.keeper.Publish(ctx, h.ID)
+			}
+			if err == nil && lag.HasWork {
+				publish = false
+				result, err = s.keeper.Append(ctx, &t.Source)
+			}
+			took = time.Since(began)
+			return err
+		})
+		lag, _ = s.look(ctx, t, s.journal.known().Named(name)) // The next run reports the error.
+	}
+	s.metrics.countAppend(result)
+	for _, g := range result.Gaps {
+		s.log.Warn("a table has a gap, because its topic has deleted records first", slog.String("topic", t.Topic),
+			slog.Int("partition", int(g.Partition)), slog.Int64("from", g.Start), slog.Int64("to", g.End), runbook.TableStopped.Attr())
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Without progress the job has lost a race, or has old metadata. It tries again at the next tick.
+	if f.lag, f.took, f.hasMore = lag, took, result.HasMore; result.HasMore && result.Bytes > 0 {
+		s.wakeUp()
+	}
+	if s.finishLocked(&f.job, t.Topic, err, publish, min(t.interval, patience)); flushed != nil {
+		close(flushed)
+	}
+}
+
+func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
+	ctx := s.life
+	err := s.upkeeps.run(ctx, func() (err error) {
+		if err = s.checkMayWrite(ctx); err == nil && publish {
+			err = s.keeper.Publish(ctx, h.ID)
+		}
+		if err != nil {
+			return err
+		}
+		reach := s.node.BackupReach()
+		s.mu.Lock()
+		s.refreshLocked() // The job may have waited for long, and the retention may be longer now.
+		p := s.policyLocked(h, reach)
+		s.mu.Unlock()
+		publish = false
+		result, err := s.keeper.Upkeep(ctx, h.ID, p)
+		s.metrics.countUpkeep(result)
+		return err
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.finishLocked(&c.job, h.Topic, err, publish, 5*time.Minute)
+}
+
+// finishLocked notes the end of a run. wasUnpublished means that the run may not have mended version-hint.text.
+func (s *service) finishLocked(j *job, topic string, err error, wasUnpublished bool, maxPause time.Duration) {
+	j.isRunning, j.err = false, err
+	j.isUnpublished = err != nil && (wasUnpublished || errors.Is(err, keeper.ErrNotPublished))
+	if err == nil {
+		if j.isLogged {
+			s.log.Info("a table goes on", slog.String("topic", topic))
+		}
+		j.failures, j.isLogged = 0, false
+		return
+	}
+	if j.failures++; j.failures == 1 {
+		j.failingSince = time.Now()
+	}
+	j.retryAt = time.Now().Add(retry.Doubling(time.Second, maxPause)(j.failures))
+	cause := keeper.CauseOf(err)
+	attrs := []slog.Attr{slog.String("topic", topic), slog.String("cause", string(cause)), slog.Any("err", err)}
+	switch {
+	case j.isLogged || s.life.Err() != nil:
+	case cause == keeper.CauseDiverged || cause == keeper.CauseName:
+		j.isLogged = true
+		s.log.LogAttrs(s.life, slog.LevelError, "a table has stopped", append(attrs, runbook.TableStopped.Attr())...)
+	case time.Since(j.failingSince) >= patience:
+		j.isLogged = true
+		s.log.LogAttrs(s.life, slog.LevelWarn, "a table waits", append(attrs, runbook.TableStopped.Attr())...)
+	}
+}

@@ -1,0 +1,103 @@
+package tables
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
+)
+
+const (
+	registryTimeout = 5 * time.Second
+	// registryRest is how long jobs fail at once after the registry has not answered in time. Each would else hold a
+	// thread for registryTimeout, also against tables that need no registry.
+	registryRest = 15 * time.Second
+	// schemaLifetime bounds the harm of a registry that was replaced by one with other ids.
+	schemaLifetime = 10 * time.Minute
+)
+
+var errNoRegistry = errors.New("there is no schema registry; set " + config.RegistryListener + " or " + config.TablesRegistry +
+	", or choose " + config.Table + "=raw or text")
+
+// schemaSource fetches schemas, and remembers them. Any goroutine may use it.
+type schemaSource struct {
+	client   *schemas.Client
+	exists   func() bool
+	maxBytes int
+
+	mu struct {
+		sync.Mutex
+
+		known     map[schemaKey]*schema.Schema
+		bytes     int
+		clearedAt time.Time
+		failedAt  time.Time
+		failure   error
+	}
+}
+
+// schemaKey has the topic, because its subject chooses the context of an id.
+type schemaKey struct {
+	id    schemaid.ID
+	topic string
+}
+
+func newSchemaSource(node broker.TablesAccess, maxBytes int) (*schemaSource, error) {
+	s := &schemaSource{maxBytes: maxBytes, exists: func() bool { return true }}
+	o := schemas.Options{URL: node.Settings(config.TablesRegistry)}
+	if o.URL == "" {
+		// An empty registry denies each id. If the producers use another one, all rows would be errors for ever.
+		o.Handler, s.exists = node.OwnRegistry, func() bool {
+			_, ok := node.Metadata().Topic(node.Settings(config.RegistryTopic))
+			return ok
+		}
+	}
+	var err error
+	if s.client, err = schemas.New(o); err != nil {
+		return nil, fmt.Errorf("setting %s: %w", config.TablesRegistry, err)
+	}
+	return s, nil
+}
+
+func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, topic string) (*schema.Schema, error) {
+	key := schemaKey{id, topic}
+	if found, err := s.recall(key); found != nil || err != nil {
+		return found, err
+	}
+	if !s.exists() {
+		return nil, errNoRegistry
+	}
+	asking, cancel := context.WithTimeout(ctx, registryTimeout)
+	defer cancel()
+	found, err := serde.FetchSchema(asking, s.client, id, topic+"-value")
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		s.mu.known[key], s.mu.bytes = found, s.mu.bytes+found.Size()
+	} else if asking.Err() != nil && ctx.Err() == nil {
+		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", registryTimeout)
+		err = s.mu.failure
+	}
+	return found, err
+}
+
+func (s *schemaSource) recall(key schemaKey) (*schema.Schema, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.bytes > s.maxBytes || time.Since(s.mu.clearedAt) > schemaLifetime {
+		s.mu.known, s.mu.bytes, s.mu.clearedAt = map[schemaKey]*schema.Schema{}, 0, time.Now()
+	}
+	if found := s.mu.known[key]; found != nil || time.Since(s.mu.failedAt) > registryRest {
+		return found, nil
+	}
+	return nil, s.mu.failure
+}

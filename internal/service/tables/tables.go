@@ -1,0 +1,168 @@
+// Package tables is the service that keeps an Apache Iceberg table for each topic with the setting moldau.table.
+// docs/guide/tables.md describes it for users, and docs/internals/adr/0036-tables.md says why it is built as it is.
+//
+// No broker is in charge. Each one reads the partitions that it leads, and commits by a conditional append to the
+// journal __moldau_tables (journal.go). Package keeper does that work, and this package says when (schedule.go).
+// catalog.go serves Iceberg's REST catalog, and commands.go the command `moldau tables`.
+//
+// The node starts the service only if it has moldau.tables.url.
+package tables
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
+	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// maxAppends and maxUpkeeps are the jobs that may wait for the store at once. With 50 ms for each request, they
+	// serve some 2,000 busy tables a minute. Each may hold a temporary file of Rules.FileBytes, and upkeep two.
+	maxAppends, maxUpkeeps = 16, 8
+	// maxLooks bounds the batches in memory that only tell the lag.
+	maxLooks = 2
+	// maxCommands bounds the requests of `moldau tables` that are served at once.
+	maxCommands = 64
+
+	// A job holds a row group, its encoding and the garbage of both; a merge holds two groups.
+	groupsPerThread = 8
+	maxGroupBytes   = 32 << 20
+	// minThreadBytes leaves room for a fetch and for zstd.
+	minThreadBytes = 16 << 20
+)
+
+// service is the service of one broker. Any goroutine may use it.
+type service struct {
+	node    broker.TablesAccess
+	log     *slog.Logger
+	keeper  *keeper.Keeper
+	journal *headJournal
+	schemas *schemaSource
+	metrics *metrics
+
+	life    context.Context // Ends in Close.
+	end     context.CancelFunc
+	running sync.WaitGroup
+	wake    chan struct{}
+
+	appends, upkeeps, looks, threads semaphore
+	commands, previews, loads        *slots.Pool
+
+	mu struct {
+		sync.Mutex
+
+		metadataOffset int64
+		feeds          map[string]*feed  // By topic.
+		chores         map[string]*chore // By the id of the table.
+	}
+	// generation is locked while one job asks the store for all.
+	generation struct {
+		sync.Mutex
+
+		checkedAt time.Time
+	}
+	isReplaced atomic.Bool
+}
+
+// Start starts the service; see broker.Config.Tables.
+func Start(node broker.TablesAccess) (broker.Tables, error) {
+	return StartWithRules(node, plan.DefaultRules())
+}
+
+// StartWithRules is Start with other numbers for upkeep. All brokers of a cluster should have the same.
+func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, error) {
+	memory, threads := node.Settings.Int(config.TablesMemoryBytes), node.Settings.Int(config.TablesThreads)
+	if threads == 0 {
+		threads = max(min(int64(runtime.GOMAXPROCS(0)/4), memory/minThreadBytes), 1)
+	} else if threads*minThreadBytes > memory {
+		return nil, fmt.Errorf("%s=%d needs %s of at least %d", config.TablesThreads, threads, config.TablesMemoryBytes, threads*minThreadBytes)
+	}
+	s := &service{
+		node: node, log: node.Logger, wake: make(chan struct{}, 1),
+		appends: make(semaphore, maxAppends), upkeeps: make(semaphore, maxUpkeeps), looks: make(semaphore, maxLooks), threads: make(semaphore, threads),
+		commands: slots.NewPool(maxCommands), previews: slots.NewPool(2), loads: slots.NewPool(maxLoads),
+	}
+	var err error
+	if s.schemas, err = newSchemaSource(node, int(memory/16)); err != nil {
+		return nil, err
+	}
+	s.life, s.end = context.WithCancel(context.Background())
+	s.mu.metadataOffset, s.mu.chores = -1, map[string]*chore{}
+	s.journal = newHeadJournal(s.life, node.RegistryAccess)
+	s.keeper = &keeper.Keeper{
+		Store: node.Store, Place: node.Place, Generation: node.Generation, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
+		FetchSchema: s.schemas.fetch, MayDelete: node.CheckGeneration,
+		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run,
+		NewFile: func() (keeper.File, error) { return node.NewFile() },
+		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,
+	}
+	s.metrics = newMetrics(s)
+	if err := s.listen(); err != nil {
+		s.end()
+		return nil, err
+	}
+	s.journal.follower.Start()
+	s.running.Go(s.schedule)
+	return s, nil
+}
+
+// Close implements broker.Tables. It commits nothing, because the next leader reads the records again.
+func (s *service) Close() {
+	s.end()
+	s.running.Wait()
+	s.journal.follower.Wait()
+	s.schemas.client.Close()
+}
+
+// generationLifetime is how long a replaced cluster may still add files of its own. It deletes none in that time.
+const generationLifetime = time.Minute
+
+var errDrill = errors.New("this cluster was restored with --read-only, and changes no table")
+
+// checkMayWrite returns an error if the tables belong to another generation of the cluster.
+func (s *service) checkMayWrite(ctx context.Context) error {
+	if s.node.IsDrill {
+		return keeper.Blame(keeper.CauseRestore, errDrill)
+	}
+	g := &s.generation
+	if g.TryLock() { // An outage of the backup's store must not stop the tables.
+		defer g.Unlock()
+		if time.Since(g.checkedAt) > generationLifetime {
+			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+			defer cancel()
+			if err := s.node.CheckGeneration(ctx); err == nil || errors.Is(err, broker.ErrReplaced) {
+				s.isReplaced.Store(err != nil)
+			}
+			g.checkedAt = time.Now()
+		}
+	}
+	if s.isReplaced.Load() {
+		return keeper.Blame(keeper.CauseRestore, broker.ErrReplaced)
+	}
+	return nil
+}
+
+// A semaphore serves its callers in the order of their arrival.
+type semaphore chan struct{}
+
+func (s semaphore) run(ctx context.Context, work func() error) error {
+	select {
+	case s <- struct{}{}:
+		defer func() { <-s }()
+		return work()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,115 @@
+// Package tablestate has the tagged field (KIP-482) of DescribeCluster with which `moldau tables` talks to the service
+// of a broker. Each broker knows all tables, but only the lag and the troubles of the partitions that it leads.
+// Apache Kafka, and a broker without moldau.tables.url, answer without the field.
+package tablestate
+
+import (
+	"encoding/json"
+
+	"github.com/moldau-broker/moldau/protocol/tagged"
+)
+
+// The field in the request and in the response.
+const (
+	RequestField tagged.Field[Request] = tagged.Tables
+	ReplyField   tagged.Field[Reply]   = tagged.Tables
+)
+
+// Action is what a client asks for. Each needs the right Read on the topic.
+type Action string
+
+// The actions. Each but Preview answers as Status does.
+const (
+	Status  Action = "status"  // Without a topic: all tables that the client may read.
+	Flush   Action = "flush"   // Commits now, and waits a few seconds for that.
+	Preview Action = "preview" // Converts the newest records that this broker leads, and stores nothing.
+	Resume  Action = "resume"  // Also needs AlterConfigs.
+	Drop    Action = "drop"    // Also needs Delete. The topic must not ask for the table.
+)
+
+// Request is a question to one broker.
+type Request struct {
+	Action Action `json:"action"`
+	Topic  string `json:"topic,omitzero"`
+	Mode   string `json:"mode,omitzero"` // For Preview.
+	// TableID is for Resume and Drop, so that they hit the table which the user has seen.
+	TableID string `json:"table_id,omitzero"`
+	// OnlyCheck lets Resume and Drop check the rights and the table, and change nothing.
+	OnlyCheck bool `json:"only_check,omitzero"`
+}
+
+// Reply is the answer of one broker.
+type Reply struct {
+	Error string `json:"error,omitzero"`
+	// IsTemporary means that the same request may succeed soon.
+	IsTemporary bool `json:"is_temporary,omitzero"`
+
+	URL     string  `json:"url,omitzero"` // moldau.tables.url, which has no secret.
+	Tables  []Table `json:"tables,omitempty"`
+	Preview *Sample `json:"preview,omitempty"`
+}
+
+// Table is a table, or a topic that waits for one. A topic has two if its earlier namesake's table still exists.
+type Table struct {
+	Name  string `json:"name"`
+	Topic string `json:"topic"`
+	// Mode is the topic's moldau.table. It is "off" if the topic is gone.
+	Mode string `json:"mode"`
+
+	ID         string `json:"id,omitzero"` // Empty while there is no table.
+	Location   string `json:"location,omitzero"`
+	Serial     int64  `json:"serial"` // Rises with each change.
+	UpdatedAt  int64  `json:"updated_at_ms"`
+	Rows       int64  `json:"rows"`
+	ErrorRows  int64  `json:"error_rows"`
+	Files      int64  `json:"files"`
+	Bytes      int64  `json:"bytes"`
+	GapOffsets int64  `json:"gap_offsets"`
+	// Head is a plan.Head. It is set only if the request names the topic.
+	Head json.RawMessage `json:"head,omitempty"`
+
+	LagOffsets int64   `json:"lag_offsets"`
+	LagSeconds float64 `json:"lag_seconds"`
+	// Cause is a keeper.Cause, and Trouble says more. Both are empty if all is well.
+	Cause   string `json:"cause,omitzero"`
+	Trouble string `json:"trouble,omitzero"`
+}
+
+// Sample is what some records would make of a table.
+type Sample struct {
+	Name       string   `json:"name"`
+	Columns    []Column `json:"columns"`
+	Rows       int      `json:"rows"`
+	ErrorRows  int      `json:"error_rows"`
+	FirstError string   `json:"first_error,omitzero"`
+}
+
+// Column is a top column.
+type Column struct {
+	Name string `json:"name"`
+	Type string `json:"type"`
+}
+
+// The results of Table.State.
+const (
+	Running  = "running"
+	Starting = "starting" // There is no table yet.
+	Off      = "off"
+	Waiting  = "waiting" // It goes on by itself when the cause is gone.
+	Stopped  = "stopped" // It needs a person.
+)
+
+// State sums up a table in one word.
+func (t Table) State() string {
+	switch {
+	case t.Cause == "diverged" || t.Cause == "name" || t.Cause == "restore":
+		return Stopped
+	case t.Trouble != "":
+		return Waiting
+	case t.Mode == "off":
+		return Off
+	case t.ID == "":
+		return Starting
+	}
+	return Running
+}
