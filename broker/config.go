@@ -52,6 +52,9 @@ type Config struct {
 	// Tables starts the service for Iceberg tables, if moldau.tables.url is set. It needs Registry. The moldau command
 	// sets it. Without it, that setting is refused.
 	Tables func(TablesAccess) (Tables, error)
+	// Mirrors creates the coordinator of mirrors, if moldau.mirror.sources is set. The moldau command and package
+	// brokertest set it. Without it, that setting is refused.
+	Mirrors func(MirrorAccess) (Mirrors, error)
 
 	// FS is the file system of Dir. Default vfs.OS.
 	FS vfs.FS
@@ -99,7 +102,7 @@ func (c Config) dirOptions() (datadir.Options, error) {
 func (c Config) nodeOptions() (o node.Options, err error) {
 	o = node.Options{
 		Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer, Harness: node.Harness(c.Harness),
-		Registry: c.Registry, Tables: c.Tables,
+		Registry: c.Registry, Tables: c.Tables, Mirrors: c.Mirrors,
 	}
 	if o.Options, err = c.dirOptions(); err != nil {
 		return o, err

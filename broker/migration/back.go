@@ -70,6 +70,15 @@ func (r *Report) checkOwnTiering(where string, set map[string]string, nodes []*s
 	}
 }
 
+// checkNoMirror takes the setting out of set, so that no later rule objects, too.
+func (r *Report) checkNoMirror(where string, set map[string]string) {
+	if link := config.ParseMirrorLink(set[config.Mirror]); link.IsSet() {
+		delete(set, config.Mirror)
+		r.Add(Stops, KindSetting, where, "it is a mirror; Apache Kafka would not copy it, and would let producers write to it",
+			"run `moldau mirror promote "+link.Source+"`, or delete the topic")
+	}
+}
+
 func (r *Report) checkSegmentBytes(where string, set map[string]string) {
 	for _, name := range []string{config.SegmentBytes, "log." + config.SegmentBytes} {
 		if n, err := strconv.ParseInt(strings.TrimSpace(set[name]), 10, 64); err == nil && n < kafka4SegmentBytes && r.To.Kafka > metadata.Level39IV0 {

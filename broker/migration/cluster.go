@@ -106,6 +106,7 @@ func (r *Report) checkMetadata(c Cluster, nodes []*settings.Settings) {
 			r.checkOwnTiering(where, set, nodes)
 		}
 		if r.To.isKafka() {
+			r.checkNoMirror(where, set)
 			r.checkDynamicForKafka(where, set)
 			continue
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -88,7 +89,7 @@ func (r *nodeRestore) checkRoomForGaps(context.Context) error {
 			highest = max(highest, int64(p.LeaderEpoch), int64(p.PartitionEpoch), int64(r.cut.Partitions[idOf(t, p)].LeaderEpoch))
 		}
 	}
-	if r.gaps() < 1 || highest+(int64(r.gaps())+1)*epochGap > math.MaxInt32 || r.old.NextProducerID() > math.MaxInt64/2 {
+	if r.gaps() < 1 || highest+(int64(r.gaps())+1)*epochGap > math.MaxInt32 || r.old.NextProducerID() > batch.MirrorProducerStep/2 {
 		return fmt.Errorf("generation %d after the cut %v has no room for its epochs or producer ids; look below %s for objects that no cluster or restore has written",
 			r.generation, r.cut.Name, catalog.CutsFolder)
 	}

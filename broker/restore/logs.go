@@ -249,7 +249,8 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		}
 	}
 	for _, producer := range log.ProducerStates() {
-		if producer.TxnFirst < 0 {
+		// A mirror copies the true marker from its source. After a promotion, the leader aborts such a transaction.
+		if producer.TxnFirst < 0 || batch.IsMirroredProducer(producer.ProducerID) {
 			continue
 		}
 		fields := batch.DefaultHeaderFields(log.EndOffset(), p.epoch)

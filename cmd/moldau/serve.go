@@ -25,6 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/service/balancer"
 	"github.com/moldau-broker/moldau/internal/service/console"
+	"github.com/moldau-broker/moldau/internal/service/mirror"
 	"github.com/moldau-broker/moldau/internal/service/registry"
 	"github.com/moldau-broker/moldau/internal/service/tables"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -246,7 +247,7 @@ func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, ad
 // loadConfig reads the settings. Flags override environment variables, which override the
 // settings file.
 func (f *serveFlags) loadConfig() (broker.Config, error) {
-	cfg := broker.Config{Services: []broker.Service{console.Service(version), balancer.Service()}, Registry: registry.Start, Tables: tables.Start}
+	cfg := broker.Config{Services: []broker.Service{console.Service(version), balancer.Service()}, Registry: registry.Start, Mirrors: mirror.New, Tables: tables.Start}
 	set := map[string]string{}
 	for _, pair := range f.set {
 		key, value, ok := strings.Cut(pair, "=")

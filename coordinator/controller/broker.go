@@ -120,6 +120,9 @@ func (s *Shard) checkRegistration(st *handlerContext, existing *Broker, req *kms
 	if refusal := s.checkWasRestored(existing, req); refusal != nil {
 		return refusal
 	}
+	if refusal := s.checkKnowsMirrors(req); refusal != nil {
+		return refusal
+	}
 	return s.checkBrokerFeatures(req)
 }
 

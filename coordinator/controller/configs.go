@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"math"
@@ -196,7 +197,7 @@ func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record,
 	}
 	err := s.cfg.Schema.ValidateChange(r, before, after)
 	if err == nil {
-		return s.checkTieringAllowed(r, before, after)
+		return cmp.Or(s.checkTieringAllowed(r, before, after), s.checkNewMirror(r, before, after))
 	}
 	if refusal, ok := errors.AsType[*APIError](err); ok {
 		return refusal
@@ -267,6 +268,7 @@ type resourceConfigChange struct {
 	ConfigResource
 	ops     []ConfigAlteration
 	replace bool // Set for AlterConfigs, which deletes all settings not listed.
+	tags    kmsg.Tags
 }
 
 // incrementalAlterConfigs handles IncrementalAlterConfigs. The changes to each resource are
@@ -275,7 +277,7 @@ func (s *Shard) incrementalAlterConfigs(st *handlerContext, req *kmsg.Incrementa
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	changes := make([]resourceConfigChange, len(req.Resources))
 	for i, r := range req.Resources {
-		changes[i].ConfigResource = ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}
+		changes[i].ConfigResource, changes[i].tags = ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}, r.UnknownTags
 		for _, c := range r.Configs {
 			changes[i].ops = append(changes[i].ops, ConfigAlteration{c.Name, c.Op, c.Value})
 		}
@@ -352,14 +354,15 @@ func (s *Shard) recordsForConfigChange(c resourceConfigChange) ([]metadata.Recor
 	}
 	if c.replace {
 		for _, key := range slices.Sorted(maps.Keys(s.resourceConfig(c.ConfigResource))) {
-			if !slices.ContainsFunc(c.ops, func(o ConfigAlteration) bool { return o.Key == key }) {
+			// A tool that lists only the settings that it knows must not promote a mirror.
+			if key != config.Mirror && !slices.ContainsFunc(c.ops, func(o ConfigAlteration) bool { return o.Key == key }) {
 				c.ops = append(c.ops, ConfigAlteration{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 			}
 		}
 	}
-	recs, _, refusal := s.applyConfigAlterations(c.ConfigResource, c.ops)
+	recs, after, refusal := s.applyConfigAlterations(c.ConfigResource, c.ops)
 	if refusal == nil {
-		refusal = s.checkResourceExists(c.ConfigResource)
+		refusal = cmp.Or(s.checkResourceExists(c.ConfigResource), s.checkMirroredSettings(&c, after))
 	}
 	return recs, refusal
 }

@@ -337,7 +337,9 @@ func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []top
 			if ids[t.TopicID] = 0; n == 0 || n == 1 && s.isTopicAlsoRequestedByName(t.TopicID, topics) {
 				continue
 			}
-			d = s.findTopicToDeleteByID(t.TopicID, n)
+			if d = s.findTopicToDeleteByID(t.TopicID, n); d.refusal == nil {
+				_, d.refusal = s.checkIfLink(*d.name, &t.UnknownTags)
+			}
 		default:
 			n := names[*t.Topic]
 			if names[*t.Topic] = 0; n == 0 {

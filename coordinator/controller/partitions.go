@@ -51,6 +51,9 @@ func (s *Shard) addPartitions(st *handlerContext, req *kmsg.CreatePartitionsRequ
 	if !ok {
 		return nil, apiErrorWithoutMessage(kerr.UnknownTopicOrPartition)
 	}
+	if refusal := s.checkMayAddPartitions(req); refusal != nil {
+		return nil, refusal
+	}
 	have := len(t.Partitions)
 	switch {
 	case int(req.Count) == have:

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // OffsetCommit versions in which the coordinator's behavior changes.
@@ -138,11 +139,24 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if s.isOffsetMetadataTooLarge(rp.Metadata) {
 		return kerr.OffsetMetadataTooLarge.Code
 	}
+	if want, isConditional := mirrorstate.IfOffset.Get(&rp.UnknownTags); isConditional && want != s.offsetOrNone(req.Group, rt.Topic, rp.Partition) {
+		return kerr.OffsetOutOfRange.Code
+	}
 	if req.Version >= commitFirstRetention && req.Version <= commitLastRetention && req.RetentionTimeMillis != -1 {
 		c.expireMs = s.nowMs() + req.RetentionTimeMillis
 	}
 	s.queueRecords(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
 	return 0
+}
+
+// offsetOrNone returns a committed offset, or -1.
+func (s *Shard) offsetOrNone(group, topic string, partition int32) int64 {
+	if g := s.groups[group]; g != nil {
+		if c, ok := g.offsets[topic][partition]; ok {
+			return c.offset
+		}
+	}
+	return -1
 }
 
 // offsetCommitErrorResponse returns a response with the same error for all partitions.

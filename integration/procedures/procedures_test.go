@@ -105,6 +105,7 @@ var plays = map[string]struct {
 	"runbook.md: A consumer group is behind":                 {quick, playGroupBehind},
 	"runbook.md: A consumer group is ahead of its partition": {quick, playGroupAhead},
 	"runbook.md: A transaction stays open":                   {quick, playOpenTransaction},
+	"runbook.md: A mirror has stopped":                       {quick, playMirrorStopped},
 	"runbook.md: A coordinator does not answer":              {long, playNoCoordinator},
 	"runbook.md: The backup is late":                         {long, playBackupLate},
 	"runbook.md: Uploads to the bucket have stopped":         {long, playUploadsStopped},

@@ -19,7 +19,8 @@ const brokerPatience = 5 * time.Second
 // AnyBroker stands for the id of a broker if it does not matter which one answers.
 const AnyBroker = -1
 
-func sendToBroker[R kmsg.Response](ctx context.Context, cl *Client, id int32, req kmsg.Request) (resp R, _ error) {
+// SendToBroker sends a request to one broker or to AnyBroker, and waits at most five seconds for a named one.
+func SendToBroker[R kmsg.Response](ctx context.Context, cl *Client, id int32, req kmsg.Request) (resp R, _ error) {
 	if id == AnyBroker {
 		return sendToAnyBroker[R](ctx, cl, req)
 	}
@@ -70,7 +71,7 @@ func (cl *Client) PreferConnectedBroker(ctx context.Context) bool {
 	connected, _ := AskBrokers(ids, func(id int32) (bool, error) {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
-		resp, err := sendToBroker[*kmsg.ListPartitionReassignmentsResponse](ctx, cl, id, req)
+		resp, err := SendToBroker[*kmsg.ListPartitionReassignmentsResponse](ctx, cl, id, req)
 		if err != nil || resp.ErrorCode != 0 {
 			return false, errors.New("not connected")
 		}
@@ -91,7 +92,7 @@ func (cl *Client) ReadMetadata(ctx context.Context, broker int32, topics []strin
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(topics))) {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	return sendToBroker[*kmsg.MetadataResponse](ctx, cl, broker, req)
+	return SendToBroker[*kmsg.MetadataResponse](ctx, cl, broker, req)
 }
 
 // RegisteredBrokers returns the brokers of the cluster as one broker knows them. From Kafka 4.0 on, this
@@ -99,7 +100,7 @@ func (cl *Client) ReadMetadata(ctx context.Context, broker int32, topics []strin
 func (cl *Client) RegisteredBrokers(ctx context.Context, broker int32) ([]kmsg.DescribeClusterResponseBroker, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	resp, err := sendToBroker[*kmsg.DescribeClusterResponse](ctx, cl, broker, req)
+	resp, err := SendToBroker[*kmsg.DescribeClusterResponse](ctx, cl, broker, req)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +146,7 @@ func (cl *Client) DescribeDisks(ctx context.Context, brokers []int32, partitions
 		topics = append(topics, kmsg.DescribeLogDirsRequestTopic{Topic: topic, Partitions: numbers})
 	}
 	return AskBrokers(brokers, func(id int32) (Disks, error) {
-		resp, err := sendToBroker[*kmsg.DescribeLogDirsResponse](ctx, cl, id, &kmsg.DescribeLogDirsRequest{Topics: topics})
+		resp, err := SendToBroker[*kmsg.DescribeLogDirsResponse](ctx, cl, id, &kmsg.DescribeLogDirsRequest{Topics: topics})
 		if err != nil {
 			return Disks{}, err
 		}

@@ -81,6 +81,8 @@ func copyQuestion(req kmsg.Request) kmsg.Request {
 	switch req := req.(type) {
 	case *kmsg.MetadataRequest:
 		return new(*req)
+	case *kmsg.DescribeClusterRequest:
+		return new(*req)
 	case *kmsg.DescribeConfigsRequest:
 		return new(*req)
 	}

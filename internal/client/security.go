@@ -34,32 +34,51 @@ const SetupTimeout = 10 * time.Second
 
 // SecurityOptions converts the TLS and SASL settings of a Kafka client to franz-go options. The
 // result is empty for PLAINTEXT. setupTimeout limits the time to open a TLS connection.
-func SecurityOptions(settings map[string]string, setupTimeout time.Duration) ([]kgo.Opt, error) {
-	settings, err := config.ResolveProviderReferences(settings)
+func SecurityOptions(settings map[string]string, setupTimeout time.Duration) (opts []kgo.Opt, _ error) {
+	login, err := ReadLogin(settings, retry.Redial(new(net.Dialer).DialContext), setupTimeout)
 	if err != nil {
 		return nil, err
+	}
+	if login.UsesTLS {
+		opts = append(opts, kgo.Dialer(login.Dial))
+	}
+	if login.SASL != nil {
+		opts = append(opts, kgo.SASL(login.SASL))
+	}
+	return opts, nil
+}
+
+// Login is how a Kafka client reaches a cluster.
+type Login struct {
+	Bootstrap []string // From bootstrap.servers.
+	UsesTLS   bool
+	Dial      retry.DialFunc // With TLS, if UsesTLS is true.
+	SASL      sasl.Mechanism // Nil for none.
+}
+
+// ReadLogin reads the settings of a Kafka client, and the files that they name. dial opens a plain connection.
+func ReadLogin(settings map[string]string, dial retry.DialFunc, setupTimeout time.Duration) (Login, error) {
+	settings, err := config.ResolveProviderReferences(settings)
+	if err != nil {
+		return Login{}, err
 	}
 	get := keystore.NewClientSettingLookup(settings)
 	usesTLS, usesSASL, err := ParseSecurityProtocol(get("security.protocol"))
 	if err != nil {
-		return nil, err
+		return Login{}, err
 	}
-	var opts []kgo.Opt
+	login := Login{Bootstrap: config.SplitList(settings["bootstrap.servers"]), UsesTLS: usesTLS, Dial: dial}
 	if usesTLS {
 		stores, err := keystore.Load(get)
 		if err != nil {
-			return nil, err
+			return Login{}, err
 		}
-		opts = append(opts, kgo.Dialer(tlsDialer{stores, get, setupTimeout}.dial))
+		login.Dial = tlsDialer{stores, get, dial, setupTimeout}.dial
 	}
 	if usesSASL {
-		mechanism, err := newSASLMechanism(get)
-		if err != nil {
-			return nil, err
-		}
-		opts = append(opts, kgo.SASL(mechanism))
+		login.SASL, err = newSASLMechanism(get)
 	}
-	return opts, nil
+	return login, err
 }
 
 // ParseSecurityProtocol parses the setting security.protocol. An empty value means PLAINTEXT.
@@ -78,6 +97,7 @@ var errHandshake = errors.New("TLS handshake failed")
 type tlsDialer struct {
 	stores  keystore.KeyAndTrustStores
 	get     keystore.SettingLookup
+	plain   retry.DialFunc
 	timeout time.Duration
 }
 
@@ -92,7 +112,7 @@ func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
-	plain, err := retry.Redial(new(net.Dialer).DialContext)(ctx, network, addr)
+	plain, err := d.plain(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}

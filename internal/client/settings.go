@@ -51,7 +51,7 @@ func (cl *Client) ReadSettings(ctx context.Context, broker int32, resources []Re
 	for _, r := range resources {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name, ConfigNames: names})
 	}
-	resp, err := sendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
+	resp, err := SendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (cl *Client) ReadSettingSources(ctx context.Context, broker int32, resource
 	for _, r := range resources {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name})
 	}
-	resp, err := sendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
+	resp, err := SendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
 	if err != nil {
 		return nil, err
 	}

@@ -88,7 +88,7 @@ func (cl *Client) askOffsets(ctx context.Context, broker int32, q offsetQuestion
 		p.Partition, p.Timestamp, p.CurrentLeaderEpoch = o.Partition, q.timestamp, o.LeaderEpoch
 		t.Partitions, unanswered[o.TopicPartition] = append(t.Partitions, p), o
 	}
-	resp, err := sendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, broker, req)
+	resp, err := SendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, broker, req)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (cl *Client) EpochEnd(ctx context.Context, o *TieredOffsets, epoch int32) (
 	req.ReplicaID, req.Topics = -1, []kmsg.OffsetForLeaderEpochRequestTopic{{
 		Topic: o.Topic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: o.Partition, CurrentLeaderEpoch: o.LeaderEpoch, LeaderEpoch: epoch}},
 	}}
-	resp, err := sendToBroker[*kmsg.OffsetForLeaderEpochResponse](ctx, cl, o.Leader, req)
+	resp, err := SendToBroker[*kmsg.OffsetForLeaderEpochResponse](ctx, cl, o.Leader, req)
 	if err != nil {
 		return 0, 0, err
 	}

@@ -50,7 +50,7 @@ func (cl *Client) sendDescribeProducers(ctx context.Context, broker int32, req *
 	if broker == AnyBroker {
 		resp, err = SendRequest[*kmsg.DescribeProducersResponse](ctx, cl, req) // franz-go splits it by leader.
 	} else {
-		resp, err = sendToBroker[*kmsg.DescribeProducersResponse](ctx, cl, broker, req)
+		resp, err = SendToBroker[*kmsg.DescribeProducersResponse](ctx, cl, broker, req)
 	}
 	if err != nil {
 		return nil, err

@@ -50,7 +50,9 @@ var allowedImports = map[string][]string{
 	"integration/inprocess": {"broker/brokertest", "compat"},
 
 	// The brokers of tests have the schema registry, as those of the command have.
-	"broker/internal/harness/testcluster": {"broker", "coordinator", "internal/service/registry", "logstore", "protocol"},
+	"broker/internal/harness/testcluster": {"broker", "coordinator", "internal/service/mirror", "internal/service/registry", "logstore", "protocol"},
+	// These tests are the operator of two clusters.
+	"broker/internal/tests/mirrortest": {"broker", "internal/client", "internal/service", "logstore", "protocol"},
 	// This folder has only tests. They harm disks in memory, and check what `moldau cluster` makes of that.
 	"broker/internal/tests/tablestest": {"broker", "internal/client", "internal/schema", "internal/service", "internal/table", "logstore", "protocol"},
 	"broker/internal/tests/nodetest":   {"broker", "coordinator", "internal/client", "internal/operator", "logstore", "protocol"},
@@ -183,6 +185,7 @@ var purePackages = []string{
 	"broker/internal/replica/repair",
 	"broker/internal/backup/catalog",
 	"broker/internal/observe/telemetry/clients",
+	"broker/internal/replica/mirror/follow", "internal/service/mirror/plan",
 	"internal/operator/placement",
 	"internal/service/registry/record", "internal/service/registry/state",
 	"internal/table/columns", "internal/table/iceberg", "internal/table/plan",

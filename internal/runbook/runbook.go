@@ -33,6 +33,7 @@ const (
 	OldRecordsUnreadable Entry = "Old records cannot be read"
 	SharedBucket         Entry = "Two clusters use one bucket"
 	TableStopped         Entry = "A table waits or has stopped"
+	MirrorStopped        Entry = "A mirror has stopped"
 	WrongSetting         Entry = "A setting does not work"
 	Bug                  Entry = "Moldau has hit a bug"
 )

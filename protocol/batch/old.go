@@ -28,7 +28,8 @@ const (
 	atOldCRC        = 12
 	atOldAttributes = 17
 	// maxOldMessageBytes bounds a decompressed message, which is held in memory as Kafka holds it.
-	maxOldMessageBytes = 1 << 30
+	maxOldMessageBytes        = 1 << 30
+	maxFetchedOldMessageBytes = 16 << 20
 )
 
 // IsOldMessage reports whether in begins like a message of format 0 or 1. It looks only at the magic byte and
@@ -54,10 +55,19 @@ func OldLengthsAgree(in []byte) bool {
 // checks the message's CRC and returns a new batch with the same records and codec, and without a leader
 // epoch. That batch has another size than the message, so take positions from rest.
 func ParseStored(in []byte) (b Batch, rest []byte, err error) {
+	return parseStored(in, maxOldMessageBytes)
+}
+
+// ParseFetched is ParseStored for bytes from another cluster, which get less memory.
+func ParseFetched(in []byte) (b Batch, rest []byte, err error) {
+	return parseStored(in, maxFetchedOldMessageBytes)
+}
+
+func parseStored(in []byte, maxBytes int64) (b Batch, rest []byte, err error) {
 	if !IsOldMessage(in) {
 		return ParseFirstBatch(in)
 	}
-	outer, inner, rest, err := unpackOldMessage(in)
+	outer, inner, rest, err := unpackOldMessage(in, maxBytes)
 	if err != nil {
 		return nil, in, err
 	}
@@ -81,7 +91,7 @@ func ParseStoredHeader(in []byte) (h Batch, rest []byte, err error) {
 	if !IsOldMessage(in) {
 		return ParseFirstBatch(in)
 	}
-	outer, inner, rest, err := unpackOldMessage(in)
+	outer, inner, rest, err := unpackOldMessage(in, maxOldMessageBytes)
 	if err != nil {
 		return nil, in, err
 	}
@@ -111,14 +121,14 @@ type oldMessage struct {
 
 // unpackOldMessage checks the first message of in. inner has its records with their true offsets and
 // timestamps; it is never empty.
-func unpackOldMessage(in []byte) (outer oldMessage, inner []oldMessage, rest []byte, err error) {
+func unpackOldMessage(in []byte, maxBytes int64) (outer oldMessage, inner []oldMessage, rest []byte, err error) {
 	if Batch(in).Size() > len(in) {
 		return outer, nil, in, io.ErrUnexpectedEOF
 	}
 	outer, rest, err = parseOldMessage(in)
 	inner = []oldMessage{outer}
 	if err == nil && outer.codec != codec.None {
-		inner, err = decompressOldMessage(outer, in[atMagic])
+		inner, err = decompressOldMessage(outer, in[atMagic], maxBytes)
 	}
 	if err != nil {
 		return outer, nil, in, &CorruptError{Offset: Batch(in).BaseOffset(), Reason: fmt.Sprintf("message of format %d", in[atMagic]), Err: err}
@@ -155,7 +165,7 @@ func parseOldMessage(in []byte) (m oldMessage, rest []byte, err error) {
 	return m, rest, nil
 }
 
-func decompressOldMessage(outer oldMessage, magic byte) (inner []oldMessage, err error) {
+func decompressOldMessage(outer oldMessage, magic byte, maxBytes int64) (inner []oldMessage, err error) {
 	if magic == 0 && outer.codec == codec.LZ4 {
 		outer.value = codec.CorrectLZ4Header(outer.value)
 	}
@@ -164,7 +174,7 @@ func decompressOldMessage(outer oldMessage, magic byte) (inner []oldMessage, err
 		return nil, err
 	}
 	defer r.Close()
-	plain, err := io.ReadAll(io.LimitReader(r, maxOldMessageBytes))
+	plain, err := io.ReadAll(io.LimitReader(r, maxBytes))
 	for err == nil && (len(plain) > 0 || len(inner) == 0) {
 		var m oldMessage
 		if m, plain, err = parseOldMessage(plain); err == nil && m.codec != codec.None {

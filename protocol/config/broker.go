@@ -8,7 +8,7 @@ import (
 
 var brokerDefs = fillMissingBrokerSettingDocs(newSettingsTable(slices.Concat(
 	networkSettings(), logSettings(), coordinatorSettings(), shareGroupSettings(), streamsGroupSettings(),
-	clusterSettings(), securitySettings(), miscBrokerSettings(), moldauOnlySettings(), registrySettings(), tablesSettings(),
+	clusterSettings(), securitySettings(), miscBrokerSettings(), moldauOnlySettings(), registrySettings(), mirrorBrokerSettings(), tablesSettings(),
 )), topicDefs)
 
 // LookupBrokerSetting returns the definition of a broker setting. It ignores a

@@ -109,9 +109,10 @@ type Synonym struct {
 	Factor int64
 }
 
-// Variable returns the environment variable of a setting that only Moldau has, and "" for Kafka's settings.
+// Variable returns the environment variable of a setting that only Moldau has, and "" for Kafka's settings and
+// those of a topic.
 func (d *SettingDefinition) Variable() string {
-	if !strings.HasPrefix(d.Name, "moldau.") {
+	if ofTopic, _ := LookupTopicSetting(d.Name); ofTopic == d || !strings.HasPrefix(d.Name, "moldau.") {
 		return ""
 	}
 	return strings.ToUpper(strings.ReplaceAll(d.Name, ".", "_"))

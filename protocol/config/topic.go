@@ -49,7 +49,7 @@ const (
 	hour    = 60 * minute
 )
 
-var topicDefs = newSettingsTable(slices.Concat(topicSettings(), schemaIDSettings(), tableSettings()))
+var topicDefs = newSettingsTable(slices.Concat(topicSettings(), schemaIDSettings(), tableSettings(), []*SettingDefinition{mirrorTopicSetting()}))
 
 // LookupTopicSetting returns the definition of a topic setting.
 func LookupTopicSetting(name string) (*SettingDefinition, bool) {

@@ -8,6 +8,9 @@ const (
 	NodeState        = 0x4d48 // DescribeCluster; package nodestate.
 	Traffic          = 0x4d54 // DescribeCluster; package traffic.
 	Tables           = 0x4d49 // DescribeCluster; package tablestate.
+	MirrorReport     = 0x4d52 // DescribeCluster; package mirrorstate.
+	MirrorCommand    = 0x4d4d // DescribeCluster; package mirrorstate.
+	MirrorCondition  = 0x4d4d // IncrementalAlterConfigs, CreatePartitions, DeleteTopics and OffsetCommit; package mirrorstate.
 	NodeDirectory    = 10_000 // DescribeCluster; a node tells the id of its directory while a cluster forms.
 	HasMetadataLog   = 10_001 // DescribeCluster; a node tells that its metadata log is not empty.
 	DirState         = 0x4d44 // DescribeLogDirs; package dirstate.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // serveAlterConfigs serves AlterConfigs (33), versions 0 to 2. The new settings of a resource
@@ -52,7 +54,7 @@ func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *rp
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	resp.Resources = alterResourceConfigs(env, call, req.Resources, false, req.ValidateOnly,
 		func(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
-			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
+			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}, isByMirror: hasMirrorCondition(&r.UnknownTags)}
 			for _, c := range r.Configs {
 				a.ops = append(a.ops, controller.ConfigAlteration{Key: c.Name, Op: c.Op, Value: c.Value})
 			}
@@ -143,7 +145,8 @@ type configResource struct {
 // resourceConfigChanges holds the config changes that a request asks for on one resource.
 type resourceConfigChanges struct {
 	configResource
-	ops []controller.ConfigAlteration
+	ops        []controller.ConfigAlteration
+	isByMirror bool // It has the condition mirrorstate.IfLink.
 }
 
 // applyTo returns the settings that a resource has after the changes.
@@ -188,6 +191,11 @@ func (e *HandlerEnv) checkAlterConfigsResource(call *rpc.Request, r resourceConf
 			return e.checkLogLevelChange(r)
 		}
 		return e.checkBrokerConfigChange(call, r, older)
+	}
+	if r.isByMirror || slices.ContainsFunc(r.ops, func(o controller.ConfigAlteration) bool { return o.Key == config.Mirror }) {
+		if refusal := e.checkMayChangeMirrors(c); refusal != nil {
+			return refusal
+		}
 	}
 	return e.authorizeConfigAccess(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers include an error message.
 }

@@ -70,6 +70,7 @@ type HandlerEnv struct {
 	SharePartitions *share.Manager
 	Backup          Backup      // Nil unless moldau.backup.enable is true.
 	Tables          ServeTables // Nil without moldau.tables.url.
+	Mirrors         Mirrors     // Nil without moldau.mirror.sources.
 
 	// Authorizer decides what clients may do. Nil allows everything, as Kafka does without an
 	// authorizer. Handlers call IsAuthorized.

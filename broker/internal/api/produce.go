@@ -324,7 +324,8 @@ func newRejectedBatchProduceResult(err error, r *replica.Partition) produceResul
 	case kerr.InvalidProducerEpoch.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidTxnState.Code, kerr.NotEnoughReplicas.Code:
 		res.logStart = r.LogStartOffset()
 	}
-	if isErrorOfType[*replica.SchemasUnavailableError](err) || errors.Is(err, logdir.ErrFull) || errors.Is(err, replica.ErrEarlierTxnOpen) { // The code alone would mislead.
+	if isErrorOfType[*replica.SchemasUnavailableError](err) || errors.Is(err, logdir.ErrFull) || errors.Is(err, replica.ErrEarlierTxnOpen) ||
+		isErrorOfType[*replica.MirrorError](err) { // The code alone would mislead.
 		res.message = new(err.Error())
 	}
 	e, ok := errors.AsType[*batch.InvalidRecordsError](err)

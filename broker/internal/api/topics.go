@@ -29,6 +29,14 @@ func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 	for _, t := range req.Topics {
 		// Duplicate topics and the metadata topic need no authorization check, because the controller
 		// always rejects them.
+		if slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return c.Name == config.Mirror }) {
+			if refusal := env.checkMayChangeMirrors(call.Conn); refusal != nil {
+				rt := newCreateTopicErrorResult(t.Topic, refusal.Kerr)
+				rt.ErrorMessage = &refusal.Message
+				refused = append(refused, rt)
+				continue
+			}
+		}
 		if every || times[t.Topic] > 1 || t.Topic == metadataTopic || env.mayAccessTopic(call.Conn, kmsg.ACLOperationCreate, t.Topic) {
 			if refusal := env.checkNewTopic(call.Conn, t); refusal != nil && times[t.Topic] == 1 {
 				rt := newCreateTopicErrorResult(t.Topic, refusal.Kerr)
@@ -239,6 +247,8 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 		switch once := times[t.Topic] == 1; {
 		case once && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic):
 			rt.ErrorCode = kerr.TopicAuthorizationFailed.Code
+		case hasMirrorCondition(&t.UnknownTags) && env.checkMayChangeMirrors(call.Conn) != nil:
+			rt.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		case once && slices.Contains(protected, t.Topic):
 			rt.ErrorCode, rt.ErrorMessage = kerr.PolicyViolation.Code, &newProtectionError(t.Topic, "stop the registry, which needs one partition").Message
 		default:

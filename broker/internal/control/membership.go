@@ -93,6 +93,11 @@ func brokerRegistrationRequest(s *settings.Settings, dir *datadir.Dir, listeners
 	if s.Membership.HeartbeatInterval <= controller.ShortHeartbeatInterval {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureShortSession, MaxSupportedVersion: 1})
 	}
+	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureMirrors, MaxSupportedVersion: 1})
+	sources, _ := config.ParseMirrorSources(s.Values(config.MirrorSources)) // The settings were checked.
+	for _, source := range sources {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureMirrors + ":" + source.Name, MaxSupportedVersion: 1})
+	}
 	if s.Values(config.RegistryListener) != "" {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: api.FeatureSchemasTopic + s.Values(config.RegistryTopic), MaxSupportedVersion: 1})
 	}

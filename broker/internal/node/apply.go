@@ -82,6 +82,9 @@ func (b *brokerRole) updateReplicationSettings(im *controller.Image) {
 	throttles.Leader.SetRate(time.Now(), v.Int(config.LeaderThrottledRate))
 	throttles.Follower.SetRate(time.Now(), v.Int(config.FollowerThrottledRate))
 	b.fetchers.SetFetchersPerLeader(int(v.Int("num.replica.fetchers")))
+	if b.mirrors.isOn() {
+		b.mirrors.SetRate(v.Int(config.MirrorRate))
+	}
 }
 
 // disconnectFencedBrokers ends the requests to fenced brokers. A frozen broker would otherwise keep them, and

@@ -52,6 +52,7 @@ type brokerRole struct {
 	deadLetters     deadLetterWriter
 	backup          backupRole          // Unused without moldau.backup.enable.
 	telemetry       *telemetry.Receiver // Nil without an admin listener.
+	mirrors         mirrorRole
 	env             *api.HandlerEnv
 	server          atomic.Pointer[server.Server] // Of the client listeners.
 
@@ -109,6 +110,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		Tiering:         b.tiering.forReplicas(),
 		Fetch:           b.fetchers.OnPartitionChanged,
 		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
+		Mirror:          b.mirrors.onChanged,
 		AssignDirectory: b.directories.Notify,
 		ReportLogs:      b.logReports.Notify,
 		CheckSchemaID:   n.registry.checker(),
@@ -157,6 +159,9 @@ func (b *brokerRole) createHandlers(context.Context) error {
 	e.Transactions, e.TxnRouter, e.ProducerIDs = c.Transactions, c.Transactions, c.Transactions.ProducerIDs
 	e.Replicas, e.SharePartitions, e.Telemetry = b.replicas, b.sharePartitions, b.telemetry
 	e.Fetches = api.NewFetchSessions(s.Requests.FetchSessions, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
+	if b.mirrors.isOn() {
+		e.Mirrors = &b.mirrors
+	}
 	if s.Tables.URL != "" {
 		e.Tables = n.tables.serve
 	}

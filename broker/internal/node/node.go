@@ -44,6 +44,7 @@ type Options struct {
 	Services []Service
 	Registry func(RegistryAccess) (Registry, error)
 	Tables   func(TablesAccess) (Tables, error)
+	Mirrors  func(MirrorAccess) (Mirrors, error)
 	Listen   func(network, address string) (net.Listener, error)
 	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	LogLevel *slog.LevelVar
@@ -115,7 +116,7 @@ func New(o Options) *Node {
 	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: func() admin.Health { return checkHealth(n) }}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
-	n.broker, n.registry, n.tables = &brokerRole{node: n}, &registryHost{node: n}, &tablesHost{node: n}
+	n.broker, n.registry, n.tables = &brokerRole{node: n, mirrors: mirrorRole{node: n}}, &registryHost{node: n}, &tablesHost{node: n}
 	return n
 }
 

@@ -31,6 +31,7 @@ func (n *Node) steps() []step {
 		// First, so that a liveness probe does not kill a node that waits for others or recovers its logs.
 		{n.admin.open, n.admin.close, always},
 		{n.setUpSecurity, nil, always},
+		{b.mirrors.create, nil, broker},
 		// Closing writes the clean-shutdown file. All that can write to a log must be below this row.
 		{n.openDataDir, n.closeDataDir, always},
 		{n.watchCertificates, n.certificates.stop, always},
@@ -64,6 +65,7 @@ func (n *Node) steps() []step {
 		{n.tables.start, n.tables.stop, broker && n.Settings.Tables.URL != ""},
 		{n.startControllerLoops, nil, !broker},
 
+		{b.mirrors.start, b.mirrors.loops.stop, broker},
 		{n.startServices, n.services.stop, always},
 		{n.announce, nil, always},
 	}
@@ -107,8 +109,8 @@ func Check(ctx context.Context, o Options) error {
 	if err := n.setUpSecurity(ctx); err != nil || !n.Settings.Roles.Broker {
 		return err
 	}
-	var err error
-	if n.Settings.Remote.URL != "" {
+	err := n.broker.mirrors.create(ctx)
+	if err == nil && n.Settings.Remote.URL != "" {
 		_, err = n.openStore()
 	}
 	if err == nil && n.Settings.Tables.URL != "" {

@@ -60,6 +60,10 @@ type Options struct {
 	// ReuseMemory reads all responses of a connection into one buffer. The byte slices of a
 	// response are then valid only until the next request.
 	ReuseMemory bool
+	// Buffer, if not nil, provides the memory for a response of a size. It may wait for that.
+	Buffer func(ctx context.Context, sizeBytes int) ([]byte, error)
+	// AnyRelease is for the brokers of another cluster, which may be as old as Kafka 1.0.
+	AnyRelease bool
 	// Traffic counts the requests and responses. It may be nil.
 	Traffic *TrafficCounters
 }
@@ -124,6 +128,8 @@ type Client struct {
 	conn    *conn // Nil while there is no connection.
 	backoff Backoff
 	retryAt time.Time
+
+	connections atomic.Int64
 }
 
 // NewClient returns a client for the endpoint. The client connects when it sends its first request.
@@ -136,6 +142,19 @@ func NewClient(opts Options, at Endpoint) *Client {
 
 // Endpoint returns the listener to which the client sends requests.
 func (c *Client) Endpoint() Endpoint { return c.at }
+
+// Connections returns how many connections the client has opened so far.
+func (c *Client) Connections() int64 { return c.connections.Load() }
+
+// MaxVersion returns the highest version of a request that the node serves, or 0 if there is no connection.
+func (c *Client) MaxVersion(key kmsg.Key) int16 {
+	c.turn <- struct{}{}
+	defer func() { <-c.turn }()
+	if c.conn == nil {
+		return 0
+	}
+	return c.conn.versions[key.Int16()].MaxVersion
+}
 
 // Do sends a request and returns the response, which the caller owns. It first waits until earlier
 // requests have completed.
@@ -223,7 +242,9 @@ func (c *Client) dialAndFetchVersions(ctx context.Context) error {
 		return err
 	}
 	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes, reuse: c.opts.ReuseMemory, traffic: c.opts.Traffic}
-	if err := c.setUpTLSAndSASL(ctx); err != nil || c.opts.FixedVersions && c.opts.ClusterID == "" {
+	c.conn.buffer = c.opts.Buffer
+	c.connections.Add(1)
+	if err := c.setUpTLSAndSASL(ctx); err != nil || c.conn.versions != nil || c.opts.FixedVersions && c.opts.ClusterID == "" {
 		return err
 	}
 	c.conn.versions, err = c.conn.fetchAPIVersions(ctx, c.opts.ClusterID)

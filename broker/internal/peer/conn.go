@@ -25,8 +25,9 @@ type conn struct {
 	correlation int32
 	traffic     *TrafficCounters
 	versions    supportedAPIVersions
-	reuse       bool   // Options.ReuseMemory.
-	kept        []byte // The last response's buffer, kept if reuse is true.
+	reuse       bool                                       // Options.ReuseMemory.
+	kept        []byte                                     // The last response's buffer, kept if reuse is true.
+	buffer      func(context.Context, int) ([]byte, error) // Options.Buffer.
 	// replaceAt is the time to replace this connection with a newly authenticated one, shortly before
 	// its SASL session expires. Zero means never.
 	replaceAt time.Time
@@ -50,7 +51,7 @@ func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (
 	}
 	c.traffic.Requests.Add(1)
 	c.traffic.RequestBytes.Add(int64(written))
-	in, err := c.readResponseFrame()
+	in, err := c.readResponseFrame(ctx)
 	if err != nil {
 		return nil, true, err
 	}
@@ -63,7 +64,7 @@ func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (
 	if correlation != c.correlation {
 		return nil, true, fmt.Errorf("the response has the correlation id %d, the request had %d", correlation, c.correlation)
 	}
-	resp, err = decodeResponse(req.Key(), version, body)
+	resp, err = decodeResponse(req, version, body)
 	return resp, true, err
 }
 
@@ -82,7 +83,7 @@ func (c *conn) encodeRequestFrame(req kmsg.Request, version int16) []byte {
 
 // readResponseFrame reads one response frame. It allocates memory as the bytes arrive, instead of trusting
 // the size that the node announces.
-func (c *conn) readResponseFrame() ([]byte, error) {
+func (c *conn) readResponseFrame(ctx context.Context) ([]byte, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(c.stream, head[:]); err != nil {
 		return nil, err
@@ -93,6 +94,13 @@ func (c *conn) readResponseFrame() ([]byte, error) {
 	}
 	const first = 64 << 10
 	in := c.kept[:0]
+	if c.buffer != nil {
+		provided, err := c.buffer(ctx, int(size))
+		if err != nil {
+			return nil, err
+		}
+		in = provided[:0]
+	}
 	for left := int(size); left > 0; left = int(size) - len(in) {
 		in = slices.Grow(in, min(left, max(first, len(in))))
 		n, err := io.ReadFull(c.stream, in[len(in):min(cap(in), int(size))])
@@ -107,7 +115,8 @@ func (c *conn) readResponseFrame() ([]byte, error) {
 }
 
 // decodeResponse decodes a response body. The returned response may share memory with body.
-func decodeResponse(key, version int16, body []byte) (resp kmsg.Response, err error) {
+func decodeResponse(req kmsg.Request, version int16, body []byte) (resp kmsg.Response, err error) {
+	key := req.Key()
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("malformed %s response, version %d: %v", kmsg.NameForKey(key), version, r)
@@ -117,7 +126,7 @@ func decodeResponse(key, version int16, body []byte) (resp kmsg.Response, err er
 	if key == int16(kmsg.ApiVersions) && bytes.HasPrefix(body, unsupported) {
 		version = 0 // An UNSUPPORTED_VERSION response always uses version 0 (KIP-511).
 	}
-	resp = kmsg.ResponseForKey(key)
+	resp = req.ResponseKind()
 	resp.SetVersion(version)
 	if err := resp.ReadFrom(body); err != nil {
 		return nil, fmt.Errorf("malformed %s response, version %d: %w", kmsg.NameForKey(key), version, err)

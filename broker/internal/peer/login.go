@@ -37,6 +37,9 @@ func (c *Client) setUpTLSAndSASL(ctx context.Context) error {
 		encrypted := tls.Client(c.conn.stream, credentials.TLS)
 		c.conn.stream, err = encrypted, encrypted.HandshakeContext(ctx)
 	}
+	if err == nil && credentials.SASL != nil && c.opts.AnyRelease {
+		c.conn.versions, err = c.conn.fetchAPIVersions(ctx, "")
+	}
 	if err == nil && credentials.SASL != nil {
 		err = c.conn.authenticateSASL(ctx, credentials.SASL, c.at.Address())
 	}
@@ -46,8 +49,8 @@ func (c *Client) setUpTLSAndSASL(ctx context.Context) error {
 	return err
 }
 
-// authenticateSASL performs the SASL handshake and authentication. It uses fixed request versions,
-// which every Kafka release with KRaft supports.
+// authenticateSASL performs the SASL handshake and authentication. Unless the node has told its versions, it
+// uses those that every Kafka release with KRaft supports.
 func (c *conn) authenticateSASL(ctx context.Context, mechanism sasl.Mechanism, address string) error {
 	began := time.Now()
 	resp, _, err := c.roundTrip(ctx, &kmsg.SASLHandshakeRequest{Mechanism: mechanism.Name()}, 1)
@@ -57,9 +60,13 @@ func (c *conn) authenticateSASL(ctx context.Context, mechanism sasl.Mechanism, a
 	if r := resp.(*kmsg.SASLHandshakeResponse); r.ErrorCode != 0 {
 		return fmt.Errorf("the node offers the mechanisms %v, not %s: %w", r.SupportedMechanisms, mechanism.Name(), kerr.ErrorForCode(r.ErrorCode))
 	}
+	version := int16(2)
+	if served, ok := c.versions[kmsg.SASLAuthenticate.Int16()]; ok {
+		version = min(version, served.MaxVersion)
+	}
 	session, message, err := mechanism.Authenticate(ctx, address)
 	for done := false; err == nil && (!done || len(message) > 0); { // GSSAPI is done before its last message.
-		if resp, _, err = c.roundTrip(ctx, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message}, 2); err != nil {
+		if resp, _, err = c.roundTrip(ctx, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message}, version); err != nil {
 			return err
 		}
 		r := resp.(*kmsg.SASLAuthenticateResponse)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -132,7 +133,8 @@ func (p *Partition) checkAppendAllowed(acks Acks) error {
 		return logdir.ErrStalled
 	}
 	defer p.owner.Unlock()
-	return p.checkAppendAllowedLocked(acks)
+	// Only the leader refuses because of a mirror. A follower may not know yet that it was promoted.
+	return cmp.Or(p.checkAppendAllowedLocked(acks), p.checkNotMirror())
 }
 
 func (p *Partition) checkAppendAllowedLocked(acks Acks) error {
@@ -181,6 +183,19 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	if epoch >= 0 && epoch != v.LeaderEpoch {
 		return logstore.AppendResult{}, &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}
+	if err := p.checkNotMirror(); err != nil {
+		if !b.IsControl() || batch.IsMirroredProducer(b.ProducerID()) {
+			return logstore.AppendResult{}, err
+		}
+		if a, skips := p.skipsMarkerLocked(b); skips {
+			return a, nil
+		}
+	}
+	if p.hasMirroredTxns.Load() {
+		if err := p.abortMirroredTxnsLocked(now); err != nil {
+			return logstore.AppendResult{}, err
+		}
+	}
 	if o.conditional && o.onlyAt != p.LogEndOffset() {
 		return logstore.AppendResult{}, &AppendConditionError{o.onlyAt, p.LogEndOffset()}
 	}
@@ -201,24 +216,32 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	} else {
 		a, err = p.log.AppendWithVerificationGuard(now, b, v.LeaderEpoch, o.Origin, o.Guard)
 	}
-	// Report the new end offset even on error, because the log may have failed after writing
-	// the batch.
-	if end := p.LogEndOffset(); end > p.owner.state.LogEndOffset() {
-		p.stepStateMachineLocked(now, state.LeaderLogAppended{End: end})
-	}
-	if err != nil {
-		if vfs.IsNoSpace(err) { // A full disk is not a failed one.
-			p.setFullLocked(now, true)
-		} else if isDiskFailure(err) {
-			p.reportLeaderWriteFailure(err)
-		}
-		return logstore.AppendResult{}, p.handleLogErrorLocked(err)
+	if err := p.finishLeaderAppendLocked(now, err); err != nil {
+		return logstore.AppendResult{}, err
 	}
 	if !a.Duplicate {
 		p.addToTrafficCounter(BytesIn, len(b))
 		p.addToTrafficCounter(RecordsIn, int(b.RecordCount()))
 	}
 	return a, nil
+}
+
+// finishLeaderAppendLocked takes the error of a write to the leader's log, and returns the one for the caller.
+func (p *Partition) finishLeaderAppendLocked(now time.Time, err error) error {
+	// Report the new end offset even on error, because the log may have failed after writing
+	// the batch.
+	if end := p.LogEndOffset(); end > p.owner.state.LogEndOffset() {
+		p.stepStateMachineLocked(now, state.LeaderLogAppended{End: end})
+	}
+	switch {
+	case err == nil:
+		return nil
+	case vfs.IsNoSpace(err): // A full disk is not a failed one.
+		p.setFullLocked(now, true)
+	case isDiskFailure(err):
+		p.reportLeaderWriteFailure(err)
+	}
+	return p.handleLogErrorLocked(err)
 }
 
 // WaitUntilCommitted waits until a batch produced with AcksAll is committed. It returns

@@ -208,6 +208,7 @@ func (a *metadataImageApplier) applyConfigChanges(changed []controller.ConfigRes
 }
 
 func (a *metadataImageApplier) updatePartitionConfig(p *Partition) {
+	a.updateMirrorLink(p)
 	if cfg := a.topicConfig(p.topic); *cfg != p.Config() {
 		p.setConfig(a.now, cfg)
 	}
@@ -329,6 +330,9 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	dir, offline := a.directoryOf(p, want), a.offlineFollowers(want)
 	if p.assigned == want && p.directory == dir && slices.Equal(p.offlineReplicas, offline) {
 		return // This partition is unchanged.
+	}
+	if a.leads(want) {
+		a.updateMirrorLink(p)
 	}
 	if a.leads(want) && !a.leads(p.assigned) {
 		p.stepStateMachine(a.now, a.m.apply.brokers)

@@ -27,6 +27,8 @@ type TopicConfig struct {
 	// ThrottledLeaders and ThrottledFollowers are this broker's part of leader.replication.throttled.replicas
 	// and follower.replication.throttled.replicas.
 	ThrottledLeaders, ThrottledFollowers throttle.Replicas
+	// Mirror is moldau.mirror.
+	Mirror config.MirrorLink
 }
 
 // commitRequiresFlush reports whether records must be synced to disk before they are committed
@@ -79,6 +81,10 @@ func NewTopicConfig(v config.SettingValueGetter) TopicConfig {
 	}
 	c.Rules.Recompress, c.Rules.Codec, c.Rules.Level = compressionCodecAndLevel(v)
 	c.setTiering(v)
+	if c.Mirror = config.ParseMirrorLink(v(config.Mirror)); c.Mirror.IsSet() {
+		// The log start follows the source's. Our own retention could pass it, because our segments end elsewhere.
+		c.Log.RetentionBytes, c.Log.RetentionAge = -1, -1
+	}
 	return c
 }
 

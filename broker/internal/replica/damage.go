@@ -121,7 +121,7 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 		}
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
 	}
-	if eff.EndLostTxns {
+	if eff.EndLostTxns && !p.config.Load().Mirror.IsSet() { // A mirror copies the markers again, to their true offsets.
 		n, err := p.log.EndLostTransactions(now, eff.AssignEpoch)
 		if err != nil {
 			_ = p.handleLogErrorLocked(err)

@@ -41,6 +41,9 @@ type Options struct {
 	// partition's lock, so it must not block or call any method of the partition except LeaderAndISR
 	// and IsSlowed. If it is nil, followers do not fetch.
 	Fetch func(*Partition)
+	// Mirror is an optional callback. It is called when the result of Partition.AsMirror may have changed. It runs under
+	// the partition's lock, and must not block.
+	Mirror func(*Partition)
 	// AssignDirectory is an optional callback. It is called when Manager.DirectoryAssignments may have a
 	// request to send. It runs under a partition's lock and must not block.
 	AssignDirectory func()
@@ -93,6 +96,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Leadership == nil {
 		o.Leadership = func(LeadershipChange) {}
+	}
+	if o.Mirror == nil {
+		o.Mirror = func(*Partition) {}
 	}
 	if o.IsCordoned == nil {
 		o.IsCordoned = func(*controller.Image, string) bool { return false }

@@ -137,6 +137,9 @@ func (p *Partition) deleteRecordsLocked(offset *int64) error {
 	if err := p.view.Load().CheckIsLeader(); err != nil {
 		return err
 	}
+	if err := p.checkNotMirror(); err != nil {
+		return err
+	}
 	if cfg := p.config.Load(); cfg.Log.Compact && !cfg.Log.Delete {
 		return &PolicyViolationError{Topic: p.topic}
 	}
@@ -147,10 +150,14 @@ func (p *Partition) deleteRecordsLocked(offset *int64) error {
 	if *offset < 0 || *offset > hw {
 		return &OffsetError{Want: *offset, Start: p.LogStartOffset(), End: hw}
 	}
-	if err := cmp.Or(p.log.AdvanceStartOffset(*offset), p.log.SaveTieredStart()); err != nil {
+	return p.advanceLeaderStartLocked(time.Now(), *offset)
+}
+
+func (p *Partition) advanceLeaderStartLocked(now time.Time, offset int64) error {
+	if err := cmp.Or(p.log.AdvanceStartOffset(offset), p.log.SaveTieredStart()); err != nil {
 		return p.handleLogErrorLocked(err)
 	}
 	p.started.Store(p.LogStartOffset())
-	p.stepStateMachineLocked(time.Now(), state.LogStartAdvanced{Start: p.LogStartOffset()})
+	p.stepStateMachineLocked(now, state.LogStartAdvanced{Start: p.LogStartOffset()})
 	return nil
 }

@@ -79,9 +79,12 @@ func (p *Partition) appendDueTxns(due []OpenTxn, periodic bool) []OpenTxn {
 	return due
 }
 
+// openTxns leaves out the transactions of a mirror's source, which no coordinator of this cluster knows.
 func (p *Partition) openTxns() (open []state.OpenTxn) {
 	for _, e := range p.log.OpenTransactions() {
-		open = append(open, openTxnOf(e))
+		if !batch.IsMirroredProducer(e.ProducerID) {
+			open = append(open, openTxnOf(e))
+		}
 	}
 	return open
 }

@@ -37,6 +37,10 @@ func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) er
 	if end == 0 || p.LogEndOffset() == p.log.LocalStartOffset() {
 		return nil
 	}
+	// The leader's cleaner has not seen what is not committed. In a mirror, the source's cleaner has thinned it.
+	if p.config.Load().Mirror.IsSet() && p.owner.state.IsInSyncByMetadata() && p.LogEndOffset() >= p.leaderHighWatermark.Load() {
+		return nil
+	}
 	// A topic may have been compacted only while this replica was away. Its old values then do no harm, but a lost marker does.
 	if !p.log.MayBeCompacted() && !slices.ContainsFunc(p.log.ProducerStates(), func(e producer.SnapshotEntry) bool { return e.TxnFirst >= 0 }) {
 		return nil

@@ -62,6 +62,8 @@ type Partition struct {
 	repairing    atomic.Bool // A goroutine is in Repair or Compare, and owns repairFailed.
 	repairFailed *time.Time  // When an attempt last ended with an error, or nil.
 
+	hasMirroredTxns atomic.Bool // abortMirroredTxnsLocked has failed. It is changed only while p.owner is held.
+
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 
 	traffic             *TrafficCounters // Shared by the replicas of the topic.
@@ -241,6 +243,10 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	eff.Flush = p.applyDamageEffectsLocked(now, &eff) || eff.Flush
 	if eff.AssignEpoch >= 0 {
 		p.beginLeaderEpochLocked()
+		_ = p.abortMirroredTxnsLocked(now) // The next append and the upkeep try again.
+	}
+	if what&changedRole != 0 && p.config.Load().Mirror.IsSet() {
+		p.opt.Mirror(p)
 	}
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
@@ -444,6 +450,11 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	}
 	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
 	p.requestRepair()
+	if p.hasMirroredTxns.Load() {
+		p.owner.Lock()
+		_ = p.abortMirroredTxnsLocked(now) // The log reports a failed write.
+		p.owner.Unlock()
+	}
 	if start := p.log.StartOffset(); start != p.started.Load() {
 		p.started.Store(start)
 		p.stepStateMachine(now, state.LogStartAdvanced{Start: start})

@@ -1,7 +1,8 @@
 // Package compare compares the replicas of partitions with each other. It sends only the requests of a consumer,
 // which may read from followers (KIP-392), so it works on any Kafka cluster.
 //
-// read.go reads the replicas of a partition side by side. compare.go decides which differences count.
+// read.go reads the replicas of a partition side by side. compare.go decides which differences count. mirror.go compares a
+// mirror with its source in the same way.
 package compare
 
 import (

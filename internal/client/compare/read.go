@@ -303,9 +303,13 @@ func (r *reader) ask(ctx context.Context, broker int32, req kmsg.Request) (kmsg.
 }
 
 func (r *reader) listOffsets(replica int32, timestamp int64) *kmsg.ListOffsetsRequest {
+	return newListOffsets(client.TopicPartition{Topic: r.Topic, Partition: r.PartitionDetail.Partition}, replica, timestamp)
+}
+
+func newListOffsets(of client.TopicPartition, replica int32, timestamp int64) *kmsg.ListOffsetsRequest {
 	req, p := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
-	p.Partition, p.Timestamp = r.PartitionDetail.Partition, timestamp
-	req.ReplicaID, req.Topics = replica, []kmsg.ListOffsetsRequestTopic{{Topic: r.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	p.Partition, p.Timestamp = of.Partition, timestamp
+	req.ReplicaID, req.Topics = replica, []kmsg.ListOffsetsRequestTopic{{Topic: of.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
 	return req
 }
 

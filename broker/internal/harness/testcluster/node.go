@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/internal/service/mirror"
 	"github.com/moldau-broker/moldau/internal/service/registry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -154,7 +155,7 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
 		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Services: c.cfg.Services,
-		Registry: registry.Start, Tables: c.cfg.Tables,
+		Registry: registry.Start, Mirrors: mirror.New, Tables: c.cfg.Tables,
 		Harness: broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID, Remote: c.cfg.Remote},
 	}
 	if c.brokerStarts++; c.cfg.Seed != 0 {

@@ -71,6 +71,10 @@ type DamageChanged struct{ Damaged bool }
 // LeaderLogAppended reports the leader's new log end after an append.
 type LeaderLogAppended struct{ End int64 }
 
+// LeaderLogRestarted reports that the leader of a mirror has removed all records, because its source has deleted the next
+// ones. The log now begins and ends at Start, which is above its old end.
+type LeaderLogRestarted struct{ Start int64 }
+
 // LogFlushed reports that all records below To are synced.
 type LogFlushed struct{ To int64 }
 
@@ -211,6 +215,7 @@ func (PartitionMetadataReceived) isEvent()      {}
 func (RegisteredBrokers) isEvent()              {}
 func (ConfigChanged) isEvent()                  {}
 func (LeaderLogAppended) isEvent()              {}
+func (LeaderLogRestarted) isEvent()             {}
 func (RecordsLost) isEvent()                    {}
 func (DamageChanged) isEvent()                  {}
 func (RepairAttempted) isEvent()                {}

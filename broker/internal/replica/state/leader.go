@@ -172,6 +172,13 @@ func (s *ReplicaStateMachine) onLeaderLogAppended(now time.Time, ev LeaderLogApp
 	return s.updateWatermarks(now)
 }
 
+func (s *ReplicaStateMachine) onLeaderLogRestarted(now time.Time, ev LeaderLogRestarted) Effects {
+	eff := s.onLeaderLogAppended(now, LeaderLogAppended{End: ev.Start})
+	s.start, s.hw, s.flushed = ev.Start, ev.Start, ev.Start
+	eff.HighWatermark = -1 // The log has it already.
+	return eff
+}
+
 // updateWatermarks updates the high and the low watermark and answers the callers that wait for
 // them.
 func (s *ReplicaStateMachine) updateWatermarks(now time.Time) Effects {

@@ -132,6 +132,8 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	switch ev := ev.(type) {
 	case LeaderLogAppended:
 		return s.onLeaderLogAppended(now, ev)
+	case LeaderLogRestarted:
+		return s.onLeaderLogRestarted(now, ev)
 	case LogFlushed:
 		return s.onLogFlushed(now, ev)
 	case CommitWaitRequested:

@@ -110,7 +110,7 @@ func Commands() []*cobra.Command {
 	a := &app{}
 	cmds := []*cobra.Command{
 		topicsCommand(a), produceCommand(a), consumeCommand(a), exportCommand(a), groupsCommand(a),
-		configsCommand(a), usersCommand(a), aclsCommand(a), quotasCommand(a), applyCommand(a), clusterCommand(a), doctorCommand(a), tablesCommand(a),
+		configsCommand(a), usersCommand(a), aclsCommand(a), quotasCommand(a), applyCommand(a), clusterCommand(a), mirrorCommand(a), doctorCommand(a), tablesCommand(a),
 	}
 	for _, c := range cmds {
 		a.addConnectionFlags(c)

@@ -1,0 +1,57 @@
+package api
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// Mirrors is this broker's part of the mirrors. Package mirrorstate describes the messages.
+type Mirrors interface {
+	Report(mirrorstate.Ask) []mirrorstate.Partition
+	Serve(context.Context, mirrorstate.Command) mirrorstate.Reply
+}
+
+// serveMirrorFields answers the tagged fields of DescribeCluster that concern mirrors.
+func (e *HandlerEnv) serveMirrorFields(ctx context.Context, c *rpc.Conn, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	if ask, ok := mirrorstate.AskField.Get(&req.UnknownTags); ok && e.Mirrors != nil && e.mayAccessCluster(c, kmsg.ACLOperationClusterAction) {
+		mirrorstate.ReportField.Put(&resp.UnknownTags, e.Mirrors.Report(ask))
+	}
+	command, ok := mirrorstate.CommandField.Get(&req.UnknownTags)
+	if !ok {
+		return
+	}
+	right := kmsg.ACLOperationAlter
+	if command.Action == mirrorstate.Find || command.Action == mirrorstate.Status {
+		right = kmsg.ACLOperationDescribe
+	}
+	var reply mirrorstate.Reply
+	switch {
+	case !e.mayAccessCluster(c, right):
+		reply.Error = "this needs the right " + right.String() + " on the cluster"
+	case e.Mirrors != nil:
+		reply = e.Mirrors.Serve(ctx, command)
+	case command.Source != "":
+		reply.Error, reply.NotFound = "the broker has no sources; give each broker the setting "+config.MirrorSources+"=NAME:FILE", true
+	}
+	mirrorstate.ReplyField.Put(&resp.UnknownTags, reply)
+}
+
+func hasMirrorCondition(tags *kmsg.Tags) bool {
+	_, ok := mirrorstate.IfLink.Get(tags)
+	return ok
+}
+
+// checkMayChangeMirrors needs more than the rights on a topic, because a mirror reads with the broker's login at the source.
+func (e *HandlerEnv) checkMayChangeMirrors(c *rpc.Conn) *controller.APIError {
+	if e.mayAccessCluster(c, kmsg.ACLOperationAlter) {
+		return nil
+	}
+	return newConfigError(kerr.ClusterAuthorizationFailed, "The setting %s needs the right Alter on the cluster.", config.Mirror)
+}

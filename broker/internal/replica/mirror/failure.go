@@ -1,0 +1,55 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// A failure is the reason why a partition has no way to its source.
+type failure struct {
+	reason mirrorstate.Reason
+	detail string
+}
+
+func (f failure) Error() string { return f.detail }
+
+// retryPause is short for a few seconds, because a failover at the source ends within them.
+func (f failure) retryPause(failures int) time.Duration {
+	if failures > 30 || f.reason.NeedsOperator() && failures > 3 {
+		return 2 * time.Second
+	}
+	return retry.Doubling(10*time.Millisecond, 150*time.Millisecond)(failures)
+}
+
+// classify takes the error of a request, or of a partition in a response.
+func classify(err error) failure {
+	if known, ok := errors.AsType[failure](err); ok {
+		return known
+	}
+	switch {
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return failure{mirrorstate.Denied, "the login at the source needs the right Read on the topic"}
+	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
+		return failure{mirrorstate.Denied, err.Error()}
+	case errors.Is(err, kerr.CorruptMessage):
+		return failure{mirrorstate.Damage, "the source cannot read its own records"}
+	}
+	return failure{mirrorstate.Unreachable, err.Error()}
+}
+
+// checkCluster compares the id in the metadata of a source with that in a link.
+func checkCluster(address string, got *string, want string) error {
+	if got == nil {
+		got = new("")
+	}
+	if *got == want {
+		return nil
+	}
+	return failure{mirrorstate.OtherCluster, fmt.Sprintf("%s belongs to the cluster %.64q, and the mirror to %q", address, *got, want)}
+}

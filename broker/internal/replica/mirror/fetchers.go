@@ -1,0 +1,131 @@
+package mirror
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// Login says how to reach a source.
+type Login struct {
+	Bootstrap []string                                                             // Each is HOST:PORT.
+	Dial      func(ctx context.Context, network, address string) (net.Conn, error) // It adds TLS.
+	SASL      sasl.Mechanism                                                       // Nil for none.
+}
+
+// Options configure Fetchers. All fields are required.
+type Options struct {
+	NodeID  int32
+	Sources []string
+	// Login is called for new connections, so that a new password needs no restart.
+	Login func(source string) (Login, error)
+	// MaxResponseBytes limits one response. The responses of a source take at most twice as much memory together.
+	MaxResponseBytes int
+	Logger           *slog.Logger
+}
+
+// Fetchers copies from all sources of a broker. Any goroutine may call its methods.
+type Fetchers struct {
+	opt     Options
+	limiter *throttle.Limiter
+	warn    *ratelog.Logger
+	routers map[string]*router // Not changed after New.
+	copied  atomic.Int64
+
+	mu struct {
+		sync.Mutex
+
+		partitions map[*replica.Partition]*partition
+	}
+}
+
+// New returns Fetchers that copy nothing before Run.
+func New(o Options) *Fetchers {
+	f := &Fetchers{opt: o, limiter: throttle.NewLimiter(time.Second), warn: ratelog.New(o.Logger), routers: map[string]*router{}}
+	f.mu.partitions = map[*replica.Partition]*partition{}
+	for _, name := range o.Sources {
+		f.routers[name] = newRouter(f, name)
+	}
+	return f
+}
+
+// Run copies until ctx ends.
+func (f *Fetchers) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	for _, r := range f.routers {
+		running.Go(func() { r.run(ctx) })
+	}
+	running.Wait()
+}
+
+// SetRate sets moldau.mirror.bytes.per.second.
+func (f *Fetchers) SetRate(bytesPerSecond int64) { f.limiter.SetRate(time.Now(), bytesPerSecond) }
+
+// CopiedBytes returns the size of all batches that were appended.
+func (f *Fetchers) CopiedBytes() int64 { return f.copied.Load() }
+
+// OnPartitionChanged is replica.Options.Mirror.
+func (f *Fetchers) OnPartitionChanged(r *replica.Partition) {
+	log, leads := r.AsMirror()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	was := f.mu.partitions[r]
+	if was != nil && leads && was.log == log {
+		return
+	}
+	if was != nil {
+		was.retire()
+		delete(f.mu.partitions, r)
+	}
+	if leads {
+		f.mu.partitions[r] = newPartition(f, log)
+	}
+}
+
+// partitionsOf lists the partitions of a source, or of all if the name is empty.
+func (f *Fetchers) partitionsOf(source string) (list []*partition) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, p := range f.mu.partitions {
+		if source == "" || p.log.Link.Source == source {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// Report takes the coordinator's hints, and describes the partitions of a source in any order.
+func (f *Fetchers) Report(ask mirrorstate.Ask) []mirrorstate.Partition {
+	hints := make(map[mirrorstate.Key]mirrorstate.Hint, len(ask.Hints))
+	for _, h := range ask.Hints {
+		hints[h.Key] = h
+	}
+	partitions := f.partitionsOf(ask.Source)
+	if ask.HintsOnly {
+		for _, p := range partitions {
+			if hint, has := hints[p.key()]; has {
+				p.report(hint)
+			}
+		}
+		return nil
+	}
+	reports := make([]mirrorstate.Partition, len(partitions))
+	for i, p := range partitions {
+		if reports[i] = p.report(hints[p.key()]); ask.Timestamps {
+			if last, _ := p.log.LastBatch(); last != nil { // Without it, the time is unknown.
+				reports[i].LastTimestampMs = max(last.MaxTimestamp(), 0)
+			}
+		}
+	}
+	return reports
+}

@@ -1,0 +1,97 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// maxRecordBytes bounds the memory for one record of a compressed anchor.
+const maxRecordBytes = 64 << 20
+
+// anchor compares the last batch of the log with the source's. It needs neither leader epochs nor topic ids. If the
+// partition may go on, it begins to copy, and anchor returns the records that follow.
+func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
+	ok := false
+	switch theirs, after, err := parseBatch(r.Records); {
+	case log.isEmpty() && (log.End == 0 || r.LogStart >= log.Start):
+		ok, rest, p.isProven = true, r.Records, true
+	case log.isEmpty(): // The source has older records, as a topic does that was made again.
+		rest = r.Records
+		ok, eff = p.mayGoOnUnproven(log)
+	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A limit of size has kept the batch back.
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		ok, eff = p.mayGoOnUnproven(log)
+	case err != nil:
+		eff = p.refuseBatch(log.End-1, err)
+	case theirs.BaseOffset() >= log.End:
+		rest = r.Records
+		ok, eff = p.mayGoOnWithoutAnchor(log)
+	case log.Last == nil || log.Last.IsFiller() || theirs.IsFiller():
+		// Another replica of the source may not have been compacted yet.
+		if rest = after; theirs.NextOffset() > log.End && theirs.IsFiller() {
+			rest = r.Records
+		} else if theirs.NextOffset() > log.End {
+			return nil, p.diverge(fmt.Sprintf("the source has a batch from offset %d to %d, and the mirror ends within it", theirs.BaseOffset(), theirs.LastOffset()))
+		}
+		ok, eff = p.mayGoOnUnproven(log)
+	default:
+		if eff, ok = p.compare(log.Last, theirs, batch.IsOldMessage(r.Records)); ok {
+			rest, p.isProven, p.doubt = after, true, stop{}
+		}
+	}
+	if ok {
+		p.isCopying, p.end = true, log.End
+	}
+	return rest, eff
+}
+
+// compare allows that compaction has thinned either batch. It keeps the first offset of a batch, but not that of a
+// compressed message of the old formats.
+func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effects, agree bool) {
+	at := min(ours.BaseOffset(), theirs.BaseOffset())
+	if ours.LastOffset() == theirs.LastOffset() && (ours.BaseOffset() == theirs.BaseOffset() || isOldFormat) && batch.HaveSameWriter(ours, theirs) {
+		var err error
+		if at, err = batch.CompareRecords(ours, theirs, maxRecordBytes); err != nil {
+			return p.refuseBatch(theirs.BaseOffset(), err), false
+		}
+	}
+	if at < 0 {
+		return Effects{}, true
+	}
+	return p.diverge(fmt.Sprintf("the source has another record at offset %d, and perhaps before it", at)), false
+}
+
+func (p *Partition) diverge(detail string) Effects {
+	p.doubt, p.isProven = stop{mirrorstate.Diverged, detail}, false
+	p.pending, p.confirmed = mark{}, mark{} // A round must not count on this log.
+	return p.stopWith(p.doubt)
+}
+
+// mayGoOnWithoutAnchor is for a source that has later records, but not our last batch.
+func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
+	if h := p.history; h != nil && h.Cleanup == mirrorstate.NotCompacted && log.Last != nil && !log.Last.IsFiller() {
+		return false, p.diverge(fmt.Sprintf("the source has no record at offset %d, although it does not compact the topic", log.End-1))
+	}
+	return p.mayGoOnUnproven(log)
+}
+
+// mayGoOnUnproven decides if the logs have nothing to compare. Nothing then speaks against the copy, unless this leader
+// or an earlier one has seen a difference.
+func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
+	switch h := p.history; {
+	case p.doubt.reason != "":
+		return false, p.stopWith(p.doubt)
+	case h == nil:
+		return false, p.waitForHistory()
+	case h.Stop != "" && !p.isProven:
+		return false, p.stopWith(stop{h.Stop, h.Detail})
+	case p.isAdopted && !h.Proven && !p.isProven && !log.isEmpty():
+		return false, p.stopWith(stop{mirrorstate.Diverged,
+			fmt.Sprintf("the source no longer has offset %d, so nothing shows that the records here are its own", log.End-1)})
+	}
+	return true, Effects{}
+}

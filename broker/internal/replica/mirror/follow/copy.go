@@ -1,0 +1,162 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// maxOffset leaves room, so that no sum of offsets overflows.
+	maxOffset = 1 << 62
+	// maxGap takes a thousand empty batches, each of which needs its own segment.
+	maxGap = 1 << 40
+	// emptyFetchesForGap is more than one, because a mistake would skip records.
+	emptyFetchesForGap = 3
+)
+
+// copyBatches returns the batches of a response that continue the log, up to the first that stops the partition.
+//
+// Each gap gets empty batches. So the replicas of this cluster never have to guess in which leader epoch a gap lies.
+func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects) {
+	p.stop = stop{}
+	if len(r.Records) == 0 && r.HighWatermark > log.End && p.isGapAtEnd() {
+		if ok, eff := p.mayPassGap(now, log, r.HighWatermark); !ok {
+			return eff
+		}
+		p.end = r.HighWatermark
+		return Effects{Append: appendFillers(nil, log.End, p.end)}
+	}
+	out := output{records: r.Records}
+	for rest := r.Records; len(rest) > 0; {
+		b, after, err := parseBatch(rest)
+		if errors.Is(err, io.ErrUnexpectedEOF) { // A broker may cut the last batch short.
+			break
+		}
+		// The start of a log can be within a batch.
+		if err == nil && (b.NextOffset() <= p.end || b.BaseOffset() < p.end && !b.IsFiller() && (!log.isEmpty() || p.end > log.End)) {
+			err = fmt.Errorf("it has the offsets %d to %d", b.BaseOffset(), b.LastOffset())
+		}
+		if err != nil {
+			eff = p.refuseBatch(p.end, err)
+			break
+		}
+		if b.BaseOffset() > p.end || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
+			ok := false
+			if ok, eff = p.mayPassGap(now, log, b.BaseOffset()); !ok {
+				break
+			}
+		}
+		if !b.MarkMirrored() {
+			eff = p.refuseBatch(p.end, fmt.Errorf("its producer id %d is too high", b.ProducerID()))
+			break
+		}
+		switch {
+		case b.IsFiller():
+			out.addCopy(appendFillers(nil, p.end, b.NextOffset()))
+		case b.BaseOffset() > p.end || batch.IsOldMessage(rest):
+			out.addCopy(appendFillers(nil, p.end, b.BaseOffset()), b)
+		default:
+			out.addNext(b)
+		}
+		rest, p.end, p.stopPause = after, b.NextOffset(), 0
+	}
+	eff.Append = out.bytes()
+	return eff
+}
+
+// parseBatch returns the first batch, in the current format, and checks what it can without decompressing it.
+func parseBatch(records []byte) (b batch.Batch, rest []byte, err error) {
+	b, rest, err = batch.ParseFetched(records)
+	if corrupt, ok := errors.AsType[*batch.CorruptError](err); ok {
+		return nil, nil, errors.New(corrupt.Error()) // It may wrap io.ErrUnexpectedEOF.
+	}
+	switch {
+	case err != nil:
+	case b.BaseOffset() < 0 || b.BaseOffset() > maxOffset || b.LastOffsetDelta() < 0:
+		err = fmt.Errorf("it has the offsets %d to %d", b.BaseOffset(), b.LastOffset())
+	case b.RecordCount() < 0 || int64(b.RecordCount()) > b.NextOffset()-b.BaseOffset():
+		err = fmt.Errorf("it has %d records, but only the offsets %d to %d", b.RecordCount(), b.BaseOffset(), b.LastOffset())
+	case !b.Codec().IsKnown():
+		err = fmt.Errorf("it has the unknown codec %d", b.Codec())
+	default:
+		err = b.CheckCRC()
+	}
+	return b, rest, err
+}
+
+func (p *Partition) refuseBatch(offset int64, why error) Effects {
+	return p.stopWith(stop{mirrorstate.Damage, fmt.Sprintf("the source's batch at offset %d is not valid: %v", offset, why)})
+}
+
+// isGapAtEnd reports whether compaction has left no batch up to the source's high watermark. An empty answer alone does
+// not show that: a broker also gives it while it loads tiered records. But a compacted topic is never tiered.
+func (p *Partition) isGapAtEnd() bool {
+	if p.emptyFetches < emptyFetchesForGap {
+		return false
+	}
+	p.needsHistory = p.history == nil
+	return p.history != nil && p.history.Cleanup == mirrorstate.Compacted
+}
+
+// mayPassGap is called if the source lacks records at or before an offset. A tombstone or a marker stays there for
+// delete.retention.ms, so none is missing that was written since the log last had all records.
+func (p *Partition) mayPassGap(now time.Time, log Log, offset int64) (bool, Effects) {
+	isRecent := func(retention time.Duration) bool { return !p.synced.at.IsZero() && now.Sub(p.synced.at) < retention }
+	switch h := p.history; {
+	case offset-p.end > maxGap:
+		return false, p.refuseBatch(p.end, fmt.Errorf("it begins only at offset %d", offset))
+	case log.isEmpty(), h == nil && isRecent(log.DeleteRetention):
+	case h == nil:
+		return false, p.waitForHistory()
+	case h.Cleanup != mirrorstate.NotCompacted && !isRecent(h.DeleteRetention):
+		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
+			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)})
+	}
+	return true, Effects{}
+}
+
+// appendFillers appends empty batches for the offsets [from, to).
+func appendFillers(dst []byte, from, to int64) []byte {
+	for from < to {
+		n := min(to-from, batch.MaxSkippingDelta)
+		dst = append(dst, batch.NewEmptyBatch(batch.DefaultHeaderFields(from, batch.NoLeaderEpoch), int32(n-1), batch.NoTimestamp)...)
+		from += n
+	}
+	return dst
+}
+
+// output collects batches. It copies nothing as long as they are the first bytes of the response.
+type output struct {
+	records []byte
+	size    int // Of those first bytes.
+	copied  []byte
+}
+
+func (o *output) addNext(b batch.Batch) {
+	if o.copied == nil {
+		o.size += len(b)
+	} else {
+		o.addCopy(b)
+	}
+}
+
+func (o *output) addCopy(parts ...[]byte) {
+	if o.copied == nil {
+		o.copied = append(make([]byte, 0, len(o.records)+batch.HeaderLen), o.records[:o.size]...)
+	}
+	for _, part := range parts {
+		o.copied = append(o.copied, part...)
+	}
+}
+
+func (o *output) bytes() []byte {
+	if o.copied == nil {
+		return o.records[:o.size]
+	}
+	return o.copied
+}

@@ -1,0 +1,294 @@
+// Package follow decides what the leader of one mirror partition does with the answers of the source. It is pure.
+//
+// A partition is either anchoring or copying. It anchors whenever the source may have changed unseen: it fetches its own
+// last batch again, and goes on only if both agree (anchor.go). It then copies, and fills each gap in the offsets with
+// an empty batch (copy.go). If the logs alone do not show that it may go on, it asks the coordinator for its history.
+//
+// The invariants (docs/internals/adr/0037-mirrors.md):
+//   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
+//   - It passes a gap only if no tombstone or marker that it needs can have been there (M8).
+//   - A reason is never final. The partition tries again, and the next anchor decides anew.
+package follow
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// A stopped partition fetches records that it cannot use, so its pauses grow.
+	firstStopPause, maxStopPause = time.Second, 30 * time.Second
+	waitPause                    = 250 * time.Millisecond
+	// historyPause is long, because the caller ends it when the history arrives.
+	historyPause = 5 * time.Second
+	// historyLifetime bounds how long the source's settings count as known.
+	historyLifetime = time.Minute
+	// maxBlindTime is less than a source needs to delete a topic, make it again and fill it up to our end.
+	maxBlindTime = 5 * time.Second
+)
+
+// Log describes the local log.
+type Log struct {
+	Start, End    int64
+	HighWatermark int64
+	// Last is the last batch. It is nil if the log has none, and needed only if Partition.NeedsLastBatch is true.
+	Last            batch.Batch
+	DeleteRetention time.Duration // The topic's delete.retention.ms.
+}
+
+func (l Log) isEmpty() bool { return l.Start == l.End }
+
+// Response is the source's answer to a fetch from Partition.NextOffset, without an error.
+type Response struct {
+	Sent                    time.Time // When the fetch was sent. The source has read its log after that.
+	HighWatermark, LogStart int64     // LogStart is -1 if the source does not tell it.
+	Records                 []byte    // OnResponse changes them.
+	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back.
+	Alone bool
+}
+
+// Effects says what the caller must do, in the order of the fields. It must report a failed write to OnWriteFailed.
+type Effects struct {
+	// RestartAt, if not 0, means that the source has deleted the next records. The log must begin anew at this offset.
+	RestartAt int64
+	// Append has whole batches without a gap, the first of which has the end of the log.
+	Append []byte
+	// Pause is the time before the next fetch.
+	Pause time.Duration
+}
+
+// Partition is the state of one leader of a mirror partition. The owner only, one at a time.
+type Partition struct {
+	isAdopted bool
+	// isIdentified is true if the source would refuse a fetch after a change of the topic's id or of the leader.
+	isIdentified bool
+
+	isCopying bool
+	end       int64 // While isCopying, the end that the log must have.
+	probesEnd bool  // The next fetch finds out whether the source's log is shorter, or only its high watermark lower.
+	// emptyFetches counts the answers in a row that had no records although the source's end is higher.
+	emptyFetches int
+	isProven     bool // An anchor has agreed, and none has disagreed since.
+	doubt        stop // Why it must not go on without an anchor that agrees.
+
+	sourceStart, sourceEnd int64
+	confirmed              mark // The last answer that continued the log.
+	pending                mark // An earlier one, whose records are not all committed yet.
+	synced                 mark // The last one whose records are.
+
+	history      *mirrorstate.History
+	historyAt    time.Time
+	needsHistory bool
+
+	stop       stop
+	stopPause  time.Duration
+	missedFrom int64
+	missedTo   int64
+}
+
+// A mark says that the source's high watermark was at least end at a time. It is zero if there is none.
+type mark struct {
+	at  time.Time
+	end int64
+}
+
+type stop struct {
+	reason mirrorstate.Reason
+	detail string
+}
+
+// New returns the state of a new leader. isAdopted is that of the topic's config.MirrorLink.
+func New(isAdopted bool) *Partition {
+	return &Partition{isAdopted: isAdopted, sourceStart: -1, sourceEnd: mirrorstate.Unknown, stop: stop{reason: mirrorstate.Starting}}
+}
+
+// Connect says that the next fetch goes to another leader, or over another connection.
+func (p *Partition) Connect(isIdentified bool) {
+	p.isIdentified = isIdentified
+	p.beginAnchor()
+}
+
+// Interrupt says that the source cannot be fetched from, and why.
+func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
+	p.beginAnchor()
+	p.stop = stop{reason, detail}
+	if reason == mirrorstate.Deleted && !p.isIdentified { // Only the records can tell it from a new topic of that name.
+		p.doubt, p.isProven = p.stop, false
+	}
+}
+
+func (p *Partition) beginAnchor() {
+	p.isCopying, p.probesEnd, p.emptyFetches = false, false, 0
+}
+
+// NextOffset returns the offset of the next fetch.
+func (p *Partition) NextOffset(log Log) int64 {
+	if p.NeedsLastBatch(log) {
+		return log.End - 1
+	}
+	return log.End
+}
+
+// NeedsLastBatch reports whether OnResponse needs Log.Last.
+func (p *Partition) NeedsLastBatch(log Log) bool {
+	return !p.continues(log) && !p.probesEnd && !log.isEmpty()
+}
+
+// continues is false if another writer has moved the end of the log, as the marker of a local transaction does.
+func (p *Partition) continues(log Log) bool { return p.isCopying && p.end == log.End }
+
+// IsIdle reports whether the log has all that the source has told of.
+func (p *Partition) IsIdle(log Log) bool {
+	return p.continues(log) && p.sourceEnd == log.End && p.stop.reason == ""
+}
+
+// OnQuiet says that a fetch of an idle partition has brought no news.
+func (p *Partition) OnQuiet(log Log, sent time.Time) {
+	if p.IsIdle(log) && sent.After(p.confirmed.at) {
+		p.confirm(log, sent)
+	}
+}
+
+// OnResponse takes an answer of the source.
+func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects) {
+	if now.Sub(p.historyAt) > historyLifetime {
+		p.history = nil
+	}
+	if len(r.Records) > 0 || r.HighWatermark != p.sourceEnd {
+		p.emptyFetches = 0
+	} else if r.Alone {
+		p.emptyFetches++
+	}
+	wasProbe := p.probesEnd
+	p.sourceStart, p.sourceEnd, p.probesEnd = r.LogStart, r.HighWatermark, false
+	switch {
+	case r.HighWatermark < log.End:
+		// A new leader learns the high watermark only from its followers. If it lacks records, it refuses the probe.
+		p.beginAnchor()
+		p.probesEnd = !wasProbe
+		return p.wait(fmt.Sprintf("the source's high watermark is %d, and the mirror has copied up to %d", r.HighWatermark, log.End))
+	case wasProbe, p.continues(log) && !p.isIdentified && r.Sent.Sub(p.confirmed.at) > maxBlindTime:
+		p.beginAnchor()
+		return eff
+	case !p.continues(log):
+		if r.Records, eff = p.anchor(log, r); !p.continues(log) {
+			return eff
+		}
+	}
+	p.confirm(log, r.Sent)
+	return p.copyBatches(now, log, r)
+}
+
+// OnOutOfRange takes the source's first and last offset, after it has refused a fetch as out of range.
+func (p *Partition) OnOutOfRange(log Log, sent time.Time, start, end int64) (eff Effects) {
+	wasCopying := p.continues(log) && (p.isIdentified || sent.Sub(p.confirmed.at) <= maxBlindTime)
+	p.beginAnchor()
+	p.sourceStart, p.sourceEnd = start, end
+	switch {
+	case end < log.End:
+		return p.diverge(fmt.Sprintf("the source's log ends at offset %d, and the mirror's at %d", end, log.End))
+	case start < log.End || start > end || end > maxOffset:
+		return p.wait("the source's leader is changing")
+	case !wasCopying && log.End > 0:
+		if ok, eff := p.mayGoOnUnproven(log); !ok {
+			return eff
+		}
+	}
+	if start > log.End {
+		if eff.RestartAt = start; log.End > 0 {
+			p.missedFrom, p.missedTo = log.End, start
+		}
+		log = Log{Start: start, End: start, HighWatermark: log.HighWatermark}
+		p.isProven = true
+	}
+	p.isCopying, p.end, p.stop = true, log.End, stop{}
+	p.confirm(log, sent)
+	return eff
+}
+
+// OnWriteFailed says that the caller could not do what the Effects have asked for.
+func (p *Partition) OnWriteFailed(why string) Effects {
+	p.beginAnchor()
+	return p.wait(why)
+}
+
+// SetHistory takes what the coordinator knows.
+func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
+	p.history, p.historyAt, p.needsHistory = &h, now, false
+	// After an unclean election or a power cut here, the log may lack records that it once had.
+	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.synced.at) {
+		p.synced = mark{at, h.SyncedEnd}
+	}
+}
+
+// LimitStart returns how far the log start may rise if the coordinator allows an offset.
+func (p *Partition) LimitStart(log Log, allowed int64) int64 {
+	switch {
+	case !p.continues(log):
+		return log.Start
+	case p.sourceStart < 0:
+		return allowed
+	}
+	return min(allowed, p.sourceStart)
+}
+
+// Describe fills in what the partition knows.
+func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition) {
+	p.settle(log)
+	age := func(m mark) time.Duration {
+		if m.at.IsZero() {
+			return mirrorstate.Unknown
+		}
+		return max(now.Sub(m.at), 0)
+	}
+	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
+	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
+	into.MissedFrom, into.MissedTo = p.missedFrom, p.missedTo
+}
+
+// Reason returns why the partition does not copy, or "".
+func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
+	return p.stop.reason, p.stop.detail
+}
+
+func (p *Partition) confirm(log Log, sent time.Time) {
+	p.settle(log)
+	if p.confirmed = (mark{sent, p.sourceEnd}); p.pending.at.IsZero() {
+		p.pending = p.confirmed
+	}
+	if log.isEmpty() { // It has no record whose deletion it could miss.
+		p.synced = mark{sent, log.End}
+	}
+}
+
+// settle moves the lag in time forward. The pending mark lets it move also if the log never reaches the newest end.
+func (p *Partition) settle(log Log) {
+	for _, m := range []mark{p.pending, p.confirmed} {
+		if m.end <= log.HighWatermark && m.at.After(p.synced.at) {
+			p.synced = m
+		}
+	}
+	if p.pending.end <= log.HighWatermark {
+		p.pending = mark{}
+	}
+}
+
+func (p *Partition) wait(why string) Effects {
+	p.stop = stop{mirrorstate.Waiting, why}
+	return Effects{Pause: waitPause}
+}
+
+func (p *Partition) waitForHistory() Effects {
+	p.needsHistory = true
+	p.stop = stop{mirrorstate.Waiting, "the coordinator of mirrors must say what earlier leaders have seen"}
+	return Effects{Pause: historyPause}
+}
+
+func (p *Partition) stopWith(s stop) Effects {
+	p.beginAnchor()
+	p.stop, p.stopPause = s, min(max(2*p.stopPause, firstStopPause), maxStopPause)
+	return Effects{Pause: p.stopPause}
+}

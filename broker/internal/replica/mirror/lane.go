@@ -1,0 +1,384 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/broker/internal/replica/mirror/follow"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// maxWait is also how long a new partition waits. To cancel a fetch would close the connection, and all would anchor again.
+	maxWait = 250 * time.Millisecond
+	// fetchTimeout must cover the largest fetch on a slow link.
+	fetchTimeout = time.Minute
+	// anchorBytes keeps the fetches of a stopped partition small.
+	anchorBytes = 1<<20 + 1<<10
+	// maxFetchesAlone is how many partitions get a fetch of their own between two fetches of the session.
+	maxFetchesAlone = 8
+)
+
+var errReconnected = errors.New("the connection to the source was renewed")
+
+// lane fetches some partitions from one broker of a source.
+type lane struct {
+	laneKind
+
+	router *router
+	stop   context.CancelFunc
+	wake   chan struct{}
+	// quietAt is when the last fetch of the session was sent whose whole answer has been delivered.
+	quietAt   atomic.Pointer[time.Time]
+	busySince atomic.Pointer[time.Time] // Nil unless a request waits for its answer.
+
+	mu struct {
+		sync.Mutex
+
+		news map[*partition]struct{}
+	}
+
+	// Only the goroutine of run uses these.
+	client  *peer.Client // Nil until the cluster at the other end has been checked.
+	memory  lease
+	version int16 // Of Fetch.
+	session *fetchsession.FollowerFetchSession
+	members map[*partition]*member
+	asked   map[fetchsession.PartitionKey]*member // The members that the session has.
+	hungry  map[*member]struct{}                  // Those of them that expect an answer.
+	paused  map[*partition]time.Time
+	fetches uint64
+}
+
+type member struct {
+	*partition
+	fetchPosition
+
+	sessionKey fetchsession.PartitionKey
+	fedIn      uint64 // The last fetch that had records for it, or only asked for it.
+}
+
+func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
+	l := &lane{
+		laneKind: kind, router: r, stop: stop, wake: make(chan struct{}, 1), memory: lease{from: r.buffers},
+		members: map[*partition]*member{}, asked: map[fetchsession.PartitionKey]*member{}, hungry: map[*member]struct{}{}, paused: map[*partition]time.Time{},
+	}
+	l.mu.news = map[*partition]struct{}{}
+	return l
+}
+
+// notify makes the lane look at a partition again. It does not block, and l may be nil.
+func (l *lane) notify(p *partition) {
+	if l != nil {
+		l.mu.Lock()
+		l.mu.news[p] = struct{}{}
+		l.mu.Unlock()
+		wakeUp(l.wake)
+	}
+}
+
+func (l *lane) run(ctx context.Context) {
+	defer l.disconnect()
+	for ctx.Err() == nil {
+		if err := l.work(ctx); err != nil && ctx.Err() == nil {
+			l.disconnect()
+			l.takeNews()
+			for p := range l.members {
+				p.interrupt(l, classify(err))
+			}
+		}
+	}
+}
+
+func (l *lane) disconnect() {
+	if l.memory.release(); l.client != nil {
+		l.client.Close()
+	}
+	l.client, l.session = nil, nil
+	clear(l.asked)
+	clear(l.hungry)
+}
+
+// work sends one fetch of the session, and the requests that its answer calls for. After an error the connection is gone.
+func (l *lane) work(ctx context.Context) error {
+	resume := l.takeNews()
+	if len(l.members) > 0 && l.client == nil {
+		return l.connect(ctx)
+	}
+	if len(l.asked) == 0 {
+		waitUntil(ctx, l.wake, resume)
+		return nil
+	}
+	allowed, pause := l.router.f.limiter.Allowance(time.Now())
+	if allowed == 0 {
+		waitUntil(ctx, l.wake, time.Now().Add(pause))
+		return nil
+	}
+	wait, maxBytes := maxWait, min(allowed, l.router.buffers.fetchBytes)
+	if !resume.IsZero() {
+		wait = min(wait, max(time.Until(resume), time.Millisecond))
+	}
+	next, sent := l.session.NextRequest(), time.Now()
+	resp, err := l.fetch(ctx, next, wait, maxBytes)
+	switch {
+	case errors.Is(err, kerr.FetchSessionIDNotFound), errors.Is(err, kerr.InvalidFetchSessionEpoch):
+		if l.session.OnFetchFailed(); next.Epoch != 0 {
+			return nil
+		}
+		return err
+	case err != nil:
+		return err
+	}
+	l.session.OnFetchSucceeded(resp.SessionID)
+	sizeBytes, err := l.deliver(ctx, resp, sent, false)
+	if resp.ThrottleMillis > 0 { // A quota may have emptied the answer.
+		waitUntil(ctx, nil, sent.Add(min(time.Duration(resp.ThrottleMillis)*time.Millisecond, fetchTimeout)))
+		return err
+	}
+	if err != nil {
+		return err
+	}
+	if l.quietAt.Store(&sent); sizeBytes == 0 { // A source that answers at once must not keep a core busy.
+		waitUntil(ctx, nil, sent.Add(min(wait, 5*time.Millisecond)))
+	}
+	if sizeBytes < maxBytes/2 {
+		return l.feedHungry(ctx, maxBytes)
+	}
+	return nil
+}
+
+// connect makes sure that the address leads to the right cluster.
+func (l *lane) connect(ctx context.Context) error {
+	login, err := l.router.f.opt.Login(l.router.source)
+	if err != nil {
+		return failure{mirrorstate.Denied, err.Error()}
+	}
+	l.client = l.router.connect(login, l.at, fetchTimeout, l.router.f.opt.MaxResponseBytes, l.memory.take)
+	l.session, l.version = fetchsession.NewFollowerFetchSession(), lastFetchVersionWithNames
+	resp, err := l.ask(ctx, newMetadataRequest(nil), minMetadataVersion)
+	if err != nil {
+		return err
+	}
+	if l.memory.release(); l.byID {
+		l.version = min(maxFetchVersion, l.client.MaxVersion(kmsg.Fetch))
+	}
+	for p := range l.members {
+		l.update(p)
+	}
+	return checkCluster(l.at.Address(), resp.(*kmsg.MetadataResponse).ClusterID, l.cluster)
+}
+
+func (l *lane) ask(ctx context.Context, req kmsg.Request, minVersion int16) (kmsg.Response, error) {
+	l.busySince.Store(new(time.Now()))
+	defer l.busySince.Store(nil)
+	resp, err := l.client.DoWithMinVersion(ctx, req, minVersion)
+	if err == nil && l.client.Connections() > 1 { // The login has expired. Another broker may have answered.
+		return nil, errReconnected
+	}
+	return resp, err
+}
+
+// takeNews updates the session, and returns when the first pause ends.
+func (l *lane) takeNews() (resume time.Time) {
+	l.mu.Lock()
+	news := slices.Collect(maps.Keys(l.mu.news))
+	clear(l.mu.news)
+	l.mu.Unlock()
+	now := time.Now()
+	for p, until := range l.paused {
+		if !now.Before(until) {
+			news = append(news, p)
+		}
+	}
+	for _, p := range news {
+		l.update(p)
+	}
+	for _, until := range l.paused {
+		if resume.IsZero() || until.Before(resume) {
+			resume = until
+		}
+	}
+	return resume
+}
+
+// update makes the session ask for what a partition needs now.
+func (l *lane) update(p *partition) {
+	m := l.members[p]
+	if m == nil {
+		m = &member{partition: p}
+		l.members[p] = m
+	}
+	delete(l.paused, p)
+	delete(l.hungry, m)
+	if l.asked[m.sessionKey] == m {
+		delete(l.asked, m.sessionKey)
+		defer func(old fetchsession.PartitionKey) {
+			if l.asked[old] == nil {
+				l.session.RemovePartition(old)
+			}
+		}(m.sessionKey)
+	}
+	at, isIdle, retry, ok := p.nextFetch(l, time.Now())
+	switch {
+	case !retry.IsZero():
+		l.paused[p] = retry
+	case !ok:
+		delete(l.members, p)
+	case l.session != nil:
+		m.fetchPosition, m.sessionKey = at, fetchsession.PartitionKey{Topic: p.key().Topic, Partition: p.key().Index}
+		if l.version > lastFetchVersionWithNames {
+			m.sessionKey.Topic, m.sessionKey.TopicID = "", at.topicID
+		}
+		l.asked[m.sessionKey] = m
+		if l.session.SetPartition(m.sessionKey, l.paramsOf(m)); !isIdle {
+			l.hungry[m] = struct{}{}
+		}
+	}
+}
+
+func (l *lane) paramsOf(m *member) fetchsession.PartitionFetchParams {
+	maxBytes := l.router.buffers.fetchBytes
+	if m.isAnchor {
+		maxBytes = min(maxBytes, anchorBytes)
+	}
+	return fetchsession.PartitionFetchParams{Offset: m.offset, MaxBytes: int32(maxBytes), CurrentEpoch: m.leaderEpoch}
+}
+
+func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait time.Duration, maxBytes int) (*fetchResponse, error) {
+	req := kmsg.NewPtrFetchRequest()
+	req.Version, req.ReplicaID, req.SessionID, req.SessionEpoch = l.version, -1, next.SessionID, next.Epoch
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, int32(maxBytes)
+	for _, part := range next.Parts {
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != part.Topic || req.Topics[n-1].TopicID != part.TopicID {
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: part.Topic, TopicID: part.TopicID})
+		}
+		rp, t := kmsg.NewFetchRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
+		rp.Partition, rp.CurrentLeaderEpoch, rp.FetchOffset, rp.PartitionMaxBytes = part.Partition, part.CurrentEpoch, part.Offset, part.MaxBytes
+		t.Partitions = append(t.Partitions, rp)
+	}
+	for _, key := range next.Forgotten {
+		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: key.Topic, TopicID: key.TopicID, Partitions: []int32{key.Partition}})
+	}
+	l.fetches++
+	answer, err := l.ask(ctx, fetchRequest{req}, minFetchVersion)
+	if err != nil {
+		return nil, err
+	}
+	resp := answer.(*fetchResponse)
+	return resp, kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// deliver passes each part of an answer to its partition, and returns the size of the records.
+func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time, alone bool) (sizeBytes int, _ error) {
+	var outOfRange []*member
+	answered := map[*member]bool{}
+	_ = resp.forEachPartition(func(part fetchedPartition) { // ReadFrom has checked the bytes.
+		m := l.asked[part.PartitionKey]
+		if m == nil || answered[m] {
+			return
+		}
+		if answered[m] = true; len(part.records) > 0 {
+			m.fedIn, sizeBytes = l.fetches, sizeBytes+len(part.records)
+		}
+		switch part.errorCode {
+		case 0:
+			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
+			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects { return m.mu.state.OnResponse(now, log, r) })
+		case kerr.OffsetOutOfRange.Code:
+			outOfRange = append(outOfRange, m)
+			return
+		default:
+			m.interrupt(l, classify(kerr.ErrorForCode(part.errorCode)))
+		}
+		l.update(m.partition)
+	})
+	if l.memory.release(); len(outOfRange) == 0 {
+		return sizeBytes, nil
+	}
+	return sizeBytes, l.askBounds(ctx, outOfRange)
+}
+
+// feedHungry sends a fetch of its own for each partition that has got nothing although there was room. A session leaves a
+// partition out if its answer is the same as before, and a broker loads only one tiered partition for a fetch.
+func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
+	current := l.fetches
+	hungry := slices.DeleteFunc(slices.Collect(maps.Keys(l.hungry)), func(m *member) bool { return m.fedIn == current })
+	slices.SortFunc(hungry, func(a, b *member) int { return int(a.fedIn - b.fedIn) })
+	for _, m := range hungry[:min(len(hungry), maxFetchesAlone)] {
+		const noSession = -1
+		one, sent := fetchsession.FetchRequest{Epoch: noSession, Parts: []fetchsession.RequestedPartition{{PartitionKey: m.sessionKey, PartitionFetchParams: l.paramsOf(m)}}}, time.Now()
+		if allowed, _ := l.router.f.limiter.Allowance(sent); allowed == 0 {
+			break
+		}
+		resp, err := l.fetch(ctx, one, 0, maxBytes)
+		if m.fedIn = l.fetches; err == nil {
+			_, err = l.deliver(ctx, resp, sent, true)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// askBounds asks where the logs of some partitions begin and end.
+func (l *lane) askBounds(ctx context.Context, members []*member) error {
+	const earliest, latest = -2, -1
+	sent := time.Now()
+	starts, err := l.listOffsets(ctx, members, earliest)
+	if err != nil {
+		return err
+	}
+	ends, err := l.listOffsets(ctx, members, latest)
+	if err != nil {
+		return err
+	}
+	for _, m := range members {
+		start, hasStart := starts[m]
+		if end, hasEnd := ends[m]; hasStart && hasEnd {
+			m.step(m.fetchPosition, func(_ time.Time, log follow.Log) follow.Effects {
+				return m.mu.state.OnOutOfRange(log, sent, start, end)
+			})
+		} else {
+			m.interrupt(l, failure{mirrorstate.Waiting, "the source's leader does not tell its offsets yet"})
+		}
+		l.update(m.partition)
+	}
+	return nil
+}
+
+// listOffsets leaves out the partitions that have an error.
+func (l *lane) listOffsets(ctx context.Context, members []*member, which int64) (map[*member]int64, error) {
+	req, byKey := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1}, map[mirrorstate.Key]*member{}
+	for _, m := range members {
+		key := mirrorstate.Key{Topic: m.key().Topic, Index: m.key().Index}
+		byKey[key] = m
+		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: key.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{
+			{Partition: key.Index, CurrentLeaderEpoch: m.leaderEpoch, Timestamp: which},
+		}})
+	}
+	defer l.memory.release()
+	resp, err := l.ask(ctx, req, 1)
+	if err != nil {
+		return nil, err
+	}
+	offsets := map[*member]int64{}
+	for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
+		for _, p := range t.Partitions {
+			if m := byKey[mirrorstate.Key{Topic: t.Topic, Index: p.Partition}]; m != nil && p.ErrorCode == 0 && p.Offset >= 0 {
+				offsets[m] = p.Offset
+			}
+		}
+	}
+	return offsets, nil
+}

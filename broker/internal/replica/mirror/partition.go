@@ -1,0 +1,255 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/mirror/follow"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// maxUncommittedBytes is how far a leader may be ahead of its followers, about. Otherwise a fast source would push them
+	// out of the ISR.
+	maxUncommittedBytes = 32 << 20
+	commitPause         = 5 * time.Millisecond
+)
+
+// partition is a mirror partition that this broker leads. It is replaced when the leader epoch or the topic's link changes.
+type partition struct {
+	f      *Fetchers
+	router *router // Nil if the partition does not copy.
+	log    replica.MirrorLog
+	// retire uses only these two, because its caller holds the replica's lock.
+	isRetired atomic.Bool
+	lane      atomic.Pointer[lane] // Nil while the router has the partition. It changes only while mu is held.
+
+	// mu orders the steps of the state and the writes that they ask for.
+	mu struct {
+		sync.Mutex
+
+		state *follow.Partition
+		route route
+		// ticket rises with each route. An answer counts only for the ticket and the offset of its fetch.
+		ticket uint64
+		// isListening is true if each fetch of the lane that does not name the partition confirms it.
+		isListening bool
+		pausedUntil time.Time
+		isBlocked   bool // The last write has failed.
+		failures    int  // Of routes in a row.
+		logged      mirrorstate.Reason
+
+		mustCommit int64 // The followers must reach this offset before laterBytes, which follow it, pass the limit.
+		laterBytes int
+	}
+}
+
+// route is the way to a partition at the source.
+type route struct {
+	laneKind
+	leaderEpoch int32    // -1 if the source does not tell.
+	topicID     [16]byte // Zero unless byID is set.
+}
+
+// fetchPosition is what a lane asks for.
+type fetchPosition struct {
+	route
+	ticket   uint64
+	offset   int64
+	isAnchor bool
+}
+
+func newPartition(f *Fetchers, log replica.MirrorLog) *partition {
+	p := &partition{f: f, log: log}
+	p.mu.state = follow.New(log.Link.Adopted)
+	switch r := f.routers[log.Link.Source]; {
+	case log.Link.Paused:
+		p.mu.state.Interrupt(mirrorstate.Paused, "")
+	case r == nil:
+		p.mu.state.Interrupt(mirrorstate.Denied, fmt.Sprintf("broker %d does not have the source %s in %s", f.opt.NodeID, log.Link.Source, config.MirrorSources))
+	default:
+		p.router = r
+		r.request(p, 0)
+	}
+	return p
+}
+
+func (p *partition) key() mirrorstate.Key {
+	return mirrorstate.Key{Topic: p.log.Partition.Topic(), Index: p.log.Partition.Index(), SinceMs: p.log.Link.SinceMs}
+}
+
+func (p *partition) retire() {
+	p.isRetired.Store(true)
+	p.lane.Load().notify(p)
+}
+
+// localLog reads the high watermark before the end, so that it is not above it.
+func (p *partition) localLog() follow.Log {
+	r := p.log.Partition
+	return follow.Log{HighWatermark: r.HighWatermark(), Start: r.LogStartOffset(), End: r.LogEndOffset(), DeleteRetention: r.Config().Log.DeleteRetention}
+}
+
+// assign gives the partition to the lane that choose returns, unless it has that route already.
+func (p *partition) assign(to route, choose func() *lane) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lane.Load() != nil && p.mu.route == to {
+		return
+	}
+	p.leaveLaneLocked()
+	p.mu.route, p.mu.pausedUntil = to, time.Time{}
+	p.mu.state.Connect(to.byID && to.leaderEpoch >= 0)
+	l := choose()
+	p.lane.Store(l)
+	l.notify(p)
+}
+
+func (p *partition) leaveLaneLocked() {
+	p.catchUpLocked()
+	p.mu.ticket++
+	p.mu.isListening = false
+	p.lane.Swap(nil).notify(p)
+}
+
+// interrupt gives the partition back to the router. A lane passes itself, and the router nil.
+func (p *partition) interrupt(by *lane, why failure) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if by != nil && p.lane.Load() != by {
+		return
+	}
+	p.leaveLaneLocked()
+	p.mu.state.Interrupt(why.reason, why.detail)
+	p.logReasonLocked()
+	p.mu.failures++
+	p.router.request(p, why.retryPause(p.mu.failures))
+}
+
+// catchUpLocked tells the state of the last fetch that had no news. So an idle partition costs nothing in a fetch.
+func (p *partition) catchUpLocked() {
+	if p.mu.isListening {
+		if sent := p.lane.Load().quietAt.Load(); sent != nil {
+			p.mu.state.OnQuiet(p.localLog(), *sent)
+		}
+	}
+}
+
+// nextFetch returns false if the lane must not fetch the partition. If retry is not zero, it must ask again then.
+func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle bool, retry time.Time, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isRetired.Load() || p.lane.Load() != by {
+		return at, false, retry, false
+	}
+	if p.mu.isBlocked && !now.Before(p.mu.pausedUntil) {
+		p.noteWriteLocked(now, p.log.CheckWritable(now))
+	}
+	log := p.localLog()
+	if p.mu.laterBytes > maxUncommittedBytes/2 {
+		if log.HighWatermark >= p.mu.mustCommit {
+			p.mu.mustCommit, p.mu.laterBytes = log.End, 0
+		} else if p.noteWriteLocked(now, p.log.CheckWritable(now)); !p.mu.isBlocked {
+			p.mu.pausedUntil = now.Add(commitPause)
+		}
+	}
+	if now.Before(p.mu.pausedUntil) {
+		p.catchUpLocked()
+		p.mu.isListening = false
+		return at, false, p.mu.pausedUntil, false
+	}
+	s := p.mu.state
+	return fetchPosition{p.mu.route, p.mu.ticket, s.NextOffset(log), s.NeedsLastBatch(log)}, p.mu.isListening && s.IsIdle(log), retry, true
+}
+
+// step passes an answer to the state, and does what that returns.
+func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow.Log) follow.Effects) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now, log, s := time.Now(), p.localLog(), p.mu.state
+	if at.ticket != p.mu.ticket || at.offset != s.NextOffset(log) || at.isAnchor != s.NeedsLastBatch(log) || p.isRetired.Load() {
+		return
+	}
+	p.catchUpLocked()
+	p.mu.isListening, p.mu.failures = false, 0
+	var err error
+	if at.isAnchor {
+		log.Last, err = p.log.LastBatch()
+	}
+	if err == nil {
+		eff := decide(now, log)
+		p.mu.pausedUntil = now.Add(eff.Pause)
+		err = p.writeLocked(now, log.End, eff)
+	}
+	p.noteWriteLocked(now, err)
+	p.mu.isListening = s.IsIdle(p.localLog())
+	p.logReasonLocked()
+}
+
+func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) error {
+	if eff.RestartAt > 0 {
+		if err := p.log.Restart(now, end, eff.RestartAt); err != nil || end == 0 {
+			return err
+		}
+		p.f.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "the source has deleted records before they were copied; the mirror begins again after them",
+			p.logAttrs(slog.Int64("from", end), slog.Int64("to", eff.RestartAt), runbook.MirrorStopped.Attr())...)
+	}
+	if len(eff.Append) == 0 {
+		return nil
+	}
+	p.f.limiter.Charge(now, len(eff.Append))
+	p.f.copied.Add(int64(len(eff.Append)))
+	p.mu.laterBytes += len(eff.Append)
+	return p.log.Append(now, end, eff.Append)
+}
+
+func (p *partition) noteWriteLocked(now time.Time, err error) {
+	if p.mu.isBlocked = err != nil; err != nil {
+		p.mu.isListening, p.mu.pausedUntil = false, now.Add(p.mu.state.OnWriteFailed(err.Error()).Pause)
+	}
+}
+
+func (p *partition) logReasonLocked() {
+	switch reason, detail := p.mu.state.Reason(); {
+	case reason == "":
+		p.mu.logged = ""
+	case reason.NeedsOperator() && reason != p.mu.logged:
+		p.mu.logged = reason
+		p.f.warn.Warn(context.Background(), "a mirror partition has stopped; moldau mirror status lists all of them",
+			p.logAttrs(slog.String("reason", string(reason)), slog.String("detail", detail), runbook.MirrorStopped.Attr())...)
+	}
+}
+
+func (p *partition) logAttrs(more ...slog.Attr) []slog.Attr {
+	key := p.key()
+	return append([]slog.Attr{slog.String("source", p.log.Link.Source), slog.String("topic", key.Topic), slog.Int("partition", int(key.Index))}, more...)
+}
+
+// report takes a hint, which may be zero, and describes the partition.
+func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.catchUpLocked()
+	now, log, s := time.Now(), p.localLog(), p.mu.state
+	if hint.History != nil {
+		s.SetHistory(now, log, *hint.History)
+		p.mu.pausedUntil = time.Time{}
+		p.lane.Load().notify(p)
+	}
+	if start := s.LimitStart(log, hint.Start); start > log.Start {
+		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint. A failed log reports itself.
+	}
+	committed := p.log.CommittedOffset()
+	r := mirrorstate.Partition{
+		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, Start: p.log.Partition.LogStartOffset(), End: log.End,
+		Committed: committed, Stable: min(p.log.Partition.LastStableOffset(), committed),
+	}
+	s.Describe(now, log, &r)
+	return r
+}

@@ -1,0 +1,371 @@
+package mirror
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// refreshInterval finds a leader that still answers although it was replaced. overdueAfter finds one that is frozen.
+	refreshInterval, overdueAfter = 10 * time.Second, 2 * time.Second
+	// A broker of the source may have old metadata, so the router asks another after this time, and sooner after errors.
+	metadataBrokerLifetime = time.Minute
+	metadataTimeout        = 5 * time.Second
+	metadataPause          = 10 * time.Millisecond
+	// metadataTopics bounds the size of a response.
+	metadataTopics   = 1000
+	maxMetadataBytes = 8 << 20
+	warnAfter        = 15 * time.Second
+)
+
+// router finds the leaders of one source, and gives each partition to a lane.
+type router struct {
+	f       *Fetchers
+	source  string
+	buffers *buffers
+	wake    chan struct{}
+
+	mu struct {
+		sync.Mutex
+
+		due map[*partition]time.Time // The partitions without a lane, and when to try them.
+	}
+
+	// Only the goroutine of run uses these.
+	client       *peer.Client // Nil after an error.
+	connectedAt  time.Time
+	brokers      []peer.Endpoint // From the last answer.
+	tries        int
+	lanes        map[laneKind][]*lane
+	assigned     map[laneKind]int
+	running      sync.WaitGroup
+	failingSince time.Time
+	warned       bool
+}
+
+// laneKind says which partitions can share a lane.
+type laneKind struct {
+	at      peer.Endpoint
+	cluster string
+	byID    bool // A session names either all topics by their ids, or none.
+}
+
+func newRouter(f *Fetchers, source string) *router {
+	r := &router{
+		f: f, source: source, buffers: newBuffers(f.opt.MaxResponseBytes), wake: make(chan struct{}, 1),
+		lanes: map[laneKind][]*lane{}, assigned: map[laneKind]int{},
+	}
+	r.mu.due = map[*partition]time.Time{}
+	return r
+}
+
+// request asks for a route after a pause. It does not block.
+func (r *router) request(p *partition, pause time.Duration) {
+	r.mu.Lock()
+	r.mu.due[p] = time.Now().Add(pause)
+	r.mu.Unlock()
+	wakeUp(r.wake)
+}
+
+func wakeUp(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// waitUntil returns at a time, if that is not zero, or after a wake-up.
+func waitUntil(ctx context.Context, wake <-chan struct{}, t time.Time) {
+	var due <-chan time.Time
+	if !t.IsZero() {
+		timer := time.NewTimer(time.Until(t))
+		defer timer.Stop()
+		due = timer.C
+	}
+	select {
+	case <-wake:
+	case <-due:
+	case <-ctx.Done():
+	}
+}
+
+func (r *router) run(ctx context.Context) {
+	defer r.running.Wait()
+	defer r.disconnect()
+	for refreshed := time.Now(); ctx.Err() == nil; {
+		partitions, next := r.takeDue(time.Now())
+		if age := time.Since(refreshed); age >= refreshInterval || age >= overdueAfter && r.hasOverdueLane() {
+			refreshed = time.Now()
+			partitions = append(partitions, r.stopUnusedLanes()...)
+		}
+		if len(partitions) > 0 {
+			r.findRoutes(ctx, partitions)
+			_ = retry.Sleep(ctx, metadataPause) // More partitions may fail meanwhile, and share the next request.
+			continue
+		}
+		if check := time.Now().Add(overdueAfter / 2); len(r.lanes) > 0 && (next.IsZero() || check.Before(next)) {
+			next = check
+		}
+		if next.IsZero() {
+			r.disconnect()
+		}
+		waitUntil(ctx, r.wake, next)
+	}
+}
+
+func (r *router) takeDue(now time.Time) (due []*partition, next time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.mu.due, func(p *partition, at time.Time) bool {
+		switch {
+		case p.isRetired.Load():
+		case !at.After(now):
+			due = append(due, p)
+		default:
+			if next.IsZero() || at.Before(next) {
+				next = at
+			}
+			return false
+		}
+		return true
+	})
+	return due, next
+}
+
+func (r *router) hasOverdueLane() bool {
+	for _, lanes := range r.lanes {
+		if slices.ContainsFunc(lanes, func(l *lane) bool { sent := l.busySince.Load(); return sent != nil && time.Since(*sent) > overdueAfter }) {
+			return true
+		}
+	}
+	return false
+}
+
+// stopUnusedLanes returns the partitions that have a lane.
+func (r *router) stopUnusedLanes() (routed []*partition) {
+	used := map[*lane]bool{}
+	for _, p := range r.f.partitionsOf(r.source) {
+		if l := p.lane.Load(); l != nil {
+			used[l], routed = true, append(routed, p)
+		}
+	}
+	for kind, lanes := range r.lanes {
+		r.lanes[kind] = slices.DeleteFunc(lanes, func(l *lane) bool {
+			if !used[l] {
+				l.stop()
+			}
+			return !used[l]
+		})
+		if len(r.lanes[kind]) == 0 {
+			delete(r.lanes, kind)
+			delete(r.assigned, kind)
+		}
+	}
+	return routed
+}
+
+func (r *router) findRoutes(ctx context.Context, partitions []*partition) {
+	byTopic, lifetime := map[string][]*partition{}, metadataBrokerLifetime
+	for _, p := range partitions {
+		if byTopic[p.key().Topic] = append(byTopic[p.key().Topic], p); p.lane.Load() == nil {
+			lifetime = overdueAfter
+		}
+	}
+	if time.Since(r.connectedAt) > lifetime {
+		r.disconnect()
+	}
+	var err error
+	for topics := range slices.Chunk(slices.Sorted(maps.Keys(byTopic)), metadataTopics) {
+		var m *metadata
+		if err == nil {
+			m, err = r.readMetadata(ctx, topics)
+		}
+		for _, topic := range topics {
+			for _, p := range byTopic[topic] {
+				r.routePartition(ctx, p, m, err)
+			}
+		}
+	}
+	r.logContact(ctx, err)
+}
+
+func (r *router) routePartition(ctx context.Context, p *partition, m *metadata, unanswered error) {
+	if unanswered != nil {
+		if p.lane.Load() == nil { // Otherwise its leader may still answer.
+			p.interrupt(nil, classify(unanswered))
+		}
+		return
+	}
+	to, err := m.routeOf(p)
+	if err != nil {
+		p.interrupt(nil, classify(err))
+		return
+	}
+	p.assign(to, func() *lane { return r.chooseLane(ctx, to.laneKind) })
+}
+
+// chooseLane lets the lanes of a broker take turns. One connection cannot fill a long link.
+func (r *router) chooseLane(ctx context.Context, kind laneKind) *lane {
+	if len(r.lanes[kind]) < max(2, largeBuffers/max(len(r.brokers), 1)) {
+		ctx, stop := context.WithCancel(ctx)
+		l := newLane(r, kind, stop)
+		r.lanes[kind] = append(r.lanes[kind], l)
+		r.running.Go(func() { l.run(ctx) })
+		return l
+	}
+	r.assigned[kind]++
+	return r.lanes[kind][r.assigned[kind]%len(r.lanes[kind])]
+}
+
+func (r *router) logContact(ctx context.Context, err error) {
+	switch {
+	case ctx.Err() != nil:
+	case err == nil:
+		if r.warned {
+			r.f.opt.Logger.Info("the source of a mirror answers again", slog.String("source", r.source))
+		}
+		r.failingSince, r.warned = time.Time{}, false
+	case r.failingSince.IsZero():
+		r.failingSince = time.Now()
+	case !r.warned && time.Since(r.failingSince) > warnAfter:
+		r.warned = true
+		r.f.opt.Logger.Warn("the source of a mirror does not answer; the broker keeps trying", slog.String("source", r.source), slog.Any("err", err), runbook.MirrorStopped.Attr())
+	}
+}
+
+// connect returns a client for a broker of the source.
+func (r *router) connect(login Login, at peer.Endpoint, timeout time.Duration, maxBytes int, buffer func(context.Context, int) ([]byte, error)) *peer.Client {
+	return peer.NewClient(peer.Options{
+		Dial: login.Dial, ClientID: "moldau-mirror", AnyRelease: true, RequestTimeout: timeout, MaxResponseBytes: maxBytes, Buffer: buffer,
+		Credentials: func(peer.Endpoint) (peer.Credentials, error) {
+			return peer.Credentials{SASL: login.SASL, OnRejected: func(error) {}}, nil
+		},
+	}, at)
+}
+
+func (r *router) disconnect() {
+	if r.client != nil {
+		r.client.Close()
+		r.client = nil
+	}
+}
+
+// connectToNextBroker lets the known brokers and the bootstrap addresses take turns.
+func (r *router) connectToNextBroker() error {
+	login, err := r.f.opt.Login(r.source)
+	if err != nil {
+		return failure{mirrorstate.Denied, err.Error()}
+	}
+	addresses := slices.Clone(r.brokers)
+	for _, address := range login.Bootstrap {
+		host, portText, _ := net.SplitHostPort(address) // Dialing reports an invalid address.
+		port, _ := strconv.Atoi(portText)
+		addresses = append(addresses, peer.Endpoint{Listener: r.source, Host: host, Port: port})
+	}
+	r.client, r.connectedAt = r.connect(login, addresses[r.tries%len(addresses)], metadataTimeout, maxMetadataBytes, nil), time.Now()
+	r.tries++
+	return nil
+}
+
+// metadata is an answer of the source.
+type metadata struct {
+	address    string
+	cluster    *string
+	brokers    map[int32]peer.Endpoint
+	topics     map[string]*kmsg.MetadataResponseTopic
+	partitions map[mirrorstate.Key]*kmsg.MetadataResponseTopicPartition // Without SinceMs.
+}
+
+// newMetadataRequest needs version 4. In an older one, the request could create the topics.
+func newMetadataRequest(topics []string) *kmsg.MetadataRequest {
+	req := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{}}
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	return req
+}
+
+const minMetadataVersion = 4
+
+func (r *router) readMetadata(ctx context.Context, topics []string) (*metadata, error) {
+	if r.client == nil {
+		if err := r.connectToNextBroker(); err != nil {
+			return nil, err
+		}
+	}
+	answer, err := r.client.DoWithMinVersion(ctx, newMetadataRequest(topics), minMetadataVersion)
+	resp, _ := answer.(*kmsg.MetadataResponse)
+	if err == nil && len(resp.Brokers) == 0 { // A broker with ZooKeeper then denies all topics.
+		err = fmt.Errorf("%s has no metadata yet", r.client.Endpoint())
+	}
+	if err != nil {
+		r.disconnect()
+		return nil, err
+	}
+	m := &metadata{
+		address: r.client.Endpoint().Address(), cluster: resp.ClusterID, brokers: map[int32]peer.Endpoint{},
+		topics: map[string]*kmsg.MetadataResponseTopic{}, partitions: map[mirrorstate.Key]*kmsg.MetadataResponseTopicPartition{},
+	}
+	r.brokers = r.brokers[:0]
+	for _, b := range resp.Brokers {
+		m.brokers[b.NodeID] = peer.Endpoint{Listener: r.source, Host: b.Host, Port: int(b.Port)}
+		r.brokers = append(r.brokers, m.brokers[b.NodeID])
+	}
+	for i, t := range resp.Topics {
+		if t.Topic != nil {
+			m.topics[*t.Topic] = &resp.Topics[i]
+			for j, p := range t.Partitions {
+				m.partitions[mirrorstate.Key{Topic: *t.Topic, Index: p.Partition}] = &t.Partitions[j]
+			}
+		}
+	}
+	return m, nil
+}
+
+func (m *metadata) routeOf(p *partition) (to route, _ error) {
+	link, key := p.log.Link, p.key()
+	if err := checkCluster(m.address, m.cluster, link.Cluster); err != nil {
+		return to, err
+	}
+	t := m.topics[key.Topic]
+	switch {
+	case t == nil:
+		return to, errors.New("the source's metadata does not have the topic")
+	case t.ErrorCode == kerr.UnknownTopicOrPartition.Code:
+		return to, failure{mirrorstate.Deleted, "the source does not have the topic"}
+	case t.ErrorCode != 0:
+		return to, kerr.ErrorForCode(t.ErrorCode)
+	}
+	if to.byID = link.Topic != "" && t.TopicID != [16]byte{}; to.byID {
+		if to.topicID = t.TopicID; base64.RawURLEncoding.EncodeToString(t.TopicID[:]) != link.Topic {
+			return to, failure{mirrorstate.Diverged, "the source has deleted the topic and made it again"}
+		}
+	}
+	found := m.partitions[mirrorstate.Key{Topic: key.Topic, Index: key.Index}]
+	if found == nil {
+		return to, fmt.Errorf("the source's topic has only %d partitions", len(t.Partitions))
+	}
+	at, ok := m.brokers[found.Leader]
+	if !ok {
+		return to, errors.New("the partition has no leader at the source")
+	}
+	to.at, to.cluster, to.leaderEpoch = at, link.Cluster, found.LeaderEpoch
+	return to, nil
+}

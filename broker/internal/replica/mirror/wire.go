@@ -1,0 +1,87 @@
+package mirror
+
+import (
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+)
+
+// The versions of Fetch. Version 4 has transactions, and version 13 names topics by their ids.
+const minFetchVersion, lastFetchVersionWithNames, maxFetchVersion = 4, 12, 13
+
+// fetchRequest gets a fetchResponse.
+type fetchRequest struct{ *kmsg.FetchRequest }
+
+func (fetchRequest) ResponseKind() kmsg.Response { return new(fetchResponse) }
+
+// fetchResponse keeps the partitions as bytes. kmsg would allocate each array by the length that the source claims, which
+// takes a hundred times the size of the response.
+type fetchResponse struct {
+	kmsg.FetchResponse // Without Topics.
+
+	topics []byte
+}
+
+// fetchedPartition is one partition of a fetchResponse.
+type fetchedPartition struct {
+	fetchsession.PartitionKey // It has either the name or the id.
+
+	errorCode               int16
+	highWatermark, logStart int64
+	records                 []byte
+}
+
+// ReadFrom implements kmsg.Response.
+func (r *fetchResponse) ReadFrom(body []byte) error {
+	in := kbin.Reader{Src: body}
+	if r.ThrottleMillis = in.Int32(); r.Version >= 7 {
+		r.ErrorCode, r.SessionID = in.Int16(), in.Int32()
+	}
+	if r.topics = in.Src; !in.Ok() {
+		return kbin.ErrNotEnoughData
+	}
+	return r.forEachPartition(func(fetchedPartition) {})
+}
+
+// forEachPartition fails only in ReadFrom.
+func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
+	in, flexible := kbin.Reader{Src: r.topics}, r.IsFlexible()
+	length, text, bytes, skipTags := in.ArrayLen, in.String, in.NullableBytes, func() {}
+	if flexible {
+		length, text, bytes = in.CompactArrayLen, in.CompactString, in.CompactNullableBytes
+		skipTags = func() {
+			for n := in.Uvarint(); n > 0 && in.Ok(); n-- {
+				in.Uvarint()
+				in.Span(int(in.Uvarint()))
+			}
+		}
+	}
+	for topics := length(); topics > 0 && in.Ok(); topics-- {
+		p := fetchedPartition{logStart: -1}
+		if r.Version > lastFetchVersionWithNames {
+			p.TopicID = in.Uuid()
+		} else {
+			p.Topic = text()
+		}
+		for partitions := length(); partitions > 0 && in.Ok(); partitions-- {
+			p.Partition, p.errorCode, p.highWatermark = in.Int32(), in.Int16(), in.Int64()
+			if in.Int64(); r.Version >= 5 { // The last stable offset.
+				p.logStart = in.Int64()
+			}
+			for aborted := length(); aborted > 0 && in.Ok(); aborted-- {
+				in.Span(16)
+				skipTags()
+			}
+			if r.Version >= 11 {
+				in.Int32() // The preferred replica. A fetch without a rack gets none.
+			}
+			p.records = bytes()
+			if skipTags(); in.Ok() {
+				visit(p)
+			}
+		}
+		skipTags()
+	}
+	return in.Complete()
+}

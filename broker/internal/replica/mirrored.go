@@ -1,0 +1,273 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// A partition has one kind of writer at a time: package mirror while its topic has the setting moldau.mirror, and
+// otherwise producers. Both look at the setting under the partition's lock.
+
+// MirrorError means that a client wants to change a mirror. It maps to POLICY_VIOLATION.
+type MirrorError struct{ Topic, Source string }
+
+func (e *MirrorError) Error() string {
+	return fmt.Sprintf("the topic %s is a read-only mirror of the source %s; write there, or run: moldau mirror promote %[2]s %[1]s", e.Topic, e.Source)
+}
+
+var (
+	errMirrorChanged = errors.New("the partition has changed since the fetch")
+	errOwnTxnOpen    = errors.New("a producer of this cluster still has an open transaction in the partition")
+)
+
+// MirrorLog is a mirror partition in one leader epoch, and with one value of the setting moldau.mirror. Its methods
+// change nothing after either has changed. It can be compared with ==.
+type MirrorLog struct {
+	Partition *Partition
+	Epoch     int32
+	Link      config.MirrorLink
+}
+
+// AsMirror returns false unless the partition is a mirror, and this broker leads it. It takes no lock.
+func (p *Partition) AsMirror() (MirrorLog, bool) {
+	v, link := p.view.Load(), p.config.Load().Mirror
+	return MirrorLog{p, v.LeaderEpoch, link}, v.Role == state.Leader && link.IsSet()
+}
+
+// CheckWritable returns the reason why Append would fail now, or nil.
+func (m MirrorLog) CheckWritable(now time.Time) error {
+	return m.change(func() error { return m.checkMayAppendLocked(now, m.Partition.LogEndOffset(), 1) })
+}
+
+// change calls do under the partition's lock, unless m is out of date.
+func (m MirrorLog) change(do func() error) error {
+	p := m.Partition
+	locked := func() error {
+		p.owner.Lock()
+		defer p.owner.Unlock()
+		if current, ok := p.AsMirror(); !ok || current != m {
+			return errMirrorChanged
+		}
+		if err := p.Err(); err != nil {
+			return err
+		}
+		return do()
+	}
+	if !p.Dir().MayStall() {
+		return locked()
+	}
+	// The caller also serves the partitions of other disks.
+	var err error
+	if stalled := p.Dir().Await(func() { err = locked() }, func() {}); stalled != nil {
+		return stalled
+	}
+	return err
+}
+
+func (m MirrorLog) checkMayAppendLocked(now time.Time, end int64, sizeBytes int) error {
+	p := m.Partition
+	if end != p.LogEndOffset() {
+		return errMirrorChanged
+	}
+	if err := p.owner.state.CheckAppendAllowed(true); err != nil {
+		return err
+	}
+	// Its marker will take the next offset. No marker of the source could end it.
+	if len(p.openTxns()) > 0 {
+		return errOwnTxnOpen
+	}
+	return p.admitLocked(now, sizeBytes)
+}
+
+// maxMirrorAppendBytes keeps segments near their size, because a log rolls only between appends.
+const maxMirrorAppendBytes = 1 << 20
+
+// Append appends whole batches with their offsets if the log ends at the offset end. It sets their leader epoch.
+// After an error, the log may have the first of them.
+func (m MirrorLog) Append(now time.Time, end int64, batches []byte) error {
+	p := m.Partition
+	limit := int(min(p.config.Load().Log.SegmentBytes, maxMirrorAppendBytes))
+	if p.Dir().MayStall() { // A write that hangs must not use the caller's memory later.
+		batches = slices.Clone(batches)
+	}
+	for len(batches) > 0 {
+		first, size, records, next := batch.Batch(batches).BaseOffset(), 0, 0, end
+		for size < len(batches) {
+			b := batch.Batch(batches[size:])
+			if size > 0 && (size+b.Size() > limit || b.LastOffset()-first > batch.MaxSkippingDelta) {
+				break
+			}
+			b.SetLeaderEpoch(m.Epoch)
+			size, records, next = size+b.Size(), records+int(b.RecordCount()), b.NextOffset()
+		}
+		piece, at := batches[:size], end
+		if err := m.change(func() error { return m.appendLocked(now, at, piece, records) }); err != nil {
+			return err
+		}
+		batches, end = batches[size:], next
+	}
+	if p.log.NeedsFlushByMessageCount() {
+		p.flushInBackground()
+	}
+	return nil
+}
+
+func (m MirrorLog) appendLocked(now time.Time, end int64, batches []byte, records int) error {
+	p := m.Partition
+	if err := m.checkMayAppendLocked(now, end, len(batches)); err != nil {
+		return err
+	}
+	if err := p.finishLeaderAppendLocked(now, p.log.AppendAsFollower(now, batches)); err != nil {
+		return err
+	}
+	p.addToTrafficCounter(BytesIn, len(batches))
+	p.addToTrafficCounter(RecordsIn, records)
+	return nil
+}
+
+// Restart removes all records if the log ends at the offset end. The log then begins at start, which must be higher.
+// The followers do the same, because their next fetch is out of range.
+func (m MirrorLog) Restart(now time.Time, end, start int64) error {
+	p := m.Partition
+	return m.change(func() error {
+		if err := cmp.Or(m.checkMayAppendLocked(now, end, 0), p.checkNoDamage(), p.checkNotOvertaken()); err != nil {
+			return err
+		}
+		defer p.tiered.ForgetLedger()
+		if err := p.log.TruncateFully(start); err != nil {
+			return p.handleLogErrorLocked(err)
+		}
+		p.log.AssignEpoch(m.Epoch)
+		p.started.Store(start)
+		p.stepStateMachineLocked(now, state.LeaderLogRestarted{Start: start})
+		return nil
+	})
+}
+
+// AdvanceStart deletes the committed records below an offset.
+func (m MirrorLog) AdvanceStart(now time.Time, start int64) error {
+	p := m.Partition
+	return m.change(func() error { return p.advanceLeaderStartLocked(now, min(start, p.HighWatermark())) })
+}
+
+// CommittedOffset returns an offset that each in-sync replica has reached. After Restart, the high watermark is higher.
+func (m MirrorLog) CommittedOffset() int64 {
+	p := m.Partition
+	hw, start := p.HighWatermark(), p.LogStartOffset()
+	if hw > start || !p.lockOwnerOrGiveUp() { // Only the followers can have raised it above the start.
+		return hw
+	}
+	defer p.owner.Unlock()
+	for _, f := range p.owner.state.FollowerProgress() {
+		if slices.Contains(p.view.Load().ISR, f.ID) {
+			hw = min(hw, max(f.End, 0))
+		}
+	}
+	return hw
+}
+
+// LastBatch returns a copy of the last batch of the log, or nil if there is none. The error may be ErrLoading.
+func (m MirrorLog) LastBatch() (last batch.Batch, err error) {
+	p := m.Partition
+	end := p.LogEndOffset()
+	if end == p.LogStartOffset() {
+		return nil, nil
+	}
+	if p.Dir().IsStalled() {
+		return nil, logdir.ErrStalled
+	}
+	span, found, err := p.ReadBatches(BatchReadRequest{Offset: end - 1, OffsetCount: 1, MaxBytes: math.MaxInt32, MinOne: true, Isolation: LogEnd})
+	if len(found) == 0 {
+		return nil, err
+	}
+	defer span.Release()
+	stored := make([]byte, span.Len())
+	if _, err := span.ReadAt(stored, 0); err != nil {
+		return nil, err
+	}
+	if last, _, err = batch.ParseStored(stored); err != nil {
+		return nil, err
+	}
+	return last, last.CheckCRC()
+}
+
+// checkNotMirror returns a *MirrorError or nil.
+func (p *Partition) checkNotMirror() error {
+	if link := p.config.Load().Mirror; link.IsSet() {
+		return &MirrorError{p.topic, link.Source}
+	}
+	return nil
+}
+
+// updateMirrorLink applies one setting ahead of the others and of the replica's role. One image may have both a new
+// leader and a new kind of writer, and the old kind must not write in between.
+func (a *metadataImageApplier) updateMirrorLink(p *Partition) {
+	link := config.ParseMirrorLink(a.im.ResourceConfig(controller.KindTopic, p.topic)[config.Mirror])
+	if link == p.config.Load().Mirror {
+		return
+	}
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	cfg := p.Config()
+	cfg.Mirror = link
+	p.config.Store(&cfg)
+	p.opt.Mirror(p)
+	_ = p.abortMirroredTxnsLocked(a.now) // The next append and the upkeep try again.
+	if !link.IsSet() {                   // From now on, the source no longer replaces what a power cut takes.
+		a.unflushed = append(a.unflushed, p)
+	}
+}
+
+// abortMirroredTxnsLocked ends the transactions that were open when a mirror was promoted. Their markers will never come.
+// Each leader looks for them in its log, so a crash needs no repair.
+func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
+	p.hasMirroredTxns.Store(false)
+	v := p.view.Load()
+	if v.Role != state.Leader || p.config.Load().Mirror.IsSet() {
+		return nil
+	}
+	for _, e := range p.log.OpenTransactions() {
+		if !batch.IsMirroredProducer(e.ProducerID) {
+			continue
+		}
+		_, err := p.log.AppendMarker(now, newAbortMarker(e, now), v.LeaderEpoch, 0)
+		if err = p.finishLeaderAppendLocked(now, err); err != nil {
+			p.hasMirroredTxns.Store(true)
+			return err
+		}
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelInfo, "a transaction of the source was aborted, because the mirror was promoted",
+			p.logAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst))...)
+		if p.config.Load().commitRequiresFlush() {
+			p.flushInBackground()
+		}
+	}
+	return nil
+}
+
+func newAbortMarker(e producer.SnapshotEntry, now time.Time) batch.Batch {
+	fields := batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)
+	fields.ProducerID, fields.ProducerEpoch = e.ProducerID, e.Epoch
+	return batch.NewEndTxnMarker(fields, false, max(e.CoordinatorEpoch, 0), now.UnixMilli())
+}
+
+// skipsMarkerLocked reports whether a marker of this cluster must succeed without a write. A topic can become a mirror
+// while a transaction has no records in it yet, and a coordinator repeats its marker until it succeeds.
+func (p *Partition) skipsMarkerLocked(b batch.Batch) (logstore.AppendResult, bool) {
+	_, isOpen := p.log.OpenTransaction(b.ProducerID())
+	last := p.LogEndOffset() - 1 // The caller waits for the commit of an earlier try.
+	return logstore.AppendResult{Base: last, Last: last, Duplicate: true}, !isOpen
+}

@@ -1,0 +1,11 @@
+package mirrortest
+
+import "flag"
+
+var (
+	logBytes   = flag.Int("mirror.log", 5000, "how many bytes of the brokers' log a failure prints")
+	manyTopics = flag.Int("mirror.topics", 300, "the topics of trap 23")
+	firstSeed  = flag.Uint64("mirror.first", 1, "the first seed of the simulation")
+	seeds      = flag.Uint64("mirror.seeds", 4, "how many seeds to play")
+	plant      = flag.Bool("mirror.faults", false, "build the simulation with planted faults, and expect it to find each")
+)

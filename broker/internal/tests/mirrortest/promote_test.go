@@ -1,0 +1,261 @@
+package mirrortest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+var promoteA = mirrorstate.Command{Action: mirrorstate.Promote, Source: "a"}
+
+func TestTrap1NewProducerHasAnIDOfTheSource(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		old, young := a.client(), b.client()
+		a.produceWith(old, "t", "k=old")
+		b.do(mirrorstate.Promote, "a")
+		b.produceWith(young, "t", "k=new")
+		oldID, _, _ := old.Raw.ProducerID(a.ctx())
+		if id, _, _ := young.Raw.ProducerID(a.ctx()); id != oldID {
+			t.Fatalf("the ids are %d and %d", oldID, id)
+		}
+		b.awaitRecords("t", committed, "0:k=old 1:k=new")
+	})
+}
+
+func TestTrap2ChainWithEqualProducerIDs(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.begin("x", "t", "k=open")
+		b.awaitSame(a, "t")
+		c := a.world.start("c", 1).mirror("b")
+		c.awaitSame(a, "t")
+		a.kill()
+		b.promoteAfterLoss("a")
+		b.begin("x", "t", "k=new")(true)
+		c.awaitRecords("t", committed, "2:k=new")
+		c.expectVerified("b")
+		if producers, err := c.cl.DescribeProducers(c.ctx(), nil); err != nil || len(producers.SortedProducers()) != 2 ||
+			producers.SortedProducers()[1].ProducerID-producers.SortedProducers()[0].ProducerID != 1<<48 {
+			t.Errorf("c has the producers %+v, %v", producers, err)
+		}
+	})
+}
+
+func TestPlannedPromotionRefuses(t *testing.T) {
+	withMirror(t, 3, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		a.commit("g", "t", 0)
+		b.awaitOffset("g", "t", 0)
+
+		member, _ := a.join("g", "t")
+		b.expectRefusal(promoteA, "still have members at the source: g")
+		member.Close()
+
+		end := a.begin("x", "t", "k=1")
+		b.expectRefusal(promoteA, "a transaction of the source is open since offset 1")
+		end(true)
+
+		for _, write := range []struct {
+			do      func()
+			refusal string
+		}{
+			{func() { a.produce("t", "k=3") }, "stop its producers"},
+			{func() { a.commit("g", "t", 4) }, "stop its consumers"},
+			{func() { a.createTopic("new", 1) }, "still gets new topics"},
+		} {
+			time.AfterFunc(500*time.Millisecond, write.do)
+			b.expectRefusal(promoteA, write.refusal)
+		}
+		a.setCut(true)
+		b.expectRefusal(promoteA, "add --source-is-lost")
+		a.setCut(false)
+		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b"}, "does not mirror the source b")
+		if err := b.tryProduce("t", 0, "x"); !errors.Is(err, kerr.PolicyViolation) {
+			t.Fatalf("after the refusals, a producer gets %v", err)
+		}
+
+		b.awaitNoLag("a")
+		began := time.Now()
+		if b.do(mirrorstate.Promote, "a"); time.Since(began) > 2*time.Second {
+			t.Errorf("it has taken %v", time.Since(began))
+		}
+		b.must(b.compareWith(a, "t", 0))
+		b.must(b.tryProduce("t", 0, "x"))
+		if again := b.do(mirrorstate.Promote, "a"); len(again.Changes) > 0 || b.offset("g", "t").At != 4 {
+			t.Errorf("the second run gives %+v, and the offset is %d", again, b.offset("g", "t").At)
+		}
+
+		a.produce("t", "k=forgotten")
+		b.deleteTopic("new")
+		a.createTopic("later", 1)
+		sleep(5 * time.Second)
+		if s := b.status("a"); len(s.Partitions) > 0 || !strings.Contains(fmt.Sprint(s.Problems), "t-0 was promoted, and the source has records from offset 4") {
+			t.Errorf("the status is %+v", s)
+		}
+	})
+}
+
+func TestDeletedPromotedTopicDoesNotComeBack(t *testing.T) {
+	withMirror(t, 1, "", func(_, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "t")
+		b.deleteTopic("t")
+		b.kill()
+		b.start()
+		if sleep(5 * time.Second); len(b.status("a").Partitions) > 0 {
+			t.Error("it is a mirror again")
+		}
+	})
+}
+
+func TestLatePauseDoesNotUndoAPromotion(t *testing.T) {
+	withMirror(t, 1, "", func(_, b *cluster) {
+		b.hold()
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Pause, Source: "a", Topics: []string{"t"}}, "cannot be changed")
+		release := b.letNewRequestsPass()
+		b.promoteAfterLoss("a")
+		release()
+		sleep(time.Second)
+		b.must(b.tryProduce("t", 0, "x"))
+	})
+}
+
+func TestTrap21PromotionIsInterrupted(t *testing.T) {
+	for _, victim := range []string{"the command", "the leader", "the coordinator", "the controller"} {
+		// The command looks at the source, waits for a second, and then makes its changes.
+		for _, step := range []string{"waiting", "before the commit", "before the change of the link"} {
+			t.Run(victim+" "+step, func(t *testing.T) {
+				withMirror(t, 3, "", func(a, b *cluster) {
+					a.produce("t", "k=0 k=1")
+					a.commit("g", "t", 1)
+					b.awaitOffset("g", "t", 1)
+					b.hold()
+					if step != "before the change of the link" {
+						a.commit("g", "t", 2)
+					}
+					controller, _, err := b.cl.DescribeMetadataQuorum(b.ctx())
+					b.must(err)
+					node := map[string]int{"the leader": b.leader("t"), "the coordinator": b.leader(config.MirrorsTopic), "the controller": int(controller.LeaderID)}[victim]
+
+					ctx, cancel := context.WithCancel(b.ctx())
+					defer cancel()
+					first := b.client()
+					go first.Mirror(ctx, mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Apply: true}) //nolint:errcheck // The second run must finish in any case.
+					sleep(map[bool]time.Duration{true: 500 * time.Millisecond, false: 2 * time.Second}[step == "waiting"])
+					if err := b.tryProduce("t", 0, "early"); !errors.Is(err, kerr.PolicyViolation) {
+						t.Fatalf("a producer gets %v", err)
+					}
+					if cancel(); node > 0 {
+						b.kill(node)
+					}
+					first.Close()
+					b.release()
+
+					b.await(func() error { _, err := b.try(promoteA); return err })
+					b.start().produce("t", "k=new")
+					a.produce("t", "k=forgotten")
+					b.expectOffsetStays("g", "t", a.offset("g", "t").At)
+					b.awaitRecords("t", uncommitted, "0:k=0 1:k=1 2:k=new")
+				})
+			})
+		}
+	}
+}
+
+func TestDisasterAndTheWayBack(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		for _, topic := range []string{"whole", "stranded", "open"} {
+			a.createTopic(topic, 1)
+			a.produce(topic, "k=0")
+		}
+		a.begin("x", "open", "k=open")
+		b := w.start("b", 3).mirror("a")
+		b.awaitSame(a, "whole", "stranded", "open")
+		w.setCut(true)
+		a.produce("stranded", "k=stranded")
+		a.kill()
+
+		reply := b.promoteAfterLoss("a")
+		if ends := reply.Sources[0].Partitions; len(ends) != 3 || ends[1].End != 1 || ends[1].LastTimestampMs == 0 || ends[0].Stable != 1 {
+			t.Errorf("the reply is %+v", reply)
+		}
+		for _, topic := range []string{"whole", "stranded", "open"} {
+			b.produce(topic, "k=new")
+		}
+		b.awaitRecords("open", committed, "0:k=0 3:k=new")
+
+		w.setCut(false)
+		back := mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything}
+		if reply, err := a.start().try(back); err != nil || len(a.status("b").Partitions) > 0 || !strings.Contains(fmt.Sprint(reply.Notes), "--existing") {
+			t.Fatalf("without --existing: %+v, %v", reply, err)
+		}
+		back.Existing = true
+		_, err := a.try(back)
+		w.must(err)
+		a.awaitSame(b, "whole")
+		a.awaitReason("b", "stranded", mirrorstate.Diverged, "offset 1")
+		a.awaitRecords("stranded", committed, "0:k=0 1:k=stranded")
+		a.awaitReason("b", "open", mirrorstate.Waiting, "open transaction")
+		a.client().FenceProducer(w.ctx(), "x") //nolint:errcheck // The next line shows the result.
+		a.awaitReason("b", "open", mirrorstate.Diverged, "offset 2")
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true}, "nobody could write to either")
+		a.do(mirrorstate.Recopy, "b")
+		a.awaitSame(b, "whole", "stranded", "open")
+	})
+}
+
+// The source has deleted all that could be compared, so its records must not replace ours.
+func TestExistingTopicWithNothingToCompare(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1 k=2")
+		w.must(a.tryDeleteRecords("t", 0, 2))
+		b.createTopic("t", 1)
+		b.produce("t", "k=own")
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		w.must(err)
+		b.awaitReason("a", "t", mirrorstate.Diverged, "nothing shows")
+		b.awaitRecords("t", committed, "0:k=own")
+	})
+}
+
+func TestSidesChangeAndChangeBack(t *testing.T) {
+	inWorld(t, func(w *world) {
+		from, to := w.start("a", 3), w.start("b", 3)
+		from.createTopic("t", 1)
+		to.mirror("a")
+		to.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "nobody"}, `there is no source "nobody"`)
+		for turn := range 4 {
+			id := from.setting("t", "moldau.mirror")
+			from.begin(fmt.Sprint("x", turn), "t", "k=aborted")(false)
+			end := from.begin("y", "t", "k=committed")
+			from.commit("g", "t", int64(4*turn+1))
+			time.AfterFunc(time.Second, func() { end(true) }) // The topic is read-only by then.
+			_, before, _ := from.leaderOf("t", 0)
+			_, err := to.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: from.name, Reverse: to.name})
+			w.must(err)
+			if _, after, _ := from.leaderOf("t", 0); id != "" || after != before || !errors.Is(from.tryProduce("t", 0, "x"), kerr.PolicyViolation) {
+				t.Fatalf("turn %d: the old side is not the same topic, or takes records", turn)
+			}
+			w.must(to.compareWith(from, "t", 0))
+			if got := to.offset("g", "t").At; got != int64(4*turn+1) {
+				t.Fatalf("turn %d: the offset is %d", turn, got)
+			}
+			from, to = to, from
+			from.createTopic(fmt.Sprint("new", turn), 1)
+			to.awaitSame(from, "t", fmt.Sprint("new", turn))
+			if old, young := to.status(from.name), from.status(to.name); old.IsAtRisk() || young.IsAtRisk() {
+				t.Fatalf("turn %d: %+v\n%+v", turn, old, young)
+			}
+		}
+		to.expectVerified(from.name)
+	})
+}

@@ -1,0 +1,198 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/operator"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+func mirrorCommand(a *app) *cobra.Command {
+	c := newParentCommand("mirror", "Copy the topics of another Kafka cluster, with the same offsets",
+		mirrorStartCommand(a), mirrorStatusCommand(a), mirrorVerifyCommand(a), mirrorPromoteCommand(a),
+		a.newMirrorChange(&mirrorstate.Command{Action: mirrorstate.Pause}, "Stop copying; the topics stay read-only"),
+		a.newMirrorChange(&mirrorstate.Command{Action: mirrorstate.Resume}, "Go on copying after a pause"),
+		a.newMirrorChange(&mirrorstate.Command{Action: mirrorstate.Recopy}, "Delete mirrors and copy them again; without topics, those that are diverged or stale"))
+	c.Long = "The flag -b names the cluster that has the copies. SOURCE is a name in its setting moldau.mirror.sources.\n" +
+		"The status needs the right DESCRIBE on the cluster, and the other commands need ALTER. See\n" + DocsURL + "docs/guide/mirrors.md"
+	return c
+}
+
+// withMirrors calls do with a function that sends a command. Each has its own time limit.
+func (a *app) withMirrors(cmd *cobra.Command, do func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error) error {
+	return a.runWithClient(cmd, func(_ context.Context, cl *client.Client) error {
+		return do(func(c mirrorstate.Command) (mirrorstate.Reply, error) {
+			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout+mirrorstate.MaxCommandTime)
+			defer cancel()
+			reply, err := cl.Mirror(ctx, c)
+			if refusal, ok := errors.AsType[*client.MirrorError](err); ok {
+				if text := forTerminal(refusal.Text); refusal.NotFound {
+					err = &NotFoundError{text}
+				} else {
+					err = errors.New(text)
+				}
+			}
+			if errors.Is(err, client.ErrNoMirrors) {
+				err = fmt.Errorf("%w; -b must name the Moldau cluster that gets the copies", err)
+			}
+			return reply, err
+		})
+	})
+}
+
+// forTerminal escapes a text that may come from a source.
+func forTerminal(text string) string { return string(appendForTerminal(nil, []byte(text))) }
+
+// newMirrorChange returns a command that has a preview. Its flags may fill in c.
+func (a *app) newMirrorChange(c *mirrorstate.Command, short string) *cobra.Command {
+	var ok consent
+	cmd := &cobra.Command{
+		Use: string(c.Action) + " SOURCE [TOPIC...]", Short: short, Args: requireAtLeastOneArg("SOURCE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.Source, c.Topics, c.Apply = args[0], args[1:], ok.isGiven()
+			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
+				reply, err := send(*c)
+				if err != nil && (len(reply.Changes) == 0 || c.Action != mirrorstate.Promote || !c.Apply) {
+					return err
+				}
+				if err = cmp.Or(a.printMirrorReply(cmd, reply, c.Apply), err); err != nil || c.Apply || len(reply.Changes) == 0 {
+					return err
+				}
+				return ok.endPreview(a.bootstrap)
+			})
+		},
+	}
+	ok.registerFlags(cmd)
+	return a.addFormatFlag(cmd)
+}
+
+func (a *app) printMirrorReply(cmd *cobra.Command, reply mirrorstate.Reply, applied bool) error {
+	out := cmd.OutOrStdout()
+	if a.format == "json" {
+		fields := map[string]any{"changes": orEmpty(reply.Changes), "notes": orEmpty(reply.Notes), "applied": applied}
+		for _, s := range reply.Sources {
+			fields["last_round"], fields["partitions"] = timeOrNil(s.LastRound), tabulateCopyEnds(s).objects()
+		}
+		return writeJSON(out, fields)
+	}
+	for _, s := range reply.Sources {
+		fmt.Fprintf(out, "The copy ends here. Later records of the source are missing.\n")
+		if err := tabulateCopyEnds(s).writeText(out); err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "%s\n", describeLastRound(s))
+	}
+	var changes []change
+	for _, c := range reply.Changes {
+		changes = append(changes, change(c))
+	}
+	if len(changes) == 0 {
+		fmt.Fprintln(out, "nothing to change")
+	}
+	err := a.printChanges(cmd, applied, changes...)
+	for _, note := range reply.Notes {
+		fmt.Fprintln(out, "note:", forTerminal(note))
+	}
+	return err
+}
+
+func mirrorStartCommand(a *app) *cobra.Command {
+	c := &mirrorstate.Command{Action: mirrorstate.Start}
+	cmd := a.newMirrorChange(c, "Begin to copy topics and the offsets of groups, or change what is copied")
+	cmd.Use, cmd.Args = "start SOURCE --topics PATTERN", requireArgs("SOURCE")
+	cmd.Long = "A pattern is a regular expression for whole names. Topics and partitions that the source gets later follow, and so do\n" +
+		"the settings about content. Run the command again to change the patterns; existing mirrors stay mirrors."
+	cmd.Example = "  moldau mirror start old --topics 'orders.*|_schemas' --groups '.*' -b new:9092 --apply"
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if c.Choice.Topics == "" {
+			return usageErrorf("say which topics to copy, such as --topics '.*' for all")
+		}
+		for flag, text := range map[string]string{"topics": c.Choice.Topics, "groups": c.Choice.Groups} {
+			if _, err := plan.NewPattern(text); err != nil {
+				return usageErrorf("--%s is no regular expression: %w; write .* for any text", flag, err)
+			}
+		}
+		if strings.Contains(c.Choice.Topics, ",") && !strings.Contains(c.Choice.Topics, "{") {
+			return usageErrorf("--topics: no topic has a comma in its name; put | between the names")
+		}
+		return nil
+	}
+	cmd.Flags().StringVar(&c.Choice.Topics, "topics", "", "copy the topics that match this `pattern`; never those that begin with two underscores")
+	cmd.Flags().StringVar(&c.Choice.Groups, "groups", "", "copy the offsets of the groups that match this `pattern`")
+	cmd.Flags().BoolVar(&c.Choice.ACLs, "acls", false, "also copy the ACLs of those topics and groups")
+	cmd.Flags().BoolVar(&c.Existing, "existing", false, "also turn matching topics that this cluster already has into read-only mirrors")
+	return cmd
+}
+
+func mirrorPromoteCommand(a *app) *cobra.Command {
+	c := &mirrorstate.Command{Action: mirrorstate.Promote}
+	cmd := a.newMirrorChange(c, "Turn mirrors into ordinary topics that take producers")
+	cmd.Long = "Stop the producers at the source, and move its groups here. The command loses nothing, or refuses: it waits until the\n" +
+		"copy is complete, and makes sure that the source stands still. Without topics it promotes all, and ends the mirror.\n" +
+		"If it is interrupted, run it again."
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if c.SourceIsLost && c.Reverse != "" {
+			return usageErrorf("the sides can change only while the source runs; give either --reverse or --source-is-lost")
+		}
+		return nil
+	}
+	cmd.Flags().BoolVar(&c.SourceIsLost, "source-is-lost", false, "do not contact the source, and give up what has not been copied")
+	cmd.Flags().BoolVar(&c.Loose, "loose", false, "take the newest offsets of groups, also if not all that they have written is here")
+	cmd.Flags().StringVar(&c.Reverse, "reverse", "", "make the source a mirror of this cluster, which has this `name` among its sources; it must be a Moldau")
+	return cmd
+}
+
+func mirrorVerifyCommand(a *app) *cobra.Command {
+	return a.addFormatFlag(&cobra.Command{
+		Use: "verify SOURCE [TOPIC...]", Short: "Compare the records of mirrors with those of the source", Args: requireAtLeastOneArg("SOURCE"),
+		Long: "A broker reads all records of both clusters, as far as they have been copied. The exit code is 4 if they differ, and 1 if some could not be read.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, bar := mirrorstate.Command{Action: mirrorstate.Verify, Source: args[0], Topics: args[1:], Job: rand.Text()}, newProgressBar(cmd.ErrOrStderr())
+			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
+				for {
+					reply, err := send(c)
+					p := reply.Progress
+					if err != nil || p == nil || p.Done {
+						if bar.close(); err != nil || p == nil {
+							return cmp.Or(err, errors.New("the broker has not answered the command"))
+						}
+						return a.printMirrorFindings(cmd, p)
+					}
+					bar.draw(operator.Progress{Moves: p.Partitions, Done: p.DonePartitions, Copied: p.Bytes, Bytes: p.Bytes * int64(p.Partitions) / int64(max(p.DonePartitions, 1))}, "partitions")
+				}
+			})
+		},
+	})
+}
+
+func (a *app) printMirrorFindings(cmd *cobra.Command, p *mirrorstate.Progress) error {
+	t, outcome := newTable("TOPIC", "PARTITION", "FIRST", "LAST", "FINDING"), error(nil)
+	for _, f := range p.Findings {
+		t.addRow(f.Topic, f.Partition, f.From, max(f.To-1, f.From), forTerminal(f.Text))
+		if !f.Unchecked {
+			outcome = &mirrorRisk{"the mirror differs from its source; `moldau mirror recopy` copies a topic again"}
+		}
+		outcome = cmp.Or(outcome, errors.New("some records could not be compared"))
+	}
+	if len(p.Findings) > 0 || a.format == "json" {
+		return cmp.Or(a.printTable(cmd, t), outcome)
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "%d partitions have the source's records; %s were read\n", p.Partitions, units.FormatBytes(p.Bytes))
+	return nil
+}
+
+// mirrorRisk gives the exit code ExitAtRisk.
+type mirrorRisk struct{ text string }
+
+func (e *mirrorRisk) Error() string { return e.text }
+func (*mirrorRisk) Unwrap() error   { return errAtRisk }

@@ -1,0 +1,171 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+func mirrorStatusCommand(a *app) *cobra.Command {
+	var partitions bool
+	c := &cobra.Command{
+		Use: "status [SOURCE]", Short: "Show the lag of mirrors, and why they have stopped", Args: cobra.MaximumNArgs(1),
+		Long: "LAG counts offsets. SECONDS is the time since the mirror last had all that the source had. The exit code is 4 if a\n" +
+			"partition has stopped or cannot reach the source, or if the offsets of groups are held back.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
+				reply, err := send(mirrorstate.Command{Action: mirrorstate.Status, Source: append(args, "")[0]})
+				if err != nil {
+					return err
+				}
+				if err = a.printMirrorStatus(cmd.OutOrStdout(), reply.Sources, partitions); err == nil && slices.ContainsFunc(reply.Sources, mirrorstate.Source.IsAtRisk) {
+					err = &mirrorRisk{"a mirror needs attention; see " + DocsURL + "docs/guide/runbook.md#a-mirror-has-stopped"}
+				}
+				return err
+			})
+		},
+	}
+	c.Flags().BoolVar(&partitions, "by-partition", false, "show a row for each partition")
+	return a.addFormatFlag(c)
+}
+
+func (a *app) printMirrorStatus(out io.Writer, sources []mirrorstate.Source, byPartition bool) error {
+	if a.format == "json" {
+		all := []map[string]any{}
+		for _, s := range sources {
+			all = append(all, map[string]any{
+				"source": s.Name, "cluster": s.Cluster, "choice": s.Choice, "paused": s.Paused, "ended": s.Ended, "last_round": timeOrNil(s.LastRound), "held_by": s.HeldBy,
+				"groups": s.Groups, "moved_groups": orEmpty(s.MovedGroups), "promoted": orEmpty(s.Promoted), "problems": orEmpty(s.Problems), "notes": orEmpty(s.Notes),
+				"topics": tabulateMirrors(s).objects(), "partitions": tabulateMirrorPartitions(s).objects(),
+			})
+		}
+		return writeJSON(out, all)
+	}
+	if len(sources) == 0 {
+		fmt.Fprintln(out, "the cluster has no sources; its brokers need the setting moldau.mirror.sources")
+	}
+	for i, s := range sources {
+		if i > 0 {
+			fmt.Fprintln(out)
+		}
+		if err := printMirrorSource(out, s, byPartition); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func printMirrorSource(out io.Writer, s mirrorstate.Source, byPartition bool) (err error) {
+	switch {
+	case s.Cluster == "" && len(s.Partitions) == 0:
+		fmt.Fprintf(out, "source %s: not started\n", s.Name)
+	case s.Ended:
+		fmt.Fprintf(out, "source %s (cluster %s): ended; it makes no new topics\n", s.Name, s.Cluster)
+	case s.Paused:
+		fmt.Fprintf(out, "source %s (cluster %s): paused\n", s.Name, s.Cluster)
+	default:
+		fmt.Fprintf(out, "source %s (cluster %s): topics %q, groups %q\n", s.Name, s.Cluster, s.Choice.Topics, s.Choice.Groups)
+	}
+	if len(s.Partitions) > 0 {
+		t := tabulateMirrors(s)
+		if byPartition {
+			t = tabulateMirrorPartitions(s)
+		}
+		if err = t.writeText(out); s.Choice.Groups != "" {
+			fmt.Fprintln(out, describeLastRound(s))
+		}
+	}
+	var lines []string
+	if s.HeldBy != "" && s.Choice.Groups != "" {
+		lines = append(lines, "the offsets of groups wait for "+s.HeldBy)
+	}
+	if len(s.MovedGroups) > 0 {
+		lines = append(lines, "groups that have moved here: "+plan.Abridge(s.MovedGroups))
+	}
+	if len(s.Promoted) > 0 {
+		lines = append(lines, "promoted: "+plan.Abridge(s.Promoted))
+	}
+	for _, problem := range s.Problems {
+		lines = append(lines, "PROBLEM: "+problem)
+	}
+	for _, note := range s.Notes {
+		lines = append(lines, "note: "+note)
+	}
+	for _, line := range lines {
+		fmt.Fprintln(out, forTerminal(line))
+	}
+	return err
+}
+
+func describeLastRound(s mirrorstate.Source) string {
+	if s.LastRound.IsZero() {
+		return "No offsets of groups have been copied."
+	}
+	return fmt.Sprintf("%d groups have the offsets that the source had at %s, %v ago.", s.Groups, s.LastRound.Format(time.RFC3339), time.Since(s.LastRound).Round(time.Second))
+}
+
+func tabulateMirrors(s mirrorstate.Source) *table {
+	t := newTable("TOPIC", "PARTITIONS", "LAG", "SECONDS", "STATE", "DETAIL")
+	for _, topic := range s.Topics() {
+		t.addRow(topic.Name, topic.Partitions, offsetOrNil(topic.Lag), secondsOrNil(topic.SyncedAgo), stateOf(topic.Reason), forTerminal(topic.Detail))
+	}
+	return t
+}
+
+func tabulateMirrorPartitions(s mirrorstate.Source) *table {
+	t := newTable("TOPIC", "PARTITION", "BROKER", "START", "END", "SOURCE END", "LAG", "SECONDS", "STATE", "DETAIL")
+	for _, p := range s.Partitions {
+		t.addRow(p.Topic, p.Index, offsetOrNil(int64(p.Broker)), offsetOrNil(p.Start), offsetOrNil(p.End), offsetOrNil(p.SourceEnd), offsetOrNil(p.Lag()),
+			secondsOrNil(p.SyncedAgo), stateOf(p.Reason), forTerminal(p.Describe()))
+	}
+	return t
+}
+
+func tabulateCopyEnds(s mirrorstate.Source) *table {
+	t := newTable("TOPIC", "PARTITION", "END", "LAST RECORD", "COMPLETE UNTIL", "KNOWN MISSING", "OPEN SINCE")
+	for _, p := range s.Partitions {
+		var last, complete time.Time
+		var open any
+		if p.LastTimestampMs > 0 {
+			last = time.UnixMilli(p.LastTimestampMs)
+		}
+		if p.SyncedAgo >= 0 {
+			complete = time.Now().Add(-p.SyncedAgo)
+		}
+		if p.Stable < p.Committed {
+			open = p.Stable
+		}
+		t.addRow(p.Topic, p.Index, offsetOrNil(p.End), timeOrNil(last), timeOrNil(complete), offsetOrNil(p.Lag()), open)
+	}
+	return t
+}
+
+func stateOf(r mirrorstate.Reason) string { return cmp.Or(string(r), "copying") }
+
+func offsetOrNil(n int64) any {
+	if n == mirrorstate.Unknown {
+		return nil
+	}
+	return n
+}
+
+func secondsOrNil(d time.Duration) any {
+	if d == mirrorstate.Unknown {
+		return nil
+	}
+	return int64(d.Seconds())
+}
+
+func timeOrNil(t time.Time) any {
+	if t.IsZero() {
+		return nil
+	}
+	return t.UTC().Format(time.RFC3339)
+}

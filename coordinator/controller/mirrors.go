@@ -1,0 +1,99 @@
+package controller
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// A mirror topic takes its records, partitions and settings from its source. The checks in this file keep other
+// writers out (docs/internals/adr/0037-mirrors.md).
+
+// FeatureMirrors is the name of a feature in a broker's registration. With it, the broker promises to keep producers out
+// of mirror topics. A broker also has this name with a colon and the name of each of its sources.
+const FeatureMirrors = "moldau.mirrors"
+
+func (s *Shard) mirrorLinkOf(topic string) string {
+	return s.resourceConfig(ConfigResource{KindTopic, topic})[config.Mirror]
+}
+
+// checkIfLink refuses a change whose condition mirrorstate.IfLink is false. isByMirror is true if it has that condition.
+func (s *Shard) checkIfLink(topic string, tags *kmsg.Tags) (isByMirror bool, _ *APIError) {
+	want, isByMirror := mirrorstate.IfLink.Get(tags)
+	if isByMirror && want != s.mirrorLinkOf(topic) {
+		return true, newAPIError(kerr.PolicyViolation, "The setting %s of the topic %s has changed meanwhile.", config.Mirror, topic)
+	}
+	return isByMirror, nil
+}
+
+func newMirrorRefusal(topic, link, what string) *APIError {
+	source := config.ParseMirrorLink(link).Source
+	return newAPIError(kerr.PolicyViolation, "The topic %s is a mirror, and takes %s from the source %s. Make the change there, or first run: moldau mirror promote %[3]s %[1]s",
+		topic, what, source)
+}
+
+// checkMayAddPartitions lets only the mirror add partitions to its topic.
+func (s *Shard) checkMayAddPartitions(t *kmsg.CreatePartitionsRequestTopic) *APIError {
+	isByMirror, refusal := s.checkIfLink(t.Topic, &t.UnknownTags)
+	if link := s.mirrorLinkOf(t.Topic); link != "" && !isByMirror {
+		return newMirrorRefusal(t.Topic, link, "its partitions")
+	}
+	return refusal
+}
+
+// checkMirroredSettings lets only the mirror change the settings that it copies. It would undo another change anyway.
+func (s *Shard) checkMirroredSettings(c *resourceConfigChange, after map[string]string) *APIError {
+	if c.Kind != KindTopic {
+		return nil
+	}
+	isByMirror, refusal := s.checkIfLink(c.Name, &c.tags)
+	before := s.resourceConfig(c.ConfigResource)
+	if isByMirror || before[config.Mirror] == "" || after[config.Mirror] == "" {
+		return refusal
+	}
+	for _, name := range config.MirroredSettings {
+		if before[name] != after[name] {
+			return newMirrorRefusal(c.Name, before[config.Mirror], name)
+		}
+	}
+	return nil
+}
+
+// checkNewMirror refuses to make a topic a mirror while some broker could not copy it, or would let producers in.
+func (s *Shard) checkNewMirror(r ConfigResource, before, after map[string]string) *APIError {
+	source := config.ParseMirrorLink(after[config.Mirror]).Source
+	if r.Kind != KindTopic || source == "" || source == config.ParseMirrorLink(before[config.Mirror]).Source {
+		return nil
+	}
+	if strings.HasPrefix(r.Name, "__") {
+		return newAPIError(kerr.InvalidConfig, "The topic %s cannot be a mirror, because each cluster needs its own.", r.Name)
+	}
+	for b := range btreeValues(s.brokers) {
+		if _, ok := b.Features[FeatureMirrors]; !ok {
+			return newAPIError(kerr.InvalidConfig, "Broker %d runs Apache Kafka or an older Moldau, which would let producers write to a mirror. Replace or upgrade it first.", b.ID)
+		}
+		if _, ok := b.Features[FeatureMirrors+":"+source]; !ok {
+			return newAPIError(kerr.InvalidConfig, "Broker %d does not have the source %s. Add it to its setting %s, and restart it.", b.ID, source, config.MirrorSources)
+		}
+	}
+	return nil
+}
+
+// checkKnowsMirrors refuses a broker that would let producers write to the mirrors of this cluster.
+func (s *Shard) checkKnowsMirrors(req *kmsg.BrokerRegistrationRequest) (refusal *APIError) {
+	if slices.ContainsFunc(req.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == FeatureMirrors }) {
+		return nil
+	}
+	s.configs.Scan(func(key string, set map[string]string) bool {
+		if ConfigResourceType(key[0]) == KindTopic && set[config.Mirror] != "" {
+			refusal = newAPIError(kerr.UnsupportedVersion, "The broker does not know mirrors, and the topic %s is one.", key[1:])
+		}
+		return refusal == nil
+	})
+	return refusal
+}

@@ -1,0 +1,292 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// The two clusters take the places of two replicas in a comparison.
+const atSource, atMirror = 0, 1
+
+// Mirrored is a mirror partition to compare with its source.
+type Mirrored struct {
+	client.TopicPartition
+
+	Link config.MirrorLink
+}
+
+// Mirrors compares mirror partitions with those of the source, as far as they have been copied. Either side may have
+// been compacted. It does not call progress concurrently. The findings have no Brokers. The error is that of ctx.
+func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mirrored, progress func(Progress)) ([]Finding, error) {
+	var mu sync.Mutex
+	var total Progress
+	advance := func(partitions, bytes int) {
+		mu.Lock()
+		defer mu.Unlock()
+		total.DonePartitions, total.DoneBytes = total.DonePartitions+partitions, total.DoneBytes+int64(bytes)
+		progress(total)
+	}
+	var running sync.WaitGroup
+	found, slots := make([][]Finding, len(partitions)), make(chan struct{}, parallel)
+	for i, p := range partitions {
+		if slots <- struct{}{}; ctx.Err() != nil {
+			break
+		}
+		running.Go(func() {
+			defer func() { <-slots }()
+			onRead := func(bytes int) { advance(0, bytes) }
+			found[i] = compareMirror(ctx, &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: onRead}, &leaderCursor{cl: mirror, side: atMirror, Mirrored: p, onRead: onRead})
+			advance(1, 0)
+		})
+	}
+	running.Wait()
+	return slices.Concat(found...), ctx.Err()
+}
+
+func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding {
+	c := newComparison(true)
+	// The mirror first, because both of its bounds follow the source's.
+	err := mirror.retry(ctx, mirror.readBounds)
+	if err == nil {
+		err = source.retry(ctx, source.readBounds)
+	}
+	end := min(source.end, mirror.end)
+	if err == nil {
+		if mirror.end > source.end {
+			c.report(Finding{From: source.end, To: mirror.end, Text: "the mirror has records after the source's end"})
+		}
+		if mirror.start > source.start && source.start < end {
+			c.report(Finding{From: source.start, To: mirror.start, Text: "the mirror begins later than the source"})
+		}
+		source.next = max(source.start, mirror.start)
+		mirror.next = source.next
+		err = compareCursors(ctx, c, end, source, mirror)
+	}
+	if err == nil && len(c.lacking) > 0 { // Compaction may have removed these records for others that came meanwhile.
+		if err = source.retry(ctx, source.readBounds); err == nil {
+			err = compareCursors(ctx, c, source.end, source)
+		}
+	}
+	if err != nil {
+		c.report(Finding{From: min(source.next, mirror.next), To: max(mirror.end, 0), Text: err.Error(), Unchecked: !errors.Is(err, errGarbled)})
+	}
+	findings := c.finish(end)
+	for i, f := range findings {
+		findings[i] = Finding{Topic: source.Topic, Partition: source.Partition, From: f.From, To: f.To, Text: rewordForMirror(f), Unchecked: f.Unchecked}
+	}
+	return findings
+}
+
+func rewordForMirror(f Finding) string {
+	switch f.Text {
+	case textDiffers:
+		return "the records differ"
+	case textSplitKey:
+		return "only one side has the record, and no later one with its key: it was deleted or lost on the other side"
+	case textChecksum:
+		return textChecksum + [...]string{" at the source", " in the mirror"}[f.Brokers[0]]
+	}
+	return f.Text
+}
+
+func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*leaderCursor) error {
+	for {
+		at := int64(math.MaxInt64)
+		for _, cur := range cursors {
+			for len(cur.ready) == 0 && cur.next < end {
+				if err := cur.retry(ctx, cur.fetch); err != nil {
+					return err
+				}
+			}
+			if len(cur.ready) > 0 {
+				at = min(at, cur.ready[0].BaseOffset())
+			}
+		}
+		if at >= end {
+			return nil
+		}
+		var versions []version
+		for _, cur := range cursors {
+			if len(cur.ready) > 0 && cur.ready[0].BaseOffset() == at {
+				versions, cur.ready = append(versions, version{cur.side, cur.ready[0]}), cur.ready[1:]
+			} else if at >= cur.start {
+				versions = append(versions, version{cur.side, nil})
+			}
+		}
+		// Only compaction explains a missing batch, and it needs keys.
+		if slices.ContainsFunc(versions, func(v version) bool { return v.batch == nil }) {
+			reportKeyless(c, versions)
+		}
+		c.compare(versions)
+	}
+}
+
+func reportKeyless(c *comparison, versions []version) {
+	for _, v := range versions {
+		if v.batch == nil || v.batch.IsControl() {
+			continue
+		}
+		records := v.batch.NewRecordScanner()
+		if records.Next(io.Discard) && !records.HasKey() {
+			c.report(Finding{From: v.batch.BaseOffset(), To: v.batch.NextOffset(), Text: "only " + [...]string{"the source", "the mirror"}[v.broker] + " has these records"})
+		}
+		records.Close()
+	}
+}
+
+// leaderCursor reads a partition from its leader, as a consumer does.
+type leaderCursor struct {
+	Mirrored
+
+	cl     *client.Client
+	side   int32
+	onRead func(bytes int)
+
+	isLocated        bool
+	leader           int32
+	topicID          [16]byte
+	start, end, next int64
+	ready            []batch.Batch
+	emptyFetches     int
+}
+
+// retry finds the leader again after each error.
+func (cur *leaderCursor) retry(ctx context.Context, do func(context.Context) error) error {
+	for tries := 0; ; tries++ {
+		err := cur.locate(ctx)
+		if err == nil {
+			err = do(ctx)
+		}
+		if err == nil {
+			return nil
+		}
+		_, isCode := errors.AsType[*kerr.Error](err)
+		isFinal := errors.Is(err, errGarbled) || errors.Is(err, errOtherTopic) || isCode && (!kerr.IsRetriable(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && tries > 2)
+		if cur.isLocated = false; isFinal || tries == retries || retry.Sleep(ctx, retryPause) != nil {
+			return fmt.Errorf("%s cannot be read: %w", [...]string{"the source", "the mirror"}[cur.side], err)
+		}
+	}
+}
+
+var errOtherTopic = errors.New("it is another cluster or topic than the one that was copied")
+
+func (cur *leaderCursor) locate(ctx context.Context) error {
+	if cur.isLocated {
+		return nil
+	}
+	m, err := cur.cl.ReadMetadata(ctx, client.AnyBroker, []string{cur.Topic})
+	if err != nil {
+		return err
+	}
+	for _, t := range m.Topics {
+		if t.ErrorCode != 0 {
+			return kerr.ErrorForCode(t.ErrorCode)
+		}
+		hasOtherID := cur.Link.Topic != "" && t.TopicID != [16]byte{} && base64.RawURLEncoding.EncodeToString(t.TopicID[:]) != cur.Link.Topic
+		if cur.side == atSource && (*cmp.Or(m.ClusterID, new("")) != cur.Link.Cluster || hasOtherID) {
+			return errOtherTopic
+		}
+		for _, p := range t.Partitions {
+			if p.Partition == cur.Partition && p.Leader >= 0 {
+				cur.leader, cur.topicID, cur.isLocated = p.Leader, t.TopicID, true
+				return nil
+			}
+		}
+	}
+	return kerr.LeaderNotAvailable
+}
+
+func (cur *leaderCursor) readBounds(ctx context.Context) error {
+	for _, bound := range []struct {
+		which int64
+		into  *int64
+	}{{client.Earliest, &cur.start}, {client.Latest, &cur.end}} {
+		resp, err := client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cur.cl, cur.leader, newListOffsets(cur.TopicPartition, -1, bound.which))
+		if err != nil {
+			return err
+		}
+		if *bound.into, err = listedOffset(resp); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// emptyFetchesForGap gives a broker some seconds to load tiered records.
+const emptyFetchesForGap = 10
+
+func (cur *leaderCursor) fetch(ctx context.Context) error {
+	req, asked := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = cur.Partition, cur.next, fetchBytes
+	req.MaxBytes, req.MinBytes, req.MaxWaitMillis = fetchBytes, 1, 500
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: cur.Topic, TopicID: cur.topicID, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
+	var answer kmsg.Request = req
+	if cur.topicID == [16]byte{} {
+		answer = fetchByName{req}
+	}
+	resp, err := client.SendToBroker[*kmsg.FetchResponse](ctx, cur.cl, cur.leader, answer)
+	if err != nil {
+		return err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // A quota has held the records back.
+		return cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errBehind)
+	}
+	p := &resp.Topics[0].Partitions[0]
+	switch err := kerr.ErrorForCode(p.ErrorCode); {
+	case errors.Is(err, kerr.OffsetOutOfRange): // Retention may have overtaken the cursor.
+		if err := cur.readBounds(ctx); err != nil || cur.start <= cur.next {
+			return cmp.Or(err, errBehind)
+		}
+		cur.next = cur.start
+		return nil
+	case err != nil:
+		return err
+	case len(p.RecordBatches) == 0 && p.HighWatermark <= cur.next:
+		return errBehind
+	case len(p.RecordBatches) == 0:
+		if cur.emptyFetches++; cur.emptyFetches == emptyFetchesForGap {
+			cur.next, cur.emptyFetches = p.HighWatermark, 0
+		}
+		return nil
+	}
+	cur.onRead(len(p.RecordBatches))
+	cur.emptyFetches = 0
+	return cur.add(p.RecordBatches)
+}
+
+// fetchByName is for a cluster that has no topic ids, although its brokers know the versions that need them.
+type fetchByName struct{ *kmsg.FetchRequest }
+
+func (fetchByName) MaxVersion() int16 { return 12 }
+
+// add takes the whole batches of a response, without what differs between clusters.
+func (cur *leaderCursor) add(records []byte) error {
+	before := cur.next
+	for b, rest, err := batch.ParseFetched(records); err == nil && b.NextOffset() > cur.next; b, rest, err = batch.ParseFetched(rest) {
+		if cur.next = b.NextOffset(); b.CheckCRC() != nil {
+			cur.ready = append(cur.ready, b)
+		} else if !b.IsFiller() {
+			b.UnmarkMirrored()
+			cur.ready = append(cur.ready, b)
+		}
+	}
+	if cur.next == before {
+		return errGarbled
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// ErrNoMirrors means that the brokers do not know mirrors.
+var ErrNoMirrors = errors.New("the cluster runs Apache Kafka or a Moldau without mirrors")
+
+// MirrorError is the refusal of a command by the coordinator of mirrors.
+type MirrorError struct {
+	Text     string
+	NotFound bool // The command names a source or a topic that does not exist.
+}
+
+func (e *MirrorError) Error() string { return e.Text }
+
+// Mirror sends a command to the coordinator of mirrors. It looks for the coordinator for at most Client.Timeout, and
+// repeats the command after a failover. The reply may have changes also with a *MirrorError.
+func (cl *Client) Mirror(ctx context.Context, c mirrorstate.Command) (mirrorstate.Reply, error) {
+	to := int32(AnyBroker)
+	for deadline := time.Now().Add(cl.Timeout); ; {
+		began := time.Now()
+		reply, err := cl.askMirrorCoordinator(ctx, to, c)
+		switch {
+		case err == nil && reply.AskBroker == nil && reply.Error != "":
+			return reply, &MirrorError{reply.Error, reply.NotFound}
+		case err == nil && reply.AskBroker == nil, err != nil && (to == AnyBroker || errors.Is(err, ErrNoMirrors)):
+			return reply, err
+		case err == nil && to == AnyBroker && *reply.AskBroker >= 0:
+			to = *reply.AskBroker
+			continue
+		case time.Since(began) > time.Second && err == nil: // The coordinator has worked until its term ended.
+			deadline = time.Now().Add(cl.Timeout)
+		}
+		if to = AnyBroker; time.Now().After(deadline) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
+			return reply, errors.Join(errors.New("the coordinator of mirrors does not answer; `moldau cluster` shows whether its topic __moldau_mirrors has a leader and enough replicas"), err)
+		}
+	}
+}
+
+// patientRequest lets franz-go wait longer for the answer.
+type patientRequest struct{ *kmsg.DescribeClusterRequest }
+
+func (patientRequest) Timeout() int32 { return int32(mirrorstate.MaxCommandTime.Milliseconds()) }
+
+func (cl *Client) askMirrorCoordinator(ctx context.Context, to int32, c mirrorstate.Command) (mirrorstate.Reply, error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	var resp *kmsg.DescribeClusterResponse
+	var err error
+	if to == AnyBroker { // This request is sent again while no answer comes, so it must only ask the way.
+		c = mirrorstate.Command{Action: mirrorstate.Find, Source: c.Source}
+		mirrorstate.CommandField.Put(&req.UnknownTags, c)
+		resp, err = sendToAnyBroker[*kmsg.DescribeClusterResponse](ctx, cl, req)
+	} else {
+		mirrorstate.CommandField.Put(&req.UnknownTags, c)
+		var answer kmsg.Response
+		if c.Action == mirrorstate.Status || c.Action == mirrorstate.Verify {
+			answer, err = cl.Raw.Broker(int(to)).Request(ctx, req)
+		} else {
+			answer, err = cl.Raw.Broker(int(to)).Request(ctx, patientRequest{req})
+		}
+		resp, _ = answer.(*kmsg.DescribeClusterResponse)
+	}
+	if IsUnsupportedAPIError(err) {
+		return mirrorstate.Reply{}, ErrNoMirrors
+	}
+	if err != nil {
+		return mirrorstate.Reply{}, fmt.Errorf("asking for the mirrors: %w", err)
+	}
+	reply, ok := mirrorstate.ReplyField.Get(&resp.UnknownTags)
+	if !ok {
+		return reply, ErrNoMirrors
+	}
+	return reply, nil
+}

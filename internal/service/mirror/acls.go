@@ -1,0 +1,63 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+)
+
+// aclChanges is what a look at the ACLs of both clusters calls for.
+type aclChanges struct{ create, remove, keep, left []client.ACL }
+
+func (r *runner) planACLs(ctx context.Context, w plan.World, groups []string) (c aclChanges, _ error) {
+	source, err := r.source.ListACLs(ctx)
+	if errors.Is(err, client.ErrACLsOff) {
+		return c, errors.New("the source has no ACLs; start the mirror without --acls")
+	}
+	if err != nil {
+		return c, fmt.Errorf("the ACLs of the source cannot be read, which needs Describe on its cluster: %w", err)
+	}
+	local, err := r.local.ListACLs(ctx)
+	if err != nil {
+		return c, fmt.Errorf("the ACLs of this cluster cannot be read: %w", err)
+	}
+	var wanted []client.ACL
+	wanted, c.left = plan.WantedACLs(w, groups, source)
+	c.create, c.remove, c.keep = plan.ChangeACLs(w, wanted, local, r.acls)
+	return c, nil
+}
+
+func (r *runner) syncACLs(ctx context.Context) error {
+	if !r.spec.Choice.ACLs || r.spec.Ended {
+		return nil
+	}
+	// A group that has moved needs its rights, also when the source has forgotten it.
+	groups := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(r.listed)), maps.Keys(r.groups.ByName)))))
+	c, err := r.planACLs(ctx, r.world(), groups)
+	if err == nil && !slices.Equal(c.keep, r.acls) {
+		r.acls, err = c.keep, r.store(map[string]any{r.key(aclsKind, ""): c.keep})
+	}
+	// In this order, no moment between two requests allows more than the source has allowed.
+	isDeny, isAllow := func(a client.ACL) bool { return a.Deny }, func(a client.ACL) bool { return !a.Deny }
+	for _, step := range []struct {
+		acls   []client.ACL
+		change func(context.Context, []client.ACL) error
+	}{
+		{slices.DeleteFunc(slices.Clone(c.create), isAllow), r.local.AddACLs},
+		{slices.DeleteFunc(slices.Clone(c.remove), isDeny), r.local.RemoveACLs},
+		{slices.DeleteFunc(c.create, isDeny), r.local.AddACLs},
+		{slices.DeleteFunc(c.remove, isAllow), r.local.RemoveACLs},
+	} {
+		for some := range slices.Chunk(step.acls, chunk) {
+			if err == nil {
+				err = step.change(ctx, some)
+			}
+		}
+	}
+	return err
+}

@@ -1,0 +1,165 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// command is one command that has the runner's turn.
+type command struct {
+	*runner
+	mirrorstate.Command
+
+	reply *mirrorstate.Reply
+}
+
+func (r *runner) serve(ctx context.Context, asked mirrorstate.Command, reply *mirrorstate.Reply) error {
+	release, err := r.takeTurn(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	c := &command{r, asked, reply}
+	c.Topics = slices.Compact(slices.Sorted(slices.Values(c.Topics)))
+	do := map[mirrorstate.Action]func(context.Context) error{
+		mirrorstate.Start: c.start, mirrorstate.Pause: c.pauseOrResume, mirrorstate.Resume: c.pauseOrResume, mirrorstate.Recopy: c.recopy,
+		mirrorstate.Promote: c.promote, mirrorstate.HandOver: c.handOver, mirrorstate.Follow: c.follow,
+	}[c.Action]
+	if do == nil {
+		return fmt.Errorf("this broker does not know the action %q; upgrade it", c.Action)
+	}
+	if err = do(ctx); c.Apply && len(reply.Changes) > 0 {
+		r.log.Info("a command has changed a mirror", slog.String("action", string(c.Action)), slog.Int("changes", len(reply.Changes)), slog.Any("err", err))
+	}
+	return err
+}
+
+func (c *command) change(action, kind, name, format string, args ...any) {
+	c.reply.Changes = append(c.reply.Changes, mirrorstate.Change{Action: action, Kind: kind, Name: name, What: fmt.Sprintf(format, args...)})
+}
+
+func (c *command) note(format string, args ...any) {
+	c.reply.Notes = append(c.reply.Notes, fmt.Sprintf(format, args...))
+}
+
+// selectMirrors returns the named topics, or all mirrors.
+func selectMirrors(w plan.World, named []string) ([]string, error) {
+	if len(named) == 0 {
+		return w.Mirrors(), nil
+	}
+	if i := slices.IndexFunc(named, func(name string) bool { return !w.IsMirror(name) }); i >= 0 {
+		return nil, notFoundError(fmt.Sprintf("this cluster has no mirror %s of the source %s", named[i], w.Name))
+	}
+	return named, nil
+}
+
+func (c *command) checkStarted(w plan.World) error {
+	if !c.isStarted && len(w.Mirrors()) == 0 {
+		return notFoundError(fmt.Sprintf("this cluster does not mirror the source %s; -b must name the cluster that has the copies", c.name))
+	}
+	return nil
+}
+
+// await calls check until it returns nil or a final error, or the time is over. It returns the last result.
+func await(ctx context.Context, limit time.Duration, check func() error) error {
+	for deadline := time.Now().Add(limit); ; {
+		err := check()
+		if final, isFinal := errors.AsType[finalError](err); isFinal {
+			return final.error
+		}
+		if err == nil || time.Now().After(deadline) || retry.Sleep(ctx, 50*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+type finalError struct{ error }
+
+func (c *command) pauseOrResume(ctx context.Context) error {
+	w, paused := c.world(), c.Action == mirrorstate.Pause
+	topics, err := selectMirrors(w, c.Topics)
+	if err = errors.Join(c.checkStarted(w), err); err != nil {
+		return err
+	}
+	links := map[string]config.MirrorLink{}
+	for _, name := range topics {
+		if link := w.Local[name].Link; link.Paused != paused {
+			link.Paused = paused
+			links[name] = link
+			c.change(string(c.Action), "topic", name, "")
+		}
+	}
+	spec := c.spec
+	if spec.Paused = paused; len(c.Topics) == 0 && c.isStarted && spec != c.spec {
+		if c.change(string(c.Action), "source", c.name, "also its new topics"); c.Apply {
+			err = c.storeSpec(spec)
+		}
+	}
+	if paused && len(links) > 0 {
+		c.note("no offsets of groups are copied while a topic is paused, and a compacted topic can become stale after its delete.retention.ms")
+	}
+	if err != nil || !c.Apply {
+		return err
+	}
+	return c.setLinks(ctx, w, links, false)
+}
+
+// recopy deletes mirrors and makes them again.
+func (c *command) recopy(ctx context.Context) error {
+	if err := c.checkStarted(c.world()); err != nil {
+		return err
+	}
+	// The source must have the topics now, or the only copy would be deleted.
+	if _, err := c.readSource(ctx); err != nil {
+		return err
+	}
+	w := c.world()
+	topics, err := selectMirrors(w, c.Topics)
+	if err != nil {
+		return err
+	}
+	reports, chosen := c.askLeaders(ctx, nil, false), []string{}
+	for _, name := range topics {
+		var offsets int64
+		t, isStopped := w.Local[name], false
+		for i := range t.Partitions {
+			p := reports.Of(name, i, t.Link.SinceMs)
+			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Deleted || p.Reason == mirrorstate.OtherCluster
+			offsets += p.End - p.Start
+		}
+		switch exists := w.Source[name].Partitions > 0; {
+		case !exists && len(c.Topics) > 0:
+			return fmt.Errorf("the source does not have the topic %s, so this is its only copy; promote it with --source-is-lost, or delete it", name)
+		case exists && (isStopped || len(c.Topics) > 0):
+			chosen = append(chosen, name)
+			c.change("replace", "topic", name, "its %d offsets and the offsets of its groups are deleted here, and it is copied again", offsets)
+		}
+	}
+	if len(chosen) == 0 {
+		c.note("no topic is diverged or stale; name the topics to copy again")
+		return nil
+	}
+	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
+		return nil
+	}
+	if err := c.refreshSettings(ctx, chosen); err != nil {
+		return err
+	}
+	if err := c.deleteTopics(ctx, w, chosen); err != nil {
+		return err
+	}
+	c.rounds = plan.Rounds{} // They have marks for the old topics.
+	for _, name := range chosen {
+		delete(c.topics, name)
+	}
+	return errors.Join(c.storeTopics(chosen), c.createTopics(ctx, w, chosen, false))
+}

@@ -1,0 +1,229 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// roundStoreInterval is how old the stored time of the last round may be while no offset changes.
+	roundStoreInterval = time.Minute
+	parallelCommits    = 32
+)
+
+// askLeaders gives the brokers their hints. If there are none, it asks all brokers. A broker that does not answer has no reports.
+func (r *runner) askLeaders(ctx context.Context, hints map[int32][]mirrorstate.Hint, timestamps bool) plan.Reports {
+	reports, brokers := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}, slices.Collect(maps.Keys(hints))
+	if hints == nil {
+		brokers = r.node.Brokers()
+	}
+	answers, _ := client.AskBrokers(brokers, func(id int32) ([]mirrorstate.Partition, error) {
+		req := kmsg.NewPtrDescribeClusterRequest()
+		mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: r.name, Hints: hints[id], Timestamps: timestamps, HintsOnly: hints != nil})
+		resp, err := client.SendToBroker[*kmsg.DescribeClusterResponse](ctx, r.local, id, req)
+		if err != nil {
+			return nil, err
+		}
+		partitions, _ := mirrorstate.ReportField.Get(&resp.UnknownTags)
+		return partitions, nil
+	})
+	for _, partitions := range answers {
+		for _, p := range partitions {
+			reports.Add(p)
+		}
+	}
+	return reports
+}
+
+// finish ends the newest round whose records are here, and answers the leaders.
+func (r *runner) finish(ctx context.Context) error {
+	w := r.world()
+	if len(w.Mirrors()) == 0 && r.rounds.Waiting() == nil {
+		r.heldBy = ""
+		r.groups.Drop(w, nil)
+		return errors.Join(r.storeGroups(), r.noteReports(w, plan.Reports{}))
+	}
+	reports := r.askLeaders(ctx, nil, false)
+	if err := errors.Join(ctx.Err(), r.noteReports(w, reports), r.storeGroups()); err != nil {
+		return err
+	}
+	var err error
+	if round := r.rounds.Ready(reports); round != nil {
+		err = r.endRound(ctx, round)
+	}
+	if r.heldBy = ""; r.rounds.Waiting() != nil && time.Since(r.rounds.Waiting().Began) > max(3*r.interval, 4*confirmTime) {
+		// The oldest round may wait for something that has been mended since.
+		r.heldBy = cmp.Or(r.rounds.Newest.HeldBy(reports, nil), "the source has deleted records before they were copied")
+	}
+	r.sendHints(ctx, w, reports)
+	return err
+}
+
+// noteReports stores what the next leaders must know, and forgets the topics that are gone.
+func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
+	var changed []string
+	for name, t := range r.topics {
+		if !w.IsMirror(name) && !t.IsPromoted() {
+			delete(r.topics, name)
+			changed = append(changed, name)
+		}
+	}
+	maps.DeleteFunc(r.settings, func(name string, _ map[string]string) bool { return !w.IsMirror(name) })
+	for _, p := range reports.Partitions {
+		link := w.Local[p.Topic].Link
+		if settings, isRead := r.settings[p.Topic]; w.IsMirror(p.Topic) && link.SinceMs == p.SinceMs {
+			if !isRead {
+				settings = w.Local[p.Topic].Settings
+			}
+			if r.topicOf(w, p.Topic).Note(link, settings, reports.AskedAt, p) {
+				changed = append(changed, p.Topic)
+			}
+		}
+	}
+	return r.storeTopics(changed)
+}
+
+// topicOf returns the record of a mirror. That of an earlier link does not count.
+func (r *runner) topicOf(w plan.World, name string) *plan.Topic {
+	if sinceMs := w.Local[name].Link.SinceMs; r.topics[name] == nil || r.topics[name].SinceMs != sinceMs {
+		r.topics[name] = &plan.Topic{SinceMs: sinceMs}
+	}
+	return r.topics[name]
+}
+
+func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Reports) {
+	var asking []string
+	for _, p := range reports.Partitions {
+		if p.NeedsHistory {
+			asking = append(asking, p.Topic)
+		}
+	}
+	// The source may have begun to compact a topic since the last look at its settings.
+	isFresh := r.source != nil && r.refreshSettings(ctx, slices.Compact(slices.Sorted(slices.Values(asking)))) == nil
+	hints, lowest, now := map[int32][]mirrorstate.Hint{}, r.groups.Lowest(), time.Now()
+	for _, p := range reports.Partitions {
+		t, hint := w.Local[p.Topic], mirrorstate.Hint{Key: p.Key}
+		if !w.IsMirror(p.Topic) || t.Link.SinceMs != p.SinceMs {
+			continue
+		}
+		if settings, isRead := r.settings[p.Topic]; p.NeedsHistory && isFresh && isRead {
+			hint.History = r.topicOf(w, p.Topic).History(now, t.Link, settings, p)
+		}
+		if start := r.rounds.Start(now, t, client.TopicPartition{Topic: p.Topic, Partition: p.Index}, lowest); start > p.Start && p.Reason == "" {
+			hint.Start = start
+		}
+		if hint.History != nil || hint.Start > 0 {
+			hints[p.Broker] = append(hints[p.Broker], hint)
+		}
+	}
+	if len(hints) > 0 {
+		r.askLeaders(ctx, hints, false)
+	}
+}
+
+// endRound commits the offsets of a round whose records are here.
+func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
+	due := r.groups.Due(round, round.Mark)
+	if _, err := r.commit(ctx, round, due); err != nil {
+		return err // The round stays, and so do the records that the groups' older offsets need.
+	}
+	if r.rounds.End(round); round.Incomplete != nil {
+		return nil
+	}
+	if r.spec.LastRound = round.Began.UTC(); len(due) > 0 || round.Began.Sub(r.storedRound) > roundStoreInterval {
+		return r.storeSpec(r.spec)
+	}
+	return nil
+}
+
+// commit returns the groups that it has left alone, because they work in this cluster.
+func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][]plan.Commit) (leftAlone []string, _ error) {
+	if err := r.storeGroups(); err != nil {
+		return nil, err
+	}
+	w, failed := r.world(), map[string]error{}
+	var mu sync.Mutex
+	var running sync.WaitGroup
+	slots := make(chan struct{}, parallelCommits)
+	for group, commits := range due {
+		// A topic may have been made again since the round began.
+		commits = slices.DeleteFunc(commits, func(c plan.Commit) bool { return w.Local[c.Topic].Link.SinceMs != round.Topics[c.Topic].SinceMs })
+		slots <- struct{}{}
+		running.Go(func() {
+			errs := r.commitGroup(ctx, w, group, round.Share[group], commits)
+			<-slots
+			mu.Lock()
+			defer mu.Unlock()
+			for _, c := range commits {
+				switch err := errs(c.TopicPartition); {
+				case err == nil:
+					c.OnCommitted()
+				case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.OffsetOutOfRange):
+					r.groups.OnRefused(group, c, r.rounds.Newest)
+					leftAlone = append(leftAlone, group)
+				default:
+					failed[group] = err
+				}
+			}
+		})
+	}
+	running.Wait()
+	if err := firstOf(failed); err != nil {
+		return nil, fmt.Errorf("offsets cannot be committed in this cluster: %w", err)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(leftAlone))), nil
+}
+
+// commitGroup returns the outcome for each partition. The group's coordinator refuses the commit if it has members.
+func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, isShare bool, commits []plan.Commit) func(client.TopicPartition) error {
+	if len(commits) == 0 {
+		return nil
+	}
+	if isShare {
+		starts := map[client.TopicPartition]int64{}
+		for _, c := range commits {
+			starts[c.TopicPartition] = c.At
+		}
+		err := r.local.AlterShareOffsets(ctx, group, starts)
+		return func(client.TopicPartition) error { return err }
+	}
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group = group
+	slices.SortFunc(commits, func(a, b plan.Commit) int { return a.Compare(b.TopicPartition) })
+	for _, c := range commits {
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != c.Topic {
+			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: c.Topic, TopicID: w.Local[c.Topic].ID})
+		}
+		// With a leader epoch of the source, Java's consumer would wait for ever until this cluster has reached it.
+		p, t := kmsg.OffsetCommitRequestTopicPartition{Partition: c.Partition, Offset: c.At, LeaderEpoch: -1, Metadata: &c.Metadata}, &req.Topics[len(req.Topics)-1]
+		mirrorstate.IfOffset.Put(&p.UnknownTags, c.If)
+		t.Partitions = append(t.Partitions, p)
+	}
+	resp, err := client.SendRequest[*kmsg.OffsetCommitResponse](ctx, r.local, req)
+	return func(p client.TopicPartition) error {
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.Topics {
+			if t.Topic == p.Topic || t.TopicID == w.Local[p.Topic].ID {
+				if i := slices.IndexFunc(t.Partitions, func(o kmsg.OffsetCommitResponseTopicPartition) bool { return o.Partition == p.Partition }); i >= 0 {
+					return kerr.ErrorForCode(t.Partitions[i].ErrorCode)
+				}
+			}
+		}
+		return errors.New("the answer does not have the partition")
+	}
+}

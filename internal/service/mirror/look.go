@@ -1,0 +1,187 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// lookIfNeeded leaves the source alone if nothing is copied from it or watched there.
+func (r *runner) lookIfNeeded(ctx context.Context) error {
+	w, watched := r.world(), r.watchedTopics()
+	copies := !r.spec.Paused && !r.spec.Ended || slices.ContainsFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Paused })
+	if copies {
+		_, err := r.look(ctx, false)
+		if err != nil || len(watched) == 0 {
+			return err
+		}
+	}
+	if len(watched) == 0 {
+		r.disconnect()
+		return nil
+	}
+	if err := r.watch(ctx, watched); err != nil { // The source of a promoted topic may well be gone.
+		r.disconnect()
+	}
+	return nil
+}
+
+// readSource reads the metadata, and makes sure that it is that of the mirror's cluster.
+func (r *runner) readSource(ctx context.Context) (*sourceMetadata, error) {
+	m, err := r.readAnyCluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if m.cluster != r.spec.Cluster {
+		return nil, fmt.Errorf("the address of the source leads to the cluster %.64q, and the mirror belongs to %q", m.cluster, r.spec.Cluster)
+	}
+	r.seen = m.topics
+	return m, nil
+}
+
+// look brings the topics up to date, and begins a round. If isFinal is true, the offsets of groups must not wait for a transaction.
+func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err error) {
+	defer func() {
+		if err != nil {
+			r.disconnect()
+		}
+	}()
+	m, err := r.readSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	isSlow := isFinal || time.Since(r.slowAt) >= slowIntervals*r.interval
+	r.setProblem("topics", r.syncTopics(ctx, isSlow))
+	w := r.world()
+	r.roundNumber++
+	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}}
+
+	// The order of these reads is what keeps a group from being ahead of what it has written.
+	starts := m.listOffsets(ctx, r.source, w.Mirrors(), earliest)
+	local, err := r.readGroups(ctx, w, round, isFinal)
+	if err != nil {
+		return nil, err
+	}
+	if len(round.Offsets) > 0 { // A group may have written to a new topic or partition.
+		if m, err = r.readSource(ctx); err != nil {
+			return nil, err
+		}
+		w.Source = m.topics
+	}
+	marks := m.listOffsets(ctx, r.source, w.Mirrors(), latest)
+	if round.MarkedAt = time.Now(); ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+
+	describeTopics(w, round, starts, marks)
+	r.groups.Observe(round, local)
+	r.rounds.Add(round)
+	r.setProblem("groups", round.Incomplete)
+	if isSlow {
+		r.slowAt = time.Now()
+		r.setProblem("acls", r.syncACLs(ctx))
+	}
+	return round, nil
+}
+
+func describeTopics(w plan.World, round *plan.Round, starts, marks map[string][]int64) {
+	missing, _ := w.Unmirrored()
+	for _, name := range missing {
+		round.Topics[name] = plan.RoundTopic{Problem: "its mirror has not been made yet"}
+	}
+	for _, name := range w.Mirrors() {
+		here := w.Local[name]
+		t := plan.RoundTopic{SinceMs: here.Link.SinceMs, Partitions: here.Partitions}
+		switch there, exists := w.Source[name]; {
+		case !exists:
+			t.Problem, t.IsAbsent = "the source does not show the topic", true
+		case !here.Follows(w.Spec.Cluster, there):
+			t.Problem = "the source has deleted the topic and made it again"
+		case there.Partitions != here.Partitions:
+			t.Problem = fmt.Sprintf("it has %d partitions at the source, and %d here", there.Partitions, here.Partitions)
+		default:
+			t.Starts, t.Marks = starts[name], marks[name]
+		}
+		round.Topics[name] = t
+	}
+}
+
+// readGroups puts the source's offsets into a round. It returns those that the groups had here before.
+func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round, stable bool) (local plan.Offsets, _ error) {
+	chosen, _ := plan.NewPattern(r.spec.Choice.Groups) // It was checked before it was stored.
+	if r.listed = nil; r.spec.Choice.Groups == "" {
+		r.groups.Drop(w, map[string]bool{})
+		return nil, nil
+	}
+	states, share, unlisted := listGroups(ctx, r.source, chosen)
+	names := slices.Sorted(maps.Keys(states))
+	local, unread := readOffsets(ctx, r.local, names, share, false)
+	if err := firstOf(unread); err != nil && len(unread) == len(names) {
+		return nil, fmt.Errorf("the offsets in this cluster cannot be read: %w", err)
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return unread[name] != nil })
+	offsets, unreadThere := readOffsets(ctx, r.source, names, share, stable)
+	offsets.Keep(func(topic string, index int32) bool {
+		return w.IsMirror(topic) && index >= 0 && index < w.Local[topic].Partitions
+	})
+	r.listed, round.Offsets, round.Share = states, offsets, share
+	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere)); err != nil {
+		round.Incomplete = fmt.Errorf("the offsets of some groups are not copied: %w", err)
+	}
+	// A coordinator of the source that has just started may list too few. So a group that has moved is not forgotten.
+	var listed map[string]bool
+	if unlisted == nil {
+		listed = map[string]bool{}
+		for _, name := range append(slices.Collect(maps.Keys(states)), r.groups.Moved()...) {
+			listed[name] = true
+		}
+	}
+	r.groups.Drop(w, listed)
+	return local, nil
+}
+
+func firstOf(errs map[string]error) error {
+	if len(errs) == 0 {
+		return nil
+	}
+	name := slices.Min(slices.Collect(maps.Keys(errs)))
+	return fmt.Errorf("group %s: %w", name, errs[name])
+}
+
+func (r *runner) watchedTopics() (names []string) {
+	for name, t := range r.topics {
+		if t.Promotion.IsWatched(time.Now()) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// watch looks for records that the source has after the end of a promoted topic's copy.
+func (r *runner) watch(ctx context.Context, topics []string) error {
+	m, err := r.readSource(ctx)
+	if err != nil {
+		return err
+	}
+	w := r.world()
+	var found []string
+	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
+		if !w.IsMirror(name) && !slices.Contains(ends, mirrorstate.Unknown) && r.topics[name].Promotion.Watch(ends) {
+			found = append(found, name)
+		}
+	}
+	if len(found) > 0 {
+		r.log.Error("the source has records that promoted topics lack; moldau mirror status tells the offsets",
+			slog.String("topics", plan.Abridge(found)), runbook.MirrorStopped.Attr())
+	}
+	return errors.Join(ctx.Err(), r.storeTopics(found))
+}

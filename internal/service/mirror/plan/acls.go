@@ -1,0 +1,102 @@
+package plan
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+)
+
+// WantedACLs returns the source's ACLs on the mirrors and on the given groups, sorted.
+//
+// An ACL for a prefix or for all names could open or close other topics and groups of this cluster. So it becomes one ACL for
+// each name, unless the mirror has chosen the whole prefix. left lists those that are not copied as they are.
+func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []client.ACL) {
+	mirrors := w.Mirrors()
+	others := slices.DeleteFunc(slices.Collect(maps.Keys(w.Local)), func(name string) bool { return w.IsMirror(name) || w.Topics[name].IsPromoted() })
+	for _, a := range source {
+		names, pattern := groups, w.Spec.Choice.Groups
+		if a.Resource == kmsg.ACLResourceTypeTopic {
+			names, pattern = mirrors, w.Spec.Choice.Topics
+		} else if a.Resource != kmsg.ACLResourceTypeGroup {
+			left = append(left, a)
+			continue
+		}
+		_, isListed := slices.BinarySearch(names, a.Name)
+		chosenGroups, _ := NewPattern(w.Spec.Choice.Groups) // It was checked before it was stored.
+		switch {
+		case !a.Prefix && a.Name != "*":
+			if isListed || a.Resource == kmsg.ACLResourceTypeGroup && chosenGroups.Matches(a.Name) {
+				wanted = append(wanted, a)
+			}
+		case a.Prefix && coversPrefix(pattern, a.Name) && (a.Resource == kmsg.ACLResourceTypeGroup ||
+			!strings.HasPrefix(a.Name, "_") && !slices.ContainsFunc(others, func(name string) bool { return covers(a, name) })):
+			wanted = append(wanted, a)
+		default:
+			before := len(wanted)
+			for _, name := range names {
+				if narrow := a; covers(a, name) && name != "*" {
+					narrow.Name, narrow.Prefix = name, false
+					wanted = append(wanted, narrow)
+				}
+			}
+			if len(wanted) > before {
+				left = append(left, a)
+			}
+		}
+	}
+	slices.SortFunc(wanted, client.ACL.Compare)
+	return slices.Compact(wanted), left
+}
+
+func covers(a client.ACL, name string) bool {
+	if a.Prefix {
+		return strings.HasPrefix(name, a.Name)
+	}
+	return a.Name == "*" || a.Name == name
+}
+
+// coversPrefix reports whether a pattern such as orders.* matches all names with a prefix. It knows only that form.
+func coversPrefix(pattern, prefix string) bool {
+	head, isOpen := strings.CutSuffix(pattern, ".*")
+	re, err := regexp.Compile(head)
+	if !isOpen || err != nil {
+		return false
+	}
+	literal, isWhole := re.LiteralPrefix()
+	return isWhole && strings.HasPrefix(prefix, literal)
+}
+
+// ChangeACLs compares the wanted ACLs with those of this cluster. made has those that the mirror has created; it deletes
+// no others, and none of a promoted topic. The caller must store keep before it creates any.
+func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep []client.ACL) {
+	set := func(acls []client.ACL) map[client.ACL]bool {
+		has := map[client.ACL]bool{}
+		for _, a := range acls {
+			has[a] = true
+		}
+		return has
+	}
+	isWanted, isLocal, isMade := set(wanted), set(local), set(made)
+	for _, a := range wanted {
+		if !isLocal[a] {
+			create = append(create, a)
+		}
+		if !isLocal[a] || isMade[a] {
+			keep = append(keep, a)
+		}
+	}
+	promoted := slices.DeleteFunc(slices.Collect(maps.Keys(w.Topics)), func(name string) bool { return !w.Topics[name].IsPromoted() || w.IsMirror(name) })
+	for _, a := range made {
+		isOwn := a.Resource == kmsg.ACLResourceTypeTopic && slices.ContainsFunc(promoted, func(name string) bool { return covers(a, name) })
+		if !isWanted[a] && isLocal[a] && !isOwn {
+			remove, keep = append(remove, a), append(keep, a)
+		}
+	}
+	slices.SortFunc(keep, client.ACL.Compare)
+	return create, remove, keep
+}

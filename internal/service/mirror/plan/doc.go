@@ -1,0 +1,11 @@
+// Package plan decides what the coordinator of mirrors does. It is pure.
+//
+//   - topics.go: which topics are made, grown and changed.
+//   - rounds.go: when the offsets that were read at the source may be committed here (M5).
+//   - groups.go: which of them are committed, and which groups have moved.
+//   - history.go: what the leaders of partitions are told, and how far their logs are trimmed.
+//   - promote.go: whether a planned promotion would lose nothing (M6).
+//   - acls.go: which ACLs are made and deleted.
+//
+// The types with JSON tags are stored in the topic __moldau_mirrors.
+package plan

@@ -1,0 +1,120 @@
+package plan
+
+import (
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// Topic is what must outlive the leaders of a mirror's partitions, and its promotion.
+type Topic struct {
+	SinceMs    int64               `json:"since_ms"`
+	Partitions map[int32]*Progress `json:"partitions,omitempty"`
+	Promotion  *Promotion          `json:"promotion,omitempty"`
+}
+
+// Progress is the stored part of a mirrorstate.History.
+type Progress struct {
+	Stop      mirrorstate.Reason `json:"stop,omitempty"`
+	Detail    string             `json:"detail,omitempty"`
+	Proven    bool               `json:"proven,omitempty"`
+	SyncedAt  time.Time          `json:"synced_at,omitzero"`
+	SyncedEnd int64              `json:"synced_end,omitempty"`
+}
+
+// IsPromoted reports whether a promotion has begun. t may be nil.
+func (t *Topic) IsPromoted() bool { return t != nil && t.Promotion != nil }
+
+func (t *Topic) progress(index int32) Progress {
+	if p := t.Partitions[index]; p != nil {
+		return *p
+	}
+	return Progress{}
+}
+
+// Note takes the report of a leader, and reports whether the topic must be stored. source has the copied settings, or is nil.
+func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt time.Time, p mirrorstate.Partition) bool {
+	was := t.progress(p.Index)
+	next := was
+	switch {
+	case p.Reason == mirrorstate.Diverged, p.Reason == mirrorstate.Deleted && link.Topic == "":
+		if was.Stop != p.Reason {
+			next.Stop, next.Detail = p.Reason, p.Detail
+		}
+	case p.Proven:
+		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
+	}
+	// An eighth costs few writes, and leaves most of the time for an outage.
+	cleanup, retention := cleanupOf(source)
+	if at := askedAt.Add(-p.SyncedAgo); cleanup != mirrorstate.NotCompacted && p.SyncedAgo >= 0 &&
+		at.Sub(time.UnixMilli(max(was.SyncedAt.UnixMilli(), link.SinceMs))) > retention/8 {
+		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
+	} else if link.Adopted && was.SyncedAt.IsZero() && p.SyncedAgo >= 0 {
+		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
+	}
+	if next == was {
+		return false
+	}
+	if t.Partitions == nil {
+		t.Partitions = map[int32]*Progress{}
+	}
+	t.Partitions[p.Index] = &next
+	return true
+}
+
+func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention time.Duration) {
+	get := settingsGetter(source)
+	deleteRetention = get.DurationFromMillis(config.DeleteRetentionMs)
+	switch {
+	case source == nil:
+		return "", deleteRetention
+	case slices.Contains(config.SplitList(get(config.CleanupPolicy)), "compact"):
+		return mirrorstate.Compacted, deleteRetention
+	}
+	return mirrorstate.NotCompacted, deleteRetention
+}
+
+// History returns what a leader has asked for. source has the copied settings, or is nil if the source does not tell them.
+func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string]string, p mirrorstate.Partition) *mirrorstate.History {
+	was := t.progress(p.Index)
+	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown}
+	h.Cleanup, h.DeleteRetention = cleanupOf(source)
+	switch {
+	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:
+		h.SyncedAgo, h.SyncedEnd = max(now.Sub(was.SyncedAt), 0), was.SyncedEnd
+	case !link.Adopted: // It was empty then, or had all that the source had.
+		h.SyncedAgo = max(now.Sub(time.UnixMilli(link.SinceMs)), 0)
+	}
+	return h
+}
+
+// maxSizeHold is how long stuck rounds may keep a topic above its retention.bytes.
+const maxSizeHold = time.Hour
+
+// Start returns how far the log start of a mirror partition may rise. lowest is the result of Groups.Lowest.
+//
+// The source may delete what a group has processed there. After a disaster the group repeats that work here, so the
+// records must stay until a round has brought the later offset. But stuck rounds must not fill the disk.
+func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, lowest map[client.TopicPartition]int64) int64 {
+	if r.Newest == nil || r.Newest.Topics[p.Topic].SinceMs != t.Link.SinceMs {
+		return 0
+	}
+	start, get := r.Newest.start(p.Topic, p.Partition), settingsGetter(t.Settings)
+	needed, isNeeded := lowest[p]
+	if !isNeeded || needed >= start {
+		return start
+	}
+	if oldest := r.Waiting(); oldest != nil {
+		stuck := now.Sub(oldest.Began)
+		if get.Int(config.RetentionMs) >= 0 && stuck > max(get.DurationFromMillis(config.RetentionMs), time.Minute) || get.Int(config.RetentionBytes) >= 0 && stuck > maxSizeHold {
+			return start
+		}
+	}
+	if r.Last != nil && r.Last.Topics[p.Topic].SinceMs == t.Link.SinceMs {
+		return min(max(needed, r.Last.start(p.Topic, p.Partition)), start)
+	}
+	return needed
+}

@@ -1,0 +1,115 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// WatchTime is how long the coordinator looks for records that are written to the source after a promotion.
+const WatchTime = 24 * time.Hour
+
+// Promotion is stored before a topic loses its link. Whether it is still a mirror depends only on that link.
+type Promotion struct {
+	At   time.Time `json:"at"`
+	Ends []int64   `json:"ends"` // Where the copy ends, by partition, or mirrorstate.Unknown.
+	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done.
+	Reverse    string `json:"reverse,omitempty"`
+	IsFollowed bool   `json:"is_followed,omitempty"`
+	// Beyond has the partitions in which the source has records after the end of the copy.
+	Beyond []int32 `json:"beyond,omitempty"`
+}
+
+// IsWatched reports whether the source's ends are of interest. p may be nil.
+func (p *Promotion) IsWatched(now time.Time) bool {
+	return p != nil && p.Reverse == "" && now.Sub(p.At) < WatchTime
+}
+
+// Watch takes the source's ends, and reports whether another partition has records that were not copied.
+func (p *Promotion) Watch(ends []int64) (news bool) {
+	for i, end := range ends {
+		if (i >= len(p.Ends) && end > 0 || i < len(p.Ends) && p.Ends[i] >= 0 && end > p.Ends[i]) && !slices.Contains(p.Beyond, int32(i)) {
+			p.Beyond, news = append(p.Beyond, int32(i)), true
+		}
+	}
+	return news
+}
+
+// Stopped names a partition of the topics that will not reach the source's end without a person, or returns "".
+func Stopped(w World, reports Reports, topics []string) string {
+	for _, name := range topics {
+		t := w.Local[name]
+		for i := range t.Partitions {
+			if p := reports.Of(name, i, t.Link.SinceMs); p.Reason.NeedsOperator() || t.Link.Paused {
+				if t.Link.Paused {
+					p.Reason, p.Detail = mirrorstate.Paused, ""
+				}
+				return fmt.Sprintf("%s-%d: %s", name, i, Explain(p))
+			}
+		}
+	}
+	return ""
+}
+
+// Unequal returns "" if the partitions of the topics end exactly at the marks of a round. Otherwise it names one that does not.
+func (r *Round) Unequal(reports Reports, topics []string) string {
+	for _, name := range topics {
+		t, has := r.Topics[name]
+		if !has || t.Problem != "" {
+			return name + ": " + t.Problem
+		}
+		for i, mark := range t.Marks {
+			if p := reports.Of(name, int32(i), t.SinceMs); p.End != mark {
+				return fmt.Sprintf("%s-%d: the source's end was %d, and the copy ends at %d", name, i, mark, p.End)
+			}
+		}
+	}
+	return ""
+}
+
+// Changed returns "" if the source has the same ends and offsets for the topics in a later round. Otherwise it says what has changed.
+func (r *Round) Changed(later *Round, topics []string) string {
+	isPromoted := map[string]bool{}
+	for _, name := range topics {
+		isPromoted[name] = true
+		if was, now := r.Topics[name].Marks, later.Topics[name].Marks; !slices.Equal(was, now) {
+			return fmt.Sprintf("the ends of %s at the source have moved from %v to %v; stop its producers", name, was, now)
+		}
+	}
+	for _, group := range slices.Sorted(maps.Keys(later.Offsets)) {
+		for p, o := range later.Offsets[group] {
+			if was, had := r.Offsets[group][p]; isPromoted[p.Topic] && (!had || was != o) {
+				return fmt.Sprintf("the group %s still commits offsets of %s at the source; stop its consumers", group, p.Topic)
+			}
+		}
+	}
+	return ""
+}
+
+// GroupsOf lists the groups of a round that have offsets in the topics, sorted.
+func (r *Round) GroupsOf(topics []string) (groups []string) {
+	for group, offsets := range r.Offsets {
+		for p := range offsets {
+			if _, found := slices.BinarySearch(topics, p.Topic); found {
+				groups = append(groups, group)
+				break
+			}
+		}
+	}
+	return slices.Sorted(slices.Values(groups))
+}
+
+// LooseLimit is the limit for Groups.Due that takes offsets without waiting for the round. They are cut to what the logs
+// of the sorted topics have.
+func (r *Round) LooseLimit(reports Reports, topics []string) func(client.TopicPartition) int64 {
+	return func(p client.TopicPartition) int64 {
+		if _, found := slices.BinarySearch(topics, p.Topic); !found {
+			return -1
+		}
+		return reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs).Stable
+	}
+}

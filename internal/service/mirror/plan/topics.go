@@ -1,0 +1,185 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// Spec is what the operator has asked of one source.
+type Spec struct {
+	Cluster string             `json:"cluster"` // The id of the source.
+	Choice  mirrorstate.Choice `json:"choice"`
+	// Paused and Ended keep new topics from being made. A mirror has ended when all its topics were promoted.
+	Paused    bool      `json:"paused,omitempty"`
+	Ended     bool      `json:"ended,omitempty"`
+	LastRound time.Time `json:"last_round,omitzero"`
+}
+
+// Pattern is a regular expression for whole names. The zero value matches nothing.
+type Pattern struct{ re *regexp.Regexp }
+
+// NewPattern parses a field of mirrorstate.Choice.
+func NewPattern(text string) (Pattern, error) {
+	if text == "" {
+		return Pattern{}, nil
+	}
+	if _, err := regexp.Compile(text); err != nil { // Alone first, because a)(b would pass in brackets.
+		return Pattern{}, err
+	}
+	re, err := regexp.Compile("^(?s:" + text + ")$")
+	return Pattern{re}, err
+}
+
+// Matches reports whether a group has been chosen.
+func (p Pattern) Matches(name string) bool { return p.re != nil && p.re.MatchString(name) }
+
+// MatchesTopic reports whether a topic has been chosen. Each cluster needs its own topics that begin with two underscores.
+func (p Pattern) MatchesTopic(name string) bool {
+	return !strings.HasPrefix(name, "__") && p.Matches(name)
+}
+
+// SourceTopic is a topic in the source's metadata.
+type SourceTopic struct {
+	ID         string // Empty if the source has no topic ids.
+	Partitions int32  // 0 if the source does not tell now.
+}
+
+// LocalTopic is a topic of this cluster.
+type LocalTopic struct {
+	ID         [16]byte
+	Partitions int32
+	Link       config.MirrorLink
+	Settings   map[string]string // Its own. Nobody may change the map.
+}
+
+// Follows reports whether a local topic is the mirror of this very topic, as far as ids show that.
+func (t LocalTopic) Follows(cluster string, s SourceTopic) bool {
+	return t.Link.Cluster == cluster && (t.Link.Topic == "" || s.ID == "" || t.Link.Topic == s.ID)
+}
+
+// World is what both clusters have.
+type World struct {
+	Name   string // Of the source.
+	Spec   Spec
+	Source map[string]SourceTopic
+	Local  map[string]LocalTopic
+	Topics map[string]*Topic
+}
+
+// IsMirror reports whether a local topic is a mirror of this source.
+func (w World) IsMirror(topic string) bool { return w.Local[topic].Link.Source == w.Name }
+
+// Mirrors lists those topics, sorted.
+func (w World) Mirrors() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(topic string) bool { return !w.IsMirror(topic) })
+}
+
+// Unmirrored returns the chosen topics of the source that have no mirror and were not promoted, sorted. Those in taken
+// cannot get one, because this cluster has another topic of that name.
+func (w World) Unmirrored() (missing, taken []string) {
+	chosen, _ := NewPattern(w.Spec.Choice.Topics) // It was checked before it was stored.
+	for _, name := range slices.Sorted(maps.Keys(w.Source)) {
+		// A promoted topic that is deleted here must not come back.
+		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.Topics[name].IsPromoted() {
+			continue
+		}
+		if _, exists := w.Local[name]; exists {
+			taken = append(taken, name)
+		} else {
+			missing = append(missing, name)
+		}
+	}
+	return missing, taken
+}
+
+// Grown returns the mirrors whose source has more partitions.
+func (w World) Grown() []string {
+	return slices.DeleteFunc(w.Mirrors(), func(name string) bool {
+		here, there := w.Local[name], w.Source[name]
+		return there.Partitions <= here.Partitions || !here.Follows(w.Spec.Cluster, there)
+	})
+}
+
+// NewLink returns the setting of a new mirror. It differs from each earlier one of that name.
+func (w World) NewLink(topic string, now time.Time) config.MirrorLink {
+	link := config.MirrorLink{Source: w.Name, Cluster: w.Spec.Cluster, Topic: w.Source[topic].ID, SinceMs: now.UnixMilli()}
+	if link.SinceMs == w.Local[topic].Link.SinceMs || w.Topics[topic] != nil && link.SinceMs == w.Topics[topic].SinceMs {
+		link.SinceMs++
+	}
+	return link
+}
+
+// SettingsToRead are those that CopiedSettings needs, and the source's own link.
+var SettingsToRead = append(slices.Clone(config.MirroredSettings), oldTimestampLimit, config.Mirror)
+
+// Kafka 3.6 has replaced this setting by one for each direction.
+const oldTimestampLimit = "message.timestamp.difference.max.ms"
+
+// CopiedSettings returns the settings that a mirror takes from those in effect at the source. It returns nil if these
+// are unknown. dropped lists those whose values Moldau does not accept.
+func CopiedSettings(source map[string]string) (copied map[string]string, dropped []string) {
+	if _, known := source[config.CleanupPolicy]; !known {
+		return nil, nil
+	}
+	copied = map[string]string{}
+	for _, name := range config.MirroredSettings {
+		d, _ := config.LookupTopicSetting(name)
+		text, has := source[name]
+		if limit, hasOld := source[oldTimestampLimit]; hasOld && (name == config.MessageTimestampBeforeMs || name == config.MessageTimestampAfterMs) &&
+			(!has || text == "9223372036854775807") {
+			text, has = limit, true
+		}
+		if !has { // The source is too old to have it. The defaults of this cluster may differ from Kafka's.
+			text = d.Default
+		}
+		if value, err := d.NormalizeValue(text); err == nil {
+			copied[name] = value
+		} else {
+			copied[name], dropped = SafeSettings("")[name], append(dropped, name+"="+text)
+		}
+	}
+	maps.DeleteFunc(copied, func(name, value string) bool { return value == "" && name != config.CleanupPolicy })
+	return copied, dropped
+}
+
+// SafeSettings are for a mirror whose source does not tell its settings. They delete nothing, also after a promotion.
+func SafeSettings(topic string) map[string]string {
+	if topic == "_schemas" { // A registry refuses any other policy.
+		return map[string]string{config.CleanupPolicy: "compact"}
+	}
+	return map[string]string{config.CleanupPolicy: "delete", config.RetentionMs: "-1", config.RetentionBytes: "-1"}
+}
+
+// ChangedSettings returns those of the copied settings that a topic does not have yet.
+func ChangedSettings(t LocalTopic, copied map[string]string) map[string]string {
+	changed := maps.Clone(copied)
+	maps.DeleteFunc(changed, func(name, value string) bool { have, has := t.Settings[name]; return has && have == value })
+	return changed
+}
+
+// settingsGetter adds Kafka's defaults to a topic's settings.
+func settingsGetter(set map[string]string) config.SettingValueGetter {
+	return func(name string) string {
+		if value, ok := set[name]; ok {
+			return value
+		}
+		d, _ := config.LookupTopicSetting(name)
+		return d.Default
+	}
+}
+
+// Abridge lists some names for a person.
+func Abridge(names []string) string {
+	const shown = 5
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+}

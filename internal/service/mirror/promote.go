@@ -1,0 +1,272 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// quietTime is how long the source must stand still. A slower producer is found afterwards, by the watch.
+	quietTime = time.Second
+	// catchUpTime is how long a promotion waits for the last records and markers.
+	catchUpTime = 10 * time.Second
+)
+
+// promote turns mirrors into ordinary topics. Only the removal of a link does that, so the command can be killed at any
+// point, and a second run goes on with the topics that still have one.
+func (c *command) promote(ctx context.Context) error {
+	w := c.world()
+	if c.SourceIsLost && c.Reverse != "" {
+		return errors.New("the sides can change only while the source runs")
+	}
+	if err := c.checkStarted(w); err != nil {
+		return err
+	}
+	isWhole := len(c.Topics) == 0
+	named := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { return !w.IsMirror(name) && c.topics[name].IsPromoted() })
+	topics, err := selectMirrors(w, named)
+	switch {
+	case err != nil:
+	case len(topics) == 0 || !isWhole && len(named) == 0:
+		c.note("there is no mirror left to promote")
+	case c.SourceIsLost:
+		err = c.promoteAfterLoss(ctx, w, topics)
+	default:
+		err = c.promoteAsPlanned(ctx, named)
+	}
+	if spec := c.spec; err == nil && isWhole && !spec.Ended {
+		if c.change("end", "mirror", c.name, "new topics of the source are no longer copied"); c.Apply {
+			spec.Ended, spec.Paused, c.heldBy = true, false, ""
+			clear(c.problems)
+			err = c.storeSpec(spec)
+		}
+	}
+	if err != nil || c.Reverse == "" {
+		return err
+	}
+	return c.askSourceToFollow(ctx)
+}
+
+func refusePromotion(format string, args ...any) error {
+	return fmt.Errorf("nothing was promoted: "+format, args...)
+}
+
+// promoteAsPlanned takes the named topics, or all.
+func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
+	round, topics, err := c.lookBeforePromotion(ctx, named)
+	if err != nil {
+		return err
+	}
+	if c.Reverse == "" {
+		return c.promoteAtRest(ctx, round, topics, named)
+	}
+	ends, err := c.askSourceToHandOver(ctx, topics)
+	if err == nil && !c.Apply {
+		for _, name := range topics {
+			c.change("promote", "topic", name, "the source's topic first becomes read-only, and then a mirror of this one")
+		}
+		return nil
+	}
+	if err == nil {
+		round, _, err = c.lookBeforePromotion(ctx, topics)
+	}
+	for _, name := range topics {
+		if err == nil && !slices.Equal(round.Topics[name].Marks, ends[name]) {
+			err = refusePromotion("the source has handed %s over with the ends %v, and now has %v", name, ends[name], round.Topics[name].Marks)
+		}
+	}
+	if err == nil {
+		err = c.promoteAtRest(ctx, round, topics, topics)
+	}
+	if err != nil && c.Apply {
+		return fmt.Errorf("%w. The source's topics may be read-only now. Run this command again; or, to stay there, run against the source: "+
+			"moldau mirror promote %s --source-is-lost", err, c.Reverse)
+	}
+	return err
+}
+
+// lookBeforePromotion begins a round, and refuses if a person must act first.
+func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
+	round, err := c.look(ctx, true)
+	if err != nil {
+		return nil, nil, refusePromotion("%w; if the source is gone for good, add --source-is-lost", err)
+	}
+	w := c.world()
+	topics, err := selectMirrors(w, named)
+	if err != nil {
+		return nil, nil, err
+	}
+	if missing, _ := w.Unmirrored(); len(named) == 0 && len(missing) > 0 {
+		return nil, nil, refusePromotion("the source's topics %s have no mirror yet: %s", plan.Abridge(missing), cmp.Or(c.problems["topics"], "the mirror is paused, or they are new"))
+	}
+	if stopped := plan.Stopped(w, c.askLeaders(ctx, nil, false), topics); stopped != "" {
+		return nil, nil, refusePromotion("%s; resume or recopy it, or promote it as it is with --source-is-lost", stopped)
+	}
+	if round.Incomplete != nil && !c.Loose {
+		return nil, nil, refusePromotion("%w; mend that, or add --loose", round.Incomplete)
+	}
+	active, err := c.groupsWithMembers(ctx, round.GroupsOf(topics))
+	if err == nil && len(active) > 0 {
+		err = fmt.Errorf("these groups still have members at the source: %s; move them here or stop them", plan.Abridge(active))
+	}
+	if err != nil {
+		return nil, nil, refusePromotion("%w", err)
+	}
+	return round, topics, nil
+}
+
+// promoteAtRest promotes the topics if the source is as in the round when all of it is here.
+func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, named []string) error {
+	var reports plan.Reports
+	caughtUp := await(ctx, catchUpTime, func() error {
+		reports = c.askLeaders(ctx, nil, false)
+		c.sendHints(ctx, c.world(), reports)
+		if held := round.HeldBy(reports, topics); held != "" {
+			return errors.New(held)
+		}
+		if held := round.HeldBy(reports, nil); held != "" && !c.Loose && len(round.GroupsOf(topics)) > 0 {
+			return fmt.Errorf("the offsets of groups wait for %s; --loose takes them without waiting", held)
+		}
+		return nil
+	})
+	if c.Reverse == "" { // Otherwise the source takes no more records.
+		_ = retry.Sleep(ctx, quietTime-time.Since(round.MarkedAt))
+	}
+	later, laterTopics, err := c.lookBeforePromotion(ctx, named)
+	if err != nil {
+		return err
+	}
+	if !slices.Equal(topics, laterTopics) {
+		return refusePromotion("the source still gets new topics")
+	}
+	if why := round.Changed(later, topics); why != "" {
+		return refusePromotion("%s", why)
+	}
+	if caughtUp != nil {
+		return refusePromotion("%w", caughtUp)
+	}
+	if why := round.Unequal(reports, topics); why != "" {
+		return refusePromotion("%s", why)
+	}
+	if c.Apply {
+		// The later round has the same offsets for these topics, and knows which groups have moved meanwhile.
+		leftAlone, err := c.commit(ctx, later, c.groups.Due(later, later.LooseLimit(reports, topics)))
+		if err != nil {
+			return refusePromotion("%w", err)
+		}
+		c.noteMovedGroups(later.GroupsOf(topics), leftAlone)
+	} else {
+		c.noteMovedGroups(later.GroupsOf(topics), nil)
+	}
+	return c.removeLinks(ctx, c.world(), reports, topics)
+}
+
+func (c *command) noteMovedGroups(groups, leftAlone []string) {
+	moved := slices.Concat(c.groups.Moved(), leftAlone)
+	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
+		c.note("these groups already work in this cluster, and keep their own offsets: %s", plan.Abridge(moved))
+	}
+}
+
+// promoteAfterLoss does not contact the source.
+func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []string) error {
+	reports := c.askLeaders(ctx, nil, false)
+	if round := c.rounds.Ready(reports); round != nil && c.Apply {
+		if err := c.endRound(ctx, round); err != nil {
+			c.note("the groups keep older offsets: %v", err)
+		}
+	}
+	switch newest := c.rounds.Newest; {
+	case !c.Loose:
+	case newest == nil:
+		c.note("--loose has no effect, because this coordinator has not read any offsets at the source")
+	default:
+		c.note("the groups get their offsets of %s, cut to the ends of the logs; a pipeline may skip records whose results are not here", newest.Began.UTC().Format(time.RFC3339))
+		if !c.Apply {
+			break
+		}
+		if _, err := c.commit(ctx, newest, c.groups.Due(newest, newest.LooseLimit(reports, topics))); err != nil {
+			return refusePromotion("%w", err)
+		}
+	}
+	c.publish()
+	s := c.status(ctx, true)
+	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
+	c.reply.Sources = []mirrorstate.Source{s}
+	var alive, stale, skipping []string
+	lowest := c.groups.Lowest()
+	for _, p := range s.Partitions {
+		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
+		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
+			alive = append(alive, at.String())
+		}
+		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged {
+			stale = append(stale, at.String())
+		}
+		if offset, has := lowest[at]; has && offset < p.MissedTo {
+			skipping = append(skipping, at.String())
+		}
+	}
+	for text, partitions := range map[string][]string{
+		"WARNING: the source still answers for %s; what its producers write from now on is not copied": alive,
+		"WARNING: %s had stopped as stale or diverged before":                                          stale,
+		"WARNING: groups skip records of %s, which the source has deleted before they were copied":     skipping,
+	} {
+		if len(partitions) > 0 {
+			c.note(text, plan.Abridge(partitions))
+		}
+	}
+	slices.Sort(c.reply.Notes)
+	return c.removeLinks(ctx, w, reports, topics)
+}
+
+// removeLinks stores the promotion first. Otherwise a topic that is deleted later would be copied again.
+func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Reports, topics []string) error {
+	links := map[string]config.MirrorLink{}
+	for _, name := range topics {
+		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse}
+		for i := range w.Local[name].Partitions {
+			p.Ends = append(p.Ends, reports.Of(name, i, w.Local[name].Link.SinceMs).End)
+		}
+		if links[name] = (config.MirrorLink{}); c.Apply {
+			c.topicOf(w, name).Promotion = p
+		}
+	}
+	if c.Apply {
+		if err := c.storeTopics(topics); err != nil {
+			return err
+		}
+		if err := c.setLinks(ctx, w, links, false); err != nil {
+			return fmt.Errorf("the promotion is not finished; run the command again: %w", err)
+		}
+		c.rounds.Forget(topics)
+	}
+	for _, name := range topics {
+		c.change("promote", "topic", name, "it takes producers")
+	}
+	if !c.Apply {
+		return nil
+	}
+	// A producer gives up after POLICY_VIOLATION, so the leaders must know before the command ends.
+	if err := await(ctx, catchUpTime, func() error {
+		for key := range c.askLeaders(ctx, nil, false).Partitions {
+			if _, isPromoted := links[key.Topic]; isPromoted {
+				return fmt.Errorf("the leader of %s-%d does not know of the promotion yet", key.Topic, key.Index)
+			}
+		}
+		return nil
+	}); err != nil {
+		c.note("%v", err)
+	}
+	return nil
+}

@@ -1,0 +1,170 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// The sides change in three steps, so that at most one of them takes producers at any time:
+//
+//  1. The old side makes its topics paused mirrors of the new one (handOver), and says where they end.
+//  2. The new side copies up to there, and promotes its topics.
+//  3. The old side resumes its mirrors (follow).
+//
+// The new side's coordinator drives all three, with its login at the source.
+
+func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (mirrorstate.Reply, error) {
+	if err := c.connect(); err != nil {
+		return mirrorstate.Reply{}, err
+	}
+	ask.Source, ask.Cluster, ask.Apply = c.Reverse, c.node.ClusterID(), c.Apply
+	ctx, cancel := context.WithTimeout(ctx, 3*catchUpTime)
+	defer cancel()
+	reply, err := c.source.Mirror(ctx, ask)
+	if err != nil {
+		return reply, fmt.Errorf("the source %s answers: %s", c.name, err.Error()) // Its "not found" is not ours.
+	}
+	return reply, nil
+}
+
+func (c *command) askSourceToHandOver(ctx context.Context, topics []string) (ends map[string][]int64, _ error) {
+	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.HandOver, Topics: topics})
+	if err != nil {
+		return nil, refusePromotion("%w", err)
+	}
+	return reply.Ends, nil
+}
+
+// askSourceToFollow also finishes what an earlier run has left.
+func (c *command) askSourceToFollow(ctx context.Context) error {
+	w := c.world()
+	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
+		p := c.topics[name].Promotion
+		return p == nil || p.Reverse != c.Reverse || p.IsFollowed || w.IsMirror(name)
+	})
+	if len(topics) == 0 {
+		return nil
+	}
+	choice := c.spec.Choice
+	if !c.spec.Ended {
+		choice.Topics = ""
+	}
+	if _, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice}); err != nil {
+		return fmt.Errorf("the topics are promoted, but the old side does not follow them yet; run the command again: %w", err)
+	}
+	if c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics)); !c.Apply {
+		return nil
+	}
+	for _, name := range topics {
+		c.topics[name].Promotion.IsFollowed = true
+	}
+	return c.storeTopics(topics)
+}
+
+// handOver runs on the old side.
+func (c *command) handOver(ctx context.Context) error {
+	m, err := c.readAnyCluster(ctx)
+	if err != nil {
+		return err
+	}
+	if m.cluster != c.Cluster {
+		return fmt.Errorf("its source %s is the cluster %s, and not %s", c.name, m.cluster, c.Cluster)
+	}
+	w := c.world()
+	if err := c.checkCluster(w, m.cluster); err != nil {
+		return err
+	}
+	w.Source, w.Spec.Cluster = m.topics, m.cluster
+	links := map[string]config.MirrorLink{}
+	for _, name := range c.Topics {
+		here, exists := w.Local[name]
+		switch {
+		case !exists || here.Partitions != w.Source[name].Partitions:
+			return fmt.Errorf("its topic %s has %d partitions, and it sees %d at its source %s", name, here.Partitions, w.Source[name].Partitions, c.name)
+		case here.Link.IsSet() && !w.IsMirror(name):
+			return fmt.Errorf("its topic %s is itself a mirror of %s", name, here.Link.Source)
+		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // The other side has copied it again since an earlier try.
+			here.Link = w.NewLink(name, time.Now())
+		}
+		here.Link.Paused = true
+		links[name] = here.Link
+	}
+	if err := c.setLinks(ctx, w, links, true); err != nil || !c.Apply {
+		return err
+	}
+	if !c.isStarted || c.spec.Cluster != m.cluster {
+		if err := c.storeSpec(plan.Spec{Cluster: m.cluster, Ended: true}); err != nil {
+			return err
+		}
+	}
+	if err := c.setLinks(ctx, w, links, false); err != nil {
+		return err
+	}
+	for _, name := range c.Topics { // They are no longer promoted.
+		c.topicOf(c.world(), name)
+		c.change("stop", "producers of", name, "")
+	}
+	if err := c.storeTopics(c.Topics); err != nil {
+		return err
+	}
+	return await(ctx, catchUpTime, func() error { return c.readFinalEnds(ctx, w, links) })
+}
+
+// readFinalEnds succeeds when each leader refuses producers, and has nothing that is still to be committed.
+func (c *command) readFinalEnds(ctx context.Context, w plan.World, links map[string]config.MirrorLink) error {
+	reports, ends := c.askLeaders(ctx, nil, false), map[string][]int64{}
+	for _, name := range c.Topics {
+		for i := range w.Local[name].Partitions {
+			switch p := reports.Of(name, i, links[name].SinceMs); {
+			case p.Reason == mirrorstate.NoLeader:
+				return fmt.Errorf("%s-%d has no leader", name, i)
+			case p.Committed < p.End:
+				return fmt.Errorf("%s-%d has records that its replicas have not copied", name, i)
+			case p.Stable < p.End:
+				return fmt.Errorf("%s-%d has a transaction that is open since offset %d", name, i, p.Stable)
+			default:
+				ends[name] = append(ends[name], p.End)
+			}
+		}
+	}
+	c.reply.Ends = ends
+	return nil
+}
+
+// follow runs on the old side. It leaves out topics that were deleted or promoted since the handover.
+func (c *command) follow(ctx context.Context) error {
+	w, links, quoted := c.world(), map[string]config.MirrorLink{}, []string{}
+	for _, name := range c.Topics {
+		if link := w.Local[name].Link; w.IsMirror(name) && link.Cluster == c.Cluster {
+			link.Paused = false
+			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
+			c.change("resume", "topic", name, "")
+		}
+	}
+	spec := plan.Spec{Cluster: c.Cluster, Choice: c.Choice}
+	if spec.Choice.Topics == "" { // Only some topics change sides.
+		if !c.spec.Ended && c.spec.Choice.Topics != "" {
+			quoted = append(quoted, c.spec.Choice.Topics)
+		}
+		spec.Choice.Topics = strings.Join(quoted, "|")
+	}
+	_, err := plan.NewPattern(spec.Choice.Topics)
+	_, groupsErr := plan.NewPattern(spec.Choice.Groups)
+	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 || !c.Apply {
+		return err
+	}
+	if err := c.storeSpec(spec); err != nil {
+		return err
+	}
+	return c.setLinks(ctx, w, links, false)
+}

@@ -1,0 +1,213 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// confirmTime lets an idle leader finish one fetch and begin another.
+	confirmTime = 600 * time.Millisecond
+	// slowIntervals is how many intervals lie between two looks at settings and ACLs.
+	slowIntervals = 12
+	lookTimeout   = time.Minute
+)
+
+// The kinds of stored records.
+const specKind, topicKind, groupKind, aclsKind = "source", "topic", "group", "acls"
+
+// runner coordinates the mirror of one source.
+type runner struct {
+	*term
+
+	name    string
+	log     *slog.Logger
+	summary atomic.Pointer[mirrorstate.Source] // Without partitions.
+	// endLook cancels the periodic work, so that a command does not wait for a source that is gone.
+	endLook atomic.Pointer[context.CancelFunc]
+	waiting atomic.Int32  // Commands.
+	turn    chan struct{} // Holds a value while a command or the periodic work runs. It guards the fields below.
+
+	// These are stored.
+	spec      plan.Spec
+	isStarted bool
+	topics    map[string]*plan.Topic
+	groups    *plan.Groups
+	acls      []client.ACL
+
+	source      *client.Client // Nil after an error.
+	seen        map[string]plan.SourceTopic
+	rounds      plan.Rounds
+	roundNumber int
+	storedRound time.Time
+	listed      map[string]string // The chosen groups of the source, with their states.
+	// settings has the copied settings by topic. The value is nil if the source does not tell them.
+	settings map[string]map[string]string
+	slowAt   time.Time
+	heldBy   string
+	problems map[string]string // By subject.
+	warned   string
+}
+
+func newRunner(t *term, name string) *runner {
+	r := &runner{
+		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
+		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(), settings: map[string]map[string]string{}, problems: map[string]string{},
+	}
+	r.summary.Store(&mirrorstate.Source{Name: name})
+	return r
+}
+
+func (r *runner) key(kind, name string) string { return kind + "/" + r.name + "/" + name }
+
+// load takes a stored record. It skips the kinds of later releases.
+func (r *runner) load(kind, name string, value []byte) error {
+	switch kind {
+	case specKind:
+		r.isStarted = true
+		return json.Unmarshal(value, &r.spec)
+	case topicKind:
+		r.topics[name] = new(plan.Topic)
+		return json.Unmarshal(value, r.topics[name])
+	case groupKind:
+		group := plan.Group{}
+		r.groups.ByName[name] = group
+		return json.Unmarshal(value, &group)
+	case aclsKind:
+		return json.Unmarshal(value, &r.acls)
+	}
+	return nil
+}
+
+func (r *runner) storeSpec(spec plan.Spec) error {
+	r.spec, r.isStarted, r.storedRound = spec, true, spec.LastRound
+	return r.store(map[string]any{r.key(specKind, ""): spec})
+}
+
+func (r *runner) storeTopics(names []string) error {
+	values := map[string]any{}
+	for _, name := range names {
+		if values[r.key(topicKind, name)] = nil; r.topics[name] != nil {
+			values[r.key(topicKind, name)] = r.topics[name]
+		}
+	}
+	return r.store(values)
+}
+
+func (r *runner) storeGroups() error {
+	values := map[string]any{}
+	for name := range r.groups.Changed {
+		if values[r.key(groupKind, name)] = nil; r.groups.ByName[name] != nil {
+			values[r.key(groupKind, name)] = r.groups.ByName[name]
+		}
+	}
+	clear(r.groups.Changed)
+	return r.store(values)
+}
+
+// localTopics returns the topics in this broker's metadata.
+func (r *runner) localTopics() map[string]plan.LocalTopic {
+	local := map[string]plan.LocalTopic{}
+	for t := range r.node.Topics() {
+		local[t.Name] = plan.LocalTopic{ID: t.ID, Partitions: t.Partitions, Link: config.ParseMirrorLink(t.Settings[config.Mirror]), Settings: t.Settings}
+	}
+	return local
+}
+
+// world returns this cluster as it is now, and the source as it was last seen.
+func (r *runner) world() plan.World {
+	return plan.World{Name: r.name, Spec: r.spec, Source: r.seen, Local: r.localTopics(), Topics: r.topics}
+}
+
+func (r *runner) connect() (err error) {
+	if r.source == nil {
+		r.source, err = r.connectToSource(r.name)
+	}
+	return err
+}
+
+// disconnect makes the next look read the source's file again.
+func (r *runner) disconnect() {
+	if r.source != nil {
+		r.source.Close()
+		r.source = nil
+	}
+}
+
+func (r *runner) run() {
+	for r.life.Err() == nil {
+		began := time.Now()
+		r.work(func(ctx context.Context) error { return r.lookIfNeeded(ctx) }, "source")
+		_ = retry.Sleep(r.life, min(confirmTime, r.interval/2))
+		r.work(r.finish, "cluster")
+		_ = retry.Sleep(r.life, max(r.interval-time.Since(began), r.interval/4))
+	}
+}
+
+// work does a part of the periodic work, unless a command waits.
+func (r *runner) work(do func(context.Context) error, subject string) {
+	select {
+	case r.turn <- struct{}{}:
+		defer func() { <-r.turn }()
+	case <-r.life.Done():
+		return
+	}
+	ctx, cancel := context.WithCancel(r.life)
+	defer cancel()
+	if r.endLook.Store(&cancel); r.waiting.Load() > 0 || !r.isStarted {
+		return
+	}
+	limited, stop := context.WithTimeout(ctx, lookTimeout)
+	defer stop()
+	err := do(limited)
+	if ctx.Err() != nil {
+		return
+	}
+	if subject == "cluster" && client.IsLoginError(err) { // The next term takes the node's new password.
+		r.end(err)
+	}
+	r.setProblem(subject, err)
+	r.publish()
+}
+
+// setProblem notes the outcome of some work for the status, and logs a new problem.
+func (r *runner) setProblem(subject string, err error) {
+	was, had := r.problems[subject]
+	switch {
+	case err == nil:
+		delete(r.problems, subject)
+	case errors.Is(err, errTermEnded):
+	default:
+		// Most errors that come once are those of a failover.
+		if r.problems[subject] = err.Error(); had && was == err.Error() && r.warned != was {
+			r.warned = was
+			r.log.Warn("a mirror cannot do a part of its work, and tries again", slog.Any("err", err), runbook.MirrorStopped.Attr())
+		}
+	}
+}
+
+// takeTurn ends the periodic work, and waits for earlier commands.
+func (r *runner) takeTurn(ctx context.Context) (release func(), _ error) {
+	r.waiting.Add(1)
+	defer r.waiting.Add(-1)
+	if cancel := r.endLook.Load(); cancel != nil {
+		(*cancel)()
+	}
+	select {
+	case r.turn <- struct{}{}:
+		return func() { r.publish(); <-r.turn }, nil
+	case <-ctx.Done():
+		return nil, errors.New("another command is still running")
+	}
+}

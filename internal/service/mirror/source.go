@@ -1,0 +1,222 @@
+package mirror
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the requests that read. They work with Kafka 1.0 and later, and believe no index in an answer.
+
+const earliest, latest = client.Earliest, client.Latest
+
+// chunk bounds the names in one request.
+const chunk = 500
+
+// sourceMetadata is one answer of the source.
+type sourceMetadata struct {
+	cluster    string
+	topics     map[string]plan.SourceTopic
+	partitions map[string][]kmsg.MetadataResponseTopicPartition
+}
+
+func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
+	if err := r.connect(); err != nil {
+		return nil, err
+	}
+	resp, err := r.source.ReadMetadata(ctx, client.AnyBroker, nil)
+	if err == nil && len(resp.Brokers) == 0 {
+		err = errors.New("it has no metadata yet")
+	}
+	if err != nil {
+		r.disconnect()
+		return nil, fmt.Errorf("the source %s does not answer: %w", r.name, err)
+	}
+	m := &sourceMetadata{topics: map[string]plan.SourceTopic{}, partitions: map[string][]kmsg.MetadataResponseTopicPartition{}}
+	if resp.ClusterID != nil {
+		m.cluster = *resp.ClusterID
+	}
+	for _, t := range resp.Topics {
+		if t.Topic == nil {
+			continue
+		}
+		found := plan.SourceTopic{Partitions: int32(len(t.Partitions))}
+		if t.TopicID != [16]byte{} {
+			found.ID = base64.RawURLEncoding.EncodeToString(t.TopicID[:])
+		}
+		m.topics[*t.Topic], m.partitions[*t.Topic] = found, t.Partitions
+	}
+	return m, nil
+}
+
+// listOffsets returns an offset for each partition of the topics, or mirrorstate.Unknown. It asks only the leaders that
+// the metadata names, and in their epochs.
+func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, topics []string, which int64) map[string][]int64 {
+	offsets, requests := map[string][]int64{}, map[int32]*kmsg.ListOffsetsRequest{}
+	for _, name := range topics {
+		offsets[name] = slices.Repeat([]int64{mirrorstate.Unknown}, len(m.partitions[name]))
+		for _, p := range m.partitions[name] {
+			if requests[p.Leader] == nil {
+				requests[p.Leader] = &kmsg.ListOffsetsRequest{ReplicaID: -1, TimeoutMillis: int32(requestTimeout.Milliseconds())}
+			}
+			req := requests[p.Leader]
+			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != name {
+				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
+			}
+			t := &req.Topics[len(req.Topics)-1]
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: p.LeaderEpoch, Timestamp: which})
+		}
+	}
+	leaders := slices.DeleteFunc(slices.Collect(maps.Keys(requests)), func(id int32) bool { return id < 0 })
+	for some := range slices.Chunk(leaders, 16) {
+		answers, _ := client.AskBrokers(some, func(id int32) (*kmsg.ListOffsetsResponse, error) {
+			return client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, id, requests[id])
+		})
+		for _, resp := range answers {
+			for _, t := range resp.Topics {
+				for _, p := range t.Partitions {
+					if p.ErrorCode == 0 && p.Offset >= 0 && p.Partition >= 0 && int(p.Partition) < len(offsets[t.Topic]) {
+						offsets[t.Topic][p.Partition] = p.Offset
+					}
+				}
+			}
+		}
+	}
+	return offsets
+}
+
+// readSettings returns the settings of topics at the source. The result has nil for a topic whose settings the login may
+// not read, and nothing for one with another error. If names is nil, it reads all settings.
+func (r *runner) readSettings(ctx context.Context, topics, names []string) (map[string]map[string]client.Setting, error) {
+	found := map[string]map[string]client.Setting{}
+	for some := range slices.Chunk(topics, chunk) {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, name := range some {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: names})
+		}
+		resp, err := client.SendToBroker[*kmsg.DescribeConfigsResponse](ctx, r.source, client.AnyBroker, req)
+		if err != nil {
+			return nil, fmt.Errorf("the source does not tell the settings of topics: %w", err)
+		}
+		for _, t := range resp.Resources {
+			if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+				found[t.ResourceName] = nil
+			} else if t.ErrorCode == 0 {
+				found[t.ResourceName] = map[string]client.Setting{}
+				for _, c := range t.Configs {
+					if c.Value != nil {
+						found[t.ResourceName][c.Name] = client.Setting{Value: *c.Value, IsOwn: c.Source == kmsg.ConfigSourceDynamicTopicConfig}
+					}
+				}
+			}
+		}
+	}
+	return found, nil
+}
+
+func valuesOf(settings map[string]client.Setting) map[string]string {
+	values := map[string]string{}
+	for name, s := range settings {
+		values[name] = s.Value
+	}
+	return values
+}
+
+// listGroups returns the states of the chosen groups. A state is empty before Kafka 2.6. After an error, some may be missing.
+func listGroups(ctx context.Context, cl *client.Client, chosen plan.Pattern) (states map[string]string, share map[string]bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	states, share = map[string]string{}, map[string]bool{}
+	listed, err := cl.ListGroups(ctx)
+	for name, g := range listed {
+		if chosen.Matches(name) {
+			if states[name] = g.State; g.ProtocolType == "share" {
+				share[name] = true
+			}
+		}
+	}
+	return states, share, err
+}
+
+// readOffsets returns the offsets of groups, and the errors of those that it could not read.
+func readOffsets(ctx context.Context, cl *client.Client, groups []string, share map[string]bool, stable bool) (plan.Offsets, map[string]error) {
+	offsets, errs := plan.Offsets{}, map[string]error{}
+	add := func(group string, p client.TopicPartition, o plan.Offset) {
+		if offsets[group] == nil {
+			offsets[group] = map[client.TopicPartition]plan.Offset{}
+		}
+		if o.At >= 0 {
+			offsets[group][p] = o
+		}
+	}
+	fail := func(group string, err error) {
+		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+			errs[group] = err
+		}
+	}
+	if stable {
+		ctx = kadm.RequireStable(ctx)
+	}
+	for some := range slices.Chunk(slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return share[name] }), chunk) {
+		limited, cancel := context.WithTimeout(ctx, requestTimeout)
+		fetched := cl.FetchManyOffsets(limited, some...)
+		cancel()
+		for _, name := range some {
+			g, answered := fetched[name]
+			if fail(name, g.Err); !answered {
+				fail(name, errors.New("the answer does not have the group"))
+			}
+			g.Fetched.Each(func(o kadm.OffsetResponse) {
+				fail(name, o.Err)
+				add(name, client.TopicPartition{Topic: o.Topic, Partition: o.Partition}, plan.Offset{At: o.At, Metadata: o.Metadata})
+			})
+		}
+	}
+	for _, name := range groups {
+		if share[name] {
+			starts, err := cl.ShareStartOffsets(ctx, name)
+			fail(name, err)
+			for p, start := range starts {
+				add(name, p, plan.Offset{At: start})
+			}
+		}
+	}
+	maps.DeleteFunc(offsets, func(name string, _ map[client.TopicPartition]plan.Offset) bool { return errs[name] != nil })
+	return offsets, errs
+}
+
+// groupsWithMembers returns those of the groups that have members at the source.
+func (r *runner) groupsWithMembers(ctx context.Context, groups []string) (active []string, _ error) {
+	var unknown []string
+	for _, name := range groups {
+		switch r.listed[name] {
+		case "":
+			unknown = append(unknown, name)
+		case "Empty", "Dead":
+		default:
+			active = append(active, name)
+		}
+	}
+	for some := range slices.Chunk(unknown, chunk) {
+		described, err := r.source.DescribeGroups(ctx, some...)
+		if err == nil {
+			err = described.Error()
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the source does not tell the members of groups: %w", err)
+		}
+		active = append(active, slices.DeleteFunc(some, func(name string) bool { return len(described[name].Members) == 0 })...)
+	}
+	return active, nil
+}

@@ -1,0 +1,243 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// start begins a mirror, or changes what it copies. Mirrors that the new choice leaves out stay mirrors.
+func (c *command) start(ctx context.Context) error {
+	chosen, err := plan.NewPattern(c.Choice.Topics)
+	groups, groupsErr := plan.NewPattern(c.Choice.Groups)
+	if err = errors.Join(err, groupsErr); err != nil {
+		return err
+	}
+	m, err := c.readAnyCluster(ctx)
+	if err != nil {
+		return err
+	}
+	w := c.world()
+	if err := c.checkCluster(w, m.cluster); err != nil {
+		return err
+	}
+	w.Source, w.Spec, w.Topics = m.topics, plan.Spec{Cluster: m.cluster, Choice: c.Choice, Paused: c.spec.Paused && !c.spec.Ended, LastRound: c.spec.LastRound}, nil
+	missing, existing := w.Unmirrored()
+	if c.Existing { // A restored source has another id.
+		existing = append(existing, slices.DeleteFunc(w.Mirrors(), func(name string) bool {
+			return w.Local[name].Link.Cluster == m.cluster || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0
+		})...)
+	} else if taken := slices.DeleteFunc(existing, func(name string) bool { return c.topics[name].IsPromoted() }); len(taken) > 0 {
+		c.note("%s", describeTaken(taken))
+	}
+	if !c.Existing {
+		existing = nil
+	}
+	if len(missing)+len(existing)+len(w.Mirrors()) == 0 {
+		c.note("the source shows no topic to copy; the login there needs Describe and Read on its topics")
+	}
+	links, err := c.planAdoption(ctx, w, existing)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(c.describeNewTopics(ctx, w, m, missing), c.describeGroupsAndACLs(ctx, w, groups, slices.Concat(missing, existing))); err != nil {
+		return err
+	}
+	if _, has := m.topics[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
+		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
+	}
+	if !c.isStarted || w.Spec.Choice != c.spec.Choice || w.Spec.Cluster != c.spec.Cluster || c.spec.Ended {
+		c.change("start", "mirror", c.name, "of the cluster %s, with the topics %q and the groups %q", m.cluster, c.Choice.Topics, c.Choice.Groups)
+	}
+	if w.Spec.Paused {
+		missing = nil
+		c.note("the mirror is paused; it makes new topics after moldau mirror resume")
+	}
+	if err := errors.Join(c.createTopics(ctx, w, missing, true), c.setLinks(ctx, w, links, true)); err != nil || !c.Apply {
+		return err
+	}
+	return c.begin(ctx, w, missing, links)
+}
+
+func (c *command) checkCluster(w plan.World, cluster string) error {
+	switch {
+	case cluster == c.node.ClusterID():
+		return fmt.Errorf("the source %s has the id of this cluster; -b must name the cluster that gets the copies, and two clusters need two ids", c.name)
+	case strings.ContainsFunc(cluster, func(r rune) bool { return r <= ' ' || r > '~' }) || len(cluster) > 255:
+		return fmt.Errorf("the source has the id %.64q, which is not valid", cluster)
+	case !c.Existing && slices.ContainsFunc(w.Mirrors(), func(name string) bool { return w.Local[name].Link.Cluster != cluster }):
+		return fmt.Errorf("the source %s is now the cluster %s, and its mirrors come from %s; if it was restored from that cluster's backup, add --existing",
+			c.name, cluster, c.spec.Cluster)
+	}
+	return nil
+}
+
+func (c *command) begin(ctx context.Context, w plan.World, missing []string, links map[string]config.MirrorLink) error {
+	if err := c.storeSpec(w.Spec); err != nil {
+		return err
+	}
+	c.seen, c.slowAt = w.Source, time.Time{}
+	if err := errors.Join(c.setLinks(ctx, w, links, false), c.createTopics(ctx, w, missing, false)); err != nil {
+		return err
+	}
+	again := slices.AppendSeq(missing, maps.Keys(links))
+	if len(links) > 0 {
+		c.rounds = plan.Rounds{}
+	}
+	for _, name := range again { // They are no longer promoted.
+		delete(c.topics, name)
+	}
+	return c.storeTopics(again)
+}
+
+// planAdoption returns the links for topics that this cluster already has. Their leaders compare the records.
+func (c *command) planAdoption(ctx context.Context, w plan.World, topics []string) (map[string]config.MirrorLink, error) {
+	settings, err := c.readSettings(ctx, topics, plan.SettingsToRead)
+	if err != nil {
+		return nil, err
+	}
+	links := map[string]config.MirrorLink{}
+	for _, name := range topics {
+		here := w.Local[name]
+		switch {
+		case here.Link.IsSet() && !w.IsMirror(name):
+			return nil, fmt.Errorf("the topic %s is a mirror of the source %s; promote it first", name, here.Link.Source)
+		case config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster == c.node.ClusterID():
+			return nil, fmt.Errorf("the source's topic %s is a mirror of this cluster, so nobody could write to either; promote it there first", name)
+		case here.Partitions > w.Source[name].Partitions:
+			return nil, fmt.Errorf("the topic %s has %d partitions here, and only %d at the source; delete it here", name, here.Partitions, w.Source[name].Partitions)
+		}
+		link := w.NewLink(name, time.Now())
+		link.Adopted, link.Paused = true, w.Spec.Paused
+		links[name] = link
+		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them")
+	}
+	return links, nil
+}
+
+func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *sourceMetadata, topics []string) error {
+	settings, err := c.readSettings(ctx, topics, nil)
+	if err != nil || len(topics) == 0 {
+		return err
+	}
+	starts, ends, sizes := m.listOffsets(ctx, c.source, topics, earliest), m.listOffsets(ctx, c.source, topics, latest), c.readSizes(ctx, m, topics)
+	var unread, dropped []string
+	for _, name := range topics {
+		var offsets int64
+		for i, end := range ends[name] {
+			offsets += max(end-max(starts[name][i], 0), 0)
+		}
+		size := ""
+		if bytes, isKnown := sizes[name]; isKnown {
+			size = ", " + units.FormatBytes(bytes)
+		}
+		c.change("create", "topic", name, "%d partitions, %d offsets%s", w.Source[name].Partitions, offsets, size)
+		own, isAnswered := settings[name]
+		copied, refused := plan.CopiedSettings(valuesOf(own))
+		if dropped = append(dropped, refused...); isAnswered {
+			c.settings[name] = copied
+		}
+		if isAnswered && copied == nil {
+			unread = append(unread, name)
+		}
+		for setting, s := range own {
+			if s.IsOwn && !slices.Contains(plan.SettingsToRead, setting) {
+				dropped = append(dropped, setting+"="+s.Value)
+			}
+		}
+	}
+	if len(unread) > 0 {
+		c.note("%s", describeUnreadSettings(unread))
+	}
+	if len(dropped) > 0 {
+		c.note("these settings of the source's topics are not copied: %s", strings.Join(slices.Compact(slices.Sorted(slices.Values(dropped))), ", "))
+	}
+	if denied := c.unreadableTopics(ctx, topics); len(denied) > 0 {
+		c.note("the login at the source lacks Read on %s; they stay empty until it has that right", plan.Abridge(denied))
+	}
+	return nil
+}
+
+// readSizes returns the bytes that the leaders have on disk. It is empty without Describe on the source's cluster.
+func (c *command) readSizes(ctx context.Context, m *sourceMetadata, topics []string) map[string]int64 {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var set kadm.TopicsSet
+	leaders, sizes := map[client.TopicPartition]int32{}, map[string]int64{}
+	for _, name := range topics {
+		for _, p := range m.partitions[name] {
+			set.Add(name, p.Partition)
+			leaders[client.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
+		}
+	}
+	dirs, _ := c.source.DescribeAllLogDirs(ctx, set) // Only the preview needs them.
+	dirs.Each(func(d kadm.DescribedLogDir) {
+		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			if leaders[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}] == p.Broker && !p.IsFuture {
+				sizes[p.Topic] += p.Size
+			}
+		})
+	})
+	return sizes
+}
+
+// unreadableTopics finds none before Kafka 2.3, which does not tell a client its rights.
+func (c *command) unreadableTopics(ctx context.Context, topics []string) (denied []string) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.IncludeTopicAuthorizedOperations = true
+	resp, err := client.SendToBroker[*kmsg.MetadataResponse](ctx, c.source, client.AnyBroker, req)
+	if err != nil {
+		return nil
+	}
+	for _, t := range resp.Topics {
+		if t.Topic != nil && t.AuthorizedOperations > 0 && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0 && slices.Contains(topics, *t.Topic) {
+			denied = append(denied, *t.Topic)
+		}
+	}
+	return denied
+}
+
+func (c *command) describeGroupsAndACLs(ctx context.Context, w plan.World, chosen plan.Pattern, newTopics []string) error {
+	var groups []string
+	if c.Choice.Groups == "" {
+		c.note("no offsets of groups are copied; add --groups '.*' if consumers are to move here")
+	} else {
+		states, _, err := listGroups(ctx, c.source, chosen)
+		if groups = slices.Sorted(maps.Keys(states)); err != nil {
+			return fmt.Errorf("the source does not list its groups: %w", err)
+		}
+		c.note("%d groups match; the login at the source sees only those on which it has Describe", len(groups))
+	}
+	if !c.Choice.ACLs {
+		return nil
+	}
+	w.Local = maps.Clone(w.Local)
+	for _, name := range newTopics {
+		w.Local[name] = plan.LocalTopic{Link: config.MirrorLink{Source: w.Name}}
+	}
+	acls, err := c.planACLs(ctx, w, groups)
+	var principals []string
+	for _, a := range acls.create {
+		c.change("create", "ACL", a.Principal, "%s", a.Right())
+		principals = append(principals, a.Principal)
+	}
+	if len(principals) > 0 {
+		c.note("passwords cannot be read from a source; these principals need a login here: %s", strings.Join(slices.Compact(slices.Sorted(slices.Values(principals))), ", "))
+	}
+	for _, a := range acls.left {
+		c.note("not copied as it is, because it covers more than the mirror's topics and groups: %s, %s", a.Principal, a.Right())
+	}
+	return err
+}

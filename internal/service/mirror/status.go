@@ -1,0 +1,91 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// publish lets status see what the runner knows, without waiting for its turn.
+func (r *runner) publish() {
+	w := r.world()
+	s := &mirrorstate.Source{
+		Name: r.name, Cluster: r.spec.Cluster, Choice: r.spec.Choice, Paused: r.spec.Paused, Ended: r.spec.Ended, LastRound: r.spec.LastRound, HeldBy: r.heldBy,
+		Groups: len(r.groups.ByName), MovedGroups: r.groups.Moved(), Problems: slices.Sorted(maps.Values(r.problems)),
+	}
+	var unfinished, unread []string
+	for _, name := range slices.Sorted(maps.Keys(r.topics)) {
+		p := r.topics[name].Promotion
+		if p == nil {
+			continue
+		}
+		if w.IsMirror(name) || p.Reverse != "" && !p.IsFollowed {
+			unfinished = append(unfinished, name)
+		}
+		if !w.IsMirror(name) {
+			s.Promoted = append(s.Promoted, name)
+		}
+		for _, i := range p.Beyond {
+			from := int64(0)
+			if int(i) < len(p.Ends) {
+				from = p.Ends[i]
+			}
+			text := fmt.Sprintf("%s-%d was promoted, and the source has records from offset %d on that are not here; "+
+				"stop their producer, and read them there with: moldau consume %[1]s --partition %[2]d --offset %[3]d", name, i, from)
+			if p.IsWatched(time.Now()) {
+				s.Problems = append(s.Problems, text)
+			} else {
+				s.Notes = append(s.Notes, text)
+			}
+		}
+	}
+	if len(unfinished) > 0 {
+		s.Problems = append(s.Problems, "the promotion of "+plan.Abridge(unfinished)+" was interrupted; run the same command again")
+	}
+	if _, taken := w.Unmirrored(); len(taken) > 0 {
+		s.Problems = append(s.Problems, describeTaken(taken))
+	}
+	for _, name := range w.Mirrors() {
+		if settings, isRead := r.settings[name]; isRead && settings == nil {
+			unread = append(unread, name)
+		}
+	}
+	if len(unread) > 0 {
+		s.Notes = append(s.Notes, describeUnreadSettings(unread))
+	}
+	r.summary.Store(s)
+}
+
+func describeTaken(topics []string) string {
+	return "not mirrored, because this cluster has other topics of these names: " + plan.Abridge(topics) +
+		"; delete them, leave them out of --topics, or start the mirror with --existing"
+}
+
+func describeUnreadSettings(topics []string) string {
+	return "the login at the source lacks DescribeConfigs on " + plan.Abridge(topics) +
+		"; their settings are not copied, so set their retention and cleanup.policy after the promotion"
+}
+
+// status may be called without the runner's turn.
+func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source {
+	s, w := *r.summary.Load(), plan.World{Name: r.name, Local: r.localTopics()}
+	s.Partitions = []mirrorstate.Partition{}
+	if len(w.Mirrors()) == 0 {
+		return s
+	}
+	if s.Cluster == "" {
+		s.Problems = append(slices.Clone(s.Problems), "the cluster has mirrors of this source, but does not know what else to copy; run moldau mirror start")
+	}
+	reports := r.askLeaders(ctx, nil, timestamps)
+	for _, name := range w.Mirrors() {
+		for i := range w.Local[name].Partitions {
+			s.Partitions = append(s.Partitions, reports.Of(name, i, w.Local[name].Link.SinceMs))
+		}
+	}
+	return s
+}

@@ -1,0 +1,223 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// maxRecords is half of what the controller writes for one request.
+	maxRecords = 5000
+	// recordsPerTopic covers a topic and its settings.
+	recordsPerTopic = 20
+	changeTimeoutMs = 8000
+)
+
+// syncTopics makes and grows mirrors. With allSettings it also reads the settings of the existing ones again.
+func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
+	w := r.world()
+	missing, _ := w.Unmirrored()
+	if r.spec.Paused {
+		missing = nil
+	}
+	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
+		_, isKnown := r.settings[name]
+		there, exists := w.Source[name]
+		return isKnown && !allSettings || !exists || !w.Local[name].Follows(w.Spec.Cluster, there)
+	})
+	if err := r.refreshSettings(ctx, slices.Concat(missing, read)); err != nil {
+		return err
+	}
+	changes := map[string]map[string]*string{}
+	for _, name := range read {
+		for setting, value := range plan.ChangedSettings(w.Local[name], r.settings[name]) {
+			if changes[name] == nil {
+				changes[name] = map[string]*string{}
+			}
+			changes[name][setting] = &value
+		}
+	}
+	err := r.alterTopics(ctx, w, changes, false)
+	if err != nil { // The next look tries again, so the problem stays in the status.
+		maps.DeleteFunc(r.settings, func(name string, _ map[string]string) bool { return changes[name] != nil })
+	}
+	return errors.Join(err, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w))
+}
+
+// refreshSettings forgets the settings of a topic if the source has another error than a missing right.
+func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
+	found, err := r.readSettings(ctx, topics, plan.SettingsToRead)
+	if err != nil {
+		return err
+	}
+	for _, name := range topics {
+		if settings, answered := found[name]; answered {
+			r.settings[name], _ = plan.CopiedSettings(valuesOf(settings))
+		} else {
+			delete(r.settings, name)
+		}
+	}
+	return nil
+}
+
+// topicErrors sums up the errors of many topics. It is nil if there are none.
+type topicErrors struct {
+	first error
+	count int
+}
+
+func (e *topicErrors) add(topic string, code int16, message *string) {
+	if err := client.ErrorFromCode(code, message); err != nil {
+		e.first, e.count = cmp.Or(e.first, fmt.Errorf("topic %s: %w", topic, err)), e.count+1
+	}
+}
+
+func (e *topicErrors) err() error {
+	if e.count > 1 {
+		return fmt.Errorf("%w (and %d more topics)", e.first, e.count-1)
+	}
+	return e.first
+}
+
+// createTopics makes the mirrors whose settings have been read.
+func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
+	var errs topicErrors
+	for len(topics) > 0 {
+		req := &kmsg.CreateTopicsRequest{TimeoutMillis: changeTimeoutMs, ValidateOnly: validateOnly}
+		for records := 0; len(topics) > 0 && (records == 0 || records+recordsPerTopic+int(w.Source[topics[0]].Partitions) <= maxRecords); topics = topics[1:] {
+			name := topics[0]
+			copied, isRead := r.settings[name]
+			if !isRead || w.Source[name].Partitions == 0 { // The source is still making it.
+				continue
+			}
+			if copied == nil {
+				copied = plan.SafeSettings(name)
+			}
+			// The controller takes only so many partitions at a time. The next look adds the others.
+			t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: min(w.Source[name].Partitions, maxRecords), ReplicationFactor: -1}
+			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: config.Mirror, Value: new(w.NewLink(name, time.Now()).String())})
+			for _, setting := range slices.Sorted(maps.Keys(copied)) {
+				t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: setting, Value: new(copied[setting])})
+			}
+			req.Topics, records = append(req.Topics, t), records+recordsPerTopic+int(t.NumPartitions)
+		}
+		if len(req.Topics) == 0 {
+			break
+		}
+		resp, err := r.request(ctx, broker.AnyBroker, req)
+		if err != nil {
+			return fmt.Errorf("mirrors cannot be made: %w", err)
+		}
+		for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
+			if t.ErrorCode == 0 && !validateOnly {
+				r.log.Info("a mirror was made", slog.String("topic", t.Topic))
+			}
+			if t.ErrorCode != kerr.TopicAlreadyExists.Code { // The next look sees whether it is a mirror.
+				errs.add(t.Topic, t.ErrorCode, t.ErrorMessage)
+			}
+		}
+	}
+	return errs.err()
+}
+
+func (r *runner) growTopics(ctx context.Context, w plan.World) error {
+	var errs topicErrors
+	for _, name := range w.Grown() {
+		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: min(w.Source[name].Partitions, w.Local[name].Partitions+maxRecords)}
+		mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+		resp, err := r.request(ctx, broker.AnyBroker, &kmsg.CreatePartitionsRequest{TimeoutMillis: changeTimeoutMs, Topics: []kmsg.CreatePartitionsRequestTopic{t}})
+		if err != nil {
+			return fmt.Errorf("partitions cannot be added: %w", err)
+		}
+		for _, t := range resp.(*kmsg.CreatePartitionsResponse).Topics {
+			errs.add(t.Topic, t.ErrorCode, t.ErrorMessage)
+		}
+	}
+	return errs.err()
+}
+
+// alterTopics changes the settings of topics whose links are still as in w. A nil value deletes a setting.
+func (r *runner) alterTopics(ctx context.Context, w plan.World, changes map[string]map[string]*string, validateOnly bool) error {
+	var errs topicErrors
+	for some := range slices.Chunk(slices.Sorted(maps.Keys(changes)), maxRecords/recordsPerTopic) {
+		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly}
+		for _, name := range some {
+			t := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}
+			mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+			for setting, value := range changes[name] {
+				change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: setting, Value: value}
+				if value == nil {
+					change.Op = kmsg.IncrementalAlterConfigOpDelete
+				}
+				t.Configs = append(t.Configs, change)
+			}
+			req.Resources = append(req.Resources, t)
+		}
+		resp, err := r.request(ctx, broker.AnyBroker, req)
+		if err != nil {
+			return fmt.Errorf("the settings of topics cannot be changed: %w", err)
+		}
+		for _, t := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+			errs.add(t.ResourceName, t.ErrorCode, t.ErrorMessage)
+		}
+	}
+	return errs.err()
+}
+
+// setLinks gives topics other links, or none. It returns when this broker's metadata has them.
+func (r *runner) setLinks(ctx context.Context, w plan.World, links map[string]config.MirrorLink, validateOnly bool) error {
+	changes := map[string]map[string]*string{}
+	for name, link := range links {
+		if changes[name] = map[string]*string{config.Mirror: nil}; link.IsSet() {
+			changes[name][config.Mirror] = new(link.String())
+		}
+	}
+	if err := r.alterTopics(ctx, w, changes, validateOnly); err != nil || validateOnly {
+		return err
+	}
+	return await(ctx, requestTimeout, func() error {
+		local := r.localTopics()
+		for name, link := range links {
+			if local[name].Link != link {
+				return fmt.Errorf("the change of the topic %s has not reached broker %d", name, r.node.ID)
+			}
+		}
+		return nil
+	})
+}
+
+// deleteTopics deletes the mirrors whose links are still as in w.
+func (r *runner) deleteTopics(ctx context.Context, w plan.World, topics []string) error {
+	var errs topicErrors
+	for some := range slices.Chunk(topics, chunk) {
+		req := &kmsg.DeleteTopicsRequest{TimeoutMillis: changeTimeoutMs}
+		for _, name := range some {
+			t := kmsg.DeleteTopicsRequestTopic{TopicID: w.Local[name].ID}
+			mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+			req.Topics = append(req.Topics, t)
+		}
+		resp, err := r.request(ctx, broker.AnyBroker, req)
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.(*kmsg.DeleteTopicsResponse).Topics {
+			errs.add(*cmp.Or(t.Topic, new("?")), t.ErrorCode, t.ErrorMessage)
+		}
+	}
+	return errs.err()
+}

@@ -1,0 +1,151 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/compare"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+const (
+	// A job ends if its client has not asked for it for this long.
+	jobPatience  = 30 * time.Second
+	progressTime = time.Second
+	maxJobs      = 4
+)
+
+// verifyJobs has the running comparisons. They run in the coordinator, because only the brokers have the source's login.
+type verifyJobs struct {
+	running sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+
+		byName   map[string]*verifyJob
+		isClosed bool
+	}
+}
+
+type verifyJob struct {
+	done     chan struct{}
+	patience *time.Timer
+	err      error // Valid after done is closed.
+
+	mu struct {
+		sync.Mutex
+
+		progress mirrorstate.Progress
+	}
+}
+
+// close waits for the jobs. The term must have ended.
+func (j *verifyJobs) close() {
+	j.mu.Lock()
+	j.mu.isClosed = true
+	for _, job := range j.mu.byName {
+		job.patience.Stop()
+	}
+	j.mu.Unlock()
+	j.running.Wait()
+}
+
+// find returns the job of a name, which it starts if there is none.
+func (j *verifyJobs) find(life context.Context, name string, work func(context.Context, *verifyJob) error) (*verifyJob, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	switch job := j.mu.byName[name]; {
+	case j.mu.isClosed:
+		return nil, errTermEnded
+	case job != nil:
+		job.patience.Reset(jobPatience)
+		return job, nil
+	case len(j.mu.byName) >= maxJobs:
+		return nil, errors.New("too many comparisons are running")
+	case j.mu.byName == nil:
+		j.mu.byName = map[string]*verifyJob{}
+	}
+	ctx, cancel := context.WithCancel(life)
+	job := &verifyJob{done: make(chan struct{}), patience: time.AfterFunc(jobPatience, func() { cancel(); j.forget(name) })}
+	j.mu.byName[name] = job
+	j.running.Go(func() {
+		defer close(job.done)
+		defer cancel()
+		job.err = work(ctx, job)
+	})
+	return job, nil
+}
+
+func (j *verifyJobs) forget(name string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if job := j.mu.byName[name]; job != nil {
+		job.patience.Stop()
+		delete(j.mu.byName, name)
+	}
+}
+
+// verify needs no turn of the runner, because it changes nothing.
+func (r *runner) verify(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
+	w := plan.World{Name: r.name, Local: r.localTopics()}
+	topics, err := selectMirrors(w, slices.Compact(slices.Sorted(slices.Values(c.Topics))))
+	if err == nil && len(topics) == 0 {
+		err = notFoundError("this cluster has no mirror of the source " + r.name)
+	}
+	if err != nil {
+		return err
+	}
+	job, err := r.jobs.find(r.life, c.Job, func(ctx context.Context, job *verifyJob) error { return r.compareTopics(ctx, w, topics, job) })
+	if err != nil {
+		return err
+	}
+	timer := time.NewTimer(progressTime)
+	defer timer.Stop()
+	isDone := false
+	select {
+	case <-job.done:
+		r.jobs.forget(c.Job)
+		isDone, err = true, job.err
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	job.mu.Lock()
+	defer job.mu.Unlock()
+	if reply.Progress = new(job.mu.progress); !isDone {
+		reply.Progress.Findings = nil
+	}
+	reply.Progress.Done = isDone
+	return err
+}
+
+func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []string, job *verifyJob) error {
+	source, err := r.connectToSource(r.name)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	var partitions []compare.Mirrored
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			partitions = append(partitions, compare.Mirrored{TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link})
+		}
+	}
+	findings, err := compare.Mirrors(ctx, source, r.local, partitions, func(p compare.Progress) {
+		job.mu.Lock()
+		defer job.mu.Unlock()
+		job.mu.progress = mirrorstate.Progress{Partitions: len(partitions), DonePartitions: p.DonePartitions, Bytes: p.DoneBytes}
+	})
+	job.mu.Lock()
+	defer job.mu.Unlock()
+	for _, f := range findings {
+		job.mu.progress.Findings = append(job.mu.progress.Findings, mirrorstate.Finding{
+			Topic: f.Topic, Partition: f.Partition, From: f.From, To: f.To, Text: f.Text, Unchecked: f.Unchecked,
+		})
+	}
+	return err
+}

@@ -1,0 +1,91 @@
+package batch
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"slices"
+)
+
+// MirrorProducerStep is what a mirror adds to each producer id. A cluster gives only lower ids to its own producers. So
+// a producer of one cluster is never taken for one of another, also in a chain of mirrors.
+const MirrorProducerStep = 1 << 48
+
+// IsMirroredProducer reports whether a producer id belongs to another cluster.
+func IsMirroredProducer(id int64) bool { return id >= MirrorProducerStep }
+
+// MarkMirrored changes the header of a batch that a mirror has fetched. The caller must have checked the CRC, because
+// MarkMirrored may compute a new one. It changes nothing and returns false if the producer id would overflow.
+//
+// It also removes the delete horizon, which may have passed long ago. The readers of the mirror get the whole
+// delete.retention.ms to see a tombstone.
+func (b Batch) MarkMirrored() bool {
+	id := b.ProducerID()
+	switch {
+	case id > math.MaxInt64-MirrorProducerStep:
+		return false
+	case id >= 0:
+		binary.BigEndian.PutUint64(b[atProducerID:], uint64(id+MirrorProducerStep))
+	case !b.HasDeleteHorizon():
+		return true
+	}
+	b.setAttributes(b.Attributes() &^ attrDeleteHorizon)
+	b.UpdateCRC()
+	return true
+}
+
+// UnmarkMirrored removes from a header what differs between the clusters that have the batch. It computes a new CRC.
+func (b Batch) UnmarkMirrored() {
+	binary.BigEndian.PutUint64(b[atProducerID:], uint64(b.originalProducerID()))
+	b.setAttributes(b.Attributes() &^ attrDeleteHorizon)
+	b.SetLeaderEpoch(NoLeaderEpoch)
+	b.UpdateCRC()
+}
+
+func (b Batch) originalProducerID() int64 {
+	return max(b.ProducerID(), NoProducerID) % MirrorProducerStep
+}
+
+// IsFiller reports whether a batch only takes up offsets: it has neither records nor a producer.
+func (b Batch) IsFiller() bool { return b.RecordCount() == 0 && b.ProducerID() < 0 }
+
+// HaveSameWriter reports whether two batches, which may be in different clusters, agree in their producer and their kind.
+func HaveSameWriter(a, b Batch) bool {
+	const kind = attrTransactional | attrControl
+	return a.originalProducerID() == b.originalProducerID() && a.ProducerEpoch() == b.ProducerEpoch() && a.BaseSequence() == b.BaseSequence() &&
+		a.Attributes()&kind == b.Attributes()&kind
+}
+
+// CompareRecords compares the records at the offsets that both batches have. It returns the first offset at which they
+// differ, or -1. The error is that of Batch.Records.
+func CompareRecords(a, b Batch, maxRecordBytes int64) (differsAt int64, _ error) {
+	if a.BaseOffset() == b.BaseOffset() && a.UsesLogAppendTime() == b.UsesLogAppendTime() && a.Codec() == b.Codec() &&
+		bytes.Equal(a[atBaseTimestamp:atProducerID], b[atBaseTimestamp:atProducerID]) && bytes.Equal(a[atCount:], b[atCount:]) {
+		return -1, nil
+	}
+	x, y := a.Records(maxRecordBytes), b.Records(maxRecordBytes)
+	defer x.Close()
+	defer y.Close()
+	for more := x.Next() && y.Next(); more; {
+		switch {
+		case x.Offset() < y.Offset():
+			more = x.Next()
+		case x.Offset() > y.Offset():
+			more = y.Next()
+		case x.Timestamp() != y.Timestamp() || !haveSameContent(x.Record(), y.Record()):
+			return x.Offset(), nil
+		default:
+			more = x.Next() && y.Next()
+		}
+	}
+	if x.Err() != nil {
+		return -1, x.Err()
+	}
+	return -1, y.Err()
+}
+
+func haveSameContent(a, b *Record) bool {
+	same := func(a, b []byte) bool { return (a == nil) == (b == nil) && bytes.Equal(a, b) }
+	return same(a.Key, b.Key) && same(a.Value, b.Value) &&
+		slices.EqualFunc(a.Headers, b.Headers, func(a, b RecordHeader) bool { return bytes.Equal(a.Key, b.Key) && same(a.Value, b.Value) })
+}

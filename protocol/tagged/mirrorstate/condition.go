@@ -1,0 +1,14 @@
+package mirrorstate
+
+import "github.com/moldau-broker/moldau/protocol/tagged"
+
+// A request of the coordinator can arrive long after it was sent, for example if its broker was frozen. So each change
+// names the state on which it was decided, and is refused in any other.
+const (
+	// IfLink is a field of a topic in IncrementalAlterConfigs, CreatePartitions and DeleteTopics. It has the value of
+	// the topic's setting moldau.mirror, or "" for none. It needs Alter on the cluster. The refusal is POLICY_VIOLATION.
+	IfLink tagged.Field[string] = tagged.MirrorCondition
+	// IfOffset is a field of a partition in OffsetCommit. It has the committed offset, or -1 for none. The refusal
+	// is OFFSET_OUT_OF_RANGE.
+	IfOffset tagged.Field[int64] = tagged.MirrorCondition
+)

@@ -1,0 +1,137 @@
+// Package mirrorstate has the tagged fields (KIP-482) of mirrors. Apache Kafka ignores them.
+//
+//   - report.go: the coordinator of mirrors asks each broker about the mirror partitions that it leads.
+//   - command.go: `moldau mirror` asks the coordinator to do something.
+//   - condition.go: the coordinator makes a change depend on what it has seen.
+package mirrorstate
+
+import (
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/tagged"
+)
+
+// The fields of DescribeCluster with which the coordinator and a broker talk. The request needs ClusterAction.
+const (
+	AskField    tagged.Field[Ask]         = tagged.MirrorReport
+	ReportField tagged.Field[[]Partition] = tagged.MirrorReport
+)
+
+// Ask asks for a Partition for each mirror partition of a source that the broker leads. The broker takes the hints first.
+type Ask struct {
+	Source string `json:"source"`
+	Hints  []Hint `json:"hints,omitempty"`
+	// HintsOnly asks for no Partition.
+	HintsOnly bool `json:"hints_only,omitempty"`
+	// Timestamps asks for Partition.LastTimestampMs, which costs a read of each log.
+	Timestamps bool `json:"timestamps,omitempty"`
+}
+
+// Key names a mirror partition. A topic that is made again, or becomes a mirror again, has another SinceMs.
+type Key struct {
+	Topic   string `json:"topic"`
+	Index   int32  `json:"partition"`
+	SinceMs int64  `json:"since_ms"` // That of its config.MirrorLink.
+}
+
+// Hint is what the coordinator tells the leader of a partition.
+type Hint struct {
+	Key
+
+	// Start lets the log start rise up to this offset.
+	Start   int64    `json:"start,omitempty"`
+	History *History `json:"history,omitempty"`
+}
+
+// History is what earlier leaders have found out about a partition, and what the source's settings are now. A leader needs
+// it if the logs alone do not show that it may go on.
+type History struct {
+	// Stop is Diverged or Deleted if the partition has stopped for that reason, and no leader has proven it wrong since.
+	Stop   Reason `json:"stop,omitempty"`
+	Detail string `json:"detail,omitempty"`
+	// Proven is true if a leader has seen that the log agrees with the source's.
+	Proven bool `json:"proven,omitempty"`
+	// SyncedAgo and SyncedEnd are as in Partition.
+	SyncedAgo time.Duration `json:"synced_ago"`
+	SyncedEnd int64         `json:"synced_end"`
+
+	Cleanup         Cleanup       `json:"cleanup,omitempty"`
+	DeleteRetention time.Duration `json:"delete_retention"`
+}
+
+// Cleanup says whether the source compacts a topic. It is empty if the source does not tell.
+type Cleanup string
+
+// The known values of Cleanup.
+const (
+	Compacted    Cleanup = "compacted"
+	NotCompacted Cleanup = "not-compacted"
+)
+
+// Unknown is the value of an offset or a duration that nobody knows yet.
+const Unknown = -1
+
+// Partition is the state of a mirror partition, as its leader sees it. Durations are in nanoseconds. They count back
+// from the report, so that no two clocks are compared.
+type Partition struct {
+	Key
+
+	Broker      int32 `json:"broker"`
+	LeaderEpoch int32 `json:"leader_epoch"`
+	Start       int64 `json:"start"`
+	End         int64 `json:"end"`
+	// Committed is an offset that all in-sync replicas have reached. Stable is the last stable offset, and at most Committed.
+	Committed int64 `json:"committed"`
+	Stable    int64 `json:"stable"`
+	// SourceEnd is the newest high watermark that the source has told.
+	SourceEnd int64 `json:"source_end"`
+	// ConfirmedAgo is the age of the last fetch which has shown that the source's log continues this one.
+	ConfirmedAgo time.Duration `json:"confirmed_ago"`
+	// SyncedAgo is the lag in time: all that the source had then is committed here, below the offset SyncedEnd.
+	SyncedAgo time.Duration `json:"synced_ago"`
+	SyncedEnd int64         `json:"synced_end"`
+	// Proven is true if this leader has compared the log with the source's, and has found no difference since.
+	Proven bool `json:"proven,omitempty"`
+
+	Reason Reason `json:"reason,omitempty"`
+	Detail string `json:"detail,omitempty"` // For a person.
+	// The source has deleted the offsets from MissedFrom up to MissedTo before they were copied.
+	MissedFrom      int64 `json:"missed_from,omitempty"`
+	MissedTo        int64 `json:"missed_to,omitempty"`
+	NeedsHistory    bool  `json:"needs_history,omitempty"`
+	LastTimestampMs int64 `json:"last_timestamp_ms,omitempty"`
+}
+
+// Lag returns how many offsets the source has more, or Unknown.
+func (p *Partition) Lag() int64 {
+	if p.SourceEnd == Unknown {
+		return Unknown
+	}
+	return max(p.SourceEnd-p.Committed, 0)
+}
+
+// Reason says why a partition does not copy. It is empty if it does.
+type Reason string
+
+// The reasons. A leader tries again after each of them, except after Paused.
+const (
+	Starting     Reason = "starting"      // The source has not answered this leader yet.
+	Paused       Reason = "paused"        // By a command.
+	Waiting      Reason = "waiting"       // For in-sync replicas, room on the disk, a new leader at the source, or the coordinator.
+	NoLeader     Reason = "no-leader"     // No broker of this cluster reports the partition.
+	Unreachable  Reason = "unreachable"   // The source does not answer, or has no leader for the partition.
+	Denied       Reason = "denied"        // The source refuses the login, or a right is missing.
+	OtherCluster Reason = "other-cluster" // The address leads to another cluster.
+	Deleted      Reason = "deleted"       // The source no longer has the topic.
+	Diverged     Reason = "diverged"      // The source has other records, or fewer, or has made the topic again.
+	Stale        Reason = "stale"         // Compaction at the source may have removed a tombstone or a marker before it was copied.
+	Damage       Reason = "damage"        // The source sends a batch that is not valid.
+)
+
+// Reasons lists all reasons. A later one needs more attention.
+var Reasons = []Reason{Starting, Paused, Waiting, NoLeader, Unreachable, Denied, OtherCluster, Deleted, Diverged, Stale, Damage}
+
+// NeedsOperator reports whether a reason usually stays until a person acts.
+func (r Reason) NeedsOperator() bool {
+	return r == Denied || r == OtherCluster || r == Deleted || r == Diverged || r == Stale || r == Damage
+}

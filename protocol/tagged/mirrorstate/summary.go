@@ -1,0 +1,61 @@
+package mirrorstate
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Topic sums up the partitions of a mirror.
+type Topic struct {
+	Name       string
+	Partitions int
+	// Lag is the sum and SyncedAgo the maximum. Each is Unknown if it is for some partition.
+	Lag       int64
+	SyncedAgo time.Duration
+	// Reason is that of the partition that needs most attention, which Detail names.
+	Reason Reason
+	Detail string
+}
+
+// Topics sums up the partitions, which are sorted by topic.
+func (s Source) Topics() (topics []Topic) {
+	for _, p := range s.Partitions {
+		if len(topics) == 0 || topics[len(topics)-1].Name != p.Topic {
+			topics = append(topics, Topic{Name: p.Topic})
+		}
+		t := &topics[len(topics)-1]
+		if t.Partitions++; t.Lag == Unknown || p.Lag() == Unknown {
+			t.Lag = Unknown
+		} else {
+			t.Lag += p.Lag()
+		}
+		if t.SyncedAgo == Unknown || p.SyncedAgo == Unknown {
+			t.SyncedAgo = Unknown
+		} else {
+			t.SyncedAgo = max(t.SyncedAgo, p.SyncedAgo)
+		}
+		if rank := slices.Index(Reasons, p.Reason) - slices.Index(Reasons, t.Reason); rank > 0 || rank == 0 && t.Detail == "" {
+			if t.Reason, t.Detail = p.Reason, p.Describe(); t.Detail != "" {
+				t.Detail = fmt.Sprintf("partition %d: %s", p.Index, t.Detail)
+			}
+		}
+	}
+	return topics
+}
+
+// Describe returns the detail of the reason, or else the offsets that were missed.
+func (p *Partition) Describe() string {
+	if p.Detail != "" || p.MissedTo == 0 {
+		return p.Detail
+	}
+	return fmt.Sprintf("the source has deleted the offsets %d to %d before they were copied", p.MissedFrom, p.MissedTo-1)
+}
+
+// IsAtRisk reports whether a disaster would now lose more than the usual lag, and nobody has asked for that.
+func (s Source) IsAtRisk() bool {
+	return len(s.Problems) > 0 || s.HeldBy != "" && s.Choice.Groups != "" && !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Reason == Paused }) ||
+		slices.ContainsFunc(s.Partitions, func(p Partition) bool {
+			return p.Reason.NeedsOperator() || p.Reason == Unreachable || p.Reason == NoLeader
+		})
+}
