@@ -1,0 +1,260 @@
+package mirrortest
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// sim plays one seed. A seed fixes the operations and their times, but not the order of the brokers' goroutines.
+//
+// The source has a pipeline that reads the topic in, writes to the topics out*, and keeps a table in the compacted topic kv.
+// Operations and faults alternate until the source is lost or the mirror is promoted. Then the sides change.
+type sim struct {
+	*world
+	oracle
+
+	seed           uint64
+	rng            *rand.Rand
+	source, target *cluster
+	partitions     []client.TopicPartition
+	isFlushed      bool // Both clusters sync each record.
+	pipeline       pipeline
+	values         int      // Counts the records, so that each has its own value.
+	late           []func() // Each releases requests that were held back.
+	steps          []string
+	counts         map[string]int
+}
+
+const tombstoneTime = 8 * time.Second
+
+func TestSeeds(t *testing.T) {
+	var mu sync.Mutex
+	counts := map[string]int{}
+	t.Cleanup(func() {
+		for _, name := range slices.Sorted(maps.Keys(counts)) {
+			t.Logf("| %s | %d |", name, counts[name])
+		}
+		for _, name := range []string{"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work"} {
+			if *seeds >= 200 && counts[name] == 0 && !t.Failed() {
+				t.Errorf("no seed has reached this: %s", name)
+			}
+		}
+	})
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			inWorld(t, func(w *world) {
+				s := newSim(w, seed)
+				s.play()
+				mu.Lock()
+				defer mu.Unlock()
+				for name, n := range s.counts {
+					counts[name] += n
+				}
+			})
+		})
+	}
+}
+
+func newSim(w *world, seed uint64) *sim {
+	s := &sim{world: w, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), counts: map[string]int{}}
+	w.t.Cleanup(func() {
+		if w.t.Failed() {
+			w.t.Log(strings.Join(s.steps, "\n"))
+		}
+	})
+	s.isFlushed, s.pipeline.hasTransactions = s.oneIn(4), !s.oneIn(3)
+	settings := "transaction.abort.timed.out.transaction.cleanup.interval.ms=2000 broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=1000"
+	if s.isFlushed {
+		settings += " log.flush.interval.messages=1"
+	}
+	s.source, s.target = w.start("a", oneOf(s, 1, 1, 3), settings), w.start("b", oneOf(s, 1, 3), settings)
+	s.addTopic("in", 2)
+	s.addTopic("out", 1)
+	s.addTopic("kv", 1, compacted, fmt.Sprint("delete.retention.ms=", tombstoneTime.Milliseconds()))
+	s.oracle.reset()
+	return s
+}
+
+func (s *sim) play() {
+	for range s.rng.IntN(6) {
+		s.feed()
+		s.stepPipeline()
+	}
+	s.target.mirror("a")
+	s.awaitTopics()
+	for range 2 {
+		for range 10 + s.rng.IntN(25) {
+			s.step()
+		}
+		if !oneOf(s, s.promoteAsPlanned, s.changeSides, s.loseSource, s.loseSource)() {
+			return
+		}
+	}
+}
+
+func (s *sim) oneIn(n int) bool { return s.rng.IntN(n) == 0 }
+
+func oneOf[T any](s *sim, choices ...T) T { return choices[s.rng.IntN(len(choices))] }
+
+func (s *sim) upTo(d time.Duration) time.Duration { return time.Duration(s.rng.Int64N(int64(d))) }
+
+// note counts what happens, and keeps it for the report of a failure.
+func (s *sim) note(what string, details ...any) {
+	s.counts[what]++
+	s.steps = append(s.steps, time.Now().Format("04:05.000 ")+strings.TrimSpace(fmt.Sprintln(append([]any{what}, details...)...)))
+}
+
+func (s *sim) step() {
+	operations := []struct {
+		weight int
+		do     func()
+	}{
+		{10, s.feed}, {14, s.stepPipeline}, {4, s.changeTable}, {3, s.purge}, {2, s.grow}, {6, s.audit}, {2, s.probeTarget}, {1, s.settle},
+		{3, func() { s.crashOne(s.source) }}, {4, func() { s.crashOne(s.target) }}, {1, s.crashSource}, {2, s.crashTarget},
+		{2, s.cutLink}, {3, s.pauseTopic}, {1, s.holdRequests}, {1, s.outage}, {5, s.mendOne},
+	}
+	total := 0
+	for _, o := range operations {
+		total += o.weight
+	}
+	for n, i := s.rng.IntN(total), 0; n >= 0; i++ {
+		if n -= operations[i].weight; n < 0 {
+			operations[i].do()
+		}
+	}
+	sleep(s.upTo(oneOf(s, 10*time.Millisecond, time.Second, 2*time.Second)))
+}
+
+// isWhole reports whether all replicas are in sync, so that the loss of one disk's cache loses nothing.
+func (c *cluster) isWhole() bool {
+	topics, err := c.cl.ListTopicsWithInternal(c.ctx())
+	isWhole := err == nil && !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.broker == nil })
+	topics.EachPartition(func(p kadm.PartitionDetail) { isWhole = isWhole && p.Leader >= 0 && len(p.ISR) == len(p.Replicas) })
+	return isWhole
+}
+
+func (s *sim) crashOne(c *cluster) {
+	id := 1 + s.rng.IntN(len(c.nodes))
+	switch how := s.rng.IntN(3); {
+	case !c.isWhole():
+		return
+	case how == 0:
+		s.note("a node stops", c.name, id)
+		c.stop(id)
+	case how == 1 && len(c.nodes) > 1:
+		s.note("a node loses power", c.name, id)
+		c.cutPower(id)
+	default:
+		s.note("a node is killed", c.name, id)
+		c.kill(id)
+	}
+	if len(c.nodes) == 1 {
+		sleep(s.upTo(3 * time.Second))
+		c.start()
+	}
+}
+
+func (s *sim) crashSource() {
+	if !s.isFlushed && s.oneIn(2) {
+		s.note("the source is killed")
+		s.source.kill()
+		s.source.start()
+		return
+	}
+	s.rememberSource()
+	s.note("the source loses power")
+	if s.source.cutPower(); !s.isFlushed {
+		s.onSourceLoss()
+	}
+	s.source.start()
+}
+
+func (s *sim) crashTarget() {
+	if s.oneIn(2) {
+		s.note("the mirror is killed")
+		s.target.kill()
+	} else {
+		s.note("the mirror loses power")
+		if s.target.cutPower(); !s.isFlushed {
+			s.onTargetLoss()
+		}
+	}
+	sleep(s.upTo(3 * time.Second))
+	s.target.start()
+}
+
+func (s *sim) cutLink() {
+	s.note("the link is cut")
+	s.setCut(true)
+}
+
+func (s *sim) command(action mirrorstate.Action, topics ...string) error {
+	_, err := s.target.try(mirrorstate.Command{Action: action, Source: s.source.name, Topics: topics})
+	return err
+}
+
+func (s *sim) pauseTopic() {
+	topic := oneOf(s, s.partitions...).Topic
+	s.note("a topic is paused", topic, s.command(mirrorstate.Pause, topic))
+}
+
+// holdRequests makes requests of the coordinator arrive after it has given them up, perhaps after a promotion.
+func (s *sim) holdRequests() {
+	s.note("requests are held back")
+	s.hold()
+	if s.feed(); s.oneIn(2) {
+		s.pauseTopic()
+	}
+	s.stepPipeline()
+	s.stepPipeline()
+	sleep(s.upTo(3 * time.Second))
+	s.late = append(s.late, s.letNewRequestsPass())
+}
+
+func (s *sim) releaseRequests() {
+	for _, release := range s.late {
+		release()
+	}
+	s.late = nil
+}
+
+// outage lets the source's cleaner remove tombstones and markers that the mirror has not seen.
+func (s *sim) outage() {
+	s.note("a long outage")
+	if s.oneIn(2) {
+		s.setCut(true)
+	} else {
+		_ = s.command(mirrorstate.Pause, "kv")
+	}
+	s.changeTable()
+	s.source.compactAway("kv", oneOf(s, tombstoneTime/8, tombstoneTime+time.Second))
+}
+
+func (s *sim) mendOne() {
+	switch s.rng.IntN(4) {
+	case 0:
+		s.note("the link is mended")
+		s.setCut(false)
+	case 1:
+		s.note("all topics are resumed", s.command(mirrorstate.Resume))
+	case 2:
+		s.note("all nodes start")
+		s.source.start()
+		s.target.start()
+	default:
+		s.note("late requests arrive")
+		s.releaseRequests()
+	}
+}

@@ -1,0 +1,220 @@
+package mirrortest
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the three ways in which the mirror of the simulation takes over. Each reports whether the old side follows.
+
+// promote tries a command under the faults that there are, and under one more. It then mends them, and repeats the command.
+func (s *sim) promote(command mirrorstate.Command) {
+	command.Action, command.Source = mirrorstate.Promote, s.source.name
+	first := make(chan error, 1)
+	go func() {
+		_, err := s.target.try(command)
+		first <- err
+	}()
+	switch sleep(s.upTo(oneOf(s, 20*time.Millisecond, 1500*time.Millisecond))); s.rng.IntN(5) {
+	case 0:
+		s.crashOne(s.target)
+	case 1:
+		s.releaseRequests()
+	case 2:
+		if !command.SourceIsLost {
+			s.crashOne(s.source)
+		}
+	}
+	err := <-first
+	if err == nil {
+		return
+	}
+	if s.note("a promotion is refused", err); !command.SourceIsLost {
+		s.heal()
+	}
+	s.expectSoon("liveness", func() error {
+		if _, err = s.target.try(command); err != nil && !command.SourceIsLost {
+			s.note("a promotion is refused", err)
+			_ = s.recopyStopped()
+		}
+		return err
+	})
+}
+
+func (s *sim) promoteAsPlanned() bool {
+	s.note("a planned promotion")
+	s.stopClients()
+	s.promote(mirrorstate.Command{})
+	s.checkPlanned()
+	s.takeOver()
+	return false
+}
+
+// stopClients may leave a transaction open, which the promotion must wait for.
+func (s *sim) stopClients() {
+	if s.hasLost { // It may have lost no more than offsets, which no promotion can know.
+		s.settle()
+	}
+	if s.pipeline.read != nil && !s.oneIn(4) {
+		s.stepPipeline()
+	}
+	s.dropPipeline()
+}
+
+func (s *sim) checkPlanned() {
+	if err := s.compareEndsAfterPromotion(); err != nil {
+		s.violate("M6", "%v", err)
+	}
+	s.mayBeAhead = false
+	s.audit()
+	s.checkTable()
+}
+
+func (s *sim) compareEndsAfterPromotion() error {
+	for _, p := range s.partitions {
+		if !s.target.has(p) {
+			return fmt.Errorf("%v is missing", p)
+		}
+		if here, there := s.target.readPartition(p.Topic, p.Partition, committed), s.source.readPartition(p.Topic, p.Partition, committed); here.end != there.end {
+			return fmt.Errorf("%v ends at %d here, and at %d at the source", p, here.end, there.end)
+		}
+	}
+	if here, there := s.target.offsetsIn(), s.source.offsetsIn(); here != there {
+		return fmt.Errorf("the group has the offsets %v here, and %v at the source", here, there)
+	}
+	return nil
+}
+
+// changeSides has a producer that writes to the old side for as long as that lets it.
+func (s *sim) changeSides() bool {
+	s.note("the sides change")
+	s.stopClients()
+	var producer sync.WaitGroup
+	done := make(chan struct{})
+	stop := sync.OnceFunc(func() { close(done); producer.Wait() })
+	defer stop()
+	producer.Go(func() {
+		for i := 0; ; i++ {
+			select {
+			case <-done:
+				return
+			case <-time.After(time.Duration(i) * 20 * time.Millisecond):
+				_ = s.source.tryProduce("out", 0, fmt.Sprint("busy", i))
+			}
+		}
+	})
+	s.promote(mirrorstate.Command{Reverse: s.target.name})
+	stop()
+	s.expectReadOnly(s.source)
+	s.checkPlanned()
+	s.takeOver()
+	s.settle()
+	return true
+}
+
+func (s *sim) loseSource() bool {
+	s.note("the source is lost")
+	s.audit()
+	for range s.rng.IntN(3) {
+		oneOf(s, s.feed, s.stepPipeline)()
+	}
+	s.rememberSource()
+	s.setCut(true)
+	s.dropPipeline()
+	s.source.kill()
+	sleep(s.upTo(2 * time.Second))
+	before := s.look(s.target)
+	s.promote(mirrorstate.Command{SourceIsLost: true})
+	s.checkAfterLoss(before)
+
+	s.partitions = slices.DeleteFunc(s.partitions, func(p client.TopicPartition) bool { return !s.target.has(p) })
+	s.mayRepeat, s.maySkip = true, s.maySkip || s.mayBeAhead || s.mayHaveMissed
+	s.takeOver()
+	if s.oneIn(2) {
+		return false
+	}
+	s.note("the old side returns")
+	s.heal()
+	s.removeWhatOnlyTheOldSideHas()
+	s.expectSoon("liveness", func() error {
+		_, err := s.target.try(mirrorstate.Command{Action: mirrorstate.Start, Source: s.source.name, Choice: everything, Existing: true})
+		return err
+	})
+	s.rememberSource()
+	stranded := history{}
+	for p, logs := range s.look(s.target).logs {
+		stranded[p] = [2][]record{logs[uncommitted].records}
+	}
+	s.histories, s.hasLost, s.mayBeAhead = slices.Insert(s.histories, 0, stranded), true, true
+	s.settle()
+	return true
+}
+
+// removeWhatOnlyTheOldSideHas deletes the topics of which the disaster has lost whole partitions.
+func (s *sim) removeWhatOnlyTheOldSideHas() {
+	s.await(func() error {
+		topics, err := s.target.cl.ListTopics(s.ctx())
+		for name, t := range topics {
+			if err == nil && !slices.Contains(s.partitions, client.TopicPartition{Topic: name, Partition: int32(len(t.Partitions) - 1)}) {
+				_, err = s.target.cl.DeleteTopic(s.ctx(), name)
+			}
+		}
+		return err
+	})
+}
+
+func (s *sim) checkAfterLoss(before view) {
+	var after view
+	s.expectSoon("M7", func() error {
+		after = s.look(s.target)
+		for p, logs := range after.logs {
+			if l := logs[committed]; l.stable < l.end {
+				return fmt.Errorf("%v has a transaction that is open since offset %d", p, l.stable)
+			}
+		}
+		return nil
+	})
+	for p, logs := range before.logs {
+		if logs[committed].stable < logs[committed].end {
+			s.note("a disaster leaves a transaction open", p)
+		}
+		if was, is := logs[committed].records, after.logs[p][committed].records; !slices.Equal(between(was, after.logs[p][committed].start, logs[committed].end), is) {
+			s.violate("M7", "the promotion has changed the committed records of %v from %v to %v", p, was, is)
+		}
+	}
+	s.checkGroup(after)
+}
+
+// takeOver lets the clients work on the promoted side.
+func (s *sim) takeOver() {
+	inputs := maps.Clone(s.current())
+	s.source, s.target = s.target, s.source
+	s.releaseRequests()
+	s.reset()
+	for _, p := range s.partitionsOf("in") { // A disaster has lost the newest ones.
+		kept := between(inputs[p][uncommitted], 0, s.source.readPartition(p.Topic, p.Partition, committed).end)
+		s.current()[p] = [2][]record{kept, kept}
+	}
+	for range 3 {
+		s.feed()
+	}
+	s.drain()
+	s.rememberSource()
+	results, invariant := s.look(s.source).results(), map[bool]string{false: "M6", true: "M5"}[s.mayRepeat]
+	for _, p := range s.partitionsOf("in") {
+		for _, r := range s.current()[p][committed] {
+			switch n := results[r.key()]; {
+			case n == 0 && !s.maySkip, n > 1 && !s.mayRepeat && s.pipeline.hasTransactions:
+				s.violate(invariant, "the input %s at offset %d of %v has %d results", r.key(), r.Offset, p, n)
+			case n > 1 && s.pipeline.hasTransactions:
+				s.note("a disaster repeats work", r.key())
+			}
+		}
+	}
+}
