@@ -340,6 +340,17 @@ def draw_protobuf(rng):
     return [version]
 
 
+def awkward_names():
+    """Returns a JSON Schema whose names some reader would refuse, with the columns that they must become."""
+    columns = {"a.b": "a_b", "a_b": "a_b_2", "A_B": "A_B_3", "žluť": "žluť", "1st": "1st", "select": "select", "": "_", "_kafka": "_kafka_2", "_pos": "_pos_2"}
+    properties = {name: {"type": "array", "items": {"type": "integer"}} for name in columns} | {"n": {"type": "number"}}
+    version = Version({"schemaType": "JSON", "schema": json.dumps({"type": "object", "properties": properties})}, [], [])
+    for n in (-0.0, 0.0):  # A filter for one of them must find both.
+        version.payloads.append(json.dumps({name: [i] for i, name in enumerate(columns)} | {"n": n}).encode())
+        version.rows.append({name: [i] for i, name in enumerate(columns.values())} | {"n": n})
+    return [version]
+
+
 def is_same(want, got):
     """Compares a row or a part of it with what a reader gives: values of pyarrow, or Spark's JSON."""
     if want is None or got is None:

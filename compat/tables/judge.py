@@ -11,18 +11,22 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 
 import pyarrow.parquet
 import requests
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
+from pyiceberg.catalog import load_catalog
+from pyiceberg.expressions import EqualTo
+from pyiceberg.types import ListType, MapType, StructType
 
 import draw
 import judges
 
 SEED, SCHEMAS, SPARK_SCHEMAS = (int(os.environ[name]) for name in ("SEED", "SCHEMAS", "SPARK_SCHEMAS"))
-MOLDAU, BOOTSTRAP, REGISTRY = (os.environ[name] for name in ("MOLDAU", "BOOTSTRAP", "REGISTRY"))
+MOLDAU, BOOTSTRAP, REGISTRY, CATALOG = (os.environ[name] for name in ("MOLDAU", "BOOTSTRAP", "REGISTRY", "CATALOG"))
 verdicts = collections.Counter()
 
 
@@ -31,7 +35,7 @@ class Case:
 
     def __init__(self, number):
         self.topic, self.rng = f"s{SEED}_{number}", random.Random(f"{SEED}/{number}")
-        self.versions = (draw.draw_avro, draw.draw_protobuf)[number % 2](self.rng)
+        self.versions = (draw.draw_avro, draw.draw_protobuf)[number % 2](self.rng) if number else draw.awkward_names()
         self.rows = [row for rows in zip(*(v.rows for v in self.versions)) for row in rows]
         self.choose_filter()
 
@@ -55,15 +59,14 @@ class Case:
                 return f"{self.column} = '{v.isoformat()}'"
         return f"{self.column} = " + (f"DOUBLE('{v}')" if isinstance(v, float) else f"{Decimal(v):f}")
 
-    def send(self, http, producer):
+    def register(self, http):
+        """Returns the values of the records."""
         prefixes = []
         for v in self.versions:
             answer = http.post(f"{REGISTRY}/subjects/{self.topic}-value/versions", json=v.request)
             assert answer.ok, (answer.text, v.request)
             prefixes.append(b"\0" + answer.json()["id"].to_bytes(4))
-        for payloads in zip(*(v.payloads for v in self.versions)):
-            for prefix, payload in zip(prefixes, payloads):
-                producer.produce(self.topic, prefix + payload)
+        return [prefix + payload for payloads in zip(*(v.payloads for v in self.versions)) for prefix, payload in zip(prefixes, payloads)]
 
     def judge(self, reader, want, read):
         """read returns rows with the column _kafka."""
@@ -103,6 +106,31 @@ def moldau(*args):
     assert done.returncode == 0, (args, done.stdout, done.stderr)
 
 
+def for_each(cases, work):
+    """Works on several cases at once, because a flush mostly waits."""
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(work, cases))
+
+
+def blur_for_pyiceberg(value, typ):
+    """Makes a null list or map of structs empty. PyIceberg 0.12 does so with those of a file, because its
+    ArrowProjectionVisitor builds them again without their mask. DuckDB and Spark read the null from the same file."""
+    match typ:
+        case ListType(element_type=StructType()) if value is None:
+            return []
+        case MapType(value_type=StructType()) if value is None:
+            return draw.Map()
+        case _ if value is None:
+            return None
+        case StructType():
+            return value | {f.name: blur_for_pyiceberg(value.get(f.name), f.field_type) for f in typ.fields}
+        case ListType():
+            return [blur_for_pyiceberg(v, typ.element_type) for v in value]
+        case MapType():
+            return draw.Map({key: blur_for_pyiceberg(v, typ.value_type) for key, v in dict(value).items()})
+    return value
+
+
 def judge_exports(cases, folder):
     db = judges.connect_duckdb()
     for c in cases:
@@ -111,6 +139,21 @@ def judge_exports(cases, folder):
         c.judge_duckdb("export, DuckDB", db, f"'{folder}/{c.topic}/*.parquet'")
         c.judge("export, pyarrow", c.rows, lambda: pyarrow.parquet.read_table(f"{folder}/{c.topic}", page_checksum_verification=True).to_pylist())
     judge_spark("export, Spark", cases[:SPARK_SCHEMAS], lambda c: f"parquet.`{folder}/{c.topic}`")
+
+
+def judge_tables(cases):
+    db, catalog = judges.connect_duckdb(), load_catalog("m", type="rest", uri=CATALOG)
+    db.execute(f"ATTACH '' AS m (TYPE iceberg, ENDPOINT '{CATALOG}', AUTHORIZATION_TYPE 'none')")
+    for_each(cases, lambda c: moldau("tables", "flush", c.topic))
+    for_each([c for c in cases if len(c.versions) > 1], lambda c: moldau("tables", "verify", c.topic, "--registry", REGISTRY))
+    for c in cases:
+        c.judge_duckdb("table, DuckDB", db, f"m.kafka.{c.topic}")
+        table = catalog.load_table(f"kafka.{c.topic}")
+        blur = lambda rows: [blur_for_pyiceberg(row, table.schema().as_struct()) for row in rows]
+        c.judge("table, PyIceberg", blur(c.rows), lambda: blur(table.scan().to_arrow().to_pylist()))
+        if c.column:
+            c.judge("table, PyIceberg, filtered", blur(c.matches), lambda: blur(table.scan(EqualTo(c.column, c.value)).to_arrow().to_pylist()))
+    judge_spark("table, Spark", cases[:SPARK_SCHEMAS], lambda c: f"m.kafka.{c.topic}", CATALOG)
 
 
 def judge_guide(producer, folder):
@@ -136,14 +179,22 @@ def main():
     cases = [Case(number) for number in range(SCHEMAS)]
     settings = {"bootstrap.servers": BOOTSTRAP, "enable.metrics.push": False}
     admin, producer, http = AdminClient(settings), Producer(settings | {"enable.idempotence": True}), requests.Session()
-    for created in admin.create_topics([NewTopic(name, 1) for name in ["orders", "logs"] + [c.topic for c in cases]]).values():
+    topics = [NewTopic("orders", 1), NewTopic("logs", 1)] + [NewTopic(c.topic, 1, config={"moldau.table": "schema"}) for c in cases]
+    for created in admin.create_topics(topics).values():
         created.result()
     deadline = time.monotonic() + 60
     while not http.put(f"{REGISTRY}/config", json={"compatibility": "NONE"}).ok and time.monotonic() < deadline:
         time.sleep(0.1)
-    for c in cases:
-        c.send(http, producer)
-    assert producer.flush(120) == 0
+    values = {c: c.register(http) for c in cases}
+    # If a schema has two versions, the first record gets a file of its own, which has the older columns.
+    for part in slice(1), slice(1, None):
+        for c in cases:
+            for value in values[c][part]:
+                producer.produce(c.topic, value)
+        assert producer.flush(120) == 0
+        if part.start is None:
+            for_each([c for c in cases if len(c.versions) > 1], lambda c: moldau("tables", "flush", c.topic))
+    judge_tables(cases)
     with tempfile.TemporaryDirectory() as folder:
         judge_guide(producer, folder)
         judge_exports(cases, folder)
