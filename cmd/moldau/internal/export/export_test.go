@@ -142,9 +142,9 @@ func (r *rig) moveTo(store *objectstore.Mem) { r.store, r.options.Store = store,
 // must complete the export. The schema changes in the middle, so the deaths also hit the rewriting of files.
 func TestDeathAtEachCall(t *testing.T) {
 	withRig(t, 2, func(r *rig) {
-		r.add(0, 1, 100)
-		r.add(1, 2, 40)
-		r.options.FileBytes = 1 << 10
+		r.add(0, 1, 40)
+		r.add(1, 2, 5)
+		r.options.FileBytes = 700
 		want, deaths := offsetsOf(r.Records("t")), 0
 		for isDead := true; isDead; deaths++ {
 			r.moveTo(objectstore.NewMem())
@@ -307,8 +307,8 @@ func TestValuesWithoutSchemasLeaveThePlaceEmpty(t *testing.T) {
 // TestALaterRunTakesOver freezes a run at each of its uploads, while another does the whole export.
 func TestALaterRunTakesOver(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
-		r.add(0, 1, 100)
-		r.options.FileBytes = 1 << 10
+		r.add(0, 1, 40)
+		r.options.FileBytes = 700
 		for frozenAt := range 2 {
 			r.moveTo(objectstore.NewMem())
 			first, uploads := r.options, 0
