@@ -36,9 +36,13 @@ func (e *HandlerEnv) IsAuthorized(conn *rpc.Conn, op kmsg.ACLOperation, kind kms
 // still allow the request.
 func (e *HandlerEnv) isAuthorizedNoAudit(conn *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	if kind == kmsg.ACLResourceTypeTopic && config.IsJournalTopic(name) {
-		// The nodes act on the records of a journal, so a right on all topics must not cover them.
-		if isNode := e.hasClusterActionPermission(conn); isNode || op != kmsg.ACLOperationDescribe && op != kmsg.ACLOperationDescribeConfigs {
-			return isNode
+		// The nodes act on the records of a journal, so a right on all topics must not cover them. An operator needs it
+		// for the throttles of a move, and may create any ACL anyway.
+		if e.hasClusterActionPermission(conn) {
+			return true
+		}
+		if op != kmsg.ACLOperationDescribe && op != kmsg.ACLOperationDescribeConfigs && !e.mayAccessClusterNoAudit(conn, kmsg.ACLOperationAlter) {
+			return false
 		}
 	}
 	return e.Authorizer == nil || e.Authorizer.Allows(newACLAccessRequest(conn, op, kind), name)

@@ -84,3 +84,10 @@ func TestLastStepOfARound(t *testing.T) {
 		})
 	}
 }
+
+// A table whose head were noted after its topic could be ahead of it. That step also keeps moldau.backup.exclude from the journal.
+func TestTablesAreNotedBeforeTheRecords(t *testing.T) {
+	if got := stepOf("__moldau_tables"); got != stepGroups {
+		t.Errorf("the journal of the tables is noted in the step %s", got)
+	}
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
@@ -51,14 +52,16 @@ type TablesAccess struct {
 	// CheckGeneration returns ErrReplaced if a restore has replaced this cluster, or was undone. Any other error
 	// means that it cannot tell.
 	CheckGeneration func(context.Context) error
-	// BackupReach returns how old the oldest cut may be that the backup keeps; 0 without a backup.
-	BackupReach func() time.Duration
+	// BackupRetention is the longest retention of the backup. OldestCut returns the time of the oldest cut in its
+	// store, which may be older. It is nil without a backup.
+	BackupRetention time.Duration
+	OldestCut       func(context.Context) (time.Time, error)
 }
 
 // ErrReplaced is broker.ErrReplaced.
 var ErrReplaced = errors.New("another generation of this cluster has taken the bucket over; stop one of the two")
 
-// TemporaryFile is a file without a name.
+// TemporaryFile is a file without a name. Only one goroutine at a time may write it.
 type TemporaryFile interface {
 	io.ReaderAt
 	io.WriterAt
@@ -114,7 +117,8 @@ type tablesHost struct {
 	node    *Node
 	store   objectstore.Store
 	running atomic.Pointer[Tables]
-	files   atomic.Int64
+	// files counts the temporary files so far, and fileBytes the room of the open ones.
+	files, fileBytes atomic.Int64
 }
 
 func (o *Options) openTablesStore() (objectstore.Store, error) {
@@ -141,7 +145,10 @@ func (h *tablesHost) start(context.Context) (err error) {
 			return Metadata{im, n.live.Layers(im)}
 		},
 		OwnRegistry: (*n.registry.running.Load()).OwnHandler(),
-		Generation:  restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration, BackupReach: h.backupReach,
+		Generation:  restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration,
+	}
+	if r := n.Settings.Remote; r.Backup {
+		access.BackupRetention, access.OldestCut = max(r.BackupRetention, r.DailyRetention, r.WeeklyRetention), h.oldestCut
 	}
 	t, err := n.Tables(access)
 	if err == nil {
@@ -177,32 +184,57 @@ func (h *tablesHost) checkGeneration(ctx context.Context) error {
 	return nil
 }
 
-func (h *tablesHost) backupReach() time.Duration {
-	r := h.node.Settings.Remote
-	if !r.Backup {
-		return 0
+// oldestCut asks the store, because cuts age only while the cluster runs, and the newest consistent one always stays.
+func (h *tablesHost) oldestCut(ctx context.Context) (oldest time.Time, _ error) {
+	oldest = time.Now()
+	l, err := backup.Reader{Store: h.node.remote, Tries: 1}.List(ctx, "")
+	for _, at := range l.Times(oldest) {
+		if at.Before(oldest) {
+			oldest = at
+		}
 	}
-	// The newest consistent cut stays, however old it is.
-	return max(r.BackupRetention, r.DailyRetention, r.WeeklyRetention, time.Millisecond) + h.node.broker.backup.State().Age
+	return oldest, err
 }
 
 func (h *tablesHost) newFile() (TemporaryFile, error) {
-	fsys, path := h.node.FS, filepath.Join(h.node.dir.Path, ".moldau_table_"+strconv.FormatInt(h.files.Add(1), 10))
-	f, err := fsys.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
-	if err != nil {
+	f := &temporaryFile{host: h, path: filepath.Join(h.node.dir.Path, ".moldau_table_"+strconv.FormatInt(h.files.Add(1), 10))}
+	var err error
+	if f.File, err = h.node.FS.OpenFile(f.path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600); err != nil {
 		return nil, err
 	}
-	if fsys.Remove(path) == nil { // So a crash leaves nothing behind.
-		return f, nil
-	}
-	return removedAtClose{f, fsys, path}, nil
+	f.isRemoved = h.node.FS.Remove(f.path) == nil // So a crash leaves nothing behind. Windows refuses it.
+	return f, nil
 }
 
-// removedAtClose is for Windows, which cannot remove an open file.
-type removedAtClose struct {
+// temporaryStepBytes is how much a temporary file may grow after one look at the disk.
+const temporaryStepBytes = 1 << 20
+
+// temporaryFile leaves half of the free space to the logs, because producers must not wait for tables.
+type temporaryFile struct {
 	vfs.File
-	fsys vfs.FS
-	path string
+	host      *tablesHost
+	path      string
+	isRemoved bool
+	reserved  int64
 }
 
-func (f removedAtClose) Close() error { return errors.Join(f.File.Close(), f.fsys.Remove(f.path)) }
+func (f *temporaryFile) WriteAt(p []byte, offset int64) (int, error) {
+	if more := offset + int64(len(p)) - f.reserved; more > 0 {
+		more += temporaryStepBytes
+		f.reserved += more
+		all := f.host.fileBytes.Add(more)
+		if _, usable, err := vfs.DiskUsage(f.host.node.FS, f.host.node.dir.Path); err == nil && all > usable-more {
+			return 0, fmt.Errorf("the temporary files of tables would take more than half of the free space of %s", f.host.node.dir.Path)
+		}
+	}
+	return f.File.WriteAt(p, offset)
+}
+
+func (f *temporaryFile) Close() error {
+	f.host.fileBytes.Add(-f.reserved)
+	err := f.File.Close()
+	if !f.isRemoved {
+		err = errors.Join(err, f.host.node.FS.Remove(f.path))
+	}
+	return err
+}

@@ -148,7 +148,7 @@ func (s *service) refreshLocked() broker.Metadata {
 }
 
 func (s *service) startDueJobs() {
-	now, heads, reach := time.Now(), s.journal.known(), s.node.BackupReach()
+	now, heads, reach := time.Now(), s.journal.known(), s.backupReach()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.refreshLocked()
@@ -248,11 +248,14 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Without progress the job has lost a race, or has old metadata. It tries again at the next tick.
-	if f.lag, f.took, f.hasMore = lag, took, result.HasMore; result.HasMore && result.Bytes > 0 {
+	f.lag, f.took, f.hasMore = lag, took, result.HasMore
+	s.finishLocked(&f.job, t.Topic, err, publish, min(t.interval, patience))
+	// One partition that fails must not slow the others down. A job without progress has lost a race, and waits for a tick.
+	if result.HasMore && result.Bytes > 0 {
+		f.retryAt = time.Time{}
 		s.wakeUp()
 	}
-	if s.finishLocked(&f.job, t.Topic, err, publish, min(t.interval, patience)); flushed != nil {
+	if flushed != nil {
 		close(flushed)
 	}
 }
@@ -266,7 +269,7 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 		if err != nil {
 			return err
 		}
-		reach := s.node.BackupReach()
+		reach := s.backupReach()
 		s.mu.Lock()
 		s.refreshLocked() // The job may have waited for long, and the retention may be longer now.
 		p := s.policyLocked(h, reach)

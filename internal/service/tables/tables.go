@@ -74,6 +74,8 @@ type service struct {
 		checkedAt time.Time
 	}
 	isReplaced atomic.Bool
+	// oldestCut is in Unix milliseconds. It is 0 until the store of the backup has answered, so nothing is deleted.
+	oldestCut atomic.Int64
 }
 
 // Start starts the service; see broker.Config.Tables.
@@ -115,6 +117,9 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	}
 	s.journal.follower.Start()
 	s.running.Go(s.schedule)
+	if node.OldestCut != nil {
+		s.running.Go(s.watchBackup)
+	}
 	return s, nil
 }
 
@@ -152,6 +157,27 @@ func (s *service) checkMayWrite(ctx context.Context) error {
 		return keeper.Blame(keeper.CauseRestore, broker.ErrReplaced)
 	}
 	return nil
+}
+
+// watchBackup looks for the oldest cut now and then. An old answer only keeps files for longer.
+func (s *service) watchBackup() {
+	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
+		if pause = time.Second; len(s.journal.known()) == 0 {
+			continue
+		}
+		pause = time.Duration(s.keeper.Rules.Grace) * time.Millisecond / 4
+		if at, err := s.node.OldestCut(s.life); err == nil { // The backup reports the troubles of its store.
+			s.oldestCut.Store(at.UnixMilli())
+		}
+	}
+}
+
+// backupReach returns how far back a restore can go.
+func (s *service) backupReach() time.Duration {
+	if s.node.OldestCut == nil {
+		return 0
+	}
+	return max(s.node.BackupRetention, time.Since(time.UnixMilli(s.oldestCut.Load())), time.Millisecond)
 }
 
 // A semaphore serves its callers in the order of their arrival.

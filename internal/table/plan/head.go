@@ -119,6 +119,8 @@ type Drop struct {
 	// MetadataOffset is that of a cluster's metadata in which the table was off. A broker with older metadata must not
 	// make the table again.
 	MetadataOffset int64 `json:"metadata_offset"`
+	// StoreAt is a time of the store after the drop, or 0. Only a cluster with a backup notes it.
+	StoreAt int64 `json:"store_at,omitzero"`
 	// EmptiedAt is when the files were deleted, or 0. A second pass follows, for uploads that were under way.
 	EmptiedAt int64 `json:"emptied_at,omitzero"`
 }

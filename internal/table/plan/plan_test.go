@@ -125,7 +125,7 @@ func TestChooseMerge(t *testing.T) {
 
 func TestFloorRefusesOlderFiles(t *testing.T) {
 	before := newTable().Head
-	marked := before.Mark(hour, noRetention, DefaultRules())
+	marked := before.Mark(hour, hour, noRetention, DefaultRules())
 	for writer, want := range map[*Head]error{before: ErrTooLate, marked: nil} {
 		if err := marked.CheckAppend(nil, []iceberg.DataFile{newFile(writer, Origin{}, 1)}); !errors.Is(err, want) {
 			t.Errorf("a file of the serial %d gives %v, want %v", writer.Serial, err, want)
@@ -135,7 +135,7 @@ func TestFloorRefusesOlderFiles(t *testing.T) {
 
 func TestGarbage(t *testing.T) {
 	before := newTable().Head
-	h := before.Mark(hour, noRetention, DefaultRules())
+	h := before.Mark(hour, hour, noRetention, DefaultRules())
 	old := before.DataKey(Origin{}, [32]byte{1})
 	for key, want := range map[string]bool{
 		old:                             true,
@@ -170,7 +170,7 @@ func TestProducersThatInventSchemasDoNotBloatTheMetadata(t *testing.T) {
 }
 
 func TestHeadComesBack(t *testing.T) {
-	h := appendRow(t, newTable(), 5).Mark(hour, noRetention, DefaultRules()).Drop(hour, 7)
+	h := appendRow(t, newTable(), 5).Mark(hour, hour, noRetention, DefaultRules()).Drop(hour, 7)
 	got, err := DecodeHead(h.Encode())
 	if diff := cmp.Diff(h, got); err != nil || diff != "" {
 		t.Error(err, diff)

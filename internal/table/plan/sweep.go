@@ -10,13 +10,15 @@ import (
 // mark is right however late it comes, and needs no new view.
 type Mark struct {
 	At       int64 `json:"at"`
-	Serial   int64 `json:"serial"` // The new floor of the head's generation.
+	StoreAt  int64 `json:"store_at"` // The same by the clock of the store.
+	Serial   int64 `json:"serial"`   // The new floor of the head's generation.
 	Version  int64 `json:"version"`
 	Metadata Ref   `json:"metadata"`
 }
 
-// Mark raises the floor above all files that have been begun so far, and remembers the present state.
-func (h *Head) Mark(now int64, p Policy, r Rules) *Head {
+// Mark raises the floor above all files that have been begun so far, and remembers the present state. storeNow must
+// be read after the head.
+func (h *Head) Mark(now, storeNow int64, p Policy, r Rules) *Head {
 	n := h.next()
 	if n.Floors == nil {
 		n.Floors = map[int32]int64{}
@@ -25,7 +27,7 @@ func (h *Head) Mark(now int64, p Policy, r Rules) *Head {
 		n.Marks = slices.DeleteFunc(n.Marks, func(m Mark) bool { return m.Serial < ripe.Serial })
 	}
 	n.Floors[n.Generation], n.MarkedAt, n.MarkedSerial = n.Serial, now, n.Serial
-	n.Marks = append(n.Marks, Mark{now, n.Serial, n.Version, n.Metadata})
+	n.Marks = append(n.Marks, Mark{now, storeNow, n.Serial, n.Version, n.Metadata})
 	return n
 }
 
@@ -77,17 +79,27 @@ func (h *Head) Swept(done Mark) *Head {
 	return n
 }
 
-// MayEmpty reports whether all files of a table may be deleted now. A restore would bring the table back, so they
-// wait for the backup.
-func (h *Head) MayEmpty(now int64, p Policy, r Rules) bool {
-	switch d := h.Dropped; {
-	case d == nil:
-		return false
-	case d.EmptiedAt != 0:
-		return now >= d.EmptiedAt+r.Grace
-	default:
-		return p.BackupReach == 0 || now >= d.At+p.Hold(r)
+// chore returns what is due for a dropped table. A restore would bring it back, so its files wait for the backup.
+func (d *Drop) chore(now int64, p Policy, r Rules) Chore {
+	switch {
+	case d.EmptiedAt != 0 && now < d.EmptiedAt+r.Grace:
+		return NoChore
+	case d.EmptiedAt != 0 || p.BackupReach == 0:
+		return EmptyChore
+	case d.StoreAt == 0:
+		return TimeDropChore
+	case now < d.At+p.Hold(r):
+		return NoChore
 	}
+	return EmptyChore
+}
+
+// TimeDrop notes the store's time for a dropped table.
+func (h *Head) TimeDrop(storeNow int64) *Head {
+	n := h.next()
+	n.Dropped = new(*h.Dropped)
+	n.Dropped.StoreAt = storeNow
+	return n
 }
 
 // Emptied notes that the folder of a dropped table was emptied. It returns nil the second time, which removes the head.
@@ -96,6 +108,7 @@ func (h *Head) Emptied(now int64) *Head {
 		return nil
 	}
 	n := h.next()
-	n.Dropped = &Drop{h.Dropped.At, h.Dropped.MetadataOffset, now}
+	n.Dropped = new(*h.Dropped)
+	n.Dropped.EmptiedAt = now
 	return n
 }

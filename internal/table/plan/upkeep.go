@@ -45,21 +45,22 @@ type Chore int
 
 // Each names the function that does it.
 const (
-	NoChore     Chore = iota
-	AdoptChore        // Table.Adopt.
-	SweepChore        // Head.RipeMark, Head.IsGarbage and Head.Swept.
-	MarkChore         // Head.Mark.
-	RetainChore       // Table.Retain.
-	MergeChore        // Table.Merge.
-	ExpireChore       // Table.Expire.
-	EmptyChore        // Head.Emptied.
+	NoChore       Chore = iota
+	AdoptChore          // Table.Adopt.
+	SweepChore          // Head.RipeMark, Head.IsGarbage and Head.Swept.
+	MarkChore           // Head.Mark.
+	RetainChore         // Table.Retain.
+	MergeChore          // Table.Merge.
+	ExpireChore         // Table.Expire.
+	TimeDropChore       // Head.TimeDrop.
+	EmptyChore          // Head.Emptied.
 )
 
 // Due returns the next chores of a table, the most urgent first. The caller does the first that it can.
 func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
 	if h.Dropped != nil {
-		if h.MayEmpty(now, p, r) {
-			return []Chore{EmptyChore}
+		if c := h.Dropped.chore(now, p, r); c != NoChore {
+			return []Chore{c}
 		}
 		return nil
 	}

@@ -172,6 +172,10 @@ func TestOnlyNodesUseTheJournal(t *testing.T) {
 		consumer := c.clientOf("wide", kgo.ConsumeTopics(config.TablesTopic))
 		want("a read", consumer.Raw.PollFetches(c.ctx()).Err(), denied)
 
+		_, err = c.admin.CreateACLs(c.ctx(), kadm.NewACLs().Allow("User:wide").ResourcePatternType(kadm.ACLPatternLiteral).Clusters().Operations(kadm.OpAlter))
+		c.must(err)
+		want("a throttle by an operator", set(c.ctx(), wide, config.TablesTopic, "leader.replication.throttled.replicas=*"), nil)
+
 		// A superuser is protected from mistakes.
 		want("a write without a condition", produce(c.admin.Raw), kerr.InvalidTopicException)
 		want("a retention", set(c.ctx(), c.admin, config.TablesTopic, "cleanup.policy=delete"), kerr.PolicyViolation)

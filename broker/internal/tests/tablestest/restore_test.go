@@ -72,9 +72,9 @@ func (n *backedUp) fill(commits int) {
 	}
 }
 
-// startWithHistory returns a node whose table had three rows at the returned time. Its files were merged away since,
-// and would be deleted by now without the backup.
-func startWithHistory(t *testing.T, lake, backup *objectstore.Mem) (*backedUp, time.Time) {
+// startWithHistory returns a node whose table had three rows at the returned time. Its files were merged away since.
+// Without the backup, they would be deleted after two idle minutes.
+func startWithHistory(t *testing.T, lake, backup *objectstore.Mem, idle time.Duration) (*backedUp, time.Time) {
 	n := newBackedUp(t, lake, backup)
 	n.start()
 	_, err := n.admin.CreateTopic(n.ctx(), 1, 1, map[string]*string{"moldau.table": new("raw"), "moldau.table.interval.ms": new("1000")}, "t")
@@ -84,7 +84,7 @@ func startWithHistory(t *testing.T, lake, backup *objectstore.Mem) (*backedUp, t
 	then := time.Now()
 	pass(time.Second)
 	n.fill(20)
-	pass(4 * time.Minute)
+	pass(idle)
 	return n, then
 }
 
@@ -97,7 +97,7 @@ func (n *backedUp) restore(o restore.Options) {
 func TestTrap22RestoreToAnEarlierTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lake, backup := objectstore.NewMem(), objectstore.NewMem()
-		old, then := startWithHistory(t, lake, backup)
+		old, then := startWithHistory(t, lake, backup, 4*time.Minute)
 		future := old.head("t")
 		restored := newBackedUp(t, lake, backup)
 		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
@@ -124,10 +124,26 @@ func TestTrap22RestoreToAnEarlierTime(t *testing.T) {
 	})
 }
 
+// A cut ages only while its cluster runs, so its files must stay for longer than the retention.
+func TestTrap22RestoreAfterALongStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, backup := objectstore.NewMem(), objectstore.NewMem()
+		old, then := startWithHistory(t, lake, backup, 2*time.Minute)
+		old.stop()
+		pass(24 * time.Hour)
+		old.start()
+		pass(30 * time.Second)
+		old.stop()
+		restored := newBackedUp(t, lake, backup)
+		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		restored.wantRows("t", "0:0 0:1 0:2")
+	})
+}
+
 func TestTrap22DrillWritesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lake, backup := objectstore.NewMem(), objectstore.NewMem()
-		old, then := startWithHistory(t, lake, backup)
+		old, then := startWithHistory(t, lake, backup, 4*time.Minute)
 		old.stop()
 		keys, puts := lake.Keys(), lake.Count(objectstore.OpPut)
 		drill := newBackedUp(t, lake, backup)

@@ -127,6 +127,7 @@ type appending struct {
 	cursors []*cursor
 	result  Appended
 
+	began  time.Time // When it got its processor.
 	rows   *rowMaker
 	spool  *spool
 	writer *datafile.Writer // Nil until the file has a row group.
@@ -173,26 +174,39 @@ func (a *appending) run(ctx context.Context) error {
 
 // read gives the partitions turns, so that a file has the rows of about the same time.
 func (a *appending) read(ctx context.Context) error {
-	began := a.Now()
+	a.began = a.Now()
 	for isOpen := true; isOpen; {
 		isOpen = false
 		for _, c := range a.cursors {
 			if c.isDone {
 				continue
 			}
-			if a.spool.size >= a.Rules.FileBytes || a.Now().Sub(began) > maxTurn {
+			err := cmp.Or(ctx.Err(), a.checkTurn())
+			if err == nil {
+				err = a.readOnce(ctx, c)
+			}
+			switch cause := CauseOf(err); {
+			case errors.Is(err, errTurnIsOver):
 				a.result.HasMore = true
 				return a.closeFile()
-			}
-			if err := cmp.Or(ctx.Err(), a.readOnce(ctx, c)); CauseOf(err) == CauseLog || CauseOf(err) == CauseRegistry {
+			case cause == CauseLog || cause == CauseRegistry:
 				a.stalled, c.isDone = cmp.Or(a.stalled, err), true
-			} else if err != nil {
+			case err != nil:
 				return err
 			}
 			isOpen = isOpen || !c.isDone
 		}
 	}
 	return a.closeFile()
+}
+
+var errTurnIsOver = errors.New("the job has had its turn")
+
+func (a *appending) checkTurn() error {
+	if a.spool.size >= a.Rules.FileBytes || a.Now().Sub(a.began) > maxTurn {
+		return errTurnIsOver
+	}
+	return nil
 }
 
 func (a *appending) readOnce(ctx context.Context, c *cursor) error {
@@ -218,10 +232,13 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 				return err
 			}
 			c.advance(r.Offset+1, b.LeaderEpoch())
-			if a.rows.batch.Size() < a.GroupBytes {
-				return nil
+			if a.rows.batch.Used() >= a.GroupBytes {
+				return cmp.Or(ctx.Err(), a.writeGroup(), a.checkTurn())
 			}
-			return cmp.Or(ctx.Err(), a.writeGroup())
+			if a.rows.hasWaited { // One batch may name a million unknown schemas.
+				return a.checkTurn()
+			}
+			return nil
 		})
 		if err != nil {
 			return err
@@ -245,7 +262,10 @@ func (a *appending) writeGroup() error {
 		a.writer = datafile.NewWriter(a.spool, b.Schema())
 	}
 	err := a.writer.Write(b)
-	if b.Reset(); err == nil && a.writer.Groups() == maxGroups {
+	if b.Clear(); b.Size() > 2*a.GroupBytes { // Each group may be large in another column.
+		b.Reset()
+	}
+	if err == nil && a.writer.Groups() == maxGroups {
 		return a.endWriter()
 	}
 	return err

@@ -85,6 +85,7 @@ type rowMaker struct {
 	topic     string
 	converter *columns.Converter
 	batch     *columns.Batch
+	hasWaited bool // The last row has needed the registry or a commit.
 	// widen makes the batch wider, though maybe not as the argument says.
 	widen func(context.Context, *columns.Schema) error
 }
@@ -101,7 +102,7 @@ func (m *rowMaker) add(ctx context.Context, r *record) error {
 		m.converter.AppendError(m.batch, &r.Record, fmt.Sprintf("the record has more than %d bytes, so the table has none of them", maxRecordBytes))
 		return nil
 	}
-	for {
+	for m.hasWaited = false; ; m.hasWaited = true {
 		need := m.converter.Append(m.batch, &r.Record)
 		if need == nil {
 			return nil

@@ -2,7 +2,6 @@ package keeper
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -21,18 +20,8 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	if !ok {
 		return nil
 	}
-	// One wrong clock must not take files from a query or a backup.
-	now, err := k.storeTime(ctx, h)
-	if err != nil {
+	if err := k.checkHoldIsOver(ctx, h, mark.StoreAt, p); err != nil {
 		return err
-	}
-	stored, err := k.modified(ctx, mark.Metadata.Key)
-	if err != nil {
-		return err
-	}
-	if age := now - stored; age < p.Hold(k.Rules)-clockSlackMillis(k.Rules) {
-		return blamef(CauseStore, "old files stay, because by the clock of the store they are old for only %v; check the clocks of the brokers",
-			time.Duration(age)*time.Millisecond)
 	}
 	named, err := k.namedBy(ctx, h, mark.Metadata)
 	if err == nil {
@@ -44,18 +33,29 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	return k.changeHead(ctx, h.ID, func(h *plan.Head) (*plan.Head, error) { return h.Swept(mark), nil })
 }
 
-// clockSlackMillis allows for stores that round their times, and for clocks that differ a little.
-func clockSlackMillis(r plan.Rules) int64 { return r.Grace / 60 }
-
-// storeTime returns the time of the store. It also makes sure that the hint names no version that a sweep deletes.
-func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (int64, error) {
-	if err := k.Publish(ctx, h.ID); err != nil {
-		return 0, err
+// checkHoldIsOver asks the store's clock, because one wrong clock must not take files from a query or a backup.
+func (k *Keeper) checkHoldIsOver(ctx context.Context, h *plan.Head, storeSince int64, p plan.Policy) error {
+	slack := k.Rules.Grace / 60 // Stores round their times.
+	now, err := k.storeTime(ctx, h)
+	if age := now - storeSince; err == nil && age < p.Hold(k.Rules)-slack {
+		return blamef(CauseStore, "old files stay, because by the clock of the store they are old for only %v; check the clocks of the brokers",
+			time.Duration(age)*time.Millisecond)
 	}
-	return k.modified(ctx, h.HintKey())
+	return err
 }
 
-func (k *Keeper) modified(ctx context.Context, key string) (millis int64, err error) {
+// storeTime returns the time of the store. It stores the hint for that, which also mends a hint that a dead broker has
+// left behind, before a sweep deletes its version.
+func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err error) {
+	if h.Dropped == nil {
+		err = k.publish(ctx, h, nil)
+	} else { // Its metadata may be gone.
+		err = k.put(ctx, h.Copies(nil)[1:])
+	}
+	if err != nil {
+		return 0, err
+	}
+	key := h.HintKey()
 	err = k.retry(ctx, func() error {
 		found, err := k.Store.List(ctx, key, "", 1)
 		if err != nil {
@@ -137,12 +137,14 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 }
 
 // empty deletes the files of a dropped table. A drop is never taken back, so an old head is as good as a new one.
-func (k *Keeper) empty(ctx context.Context, h *plan.Head, result *Tidied) error {
+func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
+	if p.BackupReach > 0 && h.Dropped.EmptiedAt == 0 {
+		if err := k.checkHoldIsOver(ctx, h, h.Dropped.StoreAt, p); err != nil {
+			return err
+		}
+	}
 	if err := k.deleteIf(ctx, h, h.Owns, result); err != nil {
 		return err
 	}
-	if err := k.replace(ctx, h, h.Emptied(k.now())); !errors.Is(err, errConflict) {
-		return err
-	}
-	return nil
+	return k.replace(ctx, h, h.Emptied(k.now()))
 }

@@ -33,7 +33,7 @@ func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result T
 		if err != nil || next == plan.NoChore {
 			return result, errors.Join(append(failures, Blame(CauseJournal, err))...)
 		}
-		if err := k.do(ctx, next, h, p, &result); err != nil && !isRefusal(err) {
+		if err := k.do(ctx, next, h, p, &result); err != nil && !isRefusal(err) && !errors.Is(err, errConflict) {
 			failures = append(failures, err)
 		}
 	}
@@ -50,19 +50,22 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 			if newest.MarkedAt != h.MarkedAt {
 				return nil, plan.ErrTaken
 			}
-			return newest.Mark(k.now(), p, k.Rules), nil
+			storeNow, err := k.storeTime(ctx, newest)
+			return newest.Mark(k.now(), storeNow, p, k.Rules), err
 		})
-		if err == nil { // A broker may have died between its commit and the hint.
-			err = k.Publish(ctx, h.ID)
-		}
 	case plan.RetainChore:
 		err = k.retain(ctx, h, p)
 	case plan.MergeChore:
 		err = k.merge(ctx, h, p, result)
 	case plan.ExpireChore:
 		_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Expire(m), nil })
+	case plan.TimeDropChore:
+		var storeNow int64
+		if storeNow, err = k.storeTime(ctx, h); err == nil {
+			err = k.replace(ctx, h, h.TimeDrop(storeNow))
+		}
 	case plan.EmptyChore:
-		err = k.empty(ctx, h, result)
+		err = k.empty(ctx, h, p, result)
 	case plan.NoChore:
 	}
 	return err

@@ -185,7 +185,7 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 		delete(rows, r.Offset)
 		isUndecoded := row.Error != ""
 		for _, m := range v.makers {
-			m.batch.Reset()
+			m.batch.Clear()
 			if err := m.add(ctx, r); err != nil && !errors.Is(err, errNoColumn) {
 				return err
 			}
