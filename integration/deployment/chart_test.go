@@ -210,6 +210,16 @@ func TestSchemaRegistryIsOneValue(t *testing.T) {
 	}
 }
 
+func TestTablesAreOneValue(t *testing.T) {
+	for values, want := range map[string]bool{"": false, "tables: {url: 's3://lake/kafka'}": true} {
+		objects := must(renderChart(values, nil))
+		listens := strings.Contains(findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"], "\nmoldau.tables.url=s3://lake/kafka\nmoldau.tables.listener=:8181\n")
+		if ports := findObject[*core.Service](t, objects, "moldau").Spec.Ports; listens != want || (ports[len(ports)-1].Port == 8181) != want {
+			t.Errorf("with %q, the listener is %v and the ports are %v", values, listens, ports)
+		}
+	}
+}
+
 func TestStoreSecretsAreMounted(t *testing.T) {
 	for url, want := range map[string]string{"s3://b": "s3://b?", "s3://b?region=eu": "s3://b?region=eu&"} {
 		objects := must(renderChart("remote: {url: '"+url+"', existingCASecret: ca, existingKeySecret: key}", nil))

@@ -60,10 +60,19 @@ func (cl *Client) AskAllTables(ctx context.Context, q tablestate.Request) (all T
 	if err != nil {
 		return all, err
 	}
-	replies, failures := make([]tablestate.Reply, len(m.Brokers)), make([]error, len(m.Brokers))
+	var brokers []int32
+	for _, b := range m.Brokers {
+		brokers = append(brokers, b.NodeID)
+	}
+	return cl.AskTablesOf(ctx, brokers, q)
+}
+
+// AskTablesOf is AskAllTables for some brokers.
+func (cl *Client) AskTablesOf(ctx context.Context, brokers []int32, q tablestate.Request) (all Tables, _ error) {
+	replies, failures := make([]tablestate.Reply, len(brokers)), make([]error, len(brokers))
 	var asking sync.WaitGroup
-	for i, b := range m.Brokers {
-		asking.Go(func() { replies[i], failures[i] = cl.AskTables(ctx, b.NodeID, q) })
+	for i, id := range brokers {
+		asking.Go(func() { replies[i], failures[i] = cl.AskTables(ctx, id, q) })
 	}
 	asking.Wait()
 	if !slices.Contains(failures, nil) {
@@ -75,7 +84,7 @@ func (cl *Client) AskAllTables(ctx context.Context, q tablestate.Request) (all T
 		all.URL = cmp.Or(all.URL, r.URL)
 		for _, t := range r.Tables {
 			if t.Trouble != "" {
-				t.Trouble = fmt.Sprintf("broker %d: %s", m.Brokers[i].NodeID, t.Trouble)
+				t.Trouble = fmt.Sprintf("broker %d: %s", brokers[i], t.Trouble)
 			}
 			key := [2]string{t.Topic, t.ID}
 			found[key] = joinTables(found[key], t)

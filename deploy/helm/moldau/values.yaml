@@ -156,6 +156,11 @@ broker:
 schemaRegistry:
   enabled: false
 
+# Iceberg tables of topics, and their catalog on port 8181 of each broker and of the Service. The catalog has the TLS and the
+# users of the client listener. The credentials and the authority of the store are those under "remote".
+tables:
+  url: "" # s3://BUCKET/PREFIX?endpoint=URL&region=NAME, outside of remote.url
+
 # The object store of tiered topics and of the backup.
 remote:
   url: "" # s3://BUCKET/PREFIX?endpoint=URL&region=NAME

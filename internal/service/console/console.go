@@ -150,6 +150,7 @@ func (s *server) newRouter() http.Handler {
 		"schemas/compare":              compareVersionsPage,
 		"schemas/new":                  newVersionPage,
 		"schemas/id":                   schemaByIDPage,
+		"tables":                       tablesPage,
 		"transactions":                 transactionsPage,
 		"acls":                         aclsPage,
 		"users":                        usersPage,

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/service/registry"
+	"github.com/moldau-broker/moldau/internal/service/tables"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -58,7 +59,7 @@ func startBroker(t *testing.T, settings ...string) (console http.Handler) {
 		Settings: parseSettings(append([]string{
 			"listeners=PLAINTEXT://127.0.0.1:0", "moldau.admin.listener=127.0.0.1:0", "connection.failed.authentication.delay.ms=0",
 		}, settings...)),
-		Registry: registry.Start,
+		Registry: registry.Start, Tables: tables.Start,
 		Services: []broker.Service{{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
 			console, _ = Service("dev").Start(node)
 			return console, nil

@@ -21,6 +21,10 @@ inter.broker.listener.name=INTERNAL
 {{- if .Values.schemaRegistry.enabled }}
 moldau.registry.listener=:8081
 {{- end }}
+{{- with .Values.tables.url }}
+moldau.tables.url={{ . }}
+moldau.tables.listener=:8181
+{{- end }}
 {{- if or .Values.remote.url .Values.backup.enabled .Values.backup.restoreCut }}
 moldau.remote.url={{ required "a backup needs remote.url" .Values.remote.url }}
   {{- if .Values.remote.existingKeySecret }}{{ contains "?" .Values.remote.url | ternary "&" "?" }}key-file=/etc/moldau/remote-key/backup.key{{ end }}

@@ -13,7 +13,7 @@ spec:
             matchLabels: {{- include "moldau.selector" $ | nindent 14 }}
         - podSelector:
             matchLabels: {{- include "moldau.jobSelector" $ | nindent 14 }}
-    - ports: [{port: 9092}{{ if $.Values.schemaRegistry.enabled }}, {port: 8081}{{ end }}]
+    - ports: [{port: 9092}{{ if $.Values.schemaRegistry.enabled }}, {port: 8081}{{ end }}{{ if $.Values.tables.url }}, {port: 8181}{{ end }}]
       from: {{ toJson .clientsFrom }}
     - ports: [{port: 9464}]
       from: {{ toJson .adminFrom }}

@@ -10,6 +10,9 @@ spec:
     {{- if .Values.schemaRegistry.enabled }}
     - {name: tcp-registry, port: 8081, targetPort: registry}
     {{- end }}
+    {{- if .Values.tables.url }}
+    - {name: tcp-catalog, port: 8181, targetPort: catalog}
+    {{- end }}
 {{- /* Without bitnami.enabled, the controllers' Service and selector also cover the brokers. */}}
 {{- range .Values.bitnami.enabled | ternary (list $sets.controller $sets.broker) (list $sets.controller) }}
 ---

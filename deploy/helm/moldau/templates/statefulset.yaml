@@ -122,6 +122,9 @@ spec:
             {{- if .Values.schemaRegistry.enabled }}
             - {name: registry, containerPort: 8081}
             {{- end }}
+            {{- if .Values.tables.url }}
+            - {name: catalog, containerPort: 8181}
+            {{- end }}
           # /livez also succeeds during a long log recovery, so no startup probe is needed.
           livenessProbe:
             httpGet: {path: /livez, port: admin}
