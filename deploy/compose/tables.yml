@@ -30,7 +30,7 @@ services:
 
   s3:
     image: &seaweedfs chrislusf/seaweedfs:4.18
-    command: server -dir=/data -ip=s3 -s3 -master.telemetry=false -master.volumeSizeLimitMB=256 -volume.max=0
+    command: server -dir=/data -ip=s3 -s3 -s3.port.iceberg=0 -master.telemetry=false -master.volumeSizeLimitMB=256 -volume.max=0
     ports:
       - "127.0.0.1:${S3_PORT:-8333}:8333"
     environment:

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"flag"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,13 +18,53 @@ func TestComposeFile(t *testing.T) {
 	if !strings.Contains(*s3, "seaweedfs") {
 		t.Skip("it needs SeaweedFS; run make check WHAT=backup SERVERS=seaweedfs")
 	}
-	weed := install(t, "weed", "seaweedfs=4.18")
-	if !testbed.EnsureLinuxNamespaces(t, "-binary", integration.BinaryPath(t)) {
+	p, find := startComposeStore(t, "backup.yml")
+	if p == nil {
 		return
 	}
+	data := filepath.Join(p.dirs[0], "data")
+	node, wait := p.serve(p.dirs[0], "moldau serve --from-environment")
+	wait()
+	p.run(0, "moldau topics create numbers; seq 100 | moldau produce numbers", "")
+	repeatUntil(t, "1 partitions with 100 offsets", "", integration.BinaryPath(t), "restore", "topic", "numbers")
+	node.Kill(t)
+	must(t, os.RemoveAll(data))
+	p.run(0, find(`run --rm kafka (.*)`), "")
+	_, wait = p.serve(p.dirs[0], "moldau serve --from-environment")
+	wait()
+	p.run(0, "moldau tool kafka-console-consumer --bootstrap-server localhost:9092 --topic numbers --from-beginning --max-messages 100 --timeout-ms 60000", `(?s)^1\n.*\n100\n`)
+}
+
+var tablesPython = flag.String("tables", "", "the python of compat/tables/install; without it TestTablesComposeFile is skipped")
+
+// TestTablesComposeFile does the same for deploy/compose/tables.yml, and lets DuckDB and PyIceberg read tables on SeaweedFS.
+func TestTablesComposeFile(t *testing.T) {
+	if *tablesPython == "" {
+		t.Skip("it needs SeaweedFS and the readers; run make check WHAT=tables")
+	}
+	p, find := startComposeStore(t, "tables.yml")
+	if p == nil {
+		return
+	}
+	_, wait := p.serve(p.dirs[0], "moldau serve --from-environment")
+	wait()
+	p.run(0, find(`# +(echo tea \|) `)+find(`-T kafka (.*)`)+"; "+find(`exec kafka (.*)`)+"; moldau tables flush notes", "")
+	p.env = append(p.env, "PYTHONPATH="+integration.RepoPath("compat/tables"), "QUERY="+strings.ReplaceAll(find(`(?s)duckdb -c "(.*?)"`), "#", ""),
+		"MOLDAU=moldau", "BOOTSTRAP=localhost:9092", "REGISTRY=http://localhost:8081", "CATALOG=http://localhost:8181", "S3=localhost:8333")
+	p.run(0, *tablesPython+` -c 'import judges, os; print(judges.connect_duckdb().execute(os.environ["QUERY"]).fetchall())'`, `\('tea',\)`)
+	p.run(0, *tablesPython+" -m catalog", "the readers agree")
+}
+
+// startComposeStore starts the store of a compose file, and sets its variables. find returns the first group of a
+// pattern in the file. The player is nil if the test has run in another process.
+func startComposeStore(t *testing.T, name string) (_ *player, find func(pattern string) string) {
+	weed := install(t, "weed", "seaweedfs=4.18")
+	if !testbed.EnsureLinuxNamespaces(t, "-binary", integration.BinaryPath(t)) {
+		return nil, nil
+	}
 	file := strings.NewReplacer("${PORT:-9092}", "9092", "=s3 ", "=127.0.0.1 ", "=s3:", "=127.0.0.1:", "//s3:", "//127.0.0.1:", "-dir=/data", "-dir="+t.TempDir()).
-		Replace(string(integration.ReadFile(t, integration.RepoPath("deploy/compose/backup.yml"))))
-	find := func(pattern string) string {
+		Replace(string(integration.ReadFile(t, integration.RepoPath("deploy/compose/"+name))))
+	find = func(pattern string) string {
 		match := regexp.MustCompile(pattern).FindStringSubmatch(file)
 		if match == nil {
 			t.Fatalf("the file has no %s", pattern)
@@ -38,15 +79,5 @@ func TestComposeFile(t *testing.T) {
 	p.env = []string{p.env[0] + ":" + filepath.Dir(weed), "KAFKA_LOG_DIRS=" + data}
 	startServer(t, weed, strings.Fields(find(`seaweedfs:4\.18\n +command: (.*)`))...)
 	p.run(0, "timeout 180 sh -c '"+strings.Join(strings.Fields(find(`(?s)>-\n(.*?)\n\n`)), " ")+"'", "")
-
-	node, wait := p.serve(p.dirs[0], "moldau serve --from-environment")
-	wait()
-	p.run(0, "moldau topics create numbers; seq 100 | moldau produce numbers", "")
-	repeatUntil(t, "1 partitions with 100 offsets", "", integration.BinaryPath(t), "restore", "topic", "numbers")
-	node.Kill(t)
-	must(t, os.RemoveAll(data))
-	p.run(0, find(`run --rm kafka (.*)`), "")
-	_, wait = p.serve(p.dirs[0], "moldau serve --from-environment")
-	wait()
-	p.run(0, "moldau tool kafka-console-consumer --bootstrap-server localhost:9092 --topic numbers --from-beginning --max-messages 100 --timeout-ms 60000", `(?s)^1\n.*\n100\n`)
+	return p, find
 }

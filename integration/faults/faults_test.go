@@ -63,6 +63,9 @@ func TestFaults(t *testing.T) {
 	if *faultsStore {
 		r.checkStore()
 	}
+	if *faultsTables != "" {
+		r.checkTables()
+	}
 	r.CheckReplicas(t)
 	r.logSummary(drawn, counts)
 }
@@ -95,8 +98,10 @@ type faultRun struct {
 	disks  []testbed.RAMDisk
 	load   *cluster.Workload
 	random *rand.Rand
-	store  string // The directory of -faults.store.
-	whole  bool   // The cluster had recovered from the last fault when the current one began.
+	store  string    // The directory of -faults.store.
+	lake   *faultyS3 // The store of -faults.tables.
+	tables []string  // The topics that have one.
+	whole  bool      // The cluster had recovered from the last fault when the current one began.
 
 	target   cluster.PartitionState   // A partition that the first node of the current fault leads.
 	orphaned []cluster.PartitionState // The targets whose leader was killed since the last recovery.
@@ -133,6 +138,9 @@ func newFaultRun(t *testing.T) *faultRun {
 	if *faultsStore {
 		settings = append(settings, r.createStore(evidence)...)
 	}
+	if *faultsTables != "" {
+		settings = append(settings, r.startLake(evidence)...)
+	}
 	r.Cluster = cluster.NewStopped(t, addrs, controllers)
 	for i, n := range r.Nodes {
 		n.Wrapper, n.DataDir = r.hosts[i].Exec, filepath.Join(r.disks[i].Dir, "data")
@@ -150,6 +158,9 @@ func newFaultRun(t *testing.T) *faultRun {
 	r.load = r.NewWorkload(t, *faultsSeed, *faultsInterval)
 	if *faultsStore {
 		r.tierTopics()
+	}
+	if *faultsTables != "" {
+		r.enableTables()
 	}
 	if *faultsJoin {
 		r.Controllers[spare], r.afterRise = spareController, append(bootstrap, "--set", "controller.quorum.auto.join.enable=true")

@@ -1,0 +1,369 @@
+package tablestest
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
+)
+
+var errFault = errors.New("a simulated fault")
+
+// A generation is a cluster, or a cut of it.
+type generation struct {
+	number int32
+	cutAt  int64
+
+	heads      plan.Heads // It is replaced at each change.
+	history    []plan.Heads
+	journalEnd int
+	logs       [partitions]*simLog
+	// leads has the logs that a broker believes to lead. One that is not in logs is frozen.
+	leads   [brokers][partitions]*simLog
+	running [brokers][]*actor
+
+	skew                              [brokers]int64
+	storeDownUntil, registryDownUntil int64
+}
+
+// A simBatch has its records for the checks. Markers and aborted batches have none.
+type simBatch struct {
+	client.FetchedBatch
+	records []*columns.Record
+}
+
+// A lineage is all batches that a partition has had between two losses, also those that it has deleted.
+type lineage struct {
+	batches []*simBatch
+	start   int64
+}
+
+// simLog is a partition as a leader has it.
+type simLog struct {
+	lineage *lineage
+	count   int // Of the lineage's batches.
+	start   int64
+	epoch   int32
+}
+
+func (l *simLog) batches() []*simBatch { return l.lineage.batches[:l.count] }
+
+func (l *simLog) end() int64 {
+	if l.count == 0 {
+		return 0
+	}
+	return l.batches()[l.count-1].NextOffset()
+}
+
+// branch gives a log a lineage of its own.
+func (s *sim) branch(p int, l *simLog) {
+	l.lineage = &lineage{slices.Clone(l.batches()), l.start}
+	s.lineages[p] = append(s.lineages[p], l.lineage)
+}
+
+// elect makes a broker the leader, which lacks some batches. The old leader may go on for a while without knowing.
+func (s *sim) elect(g *generation, p int, broker int32, lost int) {
+	l := *g.logs[p]
+	if l.epoch++; lost > 0 {
+		l.count = max(l.count-lost, 0)
+		l.start = min(l.start, l.end())
+		s.branch(p, &l)
+	}
+	for b := range g.leads {
+		if old := g.leads[b][p]; old == g.logs[p] && s.random.IntN(2) == 0 {
+			g.leads[b][p] = nil
+		} else if old == g.logs[p] {
+			s.later(func() {
+				if g.leads[b][p] == old {
+					g.leads[b][p] = nil
+				}
+			})
+		}
+	}
+	g.logs[p], g.leads[broker][p] = &l, &l
+}
+
+// copyOf takes a cut.
+func (s *sim) copyOf(g *generation) *generation {
+	cut := &generation{heads: g.heads, cutAt: s.now}
+	for p, l := range g.logs {
+		cut.logs[p] = new(*l)
+		s.branch(p, cut.logs[p])
+	}
+	return cut
+}
+
+// simSchemas have a field in common, and one each of their own. The registry has no others.
+var simSchemas = sync.OnceValue(func() map[int32]*schema.Schema {
+	all := map[int32]*schema.Schema{}
+	for id := range int32(4) {
+		text := fmt.Sprintf(`{"type":"record","name":"r","fields":[{"name":"f%d","type":"long"},{"name":"n","type":"long"}]}`, id)
+		s, err := schema.ParseStored(schema.Source{Type: schema.Avro, Text: text}, nil)
+		if all[id+1] = s; err != nil {
+			panic(err)
+		}
+	}
+	return all
+})
+
+func findSchema(id schemaid.ID) (*schema.Schema, error) {
+	if s := simSchemas()[id.Number]; s != nil {
+		return s, nil
+	}
+	return nil, serde.ErrNoSchema
+}
+
+// produce adds a plain batch, or a transaction with its marker.
+func (s *sim) produce(g *generation) {
+	p := s.random.IntN(partitions)
+	l, kind := g.logs[p], s.random.IntN(5)
+	add := func(b *simBatch) { l.lineage.batches, l.count = append(l.batches(), b), l.count+1 }
+	fields := batch.DefaultHeaderFields(l.end(), l.epoch)
+	if kind < 2 {
+		fields.ProducerID, fields.ProducerEpoch, fields.BaseSequence, fields.Transactional = 1, 0, 0, true
+	}
+	b, builder := new(simBatch), batch.NewBuilder(fields)
+	for i := range 1 + s.random.Int64N(6) {
+		s.records++
+		id := 1 + s.random.IntN(min(2+s.records/40, 5)) // The last is unknown.
+		value := binary.AppendVarint(binary.AppendVarint([]byte{0, 0, 0, 0, byte(id)}, s.random.Int64()), int64(s.records))
+		if s.random.IntN(20) == 0 {
+			value = [][]byte{nil, []byte("garbage"), value[:6]}[s.random.IntN(3)]
+		}
+		builder.Append(s.now, nil, value)
+		b.records = append(b.records, &columns.Record{Partition: int32(p), Offset: l.end() + i, Timestamp: s.now, Value: value})
+	}
+	if b.Batch, b.IsAborted = builder.Build(), kind == 0; b.IsAborted {
+		b.records = nil
+	}
+	if add(b); fields.Transactional {
+		fields.BaseOffset = l.end()
+		add(&simBatch{FetchedBatch: client.FetchedBatch{Batch: batch.NewEndTxnMarker(fields, !b.IsAborted, 0, s.now)}})
+	}
+}
+
+// world is all that one actor of a broker can call.
+type world struct {
+	*actor
+	g      *generation
+	broker int32
+}
+
+func (w world) fetchSchema(_ context.Context, id schemaid.ID, _ string) (*schema.Schema, error) {
+	if w.travel(); w.now < w.g.registryDownUntil {
+		return nil, errFault
+	}
+	return findSchema(id)
+}
+
+// Fetch implements keeper.Log, with Kafka's rules for epochs.
+func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, from plan.End, _ int32) (f keeper.Fetched, _ error) {
+	w.travel()
+	l := w.g.leads[w.broker][leader.Partition]
+	if l == nil || l.epoch != leader.Epoch || w.sometimes(100, "a failed fetch") {
+		return f, errFault
+	}
+	if l != w.g.logs[leader.Partition] {
+		w.seen["an answer of a replaced leader"]++
+	}
+	if from.Offset < l.start {
+		return keeper.Fetched{Start: l.start}, nil
+	}
+	fork := keeper.Fork{Epoch: from.Epoch}
+	for _, b := range l.batches() {
+		if b.LeaderEpoch() <= from.Epoch || from.Epoch < 0 {
+			fork = keeper.Fork{Epoch: min(b.LeaderEpoch(), from.Epoch), End: b.NextOffset()}
+		}
+	}
+	if fork.Epoch < from.Epoch || fork.End < from.Offset {
+		return keeper.Fetched{Fork: &fork}, nil
+	}
+	f.Start, f.Stable = l.start, l.end()
+	for most, i := 1+w.random.IntN(4), 0; i < l.count && len(f.Batches) < most; i++ {
+		if b := l.batches()[i]; b.NextOffset() > from.Offset {
+			f.Batches = append(f.Batches, b.FetchedBatch)
+		}
+	}
+	return f, nil
+}
+
+// Read implements keeper.Journal.
+func (w world) Read(context.Context) (plan.Heads, error) {
+	w.travel()
+	heads := w.g.heads
+	if n := len(w.g.history); n > 0 && w.sometimes(20, "an old view") {
+		heads = w.g.history[max(n-1-w.random.IntN(1<<w.random.IntN(7)), 0)]
+	}
+	if w.travel(); w.sometimes(200, "a failed read of the journal") {
+		return nil, errFault
+	}
+	return heads, nil
+}
+
+// Write implements keeper.Journal, as package journal does.
+func (w world) Write(_ context.Context, id string, next *plan.Head, check func(plan.Heads) error) error {
+	for {
+		end := w.g.journalEnd
+		if err := check(w.g.heads); err != nil {
+			w.seen["a conflict"]++
+			return err
+		}
+		apply := func() bool {
+			if w.g.journalEnd != end {
+				return false
+			}
+			w.commit(w.g, id, next)
+			return true
+		}
+		if w.sometimes(40, "a commit that is under way") {
+			w.spawn(func(a *actor) {
+				if a.sleep(a.random.Int64N(1000)); apply() {
+					a.seen["a late commit"]++
+				}
+			})
+			return errFault
+		}
+		w.travel()
+		isApplied := apply()
+		if w.travel(); isApplied && w.sometimes(30, "a lost answer") {
+			return errFault
+		}
+		if isApplied && !w.sometimes(30, "a commit that is decided again") {
+			return nil
+		}
+	}
+}
+
+func (s *sim) commit(g *generation, id string, next *plan.Head) {
+	old, heads := g.heads[id], maps.Clone(g.heads)
+	if delete(heads, id); next != nil {
+		stored, err := plan.DecodeHead(next.Encode())
+		if heads[id] = stored; err != nil {
+			s.failf("T5", "the head cannot be read: %v", err)
+		}
+	}
+	g.heads, g.history, g.journalEnd = heads, append(g.history, g.heads), g.journalEnd+1
+	if g == s.live {
+		s.checkCommit(old, heads[id])
+	}
+}
+
+type object struct {
+	data     []byte
+	modified int64
+}
+
+// call makes a change of the store.
+func (w world) call(apply func()) error {
+	w.travel()
+	switch {
+	case w.now < w.g.storeDownUntil || w.sometimes(60, "a failed call"):
+		return errFault
+	case w.sometimes(100, "a call that arrives late"):
+		w.later(apply)
+		return errFault
+	}
+	apply()
+	if w.travel(); w.sometimes(100, "a call whose answer is lost") {
+		return errFault
+	}
+	return nil
+}
+
+// Put implements objectstore.Store.
+func (w world) Put(_ context.Context, key string, body io.ReaderAt, size int64) error {
+	data := make([]byte, size)
+	if _, err := body.ReadAt(data, 0); err != nil {
+		return err
+	}
+	return w.call(func() { w.objects[key] = object{data, w.now} })
+}
+
+// Delete implements objectstore.Store.
+func (w world) Delete(_ context.Context, key string) error {
+	return w.call(func() {
+		if _, exists := w.objects[key]; exists {
+			w.checkDeletion(w.g, key)
+			delete(w.objects, key)
+		}
+	})
+}
+
+// Get implements objectstore.Store.
+func (w world) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+	if w.travel(); w.now < w.g.storeDownUntil || w.sometimes(60, "a failed call") {
+		return nil, errFault
+	}
+	if w.sometimes(300, "an object that is hidden") {
+		return nil, objectstore.ErrNotFound
+	}
+	if other := w.sibling(key); other != "" && w.sometimes(100, "the bytes of another object") {
+		return w.objects[other].data, nil
+	}
+	data, err := plainStore{sim: w.sim}.Get(ctx, key, offset, length)
+	if err == nil && w.sometimes(100, "a wrong byte") {
+		data = slices.Clone(data)
+		data[w.random.IntN(len(data))] ^= 1
+	}
+	return data, err
+}
+
+// sibling returns the oldest manifest list beside one, which is as valid, but names other files.
+func (w world) sibling(key string) (oldest string) {
+	if strings.HasSuffix(key, ".list.avro") {
+		for other := range w.objects {
+			if strings.HasSuffix(other, ".list.avro") && (oldest == "" || other < oldest) {
+				oldest = other
+			}
+		}
+	}
+	return oldest
+}
+
+// List implements objectstore.Store.
+func (w world) List(_ context.Context, prefix, after string, limit int) (found []objectstore.Object, _ error) {
+	if w.travel(); w.now < w.g.storeDownUntil || w.sometimes(60, "a failed call") {
+		return nil, errFault
+	}
+	for key, o := range w.objects {
+		if strings.HasPrefix(key, prefix) && key > after {
+			found = append(found, objectstore.Object{Key: key, Size: int64(len(o.data)), Modified: time.UnixMilli(o.modified)})
+		}
+	}
+	slices.SortFunc(found, func(a, b objectstore.Object) int { return strings.Compare(a.Key, b.Key) })
+	w.travel()
+	return found[:min(limit, len(found))], nil
+}
+
+// plainStore reads the objects at once, and without faults.
+type plainStore struct {
+	objectstore.Store
+	sim *sim
+}
+
+func (s plainStore) Get(_ context.Context, key string, offset, length int64) ([]byte, error) {
+	o, ok := s.sim.objects[key]
+	if !ok {
+		return nil, objectstore.ErrNotFound
+	}
+	if length == objectstore.ToEnd {
+		return o.data[offset:], nil
+	}
+	return o.data[offset : offset+length], nil
+}
