@@ -80,6 +80,11 @@ func (e *HandlerEnv) checkNewTopic(conn *rpc.Conn, t kmsg.CreateTopicsRequestTop
 		return newConfigError(kerr.TopicAuthorizationFailed, "Only the nodes may create this topic.")
 	}
 	for _, c := range t.Configs {
+		if c.Name == config.Mirror {
+			if err := e.checkMayChangeMirrors(conn); err != nil {
+				return err
+			}
+		}
 		if err := e.checkTableSetting(conn, t.Topic, c.Name, c.Value); err != nil {
 			return err
 		}

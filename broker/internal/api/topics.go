@@ -28,15 +28,7 @@ func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, 
 	var refused []kmsg.CreateTopicsResponseTopic // Unauthorized topics; Kafka lists them last.
 	for _, t := range req.Topics {
 		// Duplicate topics and the metadata topic need no authorization check, because the controller
-		// always rejects them.
-		if slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return c.Name == config.Mirror }) {
-			if refusal := env.checkMayChangeMirrors(call.Conn); refusal != nil {
-				rt := newCreateTopicErrorResult(t.Topic, refusal.Kerr)
-				rt.ErrorMessage = &refusal.Message
-				refused = append(refused, rt)
-				continue
-			}
-		}
+		// always rejects them. So no entry of a duplicate may be taken out here: the other would pass unchecked.
 		if every || times[t.Topic] > 1 || t.Topic == metadataTopic || env.mayAccessTopic(call.Conn, kmsg.ACLOperationCreate, t.Topic) {
 			if refusal := env.checkNewTopic(call.Conn, t); refusal != nil && times[t.Topic] == 1 {
 				rt := newCreateTopicErrorResult(t.Topic, refusal.Kerr)
@@ -243,11 +235,11 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 	for _, t := range req.Topics {
 		rt := kmsg.NewCreatePartitionsResponseTopic()
 		rt.Topic = t.Topic
-		// Duplicate topics need no authorization check, because the controller always rejects them.
+		// Duplicate topics need no authorization check, because the controller rejects them as long as it gets each entry.
 		switch once := times[t.Topic] == 1; {
 		case once && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic):
 			rt.ErrorCode = kerr.TopicAuthorizationFailed.Code
-		case hasMirrorCondition(&t.UnknownTags) && env.checkMayChangeMirrors(call.Conn) != nil:
+		case once && hasMirrorCondition(&t.UnknownTags) && env.checkMayChangeMirrors(call.Conn) != nil:
 			rt.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		case once && slices.Contains(protected, t.Topic):
 			rt.ErrorCode, rt.ErrorMessage = kerr.PolicyViolation.Code, &newProtectionError(t.Topic, "stop the registry, which needs one partition").Message
