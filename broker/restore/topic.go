@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // Topic is a topic as a cut has it. Any goroutine may call its methods, except GroupOffsets.
@@ -71,9 +73,10 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 func (s *source) newTopic(cut *catalog.Cut, im *controller.Image, t *controller.Topic) *Topic {
 	found := &Topic{
 		Cut: cut.Name.String(), Time: s.times[cut.Name], Whole: cut.Name.Whole, Partitions: int32(len(t.Partitions)),
-		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: im.ResourceConfig(controller.KindTopic, t.Name),
+		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: maps.Clone(im.ResourceConfig(controller.KindTopic, t.Name)),
 		ID: t.ID, name: t.Name, source: s, cut: cut.Name,
 	}
+	delete(found.Settings, config.Mirror) // Producers fill the restored topic.
 	for _, p := range t.Partitions {
 		log := cut.Partitions[idOf(t, p)]
 		found.logs, found.Offsets = append(found.logs, log), found.Offsets+log.End()-log.LogStart

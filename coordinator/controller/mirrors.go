@@ -46,15 +46,19 @@ func (s *Shard) checkMayAddPartitions(t *kmsg.CreatePartitionsRequestTopic) *API
 	return refusal
 }
 
-// checkMirroredSettings lets only the mirror change the settings that it copies. It would undo another change anyway.
+// checkMirroredSettings lets only the mirror change its link, and the settings that it copies.
 func (s *Shard) checkMirroredSettings(c *resourceConfigChange, after map[string]string) *APIError {
 	if c.Kind != KindTopic {
 		return nil
 	}
 	isByMirror, refusal := s.checkIfLink(c.Name, &c.tags)
 	before := s.resourceConfig(c.ConfigResource)
-	if isByMirror || before[config.Mirror] == "" || after[config.Mirror] == "" {
+	if isByMirror || before[config.Mirror] == "" && after[config.Mirror] == "" {
 		return refusal
+	}
+	// A tool that replaces all settings of a topic would otherwise promote it, without any check.
+	if before[config.Mirror] != after[config.Mirror] {
+		return newAPIError(kerr.PolicyViolation, "Only the command moldau mirror changes the setting %s of the topic %s.", config.Mirror, c.Name)
 	}
 	for _, name := range config.MirroredSettings {
 		if before[name] != after[name] {

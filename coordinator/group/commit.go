@@ -139,7 +139,8 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if s.isOffsetMetadataTooLarge(rp.Metadata) {
 		return kerr.OffsetMetadataTooLarge.Code
 	}
-	if want, isConditional := mirrorstate.IfOffset.Get(&rp.UnknownTags); isConditional && want != s.offsetOrNone(req.Group, rt.Topic, rp.Partition) {
+	want, isCopy := mirrorstate.IfOffset.Get(&rp.UnknownTags)
+	if c.isCopy = isCopy; isCopy && want != s.offsetOrNone(req.Group, rt.Topic, rp.Partition) {
 		return kerr.OffsetOutOfRange.Code
 	}
 	if req.Version >= commitFirstRetention && req.Version <= commitLastRetention && req.RetentionTimeMillis != -1 {

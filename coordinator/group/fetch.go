@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // fetchBatchVersion is the first OffsetFetch version in which a request can list several groups.
@@ -34,6 +35,9 @@ func (s *Shard) handleOffsetFetch(t coordinator.RequestID, req *kmsg.OffsetFetch
 			return
 		}
 		og.Topics = s.fetchGroupOffsets(rg.Group, rg.Topics, req.RequireStable)
+		if asks, _ := mirrorstate.AskOrigins.Get(&rg.UnknownTags); asks {
+			s.addOrigins(&og)
+		}
 		resp.Groups = []kmsg.OffsetFetchResponseGroup{og}
 		s.queueReply(t, resp)
 		return
@@ -57,6 +61,21 @@ func (s *Shard) handleOffsetFetch(t coordinator.RequestID, req *kmsg.OffsetFetch
 		resp.Topics = append(resp.Topics, ot)
 	}
 	s.queueReply(t, resp)
+}
+
+// addOrigins gives each offset that is no copy of a mirror the time of its commit.
+func (s *Shard) addOrigins(og *kmsg.OffsetFetchResponseGroup) {
+	g := s.groups[og.Group]
+	if g == nil {
+		return
+	}
+	for _, t := range og.Topics {
+		for i, p := range t.Partitions {
+			if c, ok := g.offsets[t.Topic][p.Partition]; ok && !c.isCopy {
+				mirrorstate.CommitMs.Put(&t.Partitions[i].UnknownTags, c.commitMs)
+			}
+		}
+	}
 }
 
 // fetchGroupOffsets returns the offsets of a group.

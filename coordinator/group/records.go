@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // Types of the __consumer_offsets records that store committed offsets and classic groups. Each
@@ -40,6 +41,9 @@ func offsetRecord(k offsetKey, c committedOffset) coordinator.Record {
 		CommitTimestamp: c.commitMs,
 		ExpireTimestamp: c.expireMs,
 		TopicID:         c.topicID,
+	}
+	if c.isCopy {
+		mirrorstate.IsCopy.Put(&v.UnknownTags, true)
 	}
 	if c.expireMs >= 0 {
 		v.Version = offsetExpireVersion

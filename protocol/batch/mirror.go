@@ -3,35 +3,32 @@ package batch
 import (
 	"bytes"
 	"encoding/binary"
-	"math"
 	"slices"
 )
 
-// MirrorProducerStep is what a mirror adds to each producer id. A cluster gives only lower ids to its own producers. So
-// a producer of one cluster is never taken for one of another, also in a chain of mirrors.
+// MirrorProducerStep is what a mirror adds to each lower producer id. A cluster gives only lower ids to its own producers,
+// so none of them is taken for a mirrored one.
+//
+// A higher id stays, so that all mirrors have the same id for a batch, by whichever way it has come. The producers of two
+// clusters in a chain may then share an id, but never an open transaction: a promotion first aborts the old ones.
 const MirrorProducerStep = 1 << 48
 
 // IsMirroredProducer reports whether a producer id belongs to another cluster.
 func IsMirroredProducer(id int64) bool { return id >= MirrorProducerStep }
 
 // MarkMirrored changes the header of a batch that a mirror has fetched. The caller must have checked the CRC, because
-// MarkMirrored may compute a new one. It changes nothing and returns false if the producer id would overflow.
+// MarkMirrored may compute a new one.
 //
 // It also removes the delete horizon, which may have passed long ago. The readers of the mirror get the whole
 // delete.retention.ms to see a tombstone.
-func (b Batch) MarkMirrored() bool {
-	id := b.ProducerID()
-	switch {
-	case id > math.MaxInt64-MirrorProducerStep:
-		return false
-	case id >= 0:
+func (b Batch) MarkMirrored() {
+	if id := b.ProducerID(); id >= 0 && !IsMirroredProducer(id) {
 		binary.BigEndian.PutUint64(b[atProducerID:], uint64(id+MirrorProducerStep))
-	case !b.HasDeleteHorizon():
-		return true
+	} else if !b.HasDeleteHorizon() {
+		return
 	}
 	b.setAttributes(b.Attributes() &^ attrDeleteHorizon)
 	b.UpdateCRC()
-	return true
 }
 
 // UnmarkMirrored removes from a header what differs between the clusters that have the batch. It computes a new CRC.

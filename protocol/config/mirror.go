@@ -15,6 +15,9 @@ const (
 	MirrorInterval = "moldau.mirror.interval.ms"
 )
 
+// MirrorSettingsIntervals is how many times moldau.mirror.interval.ms lie between two looks at the source's settings and ACLs.
+const MirrorSettingsIntervals = 12
+
 // MirrorsTopic keeps the state of a cluster's mirrors.
 const MirrorsTopic = "__moldau_mirrors"
 

@@ -38,7 +38,7 @@ func (e *HandlerEnv) serveMirrorFields(ctx context.Context, c *rpc.Conn, req *km
 	case e.Mirrors != nil:
 		reply = e.Mirrors.Serve(ctx, command)
 	case command.Source != "":
-		reply.Error, reply.NotFound = "the broker has no sources; give each broker the setting "+config.MirrorSources+"=NAME:FILE", true
+		reply.Error, reply.NotFound = "the broker has no sources; give each broker the setting "+config.MirrorSources+"=NAME:FILE. To promote the mirrors of a lost source, its file may name any address", true
 	}
 	mirrorstate.ReplyField.Put(&resp.UnknownTags, reply)
 }

@@ -101,6 +101,7 @@ func (r *mirrorRole) create(context.Context) error {
 		return err
 	}
 	o := mirror.Options{NodeID: n.Settings.NodeID, Login: service.Login, MaxResponseBytes: max(n.Settings.Network.MaxRequestBytes, minMirrorResponseBytes), Logger: n.Logger}
+	o.Flush = func() { n.broker.replicas.FlushMirrors() }
 	for _, source := range sources {
 		o.Sources = append(o.Sources, source.Name)
 	}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -180,6 +181,9 @@ func (m MirrorLog) CommittedOffset() int64 {
 	return hw
 }
 
+// HasHole reports whether damage has taken records that no replica has brought back so far.
+func (m MirrorLog) HasHole() bool { return m.Partition.checkNoDamage() != nil }
+
 // LastBatch returns a copy of the last batch of the log, or nil if there is none. The error may be ErrLoading.
 func (m MirrorLog) LastBatch() (last batch.Batch, err error) {
 	p := m.Partition
@@ -205,6 +209,45 @@ func (m MirrorLog) LastBatch() (last batch.Batch, err error) {
 	return last, last.CheckCRC()
 }
 
+// FlushMirrors syncs the replicas of mirrors and of the coordinators' topics. After a promotion, no source replaces what a power cut takes.
+func (m *Manager) FlushMirrors() {
+	const parallel = 8
+	var all sync.WaitGroup
+	slots := make(chan struct{}, parallel)
+	for p := range m.Partitions() {
+		if (p.config.Load().Mirror.IsSet() || isInternalTopic(p.topic)) && p.Err() == nil && !p.Dir().IsStalled() {
+			slots <- struct{}{}
+			all.Go(func() {
+				_ = p.flush(time.Now()) // On failure, flush takes the replica offline.
+				<-slots
+			})
+		}
+	}
+	all.Wait()
+}
+
+// mirrorEnds has two ends of a log. The newer one is that of a time, and the older one was taken a MirrorCleanDelay or more before.
+type mirrorEnds struct {
+	older, newer int64
+	at           time.Time
+}
+
+// mirrorCleanLimitLocked returns the offset that the cleaner must not pass. The source may have stopped to compact
+// before it took the later records, and its settings come here more slowly than they do.
+func (p *Partition) mirrorCleanLimitLocked(now time.Time) int64 {
+	end := p.LogEndOffset()
+	switch e := p.mirrorEnds; {
+	case !p.config.Load().Mirror.IsSet():
+		p.mirrorEnds = nil
+		return math.MaxInt64
+	case e == nil:
+		p.mirrorEnds = &mirrorEnds{0, end, now}
+	case now.Sub(e.at) >= p.opt.MirrorCleanDelay:
+		*e = mirrorEnds{e.newer, end, now}
+	}
+	return p.mirrorEnds.older
+}
+
 // checkNotMirror returns a *MirrorError or nil.
 func (p *Partition) checkNotMirror() error {
 	if link := p.config.Load().Mirror; link.IsSet() {
@@ -223,13 +266,14 @@ func (a *metadataImageApplier) updateMirrorLink(p *Partition) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	cfg := p.Config()
+	// A power cut must take neither what was copied before a promotion, nor what was produced before the sides changed.
+	if cfg.Mirror.IsSet() != link.IsSet() {
+		a.unflushed = append(a.unflushed, p)
+	}
 	cfg.Mirror = link
 	p.config.Store(&cfg)
 	p.opt.Mirror(p)
 	_ = p.abortMirroredTxnsLocked(a.now) // The next append and the upkeep try again.
-	if !link.IsSet() {                   // From now on, the source no longer replaces what a power cut takes.
-		a.unflushed = append(a.unflushed, p)
-	}
 }
 
 // abortMirroredTxnsLocked ends the transactions that were open when a mirror was promoted. Their markers will never come.

@@ -63,6 +63,7 @@ type Partition struct {
 	repairFailed *time.Time  // When an attempt last ended with an error, or nil.
 
 	hasMirroredTxns atomic.Bool // abortMirroredTxnsLocked has failed. It is changed only while p.owner is held.
+	mirrorEnds      *mirrorEnds // Nil unless the cleaner has looked at a mirror. p.owner guards it.
 
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 

@@ -28,10 +28,12 @@ type Mirrored struct {
 	client.TopicPartition
 
 	Link config.MirrorLink
+	// IsWhole is true if the source does not compact the topic, so that both sides must have each record.
+	IsWhole bool
 }
 
-// Mirrors compares mirror partitions with those of the source, as far as they have been copied. Either side may have
-// been compacted. It does not call progress concurrently. The findings have no Brokers. The error is that of ctx.
+// Mirrors compares mirror partitions with those of the source, as far as they have been copied.
+// It does not call progress concurrently. The findings have no Brokers. The error is that of ctx.
 func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mirrored, progress func(Progress)) ([]Finding, error) {
 	var mu sync.Mutex
 	var total Progress
@@ -59,7 +61,7 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 }
 
 func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding {
-	c := newComparison(true)
+	c := newComparison(!source.IsWhole)
 	// The mirror first, because both of its bounds follow the source's.
 	err := mirror.retry(ctx, mirror.readBounds)
 	if err == nil {
@@ -98,6 +100,8 @@ func rewordForMirror(f Finding) string {
 		return "the records differ"
 	case textSplitKey:
 		return "only one side has the record, and no later one with its key: it was deleted or lost on the other side"
+	case textLacks:
+		return "only " + [...]string{"the mirror", "the source"}[f.Brokers[0]] + " has these records"
 	case textChecksum:
 		return textChecksum + [...]string{" at the source", " in the mirror"}[f.Brokers[0]]
 	}
@@ -129,7 +133,7 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 			}
 		}
 		// Only compaction explains a missing batch, and it needs keys.
-		if slices.ContainsFunc(versions, func(v version) bool { return v.batch == nil }) {
+		if c.compacted && slices.ContainsFunc(versions, func(v version) bool { return v.batch == nil }) {
 			reportKeyless(c, versions)
 		}
 		c.compare(versions)

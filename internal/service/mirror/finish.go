@@ -26,13 +26,17 @@ const (
 
 // askLeaders gives the brokers their hints. If there are none, it asks all brokers. A broker that does not answer has no reports.
 func (r *runner) askLeaders(ctx context.Context, hints map[int32][]mirrorstate.Hint, timestamps bool) plan.Reports {
+	return r.askBrokers(ctx, hints, mirrorstate.Ask{Timestamps: timestamps})
+}
+
+func (r *runner) askBrokers(ctx context.Context, hints map[int32][]mirrorstate.Hint, ask mirrorstate.Ask) plan.Reports {
 	reports, brokers := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}, slices.Collect(maps.Keys(hints))
 	if hints == nil {
 		brokers = r.node.Brokers()
 	}
 	answers, _ := client.AskBrokers(brokers, func(id int32) ([]mirrorstate.Partition, error) {
 		req := kmsg.NewPtrDescribeClusterRequest()
-		mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: r.name, Hints: hints[id], Timestamps: timestamps, HintsOnly: hints != nil})
+		mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: r.name, Hints: hints[id], Timestamps: ask.Timestamps, Flush: ask.Flush, HintsOnly: hints != nil})
 		resp, err := client.SendToBroker[*kmsg.DescribeClusterResponse](ctx, r.local, id, req)
 		if err != nil {
 			return nil, err
@@ -68,8 +72,20 @@ func (r *runner) finish(ctx context.Context) error {
 		// The oldest round may wait for something that has been mended since.
 		r.heldBy = cmp.Or(r.rounds.Newest.HeldBy(reports, nil), "the source has deleted records before they were copied")
 	}
+	r.setProblem("records", r.checkNothingLacks(reports, nil))
 	r.sendHints(ctx, w, reports)
 	return err
+}
+
+// checkNothingLacks returns an error for the result of plan.Round.Lacking.
+func (r *runner) checkNothingLacks(reports plan.Reports, topics []string) error {
+	if r.rounds.Newest == nil {
+		return nil
+	}
+	if lacking, text := r.rounds.Newest.Lacking(reports, topics); len(lacking) > 0 {
+		return fmt.Errorf("records of the source are missing in %s: %s; moldau mirror recopy copies them again", plan.Abridge(lacking), text)
+	}
+	return nil
 }
 
 // noteReports stores what the next leaders must know, and forgets the topics that are gone.
@@ -137,7 +153,7 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 // endRound commits the offsets of a round whose records are here.
 func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	due := r.groups.Due(round, round.Mark)
-	if _, err := r.commit(ctx, round, due); err != nil {
+	if err := r.commit(ctx, round, due); err != nil {
 		return err // The round stays, and so do the records that the groups' older offsets need.
 	}
 	if r.rounds.End(round); round.Incomplete != nil {
@@ -149,10 +165,10 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	return nil
 }
 
-// commit returns the groups that it has left alone, because they work in this cluster.
-func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][]plan.Commit) (leftAlone []string, _ error) {
+// commit leaves the groups alone that work in this cluster.
+func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][]plan.Commit) error {
 	if err := r.storeGroups(); err != nil {
-		return nil, err
+		return err
 	}
 	w, failed := r.world(), map[string]error{}
 	var mu sync.Mutex
@@ -173,7 +189,6 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 					c.OnCommitted()
 				case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.OffsetOutOfRange):
 					r.groups.OnRefused(group, c, r.rounds.Newest)
-					leftAlone = append(leftAlone, group)
 				default:
 					failed[group] = err
 				}
@@ -182,9 +197,9 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 	}
 	running.Wait()
 	if err := firstOf(failed); err != nil {
-		return nil, fmt.Errorf("offsets cannot be committed in this cluster: %w", err)
+		return fmt.Errorf("offsets cannot be committed in this cluster: %w", err)
 	}
-	return slices.Compact(slices.Sorted(slices.Values(leftAlone))), nil
+	return nil
 }
 
 // commitGroup returns the outcome for each partition. The group's coordinator refuses the commit if it has members.

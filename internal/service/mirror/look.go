@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -53,13 +54,14 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	defer func() {
 		if err != nil {
 			r.disconnect()
+			r.slowAt = time.Time{} // The settings may change meanwhile.
 		}
 	}()
 	m, err := r.readSource(ctx)
 	if err != nil {
 		return nil, err
 	}
-	isSlow := isFinal || time.Since(r.slowAt) >= slowIntervals*r.interval
+	isSlow := isFinal || time.Since(r.slowAt) >= config.MirrorSettingsIntervals*r.interval
 	r.setProblem("topics", r.syncTopics(ctx, isSlow))
 	w := r.world()
 	r.roundNumber++
@@ -89,12 +91,16 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if isSlow {
 		r.slowAt = time.Now()
 		r.setProblem("acls", r.syncACLs(ctx))
+		r.findOrphans(ctx, round)
 	}
 	return round, nil
 }
 
 func describeTopics(w plan.World, round *plan.Round, starts, marks map[string][]int64) {
-	missing, _ := w.Unmirrored()
+	missing, taken := w.Unmirrored()
+	for _, name := range taken { // A group may write to it.
+		round.Topics[name] = plan.RoundTopic{Problem: "this cluster has another topic of that name"}
+	}
 	for _, name := range missing {
 		round.Topics[name] = plan.RoundTopic{Problem: "its mirror has not been made yet"}
 	}
@@ -124,12 +130,12 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	}
 	states, share, unlisted := listGroups(ctx, r.source, chosen)
 	names := slices.Sorted(maps.Keys(states))
-	local, unread := readOffsets(ctx, r.local, names, share, false)
+	local, unread := readOffsets(ctx, r.local, names, share, withOrigins)
 	if err := firstOf(unread); err != nil && len(unread) == len(names) {
 		return nil, fmt.Errorf("the offsets in this cluster cannot be read: %w", err)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return unread[name] != nil })
-	offsets, unreadThere := readOffsets(ctx, r.source, names, share, stable)
+	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
 	offsets.Keep(func(topic string, index int32) bool {
 		return w.IsMirror(topic) && index >= 0 && index < w.Local[topic].Partitions
 	})
@@ -147,6 +153,17 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	}
 	r.groups.Drop(w, listed)
 	return local, nil
+}
+
+// findOrphans looks for offsets that the source has deleted. They stay, as a deleted topic does, because they may be the last ones.
+func (r *runner) findOrphans(ctx context.Context, round *plan.Round) {
+	if r.orphans = nil; r.spec.Choice.Groups == "" || round.Incomplete != nil {
+		return
+	}
+	chosen, _ := plan.NewPattern(r.spec.Choice.Groups)
+	states, share, _ := listGroups(ctx, r.local, chosen) // The next look finds what an error has hidden.
+	local, _ := readOffsets(ctx, r.local, slices.Collect(maps.Keys(states)), share, withOrigins)
+	r.orphans = round.Orphans(local)
 }
 
 func firstOf(errs map[string]error) error {

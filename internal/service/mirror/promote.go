@@ -106,11 +106,27 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	if err != nil {
 		return nil, nil, err
 	}
-	if missing, _ := w.Unmirrored(); len(named) == 0 && len(missing) > 0 {
-		return nil, nil, refusePromotion("the source's topics %s have no mirror yet: %s", plan.Abridge(missing), cmp.Or(c.problems["topics"], "the mirror is paused, or they are new"))
+	missing, taken := w.Unmirrored()
+	if len(named) == 0 && len(taken) > 0 {
+		return nil, nil, refusePromotion("%s", describeTaken(taken))
 	}
-	if stopped := plan.Stopped(w, c.askLeaders(ctx, nil, false), topics); stopped != "" {
+	if len(named) == 0 && len(missing) > 0 {
+		why := cmp.Or(c.problems["topics"], "the source still gets new topics")
+		if c.spec.Paused {
+			why = "the mirror is paused"
+		}
+		return nil, nil, refusePromotion("the source's topics %s have no mirror yet: %s", plan.Abridge(missing), why)
+	}
+	reports := c.askLeaders(ctx, nil, false)
+	if stopped := plan.Stopped(w, reports, topics); stopped != "" {
 		return nil, nil, refusePromotion("%s; resume or recopy it, or promote it as it is with --source-is-lost", stopped)
+	}
+	if err := c.checkNothingLacks(reports, topics); err != nil {
+		return nil, nil, refusePromotion("%w", err)
+	}
+	// With an old cleanup.policy or retention, the promoted topic would delete records that the source keeps.
+	if i := slices.IndexFunc(topics, func(name string) bool { _, isCopied := c.settings[name]; return !isCopied }); i >= 0 {
+		return nil, nil, refusePromotion("the settings of %s could not be copied: %s", topics[i], cmp.Or(c.problems["topics"], "the source does not tell them now"))
 	}
 	if round.Incomplete != nil && !c.Loose {
 		return nil, nil, refusePromotion("%w; mend that, or add --loose", round.Incomplete)
@@ -160,19 +176,27 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	}
 	if c.Apply {
 		// The later round has the same offsets for these topics, and knows which groups have moved meanwhile.
-		leftAlone, err := c.commit(ctx, later, c.groups.Due(later, later.LooseLimit(reports, topics)))
-		if err != nil {
+		if err := c.commit(ctx, later, c.groups.Due(later, later.LooseLimit(reports, topics))); err != nil {
 			return refusePromotion("%w", err)
 		}
-		c.noteMovedGroups(later.GroupsOf(topics), leftAlone)
-	} else {
-		c.noteMovedGroups(later.GroupsOf(topics), nil)
+	}
+	if behind := c.groups.Behind(topics, 1); len(behind) > 0 && !c.Loose {
+		return refusePromotion("%s, or add --loose", describeBehind(behind))
+	}
+	if c.noteMovedGroups(later.GroupsOf(topics)); len(c.orphans) > 0 {
+		c.note("%s", describeOrphans(c.orphans))
+	}
+	if len(later.Share) > 0 {
+		c.note("%s", describeShareGroups(later.Share))
+	}
+	if hints := later.StartHints(reports, topics); c.Apply && len(hints) > 0 { // The groups no longer need what the source has deleted.
+		c.askLeaders(ctx, hints, false)
 	}
 	return c.removeLinks(ctx, c.world(), reports, topics)
 }
 
-func (c *command) noteMovedGroups(groups, leftAlone []string) {
-	moved := slices.Concat(c.groups.Moved(), leftAlone)
+func (c *command) noteMovedGroups(groups []string) {
+	moved := c.groups.Moved()
 	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
 		c.note("these groups already work in this cluster, and keep their own offsets: %s", plan.Abridge(moved))
 	}
@@ -195,8 +219,16 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		if !c.Apply {
 			break
 		}
-		if _, err := c.commit(ctx, newest, c.groups.Due(newest, newest.LooseLimit(reports, topics))); err != nil {
+		if err := c.commit(ctx, newest, c.groups.Due(newest, newest.LooseLimit(reports, topics))); err != nil {
 			return refusePromotion("%w", err)
+		}
+	}
+	if round, due := c.groups.Unplaced(w, reports, topics); c.Apply {
+		if newest := c.rounds.Newest; newest != nil {
+			round.Share = newest.Share
+		}
+		if err := c.commit(ctx, round, due); err != nil {
+			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
 		}
 	}
 	c.publish()
@@ -242,7 +274,13 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 			c.topicOf(w, name).Promotion = p
 		}
 	}
+	for _, subject := range []string{"topics", "acls", "records"} {
+		if problem := c.problems[subject]; problem != "" {
+			c.note("WARNING: %s", problem)
+		}
+	}
 	if c.Apply {
+		c.askBrokers(ctx, nil, mirrorstate.Ask{Flush: true})
 		if err := c.storeTopics(topics); err != nil {
 			return err
 		}

@@ -19,9 +19,7 @@ import (
 const (
 	// confirmTime lets an idle leader finish one fetch and begin another.
 	confirmTime = 600 * time.Millisecond
-	// slowIntervals is how many intervals lie between two looks at settings and ACLs.
-	slowIntervals = 12
-	lookTimeout   = time.Minute
+	lookTimeout = time.Minute
 )
 
 // The kinds of stored records.
@@ -52,6 +50,7 @@ type runner struct {
 	roundNumber int
 	storedRound time.Time
 	listed      map[string]string // The chosen groups of the source, with their states.
+	orphans     []string          // See plan.Round.Orphans.
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
 	slowAt   time.Time
@@ -63,7 +62,7 @@ type runner struct {
 func newRunner(t *term, name string) *runner {
 	r := &runner{
 		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
-		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(), settings: map[string]map[string]string{}, problems: map[string]string{},
+		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
 	return r

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -98,14 +98,14 @@ func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, top
 
 // readSettings returns the settings of topics at the source. The result has nil for a topic whose settings the login may
 // not read, and nothing for one with another error. If names is nil, it reads all settings.
-func (r *runner) readSettings(ctx context.Context, topics, names []string) (map[string]map[string]client.Setting, error) {
+func readSettings(ctx context.Context, source *client.Client, topics, names []string) (map[string]map[string]client.Setting, error) {
 	found := map[string]map[string]client.Setting{}
 	for some := range slices.Chunk(topics, chunk) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, name := range some {
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: names})
 		}
-		resp, err := client.SendToBroker[*kmsg.DescribeConfigsResponse](ctx, r.source, client.AnyBroker, req)
+		resp, err := client.SendToBroker[*kmsg.DescribeConfigsResponse](ctx, source, client.AnyBroker, req)
 		if err != nil {
 			return nil, fmt.Errorf("the source does not tell the settings of topics: %w", err)
 		}
@@ -149,8 +149,40 @@ func listGroups(ctx context.Context, cl *client.Client, chosen plan.Pattern) (st
 	return states, share, err
 }
 
+type readKind int
+
+const (
+	asCommitted readKind = iota
+	onlyStable           // An offset in an open transaction is an error.
+	withOrigins          // Only for this cluster.
+)
+
+// fetchOffsets returns the answers by group. The error is for those that are missing.
+func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, kind readKind) (answers map[string]kmsg.OffsetFetchResponseGroup, err error) {
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.RequireStable = kind == onlyStable
+	for _, name := range groups {
+		g := kmsg.NewOffsetFetchRequestGroup()
+		if g.Group = name; kind == withOrigins {
+			mirrorstate.AskOrigins.Put(&g.UnknownTags, true)
+		}
+		req.Groups = append(req.Groups, g)
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	answers = map[string]kmsg.OffsetFetchResponseGroup{}
+	for _, shard := range cl.Raw.RequestSharded(ctx, req) {
+		if err = cmp.Or(err, shard.Err); shard.Err == nil {
+			for _, g := range shard.Resp.(*kmsg.OffsetFetchResponse).Groups { // franz-go fills them in for old versions, too.
+				answers[g.Group] = g
+			}
+		}
+	}
+	return answers, err
+}
+
 // readOffsets returns the offsets of groups, and the errors of those that it could not read.
-func readOffsets(ctx context.Context, cl *client.Client, groups []string, share map[string]bool, stable bool) (plan.Offsets, map[string]error) {
+func readOffsets(ctx context.Context, cl *client.Client, groups []string, share map[string]bool, kind readKind) (plan.Offsets, map[string]error) {
 	offsets, errs := plan.Offsets{}, map[string]error{}
 	add := func(group string, p client.TopicPartition, o plan.Offset) {
 		if offsets[group] == nil {
@@ -165,22 +197,24 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 			errs[group] = err
 		}
 	}
-	if stable {
-		ctx = kadm.RequireStable(ctx)
-	}
 	for some := range slices.Chunk(slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return share[name] }), chunk) {
-		limited, cancel := context.WithTimeout(ctx, requestTimeout)
-		fetched := cl.FetchManyOffsets(limited, some...)
-		cancel()
+		answers, err := fetchOffsets(ctx, cl, some, kind)
 		for _, name := range some {
-			g, answered := fetched[name]
-			if fail(name, g.Err); !answered {
-				fail(name, errors.New("the answer does not have the group"))
+			g, answered := answers[name]
+			if fail(name, kerr.ErrorForCode(g.ErrorCode)); !answered {
+				fail(name, cmp.Or(err, errors.New("the answer does not have the group")))
 			}
-			g.Fetched.Each(func(o kadm.OffsetResponse) {
-				fail(name, o.Err)
-				add(name, client.TopicPartition{Topic: o.Topic, Partition: o.Partition}, plan.Offset{At: o.At, Metadata: o.Metadata})
-			})
+			for _, t := range g.Topics {
+				for _, p := range t.Partitions {
+					o := plan.Offset{At: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))}
+					if kind == withOrigins {
+						o.CommitMs, _ = mirrorstate.CommitMs.Get(&p.UnknownTags)
+						o.IsCopy = o.CommitMs == 0
+					}
+					fail(name, kerr.ErrorForCode(p.ErrorCode))
+					add(name, client.TopicPartition{Topic: t.Topic, Partition: p.Partition}, o)
+				}
+			}
 		}
 	}
 	for _, name := range groups {
@@ -191,6 +225,9 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 				add(name, p, plan.Offset{At: start})
 			}
 		}
+	}
+	if len(errs) > 0 { // franz-go asks a dead coordinator for offsets until new metadata lacks that broker.
+		_, _ = cl.ReadMetadata(ctx, client.AnyBroker, []string{})
 	}
 	maps.DeleteFunc(offsets, func(name string, _ map[client.TopicPartition]plan.Offset) bool { return errs[name] != nil })
 	return offsets, errs

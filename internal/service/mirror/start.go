@@ -93,18 +93,20 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 		return err
 	}
 	again := slices.AppendSeq(missing, maps.Keys(links))
-	if len(links) > 0 {
-		c.rounds = plan.Rounds{}
+	for name, link := range links {
+		if c.rounds = (plan.Rounds{}); w.IsMirror(name) {
+			c.groups.Relink(name, link.SinceMs)
+		}
 	}
 	for _, name := range again { // They are no longer promoted.
 		delete(c.topics, name)
 	}
-	return c.storeTopics(again)
+	return errors.Join(c.storeTopics(again), c.storeGroups())
 }
 
 // planAdoption returns the links for topics that this cluster already has. Their leaders compare the records.
 func (c *command) planAdoption(ctx context.Context, w plan.World, topics []string) (map[string]config.MirrorLink, error) {
-	settings, err := c.readSettings(ctx, topics, plan.SettingsToRead)
+	settings, err := readSettings(ctx, c.source, topics, plan.SettingsToRead)
 	if err != nil {
 		return nil, err
 	}
@@ -122,13 +124,13 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		link := w.NewLink(name, time.Now())
 		link.Adopted, link.Paused = true, w.Spec.Paused
 		links[name] = link
-		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them")
+		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them; the others lose what the source has deleted")
 	}
 	return links, nil
 }
 
 func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *sourceMetadata, topics []string) error {
-	settings, err := c.readSettings(ctx, topics, nil)
+	settings, err := readSettings(ctx, c.source, topics, nil)
 	if err != nil || len(topics) == 0 {
 		return err
 	}

@@ -58,7 +58,32 @@ func (r *runner) publish() {
 	if len(unread) > 0 {
 		s.Notes = append(s.Notes, describeUnreadSettings(unread))
 	}
+	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
+		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
+	}
+	if len(r.orphans) > 0 {
+		s.Notes = append(s.Notes, describeOrphans(r.orphans))
+	}
+	if behind := r.groups.Behind(nil, refusalsForProblem); len(behind) > 0 {
+		s.Problems = append(s.Problems, describeBehind(behind))
+	}
 	r.summary.Store(s)
+}
+
+// refusalsForProblem lets a group that has just moved commit first.
+const refusalsForProblem = 3
+
+func describeBehind(groups []string) string {
+	return "these groups have members in this cluster, so they cannot get their newer offsets of the source: " + plan.Abridge(groups) + "; stop those members for one round"
+}
+
+func describeShareGroups(groups map[string]bool) string {
+	return "only the start offsets of share groups are copied: " + plan.Abridge(slices.Sorted(maps.Keys(groups))) +
+		"; they may get records again, and need their settings here, such as share.isolation.level"
+}
+
+func describeOrphans(groups []string) string {
+	return "these groups keep copied offsets that the source has deleted: " + plan.Abridge(groups) + "; if they must start anew, delete them here, too"
 }
 
 func describeTaken(topics []string) string {
@@ -68,7 +93,7 @@ func describeTaken(topics []string) string {
 
 func describeUnreadSettings(topics []string) string {
 	return "the login at the source lacks DescribeConfigs on " + plan.Abridge(topics) +
-		"; their settings are not copied, so set their retention and cleanup.policy after the promotion"
+		"; their settings are not copied, so set their retention and cleanup.policy after the promotion. If one is compacted, its delete.retention.ms counts as a day"
 }
 
 // status may be called without the runner's turn.

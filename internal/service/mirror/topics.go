@@ -61,7 +61,7 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 
 // refreshSettings forgets the settings of a topic if the source has another error than a missing right.
 func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
-	found, err := r.readSettings(ctx, topics, plan.SettingsToRead)
+	found, err := readSettings(ctx, r.source, topics, plan.SettingsToRead)
 	if err != nil {
 		return err
 	}
@@ -94,9 +94,10 @@ func (e *topicErrors) err() error {
 	return e.first
 }
 
-// createTopics makes the mirrors whose settings have been read.
+// createTopics makes the mirrors whose settings have been read. It returns when this broker's metadata has them.
 func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
 	var errs topicErrors
+	var made []string
 	for len(topics) > 0 {
 		req := &kmsg.CreateTopicsRequest{TimeoutMillis: changeTimeoutMs, ValidateOnly: validateOnly}
 		for records := 0; len(topics) > 0 && (records == 0 || records+recordsPerTopic+int(w.Source[topics[0]].Partitions) <= maxRecords); topics = topics[1:] {
@@ -125,6 +126,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		}
 		for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
 			if t.ErrorCode == 0 && !validateOnly {
+				made = append(made, t.Topic)
 				r.log.Info("a mirror was made", slog.String("topic", t.Topic))
 			}
 			if t.ErrorCode != kerr.TopicAlreadyExists.Code { // The next look sees whether it is a mirror.
@@ -132,7 +134,16 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 			}
 		}
 	}
-	return errs.err()
+	if len(made) == 0 {
+		return errs.err()
+	}
+	return errors.Join(errs.err(), await(ctx, requestTimeout, func() error {
+		local := r.localTopics()
+		if i := slices.IndexFunc(made, func(name string) bool { return !local[name].Link.IsSet() }); i >= 0 {
+			return fmt.Errorf("the new topic %s has not reached broker %d", made[i], r.node.ID)
+		}
+		return nil
+	}))
 }
 
 func (r *runner) growTopics(ctx context.Context, w plan.World) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/compare"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -129,10 +130,15 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 		return err
 	}
 	defer source.Close()
+	settings, err := readSettings(ctx, source, topics, []string{config.CleanupPolicy})
+	if err != nil {
+		return err
+	}
 	var partitions []compare.Mirrored
 	for _, name := range topics {
+		isWhole := settings[name][config.CleanupPolicy].Value == "delete"
 		for i := range w.Local[name].Partitions {
-			partitions = append(partitions, compare.Mirrored{TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link})
+			partitions = append(partitions, compare.Mirrored{TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link, IsWhole: isWhole})
 		}
 	}
 	findings, err := compare.Mirrors(ctx, source, r.local, partitions, func(p compare.Progress) {

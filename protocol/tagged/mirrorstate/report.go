@@ -25,6 +25,8 @@ type Ask struct {
 	HintsOnly bool `json:"hints_only,omitempty"`
 	// Timestamps asks for Partition.LastTimestampMs, which costs a read of each log.
 	Timestamps bool `json:"timestamps,omitempty"`
+	// Flush makes the broker first sync its replicas of mirrors, and those that have the offsets of groups.
+	Flush bool `json:"flush,omitempty"`
 }
 
 // Key names a mirror partition. A topic that is made again, or becomes a mirror again, has another SinceMs.
@@ -46,7 +48,7 @@ type Hint struct {
 // History is what earlier leaders have found out about a partition, and what the source's settings are now. A leader needs
 // it if the logs alone do not show that it may go on.
 type History struct {
-	// Stop is Diverged or Deleted if the partition has stopped for that reason, and no leader has proven it wrong since.
+	// Stop is Diverged, Stale or Deleted if the partition has stopped for that reason, and no leader has proven it wrong since.
 	Stop   Reason `json:"stop,omitempty"`
 	Detail string `json:"detail,omitempty"`
 	// Proven is true if a leader has seen that the log agrees with the source's.
@@ -57,6 +59,8 @@ type History struct {
 
 	Cleanup         Cleanup       `json:"cleanup,omitempty"`
 	DeleteRetention time.Duration `json:"delete_retention"`
+	// WasCompacted is true if the source has compacted the topic at any time since the mirror began.
+	WasCompacted bool `json:"was_compacted,omitempty"`
 }
 
 // Cleanup says whether the source compacts a topic. It is empty if the source does not tell.
@@ -98,6 +102,7 @@ type Partition struct {
 	// The source has deleted the offsets from MissedFrom up to MissedTo before they were copied.
 	MissedFrom      int64 `json:"missed_from,omitempty"`
 	MissedTo        int64 `json:"missed_to,omitempty"`
+	HasHole         bool  `json:"has_hole,omitempty"` // The leader's log is damaged, and not repaired yet.
 	NeedsHistory    bool  `json:"needs_history,omitempty"`
 	LastTimestampMs int64 `json:"last_timestamp_ms,omitempty"`
 }

@@ -93,6 +93,11 @@ func TestClientsCannotChangeAMirror(t *testing.T) {
 		if _, err := replace.RequestWith(b.ctx(), b.cl.Raw); err != nil || b.setting("t", "moldau.mirror") == "" {
 			t.Errorf("the link is gone, or %v", err)
 		}
+		unlink := client.SettingChanges{}
+		unlink.Add(client.TopicResource("t"), "moldau.mirror", nil)
+		if err := b.cl.ChangeSettings(b.ctx(), unlink); err == nil || !strings.Contains(err.Error(), "Only the command moldau mirror") {
+			t.Errorf("the removal of the link gives %v", err)
+		}
 		b.must(b.alter("t", "flush.messages=1"))
 		a.produce("t", "k=w")
 		b.awaitSame(a, "t")
@@ -191,10 +196,6 @@ func TestTrap12InvalidBatches(t *testing.T) {
 		"a bit has flipped":          func(b batch.Batch) { b[len(b)-2] ^= 1 },
 		"it overlaps":                func(b batch.Batch) { b.SetBaseOffset(0) },
 		"it is far away":             func(b batch.Batch) { b.SetBaseOffset(1 << 50) },
-		"its producer id is the highest": func(b batch.Batch) {
-			binary.BigEndian.PutUint64(b[43:], 1<<63-1)
-			b.UpdateCRC()
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -30,22 +32,39 @@ func TestTrap1NewProducerHasAnIDOfTheSource(t *testing.T) {
 	})
 }
 
+// The third cluster mirrors the promoted one, either from the beginning or after it has mirrored the lost one.
 func TestTrap2ChainWithEqualProducerIDs(t *testing.T) {
-	withMirror(t, 1, "", func(a, b *cluster) {
-		a.begin("x", "t", "k=open")
-		b.awaitSame(a, "t")
-		c := a.world.start("c", 1).mirror("b")
-		c.awaitSame(a, "t")
-		a.kill()
-		b.promoteAfterLoss("a")
-		b.begin("x", "t", "k=new")(true)
-		c.awaitRecords("t", committed, "2:k=new")
-		c.expectVerified("b")
-		if producers, err := c.cl.DescribeProducers(c.ctx(), nil); err != nil || len(producers.SortedProducers()) != 2 ||
-			producers.SortedProducers()[1].ProducerID-producers.SortedProducers()[0].ProducerID != 1<<48 {
-			t.Errorf("c has the producers %+v, %v", producers, err)
-		}
-	})
+	for _, first := range []string{"b", "a"} {
+		t.Run("first from "+first, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				for range 3 { // The old producer has the higher epoch.
+					a.begin("x", "t", "")
+				}
+				a.begin("x", "t", "k=open")
+				b.awaitSame(a, "t")
+				c := a.world.start("c", 3).mirror(first)
+				c.awaitSame(a, "t")
+				a.kill()
+				b.promoteAfterLoss("a")
+				if first == "a" {
+					b.must(os.WriteFile(filepath.Join(b.dir, "a"), []byte("bootstrap.servers=b1:9092"), 0o600))
+					c.await(func() error {
+						_, err := c.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+						return err
+					})
+				}
+				b.begin("x", "t", "k=new")(true)
+				b.begin("x", "t", "k=aborted")(false)
+				c.awaitRecords("t", committed, "2:k=new")
+				c.kill(c.leader("t"))
+				c.awaitSame(b, "t")
+				c.expectVerified(first)
+				if producers, err := c.start().cl.DescribeProducers(c.ctx(), nil); err != nil || len(producers.SortedProducers()) != 1 {
+					t.Errorf("the two producers do not have the same id: %+v, %v", producers, err)
+				}
+			})
+		})
+	}
 }
 
 func TestPlannedPromotionRefuses(t *testing.T) {
@@ -257,5 +276,63 @@ func TestSidesChangeAndChangeBack(t *testing.T) {
 			}
 		}
 		to.expectVerified(from.name)
+	})
+}
+
+func TestMirrorThatBeginsLaterIsNotPromoted(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1 k=2")
+		b := w.start("b", 1).mirror("a")
+		b.do(mirrorstate.Promote, "a")
+		w.must(b.tryDeleteRecords("t", 0, 2))
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		w.must(err)
+		b.awaitText("a", "t-0 begins at offset 2 here, and at 0 at the source")
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"}, "begins at offset 2")
+		w.must(a.tryProduce("t", 0, "3"))
+		b.do(mirrorstate.Recopy, "a")
+		b.awaitSame(a, "t")
+		b.do(mirrorstate.Promote, "a")
+	})
+}
+
+func TestTopicOfTheSameNameHoldsGroupsAndPromotion(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.createTopic("out", 1)
+		a.createTopic("out", 1)
+		a.produce("t", "k=in")
+		a.produce("out", "k=out")
+		a.commit("g", "t", 1)
+		b.expectOffsetStays("g", "t", -1)
+		b.expectRefusal(promoteA, "other topics of these names: out")
+	})
+}
+
+func TestPromotionDeletesWhatTheSourceHasDeleted(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 0)
+		b.awaitOffset("g", "t", 0)
+		a.commit("g", "t", 1)
+		a.must(a.tryDeleteRecords("t", 0, 1))
+		b.do(mirrorstate.Promote, "a")
+		b.must(b.compareWith(a, "t", 0))
+	})
+}
+
+// The old side's last records were never synced. Without their markers it would abort what the new side has committed.
+func TestOldSideLosesPowerAfterTheChange(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		end := a.begin("x", "t", "k=0")
+		a.stop()
+		a.start()
+		end(true)
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"})
+		b.must(err)
+		a.setCut(true)
+		a.cutPower()
+		a.start().awaitRecords("t", committed, "0:k=0")
 	})
 }

@@ -53,7 +53,6 @@ func TestSeeds(t *testing.T) {
 	})
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
 			inWorld(t, func(w *world) {
 				s := newSim(w, seed)
 				s.play()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -28,19 +29,24 @@ type oracle struct {
 
 	// These stay, because they describe the records of the pipeline.
 	mayRepeat, maySkip bool
+	hasEverLost        bool
 }
 
 // history has the records of each partition at both isolation levels, also those that were deleted later.
 type history map[client.TopicPartition][2][]record
 
 func (o *oracle) reset() {
-	*o = oracle{histories: []history{{}}, ends: map[client.TopicPartition]int64{}, settledAt: time.Now(), mayHaveMissed: true, mayRepeat: o.mayRepeat, maySkip: o.maySkip}
+	*o = oracle{
+		histories: []history{{}}, ends: map[client.TopicPartition]int64{}, settledAt: time.Now(), mayHaveMissed: true,
+		mayRepeat: o.mayRepeat, maySkip: o.maySkip, hasEverLost: o.hasEverLost,
+	}
 }
 
 func (o *oracle) current() history { return o.histories[len(o.histories)-1] }
 
 func (o *oracle) onSourceLoss() {
-	o.histories, o.hasLost, o.mayRepeat, o.maySkip = append(o.histories, maps.Clone(o.current())), true, true, true
+	o.histories, o.hasLost, o.hasEverLost = append(o.histories, maps.Clone(o.current())), true, true
+	o.mayRepeat, o.maySkip = true, true
 }
 
 func (o *oracle) onTargetLoss() {
@@ -192,7 +198,12 @@ func (s *sim) heal() {
 // recopyStopped does what the runbook says. It returns an error while a partition does not copy.
 func (s *sim) recopyStopped() error {
 	var problem error
-	for _, p := range s.target.status(s.source.name).Partitions {
+	status := s.target.status(s.source.name)
+	if text := fmt.Sprint(status.Problems); s.hasEverLost && strings.Contains(text, "recopy") { // The power cut has undone a purge.
+		s.onTargetLoss()
+		return cmp.Or(s.command(mirrorstate.Recopy), errors.New(text))
+	}
+	for _, p := range status.Partitions {
 		if p.Reason != "" {
 			problem = fmt.Errorf("%s-%d is %s: %s", p.Topic, p.Index, p.Reason, p.Detail)
 		}
@@ -246,7 +257,8 @@ func (s *sim) compareEnds() error {
 		}
 	}
 	if here, there := s.target.offsetsIn(), s.source.offsetsIn(); here != there {
-		return fmt.Errorf("the group has the offsets %v here, and %v at the source", here, there)
+		status := s.target.status(s.source.name)
+		return fmt.Errorf("the group has the offsets %v here, and %v at the source; moved: %v; %s %v", here, there, status.MovedGroups, status.HeldBy, status.Problems)
 	}
 	return nil
 }

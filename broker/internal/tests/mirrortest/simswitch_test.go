@@ -151,7 +151,7 @@ func (s *sim) loseSource() bool {
 	for p, logs := range s.look(s.target).logs {
 		stranded[p] = [2][]record{logs[uncommitted].records}
 	}
-	s.histories, s.hasLost, s.mayBeAhead = slices.Insert(s.histories, 0, stranded), true, true
+	s.histories, s.hasLost, s.hasEverLost, s.mayBeAhead = slices.Insert(s.histories, 0, stranded), true, true, true
 	s.settle()
 	return true
 }

@@ -108,6 +108,7 @@ func (s *sim) changeTable() {
 // offsetsIn returns the pipeline's offsets in the topic in, with 0 for none.
 func (c *cluster) offsetsIn() (at [2]int64) {
 	c.await(func() error {
+		_, _, _ = c.leaderOf("in", 0) // Only new metadata makes franz-go give up a dead coordinator.
 		offsets, err := c.cl.FetchOffsets(c.ctx(), pipelineGroup)
 		for i := range at {
 			o, _ := offsets.Lookup("in", int32(i))

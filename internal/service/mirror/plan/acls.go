@@ -18,6 +18,8 @@ import (
 func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []client.ACL) {
 	mirrors := w.Mirrors()
 	others := slices.DeleteFunc(slices.Collect(maps.Keys(w.Local)), func(name string) bool { return w.IsMirror(name) || w.Topics[name].IsPromoted() })
+	chosenTopics, _ := NewPattern(w.Spec.Choice.Topics) // Both were checked before they were stored.
+	chosenGroups, _ := NewPattern(w.Spec.Choice.Groups)
 	for _, a := range source {
 		names, pattern := groups, w.Spec.Choice.Groups
 		if a.Resource == kmsg.ACLResourceTypeTopic {
@@ -27,10 +29,11 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 			continue
 		}
 		_, isListed := slices.BinarySearch(names, a.Name)
-		chosenGroups, _ := NewPattern(w.Spec.Choice.Groups) // It was checked before it was stored.
 		switch {
 		case !a.Prefix && a.Name != "*":
-			if isListed || a.Resource == kmsg.ACLResourceTypeGroup && chosenGroups.Matches(a.Name) {
+			// A denial must be here before its topic, because a prefix may allow that topic at once.
+			isAhead := a.Deny && chosenTopics.MatchesTopic(a.Name) && w.Local[a.Name].Partitions == 0
+			if isListed || a.Resource == kmsg.ACLResourceTypeGroup && chosenGroups.Matches(a.Name) || a.Resource == kmsg.ACLResourceTypeTopic && isAhead {
 				wanted = append(wanted, a)
 			}
 		case a.Prefix && coversPrefix(pattern, a.Name) && (a.Resource == kmsg.ACLResourceTypeGroup ||
@@ -49,8 +52,25 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 			}
 		}
 	}
+	wanted = append(wanted, denialsOfPrefixes(wanted, source)...)
 	slices.SortFunc(wanted, client.ACL.Compare)
 	return slices.Compact(wanted), left
+}
+
+// denialsOfPrefixes narrows each wider denial to the prefixes that are allowed. Those also cover names that do not exist yet.
+func denialsOfPrefixes(wanted, source []client.ACL) (denials []client.ACL) {
+	for _, denial := range source {
+		if !denial.Deny || !denial.Prefix && denial.Name != "*" {
+			continue
+		}
+		for _, a := range wanted {
+			if narrow := denial; a.Prefix && !a.Deny && a.Resource == denial.Resource && covers(denial, a.Name) {
+				narrow.Name, narrow.Prefix = a.Name, true
+				denials = append(denials, narrow)
+			}
+		}
+	}
+	return denials
 }
 
 func covers(a client.ACL, name string) bool {
@@ -72,7 +92,7 @@ func coversPrefix(pattern, prefix string) bool {
 }
 
 // ChangeACLs compares the wanted ACLs with those of this cluster. made has those that the mirror has created; it deletes
-// no others, and none of a promoted topic. The caller must store keep before it creates any.
+// no others. A promoted topic keeps its rights. The caller must store keep before it creates any.
 func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep []client.ACL) {
 	set := func(acls []client.ACL) map[client.ACL]bool {
 		has := map[client.ACL]bool{}
@@ -92,9 +112,17 @@ func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep
 	}
 	promoted := slices.DeleteFunc(slices.Collect(maps.Keys(w.Topics)), func(name string) bool { return !w.Topics[name].IsPromoted() || w.IsMirror(name) })
 	for _, a := range made {
-		isOwn := a.Resource == kmsg.ACLResourceTypeTopic && slices.ContainsFunc(promoted, func(name string) bool { return covers(a, name) })
-		if !isWanted[a] && isLocal[a] && !isOwn {
-			remove, keep = append(remove, a), append(keep, a)
+		isOfTopic := a.Resource == kmsg.ACLResourceTypeTopic
+		if isWanted[a] || !isLocal[a] || isOfTopic && !a.Prefix && slices.Contains(promoted, a.Name) {
+			continue
+		}
+		remove, keep = append(remove, a), append(keep, a)
+		for _, name := range promoted {
+			if narrow := a; isOfTopic && covers(a, name) {
+				if narrow.Name, narrow.Prefix = name, false; !isLocal[narrow] {
+					create = append(create, narrow)
+				}
+			}
 		}
 	}
 	slices.SortFunc(keep, client.ACL.Compare)

@@ -3,6 +3,7 @@ package plan
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
 )
@@ -11,6 +12,9 @@ import (
 type Offset struct {
 	At       int64
 	Metadata string
+	// Only an offset of this cluster has one of these two, and not that of a share group.
+	IsCopy   bool  // A mirror has committed it.
+	CommitMs int64 // When anybody else has.
 }
 
 // NoOffset stands for the offset of a group that has none.
@@ -27,8 +31,7 @@ func (o Offsets) Keep(keep func(topic string, index int32) bool) {
 	})
 }
 
-// Group lets the coordinator tell its own commits from those of a group that has moved here. It is stored before each
-// commit, so that holds after a crash, too.
+// Group says where a group has moved here. It is stored before each commit, so that holds after a crash, too.
 type Group map[string]*GroupTopic
 
 // GroupTopic has the positions of a group in one mirror.
@@ -39,16 +42,19 @@ type GroupTopic struct {
 
 // Position is the state of a group in one partition.
 type Position struct {
-	// Here is the offset that was last seen in this cluster. Sent has those that may have been committed over it since.
+	// Here is the offset that was last seen in this cluster. Sent has those that may have been committed over it since,
+	// for a share group, whose offsets do not tell who has set them.
 	Here int64   `json:"here"`
 	Sent []int64 `json:"sent,omitempty"`
 	// Moved is true if Here is the group's own. It stays until the source's offset is no longer Source.
 	Moved  bool  `json:"moved,omitempty"`
 	Source int64 `json:"source,omitempty"`
 
-	metadata string
-	isSeen   bool // By this coordinator.
-	movedIn  int  // The round that has read Source. Earlier ones have older offsets.
+	metadata    string
+	isSeen      bool      // By this coordinator.
+	movedIn     int       // The round that has read Source. Earlier ones have older offsets.
+	refusals    int       // Of commits in a row.
+	committedAt time.Time // The beginning of the last round whose commit was answered.
 }
 
 // maxSent is how many commits in a row may have an unclear outcome.
@@ -59,10 +65,14 @@ type Groups struct {
 	ByName map[string]Group
 	// Changed has the groups that the caller must store before it commits.
 	Changed map[string]bool
+
+	retention time.Duration
 }
 
-// NewGroups returns Groups without any.
-func NewGroups() *Groups { return &Groups{map[string]Group{}, map[string]bool{}} }
+// NewGroups returns Groups without any. retention is this cluster's offsets.retention.minutes.
+func NewGroups(retention time.Duration) *Groups {
+	return &Groups{map[string]Group{}, map[string]bool{}, retention}
+}
 
 func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) *Position {
 	if t := g.ByName[group][p.Topic]; t != nil && t.SinceMs == sinceMs {
@@ -81,10 +91,10 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 			}
 			sinceMs := round.Topics[p.Topic].SinceMs
 			at := g.position(name, p, sinceMs)
-			if at == nil { // The source counts, also over an older offset here. That repeats records at worst.
+			if at == nil {
 				at = g.add(name, p, sinceMs, here.At)
 			}
-			if at.observe(here, source.At, round.Number) {
+			if at.observe(here, source.At, round.Number, sinceMs) {
 				g.Changed[name] = true
 			}
 		}
@@ -105,20 +115,20 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 }
 
 // observe reports whether the stored position has become wrong.
-func (at *Position) observe(here Offset, source int64, round int) (changed bool) {
-	wasSeen := at.isSeen
+func (at *Position) observe(here Offset, source int64, round int, sinceMs int64) (changed bool) {
+	wasSeen, isOwn := at.isSeen, here.CommitMs >= sinceMs
 	at.isSeen, at.metadata = true, here.Metadata
 	switch {
-	case here.At == at.Here:
-		return false
-	case slices.Contains(at.Sent, here.At):
+	case here.IsCopy, here.CommitMs > 0 && !isOwn && !at.Moved, slices.Contains(at.Sent, here.At): // An offset from before the mirror gives way, too.
 		changed, at.Moved = at.Moved, false
-	case !at.Moved && (here.At == NoOffset || !wasSeen && here.At < at.Here):
+	case here.At == at.Here && (at.Moved || !isOwn):
+		return false
+	case !at.Moved && !isOwn && (here.At == NoOffset || !wasSeen && here.At < at.Here):
 		changed = true // The offset has expired, or a power cut or a restore has taken the last commits.
 	default:
 		// While a moved group works, a new coordinator comes to the same result from the stored position.
 		changed = !at.Moved || at.Source != source
-		at.Moved, at.Source, at.movedIn = true, source, round
+		at.Moved, at.Source, at.movedIn, at.refusals = true, source, round, 0
 	}
 	at.Here, at.Sent = here.At, nil
 	return changed
@@ -131,6 +141,7 @@ type Commit struct {
 
 	If       int64
 	position *Position
+	began    time.Time
 }
 
 // Due returns the commits of a round by group. limit returns the highest offset for a partition, or a negative one to
@@ -139,20 +150,51 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 	due := map[string][]Commit{}
 	for name, offsets := range round.Offsets {
 		for p, source := range offsets {
-			at, want := g.position(name, p, round.Topics[p.Topic].SinceMs), Offset{min(source.At, limit(p)), source.Metadata}
+			at, want := g.position(name, p, round.Topics[p.Topic].SinceMs), Offset{At: min(source.At, limit(p)), Metadata: source.Metadata}
 			switch {
 			case at == nil || !at.isSeen || want.At < 0:
 			case at.Moved && (round.Number <= at.movedIn || source.At == at.Source):
-			case want.At == at.Here && (want.Metadata == at.metadata || at.Moved):
+			// An offset that does not change is committed again now and then. It would otherwise expire, perhaps during a disaster.
+			case want.At == at.Here && (at.Moved || want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4):
+				at.refusals = 0
 			default:
-				if !slices.Contains(at.Sent, want.At) {
+				if round.Share[name] && !slices.Contains(at.Sent, want.At) {
 					at.Sent, g.Changed[name] = append(at.Sent[max(len(at.Sent)+1-maxSent, 0):], want.At), true
 				}
-				due[name] = append(due[name], Commit{p, want, at.Here, at})
+				due[name] = append(due[name], Commit{p, want, at.Here, at, round.Began})
 			}
 		}
 	}
 	return due
+}
+
+// Unplaced returns commits of the log start for the groups that still wait for their first offset in some of the sorted
+// topics. Without an offset, a consumer would begin at the end. The round has only the links of those topics.
+func (g *Groups) Unplaced(w World, reports Reports, topics []string) (*Round, map[string][]Commit) {
+	round, due := &Round{Topics: map[string]RoundTopic{}}, map[string][]Commit{}
+	for _, name := range topics {
+		round.Topics[name] = RoundTopic{SinceMs: w.Local[name].Link.SinceMs}
+	}
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if t, isChosen := round.Topics[p.Topic]; isChosen && at.Here == NoOffset && !at.Moved {
+			due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(p.Topic, p.Partition, t.SinceMs).Start, 0)}, NoOffset, at, time.Time{}})
+		}
+	})
+	return round, due
+}
+
+// Relink keeps the groups that have moved here when a mirror gets a new link, because its source was restored.
+func (g *Groups) Relink(topic string, sinceMs int64) {
+	for name, group := range g.ByName {
+		if t := group[topic]; t != nil {
+			t.SinceMs, g.Changed[name] = sinceMs, true
+			for _, at := range t.Partitions {
+				if at.Moved { // The next round then takes the restored offset as the one that the group has left behind.
+					at.Here = NoOffset
+				}
+			}
+		}
+	}
 }
 
 // Mark returns the high watermark of a partition, or mirrorstate.Unknown.
@@ -163,18 +205,31 @@ func (r *Round) Mark(p client.TopicPartition) int64 {
 	return -1
 }
 
+// offset may be called on a nil round.
+func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has bool) {
+	if r != nil {
+		o, has = r.Offsets[group][p]
+	}
+	return o, has
+}
+
 // OnCommitted says that a commit has succeeded.
 func (c Commit) OnCommitted() {
 	at := c.position
-	at.Here, at.metadata, at.Sent, at.Moved = c.At, c.Metadata, nil, false
+	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
 }
 
 // OnRefused says that a commit has certainly not happened, because the group has members or another offset. newest is
 // the newest round.
 func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 	at := c.position
-	at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return o == c.At }), true
-	if source, has := newest.Offsets[group][c.TopicPartition]; at.Moved && has { // It must not go back when its members restart.
+	if at.committedAt = c.began; c.At != at.Here {
+		at.refusals++
+	}
+	if slices.Contains(at.Sent, c.At) || at.Moved {
+		at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return o == c.At }), true
+	}
+	if source, has := newest.offset(group, c.TopicPartition); at.Moved && has { // It must not go back when its members restart.
 		at.Source, at.movedIn = source.At, newest.Number
 	}
 }
@@ -201,6 +256,30 @@ func (g *Groups) Moved() (names []string) {
 			names = append(names, name)
 		}
 	})
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// Behind lists the groups that keep an old copy of an offset in some topics, because they have members here. Their last commits
+// were refused that many times. Nil means all topics. Both lists are sorted.
+func (g *Groups) Behind(topics []string, times int) (names []string) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if _, found := slices.BinarySearch(topics, p.Topic); !at.Moved && at.refusals >= times && (found || topics == nil) {
+			names = append(names, name)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// Orphans lists the groups that have a copied offset which the source no longer has, sorted.
+func (r *Round) Orphans(local Offsets) (names []string) {
+	for name, offsets := range local {
+		for p, here := range offsets {
+			_, isMirror := r.Topics[p.Topic]
+			if _, has := r.Offsets[name][p]; here.IsCopy && isMirror && !has {
+				names = append(names, name)
+			}
+		}
+	}
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 

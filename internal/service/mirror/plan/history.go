@@ -14,6 +14,8 @@ type Topic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
+	// WasCompacted is that of a mirrorstate.History.
+	WasCompacted bool `json:"was_compacted,omitempty"`
 }
 
 // Progress is the stored part of a mirrorstate.History.
@@ -40,23 +42,26 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt t
 	was := t.progress(p.Index)
 	next := was
 	switch {
-	case p.Reason == mirrorstate.Diverged, p.Reason == mirrorstate.Deleted && link.Topic == "":
+	case p.Reason == mirrorstate.Diverged, p.Reason == mirrorstate.Stale, p.Reason == mirrorstate.Deleted && link.Topic == "":
 		if was.Stop != p.Reason {
 			next.Stop, next.Detail = p.Reason, p.Detail
 		}
+	case was.Stop == mirrorstate.Stale && (p.Reason != "" || p.Lag() != 0): // Only records without a gap prove it wrong.
 	case p.Proven:
 		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
 	}
 	// An eighth costs few writes, and leaves most of the time for an outage.
 	cleanup, retention := cleanupOf(source)
-	if at := askedAt.Add(-p.SyncedAgo); cleanup != mirrorstate.NotCompacted && p.SyncedAgo >= 0 &&
+	isNews := cleanup == mirrorstate.Compacted && !t.WasCompacted
+	t.WasCompacted = t.WasCompacted || isNews
+	if at := askedAt.Add(-p.SyncedAgo); (cleanup != mirrorstate.NotCompacted || t.WasCompacted) && p.SyncedAgo >= 0 &&
 		at.Sub(time.UnixMilli(max(was.SyncedAt.UnixMilli(), link.SinceMs))) > retention/8 {
 		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
 	} else if link.Adopted && was.SyncedAt.IsZero() && p.SyncedAgo >= 0 {
 		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
 	}
 	if next == was {
-		return false
+		return isNews
 	}
 	if t.Partitions == nil {
 		t.Partitions = map[int32]*Progress{}
@@ -80,7 +85,7 @@ func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention
 // History returns what a leader has asked for. source has the copied settings, or is nil if the source does not tell them.
 func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string]string, p mirrorstate.Partition) *mirrorstate.History {
 	was := t.progress(p.Index)
-	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown}
+	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown, WasCompacted: t.WasCompacted}
 	h.Cleanup, h.DeleteRetention = cleanupOf(source)
 	switch {
 	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -69,6 +70,37 @@ func (r *Round) Unequal(reports Reports, topics []string) string {
 		}
 	}
 	return ""
+}
+
+// Lacking lists those of the topics whose mirrors lack records that the source has, and that no fetch will bring: at
+// their start, for example after a restore, or in a hole. Nil means all topics. The text describes the first case.
+func (r *Round) Lacking(reports Reports, topics []string) (lacking []string, text string) {
+	if topics == nil {
+		topics = slices.Sorted(maps.Keys(r.Topics))
+	}
+	for _, name := range topics {
+		for i, start := range r.Topics[name].Starts {
+			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.HasHole {
+				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d is damaged here, which another replica may still repair", name, i))
+			} else if start >= 0 && p.Start > start {
+				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d begins at offset %d here, and at %d at the source", name, i, p.Start, start))
+			}
+		}
+	}
+	return slices.Compact(lacking), text
+}
+
+// StartHints returns, by broker, the hints that move the log starts of the topics to those of the round.
+func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrorstate.Hint {
+	hints := map[int32][]mirrorstate.Hint{}
+	for _, name := range topics {
+		for i, start := range r.Topics[name].Starts {
+			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.Start < start {
+				hints[p.Broker] = append(hints[p.Broker], mirrorstate.Hint{Key: p.Key, Start: start})
+			}
+		}
+	}
+	return hints
 }
 
 // Changed returns "" if the source has the same ends and offsets for the topics in a later round. Otherwise it says what has changed.

@@ -51,11 +51,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 				break
 			}
 		}
-		if !b.MarkMirrored() {
-			eff = p.refuseBatch(p.end, fmt.Errorf("its producer id %d is too high", b.ProducerID()))
-			break
-		}
-		switch {
+		switch b.MarkMirrored(); {
 		case b.IsFiller():
 			out.addCopy(appendFillers(nil, p.end, b.NextOffset()))
 		case b.BaseOffset() > p.end || batch.IsOldMessage(rest):
@@ -110,10 +106,12 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64) (bool, Effe
 	switch h := p.history; {
 	case offset-p.end > maxGap:
 		return false, p.refuseBatch(p.end, fmt.Errorf("it begins only at offset %d", offset))
-	case log.isEmpty(), h == nil && isRecent(log.DeleteRetention):
+	case log.isEmpty(), h == nil && isRecent(min(log.DeleteRetention, maxBlindTime)): // Later, the source may have a shorter retention.
 	case h == nil:
 		return false, p.waitForHistory()
-	case h.Cleanup != mirrorstate.NotCompacted && !isRecent(h.DeleteRetention):
+	case h.Stop == mirrorstate.Stale: // A longer retention brings no tombstone back.
+		return false, p.stopWith(stop{h.Stop, h.Detail})
+	case (h.Cleanup != mirrorstate.NotCompacted || h.WasCompacted) && !isRecent(h.DeleteRetention):
 		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
 			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)})
 	}

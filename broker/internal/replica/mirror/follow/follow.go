@@ -107,7 +107,7 @@ func New(isAdopted bool) *Partition {
 
 // Connect says that the next fetch goes to another leader, or over another connection.
 func (p *Partition) Connect(isIdentified bool) {
-	p.isIdentified = isIdentified
+	p.isIdentified, p.history = isIdentified, nil // The source's settings may have changed since the last contact.
 	p.beginAnchor()
 }
 

@@ -1,0 +1,155 @@
+package mirrortest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the cases in which the offsets of a group differ between the clusters.
+
+func (c *cluster) choose(source string, choice mirrorstate.Choice) {
+	c.t.Helper()
+	_, err := c.try(mirrorstate.Command{Action: mirrorstate.Start, Source: source, Choice: choice})
+	c.must(err)
+}
+
+// awaitText waits until the problems or the notes of a source have a text.
+func (c *cluster) awaitText(source, text string) {
+	c.t.Helper()
+	c.await(func() error {
+		if s := c.status(source); !strings.Contains(fmt.Sprint(s.Problems, s.Notes), text) {
+			return fmt.Errorf("no %q in %+v", text, s)
+		}
+		return nil
+	})
+}
+
+func TestOwnOffsetsStayWhenTheChoiceChanges(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1 k=2 k=3")
+		a.commit("known", "t", 1)
+		b.awaitOffset("known", "t", 1)
+		b.commit("known", "t", 3)
+		b.choose("a", mirrorstate.Choice{Topics: ".*"})
+		a.commit("new", "t", 4)
+		b.commit("new", "t", 2)
+		sleep(3 * time.Second)
+		b.mirror("a")
+		b.expectOffsetStays("known", "t", 3)
+		b.expectOffsetStays("new", "t", 2)
+	})
+}
+
+func TestCopyThatAPowerCutBringsBackIsNoMove(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1 k=2 k=3")
+		a.commit("g", "t", 4)
+		b.awaitOffset("g", "t", 4)
+		b.stop()
+		b.start()
+		for _, offset := range []int64{1, 2} {
+			a.commit("g", "t", offset)
+			b.awaitOffset("g", "t", offset)
+		}
+		a.setCut(true)
+		b.cutPower()
+		b.start().awaitOffset("g", "t", 4)
+		a.setCut(false)
+		b.awaitOffset("g", "t", 2)
+	})
+}
+
+func TestPromotionSyncsTheOffsets(t *testing.T) {
+	withMirror(t, 3, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 1)
+		b.do(mirrorstate.Promote, "a")
+		b.cutPower()
+		b.start().awaitOffset("g", "t", 1)
+		b.awaitRecords("t", committed, "0:k=0 1:k=1")
+	})
+}
+
+func TestOffsetThatTheSourceHasDeletedIsNamed(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		_, err := a.cl.DeleteGroup(a.ctx(), "g")
+		a.must(err)
+		b.awaitText("a", "that the source has deleted: g")
+		if reply := b.do(mirrorstate.Promote, "a"); !strings.Contains(fmt.Sprint(reply.Notes), "that the source has deleted: g") {
+			t.Errorf("the notes are %q", reply.Notes)
+		}
+	})
+}
+
+func TestGroupWithMembersHereCannotGetItsOffsets(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("other", 1)
+		a.produce("t", "k=0 k=1")
+		a.produce("other", "k=0")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		member, _ := b.join("g", "other")
+		a.commit("g", "t", 2)
+		b.awaitText("a", "cannot get their newer offsets of the source: g")
+		b.expectRefusal(promoteA, "cannot get their newer offsets of the source: g")
+		member.Close()
+		b.do(mirrorstate.Promote, "a")
+		b.awaitOffset("g", "t", 2)
+	})
+}
+
+func TestCopiedOffsetDoesNotExpire(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.commit("g", "t", 0)
+		b := w.start("b", 1, "offsets.retention.minutes=1 offsets.retention.check.interval.ms=1000").mirror("a")
+		b.awaitOffset("g", "t", 0)
+		sleep(50 * time.Second)
+		w.setCut(true)
+		sleep(20 * time.Second)
+		b.expectOffsetStays("g", "t", 0)
+	})
+}
+
+// The group has no offset here yet, so it needs all records, and must not begin at the end.
+func TestDisasterBeforeTheFirstRoundOfAGroup(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("out", 1)
+		a.produce("t", "k=0 k=1")
+		a.begin("x", "out", "k=open")
+		b.awaitSame(a, "t", "out")
+		a.commit("g", "t", 1)
+		a.must(a.tryDeleteRecords("t", 0, 1))
+		b.expectOffsetStays("g", "t", -1)
+		a.kill()
+		b.promoteAfterLoss("a")
+		b.awaitOffset("g", "t", 0)
+		b.awaitRecords("t", committed, "0:k=0 1:k=1")
+	})
+}
+
+func TestRoundsOutliveAGroupCoordinator(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 3)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+		b := w.start("b", 3).mirror("a")
+		for offset, c := range []*cluster{a, b, a, b, b, b} {
+			a.commit("g", "t", int64(offset))
+			b.awaitOffset("g", "t", int64(offset))
+			a.start()
+			b.start()
+			sleep(5 * time.Second)
+			c.stop(c.leader("__consumer_offsets"))
+			c.cl = c.client()
+		}
+	})
+}

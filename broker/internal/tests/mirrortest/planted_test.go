@@ -1,0 +1,56 @@
+package mirrortest
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/moldau-broker/moldau/broker/internal/tests/planted"
+)
+
+const follow, plan = "broker/internal/replica/mirror/follow/", "internal/service/mirror/plan/"
+
+// In a replacement, CODE is the original code, and FAULT is true if the fault is switched on. The name begins with the
+// invariant that the fault breaks.
+var faults = []struct{ name, file, code, replacement string }{
+	{
+		"M1 a gap takes the place of a compressed batch", follow + "copy.go",
+		"case b.IsFiller():", "case b.IsFiller() || FAULT && b.Codec() != 0:",
+	},
+	{"M2 any anchor agrees", follow + "anchor.go", "if at < 0 {", "if at < 0 || FAULT {"},
+	{"M3 a leader lets producers in", "broker/internal/replica/mirrored.go", "link.IsSet() {\n\t\treturn &MirrorError", "link.IsSet() && !FAULT {\n\t\treturn &MirrorError"},
+	{"M4 producer ids stay", "protocol/batch/mirror.go", "id >= 0 && !IsMirroredProducer(id)", "CODE && !(FAULT && !b.IsTransactional())"},
+	{"M5 a round does not wait for open transactions", plan + "rounds.go", "p.Stable >= mark:", "(p.Stable >= mark || FAULT && p.Committed >= mark):"},
+	{"M5 a round does not wait for the output", plan + "rounds.go", "for i, mark := range t.Marks {", "CODE\nif FAULT && name != \"in\" { break }"},
+	{"M5 the log start follows at once", plan + "history.go", "if !isNeeded || needed >= start {", "if FAULT || !isNeeded || needed >= start {"},
+	{
+		"M6 a planned promotion leaves the last offsets out", "internal/service/mirror/promote.go",
+		"c.groups.Due(later, later.LooseLimit(reports, topics))", "map[bool]map[string][]plan.Commit{false: CODE}[FAULT]",
+	},
+	{"M7 a promotion aborts nothing", "broker/internal/replica/mirrored.go", "if !batch.IsMirroredProducer(e.ProducerID) {", "if FAULT || !batch.IsMirroredProducer(e.ProducerID) {"},
+	{"M8 each gap is passed", follow + "copy.go", "case log.isEmpty(), h == nil &&", "case FAULT, log.isEmpty(), h == nil &&"},
+}
+
+// TestPlantedFaults checks that the simulation finds a break of each invariant. Without -mirror.faults, it only checks
+// that the edits still apply to the sources.
+func TestPlantedFaults(t *testing.T) {
+	sources := planted.NewFaultInjector(t, "../../../..")
+	for _, f := range faults {
+		sources.InjectFault(f.name, f.file, f.code, f.replacement)
+	}
+	if !*plant || t.Failed() {
+		return
+	}
+	program := sources.BuildTestBinary("broker/internal/tests/mirrortest")
+	for _, f := range faults {
+		t.Run(f.name, func(t *testing.T) {
+			out, _ := program.Run(t.Context(), f.name, "-test.run=^TestSeeds$", "-test.failfast", "-mirror.seeds=400", "-mirror.log=0")
+			invariant, _, _ := strings.Cut(f.name, " ")
+			found := regexp.MustCompile(`seed (\d+) violates (\w+): `).FindStringSubmatch(string(out))
+			if found == nil {
+				t.Fatalf("not found:\n%.5000s", out)
+			}
+			t.Logf("| %s | %s | %s | %s |", invariant, f.name[len(invariant)+1:], found[1], found[2])
+		})
+	}
+}

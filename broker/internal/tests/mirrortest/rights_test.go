@@ -1,0 +1,150 @@
+package mirrortest
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// startSecured starts a node with the users admin, reader and eve. Mirrors log in there as reader.
+func (w *world) startSecured(name string) *cluster {
+	w.writeSource(name, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
+		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="reader" password="secret";`)
+	c := w.newCluster(name, 1, "moldau.users=admin:secret,reader:secret,eve:secret super.users=User:admin",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+	c.login = loginOf("admin")
+	return c.start()
+}
+
+func loginOf(user string) []kgo.Opt {
+	return []kgo.Opt{kgo.SASL(plain.Auth{User: user, Pass: "secret"}.AsMechanism())}
+}
+
+func (c *cluster) as(user string) *cluster {
+	other := *c
+	other.login = loginOf(user)
+	other.cl = other.client()
+	return &other
+}
+
+// acl takes a name that ends with a plus sign as a prefix.
+func acl(user string, op kmsg.ACLOperation, resource kmsg.ACLResourceType, name string) client.ACL {
+	name, isPrefix := strings.CutSuffix(name, "+")
+	return client.ACL{Principal: "User:" + user, Host: "*", Operation: op, Resource: resource, Name: name, Prefix: isPrefix}
+}
+
+func denial(a client.ACL) client.ACL {
+	a.Deny = true
+	return a
+}
+
+const (
+	mayRead, mayDescribe, mayAll = kmsg.ACLOperationRead, kmsg.ACLOperationDescribe, kmsg.ACLOperationAll
+	onTopic, onGroup, onCluster  = kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeCluster
+)
+
+func TestRightsOfAConsumerAreEnough(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.startSecured("a"), w.start("b", 1)
+		for _, topic := range []string{"t", "closed", "hidden"} {
+			a.createTopic(topic, 1)
+			a.produce(topic, "k=0")
+		}
+		a.commit("g", "t", 1)
+		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{acl("reader", mayRead, onTopic, "t"), acl("reader", mayDescribe, onTopic, "closed"), acl("reader", mayRead, onGroup, "g")}))
+		b.mirror("a").awaitSame(a, "t")
+		b.awaitReason("a", "closed", mirrorstate.Denied, "")
+		b.awaitText("a", "lacks DescribeConfigs")
+		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{acl("reader", mayRead, onTopic, "closed")}))
+		b.awaitOffset("g", "t", 1)
+		b.expectVerified("a")
+		if reply := b.do(mirrorstate.Promote, "a"); len(reply.Changes) != 3 || b.setting("t", "retention.ms") != "-1" {
+			t.Errorf("the reply is %+v", reply)
+		}
+	})
+}
+
+func TestRightsOnAllTopicsDoNotCoverMirrors(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.startSecured("b")
+		a.createTopic("t", 1)
+		b.mirror("a").createTopic("own", 1)
+		eve, link := b.as("eve"), b.setting("t", config.Mirror)
+
+		// The broker leaves duplicates to the controller, without a check. So it must not refuse only one of them.
+		withLink := kmsg.CreateTopicsRequestTopic{Topic: "x", NumPartitions: 1, ReplicationFactor: 1, Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: config.Mirror, Value: &link}}}
+		_, err := eve.cl.Raw.Request(w.ctx(), &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{withLink, {Topic: "x", NumPartitions: 1, ReplicationFactor: 1}}})
+		w.must(err)
+		grow := &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "own", Count: 2}, {Topic: "own", Count: 2}}}
+		mirrorstate.IfLink.Put(&grow.Topics[0].UnknownTags, "")
+		_, err = eve.cl.Raw.Request(w.ctx(), grow)
+		if w.must(err); b.has(client.TopicPartition{Topic: "x"}) || b.has(client.TopicPartition{Topic: "own", Partition: 1}) {
+			t.Error("a user without rights has made a topic or a partition")
+		}
+
+		w.must(b.cl.AddACLs(w.ctx(), []client.ACL{acl("eve", mayAll, onTopic, "*")}))
+		eve.expectRefusal(mirrorstate.Command{Action: mirrorstate.Status}, "needs the right DESCRIBE on the cluster")
+		w.must(b.cl.AddACLs(w.ctx(), []client.ACL{acl("eve", mayDescribe, onCluster, "kafka-cluster")}))
+		eve.expectRefusal(promoteA, "needs the right ALTER on the cluster")
+		if _, err := eve.cl.CreateTopic(w.ctx(), 1, 1, map[string]*string{config.Mirror: &link}, "x"); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			t.Errorf("a topic with a link gives %v", err)
+		}
+		if _, err := eve.tryRead(config.MirrorsTopic, 0, uncommitted); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+			t.Errorf("a read of the state gives %v", err)
+		}
+	})
+}
+
+func TestACLsNeverAllowMoreThanTheSource(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.startSecured("a"), w.startSecured("b")
+		prefix := acl("eve", mayRead, onTopic, "orders+")
+		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{
+			acl("reader", mayRead, onTopic, "*"), acl("reader", mayDescribe, onCluster, "kafka-cluster"), prefix, denial(acl("eve", mayRead, onTopic, "orders.secret")),
+			acl("joe", mayRead, onTopic, "orders+"), denial(acl("joe", mayRead, onTopic, "*")),
+		}))
+		add := func(topic string) {
+			a.createTopic(topic, 1)
+			a.produce(topic, "k=0")
+			b.awaitSame(a, topic)
+		}
+		eve := b.as("eve")
+		awaitAccess := func(topic string, want bool) {
+			w.await(func() error {
+				if _, err := eve.tryRead(topic, 0, uncommitted); (err == nil) != want {
+					return fmt.Errorf("eve reads %s: %w", topic, err)
+				}
+				return nil
+			})
+		}
+		b.choose("a", mirrorstate.Choice{Topics: "orders.*", ACLs: true})
+		add("orders.a")
+		awaitAccess("orders.a", true)
+		add("orders.secret")
+		if _, err := eve.tryRead("orders.secret", 0, uncommitted); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+			t.Errorf("a new topic that the source denies gives %v", err)
+		}
+		if acls, err := b.cl.ListACLs(w.ctx()); !slices.Contains(acls, denial(acl("joe", mayRead, onTopic, "orders+"))) {
+			t.Errorf("the denial for all topics does not cover the prefix: %v, %v", acls, err)
+		}
+
+		add("orders.b")
+		b.do(mirrorstate.Promote, "a", "orders.a")
+		w.must(a.cl.RemoveACLs(w.ctx(), []client.ACL{prefix}))
+		awaitAccess("orders.b", false)
+		sleep(time.Minute)
+		awaitAccess("orders.a", true)
+	})
+}
