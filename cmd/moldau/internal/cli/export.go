@@ -20,8 +20,8 @@ import (
 )
 
 type exportFlags struct {
-	to, from, until, mode, fileSize string
-	allowGaps                       bool
+	to, after, from, until, mode, fileSize string
+	allowGaps                              bool
 }
 
 func exportCommand(a *app) *cobra.Command {
@@ -36,6 +36,7 @@ The export reads up to the ends that it finds at its start, and writes _SUCCESS 
 command goes on where it stopped. See ` + DocsURL + `docs/guide/export.md.`,
 		Example: `  moldau export orders --to orders
   moldau export orders --to 's3://lake/orders/2026-12-01?region=eu-west-1' --from 2026-12-01 --until 2026-12-02
+  moldau export orders --to orders-2 --after orders
   moldau export logs --to logs --mode text --from 12h`,
 		Args: requireArgs("TOPIC"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.export(cmd, args[0], f) },
@@ -43,10 +44,11 @@ command goes on where it stopped. See ` + DocsURL + `docs/guide/export.md.`,
 	flags := c.Flags()
 	flags.StringVar(&f.to, "to", "", "an empty `place`: a directory, or s3://BUCKET/PREFIX?region=R&endpoint=https://HOST:PORT")
 	flags.StringVar(&f.from, "from", "", "begin at this `time`: a date in UTC, a time with its zone, or an age such as 12h; default: the beginning")
+	flags.StringVar(&f.after, "after", "", "begin exactly where the complete export in this `place` ends")
 	flags.StringVar(&f.until, "until", "", "end before this `time`; default: the end")
 	flags.StringVar(&f.mode, "mode", string(columns.ModeSchema), "the `kind` of values: schema if they have a schema id, text for UTF-8, raw for bytes")
 	flags.StringVar(&f.fileSize, "file-size", "128MiB", "begin a new file after this `size`")
-	flags.BoolVar(&f.allowGaps, "allow-gaps", false, "go on if retention deletes records before they are read, and list them in _SUCCESS")
+	flags.BoolVar(&f.allowGaps, "allow-gaps", false, "go on if records are deleted before they are read, or are never sent, and list them in _SUCCESS")
 	a.registry.registerFlags(flags)
 	a.addFormatFlag(c)
 	return c
@@ -79,6 +81,8 @@ func (f exportFlags) parse(cmd *cobra.Command, topic string) (o export.Options, 
 	switch {
 	case f.to == "":
 		return o, usageErrorf("--to is needed: a directory, or s3://BUCKET/PREFIX")
+	case f.after != "" && f.from != "":
+		return o, usageErrorf("--after and --from both say where to begin; choose one")
 	case err != nil:
 		return o, usageErrorf("--mode: %w", err)
 	case o.FileBytes < 1<<10 || o.FileBytes > 4<<30:
@@ -89,15 +93,15 @@ func (f exportFlags) parse(cmd *cobra.Command, topic string) (o export.Options, 
 	return o, nil
 }
 
-// openExportPlace opens a store, and creates a directory.
-func openExportPlace(to string) (objectstore.Store, error) {
+// openExportPlace opens the store of the flag --to or --after. For --to it creates a directory.
+func openExportPlace(flag, to string) (objectstore.Store, error) {
 	if strings.Contains(to, "://") || strings.HasPrefix(to, "s3:") || strings.HasPrefix(to, "file:") {
 		if err := objectstore.CheckURL(to); err != nil {
-			return nil, usageErrorf("--to: %w", err)
+			return nil, usageErrorf("--%s: %w", flag, err)
 		}
 		u, _ := url.Parse(to) // It is valid.
 		if u.Query().Has("key-file") {
-			return nil, usageErrorf("--to: no reader of Parquet could open files that key-file has encrypted; use the bucket's own encryption")
+			return nil, usageErrorf("--%s: no reader of Parquet could open files that key-file has encrypted; use the bucket's own encryption", flag)
 		}
 		if u.Scheme != "file" {
 			return objectstore.Open(to, vfs.OS)
@@ -105,6 +109,10 @@ func openExportPlace(to string) (objectstore.Store, error) {
 		if to = filepath.FromSlash(u.Path); filepath.VolumeName(to[1:]) != "" { // file:///C:/exports
 			to = to[1:]
 		}
+	}
+	if flag != "to" {
+		_, err := os.Stat(to)
+		return objectstore.NewDir(vfs.OS, to), err
 	}
 	return objectstore.NewDir(vfs.OS, to), os.MkdirAll(to, 0o750)
 }
@@ -124,7 +132,13 @@ func (a *app) export(cmd *cobra.Command, topic string, f exportFlags) error {
 		return err
 	}
 	defer o.Cluster.Close()
-	if o.Store, err = openExportPlace(f.to); err != nil {
+	if f.after != "" {
+		if o.After, err = openExportPlace("after", f.after); err != nil {
+			return err
+		}
+		defer objectstore.CloseIdle(o.After)
+	}
+	if o.Store, err = openExportPlace("to", f.to); err != nil {
 		return err
 	}
 	defer objectstore.CloseIdle(o.Store)
@@ -153,7 +167,11 @@ func (a *app) export(cmd *cobra.Command, topic string, f exportFlags) error {
 
 func warnOfExport(s *export.State, warn func(string)) {
 	for _, gap := range s.Gaps {
-		warn(fmt.Sprintf("the export lacks the %v, which were deleted before it read them", gap))
+		if gap.IsUnsent {
+			warn(fmt.Sprintf("the export lacks the %v, for which the leader sent no records", gap))
+		} else {
+			warn(fmt.Sprintf("the export lacks the %v, which were deleted before it read them", gap))
+		}
 	}
 	if s.ErrorRows > 0 {
 		warn(fmt.Sprintf("%d records could not be decoded; their rows have _kafka.error and _kafka.raw. The first is at %s", s.ErrorRows, s.FirstError))
@@ -174,7 +192,7 @@ func (a *app) explainExportError(cmd *cobra.Command, err error, topic string, ha
 		return errors.New("the export was interrupted" + again)
 	case errors.Is(err, export.ErrNoTopic):
 		return &NotFoundError{"topic " + topic + " does not exist"}
-	case errors.Is(err, export.ErrGap):
+	case errors.Is(err, export.ErrGap), errors.Is(err, export.ErrUnsent):
 		return fmt.Errorf("%s; to go on without them, add --allow-gaps", text)
 	case errors.Is(err, export.ErrUndecoded):
 		return fmt.Errorf("%s; check --registry, or choose --mode text or --mode raw; with --mode schema, they become rows with errors", text)

@@ -1,13 +1,14 @@
 // Package export writes the records of a topic as Parquet files. It is the work of `moldau export`.
 //
 // An export first fixes a range of offsets for each partition. It then reads all partitions as a consumer with
-// read_committed, and uploads one file after the other. After each file it replaces the object _export.json, which lists
+// read_committed, and uploads one file after the other. After each file it replaces its note, an object that lists
 // the files and says where each partition goes on. That is its only commit. These rules hold:
 //
 //   - The listed files have each committed record from a partition's start to its next offset once, except for the gaps.
+//   - The rows of a partition come from one history of its log. The leader checks the epoch of the last batch that was read.
 //   - Each file has a new random name. A file that is not listed counts for nothing, and is deleted.
 //   - _SUCCESS comes last, when the place holds exactly the listed files.
-//   - A run that finds another run's mark in _export.json stops.
+//   - Each run writes only its own note, and stops if it finds a later one. claim.go says why that is enough.
 //
 // So a run may die at any moment, and the next one goes on. Start reading at [Run].
 package export
@@ -45,6 +46,7 @@ const (
 var (
 	ErrNoTopic   = errors.New("the topic does not exist")
 	ErrGap       = errors.New("records were deleted before the export could read them")
+	ErrUnsent    = errors.New("the leader sends no records, most likely because compaction has removed them")
 	ErrUndecoded = errors.New("none of the first values can be decoded")
 	ErrRegistry  = errors.New("the schema registry cannot be used")
 )
@@ -59,10 +61,12 @@ type Moment struct {
 type Options struct {
 	Topic       string
 	From, Until Moment
-	Mode        columns.Mode
+	// After is the place of a complete export, or nil. This export then begins at its ends, and From must be zero.
+	After objectstore.Store
+	Mode  columns.Mode
 	// KeepUndecoded goes on although none of the first values can be decoded. Otherwise that is [ErrUndecoded].
 	KeepUndecoded bool
-	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap].
+	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap] or [ErrUnsent].
 	AllowGaps bool
 	FileBytes int64 // A file ends with the row group that passes this size.
 
@@ -78,7 +82,7 @@ type Options struct {
 // Run exports the topic, or goes on with the same export, and returns the content of _SUCCESS. If ctx ends or the
 // cluster fails, it first saves the rows that it has read.
 func Run(ctx context.Context, o Options) (*State, error) {
-	e := &exporter{Options: o, place: place{store: o.Store, patience: o.Cluster.Timeout}, converter: columns.NewConverter(o.Mode)}
+	e := &exporter{Options: o, place: &place{store: o.Store, patience: o.Cluster.Timeout}, converter: columns.NewConverter(o.Mode)}
 	if err := e.begin(ctx); err != nil || !e.state.Finished.IsZero() {
 		return e.state, err
 	}
@@ -109,7 +113,7 @@ func Run(ctx context.Context, o Options) (*State, error) {
 type exporter struct {
 	Options
 
-	place place
+	place *place
 	// state is ahead of the stored one by the rows in file and batch.
 	state     *State
 	converter *columns.Converter
@@ -128,40 +132,103 @@ func (e *exporter) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	switch e.state, err = e.place.open(ctx); {
+	previous, err := e.readPrevious(ctx, wanted)
+	if err != nil {
+		return err
+	}
+	// The first look only lets a run that is refused change nothing. The place may be another one after the claim.
+	err = e.open(ctx, wanted)
+	hasRanges := e.state == nil
+	switch {
 	case err != nil:
 		return err
-	case e.state == nil:
-		e.state = wanted
-		if err := e.state.findRanges(ctx, e.Cluster, e.Warn); err != nil {
+	case e.isFinished():
+		return e.checkFinished(ctx)
+	case hasRanges:
+		if err := wanted.findRanges(ctx, e.Cluster, previous, e.Warn); err != nil {
 			return err
 		}
-		return e.place.claim(ctx, e.state)
-	case e.state.differsFrom(wanted) != "":
-		return fmt.Errorf("the place holds another export (%s); choose an empty place", e.state.differsFrom(wanted))
-	case !e.state.Finished.IsZero():
-		e.Warn("this export was finished at " + e.state.Finished.Format(time.RFC3339) + ", and nothing is added to it; for newer records, choose an empty place")
-		return e.place.checkFiles(ctx, e.state, false)
 	}
-	e.Warn(fmt.Sprintf("going on with the export of %s, which has %d rows", e.state.Begun.Format(time.RFC3339), e.state.Rows))
-	if err := e.place.claim(ctx, e.state); err != nil {
+	if err := e.place.claim(ctx); err != nil {
 		return err
 	}
-	return e.place.checkFiles(ctx, e.state, true)
+	if err = e.open(ctx, wanted); err == nil && e.state == nil && !hasRanges {
+		err = errTakenOver
+	}
+	switch {
+	case err != nil:
+		return errors.Join(err, e.place.withdraw(ctx))
+	case e.isFinished():
+		return errors.Join(e.place.withdraw(ctx), e.checkFinished(ctx))
+	case e.state == nil:
+		e.state = wanted
+	default:
+		e.Warn(fmt.Sprintf("going on with the export of %s, which has %d rows", e.state.Begun.Format(time.RFC3339), e.state.Rows))
+	}
+	if err := e.place.commit(ctx, e.state, ""); err != nil {
+		return err
+	}
+	return e.place.tidy(ctx, e.state)
+}
+
+// open sets the state to that of the place, which is nil if that is empty. It refuses another export.
+func (e *exporter) open(ctx context.Context, wanted *State) (err error) {
+	if e.state, err = e.place.open(ctx); e.state != nil && e.state.differsFrom(wanted) != "" {
+		return fmt.Errorf("the place holds another export (%s); choose an empty place", e.state.differsFrom(wanted))
+	}
+	return err
+}
+
+func (e *exporter) isFinished() bool { return e.state != nil && !e.state.Finished.IsZero() }
+
+// checkFinished checks the files of a complete export.
+func (e *exporter) checkFinished(ctx context.Context) error {
+	e.Warn("this export was finished at " + e.state.Finished.Format(time.RFC3339) + ", and nothing is added to it; for newer records, use --after and an empty place")
+	left, err := e.place.findLeftovers(ctx, e.state)
+	for _, key := range left {
+		if isPartName(key) {
+			e.Warn("deleting " + key + ", which an earlier run has added after the end; whoever has loaded the files since then has its rows twice")
+			err = errors.Join(err, e.place.delete(ctx, key))
+		}
+	}
+	return err
+}
+
+// readPrevious returns the export after which the wanted one begins, or nil. It notes that in wanted.
+func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, error) {
+	if e.After == nil {
+		return nil, nil
+	}
+	previous, err := (&place{store: e.After, patience: e.place.patience}).read(ctx, successKey)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("--after: %w", err)
+	case previous == nil:
+		return nil, errors.New("--after: that place has no _SUCCESS; complete its export first")
+	case previous.differsInSource(wanted) != "":
+		return nil, fmt.Errorf("--after: that place holds an export %s", previous.differsInSource(wanted))
+	}
+	wanted.After = previous.ID
+	return previous, nil
 }
 
 // copyRecords turns the records into rows. stopped says why it did not reach the ends, although its rows are sound.
 func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) {
 	e.Progress(e.state.progress())
+	hasWarned := false
 	for c, err := range fetch(ctx, e.Cluster, e.state) {
 		if err != nil {
 			return err, nil
 		}
 		p := &e.state.Partitions[c.partition]
-		if c.isGap {
-			gap := Gap{c.partition, p.Next, c.next}
+		if c.isUnchecked && !hasWarned {
+			hasWarned = true
+			e.Warn("the brokers are older than Kafka 2.7, so the export cannot notice if they lose records that it has read")
+		}
+		if c.gap != nil {
+			gap := Gap{c.partition, p.Next, c.next, errors.Is(c.gap, ErrUnsent)}
 			if !e.AllowGaps {
-				return fmt.Errorf("%w: %v", ErrGap, gap), nil
+				return fmt.Errorf("%w: %v", c.gap, gap), nil
 			}
 			e.state.Gaps = append(e.state.Gaps, gap)
 		}
@@ -169,12 +236,12 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 			if stopped, err := e.addRow(ctx, saveCtx, r); stopped != nil || err != nil {
 				return stopped, err
 			}
-			p.Next = r.Offset + 1
+			p.Next, p.Epoch = r.Offset+1, r.LeaderEpoch
 			if err := e.writeIfFull(saveCtx); err != nil {
 				return nil, err
 			}
 		}
-		p.Next = c.next
+		p.Next, p.Epoch = c.next, c.epoch
 		e.Progress(e.state.progress())
 	}
 	return nil, nil
@@ -212,7 +279,7 @@ func (e *exporter) checkProbe(ctx context.Context, values int) error {
 	if !e.isProbing || e.values < values {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("%w (%s)", ErrUndecoded, e.firstError), e.place.release(ctx, e.state))
+	return errors.Join(fmt.Errorf("%w (%s)", ErrUndecoded, e.firstError), e.place.release(ctx))
 }
 
 func (e *exporter) noteFirstError() {

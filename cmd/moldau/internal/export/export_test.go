@@ -257,7 +257,7 @@ func TestDeletedRecordsAreNeverPassedInSilence(t *testing.T) {
 		r.must(err)
 		r.fails("offsets 1 to 2 of partition 0")
 		r.options.AllowGaps = true
-		if s := r.gives("0/0", "0/3"); !slices.Equal(s.Gaps, []Gap{{0, 1, 3}}) {
+		if s := r.gives("0/0", "0/3"); !slices.Equal(s.Gaps, []Gap{{0, 1, 3, false}}) {
 			r.t.Errorf("the gaps are %v", s.Gaps)
 		}
 		r.moveTo(objectstore.NewMem())
@@ -304,35 +304,127 @@ func TestValuesWithoutSchemasLeaveThePlaceEmpty(t *testing.T) {
 	})
 }
 
-// TestALaterRunTakesOver freezes a run at each of its uploads, while another does the whole export.
+// TestALaterRunTakesOver freezes a run before each of its calls to the store, while another does the whole export, or
+// the half of it. The first run then goes on, or dies after that call.
 func TestALaterRunTakesOver(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
-		r.add(0, 1, 40)
+		r.add(0, 1, 15)
+		r.add(0, 2, 1) // The first file is written again, and deleted.
 		r.options.FileBytes = 700
-		for frozenAt := range 2 {
-			r.moveTo(objectstore.NewMem())
-			first, uploads := r.options, 0
-			first.Store = r.store.With(func(c objectstore.Call) (f objectstore.Fault) {
-				if c.Op == objectstore.OpPut && isPartName(c.Key) {
-					if uploads++; uploads == frozenAt+1 {
-						f.Delay = 20 * time.Second
+		want, takeovers := offsetsOf(r.Records("t")), 0
+		for frozenAt, wasFrozen := 1, true; wasFrozen; frozenAt++ {
+			for _, c := range []struct{ dies, otherDies bool }{{false, false}, {true, false}, {true, true}} {
+				r.moveTo(objectstore.NewMem())
+				first, other, calls, isUpload := r.options, r.options, 0, false
+				other.Store = r.store.With(func(call objectstore.Call) (f objectstore.Fault) {
+					if c.otherDies && call.Key == successKey && call.Op == objectstore.OpPut {
+						f.Err = objectstore.ErrDenied
 					}
+					return f
+				})
+				first.Store = r.store.With(func(call objectstore.Call) (f objectstore.Fault) {
+					if calls++; calls == frozenAt {
+						isUpload = call.Op == objectstore.OpPut && isPartName(call.Key)
+						if _, err := Run(r.t.Context(), other); err != nil && !c.otherDies {
+							r.t.Errorf("call %d: the later run ends with %v", frozenAt, err)
+						}
+					} else if calls > frozenAt && c.dies {
+						f.Err = objectstore.ErrDenied
+					} else if calls > frozenAt && call.Op == objectstore.OpPut && isPartName(call.Key) {
+						r.t.Errorf("call %d: the first run begins an upload beside _SUCCESS", frozenAt)
+					}
+					return f
+				})
+				if _, err := Run(r.t.Context(), first); errors.Is(err, errTakenOver) {
+					takeovers++
 				}
-				return f
-			})
-			done := make(chan error)
-			go func() {
-				_, err := Run(r.t.Context(), first)
-				done <- err
-			}()
-			time.Sleep(5 * time.Second)
-			r.gives(offsetsOf(r.Records("t"))...)
-			if err := <-done; !errors.Is(err, errTakenOver) {
-				r.t.Errorf("the first run ends with %v", err)
+				wasFrozen, r.warnings = calls >= frozenAt, ""
+				if r.gives(want...); strings.Contains(r.warnings, "rows twice") != (isUpload && c.dies && !c.otherDies) {
+					r.t.Errorf("call %d, %+v: the warnings are %q", frozenAt, c, r.warnings)
+				}
 			}
-			r.gives(offsetsOf(r.Records("t"))...)
+		}
+		if takeovers < 10 {
+			r.t.Errorf("only %d runs were taken over", takeovers)
 		}
 	})
+}
+
+func TestALateRecordInAQuietPartition(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		midnight := Moment{"midnight", time.Now().Add(-time.Hour)}
+		add := func(d time.Duration) { r.Produce("t", brokertest.Record{Time: midnight.Time.Add(d), Value: value(1)}) }
+		add(-time.Hour)
+		r.options.Until = midnight
+		if s := r.gives("0/0"); !s.Partitions[0].IsOpenEnded || !strings.Contains(r.warnings, "come late") {
+			r.t.Errorf("the partitions are %v, and the warnings %q", s.Partitions, r.warnings)
+		}
+		add(-time.Minute)
+		add(time.Minute)
+		r.options.Until, r.options.After = Moment{}, r.store
+		r.moveTo(objectstore.NewMem())
+		r.gives("0/1", "0/2")
+		r.options.After = r.store
+		r.fails("another --after")
+		r.options.After = objectstore.NewMem()
+		r.fails("has no _SUCCESS")
+	})
+}
+
+func TestMarkersAreNoBoundaries(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		start := time.Now().Add(-100 * time.Hour)
+		day := func(n int) Moment { return Moment{fmt.Sprint(n), start.Add(time.Duration(n) * 24 * time.Hour)} }
+		cl := r.newClient(kgo.TransactionalID("replay")).Raw
+		for n := range 3 {
+			r.must(cl.BeginTransaction())
+			r.must(cl.ProduceSync(r.t.Context(), &kgo.Record{Topic: "t", Value: value(1), Timestamp: day(n).Time}).FirstErr())
+			r.must(cl.EndTransaction(r.t.Context(), kgo.TryCommit))
+			time.Sleep(time.Second)
+		}
+		for n := range 3 {
+			r.moveTo(objectstore.NewMem())
+			r.options.From, r.options.Until = day(n), day(n+1)
+			if s := r.gives(fmt.Sprint("0/", 2*n)); s.Partitions[0].IsOpenEnded != (n == 2) {
+				r.t.Errorf("day %d has the partitions %v", n, s.Partitions)
+			}
+		}
+	})
+}
+
+// TestTwoHistoriesAreNeverJoined resumes one export, and continues another, after an unclean election.
+func TestTwoHistoriesAreNeverJoined(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.DeleteTopic("t")
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics = []kmsg.CreateTopicsRequestTopic{{
+			Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2}}},
+			Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: "unclean.leader.election.enable", Value: new("true")}, {Name: "min.insync.replicas", Value: new("1")}},
+		}}
+		_, err := r.Do(r.t.Context(), req)
+		r.must(err)
+		r.WaitForTopic("t")
+		r.add(0, 1, 1)
+		r.Stop(2)
+		r.add(0, 1, 2)
+		r.gives("0/0", "0/1", "0/2")
+		complete := r.store
+		r.add(0, 2, 1)
+		r.moveTo(objectstore.NewMem())
+		r.registryDown = true
+		r.fails("registry")
+		r.registryDown = false
+
+		r.Stop(1)
+		r.Restart(2)
+		time.Sleep(time.Minute)
+		r.add(0, 1, 10)
+		r.fails("another history from offset 1")
+		r.moveTo(objectstore.NewMem())
+		r.options.After = complete
+		r.fails("another history from offset 1")
+	}, brokertest.Nodes(5))
 }
 
 func TestLeadersThatFail(t *testing.T) {
@@ -352,7 +444,7 @@ func TestLeadersThatFail(t *testing.T) {
 	}, brokertest.Nodes(3))
 }
 
-// TestEmptyAnswers checks that the export believes only a leader that has no reason to hold records back.
+// TestEmptyAnswers checks that the export never takes an empty answer for a proof that there are no records.
 func TestEmptyAnswers(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 2)
@@ -367,6 +459,10 @@ func TestEmptyAnswers(t *testing.T) {
 		throttle, stable = 0, 1
 		r.fails("may have lost records")
 		stable = 2
-		r.gives()
+		r.fails("most likely because compaction has removed them: offsets 0 to 1")
+		r.options.AllowGaps = true
+		if s := r.gives(); !slices.Equal(s.Gaps, []Gap{{0, 0, 2, true}}) {
+			r.t.Errorf("the gaps are %v", s.Gaps)
+		}
 	})
 }

@@ -24,8 +24,10 @@ import (
 const (
 	fetchBytes     = 8 << 20
 	partitionBytes = 2 << 20
-	// emptyAnswers is how often a leader must say that there are no records up to the end, before that is believed.
-	emptyAnswers = 3
+	// peekBytes is for the first fetch of a search, which mostly ends at the first batch.
+	peekBytes = 128 << 10
+	// firstCheckingVersion is the first version of Fetch with LastFetchedEpoch (KIP-595).
+	firstCheckingVersion = 12
 )
 
 // chunk has all committed records of a partition from the end of its previous chunk up to next.
@@ -33,7 +35,10 @@ type chunk struct {
 	partition int32
 	records   []*kgo.Record
 	next      int64
-	isGap     bool // The records up to next were deleted.
+	epoch     int32 // See [Partition.Epoch].
+	gap       error // ErrGap or ErrUnsent, if the records up to next are missing.
+
+	isUnchecked bool // The leader is too old to check epochs.
 }
 
 // fetch returns the chunks of all partitions from their next offsets to their ends, or an error as the last thing. It
@@ -42,9 +47,17 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 	return func(yield func(chunk, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		chunks := make(chan chunk, 1)
-		f := &fetcher{cl: cl, topic: s.Topic, topicID: s.TopicID, chunks: chunks, decompressor: kgo.DefaultDecompressor()}
+		f := newFetcher(cl, s)
 		for _, p := range s.Partitions {
-			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next, end: p.End})
+			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, maxBytes: partitionBytes})
+		}
+		f.use = func(_ *cursor, c chunk) error {
+			select {
+			case chunks <- c:
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			}
 		}
 		var err error
 		go func() {
@@ -66,20 +79,28 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 type fetcher struct {
 	cl             *client.Client
 	topic, topicID string
-	chunks         chan<- chunk
 	decompressor   kgo.Decompressor
+	isUncommitted  bool // Chunks also have the records of open and aborted transactions.
+	// use gets each chunk before the cursor moves. It may lower the cursor's end.
+	use func(*cursor, chunk) error
 
 	id      [16]byte
 	left    []*cursor // The partitions that were served longest ago come first.
-	movedAt time.Time
+	movedAt time.Time // Or when a leader last said that it has no records.
+}
+
+func newFetcher(cl *client.Client, s *State) *fetcher {
+	return &fetcher{cl: cl, topic: s.Topic, topicID: s.TopicID, decompressor: kgo.DefaultDecompressor()}
 }
 
 type cursor struct {
-	partition int32
-	next, end int64
-	leader    int32
-	empties   int
-	hasMoved  bool // In this round.
+	partition  int32
+	next, end  int64
+	epoch      int32 // See [Partition.Epoch].
+	maxBytes   int32
+	leader     int32
+	emptySince time.Time // Since when the leader sends no records without a reason, or zero.
+	hasMoved   bool      // In this round.
 }
 
 // finalError is an error after which another try is of no use.
@@ -190,11 +211,14 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 	}
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch, req.IsolationLevel = 500, 1, fetchBytes, -1, 1
+	if f.isUncommitted {
+		req.IsolationLevel = 0
+	}
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: f.topic, TopicID: f.id}}
 	asked := map[int32]*cursor{}
 	for _, c := range cursors {
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = c.partition, c.next, partitionBytes
+		p.Partition, p.FetchOffset, p.LastFetchedEpoch, p.PartitionMaxBytes = c.partition, c.next, c.epoch, c.maxBytes
 		req.Topics[0].Partitions, asked[p.Partition] = append(req.Topics[0].Partitions, p), c
 	}
 	limited, cancel := context.WithTimeout(ctx, f.cl.Timeout)
@@ -212,7 +236,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 			}
 			delete(asked, p.Partition)
 			// An answer to several partitions may be empty because it is full, and any answer because of a quota.
-			err := f.take(ctx, c, p, len(cursors) == 1 && resp.ThrottleMillis == 0)
+			err := f.take(ctx, c, p, resp.Version, len(cursors) == 1 && resp.ThrottleMillis == 0)
 			if _, isFinal := errors.AsType[finalError](err); isFinal || ctx.Err() != nil {
 				return fmt.Errorf("reading partition %d at offset %d: %w", p.Partition, c.next, cmp.Or(err, ctx.Err()))
 			}
@@ -223,8 +247,12 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 }
 
 // take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
-func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopicPartition, isComplete bool) error {
-	out := chunk{partition: p.Partition, next: c.next}
+func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopicPartition, version int16, isComplete bool) error {
+	out := chunk{partition: p.Partition, next: c.next, epoch: -1, isUnchecked: version < firstCheckingVersion}
+	level, readable := kgo.ReadCommitted(), p.LastStableOffset
+	if f.isUncommitted {
+		level, readable = kgo.ReadUncommitted(), p.HighWatermark
+	}
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		partition := client.TopicPartition{Topic: f.topic, Partition: p.Partition}
@@ -232,37 +260,51 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		if err = cmp.Or(err, firsts[partition].Err); err != nil {
 			return err
 		}
-		if out.next, out.isGap = firsts[partition].At, true; out.next <= c.next {
+		if out.next, out.gap = firsts[partition].At, ErrGap; out.next <= c.next {
 			return errors.New("its leader does not have that offset; the cluster may have lost records")
 		}
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return finalError{err}
 	case err != nil:
 		return err
+	case c.epoch >= 0 && p.DivergingEpoch.EndOffset >= 0:
+		return finalError{fmt.Errorf("its leader has another history from offset %d on, or earlier, as after an unclean election; "+
+			"the rows that were exported may have no records any more, so export again to an empty place", min(p.DivergingEpoch.EndOffset, c.next))}
 	case len(p.RecordBatches) > 0:
-		opts := kgo.ProcessFetchPartitionOpts{Offset: c.next, IsolationLevel: kgo.ReadCommitted(), Topic: f.topic, Partition: p.Partition}
+		opts := kgo.ProcessFetchPartitionOpts{Offset: c.next, IsolationLevel: level, Topic: f.topic, Partition: p.Partition}
 		found, next := kgo.ProcessFetchPartition(opts, p, f.decompressor, nil)
 		if found.Err != nil && next <= c.next {
 			return finalError{found.Err}
 		}
 		out.next, out.records = next, slices.DeleteFunc(found.Records, func(r *kgo.Record) bool { return r.Offset >= c.end })
-	case p.LastStableOffset < c.end:
-		return fmt.Errorf("its leader has committed records only up to offset %d; the cluster may have lost records", p.LastStableOffset)
-	case isComplete && !f.mayBeTiered(ctx, c): // Compaction has removed the last records.
-		if c.empties++; c.empties >= emptyAnswers {
-			out.next = c.end
+		out.epoch = epochBefore(p, min(next, c.end))
+	case readable < c.end:
+		return fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable)
+	case isComplete && !f.mayBeTiered(ctx, c):
+		// Compaction may have removed the last records. No answer proves that, so it is a gap that the user must allow.
+		if f.movedAt = time.Now(); c.emptySince.IsZero() {
+			c.emptySince = f.movedAt
+		} else if time.Since(c.emptySince) > f.cl.Timeout {
+			out.next, out.gap = c.end, ErrUnsent
 		}
 	}
 	if out.next = min(out.next, c.end); out.next <= c.next {
 		return nil
 	}
-	select {
-	case f.chunks <- out:
-		c.next, c.hasMoved, c.empties, f.movedAt = out.next, true, 0, time.Now()
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := f.use(c, out); err != nil {
+		return err
 	}
+	c.next, c.epoch, c.maxBytes = out.next, out.epoch, partitionBytes
+	c.hasMoved, c.emptySince, f.movedAt = true, time.Time{}, time.Now()
+	return nil
+}
+
+// epochBefore returns the leader epoch of the first batch that reaches the offset, or -1.
+func epochBefore(p *kmsg.FetchResponseTopicPartition, offset int64) int32 {
+	if batches, _ := client.SplitFetched(p, offset-1); len(batches) > 0 { // Messages of the old formats have no epochs.
+		return batches[0].LeaderEpoch()
+	}
+	return -1
 }
 
 func (f *fetcher) mayBeTiered(ctx context.Context, c *cursor) bool {

@@ -1,13 +1,14 @@
 package export
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,11 +20,9 @@ import (
 
 // Hive, Spark and pyarrow skip files whose names begin with _.
 const (
-	stateKey   = "_export.json"
+	notePrefix = "_export-"
 	successKey = "_SUCCESS"
 )
-
-var errTakenOver = errors.New("another run has taken this export over")
 
 func isPartName(key string) bool {
 	return strings.HasPrefix(key, "part-") && strings.HasSuffix(key, ".parquet") && !strings.Contains(key, "/")
@@ -33,10 +32,11 @@ func isPartName(key string) bool {
 type place struct {
 	store    objectstore.Store
 	patience time.Duration
+	note     string // The key of this run's note, after its claim.
 }
 
 // try repeats a call that fails, until the patience has passed. It does not cut a call short, because an upload may be slow.
-func (p place) try(ctx context.Context, call func() error) error {
+func (p *place) try(ctx context.Context, call func() error) error {
 	var since time.Time
 	return retry.Policy{Pause: pause, IsFinal: func(err error) bool {
 		if since.IsZero() {
@@ -46,38 +46,38 @@ func (p place) try(ctx context.Context, call func() error) error {
 	}}.Do(ctx, call)
 }
 
-func (p place) list(ctx context.Context, limit int) (objects []objectstore.Object, err error) {
+func (p *place) list(ctx context.Context, prefix string) (objects []objectstore.Object, err error) {
 	err = p.try(ctx, func() (err error) {
-		objects, err = p.store.List(ctx, "", "", limit)
+		objects, err = p.store.List(ctx, prefix, "", 0)
 		return err
 	})
 	return objects, err
 }
 
-func (p place) delete(ctx context.Context, key string) error {
+func (p *place) delete(ctx context.Context, key string) error {
 	return p.try(ctx, func() error { return p.store.Delete(ctx, key) })
 }
 
-// read returns the state under the key, or nil if there is none.
-func (p place) read(ctx context.Context, key string) (*State, error) {
+// read returns the state under the key, or nil if there is none. A note that is only a claim has none.
+func (p *place) read(ctx context.Context, key string) (*State, error) {
 	var text []byte
 	err := p.try(ctx, func() (err error) {
 		text, err = objectstore.GetAll(ctx, p.store, key)
 		return err
 	})
-	if errors.Is(err, objectstore.ErrNotFound) {
+	if errors.Is(err, objectstore.ErrNotFound) || err == nil && len(text) == 0 && key != successKey {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
 	s := new(State)
-	if json.Unmarshal(text, s) != nil || !s.isValid() || s.Finished.IsZero() != (key == stateKey) {
+	if json.Unmarshal(text, s) != nil || !s.isValid() || s.Finished.IsZero() != (key != successKey) {
 		return nil, fmt.Errorf("the place has a file %s that is damaged, or that another program or a later release has written; choose an empty place", key)
 	}
 	return s, nil
 }
 
-func (p place) write(ctx context.Context, key string, s *State) error {
+func (p *place) write(ctx context.Context, key string, s *State) error {
 	text, err := json.Marshal(s)
 	if err != nil {
 		return err
@@ -85,16 +85,24 @@ func (p place) write(ctx context.Context, key string, s *State) error {
 	return p.try(ctx, func() error { return objectstore.PutBytes(ctx, p.store, key, append(text, '\n')) })
 }
 
-// open returns the export that the place holds, or nil if it is empty.
-func (p place) open(ctx context.Context) (*State, error) {
-	for _, key := range []string{successKey, stateKey} {
+// open returns the export that the place holds, or nil if it is empty. The last note that has a state counts.
+func (p *place) open(ctx context.Context) (*State, error) {
+	notes, err := p.listNotes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range slices.Backward(append(notes, successKey)) {
 		if s, err := p.read(ctx, key); s != nil || err != nil {
 			return s, err
 		}
 	}
-	objects, err := p.list(ctx, 1)
-	if len(objects) > 0 {
-		return nil, errForeignFile(objects[0].Key)
+	var objects []objectstore.Object
+	err = p.try(ctx, func() (err error) {
+		objects, err = p.store.List(ctx, "", "", len(notes)+1)
+		return err
+	})
+	if i := slices.IndexFunc(objects, func(o objectstore.Object) bool { return !isNoteName(o.Key) }); i >= 0 {
+		return nil, errForeignFile(objects[i].Key)
 	}
 	return nil, err
 }
@@ -103,59 +111,21 @@ func errForeignFile(key string) error {
 	return fmt.Errorf("the place holds %q, which is no part of this export; choose an empty place, or remove that file", key)
 }
 
-// claim stores the state with a new mark, so that an earlier run stops.
-func (p place) claim(ctx context.Context, s *State) error {
-	s.Run = rand.Text()
-	return p.write(ctx, stateKey, s)
-}
-
-func (p place) checkClaim(ctx context.Context, s *State) error {
-	stored, err := p.read(ctx, stateKey)
-	if err == nil && (stored == nil || stored.Run != s.Run) {
-		return errTakenOver
-	}
-	return err
-}
-
-// release empties a place that has no files yet.
-func (p place) release(ctx context.Context, s *State) error {
-	if err := p.checkClaim(ctx, s); err != nil {
-		return err
-	}
-	return p.delete(ctx, stateKey)
-}
-
 // upload stores a file under a new name. It counts only after a commit.
-func (p place) upload(ctx context.Context, s *State, number int, body io.ReaderAt, info datafile.Info, schema *columns.Schema) (File, error) {
-	f := File{fmt.Sprintf("part-%05d-%s.parquet", number, strings.ToLower(rand.Text()[:10])), info.Rows, info.Bytes, schema.ID}
-	if err := p.checkClaim(ctx, s); err != nil {
+func (p *place) upload(ctx context.Context, s *State, number int, body io.ReaderAt, info datafile.Info, schema *columns.Schema) (File, error) {
+	f := File{fmt.Sprintf("part-%05d-%s-%s.parquet", number, s.ID, randomName()), info.Rows, info.Bytes, schema.ID}
+	if err := p.checkClaim(ctx); err != nil {
 		return f, err
 	}
 	return f, p.try(ctx, func() error { return p.store.Put(ctx, f.Name, body, f.Bytes) })
 }
 
-// commit stores the state. uploaded is the file that no stored state lists yet, or empty.
-func (p place) commit(ctx context.Context, s *State, uploaded string) error {
-	switch err := p.checkClaim(ctx, s); {
-	case errors.Is(err, errTakenOver) && uploaded != "": // The other run may be finished, and would not delete it.
-		return errors.Join(err, p.delete(ctx, uploaded))
-	case err != nil:
-		return err
-	}
-	return p.write(ctx, stateKey, s)
-}
-
-// checkFiles fails unless the place holds exactly the listed files. If tidy is set, it first deletes the files that a run
-// has left behind.
-func (p place) checkFiles(ctx context.Context, s *State, tidy bool) error {
-	objects, err := p.list(ctx, 0)
+// findLeftovers returns the files of this export that the state does not list, and the notes before the last one. It
+// fails if a listed file is missing, or if the place holds anything else.
+func (p *place) findLeftovers(ctx context.Context, s *State) (left []string, _ error) {
+	objects, err := p.list(ctx, "")
 	if err != nil {
-		return err
-	}
-	if tidy { // After the listing, so that it has no file of a later run.
-		if err := p.checkClaim(ctx, s); err != nil {
-			return err
-		}
+		return nil, err
 	}
 	sizes := map[string]int64{}
 	for _, o := range objects {
@@ -163,34 +133,53 @@ func (p place) checkFiles(ctx context.Context, s *State, tidy bool) error {
 	}
 	for _, f := range s.Files {
 		if sizes[f.Name] != f.Bytes {
-			return fmt.Errorf("the export's file %s is missing or has changed; empty the place, and export again", f.Name)
+			return nil, fmt.Errorf("the export's file %s is missing or has changed; empty the place, and export again", f.Name)
 		}
 		delete(sizes, f.Name)
 	}
+	lastNote := ""
 	for _, o := range objects {
 		switch _, isLeft := sizes[o.Key]; {
-		case !isLeft, o.Key == stateKey, o.Key == successKey:
-		case !tidy || !isPartName(o.Key):
-			return errForeignFile(o.Key)
-		default:
-			if err := p.delete(ctx, o.Key); err != nil {
-				return err
+		case !isLeft, o.Key == successKey:
+		case isNoteName(o.Key):
+			if lastNote != "" {
+				left = append(left, lastNote)
 			}
+			lastNote = o.Key
+		case isPartName(o.Key) && strings.Contains(o.Key, "-"+s.ID+"-"):
+			left = append(left, o.Key)
+		default:
+			return nil, errForeignFile(o.Key)
+		}
+	}
+	return left, nil
+}
+
+// tidy deletes what other runs have left behind. The state must be committed.
+func (p *place) tidy(ctx context.Context, s *State) error {
+	left, err := p.findLeftovers(ctx, s)
+	// The check follows the listing, so that has no file of a later run.
+	if err = cmp.Or(p.checkClaim(ctx), err); err != nil {
+		return err
+	}
+	for _, key := range left {
+		if err := p.delete(ctx, key); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// finish writes _SUCCESS. _export.json stays, because its mark stops an earlier run that is still alive.
-func (p place) finish(ctx context.Context, s *State) error {
-	if err := p.checkFiles(ctx, s, true); err != nil {
+// finish writes _SUCCESS. The note stays, because it stops an earlier run that is still alive.
+func (p *place) finish(ctx context.Context, s *State) error {
+	if err := p.tidy(ctx, s); err != nil {
 		return err
 	}
 	s.Finished = now()
 	return p.write(ctx, successKey, s)
 }
 
-func (p place) file(ctx context.Context, f File) datafile.File {
+func (p *place) file(ctx context.Context, f File) datafile.File {
 	return datafile.File{Size: f.Bytes, ReaderAt: readerAt(func(b []byte, offset int64) (n int, _ error) {
 		err := p.try(ctx, func() error {
 			data, err := p.store.Get(ctx, f.Name, offset, int64(len(b)))

@@ -8,18 +8,17 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 )
 
 const stateVersion = 1
 
-// State is the content of _export.json and of _SUCCESS. docs/guide/export.md describes it for scripts.
+// State is the content of a run's note and of _SUCCESS. docs/guide/export.md describes it for scripts.
 type State struct {
 	Version  int          `json:"version"`
-	Run      string       `json:"run"` // The mark of the run that may write.
+	ID       string       `json:"id"`              // Random. It is a part of the name of each file.
+	After    string       `json:"after,omitempty"` // The ID of the export at whose ends this one begins.
 	Cluster  string       `json:"cluster_id"`
 	Topic    string       `json:"topic"`
 	TopicID  string       `json:"topic_id"`
@@ -47,6 +46,10 @@ type Partition struct {
 	Start     int64 `json:"start"`
 	Next      int64 `json:"next"`
 	End       int64 `json:"end"`
+	// Epoch is the leader epoch of the batch that has the offset before Next, or -1.
+	Epoch int32 `json:"leader_epoch"`
+	// IsOpenEnded says that no record at or after Until was there. A later export may so find another offset for that time.
+	IsOpenEnded bool `json:"open_ended,omitempty"`
 }
 
 // Gap is a range of offsets whose records were deleted before the export read them. End is not included.
@@ -54,6 +57,8 @@ type Gap struct {
 	Partition int32 `json:"partition"`
 	Start     int64 `json:"start"`
 	End       int64 `json:"end"`
+	// IsUnsent says that the leader has only sent nothing for these offsets. See [ErrUnsent].
+	IsUnsent bool `json:"unsent,omitempty"`
 }
 
 func (g Gap) String() string {
@@ -75,7 +80,7 @@ func (s *State) isValid() bool {
 			return false
 		}
 	}
-	return s.Version == stateVersion && s.Schema != nil && !slices.ContainsFunc(s.Files, func(f File) bool { return !isPartName(f.Name) })
+	return s.Version == stateVersion && s.ID != "" && s.Schema != nil && !slices.ContainsFunc(s.Files, func(f File) bool { return !isPartName(f.Name) })
 }
 
 func (s *State) progress() (done, total int64) {
@@ -85,9 +90,8 @@ func (s *State) progress() (done, total int64) {
 	return done, total
 }
 
-// differsFrom says how s differs from the wanted export, or returns "".
-func (s *State) differsFrom(wanted *State) string {
-	isSame := func(a, b Moment) bool { return a.Text == b.Text || a.Time.Equal(b.Time) }
+// differsInSource says how the topic of s differs from that of the wanted export, or returns "".
+func (s *State) differsInSource(wanted *State) string {
 	switch {
 	case s.Topic != wanted.Topic:
 		return fmt.Sprintf("of the topic %q", s.Topic)
@@ -95,6 +99,18 @@ func (s *State) differsFrom(wanted *State) string {
 		return fmt.Sprintf("from the cluster %q", s.Cluster)
 	case s.TopicID != wanted.TopicID:
 		return "of an earlier topic with this name"
+	}
+	return ""
+}
+
+// differsFrom says how s differs from the wanted export, or returns "".
+func (s *State) differsFrom(wanted *State) string {
+	isSame := func(a, b Moment) bool { return a.Text == b.Text || a.Time.Equal(b.Time) }
+	switch {
+	case s.differsInSource(wanted) != "":
+		return s.differsInSource(wanted)
+	case s.After != wanted.After:
+		return "with another --after"
 	case s.Mode != wanted.Mode:
 		return fmt.Sprintf("with --mode %q", s.Mode)
 	case !isSame(s.From, wanted.From) || !isSame(s.Until, wanted.Until):
@@ -112,91 +128,9 @@ func describe(ctx context.Context, o Options) (*State, error) {
 		return nil, err
 	}
 	return &State{
-		Version: stateVersion, Cluster: cluster, Topic: o.Topic, TopicID: kadm.TopicID(topic.TopicID).String(), Mode: o.Mode, From: o.From, Until: o.Until,
+		Version: stateVersion, ID: randomName(), Cluster: cluster, Topic: o.Topic, TopicID: kadm.TopicID(topic.TopicID).String(), Mode: o.Mode, From: o.From, Until: o.Until,
 		Begun: now(), Partitions: make([]Partition, len(topic.Partitions)), Gaps: []Gap{}, Files: []File{}, Schema: columns.NewSchema(o.Mode),
 	}, nil
 }
 
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
-
-// findRanges fixes the offsets of the export. A time stands for the first offset whose record has that time or a later
-// one. So two exports that meet at a time have each record once, also if timestamps are out of order.
-func (s *State) findRanges(ctx context.Context, cl *client.Client, warn func(string)) error {
-	partitions := make([]client.TopicPartition, len(s.Partitions))
-	for i := range partitions {
-		partitions[i] = client.TopicPartition{Topic: s.Topic, Partition: int32(i)}
-	}
-	// The ends come first. If a time then has no offset, all records below the end are older.
-	questions := [...]int64{client.Latest, client.Earliest, s.From.Time.UnixMilli(), s.Until.Time.UnixMilli()}
-	var answers [len(questions)]map[client.TopicPartition]client.OffsetLookupResult
-	for i, timestamp := range questions {
-		if i >= 2 && timestamp < 0 {
-			continue
-		}
-		var err error
-		if answers[i], err = cl.OffsetsForTimestamp(ctx, partitions, timestamp); err != nil {
-			return err
-		}
-		for _, p := range partitions {
-			if found, ok := answers[i][p]; !ok || found.Err != nil {
-				return fmt.Errorf("finding the offsets of partition %d: %w", p.Partition, cmp.Or[error](found.Err, kerr.UnknownTopicOrPartition))
-			}
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
-	defer cancel()
-	stables, err := cl.ListCommittedOffsets(ctx, s.Topic)
-	if err = cmp.Or(err, stables.Error()); err != nil {
-		return fmt.Errorf("finding the ends of the committed records: %w", err)
-	}
-
-	var shortened, open, wild []int32
-	for i, p := range partitions {
-		high, first := answers[0][p].At, answers[1][p].At
-		offsetOf := func(found client.OffsetLookupResult) int64 {
-			if found.At < 0 {
-				return high
-			}
-			if found.TimestampMs > s.Begun.Add(time.Hour).UnixMilli() && !slices.Contains(wild, p.Partition) {
-				wild = append(wild, p.Partition)
-			}
-			return found.At
-		}
-		start, end := first, high
-		if answers[2] != nil {
-			if start = max(offsetOf(answers[2][p]), first); start == first && first > 0 {
-				shortened = append(shortened, p.Partition)
-			}
-		}
-		if answers[3] != nil {
-			end = offsetOf(answers[3][p])
-		}
-		stable, ok := stables.Lookup(s.Topic, p.Partition)
-		if !ok || min(first, high, stable.Offset) < 0 {
-			return fmt.Errorf("the leader of partition %d does not tell its offsets", p.Partition)
-		}
-		if end > max(stable.Offset, start) {
-			open, end = append(open, p.Partition), stable.Offset
-		}
-		s.Partitions[i] = Partition{p.Partition, start, start, max(start, end)}
-	}
-	if len(open) > 0 && !s.Until.Time.IsZero() && s.Until.Time.Before(time.Now()) { // The next range would not have these records.
-		return fmt.Errorf("a transaction in the range is still open, in the partitions %v; try again when it has ended", open)
-	}
-	for _, w := range []struct {
-		partitions []int32
-		text       string
-	}{
-		{open, "a transaction is open, and the export ends before it"},
-		{shortened, "the oldest record is not older than --from, so retention may have deleted the beginning of the range"},
-		{wild, "the range begins or ends at a record whose timestamp lies in the future; check the clocks of the producers"},
-	} {
-		if len(w.partitions) > 0 {
-			warn(fmt.Sprintf("in the partitions %v %s", w.partitions, w.text))
-		}
-	}
-	if s.Until.Time.After(time.Now()) {
-		warn("--until lies in the future, and the export has only the records that are there now")
-	}
-	return nil
-}

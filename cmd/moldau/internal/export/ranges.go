@@ -1,0 +1,177 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/client"
+)
+
+// findRanges fixes the offsets of the export. previous is the export at whose ends it begins, or nil.
+//
+// A time stands for the first offset whose record has that time or a later one. Two exports that meet at a time have each
+// record once if both find the same record. findRanges warns where that is not sure.
+func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *State, warn func(string)) error {
+	// The ends come first. If a time then has no offset, all records below the end are older.
+	highs, err := s.listOffsets(ctx, cl, client.Latest)
+	if err != nil {
+		return err
+	}
+	firsts, err := s.listOffsets(ctx, cl, client.Earliest)
+	if err != nil {
+		return err
+	}
+	froms, err := s.findTime(ctx, cl, s.From, highs, true)
+	if err != nil {
+		return err
+	}
+	untils, err := s.findTime(ctx, cl, s.Until, highs, false)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	stables, err := cl.ListCommittedOffsets(ctx, s.Topic)
+	if err = cmp.Or(err, stables.Error()); err != nil {
+		return fmt.Errorf("finding the ends of the committed records: %w", err)
+	}
+
+	isPast := !s.Until.Time.IsZero() && s.Until.Time.Before(time.Now())
+	var shortened, open, quiet, wild []int32
+	for i, high := range highs {
+		p, first := Partition{Partition: int32(i), Start: firsts[i], End: high, Epoch: -1}, firsts[i]
+		switch {
+		case previous != nil && i < len(previous.Partitions):
+			if p.Start, p.Epoch = previous.Partitions[i].End, previous.Partitions[i].Epoch; p.Start > high {
+				return fmt.Errorf("partition %d ends at offset %d, and the export of --after at %d; the cluster may have lost records", i, high, p.Start)
+			}
+		case previous != nil: // The partition is new. What retention has taken from it is a gap.
+			p.Start = 0
+		case froms != nil:
+			if p.Start = max(froms[i].offset, first); p.Start == first && first > 0 {
+				shortened = append(shortened, p.Partition)
+			}
+		}
+		if untils != nil {
+			if p.End, p.IsOpenEnded = untils[i].offset, untils[i].offset == high; p.IsOpenEnded && isPast {
+				quiet = append(quiet, p.Partition)
+			}
+		}
+		if limit := s.Begun.Add(time.Hour); froms != nil && froms[i].time.After(limit) || untils != nil && untils[i].time.After(limit) {
+			wild = append(wild, p.Partition)
+		}
+		stable, ok := stables.Lookup(s.Topic, p.Partition)
+		if !ok || min(first, high, stable.Offset) < 0 {
+			return fmt.Errorf("the leader of partition %d does not tell its offsets", i)
+		}
+		if p.End > max(stable.Offset, p.Start) {
+			open, p.End = append(open, p.Partition), stable.Offset
+		}
+		p.Next, p.End = p.Start, max(p.Start, p.End)
+		s.Partitions[i] = p
+	}
+	if len(open) > 0 && isPast { // The next range would not have these records.
+		return fmt.Errorf("a transaction in the range is still open, in the partitions %v; try again when it has ended", open)
+	}
+	for _, w := range []struct {
+		partitions []int32
+		text       string
+	}{
+		{open, "a transaction is open, and the export ends before it"},
+		{quiet, "no record is as new as --until, so an export with this time as --from would miss records that still come late; begin the next export with --after"},
+		{shortened, "the oldest record is not older than --from, so retention may have deleted the beginning of the range"},
+		{wild, "the range begins or ends at a record whose timestamp lies in the future; check the clocks of the producers"},
+	} {
+		if len(w.partitions) > 0 {
+			warn(fmt.Sprintf("in the partitions %v %s", w.partitions, w.text))
+		}
+	}
+	if s.Until.Time.After(time.Now()) {
+		warn("--until lies in the future, and the export has only the records that are there now")
+	}
+	if froms != nil && isCompacted(ctx, cl, s.Topic) {
+		warn("compaction may have removed the record at which an earlier export ended, so --from may skip late records; --after does not")
+	}
+	return nil
+}
+
+// isCompacted is false if the cluster does not tell, because an export needs no right to read settings.
+func isCompacted(ctx context.Context, cl *client.Client, topic string) bool {
+	found, _ := cl.DescribeTopicConfigs(ctx, topic)
+	for _, resource := range found {
+		for _, c := range resource.Configs {
+			if c.Key == "cleanup.policy" {
+				return strings.Contains(c.MaybeValue(), "compact")
+			}
+		}
+	}
+	return false
+}
+
+// listOffsets returns the answer of ListOffsets for each partition.
+func (s *State) listOffsets(ctx context.Context, cl *client.Client, timestamp int64) (offsets []int64, _ error) {
+	partitions := make([]client.TopicPartition, len(s.Partitions))
+	for i := range partitions {
+		partitions[i] = client.TopicPartition{Topic: s.Topic, Partition: int32(i)}
+	}
+	answers, err := cl.OffsetsForTimestamp(ctx, partitions, timestamp)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range partitions {
+		found, ok := answers[p]
+		if !ok || found.Err != nil {
+			return nil, fmt.Errorf("finding the offsets of partition %d: %w", p.Partition, cmp.Or[error](found.Err, kerr.UnknownTopicOrPartition))
+		}
+		offsets = append(offsets, found.At)
+	}
+	return offsets, nil
+}
+
+// boundary is the offset for which a time stands in a partition.
+type boundary struct {
+	offset int64
+	time   time.Time // Of the record there, or zero.
+}
+
+// findTime returns the boundary in each partition, which is its entry of highs if there is no such record. It returns nil
+// for no moment.
+//
+// ListOffsets only says where to begin the search, because it also finds the markers of transactions, which have the
+// broker's time. Records of open and aborted transactions count, so the boundary does not depend on how these end.
+func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, highs []int64, isStart bool) ([]boundary, error) {
+	if m.Time.IsZero() {
+		return nil, nil
+	}
+	timestamp := max(m.Time.UnixMilli(), 0)
+	candidates, err := s.listOffsets(ctx, cl, timestamp)
+	if err != nil {
+		return nil, err
+	}
+	found, f := make([]boundary, len(highs)), newFetcher(cl, s)
+	for i, high := range highs {
+		if found[i].offset = high; candidates[i] >= 0 {
+			f.left = append(f.left, &cursor{partition: int32(i), next: candidates[i], end: high, epoch: -1, maxBytes: peekBytes})
+		}
+	}
+	f.isUncommitted = true
+	f.use = func(c *cursor, got chunk) error {
+		if got.gap != nil && isStart { // The range must include the gap, so that the export reports it.
+			found[c.partition].offset, c.end = c.next, c.next
+		} else if i := slices.IndexFunc(got.records, func(r *kgo.Record) bool { return r.Timestamp.UnixMilli() >= timestamp }); i >= 0 {
+			found[c.partition], c.end = boundary{got.records[i].Offset, got.records[i].Timestamp}, c.next
+		}
+		return nil
+	}
+	if err := f.run(ctx); err != nil {
+		return nil, fmt.Errorf("finding the first records since %s: %w", m.Text, err)
+	}
+	return found, nil
+}
