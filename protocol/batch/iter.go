@@ -25,6 +25,7 @@ type RecordIterator struct {
 	left           int32 // The number of unread records.
 	maxRecordBytes int64 // Size limit for one record of a compressed batch.
 	skipOversized  bool
+	keepHeader     func(RecordHeader) bool
 	rec            Record
 	err            error
 }
@@ -57,6 +58,12 @@ func (b Batch) Records(maxRecordBytes int64) *RecordIterator {
 // SkipOversizedRecords makes Next leave out the records that exceed the size limit, instead of failing.
 func (it *RecordIterator) SkipOversizedRecords() { it.skipOversized = true }
 
+// LimitHeaders makes each record have only its first n headers. Without a limit, the headers of a record can take 24
+// times its size.
+func (it *RecordIterator) LimitHeaders(n int) {
+	it.keepHeader = func(RecordHeader) bool { return len(it.rec.Headers) < n }
+}
+
 // Next moves to the next record. It returns false at the end and after an error; see Err.
 func (it *RecordIterator) Next() bool {
 	if it.left <= 0 || it.err != nil {
@@ -74,7 +81,7 @@ func (it *RecordIterator) Next() bool {
 		body, err = it.readRecordBody()
 	}
 	if err == nil {
-		err = it.rec.parse(body)
+		err = it.rec.parse(body, it.keepHeader)
 	}
 	it.left--
 	if err == nil && it.left == 0 {

@@ -401,7 +401,7 @@ func TestScans(t *testing.T) {
 		taken++
 		var r Record
 		size, at := decodeVarint32(p)
-		if err := r.parse(p[at:n]); err != nil || n != at+int(size) {
+		if err := r.parse(p[at:n], nil); err != nil || n != at+int(size) {
 			t.Fatalf("%x: took %d bytes, %v", p, n, err)
 		}
 		if s.timestampDelta != r.TimestampDelta || s.offsetDelta != r.OffsetDelta || (s.keyLen < 0) != (r.Key == nil) {
@@ -429,4 +429,14 @@ func TestVarints(t *testing.T) {
 			t.Fatalf("%d: read %d, %d bytes of %d", int32(v), decodeZigzag32(u), at, len(p))
 		}
 	})
+}
+
+func TestLimitHeaders(t *testing.T) {
+	it := buildBatch(DefaultHeaderFields(0, 0), []testRecord{{Headers: make([]RecordHeader, 1000)}, {Headers: make([]RecordHeader, 1)}}).Records(0)
+	it.LimitHeaders(2)
+	for _, want := range []int{2, 1} {
+		if !it.Next() || len(it.Record().Headers) != want || cap(it.Record().Headers) > 10 {
+			t.Fatalf("got %d headers and %v, want %d", len(it.Record().Headers), it.Err(), want)
+		}
+	}
 }

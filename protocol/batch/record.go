@@ -82,8 +82,9 @@ func (c *recordFieldReader) readBytes(n int32) []byte {
 }
 
 // parse reads a record from body, the bytes after its length field. Key, Value and
-// Headers share body's memory. The slice Headers is reused.
-func (r *Record) parse(body []byte) error {
+// Headers share body's memory. The slice Headers is reused. It gets the headers for which keep
+// is true, or all if keep is nil. A header takes 2 bytes in a record, and 48 in the slice.
+func (r *Record) parse(body []byte, keep func(RecordHeader) bool) error {
 	if len(body) == 0 {
 		return errRecordFields
 	}
@@ -110,7 +111,9 @@ func (r *Record) parse(body []byte) error {
 		if c.bad {
 			return errRecordFields
 		}
-		r.Headers = append(r.Headers, RecordHeader{key, value})
+		if h := (RecordHeader{key, value}); keep == nil || keep(h) {
+			r.Headers = append(r.Headers, h)
+		}
 	}
 	if len(c.p) != 0 {
 		return errRecordLength

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/moldau-broker/moldau/protocol/codec"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
@@ -97,7 +98,7 @@ func (c *recordValidator) checkRecordsAndSchemaIDs() error {
 		} else {
 			body, err := w.readRecordBody(maxBytes)
 			if err == nil {
-				err = r.parse(body)
+				err = r.parse(body, r.keepLastIDHeaders)
 			}
 			if err != nil {
 				return newInvalidRecordError(index, err)
@@ -129,6 +130,15 @@ func (c *recordValidator) checkRecordsAndSchemaIDs() error {
 		return newInvalidRecordError(count-1, err)
 	}
 	return nil
+}
+
+// keepLastIDHeaders is an argument of parse. It keeps only the last header with the key's id, and that with the value's.
+func (r *Record) keepLastIDHeaders(h RecordHeader) bool {
+	if string(h.Key) != schemaid.KeyHeader && string(h.Key) != schemaid.ValueHeader {
+		return false
+	}
+	r.Headers = slices.DeleteFunc(r.Headers, func(old RecordHeader) bool { return bytes.Equal(old.Key, h.Key) })
+	return true
 }
 
 // parseFast is like scanRecordFast, and also finds the key and the value. It returns the length of the record at

@@ -358,8 +358,11 @@ func TestTrap19RecordThatIsABomb(t *testing.T) {
 		for _, size := range []int{1, 17 << 20, 1} {
 			cl.Produce(c.ctx(), &kgo.Record{Topic: "t", Value: make([]byte, size)}, nil)
 		}
+		for _, headers := range []int{10_000, 10_001} {
+			cl.Produce(c.ctx(), &kgo.Record{Topic: "t", Value: []byte("a"), Headers: make([]kgo.RecordHeader, headers)}, nil)
+		}
 		c.must(cl.Flush(c.ctx()))
-		c.wantRows("t", "0:0 0:1! 0:2")
+		c.wantRows("t", "0:0 0:1! 0:2 0:3 0:4!")
 	})
 }
 

@@ -15,6 +15,10 @@ import (
 // maxRecordBytes bounds the memory for a record of a compressed batch. A larger one is a row with an error.
 const maxRecordBytes = 16 << 20
 
+// maxHeaders bounds the memory for the headers of a record, which is 50 times their bytes. A record with more is a row
+// with an error.
+const maxHeaders = 10_000
+
 // A record is what a consumer with read_committed gets. It is valid until the next one.
 type record struct {
 	columns.Record
@@ -35,6 +39,7 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 	r := &record{Record: columns.Record{Partition: partition}}
 	it := b.Records(maxRecordBytes)
 	defer it.Close()
+	it.LimitHeaders(maxHeaders + 1)
 	for it.Next() {
 		if it.Offset() < from {
 			continue
@@ -52,6 +57,7 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 	defer all.Close()
 	defer small.Close()
 	small.SkipOversizedRecords()
+	small.LimitHeaders(maxHeaders + 1)
 	for hasSmall := small.Next(); all.Next(io.Discard) && small.Err() == nil; {
 		isSmall := hasSmall && small.Offset() == all.Offset()
 		if *r = (record{columns.Record{Partition: partition, Offset: all.Offset(), Timestamp: all.Timestamp()}, true}); isSmall {
@@ -100,6 +106,10 @@ func (k *Keeper) newRowMaker(topic string, mode columns.Mode, s *columns.Schema)
 func (m *rowMaker) add(ctx context.Context, r *record) error {
 	if r.isTooLarge {
 		m.converter.AppendError(m.batch, &r.Record, fmt.Sprintf("the record has more than %d bytes, so the table has none of them", maxRecordBytes))
+		return nil
+	}
+	if len(r.Headers) > maxHeaders {
+		m.converter.AppendError(m.batch, &r.Record, fmt.Sprintf("the record has more than %d headers, so the table has only the first ones", maxHeaders))
 		return nil
 	}
 	for m.hasWaited = false; ; m.hasWaited = true {
