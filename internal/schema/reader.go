@@ -1,6 +1,9 @@
 package schema
 
 import (
+	"bytes"
+	"strconv"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsonschema"
@@ -68,5 +71,29 @@ func (r *Reader) Read(v *typed.Values, data schemaid.Data) (*typed.Type, error) 
 	if err != nil {
 		return nil, err
 	}
+	v.IsPartial = hasLoneSurrogate(text)
 	return r.typ, jsonschema.Read(v, r.typ, tree, len(text))
+}
+
+// hasLoneSurrogate reports whether valid JSON has an escape such as \ud800, which UTF-8 cannot hold.
+func hasLoneSurrogate(text []byte) bool {
+	const escapeBytes = len(`\u0000`)
+	escaped := func(b []byte) rune {
+		if !bytes.HasPrefix(b, []byte(`\u`)) {
+			return 0
+		}
+		n, _ := strconv.ParseUint(string(b[2:escapeBytes]), 16, 16) // These are four digits.
+		return rune(n)
+	}
+	for i := bytes.IndexByte(text, '\\'); i >= 0; i = bytes.IndexByte(text, '\\') {
+		switch r := escaped(text[i:]); {
+		case !utf16.IsSurrogate(r):
+			text = text[i+2:]
+		case utf16.DecodeRune(r, escaped(text[i+escapeBytes:])) == utf8.RuneError:
+			return true
+		default:
+			text = text[i+2*escapeBytes:]
+		}
+	}
+	return false
 }

@@ -82,6 +82,12 @@ func (v *Values) AddAppended(data []byte) {
 	v.Data = data
 }
 
+// AddJSON is AddAppended for JSON that was printed from a binary value. The printer replaces bytes that are not UTF-8.
+func (v *Values) AddJSON(data []byte) {
+	v.IsPartial = v.IsPartial || bytes.Contains(data[len(v.Data):], []byte("\uFFFD"))
+	v.AddAppended(data)
+}
+
 // AddString adds a String. Bytes that are not UTF-8 become U+FFFD, because one of them makes DuckDB refuse the whole file.
 func (v *Values) AddString(b []byte) {
 	if !utf8.Valid(b) {

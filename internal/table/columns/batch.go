@@ -153,7 +153,7 @@ func (b *Batch) Errors() (n int) {
 }
 
 // Size returns the bytes of memory that the rows hold. Each entry counts at least as one bit, so a limit on the size
-// also limits the entries. One record of n bytes adds at most 16 MiB and 200n to Used.
+// also limits the entries. A record of n bytes adds at most 32 MiB and 2n to Used, and 12 bytes for each header.
 func (b *Batch) Size() (bytes int) {
 	for i := range b.columns {
 		c := &b.columns[i]

@@ -19,6 +19,8 @@ const (
 	// forgets all of that kind.
 	maxCachedBytes = 32 << 20
 	maxErrorBytes  = 1000
+	// maxEntries bounds the levels of one value at 16 MiB.
+	maxEntries = 4 << 20
 	// lastMillisecond is the end of the year 9999.
 	lastMillisecond = 253402300799999
 )
@@ -247,7 +249,7 @@ func (p *plan) addTop(b *Batch, v *typed.Values, t *typed.Type, size int) error 
 		}
 	}
 	// A null in a list takes a byte or less in a record, and an entry in each of up to 2,000 columns.
-	if limit := 1<<20 + 16*size; len(v.Items)*len(b.columns) > limit {
+	if limit := min(1<<20+16*size, maxEntries); len(v.Items)*len(b.columns) > limit {
 		if entries, _ := p.countEntries(v, first); entries > limit {
 			return errTooLarge
 		}

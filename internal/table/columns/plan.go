@@ -18,8 +18,9 @@ type plan struct {
 // planFields plans the fields of a struct. ok is false if the schema must be wider for them.
 func planFields(columns []*Field, fields []typed.Field) (p plan, ok bool) {
 	isUsed := map[*Field]bool{}
-	for i, c := range match(columns, fields) {
-		if c == nil || len(newSources(c, fields[i])) > 0 {
+	for i, m := range match(columns, fields) {
+		c := m.column
+		if c == nil || len(m.before)+len(m.after) > 0 {
 			return p, false
 		}
 		part, ok := planValue(c, fields[i].Type)

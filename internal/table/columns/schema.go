@@ -7,6 +7,7 @@
 //   - If the columns lack something that the record has, the row has the record's bytes too.
 //   - A schema only grows. A column keeps its id and its name, and its type changes only as Iceberg allows. So every
 //     old row is a row of every later schema ([Batch.Widen]).
+//   - The fields of a schema go to the same columns in every later schema of the table.
 //   - The result depends only on the record, its schema and the table's schema. So all brokers agree on it.
 //
 // Start reading at [Converter.Append]. union.go matches fields with columns, and plan.go turns values into levels.
@@ -66,7 +67,7 @@ type Field struct {
 	Kind             Kind
 	Precision, Scale int      // Of a Decimal.
 	Fields           []*Field // Those of a Struct; "element" of a List; "key" and "value" of a Map.
-	Sources          []string // The keys and aliases of the fields of schemas whose values go here.
+	Sources          []string // The keys and aliases of the fields of schemas whose values go here, the newest last.
 
 	// The field's leaves are those from first to end.
 	first, end int

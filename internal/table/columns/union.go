@@ -63,13 +63,15 @@ func (u *uniter) uniteFields(columns []*Field, fields []typed.Field, reserved []
 	for _, c := range columns {
 		taken[foldCase(c.Name)] = true
 	}
-	for i, c := range match(columns, fields) {
+	for i, m := range match(columns, fields) {
+		c := m.column
 		if c == nil {
 			c = u.newField(chooseName(fields[i].Name, taken), fields[i].Type)
-			columns = append(columns, c)
+			c.Sources, columns = append(formerNames(fields[i]), shortenSource(fields[i].Key)), append(columns, c)
+		} else {
+			c.Sources = slices.Concat(m.before, c.Sources, m.after)
 		}
 		u.widen(c, fields[i].Type)
-		c.Sources = append(c.Sources, newSources(c, fields[i])...)
 	}
 	return columns
 }
@@ -119,33 +121,52 @@ func fits(c *Field, t *typed.Type) bool {
 	return c.Kind == t.Kind && c.Scale == t.Scale
 }
 
-// match returns the column of each field, or nil if it has none. No two fields get the same column. If several
-// fields claim one, it goes to the field for which it was made, else to a field that has used it, else by an alias.
-func match(columns []*Field, fields []typed.Field) []*Field {
-	bySource := map[string][]*Field{}
-	for _, c := range columns {
-		for _, source := range c.Sources {
-			bySource[source] = append(bySource[source], c)
-		}
+// fieldMatch is the column of a field, and the sources that the column must learn for it.
+type fieldMatch struct {
+	column        *Field // Nil if the field needs a new one.
+	before, after []string
+}
+
+// match returns the column of each field. No two fields get the same column.
+//
+// The fields of a type keep their columns, however the schema grows. For that, a field whose key is known goes only by
+// its key, and an old column learns only sources that no column of its type knows. The sources of a column are its names
+// from the oldest to the newest. If two fields have two of them, the newer name keeps the column, because the older one
+// was used again for something else.
+func match(columns []*Field, fields []typed.Field) []fieldMatch {
+	byKey, bySource := map[string]int{}, map[string][]*Field{}
+	for i, f := range fields {
+		byKey[shortenSource(f.Key)] = i
 	}
-	matched, isTaken := make([]*Field, len(fields)), map[*Field]bool{}
-	try := func(i int, source string, allows func(*Field) bool) {
-		for _, c := range bySource[shortenSource(source)] {
-			if matched[i] == nil && !isTaken[c] && fits(c, fields[i].Type) && allows(c) {
-				matched[i], isTaken[c] = c, true
+	matches, isTaken := make([]fieldMatch, len(fields)), map[*Field]bool{}
+	for _, c := range columns {
+		for _, source := range slices.Backward(c.Sources) {
+			bySource[source] = append(bySource[source], c)
+			if i, ok := byKey[source]; ok && !isTaken[c] && matches[i].column == nil && fits(c, fields[i].Type) {
+				matches[i].column, isTaken[c] = c, true
 			}
 		}
 	}
-	always := func(*Field) bool { return true }
-	for i, f := range fields {
-		try(i, f.Key, func(c *Field) bool { return c.Sources[0] == shortenSource(f.Key) })
+	isKnown := func(source string, t *typed.Type) bool {
+		return slices.ContainsFunc(bySource[source], func(c *Field) bool { return fits(c, t) })
 	}
-	for i, f := range fields {
-		try(i, f.Key, always)
+	try := func(i int, source string, allows func(*Field) bool) {
+		key, t := shortenSource(fields[i].Key), fields[i].Type
+		if matches[i].column != nil || isKnown(key, t) {
+			return
+		}
+		for _, c := range bySource[shortenSource(source)] {
+			if !isTaken[c] && fits(c, t) && allows(c) {
+				if matches[i].column, isTaken[c] = c, true; len(c.Sources) < maxSources {
+					matches[i].after = []string{key}
+				}
+				return
+			}
+		}
 	}
 	for i, f := range fields {
 		for _, alias := range f.Aliases[:min(len(f.Aliases), maxSources)] {
-			try(i, alias, always)
+			try(i, alias, func(*Field) bool { return true })
 		}
 	}
 	// Numbers mean nothing between two Protobuf messages, or between Protobuf and Avro. So the name counts there.
@@ -157,22 +178,25 @@ func match(columns []*Field, fields []typed.Field) []*Field {
 			try(i, f.Name, func(c *Field) bool { return !slices.ContainsFunc(c.Sources, isInScope) })
 		}
 	}
-	return matched
-}
-
-// newSources returns the key and the aliases of the field that the column does not know yet, as far as it has room.
-func newSources(c *Field, f typed.Field) (sources []string) {
-	add := func(source string) {
-		source = shortenSource(source)
-		if len(c.Sources)+len(sources) < maxSources && !slices.Contains(c.Sources, source) && !slices.Contains(sources, source) {
-			sources = append(sources, source)
+	for i, f := range fields {
+		if m := &matches[i]; m.column != nil {
+			unknown := slices.DeleteFunc(formerNames(f), func(source string) bool { return isKnown(source, f.Type) })
+			m.before = unknown[:min(len(unknown), max(maxSources-len(m.column.Sources)-len(m.after), 0))]
 		}
 	}
-	if add(f.Key); f.Scope != "" {
-		add(f.Name)
+	return matches
+}
+
+// formerNames returns the sources besides its key by which other schemas may know the field.
+func formerNames(f typed.Field) (sources []string) {
+	names := f.Aliases[:min(len(f.Aliases), maxSources/4)]
+	if f.Scope != "" {
+		names = slices.Concat(names, []string{f.Name})
 	}
-	for _, alias := range f.Aliases[:min(len(f.Aliases), maxSources/4)] {
-		add(alias)
+	for _, name := range names {
+		if source := shortenSource(name); name != f.Key && !slices.Contains(sources, source) {
+			sources = append(sources, source)
+		}
 	}
 	return sources
 }

@@ -1,9 +1,13 @@
 package datafile_test
 
 import (
+	"encoding/binary"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/table/columns"
@@ -124,6 +128,15 @@ func TestSchemasChange(t *testing.T) {
 			"b: int",
 			[]string{"b=1", "b=2", "b=3"},
 		},
+		"an old name that is used again gets a new column": {
+			[]step{
+				avro(avroRecord("R", "a int"), `{"a":1}`), avro(avroRecord("R", `b "int","aliases":["a"]`), `{"b":2}`),
+				avro(avroRecord("R", "a int", `b "int","aliases":["a"]`), `{"a":0,"b":3}`),
+				avro(avroRecord("R", `b "int","aliases":["a"]`), `{"b":4}`), avro(avroRecord("R", "a int", "b int"), `{"a":0,"b":5}`),
+			},
+			"a: int, a_2: int",
+			[]string{"a=1", "a=2", "a=3 a_2=0", "a=4", "a=5 a_2=0"},
+		},
 		"in Protobuf the number counts": {
 			[]step{
 				protobuf(`message M { int32 a = 1; int32 b = 2; oneof o { int32 x = 5; } }`, `{"a":1,"b":2,"x":5}`),
@@ -204,4 +217,55 @@ func TestSchemaIDInAHeader(t *testing.T) {
 	tb := play(avro(`"int"`))
 	tb.add(columns.Record{Value: []byte{2}, Headers: []columns.Header{{Key: schemaid.ValueHeader, Value: withID(1, "")}}})
 	tb.check(t, "value: int", "value=1")
+}
+
+// TestASchemaKeepsItsColumns checks that a record is the same row after any later schemas. `tables verify` relies on that.
+func TestASchemaKeepsItsColumns(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		names := func(least int) []string {
+			return rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"a", "b", "c", "d"}), least, 3, rapid.ID).Draw(t, "names")
+		}
+		tb := newTable(columns.ModeSchema)
+		var values [][]byte
+		for range 8 {
+			var avroFields, protoFields, pairs []string
+			numbers := rapid.Permutation([]int{1, 2, 3}).Draw(t, "numbers")
+			for i, name := range names(1) {
+				typ := rapid.SampledFrom([][2]string{{"int", "int32"}, {"long", "int64"}, {"double", "double"}}).Draw(t, "type")
+				avroFields = append(avroFields, fmt.Sprintf(`%s %q,"aliases":%s`, name, typ[0], strings.ReplaceAll(fmt.Sprintf("%q", names(0)), " ", ",")))
+				protoFields = append(protoFields, fmt.Sprintf("%s %s = %d;", typ[1], name, numbers[i]))
+				pairs = append(pairs, fmt.Sprintf("%q:%d", name, i+1))
+			}
+			s := avro(avroRecord("R", avroFields...))
+			if message := rapid.SampledFrom([]string{"", "", "", "M", "N"}).Draw(t, "message"); message != "" {
+				s = protobuf("message " + message + " {" + strings.Join(protoFields, " ") + "}")
+			}
+			values = append(values, tb.encode(tb.register(s.typ, s.text), "{"+strings.Join(pairs, ",")+"}", ""))
+			tb.add(columns.Record{Value: values[len(values)-1]})
+		}
+		last := tb.batch.Schema()
+		tb.offset = 0
+		for _, value := range values {
+			tb.add(columns.Record{Value: value})
+		}
+		if rows := slices.Collect(tb.batch.Rows()); tb.batch.Schema() != last || !slices.Equal(rows[:len(values)], rows[len(values):]) {
+			t.Fatalf("the columns %s have the rows %v", tb.columnTypes(), rows)
+		}
+	})
+}
+
+func TestTextThatIsNotUnicodeKeepsItsRecord(t *testing.T) {
+	play(jsonSchema(`{"type":"string"}`, `!"\ud800"`, `!"\udc00\ud800"`, `!"\ud800\n"`, `!"\ud83d\ude00"`, `!"\ufffd"`)).check(t, "value: string",
+		"value='\ufffd' RAW", "value='\ufffd\ufffd' RAW", "value='\ufffd\\n' RAW", "value='\U0001f600'", "value='\ufffd'")
+	tb := play(avro(avroRecord("R", "s string", `next ["null","R"]`), "!\x02a\x02\x02\xff\x00"))
+	tb.check(t, "s: string, next: string", "s='a' next='{\"s\":\"\ufffd\",\"next\":null}' RAW")
+}
+
+func TestAValueHasAMillionElementsAtMost(t *testing.T) {
+	zeros := func(n int) string {
+		return "!" + string(binary.AppendVarint(nil, int64(n))) + strings.Repeat("\x00", n+1)
+	}
+	if tb := play(avro(arrayOf(`"long"`), zeros(1_000_000), zeros(1_200_000))); tb.batch.Errors() != 1 {
+		t.Errorf("%d rows have errors", tb.batch.Errors())
+	}
 }

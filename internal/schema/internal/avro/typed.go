@@ -128,7 +128,7 @@ func (r *typedReader) read(n *node, t *typed.Type) error {
 		if err := r.value(n); err != nil {
 			return err
 		}
-		v.AddAppended(r.out)
+		v.AddJSON(r.out)
 	case n.kind == kindRecord:
 		at := v.Begin()
 		for i, f := range n.fields {

@@ -205,7 +205,7 @@ func (r *Reader) readMessage(m *message, t *typed.Type, b []byte) error {
 		if err := r.decoder.message(m, b); err != nil {
 			return err
 		}
-		r.values.AddAppended(r.out)
+		r.values.AddJSON(r.out)
 		return nil
 	}
 	isWrapper := m.isWrapper()

@@ -64,5 +64,6 @@ func countColumns(t *typed.Type) (n int) {
 	return max(n, 1)
 }
 
-// MaxValues returns the most bytes of [typed.Values] that size bytes may become.
-func MaxValues(size int) int { return size + MaxOutput(size) }
+// MaxValues returns the most bytes of [typed.Values] that size bytes may become. That allows a million elements. It is less
+// than [MaxOutput], because a broker holds them for records that any producer can make in 15 kB.
+func MaxValues(size int) int { return size + min(MaxOutput(size), 16<<20) }
