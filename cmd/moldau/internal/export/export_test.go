@@ -313,7 +313,7 @@ func TestALaterRunTakesOver(t *testing.T) {
 		r.options.FileBytes = 700
 		want, takeovers := offsetsOf(r.Records("t")), 0
 		for frozenAt, wasFrozen := 1, true; wasFrozen; frozenAt++ {
-			for _, c := range []struct{ dies, otherDies bool }{{false, false}, {true, false}, {true, true}} {
+			for _, c := range []struct{ dies, otherDies bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 				r.moveTo(objectstore.NewMem())
 				first, other, calls, isUpload := r.options, r.options, 0, false
 				other.Store = r.store.With(func(call objectstore.Call) (f objectstore.Fault) {
@@ -330,7 +330,7 @@ func TestALaterRunTakesOver(t *testing.T) {
 						}
 					} else if calls > frozenAt && c.dies {
 						f.Err = objectstore.ErrDenied
-					} else if calls > frozenAt && call.Op == objectstore.OpPut && isPartName(call.Key) {
+					} else if calls > frozenAt && !c.otherDies && call.Op == objectstore.OpPut && isPartName(call.Key) {
 						r.t.Errorf("call %d: the first run begins an upload beside _SUCCESS", frozenAt)
 					}
 					return f
