@@ -84,6 +84,11 @@ func KcatPath(t testing.TB) string {
 // ApacheBroker is an Apache Kafka broker process. The tests use it as the reference implementation. The
 // script compat/apache/control starts and stops it.
 type ApacheBroker struct {
+	// These may be set before the first start.
+	Release  string // Such as 2.8.2, which gets a ZooKeeper. Empty for the control's.
+	Settings string // More lines for server.properties.
+	JVM      string // Options that replace those of the script.
+
 	dir              string
 	port, controller string
 	running          bool
@@ -107,14 +112,17 @@ func NewApacheBroker(t testing.TB) *ApacheBroker {
 // Addr implements Broker.
 func (a *ApacheBroker) Addr() string { return net.JoinHostPort("127.0.0.1", a.port) }
 
+// ControllerAddr returns the address of the controller listener, or of ZooKeeper.
+func (a *ApacheBroker) ControllerAddr() string { return net.JoinHostPort("127.0.0.1", a.controller) }
+
 // Dir implements Broker.
 func (a *ApacheBroker) Dir() string { return a.dir }
 
 // Start implements Broker.
 func (a *ApacheBroker) Start(t testing.TB) {
 	t.Helper()
+	a.running = true // A start that fails may leave processes.
 	a.runStartStopScript(t, "start")
-	a.running = true
 }
 
 // Stop implements Broker.
@@ -134,8 +142,18 @@ func (a *ApacheBroker) Kill(t testing.TB) {
 func (a *ApacheBroker) runStartStopScript(t testing.TB, args ...string) {
 	t.Helper()
 	cmd := exec.Command(RepoPath("compat/apache/control"), args...)
-	cmd.Env = append(os.Environ(), "APACHE_HOME="+ApacheHome(), "APACHE_PORT="+a.port,
+	cmd.Env = append(os.Environ(), "APACHE_HOME="+filepath.Join(ApacheHome(), a.Release), "APACHE_VERSION="+a.Release, "APACHE_PORT="+a.port,
 		"APACHE_CONTROLLER_PORT="+a.controller, "APACHE_DATA="+a.dir)
+	if a.Settings != "" {
+		file := a.dir + ".properties"
+		if err := os.WriteFile(file, []byte(a.Settings), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cmd.Env = append(cmd.Env, "APACHE_PROPERTIES="+file)
+	}
+	if a.JVM != "" {
+		cmd.Env = append(cmd.Env, "APACHE_JVM="+a.JVM)
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}

@@ -19,6 +19,8 @@
 
   <properties>
     <kafka.version>4.4.0</kafka.version>
+    <scala.version>2.13</scala.version>
+    <zookeeper.version>3.8.4</zookeeper.version>
     <log4j.version>2.25.5</log4j.version>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
@@ -26,7 +28,7 @@
   <dependencies>
     <dependency>
       <groupId>org.apache.kafka</groupId>
-      <artifactId>kafka_2.13</artifactId>
+      <artifactId>kafka_${scala.version}</artifactId>
       <version>${kafka.version}</version>
     </dependency>
     <dependency>
@@ -50,6 +52,17 @@
       <version>${log4j.version}</version>
     </dependency>
   </dependencies>
+
+  <!-- Only older releases need it. control picks 3.5.9 for Kafka 2, because ZooKeeper 3.4 does not work on Java 17. -->
+  <dependencyManagement>
+    <dependencies>
+      <dependency>
+        <groupId>org.apache.zookeeper</groupId>
+        <artifactId>zookeeper</artifactId>
+        <version>${zookeeper.version}</version>
+      </dependency>
+    </dependencies>
+  </dependencyManagement>
 
   <build>
     <plugins>
