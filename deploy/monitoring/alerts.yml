@@ -270,6 +270,38 @@ groups:
           summary: "Reads from the bucket have waited for their turn on {{ $labels.instance }} for half an hour."
           description: Consumers of old records are slow. Raise moldau.remote.cache.bytes or remote.log.reader.threads.
           runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#old-records-cannot-be-read
+      - alert: MoldauMirrorStopped
+        expr: moldau_mirror_stopped_partitions > 0 unless moldau_mirror_stopped_partitions{reason="paused"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} mirror partitions on {{ $labels.instance }} do not copy. The reason is: {{ $labels.reason }}."
+          description: moldau mirror status names the topics, and has the details.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-mirror-has-stopped
+      - alert: MoldauMirrorBehind
+        expr: max by (source) (moldau_mirror_lag_seconds) > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of the source {{ $labels.source }} would lose the last {{ $value | humanizeDuration }}."
+          description: The mirror is paused, the link is too slow, or moldau.mirror.bytes.per.second is too low.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-mirror-has-stopped
+      - alert: MoldauMirrorGroupsBehind
+        expr: max by (source) (moldau_mirror_round_age_seconds) > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "After the loss of the source {{ $labels.source }}, its groups would repeat the last {{ $value | humanizeDuration }}."
+          description: moldau mirror status names the partition or the transaction for which they wait.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-mirror-has-stopped
+      - alert: MoldauMirrorProblem
+        expr: max by (source) (moldau_mirror_problems) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror of {{ $labels.source }} cannot do a part of its work, or a promoted topic lacks records."
+          description: moldau mirror status lists the problems.
+          runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-mirror-has-stopped
       - alert: MoldauInternalError
         expr: increase(moldau_server_panics_total[15m]) > 0 or increase(moldau_coordinator_shard_panics_total[15m]) > 0
         labels: {severity: warning}

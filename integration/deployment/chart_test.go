@@ -238,6 +238,26 @@ func TestStoreSecretsAreMounted(t *testing.T) {
 	}
 }
 
+func TestMirrorSourcesAreMounted(t *testing.T) {
+	if settings := findObject[*core.ConfigMap](t, must(renderChart("", nil)), "moldau").Data["server.properties"]; strings.Contains(settings, "mirror") {
+		t.Errorf("without sources, the settings are\n%s", settings)
+	}
+	if _, err := renderChart("mirror: {sources: {Old_1: login}}", nil); err == nil {
+		t.Error("the chart takes a name that the brokers refuse")
+	}
+	objects := must(renderChart("mirror: {sources: {old: old-login, west: west-login}}", nil))
+	pod, paths := findObject[*apps.StatefulSet](t, objects, "moldau").Spec.Template.Spec, map[string]string{}
+	for _, v := range pod.Volumes {
+		if i := slices.IndexFunc(pod.Containers[0].VolumeMounts, func(m core.VolumeMount) bool { return m.Name == v.Name }); i >= 0 && v.Secret != nil {
+			paths[v.Secret.SecretName] = pod.Containers[0].VolumeMounts[i].MountPath
+		}
+	}
+	want := "\nmoldau.mirror.sources=old:" + paths["old-login"] + "/client.properties,west:" + paths["west-login"] + "/client.properties\n"
+	if settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]; !strings.Contains(settings, want) {
+		t.Errorf("the secrets are at %v, and the settings are\n%s", paths, settings)
+	}
+}
+
 func TestStoreValuesReachTheNodeAndItsRestore(t *testing.T) {
 	const url = "s3://backups/kafka?endpoint=https://s3.example&region=eu"
 	objects := must(renderChart("remote: {url: '"+url+"', existingSecret: keys, serviceAccountName: role}\nbackup: {enabled: true, restoreCut: '0007'}\nbroker: {replicaCount: 2}", nil))

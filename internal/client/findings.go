@@ -110,6 +110,7 @@ func (cl *Client) Examine(ctx context.Context) (*Health, error) {
 	h.judgeMoves(settings)
 	h.judgeRisks(settings)
 	cl.judgeAftermath(ctx, h)
+	cl.judgeMirrors(ctx, h)
 	return h, nil
 }
 

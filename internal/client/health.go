@@ -37,6 +37,8 @@ type Health struct {
 	Findings []Finding `json:"findings"`
 	// Backup is nil if the cluster has no backup, or the user may not describe the cluster.
 	Backup *BackupStatus `json:"backup,omitempty"`
+	// Mirrors is set only by Examine, and if the user may describe the cluster.
+	Mirrors []MirrorSummary `json:"mirrors,omitempty"`
 
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
 

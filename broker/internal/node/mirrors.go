@@ -23,6 +23,8 @@ type Mirrors interface {
 	Run(context.Context)
 	// Serve carries out a command of a client that has the right to it. It may be called before and after Run.
 	Serve(context.Context, mirrorstate.Command) mirrorstate.Reply
+	// Coordinated returns the sources without their partitions, or nothing if another broker is the coordinator. It does not block.
+	Coordinated() []mirrorstate.Source
 }
 
 // MirrorAccess is what Mirrors gets from its node. Any goroutine may call the functions, once the node serves requests.
@@ -60,7 +62,7 @@ type TopicView struct {
 	Settings   map[string]string // Its own. Nobody may change the map.
 }
 
-// mirrorRole connects mirrors with a broker. It implements api.Mirrors.
+// mirrorRole connects mirrors with a broker. It implements api.Mirrors and metrics.Mirrors.
 type mirrorRole struct {
 	// Both are nil without moldau.mirror.sources.
 	Mirrors

@@ -179,6 +179,11 @@ backup:
   # The passwords and the numbers of nodes may differ from those of the lost cluster.
   restoreCut: ""
 
+# The clusters whose topics "moldau mirror" may copy, each as NAME: SECRET. The Secret has the file client.properties, with
+# bootstrap.servers and a login. Its other files, such as an authority, are beside it in /etc/moldau/mirror/NAME.
+mirror:
+  sources: {}
+
 metrics:
   serviceMonitor:
     enabled: false # It needs the Prometheus operator.

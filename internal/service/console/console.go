@@ -152,6 +152,7 @@ func (s *server) newRouter() http.Handler {
 		"schemas/id":                   schemaByIDPage,
 		"tables":                       tablesPage,
 		"transactions":                 transactionsPage,
+		"mirrors":                      mirrorsPage,
 		"acls":                         aclsPage,
 		"users":                        usersPage,
 		"": func(*userRequest) (ui.Page, error) {

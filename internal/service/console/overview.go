@@ -96,6 +96,9 @@ func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node 
 	if b := health.Backup; b != nil {
 		notices = append(notices, ui.MutedText("Backup: "+b.Summary+"."))
 	}
+	for _, m := range health.Mirrors {
+		notices = append(notices, ui.MutedText(" Mirror of "+m.Source+": "+m.Summary+"."))
+	}
 	return notices
 }
 

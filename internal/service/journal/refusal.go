@@ -15,6 +15,7 @@ const (
 	HasRetention                 // Policy is the topic's cleanup.policy.
 	NoCondition                  // Number is the leader, which has no conditional append.
 	TooLarge                     // Number is the size of the batch in bytes.
+	Mirrored                     // The topic is a read-only copy of another cluster's.
 	Stopping
 )
 
@@ -40,6 +41,8 @@ func (r Refusal) Error() string {
 		return fmt.Sprintf("broker %d leads the topic %s and has no conditional append; let a Moldau broker of this release lead it", r.Number, r.Topic)
 	case TooLarge:
 		return fmt.Sprintf("the change has %d bytes, which is more than max.message.bytes of the topic %s", r.Number, r.Topic)
+	case Mirrored:
+		return fmt.Sprintf("the topic %s is a mirror, and takes no writes before its promotion", r.Topic)
 	}
 	return "this node is stopping"
 }

@@ -216,6 +216,8 @@ func (t *Topic) appendAt(ctx context.Context, p Partition, offset int64, b batch
 		return errConflict
 	case kerr.InvalidRecord.Code:
 		return t.refuse(Refusal{Reason: NoCondition, Number: int(p.Leader)})
+	case kerr.PolicyViolation.Code:
+		return t.refuse(Refusal{Reason: Mirrored})
 	case kerr.MessageTooLarge.Code, kerr.RecordListTooLarge.Code:
 		return t.refuse(Refusal{Reason: TooLarge, Number: len(b)})
 	default:
@@ -265,11 +267,11 @@ func (t *Topic) create(ctx context.Context, validateOnly bool) error {
 	return t.ErrorOf(result.ErrorCode, result.ErrorMessage)
 }
 
-// checkSettings refuses a topic whose retention deletes records. It returns the result of missingSettings.
+// checkSettings refuses a mirror, and a topic whose retention deletes records. It returns the result of missingSettings.
 func (t *Topic) checkSettings(ctx context.Context, p Partition) (missing []string, err error) {
 	req := &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name,
-		ConfigNames: []string{config.CleanupPolicy, config.FlushMessages, config.MinInsyncReplicas, config.UncleanLeaderElection},
+		ConfigNames: []string{config.CleanupPolicy, config.FlushMessages, config.MinInsyncReplicas, config.UncleanLeaderElection, config.Mirror},
 	}}}
 	resp, err := Send[*kmsg.DescribeConfigsResponse](ctx, t.Node, broker.AnyBroker, AskTimeout, req)
 	if err != nil {
@@ -283,6 +285,9 @@ func (t *Topic) checkSettings(ctx context.Context, p Partition) (missing []strin
 			}
 		}
 		err = cmp.Or(err, t.ErrorOf(r.ErrorCode, nil))
+	}
+	if has[config.Mirror] != "" { // First, because its other settings cannot be mended here.
+		return nil, t.refuse(Refusal{Reason: Mirrored})
 	}
 	if policy := has[config.CleanupPolicy]; slices.Contains(config.SplitList(policy), "delete") {
 		return nil, t.refuse(Refusal{Reason: HasRetention, Policy: policy})

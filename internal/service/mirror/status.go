@@ -86,6 +86,16 @@ func describeOrphans(groups []string) string {
 	return "these groups keep copied offsets that the source has deleted: " + plan.Abridge(groups) + "; if they must start anew, delete them here, too"
 }
 
+// Coordinated implements broker.Mirrors.
+func (s *service) Coordinated() (sources []mirrorstate.Source) {
+	if t := s.term.Load(); t != nil {
+		for _, r := range t.runners {
+			sources = append(sources, *r.summary.Load())
+		}
+	}
+	return sources
+}
+
 func describeTaken(topics []string) string {
 	return "not mirrored, because this cluster has other topics of these names: " + plan.Abridge(topics) +
 		"; delete them, leave them out of --topics, or start the mirror with --existing"

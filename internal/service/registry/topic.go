@@ -77,6 +77,9 @@ func (r *registry) reword(why journal.Refusal) error {
 			"Without it, an id could be given twice. Let a Moldau broker of this release or a later one lead the topic.", why.Number, why.Topic)
 	case journal.TooLarge:
 		return state.Errorf(state.TooLarge, "The change has %d bytes, which is more than max.message.bytes of the topic %s.", why.Number, why.Topic)
+	case journal.Mirrored:
+		return state.Errorf(state.NotPermitted, "The registry is read-only, because the topic %s is a mirror of another cluster's. "+
+			"Make the change in that cluster's registry, or first promote the topic with moldau mirror promote.", why.Topic)
 	case journal.Stopping:
 		return state.Errorf(state.StoreFailed, "This node is stopping. Ask another one.")
 	}

@@ -164,6 +164,9 @@ func TestOwnDashboardsAndAlerts(t *testing.T) {
 			if strings.HasPrefix(m[1], "moldau_table_") { // The traps 3 and 14 in package tablestest check these.
 				continue
 			}
+			if strings.HasPrefix(m[1], "moldau_mirror_") { // TestMetrics in package mirrortest checks these.
+				continue
+			}
 			// That series exists only after a loss; see TestLostRecordsAreNamed in package replica.
 			if _, found := scraped.sum(selector); !found && !isUnavailableOnThisSystem(m[1]) && m[1] != "moldau_replica_lost_offsets" {
 				t.Errorf("no series matches %s in %s", selector, query)

@@ -104,7 +104,7 @@ func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Cl
 		return nil, err
 	}
 	if watching {
-		h.Backup = nil // Its age changes all the time. A late backup is among the risks.
+		h.Backup, h.Mirrors = nil, nil // Their ages change all the time. Their troubles are among the findings.
 	}
 	if a.format == "json" {
 		return h, writeJSON(w, h)
@@ -123,6 +123,9 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 	}
 	if h.Backup != nil {
 		fmt.Fprintln(w, "backup:", h.Backup.Summary)
+	}
+	for _, m := range h.Mirrors {
+		fmt.Fprintf(w, "mirror of %s: %s\n", m.Source, m.Summary)
 	}
 	shown := map[client.Level]int{}
 	for _, f := range h.Findings {

@@ -66,12 +66,30 @@ func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 		}
 		AddFact(out, "cluster_id", m.Cluster)
 		AddFact(out, "brokers", orEmpty(brokers))
+		if !unwell {
+			printMirrorsForDoctor(ctx, out, adm)
+		}
 		return nil
 	})
 	if err == nil && unwell {
 		return errUnreachable
 	}
 	return err
+}
+
+// printMirrorsForDoctor explains why a producer that connects may still be refused, and whether the brokers reach their sources.
+func printMirrorsForDoctor(ctx context.Context, out io.Writer, cl *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	mirrors, _ := cl.SummarizeMirrors(ctx) // The login may lack the right, or the cluster may be Apache Kafka.
+	for _, m := range mirrors {
+		if fmt.Fprintf(out, "mirror of %s: %s\n", m.Source, m.Summary); m.Trouble != "" {
+			fmt.Fprintf(out, "  %s; see `moldau mirror status`\n", m.Trouble)
+		}
+	}
+	if len(mirrors) > 0 {
+		AddFact(out, "mirrors", mirrors)
+	}
 }
 
 // checkBrokerReachable connects to one advertised address and prints the result.

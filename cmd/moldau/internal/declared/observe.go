@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
@@ -26,7 +27,7 @@ type State struct {
 	MayAlterCluster bool
 }
 
-// ExistingTopic is a topic of the cluster. Only a declared topic has settings here, and only its own.
+// ExistingTopic is a topic of the cluster. Only a declared topic has settings here, and only its own. Any mirror has its link.
 type ExistingTopic struct {
 	Topic
 
@@ -99,7 +100,11 @@ func (s *State) readTopics(ctx context.Context, cl *client.Client, declared []To
 	for _, m := range moves {
 		targets[m.TopicPartition()] = len(m.To())
 	}
+	var describable []client.Resource
 	for _, t := range metadata.Topics {
+		if allows(t.AuthorizedOperations, kmsg.ACLOperationDescribeConfigs) {
+			describable = append(describable, client.TopicResource(*t.Topic))
+		}
 		found := Topic{Name: *t.Topic, Partitions: len(t.Partitions), Settings: map[string]string{}}
 		for i, p := range t.Partitions {
 			if n := cmp.Or(targets[client.TopicPartition{Topic: found.Name, Partition: p.Partition}], len(p.Replicas)); i == 0 || n < found.Replicas {
@@ -114,8 +119,16 @@ func (s *State) readTopics(ctx context.Context, cl *client.Client, declared []To
 			resources = append(resources, client.TopicResource(t.Name))
 		}
 	}
-	settings, err := cl.ReadSettings(ctx, client.AnyBroker, resources)
-	for _, r := range resources {
+	if err := s.readOwnSettings(ctx, cl, resources); err != nil {
+		return err
+	}
+	return s.readOwnSettings(ctx, cl, describable, config.Mirror)
+}
+
+// readOwnSettings reads the named settings of topics, or all.
+func (s *State) readOwnSettings(ctx context.Context, cl *client.Client, topics []client.Resource, names ...string) error {
+	settings, err := cl.ReadSettings(ctx, client.AnyBroker, topics, names...)
+	for _, r := range topics {
 		for name, setting := range settings[r] {
 			if setting.IsOwn {
 				s.Topics[r.Name].Settings[name] = setting.Value

@@ -129,25 +129,59 @@ func (p *Plan) compareTopics(f *File, s *State) {
 	for _, want := range f.Topics {
 		delete(undeclared, want.Name)
 		have, exists := s.Topics[want.Name]
+		_, declaresLink := want.Settings[config.Mirror]
 		switch {
+		case declaresLink:
+			p.refuse("topic %s has the setting %s, which only `moldau mirror` may change; remove it from the file", want.Name, config.Mirror)
 		case s.Internal.Has(want.Name):
 			p.refuse("topic %s is internal, and the cluster manages it; remove it from the file", want.Name)
 		case !exists:
 			p.add(Change{Action: Create, Kind: Topics, Name: want.Name, To: want.describe(), topic: want})
 		default:
+			if have.isMirror() {
+				want = p.leaveToMirror(want, have.Topic)
+			}
 			p.compareShape(want, have.Topic)
 			p.compareSettings(want, have.Topic)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(undeclared)) {
 		// Other programs also begin the names of their own topics with _.
-		if f.Topics == nil || s.Internal.Has(name) || strings.HasPrefix(name, "_") || matchesAny(f.KeepTopics, name) {
+		if f.Topics == nil || s.Internal.Has(name) || strings.HasPrefix(name, "_") || matchesAny(f.KeepTopics, name) || undeclared[name].isMirror() {
 			continue
 		}
 		if p.add(Change{Action: Delete, Kind: Topics, Name: name}) && !undeclared[name].MayDelete {
 			p.refuse("this login may not delete topic %s", name)
 		}
 	}
+}
+
+func (t ExistingTopic) isMirror() bool { return t.Settings[config.Mirror] != "" }
+
+// leaveToMirror returns the declared topic with all that a mirror takes from its source. So one file serves both sides, and
+// its values apply after the promotion.
+func (p *Plan) leaveToMirror(want, have Topic) Topic {
+	var differing []string
+	if want.Partitions > 0 && want.Partitions != have.Partitions {
+		differing = append(differing, "partitions")
+	}
+	declared := want.Settings
+	want.Partitions, want.Settings = 0, map[string]string{}
+	maps.Copy(want.Settings, declared)
+	for _, name := range append([]string{config.Mirror}, config.MirroredSettings...) {
+		copied, isCopied := have.Settings[name]
+		if value, isDeclared := declared[name]; isDeclared && (!isCopied || normalize(name, value) != normalize(name, copied)) {
+			differing = append(differing, name)
+		}
+		if delete(want.Settings, name); isCopied {
+			want.Settings[name] = copied
+		}
+	}
+	if len(differing) > 0 {
+		p.Notes = append(p.Notes, fmt.Sprintf("topic %s is a mirror, so these follow its source and not the file: %s; apply the file again after the promotion",
+			want.Name, strings.Join(differing, ", ")))
+	}
+	return want
 }
 
 func (t Topic) describe() string {

@@ -112,6 +112,9 @@ volumeMounts:
   {{- if $values.remote.existingKeySecret }}
   - {name: remote-key, mountPath: /etc/moldau/remote-key, readOnly: true}
   {{- end }}
+  {{- range $source, $_ := $values.mirror.sources }}
+  - {name: mirror-{{ $source }}, mountPath: /etc/moldau/mirror/{{ $source }}, readOnly: true}
+  {{- end }}
   {{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end -}}
 
@@ -129,6 +132,9 @@ volumeMounts:
 {{- if $secret }}
 - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}}}
 {{- end }}
+{{- end }}
+{{- range $source, $secret := .Values.mirror.sources }}
+- {name: mirror-{{ $source }}, secret: {secretName: {{ quote $secret }}}}
 {{- end }}
 {{- with .Values.extraVolumes }}
 {{ toYaml . }}

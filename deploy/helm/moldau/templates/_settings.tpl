@@ -30,6 +30,11 @@ moldau.remote.url={{ required "a backup needs remote.url" .Values.remote.url }}
   {{- if .Values.remote.existingKeySecret }}{{ contains "?" .Values.remote.url | ternary "&" "?" }}key-file=/etc/moldau/remote-key/backup.key{{ end }}
 moldau.backup.enable={{ .Values.backup.enabled }}
 {{- end }}
+{{- with .Values.mirror.sources }}
+{{- $sources := list }}
+{{- range $source, $_ := . }}{{ $sources = append $sources (printf "%s:/etc/moldau/mirror/%s/client.properties" $source $source) }}{{ end }}
+moldau.mirror.sources={{ join "," $sources }}
+{{- end }}
 moldau.stop.delay.ms=2000
 moldau.admin.listener=:9464
 moldau.admin.hosts={{ $name }}.{{ .Release.Namespace }},

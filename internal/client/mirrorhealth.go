@@ -1,0 +1,87 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// MirrorSummary describes the mirrors of one source in clauses for a person.
+type MirrorSummary struct {
+	Source  string `json:"source"`
+	Summary string `json:"summary"`
+	Trouble string `json:"trouble,omitempty"` // The worst, if somebody must look.
+}
+
+// SummarizeMirrors leaves out the sources that have neither mirrors nor troubles. It needs Describe on the cluster.
+func (cl *Client) SummarizeMirrors(ctx context.Context) (summaries []MirrorSummary, _ error) {
+	reply, err := cl.Mirror(ctx, mirrorstate.Command{Action: mirrorstate.Status})
+	for _, s := range reply.Sources {
+		if len(s.Partitions) > 0 || s.IsAtRisk() {
+			summaries = append(summaries, summarizeMirror(s))
+		}
+	}
+	return summaries, err
+}
+
+func summarizeMirror(s mirrorstate.Source) MirrorSummary {
+	topics, lag := s.Topics(), ", whose lag is not known"
+	m := MirrorSummary{Source: s.Name, Summary: "no topics"}
+	var worst mirrorstate.Topic
+	if len(topics) > 0 {
+		if !slices.ContainsFunc(topics, func(t mirrorstate.Topic) bool { return t.SyncedAgo == mirrorstate.Unknown }) {
+			oldest := slices.MaxFunc(topics, func(a, b mirrorstate.Topic) int { return cmp.Compare(a.SyncedAgo, b.SyncedAgo) })
+			lag = fmt.Sprintf(", %v behind", oldest.SyncedAgo.Round(time.Second))
+		}
+		m.Summary = countOf(len(topics), "read-only topic") + lag
+		worst = slices.MaxFunc(topics, func(a, b mirrorstate.Topic) int {
+			return slices.Index(mirrorstate.Reasons, a.Reason) - slices.Index(mirrorstate.Reasons, b.Reason)
+		})
+	}
+	if s.Paused {
+		m.Summary += ", paused"
+	}
+	switch {
+	case !s.IsAtRisk():
+	case slices.Index(mirrorstate.Reasons, worst.Reason) >= slices.Index(mirrorstate.Reasons, mirrorstate.NoLeader):
+		m.Trouble = fmt.Sprintf("the topic %s has the state %s (%s)", worst.Name, worst.Reason, cmp.Or(worst.Detail, "no detail"))
+	case len(s.Problems) > 0:
+		m.Trouble = s.Problems[0]
+	default:
+		m.Trouble = "the offsets of groups wait for " + s.HeldBy
+	}
+	m.Trouble = strings.Map(func(r rune) rune { // The source has written parts of it.
+		if !unicode.IsPrint(r) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, m.Trouble)
+	return m
+}
+
+// judgeMirrors sends no request to a cluster that has never had a mirror.
+func (cl *Client) judgeMirrors(ctx context.Context, h *Health) {
+	if h.NoQuorum || !slices.ContainsFunc(h.internal, func(t internalTopic) bool { return t.name == config.MirrorsTopic }) {
+		return
+	}
+	const advice = "run `moldau mirror status`"
+	var err error
+	h.Mirrors, err = cl.SummarizeMirrors(ctx)
+	if _, isRefused := errors.AsType[*MirrorError](err); err != nil && !isRefused {
+		h.addWithSteps(Warning, runbook.MirrorStopped, "the coordinator of mirrors does not answer", advice)
+	}
+	for _, m := range h.Mirrors {
+		if m.Trouble != "" {
+			h.addWithSteps(Warning, runbook.MirrorStopped, fmt.Sprintf("the mirror of %s needs attention: %s", m.Source, m.Trouble), advice)
+		}
+	}
+}
