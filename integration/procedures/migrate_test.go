@@ -22,7 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/integration/cluster"
 )
 
-var kafkaRelease = flag.String("kafka", "", "the release of Apache Kafka for the play of migrate.md in place, such as 3.9.1; default: the control's")
+var kafkaRelease = flag.String("kafka", "", "the release of Apache Kafka for the plays of migrate.md in place and of mirrors.md, such as 3.9.1; default: the control's")
 
 const migratedClusterID = "4L6g3nShT-eMCtK--X86sw"
 

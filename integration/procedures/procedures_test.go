@@ -64,7 +64,6 @@ var plays = map[string]struct {
 	"cluster.md: give a controller another address":     {quick, playNewControllerAddresses},
 
 	"data-centres.md: Three zones": {quick, playThreeZones},
-	"data-centres.md: Two sites":   {withJava, playTwoSites},
 
 	"disks.md: Disks: several, full and rotting ones": {quick, playSeveralDisks},
 	"disks.md: Add or replace a disk":                 {long, playAddAndReplaceDisk},
@@ -76,6 +75,10 @@ var plays = map[string]struct {
 	"migrate.md: In place":      {withJava, playInPlace},
 	"migrate.md: By new nodes":  {withJava, playNewNodes},
 	"migrate.md: Tiered topics": {withJava, playImport},
+
+	"mirrors.md: Try Moldau beside a cluster":        {quick, playMirrorTrial},
+	"mirrors.md: Move in from ZooKeeper or a vendor": {withJava, playMoveIn},
+	"mirrors.md: A second site":                      {long, playSecondSite},
 
 	"operations.md: The admin listener":       {isolated, playAdminListener},
 	"operations.md: Health checks":            {quick, playRestartWithReadyz},
@@ -151,6 +154,10 @@ var notPlayedHere = map[string]string{
 	"migrate.md: The way back":        "the same",
 	"migrate.md: With Docker Compose": "TestMigrateWithCompose in integration/containers, which does read its commands",
 	"migrate.md: With Kubernetes":     "nothing: it needs Kubernetes",
+
+	"mirrors.md: Change sides":            "the play of A second site, which does read its commands",
+	"mirrors.md: When the source is lost": "the same, and the play of Move in",
+	"mirrors.md: The way back":            "the play of A second site",
 
 	"operations.md: Docker Compose":   "TestCompose and TestComposeCluster in integration/containers",
 	"security.md: Testing any broker": "make check WHAT=suite-security",

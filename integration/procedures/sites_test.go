@@ -2,20 +2,13 @@ package procedures
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/integration"
 	"github.com/moldau-broker/moldau/integration/cluster"
 )
 
@@ -51,58 +44,6 @@ func playThreeZones(p *player) {
 	})
 }
 
-func playTwoSites(p *player) {
-	integration.ApacheToolPath(p.t, "kafka-topics")
-	p.run(integration.RepoPath("compat/apache/control")+" mirror", "APACHE_HOME="+integration.ApacheHome())
-	backup := newPlayer(p.t, p.all, "cluster.md: Set it up")
-	file := p.step("clusters=")
-	for name, site := range map[string]*player{"primary": p, "backup": backup} {
-		site.startThree(site.pageFile())
-		site.AwaitFullISR(p.t)
-		for i, addr := range site.Addrs() {
-			file = strings.Replace(file, fmt.Sprintf("%s-%d:9092", name, i+1), addr, 1)
-		}
-	}
-	p.must(os.WriteFile(filepath.Join(p.dir, "mm2.properties"), []byte(file), 0o600))
-	p.createTopic("orders", 1, -1)
-	p.writeNumbers(0, 50)
-	aborter := p.newClient(kgo.TransactionalID("aborter"))
-	p.must(aborter.BeginTransaction())
-	p.must(aborter.ProduceSync(p.t.Context(), kgo.StringRecord("aborted")).FirstErr())
-	p.must(aborter.EndTransaction(p.t.Context(), kgo.TryAbort))
-
-	pid := strings.TrimSpace(p.run(strings.TrimSpace(p.step("connect-mirror-maker")) + " >>log 2>&1 & echo $!"))
-	p.t.Cleanup(func() {
-		if p.t.Failed() {
-			p.t.Log(p.run("tail -n 50 log"))
-		}
-	})
-	copies := backup.newClient(kgo.ConsumeTopics("orders"))
-	backup.readNumbers(copies, 0, 50)
-	backup.Nodes[0].Kill(p.t) // MirrorMaker must go on without it.
-	p.writeNumbers(50, 100)
-	backup.readNumbers(copies, 50, 100)
-	backup.StartNode(p.t, 0)
-
-	// The aborted record and its marker make the offsets of the sites differ by two.
-	var position kadm.Offsets
-	position.AddOffset("orders", 0, 72, -1)
-	cluster.Retry(p.t, "the commit", func(ctx context.Context) error { return p.Admin.CommitAllOffsets(ctx, "billing", position) })
-	cluster.Retry(p.t, "the offset of the group in the backup", func(ctx context.Context) error {
-		offsets, err := backup.Admin.FetchOffsets(ctx, "billing")
-		if o, _ := offsets.Lookup("orders", 0); err != nil || o.At <= 0 {
-			return errors.Join(err, fmt.Errorf("it has %+v", offsets))
-		}
-		return nil
-	})
-	for _, n := range p.Nodes {
-		n.Kill(p.t)
-	}
-	p.run("kill -9 " + pid)
-	backup.writeNumbers(100, 110)
-	backup.readNumbers(backup.newClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd())), 70, 110)
-}
-
 func (s *shell) newClient(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(slices.Concat(s.Login, opts, []kgo.Opt{
 		kgo.SeedBrokers(s.Addrs()...), kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
@@ -127,7 +68,7 @@ func (s *shell) writeNumbers(from, to int) {
 // readNumbers waits until the consumer has got each number in [from, to). It must get nothing but numbers.
 func (s *shell) readNumbers(consumer *kgo.Client, from, to int) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 4*cluster.HealIn) // MirrorMaker needs long to start.
+	ctx, cancel := context.WithTimeout(s.t.Context(), cluster.HealIn)
 	defer cancel()
 	for seen := map[int]bool{}; len(seen) < to-from; {
 		for _, r := range consumer.PollFetches(ctx).Records() {

@@ -2,6 +2,7 @@ package procedures
 
 import (
 	"context"
+	"errors"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -20,32 +21,52 @@ import (
 type wordCount struct {
 	*shell
 
-	log         integration.LogBuffer
+	app         *wordCountApp
 	stopFeeding func()
 	fed         atomic.Int64
 	counted     atomic.Int64
 	longest     atomic.Int64 // The longest time between two results, in nanoseconds.
 }
 
-// startWordCount starts integration/clients/java/WordCount.java with more settings.
-func (s *shell) startWordCount(settings ...string) *wordCount {
+// wordCountApp is a process of integration/clients/java/WordCount.java.
+type wordCountApp struct {
+	log  integration.LogBuffer
+	stop func() // It closes the application, and waits for its end.
+}
+
+// startWordCountApp counts the topic lines into the topic counts, with its state in a directory.
+func (s *shell) startWordCountApp(stateDir string, settings ...string) *wordCountApp {
 	jars, err := integration.DownloadJavaClientJars()
 	s.must(err)
 	sources := integration.RepoPath("integration/clients/java")
-	s.run("javac -J-XX:TieredStopAtLevel=1 -proc:none -d . -cp '" + jars + "' " + sources + "/{WordCount,Stdin}.java")
+	s.run("[ -f WordCount.class ] || javac -J-XX:TieredStopAtLevel=1 -proc:none -d . -cp '" + jars + "' " + sources + "/{WordCount,Stdin}.java")
+	cmd := exec.CommandContext(s.t.Context(), "java", append([]string{
+		"-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile=" + integration.RepoPath("compat/apache/log4j2-tools.properties"),
+		"-cp", s.dir + ":" + jars, "WordCount", strings.Join(s.Addrs(), ","), "word-count", "lines", "counts", stateDir,
+	}, settings...)...)
+	app := new(wordCountApp)
+	cmd.Stdout, cmd.Stderr = &app.log, &app.log
+	input, err := cmd.StdinPipe() // The application runs while it is open.
+	s.must(err)
+	s.must(cmd.Start())
+	wait := sync.OnceValue(cmd.Wait)
+	app.stop = func() { s.must(errors.Join(input.Close(), wait())) }
+	s.t.Cleanup(func() {
+		_ = wait() // The end of the test has killed it.
+		if log := app.log.String(); s.t.Failed() {
+			s.t.Logf("the log of Kafka Streams ends:\n%s", log[max(0, len(log)-4000):])
+		}
+	})
+	return app
+}
+
+// startWordCount starts the application with more settings, and feeds it.
+func (s *shell) startWordCount(settings ...string) *wordCount {
 	s.createTopic("lines", 1, 3)
 	s.createTopic("counts", 1, 3)
-
-	w := &wordCount{shell: s}
-	app := exec.CommandContext(s.t.Context(), "java", append([]string{
-		"-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile=" + integration.RepoPath("compat/apache/log4j2-tools.properties"),
-		"-cp", s.dir + ":" + jars, "WordCount", strings.Join(s.Addrs(), ","), "word-count", "lines", "counts", filepath.Join(s.dir, "state"),
+	w := &wordCount{shell: s, app: s.startWordCountApp(filepath.Join(s.dir, "state"), append([]string{
 		"group.protocol=classic", "num.stream.threads=1", "commit.interval.ms=500", "producer.transaction.timeout.ms=60000",
-	}, settings...)...)
-	app.Stdout, app.Stderr = &w.log, &w.log
-	_, err = app.StdinPipe() // The application runs while it is open.
-	s.must(err)
-	s.must(app.Start())
+	}, settings...)...)}
 
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(s.Addrs()...), kgo.MetadataMinAge(100 * time.Millisecond), kgo.AlwaysRetryEOF(),
@@ -61,10 +82,6 @@ func (s *shell) startWordCount(settings ...string) *wordCount {
 		cl.Close()
 		w.stopFeeding()
 		reader.Wait()
-		_ = app.Wait() // The end of the test has killed it.
-		if log := w.log.String(); s.t.Failed() {
-			s.t.Logf("the log of Kafka Streams ends:\n%s", log[max(0, len(log)-4000):])
-		}
 	})
 	return w
 }
@@ -110,7 +127,7 @@ func (w *wordCount) awaitProgress() {
 func (w *wordCount) finish() {
 	w.stopFeeding()
 	w.awaitProgress()
-	if w.counted.Load() != w.fed.Load() || strings.Contains(w.log.String(), "a thread ended") {
+	if w.counted.Load() != w.fed.Load() || strings.Contains(w.app.log.String(), "a thread ended") {
 		w.t.Errorf("Kafka Streams has counted %d of %d words, or has lost a thread", w.counted.Load(), w.fed.Load())
 	}
 	w.t.Logf("Kafka Streams has counted %d words", w.counted.Load())

@@ -18,7 +18,8 @@ const (
 )
 
 // LeaveZooKeeper says what a cluster with ZooKeeper must do before Moldau can take over its data.
-const LeaveZooKeeper = "first finish the migration to KRaft with Apache Kafka 3.9 (docs/guide/migrate.md)"
+const LeaveZooKeeper = "first finish the migration to KRaft with Apache Kafka 3.9 (docs/guide/migrate.md), " +
+	"or copy the topics to a new cluster with the same offsets (docs/guide/mirrors.md)"
 
 // A ZooKeeperError means that ZooKeeper still holds metadata of the cluster.
 type ZooKeeperError struct{ Dir, Reason string }

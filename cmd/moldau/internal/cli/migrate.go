@@ -34,7 +34,8 @@ func MigrateCommand(node NodeFlags) *cobra.Command { return migrateCommand(&app{
 
 func migrateCommand(a *app, node NodeFlags) *cobra.Command {
 	c := newParentCommand("migrate", "Move a cluster from Apache Kafka to Moldau, or back", migrateCheckCommand(a, node), migrateStatusCommand(a))
-	c.Long = "Check and follow a move from Apache Kafka to Moldau, or back. These commands change nothing.\nSee\n" + DocsURL + "docs/guide/migrate.md"
+	c.Long = "Check and follow a move from Apache Kafka to Moldau, or back. These commands change nothing.\nSee\n" + DocsURL + "docs/guide/migrate.md\n" +
+		"A cluster with ZooKeeper, or at a vendor, moves by `moldau mirror`."
 	a.addConnectionFlags(c)
 	return c
 }
@@ -145,6 +146,9 @@ func (a *app) printReport(w io.Writer, r *migration.Report) error {
 			fmt.Fprintf(&text, "    to do: %s\n", f.Do)
 		}
 		text.WriteString("\n")
+	}
+	if r.To == (migration.Target{}) {
+		text.WriteString("A mirror lets you try Moldau first, or move in without a change to this cluster:\n" + DocsURL + "docs/guide/mirrors.md\n\n")
 	}
 	fmt.Fprintf(&text, "to %s: %d stop the move, %d will differ\n", r.To, stops, differs)
 	_, err := w.Write(appendForTerminal(nil, []byte(text.String())))
