@@ -51,11 +51,11 @@ func (s *service) Serve(ctx context.Context, q tablestate.Request, principal str
 func (s *service) serve(ctx context.Context, q tablestate.Request, principal string, may func(kmsg.ACLOperation, string) bool) (r tablestate.Reply, err error) {
 	rights := []kmsg.ACLOperation{kmsg.ACLOperationRead}
 	switch q.Action {
-	case tablestate.Status, tablestate.Flush, tablestate.Preview:
-	case tablestate.Resume:
+	case tablestate.Status, tablestate.Flush:
+	case tablestate.Resume, tablestate.Preview: // A preview shows schemas, as the table would that this user can turn on.
 		rights = append(rights, kmsg.ACLOperationAlterConfigs)
 	case tablestate.Drop:
-		rights = append(rights, kmsg.ACLOperationDelete)
+		rights = append(rights, kmsg.ACLOperationDelete, kmsg.ACLOperationAlterConfigs)
 	default:
 		return r, refusef("this release does not know the action %.40q", q.Action)
 	}

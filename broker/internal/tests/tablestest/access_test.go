@@ -19,7 +19,7 @@ import (
 
 const catalog = "http://127.0.0.1:8181/v1/"
 
-// runWithUsers has these users besides admin: reader may read the topic "open", manager may do all but read, and
+// runWithUsers has these users besides admin: reader may read and delete the topic "open", manager may do all but read, and
 // wide has all rights on all topics. The methods of testcluster.Cluster act as the user self.
 func runWithUsers(t *testing.T, self string, play func(*cluster)) {
 	runWith(t, testcluster.Config{
@@ -30,7 +30,7 @@ func runWithUsers(t *testing.T, self string, play func(*cluster)) {
 			return kadm.NewACLs().Allow("User:" + user).ResourcePatternType(kadm.ACLPatternLiteral)
 		}
 		for _, b := range []*kadm.ACLBuilder{
-			allow("reader").Topics("open").Operations(kadm.OpRead),
+			allow("reader").Topics("open").Operations(kadm.OpRead, kadm.OpDelete),
 			allow("manager").Topics("*").Operations(kadm.OpCreate, kadm.OpDelete, kadm.OpAlterConfigs, kadm.OpWrite),
 			allow("manager").Groups("*").Operations(kadm.OpRead),
 			allow("wide").Topics("*").Operations(kadm.OpAll),
@@ -57,6 +57,9 @@ func TestToTurnATableOnNeedsRead(t *testing.T) {
 				if !errors.Is(got, want) {
 					t.Errorf("%s by %s gives %v, want %v", request, user, got, want)
 				}
+			}
+			if got := set(c.ctx(), cl, "t", "moldau.table.retention.ms=3600000"); !errors.Is(got, want) {
+				t.Errorf("a retention by %s gives %v, want %v", user, got, want)
 			}
 			c.must(set(c.ctx(), cl, "t", "moldau.table=off"))
 		}
@@ -133,6 +136,7 @@ func TestOnlyReadersLearnOfATable(t *testing.T) {
 			{Action: tablestate.Status, Topic: "secret"},
 			{Action: tablestate.Flush, Topic: "secret"},
 			{Action: tablestate.Preview, Topic: "secret", Mode: "raw"},
+			{Action: tablestate.Preview, Topic: "open", Mode: "raw"},
 			{Action: tablestate.Drop, Topic: "open", TableID: open.ID},
 			{Action: tablestate.Resume, Topic: "open", TableID: open.ID},
 		} {
