@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,11 @@ const (
 	registryRest = 15 * time.Second
 	// schemaLifetime bounds the harm of a registry that was replaced by one with other ids.
 	schemaLifetime = 10 * time.Minute
+	// mirrorPatience is how long a running mirror may take to bring a schema. Garbage can name any id, so the wait must
+	// end. For mirrorRest after that the topic waits for no other id, or much garbage would stop its table.
+	mirrorPatience, mirrorRest = 5 * time.Minute, time.Minute
+	// maxMissing bounds the ids that are waited for. There is about one for each partition.
+	maxMissing = 10_000
 )
 
 var errNoRegistry = errors.New("there is no schema registry; set " + config.RegistryListener + " or " + config.TablesRegistry +
@@ -31,6 +37,7 @@ var errNoRegistry = errors.New("there is no schema registry; set " + config.Regi
 type schemaSource struct {
 	client   *schemas.Client
 	exists   func() bool
+	link     func() config.MirrorLink // Of the registry's topic.
 	maxBytes int
 
 	mu struct {
@@ -41,6 +48,9 @@ type schemaSource struct {
 		clearedAt time.Time
 		failedAt  time.Time
 		failure   error
+
+		missingSince map[schemaKey]time.Time
+		gaveUpAt     map[string]time.Time // By topic.
 	}
 }
 
@@ -51,13 +61,19 @@ type schemaKey struct {
 }
 
 func newSchemaSource(node broker.TablesAccess, maxBytes int) (*schemaSource, error) {
-	s := &schemaSource{maxBytes: maxBytes, exists: func() bool { return true }}
+	s := &schemaSource{maxBytes: maxBytes, exists: func() bool { return true }, link: func() (none config.MirrorLink) { return none }}
 	o := schemas.Options{URL: node.Settings(config.TablesRegistry)}
 	if o.URL == "" {
 		// An empty registry denies each id. If the producers use another one, all rows would be errors for ever.
 		o.Handler, s.exists = node.OwnRegistry, func() bool {
 			_, ok := node.Metadata().Topic(node.Settings(config.RegistryTopic))
 			return ok
+		}
+		s.link = func() (l config.MirrorLink) {
+			if t, ok := node.Metadata().Topic(node.Settings(config.RegistryTopic)); ok {
+				l = config.ParseMirrorLink(t.Settings(config.Mirror))
+			}
+			return l
 		}
 	}
 	var err error
@@ -83,11 +99,41 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, topic string) 
 	defer s.mu.Unlock()
 	if err == nil {
 		s.mu.known[key], s.mu.bytes = found, s.mu.bytes+found.Size()
+		delete(s.mu.missingSince, key)
+	} else if errors.Is(err, serde.ErrNoSchema) {
+		err = cmp.Or(s.awaitMirrorLocked(key), err)
 	} else if asking.Err() != nil && ctx.Err() == nil {
 		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", registryTimeout)
 		err = s.mu.failure
 	}
 	return found, err
+}
+
+// awaitMirrorLocked returns an error while a schema that the registry lacks may still come. A mirror copies each topic
+// by itself, so a record can arrive before its schema.
+func (s *schemaSource) awaitMirrorLocked(key schemaKey) error {
+	link := s.link()
+	if !link.IsSet() {
+		return nil
+	}
+	if link.Paused || s.mu.missingSince == nil || len(s.mu.missingSince)+len(s.mu.gaveUpAt) > maxMissing {
+		s.mu.missingSince, s.mu.gaveUpAt = map[schemaKey]time.Time{}, map[string]time.Time{}
+	}
+	since, isMissing := s.mu.missingSince[key]
+	switch {
+	case link.Paused:
+		return fmt.Errorf("the registry lacks the schema %s, and the mirror of its topic is paused; see: moldau mirror resume %s", key.id, link.Source)
+	case time.Since(s.mu.gaveUpAt[key.topic]) < mirrorRest:
+		delete(s.mu.missingSince, key)
+		return nil
+	case !isMissing:
+		s.mu.missingSince[key] = time.Now()
+	case time.Since(since) >= mirrorPatience:
+		delete(s.mu.missingSince, key)
+		s.mu.gaveUpAt[key.topic] = time.Now()
+		return nil
+	}
+	return fmt.Errorf("the registry lacks the schema %s, which its mirror may still bring; after %v the records become rows with an error; see: moldau mirror status", key.id, mirrorPatience)
 }
 
 func (s *schemaSource) recall(key schemaKey) (*schema.Schema, error) {

@@ -111,7 +111,7 @@ func (h *Head) CheckAppend(ranges map[int32]Range, files []iceberg.DataFile) err
 		return ErrDiverged
 	}
 	for p, r := range ranges {
-		if end, ok := h.Ends[p]; ok != (r.From != nil) || ok && end != *r.From {
+		if end, ok := h.Ends[p]; ok != (r.From != nil) || ok && !end.Is(*r.From) {
 			return ErrTaken
 		}
 	}
@@ -135,7 +135,7 @@ func (t *Table) Append(ranges map[int32]Range, files []iceberg.DataFile, mode co
 	}
 	d := t.begin(m)
 	for _, p := range slices.Sorted(maps.Keys(ranges)) {
-		d.Ends[p] = ranges[p].To
+		d.Ends[p] = ranges[p].To.forgetOldRuns(max(len(t.Ends), len(ranges)))
 		for _, g := range ranges[p].Gaps {
 			d.Totals.GapOffsets += g.End - g.Start
 			d.addGap(Gap{Partition: p, Start: g.Start, End: g.End, At: m.Now})
@@ -218,19 +218,16 @@ func (d *draft) addSnapshot(s *iceberg.Snapshot, operation string, entries []ice
 	d.Content.Snapshots = append(d.Content.Snapshots, *s)
 }
 
-// Diverge stops a table, because the leader of a partition lacks records below the end from. The leader has the
-// epoch leaderEpoch, and its log has the epoch lastEpoch up to the offset lastEnd, and none between that and from.Epoch.
+// Diverge stops a table, because the leader of a partition shares only common with the end from. The leader has the
+// epoch leaderEpoch.
 //
 // The error is ErrTaken if that proves nothing.
-func (h *Head) Diverge(partition int32, from End, leaderEpoch, lastEpoch int32, lastEnd int64) (*Head, error) {
+func (h *Head) Diverge(partition int32, from, common End, leaderEpoch int32) (*Head, error) {
 	// A leader that was replaced, and does not know it yet, lacks what its successor has committed.
-	if h.Ends[partition] != from || leaderEpoch < from.ReadEpoch || h.Diverged != nil {
+	if !h.Ends[partition].Is(from) || leaderEpoch < from.ReadEpoch || h.Diverged != nil {
 		return nil, ErrTaken
 	}
-	common := End{Offset: min(lastEnd, from.Offset), Epoch: -1, ReadEpoch: leaderEpoch}
-	if lastEpoch < from.Epoch { // The leader has nothing of the table's last epoch.
-		common.Offset = min(common.Offset, from.EpochStart)
-	}
+	common.ReadEpoch = leaderEpoch
 	n := h.next()
 	n.Diverged = &Divergence{partition, common}
 	return n, nil

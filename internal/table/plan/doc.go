@@ -12,5 +12,5 @@
 //   - Each name has the serial number of the head that its writer knew, and no file below the head's floor is added.
 //     So a file below the floor that the table does not name is garbage for ever (sweep.go).
 //
-// Begin with head.go and commit.go. upkeep.go says what is due, and merge.go and snapshots.go choose what goes.
+// Begin with head.go, end.go and commit.go. upkeep.go says what is due, and merge.go and snapshots.go choose what goes.
 package plan

@@ -70,16 +70,6 @@ type Ref struct {
 	Bytes int64  `json:"bytes"`
 }
 
-// End is how far a table has a partition.
-type End struct {
-	Offset int64 `json:"offset"` // The first that is not included.
-	// Epoch is the leader epoch of the last batch that was read, or -1. The first such batch began at EpochStart.
-	Epoch      int32 `json:"epoch"`
-	EpochStart int64 `json:"epoch_start,omitzero"`
-	// ReadEpoch is the newest leader epoch in which the partition was read. An older leader may lack some of the rows.
-	ReadEpoch int32 `json:"read_epoch,omitzero"`
-}
-
 // Totals counts what the current snapshot has, and what the table has lost.
 type Totals struct {
 	Rows        int64 `json:"rows"`
@@ -109,7 +99,7 @@ type Gap struct {
 // Divergence says that the topic has lost records which the table has.
 type Divergence struct {
 	Partition int32 `json:"partition"`
-	// Common is the end of what the table and the topic share.
+	// Common is the end of what the table and the topic share. No transaction that may have another outcome now is open there.
 	Common End `json:"common"`
 }
 

@@ -169,6 +169,28 @@ func TestProducersThatInventSchemasDoNotBloatTheMetadata(t *testing.T) {
 	}
 }
 
+func TestEndBeforeAFork(t *testing.T) {
+	// The table begins at 5, and has a gap from 30 to 40.
+	end := End{Epoch: -1}.Advance(5, -1).Advance(10, 1).Advance(20, 3).Advance(30, 5).Advance(40, -1).Advance(50, 7)
+	for name, c := range map[string]struct {
+		end                  End
+		lastEpoch, wantEpoch int32
+		lastEnd, want        int64
+	}{
+		"in the last epoch":        {end, 7, 7, 45, 45},
+		"several epochs back":      {end, 1, 1, 25, 10},
+		"an epoch that it lacks":   {end, 4, 3, 25, 20},
+		"in a gap":                 {end, -1, 5, 35, 30},
+		"before its first record":  {end, 0, -1, 3, 3},
+		"in runs that are kept":    {end.forgetOldRuns(1024), 5, 5, 25, 25},
+		"in runs that it has lost": {end.forgetOldRuns(1024), 3, -1, 25, 5},
+	} {
+		if got := c.end.Before(c.lastEpoch, c.lastEnd); got.Offset != c.want || got.Epoch != c.wantEpoch {
+			t.Errorf("%s: %+v, want the offset %d and the epoch %d", name, got, c.want, c.wantEpoch)
+		}
+	}
+}
+
 func TestHeadComesBack(t *testing.T) {
 	h := appendRow(t, newTable(), 5).Mark(hour, hour, noRetention, DefaultRules()).Drop(hour, 7)
 	got, err := DecodeHead(h.Encode())

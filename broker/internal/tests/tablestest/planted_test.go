@@ -15,7 +15,7 @@ const inPlan, inKeeper = "internal/table/plan/", "internal/service/tables/keeper
 // In a replacement, CODE is the original code, and FAULT is true if the fault is switched on. rule is a pattern for the
 // invariant that the simulation must name.
 var faults = []struct{ rule, name, file, code, replacement string }{
-	{"T[12]", "a commit does not compare the ends", inPlan + "commit.go", "ok != (r.From != nil) || ok && end != *r.From", "!FAULT && (CODE)"},
+	{"T[12]", "a commit does not compare the ends", inPlan + "commit.go", "ok != (r.From != nil) || ok && !end.Is(*r.From)", "!FAULT && (CODE)"},
 	{"T[12]", "a commit does not compare the heads", inKeeper + "commit.go", "!old.Is(heads[old.ID])", "!FAULT && CODE"},
 	{"T1", "aborted records become rows", inKeeper + "rows.go", "b.IsControl() || b.IsAborted", "CODE && !FAULT"},
 	{"T1", "a job that stops inside a batch reads it again", inKeeper + "rows.go", "if it.Offset() < from {", "if !FAULT && it.Offset() < from {"},
@@ -35,8 +35,10 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T5", "an unknown schema stops the table", inKeeper + "rows.go", "m.converter.Reject(need.ID, err.Error())", "if FAULT { return Blame(CauseRegistry, err) }; CODE"},
 	{"T5", "a marker does not move the end", inKeeper + "append.go", "c.advance(b.NextOffset(), b.LeaderEpoch())", "if FAULT && b.IsControl() { c.isDone = true; return nil }; CODE"},
 	{"T6", "a gap is not recorded", inKeeper + "append.go", "if !c.mayJump {", "if !FAULT && !c.mayJump {"},
-	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := a.Log.Fetch(ctx, a.source, c.Leader, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := a.Log.Fetch(ctx, a.source, c.Leader, from, fetchBytes)"},
+	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := a.fetch(ctx, a.source, c.Leader, from, fetchBytes)"},
 	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "leaderEpoch < from.ReadEpoch", "!FAULT && CODE"},
+	{"T7", "a fork is sought only in the last epoch", inPlan + "end.go", "lastEnd = min(lastEnd, e.Runs[i].Start)", "if FAULT { e.Offset = min(lastEnd, e.Runs[len(e.Runs)-1].Start); e.Epoch = -1; return e }; CODE"},
+	{"T7", "a resumed table has no epoch", inPlan + "commit.go", "common.ReadEpoch = leaderEpoch", "CODE; if FAULT { common.Epoch = -1 }"},
 	{"T8", "a sweep does not wait for the backup", inPlan + "sweep.go", "return r.Grace + p.BackupReach", "if FAULT { return r.Grace }; CODE"},
 	{"T8", "a drop does not wait for the backup", inKeeper + "upkeep.go", "err = k.CheckPlace(h)", "CODE; if FAULT && h.Dropped != nil { p.BackupReach = 0 }"},
 	{"T8", "a restored cluster deletes files that it does not know", inPlan + "sweep.go", "ok && s.Serial < h.Floors[s.Generation]", "CODE || FAULT && ok && s.Generation < h.Generation"},

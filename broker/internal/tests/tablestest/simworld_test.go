@@ -197,7 +197,9 @@ func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, 
 	f.Start, f.Stable = l.start, l.end()
 	for most, i := 1+w.random.IntN(4), 0; i < l.count && len(f.Batches) < most; i++ {
 		if b := l.batches()[i]; b.NextOffset() > from.Offset {
-			f.Batches = append(f.Batches, b.FetchedBatch)
+			if f.Batches = append(f.Batches, b.FetchedBatch); b.IsAborted || f.AbortedSpan > 0 {
+				f.AbortedSpan += b.NextOffset() - b.BaseOffset()
+			}
 		}
 	}
 	return f, nil

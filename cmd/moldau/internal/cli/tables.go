@@ -253,7 +253,7 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 				s.Ends[p] = end.Offset
 			}
 			for _, g := range h.Gaps {
-				what := map[bool]string{false: "were deleted before the table read them", true: "have rows that the topic has lost, and may have a second row"}[g.IsFork]
+				what := map[bool]string{false: "were deleted before the table read them", true: "may have rows that the topic has lost or aborted, and a second row"}[g.IsFork]
 				notes = append(notes, fmt.Sprintf("partition %d: the offsets %d to %d %s", g.Partition, g.Start, g.End-1, what))
 			}
 		}
@@ -399,7 +399,7 @@ func resumeTableCommand(a *app) *cobra.Command {
 					return a.printChanges(cmd, f.isGiven())
 				}
 				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name, What: fmt.Sprintf(
-					"partition %d goes on at offset %d, and keeps the rows of its lost offsets up to %d", d.Partition, d.Common.Offset, t.head.Ends[d.Partition].Offset-1)}
+					"partition %d goes on at offset %d, and keeps its rows from there up to %d, so those offsets may get a second row", d.Partition, d.Common.Offset, t.head.Ends[d.Partition].Offset-1)}
 				if !f.isGiven() {
 					return a.preview(cmd, f, a.bootstrap, done)
 				}

@@ -37,7 +37,7 @@ type Lag struct {
 func (k *Keeper) Look(ctx context.Context, s *Source, h *plan.Head) (lag Lag, err error) {
 	for _, l := range s.Leaders {
 		c := newCursor(h, l)
-		f, fetchErr := k.Log.Fetch(ctx, s, l, c.To, 1)
+		f, fetchErr := k.fetch(ctx, s, l, c.To, 1)
 		if fetchErr == nil && f.Start > c.To.Offset {
 			f, fetchErr = k.Log.Fetch(ctx, s, l, plan.End{Offset: f.Start, Epoch: -1}, 1)
 		}
@@ -85,10 +85,7 @@ func (c *cursor) explain(err error) error {
 
 // advance moves the end to an offset in a batch of this epoch, or to its end.
 func (c *cursor) advance(offset int64, epoch int32) {
-	if epoch != c.To.Epoch {
-		c.To.Epoch, c.To.EpochStart = epoch, c.To.Offset
-	}
-	c.To.Offset, c.mayJump = offset, false
+	c.To, c.mayJump = c.To.Advance(offset, epoch), false
 }
 
 // Appended is the result of Append.
@@ -210,7 +207,7 @@ func (a *appending) checkTurn() error {
 }
 
 func (a *appending) readOnce(ctx context.Context, c *cursor) error {
-	f, err := a.Log.Fetch(ctx, a.source, c.Leader, c.To, fetchBytes)
+	f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)
 	switch {
 	case err != nil:
 		return c.explain(err)
@@ -221,11 +218,12 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		if !c.mayJump {
 			c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
 		}
-		c.To = plan.End{Offset: f.Start, Epoch: -1, ReadEpoch: c.To.ReadEpoch}
+		c.To = c.To.Advance(f.Start, -1)
 		return nil
 	case c.target < 0:
 		c.target = f.Stable
 	}
+	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	for _, b := range f.Batches {
 		err := eachRecord(b, c.Partition, c.To.Offset, func(r *record) error {
 			if err := a.rows.add(ctx, r); err != nil {
@@ -248,7 +246,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	if c.isDone = c.To.Offset >= c.target; c.isDone || len(f.Batches) > 0 {
 		c.emptyFetches = 0
 	} else if c.emptyFetches++; c.emptyFetches == maxEmptyFetches {
-		return c.explain(errors.New("the leader gives no records; tiered storage may be slow or down"))
+		return c.explain(errNoRecords)
 	}
 	return nil
 }
@@ -312,8 +310,12 @@ func (a *appending) diverge(ctx context.Context, c *cursor) error {
 	if c.From == nil || c.From.Offset != c.To.Offset { // The lost records are only in this job.
 		return plan.ErrTaken
 	}
-	err := a.changeHead(ctx, a.id, func(h *plan.Head) (*plan.Head, error) {
-		return h.Diverge(c.Partition, *c.From, c.Epoch, c.fork.Epoch, c.fork.End)
+	common, err := a.findCommon(ctx, a.source, c.Leader, *c.From, c.fork)
+	if err != nil {
+		return c.explain(err)
+	}
+	err = a.changeHead(ctx, a.id, func(h *plan.Head) (*plan.Head, error) {
+		return h.Diverge(c.Partition, *c.From, common, c.Epoch)
 	})
 	if errors.Is(err, plan.ErrTaken) {
 		return c.explain(errors.New("this broker seems to be its leader no more"))

@@ -88,8 +88,13 @@ type Fetched struct {
 	// Start is the log start offset. If it is above the requested offset, there are no batches.
 	Start int64
 	// Stable is the last stable offset.
-	Stable  int64
-	Batches []client.FetchedBatch
+	Stable int64
+	// HasOpenTransaction means that Stable is below the high watermark.
+	HasOpenTransaction bool
+	Batches            []client.FetchedBatch
+	// AbortedSpan is how many offsets before the end of the batches the oldest aborted transaction began that was open
+	// in them, or 0.
+	AbortedSpan int64
 	// Fork, if not nil, says that the log lacks records below the requested end. Nothing else is set then.
 	Fork *Fork
 }

@@ -51,7 +51,13 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 	}
 	batches, err := client.SplitFetched(got, from.Offset)
 	// The start may have moved while the leader read the batches, which are no gap.
-	return Fetched{Start: min(got.LogStartOffset, from.Offset), Stable: got.LastStableOffset, Batches: batches}, err
+	f := Fetched{Start: min(got.LogStartOffset, from.Offset), Stable: got.LastStableOffset, Batches: batches}
+	if f.HasOpenTransaction = f.Stable < got.HighWatermark; len(batches) > 0 {
+		for _, t := range got.AbortedTransactions {
+			f.AbortedSpan = max(f.AbortedSpan, batches[len(batches)-1].NextOffset()-t.FirstOffset)
+		}
+	}
+	return f, err
 }
 
 func (send KafkaLog) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes, waitMillis int32) (*kmsg.FetchResponseTopicPartition, error) {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
@@ -22,7 +23,7 @@ type Report struct {
 	Rows  int64 `json:"rows"`
 	// Equal rows have the values of their records.
 	Equal int64 `json:"equal"`
-	// Undecoded rows have a record, but it could not be decoded then or now.
+	// Undecoded rows have a record, but it cannot be decoded now.
 	Undecoded int64 `json:"undecoded"`
 	// Outlived rows have no record any more, because of the topic's retention or compaction, or of a fork.
 	Outlived int64 `json:"outlived"`
@@ -183,7 +184,7 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 			return nil
 		}
 		delete(rows, r.Offset)
-		isUndecoded := row.Error != ""
+		isUndecoded := false
 		for _, m := range v.makers {
 			m.batch.Clear()
 			if err := m.add(ctx, r); err != nil && !errors.Is(err, errNoColumn) {
@@ -197,9 +198,12 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 				isUndecoded = isUndecoded || made.Error != ""
 			}
 		}
-		if isUndecoded {
+		switch {
+		case isUndecoded:
 			v.report.Undecoded++
-		} else {
+		case row.Error != "":
+			v.problemf("partition %d, offset %d: the record can be decoded now, but its row has only its bytes, because: %.200s", partition, r.Offset, row.Error)
+		default:
 			v.problemf("partition %d, offset %d: the row differs from the record", partition, r.Offset)
 		}
 		return nil
@@ -243,7 +247,19 @@ func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end
 	if i < 0 {
 		return 0, blamef(CauseLog, "partition %d has no leader", partition)
 	}
-	c := &cursor{Leader: s.Leaders[i], Range: plan.Range{To: plan.End{Offset: from, Epoch: -1}}}
+	return k.scanBatches(ctx, s, s.Leaders[i], from, end, func(b client.FetchedBatch) error {
+		return eachRecord(b, partition, from, func(r *record) error {
+			if r.Offset >= end {
+				return nil
+			}
+			return use(r)
+		})
+	})
+}
+
+// scanBatches is scan for whole batches, also for markers and aborted ones.
+func (k *Keeper) scanBatches(ctx context.Context, s *Source, l Leader, from, end int64, use func(client.FetchedBatch) error) (start int64, _ error) {
+	c := &cursor{Leader: l, Range: plan.Range{To: plan.End{Offset: from, Epoch: -1}}}
 	for c.To.Offset < end {
 		f, err := k.Log.Fetch(ctx, s, c.Leader, c.To, fetchBytes)
 		switch start = max(start, f.Start); {
@@ -256,7 +272,7 @@ func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end
 		case len(f.Batches) > 0:
 			c.emptyFetches = 0
 		case c.emptyFetches == 10*maxEmptyFetches:
-			return 0, c.explain(errors.New("the leader gives no records"))
+			return 0, c.explain(errNoRecords)
 		default:
 			c.emptyFetches++
 		}
@@ -264,13 +280,7 @@ func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end
 			if b.BaseOffset() >= end {
 				return start, nil
 			}
-			err := eachRecord(b, partition, c.To.Offset, func(r *record) error {
-				if r.Offset >= end {
-					return nil
-				}
-				return use(r)
-			})
-			if err != nil {
+			if err := use(b); err != nil {
 				return 0, err
 			}
 			c.To.Offset = b.NextOffset()

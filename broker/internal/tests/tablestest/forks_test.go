@@ -1,0 +1,149 @@
+package tablestest
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+)
+
+func (c *cluster) awaitLeader(topic string, node int) {
+	c.t.Helper()
+	c.await(func() error {
+		return map[bool]error{true: fmt.Errorf("node %d does not lead", node)}[c.leader(topic, 0) != node]
+	})
+}
+
+// resumeAt lets the table t go on, and checks where its fork begins.
+func (c *cluster) resumeAt(offset int64) {
+	c.t.Helper()
+	c.set("t", "moldau.table=raw")
+	c.awaitTrouble("t", "diverged")
+	h := c.head("t")
+	if common := h.Diverged.Common; common.Offset != offset || common.Epoch < 0 { // Without an epoch, a second loss would not show.
+		c.t.Errorf("the table goes on at %+v, want the offset %d and an epoch", common, offset)
+	}
+	c.ask(tablestate.Resume, h)
+}
+
+func TestForkOfSeveralEpochs(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 2, Configs: parse(
+			"moldau.table=raw moldau.table.interval.ms=1000 unclean.leader.election.enable=true min.insync.replicas=1")})
+		c.must(err)
+		c.produce("t", 0, "a", "b")
+		c.wantRows("t", "0:0 0:1")
+		m, err := c.admin.ReadMetadata(c.ctx(), client.AnyBroker, []string{"t"})
+		c.must(err)
+		p := m.Topics[0].Partitions[0]
+		first, second := int(p.Leader), int(p.Replicas[0]+p.Replicas[1]-p.Leader)
+		handOver := func(from, to int) {
+			c.must(c.Stop(from))
+			c.must(c.Restart(to))
+			c.awaitLeader("t", to)
+			pass(30 * time.Second)
+		}
+		c.set("t", "moldau.table=off")
+		c.must(c.Stop(second))
+		c.produce("t", 0, "unread", "unread", "unread")
+		handOver(first, second)
+		c.set("t", "moldau.table=raw")
+		c.produce("t", 0, "lost")
+		handOver(second, second)
+		c.produce("t", 0, "lost in another epoch")
+		c.await(func() error {
+			_, h, err := status(c.ctx(), c.admin, "t")
+			return errors.Join(err, map[bool]error{true: errors.New("the table lacks rows")}[h == nil || h.Totals.Rows != 4])
+		})
+		handOver(second, first)
+		c.must(c.Restart(second))
+		c.resumeAt(2)
+		c.wantRows("t", "0:0 0:1 0:2 0:2 0:3 0:3 0:4")
+	})
+}
+
+// A power cut takes only the marker, and then the transaction ends in the other way.
+func TestForkInATransaction(t *testing.T) {
+	for name, tc := range map[string]struct {
+		wasCommitted, staysOpen bool
+		before, after           string
+	}{
+		"committed, then aborted": {true, false, "0:0 0:1 0:2", "0:0 0:1 0:2"},
+		"committed, then open":    {true, true, "0:0 0:1 0:2", "0:0 0:1 0:2"},
+		"aborted, then committed": {false, false, "0:0", "0:0 0:1 0:2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, "", func(c *cluster) {
+				c.createTopic("t", 1)
+				c.produce("t", 0, "a")
+				cl := c.clientOf("", kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute)).Raw
+				c.must(cl.BeginTransaction())
+				for range 2 {
+					c.must(cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: []byte("x")}).FirstErr())
+				}
+				id, epoch, err := cl.ProducerID(c.ctx())
+				c.must(err)
+				c.must(c.Restart()) // That syncs the records.
+				c.wantRows("t", "0:0")
+				mark := func(isCommitted bool) {
+					c.await(func() error {
+						resp, err := c.SendToAnyNode(c.ctx(), &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+							ProducerID: id, ProducerEpoch: epoch, Committed: isCommitted, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}},
+						}}})
+						if err != nil {
+							return err
+						}
+						return kerr.ErrorForCode(resp.(*kmsg.WriteTxnMarkersResponse).Markers[0].Topics[0].Partitions[0].ErrorCode)
+					})
+				}
+				mark(tc.wasCommitted)
+				c.wantRows("t", tc.before)
+				c.set("t", "moldau.table=off")
+				c.must(c.Crash())
+				if c.must(c.Restart()); !tc.staysOpen {
+					mark(!tc.wasCommitted)
+				}
+				c.resumeAt(1)
+				c.wantRows("t", tc.after)
+			})
+		})
+	}
+}
+
+func TestEpochThatCompactionHasEmptiedIsNoFork(t *testing.T) {
+	run(t, 3, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
+		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 1, Configs: parse(
+			"moldau.table=raw moldau.table.interval.ms=1000 cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0")})
+		c.must(err)
+		old := c.leader("t", 0)
+		newEpoch := func() {
+			c.must(c.Restart(old))
+			c.awaitLeader("t", old)
+		}
+		c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Key: []byte("kept"), Value: []byte("a")}}))
+		newEpoch()
+		c.produce("t", 0, "a")
+		c.wantRows("t", "0:0 0:1")
+		c.set("t", "moldau.table=off")
+		newEpoch()
+		for range 3 {
+			pass(20 * time.Second)
+			c.produce("t", 0, "a")
+		}
+		pass(time.Minute)
+		_, err = c.admin.Reassign(c.ctx(), map[client.TopicPartition][]int32{{Topic: "t"}: {int32(old%3 + 1)}}, true)
+		c.must(err)
+		c.awaitLeader("t", old%3+1)
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:0 0:1 0:3 0:4")
+	})
+}

@@ -1,0 +1,89 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+)
+
+// This file finds out whether a topic has lost what a table has, and from where on. All requests name one leader epoch,
+// so all answers are about one history.
+
+// oneBatch is the least maxBytes for which a fetch waits for a tiered record.
+const oneBatch = 2
+
+var errNoRecords = errors.New("the leader gives no records; tiered storage may be slow or down")
+
+// fetch is Log.Fetch, but without the forks that are only holes. A replica learns the epochs from the batches that it
+// copies, so it lacks those that compaction had emptied before.
+func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
+	f, err := k.Log.Fetch(ctx, s, l, from, maxBytes)
+	if err != nil || f.Fork == nil || f.Fork.End < from.Offset {
+		return f, err
+	}
+	shared, next, err := k.findShared(ctx, s, l, from, f.Fork)
+	if err == nil && next.Start > shared.Offset && next.Start < from.Offset {
+		shared = plan.End{Offset: next.Start, Epoch: -1}
+		next, err = k.Log.Fetch(ctx, s, l, shared, oneBatch)
+	}
+	switch {
+	case err != nil:
+		return Fetched{}, err
+	case next.Start > shared.Offset || next.Stable < from.Offset:
+		return f, nil
+	case len(next.Batches) > 0 && (next.Batches[0].BaseOffset() < from.Offset || next.Batches[0].LeaderEpoch() < from.Epoch):
+		return f, nil // No history has both this batch and the table's last one.
+	}
+	return next, nil // Without a batch the end does not move, and the next fetch looks again.
+}
+
+// findShared returns the newest end of a table that the leader confirms, and the leader's answer for it.
+func (k *Keeper) findShared(ctx context.Context, s *Source, l Leader, end plan.End, fork *Fork) (_ plan.End, f Fetched, err error) {
+	for f.Fork = fork; err == nil && f.Fork != nil; {
+		before := end.Before(f.Fork.Epoch, f.Fork.End)
+		if before.Is(end) {
+			return end, f, errors.New("the leader contradicts itself about its epochs")
+		}
+		end = before
+		f, err = k.Log.Fetch(ctx, s, l, end, oneBatch)
+	}
+	return end, f, err
+}
+
+// findCommon returns the end below which a table has exactly the committed records of a log that has forked. That is
+// the last stable offset as of the fork, because a transaction that was open there may now end in the other way.
+func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.End, fork *Fork) (plan.End, error) {
+	shared, f, err := k.findShared(ctx, s, l, from, fork)
+	if err != nil || f.Start > shared.Offset || shared.Epoch < 0 {
+		return shared, err
+	}
+	if f.Stable < shared.Offset && !f.HasOpenTransaction {
+		return shared, errors.New("the topic has lost records that the table has, and its high watermark is too low to tell which; the partition needs min.insync.replicas")
+	}
+	end := min(shared.Offset, f.Stable)
+	if end == 0 {
+		return shared.Rewind(0), nil
+	}
+	// The table knows how far back the transactions reach that were aborted then, and the leader those that are now.
+	if f, err = k.Log.Fetch(ctx, s, l, plan.End{Offset: end - 1, Epoch: -1}, oneBatch); err != nil {
+		return shared, err
+	}
+	if len(f.Batches) == 0 && f.Start < end {
+		return shared, errNoRecords
+	}
+	open := map[int64]int64{} // The first offsets, by producer.
+	_, err = k.scanBatches(ctx, s, l, max(end-max(from.AbortedSpan, f.AbortedSpan), 0), end, func(b client.FetchedBatch) error {
+		if _, isOpen := open[b.ProducerID()]; b.IsControl() {
+			delete(open, b.ProducerID())
+		} else if b.IsTransactional() && !isOpen {
+			open[b.ProducerID()] = b.BaseOffset()
+		}
+		return nil
+	})
+	for _, first := range open {
+		end = min(end, first)
+	}
+	return shared.Rewind(end), err
+}

@@ -1,0 +1,73 @@
+package plan
+
+import (
+	"reflect"
+	"slices"
+)
+
+// End is how far a table has a partition. Its methods return changed copies.
+type End struct {
+	Offset int64 `json:"offset"` // The first that is not included.
+	// Epoch is the leader epoch of the last batch that was read, or -1.
+	Epoch int32 `json:"epoch"`
+	// Runs are the epochs of all offsets since the table's first one, the oldest first. As for a replica (KIP-279),
+	// the last one alone cannot tell where another history has begun.
+	Runs []Run `json:"runs,omitempty"`
+	// ReadEpoch is the newest leader epoch in which the partition was read. An older leader may lack some of the rows.
+	ReadEpoch int32 `json:"read_epoch,omitzero"`
+	// AbortedSpan is the most offsets that were read while one aborted transaction was open, or more.
+	AbortedSpan int64 `json:"aborted_span,omitzero"`
+}
+
+// A Run is the offsets from Start up to the next run. Its epoch is -1 for a gap, and for runs that were forgotten.
+type Run struct {
+	Epoch int32 `json:"e"`
+	Start int64 `json:"s"`
+}
+
+// maxRuns for a partition and maxRunsOfHead bound the size of a head. A run takes some 25 bytes.
+const maxRuns, maxRunsOfHead = 16, 4096
+
+// Is reports whether two ends are the same.
+func (e End) Is(other End) bool { return reflect.DeepEqual(e, other) }
+
+// Advance returns the end at a higher offset. The offsets between have the epoch, which is -1 if they were deleted.
+func (e End) Advance(offset int64, epoch int32) End {
+	if epoch != e.Epoch {
+		e.Runs = append(slices.Clip(e.Runs), Run{epoch, e.Offset})
+	}
+	e.Offset, e.Epoch = offset, epoch
+	return e
+}
+
+// Rewind returns the newest end up to an offset whose epoch is known, so that a leader can confirm it. If there is
+// none, the end is not above the table's first offset.
+func (e End) Rewind(offset int64) End {
+	e.Offset = min(e.Offset, offset)
+	for i, r := range slices.Backward(e.Runs) {
+		if r.Start < e.Offset && r.Epoch >= 0 {
+			e.Epoch, e.Runs = r.Epoch, e.Runs[:i+1]
+			return e
+		}
+		e.Offset = min(e.Offset, r.Start)
+	}
+	e.Epoch, e.Runs = -1, nil
+	return e
+}
+
+// Before returns the newest end that a log may share, if it has no epoch between lastEpoch and e.Epoch, and lastEpoch
+// ends at lastEnd. lastEpoch is -1 if only the log's end is known. The log may lack the result too, so ask it again.
+func (e End) Before(lastEpoch int32, lastEnd int64) End {
+	if i := slices.IndexFunc(e.Runs, func(r Run) bool { return r.Epoch > lastEpoch }); i >= 0 && lastEpoch >= 0 {
+		lastEnd = min(lastEnd, e.Runs[i].Start)
+	}
+	return e.Rewind(lastEnd)
+}
+
+// forgetOldRuns joins the oldest runs of a table with so many partitions. A fork in them goes back to their start.
+func (e End) forgetOldRuns(partitions int) End {
+	if extra := len(e.Runs) - min(max(maxRunsOfHead/partitions, 2), maxRuns); extra > 0 {
+		e.Runs = append([]Run{{-1, e.Runs[0].Start}}, e.Runs[extra+1:]...)
+	}
+	return e
+}
