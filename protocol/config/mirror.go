@@ -88,10 +88,14 @@ type MirrorSource struct{ Name, File string }
 
 // ParseMirrorSources parses entries such as old:/etc/moldau/old.properties.
 func ParseMirrorSources(list string) (sources []MirrorSource, _ error) {
-	seen := map[string]bool{}
-	for _, entry := range SplitList(list) {
+	entries := SplitList(list)
+	if len(entries) == 0 {
+		return nil, nil
+	}
+	seen, validName := map[string]bool{}, regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
+	for _, entry := range entries {
 		name, file, _ := strings.Cut(entry, ":")
-		if isName, _ := regexp.MatchString(`^[a-z0-9][a-z0-9-]{0,62}$`, name); !isName || file == "" {
+		if !validName.MatchString(name) || file == "" {
 			return nil, fmt.Errorf("write each source as NAME:FILE, with lower-case letters, digits and dashes in the name, not as %q", entry)
 		}
 		if seen[name] {

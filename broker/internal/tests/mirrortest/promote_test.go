@@ -165,7 +165,7 @@ func TestTrap21PromotionIsInterrupted(t *testing.T) {
 					ctx, cancel := context.WithCancel(b.ctx())
 					defer cancel()
 					first := b.client()
-					go first.Mirror(ctx, mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Apply: true}) //nolint:errcheck // The second run must finish in any case.
+					go first.Mirror(ctx, mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Apply: true}) // The second run must finish in any case.
 					sleep(map[bool]time.Duration{true: 500 * time.Millisecond, false: 2 * time.Second}[step == "waiting"])
 					if err := b.tryProduce("t", 0, "early"); !errors.Is(err, kerr.PolicyViolation) {
 						t.Fatalf("a producer gets %v", err)
@@ -222,7 +222,7 @@ func TestDisasterAndTheWayBack(t *testing.T) {
 		a.awaitReason("b", "stranded", mirrorstate.Diverged, "offset 1")
 		a.awaitRecords("stranded", committed, "0:k=0 1:k=stranded")
 		a.awaitReason("b", "open", mirrorstate.Waiting, "open transaction")
-		a.client().FenceProducer(w.ctx(), "x") //nolint:errcheck // The next line shows the result.
+		a.client().FenceProducer(w.ctx(), "x") // The next line shows the result.
 		a.awaitReason("b", "open", mirrorstate.Diverged, "offset 2")
 		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true}, "nobody could write to either")
 		a.do(mirrorstate.Recopy, "b")

@@ -120,9 +120,23 @@ func (s *sim) step() {
 		weight int
 		do     func()
 	}{
-		{10, s.feed}, {14, s.stepPipeline}, {4, s.changeTable}, {3, s.purge}, {2, s.grow}, {6, s.audit}, {2, s.probeTarget}, {1, s.settle},
-		{3, func() { s.crashOne(s.source) }}, {4, func() { s.crashOne(s.target) }}, {1, s.crashSource}, {2, s.crashTarget},
-		{2, s.cutLink}, {3, s.pauseTopic}, {1, s.holdRequests}, {1, s.outage}, {5, s.mendOne},
+		{10, s.feed},
+		{14, s.stepPipeline},
+		{4, s.changeTable},
+		{3, s.purge},
+		{2, s.grow},
+		{6, s.audit},
+		{2, s.probeTarget},
+		{1, s.settle},
+		{3, func() { s.crashOne(s.source) }},
+		{4, func() { s.crashOne(s.target) }},
+		{1, s.crashSource},
+		{2, s.crashTarget},
+		{2, s.cutLink},
+		{3, s.pauseTopic},
+		{1, s.holdRequests},
+		{1, s.outage},
+		{5, s.mendOne},
 	}
 	total := 0
 	for _, o := range operations {

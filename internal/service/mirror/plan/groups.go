@@ -116,7 +116,7 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 
 // observe reports whether the stored position has become wrong.
 func (at *Position) observe(here Offset, source int64, round int, sinceMs int64) (changed bool) {
-	wasSeen, isOwn := at.isSeen, here.CommitMs >= sinceMs
+	wasSeen, isOwn := at.isSeen, here.CommitMs > sinceMs
 	at.isSeen, at.metadata = true, here.Metadata
 	switch {
 	case here.IsCopy, here.CommitMs > 0 && !isOwn && !at.Moved, slices.Contains(at.Sent, here.At): // An offset from before the mirror gives way, too.

@@ -90,8 +90,8 @@ func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	case h.Stop != "" && !p.isProven:
 		return false, p.stopWith(stop{h.Stop, h.Detail})
 	case p.isAdopted && !h.Proven && !p.isProven && !log.isEmpty():
-		return false, p.stopWith(stop{mirrorstate.Diverged,
-			fmt.Sprintf("the source no longer has offset %d, so nothing shows that the records here are its own", log.End-1)})
+		detail := fmt.Sprintf("the source no longer has offset %d, so nothing shows that the records here are its own", log.End-1)
+		return false, p.stopWith(stop{mirrorstate.Diverged, detail})
 	}
 	return true, Effects{}
 }
