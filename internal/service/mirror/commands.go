@@ -109,6 +109,9 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	if paused && len(links) > 0 {
 		c.note("no offsets of groups are copied while a topic is paused, and a compacted topic can become stale after its delete.retention.ms")
 	}
+	if paused && c.spec.Choice.ACLs {
+		c.note("no ACLs are copied while all topics are paused, so a right that the source takes away stays here")
+	}
 	if err != nil || !c.Apply {
 		return err
 	}
@@ -167,10 +170,18 @@ func (c *command) recopy(ctx context.Context) error {
 		c.note("no topic is diverged or stale; name the topics to copy again")
 		return nil
 	}
+	if len(c.groups.ByName) > 0 {
+		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
+	}
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil
 	}
 	if err := c.refreshSettings(ctx, chosen); err != nil {
+		return err
+	}
+	spec := c.spec
+	spec.IsRecopying = true
+	if err := c.storeSpec(spec); err != nil {
 		return err
 	}
 	if err := c.deleteTopics(ctx, w, chosen); err != nil {

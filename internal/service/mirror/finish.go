@@ -159,7 +159,8 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	if r.rounds.End(round); round.Incomplete != nil {
 		return nil
 	}
-	if r.spec.LastRound = round.Began.UTC(); len(due) > 0 || round.Began.Sub(r.storedRound) > roundStoreInterval {
+	wasRecopying := r.spec.IsRecopying
+	if r.spec.LastRound, r.spec.IsRecopying = round.Began.UTC(), false; len(due) > 0 || wasRecopying || round.Began.Sub(r.storedRound) > roundStoreInterval {
 		return r.storeSpec(r.spec)
 	}
 	return nil

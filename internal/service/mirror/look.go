@@ -84,6 +84,9 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		return nil, ctx.Err()
 	}
 
+	if r.spec.Choice.Groups != "" && round.Incomplete == nil && m.lacksGroupCoordinator() {
+		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader")
+	}
 	describeTopics(w, round, starts, marks)
 	r.groups.Observe(round, local)
 	r.rounds.Add(round)
@@ -129,7 +132,15 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		return nil, nil
 	}
 	states, share, unlisted := listGroups(ctx, r.source, chosen)
-	names := slices.Sorted(maps.Keys(states))
+	// The list lacks the groups of a coordinator that is down. Only the question for its offsets shows that a group is gone.
+	names := slices.Collect(maps.Keys(states))
+	for name, group := range r.groups.ByName {
+		if _, isListed := states[name]; !isListed && chosen.Matches(name) {
+			if names = append(names, name); group.IsShare() {
+				share[name] = true
+			}
+		}
+	}
 	local, unread := readOffsets(ctx, r.local, names, share, withOrigins)
 	if err := firstOf(unread); err != nil && len(unread) == len(names) {
 		return nil, fmt.Errorf("the offsets in this cluster cannot be read: %w", err)
@@ -143,13 +154,10 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere)); err != nil {
 		round.Incomplete = fmt.Errorf("the offsets of some groups are not copied: %w", err)
 	}
-	// A coordinator of the source that has just started may list too few. So a group that has moved is not forgotten.
-	var listed map[string]bool
-	if unlisted == nil {
-		listed = map[string]bool{}
-		for _, name := range append(slices.Collect(maps.Keys(states)), r.groups.Moved()...) {
-			listed[name] = true
-		}
+	listed := map[string]bool{}
+	for _, name := range slices.Concat(slices.Collect(maps.Keys(states)), r.groups.Moved(), slices.Collect(maps.Keys(offsets)),
+		slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
+		listed[name] = true
 	}
 	r.groups.Drop(w, listed)
 	return local, nil

@@ -97,6 +97,9 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 
 // lookBeforePromotion begins a round, and refuses if a person must act first.
 func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
+	if err := c.noteReports(c.world(), c.askLeaders(ctx, nil, false)); err != nil { // They decide which settings the look copies.
+		return nil, nil, err
+	}
 	round, err := c.look(ctx, true)
 	if err != nil {
 		return nil, nil, refusePromotion("%w; if the source is gone for good, add --source-is-lost", err)
@@ -127,6 +130,9 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	// With an old cleanup.policy or retention, the promoted topic would delete records that the source keeps.
 	if i := slices.IndexFunc(topics, func(name string) bool { _, isCopied := c.settings[name]; return !isCopied }); i >= 0 {
 		return nil, nil, refusePromotion("the settings of %s could not be copied: %s", topics[i], cmp.Or(c.problems["topics"], "the source does not tell them now"))
+	}
+	if i := slices.IndexFunc(topics, func(name string) bool { return !w.HasOnlySourceRecords(name) }); i >= 0 {
+		return nil, nil, refusePromotion("the leaders of %s have not found yet that its records are those of the source", topics[i])
 	}
 	if round.Incomplete != nil && !c.Loose {
 		return nil, nil, refusePromotion("%w; mend that, or add --loose", round.Incomplete)
@@ -224,18 +230,18 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 	}
 	if round, due := c.groups.Unplaced(w, reports, topics); c.Apply {
-		if newest := c.rounds.Newest; newest != nil {
-			round.Share = newest.Share
-		}
 		if err := c.commit(ctx, round, due); err != nil {
 			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
 		}
+	}
+	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
+		c.note("WARNING: a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
 	}
 	c.publish()
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, stale, skipping []string
+	var alive, stale, skipping, kept []string
 	lowest := c.groups.Lowest()
 	for _, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
@@ -247,12 +253,15 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 		if offset, has := lowest[at]; has && offset < p.MissedTo {
 			skipping = append(skipping, at.String())
+		} else if has && max(offset, p.Start) < c.rounds.Newest.Start(p.Topic, p.Index) {
+			kept = append(kept, at.String())
 		}
 	}
 	for text, partitions := range map[string][]string{
-		"WARNING: the source still answers for %s; what its producers write from now on is not copied": alive,
-		"WARNING: %s had stopped as stale or diverged before":                                          stale,
-		"WARNING: groups skip records of %s, which the source has deleted before they were copied":     skipping,
+		"WARNING: the source still answers for %s; what its producers write from now on is not copied":            alive,
+		"WARNING: %s had stopped as stale or diverged before":                                                     stale,
+		"WARNING: groups skip records of %s, which the source has deleted before they were copied":                skipping,
+		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them": kept,
 	} {
 		if len(partitions) > 0 {
 			c.note(text, plan.Abridge(partitions))
@@ -266,7 +275,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Reports, topics []string) error {
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
-		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse}
+		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, SourceID: w.Local[name].Link.Topic}
 		for i := range w.Local[name].Partitions {
 			p.Ends = append(p.Ends, reports.Of(name, i, w.Local[name].Link.SinceMs).End)
 		}

@@ -31,6 +31,11 @@ type sourceMetadata struct {
 	partitions map[string][]kmsg.MetadataResponseTopicPartition
 }
 
+// lacksGroupCoordinator reports whether the list of groups may be short. It needs Describe on __consumer_offsets.
+func (m *sourceMetadata) lacksGroupCoordinator() bool {
+	return slices.ContainsFunc(m.partitions["__consumer_offsets"], func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader < 0 })
+}
+
 func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
 	if err := r.connect(); err != nil {
 		return nil, err

@@ -34,6 +34,7 @@ func (c *command) start(ctx context.Context) error {
 		return err
 	}
 	w.Source, w.Spec, w.Topics = m.topics, plan.Spec{Cluster: m.cluster, Choice: c.Choice, Paused: c.spec.Paused && !c.spec.Ended, LastRound: c.spec.LastRound}, nil
+	w.Spec.IsRecopying = c.spec.IsRecopying
 	missing, existing := w.Unmirrored()
 	if c.Existing { // A restored source has another id.
 		existing = append(existing, slices.DeleteFunc(w.Mirrors(), func(name string) bool {

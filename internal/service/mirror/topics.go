@@ -45,6 +45,9 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	}
 	changes := map[string]map[string]*string{}
 	for _, name := range read {
+		if !w.HasOnlySourceRecords(name) {
+			continue
+		}
 		for setting, value := range plan.ChangedSettings(w.Local[name], r.settings[name]) {
 			if changes[name] == nil {
 				changes[name] = map[string]*string{}
@@ -111,9 +114,12 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 			}
 			// The controller takes only so many partitions at a time. The next look adds the others.
 			t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: min(w.Source[name].Partitions, maxRecords), ReplicationFactor: -1}
-			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: config.Mirror, Value: new(w.NewLink(name, time.Now()).String())})
-			for _, setting := range slices.Sorted(maps.Keys(copied)) {
-				t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: setting, Value: new(copied[setting])})
+			settings := map[string]string{}
+			maps.Copy(settings, w.Local[name].Settings) // A recopy keeps those of the operator, such as tiering.
+			maps.Copy(settings, copied)
+			settings[config.Mirror] = w.NewLink(name, time.Now()).String()
+			for _, setting := range slices.Sorted(maps.Keys(settings)) {
+				t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: setting, Value: new(settings[setting])})
 			}
 			for _, setting := range keptByRecopy { // After a recopy, w still has the old topic.
 				if value, has := w.Local[name].Settings[setting]; has {

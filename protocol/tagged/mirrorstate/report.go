@@ -59,8 +59,6 @@ type History struct {
 
 	Cleanup         Cleanup       `json:"cleanup,omitempty"`
 	DeleteRetention time.Duration `json:"delete_retention"`
-	// WasCompacted is true if the source has compacted the topic at any time since the mirror began.
-	WasCompacted bool `json:"was_compacted,omitempty"`
 }
 
 // Cleanup says whether the source compacts a topic. It is empty if the source does not tell.

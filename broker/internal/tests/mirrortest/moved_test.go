@@ -153,3 +153,70 @@ func TestRoundsOutliveAGroupCoordinator(t *testing.T) {
 		}
 	})
 }
+
+func TestGroupThatIsDeletedHereIsCopiedAgain(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		b.commit("g", "t", 2)
+		b.expectOffsetStays("g", "t", 2)
+		_, err := b.cl.DeleteGroup(b.ctx(), "g")
+		b.must(err)
+		b.awaitOffset("g", "t", 1)
+	})
+}
+
+// holdOutput leaves the group g at offset 1 in the mirror, and at 2 at the source. Only the source has its last result.
+func holdOutput(a, b *cluster) {
+	a.createTopic("out", 1)
+	a.produce("t", "k=0 k=1")
+	a.commit("g", "t", 1)
+	b.awaitOffset("g", "t", 1)
+	b.awaitSame(a, "out")
+	b.do(mirrorstate.Pause, "a", "out")
+	a.produce("out", "k=1")
+	a.commit("g", "t", 2)
+	b.expectOffsetStays("g", "t", 1)
+}
+
+func TestDisasterTopicByTopic(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		holdOutput(a, b)
+		a.kill()
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"out"}, SourceIsLost: true})
+		b.must(err)
+		b.promoteAfterLoss("a")
+		b.expectOffsetStays("g", "t", 1)
+	})
+}
+
+func TestCoordinatorOfTheSourceDiesFirst(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 3, "offsets.topic.replication.factor=1")
+		a.createTopic("t", 1)
+		b := w.start("b", 1).mirror("a")
+		holdOutput(a, b)
+		w.must(a.tryDeleteRecords("t", 0, 2))
+		a.stop(a.leader("__consumer_offsets"))
+		sleep(time.Minute)
+		b.awaitRecords("t", committed, "1:k=1")
+		b.do(mirrorstate.Resume, "a")
+		b.awaitText("a", "the offsets of some groups are not copied")
+	})
+}
+
+func TestDisasterDuringARecopy(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		holdOutput(a, b)
+		a.begin("x", "t", "k=open")
+		b.must(b.alter("out", "flush.messages=1"))
+		if b.do(mirrorstate.Recopy, "a", "out"); b.setting("out", "flush.messages") != "1" {
+			t.Error("the recopy has dropped a setting")
+		}
+		a.kill()
+		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "a recopy has not ended") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

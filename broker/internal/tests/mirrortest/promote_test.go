@@ -122,7 +122,7 @@ func TestPlannedPromotionRefuses(t *testing.T) {
 }
 
 func TestDeletedPromotedTopicDoesNotComeBack(t *testing.T) {
-	withMirror(t, 1, "", func(_, b *cluster) {
+	withMirror(t, 1, "", func(a, b *cluster) {
 		b.do(mirrorstate.Promote, "a", "t")
 		b.deleteTopic("t")
 		b.kill()
@@ -130,6 +130,10 @@ func TestDeletedPromotedTopicDoesNotComeBack(t *testing.T) {
 		if sleep(5 * time.Second); len(b.status("a").Partitions) > 0 {
 			t.Error("it is a mirror again")
 		}
+		a.deleteTopic("t")
+		a.createTopic("t", 1)
+		a.produce("t", "k=another")
+		b.awaitSame(a, "t")
 	})
 }
 

@@ -114,6 +114,7 @@ func TestACLsNeverAllowMoreThanTheSource(t *testing.T) {
 		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{
 			acl("reader", mayRead, onTopic, "*"), acl("reader", mayDescribe, onCluster, "kafka-cluster"), prefix, denial(acl("eve", mayRead, onTopic, "orders.secret")),
 			acl("joe", mayRead, onTopic, "orders+"), denial(acl("joe", mayRead, onTopic, "*")),
+			acl("joe", mayRead, onGroup, "later"), denial(acl("joe", mayRead, onGroup, "*")),
 		}))
 		add := func(topic string) {
 			a.createTopic(topic, 1)
@@ -129,15 +130,16 @@ func TestACLsNeverAllowMoreThanTheSource(t *testing.T) {
 				return nil
 			})
 		}
-		b.choose("a", mirrorstate.Choice{Topics: "orders.*", ACLs: true})
+		b.choose("a", mirrorstate.Choice{Topics: "orders.*", Groups: ".*", ACLs: true})
 		add("orders.a")
 		awaitAccess("orders.a", true)
 		add("orders.secret")
 		if _, err := eve.tryRead("orders.secret", 0, uncommitted); !errors.Is(err, kerr.TopicAuthorizationFailed) {
 			t.Errorf("a new topic that the source denies gives %v", err)
 		}
-		if acls, err := b.cl.ListACLs(w.ctx()); !slices.Contains(acls, denial(acl("joe", mayRead, onTopic, "orders+"))) {
-			t.Errorf("the denial for all topics does not cover the prefix: %v, %v", acls, err)
+		if acls, err := b.cl.ListACLs(w.ctx()); !slices.Contains(acls, denial(acl("joe", mayRead, onTopic, "orders+"))) ||
+			!slices.Contains(acls, denial(acl("joe", mayRead, onGroup, "later"))) {
+			t.Errorf("a denial for all names does not cover what is allowed: %v, %v", acls, err)
 		}
 
 		add("orders.b")

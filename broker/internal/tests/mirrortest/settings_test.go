@@ -12,13 +12,14 @@ import (
 // This file has the cases in which the settings of the source change, and come here later than its records.
 
 func TestSettingsChangeDuringAnOutage(t *testing.T) {
-	for name, c := range map[string]struct{ before, after, later string }{
-		"tombstones become short":      {"delete.retention.ms=1000", "", ""},
-		"and long after the stop":      {"delete.retention.ms=1000", "", "delete.retention.ms=86400000"},
-		"and the source ends to clean": {"delete.retention.ms=1000", "cleanup.policy=delete", ""},
+	for name, c := range map[string]struct{ first, before, after, later string }{
+		"it compacts only meanwhile":   {"cleanup.policy=delete", "cleanup.policy=compact delete.retention.ms=1000", "cleanup.policy=delete", ""},
+		"tombstones become short":      {"", "delete.retention.ms=1000", "", ""},
+		"and long after the stop":      {"", "delete.retention.ms=1000", "", "delete.retention.ms=86400000"},
+		"and the source ends to clean": {"", "delete.retention.ms=1000", "cleanup.policy=delete", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withMirror(t, 1, compacted, func(a, b *cluster) {
+			withMirror(t, 1, compacted+" "+c.first, func(a, b *cluster) {
 				a.produce("t", "k=deleted")
 				b.awaitSame(a, "t")
 				sleep(3 * time.Second)
@@ -64,5 +65,20 @@ func TestPromotionNeedsTheSettings(t *testing.T) {
 		w.must(b.alter("t", "remote.storage.enable=true")) // A tiered topic cannot be compacted.
 		w.must(a.alter("t", "cleanup.policy=compact"))
 		b.expectRefusal(promoteA, "the settings of t could not be copied")
+	})
+}
+
+func TestDivergedTopicKeepsItsSettings(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		a.createTopic("t", 1, compacted)
+		b.createTopic("t", 1)
+		b.produce("t", "k=0 k=1")
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		w.must(err)
+		b.awaitReason("a", "t", mirrorstate.Diverged, "")
+		if sleep(time.Minute); b.setting("t", "cleanup.policy") != "delete" {
+			t.Error("the only copy of the records is compacted")
+		}
 	})
 }

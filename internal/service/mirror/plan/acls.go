@@ -52,20 +52,20 @@ func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []c
 			}
 		}
 	}
-	wanted = append(wanted, denialsOfPrefixes(wanted, source)...)
+	wanted = append(wanted, narrowDenials(wanted, source)...)
 	slices.SortFunc(wanted, client.ACL.Compare)
 	return slices.Compact(wanted), left
 }
 
-// denialsOfPrefixes narrows each wider denial to the prefixes that are allowed. Those also cover names that do not exist yet.
-func denialsOfPrefixes(wanted, source []client.ACL) (denials []client.ACL) {
+// narrowDenials narrows each wide denial to the names and prefixes that are allowed. Those may not exist yet.
+func narrowDenials(wanted, source []client.ACL) (denials []client.ACL) {
 	for _, denial := range source {
 		if !denial.Deny || !denial.Prefix && denial.Name != "*" {
 			continue
 		}
 		for _, a := range wanted {
-			if narrow := denial; a.Prefix && !a.Deny && a.Resource == denial.Resource && covers(denial, a.Name) {
-				narrow.Name, narrow.Prefix = a.Name, true
+			if narrow := denial; !a.Deny && a.Resource == denial.Resource && covers(denial, a.Name) {
+				narrow.Name, narrow.Prefix = a.Name, a.Prefix
 				denials = append(denials, narrow)
 			}
 		}

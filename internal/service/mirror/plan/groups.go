@@ -38,6 +38,12 @@ type Group map[string]*GroupTopic
 type GroupTopic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Position `json:"partitions"`
+	IsShare    bool                `json:"is_share,omitempty"`
+}
+
+// IsShare reports whether it is a share group.
+func (g Group) IsShare() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(g)), func(t *GroupTopic) bool { return t.IsShare })
 }
 
 // Position is the state of a group in one partition.
@@ -93,6 +99,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 			at := g.position(name, p, sinceMs)
 			if at == nil {
 				at = g.add(name, p, sinceMs, here.At)
+				g.ByName[name][p.Topic].IsShare = round.Share[name]
 			}
 			if at.observe(here, source.At, round.Number, sinceMs) {
 				g.Changed[name] = true
@@ -107,7 +114,7 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 	}
 	t := g.ByName[name][p.Topic]
 	if t == nil || t.SinceMs != sinceMs {
-		t = &GroupTopic{sinceMs, map[int32]*Position{}}
+		t = &GroupTopic{SinceMs: sinceMs, Partitions: map[int32]*Position{}}
 		g.ByName[name][p.Topic] = t
 	}
 	t.Partitions[p.Partition], g.Changed[name] = &Position{Here: here}, true
@@ -119,6 +126,8 @@ func (at *Position) observe(here Offset, source int64, round int, sinceMs int64)
 	wasSeen, isOwn := at.isSeen, here.CommitMs > sinceMs
 	at.isSeen, at.metadata = true, here.Metadata
 	switch {
+	case here.At == NoOffset && at.Moved: // Somebody has deleted the group here, to undo a trial.
+		changed, at.Moved = true, false
 	case here.IsCopy, here.CommitMs > 0 && !isOwn && !at.Moved, slices.Contains(at.Sent, here.At): // An offset from before the mirror gives way, too.
 		changed, at.Moved = at.Moved, false
 	case here.At == at.Here && (at.Moved || !isOwn):
@@ -169,14 +178,15 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 }
 
 // Unplaced returns commits of the log start for the groups that still wait for their first offset in some of the sorted
-// topics. Without an offset, a consumer would begin at the end. The round has only the links of those topics.
+// topics. Without an offset, a consumer would begin at the end. The round has only the links of those topics, and the kinds of the groups.
 func (g *Groups) Unplaced(w World, reports Reports, topics []string) (*Round, map[string][]Commit) {
-	round, due := &Round{Topics: map[string]RoundTopic{}}, map[string][]Commit{}
+	round, due := &Round{Topics: map[string]RoundTopic{}, Share: map[string]bool{}}, map[string][]Commit{}
 	for _, name := range topics {
 		round.Topics[name] = RoundTopic{SinceMs: w.Local[name].Link.SinceMs}
 	}
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if t, isChosen := round.Topics[p.Topic]; isChosen && at.Here == NoOffset && !at.Moved {
+			round.Share[name] = g.ByName[name].IsShare()
 			due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(p.Topic, p.Partition, t.SinceMs).Start, 0)}, NoOffset, at, time.Time{}})
 		}
 	})

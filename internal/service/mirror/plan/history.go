@@ -14,8 +14,6 @@ type Topic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
-	// WasCompacted is that of a mirrorstate.History.
-	WasCompacted bool `json:"was_compacted,omitempty"`
 }
 
 // Progress is the stored part of a mirrorstate.History.
@@ -37,6 +35,19 @@ func (t *Topic) progress(index int32) Progress {
 	return Progress{}
 }
 
+// HasOnlySourceRecords reports whether a mirror may take the source's settings. Otherwise it may have the only copy of
+// some records, which the source's cleanup.policy or retention would delete.
+func (w World) HasOnlySourceRecords(name string) bool {
+	here, t := w.Local[name], w.Topics[name]
+	if t == nil || t.SinceMs != here.Link.SinceMs {
+		return !here.Link.Adopted
+	}
+	return !slices.ContainsFunc(indexes(here.Partitions), func(i int32) bool {
+		p := t.progress(i)
+		return p.Stop != "" || here.Link.Adopted && !p.Proven && p.SyncedAt.IsZero()
+	})
+}
+
 // Note takes the report of a leader, and reports whether the topic must be stored. source has the copied settings, or is nil.
 func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt time.Time, p mirrorstate.Partition) bool {
 	was := t.progress(p.Index)
@@ -52,16 +63,14 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt t
 	}
 	// An eighth costs few writes, and leaves most of the time for an outage.
 	cleanup, retention := cleanupOf(source)
-	isNews := cleanup == mirrorstate.Compacted && !t.WasCompacted
-	t.WasCompacted = t.WasCompacted || isNews
-	if at := askedAt.Add(-p.SyncedAgo); (cleanup != mirrorstate.NotCompacted || t.WasCompacted) && p.SyncedAgo >= 0 &&
+	if at := askedAt.Add(-p.SyncedAgo); cleanup != mirrorstate.NotCompacted && p.SyncedAgo >= 0 &&
 		at.Sub(time.UnixMilli(max(was.SyncedAt.UnixMilli(), link.SinceMs))) > retention/8 {
 		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
 	} else if link.Adopted && was.SyncedAt.IsZero() && p.SyncedAgo >= 0 {
 		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
 	}
 	if next == was {
-		return isNews
+		return false
 	}
 	if t.Partitions == nil {
 		t.Partitions = map[int32]*Progress{}
@@ -85,7 +94,7 @@ func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention
 // History returns what a leader has asked for. source has the copied settings, or is nil if the source does not tell them.
 func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string]string, p mirrorstate.Partition) *mirrorstate.History {
 	was := t.progress(p.Index)
-	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown, WasCompacted: t.WasCompacted}
+	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown}
 	h.Cleanup, h.DeleteRetention = cleanupOf(source)
 	switch {
 	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:
@@ -107,19 +116,23 @@ func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, low
 	if r.Newest == nil || r.Newest.Topics[p.Topic].SinceMs != t.Link.SinceMs {
 		return 0
 	}
-	start, get := r.Newest.start(p.Topic, p.Partition), settingsGetter(t.Settings)
+	start, get := r.Newest.Start(p.Topic, p.Partition), settingsGetter(t.Settings)
 	needed, isNeeded := lowest[p]
 	if !isNeeded || needed >= start {
 		return start
 	}
-	if oldest := r.Waiting(); oldest != nil {
-		stuck := now.Sub(oldest.Began)
+	since := r.incompleteSince
+	if oldest := r.Waiting(); oldest != nil && since.IsZero() {
+		since = oldest.Began
+	}
+	if !since.IsZero() {
+		stuck := now.Sub(since)
 		if get.Int(config.RetentionMs) >= 0 && stuck > max(get.DurationFromMillis(config.RetentionMs), time.Minute) || get.Int(config.RetentionBytes) >= 0 && stuck > maxSizeHold {
 			return start
 		}
 	}
 	if r.Last != nil && r.Last.Topics[p.Topic].SinceMs == t.Link.SinceMs {
-		return min(max(needed, r.Last.start(p.Topic, p.Partition)), start)
+		return min(max(needed, r.Last.Start(p.Topic, p.Partition)), start)
 	}
 	return needed
 }

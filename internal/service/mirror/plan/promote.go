@@ -18,6 +18,8 @@ const WatchTime = 24 * time.Hour
 type Promotion struct {
 	At   time.Time `json:"at"`
 	Ends []int64   `json:"ends"` // Where the copy ends, by partition, or mirrorstate.Unknown.
+	// SourceID is the id of the source's topic, or empty.
+	SourceID string `json:"source_id,omitempty"`
 	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done.
 	Reverse    string `json:"reverse,omitempty"`
 	IsFollowed bool   `json:"is_followed,omitempty"`

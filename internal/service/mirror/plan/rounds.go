@@ -64,6 +64,7 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 	if topics == nil {
 		topics = slices.Sorted(maps.Keys(r.Topics))
 	}
+	unheard := "" // It is named last, because it is true of each partition for a moment.
 	for _, name := range topics {
 		t := r.Topics[name]
 		// A missing right hides a topic, too. Only the leaders can tell, because they ask for it by its name.
@@ -74,13 +75,17 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 			return name + ": " + t.Problem
 		}
 		for i, mark := range t.Marks {
-			if why := r.lacks(reports.AskedAt, reports.Of(name, int32(i), t.SinceMs), mark); why != "" {
+			if why := r.lacks(reports.AskedAt, reports.Of(name, int32(i), t.SinceMs), mark); why == notHeard && unheard == "" {
+				unheard = fmt.Sprintf("%s-%d: %s", name, i, why)
+			} else if why != "" && why != notHeard {
 				return fmt.Sprintf("%s-%d: %s", name, i, why)
 			}
 		}
 	}
-	return ""
+	return unheard
 }
+
+const notHeard = "its leader has not heard from the source since the round began"
 
 func indexes(n int32) (all []int32) {
 	for i := range n {
@@ -104,7 +109,7 @@ func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64) st
 	case p.Stable < mark:
 		return fmt.Sprintf("a transaction of the source is open since offset %d", p.Stable)
 	}
-	return "its leader has not heard from the source since the round began"
+	return notHeard
 }
 
 // Explain says why a partition does not copy.
@@ -119,7 +124,9 @@ func Explain(p mirrorstate.Partition) string {
 type Rounds struct {
 	pending []*Round
 	Newest  *Round // It stays when it ends. Nil before the first.
-	Last    *Round // The last one that has ended, or nil.
+	Last    *Round // The last one that has ended with all groups, or nil.
+	// incompleteSince is the beginning of the first round after Last that has ended without some groups, or zero.
+	incompleteSince time.Time
 }
 
 const maxPending = 8
@@ -155,7 +162,7 @@ func (r *Round) isOvertaken(newest *Round, reports Reports) bool {
 	for _, offsets := range r.Offsets {
 		for p, o := range offsets {
 			start := reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs).Start
-			if o.At < start && r.start(p.Topic, p.Partition) < start && (r == newest || newest.start(p.Topic, p.Partition) >= start) {
+			if o.At < start && r.Start(p.Topic, p.Partition) < start && (r == newest || newest.Start(p.Topic, p.Partition) >= start) {
 				return true
 			}
 		}
@@ -163,8 +170,8 @@ func (r *Round) isOvertaken(newest *Round, reports Reports) bool {
 	return false
 }
 
-// start returns 0 if the start is unknown. r may be nil.
-func (r *Round) start(topic string, index int32) int64 {
+// Start returns the log start of the source, or 0 if that is unknown. r may be nil.
+func (r *Round) Start(topic string, index int32) int64 {
 	if r == nil || int(index) >= len(r.Topics[topic].Starts) {
 		return 0
 	}
@@ -173,7 +180,12 @@ func (r *Round) start(topic string, index int32) int64 {
 
 // End drops a round and the earlier ones.
 func (r *Rounds) End(round *Round) {
-	r.pending, r.Last = slices.DeleteFunc(r.pending, func(p *Round) bool { return p.Number <= round.Number }), round
+	r.pending = slices.DeleteFunc(r.pending, func(p *Round) bool { return p.Number <= round.Number })
+	if round.Incomplete == nil {
+		r.Last, r.incompleteSince = round, time.Time{}
+	} else if r.incompleteSince.IsZero() {
+		r.incompleteSince = round.Began
+	}
 }
 
 // Waiting returns the oldest round that has not ended, or nil.
@@ -184,9 +196,11 @@ func (r *Rounds) Waiting() *Round {
 	return r.pending[0]
 }
 
-// Forget takes topics out of all rounds, because they are no mirrors any more.
+// Forget takes topics out of the rounds, because they are no mirrors any more. It drops the rounds that wait, perhaps
+// for records of those topics.
 func (r *Rounds) Forget(topics []string) {
-	for _, round := range append([]*Round{r.Newest, r.Last}, r.pending...) {
+	r.pending = nil
+	for _, round := range []*Round{r.Newest, r.Last} {
 		if round != nil {
 			for _, topic := range topics {
 				delete(round.Topics, topic)

@@ -20,6 +20,8 @@ type Spec struct {
 	Paused    bool      `json:"paused,omitempty"`
 	Ended     bool      `json:"ended,omitempty"`
 	LastRound time.Time `json:"last_round,omitzero"`
+	// IsRecopying is true from a recopy up to the end of the next round.
+	IsRecopying bool `json:"is_recopying,omitempty"`
 }
 
 // Pattern is a regular expression for whole names. The zero value matches nothing.
@@ -86,8 +88,7 @@ func (w World) Mirrors() []string {
 func (w World) Unmirrored() (missing, taken []string) {
 	chosen, _ := NewPattern(w.Spec.Choice.Topics) // It was checked before it was stored.
 	for _, name := range slices.Sorted(maps.Keys(w.Source)) {
-		// A promoted topic that is deleted here must not come back.
-		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.Topics[name].IsPromoted() {
+		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.wasPromoted(name) {
 			continue
 		}
 		if _, exists := w.Local[name]; exists {
@@ -97,6 +98,12 @@ func (w World) Unmirrored() (missing, taken []string) {
 		}
 	}
 	return missing, taken
+}
+
+// wasPromoted reports whether this very topic of the source was promoted. It must not come back if it is deleted here.
+func (w World) wasPromoted(name string) bool {
+	t, id := w.Topics[name], w.Source[name].ID
+	return t.IsPromoted() && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id)
 }
 
 // Grown returns the mirrors whose source has more partitions.

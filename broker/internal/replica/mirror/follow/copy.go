@@ -111,7 +111,7 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64) (bool, Effe
 		return false, p.waitForHistory()
 	case h.Stop == mirrorstate.Stale: // A longer retention brings no tombstone back.
 		return false, p.stopWith(stop{h.Stop, h.Detail})
-	case (h.Cleanup != mirrorstate.NotCompacted || h.WasCompacted) && !isRecent(h.DeleteRetention):
+	case !isRecent(h.DeleteRetention): // The gap itself shows that the source has compacted, whatever its policy is now.
 		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
 			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)})
 	}
