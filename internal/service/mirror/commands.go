@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/retry"
@@ -118,22 +116,6 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	return c.setLinks(ctx, w, links, false)
 }
 
-// keptByRecopy are the settings of a table. Without them it would look as if somebody had turned it off.
-var keptByRecopy = []string{config.Table, config.TableInterval, config.TableRetention}
-
-// noteOwnSettings says what a recopy does to the settings that do not come from the source.
-func (c *command) noteOwnSettings(topic string, settings map[string]string) {
-	if config.AsksForTable(settings[config.Table]) {
-		c.note("the table of %s keeps its rows and stops; to build it from the new copy, run afterwards: moldau tables drop %[1]s", topic)
-	}
-	lost := slices.DeleteFunc(slices.Sorted(maps.Keys(settings)), func(name string) bool {
-		return name == config.Mirror || slices.Contains(config.MirroredSettings, name) || slices.Contains(keptByRecopy, name)
-	})
-	if len(lost) > 0 {
-		c.note("%s loses these settings, so set them again afterwards: %s", topic, strings.Join(lost, ", "))
-	}
-}
-
 // recopy deletes mirrors and makes them again.
 func (c *command) recopy(ctx context.Context) error {
 	if err := c.checkStarted(c.world()); err != nil {
@@ -163,7 +145,9 @@ func (c *command) recopy(ctx context.Context) error {
 		case exists && (isStopped || len(c.Topics) > 0):
 			chosen = append(chosen, name)
 			c.change("replace", "topic", name, "its %d offsets and the offsets of its groups are deleted here, and it is copied again", offsets)
-			c.noteOwnSettings(name, t.Settings)
+			if config.AsksForTable(t.Settings[config.Table]) {
+				c.note("the table of %s keeps its rows and stops; to build it from the new copy, run afterwards: moldau tables drop %[1]s", name)
+			}
 		}
 	}
 	if len(chosen) == 0 {

@@ -121,11 +121,6 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 			for _, setting := range slices.Sorted(maps.Keys(settings)) {
 				t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: setting, Value: new(settings[setting])})
 			}
-			for _, setting := range keptByRecopy { // After a recopy, w still has the old topic.
-				if value, has := w.Local[name].Settings[setting]; has {
-					t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: setting, Value: &value})
-				}
-			}
 			req.Topics, records = append(req.Topics, t), records+recordsPerTopic+int(t.NumPartitions)
 		}
 		if len(req.Topics) == 0 {

@@ -326,19 +326,6 @@ func TestTrap15LowerHighWatermarkOfANewLeader(t *testing.T) {
 	})
 }
 
-func TestRecopyKeepsTheSettingsOfATableAndNamesTheOthers(t *testing.T) {
-	withMirror(t, 1, "", func(a, b *cluster) {
-		a.produce("t", "k=0")
-		b.awaitSame(a, "t")
-		b.must(b.alter("t", "moldau.table.interval.ms=5000 flush.messages=1"))
-		notes := strings.Join(b.do(mirrorstate.Recopy, "a", "t").Notes, "\n")
-		b.awaitSame(a, "t")
-		if got := b.setting("t", "moldau.table.interval.ms"); got != "5000" || !strings.Contains(notes, "again afterwards: flush.messages\n") {
-			t.Errorf("the interval is %s, and the notes are %q", got, notes)
-		}
-	})
-}
-
 func TestTrap16AnotherTopicOrCluster(t *testing.T) {
 	t.Run("the topic is made again", func(t *testing.T) {
 		withMirror(t, 1, "", func(a, b *cluster) {
