@@ -35,36 +35,51 @@ func (c *cluster) resumeAt(offset int64) {
 	c.ask(tablestate.Resume, h)
 }
 
+// createUncleanTopic makes the topic t with two replicas, and returns their nodes.
+func (c *cluster) createUncleanTopic(settings string) (leader, follower int) {
+	c.t.Helper()
+	_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 2, Configs: parse(
+		"moldau.table.interval.ms=1000 unclean.leader.election.enable=true min.insync.replicas=1", settings)})
+	c.must(err)
+	leader = c.leader("t", 0)
+	m, err := c.admin.ReadMetadata(c.ctx(), client.AnyBroker, []string{"t"})
+	c.must(err)
+	replicas := m.Topics[0].Partitions[0].Replicas
+	return leader, int(replicas[0]+replicas[1]) - leader
+}
+
+// handOver stops the leader of t, and starts the next one.
+func (c *cluster) handOver(from, to int) {
+	c.t.Helper()
+	c.must(c.Stop(from))
+	c.must(c.Restart(to))
+	c.awaitLeader("t", to)
+	pass(30 * time.Second)
+}
+
+func (c *cluster) awaitRowCount(rows int64) {
+	c.t.Helper()
+	c.await(func() error {
+		_, h, err := status(c.ctx(), c.admin, "t")
+		return errors.Join(err, map[bool]error{true: errors.New("the table lacks rows")}[h == nil || h.Totals.Rows != rows])
+	})
+}
+
 func TestForkOfSeveralEpochs(t *testing.T) {
 	run(t, 3, "", func(c *cluster) {
-		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 2, Configs: parse(
-			"moldau.table=raw moldau.table.interval.ms=1000 unclean.leader.election.enable=true min.insync.replicas=1")})
-		c.must(err)
+		first, second := c.createUncleanTopic("moldau.table=raw")
 		c.produce("t", 0, "a", "b")
 		c.wantRows("t", "0:0 0:1")
-		m, err := c.admin.ReadMetadata(c.ctx(), client.AnyBroker, []string{"t"})
-		c.must(err)
-		p := m.Topics[0].Partitions[0]
-		first, second := int(p.Leader), int(p.Replicas[0]+p.Replicas[1]-p.Leader)
-		handOver := func(from, to int) {
-			c.must(c.Stop(from))
-			c.must(c.Restart(to))
-			c.awaitLeader("t", to)
-			pass(30 * time.Second)
-		}
 		c.set("t", "moldau.table=off")
 		c.must(c.Stop(second))
 		c.produce("t", 0, "unread", "unread", "unread")
-		handOver(first, second)
+		c.handOver(first, second)
 		c.set("t", "moldau.table=raw")
 		c.produce("t", 0, "lost")
-		handOver(second, second)
+		c.handOver(second, second)
 		c.produce("t", 0, "lost in another epoch")
-		c.await(func() error {
-			_, h, err := status(c.ctx(), c.admin, "t")
-			return errors.Join(err, map[bool]error{true: errors.New("the table lacks rows")}[h == nil || h.Totals.Rows != 4])
-		})
-		handOver(second, first)
+		c.awaitRowCount(4)
+		c.handOver(second, first)
 		c.must(c.Restart(second))
 		c.resumeAt(2)
 		c.wantRows("t", "0:0 0:1 0:2 0:2 0:3 0:3 0:4")
@@ -117,6 +132,28 @@ func TestForkInATransaction(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The table has begun at 3, and the new leader has its own records below that.
+func TestForkBeforeTheFirstRow(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		first, second := c.createUncleanTopic("moldau.table=off")
+		c.createTopic("other", 1) // The journal is made while all nodes run.
+		c.wantRows("other", "")
+		c.produce("t", 0, "a")
+		c.must(c.Stop(second))
+		c.produce("t", 0, "b", "c", "d")
+		c.handOver(first, second)
+		c.produce("t", 0, "deleted", "deleted", "lost")
+		c.deleteRecords("t", 0, 3)
+		c.set("t", "moldau.table=raw")
+		c.awaitRowCount(1)
+		c.handOver(second, first)
+		c.must(c.Restart(second))
+		c.awaitTrouble("t", "diverged")
+		c.ask(tablestate.Resume, c.head("t"))
+		c.wantRows("t", "0:0 0:1 0:2 0:3 0:3")
+	})
 }
 
 func TestEpochThatCompactionHasEmptiedIsNoFork(t *testing.T) {

@@ -37,7 +37,6 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T6", "a gap is not recorded", inKeeper + "append.go", "if !c.mayJump {", "if !FAULT && !c.mayJump {"},
 	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := a.fetch(ctx, a.source, c.Leader, from, fetchBytes)"},
 	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "leaderEpoch < from.ReadEpoch", "!FAULT && CODE"},
-	{"T7", "a fork is sought only in the last epoch", inPlan + "end.go", "lastEnd = min(lastEnd, e.Runs[i].Start)", "if FAULT { e.Offset = min(lastEnd, e.Runs[len(e.Runs)-1].Start); e.Epoch = -1; return e }; CODE"},
 	{"T7", "a resumed table has no epoch", inPlan + "commit.go", "common.ReadEpoch = leaderEpoch", "CODE; if FAULT { common.Epoch = -1 }"},
 	{"T8", "a sweep does not wait for the backup", inPlan + "sweep.go", "return r.Grace + p.BackupReach", "if FAULT { return r.Grace }; CODE"},
 	{"T8", "a drop does not wait for the backup", inKeeper + "upkeep.go", "err = k.CheckPlace(h)", "CODE; if FAULT && h.Dropped != nil { p.BackupReach = 0 }"},

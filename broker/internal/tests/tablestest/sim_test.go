@@ -212,7 +212,7 @@ func (s *sim) disturb(a *actor) {
 			s.startBroker(g, broker)
 		case s.sometimes(5, "an election"):
 			s.elect(g, p, broker, 0)
-		case s.sometimes(30, "an unclean election"):
+		case s.sometimes(12, "an unclean election"):
 			s.elect(g, p, broker, 1+s.random.IntN(4))
 		case s.sometimes(12, "a deletion of records"):
 			l := g.logs[p]
@@ -333,7 +333,7 @@ func TestSeeds(t *testing.T) {
 	}
 	for _, what := range []string{
 		"an append", "a merge", "an expiry of rows", "a deletion", "a wider schema", "a gap", "a divergence", "a restore", "a drop", "a sealed manifest",
-		"a conflict", "a late commit", "a lost answer", "an answer of a replaced leader",
+		"a conflict", "a late commit", "a lost answer", "an answer of a replaced leader", "a return of an overruled replica",
 	} {
 		if all[what] == 0 && *seedCount >= 100 {
 			t.Errorf("no seed had %s", what)

@@ -33,8 +33,13 @@ type model struct {
 	records  []*columns.Record
 	// last is the newest batch that the table has of each partition. It is nil if that is unknown, as after a gap.
 	last [partitions]*simBatch
-	// read has the batches that have given rows, without those behind a fork.
-	read [partitions][]*simBatch
+	// read has the records that have given rows, without those behind a fork.
+	read [partitions][]readRecord
+}
+
+type readRecord struct {
+	offset int64
+	batch  *simBatch
 }
 
 // A digester gives the rows of records and of files under one schema.
@@ -212,9 +217,9 @@ func (s *sim) checkEnds(old, next *plan.Head, before, m *model) {
 	}
 	for p, end := range old.Ends {
 		if isResumed := old.Diverged != nil && old.Diverged.Partition == p && next.Diverged == nil; isResumed {
-			m.last[p], m.read[p] = nil, slices.DeleteFunc(slices.Clone(m.read[p]), func(b *simBatch) bool { return b.BaseOffset() >= ends[p] })
-			if n := len(m.read[p]); n > 0 && m.read[p][n-1].NextOffset() >= ends[p] {
-				m.last[p] = m.read[p][n-1]
+			m.last[p], m.read[p] = nil, slices.DeleteFunc(slices.Clone(m.read[p]), func(r readRecord) bool { return r.offset >= ends[p] })
+			if n := len(m.read[p]); n > 0 && m.read[p][n-1].batch.NextOffset() >= ends[p] {
+				m.last[p] = m.read[p][n-1].batch
 			}
 		} else if ends[p] < end.Offset {
 			s.failf("T2", "the end of partition %d falls from %d to %d", p, end.Offset, ends[p])
@@ -286,7 +291,7 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 	for _, l := range s.lineages[p] {
 		var found []*columns.Record
 		var last *simBatch
-		var read []*simBatch
+		var read []readRecord
 		var isShort, hasSilentGap bool
 		for _, b := range l.batches {
 			if b.BaseOffset() < to.Offset && to.Offset <= b.NextOffset() {
@@ -296,7 +301,7 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 				switch {
 				case r.Offset < from || r.Offset >= to.Offset:
 				case rows[d.rowOf(r)] > 0:
-					found, read = append(found, r), append(read, b)
+					found, read = append(found, r), append(read, readRecord{r.Offset, b})
 				case r.Offset >= l.start:
 					isShort = true
 				case !isInGap(r.Offset) && (!old.BeginsAtFirstRecord(p) || len(found) > 0):
@@ -311,7 +316,7 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 		case m.last[p] != nil && !hasGap && !slices.Contains(l.batches, m.last[p]):
 			rule = "T7"
 		default:
-			m.read[p] = slices.Concat(m.read[p], slices.Compact(read))
+			m.read[p] = slices.Concat(m.read[p], read)
 			if m.records, m.last[p] = append(m.records, found...), last; to.Epoch < 0 {
 				m.last[p] = nil
 			}

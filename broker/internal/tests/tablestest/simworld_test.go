@@ -34,6 +34,8 @@ type generation struct {
 	history    []plan.Heads
 	journalEnd int
 	logs       [partitions]*simLog
+	// overruled has the logs as the last unclean election has found them. Their replicas may come back.
+	overruled [partitions]*simLog
 	// leads has the logs that a broker believes to lead. One that is not in logs is frozen.
 	leads   [brokers][partitions]*simLog
 	running [brokers][]*actor
@@ -81,8 +83,13 @@ func (s *sim) branch(p int, l *simLog) {
 func (s *sim) elect(g *generation, p int, broker int32, lost int) {
 	l := *g.logs[p]
 	if l.epoch++; lost > 0 {
-		l.count = max(l.count-lost, 0)
-		l.start = min(l.start, l.end())
+		if old := g.overruled[p]; old != nil && s.sometimes(2, "a return of an overruled replica") {
+			l.lineage, l.count, l.start = old.lineage, old.count, old.start
+		} else {
+			l.count = max(l.count-lost, 0)
+			l.start = min(l.start, l.end())
+		}
+		g.overruled[p] = g.logs[p]
 		s.branch(p, &l)
 	}
 	for b := range g.leads {

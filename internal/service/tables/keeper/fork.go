@@ -56,8 +56,11 @@ func (k *Keeper) findShared(ctx context.Context, s *Source, l Leader, end plan.E
 // the last stable offset as of the fork, because a transaction that was open there may now end in the other way.
 func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.End, fork *Fork) (plan.End, error) {
 	shared, f, err := k.findShared(ctx, s, l, from, fork)
-	if err != nil || f.Start > shared.Offset || shared.Epoch < 0 {
+	if err != nil || f.Start > shared.Offset {
 		return shared, err
+	}
+	if shared.Epoch < 0 { // The fork may lie before the table's first offset, where this log has records of its own.
+		return shared.Rewind(f.Start), nil
 	}
 	if f.Stable < shared.Offset && !f.HasOpenTransaction {
 		return shared, errors.New("the topic has lost records that the table has, and its high watermark is too low to tell which; the partition needs min.insync.replicas")
