@@ -79,19 +79,38 @@ func TestVerifyFindsAnErrorRowWhoseSchemaHasCome(t *testing.T) {
 		c.createTopic("t", 1, "moldau.table=schema")
 		c.produce("t", 0, framed(2, 2, 2), framed(9, 2))
 		c.wantRows("t", "0:0! 0:1!")
-		m, err := c.admin.ReadMetadata(c.ctx(), client.AnyBroker, []string{"t"})
-		c.must(err)
-		k := &keeper.Keeper{
-			Store: c.store, Sleep: retry.Sleep,
-			Log: keeper.KafkaLog(func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
-				return c.admin.Raw.Broker(int(broker)).Request(ctx, req)
-			}),
-			FetchSchema: func(_ context.Context, id schemaid.ID, _ string) (*schema.Schema, error) { return findSchema(id) },
-		}
-		source := &keeper.Source{Topic: "t", TopicID: m.Topics[0].TopicID, Leaders: []keeper.Leader{{Broker: 1, Epoch: -1}}}
-		r, err := k.Verify(c.ctx(), keeper.Verification{Head: c.head("t"), Source: source})
-		if c.must(err); r.ProblemCount != 1 || !strings.Contains(r.Problems[0], "offset 0: the record can be decoded now") {
+		if r := c.verifyT(); r.ProblemCount != 1 || !strings.Contains(r.Problems[0], "offset 0: the record can be decoded now") {
 			t.Errorf("the report is %+v", r)
 		}
 	})
+}
+
+func TestVerifyOfALogThatStartsWithinABatch(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table=off")
+		c.produce("t", 0, "a", "b", "c")
+		c.deleteRecords("t", 0, 2)
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:2")
+		if r := c.verifyT(); r.ProblemCount != 0 {
+			t.Errorf("the report is %+v", r)
+		}
+	})
+}
+
+// verifyT compares the table t with its topic, on a cluster of one node.
+func (c *cluster) verifyT() keeper.Report {
+	m, err := c.admin.ReadMetadata(c.ctx(), client.AnyBroker, []string{"t"})
+	c.must(err)
+	k := &keeper.Keeper{
+		Store: c.store, Sleep: retry.Sleep,
+		Log: keeper.KafkaLog(func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
+			return c.admin.Raw.Broker(int(broker)).Request(ctx, req)
+		}),
+		FetchSchema: func(_ context.Context, id schemaid.ID, _ string) (*schema.Schema, error) { return findSchema(id) },
+	}
+	source := &keeper.Source{Topic: "t", TopicID: m.Topics[0].TopicID, Leaders: []keeper.Leader{{Broker: 1, Epoch: -1}}}
+	r, err := k.Verify(c.ctx(), keeper.Verification{Head: c.head("t"), Source: source})
+	c.must(err)
+	return r
 }

@@ -77,7 +77,7 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 		return shared, errNoRecords
 	}
 	open := map[int64]int64{} // The first offsets, by producer.
-	_, err = k.scanBatches(ctx, s, l, max(end-max(from.AbortedSpan, f.AbortedSpan), 0), end, func(b client.FetchedBatch) error {
+	_, err = k.scanBatches(ctx, s, l, max(end-max(from.AbortedSpan, f.AbortedSpan), 0), end, func(b client.FetchedBatch, _ int64) error {
 		if _, isOpen := open[b.ProducerID()]; b.IsControl() {
 			delete(open, b.ProducerID())
 		} else if b.IsTransactional() && !isOpen {

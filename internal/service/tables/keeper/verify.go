@@ -247,8 +247,8 @@ func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end
 	if i < 0 {
 		return 0, blamef(CauseLog, "partition %d has no leader", partition)
 	}
-	return k.scanBatches(ctx, s, s.Leaders[i], from, end, func(b client.FetchedBatch) error {
-		return eachRecord(b, partition, from, func(r *record) error {
+	return k.scanBatches(ctx, s, s.Leaders[i], from, end, func(b client.FetchedBatch, first int64) error {
+		return eachRecord(b, partition, first, func(r *record) error {
 			if r.Offset >= end {
 				return nil
 			}
@@ -257,8 +257,9 @@ func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end
 	})
 }
 
-// scanBatches is scan for whole batches, also for markers and aborted ones.
-func (k *Keeper) scanBatches(ctx context.Context, s *Source, l Leader, from, end int64, use func(client.FetchedBatch) error) (start int64, _ error) {
+// scanBatches is scan for whole batches, also for markers and aborted ones. The records of a batch below first are
+// before from, or deleted.
+func (k *Keeper) scanBatches(ctx context.Context, s *Source, l Leader, from, end int64, use func(b client.FetchedBatch, first int64) error) (start int64, _ error) {
 	c := &cursor{Leader: l, Range: plan.Range{To: plan.End{Offset: from, Epoch: -1}}}
 	for c.To.Offset < end {
 		f, err := k.Log.Fetch(ctx, s, c.Leader, c.To, fetchBytes)
@@ -280,7 +281,7 @@ func (k *Keeper) scanBatches(ctx context.Context, s *Source, l Leader, from, end
 			if b.BaseOffset() >= end {
 				return start, nil
 			}
-			if err := use(b); err != nil {
+			if err := use(b, c.To.Offset); err != nil {
 				return 0, err
 			}
 			c.To.Offset = b.NextOffset()
