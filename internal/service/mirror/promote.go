@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -229,7 +230,14 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 			return refusePromotion("%w", err)
 		}
 	}
+	share := map[string]bool{}
+	for name, group := range c.groups.ByName {
+		share[name] = group.IsShare()
+	}
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, asCommitted)
+	ahead := c.groups.Recall(local, unread, c.askLeaders(ctx, nil, false))
 	if round, due := c.groups.Unplaced(w, reports, topics); c.Apply {
+		maps.DeleteFunc(due, func(name string, _ []plan.Commit) bool { return share[name] && unread[name] != nil }) // Their commits have no condition.
 		if err := c.commit(ctx, round, due); err != nil {
 			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
 		}
@@ -251,7 +259,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged {
 			stale = append(stale, at.String())
 		}
-		if offset, has := lowest[at]; has && offset < p.MissedTo {
+		if offset, has := lowest[at]; has && (offset < p.MissedTo || offset > 0 && offset < p.Start) {
 			skipping = append(skipping, at.String())
 		} else if has && max(offset, p.Start) < c.rounds.Newest.Start(p.Topic, p.Index) {
 			kept = append(kept, at.String())
@@ -260,8 +268,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	for text, partitions := range map[string][]string{
 		"WARNING: the source still answers for %s; what its producers write from now on is not copied":            alive,
 		"WARNING: %s had stopped as stale or diverged before":                                                     stale,
-		"WARNING: groups skip records of %s, which the source has deleted before they were copied":                skipping,
+		"WARNING: groups skip records of %s, which were deleted before they have read them here":                  skipping,
 		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them": kept,
+		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets":               ahead,
 	} {
 		if len(partitions) > 0 {
 			c.note(text, plan.Abridge(partitions))

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -153,10 +154,12 @@ func (c *command) follow(ctx context.Context) error {
 	}
 	spec := plan.Spec{Cluster: c.Cluster, Choice: c.Choice}
 	if spec.Choice.Topics == "" { // Only some topics change sides.
-		if !c.spec.Ended && c.spec.Choice.Topics != "" {
-			quoted = append(quoted, c.spec.Choice.Topics)
-		}
 		spec.Choice.Topics = strings.Join(quoted, "|")
+	}
+	if !c.spec.Ended && c.spec.Cluster == c.Cluster { // This side mirrors other topics of that one already.
+		was, more := c.spec.Choice, spec.Choice
+		spec = c.spec
+		spec.Choice = mirrorstate.Choice{Topics: either(was.Topics, more.Topics), Groups: either(was.Groups, more.Groups), ACLs: was.ACLs || more.ACLs}
 	}
 	_, err := plan.NewPattern(spec.Choice.Topics)
 	_, groupsErr := plan.NewPattern(spec.Choice.Groups)
@@ -167,4 +170,12 @@ func (c *command) follow(ctx context.Context) error {
 		return err
 	}
 	return c.setLinks(ctx, w, links, false)
+}
+
+// either returns a pattern that matches what one of two patterns does.
+func either(a, b string) string {
+	if a == "" || b == "" || strings.HasSuffix("|"+a, "|"+b) {
+		return cmp.Or(a, b)
+	}
+	return a + "|" + b
 }

@@ -2,6 +2,8 @@ package mirrortest
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -81,8 +83,8 @@ func TestOffsetThatTheSourceHasDeletedIsNamed(t *testing.T) {
 		b.awaitOffset("g", "t", 1)
 		_, err := a.cl.DeleteGroup(a.ctx(), "g")
 		a.must(err)
-		b.awaitText("a", "that the source has deleted: g")
-		if reply := b.do(mirrorstate.Promote, "a"); !strings.Contains(fmt.Sprint(reply.Notes), "that the source has deleted: g") {
+		b.awaitText("a", "that the source lacks: g")
+		if reply := b.do(mirrorstate.Promote, "a"); !strings.Contains(fmt.Sprint(reply.Notes), "that the source lacks: g") {
 			t.Errorf("the notes are %q", reply.Notes)
 		}
 	})
@@ -218,5 +220,59 @@ func TestDisasterDuringARecopy(t *testing.T) {
 		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "a recopy has not ended") {
 			t.Errorf("the notes are %q", notes)
 		}
+	})
+}
+
+func TestDisasterAfterAPowerCutOfTheMirror(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		b.offset("g", "t") // This makes the topic for offsets.
+		b.awaitSame(a, "t")
+		b.stop()
+		b.start()
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		a.createTopic("other", 1)
+		a.commit("g", "other", 0) // The coordinator stores the group again, with its offset in t.
+		b.awaitOffset("g", "other", 0)
+		a.kill()
+		b.cutPower()
+		b.start().awaitOffset("g", "t", -1)
+		b.promoteAfterLoss("a")
+		b.awaitOffset("g", "t", 0)
+	})
+}
+
+func TestOffsetFromBeforeTheMirrorIsNamed(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		a.createTopic("t", 1)
+		b.createTopic("t", 1)
+		b.commit("g", "t", 0)
+		sleep(time.Second)
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		w.must(err)
+		b.awaitText("a", "that the source lacks: g")
+	})
+}
+
+func TestGroupMovesWhileTheSourceIsRestored(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		restored := a.world.start("c", 1).mirror("a")
+		restored.do(mirrorstate.Promote, "a")
+		a.kill()
+		b.commit("g", "t", 2)
+		sleep(time.Second)
+		b.must(os.WriteFile(filepath.Join(b.dir, "a"), []byte("bootstrap.servers=c1:9092"), 0o600))
+		b.await(func() error {
+			_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+			return err
+		})
+		restored.commit("other", "t", 1)
+		b.awaitOffset("other", "t", 1)
+		b.expectOffsetStays("g", "t", 2)
 	})
 }

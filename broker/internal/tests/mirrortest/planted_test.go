@@ -46,7 +46,7 @@ func TestPlantedFaults(t *testing.T) {
 		t.Run(f.name, func(t *testing.T) {
 			out, _ := program.Run(t.Context(), f.name, "-test.run=^TestSeeds$", "-test.failfast", "-mirror.seeds=400", "-mirror.log=0")
 			invariant, _, _ := strings.Cut(f.name, " ")
-			found := regexp.MustCompile(`seed (\d+) violates (\w+): `).FindStringSubmatch(string(out))
+			found := regexp.MustCompile(`seed (\d+) violates (\w+: .{0,80})`).FindStringSubmatch(string(out))
 			if found == nil {
 				t.Fatalf("not found:\n%.5000s", out)
 			}

@@ -340,3 +340,21 @@ func TestOldSideLosesPowerAfterTheChange(t *testing.T) {
 		a.start().awaitRecords("t", committed, "0:k=0")
 	})
 }
+
+func TestChangeOfSidesKeepsWhatTheOldSideMirrors(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		a.createTopic("east", 1)
+		b.createTopic("west", 1)
+		b.choose("a", mirrorstate.Choice{Topics: "e.*", Groups: "e.*"})
+		a.choose("b", mirrorstate.Choice{Topics: "w.*", Groups: "w.*"})
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"})
+		w.must(err)
+		b.createTopic("west2", 1)
+		for _, topic := range []string{"east", "west", "west2"} {
+			b.produce(topic, "k=0")
+			b.commit(topic, topic, 1)
+			a.awaitOffset(topic, topic, 1)
+		}
+	})
+}

@@ -157,6 +157,28 @@ func (s *sim) dropPipeline() {
 	}
 }
 
+// stableOffsets names the partitions. A request for all of them leaves out a first offset whose transaction has not ended.
+func (c *cluster) stableOffsets(ctx context.Context) (at [2]int64, _ error) {
+	_, id, err := c.leaderOf("in", 0)
+	if err != nil {
+		return at, err
+	}
+	req, group := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
+	group.Group, group.Topics = pipelineGroup, []kmsg.OffsetFetchRequestGroupTopic{{Topic: "in", TopicID: id, Partitions: []int32{0, 1}}}
+	req.Groups, req.RequireStable = []kmsg.OffsetFetchRequestGroup{group}, true
+	resp, err := req.RequestWith(ctx, c.cl.Raw)
+	if err != nil {
+		return at, err
+	}
+	err = kerr.ErrorForCode(resp.Groups[0].ErrorCode)
+	for _, t := range resp.Groups[0].Topics {
+		for _, p := range t.Partitions {
+			at[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+		}
+	}
+	return at, err
+}
+
 func (s *sim) beginWork() error {
 	p := &s.pipeline
 	ctx, cancel := context.WithTimeout(s.ctx(), 30*time.Second)
@@ -169,16 +191,15 @@ func (s *sim) beginWork() error {
 	if _, _, err := p.cl.Raw.ProducerID(ctx); err != nil { // It ends the transaction of an earlier client.
 		return err
 	}
-	offsets, err := s.source.cl.FetchOffsets(kadm.RequireStable(ctx), pipelineGroup)
-	if err = cmp.Or(err, offsets.Error()); err != nil {
+	offsets, err := s.source.stableOffsets(ctx)
+	if err != nil {
 		return err
 	}
 	read, results := kadm.Offsets{}, []*kgo.Record{s.newTableRecord()}
 	for index := range int32(2) {
-		from, _ := offsets.Lookup("in", index)
 		l := s.source.readPartition("in", index, committed)
 		for _, r := range l.records {
-			if to := oneOf(s, s.partitionsOf("out")...); r.Offset >= from.At {
+			if to := oneOf(s, s.partitionsOf("out")...); r.Offset >= offsets[index] {
 				results = append(results, newRecord(to.Topic, to.Partition, r.key()+"="+s.newValue()))
 			}
 		}

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -39,6 +40,8 @@ type GroupTopic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Position `json:"partitions"`
 	IsShare    bool                `json:"is_share,omitempty"`
+	// FirstSinceMs is that of the first link, if Relink has changed it. Later commits are the group's own.
+	FirstSinceMs int64 `json:"first_since_ms,omitempty"`
 }
 
 // IsShare reports whether it is a share group.
@@ -101,7 +104,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				at = g.add(name, p, sinceMs, here.At)
 				g.ByName[name][p.Topic].IsShare = round.Share[name]
 			}
-			if at.observe(here, source.At, round.Number, sinceMs) {
+			if at.observe(here, source.At, round.Number, cmp.Or(g.ByName[name][p.Topic].FirstSinceMs, sinceMs)) {
 				g.Changed[name] = true
 			}
 		}
@@ -177,6 +180,24 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 	return due
 }
 
+// Recall takes the offsets that some groups really have here, when no round can come. A power cut may have taken the last
+// commits, or the records below them. It returns the partitions in which a group is beyond the end, sorted.
+func (g *Groups) Recall(local Offsets, unread map[string]error, reports Reports) (ahead []string) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if unread[name] != nil || at.Moved || g.ByName[name].IsShare() && at.Here != NoOffset { // Only Here shows that a share group has moved.
+			return
+		}
+		here, has := local[name][p]
+		if at.Here = here.At; !has {
+			at.Here = NoOffset
+		}
+		if end := reports.Of(p.Topic, p.Partition, g.ByName[name][p.Topic].SinceMs).End; end >= 0 && at.Here > end {
+			ahead = append(ahead, p.String())
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(ahead)))
+}
+
 // Unplaced returns commits of the log start for the groups that still wait for their first offset in some of the sorted
 // topics. Without an offset, a consumer would begin at the end. The round has only the links of those topics, and the kinds of the groups.
 func (g *Groups) Unplaced(w World, reports Reports, topics []string) (*Round, map[string][]Commit) {
@@ -197,7 +218,7 @@ func (g *Groups) Unplaced(w World, reports Reports, topics []string) (*Round, ma
 func (g *Groups) Relink(topic string, sinceMs int64) {
 	for name, group := range g.ByName {
 		if t := group[topic]; t != nil {
-			t.SinceMs, g.Changed[name] = sinceMs, true
+			t.FirstSinceMs, t.SinceMs, g.Changed[name] = cmp.Or(t.FirstSinceMs, t.SinceMs), sinceMs, true
 			for _, at := range t.Partitions {
 				if at.Moved { // The next round then takes the restored offset as the one that the group has left behind.
 					at.Here = NoOffset
@@ -280,12 +301,13 @@ func (g *Groups) Behind(topics []string, times int) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// Orphans lists the groups that have a copied offset which the source no longer has, sorted.
+// Orphans lists the groups that have an offset which the source lacks, and which is a copy or older than the mirror, sorted.
 func (r *Round) Orphans(local Offsets) (names []string) {
 	for name, offsets := range local {
 		for p, here := range offsets {
-			_, isMirror := r.Topics[p.Topic]
-			if _, has := r.Offsets[name][p]; here.IsCopy && isMirror && !has {
+			t, isMirror := r.Topics[p.Topic]
+			isOlder := here.CommitMs > 0 && here.CommitMs <= t.SinceMs
+			if _, has := r.Offsets[name][p]; (here.IsCopy || isOlder) && isMirror && !has {
 				names = append(names, name)
 			}
 		}
