@@ -97,12 +97,13 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, topic string) 
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err == nil {
+	switch {
+	case err == nil:
 		s.mu.known[key], s.mu.bytes = found, s.mu.bytes+found.Size()
 		delete(s.mu.missingSince, key)
-	} else if errors.Is(err, serde.ErrNoSchema) {
+	case errors.Is(err, serde.ErrNoSchema):
 		err = cmp.Or(s.awaitMirrorLocked(key), err)
-	} else if asking.Err() != nil && ctx.Err() == nil {
+	case asking.Err() != nil && ctx.Err() == nil:
 		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", registryTimeout)
 		err = s.mu.failure
 	}
