@@ -236,6 +236,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	}
 	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, asCommitted)
 	ahead := c.groups.Recall(local, unread, c.askLeaders(ctx, nil, false))
+	lowest := c.groups.Lowest() // The next commits would hide that a group has needed earlier records.
 	if round, due := c.groups.Unplaced(w, reports, topics); c.Apply {
 		maps.DeleteFunc(due, func(name string, _ []plan.Commit) bool { return share[name] && unread[name] != nil }) // Their commits have no condition.
 		if err := c.commit(ctx, round, due); err != nil {
@@ -250,7 +251,6 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
 	var alive, stale, skipping, kept []string
-	lowest := c.groups.Lowest()
 	for _, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
 		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {

@@ -118,7 +118,11 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := c.storeTopics(c.Topics); err != nil {
 		return err
 	}
-	return await(ctx, catchUpTime, func() error { return c.readFinalEnds(ctx, w, links) })
+	if err := await(ctx, catchUpTime, func() error { return c.readFinalEnds(ctx, w, links) }); err != nil {
+		return err
+	}
+	c.askBrokers(ctx, nil, mirrorstate.Ask{Flush: true}) // The markers of the last transactions have come after the new link.
+	return nil
 }
 
 // readFinalEnds succeeds when each leader refuses producers, and has nothing that is still to be committed.

@@ -332,7 +332,7 @@ func TestOldSideLosesPowerAfterTheChange(t *testing.T) {
 		end := a.begin("x", "t", "k=0")
 		a.stop()
 		a.start()
-		end(true)
+		time.AfterFunc(3*time.Second, func() { end(true) }) // The topic is read-only by then.
 		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"})
 		b.must(err)
 		a.setCut(true)

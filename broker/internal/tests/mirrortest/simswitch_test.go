@@ -188,6 +188,11 @@ func (s *sim) checkAfterLoss(before view) {
 			s.violate("M7", "the promotion has changed the committed records of %v from %v to %v", p, was, is)
 		}
 	}
+	for i, offset := range after.offsets { // The promotion gives a group without an offset the log start, where it began anyway.
+		if before.offsets[i] == 0 && offset == after.logs[client.TopicPartition{Topic: "in", Partition: int32(i)}][committed].start {
+			after.offsets[i] = 0
+		}
+	}
 	s.checkGroup(after)
 }
 
