@@ -123,10 +123,14 @@ func TestForkInATransaction(t *testing.T) {
 				mark(tc.wasCommitted)
 				c.wantRows("t", tc.before)
 				c.set("t", "moldau.table=off")
-				c.must(c.Crash())
-				if c.must(c.Restart()); !tc.staysOpen {
-					mark(!tc.wasCommitted)
+				// After the power cut the broker ends the transaction as its coordinator says. A marker of the test would race with that.
+				if !tc.staysOpen {
+					c.set("__transaction_state", "flush.messages=1")
+					c.must(cl.EndTransaction(c.ctx(), kgo.TransactionEndTry(!tc.wasCommitted)))
+					pass(time.Second)
 				}
+				c.must(c.Crash())
+				c.must(c.Restart())
 				c.resumeAt(1)
 				c.wantRows("t", tc.after)
 			})
