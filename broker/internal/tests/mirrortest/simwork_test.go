@@ -68,6 +68,10 @@ func (s *sim) grow() {
 func (s *sim) send(cl *client.Client, records ...*kgo.Record) error {
 	// After a loss of records, the client would wait for ever for a partition's next sequence number.
 	defer time.AfterFunc(30*time.Second, cl.Close).Stop()
+	// Otherwise one goroutine of franz-go may wait on a mutex for another that sleeps, and the bubble's time stands still.
+	if _, _, err := cl.Raw.ProducerID(s.ctx()); err != nil {
+		return err
+	}
 	return cl.Raw.ProduceSync(s.ctx(), records...).FirstErr()
 }
 
