@@ -7,7 +7,7 @@
 // The invariants (docs/internals/adr/0037-mirrors.md):
 //   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
 //   - It passes a gap only if no tombstone or marker that it needs can have been there (M8).
-//   - A reason is never final. The partition tries again, and the next anchor decides anew.
+//   - The partition tries again after each reason, and the next anchor decides anew. But once stale, it passes no gap.
 package follow
 
 import (
