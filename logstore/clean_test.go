@@ -518,3 +518,29 @@ func TestCompactLoop(t *testing.T) {
 		closeStore(t, s)
 	})
 }
+
+// TestCompactionTrustsOnlyADurableCommit lets a transaction replace a value, with its marker in the active segment. If a power
+// cut took that marker, the transaction would be aborted, and the key would have no value at all.
+func TestCompactionTrustsOnlyADurableCommit(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, compacted)
+	txn := plainMeta
+	txn.ProducerID, txn.ProducerEpoch, txn.BaseSequence, txn.Transactional = 1, 0, 0, true
+	mustAppend(t, l, keyedBatch(t0, 0, "old", "k"))
+	mustAppend(t, l, keyedBatchWithHeader(txn, t0, "new", "k"))
+	l.writer.Lock()
+	err := l.sealActiveSegmentLocked()
+	l.writer.Unlock()
+	_, markerErr := l.AppendMarker(t0, markerBatch(1, 0, true, t0), 0, 0)
+	if err := errors.Join(err, markerErr); err != nil {
+		t.Fatal(err)
+	}
+	commitAll(l)
+	compactNow(s)
+	if first := readValidBatches(t, l)[0].base; first != 1 {
+		t.Fatalf("the first batch is at offset %d, so the old value was not removed", first)
+	}
+	if _, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), compacted); len(l.OpenTransactions()) > 0 {
+		t.Error("the old value is gone, and the new one is not committed")
+	}
+}
