@@ -22,6 +22,12 @@ var errNewHole = errors.New("a hole was found")
 // Damage returns the first hole that is not skipped, or nil.
 func (l *Log) Damage() *DamagedError { return l.damageIn(l.state.Load(), 0, math.MaxInt64) }
 
+// DamageFrom is like Damage for the offsets from the given one on. If an open transaction begins before a hole, the hole may
+// have had some of its records, or the marker of an earlier transaction of its producer.
+func (l *Log) DamageFrom(offset int64) *DamagedError {
+	return l.damageIn(l.state.Load(), offset, math.MaxInt64)
+}
+
 // damageIn returns the first hole that overlaps the offsets [from, to) and is not skipped, or nil.
 func (l *Log) damageIn(st *logState, from, to int64) *DamagedError {
 	if !l.dir.HasSeenHoles() {

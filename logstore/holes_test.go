@@ -293,10 +293,19 @@ func TestLostMarkers(t *testing.T) {
 				stopped := newStoppedLog(t, clean)
 				for _, harmed := range stopped.batches {
 					s, l := stopped.open(t, harmed.segment, c.harm(harmed), c.deleted...)
+					lostEnd := l.LostEnd()
 					if _, err := l.EndLostTransactions(t0, 9); err != nil {
 						t.Fatal(err)
 					}
 					end := l.EndOffset()
+					// The leader asks the coordinator about these transactions before it appends a commit marker.
+					for _, e := range l.OpenTransactions() {
+						if lostEnd || l.DamageFrom(e.TxnFirst) != nil {
+							if _, err := l.AppendMarker(t0, markerBatch(e.ProducerID, 0, !stopped.aborted[e.TxnFirst], t0), 9, 0); err != nil {
+								t.Fatal(err)
+							}
+						}
+					}
 					for id := range int64(2) {
 						if _, err := l.AppendMarker(t0, markerBatch(id, 0, true, t0), 9, 0); err != nil {
 							t.Fatal(err)

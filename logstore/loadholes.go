@@ -43,6 +43,15 @@ func (e *earlierState) end(sameBoot bool) int64 {
 	return e.flushed // A power cut may lose records below the high watermark.
 }
 
+// hadNoAborts reports whether the segment is known to have had no transaction index while it was intact.
+func (e *earlierState) hadNoAborts(seg *segment.Segment) bool {
+	if e.manifest == nil || len(e.manifest.holes[seg.BaseOffset()]) > 0 {
+		return false
+	}
+	data, index := logfiles.FileName(seg.BaseOffset(), logfiles.LogSuffix), logfiles.FileName(seg.BaseOffset(), logfiles.TxnIndexSuffix)
+	return e.manifest.files[data].sizeBytes == seg.Size() && e.manifest.files[index].sizeBytes == 0
+}
+
 // denseFrom returns the offset from which on compaction has left no gap between segments.
 func (l *Log) denseFrom(known *earlierState) int64 {
 	if l.everCompacted.Load() {
@@ -141,7 +150,10 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	}
 	var onHole func(segment.Hole) error
 	if l.topic != metadataTopic || past {
-		onHole = func(h segment.Hole) error { return l.applyLostMarkers(seg, h, index, p) }
+		size, noAborts := seg.Size(), known.hadNoAborts(seg)
+		onHole = func(h segment.Hole) error {
+			return l.applyLostMarkers(holeSite{h, segs[i:], size, l.writer.snapshots}, index, noAborts, p)
+		}
 	}
 	found, err := seg.Recover(within, visit, onHole)
 	if err != nil || l.topic == metadataTopic {
@@ -174,12 +186,22 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	return found, onHole(tail)
 }
 
-// applyLostMarkers logs a hole that a scan has found, and ends the transactions whose markers it held.
-func (l *Log) applyLostMarkers(seg *segment.Segment, h segment.Hole, index []producer.AbortedTxn, p *producer.StateManager) error {
+// applyLostMarkers logs a hole that a scan has found, and ends the transactions whose markers it held. noAborts
+// says that an empty index is the truth.
+func (l *Log) applyLostMarkers(at holeSite, index []producer.AbortedTxn, noAborts bool, p *producer.StateManager) error {
+	seg, h := at.segs[0], at.Hole
 	l.logHole(seg, h)
 	lost, err := inspectHole(seg, h, index)
 	if err != nil {
 		return err
+	}
+	if h.SizeBytes > 0 && noAborts {
+		lost.doubt = min(lost.doubt, leaveOpen)
+	}
+	if lost.doubt == abortAll {
+		if lost.wentOn, err = l.whoWentOn(at, p.ListProducers()); err != nil {
+			return err
+		}
 	}
 	apply := l.newSegmentRecoveryCallback(seg, p)
 	for _, m := range l.lostMarkers(lost, p.ListProducers()) {

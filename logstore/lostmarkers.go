@@ -18,6 +18,10 @@ import (
 // A transaction whose abort marker is lost looks open, and the producer's next commit marker would commit
 // it. This file finds out which markers a hole held. The evidence is the segment's transaction index,
 // which lists every abort, and the damaged bytes themselves.
+//
+// Without evidence, a transaction counts as aborted only if the log shows that its producer has ended one since. Otherwise the
+// producer may still be in it, and its commit would succeed without the earlier records. Such a transaction stays open, and
+// the leader must ask its coordinator before it appends a commit marker; see LostEnd and DamageFrom.
 
 // markerBytes is the size of every transaction marker.
 const markerBytes = 78
@@ -28,7 +32,8 @@ type lostBatches struct {
 	aborted  []producer.AbortedTxn // The segment's transaction index from before the damage.
 	marker   batch.Batch           // The only lost batch, if it was a marker and could be corrected.
 	doubt    markerDoubt
-	damaged  bool // For the end of a log: more than a crash explains the loss.
+	damaged  bool           // For the end of a log: more than a crash explains the loss.
+	wentOn   map[int64]bool // For abortAll; see whoWentOn.
 }
 
 // addEvidence adds what is known about the batches beside these.
@@ -48,7 +53,7 @@ type markerDoubt int8
 const (
 	noMarkers markerDoubt = iota // It goes on, because no other marker is lost.
 	leaveOpen                    // It was not aborted, but its commit marker may be lost.
-	abortAll                     // No index can tell. Hiding committed records is the lesser harm.
+	abortAll                     // No index can tell. If its producer went on, hiding committed records is the lesser harm.
 )
 
 // abortedTxnsOf returns as much of a segment's transaction index as can be read.
@@ -88,6 +93,56 @@ func inspectHole(seg *segment.Segment, h segment.Hole, index []producer.AbortedT
 	return lost, nil
 }
 
+// holeSite is a hole, and the log behind it.
+type holeSite struct {
+	segment.Hole
+
+	segs      []*segment.Segment // They begin with the segment of the hole.
+	sizeBytes int64              // Of segs[0], which does not know it during a scan.
+	snapshots []int64            // The offsets of producer snapshots that the log will go on using.
+}
+
+// whoWentOn returns those of the producers with an open transaction at a hole that have ended a transaction since.
+func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[int64]bool, error) {
+	open, wentOn := map[int64]producer.SnapshotEntry{}, map[int64]bool{}
+	for _, e := range producers {
+		if e.TxnFirst >= 0 {
+			open[e.ProducerID] = e
+		}
+	}
+	for _, offset := range slices.Backward(at.snapshots) {
+		if offset <= at.From || len(open) == 0 {
+			break
+		}
+		later, err := l.readProducerSnapshot(offset)
+		if err != nil {
+			continue
+		}
+		for id, e := range open {
+			if !slices.ContainsFunc(later, func(o producer.SnapshotEntry) bool { return o.ProducerID == id && o.TxnFirst == e.TxnFirst }) {
+				wentOn[id] = true
+			}
+		}
+		break
+	}
+	for i := 0; i < len(at.segs) && len(wentOn) < len(open); i++ {
+		from, to := int64(0), at.segs[i].Size()
+		if i == 0 {
+			from, to = at.Position+at.SizeBytes, at.sizeBytes
+		}
+		err := at.segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
+			if e, ok := open[b.ProducerID()]; ok && (b.IsControl() || b.ProducerEpoch() > e.Epoch) {
+				wentOn[e.ProducerID] = true
+			}
+			return len(wentOn) < len(open), nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return wentOn, nil
+}
+
 // correctOneBit returns a copy of the batch b with a right checksum, if at most one bit must be flipped for
 // that. For a marker, other damage passes with a chance of one in nine million. The fields before the
 // checksum stay as they are.
@@ -125,9 +180,9 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 			meta.BaseOffset = lost.aborted[i].Last
 		case i >= 0, lost.doubt == noMarkers:
 			continue
-		case lost.doubt == leaveOpen:
+		case lost.doubt == leaveOpen, !lost.wentOn[e.ProducerID]:
 			l.store.logger.LogAttrs(context.Background(), slog.LevelWarn,
-				"a transaction may have lost its commit marker; if read_committed consumers stop at it, Kafka's kafka-transactions tool can abort it", attrs...)
+				"a transaction may have lost its marker; if it is still open and no replica has the marker, its coordinator decides how it ends", attrs...)
 			continue
 		default:
 			l.store.logger.LogAttrs(context.Background(), slog.LevelError,
@@ -177,7 +232,7 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 	return markers, nil
 }
 
-// EndLostTransactions appends the markers that the start has found missing at the end of the log, and
+// EndLostTransactions appends the markers that the end of the log is known to have lost, and
 // returns their number. The leader calls it before its first append in the given epoch. It does nothing
 // if anything was appended since the start.
 func (l *Log) EndLostTransactions(now time.Time, epoch int32) (int, error) {

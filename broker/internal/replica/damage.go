@@ -109,6 +109,7 @@ func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs 
 func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) (flush bool) {
 	if eff.Skip.From < eff.Skip.To {
 		_ = p.log.DropUploadedDamage(now) // The bucket may have the records. After an error, the next lines fail, too.
+		p.doubtDamagedTxnsLocked(eff.Skip)
 		if err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To); err != nil {
 			// The next read or the next periodic check tries again.
 			if !errors.Is(err, logstore.ErrNoRoomForMarkers) {

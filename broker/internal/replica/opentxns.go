@@ -111,6 +111,18 @@ func (p *Partition) inheritTxnsLocked(afterLoss bool) {
 	}
 }
 
+// doubtDamagedTxnsLocked runs before the holes in a range are given up. It makes the coordinators decide about the transactions
+// that were open at such a hole.
+func (p *Partition) doubtDamagedTxnsLocked(skipped state.OffsetRange) {
+	for _, t := range p.openTxns() {
+		if hole := p.log.DamageFrom(max(t.First, skipped.From)); hole != nil && hole.From < skipped.To {
+			p.joinTxnLeadersLocked()
+			p.owner.txns.Doubt(t)
+			p.opt.txnLeaders.urgent.Store(true)
+		}
+	}
+}
+
 // admitTxnBatchLocked returns an error if a batch or a marker of a transaction must not be appended.
 func (p *Partition) admitTxnBatchLocked(b batch.Batch, o AppendOptions) error {
 	p.joinTxnLeadersLocked()
@@ -122,7 +134,11 @@ func (p *Partition) admitTxnBatchLocked(b batch.Batch, o AppendOptions) error {
 		return nil
 	}
 	m, err := logstore.ParseTxnMarker(b)
-	if err == nil && !p.owner.txns.Admit(openTxnOf(e), state.TxnAppend{Epoch: b.ProducerEpoch(), Marker: m != nil, Commit: m != nil && !m.Abort}) {
+	commit := m != nil && !m.Abort
+	if commit && p.log.DamageFrom(e.TxnFirst) != nil {
+		return ErrEarlierTxnOpen // The hole may have had an abort marker. A repair or doubtDamagedTxnsLocked ends the wait.
+	}
+	if err == nil && !p.owner.txns.Admit(openTxnOf(e), state.TxnAppend{Epoch: b.ProducerEpoch(), Marker: m != nil, Commit: commit}) {
 		p.opt.txnLeaders.urgent.Store(true)
 		return ErrEarlierTxnOpen
 	}
