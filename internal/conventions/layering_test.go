@@ -188,7 +188,7 @@ var purePackages = []string{
 	"broker/internal/replica/mirror/follow", "internal/service/mirror/plan",
 	"internal/operator/placement",
 	"internal/service/registry/record", "internal/service/registry/state",
-	"internal/table/columns", "internal/table/iceberg", "internal/table/plan",
+	"internal/table/columns", "internal/table/iceberg", "internal/table/outcome", "internal/table/plan",
 	"logstore/compact",
 	"logstore/producer",
 	"logstore/remote/ledger",

@@ -135,7 +135,7 @@ func (t *Table) Append(ranges map[int32]Range, files []iceberg.DataFile, mode co
 	}
 	d := t.begin(m)
 	for _, p := range slices.Sorted(maps.Keys(ranges)) {
-		d.Ends[p] = ranges[p].To.forgetOldRuns(max(len(t.Ends), len(ranges)))
+		d.Ends[p] = ranges[p].To.shrink(max(len(t.Ends), len(ranges)))
 		for _, g := range ranges[p].Gaps {
 			d.Totals.GapOffsets += g.End - g.Start
 			d.addGap(Gap{Partition: p, Start: g.Start, End: g.End, At: m.Now})
@@ -229,7 +229,7 @@ func (h *Head) Diverge(partition int32, from, common End, leaderEpoch int32) (*H
 	}
 	common.ReadEpoch = leaderEpoch
 	n := h.next()
-	n.Diverged = &Divergence{partition, common}
+	n.Diverged = &Divergence{partition, common.shrink(len(h.Ends))}
 	return n, nil
 }
 

@@ -3,6 +3,8 @@ package plan
 import (
 	"reflect"
 	"slices"
+
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 )
 
 // End is how far a table has a partition. Its methods return changed copies.
@@ -17,6 +19,10 @@ type End struct {
 	ReadEpoch int32 `json:"read_epoch,omitzero"`
 	// AbortedSpan is the most offsets that were read while one aborted transaction was open, or more.
 	AbortedSpan int64 `json:"aborted_span,omitzero"`
+	// Open has the outcomes of the transactions whose markers lie behind the end. The epochs do not cover those markers.
+	Open outcome.Open `json:"open,omitzero"`
+	// FollowsGap means that the log began at Offset or later, and that no batch was read since.
+	FollowsGap bool `json:"follows_gap,omitzero"`
 }
 
 // A Run is the offsets from Start up to the next run. Its epoch is -1 for a gap, and for runs that were forgotten.
@@ -25,33 +31,40 @@ type Run struct {
 	Start int64 `json:"s"`
 }
 
-// maxRuns for a partition and maxRunsOfHead bound the size of a head. A run takes some 25 bytes.
-const maxRuns, maxRunsOfHead = 16, 4096
+// maxRuns for a partition, and the other two for all together, bound the size of a head. Each entry takes some 30 bytes.
+const maxRuns, maxRunsOfHead, maxAbortedOfHead = 16, 4096, 4096
 
 // Is reports whether two ends are the same.
 func (e End) Is(other End) bool { return reflect.DeepEqual(e, other) }
 
-// Advance returns the end at a higher offset. The offsets between have the epoch, which is -1 if they were deleted.
+// Advance returns the end at a higher offset. The offsets between have the epoch.
 func (e End) Advance(offset int64, epoch int32) End {
 	if epoch != e.Epoch {
 		e.Runs = append(slices.Clip(e.Runs), Run{epoch, e.Offset})
 	}
-	e.Offset, e.Epoch = offset, epoch
+	e.Offset, e.Epoch, e.FollowsGap = offset, epoch, false
+	return e
+}
+
+// Skip returns the end at the start of a log that has deleted the offsets between.
+func (e End) Skip(start int64) End {
+	e = e.Advance(start, -1)
+	e.Open.Aborted, e.FollowsGap = nil, true
 	return e
 }
 
 // Rewind returns the newest end up to an offset whose epoch is known, so that a leader can confirm it. If there is
-// none, the end is not above the table's first offset.
+// none, the end is not above the table's first offset. The result knows no outcomes.
 func (e End) Rewind(offset int64) End {
 	e.Offset = min(e.Offset, offset)
 	for i, r := range slices.Backward(e.Runs) {
 		if r.Start < e.Offset && r.Epoch >= 0 {
-			e.Epoch, e.Runs = r.Epoch, e.Runs[:i+1]
+			e.Epoch, e.Runs, e.Open, e.FollowsGap = r.Epoch, e.Runs[:i+1], outcome.Open{Since: e.Offset}, false
 			return e
 		}
 		e.Offset = min(e.Offset, r.Start)
 	}
-	e.Epoch, e.Runs = -1, nil
+	e.Epoch, e.Runs, e.Open, e.FollowsGap = -1, nil, outcome.Open{}, true
 	return e
 }
 
@@ -64,8 +77,10 @@ func (e End) Before(lastEpoch int32, lastEnd int64) End {
 	return e.Rewind(lastEnd)
 }
 
-// forgetOldRuns joins the oldest runs of a table with so many partitions. A fork in them goes back to their start.
-func (e End) forgetOldRuns(partitions int) End {
+// shrink fits an end into the head of a table with so many partitions. It joins the oldest runs, so a fork in them goes
+// back to their start.
+func (e End) shrink(partitions int) End {
+	e.Open = e.Open.Keep(max(maxAbortedOfHead/partitions, 1))
 	if extra := len(e.Runs) - min(max(maxRunsOfHead/partitions, 2), maxRuns); extra > 0 {
 		e.Runs = append([]Run{{-1, e.Runs[0].Start}}, e.Runs[extra+1:]...)
 	}

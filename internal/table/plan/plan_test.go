@@ -182,8 +182,8 @@ func TestEndBeforeAFork(t *testing.T) {
 		"an epoch that it lacks":   {end, 4, 3, 25, 20},
 		"in a gap":                 {end, -1, 5, 35, 30},
 		"before its first record":  {end, 0, -1, 3, 3},
-		"in runs that are kept":    {end.forgetOldRuns(1024), 5, 5, 25, 25},
-		"in runs that it has lost": {end.forgetOldRuns(1024), 3, -1, 25, 5},
+		"in runs that are kept":    {end.shrink(1024), 5, 5, 25, 25},
+		"in runs that it has lost": {end.shrink(1024), 3, -1, 25, 5},
 	} {
 		if got := c.end.Before(c.lastEpoch, c.lastEnd); got.Offset != c.want || got.Epoch != c.wantEpoch {
 			t.Errorf("%s: %+v, want the offset %d and the epoch %d", name, got, c.want, c.wantEpoch)

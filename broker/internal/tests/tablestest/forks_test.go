@@ -3,6 +3,8 @@ package tablestest
 import (
 	"errors"
 	"fmt"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -86,6 +88,128 @@ func TestForkOfSeveralEpochs(t *testing.T) {
 	})
 }
 
+// mark writes a marker into t behind the back of the transaction's coordinator.
+func (c *cluster) mark(producer int64, epoch int16, isCommitted bool) {
+	c.t.Helper()
+	c.await(func() error {
+		resp, err := c.SendToAnyNode(c.ctx(), &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+			ProducerID: producer, ProducerEpoch: epoch, Committed: isCommitted, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}},
+		}}})
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.(*kmsg.WriteTxnMarkersResponse).Markers[0].Topics[0].Partitions[0].ErrorCode)
+	})
+}
+
+// begin writes a record into t in a new transaction.
+func (c *cluster) begin(id string) *kgo.Client {
+	c.t.Helper()
+	cl := c.clientOf("", kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute)).Raw
+	c.must(cl.BeginTransaction())
+	c.must(cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte(id), Value: []byte(id)}).FirstErr())
+	return cl
+}
+
+// The table ends at the open transaction y. A power cut takes only the marker of x, which lies behind that end.
+func TestLostMarkerBehindTheEnd(t *testing.T) {
+	for name, tc := range map[string]struct {
+		wasCommitted, isCommitted bool
+		before, problem, after    string
+	}{
+		"committed, then aborted": {true, false, "0:0 0:1", "offset 1: the row is that of an aborted record", "0:0 0:1 0:2"},
+		"aborted, then committed": {false, true, "0:0", "or the marker of a transaction", "0:0 0:1 0:2"},
+		"committed again":         {true, true, "0:0 0:1", "", "0:0 0:1 0:2"},
+		"aborted again":           {false, false, "0:0", "", "0:0 0:2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, "", func(c *cluster) {
+				c.createTopic("t", 1, "cleanup.policy=compact")
+				c.produce("t", 0, "a")
+				x, y := c.begin("x"), c.begin("y")
+				id, epoch, err := x.ProducerID(c.ctx())
+				c.must(err)
+				c.must(c.Restart()) // That syncs the records.
+				c.mark(id, epoch, tc.wasCommitted)
+				c.await(func() error {
+					return map[bool]error{true: errors.New("the table is not at y")}[c.head("t").Ends[0].Offset != 2]
+				})
+				c.wantRows("t", tc.before)
+				c.set("t", "moldau.table=off")
+				c.set("__transaction_state", "flush.messages=1")
+				c.must(x.EndTransaction(c.ctx(), kgo.TransactionEndTry(tc.isCommitted)))
+				c.must(y.EndTransaction(c.ctx(), kgo.TryCommit))
+				pass(time.Second)
+				c.must(c.Crash())
+				c.must(c.Restart())
+				pass(time.Minute)
+				if r := c.verifyT(); (r.ProblemCount == 0) != (tc.problem == "") || !strings.Contains(strings.Join(r.Problems, "\n"), tc.problem) {
+					t.Errorf("the report is %+v", r)
+				}
+				if c.set("t", "moldau.table=raw"); tc.wasCommitted != tc.isCommitted {
+					c.resumeAt(1)
+				}
+				c.wantRows("t", tc.after)
+			})
+		})
+	}
+}
+
+// The table ends behind an aborted record, and compaction removes that record and its marker.
+func TestAbortThatCompactionHasRemovedIsNoFork(t *testing.T) {
+	run(t, 1, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
+		c.createTopic("t", 1, "cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0 delete.retention.ms=1000")
+		x, y := c.begin("x"), c.begin("y")
+		c.must(x.EndTransaction(c.ctx(), kgo.TryAbort))
+		c.await(func() error {
+			return map[bool]error{true: errors.New("the table knows no abort")}[len(c.head("t").Ends[0].Open.Aborted) != 1]
+		})
+		c.set("t", "moldau.table=off")
+		c.must(y.EndTransaction(c.ctx(), kgo.TryCommit))
+		c.must(x.BeginTransaction())
+		c.must(x.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte("x"), Value: []byte("x")}).FirstErr())
+		c.must(x.EndTransaction(c.ctx(), kgo.TryCommit))
+		for range 5 {
+			pass(20 * time.Second)
+			c.produce("t", 0, "a")
+		}
+		pass(time.Minute)
+		var isListed atomic.Bool
+		c.intercept.Store(new(func(_ int32, _ kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+			resp, err := send()
+			if f, ok := resp.(*kmsg.FetchResponse); ok && len(f.Topics) > 0 && len(f.Topics[0].Partitions[0].AbortedTransactions) > 0 {
+				isListed.Store(true)
+			}
+			return resp, err
+		}))
+		c.set("t", "moldau.table=raw")
+		if c.wantRows("t", "0:1 0:4 0:9 0:10"); isListed.Load() {
+			t.Error("the leader still lists the aborted transaction")
+		}
+	})
+}
+
+// The table ends at a gap. The new leader has other records in that gap, and has grown beyond it before the table looks.
+func TestForkInAGap(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		first, second := c.createUncleanTopic("moldau.table=raw")
+		c.produce("t", 0, "a")
+		c.wantRows("t", "0:0")
+		c.set("t", "moldau.table=off")
+		c.must(c.Stop(second))
+		c.produce("t", 0, "deleted", "deleted")
+		pass(time.Minute)
+		c.deleteRecords("t", 0, 3)
+		c.set("t", "moldau.table=raw")
+		c.await(func() error { return map[bool]error{true: errors.New("there is no gap")}[len(c.head("t").Gaps) == 0] })
+		c.set("t", "moldau.table=off")
+		c.handOver(first, second)
+		c.produce("t", 0, "b", "c", "d")
+		c.resumeAt(1)
+		c.wantRows("t", "0:0 0:1 0:2 0:3")
+	})
+}
+
 // A power cut takes only the marker, and then the transaction ends in the other way.
 func TestForkInATransaction(t *testing.T) {
 	for name, tc := range map[string]struct {
@@ -109,18 +233,7 @@ func TestForkInATransaction(t *testing.T) {
 				c.must(err)
 				c.must(c.Restart()) // That syncs the records.
 				c.wantRows("t", "0:0")
-				mark := func(isCommitted bool) {
-					c.await(func() error {
-						resp, err := c.SendToAnyNode(c.ctx(), &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
-							ProducerID: id, ProducerEpoch: epoch, Committed: isCommitted, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}},
-						}}})
-						if err != nil {
-							return err
-						}
-						return kerr.ErrorForCode(resp.(*kmsg.WriteTxnMarkersResponse).Markers[0].Topics[0].Partitions[0].ErrorCode)
-					})
-				}
-				mark(tc.wasCommitted)
+				c.mark(id, epoch, tc.wasCommitted)
 				c.wantRows("t", tc.before)
 				c.set("t", "moldau.table=off")
 				// After the power cut the broker ends the transaction as its coordinator says. A marker of the test would race with that.

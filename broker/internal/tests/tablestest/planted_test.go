@@ -37,6 +37,9 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T6", "a gap is not recorded", inKeeper + "append.go", "if !c.mayJump {", "if !FAULT && !c.mayJump {"},
 	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := a.fetch(ctx, a.source, c.Leader, from, fetchBytes)"},
 	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "leaderEpoch < from.ReadEpoch", "!FAULT && CODE"},
+	{"T7", "a table goes back only one epoch", inKeeper + "fork.go", "before := end.Before(f.Fork.Epoch, f.Fork.End)", "CODE; if n := len(end.Runs); FAULT && n > 0 && f.Fork.Epoch >= 0 && f.Fork.Epoch < end.Epoch { return end.Rewind(min(f.Fork.End, end.Runs[n-1].Start)), Fetched{Stable: end.Offset}, nil }"},
+	{"T7", "a table does not see that a commit became an abort", inKeeper + "fork.go", "for _, t := range aborted {", "if FAULT { aborted = nil }; CODE"},
+	{"T7", "a table does not see that an abort became a commit", inKeeper + "fork.go", "if len(unlisted) == 0 {", "if FAULT || len(unlisted) == 0 {"},
 	{"T7", "a resumed table has no epoch", inPlan + "commit.go", "common.ReadEpoch = leaderEpoch", "CODE; if FAULT { common.Epoch = -1 }"},
 	{"T8", "a sweep does not wait for the backup", inPlan + "sweep.go", "return r.Grace + p.BackupReach", "if FAULT { return r.Grace }; CODE"},
 	{"T8", "a drop does not wait for the backup", inKeeper + "upkeep.go", "err = k.CheckPlace(h)", "CODE; if FAULT && h.Dropped != nil { p.BackupReach = 0 }"},
@@ -61,8 +64,12 @@ func TestPlantedFaults(t *testing.T) {
 		t.Run(f.name, func(t *testing.T) {
 			out, _ := program.Run(t.Context(), f.name, "-test.run=^TestSeeds$", "-test.cpu=1", "-tables.seeds=2000")
 			found := violates.FindStringSubmatch(string(out))
-			if found == nil || !regexp.MustCompile(f.rule).MatchString(found[2]) {
+			if found == nil || !regexp.MustCompile("^"+f.rule+"$").MatchString(found[2]) {
 				t.Fatalf("it is not found as %s:\n%s", f.rule, out)
+			}
+			// Else any failure of the simulation would count as a find of each fault with its invariant.
+			if out, err := program.Run(t.Context(), "", "-test.run=^TestSeeds$", "-tables.seeds=1", "-tables.first="+found[1]); err != nil {
+				t.Fatalf("seed %s also fails without the fault:\n%s", found[1], out)
 			}
 			t.Logf("| %s | %s | %s |", f.name, found[1], found[2])
 		})

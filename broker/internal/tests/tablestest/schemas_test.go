@@ -110,7 +110,10 @@ func (c *cluster) verifyT() keeper.Report {
 		FetchSchema: func(_ context.Context, id schemaid.ID, _ string) (*schema.Schema, error) { return findSchema(id) },
 	}
 	source := &keeper.Source{Topic: "t", TopicID: m.Topics[0].TopicID, Leaders: []keeper.Leader{{Broker: 1, Epoch: -1}}}
-	r, err := k.Verify(c.ctx(), keeper.Verification{Head: c.head("t"), Source: source})
+	settings, err := c.admin.ReadSettings(c.ctx(), client.AnyBroker, []client.Resource{client.TopicResource("t")}, config.CleanupPolicy)
+	c.must(err)
+	isCompacted := settings[client.TopicResource("t")][config.CleanupPolicy].Value == "compact"
+	r, err := k.Verify(c.ctx(), keeper.Verification{Head: c.head("t"), Source: source, IsCompacted: isCompacted})
 	c.must(err)
 	return r
 }

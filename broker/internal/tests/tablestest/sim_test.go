@@ -283,7 +283,7 @@ func runSeed(seed uint64) (seen map[string]int, found *violation) {
 		if v, ok := r.(violation); ok {
 			seen, found = s.seen, &v
 		} else if r != nil {
-			seen, found = s.seen, &violation{"T5", fmt.Sprint("a panic: ", r)}
+			seen, found = s.seen, &violation{"panic", fmt.Sprint(r)}
 		}
 	}()
 	s.policy = plan.Policy{Retention: []int64{-1, -1, 3 * grace}[seed%3], BackupReach: []int64{0, 3 * grace}[seed%2]}
@@ -333,7 +333,7 @@ func TestSeeds(t *testing.T) {
 	}
 	for _, what := range []string{
 		"an append", "a merge", "an expiry of rows", "a deletion", "a wider schema", "a gap", "a divergence", "a restore", "a drop", "a sealed manifest",
-		"a conflict", "a late commit", "a lost answer", "an answer of a replaced leader", "a return of an overruled replica",
+		"a conflict", "a late commit", "a lost answer", "an answer of a replaced leader", "a return of an overruled replica", "another outcome of a transaction",
 	} {
 		if all[what] == 0 && *seedCount >= 100 {
 			t.Errorf("no seed had %s", what)

@@ -16,6 +16,7 @@ import (
 // checker has what the simulation knows besides the state of the cluster.
 type checker struct {
 	lineages [partitions][]*lineage
+	leaders  map[leadership]*simLog
 	models   map[*plan.Head]*model
 	// neededUntil has when a head of the live cluster last named a file.
 	neededUntil map[string]int64
@@ -24,6 +25,11 @@ type checker struct {
 
 	snapshots map[string]contents // By the manifest list.
 	schemas   map[string]*digester
+}
+
+type leadership struct {
+	partition int
+	epoch     int32
 }
 
 // A model is what a head must be.
@@ -52,7 +58,7 @@ type digester struct {
 
 func newChecker() checker {
 	return checker{
-		models: map[*plan.Head]*model{}, neededUntil: map[string]int64{}, unknown: map[string]bool{},
+		leaders: map[leadership]*simLog{}, models: map[*plan.Head]*model{}, neededUntil: map[string]int64{}, unknown: map[string]bool{},
 		snapshots: map[string]contents{}, schemas: map[string]*digester{},
 	}
 }
@@ -156,6 +162,7 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 		if len(s.lineages[d.Partition]) == 1 || s.wasNeverLost(d.Partition, before.last[d.Partition]) {
 			s.failf("T7", "partition %d stops, although its log up to %d has all of the table", d.Partition, l.end())
 		}
+		s.checkCommon(next, before)
 	}
 	if next.Metadata == old.Metadata {
 		if !maps.EqualFunc(next.Ends, old.Ends, plan.End.Is) {
@@ -171,6 +178,17 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 	s.checkExists("T3", m)
 	s.checkEnds(old, next, before, m)
 	s.checkRows(old, next, before, m)
+}
+
+// checkCommon requires that the leader which has stopped a table has all rows below the place where it would go on.
+func (s *sim) checkCommon(h *plan.Head, m *model) {
+	p, common := h.Diverged.Partition, h.Diverged.Common
+	l := s.leaders[leadership{int(p), common.ReadEpoch}]
+	for _, r := range m.read[p] {
+		if r.offset < common.Offset && r.offset >= l.start && !slices.Contains(l.batches(), r.batch) {
+			s.failf("T7", "partition %d would go on at %d, although its log has lost the record %d", p, common.Offset, r.offset)
+		}
+	}
 }
 
 // wasNeverLost reports whether all lineages have a batch, from the first one on that has it.

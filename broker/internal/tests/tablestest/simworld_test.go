@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
 	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -48,6 +49,7 @@ type generation struct {
 type simBatch struct {
 	client.FetchedBatch
 	records []*columns.Record
+	aborted []*columns.Record // They count if the transaction loses its marker, and is then committed.
 }
 
 // A lineage is all batches that a partition has had between two losses, also those that it has deleted.
@@ -91,7 +93,9 @@ func (s *sim) elect(g *generation, p int, broker int32, lost int) {
 		}
 		g.overruled[p] = g.logs[p]
 		s.branch(p, &l)
+		s.replaceLostMarker(&l)
 	}
+	s.leaders[leadership{p, l.epoch}] = &l
 	for b := range g.leads {
 		if old := g.leads[b][p]; old == g.logs[p] && s.random.IntN(2) == 0 {
 			g.leads[b][p] = nil
@@ -104,6 +108,31 @@ func (s *sim) elect(g *generation, p int, broker int32, lost int) {
 		}
 	}
 	g.logs[p], g.leads[broker][p] = &l, &l
+}
+
+// replaceLostMarker ends a transaction that is open at the end of a log, maybe in the other way. For the checks, its
+// batch is then another one.
+func (s *sim) replaceLostMarker(l *simLog) {
+	if l.count == 0 {
+		return
+	}
+	b := l.batches()[l.count-1]
+	if !b.IsTransactional() || b.IsControl() {
+		return
+	}
+	if s.sometimes(2, "another outcome of a transaction") {
+		b = &simBatch{client.FetchedBatch{Batch: b.Batch, IsAborted: !b.IsAborted}, b.aborted, b.records}
+		l.lineage.batches[l.count-1] = b
+	}
+	s.addMarker(l, b)
+}
+
+func (l *simLog) add(b *simBatch) { l.lineage.batches, l.count = append(l.batches(), b), l.count+1 }
+
+func (s *sim) addMarker(l *simLog, of *simBatch) {
+	fields := batch.DefaultHeaderFields(l.end(), l.epoch)
+	fields.ProducerID, fields.ProducerEpoch = of.ProducerID(), of.ProducerEpoch()
+	l.add(&simBatch{FetchedBatch: client.FetchedBatch{Batch: batch.NewEndTxnMarker(fields, !of.IsAborted, 0, s.now)}})
 }
 
 // copyOf takes a cut.
@@ -140,7 +169,6 @@ func findSchema(id schemaid.ID) (*schema.Schema, error) {
 func (s *sim) produce(g *generation) {
 	p := s.random.IntN(partitions)
 	l, kind := g.logs[p], s.random.IntN(5)
-	add := func(b *simBatch) { l.lineage.batches, l.count = append(l.batches(), b), l.count+1 }
 	fields := batch.DefaultHeaderFields(l.end(), l.epoch)
 	if kind < 2 {
 		fields.ProducerID, fields.ProducerEpoch, fields.BaseSequence, fields.Transactional = 1, 0, 0, true
@@ -157,11 +185,10 @@ func (s *sim) produce(g *generation) {
 		b.records = append(b.records, &columns.Record{Partition: int32(p), Offset: l.end() + i, Timestamp: s.now, Value: value})
 	}
 	if b.Batch, b.IsAborted = builder.Build(), kind == 0; b.IsAborted {
-		b.records = nil
+		b.records, b.aborted = nil, b.records
 	}
-	if add(b); fields.Transactional {
-		fields.BaseOffset = l.end()
-		add(&simBatch{FetchedBatch: client.FetchedBatch{Batch: batch.NewEndTxnMarker(fields, !b.IsAborted, 0, s.now)}})
+	if l.add(b); fields.Transactional {
+		s.addMarker(l, b)
 	}
 }
 
@@ -201,9 +228,17 @@ func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, 
 	if fork.Epoch < from.Epoch || fork.End < from.Offset {
 		return keeper.Fetched{Fork: &fork}, nil
 	}
-	f.Start, f.Stable = l.start, l.end()
+	if f.Start, f.Stable = l.start, l.end(); l.count > 1 && l.batches()[l.count-1].IsControl() && w.sometimes(2, "an end before a marker") {
+		l = new(*l) // As if another transaction were open there.
+		l.count--
+		f.Stable, f.HasOpenTransaction = l.end(), true
+	}
 	for most, i := 1+w.random.IntN(4), 0; i < l.count && len(f.Batches) < most; i++ {
-		if b := l.batches()[i]; b.NextOffset() > from.Offset {
+		b := l.batches()[i]
+		if b.IsAborted && b.NextOffset() >= from.Offset { // Its marker is at NextOffset.
+			f.Aborted = append(f.Aborted, outcome.Aborted{Producer: b.ProducerID(), First: b.BaseOffset()})
+		}
+		if b.NextOffset() > from.Offset {
 			if f.Batches = append(f.Batches, b.FetchedBatch); b.IsAborted || f.AbortedSpan > 0 {
 				f.AbortedSpan += b.NextOffset() - b.BaseOffset()
 			}

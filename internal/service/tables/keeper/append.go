@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 )
 
@@ -218,12 +219,15 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		if !c.mayJump {
 			c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
 		}
-		c.To = c.To.Advance(f.Start, -1)
+		c.To = c.To.Skip(f.Start)
 		return nil
 	case c.target < 0:
 		c.target = f.Stable
 	}
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
+	defer func(from int64) { // The job may stop at any record.
+		c.To.Open = outcome.Advance(c.To.Open, from, c.To.Offset, f.Batches, f.Aborted)
+	}(c.To.Offset)
 	for _, b := range f.Batches {
 		err := eachRecord(b, c.Partition, c.To.Offset, func(r *record) error {
 			if err := a.rows.add(ctx, r); err != nil {
@@ -311,6 +315,9 @@ func (a *appending) diverge(ctx context.Context, c *cursor) error {
 		return plan.ErrTaken
 	}
 	common, err := a.findCommon(ctx, a.source, c.Leader, *c.From, c.fork)
+	if err == nil {
+		common, err = a.recallOutcomes(ctx, a.source, c.Leader, *c.From, common)
+	}
 	if err != nil {
 		return c.explain(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 )
 
@@ -16,9 +17,50 @@ const oneBatch = 2
 
 var errNoRecords = errors.New("the leader gives no records; tiered storage may be slow or down")
 
-// fetch is Log.Fetch, but without the forks that are only holes. A replica learns the epochs from the batches that it
-// copies, so it lacks those that compaction had emptied before.
+// fetch is Log.Fetch from a table's end, with the forks that epochs do not show.
 func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
+	f, err := k.fetchOverHoles(ctx, s, l, from, maxBytes)
+	switch {
+	case err != nil || f.Fork != nil:
+		return f, err
+	case from.FollowsGap && f.Start < from.Offset: // The log has offsets again that it had deleted, and maybe with other records.
+		return Fetched{Fork: &Fork{-1, from.Offset - 1}}, nil
+	case from.Epoch < 0 || len(f.Batches) == 0:
+		return f, nil
+	}
+	first, err := k.findOtherOutcome(ctx, s, l, from, f.Aborted)
+	if err != nil || first < from.Offset {
+		return Fetched{Fork: &Fork{-1, first}}, err
+	}
+	return f, nil
+}
+
+// findOtherOutcome returns the first offset of the oldest transaction that has ended in another way than the table
+// was told, or else the table's end. listed is from an answer with batches for that end.
+func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end plan.End, listed []outcome.Aborted) (first int64, _ error) {
+	first = end.Offset
+	aborted, unlisted := end.Open.Compare(end.Offset, listed)
+	for _, t := range aborted {
+		first = min(first, t.First)
+	}
+	if len(unlisted) == 0 {
+		return first, nil
+	}
+	start, err := k.scanBatches(ctx, s, l, unlisted[0].First, end.Offset, func(b client.FetchedBatch, _ int64) error {
+		if t, ok := outcome.Owner(unlisted, b); ok && !b.IsAborted {
+			first = min(first, t.First)
+		}
+		return nil
+	})
+	if start > unlisted[0].First { // Retention has taken the records that could tell.
+		first = min(first, unlisted[0].First)
+	}
+	return first, err
+}
+
+// fetchOverHoles is Log.Fetch, but without the forks that are only holes. A replica learns the epochs from the batches
+// that it copies, so it lacks those that compaction had emptied before.
+func (k *Keeper) fetchOverHoles(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
 	f, err := k.Log.Fetch(ctx, s, l, from, maxBytes)
 	if err != nil || f.Fork == nil || f.Fork.End < from.Offset {
 		return f, err
@@ -89,4 +131,17 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 		end = min(end, first)
 	}
 	return shared.Rewind(end), err
+}
+
+// recallOutcomes gives the result of findCommon the outcomes that Rewind has dropped, so that a second loss shows too.
+func (k *Keeper) recallOutcomes(ctx context.Context, s *Source, l Leader, from, common plan.End) (plan.End, error) {
+	if common.Epoch < 0 {
+		return common, nil
+	}
+	f, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: common.Offset - 1, Epoch: -1}, oneBatch)
+	if len(f.Batches) > 0 {
+		known := outcome.Open{Since: min(from.Open.Since, common.Offset)}
+		common.Open = outcome.Advance(known, common.Offset-1, common.Offset, f.Batches, f.Aborted)
+	}
+	return common, err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
@@ -92,6 +93,8 @@ type Fetched struct {
 	// HasOpenTransaction means that Stable is below the high watermark.
 	HasOpenTransaction bool
 	Batches            []client.FetchedBatch
+	// Aborted lists the aborted transactions that are open anywhere in the batches, and maybe later ones.
+	Aborted []outcome.Aborted
 	// AbortedSpan is how many offsets before the end of the batches the oldest aborted transaction began that was open
 	// in them, or 0.
 	AbortedSpan int64
@@ -99,7 +102,8 @@ type Fetched struct {
 	Fork *Fork
 }
 
-// Fork is the newest epoch of a log that is not above the requested one, and its end.
+// Fork is the newest epoch of a log that is not above the requested one, and its end. If Epoch is -1, the two
+// histories differ from End on, or before.
 type Fork struct {
 	Epoch int32
 	End   int64

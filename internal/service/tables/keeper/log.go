@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 )
 
@@ -54,6 +55,7 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 	f := Fetched{Start: min(got.LogStartOffset, from.Offset), Stable: got.LastStableOffset, Batches: batches}
 	if f.HasOpenTransaction = f.Stable < got.HighWatermark; len(batches) > 0 {
 		for _, t := range got.AbortedTransactions {
+			f.Aborted = append(f.Aborted, outcome.Aborted{Producer: t.ProducerID, First: t.FirstOffset})
 			f.AbortedSpan = max(f.AbortedSpan, batches[len(batches)-1].NextOffset()-t.FirstOffset)
 		}
 	}

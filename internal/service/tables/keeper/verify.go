@@ -178,35 +178,26 @@ func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
 // compare compares some rows of a partition with their records.
 func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]columns.Row) error {
 	offsets := slices.Sorted(maps.Keys(rows))
-	start, err := v.scan(ctx, v.Source, partition, offsets[0], offsets[len(offsets)-1]+1, func(r *record) error {
-		row, ok := rows[r.Offset]
-		if !ok {
-			return nil
-		}
-		delete(rows, r.Offset)
-		isUndecoded := false
-		for _, m := range v.makers {
-			m.batch.Clear()
-			if err := m.add(ctx, r); err != nil && !errors.Is(err, errNoColumn) {
-				return err
-			}
-			for made := range m.batch.Rows() {
-				if made.Digest == row.Digest {
-					v.report.Equal++
-					return nil
+	l, err := v.Source.leaderOf(partition)
+	if err != nil {
+		return err
+	}
+	start, err := v.scanBatches(ctx, v.Source, l, offsets[0], offsets[len(offsets)-1]+1, func(b client.FetchedBatch, first int64) error {
+		if b.IsAborted || b.IsControl() { // Compaction does not explain these rows.
+			for i, _ := slices.BinarySearch(offsets, first); i < len(offsets) && offsets[i] < b.NextOffset(); i++ {
+				if offsets[i] >= b.BaseOffset() {
+					v.problemf("partition %d, offset %d: the row is that of an aborted record, or of one that the topic has lost", partition, offsets[i])
+					delete(rows, offsets[i])
 				}
-				isUndecoded = isUndecoded || made.Error != ""
 			}
 		}
-		switch {
-		case isUndecoded:
-			v.report.Undecoded++
-		case row.Error != "":
-			v.problemf("partition %d, offset %d: the record can be decoded now, but its row has only its bytes, because: %.200s", partition, r.Offset, row.Error)
-		default:
-			v.problemf("partition %d, offset %d: the row differs from the record", partition, r.Offset)
-		}
-		return nil
+		return eachRecord(b, partition, first, func(r *record) error {
+			row, ok := rows[r.Offset]
+			if delete(rows, r.Offset); !ok {
+				return nil
+			}
+			return v.compareRow(ctx, r, row)
+		})
 	})
 	if err != nil {
 		return err
@@ -221,11 +212,53 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 	return nil
 }
 
+func (v *verifier) compareRow(ctx context.Context, r *record, row columns.Row) error {
+	isUndecoded := false
+	for _, m := range v.makers {
+		m.batch.Clear()
+		if err := m.add(ctx, r); err != nil && !errors.Is(err, errNoColumn) {
+			return err
+		}
+		for made := range m.batch.Rows() {
+			if made.Digest == row.Digest {
+				v.report.Equal++
+				return nil
+			}
+			isUndecoded = isUndecoded || made.Error != ""
+		}
+	}
+	switch {
+	case isUndecoded:
+		v.report.Undecoded++
+	case row.Error != "":
+		v.problemf("partition %d, offset %d: the record can be decoded now, but its row has only its bytes, because: %.200s", r.Partition, r.Offset, row.Error)
+	default:
+		v.problemf("partition %d, offset %d: the row differs from the record", r.Partition, r.Offset)
+	}
+	return nil
+}
+
+// checkEnd looks for a fork as an append does. The table may be off, and in a compacted topic its rows do not show one.
+func (v *verifier) checkEnd(ctx context.Context, partition int32) error {
+	l, err := v.Source.leaderOf(partition)
+	if err != nil {
+		return err
+	}
+	c := newCursor(v.Head, l)
+	f, err := v.fetch(ctx, v.Source, l, c.To, oneBatch)
+	if err == nil && f.Fork != nil {
+		v.problemf("partition %d: the topic has lost records below the table's end %d, or the marker of a transaction among them", partition, c.To.Offset)
+	}
+	return c.explain(err)
+}
+
 func (v *verifier) findMissingRows(ctx context.Context) error {
 	for _, partition := range slices.Sorted(maps.Keys(v.Head.Ends)) {
 		end := v.Head.Ends[partition].Offset
 		if d := v.Head.Diverged; d != nil && d.Partition == partition {
 			end = d.Common.Offset
+		} else if err := v.checkEnd(ctx, partition); err != nil {
+			return err
 		}
 		_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *record) error {
 			mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && r.Timestamp <= v.Head.Totals.ExpiredUpTo
@@ -241,13 +274,21 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 	return nil
 }
 
-// scan calls use for the committed records of a partition from an offset up to an end. It returns the log start offset.
-func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end int64, use func(*record) error) (start int64, _ error) {
+func (s *Source) leaderOf(partition int32) (Leader, error) {
 	i := slices.IndexFunc(s.Leaders, func(l Leader) bool { return l.Partition == partition })
 	if i < 0 {
-		return 0, blamef(CauseLog, "partition %d has no leader", partition)
+		return Leader{}, blamef(CauseLog, "partition %d has no leader", partition)
 	}
-	return k.scanBatches(ctx, s, s.Leaders[i], from, end, func(b client.FetchedBatch, first int64) error {
+	return s.Leaders[i], nil
+}
+
+// scan calls use for the committed records of a partition from an offset up to an end. It returns the log start offset.
+func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end int64, use func(*record) error) (start int64, _ error) {
+	l, err := s.leaderOf(partition)
+	if err != nil {
+		return 0, err
+	}
+	return k.scanBatches(ctx, s, l, from, end, func(b client.FetchedBatch, first int64) error {
 		return eachRecord(b, partition, first, func(r *record) error {
 			if r.Offset >= end {
 				return nil

@@ -1,0 +1,59 @@
+package outcome
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// header is a batch with one offset.
+type header struct {
+	offset, producer  int64
+	isMarker, isEmpty bool
+}
+
+func (h header) BaseOffset() int64  { return h.offset }
+func (h header) NextOffset() int64  { return h.offset + 1 }
+func (h header) RecordCount() int32 { return map[bool]int32{false: 1}[h.isEmpty] }
+func (h header) ProducerID() int64  { return h.producer }
+func (h header) IsControl() bool    { return h.isMarker }
+
+func TestAdvance(t *testing.T) {
+	batches := []header{{10, 1, false, false}, {11, 1, true, false}, {12, 1, false, false}, {15, 2, false, false}, {16, 3, false, true}}
+	listed := []Aborted{{1, 12}, {1, 10}, {9, 4}, {2, 15}}
+	for name, c := range map[string]struct {
+		to   int64
+		want Open
+	}{
+		"nothing was read":             {10, Open{}},
+		"before a marker":              {11, Open{0, []Aborted{{9, 4}, {1, 10}}}},
+		"behind a marker":              {12, Open{0, []Aborted{{9, 4}}}},
+		"in the next transaction":      {13, Open{0, []Aborted{{9, 4}, {1, 12}}}},
+		"behind offsets that miss":     {16, Open{15, []Aborted{{9, 4}, {1, 12}, {2, 15}}}},
+		"behind an emptied batch":      {17, Open{17, []Aborted{{9, 4}, {1, 12}, {2, 15}}}},
+		"among offsets that miss, too": {14, Open{14, []Aborted{{9, 4}, {1, 12}}}},
+	} {
+		if diff := cmp.Diff(c.want, Advance(Open{}, 10, c.to, batches, listed)); diff != "" {
+			t.Errorf("%s: %s", name, diff)
+		}
+	}
+}
+
+func TestCompare(t *testing.T) {
+	o := Open{Aborted: []Aborted{{1, 3}, {2, 5}}}
+	for name, c := range map[string]struct {
+		open                      Open
+		listed, aborted, unlisted []Aborted
+	}{
+		"the same, and a later one":            {o, []Aborted{{2, 5}, {1, 3}, {3, 10}}, nil, nil},
+		"a replica knows less of a beginning":  {o, []Aborted{{1, 4}, {2, 5}}, nil, nil},
+		"a committed one is aborted":           {o, []Aborted{{1, 3}, {2, 5}, {3, 9}}, []Aborted{{3, 9}}, nil},
+		"only a producer's next one is listed": {o, []Aborted{{1, 3}, {2, 12}}, nil, []Aborted{{2, 5}}},
+		"one was forgotten":                    {o.Keep(1), []Aborted{{1, 3}, {2, 5}, {3, 4}}, []Aborted{{3, 4}}, nil},
+	} {
+		aborted, unlisted := c.open.Compare(10, c.listed)
+		if diff := cmp.Diff([][]Aborted{c.aborted, c.unlisted}, [][]Aborted{aborted, unlisted}); diff != "" {
+			t.Errorf("%s: %s", name, diff)
+		}
+	}
+}
