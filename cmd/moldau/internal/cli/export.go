@@ -21,7 +21,7 @@ import (
 
 type exportFlags struct {
 	to, after, from, until, mode, fileSize string
-	allowGaps                              bool
+	allowGaps, allowDenied                 bool
 }
 
 func exportCommand(a *app) *cobra.Command {
@@ -49,6 +49,7 @@ command goes on where it stopped. See ` + DocsURL + `docs/guide/export.md.`,
 	flags.StringVar(&f.mode, "mode", string(columns.ModeSchema), "the `kind` of values: schema if they have a schema id, text for UTF-8, raw for bytes")
 	flags.StringVar(&f.fileSize, "file-size", "128MiB", "begin a new file after this `size`")
 	flags.BoolVar(&f.allowGaps, "allow-gaps", false, "go on if records are deleted before they are read, or are never sent, and list them in _SUCCESS")
+	flags.BoolVar(&f.allowDenied, "allow-denied-schemas", false, "go on if a record names a schema that you may not read, and make it a row with an error")
 	a.registry.registerFlags(flags)
 	a.addFormatFlag(c)
 	return c
@@ -68,7 +69,7 @@ func parseExportMoment(flag, text string, now time.Time) (export.Moment, error) 
 }
 
 func (f exportFlags) parse(cmd *cobra.Command, topic string) (o export.Options, err error) {
-	o = export.Options{Topic: topic, AllowGaps: f.allowGaps, KeepUndecoded: cmd.Flags().Changed("mode")}
+	o = export.Options{Topic: topic, AllowGaps: f.allowGaps, AllowDenied: f.allowDenied, KeepUndecoded: cmd.Flags().Changed("mode")}
 	now := time.Now()
 	if o.From, err = parseExportMoment("from", f.from, now); err != nil {
 		return o, err
@@ -196,6 +197,8 @@ func (a *app) explainExportError(cmd *cobra.Command, err error, topic string, ha
 		return fmt.Errorf("%s; to go on without them, add --allow-gaps", text)
 	case errors.Is(err, export.ErrUndecoded):
 		return fmt.Errorf("%s; check --registry, or choose --mode text or --mode raw; with --mode schema, they become rows with errors", text)
+	case errors.Is(err, export.ErrDenied):
+		return fmt.Errorf("%s; get the right, or add --allow-denied-schemas to make such records rows with errors%s", text, again)
 	case errors.Is(err, export.ErrRegistry):
 		return fmt.Errorf("%s%s%s", text, cmp.Or(a.registryHint(cmd, err), "; check --registry"), again)
 	case hasBegun:

@@ -5,7 +5,8 @@
 // the files and says where each partition goes on. That is its only commit. These rules hold:
 //
 //   - The listed files have each committed record from a partition's start to its next offset once, except for the gaps.
-//   - The rows of a partition come from one history of its log. The leader checks the epoch of the last batch that was read.
+//   - The rows of a partition come from one history of its log. The leader checks the epoch of the last batch that was read,
+//     and package outcome the transactions that were open there.
 //   - Each file has a new random name. A file that is not listed counts for nothing, and is deleted.
 //   - _SUCCESS comes last, when the place holds exactly the listed files.
 //   - Each run writes only its own note, and stops if it finds a later one. claim.go says why that is enough.
@@ -18,10 +19,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
@@ -48,6 +48,7 @@ var (
 	ErrGap       = errors.New("records were deleted before the export could read them")
 	ErrUnsent    = errors.New("the leader sends no records, most likely because compaction has removed them")
 	ErrUndecoded = errors.New("none of the first values can be decoded")
+	ErrDenied    = errors.New("a record names a schema that this login may not read")
 	ErrRegistry  = errors.New("the schema registry cannot be used")
 )
 
@@ -68,7 +69,9 @@ type Options struct {
 	KeepUndecoded bool
 	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap] or [ErrUnsent].
 	AllowGaps bool
-	FileBytes int64 // A file ends with the row group that passes this size.
+	// AllowDenied makes rows with errors of the records whose schemas the login may not read. Otherwise they are [ErrDenied].
+	AllowDenied bool
+	FileBytes   int64 // A file ends with the row group that passes this size.
 
 	Cluster  *client.Client // Its Timeout also says how long the registry and the store may fail.
 	Registry *schemas.Client
@@ -116,6 +119,7 @@ type exporter struct {
 	place *place
 	// state is ahead of the stored one by the rows in file and batch.
 	state     *State
+	reading   *chunk // The chunk whose records are being added, or nil.
 	converter *columns.Converter
 	batch     *columns.Batch
 	file      *tempFile // Nil until the batch is first written.
@@ -232,27 +236,38 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 			}
 			e.state.Gaps = append(e.state.Gaps, gap)
 		}
-		for _, r := range c.records {
+		e.reading = &c
+		for r, err := range c.records() {
+			if err != nil {
+				return err, nil
+			}
 			if stopped, err := e.addRow(ctx, saveCtx, r); stopped != nil || err != nil {
 				return stopped, err
 			}
-			p.Next, p.Epoch = r.Offset+1, r.LeaderEpoch
+			p.Next = r.Offset + 1
 			if err := e.writeIfFull(saveCtx); err != nil {
 				return nil, err
 			}
 		}
-		p.Next, p.Epoch = c.next, c.epoch
+		p.Next = c.next
+		e.notePosition()
+		e.reading = nil
 		e.Progress(e.state.progress())
 	}
 	return nil, nil
 }
 
-func (e *exporter) addRow(ctx, saveCtx context.Context, r *kgo.Record) (stopped, _ error) {
-	record := columns.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UnixMilli(), Key: r.Key, Value: r.Value}
-	for _, h := range r.Headers {
-		record.Headers = append(record.Headers, columns.Header(h))
+// notePosition stores with the next offset of a partition what shows later that its history has changed.
+func (e *exporter) notePosition() {
+	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
+		p := &e.state.Partitions[c.partition]
+		p.Epoch, p.Open = c.stateAt(p.Next)
+		p.FollowsGap = errors.Is(c.gap, ErrGap)
 	}
-	for need := e.converter.Append(e.batch, &record); need != nil; need = e.converter.Append(e.batch, &record) {
+}
+
+func (e *exporter) addRow(ctx, saveCtx context.Context, r *columns.Record) (stopped, _ error) {
+	for need := e.converter.Append(e.batch, r); need != nil; need = e.converter.Append(e.batch, r) {
 		if need.Wider != nil {
 			if err := e.widen(saveCtx, need.Wider); err != nil {
 				return nil, err
@@ -261,7 +276,7 @@ func (e *exporter) addRow(ctx, saveCtx context.Context, r *kgo.Record) (stopped,
 			return err, nil
 		}
 	}
-	if from, until := e.state.From.Time, e.state.Until.Time; !from.IsZero() && r.Timestamp.Before(from) || !until.IsZero() && !r.Timestamp.Before(until) {
+	if from, until := e.state.From.Time, e.state.Until.Time; !from.IsZero() && r.Timestamp < from.UnixMilli() || !until.IsZero() && r.Timestamp >= until.UnixMilli() {
 		e.state.RowsOutOfTime++
 	}
 	if e.isProbing && r.Value != nil {
@@ -313,9 +328,11 @@ func (e *exporter) learn(ctx context.Context, id schemaid.ID) error {
 		}
 		return err
 	})
-	switch {
-	case errors.Is(err, serde.ErrNoSchema):
+	switch isDenied := schemas.StatusOf(err) == http.StatusForbidden; {
+	case errors.Is(err, serde.ErrNoSchema), isDenied && e.AllowDenied:
 		e.converter.Reject(id, err.Error())
+	case isDenied:
+		return fmt.Errorf("%w: %w", ErrDenied, err)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrRegistry, cause)
 	}
@@ -369,6 +386,7 @@ func (e *exporter) closeFile() {
 
 // commitFile uploads all rows that were read, and stores the state. Without rows there is a file only if evenEmpty is set.
 func (e *exporter) commitFile(ctx context.Context, evenEmpty bool) error {
+	e.notePosition()
 	if e.writer == nil && e.batch.Len() == 0 && !evenEmpty {
 		return e.place.commit(ctx, e.state, "")
 	}

@@ -3,6 +3,7 @@ package export
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // rig has a cluster with the topic t, a registry with the ids 1 and 2, and a store. It lives in a synctest bubble.
@@ -56,6 +58,9 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case req.URL.Path == "/schemas/ids/2":
 		io.WriteString(w, `{"schema":"\"long\""}`)
+	case req.URL.Path == "/schemas/ids/4":
+		w.WriteHeader(http.StatusForbidden)
+		io.WriteString(w, `{"error_code":40301}`)
 	default:
 		w.WriteHeader(http.StatusNotFound)
 		io.WriteString(w, `{"error_code":40403}`)
@@ -410,6 +415,11 @@ func TestTwoHistoriesAreNeverJoined(t *testing.T) {
 		r.add(0, 1, 2)
 		r.gives("0/0", "0/1", "0/2")
 		complete := r.store
+		r.moveTo(objectstore.NewMem())
+		r.options.From = Moment{"later", time.Now().Add(time.Second)}
+		r.gives()
+		empty := r.store
+		r.options.From = Moment{}
 		r.add(0, 2, 1)
 		r.moveTo(objectstore.NewMem())
 		r.registryDown = true
@@ -423,6 +433,9 @@ func TestTwoHistoriesAreNeverJoined(t *testing.T) {
 		r.fails("another history from offset 1")
 		r.moveTo(objectstore.NewMem())
 		r.options.After = complete
+		r.fails("another history from offset 1")
+		r.moveTo(objectstore.NewMem())
+		r.options.After = empty
 		r.fails("another history from offset 1")
 	}, brokertest.Nodes(5))
 }
@@ -464,5 +477,99 @@ func TestEmptyAnswers(t *testing.T) {
 		if s := r.gives(); !slices.Equal(s.Gaps, []Gap{{0, 0, 2, true}}) {
 			r.t.Errorf("the gaps are %v", s.Gaps)
 		}
+	})
+}
+
+func TestASchemaThatTheLoginMayNotRead(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		for _, id := range []byte{1, 4, 1} {
+			r.add(0, id, 1)
+		}
+		r.fails("may not read")
+		r.options.AllowDenied = true
+		if s := r.gives("0/0", "0/1", "0/2"); s.ErrorRows != 1 {
+			r.t.Errorf("there are %d errors", s.ErrorRows)
+		}
+	})
+}
+
+// serveLog lets each Fetch get those of the batches that reach its offset.
+func (r *rig) serveLog(batches *[]batch.Batch, aborted *[]kmsg.FetchResponseTopicPartitionAbortedTransaction) {
+	r.On(kmsg.Fetch).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+		p := kmsg.NewFetchResponseTopicPartition()
+		for _, b := range *batches {
+			if b.NextOffset() > req.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset {
+				p.RecordBatches = append(p.RecordBatches, b...)
+			}
+		}
+		p.AbortedTransactions = *aborted
+		resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
+		resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}
+		return resp, nil
+	})
+}
+
+// newBatch returns a batch that is transactional unless the producer is -1.
+func newBatch(offset, producer int64, records int) batch.Batch {
+	fields := batch.DefaultHeaderFields(offset, 0)
+	if producer >= 0 {
+		fields.ProducerID, fields.ProducerEpoch, fields.BaseSequence, fields.Transactional = producer, 0, 0, true
+	}
+	b := batch.NewBuilder(fields)
+	for range records {
+		b.Append(1, nil, value(1))
+	}
+	return b.Build()
+}
+
+// The first export ends between a record and its marker. The marker is lost, and written again.
+func TestATransactionThatEndsInTheOtherWay(t *testing.T) {
+	type listed = []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	for name, c := range map[string]struct {
+		before, after listed
+		isCompacted   bool
+		rows          []string
+		isFork        bool
+	}{
+		"committed, then aborted": {nil, listed{{ProducerID: 7}}, false, []string{"0/0", "0/1"}, true},
+		"aborted, then committed": {listed{{ProducerID: 7}}, nil, false, []string{"0/1"}, true},
+		"aborted again":           {listed{{ProducerID: 7}}, listed{{ProducerID: 7}}, false, []string{"0/1"}, false},
+		"aborted, then compacted": {listed{{ProducerID: 7}}, nil, true, []string{"0/1"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 1, func(r *rig) {
+				r.add(0, 1, 2)
+				batches, aborted := []batch.Batch{newBatch(0, 7, 1), newBatch(1, -1, 2)}, c.before
+				r.serveLog(&batches, &aborted)
+				r.gives(c.rows...)
+				r.add(0, 1, 1)
+				if aborted, r.options.After = c.after, r.store; c.isCompacted {
+					batches = batches[1:]
+				}
+				if r.moveTo(objectstore.NewMem()); c.isFork {
+					r.fails("another history from offset 0")
+				} else {
+					r.gives("0/2")
+				}
+			})
+		})
+	}
+}
+
+func TestNoRecordOfABatchIsPassedInSilence(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 3)
+		sound := newBatch(0, -1, 3)
+		withLength := func(varint ...byte) []batch.Batch { // That of the first record, which has one byte.
+			b := slices.Concat(sound[:batch.HeaderLen], varint, sound[batch.HeaderLen+1:])
+			binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
+			b.UpdateCRC()
+			return []batch.Batch{b}
+		}
+		batches := withLength(2)
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.fails("partition 0")
+		batches = withLength(sound[batch.HeaderLen]|0x80, 0x80, 0x80, 0x80, 0x10) // Kafka ignores a bit above the 32nd.
+		r.gives("0/0", "0/1", "0/2")
 	})
 }

@@ -11,11 +11,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 )
 
 // The export sends its own Fetch requests. The client's consumer does not tell how far it has come in a partition
@@ -30,17 +30,6 @@ const (
 	firstCheckingVersion = 12
 )
 
-// chunk has all committed records of a partition from the end of its previous chunk up to next.
-type chunk struct {
-	partition int32
-	records   []*kgo.Record
-	next      int64
-	epoch     int32 // See [Partition.Epoch].
-	gap       error // ErrGap or ErrUnsent, if the records up to next are missing.
-
-	isUnchecked bool // The leader is too old to check epochs.
-}
-
 // fetch returns the chunks of all partitions from their next offsets to their ends, or an error as the last thing. It
 // reads one chunk ahead. All partitions advance together, because retention takes the oldest records of all.
 func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, error] {
@@ -49,7 +38,7 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		chunks := make(chan chunk, 1)
 		f := newFetcher(cl, s)
 		for _, p := range s.Partitions {
-			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, maxBytes: partitionBytes})
+			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, open: p.Open, maxBytes: partitionBytes})
 		}
 		f.use = func(_ *cursor, c chunk) error {
 			select {
@@ -79,7 +68,6 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 type fetcher struct {
 	cl             *client.Client
 	topic, topicID string
-	decompressor   kgo.Decompressor
 	isUncommitted  bool // Chunks also have the records of open and aborted transactions.
 	// use gets each chunk before the cursor moves. It may lower the cursor's end.
 	use func(*cursor, chunk) error
@@ -90,13 +78,14 @@ type fetcher struct {
 }
 
 func newFetcher(cl *client.Client, s *State) *fetcher {
-	return &fetcher{cl: cl, topic: s.Topic, topicID: s.TopicID, decompressor: kgo.DefaultDecompressor()}
+	return &fetcher{cl: cl, topic: s.Topic, topicID: s.TopicID}
 }
 
 type cursor struct {
 	partition  int32
 	next, end  int64
-	epoch      int32 // See [Partition.Epoch].
+	epoch      int32        // See [Partition.Epoch].
+	open       outcome.Open // See [Partition.Open].
 	maxBytes   int32
 	leader     int32
 	emptySince time.Time // Since when the leader sends no records without a reason, or zero.
@@ -248,10 +237,10 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 
 // take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
 func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopicPartition, version int16, isComplete bool) error {
-	out := chunk{partition: p.Partition, next: c.next, epoch: -1, isUnchecked: version < firstCheckingVersion}
-	level, readable := kgo.ReadCommitted(), p.LastStableOffset
+	out := chunk{partition: p.Partition, from: c.next, next: c.next, open: c.open, isUnchecked: version < firstCheckingVersion}
+	readable := p.LastStableOffset
 	if f.isUncommitted {
-		level, readable = kgo.ReadUncommitted(), p.HighWatermark
+		readable = p.HighWatermark
 	}
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
 	case errors.Is(err, kerr.OffsetOutOfRange):
@@ -268,16 +257,14 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	case err != nil:
 		return err
 	case c.epoch >= 0 && p.DivergingEpoch.EndOffset >= 0:
-		return finalError{fmt.Errorf("its leader has another history from offset %d on, or earlier, as after an unclean election; "+
-			"the rows that were exported may have no records any more, so export again to an empty place", min(p.DivergingEpoch.EndOffset, c.next))}
+		return explainFork(min(p.DivergingEpoch.EndOffset, c.next))
 	case len(p.RecordBatches) > 0:
-		opts := kgo.ProcessFetchPartitionOpts{Offset: c.next, IsolationLevel: level, Topic: f.topic, Partition: p.Partition}
-		found, next := kgo.ProcessFetchPartition(opts, p, f.decompressor, nil)
-		if found.Err != nil && next <= c.next {
-			return finalError{found.Err}
+		if err := out.fill(p, c.end); err != nil {
+			return finalError{err}
 		}
-		out.next, out.records = next, slices.DeleteFunc(found.Records, func(r *kgo.Record) bool { return r.Offset >= c.end })
-		out.epoch = epochBefore(p, min(next, c.end))
+		if err := f.checkOutcomes(ctx, c, &out); err != nil {
+			return err
+		}
 	case readable < c.end:
 		return fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable)
 	case isComplete && !f.mayBeTiered(ctx, c):
@@ -294,17 +281,40 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	if err := f.use(c, out); err != nil {
 		return err
 	}
-	c.next, c.epoch, c.maxBytes = out.next, out.epoch, partitionBytes
+	c.epoch, c.open = out.stateAt(out.next)
+	c.next, c.maxBytes = out.next, partitionBytes
 	c.hasMoved, c.emptySince, f.movedAt = true, time.Time{}, time.Now()
 	return nil
 }
 
-// epochBefore returns the leader epoch of the first batch that reaches the offset, or -1.
-func epochBefore(p *kmsg.FetchResponseTopicPartition, offset int64) int32 {
-	if batches, _ := client.SplitFetched(p, offset-1); len(batches) > 0 { // Messages of the old formats have no epochs.
-		return batches[0].LeaderEpoch()
+func explainFork(offset int64) error {
+	return finalError{fmt.Errorf("its leader has another history from offset %d on, or earlier, as after an unclean election or a power cut; "+
+		"the rows that were exported may differ from its records, so export again to an empty place", offset)}
+}
+
+// checkOutcomes fails if a transaction that is open at the cursor has ended in another way than the export was told.
+func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) error {
+	if c.epoch < 0 || len(got.batches) == 0 || f.isUncommitted {
+		return nil
 	}
-	return -1
+	aborted, unlisted := c.open.Compare(c.next, got.aborted)
+	if len(aborted) > 0 {
+		return explainFork(aborted[0].First)
+	}
+	if len(unlisted) == 0 {
+		return nil
+	}
+	back := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID}
+	back.left = []*cursor{{partition: c.partition, next: unlisted[0].First, end: c.next, epoch: -1, maxBytes: partitionBytes}}
+	back.use = func(_ *cursor, old chunk) error {
+		for _, b := range old.batches {
+			if t, ok := outcome.Owner(unlisted, b); ok && !b.IsAborted && b.BaseOffset() < old.next {
+				return explainFork(t.First)
+			}
+		}
+		return nil
+	}
+	return back.run(ctx)
 }
 
 func (f *fetcher) mayBeTiered(ctx context.Context, c *cursor) bool {

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
 )
@@ -36,9 +34,9 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	limited, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	stables, err := cl.ListCommittedOffsets(ctx, s.Topic)
+	stables, err := cl.ListCommittedOffsets(limited, s.Topic)
 	if err = cmp.Or(err, stables.Error()); err != nil {
 		return fmt.Errorf("finding the ends of the committed records: %w", err)
 	}
@@ -49,7 +47,10 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		p, first := Partition{Partition: int32(i), Start: firsts[i], End: high, Epoch: -1}, firsts[i]
 		switch {
 		case previous != nil && i < len(previous.Partitions):
-			if p.Start, p.Epoch = previous.Partitions[i].End, previous.Partitions[i].Epoch; p.Start > high {
+			before := previous.Partitions[i]
+			if p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap; p.FollowsGap && first < p.Start {
+				return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records", i, first, p.Start)
+			} else if p.Start > high {
 				return fmt.Errorf("partition %d ends at offset %d, and the export of --after at %d; the cluster may have lost records", i, high, p.Start)
 			}
 		case previous != nil: // The partition is new. What retention has taken from it is a gap.
@@ -74,11 +75,14 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		if p.End > max(stable.Offset, p.Start) {
 			open, p.End = append(open, p.Partition), stable.Offset
 		}
-		p.Next, p.End = p.Start, max(p.Start, p.End)
+		p.Next, p.End, p.FollowsGap = p.Start, max(p.Start, p.End), p.FollowsGap || p.Epoch < 0 && p.Start <= first
 		s.Partitions[i] = p
 	}
 	if len(open) > 0 && isPast { // The next range would not have these records.
 		return fmt.Errorf("a transaction in the range is still open, in the partitions %v; try again when it has ended", open)
+	}
+	if err := s.anchorEmptyRanges(ctx, cl); err != nil {
+		return err
 	}
 	for _, w := range []struct {
 		partitions []int32
@@ -102,8 +106,29 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	return nil
 }
 
+// anchorEmptyRanges finds the epoch before each range that gives none, because it has no batch. An export after this one
+// could else not see that the log has been cut below its start, and has grown again.
+func (s *State) anchorEmptyRanges(ctx context.Context, cl *client.Client) error {
+	f := newFetcher(cl, s)
+	for _, p := range s.Partitions {
+		if p.Start == p.End && p.Epoch < 0 && !p.FollowsGap {
+			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Start - 1, end: p.Start, epoch: -1, maxBytes: peekBytes})
+		}
+	}
+	f.isUncommitted = true
+	f.use = func(_ *cursor, got chunk) error {
+		p := &s.Partitions[got.partition]
+		p.Epoch, _ = got.stateAt(p.Start)
+		p.Open.Since = p.Start // The export has no row of an earlier transaction.
+		return nil
+	}
+	return f.run(ctx)
+}
+
 // isCompacted is false if the cluster does not tell, because an export needs no right to read settings.
 func isCompacted(ctx context.Context, cl *client.Client, topic string) bool {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
 	found, _ := cl.DescribeTopicConfigs(ctx, topic)
 	for _, resource := range found {
 		for _, c := range resource.Configs {
@@ -165,8 +190,15 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, highs
 	f.use = func(c *cursor, got chunk) error {
 		if got.gap != nil && isStart { // The range must include the gap, so that the export reports it.
 			found[c.partition].offset, c.end = c.next, c.next
-		} else if i := slices.IndexFunc(got.records, func(r *kgo.Record) bool { return r.Timestamp.UnixMilli() >= timestamp }); i >= 0 {
-			found[c.partition], c.end = boundary{got.records[i].Offset, got.records[i].Timestamp}, c.next
+		}
+		for r, err := range got.records() {
+			if err != nil {
+				return finalError{err}
+			}
+			if r.Timestamp >= timestamp {
+				found[c.partition], c.end = boundary{r.Offset, time.UnixMilli(r.Timestamp)}, c.next
+				break
+			}
 		}
 		return nil
 	}

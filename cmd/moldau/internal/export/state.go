@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 )
 
 const stateVersion = 1
@@ -48,6 +49,10 @@ type Partition struct {
 	End       int64 `json:"end"`
 	// Epoch is the leader epoch of the batch that has the offset before Next, or -1.
 	Epoch int32 `json:"leader_epoch"`
+	// Open has the outcomes of the transactions whose markers lie at or behind Next. It counts only with an Epoch.
+	Open outcome.Open `json:"open_transactions,omitzero"`
+	// FollowsGap says that the log began at Next or later, and that no batch was read since.
+	FollowsGap bool `json:"follows_gap,omitempty"`
 	// IsOpenEnded says that no record at or after Until was there. A later export may so find another offset for that time.
 	IsOpenEnded bool `json:"open_ended,omitempty"`
 }

@@ -1,0 +1,94 @@
+package export
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// The export decodes batches as a table does. The decoder of franz-go ends a batch at a record that it cannot parse,
+// and reports nothing.
+
+// chunk has all batches of a partition from the end of its previous chunk up to next.
+type chunk struct {
+	partition  int32
+	from, next int64
+	batches    []client.FetchedBatch // The first and the last may reach beyond the chunk.
+	aborted    []outcome.Aborted     // As the leader lists them.
+	open       outcome.Open          // At from.
+	gap        error                 // ErrGap or ErrUnsent, if the records up to next are missing.
+
+	isUnchecked bool // The leader is too old to check epochs.
+}
+
+// fill takes the sound batches at the start of an answer, up to an end. It fails if the first is damaged.
+func (c *chunk) fill(p *kmsg.FetchResponseTopicPartition, end int64) error {
+	batches, err := client.SplitFetched(p, c.from)
+	if errors.Is(err, io.ErrUnexpectedEOF) { // Only the first partition of a response is sure to get a whole batch.
+		return nil
+	}
+	for i, b := range batches {
+		if err = b.CheckCRC(); err != nil || c.next >= end {
+			break
+		}
+		c.batches, c.next = batches[:i+1], min(b.NextOffset(), end)
+	}
+	if len(c.batches) == 0 {
+		return err
+	}
+	for _, t := range p.AbortedTransactions {
+		c.aborted = append(c.aborted, outcome.Aborted{Producer: t.ProducerID, First: t.FirstOffset})
+	}
+	return nil
+}
+
+// stateAt returns [Partition.Epoch] and [Partition.Open] for an offset of the chunk behind from.
+func (c *chunk) stateAt(offset int64) (epoch int32, _ outcome.Open) {
+	i := slices.IndexFunc(c.batches, func(b client.FetchedBatch) bool { return b.NextOffset() >= offset })
+	if i < 0 {
+		return -1, outcome.Open{Since: c.open.Since}
+	}
+	return c.batches[i].LeaderEpoch(), outcome.Advance(c.open, c.from, offset, c.batches, c.aborted)
+}
+
+// records returns the records that are not aborted, or an error as the last thing. Each is valid until the next.
+func (c *chunk) records() iter.Seq2[*columns.Record, error] {
+	return func(yield func(*columns.Record, error) bool) {
+		r := &columns.Record{Partition: c.partition}
+		each := func(b batch.Batch) bool {
+			it := b.Records(0)
+			defer it.Close()
+			for it.Next() {
+				if it.Offset() < c.from || it.Offset() >= c.next {
+					continue
+				}
+				in := it.Record()
+				r.Offset, r.Timestamp, r.Key, r.Value, r.Headers = it.Offset(), it.Timestamp(), in.Key, in.Value, r.Headers[:0]
+				for _, h := range in.Headers {
+					r.Headers = append(r.Headers, columns.Header{Key: string(h.Key), Value: h.Value})
+				}
+				if !yield(r, nil) {
+					return false
+				}
+			}
+			if err := it.Err(); err != nil {
+				yield(nil, fmt.Errorf("partition %d: %w", c.partition, err))
+			}
+			return it.Err() == nil
+		}
+		for _, b := range c.batches {
+			if !b.IsControl() && !b.IsAborted && !each(b.Batch) {
+				return
+			}
+		}
+	}
+}
