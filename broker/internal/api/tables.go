@@ -17,7 +17,7 @@ import (
 // FeatureTables is a feature in the registration of a broker that has moldau.tables.url. No cluster finalizes it.
 const FeatureTables = "moldau.tables"
 
-// ServeTables answers a request of `moldau tables`. may reports whether the client has a right on a topic.
+// ServeTables answers a request of `moldau tables`. may reports whether the client has a right on a topic, or on the cluster if that is "".
 type ServeTables func(ctx context.Context, q tablestate.Request, principal string, may func(op kmsg.ACLOperation, topic string) bool) tablestate.Reply
 
 func (e *HandlerEnv) serveTables(ctx context.Context, conn *rpc.Conn, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
@@ -30,6 +30,9 @@ func (e *HandlerEnv) serveTables(ctx context.Context, conn *rpc.Conn, req *kmsg.
 		return
 	}
 	tablestate.ReplyField.Put(&resp.UnknownTags, e.Tables(ctx, q, conn.Principal, func(op kmsg.ACLOperation, topic string) bool {
+		if topic == "" {
+			return e.mayAccessClusterNoAudit(conn, op)
+		}
 		if q.Topic == "" { // A list leaves out what the client may not see.
 			return e.isAuthorizedNoAudit(conn, op, kmsg.ACLResourceTypeTopic, topic)
 		}

@@ -25,7 +25,7 @@ import (
 
 // Tables is the running service for tables. Any goroutine may call it, also after Close.
 type Tables interface {
-	// Serve answers a request of `moldau tables`. may reports whether the client has a right on a topic.
+	// Serve answers a request of `moldau tables`. may reports whether the client has a right on a topic, or on the cluster if that is "".
 	Serve(ctx context.Context, q tablestate.Request, principal string, may func(op kmsg.ACLOperation, topic string) bool) tablestate.Reply
 	// Close closes the listener and ends all goroutines.
 	Close()

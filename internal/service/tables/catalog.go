@@ -173,9 +173,12 @@ func respond(w http.ResponseWriter, answer any, err error) {
 }
 
 func (q catalogRequest) mayRead(h *plan.Head, logDenial bool) bool {
-	return q.node.Authorize == nil || q.node.Authorize(broker.Access{
-		Principal: q.principal, Address: q.http.RemoteAddr, Operation: kmsg.ACLOperationRead, Topic: h.Topic, LogDenial: logDenial,
-	})
+	may := func(op kmsg.ACLOperation, topic string) bool {
+		return q.node.Authorize == nil || q.node.Authorize(broker.Access{
+			Principal: q.principal, Address: q.http.RemoteAddr, Operation: op, Topic: topic, LogDenial: logDenial,
+		})
+	}
+	return may(kmsg.ACLOperationRead, h.Topic) && q.appliesTo(h, may)
 }
 
 // heads returns older heads while the journal has no leader. Their files stay for an hour at least.
@@ -223,7 +226,7 @@ func (q catalogRequest) findTable() (*plan.Head, error) {
 		return h, nil
 	}
 	return nil, &catalogError{
-		fmt.Sprintf("There is no table %.250q, or %s lacks the right READ on its topic.", q.http.PathValue("table"), q.principal),
+		fmt.Sprintf("There is no table %.250q, or %s lacks the right READ on its topic. If that topic is deleted, it also needs ALTER on the cluster.", q.http.PathValue("table"), q.principal),
 		"NoSuchTableException", http.StatusNotFound,
 	}
 }

@@ -48,21 +48,21 @@ func (s *service) Serve(ctx context.Context, q tablestate.Request, principal str
 	return r
 }
 
-func (s *service) serve(ctx context.Context, q tablestate.Request, principal string, may func(kmsg.ACLOperation, string) bool) (r tablestate.Reply, err error) {
-	rights := []kmsg.ACLOperation{kmsg.ACLOperationRead}
+func (s *service) serve(ctx context.Context, q tablestate.Request, principal string, may rights) (r tablestate.Reply, err error) {
+	needed := []kmsg.ACLOperation{kmsg.ACLOperationRead}
 	switch q.Action {
 	case tablestate.Status, tablestate.Flush:
 	case tablestate.Resume, tablestate.Preview: // A preview shows schemas, as the table would that this user can turn on.
-		rights = append(rights, kmsg.ACLOperationAlterConfigs)
+		needed = append(needed, kmsg.ACLOperationAlterConfigs)
 	case tablestate.Drop:
-		rights = append(rights, kmsg.ACLOperationDelete, kmsg.ACLOperationAlterConfigs)
+		needed = append(needed, kmsg.ACLOperationDelete, kmsg.ACLOperationAlterConfigs)
 	default:
 		return r, refusef("this release does not know the action %.40q", q.Action)
 	}
 	if q.Topic == "" && q.Action != tablestate.Status {
 		return r, refusef("the request names no topic")
 	}
-	for _, op := range rights {
+	for _, op := range needed {
 		if q.Topic != "" && !may(op, q.Topic) {
 			return r, refusef("%s needs the right %s on the topic %s", principal, op, q.Topic)
 		}
@@ -75,13 +75,13 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	case tablestate.Flush:
 		s.flush(ctx, q.Topic)
 	case tablestate.Resume, tablestate.Drop:
-		if err := s.change(ctx, q); err != nil || q.OnlyCheck {
+		if err := s.change(ctx, q, may); err != nil || q.OnlyCheck {
 			return r, err
 		}
 		s.log.Info("a table was changed", slog.String("action", string(q.Action)), slog.String("topic", q.Topic), slog.String("principal", principal))
 	case tablestate.Status:
 	}
-	r.Tables, err = s.status(ctx, q.Topic, func(topic string) bool { return q.Topic == topic || q.Topic == "" && may(kmsg.ACLOperationRead, topic) })
+	r.Tables, err = s.status(ctx, q.Topic, may)
 	if len(r.Tables) > 0 {
 		r.URL = s.node.Settings(config.TablesURL)
 	}
@@ -121,7 +121,7 @@ func (s *service) flush(ctx context.Context, name string) {
 	}
 }
 
-func (s *service) change(ctx context.Context, q tablestate.Request) error {
+func (s *service) change(ctx context.Context, q tablestate.Request, may rights) error {
 	if err := s.checkMayWrite(ctx); err != nil {
 		return refusal{err}
 	}
@@ -130,7 +130,7 @@ func (s *service) change(ctx context.Context, q tablestate.Request) error {
 		return err
 	}
 	h := heads[q.TableID]
-	if h == nil || h.Topic != q.Topic {
+	if h == nil || h.Topic != q.Topic || !s.appliesTo(h, may) {
 		return refusef("the topic %s has no such table", q.Topic)
 	}
 	if q.OnlyCheck {
@@ -248,12 +248,15 @@ func (e entry) topicName() string {
 	return e.topic.Topic
 }
 
-func (s *service) status(ctx context.Context, asked string, isWanted func(topic string) bool) (tables []tablestate.Table, _ error) {
+func (s *service) status(ctx context.Context, asked string, may rights) (tables []tablestate.Table, _ error) {
 	heads, journalErr := s.readHeads(ctx)
 	if heads == nil {
 		return nil, journalErr
 	}
-	for _, e := range s.entries(heads, isWanted) {
+	for _, e := range s.entries(heads, func(topic string) bool { return asked == topic || asked == "" && may(kmsg.ACLOperationRead, topic) }) {
+		if e.head != nil && !s.appliesTo(e.head, may) {
+			continue
+		}
 		t := tablestate.Table{Name: plan.NameOf(e.topicName()), Topic: e.topicName(), Mode: config.TableOff}
 		if h := e.head; h != nil {
 			t.ID, t.Location, t.Serial, t.UpdatedAt = h.ID, h.Location(), h.Serial, h.UpdatedAt

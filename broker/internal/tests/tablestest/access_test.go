@@ -3,9 +3,11 @@ package tablestest
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -147,6 +149,41 @@ func TestOnlyReadersLearnOfATable(t *testing.T) {
 		if _, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Drop, Topic: "open", TableID: secret.ID}); err == nil {
 			t.Error("the right on one topic drops the table of another")
 		}
+	})
+}
+
+func TestTheNextOwnerOfANameGetsNoEarlierTable(t *testing.T) {
+	runWithUsers(t, "admin", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "secret")
+		c.wantRows("t", "0:0")
+		wide, old := c.clientOf("wide"), c.head("t")
+		wantSeen := func(when string, want bool) {
+			t.Helper()
+			code, _ := c.call("wide", http.MethodGet, catalog+"namespaces/kafka/tables/t", "")
+			_, list := c.call("wide", http.MethodGet, catalog+"namespaces/kafka/tables", "")
+			_, dropErr := wide.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Drop, Topic: "t", TableID: old.ID, OnlyCheck: true})
+			ways := map[string]bool{"the catalog": code == http.StatusOK, "its list": strings.Contains(list, `"t"`), "drop": dropErr == nil}
+			for _, topic := range []string{"", "t"} {
+				r, err := wide.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Status, Topic: topic})
+				c.must(err)
+				ways["the status of "+cmp.Or(topic, "all")] = strings.Contains(fmt.Sprint(r), old.Folder())
+			}
+			for way, got := range ways {
+				if got != want {
+					t.Errorf("%s, %s has the table: %v", when, way, got)
+				}
+			}
+		}
+		wantSeen("with its topic", true)
+		c.must(c.DeleteTopic(c.ctx(), "t"))
+		wantSeen("without a topic", false)
+		c.createTopic("t", 1)
+		wantSeen("with another topic", false)
+		_, err := c.admin.CreateACLs(c.ctx(), kadm.NewACLs().Allow("User:wide").ResourcePatternType(kadm.ACLPatternLiteral).Clusters().Operations(kadm.OpAlter))
+		c.must(err)
+		pass(time.Second)
+		wantSeen("for an operator", true)
 	})
 }
 

@@ -178,7 +178,7 @@ func CheckOwner(h *plan.Head, s *Source) error {
 	case h == nil || h.TopicID == TopicIDText(s.TopicID):
 		return nil
 	case h.Topic == s.Topic:
-		return blamef(CauseName, "the table %s belongs to an earlier topic of this name; copy what you need of it, and run: moldau tables drop %s", h.Name, h.Topic)
+		return blamef(CauseName, "the table %s belongs to an earlier topic of this name; a user with ALTER on the cluster can copy what is needed of it, and run: moldau tables drop %s", h.Name, h.Topic)
 	}
 	// Leave the other topic out, because the reader may have no right on it.
 	return blamef(CauseName, "the name %s is taken by the table of another topic", h.Name)
