@@ -63,7 +63,13 @@ func (v View) checkRead(q ReadRequest, seg *segment.Segment, p segment.BatchPosi
 	if q.sizeOnly || !q.Check && !seg.NeedsCheck(p.Position, p.Position+n) {
 		return nil
 	}
-	return l.checkSegment(st, st.segmentIndexOf(seg.BaseOffset()), q.From, p.Position+n)
+	found := st.segmentIndexOf(seg.BaseOffset())
+	for i := st.segmentIndexOf(q.From); q.Check && i < found; i++ { // A damaged offset may look like a gap of compaction.
+		if err := l.checkSegment(st, i, q.From, st.maxReadPositionInSegment(i, st.end)); err != nil {
+			return err
+		}
+	}
+	return l.checkSegment(st, found, q.From, p.Position+n)
 }
 
 // checkGap decides whether a reader may pass the offsets [from, to), for which it has found no batch. The

@@ -25,5 +25,6 @@ const (
 	Login            = 0x4d4c // Envelope; package login.
 	HiddenTopics     = 0x4d48 // Metadata; package hiddentopics.
 	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
+	CheckedRead      = 0x4d43 // Fetch; without a value. The broker checks the batches first, also their offsets, which no CRC covers.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

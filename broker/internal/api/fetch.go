@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // serveFetch serves Fetch (1), versions 4 to 18. It returns records of several partitions, and
@@ -64,6 +65,7 @@ type fetchOperation struct {
 	isolation replica.IsolationLevel
 	replicaID int32 // Negative for consumers, otherwise the id of a follower.
 	epoch     int64 // The broker epoch of the follower; -1 if the request has none.
+	mustCheck bool  // See tagged.CheckedRead.
 	maxBytes  int
 	minBytes  int
 	waited    time.Duration // How long the fetch has waited for new records.
@@ -107,6 +109,7 @@ func (f *fetchOperation) isRepair() bool {
 }
 
 func (f *fetchOperation) initFromRequest() {
+	_, f.mustCheck = tagged.Find(&f.req.UnknownTags, tagged.CheckedRead)
 	f.replicaID, f.epoch = f.req.ReplicaID, -1
 	if f.req.Version >= 15 {
 		f.replicaID, f.epoch = f.req.ReplicaState.ID, f.req.ReplicaState.Epoch
@@ -325,7 +328,7 @@ const maxCopiedBytes = 4 << 20
 func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, minOne, again bool) {
 	q := replica.ReadRequest{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
-		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne,
+		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne, Check: f.mustCheck,
 		Isolation:  f.isolation,
 		AnyReplica: !f.isFromFollower() && f.req.Version >= 11,
 		Repair:     f.isRepair(),

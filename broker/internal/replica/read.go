@@ -20,6 +20,8 @@ type ReadRequest struct {
 	// returned whole even if it exceeds the limit.
 	MaxBytes int
 	MinOne   bool
+	// Check is logstore.ReadRequest.Check, for a consumer that keeps what it reads for good.
+	Check bool
 
 	Isolation IsolationLevel
 	// AnyReplica lets a follower serve the read (Fetch version 11 and later).
@@ -213,7 +215,7 @@ func (p *Partition) divergenceOfEmptyFollower(q *ReadRequest, logStart int64) *s
 
 // readLogFor is tiering.Partition.Read for a consumer. A follower gets only what is on disk.
 func (p *Partition) readLogFor(log logstore.View, q *ReadRequest, outOfSync bool) (logstore.BatchSpan, []producer.AbortedTxn, error) {
-	read := logstore.ReadRequest{From: q.Offset, UpTo: q.Isolation.limit(), MaxBytes: q.MaxBytes, MinOne: q.MinOne}
+	read := logstore.ReadRequest{From: q.Offset, UpTo: q.Isolation.limit(), MaxBytes: q.MaxBytes, MinOne: q.MinOne, Check: q.Check}
 	if q.Follower == nil {
 		return p.tiered.Read(log, read)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -32,9 +33,16 @@ type chunk struct {
 
 // fill takes the sound batches at the start of an answer, up to an end. It fails if the first is damaged.
 func (c *chunk) fill(p *kmsg.FetchResponseTopicPartition, end int64) error {
-	batches, err := client.SplitFetched(p, c.from)
+	batches, err := client.SplitFetched(p, math.MinInt64)
 	if errors.Is(err, io.ErrUnexpectedEOF) { // Only the first partition of a response is sure to get a whole batch.
 		return nil
+	}
+	if err := checkOffsets(batches, p.HighWatermark); err != nil {
+		return err
+	}
+	batches = slices.DeleteFunc(batches, func(b client.FetchedBatch) bool { return b.NextOffset() <= c.from })
+	if n := len(batches); n > 1 && batches[n-1].BaseOffset() > batches[n-2].NextOffset() {
+		batches = batches[:n-1] // The next answer shows it with its successor.
 	}
 	for i, b := range batches {
 		if err = b.CheckCRC(); err != nil || c.next >= end {
@@ -47,6 +55,19 @@ func (c *chunk) fill(p *kmsg.FetchResponseTopicPartition, end int64) error {
 	}
 	for _, t := range p.AbortedTransactions {
 		c.aborted = append(c.aborted, outcome.Aborted{Producer: t.ProducerID, First: t.FirstOffset})
+	}
+	return nil
+}
+
+// checkOffsets finds a damaged offset by its neighbors, because the CRC of a batch does not cover it.
+func checkOffsets(batches []client.FetchedBatch, hw int64) error {
+	var next int64
+	for _, b := range batches {
+		if b.BaseOffset() < next || b.NextOffset() > hw {
+			return fmt.Errorf("the leader's copy is damaged: a batch has the offsets %d to %d, behind one that ends at %d, with the high watermark %d",
+				b.BaseOffset(), b.LastOffset(), next-1, hw)
+		}
+		next = b.NextOffset()
 	}
 	return nil
 }

@@ -498,11 +498,11 @@ func (r *rig) serveLog(batches *[]batch.Batch, aborted *[]kmsg.FetchResponseTopi
 	r.On(kmsg.Fetch).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
 		p := kmsg.NewFetchResponseTopicPartition()
 		for _, b := range *batches {
-			if b.NextOffset() > req.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset {
+			if len(p.RecordBatches) > 0 || b.NextOffset() > req.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset {
 				p.RecordBatches = append(p.RecordBatches, b...)
 			}
 		}
-		p.AbortedTransactions = *aborted
+		p.AbortedTransactions, p.HighWatermark = *aborted, 100
 		resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
 		resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}
 		return resp, nil
@@ -571,5 +571,21 @@ func TestNoRecordOfABatchIsPassedInSilence(t *testing.T) {
 		r.fails("partition 0")
 		batches = withLength(sound[batch.HeaderLen]|0x80, 0x80, 0x80, 0x80, 0x10) // Kafka ignores a bit above the 32nd.
 		r.gives("0/0", "0/1", "0/2")
+	})
+}
+
+// A broker that is not Moldau sends a batch with a damaged offset.
+func TestABatchOutOfOrder(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 4)
+		var batches []batch.Batch
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		for _, offsets := range [][]int64{{0, 0, 2, 3}, {0, 3, 2, 3}, {0, 1, 2, 1 << 24}} {
+			batches = nil
+			for _, offset := range offsets {
+				batches = append(batches, newBatch(offset, -1, 1))
+			}
+			r.fails("is damaged")
+		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/table/outcome"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // The export sends its own Fetch requests. The client's consumer does not tell how far it has come in a partition
@@ -204,6 +205,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 		req.IsolationLevel = 0
 	}
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: f.topic, TopicID: f.id}}
+	req.UnknownTags.Set(tagged.CheckedRead, nil) // Other brokers ignore it.
 	asked := map[int32]*cursor{}
 	for _, c := range cursors {
 		p := kmsg.NewFetchRequestTopicPartition()

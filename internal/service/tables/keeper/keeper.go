@@ -80,7 +80,7 @@ type Leader struct{ Partition, Broker, Epoch int32 }
 // Log reads as a consumer with read_committed.
 type Log interface {
 	// Fetch returns batches from an end on. Only the first may exceed maxBytes. If maxBytes is 1, it does not wait for
-	// a tiered record.
+	// a tiered record, and the leader does not check the batch for damage.
 	Fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 const (
@@ -70,6 +71,9 @@ func (send KafkaLog) fetch(ctx context.Context, s *Source, l Leader, from plan.E
 	req.Version, req.ReplicaID, req.SessionEpoch, req.IsolationLevel = 13, -1, -1, 1
 	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, maxBytes, waitMillis
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: s.Topic, TopicID: s.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+	if maxBytes > 1 {
+		req.UnknownTags.Set(tagged.CheckedRead, nil)
+	}
 	answer, err := send(ctx, l.Broker, req)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,54 @@
+package tablestest
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+)
+
+// The CRC of a batch does not cover its offset. The leader must notice the damage, so that another replica takes over.
+func TestBitFlipsInTheOffsetOfABatch(t *testing.T) {
+	const records = 20
+	cases := map[string]struct {
+		settings  string
+		at        int
+		bit       byte
+		endsFirst bool // The batch is the last of its segment.
+	}{
+		"up":        {"", 7, 0x10, false},
+		"down":      {"", 7, 0x08, false},
+		"far":       {"", 4, 0x01, false},
+		"compacted": {"cleanup.policy=compact min.compaction.lag.ms=3600000 segment.ms=60000", 7, 0x08, true},
+	}
+	dir := t.TempDir()
+	runWith(t, testcluster.Config{Nodes: 3, Dir: dir, Settings: parse("default.replication.factor=3")}, func(c *cluster) {
+		for topic, tc := range cases {
+			c.createTopic(topic, 1, "moldau.table=off", tc.settings)
+			for i := range records {
+				if i == 9 && tc.endsFirst {
+					pass(2 * time.Minute)
+				}
+				c.produce(topic, 0, "v")
+			}
+			files, _ := filepath.Glob(filepath.Join(dir, fmt.Sprint("*", c.leader(topic, 0)), topic+"-0", "*.log"))
+			if len(files) != map[bool]int{false: 1, true: 2}[tc.endsFirst] {
+				t.Fatalf("the leader has the segments %v", files)
+			}
+			data, err := os.ReadFile(files[0])
+			c.must(err)
+			data[8*int(12+binary.BigEndian.Uint32(data[8:]))+tc.at] ^= tc.bit
+			c.must(os.WriteFile(files[0], data, 0o600))
+			c.set(topic, "moldau.table=raw")
+			c.wantRows(topic, offsets(0, 0, records))
+			if !strings.Contains(c.log.String(), files[0]) {
+				t.Errorf("%s: no damage is logged", topic)
+			}
+		}
+	})
+}
