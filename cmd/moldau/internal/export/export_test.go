@@ -589,3 +589,19 @@ func TestABatchOutOfOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestEitherBoundaryInACompactedTopicWarns(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		_, err := r.options.Cluster.CreateTopic(r.t.Context(), 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "c")
+		r.must(err)
+		r.WaitForTopic("c")
+		now := Moment{"now", time.Now()}
+		for _, m := range [][2]Moment{{now, {}}, {{}, now}} {
+			r.moveTo(objectstore.NewMem())
+			r.options.Topic, r.options.From, r.options.Until, r.warnings = "c", m[0], m[1], ""
+			if r.gives(); !strings.Contains(r.warnings, "compaction") {
+				r.t.Errorf("%v: the warnings are %q", m, r.warnings)
+			}
+		}
+	})
+}

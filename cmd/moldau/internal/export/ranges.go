@@ -100,8 +100,8 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	if s.Until.Time.After(time.Now()) {
 		warn("--until lies in the future, and the export has only the records that are there now")
 	}
-	if froms != nil && isCompacted(ctx, cl, s.Topic) {
-		warn("compaction may have removed the record at which an earlier export ended, so --from may skip late records; --after does not")
+	if (froms != nil || untils != nil && previous == nil) && isCompacted(ctx, cl, s.Topic) {
+		warn("compaction may have removed the record at which another export has begun or ended, so the two may skip late records, or both have them; a series with --after does not")
 	}
 	return nil
 }
