@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -52,10 +55,15 @@ type TablesAccess struct {
 	// CheckGeneration returns ErrReplaced if a restore has replaced this cluster, or was undone. Any other error
 	// means that it cannot tell.
 	CheckGeneration func(context.Context) error
-	// BackupRetention is the longest retention of the backup. OldestCut returns the time of the oldest cut in its
-	// store, which may be older. It is nil without a backup.
+	// Backup is a digest of moldau.remote.url. It tells a cluster that was restored from a copy of a backup.
+	Backup string
+	// BackupRetention is the longest retention of the backup, or 0 if that is off.
 	BackupRetention time.Duration
-	OldestCut       func(context.Context) (time.Time, error)
+	// OldestCut returns the time of the oldest cut in the store of the backup, or zero if there is none. Cuts stay
+	// when the backup is off. NewestUndone returns the highest generation that was undone, or 0. Both are nil without
+	// moldau.remote.url.
+	OldestCut    func(context.Context) (time.Time, error)
+	NewestUndone func(context.Context) (int32, error)
 }
 
 // ErrReplaced is broker.ErrReplaced.
@@ -147,8 +155,13 @@ func (h *tablesHost) start(context.Context) (err error) {
 		OwnRegistry: (*n.registry.running.Load()).OwnHandler(),
 		Generation:  restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration,
 	}
-	if r := n.Settings.Remote; r.Backup {
-		access.BackupRetention, access.OldestCut = max(r.BackupRetention, r.DailyRetention, r.WeeklyRetention), h.oldestCut
+	r := n.Settings.Remote
+	if r.URL != "" {
+		digest := sha256.Sum256([]byte(r.URL))
+		access.Backup, access.OldestCut, access.NewestUndone = hex.EncodeToString(digest[:8]), h.oldestCut, h.newestUndone
+	}
+	if r.Backup {
+		access.BackupRetention = max(r.BackupRetention, r.DailyRetention, r.WeeklyRetention)
 	}
 	t, err := n.Tables(access)
 	if err == nil {
@@ -186,14 +199,23 @@ func (h *tablesHost) checkGeneration(ctx context.Context) error {
 
 // oldestCut asks the store, because cuts age only while the cluster runs, and the newest consistent one always stays.
 func (h *tablesHost) oldestCut(ctx context.Context) (oldest time.Time, _ error) {
-	oldest = time.Now()
 	l, err := backup.Reader{Store: h.node.remote, Tries: 1}.List(ctx, "")
-	for _, at := range l.Times(oldest) {
-		if at.Before(oldest) {
+	for _, at := range l.Times(time.Now()) {
+		if oldest.IsZero() || at.Before(oldest) {
 			oldest = at
 		}
 	}
 	return oldest, err
+}
+
+func (h *tablesHost) newestUndone(ctx context.Context) (newest int32, _ error) {
+	found, err := h.node.remote.List(ctx, objectstore.UndoneFolder, "", 0)
+	for _, o := range found {
+		if n, err := strconv.ParseInt(strings.TrimPrefix(o.Key, objectstore.UndoneFolder), 10, 32); err == nil {
+			newest = max(newest, int32(n))
+		}
+	}
+	return newest, err
 }
 
 func (h *tablesHost) newFile() (TemporaryFile, error) {

@@ -133,6 +133,9 @@ func (s *service) change(ctx context.Context, q tablestate.Request, may rights) 
 	if h == nil || h.Topic != q.Topic || !s.appliesTo(h, may) {
 		return refusef("the topic %s has no such table", q.Topic)
 	}
+	if q.Action == tablestate.Resume && s.checkAdoption(h) != nil && !may(kmsg.ACLOperationAlter, "") {
+		return refusef("to take a table from another cluster needs the right ALTER on the cluster")
+	}
 	if q.OnlyCheck {
 		return nil
 	}
@@ -231,7 +234,10 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 
 	entries = slices.DeleteFunc(entries, func(e entry) bool { return !isWanted(e.topicName()) })
 	for i, e := range entries {
-		if e.head == nil || e.err != nil {
+		if err := s.checkAdoption(e.head); err != nil || keeper.CauseOf(e.err) == keeper.CauseCopy {
+			entries[i].err = err
+		}
+		if e.head == nil || entries[i].err != nil {
 			continue
 		}
 		if url := s.keeper.DamagedFile(e.head); url != "" {

@@ -166,8 +166,12 @@ func (s *service) startDueJobs() {
 	}
 	for id, h := range heads {
 		c, p := s.mu.chores[id], s.policyLocked(h, reach)
-		if c != nil && (c.isRunning || now.Before(c.retryAt)) {
+		if c != nil && (c.isRunning || now.Before(c.retryAt)) || h.Dropped == nil && s.keeper.CheckAdoption(h) != nil {
 			continue
+		}
+		if undone := s.undone.Load(); undone > s.mu.republished[id] && h.Generation == s.node.Generation && !s.node.IsDrill && s.keepsUp(m, h) {
+			c = cmp.Or(c, new(chore))
+			c.isUnpublished, s.mu.republished[id] = true, undone
 		}
 		publish := c != nil && c.isUnpublished
 		if !publish && (s.node.IsDrill || len(h.Due(now.UnixMilli(), p, s.keeper.Rules)) == 0 || !s.keepsUp(m, h)) {
@@ -206,10 +210,20 @@ func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 		lag, err = s.keeper.Look(ctx, &t.Source, h)
 		return err
 	})
-	if h != nil && h.Diverged != nil {
+	if stop := s.checkAdoption(h); stop != nil {
+		lag.HasWork, err = false, stop
+	} else if h != nil && h.Diverged != nil {
 		lag.HasWork, err = false, keeper.ExplainDivergence(t.Topic)
 	}
 	return lag, err
+}
+
+// checkAdoption is Keeper.CheckAdoption, but a drill has its own reason. h may be nil.
+func (s *service) checkAdoption(h *plan.Head) error {
+	if h == nil || s.node.IsDrill {
+		return nil
+	}
+	return s.keeper.CheckAdoption(h)
 }
 
 func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}) {
@@ -303,7 +317,7 @@ func (s *service) finishLocked(j *job, topic string, err error, wasUnpublished b
 	attrs := []slog.Attr{slog.String("topic", topic), slog.String("cause", string(cause)), slog.Any("err", err)}
 	switch {
 	case j.isLogged || s.life.Err() != nil:
-	case cause == keeper.CauseDiverged || cause == keeper.CauseName:
+	case cause == keeper.CauseDiverged || cause == keeper.CauseName || cause == keeper.CauseCopy:
 		j.isLogged = true
 		s.log.LogAttrs(s.life, slog.LevelError, "a table has stopped", append(attrs, runbook.TableStopped.Attr())...)
 	case time.Since(j.failingSince) >= patience:

@@ -9,6 +9,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,8 @@ type service struct {
 		metadataOffset int64
 		feeds          map[string]*feed  // By topic.
 		chores         map[string]*chore // By the id of the table.
+		// republished has the value of undone for which the hint of a table was stored again.
+		republished map[string]int32
 	}
 	// generation is locked while one job asks the store for all.
 	generation struct {
@@ -76,6 +79,8 @@ type service struct {
 	isReplaced atomic.Bool
 	// oldestCut is in Unix milliseconds. It is 0 until the store of the backup has answered, so nothing is deleted.
 	oldestCut atomic.Int64
+	// undone is the newest later generation that was undone, or 0. It has left its own version-hint.text in each table.
+	undone atomic.Int32
 }
 
 // Start starts the service; see broker.Config.Tables.
@@ -101,10 +106,10 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 		return nil, err
 	}
 	s.life, s.end = context.WithCancel(context.Background())
-	s.mu.metadataOffset, s.mu.chores = -1, map[string]*chore{}
+	s.mu.metadataOffset, s.mu.chores, s.mu.republished = -1, map[string]*chore{}, map[string]int32{}
 	s.journal = newHeadJournal(s.life, node.RegistryAccess)
 	s.keeper = &keeper.Keeper{
-		Store: node.Store, Place: node.Place, Generation: node.Generation, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
+		Store: node.Store, Place: node.Place, Generation: node.Generation, Backup: node.Backup, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
 		FetchSchema: s.schemas.fetch, MayDelete: node.CheckGeneration,
 		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run,
 		NewFile: func() (keeper.File, error) { return node.NewFile() },
@@ -144,7 +149,7 @@ func (s *service) checkMayWrite(ctx context.Context) error {
 	g := &s.generation
 	if g.TryLock() { // An outage of the backup's store must not stop the tables.
 		defer g.Unlock()
-		if time.Since(g.checkedAt) > generationLifetime {
+		if time.Since(g.checkedAt) > generationLifetime || s.isReplaced.Load() && s.undone.Load() > 0 {
 			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 			defer cancel()
 			if err := s.node.CheckGeneration(ctx); err == nil || errors.Is(err, broker.ErrReplaced) {
@@ -159,25 +164,44 @@ func (s *service) checkMayWrite(ctx context.Context) error {
 	return nil
 }
 
-// watchBackup looks for the oldest cut now and then. An old answer only keeps files for longer.
+// watchBackup looks for the oldest cut now and then, and more often for a restore that was undone. An old answer only
+// keeps files for longer.
 func (s *service) watchBackup() {
+	var cutsSeenAt time.Time
+	every := time.Duration(s.keeper.Rules.Grace) * time.Millisecond / 4
 	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
 		if pause = time.Second; len(s.journal.known()) == 0 {
 			continue
 		}
-		pause = time.Duration(s.keeper.Rules.Grace) * time.Millisecond / 4
-		if at, err := s.node.OldestCut(s.life); err == nil { // The backup reports the troubles of its store.
-			s.oldestCut.Store(at.UnixMilli())
+		pause = min(every, generationLifetime)
+		if undone, err := s.node.NewestUndone(s.life); err == nil && undone > s.node.Generation {
+			s.undone.Store(undone)
+		}
+		if time.Since(cutsSeenAt) < every {
+			continue
+		}
+		at, err := s.node.OldestCut(s.life)
+		if err != nil { // The backup reports the troubles of its store.
+			continue
+		}
+		if cutsSeenAt = time.Now(); at.IsZero() && s.node.BackupRetention == 0 {
+			s.oldestCut.Store(noCut)
+		} else {
+			s.oldestCut.Store(cmp.Or(at, cutsSeenAt).UnixMilli())
 		}
 	}
 }
 
+// noCut means that the store has no cut, and gets none.
+const noCut = -1
+
 // backupReach returns how far back a restore can go.
 func (s *service) backupReach() time.Duration {
-	if s.node.OldestCut == nil {
+	oldest := s.oldestCut.Load()
+	if s.node.OldestCut == nil || oldest == noCut {
 		return 0
 	}
-	return max(s.node.BackupRetention, time.Since(time.UnixMilli(s.oldestCut.Load())), time.Millisecond)
+	return max(s.node.BackupRetention, time.Since(time.UnixMilli(oldest)), time.Millisecond)
 }
 
 // A semaphore serves its callers in the order of their arrival.

@@ -38,6 +38,7 @@ type Moment struct {
 	Now        int64 // Unix milliseconds.
 	SnapshotID int64 // Random and positive.
 	Rules      Rules
+	Backup     string // See Head.Backup.
 }
 
 // Create returns a table without rows.
@@ -61,7 +62,7 @@ func (t *Table) begin(m Moment) *draft {
 	content.LastUpdatedMillis = max(m.Now, content.LastUpdatedMillis+1) // Readers refuse times that fall.
 	d := &draft{Commit{Table: Table{t.next(), &content, slices.Clone(t.Manifests)}}, m}
 	d.Version++
-	d.UpdatedAt = m.Now
+	d.UpdatedAt, d.Head.Backup = m.Now, m.Backup
 	return d
 }
 

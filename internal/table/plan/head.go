@@ -29,7 +29,9 @@ type Head struct {
 	// Generation is that of the cluster which has written the head. FirstVersion is its first version, or 0.
 	Generation   int32 `json:"generation,omitzero"`
 	FirstVersion int64 `json:"first_version,omitzero"`
-	UpdatedAt    int64 `json:"updated_at"` // Of the metadata.
+	// Backup stands for the store in which that cluster would see that a restore has replaced it.
+	Backup    string `json:"backup,omitzero"`
+	UpdatedAt int64  `json:"updated_at"` // Of the metadata.
 
 	// Ends lacks the partitions that were never read.
 	Ends     map[int32]End  `json:"ends"`

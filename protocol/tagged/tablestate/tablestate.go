@@ -102,7 +102,7 @@ const (
 // State sums up a table in one word.
 func (t Table) State() string {
 	switch {
-	case t.Cause == "diverged" || t.Cause == "name" || t.Cause == "restore":
+	case t.Cause == "diverged" || t.Cause == "name" || t.Cause == "restore" || t.Cause == "copy":
 		return Stopped
 	case t.Trouble != "":
 		return Waiting

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/service/tables"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 // backedUp is one node with a backup. Its cluster has no testcluster.Cluster.
@@ -160,4 +161,67 @@ func TestTrap22DrillWritesNothing(t *testing.T) {
 			t.Errorf("the drill's table has %q: %v", describeRows(rows), err)
 		}
 	})
+}
+
+// The restored cluster has the backup off. It adds a row to t, or drops t.
+func TestUndoGivesTheOldClusterItsTable(t *testing.T) {
+	for name, drops := range map[string]bool{"a row is added": false, "the table is dropped": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				lake, backup := objectstore.NewMem(), objectstore.NewMem()
+				old, then := startWithHistory(t, lake, backup, time.Minute)
+				old.stop()
+				restored := newBackedUp(t, lake, backup)
+				restored.config.Settings["moldau.backup.enable"] = "false"
+				restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+				restored.fill(1)
+				if restored.wantRows("t", offsets(0, 0, 4)); drops {
+					restored.set("t", "moldau.table=off")
+					restored.ask(tablestate.Drop, restored.head("t"))
+				}
+				pass(10 * time.Second)
+				restored.stop()
+				old.must(restore.Undo(t.Context(), backup, restore.UndoOptions{Generation: 1, Apply: true, DialFunc: restored.net.Dial}, io.Discard))
+				old.start()
+				pass(5 * time.Second) // No mark is due, which would store the hint too.
+				if rows, err := old.currentRows(old.byPath(old.head("t").Location())); len(rows) != 23 {
+					t.Errorf("by its path the table has %d rows: %v", len(rows), err)
+				}
+			})
+		})
+	}
+}
+
+func TestRestoreFromACopyLeavesTheTablesAlone(t *testing.T) {
+	for name, action := range map[string]tablestate.Action{"it drops the table": tablestate.Drop, "it takes the table over": tablestate.Resume} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				lake, backup := objectstore.NewMem(), objectstore.NewMem()
+				old, then := startWithHistory(t, lake, backup, time.Minute)
+				old.stop()
+				keys, puts := lake.Keys(), lake.Count(objectstore.OpPut)
+				clone := newBackedUp(t, lake, backup)
+				clone.config.Settings["moldau.remote.url"] = "s3://copy"
+				clone.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+				clone.fill(1)
+				clone.awaitTrouble("t", "copy")
+				h := clone.head("t")
+				if action == tablestate.Drop {
+					clone.set("t", "moldau.table=off")
+					clone.ask(action, h)
+				}
+				pass(20 * time.Minute)
+				if lake.Count(objectstore.OpPut) != puts || !slices.Equal(lake.Keys(), keys) {
+					t.Error("the clone has changed the store")
+				}
+				if clone.set("t", "moldau.table=raw"); action == tablestate.Resume {
+					clone.ask(action, h)
+				}
+				clone.wantRows("t", offsets(0, 0, 4))
+				if got, _, err := status(t.Context(), clone.admin, "t"); err != nil || got.Trouble != "" || (got.ID == h.ID) != (action == tablestate.Resume) {
+					t.Errorf("the table is %+v, %v", got, err)
+				}
+			})
+		})
+	}
 }

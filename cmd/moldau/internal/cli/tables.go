@@ -386,20 +386,26 @@ func resumeTableCommand(a *app) *cobra.Command {
 		Use: "resume TOPIC", Short: "Let a table go on whose topic has lost records", Args: requireArgs("TOPIC"),
 		Long: "A table stops if an unclean election or a power cut has taken records from its topic that it has as rows. This\n" +
 			"command keeps those rows, and reads on from where the two differ. Some offsets then have two rows. If you want\n" +
-			"exactly what the topic has, drop the table and enable it again. It needs the right ALTER_CONFIGS on the topic.",
+			"exactly what the topic has, drop the table and enable it again. It needs the right ALTER_CONFIGS on the topic.\n\n" +
+			"After a restore with another " + config.RemoteURL + ", it takes the table over from the old cluster, which must be gone.\n" +
+			"That also needs ALTER on the cluster.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				t, err := readTable(ctx, cl, args[0])
 				if err != nil {
 					return err
 				}
-				d := t.head.Diverged
-				if d == nil {
+				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name}
+				switch d := t.head.Diverged; {
+				case t.Cause == string(keeper.CauseCopy):
+					done.What = "this cluster takes its files over; if the cluster of the backup still runs, the two destroy the table"
+				case d != nil:
+					done.What = fmt.Sprintf("partition %d goes on at offset %d, and keeps its rows from there up to %d, so those offsets may get a second row",
+						d.Partition, d.Common.Offset, t.head.Ends[d.Partition].Offset-1)
+				default:
 					fmt.Fprintf(cmd.ErrOrStderr(), "the table %s has not diverged\n", t.Name)
 					return a.printChanges(cmd, f.isGiven())
 				}
-				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name, What: fmt.Sprintf(
-					"partition %d goes on at offset %d, and keeps its rows from there up to %d, so those offsets may get a second row", d.Partition, d.Common.Offset, t.head.Ends[d.Partition].Offset-1)}
 				if !f.isGiven() {
 					return a.preview(cmd, f, a.bootstrap, done)
 				}

@@ -39,7 +39,7 @@ func (k *Keeper) retry(ctx context.Context, call func() error) error {
 func (k *Keeper) now() int64 { return k.Now().UnixMilli() }
 
 func (k *Keeper) moment() plan.Moment {
-	return plan.Moment{Now: k.now(), SnapshotID: int64(k.Random()>>1) | 1, Rules: k.Rules}
+	return plan.Moment{Now: k.now(), SnapshotID: int64(k.Random()>>1) | 1, Rules: k.Rules, Backup: k.Backup}
 }
 
 // head returns the present head of a table, if this broker may change it.
@@ -235,7 +235,24 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	return c.Head, nil
 }
 
+// CheckAdoption returns an error if a table belongs to an older generation with another backup store. A restore fences
+// the old cluster only in its own store, so that one may still use the table, and each would delete the other's files.
+func (k *Keeper) CheckAdoption(h *plan.Head) error {
+	if h.Generation >= k.Generation || h.Backup == k.Backup {
+		return nil
+	}
+	return blamef(CauseCopy, "this cluster was restored with another moldau.remote.url, so the old cluster may still use the table; "+
+		"if that is gone for good, run: moldau tables resume %s; else drop the table here, which deletes no file, and enable it again", h.Topic)
+}
+
 func (k *Keeper) adopt(ctx context.Context, h *plan.Head) (*plan.Commit, error) {
+	if err := k.CheckAdoption(h); err != nil {
+		return nil, err
+	}
+	return k.takeOver(ctx, h)
+}
+
+func (k *Keeper) takeOver(ctx context.Context, h *plan.Head) (*plan.Commit, error) {
 	return k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Adopt(k.Generation, m) })
 }
 
@@ -247,9 +264,16 @@ func toIceberg(s *columns.Schema) iceberg.Schema {
 	return iceberg.Schema{ID: s.ID, JSON: text}
 }
 
-// Resume lets a table go on that has diverged; see plan.Table.Resume.
+// Resume lets a table go on that CheckAdoption refuses, or else one that has diverged; see plan.Table.Resume.
 func (k *Keeper) Resume(ctx context.Context, id string) error {
-	_, err := k.commit(ctx, id, (*plan.Table).Resume)
+	h, err := k.head(ctx, id)
+	switch {
+	case err != nil:
+	case k.CheckAdoption(h) != nil:
+		_, err = k.takeOver(ctx, h)
+	default:
+		_, err = k.commit(ctx, id, (*plan.Table).Resume)
+	}
 	if isRefusal(err) {
 		return nil
 	}

@@ -30,6 +30,7 @@ type Keeper struct {
 	// Place is the URL of the store; see plan.Identity.
 	Place      string
 	Generation int32
+	Backup     string // See plan.Head.Backup.
 	Journal    Journal
 	Log        Log
 	// FetchSchema returns a schema, or an error that wraps serde.ErrNoSchema if there is none for certain.
@@ -122,6 +123,7 @@ const (
 	CauseDiverged Cause = "diverged"
 	CauseName     Cause = "name"    // Another table has the name.
 	CauseRestore  Cause = "restore" // The cluster is a drill, or was replaced by a restored one.
+	CauseCopy     Cause = "copy"    // The cluster was restored with another backup store, and the old one may be alive.
 	CauseSlow     Cause = "slow"    // Nothing has failed, but a job takes very long.
 )
 

@@ -40,6 +40,9 @@ func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result T
 }
 
 func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Policy, result *Tidied) (err error) {
+	if h.Dropped != nil && k.CheckAdoption(h) != nil { // The files belong to another cluster, so only the head goes.
+		return k.replace(ctx, h, h.Emptied(k.now()))
+	}
 	switch c {
 	case plan.AdoptChore:
 		_, err = k.adopt(ctx, h)
