@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,47 +30,91 @@ func (c *cluster) register(subject, avroType string) {
 	})
 }
 
-func TestTableWaitsForTheMirrorOfItsSchemas(t *testing.T) {
+const fromOld = "source=old cluster=a topic=b since=1"
+
+// runWithMirrors has a source that does not answer. report is what the tables hear of the mirror of _schemas.
+func runWithMirrors(t *testing.T, play func(c *cluster, report func(mirrorstate.Partition))) {
 	source := filepath.Join(t.TempDir(), "old")
 	if err := os.WriteFile(source, []byte("bootstrap.servers=127.0.0.1:1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	run(t, 1, "moldau.registry.listener=127.0.0.1:8081 moldau.mirror.sources=old:"+source, func(c *cluster) {
-		var before string
-		link := func(value *string) {
-			r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "_schemas"}
-			r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: config.Mirror, Value: value}}
-			mirrorstate.IfLink.Put(&r.UnknownTags, before)
-			if before = ""; value != nil {
-				before = *value
-			} else {
-				r.Configs[0].Op = kmsg.IncrementalAlterConfigOpDelete
+		var reported atomic.Pointer[mirrorstate.Partition]
+		c.intercept.Store(new(func(_ int32, _ kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+			resp, err := send()
+			if r, ok := resp.(*kmsg.DescribeClusterResponse); ok && reported.Load() != nil {
+				mirrorstate.ReportField.Put(&r.UnknownTags, []mirrorstate.Partition{*reported.Load()})
 			}
-			resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}).RequestWith(c.ctx(), c.admin.Raw)
-			c.must(err)
-			c.must(client.ErrorFromCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
-		}
-		const running = "source=old cluster=a topic=b since=1"
+			return resp, err
+		}))
+		play(c, func(p mirrorstate.Partition) {
+			p.Key = mirrorstate.Key{Topic: "_schemas", SinceMs: 1}
+			reported.Store(&p)
+		})
+	})
+}
+
+// link changes the setting moldau.mirror of a topic. "" is none.
+func (c *cluster) link(topic, before, after string) {
+	c.t.Helper()
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
+	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: config.Mirror, Value: &after}}
+	if mirrorstate.IfLink.Put(&r.UnknownTags, before); after == "" {
+		r.Configs[0].Op, r.Configs[0].Value = kmsg.IncrementalAlterConfigOpDelete, nil
+	}
+	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}).RequestWith(c.ctx(), c.admin.Raw)
+	c.must(err)
+	c.must(client.ErrorFromCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
+}
+
+func TestTableWaitsForTheMirrorOfItsSchemas(t *testing.T) {
+	runWithMirrors(t, func(c *cluster, report func(mirrorstate.Partition)) {
 		c.register("first", "int")
-		link(new(running + " paused"))
+		c.link("_schemas", "", fromOld)
+		report(mirrorstate.Partition{SyncedAgo: time.Hour})
 		c.createTopic("t", 1, "moldau.table=schema")
 		c.produce("t", 0, framed(2, 2))
 		c.awaitTrouble("t", "registry")
-		pass(time.Hour)
-		link(new(running))
-		pass(4 * time.Minute)
+		pass(10 * time.Minute)
 		c.wantRows("t", "")
-		link(new(running + " paused"))
 		c.set("t", "moldau.table=off")
-		link(nil)
+		c.link("_schemas", fromOld, "")
 		c.register("second", "long") // As the mirror would.
-		link(new(running))
+		c.link("_schemas", "", fromOld)
 		c.set("t", "moldau.table=schema")
 		c.wantRows("t", "0:0")
 
-		c.produce("t", 0, framed(7, 2), framed(8, 2), framed(2, 2)) // Garbage holds the table back only once.
-		pass(5 * time.Minute)
-		c.wantRows("t", "0:0 0:1! 0:2! 0:3")
+		report(mirrorstate.Partition{SyncedAgo: 50 * time.Second})
+		c.produce("t", 0, framed(7, 2), framed(8, 2), framed(9, 2), framed(2, 2)) // Garbage holds the table back only once.
+		c.wantRows("t", "0:0 0:1! 0:2! 0:3! 0:4")
+		c.produce("t", 0, framed(10, 2)) // That wait proves nothing for a later record.
+		pass(30 * time.Second)
+		c.wantRows("t", "0:0 0:1! 0:2! 0:3! 0:4")
+	})
+}
+
+func TestMirroredRecordsNeedTheSchemasOfTheirSource(t *testing.T) {
+	runWithMirrors(t, func(c *cluster, report func(mirrorstate.Partition)) {
+		c.register("first", "int")
+		c.createTopic("t", 1, "moldau.table=off")
+		c.produce("t", 0, framed(1, 2))
+		c.link("t", "", fromOld)
+		c.set("t", "moldau.table=schema")
+		wantWait := func(text string) {
+			t.Helper()
+			pass(time.Minute)
+			if trouble := c.awaitTrouble("t", "registry"); !strings.Contains(trouble, text) {
+				t.Errorf("the trouble is %q, want %q", trouble, text)
+			}
+			c.wantRows("t", "")
+		}
+		wantWait("_schemas is not")
+		c.link("_schemas", "", fromOld)
+		wantWait("is not known to agree")
+		report(mirrorstate.Partition{Reason: mirrorstate.Diverged})
+		wantWait("(diverged)")
+		report(mirrorstate.Partition{Proven: true})
+		c.wantRows("t", "0:0")
 	})
 }
 
@@ -107,7 +152,7 @@ func (c *cluster) verifyT() keeper.Report {
 		Log: keeper.KafkaLog(func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
 			return c.admin.Raw.Broker(int(broker)).Request(ctx, req)
 		}),
-		FetchSchema: func(_ context.Context, id schemaid.ID, _ string) (*schema.Schema, error) { return findSchema(id) },
+		FetchSchema: func(_ context.Context, id schemaid.ID, _ keeper.Use) (*schema.Schema, error) { return findSchema(id) },
 	}
 	source := &keeper.Source{Topic: "t", TopicID: m.Topics[0].TopicID, Leaders: []keeper.Leader{{Broker: 1, Epoch: -1}}}
 	settings, err := c.admin.ReadSettings(c.ctx(), client.AnyBroker, []client.Resource{client.TopicResource("t")}, config.CleanupPolicy)

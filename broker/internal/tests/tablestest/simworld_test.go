@@ -199,7 +199,7 @@ type world struct {
 	broker int32
 }
 
-func (w world) fetchSchema(_ context.Context, id schemaid.ID, _ string) (*schema.Schema, error) {
+func (w world) fetchSchema(_ context.Context, id schemaid.ID, _ keeper.Use) (*schema.Schema, error) {
 	if w.travel(); w.now < w.g.registryDownUntil {
 		return nil, errFault
 	}

@@ -80,10 +80,10 @@ func (a *app) verifyTable(ctx context.Context, cmd *cobra.Command, cl *client.Cl
 		Log: keeper.KafkaLog(func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
 			return cl.Raw.Broker(int(broker)).Request(ctx, req)
 		}),
-		FetchSchema: func(ctx context.Context, id schemaid.ID, topic string) (*schema.Schema, error) {
+		FetchSchema: func(ctx context.Context, id schemaid.ID, by keeper.Use) (*schema.Schema, error) {
 			ctx, cancel := context.WithTimeout(ctx, a.timeout)
 			defer cancel()
-			return serde.FetchSchema(ctx, registry, id, topic+"-value")
+			return serde.FetchSchema(ctx, registry, id, by.Topic+"-value")
 		},
 	}
 	bar := newProgressBar(cmd.ErrOrStderr())

@@ -224,6 +224,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	case c.target < 0:
 		c.target = f.Stable
 	}
+	a.rows.use = Use{Topic: a.source.Topic, TopicID: a.source.TopicID, Partition: c.Partition, Stable: f.Stable}
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	defer func(from int64) { // The job may stop at any record.
 		c.To.Open = outcome.Advance(c.To.Open, from, c.To.Offset, f.Batches, f.Aborted)

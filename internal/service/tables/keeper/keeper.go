@@ -34,7 +34,7 @@ type Keeper struct {
 	Journal    Journal
 	Log        Log
 	// FetchSchema returns a schema, or an error that wraps serde.ErrNoSchema if there is none for certain.
-	FetchSchema func(ctx context.Context, id schemaid.ID, topic string) (*schema.Schema, error)
+	FetchSchema func(ctx context.Context, id schemaid.ID, by Use) (*schema.Schema, error)
 	// MayDelete returns an error unless it is certain that no later generation of the cluster uses the tables.
 	MayDelete func(context.Context) error
 
@@ -52,6 +52,15 @@ type Keeper struct {
 
 	// damaged has the URLs of data files that a merge could not read, with the time.
 	damaged sync.Map
+}
+
+// A Use is the record that names a schema.
+type Use struct {
+	Topic string
+	// Stable is 0 unless the row goes into a table. All offsets below it were there before the call.
+	TopicID        [16]byte
+	Partition      int32
+	Offset, Stable int64
 }
 
 // Journal has the heads of all tables.

@@ -88,7 +88,7 @@ func (r *record) set(it *batch.RecordIterator) *record {
 // rowMaker turns records into the rows of a batch.
 type rowMaker struct {
 	keeper    *Keeper
-	topic     string
+	use       Use
 	converter *columns.Converter
 	batch     *columns.Batch
 	hasWaited bool // The last row has needed the registry or a commit.
@@ -97,7 +97,7 @@ type rowMaker struct {
 }
 
 func (k *Keeper) newRowMaker(topic string, mode columns.Mode, s *columns.Schema) *rowMaker {
-	m := &rowMaker{keeper: k, topic: topic, converter: columns.NewConverter(mode), batch: columns.NewBatch(s)}
+	m := &rowMaker{keeper: k, use: Use{Topic: topic}, converter: columns.NewConverter(mode), batch: columns.NewBatch(s)}
 	m.widen = func(_ context.Context, wider *columns.Schema) error { return m.batch.Widen(wider) }
 	return m
 }
@@ -123,7 +123,8 @@ func (m *rowMaker) add(ctx context.Context, r *record) error {
 			}
 			continue
 		}
-		switch s, err := m.keeper.FetchSchema(ctx, need.ID, m.topic); {
+		m.use.Offset = r.Offset
+		switch s, err := m.keeper.FetchSchema(ctx, need.ID, m.use); {
 		case errors.Is(err, serde.ErrNoSchema):
 			m.converter.Reject(need.ID, err.Error())
 		case err != nil:
