@@ -12,19 +12,21 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
-// The CRC of a batch does not cover its offset. The leader must notice the damage, so that another replica takes over.
-func TestBitFlipsInTheOffsetOfABatch(t *testing.T) {
+// The CRC of a batch does not cover its offset and its epoch. The leader must notice the damage, so that another replica takes over.
+func TestBitFlipsInTheHeaderOfABatch(t *testing.T) {
 	const records = 20
 	cases := map[string]struct {
 		settings  string
-		at        int
+		batch, at int
 		bit       byte
 		endsFirst bool // The batch is the last of its segment.
 	}{
-		"up":        {"", 7, 0x10, false},
-		"down":      {"", 7, 0x08, false},
-		"far":       {"", 4, 0x01, false},
-		"compacted": {"cleanup.policy=compact min.compaction.lag.ms=3600000 segment.ms=60000", 7, 0x08, true},
+		"last":      {"", 19, 7, 0x20, false},
+		"epoch":     {"", 19, 14, 0x01, false},
+		"up":        {"", 8, 7, 0x10, false},
+		"down":      {"", 8, 7, 0x08, false},
+		"far":       {"", 8, 4, 0x01, false},
+		"compacted": {"cleanup.policy=compact min.compaction.lag.ms=3600000 segment.ms=60000", 8, 7, 0x08, true},
 	}
 	dir := t.TempDir()
 	runWith(t, testcluster.Config{Nodes: 3, Dir: dir, Settings: parse("default.replication.factor=3")}, func(c *cluster) {
@@ -42,10 +44,12 @@ func TestBitFlipsInTheOffsetOfABatch(t *testing.T) {
 			}
 			data, err := os.ReadFile(files[0])
 			c.must(err)
-			data[8*int(12+binary.BigEndian.Uint32(data[8:]))+tc.at] ^= tc.bit
+			data[tc.batch*int(12+binary.BigEndian.Uint32(data[8:]))+tc.at] ^= tc.bit
 			c.must(os.WriteFile(files[0], data, 0o600))
 			c.set(topic, "moldau.table=raw")
 			c.wantRows(topic, offsets(0, 0, records))
+			c.produce(topic, 0, "v")
+			c.wantRows(topic, offsets(0, 0, records+1))
 			if !strings.Contains(c.log.String(), files[0]) {
 				t.Errorf("%s: no damage is logged", topic)
 			}
