@@ -80,6 +80,7 @@ func ChooseMerge(entries []iceberg.Entry, isDamaged func(url string) bool, now i
 			bytes += all[0].file.Bytes
 			if isFull = isFull || bytes > r.FileBytes; !isFull {
 				files, result.Level = append(files, all[0].file), max(result.Level, all[0].Level+1)
+				result.Span = max(result.Span, all[0].Born+all[0].Span-result.Born)
 			}
 		}
 		if g := group(first); len(files) > 1 && (isFull || g < 0 || len(files) >= r.FanIn[min(g, len(r.FanIn)-1)]) {
@@ -237,7 +238,8 @@ func newestRow(f iceberg.DataFile) (millis int64) {
 		millis = int64(binary.LittleEndian.Uint64(c.Upper)) / 1000
 	}
 	if len(c.Upper) != 8 || c.Nulls > 0 {
-		millis = max(millis, originOf(f.Path).Born)
+		o := originOf(f.Path)
+		millis = max(millis, o.Born+o.Span)
 	}
 	return max(millis, 1)
 }

@@ -11,7 +11,7 @@ import (
 
 // The files of a table, below its folder:
 //
-//	data/STAMP-LEVEL-BORN-HASH.parquet
+//	data/STAMP-LEVEL-BORN-SPAN-HASH.parquet
 //	metadata/STAMP-HASH.KIND
 //	metadata/vN.metadata.json, metadata/version-hint.text    copies for readers without a catalog; we never read them
 //
@@ -43,7 +43,7 @@ func (s Stamp) String() string { return fmt.Sprintf("%04d-%012d", s.Generation, 
 // StampOf returns the stamp of a key or a URL. ok is false for a name that this package has not made.
 func StampOf(key string) (s Stamp, ok bool) {
 	parts := strings.Split(path.Base(key), "-")
-	if len(parts) != 3 && len(parts) != 5 || len(hashOf(key)) != 2*hashBytes {
+	if len(parts) != 3 && len(parts) != 6 || len(hashOf(key)) != 2*hashBytes {
 		return s, false
 	}
 	generation, err1 := strconv.ParseUint(parts[0], 10, 31)
@@ -65,17 +65,19 @@ func HasHash(key string, sum [sha256.Size]byte) bool {
 type Origin struct {
 	Level int   // How often they were merged.
 	Born  int64 // When the oldest came into the table.
+	Span  int64 // How much later the newest came.
 }
 
 // DataKey returns the key for a Parquet file with this SHA-256.
 func (h *Head) DataKey(o Origin, sum [sha256.Size]byte) string {
-	return fmt.Sprintf("%s/data/%v-%d-%d-%x.parquet", h.Folder(), h.Stamp(), o.Level, max(o.Born, 0), sum[:hashBytes])
+	return fmt.Sprintf("%s/data/%v-%d-%d-%d-%x.parquet", h.Folder(), h.Stamp(), o.Level, max(o.Born, 0), o.Span, sum[:hashBytes])
 }
 
 func originOf(key string) (o Origin) {
-	if parts := strings.Split(path.Base(key), "-"); len(parts) == 5 { // The hash has proved the name, so its numbers are numbers.
+	if parts := strings.Split(path.Base(key), "-"); len(parts) == 6 { // The hash has proved the name, so its numbers are numbers.
 		o.Level, _ = strconv.Atoi(parts[2])
 		o.Born, _ = strconv.ParseInt(parts[3], 10, 64)
+		o.Span, _ = strconv.ParseInt(parts[4], 10, 64)
 	}
 	return o
 }

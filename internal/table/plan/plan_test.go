@@ -99,7 +99,7 @@ func TestChooseMerge(t *testing.T) {
 	h := newTable().Head
 	files := func(count, level int, bytes int64) (entries []iceberg.Entry) {
 		for i := range count {
-			entries = append(entries, iceberg.Entry{File: newFile(h, Origin{level, day + int64(i)}, bytes)})
+			entries = append(entries, iceberg.Entry{File: newFile(h, Origin{Level: level, Born: day + int64(i)}, bytes)})
 		}
 		return entries
 	}
@@ -201,5 +201,16 @@ func TestHeadComesBack(t *testing.T) {
 		if _, err := DecodeHead([]byte(strings.ReplaceAll(string(h.Encode()), old, forged))); err == nil {
 			t.Errorf("%s is accepted", forged)
 		}
+	}
+}
+
+func TestRowsWithoutATimeCountFromTheirOwnCommit(t *testing.T) {
+	h, rules := newTable().Head, Rules{FileBytes: 100, FanIn: []int{2}}
+	_, origin := ChooseMerge([]iceberg.Entry{
+		{File: newFile(h, Origin{Born: day, Span: 3 * day}, 1)}, {File: newFile(h, Origin{Born: 2 * day}, 1)},
+	}, neverDamaged, 5*day, noRetention, rules)
+	merged, p := newFile(h, origin, 2), Policy{Retention: day}
+	if p.IsExpired(merged, 5*day) || !p.IsExpired(merged, 5*day+1) {
+		t.Errorf("%s does not expire a day after its newest row", merged.Path)
 	}
 }
