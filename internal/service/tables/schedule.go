@@ -53,10 +53,13 @@ func (s *service) readTopic(m broker.Metadata, name string) *topic {
 
 func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) (keeper.Source, bool) {
 	t, ok := m.Topic(name)
-	source := keeper.Source{Topic: name, TopicID: t.ID, Partitions: int32(len(t.Partitions)), Mode: mode, MetadataOffset: m.Offset()}
+	source := keeper.Source{Topic: name, TopicID: t.ID, Mode: mode, MetadataOffset: m.Offset()}
 	for i, l := range t.Partitions {
-		if l.Broker == s.node.NodeID {
-			source.Leaders = append(source.Leaders, keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch})
+		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch}); {
+		case l.Broker == s.node.NodeID:
+			source.Leaders = append(source.Leaders, leader)
+		case l.Broker >= 0:
+			source.Others = append(source.Others, leader)
 		}
 	}
 	return source, ok

@@ -41,10 +41,10 @@ type Moment struct {
 	Backup     string // See Head.Backup.
 }
 
-// Create returns a table without rows.
-func Create(id Identity, generation int32, schema iceberg.Schema, lastColumnID int32, m Moment) *Commit {
+// Create returns a table without rows, which begins at some ends.
+func Create(id Identity, generation int32, ends map[int32]End, schema iceberg.Schema, lastColumnID int32, m Moment) *Commit {
 	t := Table{
-		Head:    &Head{Format: format, Identity: id, Generation: generation, Ends: map[int32]End{}, MarkedAt: m.Now},
+		Head:    &Head{Format: format, Identity: id, Generation: generation, Ends: ends, MarkedAt: m.Now},
 		Content: &iceberg.Metadata{UUID: id.ID, Location: id.Location(), LastColumnID: lastColumnID, Schemas: []iceberg.Schema{schema}},
 	}
 	return t.begin(m).finish()
@@ -98,12 +98,6 @@ type Range struct {
 	To   End
 	// Gaps lie between the two. They need only Start and End.
 	Gaps []Gap
-}
-
-// BeginsAtFirstRecord reports whether the records that a partition has deleted so far are no gap.
-func (h *Head) BeginsAtFirstRecord(partition int32) bool {
-	_, wasRead := h.Ends[partition]
-	return !wasRead && partition < h.Partitions
 }
 
 // CheckAppend returns the error of Append, without the metadata.

@@ -33,7 +33,7 @@ type Head struct {
 	Backup    string `json:"backup,omitzero"`
 	UpdatedAt int64  `json:"updated_at"` // Of the metadata.
 
-	// Ends lacks the partitions that were never read.
+	// Ends lacks the partitions that were never seen. They begin at offset 0.
 	Ends     map[int32]End  `json:"ends"`
 	Modes    []columns.Mode `json:"modes,omitempty"` // With which rows were made.
 	Totals   Totals         `json:"totals"`
@@ -60,8 +60,6 @@ type Identity struct {
 	Name    string `json:"name"`
 	Topic   string `json:"topic"`
 	TopicID string `json:"topic_id"`
-	// Partitions is how many the topic had at first. These begin at their first record, and later ones at offset 0.
-	Partitions int32 `json:"partitions"`
 	// Place is the URL of the store, without parameters and without a slash at its end.
 	Place string `json:"place"`
 }

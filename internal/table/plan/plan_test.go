@@ -21,8 +21,8 @@ var noRetention = Policy{Retention: -1}
 func at(now int64) Moment { return Moment{Now: now, SnapshotID: 1<<62 + now, Rules: DefaultRules()} }
 
 func newTable() *Table {
-	id := Identity{ID: "0123abcd-0000-4000-8000-000000000000", Name: "orders", Topic: "orders", Partitions: 3, Place: "s3://a-bucket/with/a/prefix"}
-	return &Create(id, 0, iceberg.Schema{JSON: []byte(`{"schema-id":0}`)}, 1, at(0)).Table
+	id := Identity{ID: "0123abcd-0000-4000-8000-000000000000", Name: "orders", Topic: "orders", Place: "s3://a-bucket/with/a/prefix"}
+	return &Create(id, 0, map[int32]End{}, iceberg.Schema{JSON: []byte(`{"schema-id":0}`)}, 1, at(0)).Table
 }
 
 func newFile(h *Head, o Origin, bytes int64) iceberg.DataFile {

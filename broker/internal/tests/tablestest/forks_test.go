@@ -301,3 +301,31 @@ func TestEpochThatCompactionHasEmptiedIsNoFork(t *testing.T) {
 		c.wantRows("t", "0:0 0:1 0:3 0:4")
 	})
 }
+
+func TestGapInAPartitionThatWasNeverRead(t *testing.T) {
+	run(t, 2, "", func(c *cluster) {
+		c.createTopic("t", 2, "moldau.table=off")
+		late := c.leader("t", 1)
+		if late == c.leader("t", 0) {
+			t.Fatal("one node leads both partitions")
+		}
+		c.produce("t", 1, "before the table")
+		c.deleteRecords("t", 1, 1)
+		c.intercept.Store(new(func(node int32, _ kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+			if int(node) == late {
+				return nil, errFault
+			}
+			return send()
+		}))
+		c.set("t", "moldau.table=raw")
+		c.produce("t", 0, "a")
+		pass(time.Minute)
+		c.produce("t", 1, "missed", "b")
+		c.deleteRecords("t", 1, 2)
+		c.intercept.Store(nil)
+		c.wantRows("t", "0:0 1:2")
+		if g := c.head("t").Gaps; len(g) != 1 || g[0].Partition != 1 || g[0].Start != 1 || g[0].End != 2 {
+			t.Errorf("the gaps are %+v", g)
+		}
+	})
+}

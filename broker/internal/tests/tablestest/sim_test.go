@@ -139,7 +139,7 @@ func (s *sim) runFor(millis int64) {
 
 // newKeeper returns the keeper of a broker for one actor.
 func (a *actor) newKeeper(g *generation, broker int32) *keeper.Keeper {
-	w := world{a, g, broker}
+	w := world{a, g}
 	return &keeper.Keeper{
 		Store: w, Journal: w, Log: w, FetchSchema: w.fetchSchema, Place: place, Generation: g.number, Rules: simRules(), GroupBytes: 3000,
 		MayDelete: func(context.Context) error {
@@ -186,10 +186,14 @@ func (s *sim) startBroker(g *generation, broker int32) {
 }
 
 func (g *generation) source(broker int32) *keeper.Source {
-	s := &keeper.Source{Topic: "t", TopicID: [16]byte{1}, Partitions: partitions, Mode: columns.ModeSchema}
-	for p, l := range g.leads[broker] {
-		if l != nil {
-			s.Leaders = append(s.Leaders, keeper.Leader{Partition: int32(p), Broker: broker, Epoch: l.epoch})
+	s := &keeper.Source{Topic: "t", TopicID: [16]byte{1}, Mode: columns.ModeSchema}
+	for b, logs := range g.leads {
+		for p, l := range logs {
+			if l != nil && int32(b) == broker {
+				s.Leaders = append(s.Leaders, keeper.Leader{Partition: int32(p), Broker: broker, Epoch: l.epoch})
+			} else if l == g.logs[p] && g.leads[broker][p] == nil {
+				s.Others = append(s.Others, keeper.Leader{Partition: int32(p), Broker: int32(b), Epoch: l.epoch})
+			}
 		}
 	}
 	return s

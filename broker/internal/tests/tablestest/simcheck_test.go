@@ -278,8 +278,12 @@ func (s *sim) checkRows(old, next *plan.Head, before, m *model) {
 	})
 	maps.DeleteFunc(left, func(_ columns.Row, n int) bool { return n == 0 })
 	for p := range int32(partitions) {
-		if next.Ends[p].Offset > old.Ends[p].Offset {
+		switch end := next.Ends[p].Offset; {
+		case end <= old.Ends[p].Offset:
+		case before.metadata != nil:
 			s.checkRange(d, old, next, p, m, left)
+		case !slices.ContainsFunc(s.lineages[p], func(l *lineage) bool { return l.start >= end }):
+			s.failf("T1", "the table begins behind the first record of partition %d", p)
 		}
 	}
 	for row := range left {
@@ -322,7 +326,7 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 					found, read = append(found, r), append(read, readRecord{r.Offset, b})
 				case r.Offset >= l.start:
 					isShort = true
-				case !isInGap(r.Offset) && (!old.BeginsAtFirstRecord(p) || len(found) > 0):
+				case !isInGap(r.Offset):
 					hasSilentGap = true
 				}
 			}

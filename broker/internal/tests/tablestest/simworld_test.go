@@ -195,8 +195,7 @@ func (s *sim) produce(g *generation) {
 // world is all that one actor of a broker can call.
 type world struct {
 	*actor
-	g      *generation
-	broker int32
+	g *generation
 }
 
 func (w world) fetchSchema(_ context.Context, id schemaid.ID, _ keeper.Use) (*schema.Schema, error) {
@@ -209,7 +208,7 @@ func (w world) fetchSchema(_ context.Context, id schemaid.ID, _ keeper.Use) (*sc
 // Fetch implements keeper.Log, with Kafka's rules for epochs.
 func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, from plan.End, _ int32) (f keeper.Fetched, _ error) {
 	w.travel()
-	l := w.g.leads[w.broker][leader.Partition]
+	l := w.g.leads[leader.Broker][leader.Partition]
 	if l == nil || l.epoch != leader.Epoch || w.sometimes(100, "a failed fetch") {
 		return f, errFault
 	}

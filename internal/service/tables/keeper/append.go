@@ -59,7 +59,6 @@ type cursor struct {
 	Leader
 	plan.Range
 
-	mayJump      bool  // The log may begin later without a gap.
 	target       int64 // The last stable offset of the first answer, or -1 before it.
 	emptyFetches int
 	isDone       bool
@@ -67,7 +66,7 @@ type cursor struct {
 }
 
 func newCursor(h *plan.Head, l Leader) *cursor {
-	c := &cursor{Leader: l, Range: plan.Range{To: plan.End{Epoch: -1}}, target: -1, mayJump: h == nil || h.BeginsAtFirstRecord(l.Partition)}
+	c := &cursor{Leader: l, Range: plan.Range{To: plan.End{Epoch: -1}}, target: -1}
 	if h != nil {
 		if end, ok := h.Ends[l.Partition]; ok {
 			c.From, c.To = &end, end
@@ -86,7 +85,7 @@ func (c *cursor) explain(err error) error {
 
 // advance moves the end to an offset in a batch of this epoch, or to its end.
 func (c *cursor) advance(offset int64, epoch int32) {
-	c.To, c.mayJump = c.To.Advance(offset, epoch), false
+	c.To = c.To.Advance(offset, epoch)
 }
 
 // Appended is the result of Append.
@@ -216,9 +215,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		c.fork, c.isDone = f.Fork, true
 		return nil
 	case f.Start > c.To.Offset:
-		if !c.mayJump {
-			c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
-		}
+		c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
 		c.To = c.To.Skip(f.Start)
 		return nil
 	case c.target < 0:

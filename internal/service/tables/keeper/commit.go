@@ -5,7 +5,10 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
@@ -208,14 +211,14 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	a, b := k.Random(), k.Random()
 	id := plan.Identity{
 		ID:   fmt.Sprintf("%08x-%04x-4%03x-8%03x-%012x", a>>32, a>>16&0xffff, a&0xfff, b>>52, b&(1<<48-1)),
-		Name: plan.NameOf(s.Topic), Topic: s.Topic, TopicID: TopicIDText(s.TopicID), Partitions: s.Partitions, Place: k.Place,
+		Name: plan.NameOf(s.Topic), Topic: s.Topic, TopicID: TopicIDText(s.TopicID), Place: k.Place,
 	}
 	check := func(heads plan.Heads) error { return heads.CheckCreate(id, s.MetadataOffset) }
 	if err := check(heads); err != nil {
 		return nil, err
 	}
 	first := columns.NewSchema(s.Mode)
-	c := plan.Create(id, k.Generation, toIceberg(first), first.LastColumnID(), k.moment())
+	c := plan.Create(id, k.Generation, k.findStarts(ctx, s), toIceberg(first), first.LastColumnID(), k.moment())
 	if err := k.put(ctx, c.Objects); err != nil {
 		return nil, err
 	}
@@ -233,6 +236,25 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 		return nil, Blame(CauseJournal, err)
 	}
 	return c.Head, nil
+}
+
+// findStarts returns the ends of a new table. What a partition deletes from now on is a gap, however late its own leader
+// reads it. If a leader does not answer, all that it has ever deleted counts as one.
+func (k *Keeper) findStarts(ctx context.Context, s *Source) map[int32]plan.End {
+	ends, isSilent := map[int32]plan.End{}, map[int32]bool{}
+	for _, l := range slices.Concat(s.Leaders, s.Others) {
+		if isSilent[l.Broker] {
+			continue
+		}
+		first := plan.End{Epoch: -1, ReadEpoch: l.Epoch}
+		f, err := k.Log.Fetch(ctx, s, l, first, 1)
+		if _, isAnswer := errors.AsType[*kerr.Error](err); err != nil {
+			isSilent[l.Broker] = !isAnswer
+		} else if f.Start > 0 {
+			ends[l.Partition] = first.Skip(f.Start)
+		}
+	}
+	return ends
 }
 
 // CheckAdoption returns an error if a table belongs to an older generation with another backup store. A restore fences

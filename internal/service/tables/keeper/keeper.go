@@ -74,12 +74,11 @@ type Journal interface {
 
 // Source is a topic that has a table, as a broker sees it.
 type Source struct {
-	Topic      string
-	TopicID    [16]byte
-	Partitions int32
-	Mode       columns.Mode
-	// Leaders has the partitions to read.
-	Leaders []Leader
+	Topic   string
+	TopicID [16]byte
+	Mode    columns.Mode
+	// Leaders has the partitions to read, and Others those that other brokers lead.
+	Leaders, Others []Leader
 	// MetadataOffset is that of the cluster's metadata from which all this comes.
 	MetadataOffset int64
 }
