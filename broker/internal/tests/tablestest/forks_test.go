@@ -329,3 +329,27 @@ func TestGapInAPartitionThatWasNeverRead(t *testing.T) {
 		}
 	})
 }
+
+// The overruled replica leads again, and has compacted its own records at the offsets of the lost rows.
+func TestForkThatCompactionHides(t *testing.T) {
+	run(t, 3, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
+		first, second := c.createUncleanTopic("moldau.table=raw cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0")
+		c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Key: []byte("kept"), Value: []byte("a")}}))
+		c.wantRows("t", "0:0")
+		c.set("t", "moldau.table=off")
+		c.must(c.Stop(second))
+		c.produce("t", 0, "unread", "unread")
+		c.handOver(first, second)
+		c.set("t", "moldau.table=raw")
+		c.produce("t", 0, "lost")
+		c.awaitRowCount(2)
+		c.set("t", "moldau.table=off")
+		c.handOver(second, first)
+		for range 3 {
+			pass(20 * time.Second)
+			c.produce("t", 0, "a")
+		}
+		pass(time.Minute)
+		c.resumeAt(1)
+	})
+}

@@ -59,10 +59,11 @@ func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end 
 }
 
 // fetchOverHoles is Log.Fetch, but without the forks that are only holes. A replica learns the epochs from the batches
-// that it copies, so it lacks those that compaction had emptied before.
+// that it copies, so it lacks those that compaction had emptied before. A replica that an unclean election has overruled
+// looks the same once it has compacted its own records, so where that can happen, each hole counts as a fork.
 func (k *Keeper) fetchOverHoles(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
 	f, err := k.Log.Fetch(ctx, s, l, from, maxBytes)
-	if err != nil || f.Fork == nil || f.Fork.End < from.Offset {
+	if err != nil || f.Fork == nil || f.Fork.End < from.Offset || s.IsUnclean {
 		return f, err
 	}
 	shared, next, err := k.findShared(ctx, s, l, from, f.Fork)

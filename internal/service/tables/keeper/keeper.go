@@ -79,6 +79,8 @@ type Source struct {
 	Mode    columns.Mode
 	// Leaders has the partitions to read, and Others those that other brokers lead.
 	Leaders, Others []Leader
+	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.
+	IsUnclean bool
 	// MetadataOffset is that of the cluster's metadata from which all this comes.
 	MetadataOffset int64
 }
