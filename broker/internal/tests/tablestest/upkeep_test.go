@@ -99,6 +99,7 @@ func TestPartitionsAreAdded(t *testing.T) {
 		c.wantRows("t", "0:0 1:0 2:0")
 		_, err := c.admin.CreatePartitions(c.ctx(), 1, "t")
 		c.must(err)
+		pass(time.Second) // The producer may ask any node, so all must know the partition.
 		c.leader("t", 3)
 		c.produce("t", 3, "a")
 		c.wantRows("t", "0:0 1:0 2:0 3:0")
