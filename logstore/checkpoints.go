@@ -150,6 +150,13 @@ func (s *Store) writeOffsetCheckpoints() error {
 	return s.writeRecoveryPointsLocked()
 }
 
+// SaveStartOffsets makes the log start offsets durable. Maintenance does that only at Options.PointsInterval.
+func (s *Store) SaveStartOffsets() error {
+	s.pointsFile.Lock()
+	defer s.pointsFile.Unlock()
+	return s.writeStartOffsetsLocked()
+}
+
 // writeStartOffsetsLocked writes the checkpoint of log start offsets. Unlike Kafka, it also writes a
 // start offset that equals the base offset of the log's first segment. Deleted segments may reappear
 // after a power failure, and the stored start offset then keeps their records hidden.

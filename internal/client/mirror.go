@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 // ErrNoMirrors means that the brokers do not know mirrors.
 var ErrNoMirrors = errors.New("the cluster runs Apache Kafka or a Moldau without mirrors")
 
-// MirrorError is the refusal of a command by the coordinator of mirrors.
+// MirrorError is the refusal of a command by the coordinator of mirrors, or the failure of a broker that it has asked.
 type MirrorError struct {
 	Text     string
 	NotFound bool // The command names a source or a topic that does not exist.
@@ -51,6 +52,25 @@ func (cl *Client) Mirror(ctx context.Context, c mirrorstate.Command) (mirrorstat
 type patientRequest struct{ *kmsg.DescribeClusterRequest }
 
 func (patientRequest) Timeout() int32 { return int32(mirrorstate.MaxCommandTime.Milliseconds()) }
+
+// AskMirrorLeader sends a question of the coordinator of mirrors to a broker. It waits as long as SendToBroker does, or for
+// patience if that is not 0. The error is a *MirrorError if the broker has answered with one.
+func (cl *Client) AskMirrorLeader(ctx context.Context, id int32, ask mirrorstate.Ask, patience time.Duration) ([]mirrorstate.Partition, error) {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(patience, brokerPatience))
+	defer cancel()
+	req := kmsg.NewPtrDescribeClusterRequest()
+	mirrorstate.AskField.Put(&req.UnknownTags, ask)
+	answer, err := cl.Raw.Broker(int(id)).RetriableRequest(ctx, patientRequest{req})
+	if err != nil {
+		return nil, fmt.Errorf("broker %d: %w", id, err)
+	}
+	resp := answer.(*kmsg.DescribeClusterResponse)
+	if resp.ErrorCode != 0 {
+		return nil, &MirrorError{Text: fmt.Sprintf("broker %d: %s", id, *cmp.Or(resp.ErrorMessage, new("it has failed")))}
+	}
+	partitions, _ := mirrorstate.ReportField.Get(&resp.UnknownTags)
+	return partitions, nil
+}
 
 func (cl *Client) askMirrorCoordinator(ctx context.Context, to int32, c mirrorstate.Command) (mirrorstate.Reply, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()

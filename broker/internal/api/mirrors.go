@@ -14,14 +14,17 @@ import (
 
 // Mirrors is this broker's part of the mirrors. Package mirrorstate describes the messages.
 type Mirrors interface {
-	Report(mirrorstate.Ask) []mirrorstate.Partition
+	Answer(context.Context, mirrorstate.Ask) ([]mirrorstate.Partition, error)
 	Serve(context.Context, mirrorstate.Command) mirrorstate.Reply
 }
 
 // serveMirrorFields answers the tagged fields of DescribeCluster that concern mirrors.
 func (e *HandlerEnv) serveMirrorFields(ctx context.Context, c *rpc.Conn, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 	if ask, ok := mirrorstate.AskField.Get(&req.UnknownTags); ok && e.Mirrors != nil && e.mayAccessCluster(c, kmsg.ACLOperationClusterAction) {
-		mirrorstate.ReportField.Put(&resp.UnknownTags, e.Mirrors.Report(ask))
+		reports, err := e.Mirrors.Answer(ctx, ask)
+		if mirrorstate.ReportField.Put(&resp.UnknownTags, reports); err != nil {
+			resp.ErrorCode, resp.ErrorMessage = kerr.KafkaStorageError.Code, new(err.Error())
+		}
 	}
 	command, ok := mirrorstate.CommandField.Get(&req.UnknownTags)
 	if !ok {

@@ -103,7 +103,6 @@ func (r *mirrorRole) create(context.Context) error {
 		return err
 	}
 	o := mirror.Options{NodeID: n.Settings.NodeID, Login: service.Login, MaxResponseBytes: max(n.Settings.Network.MaxRequestBytes, minMirrorResponseBytes), Logger: n.Logger}
-	o.Flush = func() { n.broker.replicas.FlushMirrors() }
 	for _, source := range sources {
 		o.Sources = append(o.Sources, source.Name)
 	}
@@ -113,6 +112,19 @@ func (r *mirrorRole) create(context.Context) error {
 
 // minMirrorResponseBytes is for a node with little memory, or a low socket.request.max.bytes.
 const minMirrorResponseBytes = 16 << 20
+
+// Answer implements api.Mirrors.
+func (r *mirrorRole) Answer(ctx context.Context, ask mirrorstate.Ask) (_ []mirrorstate.Partition, err error) {
+	replicas := r.node.broker.replicas
+	reports := r.Report(ask) // First, so that a partition whose leadership begins meanwhile does not count as checked.
+	if len(ask.CheckBucket) > 0 {
+		err = replicas.CheckMirrorBuckets(ctx, ask.CheckBucket)
+	}
+	if ask.Flush && err == nil {
+		err = replicas.FlushMirrors()
+	}
+	return reports, err
+}
 
 func (r *mirrorRole) coordinator() MirrorCoordinator {
 	if t, ok := r.node.images.Newest().Topic(config.MirrorsTopic); ok && len(t.Partitions) > 0 {

@@ -181,8 +181,32 @@ func (m MirrorLog) CommittedOffset() int64 {
 	return hw
 }
 
+// ReplicasStart returns the lowest log start of the in-sync replicas, or 0 if that is unknown.
+func (m MirrorLog) ReplicasStart() int64 {
+	p := m.Partition
+	start := p.LogStartOffset()
+	if start == 0 || !p.lockOwnerOrGiveUp() {
+		return 0
+	}
+	defer p.owner.Unlock()
+	for _, f := range p.owner.state.FollowerProgress() {
+		if slices.Contains(p.view.Load().ISR, f.ID) {
+			start = min(start, max(f.LogStart, 0))
+		}
+	}
+	return start
+}
+
 // HasHole reports whether damage has taken records that no replica has brought back so far.
 func (m MirrorLog) HasHole() bool { return m.Partition.checkNoDamage() != nil }
+
+// LostEnd returns the offset after the last record that was given up as damaged since the log was opened, or 0.
+func (m MirrorLog) LostEnd() (end int64) {
+	for _, h := range m.Partition.log.Lost() {
+		end = max(end, h.To)
+	}
+	return end
+}
 
 // LastBatch returns a copy of the last batch of the log, or nil if there is none. The error may be ErrLoading.
 func (m MirrorLog) LastBatch() (last batch.Batch, err error) {
@@ -209,21 +233,50 @@ func (m MirrorLog) LastBatch() (last batch.Batch, err error) {
 	return last, last.CheckCRC()
 }
 
-// FlushMirrors syncs the replicas of mirrors and of the coordinators' topics. After a promotion, no source replaces what a power cut takes.
-func (m *Manager) FlushMirrors() {
-	const parallel = 8
-	var all sync.WaitGroup
-	slots := make(chan struct{}, parallel)
+// FlushMirrors syncs the replicas of mirrors and of the coordinators' topics, with their log starts. After a promotion,
+// no source replaces what a power cut takes. It leaves out the replicas that are offline, and the disks that hang.
+func (m *Manager) FlushMirrors() error {
+	var replicas []*Partition
+	stores := map[*logstore.Store]bool{}
 	for p := range m.Partitions() {
 		if (p.config.Load().Mirror.IsSet() || isInternalTopic(p.topic)) && p.Err() == nil && !p.Dir().IsStalled() {
-			slots <- struct{}{}
-			all.Go(func() {
-				_ = p.flush(time.Now()) // On failure, flush takes the replica offline.
-				<-slots
-			})
+			replicas, stores[p.log.Store()] = append(replicas, p), true
 		}
 	}
+	err := inParallel(replicas, func(p *Partition) error { return cmp.Or(p.flush(time.Now()), p.log.SaveTieredStart()) })
+	for store := range stores {
+		err = cmp.Or(err, store.SaveStartOffsets())
+	}
+	return err
+}
+
+// CheckMirrorBuckets returns nil if the bucket has the tiered records of those partitions of the sorted topics that this broker leads.
+func (m *Manager) CheckMirrorBuckets(ctx context.Context, topics []string) error {
+	var leaders []*Partition
+	for p := range m.Partitions() {
+		_, leads := p.AsMirror()
+		if _, isChosen := slices.BinarySearch(topics, p.topic); isChosen && leads {
+			leaders = append(leaders, p)
+		}
+	}
+	return inParallel(leaders, func(p *Partition) error { return p.tiered.CheckBucket(ctx) })
+}
+
+// inParallel returns one of the errors, with the name of its partition.
+func inParallel(replicas []*Partition, do func(*Partition) error) error {
+	var all sync.WaitGroup
+	errs, slots := make([]error, len(replicas)), make(chan struct{}, maxFlushes)
+	for i, p := range replicas {
+		slots <- struct{}{}
+		all.Go(func() {
+			if err := do(p); err != nil {
+				errs[i] = fmt.Errorf("%s-%d: %w", p.topic, p.Index(), err)
+			}
+			<-slots
+		})
+	}
 	all.Wait()
+	return cmp.Or(errs...)
 }
 
 // mirrorEnds has two ends of a log. The newer one is that of a time, and the older one was taken a MirrorCleanDelay or more before.

@@ -133,7 +133,7 @@ func (c *command) recopy(ctx context.Context) error {
 	reports, chosen := c.askLeaders(ctx, nil, false), []string{}
 	for _, name := range topics {
 		var offsets int64
-		t, isStopped := w.Local[name], c.checkNothingLacks(reports, []string{name}) != nil
+		t, isStopped := w.Local[name], c.checkNothingLacks(w, reports, []string{name}) != nil
 		for i := range t.Partitions {
 			p := reports.Of(name, i, t.Link.SinceMs)
 			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Deleted || p.Reason == mirrorstate.OtherCluster

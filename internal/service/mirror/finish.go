@@ -26,30 +26,30 @@ const (
 
 // askLeaders gives the brokers their hints. If there are none, it asks all brokers. A broker that does not answer has no reports.
 func (r *runner) askLeaders(ctx context.Context, hints map[int32][]mirrorstate.Hint, timestamps bool) plan.Reports {
-	return r.askBrokers(ctx, hints, mirrorstate.Ask{Timestamps: timestamps})
+	reports, _ := r.askBrokers(ctx, hints, mirrorstate.Ask{Timestamps: timestamps}, 0)
+	return reports
 }
 
-func (r *runner) askBrokers(ctx context.Context, hints map[int32][]mirrorstate.Hint, ask mirrorstate.Ask) plan.Reports {
+// askBrokers returns the error of one of the brokers that have failed. A patience of 0 is that for a request without any work.
+func (r *runner) askBrokers(ctx context.Context, hints map[int32][]mirrorstate.Hint, ask mirrorstate.Ask, patience time.Duration) (plan.Reports, error) {
 	reports, brokers := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}, slices.Collect(maps.Keys(hints))
 	if hints == nil {
 		brokers = r.node.Brokers()
 	}
-	answers, _ := client.AskBrokers(brokers, func(id int32) ([]mirrorstate.Partition, error) {
-		req := kmsg.NewPtrDescribeClusterRequest()
-		mirrorstate.AskField.Put(&req.UnknownTags, mirrorstate.Ask{Source: r.name, Hints: hints[id], Timestamps: ask.Timestamps, Flush: ask.Flush, HintsOnly: hints != nil})
-		resp, err := client.SendToBroker[*kmsg.DescribeClusterResponse](ctx, r.local, id, req)
-		if err != nil {
-			return nil, err
-		}
-		partitions, _ := mirrorstate.ReportField.Get(&resp.UnknownTags)
-		return partitions, nil
+	answers, failures := client.AskBrokers(brokers, func(id int32) ([]mirrorstate.Partition, error) {
+		own := ask
+		own.Source, own.Hints, own.HintsOnly = r.name, hints[id], ask.HintsOnly || hints != nil
+		return r.local.AskMirrorLeader(ctx, id, own, patience)
 	})
 	for _, partitions := range answers {
 		for _, p := range partitions {
 			reports.Add(p)
 		}
 	}
-	return reports
+	if len(failures) == 0 {
+		return reports, nil
+	}
+	return reports, failures[slices.Min(slices.Collect(maps.Keys(failures)))]
 }
 
 // finish ends the newest round whose records are here, and answers the leaders.
@@ -72,17 +72,17 @@ func (r *runner) finish(ctx context.Context) error {
 		// The oldest round may wait for something that has been mended since.
 		r.heldBy = cmp.Or(r.rounds.Newest.HeldBy(reports, nil), "the source has deleted records before they were copied")
 	}
-	r.setProblem("records", r.checkNothingLacks(reports, nil))
+	r.setProblem("records", r.checkNothingLacks(w, reports, nil))
 	r.sendHints(ctx, w, reports)
 	return err
 }
 
 // checkNothingLacks returns an error for the result of plan.Round.Lacking.
-func (r *runner) checkNothingLacks(reports plan.Reports, topics []string) error {
+func (r *runner) checkNothingLacks(w plan.World, reports plan.Reports, topics []string) error {
 	if r.rounds.Newest == nil {
 		return nil
 	}
-	if lacking, text := r.rounds.Newest.Lacking(reports, topics); len(lacking) > 0 {
+	if lacking, text := r.rounds.Newest.Lacking(w, reports, topics); len(lacking) > 0 {
 		return fmt.Errorf("records of the source are missing in %s: %s; moldau mirror recopy copies them again", plan.Abridge(lacking), text)
 	}
 	return nil

@@ -21,6 +21,8 @@ const (
 	quietTime = time.Second
 	// catchUpTime is how long a promotion waits for the last records and markers.
 	catchUpTime = 10 * time.Second
+	// storageTime is how long a broker may take to list its objects, or to sync its logs.
+	storageTime = 45 * time.Second
 )
 
 // promote turns mirrors into ordinary topics. Only the removal of a link does that, so the command can be killed at any
@@ -68,6 +70,9 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err != nil {
 		return err
 	}
+	if err := c.checkBuckets(ctx, topics); err != nil {
+		return refusePromotion("%w", err)
+	}
 	if c.Reverse == "" {
 		return c.promoteAtRest(ctx, round, topics, named)
 	}
@@ -94,6 +99,44 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 			"moldau mirror promote %s --source-is-lost", err, c.Reverse)
 	}
 	return err
+}
+
+// checkBuckets lets each leader look for its tiered records. The source has the only other copy of them.
+func (c *command) checkBuckets(ctx context.Context, topics []string) error {
+	return await(ctx, catchUpTime, func() error {
+		w := c.world()
+		reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{CheckBucket: topics}, storageTime)
+		if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {
+			return finalError{fmt.Errorf("tiered records are not found: %w; mend the bucket, or copy the topic again with moldau mirror recopy %s TOPIC", err, c.name)}
+		}
+		if why := plan.Unreported(w, reports, topics); why != "" {
+			return errors.New(why)
+		}
+		return nil
+	})
+}
+
+// secure makes the topics begin where the source's do, and makes them durable on all replicas. The groups no longer need
+// what the source has deleted, and no later round would repair a power cut.
+func (c *command) secure(ctx context.Context, round *plan.Round, topics []string) error {
+	return await(ctx, catchUpTime, func() error {
+		reports := c.askLeaders(ctx, nil, false)
+		if why := plan.Unreported(c.world(), reports, topics); why != "" {
+			return errors.New(why)
+		}
+		if hints := round.StartHints(reports, topics); len(hints) > 0 {
+			c.askLeaders(ctx, hints, false)
+			return errors.New("not all replicas have deleted the records that the source has deleted")
+		}
+		return c.flush(ctx, storageTime)
+	})
+}
+
+func (c *command) flush(ctx context.Context, patience time.Duration) error {
+	if _, err := c.askBrokers(ctx, nil, mirrorstate.Ask{Flush: true, HintsOnly: true}, patience); err != nil {
+		return fmt.Errorf("not all replicas are synced, so a power cut could take records or offsets: %w", err)
+	}
+	return nil
 }
 
 // lookBeforePromotion begins a round, and refuses if a person must act first.
@@ -125,7 +168,7 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	if stopped := plan.Stopped(w, reports, topics); stopped != "" {
 		return nil, nil, refusePromotion("%s; resume or recopy it, or promote it as it is with --source-is-lost", stopped)
 	}
-	if err := c.checkNothingLacks(reports, topics); err != nil {
+	if err := c.checkNothingLacks(w, reports, topics); err != nil {
 		return nil, nil, refusePromotion("%w", err)
 	}
 	// With an old cleanup.policy or retention, the promoted topic would delete records that the source keeps.
@@ -196,8 +239,10 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if len(later.Share) > 0 {
 		c.note("%s", describeShareGroups(later.Share))
 	}
-	if hints := later.StartHints(reports, topics); c.Apply && len(hints) > 0 { // The groups no longer need what the source has deleted.
-		c.askLeaders(ctx, hints, false)
+	if c.Apply {
+		if err := c.secure(ctx, later, topics); err != nil {
+			return refusePromotion("%w", err)
+		}
 	}
 	return c.removeLinks(ctx, c.world(), reports, topics)
 }
@@ -276,6 +321,11 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 			c.note(text, plan.Abridge(partitions))
 		}
 	}
+	if c.Apply {
+		if err := c.flush(ctx, 0); err != nil {
+			c.note("WARNING: %v", err)
+		}
+	}
 	slices.Sort(c.reply.Notes)
 	return c.removeLinks(ctx, w, reports, topics)
 }
@@ -298,7 +348,6 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 		}
 	}
 	if c.Apply {
-		c.askBrokers(ctx, nil, mirrorstate.Ask{Flush: true})
 		if err := c.storeTopics(topics); err != nil {
 			return err
 		}

@@ -121,8 +121,8 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := await(ctx, catchUpTime, func() error { return c.readFinalEnds(ctx, w, links) }); err != nil {
 		return err
 	}
-	c.askBrokers(ctx, nil, mirrorstate.Ask{Flush: true}) // The markers of the last transactions have come after the new link.
-	return nil
+	// The markers of the last transactions have come after the new link.
+	return await(ctx, catchUpTime, func() error { return c.flush(ctx, catchUpTime) })
 }
 
 // readFinalEnds succeeds when each leader refuses producers, and has nothing that is still to be committed.

@@ -18,6 +18,7 @@ const (
 )
 
 // Ask asks for a Partition for each mirror partition of a source that the broker leads. The broker takes the hints first.
+// If Flush or CheckBucket fails, the response has KAFKA_STORAGE_ERROR and a message.
 type Ask struct {
 	Source string `json:"source"`
 	Hints  []Hint `json:"hints,omitempty"`
@@ -25,8 +26,10 @@ type Ask struct {
 	HintsOnly bool `json:"hints_only,omitempty"`
 	// Timestamps asks for Partition.LastTimestampMs, which costs a read of each log.
 	Timestamps bool `json:"timestamps,omitempty"`
-	// Flush makes the broker first sync its replicas of mirrors, and those that have the offsets of groups.
+	// Flush makes the broker sync its replicas of mirrors, and those that have the offsets of groups.
 	Flush bool `json:"flush,omitempty"`
+	// CheckBucket makes the broker list the objects of the partitions that it leads in these sorted topics.
+	CheckBucket []string `json:"check_bucket,omitempty"`
 }
 
 // Key names a mirror partition. A topic that is made again, or becomes a mirror again, has another SinceMs.
@@ -85,6 +88,8 @@ type Partition struct {
 	// Committed is an offset that all in-sync replicas have reached. Stable is the last stable offset, and at most Committed.
 	Committed int64 `json:"committed"`
 	Stable    int64 `json:"stable"`
+	// ReplicasStart is the lowest log start of the in-sync replicas, or 0.
+	ReplicasStart int64 `json:"replicas_start,omitempty"`
 	// SourceEnd is the newest high watermark that the source has told.
 	SourceEnd int64 `json:"source_end"`
 	// ConfirmedAgo is the age of the last fetch which has shown that the source's log continues this one.
@@ -101,6 +106,7 @@ type Partition struct {
 	MissedFrom      int64 `json:"missed_from,omitempty"`
 	MissedTo        int64 `json:"missed_to,omitempty"`
 	HasHole         bool  `json:"has_hole,omitempty"` // The leader's log is damaged, and not repaired yet.
+	LostEnd         int64 `json:"lost_end,omitempty"` // The leader has given up damaged records before this offset.
 	NeedsHistory    bool  `json:"needs_history,omitempty"`
 	LastTimestampMs int64 `json:"last_timestamp_ms,omitempty"`
 }

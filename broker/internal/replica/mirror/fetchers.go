@@ -25,7 +25,6 @@ type Login struct {
 
 // Options configure Fetchers. All fields are required.
 type Options struct {
-	Flush   func() // Carries out mirrorstate.Ask.Flush.
 	NodeID  int32
 	Sources []string
 	// Login is called for new connections, so that a new password needs no restart.
@@ -107,9 +106,6 @@ func (f *Fetchers) partitionsOf(source string) (list []*partition) {
 
 // Report takes the coordinator's hints, and describes the partitions of a source in any order.
 func (f *Fetchers) Report(ask mirrorstate.Ask) []mirrorstate.Partition {
-	if ask.Flush {
-		f.opt.Flush()
-	}
 	hints := make(map[mirrorstate.Key]mirrorstate.Hint, len(ask.Hints))
 	for _, h := range ask.Hints {
 		hints[h.Key] = h

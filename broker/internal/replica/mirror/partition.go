@@ -248,7 +248,8 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	committed := p.log.CommittedOffset()
 	r := mirrorstate.Partition{
 		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, Start: p.log.Partition.LogStartOffset(), End: log.End,
-		Committed: committed, Stable: min(p.log.Partition.LastStableOffset(), committed), HasHole: p.log.HasHole(),
+		Committed: committed, Stable: min(p.log.Partition.LastStableOffset(), committed), HasHole: p.log.HasHole(), LostEnd: p.log.LostEnd(),
+		ReplicasStart: p.log.ReplicasStart(),
 	}
 	s.Describe(now, log, &r)
 	return r

@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"context"
 	"errors"
 
 	"github.com/moldau-broker/moldau/logstore"
@@ -101,4 +102,25 @@ func (p *Partition) UploadedOffset(which int64) (offset int64, err error) {
 		offset = max(offset+1, start)
 	}
 	return offset, nil
+}
+
+// CheckBucket returns nil if the bucket has objects for all records that have left the disk, or that may leave it because
+// they were uploaded. Unlike the reads, it waits for the store.
+func (p *Partition) CheckBucket(ctx context.Context) error {
+	for {
+		start, end := p.log.StartOffsets()
+		if p.replica.LogConfig().Tiered {
+			end = max(end, p.log.UploadedEnd())
+		}
+		if start >= end {
+			return nil
+		}
+		b := p.bucket()
+		if b == nil {
+			return errNoStore
+		}
+		if err := b.folder.CheckComplete(ctx, start, end); err == nil || p.log.StartOffset() == start {
+			return err
+		}
+	}
 }

@@ -515,22 +515,13 @@ func TestTrap20TieringAndRestore(t *testing.T) {
 	const remote, tiered = "moldau.remote.url=s3://test", "remote.storage.enable=true local.retention.bytes=0 file.delete.delay.ms=0"
 	inWorld(t, func(w *world) {
 		a, b := w.start("a", 1, remote), w.start("b", 3, remote, "moldau.backup.enable=true moldau.backup.interval.ms=1000")
-		hasLeftDisk := func(c *cluster) {
-			w.await(func() error {
-				local, err := c.cl.OffsetsForTimestamp(w.ctx(), []client.TopicPartition{{Topic: "t"}}, -4)
-				if err == nil && local[client.TopicPartition{Topic: "t"}].At < 4 {
-					err = errors.New("the records are still on the disks of " + c.name)
-				}
-				return err
-			})
-		}
 		a.createTopic("t", 1, tiered, "segment.bytes=200")
 		a.begin("x", "t", "k=aborted")(false)
 		a.produce("t", "k=1 k=2 k=3 k=4 k=5 k=6")
-		hasLeftDisk(a)
+		a.awaitTiered("t", 4)
 		b.mirror("a").awaitSame(a, "t")
 		w.must(b.alter("t", tiered))
-		hasLeftDisk(b)
+		b.awaitTiered("t", 4)
 		b.kill(b.leader("t"))
 		end := a.begin("y", "t", "k=open")
 		a.commit("g", "t", 3)

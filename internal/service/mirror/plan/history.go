@@ -16,13 +16,15 @@ type Topic struct {
 	Promotion  *Promotion          `json:"promotion,omitempty"`
 }
 
-// Progress is the stored part of a mirrorstate.History.
+// Progress is what is stored of a partition. Most of it makes a mirrorstate.History.
 type Progress struct {
 	Stop      mirrorstate.Reason `json:"stop,omitempty"`
 	Detail    string             `json:"detail,omitempty"`
 	Proven    bool               `json:"proven,omitempty"`
 	SyncedAt  time.Time          `json:"synced_at,omitzero"`
 	SyncedEnd int64              `json:"synced_end,omitempty"`
+	// LostEnd is the highest that a leader has reported. The log forgets it at a restart.
+	LostEnd int64 `json:"lost_end,omitempty"`
 }
 
 // IsPromoted reports whether a promotion has begun. t may be nil.
@@ -31,6 +33,14 @@ func (t *Topic) IsPromoted() bool { return t != nil && t.Promotion != nil }
 func (t *Topic) progress(index int32) Progress {
 	if p := t.Partitions[index]; p != nil {
 		return *p
+	}
+	return Progress{}
+}
+
+// progress is zero if nothing is stored for the topic's present link.
+func (w World) progress(name string, index int32) Progress {
+	if t := w.Topics[name]; t != nil && t.SinceMs == w.Local[name].Link.SinceMs {
+		return t.progress(index)
 	}
 	return Progress{}
 }
@@ -52,6 +62,7 @@ func (w World) HasOnlySourceRecords(name string) bool {
 func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt time.Time, p mirrorstate.Partition) bool {
 	was := t.progress(p.Index)
 	next := was
+	next.LostEnd = max(was.LostEnd, p.LostEnd)
 	switch {
 	case p.Reason == mirrorstate.Diverged, p.Reason == mirrorstate.Stale, p.Reason == mirrorstate.Deleted && link.Topic == "":
 		if was.Stop != p.Reason {

@@ -58,6 +58,18 @@ func Stopped(w World, reports Reports, topics []string) string {
 	return ""
 }
 
+// Unreported names a partition of the topics on which no leader has reported, or returns "".
+func Unreported(w World, reports Reports, topics []string) string {
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason == mirrorstate.NoLeader {
+				return fmt.Sprintf("%s-%d: %s", name, i, Explain(p))
+			}
+		}
+	}
+	return ""
+}
+
 // Unequal returns "" if the partitions of the topics end exactly at the marks of a round. Otherwise it names one that does not.
 func (r *Round) Unequal(reports Reports, topics []string) string {
 	for _, name := range topics {
@@ -76,7 +88,7 @@ func (r *Round) Unequal(reports Reports, topics []string) string {
 
 // Lacking lists those of the topics whose mirrors lack records that the source has, and that no fetch will bring: at
 // their start, for example after a restore, or in a hole. Nil means all topics. The text describes the first case.
-func (r *Round) Lacking(reports Reports, topics []string) (lacking []string, text string) {
+func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []string, text string) {
 	if topics == nil {
 		topics = slices.Sorted(maps.Keys(r.Topics))
 	}
@@ -84,6 +96,8 @@ func (r *Round) Lacking(reports Reports, topics []string) (lacking []string, tex
 		for i, start := range r.Topics[name].Starts {
 			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.HasHole {
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d is damaged here, which another replica may still repair", name, i))
+			} else if end := max(p.LostEnd, w.progress(name, int32(i)).LostEnd); end > max(start, 0) {
+				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d has lost records before offset %d to damage", name, i, end))
 			} else if start >= 0 && p.Start > start {
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d begins at offset %d here, and at %d at the source", name, i, p.Start, start))
 			}
@@ -92,12 +106,13 @@ func (r *Round) Lacking(reports Reports, topics []string) (lacking []string, tex
 	return slices.Compact(lacking), text
 }
 
-// StartHints returns, by broker, the hints that move the log starts of the topics to those of the round.
+// StartHints returns, by broker, the hints that move the log starts of the topics to those of the round. There are
+// none if all in-sync replicas have those starts.
 func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrorstate.Hint {
 	hints := map[int32][]mirrorstate.Hint{}
 	for _, name := range topics {
 		for i, start := range r.Topics[name].Starts {
-			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.Start < start {
+			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.ReplicasStart < start && p.Broker >= 0 {
 				hints[p.Broker] = append(hints[p.Broker], mirrorstate.Hint{Key: p.Key, Start: start})
 			}
 		}

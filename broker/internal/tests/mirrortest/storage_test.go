@@ -1,0 +1,128 @@
+package mirrortest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the cases in which the disks or the bucket of a mirror lack what its offsets promise.
+
+func TestPromotionNeedsTheBucket(t *testing.T) {
+	for name, c := range map[string]struct{ key, content, refusal string }{
+		"a segment is missing":   {".log", "", ".log is missing"},
+		"a segment is cut short": {".log", "short", ".log has 5 bytes"},
+		"an index is missing":    {".aux", "", ".aux is missing"},
+		"the ledger is missing":  {"/ledger/", "", "no ledger"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.start("a", 1)
+				a.createTopic("t", 1, "segment.bytes=200")
+				a.produce("t", "k=1 k=2 k=3 k=4 k=5 k=6")
+				b := w.start("b", 1, "moldau.remote.url=s3://test").mirror("a")
+				w.must(b.alter("t", "remote.storage.enable=true local.retention.bytes=0 file.delete.delay.ms=0"))
+				b.awaitTiered("t", 4)
+				sleep(10 * time.Second)
+				for _, key := range b.store.Keys() {
+					if strings.Contains(key, c.key) && c.content == "" {
+						w.must(b.store.Delete(w.ctx(), key))
+					} else if strings.Contains(key, c.key) {
+						w.must(objectstore.PutBytes(w.ctx(), b.store, key, []byte(c.content)))
+					}
+				}
+				b.expectRefusal(promoteA, c.refusal)
+				b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"}, c.refusal)
+				w.must(a.tryProduce("t", 0, "x"))
+				b.do(mirrorstate.Recopy, "a", "t")
+				b.awaitTiered("t", 4)
+				b.do(mirrorstate.Promote, "a")
+				b.awaitSame(a, "t")
+			})
+		})
+	}
+}
+
+// awaitTiered waits until the records of partition 0 below an offset have left the leader's disk.
+func (c *cluster) awaitTiered(topic string, offset int64) {
+	c.t.Helper()
+	c.await(func() error {
+		const earliestLocal = -4
+		local, err := c.cl.OffsetsForTimestamp(c.ctx(), []client.TopicPartition{{Topic: topic}}, earliestLocal)
+		if err == nil && local[client.TopicPartition{Topic: topic}].At < offset {
+			err = errors.New("the records are still on the disks of " + c.name)
+		}
+		return err
+	})
+}
+
+func TestPromotionSyncsTheLogStart(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			withMirror(t, nodes, "", func(a, b *cluster) {
+				a.produce("t", "k=0 k=1 k=2")
+				a.commit("g", "t", 0)
+				b.awaitOffset("g", "t", 0)
+				a.commit("g", "t", 2)
+				a.must(a.tryDeleteRecords("t", 0, 2))
+				b.do(mirrorstate.Promote, "a")
+				leader := b.leader("t")
+				b.cutPower()
+				if b.start(); nodes > 1 {
+					b.awaitRecords("t", committed, "2:k=2")
+					sleep(10 * time.Second)
+					b.stop(leader)
+				}
+				b.awaitRecords("t", committed, "2:k=2")
+			})
+		})
+	}
+}
+
+func TestMirrorWithAHoleIsNotPromoted(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=harmed k=1 k=2 k=3 k=4 k=5")
+		b.awaitSame(a, "t")
+		b.kill() // The next start reads the last segment.
+		const segment = "/data/t-0/00000000000000000000.log"
+		n := b.nodes[0]
+		data, err := vfs.ReadFile(n.disk, segment)
+		b.must(err)
+		file, err := n.disk.OpenFile(segment, os.O_RDWR, 0)
+		b.must(err)
+		_, err = file.WriteAt([]byte("H"), int64(bytes.Index(data, []byte("harmed"))))
+		b.must(errors.Join(err, file.Close()))
+		b.start().awaitText("a", "t-0 has lost records before offset 1")
+		b.stop() // The log then forgets what it has given up.
+		b.start().expectRefusal(promoteA, "t-0 has lost records before offset 1")
+		b.do(mirrorstate.Recopy, "a")
+		b.do(mirrorstate.Promote, "a")
+		b.must(b.compareWith(a, "t", 0))
+	})
+}
+
+func TestRestoredTopicIsNoMirror(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "retention.ms=123456789")
+		b := w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000").mirror("a")
+		w.await(func() error {
+			topic, err := restore.OpenTopic(w.ctx(), b.store, restore.Choice{}, "t", new(strings.Builder))
+			if err == nil && (topic.Settings[config.Mirror] != "" || topic.Settings[config.RetentionMs] != "123456789") {
+				t.Fatalf("the topic has the settings %v", topic.Settings)
+			}
+			return err
+		})
+	})
+}
