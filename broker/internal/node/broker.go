@@ -106,20 +106,19 @@ func (b *brokerRole) createReplicas(context.Context) error {
 	b.tiering = b.newTieredStorage()
 	b.replicas = replica.New(replica.Options{
 		Dirs: n.dir.Set, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
-		Throttles:        throttles,
-		Tiering:          b.tiering.forReplicas(),
-		Fetch:            b.fetchers.OnPartitionChanged,
-		Propose:          func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
-		Mirror:           b.mirrors.onChanged,
-		MirrorCleanDelay: 3 * config.MirrorSettingsIntervals * s.Values.DurationFromMillis(config.MirrorInterval),
-		AssignDirectory:  b.directories.Notify,
-		ReportLogs:       b.logReports.Notify,
-		CheckSchemaID:    n.registry.checker(),
-		SchemasTopic:     s.Values(config.RegistryTopic),
-		Leadership:       func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
-		IsCordoned:       s.IsDirCordoned,
-		Scrub:            s.Log.Scrub,
-		AskReplica:       replication.NewRepairFetcher(b.repairs, n.images.Newest, n.Logger),
+		Throttles:       throttles,
+		Tiering:         b.tiering.forReplicas(),
+		Fetch:           b.fetchers.OnPartitionChanged,
+		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
+		Mirror:          b.mirrors.onChanged,
+		AssignDirectory: b.directories.Notify,
+		ReportLogs:      b.logReports.Notify,
+		CheckSchemaID:   n.registry.checker(),
+		SchemasTopic:    s.Values(config.RegistryTopic),
+		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
+		IsCordoned:      s.IsDirCordoned,
+		Scrub:           s.Log.Scrub,
+		AskReplica:      replication.NewRepairFetcher(b.repairs, n.images.Newest, n.Logger),
 		IsCutOff: func() bool {
 			_, tooLong := b.member.Silence()
 			return tooLong && !s.IsSingleNode()

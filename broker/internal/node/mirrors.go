@@ -117,6 +117,7 @@ const minMirrorResponseBytes = 16 << 20
 func (r *mirrorRole) Answer(ctx context.Context, ask mirrorstate.Ask) (_ []mirrorstate.Partition, err error) {
 	replicas := r.node.broker.replicas
 	reports := r.Report(ask) // First, so that a partition whose leadership begins meanwhile does not count as checked.
+	replicas.SetMirrorCleanLimits(ask.CleanLimits)
 	if len(ask.CheckBucket) > 0 {
 		err = replicas.CheckMirrorBuckets(ctx, ask.CheckBucket)
 	}

@@ -44,8 +44,6 @@ type Options struct {
 	// Mirror is an optional callback. It is called when the result of Partition.AsMirror may have changed. It runs under
 	// the partition's lock, and must not block.
 	Mirror func(*Partition)
-	// MirrorCleanDelay is how long the cleaner leaves the new records of a mirror alone.
-	MirrorCleanDelay time.Duration
 	// AssignDirectory is an optional callback. It is called when Manager.DirectoryAssignments may have a
 	// request to send. It runs under a partition's lock and must not block.
 	AssignDirectory func()

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // A partition has one kind of writer at a time: package mirror while its topic has the setting moldau.mirror, and
@@ -279,26 +280,25 @@ func inParallel(replicas []*Partition, do func(*Partition) error) error {
 	return cmp.Or(errs...)
 }
 
-// mirrorEnds has two ends of a log. The newer one is that of a time, and the older one was taken a MirrorCleanDelay or more before.
-type mirrorEnds struct {
-	older, newer int64
-	at           time.Time
+// SetMirrorCleanLimits lets the cleaner go on in the replicas of mirrors.
+func (m *Manager) SetMirrorCleanLimits(limits []mirrorstate.CleanLimit) {
+	for _, limit := range limits {
+		if p, err := m.Partition(limit.Topic, limit.Index); err == nil {
+			p.mirrorCleanLimit.Store(&limit)
+		}
+	}
 }
 
-// mirrorCleanLimitLocked returns the offset that the cleaner must not pass. The source may have stopped to compact
-// before it took the later records, and its settings come here more slowly than they do.
-func (p *Partition) mirrorCleanLimitLocked(now time.Time) int64 {
-	end := p.LogEndOffset()
-	switch e := p.mirrorEnds; {
-	case !p.config.Load().Mirror.IsSet():
-		p.mirrorEnds = nil
+// mirrorCleanEnd returns the offset that the cleaner must not pass. The source may have stopped to compact before it
+// took the later records, and its settings come here more slowly than they do, or not at all.
+func (p *Partition) mirrorCleanEnd() int64 {
+	switch link, limit := p.config.Load().Mirror, p.mirrorCleanLimit.Load(); {
+	case !link.IsSet():
 		return math.MaxInt64
-	case e == nil:
-		p.mirrorEnds = &mirrorEnds{0, end, now}
-	case now.Sub(e.at) >= p.opt.MirrorCleanDelay:
-		*e = mirrorEnds{e.newer, end, now}
+	case limit != nil && limit.SinceMs == link.SinceMs:
+		return limit.Below
 	}
-	return p.mirrorEnds.older
+	return 0
 }
 
 // checkNotMirror returns a *MirrorError or nil.

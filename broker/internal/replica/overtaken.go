@@ -165,7 +165,7 @@ func (p *Partition) cleanerHold(now time.Time) (h compact.Hold) {
 	if keep, h.End = p.owner.state.CleanerHold(now); keep || now.UnixMilli() < p.keepDeletionsMs.Load() {
 		h.Deletions = p.opt.Timing.CompactionHold
 	}
-	h.End = min(h.End, p.mirrorCleanLimitLocked(now))
+	h.End = min(h.End, p.mirrorCleanEnd())
 	return h
 }
 

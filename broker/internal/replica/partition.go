@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // Partition is this broker's replica of one partition. Its exported methods may be called
@@ -62,8 +63,8 @@ type Partition struct {
 	repairing    atomic.Bool // A goroutine is in Repair or Compare, and owns repairFailed.
 	repairFailed *time.Time  // When an attempt last ended with an error, or nil.
 
-	hasMirroredTxns atomic.Bool // abortMirroredTxnsLocked has failed. It is changed only while p.owner is held.
-	mirrorEnds      *mirrorEnds // Nil unless the cleaner has looked at a mirror. p.owner guards it.
+	hasMirroredTxns  atomic.Bool // abortMirroredTxnsLocked has failed. It is changed only while p.owner is held.
+	mirrorCleanLimit atomic.Pointer[mirrorstate.CleanLimit]
 
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 

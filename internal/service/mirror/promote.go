@@ -171,6 +171,9 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	if err := c.checkNothingLacks(w, reports, topics); err != nil {
 		return nil, nil, refusePromotion("%w", err)
 	}
+	if unverified := w.Unverified(topics); len(unverified) > 0 {
+		return nil, nil, refusePromotion("%s", describeUnverified(c.name, unverified))
+	}
 	// With an old cleanup.policy or retention, the promoted topic would delete records that the source keeps.
 	if i := slices.IndexFunc(topics, func(name string) bool { _, isCopied := c.settings[name]; return !isCopied }); i >= 0 {
 		return nil, nil, refusePromotion("the settings of %s could not be copied: %s", topics[i], cmp.Or(c.problems["topics"], "the source does not tell them now"))
@@ -196,6 +199,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	var reports plan.Reports
 	caughtUp := await(ctx, catchUpTime, func() error {
 		reports = c.askLeaders(ctx, nil, false)
+		if err := c.noteReports(c.world(), reports); err != nil {
+			return finalError{err}
+		}
 		c.sendHints(ctx, c.world(), reports)
 		if held := round.HeldBy(reports, topics); held != "" {
 			return errors.New(held)
@@ -312,6 +318,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	}
 	for text, partitions := range map[string][]string{
 		"WARNING: the source still answers for %s; what its producers write from now on is not copied":            alive,
+		"WARNING: %s may have deleted keys or aborted records, because no comparison has covered their gaps":      w.Unverified(topics),
 		"WARNING: %s had stopped as stale or diverged before":                                                     stale,
 		"WARNING: groups skip records of %s, which were deleted before they have read them here":                  skipping,
 		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them": kept,

@@ -156,7 +156,7 @@ func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *source
 			unread = append(unread, name)
 		}
 		for setting, s := range own {
-			if s.IsOwn && !slices.Contains(plan.SettingsToRead, setting) {
+			if s.IsOwn && (setting == config.RemoteStorageEnable || !slices.Contains(plan.SettingsToRead, setting)) {
 				dropped = append(dropped, setting+"="+s.Value)
 			}
 		}

@@ -58,6 +58,9 @@ func (r *runner) publish() {
 	if len(unread) > 0 {
 		s.Notes = append(s.Notes, describeUnreadSettings(unread))
 	}
+	if unverified := w.Unverified(w.Mirrors()); len(unverified) > 0 {
+		s.Notes = append(s.Notes, describeUnverified(r.name, unverified))
+	}
 	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
 		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
 	}
@@ -75,6 +78,11 @@ const refusalsForProblem = 3
 
 func describeBehind(groups []string) string {
 	return "these groups have members in this cluster, so they cannot get their newer offsets of the source: " + plan.Abridge(groups) + "; stop those members for one round"
+}
+
+func describeUnverified(source string, topics []string) string {
+	return fmt.Sprintf("the source has compacted records of %s before they were copied, and only a comparison shows that no tombstone was missed; "+
+		"when LAG is near 0, run: moldau mirror verify %s; if that finds differences, use moldau mirror recopy", plan.Abridge(topics), source)
 }
 
 func describeShareGroups(groups map[string]bool) string {
@@ -103,7 +111,7 @@ func describeTaken(topics []string) string {
 
 func describeUnreadSettings(topics []string) string {
 	return "the login at the source lacks DescribeConfigs on " + plan.Abridge(topics) +
-		"; their settings are not copied, so set their retention and cleanup.policy after the promotion. If one is compacted, its delete.retention.ms counts as a day"
+		"; their settings are not copied, so set their retention and cleanup.policy after the promotion"
 }
 
 // status may be called without the runner's turn.

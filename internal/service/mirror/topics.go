@@ -44,16 +44,18 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 		return err
 	}
 	changes := map[string]map[string]*string{}
+	var limits []mirrorstate.CleanLimit
 	for _, name := range read {
-		if !w.HasOnlySourceRecords(name) {
-			continue
-		}
-		for setting, value := range plan.ChangedSettings(w.Local[name], r.settings[name]) {
+		limits = append(limits, r.rounds.Newest.CleanLimits(w, name, r.settings[name])...)
+		for setting, value := range w.DueSettings(name, r.settings[name]) {
 			if changes[name] == nil {
 				changes[name] = map[string]*string{}
 			}
 			changes[name][setting] = &value
 		}
+	}
+	if len(limits) > 0 {
+		_, _ = r.askBrokers(ctx, nil, mirrorstate.Ask{CleanLimits: limits, HintsOnly: true}, 0) // A broker that misses them compacts later.
 	}
 	err := r.alterTopics(ctx, w, changes, false)
 	if err != nil { // The next look tries again, so the problem stays in the status.

@@ -91,7 +91,7 @@ func (j *verifyJobs) forget(name string) {
 	}
 }
 
-// verify needs no turn of the runner, because it changes nothing.
+// verify takes the runner's turn only at its end.
 func (r *runner) verify(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
 	w := plan.World{Name: r.name, Local: r.localTopics()}
 	topics, err := selectMirrors(w, slices.Compact(slices.Sorted(slices.Values(c.Topics))))
@@ -130,22 +130,27 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 		return err
 	}
 	defer source.Close()
-	settings, err := readSettings(ctx, source, topics, []string{config.CleanupPolicy})
+	settings, err := readSettings(ctx, source, topics, plan.SettingsToRead)
 	if err != nil {
 		return err
 	}
 	var partitions []compare.Mirrored
 	for _, name := range topics {
-		isWhole := settings[name][config.CleanupPolicy].Value == "delete"
+		copied, _ := plan.CopiedSettings(valuesOf(settings[name]))
+		isWhole := copied != nil && !slices.Contains(config.SplitList(copied[config.CleanupPolicy]), "compact")
 		for i := range w.Local[name].Partitions {
 			partitions = append(partitions, compare.Mirrored{TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link, IsWhole: isWhole})
 		}
 	}
+	reports := r.askLeaders(ctx, nil, false) // The comparison goes at least as far.
 	findings, err := compare.Mirrors(ctx, source, r.local, partitions, func(p compare.Progress) {
 		job.mu.Lock()
 		defer job.mu.Unlock()
 		job.mu.progress = mirrorstate.Progress{Partitions: len(partitions), DonePartitions: p.DonePartitions, Bytes: p.DoneBytes}
 	})
+	if err == nil {
+		err = r.noteVerified(ctx, reports, partitions, findings)
+	}
 	job.mu.Lock()
 	defer job.mu.Unlock()
 	for _, f := range findings {
@@ -154,4 +159,24 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 		})
 	}
 	return err
+}
+
+// noteVerified stores which partitions have lost nothing in their gaps.
+func (r *runner) noteVerified(ctx context.Context, reports plan.Reports, partitions []compare.Mirrored, findings []compare.Finding) error {
+	release, err := r.takeTurn(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	differs := map[client.TopicPartition]bool{}
+	for _, f := range findings {
+		differs[client.TopicPartition{Topic: f.Topic, Partition: f.Partition}] = true
+	}
+	var changed []string
+	for _, p := range partitions {
+		if !differs[p.TopicPartition] && r.topics[p.Topic].OnVerified(reports.Of(p.Topic, p.Partition, p.Link.SinceMs)) {
+			changed = append(changed, p.Topic)
+		}
+	}
+	return r.storeTopics(changed)
 }

@@ -30,6 +30,8 @@ type Ask struct {
 	Flush bool `json:"flush,omitempty"`
 	// CheckBucket makes the broker list the objects of the partitions that it leads in these sorted topics.
 	CheckBucket []string `json:"check_bucket,omitempty"`
+	// CleanLimits are for all replicas. Without one, a replica of a mirror is not compacted.
+	CleanLimits []CleanLimit `json:"clean_limits,omitempty"`
 }
 
 // Key names a mirror partition. A topic that is made again, or becomes a mirror again, has another SinceMs.
@@ -37,6 +39,13 @@ type Key struct {
 	Topic   string `json:"topic"`
 	Index   int32  `json:"partition"`
 	SinceMs int64  `json:"since_ms"` // That of its config.MirrorLink.
+}
+
+// CleanLimit says that the source's settings have allowed compaction after it took the records below an offset.
+type CleanLimit struct {
+	Key
+
+	Below int64 `json:"below"`
 }
 
 // Hint is what the coordinator tells the leader of a partition.
@@ -61,7 +70,9 @@ type History struct {
 	SyncedEnd int64         `json:"synced_end"`
 
 	Cleanup         Cleanup       `json:"cleanup,omitempty"`
-	DeleteRetention time.Duration `json:"delete_retention"`
+	DeleteRetention time.Duration `json:"delete_retention"` // The lowest since the partition last had all records.
+	// GapsBelow allows gaps that begin below this offset. The coordinator has stored that they must be verified.
+	GapsBelow int64 `json:"gaps_below,omitempty"`
 }
 
 // Cleanup says whether the source compacts a topic. It is empty if the source does not tell.
@@ -108,6 +119,7 @@ type Partition struct {
 	HasHole         bool  `json:"has_hole,omitempty"` // The leader's log is damaged, and not repaired yet.
 	LostEnd         int64 `json:"lost_end,omitempty"` // The leader has given up damaged records before this offset.
 	NeedsHistory    bool  `json:"needs_history,omitempty"`
+	WantsGapsBelow  int64 `json:"wants_gaps_below,omitempty"` // The History.GapsBelow that it needs.
 	LastTimestampMs int64 `json:"last_timestamp_ms,omitempty"`
 }
 

@@ -93,7 +93,7 @@ func (p *partition) retire() {
 // localLog reads the high watermark before the end, so that it is not above it.
 func (p *partition) localLog() follow.Log {
 	r := p.log.Partition
-	return follow.Log{HighWatermark: r.HighWatermark(), Start: r.LogStartOffset(), End: r.LogEndOffset(), DeleteRetention: r.Config().Log.DeleteRetention}
+	return follow.Log{HighWatermark: r.HighWatermark(), Start: r.LogStartOffset(), End: r.LogEndOffset()}
 }
 
 // assign gives the partition to the lane that choose returns, unless it has that route already.

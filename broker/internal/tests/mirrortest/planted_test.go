@@ -28,7 +28,7 @@ var faults = []struct{ name, file, code, replacement string }{
 		"c.groups.Due(later, later.LooseLimit(reports, topics))", "map[bool]map[string][]plan.Commit{false: CODE}[FAULT]",
 	},
 	{"M7 a promotion aborts nothing", "broker/internal/replica/mirrored.go", "if !batch.IsMirroredProducer(e.ProducerID) {", "if FAULT || !batch.IsMirroredProducer(e.ProducerID) {"},
-	{"M8 each gap is passed", follow + "copy.go", "case log.isEmpty(), h == nil &&", "case FAULT, log.isEmpty(), h == nil &&"},
+	{"M8 each gap is passed", follow + "copy.go", "case needsNoHistory:", "case FAULT, needsNoHistory:"},
 }
 
 // TestPlantedFaults checks that the simulation finds a break of each invariant. Without -mirror.faults, it only checks

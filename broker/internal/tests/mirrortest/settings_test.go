@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -79,6 +82,131 @@ func TestDivergedTopicKeepsItsSettings(t *testing.T) {
 		b.awaitReason("a", "t", mirrorstate.Diverged, "")
 		if sleep(time.Minute); b.setting("t", "cleanup.policy") != "delete" {
 			t.Error("the only copy of the records is compacted")
+		}
+	})
+}
+
+func TestLongerRetentionBringsNoTombstoneBack(t *testing.T) {
+	withMirror(t, 1, compacted+" delete.retention.ms=1000", func(a, b *cluster) {
+		a.produce("t", "k=deleted")
+		b.awaitSame(a, "t")
+		sleep(3 * time.Second)
+		a.setCut(true)
+		a.produce("t", "k")
+		a.compactAway("t", 3*time.Second)
+		a.must(a.alter("t", "delete.retention.ms=86400000"))
+		a.setCut(false)
+		b.awaitReason("a", "t", mirrorstate.Stale, "")
+	})
+}
+
+// No setting that the mirror can see tells that the source has removed a tombstone.
+func TestGapsMustBeVerified(t *testing.T) {
+	for name, c := range map[string]struct {
+		right          kmsg.ACLOperation
+		during, outage string
+		isRevived      bool
+	}{
+		"the retention was short only meanwhile": {mayAll, "delete.retention.ms=1000", "k", true},
+		"the settings are hidden":                {mayRead, "delete.retention.ms=1000", "k", true},
+		"nothing was deleted":                    {mayRead, "", "k=new", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.startSecured("a")
+				a.createTopic("t", 1, compacted)
+				a.produce("t", "k=old")
+				w.must(a.cl.AddACLs(w.ctx(), []client.ACL{acl("reader", c.right, onTopic, "t")}))
+				b := w.start("b", 1).mirror("a")
+				b.awaitSame(a, "t")
+				a.setCut(true)
+				w.must(a.alter("t", c.during))
+				a.produce("t", c.outage)
+				a.compactAway("t", 3*time.Second)
+				w.must(a.alter("t", "delete.retention.ms=60000"))
+				a.setCut(false)
+				b.awaitText("a", "run: moldau mirror verify a")
+				b.awaitNoLag("a")
+				b.kill()
+				b.start().expectRefusal(promoteA, "run: moldau mirror verify a")
+				if findings := b.verify("a"); len(findings) > 0 != c.isRevived {
+					t.Fatalf("verify finds %+v", findings)
+				}
+				if c.isRevived {
+					b.expectRefusal(promoteA, "moldau mirror recopy")
+					b.do(mirrorstate.Recopy, "a", "t")
+					b.awaitNoLag("a")
+					b.expectVerified("a")
+				}
+				b.do(mirrorstate.Promote, "a")
+				if here, there := tableOf(b.readPartition("t", 0, committed)), tableOf(a.readPartition("t", 0, committed)); here != there {
+					t.Errorf("the promoted topic has %s, and the source %s", here, there)
+				}
+			})
+		})
+	}
+}
+
+func (c *cluster) expectNoCompaction(source *cluster, partition int32) {
+	c.t.Helper()
+	for range 8 {
+		c.must(source.tryProduce("t", partition, "j=0"))
+	}
+	if sleep(3 * time.Minute); strings.Count(c.readPartition("t", partition, uncommitted).String(), "j=0=") != 8 {
+		c.t.Errorf("the mirror has %v", c.readPartition("t", partition, uncommitted))
+	}
+}
+
+func TestMirrorDoesNotCompactWithOldSettings(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, describe := w.startSecured("a"), []client.ACL{acl("reader", kmsg.ACLOperationDescribeConfigs, onTopic, "t")}
+		a.createTopic("t", 1, compacted)
+		w.must(a.cl.AddACLs(w.ctx(), append(describe, acl("reader", mayRead, onTopic, "t"))))
+		b := w.start("b", 1).mirror("a")
+		w.must(a.cl.RemoveACLs(w.ctx(), describe))
+		w.must(a.alter("t", "cleanup.policy=delete"))
+		b.expectNoCompaction(a, 0)
+	})
+}
+
+func TestTieredSourceIgnoresTheDefaultPolicy(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "moldau.remote.url=s3://test")
+		a.createTopic("t", 1, "remote.storage.enable=true segment.bytes=200 min.cleanable.dirty.ratio=0.01")
+		a.stop()
+		a.nodes[0].Settings["log.cleanup.policy"] = "compact,delete"
+		if policy := a.start().setting("t", "cleanup.policy"); policy != "compact,delete" {
+			t.Fatalf("the source tells the policy %s", policy)
+		}
+		w.start("b", 1).mirror("a").expectNoCompaction(a, 0)
+	})
+}
+
+func TestStoppedPartitionTakesSettingsThatKeepMore(t *testing.T) {
+	withMirror(t, 1, compacted+" cleanup.policy=compact,delete", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		a.setCut(true)
+		a.compactAway("t", time.Minute)
+		a.setCut(false)
+		b.awaitReason("a", "t", mirrorstate.Stale, "")
+		sleep(3 * time.Second)
+		a.must(a.alter("t", "cleanup.policy=delete retention.ms=-1 retention.bytes=1000000"))
+		sleep(time.Minute)
+		if got := b.setting("t", "cleanup.policy") + b.setting("t", "retention.ms") + b.setting("t", "retention.bytes"); got != "delete-1-1" {
+			t.Errorf("the settings are %s", got)
+		}
+	})
+}
+
+func TestEmptyMirrorHasNoLagInTime(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.startOldSource()
+		a.change("t", func(t *oldTopic) { t.hw, t.end = 2, 2 })
+		b := w.start("b", 1).mirror("a")
+		sleep(20 * time.Second)
+		if p := b.awaitReason("a", "t", "", ""); p.Lag() != 2 || p.SyncedAgo != mirrorstate.Unknown {
+			t.Errorf("the lag is %d, %v", p.Lag(), p.SyncedAgo)
 		}
 	})
 }

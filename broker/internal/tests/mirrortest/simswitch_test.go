@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -41,10 +42,33 @@ func (s *sim) promote(command mirrorstate.Command) {
 	s.expectSoon("liveness", func() error {
 		if _, err = s.target.try(command); err != nil && !command.SourceIsLost {
 			s.note("a promotion is refused", err)
-			_ = s.recopyStopped()
+			if _ = s.recopyStopped(); strings.Contains(err.Error(), "moldau mirror verify") {
+				s.verifyGaps()
+			}
 		}
 		return err
 	})
+}
+
+// verifyGaps does what a promotion asks for. The settings never change here, so only a loss explains a difference.
+func (s *sim) verifyGaps() {
+	s.note("gaps are verified")
+	for job := time.Now().String(); ; {
+		reply, err := s.target.try(mirrorstate.Command{Action: mirrorstate.Verify, Source: s.source.name, Topics: []string{"kv"}, Job: job})
+		if err != nil {
+			return
+		}
+		if found := slices.DeleteFunc(reply.Progress.Findings, func(f mirrorstate.Finding) bool { return f.Unchecked }); len(found) > 0 {
+			if !s.hasEverLost {
+				s.violate("M8", "verify finds %+v", found)
+			}
+			s.onTargetLoss()
+			_ = s.command(mirrorstate.Recopy, "kv")
+		}
+		if reply.Progress.Done {
+			return
+		}
+	}
 }
 
 func (s *sim) promoteAsPlanned() bool {

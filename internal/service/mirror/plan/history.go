@@ -23,6 +23,10 @@ type Progress struct {
 	Proven    bool               `json:"proven,omitempty"`
 	SyncedAt  time.Time          `json:"synced_at,omitzero"`
 	SyncedEnd int64              `json:"synced_end,omitempty"`
+	// Retention is the lowest delete.retention.ms that was seen since the partition last had all records, or 0.
+	Retention time.Duration `json:"retention,omitempty"`
+	// GapsBelow is not 0 if leaders may have passed gaps below this offset, and no comparison has covered them.
+	GapsBelow int64 `json:"gaps_below,omitempty"`
 	// LostEnd is the highest that a leader has reported. The log forgets it at a restart.
 	LostEnd int64 `json:"lost_end,omitempty"`
 }
@@ -48,21 +52,70 @@ func (w World) progress(name string, index int32) Progress {
 // HasOnlySourceRecords reports whether a mirror may take the source's settings. Otherwise it may have the only copy of
 // some records, which the source's cleanup.policy or retention would delete.
 func (w World) HasOnlySourceRecords(name string) bool {
-	here, t := w.Local[name], w.Topics[name]
-	if t == nil || t.SinceMs != here.Link.SinceMs {
-		return !here.Link.Adopted
+	return !w.hasPartition(name, func(p Progress) bool { return p.Stop != "" || w.isUnproven(name, p) })
+}
+
+func (w World) isUnproven(name string, p Progress) bool {
+	return w.Local[name].Link.Adopted && !p.Proven && p.SyncedAt.IsZero()
+}
+
+func (w World) hasPartition(name string, is func(Progress) bool) bool {
+	return slices.ContainsFunc(indexes(w.Local[name].Partitions), func(i int32) bool { return is(w.progress(name, i)) })
+}
+
+// DueSettings returns those of the copied settings that a mirror must get now. If a partition has stopped, the others
+// go on, so the topic still takes the settings that delete less.
+func (w World) DueSettings(name string, copied map[string]string) map[string]string {
+	switch changed := ChangedSettings(w.Local[name], copied); {
+	case w.HasOnlySourceRecords(name):
+		return changed
+	case w.hasPartition(name, func(p Progress) bool { return w.isUnproven(name, p) }):
+		return nil
+	default:
+		return settingsThatKeepMore(w.Local[name], changed)
 	}
-	return !slices.ContainsFunc(indexes(here.Partitions), func(i int32) bool {
-		p := t.progress(i)
-		return p.Stop != "" || here.Link.Adopted && !p.Proven && p.SyncedAt.IsZero()
+}
+
+// CleanLimits returns how far a mirror may be compacted. The copied settings must have been read after the round's marks.
+// r may be nil.
+func (r *Round) CleanLimits(w World, name string, copied map[string]string) (limits []mirrorstate.CleanLimit) {
+	t := w.Local[name]
+	if cleanup, _ := cleanupOf(copied); r == nil || r.Topics[name].SinceMs != t.Link.SinceMs || cleanup != mirrorstate.Compacted || len(ChangedSettings(t, copied)) > 0 {
+		return nil
+	}
+	for i, mark := range r.Topics[name].Marks {
+		if p := w.progress(name, int32(i)); mark > 0 && p.Stop == "" && !w.isUnproven(name, p) {
+			limits = append(limits, mirrorstate.CleanLimit{Key: mirrorstate.Key{Topic: name, Index: int32(i), SinceMs: t.Link.SinceMs}, Below: mark})
+		}
+	}
+	return limits
+}
+
+// Unverified lists those of the topics in which a leader may have passed a gap that no comparison has covered.
+func (w World) Unverified(topics []string) []string {
+	return slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
+		return !w.hasPartition(name, func(p Progress) bool { return p.GapsBelow > 0 })
 	})
+}
+
+// OnVerified takes the report of a leader after which a comparison has found no difference in the partition. It reports
+// whether the topic must be stored. t may be nil.
+func (t *Topic) OnVerified(p mirrorstate.Partition) bool {
+	if t == nil || t.SinceMs != p.SinceMs || t.progress(p.Index).GapsBelow == 0 || p.Committed < t.progress(p.Index).GapsBelow {
+		return false
+	}
+	t.Partitions[p.Index].GapsBelow = 0
+	return true
 }
 
 // Note takes the report of a leader, and reports whether the topic must be stored. source has the copied settings, or is nil.
 func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt time.Time, p mirrorstate.Partition) bool {
 	was := t.progress(p.Index)
 	next := was
-	next.LostEnd = max(was.LostEnd, p.LostEnd)
+	next.LostEnd, next.GapsBelow = max(was.LostEnd, p.LostEnd), max(was.GapsBelow, p.WantsGapsBelow)
+	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 { // A source that has lost records may never reach that offset again.
+		next.GapsBelow = min(next.GapsBelow, p.End)
+	}
 	switch {
 	case p.Reason == mirrorstate.Diverged, p.Reason == mirrorstate.Stale, p.Reason == mirrorstate.Deleted && link.Topic == "":
 		if was.Stop != p.Reason {
@@ -72,8 +125,11 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt t
 	case p.Proven:
 		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
 	}
-	// An eighth costs few writes, and leaves most of the time for an outage.
 	cleanup, retention := cleanupOf(source)
+	if cleanup == mirrorstate.Compacted && (was.Retention == 0 || retention < was.Retention || p.Reason == "" && p.Lag() == 0) {
+		next.Retention = max(retention, time.Nanosecond)
+	}
+	// An eighth costs few writes, and leaves most of the time for an outage.
 	if at := askedAt.Add(-p.SyncedAgo); cleanup != mirrorstate.NotCompacted && p.SyncedAgo >= 0 &&
 		at.Sub(time.UnixMilli(max(was.SyncedAt.UnixMilli(), link.SinceMs))) > retention/8 {
 		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
@@ -105,8 +161,10 @@ func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention
 // History returns what a leader has asked for. source has the copied settings, or is nil if the source does not tell them.
 func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string]string, p mirrorstate.Partition) *mirrorstate.History {
 	was := t.progress(p.Index)
-	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown}
-	h.Cleanup, h.DeleteRetention = cleanupOf(source)
+	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown, GapsBelow: was.GapsBelow}
+	if h.Cleanup, h.DeleteRetention = cleanupOf(source); was.Retention > 0 {
+		h.DeleteRetention = min(h.DeleteRetention, was.Retention)
+	}
 	switch {
 	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(was.SyncedAt), 0), was.SyncedEnd

@@ -124,7 +124,7 @@ func (w World) NewLink(topic string, now time.Time) config.MirrorLink {
 }
 
 // SettingsToRead are those that CopiedSettings needs, and the source's own link.
-var SettingsToRead = append(slices.Clone(config.MirroredSettings), oldTimestampLimit, config.Mirror)
+var SettingsToRead = append(slices.Clone(config.MirroredSettings), oldTimestampLimit, config.Mirror, config.RemoteStorageEnable)
 
 // Kafka 3.6 has replaced this setting by one for each direction.
 const oldTimestampLimit = "message.timestamp.difference.max.ms"
@@ -152,6 +152,9 @@ func CopiedSettings(source map[string]string) (copied map[string]string, dropped
 			copied[name], dropped = SafeSettings("")[name], append(dropped, name+"="+text)
 		}
 	}
+	if source[config.RemoteStorageEnable] == "true" { // It may show the brokers' default, but a tiered topic is never compacted.
+		copied[config.CleanupPolicy] = commonPolicy(copied[config.CleanupPolicy], "delete")
+	}
 	maps.DeleteFunc(copied, func(name, value string) bool { return value == "" && name != config.CleanupPolicy })
 	return copied, dropped
 }
@@ -169,6 +172,27 @@ func ChangedSettings(t LocalTopic, copied map[string]string) map[string]string {
 	changed := maps.Clone(copied)
 	maps.DeleteFunc(changed, func(name, value string) bool { have, has := t.Settings[name]; return has && have == value })
 	return changed
+}
+
+// settingsThatKeepMore returns as much of the changes as lets a topic delete less than before.
+func settingsThatKeepMore(t LocalTopic, changes map[string]string) map[string]string {
+	kept, has, wants := map[string]string{}, settingsGetter(t.Settings), settingsGetter(changes)
+	for name, value := range changes {
+		switch name {
+		case config.CleanupPolicy:
+			kept[name] = commonPolicy(has(name), value)
+		case config.RetentionMs, config.RetentionBytes, config.DeleteRetentionMs, config.MinCompactionLagMs:
+			if has.Int(name) >= 0 && (wants.Int(name) < 0 || wants.Int(name) > has.Int(name)) {
+				kept[name] = value
+			}
+		}
+	}
+	return ChangedSettings(t, kept)
+}
+
+// commonPolicy returns the words that two values of cleanup.policy share. Without any, a topic keeps all records.
+func commonPolicy(a, b string) string {
+	return strings.Join(slices.DeleteFunc(config.SplitList(a), func(word string) bool { return !slices.Contains(config.SplitList(b), word) }), ",")
 }
 
 // settingsGetter adds Kafka's defaults to a topic's settings.

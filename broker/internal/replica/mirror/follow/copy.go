@@ -25,7 +25,7 @@ const (
 func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects) {
 	p.stop = stop{}
 	if len(r.Records) == 0 && r.HighWatermark > log.End && p.isGapAtEnd() {
-		if ok, eff := p.mayPassGap(now, log, r.HighWatermark); !ok {
+		if ok, eff := p.mayPassGap(now, r.HighWatermark, false); !ok {
 			return eff
 		}
 		p.end = r.HighWatermark
@@ -47,7 +47,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		}
 		if b.BaseOffset() > p.end || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
 			ok := false
-			if ok, eff = p.mayPassGap(now, log, b.BaseOffset()); !ok {
+			if ok, eff = p.mayPassGap(now, b.BaseOffset(), log.isEmpty()); !ok {
 				break
 			}
 		}
@@ -101,19 +101,24 @@ func (p *Partition) isGapAtEnd() bool {
 
 // mayPassGap is called if the source lacks records at or before an offset. A tombstone or a marker stays there for
 // delete.retention.ms, so none is missing that was written since the log last had all records.
-func (p *Partition) mayPassGap(now time.Time, log Log, offset int64) (bool, Effects) {
-	isRecent := func(retention time.Duration) bool { return !p.synced.at.IsZero() && now.Sub(p.synced.at) < retention }
+//
+// needsNoHistory is true for the first records of a log. The source has read them all at once.
+func (p *Partition) mayPassGap(now time.Time, offset int64, needsNoHistory bool) (bool, Effects) {
 	switch h := p.history; {
 	case offset-p.end > maxGap:
 		return false, p.refuseBatch(p.end, fmt.Errorf("it begins only at offset %d", offset))
-	case log.isEmpty(), h == nil && isRecent(min(log.DeleteRetention, maxBlindTime)): // Later, the source may have a shorter retention.
+	case needsNoHistory:
 	case h == nil:
+		p.isAtGap = true
 		return false, p.waitForHistory()
 	case h.Stop == mirrorstate.Stale: // A longer retention brings no tombstone back.
 		return false, p.stopWith(stop{h.Stop, h.Detail})
-	case !isRecent(h.DeleteRetention): // The gap itself shows that the source has compacted, whatever its policy is now.
+	case p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention: // The gap itself shows that the source has compacted, whatever its policy is now.
 		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
 			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)})
+	case p.end >= h.GapsBelow:
+		p.isAtGap = true
+		return false, p.waitForHistory()
 	}
 	return true, Effects{}
 }

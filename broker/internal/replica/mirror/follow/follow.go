@@ -6,7 +6,8 @@
 //
 // The invariants (docs/internals/adr/0037-mirrors.md):
 //   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
-//   - It passes a gap only if no tombstone or marker that it needs can have been there (M8).
+//   - It passes a gap only if no tombstone or marker that it needs can have been there (M8). The settings that
+//     tell this may have been different meanwhile, so the coordinator must first store that the partition needs a comparison.
 //   - The partition tries again after each reason, and the next anchor decides anew. But once stale, it passes no gap.
 package follow
 
@@ -35,8 +36,7 @@ type Log struct {
 	Start, End    int64
 	HighWatermark int64
 	// Last is the last batch. It is nil if the log has none, and needed only if Partition.NeedsLastBatch is true.
-	Last            batch.Batch
-	DeleteRetention time.Duration // The topic's delete.retention.ms.
+	Last batch.Batch
 }
 
 func (l Log) isEmpty() bool { return l.Start == l.End }
@@ -82,6 +82,7 @@ type Partition struct {
 	history      *mirrorstate.History
 	historyAt    time.Time
 	needsHistory bool
+	isAtGap      bool // The history is needed for a gap.
 
 	stop       stop
 	stopPause  time.Duration
@@ -217,7 +218,7 @@ func (p *Partition) OnWriteFailed(why string) Effects {
 
 // SetHistory takes what the coordinator knows.
 func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
-	p.history, p.historyAt, p.needsHistory = &h, now, false
+	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
 	// After an unclean election or a power cut here, the log may lack records that it once had.
 	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.synced.at) {
 		p.synced = mark{at, h.SyncedEnd}
@@ -247,6 +248,12 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
 	into.MissedFrom, into.MissedTo = p.missedFrom, p.missedTo
+	if p.isAtGap {
+		into.WantsGapsBelow = p.sourceEnd
+	}
+	if log.isEmpty() && p.sourceEnd > log.End { // It can miss no tombstone, but it is behind.
+		into.SyncedAgo = mirrorstate.Unknown
+	}
 }
 
 // Reason returns why the partition does not copy, or "".

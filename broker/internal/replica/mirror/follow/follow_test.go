@@ -25,7 +25,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, highWatermark int64, records []byte) {
 		now, p, log := time.Unix(1, 0), New(false), Log{End: 1, HighWatermark: 1, Last: newBatch(0)}
 		p.Connect(true)
-		p.SetHistory(now, log, mirrorstate.History{Cleanup: mirrorstate.Compacted, DeleteRetention: time.Hour})
+		p.SetHistory(now, log, mirrorstate.History{Cleanup: mirrorstate.Compacted, DeleteRetention: time.Hour, GapsBelow: maxOffset})
 		rest := p.OnResponse(now, log, Response{Sent: now, HighWatermark: highWatermark, Records: slices.Concat(newBatch(0), records)}).Append
 		for next := log.End; len(rest) > 0; {
 			b, after, err := parseBatch(rest)
