@@ -99,7 +99,7 @@ func playSecondSite(p *player) {
 	for _, node := range east.Nodes {
 		node.Kill(p.t)
 	}
-	end := p.wantOutput(lost.runStep("promote"), `orders +0 +(\d+)`)[1]
+	from := p.wantOutput(lost.runStep("promote"), `(?m)^orders +0 .* (\d+) *$`)[1]
 	west.writeNumbers(n, n+10)
 	west.commitWithEpoch("billing", 45)
 	p.run("echo dear | moldau produce prices -b $WEST")
@@ -107,7 +107,7 @@ func playSecondSite(p *player) {
 	east.Start(p.t)
 	back.runStep("--existing")
 	back.awaitStep("status", `(?s)orders .* diverged .*prices +0 +\d +0 +2 +2 +0 +\d+ +copying`)
-	back.runStep("stranded", "TOPIC=orders", "PARTITION=0", "END="+end)
+	back.runStep("stranded", "TOPIC=orders", "PARTITION=0", "FROM="+from)
 	p.wantOutput(p.run("cat stranded-orders-0.json"), `^[^\n]*"stranded"[^\n]*\n$`)
 	back.runStep("recopy")
 	east.awaitNumbers(n + 10)

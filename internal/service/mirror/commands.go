@@ -28,6 +28,9 @@ func (r *runner) serve(ctx context.Context, asked mirrorstate.Command, reply *mi
 		return err
 	}
 	defer release()
+	if err := r.noteMirrors(r.world()); err != nil {
+		return err
+	}
 	c := &command{r, asked, reply}
 	c.Topics = slices.Compact(slices.Sorted(slices.Values(c.Topics)))
 	do := map[mirrorstate.Action]func(context.Context) error{

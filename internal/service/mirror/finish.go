@@ -88,15 +88,38 @@ func (r *runner) checkNothingLacks(w plan.World, reports plan.Reports, topics []
 	return nil
 }
 
-// noteReports stores what the next leaders must know, and forgets the topics that are gone.
-func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
+// noteMirrors keeps one stored record for each mirror. So it finds those that somebody has deleted, with records for which
+// earlier rounds have vouched.
+func (r *runner) noteMirrors(w plan.World) error {
 	var changed []string
 	for name, t := range r.topics {
-		if !w.IsMirror(name) && !t.IsPromoted() {
-			delete(r.topics, name)
+		if !t.IsPromoted() && (!w.IsMirror(name) || w.Local[name].Link.SinceMs != t.SinceMs) {
 			changed = append(changed, name)
 		}
 	}
+	if spec := r.spec; len(changed) > 0 && r.isStarted {
+		spec.IsRecopying, r.rounds = true, plan.Rounds{}
+		if err := r.storeSpec(spec); err != nil {
+			return err
+		}
+	}
+	for _, name := range changed {
+		delete(r.topics, name)
+	}
+	for _, name := range w.Mirrors() {
+		if was := r.topics[name]; r.isStarted && r.topicOf(w, name) != was {
+			changed = append(changed, name)
+		}
+	}
+	return r.storeTopics(changed)
+}
+
+// noteReports stores what the next leaders must know.
+func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
+	if err := r.noteMirrors(w); err != nil {
+		return err
+	}
+	var changed []string
 	maps.DeleteFunc(r.settings, func(name string, _ map[string]string) bool { return !w.IsMirror(name) })
 	for _, p := range reports.Partitions {
 		link := w.Local[p.Topic].Link

@@ -87,7 +87,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if r.spec.Choice.Groups != "" && round.Incomplete == nil && m.lacksGroupCoordinator() {
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader")
 	}
-	describeTopics(w, round, starts, marks)
+	describeTopics(w, m, round, starts, marks)
 	r.groups.Observe(round, local)
 	r.rounds.Add(round)
 	r.setProblem("groups", round.Incomplete)
@@ -99,7 +99,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	return round, nil
 }
 
-func describeTopics(w plan.World, round *plan.Round, starts, marks map[string][]int64) {
+func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, marks map[string][]int64) {
 	missing, taken := w.Unmirrored()
 	for _, name := range taken { // A group may write to it.
 		round.Topics[name] = plan.RoundTopic{Problem: "this cluster has another topic of that name"}
@@ -110,6 +110,9 @@ func describeTopics(w plan.World, round *plan.Round, starts, marks map[string][]
 	for _, name := range w.Mirrors() {
 		here := w.Local[name]
 		t := plan.RoundTopic{SinceMs: here.Link.SinceMs, Partitions: here.Partitions}
+		if stored := w.Topics[name]; stored != nil && stored.SinceMs == t.SinceMs {
+			t.FollowsSinceMs = stored.FollowsSinceMs
+		}
 		switch there, exists := w.Source[name]; {
 		case !exists:
 			t.Problem, t.IsAbsent = "the source does not show the topic", true
@@ -118,7 +121,7 @@ func describeTopics(w plan.World, round *plan.Round, starts, marks map[string][]
 		case there.Partitions != here.Partitions:
 			t.Problem = fmt.Sprintf("it has %d partitions at the source, and %d here", there.Partitions, here.Partitions)
 		default:
-			t.Starts, t.Marks = starts[name], marks[name]
+			t.Starts, t.Marks, t.Epochs = starts[name], marks[name], leaderEpochs(m.partitions[name])
 		}
 		round.Topics[name] = t
 	}

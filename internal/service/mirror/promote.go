@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -21,8 +22,6 @@ const (
 	quietTime = time.Second
 	// catchUpTime is how long a promotion waits for the last records and markers.
 	catchUpTime = 10 * time.Second
-	// storageTime is how long a broker may take to list its objects, or to sync its logs.
-	storageTime = 45 * time.Second
 )
 
 // promote turns mirrors into ordinary topics. Only the removal of a link does that, so the command can be killed at any
@@ -40,7 +39,7 @@ func (c *command) promote(ctx context.Context) error {
 	topics, err := selectMirrors(w, named)
 	switch {
 	case err != nil:
-	case len(topics) == 0 || !isWhole && len(named) == 0:
+	case isWhole && len(topics) == 0 && (c.spec.Ended || c.SourceIsLost), !isWhole && len(named) == 0:
 		c.note("there is no mirror left to promote")
 	case c.SourceIsLost:
 		err = c.promoteAfterLoss(ctx, w, topics)
@@ -70,6 +69,10 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err != nil {
 		return err
 	}
+	if len(topics) == 0 {
+		c.note("there is no mirror left to promote")
+		return nil
+	}
 	if err := c.checkBuckets(ctx, topics); err != nil {
 		return refusePromotion("%w", err)
 	}
@@ -84,7 +87,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 		return nil
 	}
 	if err == nil {
-		round, _, err = c.lookBeforePromotion(ctx, topics)
+		round, err = c.lookAgain(ctx, topics, named)
 	}
 	for _, name := range topics {
 		if err == nil && !slices.Equal(round.Topics[name].Marks, ends[name]) {
@@ -92,51 +95,13 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 		}
 	}
 	if err == nil {
-		err = c.promoteAtRest(ctx, round, topics, topics)
+		err = c.promoteAtRest(ctx, round, topics, named)
 	}
 	if err != nil && c.Apply {
 		return fmt.Errorf("%w. The source's topics may be read-only now. Run this command again; or, to stay there, run against the source: "+
-			"moldau mirror promote %s --source-is-lost", err, c.Reverse)
+			"moldau mirror promote %s %s --source-is-lost", err, c.Reverse, strings.Join(topics, " "))
 	}
 	return err
-}
-
-// checkBuckets lets each leader look for its tiered records. The source has the only other copy of them.
-func (c *command) checkBuckets(ctx context.Context, topics []string) error {
-	return await(ctx, catchUpTime, func() error {
-		w := c.world()
-		reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{CheckBucket: topics}, storageTime)
-		if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {
-			return finalError{fmt.Errorf("tiered records are not found: %w; mend the bucket, or copy the topic again with moldau mirror recopy %s TOPIC", err, c.name)}
-		}
-		if why := plan.Unreported(w, reports, topics); why != "" {
-			return errors.New(why)
-		}
-		return nil
-	})
-}
-
-// secure makes the topics begin where the source's do, and makes them durable on all replicas. The groups no longer need
-// what the source has deleted, and no later round would repair a power cut.
-func (c *command) secure(ctx context.Context, round *plan.Round, topics []string) error {
-	return await(ctx, catchUpTime, func() error {
-		reports := c.askLeaders(ctx, nil, false)
-		if why := plan.Unreported(c.world(), reports, topics); why != "" {
-			return errors.New(why)
-		}
-		if hints := round.StartHints(reports, topics); len(hints) > 0 {
-			c.askLeaders(ctx, hints, false)
-			return errors.New("not all replicas have deleted the records that the source has deleted")
-		}
-		return c.flush(ctx, storageTime)
-	})
-}
-
-func (c *command) flush(ctx context.Context, patience time.Duration) error {
-	if _, err := c.askBrokers(ctx, nil, mirrorstate.Ask{Flush: true, HintsOnly: true}, patience); err != nil {
-		return fmt.Errorf("not all replicas are synced, so a power cut could take records or offsets: %w", err)
-	}
-	return nil
 }
 
 // lookBeforePromotion begins a round, and refuses if a person must act first.
@@ -194,6 +159,15 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	return round, topics, nil
 }
 
+// lookAgain refuses if the command no longer means the same topics.
+func (c *command) lookAgain(ctx context.Context, topics, named []string) (*plan.Round, error) {
+	round, now, err := c.lookBeforePromotion(ctx, named)
+	if err == nil && !slices.Equal(topics, now) {
+		err = refusePromotion("the source still gets new topics")
+	}
+	return round, err
+}
+
 // promoteAtRest promotes the topics if the source is as in the round when all of it is here.
 func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, named []string) error {
 	var reports plan.Reports
@@ -214,12 +188,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if c.Reverse == "" { // Otherwise the source takes no more records.
 		_ = retry.Sleep(ctx, quietTime-time.Since(round.MarkedAt))
 	}
-	later, laterTopics, err := c.lookBeforePromotion(ctx, named)
+	later, err := c.lookAgain(ctx, topics, named)
 	if err != nil {
 		return err
-	}
-	if !slices.Equal(topics, laterTopics) {
-		return refusePromotion("the source still gets new topics")
 	}
 	if why := round.Changed(later, topics); why != "" {
 		return refusePromotion("%s", why)
@@ -229,6 +200,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	}
 	if why := round.Unequal(reports, topics); why != "" {
 		return refusePromotion("%s", why)
+	}
+	if err := c.checkMarksAreEnds(ctx, round, topics); err != nil {
+		return refusePromotion("%w", err)
 	}
 	if c.Apply {
 		// The later round has the same offsets for these topics, and knows which groups have moved meanwhile.
@@ -246,7 +220,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 		c.note("%s", describeShareGroups(later.Share))
 	}
 	if c.Apply {
-		if err := c.secure(ctx, later, topics); err != nil {
+		if reports, err = c.secure(ctx, later, topics); err != nil {
 			return refusePromotion("%w", err)
 		}
 	}
@@ -295,7 +269,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 	}
 	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
-		c.note("WARNING: a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
+		c.note("WARNING: a mirror was deleted, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
 	}
 	c.publish()
 	s := c.status(ctx, true)
@@ -329,7 +303,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 	}
 	if c.Apply {
-		if err := c.flush(ctx, 0); err != nil {
+		if _, err := c.flush(ctx, 0); err != nil {
 			c.note("WARNING: %v", err)
 		}
 	}
@@ -343,7 +317,8 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	for _, name := range topics {
 		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, SourceID: w.Local[name].Link.Topic}
 		for i := range w.Local[name].Partitions {
-			p.Ends = append(p.Ends, reports.Of(name, i, w.Local[name].Link.SinceMs).End)
+			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
+			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)
 		}
 		if links[name] = (config.MirrorLink{}); c.Apply {
 			c.topicOf(w, name).Promotion = p

@@ -97,7 +97,8 @@ func (c *command) handOver(ctx context.Context) error {
 		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // The other side has copied it again since an earlier try.
 			here.Link = w.NewLink(name, time.Now())
 		}
-		here.Link.Paused = true
+		// Until follow, the other side may be promoted without the last records of this one.
+		here.Link.Paused, here.Link.Adopted = true, true
 		links[name] = here.Link
 	}
 	if err := c.setLinks(ctx, w, links, true); err != nil || !c.Apply {
@@ -118,16 +119,18 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := c.storeTopics(c.Topics); err != nil {
 		return err
 	}
-	if err := await(ctx, catchUpTime, func() error { return c.readFinalEnds(ctx, w, links) }); err != nil {
-		return err
-	}
-	// The markers of the last transactions have come after the new link.
-	return await(ctx, catchUpTime, func() error { return c.flush(ctx, catchUpTime) })
+	return await(ctx, catchUpTime, func() error {
+		if err := c.readFinalEnds(w, c.askLeaders(ctx, nil, false), links); err != nil {
+			return err
+		}
+		reports, err := c.flush(ctx, catchUpTime) // The markers of the last transactions have come after the new link.
+		return cmp.Or(err, c.readFinalEnds(w, reports, links))
+	})
 }
 
 // readFinalEnds succeeds when each leader refuses producers, and has nothing that is still to be committed.
-func (c *command) readFinalEnds(ctx context.Context, w plan.World, links map[string]config.MirrorLink) error {
-	reports, ends := c.askLeaders(ctx, nil, false), map[string][]int64{}
+func (c *command) readFinalEnds(w plan.World, reports plan.Reports, links map[string]config.MirrorLink) error {
+	ends := map[string][]int64{}
 	for _, name := range c.Topics {
 		for i := range w.Local[name].Partitions {
 			switch p := reports.Of(name, i, links[name].SinceMs); {
@@ -148,10 +151,14 @@ func (c *command) readFinalEnds(ctx context.Context, w plan.World, links map[str
 
 // follow runs on the old side. It leaves out topics that were deleted or promoted since the handover.
 func (c *command) follow(ctx context.Context) error {
-	w, links, quoted := c.world(), map[string]config.MirrorLink{}, []string{}
+	w, links := c.world(), map[string]config.MirrorLink{}
+	var quoted, handedOver []string
 	for _, name := range c.Topics {
 		if link := w.Local[name].Link; w.IsMirror(name) && link.Cluster == c.Cluster {
-			link.Paused = false
+			if link.Paused {
+				handedOver = append(handedOver, name)
+			}
+			link.Paused, link.Adopted = false, false
 			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
 			c.change("resume", "topic", name, "")
 		}
@@ -170,7 +177,12 @@ func (c *command) follow(ctx context.Context) error {
 	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 || !c.Apply {
 		return err
 	}
-	if err := c.storeSpec(spec); err != nil {
+	// Groups may have committed here since the handover. The promotion has taken those offsets along.
+	for _, name := range handedOver {
+		c.topicOf(w, name).FollowsSinceMs = time.Now().UnixMilli()
+		c.groups.Forget(name)
+	}
+	if err := errors.Join(c.storeTopics(handedOver), c.storeGroups(), c.storeSpec(spec)); err != nil {
 		return err
 	}
 	return c.setLinks(ctx, w, links, false)

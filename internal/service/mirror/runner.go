@@ -53,6 +53,7 @@ type runner struct {
 	orphans     []string          // See plan.Round.Orphans.
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
+	echoes   map[string]bool // See plan.World.
 	slowAt   time.Time
 	heldBy   string
 	problems map[string]string // By subject.
@@ -63,6 +64,7 @@ func newRunner(t *term, name string) *runner {
 	r := &runner{
 		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
 		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
+		echoes: map[string]bool{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
 	return r
@@ -126,7 +128,7 @@ func (r *runner) localTopics() map[string]plan.LocalTopic {
 
 // world returns this cluster as it is now, and the source as it was last seen.
 func (r *runner) world() plan.World {
-	return plan.World{Name: r.name, Spec: r.spec, Source: r.seen, Local: r.localTopics(), Topics: r.topics}
+	return plan.World{Name: r.name, Spec: r.spec, Source: r.seen, Local: r.localTopics(), Topics: r.topics, Echoes: r.echoes}
 }
 
 func (r *runner) connect() (err error) {

@@ -27,6 +27,7 @@ const chunk = 500
 // sourceMetadata is one answer of the source.
 type sourceMetadata struct {
 	cluster    string
+	brokers    []int32
 	topics     map[string]plan.SourceTopic
 	partitions map[string][]kmsg.MetadataResponseTopicPartition
 }
@@ -52,6 +53,9 @@ func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
 	if resp.ClusterID != nil {
 		m.cluster = *resp.ClusterID
 	}
+	for _, b := range resp.Brokers {
+		m.brokers = append(m.brokers, b.NodeID)
+	}
 	for _, t := range resp.Topics {
 		if t.Topic == nil {
 			continue
@@ -63,6 +67,17 @@ func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
 		m.topics[*t.Topic], m.partitions[*t.Topic] = found, t.Partitions
 	}
 	return m, nil
+}
+
+// leaderEpochs has mirrorstate.Unknown where the source does not tell.
+func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
+	epochs := slices.Repeat([]int32{mirrorstate.Unknown}, len(partitions))
+	for _, p := range partitions {
+		if p.Partition >= 0 && int(p.Partition) < len(epochs) {
+			epochs[p.Partition] = p.LeaderEpoch
+		}
+	}
+	return epochs
 }
 
 // listOffsets returns an offset for each partition of the topics, or mirrorstate.Unknown. It asks only the leaders that

@@ -35,12 +35,19 @@ func (c *command) start(ctx context.Context) error {
 	}
 	w.Source, w.Spec, w.Topics = m.topics, plan.Spec{Cluster: m.cluster, Choice: c.Choice, Paused: c.spec.Paused && !c.spec.Ended, LastRound: c.spec.LastRound}, nil
 	w.Spec.IsRecopying = c.spec.IsRecopying
+	w.Echoes = nil
 	missing, existing := w.Unmirrored()
+	if err := c.refreshSettings(ctx, slices.Concat(missing, existing)); err != nil {
+		return err
+	}
+	if missing, err = c.leaveOutEchoes(missing); err != nil {
+		c.note("%v", err)
+	}
 	if c.Existing { // A restored source has another id.
 		existing = append(existing, slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 			return w.Local[name].Link.Cluster == m.cluster || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0
 		})...)
-	} else if taken := slices.DeleteFunc(existing, func(name string) bool { return c.topics[name].IsPromoted() }); len(taken) > 0 {
+	} else if taken := slices.DeleteFunc(existing, func(name string) bool { return c.topics[name].IsPromoted() || c.echoes[name] }); len(taken) > 0 {
 		c.note("%s", describeTaken(taken))
 	}
 	if !c.Existing {

@@ -32,10 +32,10 @@ func (r *runner) publish() {
 		}
 		for _, i := range p.Beyond {
 			from := int64(0)
-			if int(i) < len(p.Ends) {
-				from = p.Ends[i]
+			if int(i) < len(p.Stable) {
+				from = max(p.Stable[i], 0)
 			}
-			text := fmt.Sprintf("%s-%d was promoted, and the source has records from offset %d on that are not here; "+
+			text := fmt.Sprintf("%s-%d was promoted, and the source has records from offset %d on that are not here, or were aborted here; "+
 				"stop their producer, and read them there with: moldau consume %[1]s --partition %[2]d --offset %[3]d", name, i, from)
 			if p.IsWatched(time.Now()) {
 				s.Problems = append(s.Problems, text)

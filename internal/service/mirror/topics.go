@@ -31,18 +31,20 @@ const (
 // syncTopics makes and grows mirrors. With allSettings it also reads the settings of the existing ones again.
 func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	w := r.world()
-	missing, _ := w.Unmirrored()
-	if r.spec.Paused {
-		missing = nil
-	}
+	w.Echoes = nil // The source may have promoted one.
+	missing, taken := w.Unmirrored()
 	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 		_, isKnown := r.settings[name]
 		there, exists := w.Source[name]
 		return isKnown && !allSettings || !exists || !w.Local[name].Follows(w.Spec.Cluster, there)
 	})
-	if err := r.refreshSettings(ctx, slices.Concat(missing, read)); err != nil {
+	if err := r.refreshSettings(ctx, slices.Concat(missing, taken, read)); err != nil {
 		return err
 	}
+	if r.spec.Paused {
+		missing = nil
+	}
+	missing, doubt := r.leaveOutEchoes(missing)
 	changes := map[string]map[string]*string{}
 	var limits []mirrorstate.CleanLimit
 	for _, name := range read {
@@ -61,7 +63,19 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	if err != nil { // The next look tries again, so the problem stays in the status.
 		maps.DeleteFunc(r.settings, func(name string, _ map[string]string) bool { return changes[name] != nil })
 	}
-	return errors.Join(err, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w))
+	return errors.Join(err, doubt, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w))
+}
+
+// leaveOutEchoes needs the settings of the topics. The error names one that may be an echo.
+func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
+	topics = slices.DeleteFunc(topics, func(name string) bool {
+		if t := r.topics[name]; t.IsPromoted() && t.Promotion.Reverse != "" && r.settings[name] == nil {
+			doubt = fmt.Errorf("the source's topic %s may be a mirror of one that was deleted here; delete it there, or give the login DescribeConfigs on it", name)
+			return true
+		}
+		return r.echoes[name]
+	})
+	return topics, doubt
 }
 
 // refreshSettings forgets the settings of a topic if the source has another error than a missing right.
@@ -71,6 +85,9 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		return err
 	}
 	for _, name := range topics {
+		if delete(r.echoes, name); config.ParseMirrorLink(found[name][config.Mirror].Value).Cluster == r.node.ClusterID() {
+			r.echoes[name] = true
+		}
 		if settings, answered := found[name]; answered {
 			r.settings[name], _ = plan.CopiedSettings(valuesOf(settings))
 		} else {

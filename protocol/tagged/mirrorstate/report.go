@@ -105,6 +105,10 @@ type Partition struct {
 	SourceEnd int64 `json:"source_end"`
 	// ConfirmedAgo is the age of the last fetch which has shown that the source's log continues this one.
 	ConfirmedAgo time.Duration `json:"confirmed_ago"`
+	// SourceEpoch is the leader epoch in which the source has last answered, or -1 if it does not tell.
+	SourceEpoch int32 `json:"source_epoch"`
+	// ThinnedEnd is an offset below which the source has the records that have replaced those in the gaps of the log.
+	ThinnedEnd int64 `json:"thinned_end,omitempty"`
 	// SyncedAgo is the lag in time: all that the source had then is committed here, below the offset SyncedEnd.
 	SyncedAgo time.Duration `json:"synced_ago"`
 	SyncedEnd int64         `json:"synced_end"`

@@ -38,7 +38,8 @@ type partition struct {
 		state *follow.Partition
 		route route
 		// ticket rises with each route. An answer counts only for the ticket and the offset of its fetch.
-		ticket uint64
+		ticket     uint64
+		answeredIn int32 // The leader epoch of the route of the last answer.
 		// isListening is true if each fetch of the lane that does not name the partition confirms it.
 		isListening bool
 		pausedUntil time.Time
@@ -68,7 +69,7 @@ type fetchPosition struct {
 
 func newPartition(f *Fetchers, log replica.MirrorLog) *partition {
 	p := &partition{f: f, log: log}
-	p.mu.state = follow.New(log.Link.Adopted)
+	p.mu.state, p.mu.answeredIn = follow.New(log.Link.Adopted), mirrorstate.Unknown
 	switch r := f.routers[log.Link.Source]; {
 	case log.Link.Paused:
 		p.mu.state.Interrupt(mirrorstate.Paused, "")
@@ -177,7 +178,7 @@ func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow
 		return
 	}
 	p.catchUpLocked()
-	p.mu.isListening, p.mu.failures = false, 0
+	p.mu.isListening, p.mu.failures, p.mu.answeredIn = false, 0, at.leaderEpoch
 	var err error
 	if at.isAnchor {
 		log.Last, err = p.log.LastBatch()
@@ -247,7 +248,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	}
 	committed := p.log.CommittedOffset()
 	r := mirrorstate.Partition{
-		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, Start: p.log.Partition.LogStartOffset(), End: log.End,
+		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: p.log.Partition.LogStartOffset(), End: log.End,
 		Committed: committed, Stable: min(p.log.Partition.LastStableOffset(), committed), HasHole: p.log.HasHole(), LostEnd: p.log.LostEnd(),
 		ReplicasStart: p.log.ReplicasStart(),
 	}

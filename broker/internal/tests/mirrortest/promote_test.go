@@ -358,3 +358,62 @@ func TestChangeOfSidesKeepsWhatTheOldSideMirrors(t *testing.T) {
 		}
 	})
 }
+
+func TestLastPromotionLooksForNewTopics(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "t")
+		b.do(mirrorstate.Pause, "a")
+		a.createTopic("new", 1)
+		b.expectRefusal(promoteA, "new have no mirror yet")
+	})
+}
+
+func TestPromotionNeedsAHealthySource(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 3)
+		a.createTopic("t", 1, "min.insync.replicas=3")
+		a.produce("t", "k=0")
+		b := w.start("b", 1)
+		b.choose("a", mirrorstate.Choice{Topics: ".*"})
+		b.awaitSame(a, "t")
+		follower := a.leader("t")%3 + 1
+
+		// That broker may have a newer leader, of which the others do not know.
+		w.rewire(func() { w.mu.aliases[fmt.Sprint("a", follower)] = "nowhere" })
+		b.kill()
+		b.start().awaitNoLag("a")
+		b.expectRefusal(promoteA, fmt.Sprint("the source's broker ", follower))
+
+		a.stop(follower) // The high watermark then stands still, also if a producer with acks=1 writes.
+		sleep(10 * time.Second)
+		b.expectRefusal(promoteA, "2 in-sync replicas")
+	})
+}
+
+func TestPowerCutDuringAPromotion(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 3, "default.replication.factor=1 min.insync.replicas=1")
+		a.createTopic("t", 3)
+		b.choose("a", mirrorstate.Choice{Topics: ".*"})
+		b.awaitNoLag("a")
+		controller, _, err := b.cl.DescribeMetadataQuorum(b.ctx())
+		w.must(err)
+		victim := 1
+		for victim == int(controller.LeaderID) || victim == b.leader(config.MirrorsTopic) {
+			victim++
+		}
+		time.AfterFunc(500*time.Millisecond, func() { b.cutPower(victim) })
+		b.expectRefusal(promoteA, "no-leader")
+	})
+}
+
+func TestOpenTransactionIsNamedAfterADisaster(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		end := a.begin("x", "t", "k=1")
+		b.awaitSame(a, "t")
+		b.promoteAfterLoss("a")
+		end(true)
+		b.awaitText("a", "moldau consume t --partition 0 --offset 1")
+	})
+}

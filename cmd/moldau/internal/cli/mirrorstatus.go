@@ -129,7 +129,7 @@ func tabulateMirrorPartitions(s mirrorstate.Source) *table {
 }
 
 func tabulateCopyEnds(s mirrorstate.Source) *table {
-	t := newTable("TOPIC", "PARTITION", "END", "LAST RECORD", "COMPLETE UNTIL", "KNOWN MISSING", "OPEN SINCE")
+	t := newTable("TOPIC", "PARTITION", "END", "LAST RECORD", "COMPLETE UNTIL", "KNOWN MISSING", "OPEN SINCE", "SAVE FROM")
 	for _, p := range s.Partitions {
 		var last, complete time.Time
 		var open any
@@ -142,7 +142,7 @@ func tabulateCopyEnds(s mirrorstate.Source) *table {
 		if p.Stable < p.Committed {
 			open = p.Stable
 		}
-		t.addRow(p.Topic, p.Index, offsetOrNil(p.End), timeOrNil(last), timeOrNil(complete), offsetOrNil(p.Lag()), open)
+		t.addRow(p.Topic, p.Index, offsetOrNil(p.End), timeOrNil(last), timeOrNil(complete), offsetOrNil(p.Lag()), open, offsetOrNil(p.Stable))
 	}
 	return t
 }

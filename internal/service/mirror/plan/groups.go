@@ -104,7 +104,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				at = g.add(name, p, sinceMs, here.At)
 				g.ByName[name][p.Topic].IsShare = round.Share[name]
 			}
-			if at.observe(here, source.At, round.Number, cmp.Or(g.ByName[name][p.Topic].FirstSinceMs, sinceMs)) {
+			if at.observe(here, source.At, round.Number, cmp.Or(g.ByName[name][p.Topic].FirstSinceMs, round.Topics[p.Topic].FollowsSinceMs, sinceMs)) {
 				g.Changed[name] = true
 			}
 		}
@@ -274,6 +274,17 @@ func (g *Groups) Drop(w World, listed map[string]bool) {
 			return !w.IsMirror(topic) || w.Local[topic].Link.SinceMs != t.SinceMs || listed != nil && !listed[name]
 		})
 		if len(group) < before {
+			g.Changed[name] = true
+		}
+		return len(group) == 0
+	})
+}
+
+// Forget drops the positions in a topic.
+func (g *Groups) Forget(topic string) {
+	maps.DeleteFunc(g.ByName, func(name string, group Group) bool {
+		if group[topic] != nil {
+			delete(group, topic)
 			g.Changed[name] = true
 		}
 		return len(group) == 0

@@ -14,6 +14,8 @@ type Topic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
+	// FollowsSinceMs is when a change of sides has ended, on the old side.
+	FollowsSinceMs int64 `json:"follows_since_ms,omitempty"`
 }
 
 // Progress is what is stored of a partition. Most of it makes a mirrorstate.History.

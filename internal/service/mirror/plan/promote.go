@@ -18,6 +18,8 @@ const WatchTime = 24 * time.Hour
 type Promotion struct {
 	At   time.Time `json:"at"`
 	Ends []int64   `json:"ends"` // Where the copy ends, by partition, or mirrorstate.Unknown.
+	// Stable has the last stable offsets. The promotion aborts transactions after them, which the source may have committed.
+	Stable []int64 `json:"stable,omitempty"`
 	// SourceID is the id of the source's topic, or empty.
 	SourceID string `json:"source_id,omitempty"`
 	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done.
@@ -137,6 +139,16 @@ func (r *Round) Changed(later *Round, topics []string) string {
 		}
 	}
 	return ""
+}
+
+// IsOlder reports whether a partition of a topic has a later leader epoch than the one in which its mark was read.
+func (r *Round) IsOlder(topic string, epochs []int32) bool {
+	for i, epoch := range r.Topics[topic].Epochs {
+		if i < len(epochs) && epoch >= 0 && epochs[i] > epoch {
+			return true
+		}
+	}
+	return false
 }
 
 // GroupsOf lists the groups of a round that have offsets in the topics, sorted.

@@ -24,8 +24,10 @@ type Round struct {
 
 // RoundTopic is a topic that is mirrored, or should be. The lists have an offset for each partition, or mirrorstate.Unknown.
 type RoundTopic struct {
-	SinceMs       int64
-	Starts, Marks []int64
+	SinceMs        int64
+	FollowsSinceMs int64 // That of the Topic.
+	Starts, Marks  []int64
+	Epochs         []int32 // The leader epochs in which the marks were read.
 	// Problem is not empty if there are no marks. IsAbsent means that the source's metadata does not have the topic.
 	Problem    string
 	IsAbsent   bool
@@ -46,7 +48,7 @@ func (r Reports) Of(topic string, index int32, sinceMs int64) mirrorstate.Partit
 	}
 	const unknown = mirrorstate.Unknown
 	return mirrorstate.Partition{
-		Key: key, Broker: unknown, Start: unknown, End: unknown, Committed: unknown, Stable: unknown, SourceEnd: unknown, ConfirmedAgo: unknown, SyncedAgo: unknown,
+		Key: key, Broker: unknown, Start: unknown, End: unknown, Committed: unknown, Stable: unknown, SourceEnd: unknown, SourceEpoch: unknown, ConfirmedAgo: unknown, SyncedAgo: unknown,
 		Reason: mirrorstate.NoLeader, Detail: "no broker of this cluster reports that it leads the partition",
 	}
 }
@@ -75,7 +77,7 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 			return name + ": " + t.Problem
 		}
 		for i, mark := range t.Marks {
-			if why := r.lacks(reports.AskedAt, reports.Of(name, int32(i), t.SinceMs), mark); why == notHeard && unheard == "" {
+			if why := r.lacks(reports.AskedAt, reports.Of(name, int32(i), t.SinceMs), mark, t.Epochs[i]); why == notHeard && unheard == "" {
 				unheard = fmt.Sprintf("%s-%d: %s", name, i, why)
 			} else if why != "" && why != notHeard {
 				return fmt.Sprintf("%s-%d: %s", name, i, why)
@@ -94,12 +96,16 @@ func indexes(n int32) (all []int32) {
 	return all
 }
 
-func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64) string {
+func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, epoch int32) string {
 	// The offsets alone prove nothing. The source may have lost records, and written others at their offsets.
 	isConfirmed := p.ConfirmedAgo >= 0 && askedAt.Add(-p.ConfirmedAgo).After(r.MarkedAt)
-	switch {
-	case mark == mirrorstate.Unknown:
+	if mark == mirrorstate.Unknown {
 		return "the source does not tell its end"
+	}
+	// Compaction may have replaced what a group had written by a record after the mark.
+	switch mark = max(mark, p.ThinnedEnd); {
+	case isConfirmed && epoch >= 0 && p.SourceEpoch >= 0 && p.SourceEpoch != epoch: // It may have lost records that were not copied yet.
+		return "its leader at the source has changed since the round began"
 	case isConfirmed && p.Stable >= mark:
 		return ""
 	case p.Reason != "":
@@ -133,6 +139,7 @@ const maxPending = 8
 
 // Add takes a new round. If there are too many, it drops the one whose neighbours are closest to each other.
 func (r *Rounds) Add(round *Round) {
+	r.pending = slices.DeleteFunc(r.pending, round.hasLessThan)
 	if r.pending, r.Newest = append(r.pending, round), round; len(r.pending) <= maxPending {
 		return
 	}
@@ -144,6 +151,18 @@ func (r *Rounds) Add(round *Round) {
 		}
 	}
 	r.pending = slices.Delete(r.pending, drop, drop+1)
+}
+
+// hasLessThan reports whether the source has lost records since an earlier round. It is for sources without leader epochs.
+func (r *Round) hasLessThan(earlier *Round) bool {
+	for name, t := range earlier.Topics {
+		for i, was := range t.Marks {
+			if now := r.Topics[name].Marks; t.Epochs[i] < 0 && i < len(now) && now[i] >= 0 && now[i] < was {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Ready returns the newest round whose offsets may be committed, or nil.

@@ -20,7 +20,7 @@ type Spec struct {
 	Paused    bool      `json:"paused,omitempty"`
 	Ended     bool      `json:"ended,omitempty"`
 	LastRound time.Time `json:"last_round,omitzero"`
-	// IsRecopying is true from a recopy up to the end of the next round.
+	// IsRecopying is true from a recopy, or the deletion of a mirror, up to the end of the next round.
 	IsRecopying bool `json:"is_recopying,omitempty"`
 }
 
@@ -73,6 +73,8 @@ type World struct {
 	Source map[string]SourceTopic
 	Local  map[string]LocalTopic
 	Topics map[string]*Topic
+	// Echoes has the topics of the source that are mirrors of this cluster. They are never copied back.
+	Echoes map[string]bool
 }
 
 // IsMirror reports whether a local topic is a mirror of this source.
@@ -88,7 +90,7 @@ func (w World) Mirrors() []string {
 func (w World) Unmirrored() (missing, taken []string) {
 	chosen, _ := NewPattern(w.Spec.Choice.Topics) // It was checked before it was stored.
 	for _, name := range slices.Sorted(maps.Keys(w.Source)) {
-		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.wasPromoted(name) {
+		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.wasPromoted(name) || w.Echoes[name] {
 			continue
 		}
 		if _, exists := w.Local[name]; exists {

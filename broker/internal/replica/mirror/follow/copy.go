@@ -120,6 +120,7 @@ func (p *Partition) mayPassGap(now time.Time, offset int64, needsNoHistory bool)
 		p.isAtGap = true
 		return false, p.waitForHistory()
 	}
+	p.thinnedEnd = p.sourceEnd
 	return true, Effects{}
 }
 

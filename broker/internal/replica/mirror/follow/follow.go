@@ -13,6 +13,7 @@ package follow
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -75,9 +76,10 @@ type Partition struct {
 	doubt        stop // Why it must not go on without an anchor that agrees.
 
 	sourceStart, sourceEnd int64
-	confirmed              mark // The last answer that continued the log.
-	pending                mark // An earlier one, whose records are not all committed yet.
-	synced                 mark // The last one whose records are.
+	thinnedEnd             int64 // See mirrorstate.Partition. It is math.MaxInt64 at first, because earlier leaders may have passed gaps.
+	confirmed              mark  // The last answer that continued the log.
+	pending                mark  // An earlier one, whose records are not all committed yet.
+	synced                 mark  // The last one whose records are.
 
 	history      *mirrorstate.History
 	historyAt    time.Time
@@ -103,7 +105,7 @@ type stop struct {
 
 // New returns the state of a new leader. isAdopted is that of the topic's config.MirrorLink.
 func New(isAdopted bool) *Partition {
-	return &Partition{isAdopted: isAdopted, sourceStart: -1, sourceEnd: mirrorstate.Unknown, stop: stop{reason: mirrorstate.Starting}}
+	return &Partition{isAdopted: isAdopted, sourceStart: -1, sourceEnd: mirrorstate.Unknown, thinnedEnd: math.MaxInt64, stop: stop{reason: mirrorstate.Starting}}
 }
 
 // Connect says that the next fetch goes to another leader, or over another connection.
@@ -248,6 +250,9 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
 	into.MissedFrom, into.MissedTo = p.missedFrom, p.missedTo
+	if !p.confirmed.at.IsZero() {
+		into.ThinnedEnd = p.thinnedEnd
+	}
 	if p.isAtGap {
 		into.WantsGapsBelow = p.sourceEnd
 	}
@@ -263,6 +268,7 @@ func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
 
 func (p *Partition) confirm(log Log, sent time.Time) {
 	p.settle(log)
+	p.thinnedEnd = min(p.thinnedEnd, p.sourceEnd)
 	if p.confirmed = (mark{sent, p.sourceEnd}); p.pending.at.IsZero() {
 		p.pending = p.confirmed
 	}

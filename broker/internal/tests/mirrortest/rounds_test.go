@@ -1,0 +1,83 @@
+package mirrortest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the cases in which the offsets below a round's marks are not the records that the round has meant.
+
+func TestRoundEndsWithTheHistoryOfItsSource(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("out", 1)
+		a.produce("t", "k=0")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		b.awaitSame(a, "t", "out")
+		a.stop()
+		a.start()
+		b.do(mirrorstate.Pause, "a", "t")
+		a.produce("t", "k=lost")
+		a.commit("g", "t", 2)
+		sleep(5 * time.Second)
+		a.setCut(true)
+		a.cutPower()
+		a.start().produce("t", "k=new")
+		a.awaitOffset("g", "t", 1)
+		a.begin("x", "out", "k=open") // It holds all later rounds.
+		a.setCut(false)
+		b.do(mirrorstate.Resume, "a", "t")
+		b.awaitRecords("t", committed, "0:k=0 1:k=new")
+		b.expectOffsetStays("g", "t", 1)
+	})
+}
+
+func TestRoundWaitsForWhatHasReplacedItsRecords(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("state", 1, compacted)
+		a.produce("t", "k=0 k=1")
+		b.awaitSame(a, "t", "state")
+		b.do(mirrorstate.Pause, "a", "state")
+		a.produce("state", "count=1 y=1")
+		a.commit("g", "t", 1)
+		sleep(3 * time.Second)
+		for i := range 20 {
+			a.produce("state", fmt.Sprintf("%d=%s", i, strings.Repeat("x", 100)))
+		}
+		a.produce("state", "count=2")
+		a.compactAway("state", time.Second)
+		changes := client.SettingChanges{}
+		changes.Add(client.Resource{Type: kmsg.ConfigResourceTypeBroker}, "moldau.mirror.bytes.per.second", new("200"))
+		b.must(b.cl.ChangeSettings(b.ctx(), changes))
+		b.do(mirrorstate.Resume, "a", "state")
+		b.awaitOffset("g", "t", 1)
+		if l := b.readPartition("state", 0, committed).String(); !strings.Contains(l, "count=2") || strings.Contains(l, "count=1") {
+			t.Errorf("the group has its offset, and its state is %.100s", l)
+		}
+	})
+}
+
+func TestMirrorIsDeletedByHand(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		t.Run(fmt.Sprint("restart ", restarts), func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				holdOutput(a, b)
+				a.kill()
+				if b.deleteTopic("out"); restarts {
+					b.kill()
+					b.start()
+				}
+				if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "WARNING: a mirror was deleted") {
+					t.Errorf("the notes are %q", notes)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,83 @@
+package mirrortest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the cases in which a change of sides is refused half-way, or leaves mirrors in both directions.
+
+var reverseA = mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"}
+
+func TestOffsetsOfTheOldSideGiveWay(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("other", 1)
+		a.produce("t", "k=0 k=1")
+		end := a.begin("x", "other", "k=0")
+		b.awaitSame(a, "other")
+		named := reverseA
+		named.Topics = []string{"other", "t"}
+		b.expectRefusal(named, "moldau mirror promote b other t --source-is-lost")
+		a.commit("g", "t", 1)
+		end(true)
+		_, err := b.try(reverseA)
+		b.must(err)
+		b.commit("g", "t", 2)
+		a.awaitOffset("g", "t", 2)
+	})
+}
+
+func TestDisasterAfterAHandover(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		b.do(mirrorstate.Pause, "a")
+		a.produce("t", "k=stranded")
+		m, err := b.cl.ReadMetadata(b.ctx(), client.AnyBroker, nil)
+		b.must(err)
+		if _, err = a.try(mirrorstate.Command{Action: mirrorstate.HandOver, Source: "b", Topics: []string{"t"}, Cluster: *m.ClusterID}); err != nil {
+			t.Fatal(err)
+		}
+		b.promoteAfterLoss("a")
+		b.produce("t", "k=1 k=2 k=3")
+		b.must(b.tryDeleteRecords("t", 0, 3))
+		a.do(mirrorstate.Resume, "b")
+		a.awaitReason("b", "t", mirrorstate.Diverged, "")
+		a.awaitRecords("t", committed, "0:k=0 1:k=stranded")
+	})
+}
+
+func TestNewTopicDuringAChangeOfSides(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		end := a.begin("x", "t", "k=0")
+		time.AfterFunc(2*time.Second, func() { a.createTopic("new", 1); end(true) })
+		b.expectRefusal(reverseA, "still gets new topics")
+		_, err := b.try(reverseA)
+		b.must(err)
+		b.produce("new", "k=0")
+		a.awaitSame(b, "new")
+	})
+}
+
+func TestMirrorOfAnOwnTopicIsNotCopiedBack(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("stays", 1)
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t", "stays")
+		named := reverseA
+		named.Topics = []string{"t"}
+		_, err := b.try(named)
+		b.must(err)
+		a.do(mirrorstate.Recopy, "b", "t")
+		a.awaitSame(b, "t")
+		a.commit("g", "stays", 0)
+		b.awaitOffset("g", "stays", 0)
+		b.deleteTopic("t")
+		if sleep(time.Minute); b.has(client.TopicPartition{Topic: "t"}) {
+			t.Error("the deleted topic is back")
+		}
+	})
+}

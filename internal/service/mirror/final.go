@@ -1,0 +1,114 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// Equal offsets on both sides are enough for a round, because a later one repairs a mistake. None follows a promotion.
+// This file has what a planned one must check beyond them.
+
+// storageTime is how long a broker may take to list its objects, or to sync its logs.
+const storageTime = 45 * time.Second
+
+// checkBuckets lets each leader look for its tiered records. The source has the only other copy of them.
+func (c *command) checkBuckets(ctx context.Context, topics []string) error {
+	return await(ctx, catchUpTime, func() error {
+		w := c.world()
+		reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{CheckBucket: topics}, storageTime)
+		if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {
+			return finalError{fmt.Errorf("tiered records are not found: %w; mend the bucket, or copy the topic again with moldau mirror recopy %s TOPIC", err, c.name)}
+		}
+		if why := plan.Unreported(w, reports, topics); why != "" {
+			return errors.New(why)
+		}
+		return nil
+	})
+}
+
+// checkMarksAreEnds makes sure that the source has acknowledged no record after the marks of a round.
+func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topics []string) error {
+	m, err := c.readSource(ctx)
+	if err != nil {
+		return err
+	}
+	// A broker that is cut off from its cluster still answers as the leader. Only the others know better.
+	for some := range slices.Chunk(m.brokers, 16) {
+		_, failures := client.AskBrokers(some, func(id int32) (bool, error) {
+			resp, err := c.source.ReadMetadata(ctx, id, topics)
+			if err == nil && slices.ContainsFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool {
+				return t.Topic != nil && round.IsOlder(*t.Topic, leaderEpochs(t.Partitions))
+			}) {
+				err = errors.New("it knows a newer one")
+			}
+			return true, err
+		})
+		for id, err := range failures {
+			return fmt.Errorf("the source's broker %d does not confirm the leaders that the mirror copies from: %w", id, err)
+		}
+	}
+	if c.Reverse != "" { // The handover has compared the ends of the logs.
+		return nil
+	}
+	settings, err := readSettings(ctx, c.source, topics, []string{config.MinInsyncReplicas})
+	if err != nil {
+		return err
+	}
+	for _, name := range topics {
+		for _, p := range m.partitions[name] {
+			needed := len(p.Replicas)
+			if least, err := strconv.Atoi(settings[name][config.MinInsyncReplicas].Value); err == nil {
+				needed = min(needed, least)
+			}
+			if len(p.ISR) < needed {
+				return fmt.Errorf("%s-%d has only %d in-sync replicas at the source, so its high watermark may hide the newest records; "+
+					"start the others, or promote it as it is with --source-is-lost", name, p.Partition, len(p.ISR))
+			}
+		}
+	}
+	return nil
+}
+
+// secure makes the topics begin where the source's do, and syncs all replicas. The groups no longer need what the source
+// has deleted. It returns the reports that came with the sync, if they show all records of the round.
+func (c *command) secure(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
+	err := await(ctx, catchUpTime, func() (err error) {
+		if hints := round.StartHints(c.askLeaders(ctx, nil, false), topics); len(hints) > 0 {
+			c.askLeaders(ctx, hints, false)
+			return errStartsBehind
+		}
+		reports, err = c.flush(ctx, storageTime)
+		w := c.world()
+		if why := cmp.Or(plan.Unreported(w, reports, topics), round.Unequal(reports, topics), plan.Stopped(w, reports, topics)); why != "" {
+			return errors.New(why)
+		}
+		if len(round.StartHints(reports, topics)) > 0 {
+			return errStartsBehind
+		}
+		return cmp.Or(err, c.checkNothingLacks(w, reports, topics))
+	})
+	return reports, err
+}
+
+var errStartsBehind = errors.New("not all replicas have deleted the records that the source has deleted")
+
+// flush returns what the leaders had before their brokers synced.
+func (c *command) flush(ctx context.Context, patience time.Duration) (plan.Reports, error) {
+	reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{Flush: true}, patience)
+	if err != nil {
+		err = fmt.Errorf("not all replicas are synced, so a power cut could take records or offsets: %w", err)
+	}
+	return reports, err
+}
