@@ -181,6 +181,9 @@ func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {
 		if g.sinceMs >= 0 {
 			sinceMs = g.sinceMs
 		}
+		if c.isCopy { // Its members work in another cluster.
+			sinceMs = max(sinceMs, c.commitMs)
+		}
 	case g.state == stable && g.usesConsumerProtocol() && g.subscribed != nil:
 	default:
 		return false

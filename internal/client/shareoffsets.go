@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // SharePartitionOffset is the progress of a share group in one partition. Start and Lag are -1 until the group
@@ -50,6 +52,11 @@ func (cl *Client) ShareStartOffsets(ctx context.Context, group string) (map[Topi
 // AlterShareOffsets sets the start offsets of a share group in the given partitions. The group must
 // have no members. If there are several errors, the first one is returned.
 func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets map[TopicPartition]int64) error {
+	return cl.ReplaceShareOffsets(ctx, group, offsets, nil)
+}
+
+// ReplaceShareOffsets is like AlterShareOffsets, with the condition mirrorstate.IfOffset for the partitions in was.
+func (cl *Client) ReplaceShareOffsets(ctx context.Context, group string, offsets, was map[TopicPartition]int64) error {
 	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group}
 	for _, p := range slices.SortedFunc(maps.Keys(offsets), TopicPartition.Compare) {
 		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != p.Topic {
@@ -57,6 +64,9 @@ func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets m
 		}
 		t := &req.Topics[len(req.Topics)-1]
 		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p.Partition, StartOffset: offsets[p]})
+		if offset, has := was[p]; has {
+			mirrorstate.IfOffset.Put(&t.Partitions[len(t.Partitions)-1].UnknownTags, offset)
+		}
 	}
 	return cl.RetryUntilCoordinatorReady(ctx, func() error {
 		resp, err := SendRequest[*kmsg.AlterShareGroupOffsetsResponse](ctx, cl, req)

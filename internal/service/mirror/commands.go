@@ -110,12 +110,10 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	if paused && len(links) > 0 {
 		c.note("no offsets of groups are copied while a topic is paused, and a compacted topic can become stale after its delete.retention.ms")
 	}
-	if paused && c.spec.Choice.ACLs {
-		c.note("no ACLs are copied while all topics are paused, so a right that the source takes away stays here")
-	}
 	if err != nil || !c.Apply {
 		return err
 	}
+	c.slowAt = time.Time{} // The settings may have changed during a pause.
 	return c.setLinks(ctx, w, links, false)
 }
 

@@ -232,11 +232,11 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 		return nil
 	}
 	if isShare {
-		starts := map[client.TopicPartition]int64{}
+		starts, was := map[client.TopicPartition]int64{}, map[client.TopicPartition]int64{}
 		for _, c := range commits {
-			starts[c.TopicPartition] = c.At
+			starts[c.TopicPartition], was[c.TopicPartition] = c.At, c.If
 		}
-		err := r.local.AlterShareOffsets(ctx, group, starts)
+		err := r.local.ReplaceShareOffsets(ctx, group, starts, was)
 		return func(client.TopicPartition) error { return err }
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()

@@ -26,6 +26,9 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 			return err
 		}
 	}
+	if !copies && r.spec.Choice.ACLs && !r.spec.Ended && r.isSlowLookDue() {
+		r.setProblem("acls", r.lookAtACLs(ctx))
+	}
 	if len(watched) == 0 {
 		r.disconnect()
 		return nil
@@ -34,6 +37,22 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 		r.disconnect()
 	}
 	return nil
+}
+
+func (r *runner) isSlowLookDue() bool {
+	return time.Since(r.slowAt) >= config.MirrorSettingsIntervals*r.interval
+}
+
+// lookAtACLs is for a mirror that is paused. Its topics can still be read, so a right that the source takes away must go.
+func (r *runner) lookAtACLs(ctx context.Context) error {
+	if _, err := r.readSource(ctx); err != nil {
+		return fmt.Errorf("the ACLs are not copied: %w", err)
+	}
+	if chosen, _ := plan.NewPattern(r.spec.Choice.Groups); r.spec.Choice.Groups != "" {
+		r.listed, _, _ = listGroups(ctx, r.source, chosen) // The known groups count, too.
+	}
+	r.slowAt = time.Now()
+	return r.syncACLs(ctx)
 }
 
 // readSource reads the metadata, and makes sure that it is that of the mirror's cluster.
@@ -61,7 +80,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if err != nil {
 		return nil, err
 	}
-	isSlow := isFinal || time.Since(r.slowAt) >= config.MirrorSettingsIntervals*r.interval
+	isSlow := isFinal || r.isSlowLookDue()
 	r.setProblem("topics", r.syncTopics(ctx, isSlow))
 	w := r.world()
 	r.roundNumber++

@@ -213,6 +213,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if behind := c.groups.Behind(topics, 1); len(behind) > 0 && !c.Loose {
 		return refusePromotion("%s, or add --loose", describeBehind(behind))
 	}
+	if disputed := c.groups.Disputed(topics); len(disputed) > 0 && !c.Loose {
+		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
+	}
 	if c.noteMovedGroups(later.GroupsOf(topics)); len(c.orphans) > 0 {
 		c.note("%s", describeOrphans(c.orphans))
 	}
@@ -263,7 +266,6 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	ahead := c.groups.Recall(local, unread, c.askLeaders(ctx, nil, false))
 	lowest := c.groups.Lowest() // The next commits would hide that a group has needed earlier records.
 	if round, due := c.groups.Unplaced(w, reports, topics); c.Apply {
-		maps.DeleteFunc(due, func(name string, _ []plan.Commit) bool { return share[name] && unread[name] != nil }) // Their commits have no condition.
 		if err := c.commit(ctx, round, due); err != nil {
 			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
 		}
@@ -293,6 +295,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	for text, partitions := range map[string][]string{
 		"WARNING: the source still answers for %s; what its producers write from now on is not copied":            alive,
 		"WARNING: %s may have deleted keys or aborted records, because no comparison has covered their gaps":      w.Unverified(topics),
+		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":             c.groups.Disputed(topics),
 		"WARNING: %s had stopped as stale or diverged before":                                                     stale,
 		"WARNING: groups skip records of %s, which were deleted before they have read them here":                  skipping,
 		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them": kept,

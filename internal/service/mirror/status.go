@@ -64,6 +64,9 @@ func (r *runner) publish() {
 	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
 		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
 	}
+	if disputed := r.groups.Disputed(nil); len(disputed) > 0 {
+		s.Notes = append(s.Notes, describeDisputed(disputed))
+	}
 	if len(r.orphans) > 0 {
 		s.Notes = append(s.Notes, describeOrphans(r.orphans))
 	}
@@ -78,6 +81,11 @@ const refusalsForProblem = 3
 
 func describeBehind(groups []string) string {
 	return "these groups have members in this cluster, so they cannot get their newer offsets of the source: " + plan.Abridge(groups) + "; stop those members for one round"
+}
+
+func describeDisputed(groups []string) string {
+	return "these groups have offsets of their own here, which do not continue those of the source: " + plan.Abridge(groups) +
+		"; let them work on here, or delete them here to get the source's offsets"
 }
 
 func describeUnverified(source string, topics []string) string {

@@ -9,7 +9,8 @@ const (
 	// the topic's setting moldau.mirror, or "" for none. It needs Alter on the cluster. The refusal is POLICY_VIOLATION.
 	IfLink tagged.Field[string] = tagged.MirrorCondition
 	// IfOffset is a field of a partition in OffsetCommit. It has the committed offset, or -1 for none. The refusal
-	// is OFFSET_OUT_OF_RANGE. Such a commit counts as a copy.
+	// is OFFSET_OUT_OF_RANGE. Such a commit counts as a copy. In AlterShareGroupOffsets it has the start offset, and
+	// the refusal is for the whole request.
 	IfOffset tagged.Field[int64] = tagged.MirrorCondition
 )
 

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code
@@ -89,6 +90,9 @@ func errorMessageForCode(code int16) *string { return new(kerr.TypedErrorForCode
 // AlterOffsets executes an AlterShareGroupOffsets request. It returns an error only if a call to
 // the group coordinator fails. Other failures are error codes in the response.
 func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.ClientRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
+	if code := c.checkConditions(ctx, req.Body.(*kmsg.AlterShareGroupOffsetsRequest)); code != 0 {
+		return &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: code}, nil
+	}
 	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
 	if err != nil {
 		return nil, err
@@ -108,6 +112,28 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Cli
 		}
 	}
 	return alteration.Response, c.reportInitialization(ctx, alteration.InitializeShareStateRequest, codes)
+}
+
+// checkConditions returns an error code unless each partition with mirrorstate.IfOffset has that start offset. It may also
+// have the new one, because a client repeats a request whose answer it has not got.
+func (c *Client) checkConditions(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) int16 {
+	var reads []share.PartitionStateRequest
+	var allowed [][]int64
+	for _, t := range req.Topics {
+		topic, exists := c.opts.Image().Topic(t.Topic)
+		for _, p := range t.Partitions {
+			if was, has := mirrorstate.IfOffset.Get(&p.UnknownTags); has && exists {
+				key := share.PartitionKey{Group: req.GroupID, TopicID: topic.ID, Partition: p.Partition}
+				reads, allowed = append(reads, share.PartitionStateRequest{Operation: share.ReadSummary, PartitionKey: key}), append(allowed, []int64{was, p.StartOffset})
+			}
+		}
+	}
+	for i, state := range c.sendAllWithRetries(ctx, reads) {
+		if state.ErrorCode != 0 || !slices.Contains(allowed[i], state.StartOffset) {
+			return cmp.Or(state.ErrorCode, kerr.OffsetOutOfRange.Code)
+		}
+	}
+	return 0
 }
 
 // DeleteOffsets executes a DeleteShareGroupOffsets request. It returns an error only if a call to

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -274,5 +275,83 @@ func TestGroupMovesWhileTheSourceIsRestored(t *testing.T) {
 		restored.commit("other", "t", 1)
 		b.awaitOffset("other", "t", 1)
 		b.expectOffsetStays("g", "t", 2)
+	})
+}
+
+func TestOffsetsOfBothSidesAreDisputed(t *testing.T) {
+	for name, c := range map[string]struct {
+		here, there int64
+		isAtOnce    bool
+	}{
+		"both have changed between two looks": {4, 3, true},
+		"the source has gone back":            {4, 1, false},
+		"the group would repeat records here": {1, 2, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				a.produce("t", "k=0 k=1 k=2 k=3 k=4")
+				a.commit("g", "t", 2)
+				b.awaitOffset("g", "t", 2)
+				a.setCut(c.isAtOnce)
+				b.commit("g", "t", c.here)
+				sleep(3 * time.Second)
+				a.commit("g", "t", c.there)
+				a.setCut(false)
+				b.expectOffsetStays("g", "t", c.here)
+				b.kill()
+				b.start().expectRefusal(promoteA, "do not continue those of the source: g")
+				b.commit("g", "t", 5)
+				b.do(mirrorstate.Promote, "a")
+				b.awaitOffset("g", "t", 5)
+			})
+		})
+	}
+}
+
+func TestCopiedOffsetOfAnEmptyGroupDoesNotExpire(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1, "offsets.retention.minutes=1 offsets.retention.check.interval.ms=1000")
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1")
+		b.mirror("a").awaitSame(a, "t")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		member, _ := b.join("g", "t")
+		member.Close()
+		sleep(50 * time.Second)
+		a.commit("g", "t", 2)
+		b.do(mirrorstate.Promote, "a")
+		sleep(20 * time.Second)
+		b.expectOffsetStays("g", "t", 2)
+	})
+}
+
+func TestLateCommitForAShareGroup(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		at := client.TopicPartition{Topic: "t"}
+		set := func(c *cluster, start int64) {
+			c.must(c.cl.AlterShareOffsets(c.ctx(), "queue", map[client.TopicPartition]int64{at: start}))
+		}
+		awaitStart := func(want int64) {
+			b.await(func() error {
+				if starts, err := b.cl.ShareStartOffsets(b.ctx(), "queue"); starts[at] != want {
+					return fmt.Errorf("the share group has %v, want %d: %w", starts, want, err)
+				}
+				return nil
+			})
+		}
+		a.produce("t", "k=0 k=1 k=2")
+		set(a, 1)
+		awaitStart(1)
+		b.hold()
+		set(a, 2)
+		sleep(30 * time.Second)
+		release := b.letNewRequestsPass()
+		awaitStart(2)
+		b.do(mirrorstate.Promote, "a")
+		set(b, 3)
+		release()
+		sleep(10 * time.Second)
+		awaitStart(3)
 	})
 }

@@ -150,3 +150,24 @@ func TestACLsNeverAllowMoreThanTheSource(t *testing.T) {
 		awaitAccess("orders.a", true)
 	})
 }
+
+func TestACLsFollowDuringAPause(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b, right := w.startSecured("a"), w.startSecured("b"), acl("eve", mayRead, onTopic, "t")
+		a.createTopic("t", 1)
+		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{acl("reader", mayRead, onTopic, "*"), acl("reader", mayDescribe, onCluster, "kafka-cluster"), right}))
+		awaitRight := func(want bool) {
+			w.await(func() error {
+				if acls, err := b.cl.ListACLs(w.ctx()); err != nil || slices.Contains(acls, right) != want {
+					return fmt.Errorf("the ACLs are %v, %w", acls, err)
+				}
+				return nil
+			})
+		}
+		b.choose("a", mirrorstate.Choice{Topics: ".*", ACLs: true})
+		awaitRight(true)
+		b.do(mirrorstate.Pause, "a")
+		w.must(a.cl.RemoveACLs(w.ctx(), []client.ACL{right}))
+		awaitRight(false)
+	})
+}

@@ -134,7 +134,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	c.mu.isMirrors = c.mu.isMirrors || bytes.Contains(p[:min(len(p), 40)], []byte("moldau-mirror"))
 	// Only requests that change something, so that the coordinator gets as far as sending them.
-	if c.mu.queued == nil && (held == nil || !c.mu.isMirrors || len(p) < 6 || !slices.Contains([]byte{8, 19, 20, 37, 44}, p[5])) {
+	if c.mu.queued == nil && (held == nil || !c.mu.isMirrors || len(p) < 6 || !slices.Contains([]byte{8, 19, 20, 37, 44, 91}, p[5])) {
 		c.mu.Unlock()
 		return c.Conn.Write(p)
 	}

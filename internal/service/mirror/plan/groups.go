@@ -55,9 +55,15 @@ type Position struct {
 	// for a share group, whose offsets do not tell who has set them.
 	Here int64   `json:"here"`
 	Sent []int64 `json:"sent,omitempty"`
-	// Moved is true if Here is the group's own. It stays until the source's offset is no longer Source.
+	// Moved is true if Here is the group's own. It stays until the source's offset rises above Source. A lower one may
+	// be no commit, but a loss there.
 	Moved  bool  `json:"moved,omitempty"`
 	Source int64 `json:"source,omitempty"`
+	// Seen is the source's offset at the last look.
+	Seen int64 `json:"seen"`
+	// IsDisputed is true if nothing shows that the group's own offset is newer than Seen. A later commit here does.
+	IsDisputed bool  `json:"is_disputed,omitempty"`
+	CommitMs   int64 `json:"commit_ms,omitempty"` // Of the group's own offset.
 
 	metadata    string
 	isSeen      bool      // By this coordinator.
@@ -120,27 +126,33 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 		t = &GroupTopic{SinceMs: sinceMs, Partitions: map[int32]*Position{}}
 		g.ByName[name][p.Topic] = t
 	}
-	t.Partitions[p.Partition], g.Changed[name] = &Position{Here: here}, true
+	t.Partitions[p.Partition], g.Changed[name] = &Position{Here: here, Seen: NoOffset}, true
 	return t.Partitions[p.Partition]
 }
 
 // observe reports whether the stored position has become wrong.
 func (at *Position) observe(here Offset, source int64, round int, sinceMs int64) (changed bool) {
 	wasSeen, isOwn := at.isSeen, here.CommitMs > sinceMs
-	at.isSeen, at.metadata = true, here.Metadata
+	hasChangedThere, hasCommitted := source != at.Seen, here.CommitMs != at.CommitMs || here.At != at.Here
+	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
+	// The order of two commits between the same two looks is unknown.
+	isDisputed := hasChangedThere || at.IsDisputed && !hasCommitted
+	changed, at.IsDisputed = at.Moved && (hasChangedThere || isDisputed != at.IsDisputed), isDisputed && at.Moved
 	switch {
 	case here.At == NoOffset && at.Moved: // Somebody has deleted the group here, to undo a trial.
 		changed, at.Moved = true, false
 	case here.IsCopy, here.CommitMs > 0 && !isOwn && !at.Moved, slices.Contains(at.Sent, here.At): // An offset from before the mirror gives way, too.
 		changed, at.Moved = at.Moved, false
 	case here.At == at.Here && (at.Moved || !isOwn):
-		return false
+		return changed
 	case !at.Moved && !isOwn && (here.At == NoOffset || !wasSeen && here.At < at.Here):
 		changed = true // The offset has expired, or a power cut or a restore has taken the last commits.
 	default:
 		// While a moved group works, a new coordinator comes to the same result from the stored position.
-		changed = !at.Moved || at.Source != source
-		at.Moved, at.Source, at.movedIn, at.refusals = true, source, round, 0
+		if changed = changed || !at.Moved || at.Source < source; !at.Moved {
+			at.Source, at.IsDisputed = source, hasChangedThere
+		}
+		at.Moved, at.Source, at.movedIn, at.refusals = true, max(at.Source, source), round, 0
 	}
 	at.Here, at.Sent = here.At, nil
 	return changed
@@ -165,7 +177,7 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 			at, want := g.position(name, p, round.Topics[p.Topic].SinceMs), Offset{At: min(source.At, limit(p)), Metadata: source.Metadata}
 			switch {
 			case at == nil || !at.isSeen || want.At < 0:
-			case at.Moved && (round.Number <= at.movedIn || source.At == at.Source):
+			case at.Moved && (round.Number <= at.movedIn || source.At <= at.Source):
 			// An offset that does not change is committed again now and then. It would otherwise expire, perhaps during a disaster.
 			case want.At == at.Here && (at.Moved || want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4):
 				at.refusals = 0
@@ -221,7 +233,7 @@ func (g *Groups) Relink(topic string, sinceMs int64) {
 			t.FirstSinceMs, t.SinceMs, g.Changed[name] = cmp.Or(t.FirstSinceMs, t.SinceMs), sinceMs, true
 			for _, at := range t.Partitions {
 				if at.Moved { // The next round then takes the restored offset as the one that the group has left behind.
-					at.Here = NoOffset
+					at.Here, at.Source = NoOffset, NoOffset
 				}
 			}
 		}
@@ -261,7 +273,7 @@ func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 		at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return o == c.At }), true
 	}
 	if source, has := newest.offset(group, c.TopicPartition); at.Moved && has { // It must not go back when its members restart.
-		at.Source, at.movedIn = source.At, newest.Number
+		at.Source, at.movedIn = max(at.Source, source.At), newest.Number
 	}
 }
 
@@ -295,6 +307,17 @@ func (g *Groups) Forget(topic string) {
 func (g *Groups) Moved() (names []string) {
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
 		if at.Moved {
+			names = append(names, name)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// Disputed lists the groups whose own offsets in some topics do not continue the source's: they are lower, or may be
+// older. Nil means all topics. Both lists are sorted.
+func (g *Groups) Disputed(topics []string) (names []string) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if _, found := slices.BinarySearch(topics, p.Topic); at.Moved && (at.Here < at.Seen || at.IsDisputed && at.Here > at.Seen) && (found || topics == nil) {
 			names = append(names, name)
 		}
 	})
