@@ -263,9 +263,13 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 	case len(p.RecordBatches) == 0 && p.HighWatermark <= cur.next:
 		return errBehind
 	case len(p.RecordBatches) == 0:
-		if cur.emptyFetches++; cur.emptyFetches == emptyFetchesForGap {
-			cur.next, cur.emptyFetches = p.HighWatermark, 0
+		if cur.emptyFetches++; cur.emptyFetches < emptyFetchesForGap {
+			return nil
 		}
+		if cur.emptyFetches = 0; cur.IsWhole || cur.side == atMirror { // A mirror has empty batches in its gaps.
+			return fmt.Errorf("it gives no records at offset %d", cur.next)
+		}
+		cur.next = p.HighWatermark
 		return nil
 	}
 	cur.onRead(len(p.RecordBatches))

@@ -93,6 +93,9 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	if err = errors.Join(c.checkStarted(w), err); err != nil {
 		return err
 	}
+	if handedOver := w.HandedOver(topics); len(handedOver) > 0 && !paused {
+		return errors.New(describeHandedOver(handedOver))
+	}
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
 		if link := w.Local[name].Link; link.Paused != paused {
@@ -155,6 +158,9 @@ func (c *command) recopy(ctx context.Context) error {
 		c.note("no topic is diverged or stale; name the topics to copy again")
 		return nil
 	}
+	if handedOver := w.HandedOver(chosen); len(handedOver) > 0 {
+		return errors.New(describeHandedOver(handedOver))
+	}
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
@@ -176,5 +182,14 @@ func (c *command) recopy(ctx context.Context) error {
 	for _, name := range chosen {
 		delete(c.topics, name)
 	}
-	return errors.Join(c.storeTopics(chosen), c.createTopics(ctx, w, chosen, false))
+	if err := errors.Join(c.storeTopics(chosen), c.createTopics(ctx, w, chosen, false)); err != nil {
+		return err
+	}
+	return await(ctx, requestTimeout, func() error {
+		now := c.world()
+		if i := slices.IndexFunc(chosen, func(name string) bool { return !now.IsMirror(name) }); i >= 0 {
+			return fmt.Errorf("%s was deleted, and is no mirror again yet. If a client has created it meanwhile, stop that client, save its records, and delete the topic", chosen[i])
+		}
+		return nil
+	})
 }

@@ -219,10 +219,13 @@ func (r *runner) watch(ctx context.Context, topics []string) error {
 	if err != nil {
 		return err
 	}
+	if err := r.refreshSettings(ctx, topics); err != nil { // After the way back, the source has our own records.
+		return err
+	}
 	w := r.world()
 	var found []string
 	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
-		if !w.IsMirror(name) && !slices.Contains(ends, mirrorstate.Unknown) && r.topics[name].Promotion.Watch(ends) {
+		if !w.IsMirror(name) && !w.Echoes[name] && !slices.Contains(ends, mirrorstate.Unknown) && r.topics[name].Promotion.Watch(ends) {
 			found = append(found, name)
 		}
 	}

@@ -97,7 +97,8 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err == nil {
 		err = c.promoteAtRest(ctx, round, topics, named)
 	}
-	if err != nil && c.Apply {
+	// A request to remove the links may still arrive. Both sides would then take producers.
+	if err != nil && c.Apply && !slices.ContainsFunc(topics, func(name string) bool { return c.topics[name].IsPromoted() }) {
 		return fmt.Errorf("%w. The source's topics may be read-only now. Run this command again; or, to stay there, run against the source: "+
 			"moldau mirror promote %s %s --source-is-lost", err, c.Reverse, strings.Join(topics, " "))
 	}
@@ -180,7 +181,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 		if held := round.HeldBy(reports, topics); held != "" {
 			return errors.New(held)
 		}
-		if held := round.HeldBy(reports, nil); held != "" && !c.Loose && len(round.GroupsOf(topics)) > 0 {
+		if held := round.HeldBy(reports, nil); held != "" && !c.Loose && len(round.Offsets) > 0 { // Any group may write to the topics.
 			return fmt.Errorf("the offsets of groups wait for %s; --loose takes them without waiting", held)
 		}
 		return nil
@@ -203,6 +204,12 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	}
 	if err := c.checkMarksAreEnds(ctx, round, topics); err != nil {
 		return refusePromotion("%w", err)
+	}
+	// A group that writes to the topics must not repeat its work on the mirrors that stay.
+	if ready := c.rounds.Ready(reports); c.Apply && ready != nil && len(topics) < len(round.Topics) {
+		if err := c.endRound(ctx, ready); err != nil {
+			return refusePromotion("%w", err)
+		}
 	}
 	if c.Apply {
 		// The later round has the same offsets for these topics, and knows which groups have moved meanwhile.
@@ -273,6 +280,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
 		c.note("WARNING: a mirror was deleted, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
 	}
+	if slices.Contains(topics, client.DefaultRegistryTopic) {
+		c.note("WARNING: copied records may name a schema that was not copied, whose id the registry would give out again; import such schemas with their ids first")
+	}
 	c.publish()
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
@@ -283,7 +293,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
 			alive = append(alive, at.String())
 		}
-		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged {
+		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged || w.HasStopped(p.Topic, p.Index) {
 			stale = append(stale, at.String())
 		}
 		if offset, has := lowest[at]; has && (offset < p.MissedTo || offset > 0 && offset < p.Start) {
@@ -326,6 +336,9 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 		if links[name] = (config.MirrorLink{}); c.Apply {
 			c.topicOf(w, name).Promotion = p
 		}
+	}
+	if large := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !w.Local[name].MayExceedRetention() }); len(large) > 0 {
+		c.note("WARNING: retention.bytes now applies to %s, which may be compacted less than at the source; raise it there first if they are near that size", plan.Abridge(large))
 	}
 	for _, subject := range []string{"topics", "acls", "records"} {
 		if problem := c.problems[subject]; problem != "" {

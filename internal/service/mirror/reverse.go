@@ -113,7 +113,7 @@ func (c *command) handOver(ctx context.Context) error {
 		return err
 	}
 	for _, name := range c.Topics { // They are no longer promoted.
-		c.topicOf(c.world(), name)
+		c.topicOf(c.world(), name).IsHandedOver = true
 		c.change("stop", "producers of", name, "")
 	}
 	if err := c.storeTopics(c.Topics); err != nil {
@@ -152,12 +152,9 @@ func (c *command) readFinalEnds(w plan.World, reports plan.Reports, links map[st
 // follow runs on the old side. It leaves out topics that were deleted or promoted since the handover.
 func (c *command) follow(ctx context.Context) error {
 	w, links := c.world(), map[string]config.MirrorLink{}
-	var quoted, handedOver []string
+	var quoted []string
 	for _, name := range c.Topics {
 		if link := w.Local[name].Link; w.IsMirror(name) && link.Cluster == c.Cluster {
-			if link.Paused {
-				handedOver = append(handedOver, name)
-			}
 			link.Paused, link.Adopted = false, false
 			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
 			c.change("resume", "topic", name, "")
@@ -178,11 +175,18 @@ func (c *command) follow(ctx context.Context) error {
 		return err
 	}
 	// Groups may have committed here since the handover. The promotion has taken those offsets along.
-	for _, name := range handedOver {
-		c.topicOf(w, name).FollowsSinceMs = time.Now().UnixMilli()
+	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
+	for _, name := range changed {
+		c.topics[name].IsHandedOver, c.topics[name].FollowsSinceMs = false, time.Now().UnixMilli()
 		c.groups.Forget(name)
 	}
-	if err := errors.Join(c.storeTopics(handedOver), c.storeGroups(), c.storeSpec(spec)); err != nil {
+	for name, t := range c.topics { // A new mirror begins. It must copy a topic that was once promoted here, and is now only there.
+		if _, exists := w.Local[name]; c.spec.Ended && !exists && t.IsPromoted() {
+			delete(c.topics, name)
+			changed = append(changed, name)
+		}
+	}
+	if err := errors.Join(c.storeTopics(changed), c.storeGroups(), c.storeSpec(spec)); err != nil {
 		return err
 	}
 	return c.setLinks(ctx, w, links, false)

@@ -44,14 +44,19 @@ func (c *command) start(ctx context.Context) error {
 		c.note("%v", err)
 	}
 	if c.Existing { // A restored source has another id.
+		handedOver := c.world().HandedOver(w.Mirrors())
 		existing = append(existing, slices.DeleteFunc(w.Mirrors(), func(name string) bool {
-			return w.Local[name].Link.Cluster == m.cluster || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0
+			return w.Local[name].Link.Cluster == m.cluster && !slices.Contains(handedOver, name) || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0
 		})...)
 	} else if taken := slices.DeleteFunc(existing, func(name string) bool { return c.topics[name].IsPromoted() || c.echoes[name] }); len(taken) > 0 {
 		c.note("%s", describeTaken(taken))
 	}
 	if !c.Existing {
 		existing = nil
+	} else if own := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
+		return !chosen.MatchesTopic(name) || w.Local[name].Link.IsSet() || w.Source[name].Partitions > 0
+	}); len(own) > 0 {
+		c.note("the source does not have %s; if they were deleted there, delete them here, too", plan.Abridge(own))
 	}
 	if len(missing)+len(existing)+len(w.Mirrors()) == 0 {
 		c.note("the source shows no topic to copy; the login there needs Describe and Read on its topics")
@@ -101,13 +106,14 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 		return err
 	}
 	again := slices.AppendSeq(missing, maps.Keys(links))
-	for name, link := range links {
-		if c.rounds = (plan.Rounds{}); w.IsMirror(name) {
-			c.groups.Relink(name, link.SinceMs)
-		}
-	}
 	for _, name := range again { // They are no longer promoted.
 		delete(c.topics, name)
+	}
+	for name, link := range links {
+		if c.rounds = (plan.Rounds{}); w.IsMirror(name) && w.Local[name].Link.Cluster != link.Cluster {
+			c.groups.Relink(name, link.SinceMs)
+			c.topics[name] = plan.NewRelinkedTopic(w.Local[name], link.SinceMs)
+		}
 	}
 	return errors.Join(c.storeTopics(again), c.storeGroups())
 }

@@ -36,7 +36,7 @@ func (r *runner) publish() {
 				from = max(p.Stable[i], 0)
 			}
 			text := fmt.Sprintf("%s-%d was promoted, and the source has records from offset %d on that are not here, or were aborted here; "+
-				"stop their producer, and read them there with: moldau consume %[1]s --partition %[2]d --offset %[3]d", name, i, from)
+				"stop their producer, and read them there with: moldau consume %[1]s --partition %[2]d --offset %[3]d --read-committed", name, i, from)
 			if p.IsWatched(time.Now()) {
 				s.Problems = append(s.Problems, text)
 			} else {
@@ -46,6 +46,9 @@ func (r *runner) publish() {
 	}
 	if len(unfinished) > 0 {
 		s.Problems = append(s.Problems, "the promotion of "+plan.Abridge(unfinished)+" was interrupted; run the same command again")
+	}
+	if topics := w.HandedOver(w.Mirrors()); len(topics) > 0 {
+		s.Problems = append(s.Problems, describeHandedOver(topics))
 	}
 	if _, taken := w.Unmirrored(); len(taken) > 0 {
 		s.Problems = append(s.Problems, describeTaken(taken))
@@ -81,6 +84,11 @@ const refusalsForProblem = 3
 
 func describeBehind(groups []string) string {
 	return "these groups have members in this cluster, so they cannot get their newer offsets of the source: " + plan.Abridge(groups) + "; stop those members for one round"
+}
+
+func describeHandedOver(topics []string) string {
+	return "a change of sides has not ended, and this cluster may have the only copy of some records of " + plan.Abridge(topics) +
+		"; run that promotion again. If the other side was promoted with --source-is-lost, follow it with moldau mirror start --existing"
 }
 
 func describeDisputed(groups []string) string {

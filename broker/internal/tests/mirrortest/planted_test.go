@@ -31,7 +31,7 @@ var faults = []struct{ name, file, code, replacement string }{
 	{"M8 each gap is passed", follow + "copy.go", "case needsNoHistory:", "case FAULT, needsNoHistory:"},
 }
 
-// TestPlantedFaults checks that the simulation finds a break of each invariant. Without -mirror.faults, it only checks
+// TestPlantedFaults checks that the simulation finds each fault, with a seed that is clean without it. Without -mirror.faults, it only checks
 // that the edits still apply to the sources.
 func TestPlantedFaults(t *testing.T) {
 	sources := planted.NewFaultInjector(t, "../../../..")
@@ -49,6 +49,9 @@ func TestPlantedFaults(t *testing.T) {
 			found := regexp.MustCompile(`seed (\d+) violates (\w+: .{0,80})`).FindStringSubmatch(string(out))
 			if found == nil {
 				t.Fatalf("not found:\n%.5000s", out)
+			}
+			if out, err := program.Run(t.Context(), "", "-test.run=^TestSeeds$", "-test.count=3", "-mirror.first="+found[1], "-mirror.seeds=1", "-mirror.log=0"); err != nil {
+				t.Fatalf("seed %s also fails without the fault:\n%.5000s", found[1], out)
 			}
 			t.Logf("| %s | %s | %s | %s |", invariant, f.name[len(invariant)+1:], found[1], found[2])
 		})

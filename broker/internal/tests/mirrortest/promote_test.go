@@ -417,3 +417,14 @@ func TestOpenTransactionIsNamedAfterADisaster(t *testing.T) {
 		b.awaitText("a", "moldau consume t --partition 0 --offset 1")
 	})
 }
+
+func TestPromotionOfAnOutputTakesItsGroupAlong(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		holdOutput(a, b)
+		b.do(mirrorstate.Resume, "a")
+		b.do(mirrorstate.Promote, "a", "out")
+		if got := b.offset("g", "t").At; got != 2 {
+			t.Errorf("the group has the offset %d", got)
+		}
+	})
+}

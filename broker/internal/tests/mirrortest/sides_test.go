@@ -1,6 +1,8 @@
 package mirrortest
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,7 +46,12 @@ func TestDisasterAfterAHandover(t *testing.T) {
 		b.promoteAfterLoss("a")
 		b.produce("t", "k=1 k=2 k=3")
 		b.must(b.tryDeleteRecords("t", 0, 3))
-		a.do(mirrorstate.Resume, "b")
+		a.awaitText("b", "a change of sides has not ended")
+		for _, action := range []mirrorstate.Action{mirrorstate.Resume, mirrorstate.Recopy} {
+			a.expectRefusal(mirrorstate.Command{Action: action, Source: "b", Topics: []string{"t"}}, "the only copy")
+		}
+		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true})
+		a.must(err)
 		a.awaitReason("b", "t", mirrorstate.Diverged, "")
 		a.awaitRecords("t", committed, "0:k=0 1:k=stranded")
 	})
@@ -79,5 +86,27 @@ func TestMirrorOfAnOwnTopicIsNotCopiedBack(t *testing.T) {
 		if sleep(time.Minute); b.has(client.TopicPartition{Topic: "t"}) {
 			t.Error("the deleted topic is back")
 		}
+	})
+}
+
+func TestWayBackAfterATopicWasDeleted(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("gone", 1)
+		b.awaitSame(a, "t", "gone")
+		b.promoteAfterLoss("a")
+		b.deleteTopic("gone")
+		b.produce("t", "k=0")
+		reply, err := a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true})
+		if err != nil || !strings.Contains(fmt.Sprint(reply.Notes), "the source does not have gone") {
+			t.Errorf("the reply is %+v, %v", reply, err)
+		}
+		a.awaitSame(b, "t")
+		if sleep(5 * time.Second); b.status("a").IsAtRisk() {
+			t.Errorf("the promoted side reports its own records: %+v", b.status("a"))
+		}
+		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b", Reverse: "a"})
+		a.must(err)
+		a.produce("gone", "k=0")
+		b.awaitSame(a, "gone")
 	})
 }

@@ -126,3 +126,26 @@ func TestRestoredTopicIsNoMirror(t *testing.T) {
 		})
 	})
 }
+
+func TestVerifyTakesNoEmptyAnswerForAGap(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const remote, tiered = "moldau.remote.url=s3://test", "remote.storage.enable=true local.retention.bytes=0 file.delete.delay.ms=0"
+		a := w.start("a", 1, remote)
+		a.createTopic("t", 1, "segment.bytes=200")
+		a.produce("t", "k=1 k=2 k=3 k=4 k=5 k=6")
+		b := w.start("b", 1, remote).mirror("a")
+		b.awaitSame(a, "t")
+		for _, c := range []*cluster{a, b} {
+			w.must(c.alter("t", tiered))
+			c.awaitTiered("t", 4)
+			for _, key := range c.store.Keys() {
+				if strings.HasSuffix(key, ".log") {
+					w.must(c.store.Delete(w.ctx(), key))
+				}
+			}
+		}
+		if len(b.verify("a")) == 0 {
+			t.Error("verify passes, although it could read nothing")
+		}
+	})
+}

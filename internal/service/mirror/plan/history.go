@@ -14,6 +14,8 @@ type Topic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
+	// IsHandedOver is true on the old side while a change of sides has not ended. It may have the only copy of some records.
+	IsHandedOver bool `json:"is_handed_over,omitempty"`
 	// FollowsSinceMs is when a change of sides has ended, on the old side.
 	FollowsSinceMs int64 `json:"follows_since_ms,omitempty"`
 }
@@ -91,6 +93,29 @@ func (r *Round) CleanLimits(w World, name string, copied map[string]string) (lim
 		}
 	}
 	return limits
+}
+
+// HandedOver lists those of the mirrors for which a change of sides has begun, and not ended.
+func (w World) HandedOver(mirrors []string) []string {
+	return slices.DeleteFunc(slices.Clone(mirrors), func(name string) bool {
+		t := w.Topics[name]
+		return t == nil || !t.IsHandedOver || t.SinceMs != w.Local[name].Link.SinceMs
+	})
+}
+
+// HasStopped reports whether the last thing that the leaders of a partition have found out is a reason to stop.
+func (w World) HasStopped(name string, index int32) bool { return w.progress(name, index).Stop != "" }
+
+// NewRelinkedTopic returns the record of a mirror whose source was restored. The source may then have records again that
+// compaction had removed before they were copied, so it needs a comparison.
+func NewRelinkedTopic(t LocalTopic, sinceMs int64) *Topic {
+	topic := &Topic{SinceMs: sinceMs, Partitions: map[int32]*Progress{}}
+	if cleanup, _ := cleanupOf(t.Settings); cleanup == mirrorstate.Compacted {
+		for i := range t.Partitions {
+			topic.Partitions[i] = &Progress{GapsBelow: 1}
+		}
+	}
+	return topic
 }
 
 // Unverified lists those of the topics in which a leader may have passed a gap that no comparison has covered.

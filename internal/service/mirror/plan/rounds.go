@@ -139,6 +139,7 @@ const maxPending = 8
 
 // Add takes a new round. If there are too many, it drops the one whose neighbours are closest to each other.
 func (r *Rounds) Add(round *Round) {
+	round.dropMarksOfOldLeaders(r.Newest)
 	r.pending = slices.DeleteFunc(r.pending, round.hasLessThan)
 	if r.pending, r.Newest = append(r.pending, round), round; len(r.pending) <= maxPending {
 		return
@@ -151,6 +152,20 @@ func (r *Rounds) Add(round *Round) {
 		}
 	}
 	r.pending = slices.Delete(r.pending, drop, drop+1)
+}
+
+// dropMarksOfOldLeaders is for a broker that is cut off from its cluster, and still answers as the leader. last may be nil.
+func (r *Round) dropMarksOfOldLeaders(last *Round) {
+	for name, t := range r.Topics {
+		if last == nil || last.Topics[name].SinceMs != t.SinceMs {
+			continue
+		}
+		for i, known := range last.Topics[name].Epochs {
+			if i < len(t.Epochs) && t.Epochs[i] >= 0 && t.Epochs[i] < known {
+				t.Marks[i], t.Epochs[i] = mirrorstate.Unknown, known
+			}
+		}
+	}
 }
 
 // hasLessThan reports whether the source has lost records since an earlier round. It is for sources without leader epochs.

@@ -1,0 +1,46 @@
+package plan
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// broker/internal/tests/mirrortest has the cases that whole brokers can show.
+
+func TestRoundsOfAnotherHistoryDoNotEnd(t *testing.T) {
+	type look struct {
+		mark  int64
+		epoch int32
+	}
+	for name, c := range map[string]struct {
+		looks []look
+		epoch int32 // In which the mirror has copied up to the offset 20.
+		ready int
+	}{
+		"the same leader":                       {[]look{{10, 1}, {20, 1}, {30, 1}}, 1, 2},
+		"a new leader":                          {[]look{{10, 1}, {30, 2}}, 2, 0},
+		"an old leader still answers":           {[]look{{30, 2}, {10, 1}, {10, 1}}, 1, 0},
+		"a source without epochs has lost some": {[]look{{20, -1}, {15, -1}, {30, -1}}, -1, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var rounds Rounds
+			for i, l := range c.looks {
+				rounds.Add(&Round{Number: i + 1, Topics: map[string]RoundTopic{"t": {Marks: []int64{l.mark}, Epochs: []int32{l.epoch}}}})
+			}
+			reports := Reports{AskedAt: time.Unix(1, 0), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}
+			reports.Add(mirrorstate.Partition{Key: mirrorstate.Key{Topic: "t"}, End: 20, Committed: 20, Stable: 20, SourceEpoch: c.epoch})
+			if c.epoch < 0 && rounds.Waiting().Number == 1 {
+				t.Error("the round from before the loss still waits")
+			}
+			ready := 0
+			if round := rounds.Ready(reports); round != nil {
+				ready = round.Number
+			}
+			if ready != c.ready {
+				t.Errorf("round %d is ready, want %d", ready, c.ready)
+			}
+		})
+	}
+}
