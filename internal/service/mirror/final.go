@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -36,6 +37,28 @@ func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 		}
 		return nil
 	})
+}
+
+// checkEarlierPromotions is for the promotion that ends a mirror. The source may have gone on with a topic that was cut off.
+func (c *command) checkEarlierPromotions(ctx context.Context) error {
+	w := c.world()
+	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
+		return !c.topics[name].IsPromoted() || c.topics[name].Promotion.Reverse != "" || w.IsMirror(name) || w.Source[name].Partitions == 0
+	})
+	if len(promoted) == 0 {
+		return nil
+	}
+	if err := c.watch(ctx, promoted); err != nil {
+		return err
+	}
+	lacking := slices.DeleteFunc(promoted, func(name string) bool {
+		return c.echoes[name] || len(c.topics[name].Promotion.Beyond) == 0 && w.Local[name].Partitions > 0
+	})
+	if len(lacking) > 0 {
+		return fmt.Errorf("%s were promoted earlier, and lack records that the source has; delete them here and run moldau mirror start again, "+
+			"or name the topics to promote, or add --loose", plan.Abridge(lacking))
+	}
+	return nil
 }
 
 // checkMarksAreEnds makes sure that the source has acknowledged no record after the marks of a round.

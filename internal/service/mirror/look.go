@@ -130,7 +130,7 @@ func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, 
 		here := w.Local[name]
 		t := plan.RoundTopic{SinceMs: here.Link.SinceMs, Partitions: here.Partitions}
 		if stored := w.Topics[name]; stored != nil && stored.SinceMs == t.SinceMs {
-			t.FollowsSinceMs = stored.FollowsSinceMs
+			t.OwnSinceMs = stored.OwnSinceMs
 		}
 		switch there, exists := w.Source[name]; {
 		case !exists:

@@ -69,6 +69,11 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err != nil {
 		return err
 	}
+	if len(named) == 0 && !c.Loose {
+		if err := c.checkEarlierPromotions(ctx); err != nil {
+			return refusePromotion("%w", err)
+		}
+	}
 	if len(topics) == 0 {
 		c.note("there is no mirror left to promote")
 		return nil
@@ -269,7 +274,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	for name, group := range c.groups.ByName {
 		share[name] = group.IsShare()
 	}
-	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, asCommitted)
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, withOrigins)
 	ahead := c.groups.Recall(local, unread, c.askLeaders(ctx, nil, false))
 	lowest := c.groups.Lowest() // The next commits would hide that a group has needed earlier records.
 	if round, due := c.groups.Unplaced(w, reports, topics); c.Apply {

@@ -177,7 +177,7 @@ func (c *command) follow(ctx context.Context) error {
 	// Groups may have committed here since the handover. The promotion has taken those offsets along.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
 	for _, name := range changed {
-		c.topics[name].IsHandedOver, c.topics[name].FollowsSinceMs = false, time.Now().UnixMilli()
+		c.topics[name].IsHandedOver, c.topics[name].OwnSinceMs = false, time.Now().UnixMilli()
 		c.groups.Forget(name)
 	}
 	for name, t := range c.topics { // A new mirror begins. It must copy a topic that was once promoted here, and is now only there.

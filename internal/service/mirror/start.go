@@ -106,13 +106,14 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 		return err
 	}
 	again := slices.AppendSeq(missing, maps.Keys(links))
+	before := maps.Clone(c.topics)
 	for _, name := range again { // They are no longer promoted.
 		delete(c.topics, name)
 	}
 	for name, link := range links {
 		if c.rounds = (plan.Rounds{}); w.IsMirror(name) && w.Local[name].Link.Cluster != link.Cluster {
 			c.groups.Relink(name, link.SinceMs)
-			c.topics[name] = plan.NewRelinkedTopic(w.Local[name], link.SinceMs)
+			c.topics[name] = plan.NewRelinkedTopic(w.Local[name], before[name], link.SinceMs)
 		}
 	}
 	return errors.Join(c.storeTopics(again), c.storeGroups())

@@ -275,6 +275,9 @@ func TestGroupMovesWhileTheSourceIsRestored(t *testing.T) {
 		restored.commit("other", "t", 1)
 		b.awaitOffset("other", "t", 1)
 		b.expectOffsetStays("g", "t", 2)
+		b.choose("a", mirrorstate.Choice{Topics: ".*"})
+		sleep(3 * time.Second)
+		b.mirror("a").expectOffsetStays("g", "t", 2)
 	})
 }
 
@@ -353,5 +356,20 @@ func TestLateCommitForAShareGroup(t *testing.T) {
 		release()
 		sleep(10 * time.Second)
 		awaitStart(3)
+	})
+}
+
+func TestPreviewOfADisasterChangesNoOffset(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1 k=2")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		a.kill()
+		b.commit("g", "t", 3)
+		for _, apply := range []bool{false, true} {
+			_, err := b.cl.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", SourceIsLost: true, Loose: true, Apply: apply})
+			b.must(err)
+		}
+		b.expectOffsetStays("g", "t", 3)
 	})
 }

@@ -428,3 +428,15 @@ func TestPromotionOfAnOutputTakesItsGroupAlong(t *testing.T) {
 		}
 	})
 }
+
+func TestPromotionNamesATopicThatWasCutOff(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("trial", 1)
+		b.awaitSame(a, "trial")
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"trial"}, SourceIsLost: true})
+		b.must(err)
+		a.produce("trial", "k=0")
+		b.expectRefusal(promoteA, "trial were promoted earlier")
+		b.do(mirrorstate.Promote, "a", "t")
+	})
+}

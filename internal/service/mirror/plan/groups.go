@@ -40,8 +40,6 @@ type GroupTopic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Position `json:"partitions"`
 	IsShare    bool                `json:"is_share,omitempty"`
-	// FirstSinceMs is that of the first link, if Relink has changed it. Later commits are the group's own.
-	FirstSinceMs int64 `json:"first_since_ms,omitempty"`
 }
 
 // IsShare reports whether it is a share group.
@@ -110,7 +108,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				at = g.add(name, p, sinceMs, here.At)
 				g.ByName[name][p.Topic].IsShare = round.Share[name]
 			}
-			if at.observe(here, source.At, round.Number, cmp.Or(g.ByName[name][p.Topic].FirstSinceMs, round.Topics[p.Topic].FollowsSinceMs, sinceMs)) {
+			if at.observe(here, source.At, round.Number, cmp.Or(round.Topics[p.Topic].OwnSinceMs, sinceMs)) {
 				g.Changed[name] = true
 			}
 		}
@@ -196,12 +194,16 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 // commits, or the records below them. It returns the partitions in which a group is beyond the end, sorted.
 func (g *Groups) Recall(local Offsets, unread map[string]error, reports Reports) (ahead []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if unread[name] != nil || at.Moved || g.ByName[name].IsShare() && at.Here != NoOffset { // Only Here shows that a share group has moved.
+		if unread[name] != nil || at.Moved {
 			return
 		}
-		here, has := local[name][p]
-		if at.Here = here.At; !has {
+		switch here, has := local[name][p]; {
+		case !has:
 			at.Here = NoOffset
+		case here.IsCopy || slices.Contains(at.Sent, here.At):
+			at.Here = here.At
+		case here.At != at.Here: // It is the group's own. The old value of Here makes each commit fail.
+			return
 		}
 		if end := reports.Of(p.Topic, p.Partition, g.ByName[name][p.Topic].SinceMs).End; end >= 0 && at.Here > end {
 			ahead = append(ahead, p.String())
@@ -230,7 +232,7 @@ func (g *Groups) Unplaced(w World, reports Reports, topics []string) (*Round, ma
 func (g *Groups) Relink(topic string, sinceMs int64) {
 	for name, group := range g.ByName {
 		if t := group[topic]; t != nil {
-			t.FirstSinceMs, t.SinceMs, g.Changed[name] = cmp.Or(t.FirstSinceMs, t.SinceMs), sinceMs, true
+			t.SinceMs, g.Changed[name] = sinceMs, true
 			for _, at := range t.Partitions {
 				if at.Moved { // The next round then takes the restored offset as the one that the group has left behind.
 					at.Here, at.Source = NoOffset, NoOffset

@@ -16,8 +16,9 @@ type Topic struct {
 	Promotion  *Promotion          `json:"promotion,omitempty"`
 	// IsHandedOver is true on the old side while a change of sides has not ended. It may have the only copy of some records.
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
-	// FollowsSinceMs is when a change of sides has ended, on the old side.
-	FollowsSinceMs int64 `json:"follows_since_ms,omitempty"`
+	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
+	// change of sides, and earlier after a restore of the source.
+	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
 }
 
 // Progress is what is stored of a partition. Most of it makes a mirrorstate.History.
@@ -107,9 +108,12 @@ func (w World) HandedOver(mirrors []string) []string {
 func (w World) HasStopped(name string, index int32) bool { return w.progress(name, index).Stop != "" }
 
 // NewRelinkedTopic returns the record of a mirror whose source was restored. The source may then have records again that
-// compaction had removed before they were copied, so it needs a comparison.
-func NewRelinkedTopic(t LocalTopic, sinceMs int64) *Topic {
-	topic := &Topic{SinceMs: sinceMs, Partitions: map[int32]*Progress{}}
+// compaction had removed before they were copied, so it needs a comparison. was may be nil.
+func NewRelinkedTopic(t LocalTopic, was *Topic, sinceMs int64) *Topic {
+	topic := &Topic{SinceMs: sinceMs, OwnSinceMs: t.Link.SinceMs, Partitions: map[int32]*Progress{}}
+	if was != nil && was.OwnSinceMs > 0 {
+		topic.OwnSinceMs = was.OwnSinceMs
+	}
 	if cleanup, _ := cleanupOf(t.Settings); cleanup == mirrorstate.Compacted {
 		for i := range t.Partitions {
 			topic.Partitions[i] = &Progress{GapsBelow: 1}

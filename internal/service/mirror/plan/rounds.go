@@ -24,10 +24,10 @@ type Round struct {
 
 // RoundTopic is a topic that is mirrored, or should be. The lists have an offset for each partition, or mirrorstate.Unknown.
 type RoundTopic struct {
-	SinceMs        int64
-	FollowsSinceMs int64 // That of the Topic.
-	Starts, Marks  []int64
-	Epochs         []int32 // The leader epochs in which the marks were read.
+	SinceMs       int64
+	OwnSinceMs    int64 // That of the Topic.
+	Starts, Marks []int64
+	Epochs        []int32 // The leader epochs in which the marks were read.
 	// Problem is not empty if there are no marks. IsAbsent means that the source's metadata does not have the topic.
 	Problem    string
 	IsAbsent   bool
