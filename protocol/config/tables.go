@@ -13,6 +13,7 @@ const (
 	Table          = "moldau.table"
 	TableInterval  = "moldau.table.interval.ms"
 	TableRetention = "moldau.table.retention.ms"
+	TableContext   = "moldau.table.schema.context"
 )
 
 // TableOff is the value of the setting Table for a topic without one.
@@ -73,6 +74,10 @@ func tableSettings() []*SettingDefinition {
 			Name: TableRetention, Type: Long, Default: "-1", Class: Works,
 			check: integerValidator("Value must be -1, or at least 3600000", func(ms int64) bool { return ms == -1 || ms >= 3_600_000 }),
 			Doc:   "The age of its newest row at which a file leaves the topic's table; -1 is never. It holds only while moldau.table is on.",
+		},
+		{
+			Name: TableContext, Type: String, Class: Works,
+			Doc: "The context of the schema registry to which the ids of the topic's records belong, such as .staging, or . for the default. Without it, a table waits if an id may belong to another context than the default.",
 		},
 	}
 }

@@ -44,7 +44,8 @@ func (e *HandlerEnv) serveTables(ctx context.Context, conn *rpc.Conn, req *kmsg.
 // ACLs do not protect, so only a reader of the topic may turn it on. What the topic has now does not count, because
 // this node's metadata may be old.
 func (e *HandlerEnv) checkTableSetting(conn *rpc.Conn, topic, name string, value *string) *controller.APIError {
-	if name == config.TableRetention && value != nil && strings.TrimSpace(*value) != "-1" && !e.mayAccessTopic(conn, kmsg.ACLOperationRead, topic) {
+	changesRows := value != nil && (name == config.TableRetention && strings.TrimSpace(*value) != "-1" || name == config.TableContext && *value != "")
+	if changesRows && !e.mayAccessTopic(conn, kmsg.ACLOperationRead, topic) {
 		return newConfigError(kerr.TopicAuthorizationFailed, "To set %s needs the right READ on the topic, as each change of its table does.", name)
 	}
 	if name != config.Table || value == nil || !config.AsksForTable(*value) {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
+	"strings"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/schema"
@@ -14,18 +16,42 @@ import (
 // ErrNoSchema is wrapped by the error for an id that the registry does not have, or whose schema cannot be parsed.
 var ErrNoSchema = errors.New("no usable schema")
 
+// ErrWhichContext is wrapped by the error for an id that may belong to another context than the default one.
+var ErrWhichContext = errors.New("a record does not say in which context of the registry its schema is")
+
 // FetchSchema returns the schema of an id, for callers that store the outcome, such as tables. subject may be empty.
+//
+// Each context has its own ids, and a registry looks for a subject in all of them. So whoever may write to any context
+// could change what the records of a topic mean. in names the context, such as .staging, or . for the default. If it is empty, an answer that
+// differs from that of the default context is [ErrWhichContext].
 //
 // Only an error that wraps [ErrNoSchema] says something about the records with this id. After any other error the
 // caller must ask again later. That includes a refused login, and a status 404 without the registry's code, which may
 // come from a proxy or a wrong URL.
-func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, subject string) (*schema.Schema, error) {
+func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, in, subject string) (*schema.Schema, error) {
 	const subjectNotFound, versionNotFound, schemaNotFound = 40401, 40402, 40403
 	hasCode := func(err error, code int) bool {
 		e, ok := errors.AsType[*schemas.Error](err)
 		return ok && e.Status == http.StatusNotFound && e.Code == code
 	}
-	v, err := registry.ByID(ctx, id, subject)
+	qualify := func(subject string) string {
+		if in == "" || in == "." || strings.HasPrefix(subject, ":.") {
+			return subject
+		}
+		return ":." + strings.TrimPrefix(in, ".") + ":" + subject
+	}
+	if in == "." { // Even the subject :.:name is looked for in all contexts.
+		subject = ""
+	}
+	v, err := registry.ByID(ctx, id, qualify(subject))
+	if err == nil && in == "" && subject != "" && !id.IsGUID {
+		switch plain, plainErr := registry.ByID(ctx, id, ""); {
+		case hasCode(plainErr, schemaNotFound), plainErr == nil && !reflect.DeepEqual(plain.Source(), v.Source()):
+			return nil, fmt.Errorf("%w, and another one than the default has the subject %s with the id %s", ErrWhichContext, subject, id)
+		case schemas.StatusOf(plainErr) != http.StatusForbidden: // Some registries authorize only by the subject.
+			err = plainErr
+		}
+	}
 	switch {
 	case hasCode(err, schemaNotFound):
 		return nil, fmt.Errorf("%w: the registry does not have the id %s", ErrNoSchema, id)
@@ -36,7 +62,7 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 	}
 	var fetchErr error
 	parsed, err := schema.ParseStored(v.Source(), func(r schema.Reference) (schema.Source, error) {
-		found, err := registry.Version(ctx, r.Subject, r.Version)
+		found, err := registry.Version(ctx, qualify(r.Subject), r.Version)
 		if err != nil && !hasCode(err, subjectNotFound) && !hasCode(err, versionNotFound) {
 			fetchErr = err
 		}

@@ -40,7 +40,7 @@ func TestTrap19RegistryIsDown(t *testing.T) {
 			w.WriteHeader(a.status)
 			io.WriteString(w, a.body)
 		})})
-		if _, err := FetchSchema(t.Context(), registry, schemaid.ID{Number: 1}, ""); err == nil || errors.Is(err, ErrNoSchema) != tc.isFinal {
+		if _, err := FetchSchema(t.Context(), registry, schemaid.ID{Number: 1}, "", ""); err == nil || errors.Is(err, ErrNoSchema) != tc.isFinal {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -54,7 +54,9 @@ func (s *service) readTopic(m broker.Metadata, name string) *topic {
 func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) (keeper.Source, bool) {
 	t, ok := m.Topic(name)
 	source := keeper.Source{Topic: name, TopicID: t.ID, Mode: mode, MetadataOffset: m.Offset()}
-	source.IsUnclean = ok && t.Settings.Bool(config.UncleanLeaderElection)
+	if ok {
+		source.Context, source.IsUnclean = t.Settings(config.TableContext), t.Settings.Bool(config.UncleanLeaderElection)
+	}
 	for i, l := range t.Partitions {
 		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch}); {
 		case l.Broker == s.node.NodeID:

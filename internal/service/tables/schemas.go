@@ -54,8 +54,8 @@ type schemaSource struct {
 
 // schemaKey has the topic, because its subject chooses the context of an id.
 type schemaKey struct {
-	id    schemaid.ID
-	topic string
+	id             schemaid.ID
+	topic, context string
 }
 
 func newSchemaSource(node broker.TablesAccess, maxBytes int) (*schemaSource, error) {
@@ -76,19 +76,21 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	if err != nil {
 		return nil, err
 	}
-	key := schemaKey{id, by.Topic}
+	key := schemaKey{id, by.Topic, by.Context}
 	if found, err := s.recall(key, r.id); found != nil || err != nil {
 		return found, err
 	}
 	asking, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
-	found, err := serde.FetchSchema(asking, s.client, id, by.Topic+"-value")
+	found, err := serde.FetchSchema(asking, s.client, id, by.Context, by.Topic+"-value")
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case err == nil && r.id == s.mu.registryID:
 		s.mu.known[key], s.mu.bytes = found, s.mu.bytes+found.Size()
+	case errors.Is(err, serde.ErrWhichContext):
+		err = fmt.Errorf("%w; give the topic the setting %s, which is . for the default", err, config.TableContext)
 	case errors.Is(err, serde.ErrNoSchema):
 		err = cmp.Or(s.awaitLocked(id, by, r), err)
 	case err != nil && asking.Err() != nil && ctx.Err() == nil:

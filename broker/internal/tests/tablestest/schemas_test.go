@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
+	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -115,6 +117,29 @@ func TestMirroredRecordsNeedTheSchemasOfTheirSource(t *testing.T) {
 		wantWait("(diverged)")
 		report(mirrorstate.Partition{Proven: true})
 		c.wantRows("t", "0:0")
+	})
+}
+
+func TestAnotherContextDoesNotTakeTheIDsOver(t *testing.T) {
+	run(t, 1, "moldau.registry.listener=127.0.0.1:8081", func(c *cluster) {
+		c.register("by-record-name", "int")
+		for topic, tc := range map[string]struct{ context, want string }{"a": {".", "int"}, "b": {".staging", "string"}} {
+			c.register(":.staging:"+topic+"-value", "string")
+			c.createTopic(topic, 1, "moldau.table=schema")
+			c.produce(topic, 0, "\x00\x00\x00\x00\x01\x00") // 0, or an empty string.
+			if trouble := c.awaitTrouble(topic, "registry"); !strings.Contains(trouble, config.TableContext) {
+				t.Errorf("the trouble is %q", trouble)
+			}
+			c.set(topic, config.TableContext+"="+tc.context)
+			c.wantRows(topic, "0:0")
+			m, err := c.metadata(c.head(topic).Metadata.Key)
+			c.must(err)
+			s, err := schemaOf(m)
+			c.must(err)
+			if !slices.ContainsFunc(s.Fields, func(f *columns.Field) bool { return f.Name == "value" && f.TypeName() == tc.want }) {
+				t.Errorf("in the context %s the table has %s", tc.context, m.Schema().JSON)
+			}
+		}
 	})
 }
 

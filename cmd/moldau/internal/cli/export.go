@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/export"
+	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
@@ -20,8 +21,8 @@ import (
 )
 
 type exportFlags struct {
-	to, after, from, until, mode, fileSize string
-	allowGaps, allowDenied                 bool
+	to, after, from, until, mode, fileSize, context string
+	allowGaps, allowDenied                          bool
 }
 
 func exportCommand(a *app) *cobra.Command {
@@ -50,6 +51,7 @@ command goes on where it stopped. See ` + DocsURL + `docs/guide/export.md.`,
 	flags.StringVar(&f.fileSize, "file-size", "128MiB", "begin a new file after this `size`")
 	flags.BoolVar(&f.allowGaps, "allow-gaps", false, "go on if records are deleted before they are read, or are never sent, and list them in _SUCCESS")
 	flags.BoolVar(&f.allowDenied, "allow-denied-schemas", false, "go on if a record names a schema that you may not read, and make it a row with an error")
+	flags.StringVar(&f.context, "schema-context", "", "the `context` of the registry that has the schemas, such as .staging, or . for the default")
 	a.registry.registerFlags(flags)
 	a.addFormatFlag(c)
 	return c
@@ -69,7 +71,7 @@ func parseExportMoment(flag, text string, now time.Time) (export.Moment, error) 
 }
 
 func (f exportFlags) parse(cmd *cobra.Command, topic string) (o export.Options, err error) {
-	o = export.Options{Topic: topic, AllowGaps: f.allowGaps, AllowDenied: f.allowDenied, KeepUndecoded: cmd.Flags().Changed("mode")}
+	o = export.Options{Topic: topic, SchemaContext: f.context, AllowGaps: f.allowGaps, AllowDenied: f.allowDenied, KeepUndecoded: cmd.Flags().Changed("mode")}
 	now := time.Now()
 	if o.From, err = parseExportMoment("from", f.from, now); err != nil {
 		return o, err
@@ -197,6 +199,8 @@ func (a *app) explainExportError(cmd *cobra.Command, err error, topic string, ha
 		return fmt.Errorf("%s; to go on without them, add --allow-gaps", text)
 	case errors.Is(err, export.ErrUndecoded):
 		return fmt.Errorf("%s; check --registry, or choose --mode text or --mode raw; with --mode schema, they become rows with errors", text)
+	case errors.Is(err, serde.ErrWhichContext):
+		return fmt.Errorf("%s; add --schema-context, which is . for the default%s", text, again)
 	case errors.Is(err, export.ErrDenied):
 		return fmt.Errorf("%s; get the right, or add --allow-denied-schemas to make such records rows with errors%s", text, again)
 	case errors.Is(err, export.ErrRegistry):

@@ -83,7 +83,7 @@ func (a *app) verifyTable(ctx context.Context, cmd *cobra.Command, cl *client.Cl
 		FetchSchema: func(ctx context.Context, id schemaid.ID, by keeper.Use) (*schema.Schema, error) {
 			ctx, cancel := context.WithTimeout(ctx, a.timeout)
 			defer cancel()
-			return serde.FetchSchema(ctx, registry, id, by.Topic+"-value")
+			return serde.FetchSchema(ctx, registry, id, by.Context, by.Topic+"-value")
 		},
 	}
 	bar := newProgressBar(cmd.ErrOrStderr())
@@ -117,7 +117,8 @@ func describeVerification(ctx context.Context, cl *client.Client, t topicTable) 
 		}
 	}
 	resource := client.TopicResource(t.Topic)
-	settings, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{resource}, config.CleanupPolicy)
+	settings, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{resource}, config.CleanupPolicy, config.TableContext)
+	v.Source.Context = settings[resource][config.TableContext].Value
 	v.IsCompacted = strings.Contains(settings[resource][config.CleanupPolicy].Value, "compact")
 	return v, err
 }

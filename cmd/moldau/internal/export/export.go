@@ -65,6 +65,8 @@ type Options struct {
 	// After is the place of a complete export, or nil. This export then begins at its ends, and From must be zero.
 	After objectstore.Store
 	Mode  columns.Mode
+	// SchemaContext is the context of the ids in the registry, or empty; see serde.FetchSchema.
+	SchemaContext string
 	// KeepUndecoded goes on although none of the first values can be decoded. Otherwise that is [ErrUndecoded].
 	KeepUndecoded bool
 	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap] or [ErrUnsent].
@@ -313,11 +315,11 @@ func (e *exporter) learn(ctx context.Context, id schemaid.ID) error {
 	ctx, cancel := context.WithTimeout(ctx, e.Cluster.Timeout)
 	defer cancel()
 	isFinal := func(err error) bool {
-		return errors.Is(err, serde.ErrNoSchema) || schemas.StatusOf(err)/100 == 4 && schemas.StatusOf(err) != 429
+		return errors.Is(err, serde.ErrNoSchema) || errors.Is(err, serde.ErrWhichContext) || schemas.StatusOf(err)/100 == 4 && schemas.StatusOf(err) != 429
 	}
 	var cause error
 	err := retry.Policy{Pause: pause, IsFinal: isFinal}.Do(ctx, func() error {
-		s, err := serde.FetchSchema(ctx, e.Registry, id, serde.Value.Subject(e.Topic))
+		s, err := serde.FetchSchema(ctx, e.Registry, id, e.SchemaContext, serde.Value.Subject(e.Topic))
 		if err == nil {
 			e.converter.Learn(id, s)
 		} else if cause == nil || ctx.Err() == nil {

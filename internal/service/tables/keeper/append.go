@@ -155,7 +155,7 @@ func (a *appending) run(ctx context.Context) error {
 		a.cursors = slices.Concat(a.cursors[first:], a.cursors[:first])
 	}
 	err = a.Work(ctx, func() error {
-		a.rows = a.newRowMaker(a.source.Topic, a.source.Mode, s)
+		a.rows = a.newRowMaker(a.source, a.source.Mode, s)
 		a.rows.widen = a.widen
 		defer func() { a.rows, a.writer = nil, nil }() // Their memory belongs to the next job.
 		return a.read(ctx)
@@ -221,7 +221,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	case c.target < 0:
 		c.target = f.Stable
 	}
-	a.rows.use = Use{Topic: a.source.Topic, TopicID: a.source.TopicID, Partition: c.Partition, Stable: f.Stable}
+	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	defer func(from int64) { // The job may stop at any record.
 		c.To.Open = outcome.Advance(c.To.Open, from, c.To.Offset, f.Batches, f.Aborted)

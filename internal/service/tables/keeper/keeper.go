@@ -56,7 +56,7 @@ type Keeper struct {
 
 // A Use is the record that names a schema.
 type Use struct {
-	Topic string
+	Topic, Context string
 	// Stable is 0 unless the row goes into a table. All offsets below it were there before the call.
 	TopicID        [16]byte
 	Partition      int32
@@ -77,6 +77,7 @@ type Source struct {
 	Topic   string
 	TopicID [16]byte
 	Mode    columns.Mode
+	Context string // That of moldau.table.schema.context.
 	// Leaders has the partitions to read, and Others those that other brokers lead.
 	Leaders, Others []Leader
 	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.

@@ -26,7 +26,7 @@ func (k *Keeper) Preview(ctx context.Context, s *Source, h *plan.Head) (p Previe
 		}
 	}
 	err = k.Work(ctx, func() error {
-		m := k.newRowMaker(s.Topic, s.Mode, p.Schema)
+		m := k.newRowMaker(s, s.Mode, p.Schema)
 		for _, l := range s.Leaders {
 			f, err := k.Log.Fetch(ctx, s, l, plan.End{Epoch: -1}, 1)
 			if err == nil && f.Start > 0 {

@@ -96,8 +96,8 @@ type rowMaker struct {
 	widen func(context.Context, *columns.Schema) error
 }
 
-func (k *Keeper) newRowMaker(topic string, mode columns.Mode, s *columns.Schema) *rowMaker {
-	m := &rowMaker{keeper: k, use: Use{Topic: topic}, converter: columns.NewConverter(mode), batch: columns.NewBatch(s)}
+func (k *Keeper) newRowMaker(of *Source, mode columns.Mode, s *columns.Schema) *rowMaker {
+	m := &rowMaker{keeper: k, use: Use{Topic: of.Topic, Context: of.Context, TopicID: of.TopicID}, converter: columns.NewConverter(mode), batch: columns.NewBatch(s)}
 	m.widen = func(_ context.Context, wider *columns.Schema) error { return m.batch.Widen(wider) }
 	return m
 }

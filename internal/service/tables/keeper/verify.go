@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,7 +110,7 @@ func (v *verifier) checkFiles(ctx context.Context) error {
 		return err
 	}
 	for _, mode := range v.Head.Modes {
-		m := v.newRowMaker(v.Head.Topic, mode, v.schema)
+		m := v.newRowMaker(cmp.Or(v.Source, new(Source)), mode, v.schema)
 		m.widen = func(context.Context, *columns.Schema) error { return errNoColumn }
 		v.makers = append(v.makers, m)
 	}
