@@ -20,11 +20,16 @@ import (
 // Dir is a [Store] in a directory, with one file for each object. Several processes may share it.
 //
 // The directory must exist. Dir never creates it, because a missing directory may be a volume that is
-// not mounted. A call fails if the file system hangs; see dirwait.go.
+// not mounted. For the same reason calls fail if another directory appears at that path, until a Get finds its object
+// there. A call also fails if the file system hangs; see dirwait.go.
 type Dir struct {
 	fs      vfs.FS
 	root    string
 	overdue atomic.Int32 // Counts the calls that have had their time, and still wait for the file system.
+
+	// volume is the directory that counts as the root, or nil before the first call. isOther means that another was seen.
+	volume  atomic.Pointer[fs.FileInfo]
+	isOther atomic.Bool
 }
 
 // NewDir returns the store in the directory root.
@@ -32,13 +37,29 @@ func NewDir(fsys vfs.FS, root string) *Dir { return &Dir{fs: fsys, root: filepat
 
 func (d *Dir) path(key string) string { return filepath.Join(d.root, filepath.FromSlash(key)) }
 
-// checkRoot returns an error if the directory is missing. The error does not wrap fs.ErrNotExist.
+// checkRoot returns an error if the directory is missing, or is another one. The error does not wrap fs.ErrNotExist.
 func (d *Dir) checkRoot() error {
-	_, err := d.fs.Stat(d.root)
+	info, err := d.fs.Stat(d.root)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the directory %s does not exist; create it, or mount its volume", d.root)
 	}
-	return err
+	// SameFile is always false for a file system that is not the real one.
+	if err != nil || !os.SameFile(info, info) || d.volume.CompareAndSwap(nil, &info) || os.SameFile(info, *d.volume.Load()) {
+		return err
+	}
+	d.isOther.Store(true)
+	return fmt.Errorf("%s is another directory than before; mount its volume, or restart if it is meant to be a new one", d.root)
+}
+
+// acceptRoot takes the present directory for the root if it has an object, as a volume does that is mounted again.
+func (d *Dir) acceptRoot(key string) {
+	before, err1 := d.fs.Stat(d.root)
+	_, err2 := d.fs.Stat(d.path(key))
+	after, err3 := d.fs.Stat(d.root)
+	if errors.Join(err1, err2, err3) == nil && os.SameFile(before, after) {
+		d.volume.Store(&after)
+		d.isOther.Store(false)
+	}
 }
 
 func (d *Dir) put(ctx context.Context, key string, body io.ReaderAt, size int64) error {
@@ -66,7 +87,11 @@ func (d *Dir) put(ctx context.Context, key string, body io.ReaderAt, size int64)
 			return err
 		}
 	}
-	return nil
+	// The volume may have been away for a moment, or may be so now.
+	if _, err := d.fs.Stat(name); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s has vanished after it was written; check the mount of %s", name, d.root)
+	}
+	return d.checkRoot()
 }
 
 func (d *Dir) write(name string, body io.ReaderAt, size int64) (err error) {
@@ -104,6 +129,9 @@ func (d *Dir) get(ctx context.Context, key string, offset, length int64) ([]byte
 		return nil, err
 	}
 	defer f.Close()
+	if d.isOther.Load() {
+		d.acceptRoot(key)
+	}
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err

@@ -3,6 +3,8 @@ package objectstore
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -58,4 +60,31 @@ func TestDirectoryThatHangsFailsItsCalls(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Below a mount point lies an empty directory. An object that is stored there is lost when the volume returns.
+func TestDirectoryBelowAMountPointIsNoStore(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir, ctx := t.TempDir(), t.Context()
+	root, away := filepath.Join(dir, "root"), filepath.Join(dir, "away")
+	must(os.Mkdir(root, 0o750))
+	d := NewDir(vfs.OS, root)
+	must(PutBytes(ctx, d, "folder/a", []byte("a")))
+
+	must(errors.Join(os.Rename(root, away), os.Mkdir(root, 0o750)))
+	if _, err := GetAll(ctx, d, "folder/a"); err == nil || errors.Is(err, ErrNotFound) {
+		t.Errorf("Get gives %v, want an outage", err)
+	}
+	if err := PutBytes(ctx, d, "folder/b", nil); err == nil {
+		t.Error("Put succeeds below the mount point")
+	}
+
+	must(os.CopyFS(root, os.DirFS(away))) // A volume that is mounted again may have another identity.
+	_, err := GetAll(ctx, d, "folder/a")
+	must(errors.Join(err, PutBytes(ctx, d, "folder/b", nil)))
 }
