@@ -183,6 +183,9 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 // checkCommon requires that the leader which has stopped a table has all rows below the place where it would go on.
 func (s *sim) checkCommon(h *plan.Head, m *model) {
 	p, common := h.Diverged.Partition, h.Diverged.Common
+	if common.Epoch < 0 && !common.FollowsGap {
+		s.failf("T7", "partition %d would go on at %d, which no leader can confirm", p, common.Offset)
+	}
 	l := s.leaders[leadership{int(p), common.ReadEpoch}]
 	for _, r := range m.read[p] {
 		if r.offset < common.Offset && r.offset >= l.start && !slices.Contains(l.batches(), r.batch) {

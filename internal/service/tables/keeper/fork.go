@@ -118,9 +118,13 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 	}
 	if len(f.Batches) == 0 && f.Start < end {
 		return shared, errNoRecords
+	} else if len(f.Batches) == 0 { // The log begins at the end, and still lists the aborted transactions that are open there.
+		if f, err = k.Log.Fetch(ctx, s, l, plan.End{Offset: end, Epoch: -1}, oneBatch); err != nil {
+			return shared, err
+		}
 	}
 	open := map[int64]int64{} // The first offsets, by producer.
-	_, err = k.scanBatches(ctx, s, l, max(end-max(from.AbortedSpan, f.AbortedSpan), 0), end, func(b client.FetchedBatch, _ int64) error {
+	start, err := k.scanBatches(ctx, s, l, max(end-max(from.AbortedSpan, f.AbortedSpan), 0), end, func(b client.FetchedBatch, _ int64) error {
 		if _, isOpen := open[b.ProducerID()]; b.IsControl() {
 			delete(open, b.ProducerID())
 		} else if b.IsTransactional() && !isOpen {
@@ -128,6 +132,14 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 		}
 		return nil
 	})
+	if oldest := max(end-from.AbortedSpan, 0); start > oldest { // Retention has taken the batches that could tell.
+		end = oldest
+	}
+	for _, t := range f.Aborted {
+		if t.First < start {
+			end = min(end, t.First)
+		}
+	}
 	for _, first := range open {
 		end = min(end, first)
 	}
