@@ -205,6 +205,9 @@ func TestForkInAGap(t *testing.T) {
 		c.set("t", "moldau.table=off")
 		c.handOver(first, second)
 		c.produce("t", 0, "b", "c", "d")
+		c.set("t", "moldau.table=raw")
+		c.awaitTrouble("t", "diverged")
+		c.must(c.Restart(first)) // The command may go to any node.
 		c.resumeAt(1)
 		c.wantRows("t", "0:0 0:1 0:2 0:3")
 	})
@@ -350,6 +353,7 @@ func TestForkThatCompactionHides(t *testing.T) {
 			c.produce("t", 0, "a")
 		}
 		pass(time.Minute)
+		c.must(c.Restart(second)) // The command may go to any node.
 		c.resumeAt(1)
 	})
 }
