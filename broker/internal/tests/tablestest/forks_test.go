@@ -147,6 +147,9 @@ func TestLostMarkerBehindTheEnd(t *testing.T) {
 					t.Errorf("the report is %+v", r)
 				}
 				if c.set("t", "moldau.table=raw"); tc.wasCommitted != tc.isCommitted {
+					if c.awaitTrouble("t", "diverged"); c.verifyT().ProblemCount == 0 {
+						t.Error("verify passes a table that has diverged")
+					}
 					c.resumeAt(1)
 				}
 				c.wantRows("t", tc.after)

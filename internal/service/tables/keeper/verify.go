@@ -258,6 +258,7 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 		end := v.Head.Ends[partition].Offset
 		if d := v.Head.Diverged; d != nil && d.Partition == partition {
 			end = d.Common.Offset
+			v.problemf("partition %d: the table has diverged from offset %d on; to keep its rows, see: moldau tables resume %s", partition, end, v.Head.Topic)
 		} else if err := v.checkEnd(ctx, partition); err != nil {
 			return err
 		}
