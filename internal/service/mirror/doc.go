@@ -4,7 +4,7 @@
 // The broker that leads the topic __moldau_mirrors is the coordinator for that leader epoch (term.go). It has a runner
 // for each source (runner.go), which is a Kafka client of both clusters. At each interval the runner looks at the source
 // (look.go, topics.go, acls.go), and then asks the leaders and ends a round (finish.go). Package plan makes the decisions.
-// A command (commands.go, start.go, promote.go, reverse.go, verify.go) takes the runner's turn.
+// A command (commands.go, start.go, promote.go, final.go, reverse.go, verify.go) takes the runner's turn.
 //
 // An old coordinator may still run. It cannot store anything, and each of its other changes names the state on which it
 // was decided (protocol/tagged/mirrorstate/condition.go).

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -59,6 +60,50 @@ func (c *command) checkEarlierPromotions(ctx context.Context) error {
 			"or name the topics to promote, or add --loose", plan.Abridge(lacking))
 	}
 	return nil
+}
+
+// refuseDoubts has the refusals that only a person can decide to pass.
+func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
+	if c.Loose {
+		return nil
+	}
+	if disputed := c.groups.Disputed(topics); len(disputed) > 0 {
+		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
+	}
+	if err := c.checkSizes(ctx, topics); err != nil {
+		return refusePromotion("%w; wait until it is compacted, raise the setting at the source, or add --loose", err)
+	}
+	return nil
+}
+
+// checkSizes makes sure that retention, which begins with the promotion, deletes no key that the source keeps.
+func (c *command) checkSizes(ctx context.Context, topics []string) (tooLarge error) {
+	var set kadm.TopicsSet
+	w := c.world()
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			if w.Local[name].CompactedSizeLimit() >= 0 {
+				set.Add(name, i)
+			}
+		}
+	}
+	if len(set) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	dirs, err := c.local.DescribeAllLogDirs(ctx, set)
+	if err != nil {
+		return fmt.Errorf("a mirror may be larger than its retention.bytes: %w", err)
+	}
+	dirs.Each(func(d kadm.DescribedLogDir) {
+		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			if p.Size > w.Local[p.Topic].CompactedSizeLimit() {
+				tooLarge = fmt.Errorf("%s-%d is larger than its retention.bytes, which could delete keys that the source keeps", p.Topic, p.Partition)
+			}
+		})
+	})
+	return tooLarge
 }
 
 // checkMarksAreEnds makes sure that the source has acknowledged no record after the marks of a round.

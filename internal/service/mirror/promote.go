@@ -84,6 +84,9 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if c.Reverse == "" {
 		return c.promoteAtRest(ctx, round, topics, named)
 	}
+	if err := c.refuseDoubts(ctx, topics); err != nil { // Before the source's topics become read-only.
+		return err
+	}
 	ends, err := c.askSourceToHandOver(ctx, topics)
 	if err == nil && !c.Apply {
 		for _, name := range topics {
@@ -225,8 +228,8 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if behind := c.groups.Behind(topics, 1); len(behind) > 0 && !c.Loose {
 		return refusePromotion("%s, or add --loose", describeBehind(behind))
 	}
-	if disputed := c.groups.Disputed(topics); len(disputed) > 0 && !c.Loose {
-		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
+	if err := c.refuseDoubts(ctx, topics); err != nil {
+		return err
 	}
 	if c.noteMovedGroups(later.GroupsOf(topics)); len(c.orphans) > 0 {
 		c.note("%s", describeOrphans(c.orphans))
@@ -285,6 +288,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
 		c.note("WARNING: a mirror was deleted, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
 	}
+	if err := c.checkSizes(ctx, topics); err != nil {
+		c.note("WARNING: %v; raise the setting right after the promotion", err)
+	}
 	if slices.Contains(topics, client.DefaultRegistryTopic) {
 		c.note("WARNING: copied records may name a schema that was not copied, whose id the registry would give out again; import such schemas with their ids first")
 	}
@@ -341,9 +347,6 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 		if links[name] = (config.MirrorLink{}); c.Apply {
 			c.topicOf(w, name).Promotion = p
 		}
-	}
-	if large := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !w.Local[name].MayExceedRetention() }); len(large) > 0 {
-		c.note("WARNING: retention.bytes now applies to %s, which may be compacted less than at the source; raise it there first if they are near that size", plan.Abridge(large))
 	}
 	for _, subject := range []string{"topics", "acls", "records"} {
 		if problem := c.problems[subject]; problem != "" {

@@ -210,3 +210,21 @@ func TestEmptyMirrorHasNoLagInTime(t *testing.T) {
 		}
 	})
 }
+
+func TestPromotionWaitsUntilTheMirrorFitsItsRetention(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, compacted, "cleanup.policy=compact,delete retention.bytes=1500")
+		a.produce("t", "k=kept")
+		b := w.start("b", 1, "log.cleaner.backoff.ms=30000").mirror("a")
+		for range 8 {
+			a.produce("t", "x=1 x=2 x=3 x=4")
+			sleep(2 * time.Second)
+		}
+		b.expectRefusal(promoteA, "larger than its retention.bytes")
+		w.await(func() error { _, err := b.try(promoteA); return err })
+		if sleep(10 * time.Second); !strings.Contains(b.readPartition("t", 0, committed).String(), "k=kept") {
+			t.Error("retention has deleted a key that the source keeps")
+		}
+	})
+}

@@ -169,11 +169,13 @@ func SafeSettings(topic string) map[string]string {
 	return map[string]string{config.CleanupPolicy: "delete", config.RetentionMs: "-1", config.RetentionBytes: "-1"}
 }
 
-// MayExceedRetention reports whether a mirror can be larger than its retention.bytes only because it is compacted later
-// than its source.
-func (t LocalTopic) MayExceedRetention() bool {
-	get := settingsGetter(t.Settings)
-	return get.Int(config.RetentionBytes) >= 0 && len(config.SplitList(commonPolicy("compact,delete", get(config.CleanupPolicy)))) == 2
+// CompactedSizeLimit returns the retention.bytes of a topic that is both compacted and deleted, or -1. A mirror is compacted
+// later than its source, so it can pass that limit alone.
+func (t LocalTopic) CompactedSizeLimit() int64 {
+	if get := settingsGetter(t.Settings); commonPolicy("compact,delete", get(config.CleanupPolicy)) == "compact,delete" {
+		return get.Int(config.RetentionBytes)
+	}
+	return -1
 }
 
 // ChangedSettings returns those of the copied settings that a topic does not have yet.
