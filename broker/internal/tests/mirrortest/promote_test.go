@@ -68,7 +68,12 @@ func TestTrap2ChainWithEqualProducerIDs(t *testing.T) {
 }
 
 func TestPlannedPromotionRefuses(t *testing.T) {
-	withMirror(t, 3, "", func(a, b *cluster) {
+	inWorld(t, func(w *world) {
+		// With an address that does not answer, a look takes time, and a write could fall into it.
+		w.must(os.WriteFile(filepath.Join(w.dir, "a"), []byte("bootstrap.servers=a1:9092"), 0o600))
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		b := w.start("b", 3).mirror("a")
 		a.produce("t", "k=0")
 		a.commit("g", "t", 0)
 		b.awaitOffset("g", "t", 0)
