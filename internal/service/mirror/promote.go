@@ -298,7 +298,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, stale, skipping, kept []string
+	var alive, stale, damaged, skipping, kept []string
 	for _, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
 		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
@@ -306,6 +306,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged || w.HasStopped(p.Topic, p.Index) {
 			stale = append(stale, at.String())
+		}
+		if p.HasHole || w.LostEnd(p) > max(p.Start, 0) {
+			damaged = append(damaged, at.String())
 		}
 		if offset, has := lowest[at]; has && (offset < p.MissedTo || offset > 0 && offset < p.Start) {
 			skipping = append(skipping, at.String())
@@ -317,6 +320,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		"WARNING: the source still answers for %s; what its producers write from now on is not copied":            alive,
 		"WARNING: %s may have deleted keys or aborted records, because no comparison has covered their gaps":      w.Unverified(topics),
 		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":             c.groups.Disputed(topics),
+		"WARNING: %s have lost records to damage":                                                                 damaged,
 		"WARNING: %s had stopped as stale or diverged before":                                                     stale,
 		"WARNING: groups skip records of %s, which were deleted before they have read them here":                  skipping,
 		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them": kept,

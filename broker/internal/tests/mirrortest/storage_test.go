@@ -106,6 +106,9 @@ func TestMirrorWithAHoleIsNotPromoted(t *testing.T) {
 		b.start().awaitText("a", "t-0 has lost records before offset 1")
 		b.stop() // The log then forgets what it has given up.
 		b.start().expectRefusal(promoteA, "t-0 has lost records before offset 1")
+		if preview, err := b.cl.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", SourceIsLost: true}); !strings.Contains(fmt.Sprint(preview.Notes), "t-0 have lost records") {
+			t.Errorf("after a disaster the notes are %q, %v", preview.Notes, err)
+		}
 		b.do(mirrorstate.Recopy, "a")
 		b.do(mirrorstate.Promote, "a")
 		b.must(b.compareWith(a, "t", 0))

@@ -104,6 +104,11 @@ func (w World) HandedOver(mirrors []string) []string {
 	})
 }
 
+// LostEnd returns the offset after the last record that this or an earlier leader has given up as damaged, or 0.
+func (w World) LostEnd(p mirrorstate.Partition) int64 {
+	return max(p.LostEnd, w.progress(p.Topic, p.Index).LostEnd)
+}
+
 // HasStopped reports whether the last thing that the leaders of a partition have found out is a reason to stop.
 func (w World) HasStopped(name string, index int32) bool { return w.progress(name, index).Stop != "" }
 

@@ -98,7 +98,7 @@ func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []st
 		for i, start := range r.Topics[name].Starts {
 			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.HasHole {
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d is damaged here, which another replica may still repair", name, i))
-			} else if end := max(p.LostEnd, w.progress(name, int32(i)).LostEnd); end > max(start, 0) {
+			} else if end := w.LostEnd(p); end > max(start, 0) {
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d has lost records before offset %d to damage", name, i, end))
 			} else if start >= 0 && p.Start > start {
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d begins at offset %d here, and at %d at the source", name, i, p.Start, start))
