@@ -1,6 +1,6 @@
 // Package mirrorstate has the tagged fields (KIP-482) of mirrors. Apache Kafka ignores them.
 //
-//   - report.go: the coordinator of mirrors asks each broker about the mirror partitions that it leads.
+//   - report.go: the coordinator of mirrors asks each broker about the mirror partitions that it leads. wire.go encodes the answer.
 //   - command.go: `moldau mirror` asks the coordinator to do something.
 //   - condition.go: the coordinator makes a change depend on what it has seen.
 package mirrorstate
@@ -13,8 +13,8 @@ import (
 
 // The fields of DescribeCluster with which the coordinator and a broker talk. The request needs ClusterAction.
 const (
-	AskField    tagged.Field[Ask]         = tagged.MirrorReport
-	ReportField tagged.Field[[]Partition] = tagged.MirrorReport
+	AskField    tagged.Field[Ask] = tagged.MirrorReport
+	ReportField ReportsField      = tagged.MirrorReport
 )
 
 // Ask asks for a Partition for each mirror partition of a source that the broker leads. The broker takes the hints first.
