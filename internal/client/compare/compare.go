@@ -46,14 +46,14 @@ type version struct {
 
 // comparison compares the replicas of one partition, batch by batch. It does no I/O.
 //
-// Compaction runs on each replica at its own time. So a compacted replica may lack a record if a later one has the same
+// Compaction runs on each replica at its own time. So a compacted replica may lack a record if a later committed one has the same
 // key, if its transaction was aborted, or if it is a tombstone or a marker. Only the end of the log shows that.
 type comparison struct {
 	compacted bool
 	findings  []Finding
 	// lacking has, by the hash of the key, the records that some replicas lack and that nothing has replaced so far.
-	lacking map[keyHash]Finding
-	// undecided has, by producer id, the keys in lacking whose transaction has not ended so far.
+	lacking map[keyHash][]Finding
+	// undecided has, by producer id, the records with a key in lacking whose transaction has not ended so far.
 	undecided map[int64][]keyAt
 }
 
@@ -65,7 +65,7 @@ type keyAt struct {
 }
 
 func newComparison(compacted bool) *comparison {
-	return &comparison{compacted: compacted, lacking: map[keyHash]Finding{}, undecided: map[int64][]keyAt{}}
+	return &comparison{compacted: compacted, lacking: map[keyHash][]Finding{}, undecided: map[int64][]keyAt{}}
 }
 
 // report adds a finding, or lengthens one that it continues.
@@ -168,7 +168,9 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 		if isCommit = r.isCommit; b.IsControl() {
 			continue
 		}
-		delete(c.lacking, r.key)
+		if !b.IsTransactional() { // Otherwise it replaces earlier records only when it is committed.
+			delete(c.lacking, r.key)
+		}
 		lack := slices.Clone(without)
 		for _, v := range versions {
 			if !slices.ContainsFunc(copies, func(r record) bool { return r.broker == v.broker }) {
@@ -176,14 +178,14 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 			}
 		}
 		if len(lack) > 0 && !r.mayVanish {
-			c.lacking[r.key] = blameMinority(versions, lack, offset)
-			if b.IsTransactional() {
-				c.undecided[b.ProducerID()] = append(c.undecided[b.ProducerID()], keyAt{r.key, offset})
-			}
+			c.lacking[r.key] = append(c.lacking[r.key], blameMinority(versions, lack, offset))
+		}
+		if b.IsTransactional() && len(c.lacking[r.key]) > 0 {
+			c.undecided[b.ProducerID()] = append(c.undecided[b.ProducerID()], keyAt{r.key, offset})
 		}
 	}
 	if b.IsControl() {
-		c.endTransaction(b.ProducerID(), isCommit)
+		c.endTransaction(b.ProducerID(), func(lacking, written int64) bool { return isCommit && lacking < written || !isCommit && lacking == written })
 	}
 }
 
@@ -245,10 +247,11 @@ func hashOf(parts ...[]byte) keyHash {
 	return keyHash(h.Sum(nil))
 }
 
-// endTransaction forgets the lacking records of a transaction, unless it is known to be committed.
-func (c *comparison) endTransaction(producer int64, committed bool) {
+// endTransaction forgets the lacking records that a record of the transaction with the same key explains. A commit
+// explains the earlier ones, and an abort the record itself. explains gets the offsets of both.
+func (c *comparison) endTransaction(producer int64, explains func(lacking, written int64) bool) {
 	for _, k := range c.undecided[producer] {
-		if f, ok := c.lacking[k.key]; ok && !committed && f.From == k.offset {
+		if c.lacking[k.key] = slices.DeleteFunc(c.lacking[k.key], func(f Finding) bool { return explains(f.From, k.offset) }); len(c.lacking[k.key]) == 0 {
 			delete(c.lacking, k.key)
 		}
 	}
@@ -261,10 +264,10 @@ func (c *comparison) finish(end int64) []Finding {
 	// the records have missed it, unless a replica could not be read.
 	unread := slices.ContainsFunc(c.findings, func(f Finding) bool { return f.Unchecked })
 	for producer := range c.undecided {
-		c.endTransaction(producer, !unread)
+		c.endTransaction(producer, func(lacking, written int64) bool { return unread && lacking <= written })
 	}
 	byOffset := func(a, b Finding) int { return cmp.Compare(a.From, b.From) }
-	for _, f := range slices.SortedFunc(maps.Values(c.lacking), byOffset) {
+	for _, f := range slices.SortedFunc(slices.Values(slices.Concat(slices.Collect(maps.Values(c.lacking))...)), byOffset) {
 		if f.From < end {
 			c.report(f)
 		}
