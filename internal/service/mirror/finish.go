@@ -135,10 +135,12 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 	return r.storeTopics(changed)
 }
 
-// topicOf returns the record of a mirror. That of an earlier link does not count.
+// topicOf returns the record of a mirror. That of an earlier link does not count. Who makes a link stores its record, so
+// without one, something may have been forgotten.
 func (r *runner) topicOf(w plan.World, name string) *plan.Topic {
 	if sinceMs := w.Local[name].Link.SinceMs; r.topics[name] == nil || r.topics[name].SinceMs != sinceMs {
 		r.topics[name] = &plan.Topic{SinceMs: sinceMs}
+		r.topics[name].NeedVerify(w.Local[name].Partitions)
 	}
 	return r.topics[name]
 }

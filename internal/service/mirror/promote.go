@@ -280,13 +280,13 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, withOrigins)
 	ahead := c.groups.Recall(local, unread, c.askLeaders(ctx, nil, false))
 	lowest := c.groups.Lowest() // The next commits would hide that a group has needed earlier records.
-	if round, due := c.groups.Unplaced(w, reports, topics); c.Apply {
+	if round, due := c.groups.Unplaced(w, local, reports, topics); c.Apply {
 		if err := c.commit(ctx, round, due); err != nil {
 			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
 		}
 	}
 	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
-		c.note("WARNING: a mirror was deleted, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
+		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
 		c.note("WARNING: %v; raise the setting right after the promotion", err)
@@ -318,7 +318,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	}
 	for text, partitions := range map[string][]string{
 		"WARNING: the source still answers for %s; what its producers write from now on is not copied":            alive,
-		"WARNING: %s may have deleted keys or aborted records, because no comparison has covered their gaps":      w.Unverified(topics),
+		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":          w.Unverified(topics),
 		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":             c.groups.Disputed(topics),
 		"WARNING: %s have lost records to damage":                                                                 damaged,
 		"WARNING: %s had stopped as stale or diverged before":                                                     stale,

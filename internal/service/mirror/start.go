@@ -98,25 +98,25 @@ func (c *command) checkCluster(w plan.World, cluster string) error {
 }
 
 func (c *command) begin(ctx context.Context, w plan.World, missing []string, links map[string]config.MirrorLink) error {
+	if len(missing)+len(links) > 0 { // The groups have offsets for which no round has looked at these topics.
+		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
+	}
 	if err := c.storeSpec(w.Spec); err != nil {
 		return err
 	}
 	c.seen, c.slowAt = w.Source, time.Time{}
-	if err := errors.Join(c.setLinks(ctx, w, links, false), c.createTopics(ctx, w, missing, false)); err != nil {
+	if err := c.setLinks(ctx, w, links, false); err != nil {
 		return err
 	}
-	again := slices.AppendSeq(missing, maps.Keys(links))
-	before := maps.Clone(c.topics)
-	for _, name := range again { // They are no longer promoted.
-		delete(c.topics, name)
-	}
 	for name, link := range links {
-		if c.rounds = (plan.Rounds{}); w.IsMirror(name) && w.Local[name].Link.Cluster != link.Cluster {
+		if c.topics[name] = c.topics[name].Adopt(w.Local[name], link); w.IsMirror(name) && w.Local[name].Link.Cluster != link.Cluster {
 			c.groups.Relink(name, link.SinceMs)
-			c.topics[name] = plan.NewRelinkedTopic(w.Local[name], before[name], link.SinceMs)
 		}
 	}
-	return errors.Join(c.storeTopics(again), c.storeGroups())
+	for _, name := range missing { // They are no longer promoted.
+		delete(c.topics, name)
+	}
+	return errors.Join(c.storeTopics(slices.AppendSeq(slices.Clone(missing), maps.Keys(links))), c.storeGroups(), c.createTopics(ctx, w, missing, false))
 }
 
 // planAdoption returns the links for topics that this cluster already has. Their leaders compare the records.

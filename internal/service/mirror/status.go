@@ -97,7 +97,7 @@ func describeDisputed(groups []string) string {
 }
 
 func describeUnverified(source string, topics []string) string {
-	return fmt.Sprintf("the source has compacted records of %s before they were copied, and only a comparison shows that no tombstone was missed; "+
+	return fmt.Sprintf("only a comparison can show that %s lack no tombstone or record, for example after compaction at the source; "+
 		"when LAG is near 0, run: moldau mirror verify %s; if that finds differences, use moldau mirror recopy", plan.Abridge(topics), source)
 }
 

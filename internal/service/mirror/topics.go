@@ -31,6 +31,9 @@ const (
 // syncTopics makes and grows mirrors. With allSettings it also reads the settings of the existing ones again.
 func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	w := r.world()
+	if err := r.noteMirrors(w); err != nil { // Before a deleted one is made again.
+		return err
+	}
 	w.Echoes = nil // The source may have promoted one.
 	missing, taken := w.Unmirrored()
 	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
@@ -55,6 +58,16 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 			}
 			changes[name][setting] = &value
 		}
+	}
+	var whole []string // The cleaner here may have been faster than the source's.
+	for name := range changes {
+		if changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name]) {
+			r.topicOf(w, name).NeedVerify(w.Local[name].Partitions)
+			whole = append(whole, name)
+		}
+	}
+	if err := r.storeTopics(whole); err != nil {
+		return err
 	}
 	if len(limits) > 0 {
 		_, _ = r.askBrokers(ctx, nil, mirrorstate.Ask{CleanLimits: limits, HintsOnly: true}, 0) // A broker that misses them compacts later.
@@ -120,6 +133,7 @@ func (e *topicErrors) err() error {
 func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
 	var errs topicErrors
 	var made []string
+	links := map[string]config.MirrorLink{}
 	for len(topics) > 0 {
 		req := &kmsg.CreateTopicsRequest{TimeoutMillis: changeTimeoutMs, ValidateOnly: validateOnly}
 		for records := 0; len(topics) > 0 && (records == 0 || records+recordsPerTopic+int(w.Source[topics[0]].Partitions) <= maxRecords); topics = topics[1:] {
@@ -136,7 +150,8 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 			settings := map[string]string{}
 			maps.Copy(settings, w.Local[name].Settings) // A recopy keeps those of the operator, such as tiering.
 			maps.Copy(settings, copied)
-			settings[config.Mirror] = w.NewLink(name, time.Now()).String()
+			links[name] = w.NewLink(name, time.Now())
+			settings[config.Mirror] = links[name].String()
 			for _, setting := range slices.Sorted(maps.Keys(settings)) {
 				t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: setting, Value: new(settings[setting])})
 			}
@@ -162,13 +177,20 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 	if len(made) == 0 {
 		return errs.err()
 	}
-	return errors.Join(errs.err(), await(ctx, requestTimeout, func() error {
+	err := await(ctx, requestTimeout, func() error {
 		local := r.localTopics()
 		if i := slices.IndexFunc(made, func(name string) bool { return !local[name].Link.IsSet() }); i >= 0 {
 			return fmt.Errorf("the new topic %s has not reached broker %d", made[i], r.node.ID)
 		}
 		return nil
-	}))
+	})
+	if err != nil {
+		return errors.Join(errs.err(), err)
+	}
+	for _, name := range made {
+		r.topics[name] = &plan.Topic{SinceMs: links[name].SinceMs}
+	}
+	return errors.Join(errs.err(), r.storeTopics(made))
 }
 
 func (r *runner) growTopics(ctx context.Context, w plan.World) error {

@@ -10,7 +10,6 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/compare"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
-	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -137,7 +136,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	var partitions []compare.Mirrored
 	for _, name := range topics {
 		copied, _ := plan.CopiedSettings(valuesOf(settings[name]))
-		isWhole := copied != nil && !slices.Contains(config.SplitList(copied[config.CleanupPolicy]), "compact")
+		isWhole := copied != nil && !plan.Compacts(copied)
 		for i := range w.Local[name].Partitions {
 			partitions = append(partitions, compare.Mirrored{TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link, IsWhole: isWhole})
 		}

@@ -445,3 +445,18 @@ func TestPromotionNamesATopicThatWasCutOff(t *testing.T) {
 		b.do(mirrorstate.Promote, "a", "t")
 	})
 }
+
+// The first producer of each cluster has the same id, and compaction leaves only its header.
+func TestEmptiedAnchorProvesNothing(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		a.createTopic("t", 1, compacted)
+		b.createTopic("t", 1)
+		b.produce("t", "k=own")
+		a.produce("t", "x=0")
+		a.compactAway("t", time.Second)
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		w.must(err)
+		b.awaitReason("a", "t", mirrorstate.Diverged, "nothing shows")
+	})
+}

@@ -81,3 +81,36 @@ func TestMirrorIsDeletedByHand(t *testing.T) {
 		})
 	}
 }
+
+func TestDisasterPlacesAGroupInEachPartition(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 2)
+		a.commit("g", "t", 0)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "t", 0)
+		b.promoteAfterLoss("a")
+		offsets, err := b.cl.FetchOffsets(w.ctx(), "g")
+		if _, has := offsets.Lookup("t", 1); !has {
+			t.Errorf("a consumer would begin at the end of t-1: %v, %v", offsets, err)
+		}
+	})
+}
+
+func TestDisasterAfterMoreTopicsWereChosen(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		a.createTopic("t", 1)
+		a.createTopic("out", 1)
+		a.begin("x", "out", "k=open")
+		a.commit("g", "t", 0)
+		b.choose("a", mirrorstate.Choice{Topics: "t", Groups: ".*"})
+		b.awaitOffset("g", "t", 0)
+		sleep(3 * time.Second)
+		b.mirror("a")
+		sleep(3 * time.Second)
+		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "may be ahead of what they have written") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -225,6 +226,60 @@ func TestPromotionWaitsUntilTheMirrorFitsItsRetention(t *testing.T) {
 		w.await(func() error { _, err := b.try(promoteA); return err })
 		if sleep(10 * time.Second); !strings.Contains(b.readPartition("t", 0, committed).String(), "k=kept") {
 			t.Error("retention has deleted a key that the source keeps")
+		}
+	})
+}
+
+func TestNeedForVerifyIsNotForgotten(t *testing.T) {
+	for name, forget := range map[string]func(b *cluster){
+		"after a false alarm": func(b *cluster) { b.promoteAfterLoss("a") },
+		"without the state":   func(b *cluster) { b.deleteTopic(config.MirrorsTopic); sleep(5 * time.Second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, compacted, func(a, b *cluster) {
+				a.produce("t", "k=0")
+				b.awaitSame(a, "t")
+				a.setCut(true)
+				a.compactAway("t", time.Second)
+				a.setCut(false)
+				b.awaitText("a", "run: moldau mirror verify")
+				b.awaitNoLag("a")
+				forget(b)
+				_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+				b.must(err)
+				b.awaitNoLag("a")
+				b.expectRefusal(promoteA, "run: moldau mirror verify")
+				b.expectVerified("a")
+				b.do(mirrorstate.Promote, "a")
+			})
+		})
+	}
+}
+
+func TestMirrorHasCompactedBeforeItsSource(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "log.cleaner.backoff.ms=3600000")
+		a.createTopic("t", 1, compacted)
+		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+		b := w.start("b", 1).mirror("a")
+		sleep(time.Minute)
+		w.must(a.alter("t", "cleanup.policy=delete"))
+		b.expectRefusal(promoteA, "run: moldau mirror verify")
+		if len(b.verify("a")) == 0 {
+			t.Error("the mirror has all records")
+		}
+	})
+}
+
+func TestFirstCopyHasNoLagInTime(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.startOldSource()
+		a.addRecords("t", 0, "0")
+		a.change("t", func(t *oldTopic) { t.hw, t.end = 2, 2 })
+		b := w.start("b", 1).mirror("a")
+		b.awaitRecords("t", committed, "0:k0=0")
+		if p := b.awaitReason("a", "t", "", ""); p.SyncedAgo != mirrorstate.Unknown {
+			t.Errorf("the lag is %v, although it never had all records", p.SyncedAgo)
 		}
 	})
 }

@@ -54,7 +54,7 @@ func (s *sim) promote(command mirrorstate.Command) {
 func (s *sim) verifyGaps() {
 	s.note("gaps are verified")
 	for job := time.Now().String(); ; {
-		reply, err := s.target.try(mirrorstate.Command{Action: mirrorstate.Verify, Source: s.source.name, Topics: []string{"kv"}, Job: job})
+		reply, err := s.target.try(mirrorstate.Command{Action: mirrorstate.Verify, Source: s.source.name, Job: job})
 		if err != nil {
 			return
 		}
@@ -63,7 +63,7 @@ func (s *sim) verifyGaps() {
 				s.violate("M8", "verify finds %+v", found)
 			}
 			s.onTargetLoss()
-			_ = s.command(mirrorstate.Recopy, "kv")
+			_ = s.command(mirrorstate.Recopy, found[0].Topic)
 		}
 		if reply.Progress.Done {
 			return

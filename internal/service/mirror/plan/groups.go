@@ -212,19 +212,29 @@ func (g *Groups) Recall(local Offsets, unread map[string]error, reports Reports)
 	return slices.Compact(slices.Sorted(slices.Values(ahead)))
 }
 
-// Unplaced returns commits of the log start for the groups that still wait for their first offset in some of the sorted
-// topics. Without an offset, a consumer would begin at the end. The round has only the links of those topics, and the kinds of the groups.
-func (g *Groups) Unplaced(w World, reports Reports, topics []string) (*Round, map[string][]Commit) {
+// Unplaced returns commits of the log start where a copied group has no offset in a partition of a topic that it reads,
+// among the sorted topics. local is as for Recall. Without an offset, a consumer would begin at the end. The round has only the links of those topics, and the kinds of the groups.
+func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []string) (*Round, map[string][]Commit) {
 	round, due := &Round{Topics: map[string]RoundTopic{}, Share: map[string]bool{}}, map[string][]Commit{}
 	for _, name := range topics {
 		round.Topics[name] = RoundTopic{SinceMs: w.Local[name].Link.SinceMs}
 	}
-	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if t, isChosen := round.Topics[p.Topic]; isChosen && at.Here == NoOffset && !at.Moved {
-			round.Share[name] = g.ByName[name].IsShare()
-			due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(p.Topic, p.Partition, t.SinceMs).Start, 0)}, NoOffset, at, time.Time{}})
+	for name, group := range g.ByName {
+		for topic, t := range group {
+			_, isChosen := round.Topics[topic]
+			hasMoved := slices.ContainsFunc(slices.Collect(maps.Values(t.Partitions)), func(at *Position) bool { return at.Moved })
+			for i := range w.Local[topic].Partitions {
+				p, at := client.TopicPartition{Topic: topic, Partition: i}, t.Partitions[i]
+				if at == nil && !hasMoved { // Its first commit there may have come after the last look.
+					at = &Position{Here: NoOffset}
+				}
+				if _, has := local[name][p]; isChosen && !has && at != nil && at.Here == NoOffset && !at.Moved {
+					round.Share[name] = group.IsShare()
+					due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(topic, i, round.Topics[topic].SinceMs).Start, 0)}, NoOffset, at, time.Time{}})
+				}
+			}
 		}
-	})
+	}
 	return round, due
 }
 

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -31,6 +32,7 @@ type Progress struct {
 	// Retention is the lowest delete.retention.ms that was seen since the partition last had all records, or 0.
 	Retention time.Duration `json:"retention,omitempty"`
 	// GapsBelow is not 0 if leaders may have passed gaps below this offset, and no comparison has covered them.
+	// It is 1 if the partition needs a comparison for another reason.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
 	// LostEnd is the highest that a leader has reported. The log forgets it at a restart.
 	LostEnd int64 `json:"lost_end,omitempty"`
@@ -85,7 +87,7 @@ func (w World) DueSettings(name string, copied map[string]string) map[string]str
 // r may be nil.
 func (r *Round) CleanLimits(w World, name string, copied map[string]string) (limits []mirrorstate.CleanLimit) {
 	t := w.Local[name]
-	if cleanup, _ := cleanupOf(copied); r == nil || r.Topics[name].SinceMs != t.Link.SinceMs || cleanup != mirrorstate.Compacted || len(ChangedSettings(t, copied)) > 0 {
+	if r == nil || r.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
 		return nil
 	}
 	for i, mark := range r.Topics[name].Marks {
@@ -112,19 +114,45 @@ func (w World) LostEnd(p mirrorstate.Partition) int64 {
 // HasStopped reports whether the last thing that the leaders of a partition have found out is a reason to stop.
 func (w World) HasStopped(name string, index int32) bool { return w.progress(name, index).Stop != "" }
 
-// NewRelinkedTopic returns the record of a mirror whose source was restored. The source may then have records again that
-// compaction had removed before they were copied, so it needs a comparison. was may be nil.
-func NewRelinkedTopic(t LocalTopic, was *Topic, sinceMs int64) *Topic {
-	topic := &Topic{SinceMs: sinceMs, OwnSinceMs: t.Link.SinceMs, Partitions: map[int32]*Progress{}}
-	if was != nil && was.OwnSinceMs > 0 {
-		topic.OwnSinceMs = was.OwnSinceMs
+// NeedVerify makes a planned promotion wait for a comparison of all partitions.
+func (t *Topic) NeedVerify(partitions int32) {
+	for i := range partitions {
+		t.change(i).GapsBelow = max(t.progress(i).GapsBelow, 1)
 	}
-	if cleanup, _ := cleanupOf(t.Settings); cleanup == mirrorstate.Compacted {
-		for i := range t.Partitions {
-			topic.Partitions[i] = &Progress{GapsBelow: 1}
+}
+
+func (t *Topic) change(index int32) *Progress {
+	if t.Partitions == nil {
+		t.Partitions = map[int32]*Progress{}
+	}
+	if t.Partitions[index] == nil {
+		t.Partitions[index] = new(Progress)
+	}
+	return t.Partitions[index]
+}
+
+// Adopt returns the record of a topic that gets a new link, and keeps its records. What they may lack stays known. t is
+// its earlier record, or nil.
+func (t *Topic) Adopt(here LocalTopic, link config.MirrorLink) *Topic {
+	was, next := cmp.Or(t, &Topic{}), &Topic{SinceMs: link.SinceMs}
+	for i, p := range was.Partitions {
+		if i < here.Partitions && (p.GapsBelow > 0 || p.LostEnd > 0) {
+			next.change(i).GapsBelow = 1
 		}
 	}
-	return topic
+	if here.Link.IsSet() && here.Link.Cluster != link.Cluster { // The source was restored.
+		next.OwnSinceMs = cmp.Or(was.OwnSinceMs, here.Link.SinceMs)
+		if Compacts(here.Settings) { // It may have records again that were gone when they were to be copied.
+			next.NeedVerify(here.Partitions)
+		}
+	}
+	return next
+}
+
+// Compacts reports whether settings are known, and ask for compaction.
+func Compacts(settings map[string]string) bool {
+	cleanup, _ := cleanupOf(settings)
+	return cleanup == mirrorstate.Compacted
 }
 
 // Unverified lists those of the topics in which a leader may have passed a gap that no comparison has covered.
@@ -175,10 +203,7 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt t
 	if next == was {
 		return false
 	}
-	if t.Partitions == nil {
-		t.Partitions = map[int32]*Progress{}
-	}
-	t.Partitions[p.Index] = &next
+	*t.change(p.Index) = next
 	return true
 }
 

@@ -20,7 +20,7 @@ type Spec struct {
 	Paused    bool      `json:"paused,omitempty"`
 	Ended     bool      `json:"ended,omitempty"`
 	LastRound time.Time `json:"last_round,omitzero"`
-	// IsRecopying is true from a recopy, or the deletion of a mirror, up to the end of the next round.
+	// IsRecopying is true from a recopy, the deletion of a mirror, or a wider choice, up to the end of the next round.
 	IsRecopying bool `json:"is_recopying,omitempty"`
 }
 

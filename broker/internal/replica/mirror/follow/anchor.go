@@ -39,8 +39,11 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		}
 		ok, eff = p.mayGoOnUnproven(log)
 	default:
-		if eff, ok = p.compare(log.Last, theirs, batch.IsOldMessage(r.Records)); ok {
+		if eff, ok = p.compare(log.Last, theirs, batch.IsOldMessage(r.Records)); ok && shareARecord(log.Last, theirs) {
 			rest, p.isProven, p.doubt = after, true, stop{}
+		} else if ok { // Two clusters give the same ids to their producers, so equal headers prove nothing.
+			rest = after
+			ok, eff = p.mayGoOnUnproven(log)
 		}
 	}
 	if ok {
@@ -63,6 +66,22 @@ func (p *Partition) compare(ours, theirs batch.Batch, isOldFormat bool) (_ Effec
 		return Effects{}, true
 	}
 	return p.diverge(fmt.Sprintf("the source has another record at offset %d, and perhaps before it", at)), false
+}
+
+// shareARecord reports whether compaction has left both batches a record at the same offset.
+func shareARecord(a, b batch.Batch) bool {
+	x, y := a.Records(maxRecordBytes), b.Records(maxRecordBytes)
+	defer x.Close()
+	defer y.Close()
+	more := x.Next() && y.Next()
+	for more && x.Offset() != y.Offset() {
+		if x.Offset() < y.Offset() {
+			more = x.Next()
+		} else {
+			more = y.Next()
+		}
+	}
+	return more || a.RecordCount() > 0 && b.RecordCount() > 0 && x.Err() != nil && y.Err() != nil // compare has found equal bytes then.
 }
 
 func (p *Partition) diverge(detail string) Effects {

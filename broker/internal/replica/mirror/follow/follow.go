@@ -96,6 +96,8 @@ type Partition struct {
 type mark struct {
 	at  time.Time
 	end int64
+	// isVacuous is true if the log was only empty then, so that it could miss no tombstone. It may have been far behind.
+	isVacuous bool
 }
 
 type stop struct {
@@ -223,7 +225,7 @@ func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
 	// After an unclean election or a power cut here, the log may lack records that it once had.
 	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.synced.at) {
-		p.synced = mark{at, h.SyncedEnd}
+		p.synced = mark{at, h.SyncedEnd, h.SyncedEnd == 0}
 	}
 }
 
@@ -256,7 +258,7 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	if p.isAtGap {
 		into.WantsGapsBelow = p.sourceEnd
 	}
-	if log.isEmpty() && p.sourceEnd > log.End { // It can miss no tombstone, but it is behind.
+	if p.synced.isVacuous {
 		into.SyncedAgo = mirrorstate.Unknown
 	}
 }
@@ -269,18 +271,18 @@ func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
 func (p *Partition) confirm(log Log, sent time.Time) {
 	p.settle(log)
 	p.thinnedEnd = min(p.thinnedEnd, p.sourceEnd)
-	if p.confirmed = (mark{sent, p.sourceEnd}); p.pending.at.IsZero() {
+	if p.confirmed = (mark{at: sent, end: p.sourceEnd}); p.pending.at.IsZero() {
 		p.pending = p.confirmed
 	}
 	if log.isEmpty() { // It has no record whose deletion it could miss.
-		p.synced = mark{sent, log.End}
+		p.synced = mark{sent, log.End, p.sourceEnd > log.End}
 	}
 }
 
 // settle moves the lag in time forward. The pending mark lets it move also if the log never reaches the newest end.
 func (p *Partition) settle(log Log) {
 	for _, m := range []mark{p.pending, p.confirmed} {
-		if m.end <= log.HighWatermark && m.at.After(p.synced.at) {
+		if m.end <= log.HighWatermark && (m.at.After(p.synced.at) || p.synced.isVacuous && m.at.Equal(p.synced.at)) {
 			p.synced = m
 		}
 	}
