@@ -40,6 +40,37 @@ func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 	})
 }
 
+const stoppedAdvice = "resume or recopy it, or promote it as it is with --source-is-lost"
+
+// serveLeaders gives the leaders the answers that they wait for. The periodic work does not run while a command has the turn.
+func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
+	w, reports := c.world(), c.askLeaders(ctx, nil, false)
+	err := c.noteReports(w, reports)
+	if err == nil {
+		c.sendHints(ctx, w, reports)
+	}
+	return reports, err
+}
+
+// awaitGaps returns nil when a comparison of the topics can decide. Before a partition has passed its gaps or has
+// stopped at one, it may have keys whose tombstones it has merely not reached.
+func (c *command) awaitGaps(ctx context.Context, topics []string) error {
+	return await(ctx, catchUpTime, func() error {
+		reports, err := c.serveLeaders(ctx)
+		if err != nil {
+			return finalError{err}
+		}
+		w := c.world()
+		if stopped := plan.Stopped(w, reports, topics); stopped != "" {
+			return finalError{fmt.Errorf("%s; %s", stopped, stoppedAdvice)}
+		}
+		if at := w.BeforeGap(reports, topics); at != "" {
+			return fmt.Errorf("%s has not copied all that the source has compacted; run the command again when LAG is near 0", at)
+		}
+		return nil
+	})
+}
+
 // checkEarlierPromotions is for the promotion that ends a mirror. The source may have gone on with a topic that was cut off.
 func (c *command) checkEarlierPromotions(ctx context.Context) error {
 	w := c.world()

@@ -140,13 +140,18 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	}
 	reports := c.askLeaders(ctx, nil, false)
 	if stopped := plan.Stopped(w, reports, topics); stopped != "" {
-		return nil, nil, refusePromotion("%s; resume or recopy it, or promote it as it is with --source-is-lost", stopped)
+		return nil, nil, refusePromotion("%s; %s", stopped, stoppedAdvice)
 	}
 	if err := c.checkNothingLacks(w, reports, topics); err != nil {
 		return nil, nil, refusePromotion("%w", err)
 	}
 	if unverified := w.Unverified(topics); len(unverified) > 0 {
-		return nil, nil, refusePromotion("%s", describeUnverified(c.name, unverified))
+		if err := c.awaitGaps(ctx, unverified); err != nil {
+			return nil, nil, refusePromotion("%w", err)
+		}
+		if unverified = w.Unverified(topics); len(unverified) > 0 { // An empty partition needs none.
+			return nil, nil, refusePromotion("%s", describeUnverified(c.name, unverified))
+		}
 	}
 	// With an old cleanup.policy or retention, the promoted topic would delete records that the source keeps.
 	if i := slices.IndexFunc(topics, func(name string) bool { _, isCopied := c.settings[name]; return !isCopied }); i >= 0 {
@@ -181,11 +186,10 @@ func (c *command) lookAgain(ctx context.Context, topics, named []string) (*plan.
 func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, named []string) error {
 	var reports plan.Reports
 	caughtUp := await(ctx, catchUpTime, func() error {
-		reports = c.askLeaders(ctx, nil, false)
-		if err := c.noteReports(c.world(), reports); err != nil {
+		var err error
+		if reports, err = c.serveLeaders(ctx); err != nil {
 			return finalError{err}
 		}
-		c.sendHints(ctx, c.world(), reports)
 		if held := round.HeldBy(reports, topics); held != "" {
 			return errors.New(held)
 		}

@@ -162,6 +162,18 @@ func (w World) Unverified(topics []string) []string {
 	})
 }
 
+// BeforeGap names a partition of the topics that does not copy, or still has gaps ahead. Otherwise it returns "".
+func (w World) BeforeGap(reports Reports, topics []string) string {
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < w.progress(name, i).GapsBelow {
+				return client.TopicPartition{Topic: name, Partition: i}.String()
+			}
+		}
+	}
+	return ""
+}
+
 // OnVerified takes the report of a leader after which a comparison has found no difference in the partition. It reports
 // whether the topic must be stored. t may be nil.
 func (t *Topic) OnVerified(p mirrorstate.Partition) bool {
