@@ -2,7 +2,7 @@
 // which may read from followers (KIP-392), so it works on any Kafka cluster.
 //
 // read.go reads the replicas of a partition side by side. compare.go decides which differences count. mirror.go compares a
-// mirror with its source in the same way.
+// mirror with its source in the same way, and deletions.go also their tombstones and markers.
 package compare
 
 import (
@@ -30,12 +30,13 @@ const (
 	maxFindings    = 100 // For each partition.
 	maxRecordBytes = 128 << 20
 
-	textChecksum = "the checksum is wrong"
-	textDiffers  = "the records differ from those of the other replicas"
-	textLacks    = "the records are missing, but other replicas have them"
-	textLacksKey = "the newest value of a key is missing, but most replicas have it"
-	textKeepsKey = "a deleted key or an aborted record is still there, but most replicas have removed it"
-	textSplitKey = "half of the replicas have a record: either they keep a deleted key or an aborted record, or the others have lost it"
+	textChecksum  = "the checksum is wrong"
+	textDiffers   = "the records differ from those of the other replicas"
+	textLacks     = "the records are missing, but other replicas have them"
+	textLacksKey  = "the newest value of a key is missing, but most replicas have it"
+	textKeepsKey  = "a deleted key or an aborted record is still there, but most replicas have removed it"
+	textTombstone = "a tombstone is missing"
+	textSplitKey  = "half of the replicas have a record: either they keep a deleted key or an aborted record, or the others have lost it"
 )
 
 // version is what one replica has at an offset. The batch is nil if it has none that begins there.
@@ -50,7 +51,9 @@ type version struct {
 // key, if its transaction was aborted, or if it is a tombstone or a marker. Only the end of the log shows that.
 type comparison struct {
 	compacted bool
-	findings  []Finding
+	// doubts, if it is not nil, says whether a tombstone that some replicas lack goes into lacking, with textTombstone.
+	doubts   func(b batch.Batch, lack []int32) bool
+	findings []Finding
 	// lacking has, by the hash of the key, the records that some replicas lack and that nothing has replaced so far.
 	lacking map[keyHash][]Finding
 	// undecided has, by producer id, the records with a key in lacking whose transaction has not ended so far.
@@ -143,6 +146,7 @@ type record struct {
 	broker       int32
 	key, content keyHash
 	mayVanish    bool // It is a tombstone or a marker, or has no key.
+	isTombstone  bool
 	isCommit     bool
 }
 
@@ -158,9 +162,9 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 	if allEqual {
 		versions = versions[:1]
 	}
-	byOffset, isCommit := c.readRecords(versions), false
-	for _, offset := range slices.Sorted(maps.Keys(byOffset)) {
-		copies := byOffset[offset]
+	records, isCommit := c.readRecords(versions), false
+	for _, offset := range slices.Sorted(maps.Keys(records)) {
+		copies := records[offset]
 		r := copies[0]
 		if odd := minority(copies, func(a, b record) bool { return a.content == b.content }); len(odd) > 0 {
 			c.report(Finding{Brokers: odd, From: offset, To: offset + 1, Text: textDiffers})
@@ -179,13 +183,17 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 		}
 		if len(lack) > 0 && !r.mayVanish {
 			c.lacking[r.key] = append(c.lacking[r.key], blameMinority(versions, lack, offset))
+		} else if len(lack) > 0 && r.isTombstone && c.doubts != nil && c.doubts(b, lack) {
+			c.lacking[r.key] = append(c.lacking[r.key], Finding{Brokers: lack, From: offset, To: offset + 1, Text: textTombstone})
 		}
 		if b.IsTransactional() && len(c.lacking[r.key]) > 0 {
 			c.undecided[b.ProducerID()] = append(c.undecided[b.ProducerID()], keyAt{r.key, offset})
 		}
 	}
 	if b.IsControl() {
-		c.endTransaction(b.ProducerID(), func(lacking, written int64) bool { return isCommit && lacking < written || !isCommit && lacking == written })
+		c.endTransaction(b.ProducerID(), func(lacking, written int64) bool {
+			return isCommit && lacking < written || !isCommit && lacking == written
+		})
 	}
 }
 
@@ -211,7 +219,7 @@ func blameMinority(versions []version, lack []int32, offset int64) Finding {
 }
 
 func (c *comparison) readRecords(versions []version) map[int64][]record {
-	byOffset := map[int64][]record{}
+	records := map[int64][]record{}
 	for _, v := range versions {
 		it := v.batch.Records(maxRecordBytes)
 		for it.Next() {
@@ -221,9 +229,9 @@ func (c *comparison) readRecords(versions []version) map[int64][]record {
 			for _, h := range r.Headers {
 				parts = append(parts, h.Key, h.Value)
 			}
-			byOffset[it.Offset()] = append(byOffset[it.Offset()], record{
+			records[it.Offset()] = append(records[it.Offset()], record{
 				broker: v.broker, key: hashOf(r.Key), content: hashOf(parts...),
-				mayVanish: r.Key == nil || r.Value == nil, isCommit: v.batch.IsControl() && kind == batch.ControlCommit,
+				mayVanish: r.Key == nil || r.Value == nil, isTombstone: r.Key != nil && r.Value == nil, isCommit: v.batch.IsControl() && kind == batch.ControlCommit,
 			})
 		}
 		if err := it.Err(); err != nil {
@@ -231,7 +239,7 @@ func (c *comparison) readRecords(versions []version) map[int64][]record {
 		}
 		it.Close()
 	}
-	return byOffset
+	return records
 }
 
 func hashOf(parts ...[]byte) keyHash {
@@ -266,7 +274,6 @@ func (c *comparison) finish(end int64) []Finding {
 	for producer := range c.undecided {
 		c.endTransaction(producer, func(lacking, written int64) bool { return unread && lacking <= written })
 	}
-	byOffset := func(a, b Finding) int { return cmp.Compare(a.From, b.From) }
 	for _, f := range slices.SortedFunc(slices.Values(slices.Concat(slices.Collect(maps.Values(c.lacking))...)), byOffset) {
 		if f.From < end {
 			c.report(f)
@@ -275,3 +282,5 @@ func (c *comparison) finish(end int64) []Finding {
 	slices.SortStableFunc(c.findings, byOffset)
 	return c.findings
 }
+
+func byOffset(a, b Finding) int { return cmp.Compare(a.From, b.From) }

@@ -62,12 +62,13 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 
 func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding {
 	c := newComparison(!source.IsWhole)
+	c.doubts = doubtsTombstone
 	// The mirror first, because both of its bounds follow the source's.
 	err := mirror.retry(ctx, mirror.readBounds)
 	if err == nil {
 		err = source.retry(ctx, source.readBounds)
 	}
-	end := min(source.end, mirror.end)
+	start, end := max(source.start, mirror.start), min(source.end, mirror.end)
 	if err == nil {
 		if mirror.end > source.end {
 			c.report(Finding{From: source.end, To: mirror.end, Text: "the mirror has records after the source's end"})
@@ -75,8 +76,7 @@ func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding 
 		if mirror.start > source.start && source.start < end {
 			c.report(Finding{From: source.start, To: mirror.start, Text: "the mirror begins later than the source"})
 		}
-		source.next = max(source.start, mirror.start)
-		mirror.next = source.next
+		source.next, mirror.next = start, start
 		err = compareCursors(ctx, c, end, source, mirror)
 	}
 	if err == nil && len(c.lacking) > 0 { // Compaction may have removed these records for others that came meanwhile.
@@ -84,10 +84,15 @@ func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding 
 			err = compareCursors(ctx, c, source.end, source)
 		}
 	}
+	for _, cur := range []*leaderCursor{source, mirror} {
+		if err == nil {
+			err = checkTombstones(ctx, c, cur, start)
+		}
+	}
 	if err != nil {
 		c.report(Finding{From: min(source.next, mirror.next), To: max(mirror.end, 0), Text: err.Error(), Unchecked: !errors.Is(err, errGarbled)})
 	}
-	findings := c.finish(end)
+	findings := slices.DeleteFunc(c.finish(end), func(f Finding) bool { return f.Text == textTombstone }) // An error has left them unchecked.
 	for i, f := range findings {
 		findings[i] = Finding{Topic: source.Topic, Partition: source.Partition, From: f.From, To: f.To, Text: rewordForMirror(f), Unchecked: f.Unchecked}
 	}
@@ -109,6 +114,7 @@ func rewordForMirror(f Finding) string {
 }
 
 func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*leaderCursor) error {
+	open := openTransactions{}
 	for {
 		at := int64(math.MaxInt64)
 		for _, cur := range cursors {
@@ -136,6 +142,7 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 		if c.compacted && slices.ContainsFunc(versions, func(v version) bool { return v.batch == nil }) {
 			reportKeyless(c, versions)
 		}
+		open.check(c, versions)
 		c.compare(versions)
 	}
 }
@@ -147,7 +154,7 @@ func reportKeyless(c *comparison, versions []version) {
 		}
 		records := v.batch.NewRecordScanner()
 		if records.Next(io.Discard) && !records.HasKey() {
-			c.report(Finding{From: v.batch.BaseOffset(), To: v.batch.NextOffset(), Text: "only " + [...]string{"the source", "the mirror"}[v.broker] + " has these records"})
+			c.report(Finding{From: v.batch.BaseOffset(), To: v.batch.NextOffset(), Text: "only " + sideNames[v.broker] + " has these records"})
 		}
 		records.Close()
 	}
@@ -182,7 +189,7 @@ func (cur *leaderCursor) retry(ctx context.Context, do func(context.Context) err
 		_, isCode := errors.AsType[*kerr.Error](err)
 		isFinal := errors.Is(err, errGarbled) || errors.Is(err, errOtherTopic) || isCode && (!kerr.IsRetriable(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && tries > 2)
 		if cur.isLocated = false; isFinal || tries == retries || retry.Sleep(ctx, retryPause) != nil {
-			return fmt.Errorf("%s cannot be read: %w", [...]string{"the source", "the mirror"}[cur.side], err)
+			return fmt.Errorf("%s cannot be read: %w", sideNames[cur.side], err)
 		}
 	}
 }

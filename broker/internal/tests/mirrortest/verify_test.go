@@ -1,0 +1,60 @@
+package mirrortest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// newTextBatch takes key=value, a key alone for a tombstone, either with "txn:" before it, "commit" or "abort".
+func newTextBatch(offset int64, text string) batch.Batch {
+	h := batch.DefaultHeaderFields(offset, 7)
+	text, inTxn := strings.CutPrefix(text, "txn:")
+	if isMarker := text == "commit" || text == "abort"; isMarker || inTxn {
+		if h.Transactional, h.ProducerID, h.ProducerEpoch = true, 5, 0; isMarker {
+			return batch.NewEndTxnMarker(h, text == "commit", 0, 1000)
+		}
+		h.BaseSequence = int32(offset)
+	}
+	b, r := batch.NewBuilder(h), newRecord("", 0, text)
+	b.Append(1000, r.Key, r.Value)
+	return b.Build()
+}
+
+// The mirror copies from one replica of the source, and is compared with another that has been compacted differently.
+func TestVerifyCountsTombstonesAndMarkers(t *testing.T) {
+	for name, c := range map[string]struct{ copied, compared, finding string }{
+		"a tombstone was missed":      {"k=0,,x=0", "k=0,k,x=0", "the mirror lacks this tombstone"},
+		"with its value":              {",,x=0", "k=0,k,x=0", ""},
+		"or the key has come again":   {"k=0,,k=1", "k=0,k,k=1", ""},
+		"the source has dropped one":  {"k=0,k,x=0", ",,x=0", ""},
+		"a marker was missed":         {"txn:k=0,,txn:j=0,commit", "txn:k=0,abort,txn:j=0,commit", "the mirror lacks this marker"},
+		"with its records":            {",,txn:j=0,commit", "txn:k=0,abort,txn:j=0,commit", ""},
+		"an aborted tombstone counts": {"k=0,txn:k,,txn:j=0,commit", "k=0,,,txn:j=0,commit", "the source lacks this tombstone"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.startOldSource()
+				fill := func(log string) {
+					a.change("t", func(t *oldTopic) {
+						t.compacted, t.batches, t.last = true, nil, nil
+						for i, text := range strings.Split(log, ",") {
+							if t.hw, t.end = int64(i+1), int64(i+1); text != "" {
+								t.batches, t.last = append(t.batches, newTextBatch(int64(i), text)), append(t.last, int64(i))
+							}
+						}
+					})
+				}
+				fill(c.copied)
+				b := w.start("b", 1).mirror("a")
+				b.awaitNoLag("a")
+				fill(c.compared)
+				if found := b.verify("a"); (len(found) == 0) != (c.finding == "") || !strings.Contains(fmt.Sprint(found), c.finding) {
+					t.Errorf("verify finds %+v", found)
+				}
+			})
+		})
+	}
+}
