@@ -98,7 +98,9 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		return err
 	}
 	for _, name := range topics {
-		if delete(r.echoes, name); config.ParseMirrorLink(found[name][config.Mirror].Value).Cluster == r.node.ClusterID() {
+		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
+		isHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source still has the original.
+		if delete(r.echoes, name); link.Cluster == r.node.ClusterID() && !isHandedOver {
 			r.echoes[name] = true
 		}
 		if settings, answered := found[name]; answered {

@@ -110,3 +110,17 @@ func TestWayBackAfterATopicWasDeleted(t *testing.T) {
 		b.awaitSame(a, "gone")
 	})
 }
+
+func TestHandedOverTopicIsCopiedAgain(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		end := a.begin("x", "t", "k=0")
+		b.expectRefusal(reverseA, "open since")
+		end(true)
+		b.deleteTopic("t")
+		b.awaitSame(a, "t")
+		_, err := b.try(reverseA)
+		b.must(err)
+		b.produce("t", "k=1")
+		a.awaitSame(b, "t")
+	})
+}
