@@ -93,13 +93,17 @@ func (c *command) checkEarlierPromotions(ctx context.Context) error {
 	return nil
 }
 
-// refuseDoubts has the refusals that only a person can decide to pass.
+// refuseDoubts has the refusals that only a person can decide to pass. It must follow a look.
 func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 	if c.Loose {
 		return nil
 	}
 	if disputed := c.groups.Disputed(topics); len(disputed) > 0 {
 		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
+	}
+	if strayed := c.rounds.Newest.Strayed; len(strayed) > 0 {
+		return refusePromotion("these groups have gone on at the source in topics that were promoted earlier: %s; "+
+			"give them those offsets here with moldau groups reset-offsets, or add --loose", plan.Abridge(strayed))
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
 		return refusePromotion("%w; wait until it is compacted, raise the setting at the source, or add --loose", err)

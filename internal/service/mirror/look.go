@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -113,7 +114,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if isSlow {
 		r.slowAt = time.Now()
 		r.setProblem("acls", r.syncACLs(ctx))
-		r.findOrphans(ctx, round)
+		r.findOrphans(ctx, round, isFinal)
 	}
 	return round, nil
 }
@@ -169,6 +170,7 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return unread[name] != nil })
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
+	round.Strayed = w.Strayed(offsets, local)
 	offsets.Keep(func(topic string, index int32) bool {
 		return w.IsMirror(topic) && index >= 0 && index < w.Local[topic].Partitions
 	})
@@ -186,13 +188,21 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 }
 
 // findOrphans looks for offsets that the source has deleted. They stay, as a deleted topic does, because they may be the last ones.
-func (r *runner) findOrphans(ctx context.Context, round *plan.Round) {
-	if r.orphans = nil; r.spec.Choice.Groups == "" || round.Incomplete != nil {
+// With allGroups it also finds the copies of groups that are no longer chosen.
+func (r *runner) findOrphans(ctx context.Context, round *plan.Round, allGroups bool) {
+	if r.orphans = nil; r.spec.Choice.Groups == "" && !allGroups || round.Incomplete != nil {
 		return
 	}
 	chosen, _ := plan.NewPattern(r.spec.Choice.Groups)
-	states, share, _ := listGroups(ctx, r.local, chosen) // The next look finds what an error has hidden.
+	listed := chosen
+	if allGroups {
+		listed, _ = plan.NewPattern(".*")
+	}
+	states, share, _ := listGroups(ctx, r.local, listed) // The next look finds what an error has hidden.
 	local, _ := readOffsets(ctx, r.local, slices.Collect(maps.Keys(states)), share, withOrigins)
+	for name, offsets := range local {
+		maps.DeleteFunc(offsets, func(_ client.TopicPartition, o plan.Offset) bool { return !o.IsCopy && !chosen.Matches(name) })
+	}
 	r.orphans = round.Orphans(local)
 }
 

@@ -107,7 +107,7 @@ func describeShareGroups(groups map[string]bool) string {
 }
 
 func describeOrphans(groups []string) string {
-	return "these groups keep old offsets that the source lacks: " + plan.Abridge(groups) + "; if they must start anew, delete them here, too"
+	return "these groups keep old offsets that the source lacks, or that --groups leaves out: " + plan.Abridge(groups) + "; if they must start anew, delete them here, too"
 }
 
 // Coordinated implements broker.Mirrors.

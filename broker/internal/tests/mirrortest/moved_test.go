@@ -84,8 +84,8 @@ func TestOffsetThatTheSourceHasDeletedIsNamed(t *testing.T) {
 		b.awaitOffset("g", "t", 1)
 		_, err := a.cl.DeleteGroup(a.ctx(), "g")
 		a.must(err)
-		b.awaitText("a", "that the source lacks: g")
-		if reply := b.do(mirrorstate.Promote, "a"); !strings.Contains(fmt.Sprint(reply.Notes), "that the source lacks: g") {
+		b.awaitText("a", "that the source lacks, or that --groups leaves out: g")
+		if reply := b.do(mirrorstate.Promote, "a"); !strings.Contains(fmt.Sprint(reply.Notes), "that the source lacks, or that --groups leaves out: g") {
 			t.Errorf("the notes are %q", reply.Notes)
 		}
 	})
@@ -253,7 +253,7 @@ func TestOffsetFromBeforeTheMirrorIsNamed(t *testing.T) {
 		sleep(time.Second)
 		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
 		w.must(err)
-		b.awaitText("a", "that the source lacks: g")
+		b.awaitText("a", "that the source lacks, or that --groups leaves out: g")
 	})
 }
 
@@ -371,5 +371,16 @@ func TestPreviewOfADisasterChangesNoOffset(t *testing.T) {
 			b.must(err)
 		}
 		b.expectOffsetStays("g", "t", 3)
+	})
+}
+
+func TestPromotionNamesCopiesThatNoLongerFollow(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.commit("g", "t", 0)
+		b.awaitOffset("g", "t", 0)
+		b.choose("a", mirrorstate.Choice{Topics: ".*"})
+		if notes := b.do(mirrorstate.Promote, "a").Notes; !strings.Contains(fmt.Sprint(notes), "--groups leaves out: g") {
+			t.Errorf("the notes are %q", notes)
+		}
 	})
 }

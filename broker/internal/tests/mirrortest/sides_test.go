@@ -124,3 +124,26 @@ func TestHandedOverTopicIsCopiedAgain(t *testing.T) {
 		a.awaitSame(b, "t")
 	})
 }
+
+func TestMoveInTwoSteps(t *testing.T) {
+	for _, reverse := range []string{"", "b"} {
+		t.Run("reverse "+reverse, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				a.createTopic("out", 1)
+				a.produce("t", "k=0 k=1")
+				a.commit("g", "t", 1)
+				b.awaitOffset("g", "t", 1)
+				_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"t"}, Reverse: reverse})
+				b.must(err)
+				sleep(5 * time.Second)
+				a.produce("out", "k=1")
+				a.commit("g", "t", 2)
+				rest := mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: reverse}
+				b.expectRefusal(rest, "have gone on at the source in topics that were promoted earlier: g")
+				b.commit("g", "t", 2)
+				_, err = b.try(rest)
+				b.must(err)
+			})
+		})
+	}
+}

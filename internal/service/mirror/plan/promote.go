@@ -151,6 +151,21 @@ func (r *Round) IsOlder(topic string, epochs []int32) bool {
 	return false
 }
 
+// Strayed lists the groups that are further at the source than here in a promoted topic, sorted. No round copies such an
+// offset. A pipeline has to go on at the source for as long as its output is there.
+func (w World) Strayed(source, local Offsets) (groups []string) {
+	for group, offsets := range source {
+		for p, there := range offsets {
+			here, has := local[group][p]
+			if w.Topics[p.Topic].IsPromoted() && !w.IsMirror(p.Topic) && p.Partition < w.Local[p.Topic].Partitions && (!has || here.At < there.At) {
+				groups = append(groups, group)
+				break
+			}
+		}
+	}
+	return slices.Sorted(slices.Values(groups))
+}
+
 // GroupsOf lists the groups of a round that have offsets in the topics, sorted.
 func (r *Round) GroupsOf(topics []string) (groups []string) {
 	for group, offsets := range r.Offsets {

@@ -18,6 +18,7 @@ type Round struct {
 	Topics   map[string]RoundTopic
 	Offsets  Offsets
 	Share    map[string]bool // The share groups among them.
+	Strayed  []string        // See World.Strayed.
 	// Incomplete says which groups could not be read, if any. The others do not depend on them.
 	Incomplete error
 }

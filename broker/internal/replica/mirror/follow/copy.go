@@ -114,8 +114,12 @@ func (p *Partition) mayPassGap(now time.Time, offset int64, needsNoHistory bool)
 	case h.Stop == mirrorstate.Stale: // A longer retention brings no tombstone back.
 		return false, p.stopWith(stop{h.Stop, h.Detail})
 	case p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention: // The gap itself shows that the source has compacted, whatever its policy is now.
-		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
-			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)})
+		detail := fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
+			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)
+		if p.synced.isVacuous {
+			detail += "; before a recopy, raise that setting at the source above the time that a whole copy takes"
+		}
+		return false, p.stopWith(stop{mirrorstate.Stale, detail})
 	case p.end >= h.GapsBelow:
 		p.isAtGap = true
 		return false, p.waitForHistory()
