@@ -2,11 +2,13 @@ package client
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // FetchedBatch is a batch of a Fetch response.
@@ -44,4 +46,20 @@ func SplitFetched(got *kmsg.FetchResponseTopicPartition, offset int64) (batches 
 		data = rest
 	}
 	return batches, nil
+}
+
+// LostBefore returns the end of the offsets from an offset on that the broker has lost, or that offset. b is the first
+// batch of the response that reaches it. Only the response to a tagged.CheckedRead tells a loss from compaction.
+func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBatch) (end int64) {
+	end = offset
+	for losses, _ := tagged.Find(&got.UnknownTags, tagged.Losses); len(losses) >= 16; losses = losses[16:] {
+		from, to, upTo := int64(binary.BigEndian.Uint64(losses)), int64(binary.BigEndian.Uint64(losses[8:])), b.BaseOffset()
+		if b.RecordCount() == 0 && to == b.NextOffset() { // An empty batch stands in for the last record of a log.
+			upTo = to
+		}
+		if from < upTo && offset < to {
+			end = max(end, upTo)
+		}
+	}
+	return end
 }

@@ -26,5 +26,6 @@ const (
 	HiddenTopics     = 0x4d48 // Metadata; package hiddentopics.
 	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
 	CheckedRead      = 0x4d43 // Fetch; without a value. The broker checks the batches first, also their offsets, which no CRC covers.
+	Losses           = 0x4d4c // A partition in the response to a CheckedRead; pairs of int64. Offsets without a batch in these ranges are lost.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

@@ -2,7 +2,9 @@ package api
 
 import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // fetchResponse is a Fetch response, versions 4 to 18. It is encoded without the records, which are
@@ -37,7 +39,8 @@ type fetchPartitionResult struct {
 	preferred     int32
 	diverging     *epochEndOffset // Nil if the logs do not diverge.
 	currentLeader leaderHint
-	records       rpc.FileRange // Nil if there are no records.
+	losses        []logstore.Hole // See tagged.Losses.
+	records       rpc.FileRange   // Nil if there are no records.
 }
 
 // copiedRecords are records in memory. They become a part with bytes, which counts toward the memory of unread responses.
@@ -167,6 +170,9 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.currentLeader != noLeader {
 		n++
 	}
+	if len(p.losses) > 0 {
+		n++
+	}
 	w.writeUvarint(n)
 	if p.diverging != nil {
 		w.beginTaggedField(0, 4+8+1)
@@ -176,6 +182,13 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	}
 	if p.currentLeader != noLeader {
 		w.writeCurrentLeader(1, p.currentLeader)
+	}
+	if len(p.losses) > 0 {
+		w.beginTaggedField(tagged.Losses, 16*len(p.losses))
+		for _, h := range p.losses {
+			w.writeInt64(h.From)
+			w.writeInt64(h.To)
+		}
 	}
 }
 

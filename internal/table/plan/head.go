@@ -92,7 +92,7 @@ type Gap struct {
 	End       int64 `json:"end"`
 	At        int64 `json:"at"`
 	// IsFork means that the table has rows that the topic has lost, so an offset may have two rows. Otherwise the
-	// topic has deleted the records before the table read them.
+	// topic has deleted or lost the records before the table read them.
 	IsFork bool `json:"is_fork,omitzero"`
 }
 

@@ -56,3 +56,28 @@ func TestBitFlipsInTheHeaderOfABatch(t *testing.T) {
 		}
 	})
 }
+
+func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
+	dir := t.TempDir()
+	runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse()}, func(c *cluster) {
+		for topic, damaged := range map[string]int{"delete": 4, "compact": 3, "last": 9} {
+			c.createTopic(topic, 1, "moldau.table=off", map[string]string{"compact": "cleanup.policy=compact min.compaction.lag.ms=3600000"}[topic])
+			for range 10 {
+				c.produce(topic, 0, "value")
+			}
+			files, _ := filepath.Glob(filepath.Join(dir, topic+"-0", "*.log"))
+			data, err := os.ReadFile(files[0])
+			c.must(err)
+			copy(data[(damaged+1)*int(12+binary.BigEndian.Uint32(data[8:]))-4:], "ZZ")
+			c.must(os.WriteFile(files[0], data, 0o600))
+			c.set(topic, "moldau.table=raw")
+			c.wantRows(topic, strings.TrimSpace(offsets(0, 0, damaged)+" "+offsets(0, damaged+1, 10)))
+			c.await(func() error {
+				if h := c.head(topic); len(h.Gaps) != 1 || h.Gaps[0].Start != int64(damaged) || h.Totals.GapOffsets != 1 {
+					return fmt.Errorf("%s has the gaps %v", topic, h.Gaps)
+				}
+				return nil
+			})
+		}
+	})
+}

@@ -49,7 +49,7 @@ command goes on where it stopped. See ` + DocsURL + `docs/guide/export.md.`,
 	flags.StringVar(&f.until, "until", "", "end before this `time`; default: the end")
 	flags.StringVar(&f.mode, "mode", string(columns.ModeSchema), "the `kind` of values: schema if they have a schema id, text for UTF-8, raw for bytes")
 	flags.StringVar(&f.fileSize, "file-size", "128MiB", "begin a new file after this `size`")
-	flags.BoolVar(&f.allowGaps, "allow-gaps", false, "go on if records are deleted before they are read, or are never sent, and list them in _SUCCESS")
+	flags.BoolVar(&f.allowGaps, "allow-gaps", false, "go on if records are deleted or lost before they are read, or are never sent, and list them in _SUCCESS")
 	flags.BoolVar(&f.allowDenied, "allow-denied-schemas", false, "go on if a record names a schema that you may not read, and make it a row with an error")
 	flags.StringVar(&f.context, "schema-context", "", "the `context` of the registry that has the schemas, such as .staging, or . for the default")
 	a.registry.registerFlags(flags)
@@ -173,7 +173,7 @@ func warnOfExport(s *export.State, warn func(string)) {
 		if gap.IsUnsent {
 			warn(fmt.Sprintf("the export lacks the %v, for which the leader sent no records", gap))
 		} else {
-			warn(fmt.Sprintf("the export lacks the %v, which were deleted before it read them", gap))
+			warn(fmt.Sprintf("the export lacks the %v, which were deleted or lost before it read them", gap))
 		}
 	}
 	if s.ErrorRows > 0 {
@@ -195,7 +195,7 @@ func (a *app) explainExportError(cmd *cobra.Command, err error, topic string, ha
 		return errors.New("the export was interrupted" + again)
 	case errors.Is(err, export.ErrNoTopic):
 		return &NotFoundError{"topic " + topic + " does not exist"}
-	case errors.Is(err, export.ErrGap), errors.Is(err, export.ErrUnsent):
+	case errors.Is(err, export.ErrGap), errors.Is(err, export.ErrLost), errors.Is(err, export.ErrUnsent):
 		return fmt.Errorf("%s; to go on without them, add --allow-gaps", text)
 	case errors.Is(err, export.ErrUndecoded):
 		return fmt.Errorf("%s; check --registry, or choose --mode text or --mode raw; with --mode schema, they become rows with errors", text)

@@ -253,7 +253,7 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 				s.Ends[p] = end.Offset
 			}
 			for _, g := range h.Gaps {
-				what := map[bool]string{false: "were deleted before the table read them", true: "may have rows that the topic has lost or aborted, and a second row"}[g.IsFork]
+				what := map[bool]string{false: "were deleted or lost before the table read them", true: "may have rows that the topic has lost or aborted, and a second row"}[g.IsFork]
 				notes = append(notes, fmt.Sprintf("partition %d: the offsets %d to %d %s", g.Partition, g.Start, g.End-1, what))
 			}
 		}

@@ -26,7 +26,8 @@ type chunk struct {
 	batches    []client.FetchedBatch // The first and the last may reach beyond the chunk.
 	aborted    []outcome.Aborted     // As the leader lists them.
 	open       outcome.Open          // At from.
-	gap        error                 // ErrGap or ErrUnsent, if the records up to next are missing.
+	gap        error                 // ErrGap, ErrLost or ErrUnsent, if the records up to gapEnd are missing.
+	gapEnd     int64
 
 	isUnchecked bool // The leader is too old to check epochs.
 }
@@ -47,6 +48,11 @@ func (c *chunk) fill(p *kmsg.FetchResponseTopicPartition, end int64) error {
 	for i, b := range batches {
 		if err = b.CheckCRC(); err != nil || c.next >= end {
 			break
+		}
+		if lost := client.LostBefore(p, c.next, b); lost > c.next && i > 0 {
+			break // A gap begins a chunk.
+		} else if lost > c.next {
+			c.gap, c.gapEnd = ErrLost, lost
 		}
 		c.batches, c.next = batches[:i+1], min(b.NextOffset(), end)
 	}

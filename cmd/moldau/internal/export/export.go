@@ -46,6 +46,7 @@ const (
 var (
 	ErrNoTopic   = errors.New("the topic does not exist")
 	ErrGap       = errors.New("records were deleted before the export could read them")
+	ErrLost      = errors.New("the cluster has lost records, most likely by damage on its disks")
 	ErrUnsent    = errors.New("the leader sends no records, most likely because compaction has removed them")
 	ErrUndecoded = errors.New("none of the first values can be decoded")
 	ErrDenied    = errors.New("a record names a schema that this login may not read")
@@ -69,7 +70,7 @@ type Options struct {
 	SchemaContext string
 	// KeepUndecoded goes on although none of the first values can be decoded. Otherwise that is [ErrUndecoded].
 	KeepUndecoded bool
-	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap] or [ErrUnsent].
+	// AllowGaps goes on after records that are gone, and lists them. Otherwise they are [ErrGap], [ErrLost] or [ErrUnsent].
 	AllowGaps bool
 	// AllowDenied makes rows with errors of the records whose schemas the login may not read. Otherwise they are [ErrDenied].
 	AllowDenied bool
@@ -232,11 +233,11 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 			e.Warn("the brokers are older than Kafka 2.7, so the export cannot notice if they lose records that it has read")
 		}
 		if c.gap != nil {
-			gap := Gap{c.partition, p.Next, c.next, errors.Is(c.gap, ErrUnsent)}
+			gap := Gap{c.partition, p.Next, min(c.gapEnd, c.next), errors.Is(c.gap, ErrUnsent)}
 			if !e.AllowGaps {
 				return fmt.Errorf("%w: %v", c.gap, gap), nil
 			}
-			e.state.Gaps = append(e.state.Gaps, gap)
+			e.state.Gaps, p.Next = append(e.state.Gaps, gap), gap.End
 		}
 		e.reading = &c
 		for r, err := range c.records() {

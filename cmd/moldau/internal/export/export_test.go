@@ -26,6 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // rig has a cluster with the topic t, a registry with the ids 1 and 2, and a store. It lives in a synctest bubble.
@@ -36,6 +37,7 @@ type rig struct {
 	options      Options
 	warnings     string
 	registryDown bool
+	losses       []byte // For serveLog.
 }
 
 func withRig(t *testing.T, partitions int, test func(*rig), opts ...brokertest.Option) {
@@ -503,6 +505,7 @@ func (r *rig) serveLog(batches *[]batch.Batch, aborted *[]kmsg.FetchResponseTopi
 			}
 		}
 		p.AbortedTransactions, p.HighWatermark = *aborted, 100
+		p.UnknownTags.Set(tagged.Losses, r.losses)
 		resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
 		resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}
 		return resp, nil
@@ -603,5 +606,57 @@ func TestEitherBoundaryInACompactedTopicWarns(t *testing.T) {
 				r.t.Errorf("%v: the warnings are %q", m, r.warnings)
 			}
 		}
+	})
+}
+
+// Compaction has removed offset 1, and offset 3 is lost.
+func TestLostRecordsAreAGap(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 6)
+		batches := []batch.Batch{newBatch(0, -1, 1), newBatch(2, -1, 1), newBatch(4, -1, 1), newBatch(5, -1, 2)}
+		r.losses = []byte{7: 3, 15: 4}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.fails("offsets 3 to 3 of partition 0")
+		r.options.AllowGaps = true
+		if s := r.gives("0/0", "0/2", "0/4", "0/5"); !slices.Equal(s.Gaps, []Gap{{0, 3, 4, false}}) {
+			r.t.Errorf("the gaps are %v", s.Gaps)
+		}
+	})
+}
+
+// An end behind a gap has no epoch. Only the start of the log shows that it has another history.
+func TestAfterAGap(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.gives("0/0")
+		r.add(0, 1, 2)
+		var first kadm.Offsets
+		first.AddOffset("t", 0, 3, -1)
+		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
+		r.must(err)
+		next := func() { r.options.After = r.store; r.moveTo(objectstore.NewMem()) }
+		next()
+		r.fails("offsets 1 to 2 of partition 0")
+		r.options.AllowGaps = true
+		r.gives()
+		next()
+		r.gives() // An empty export hands the knowledge on.
+		next()
+		r.add(0, 1, 1)
+		if s := r.gives("0/3"); len(s.Gaps) > 0 {
+			r.t.Errorf("the gaps are %v", s.Gaps)
+		}
+
+		r.moveTo(objectstore.NewMem())
+		r.On(kmsg.ListOffsets).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			p := kmsg.NewListOffsetsResponseTopicPartition()
+			if p.Offset = 4; req.Body.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == client.Earliest {
+				p.Offset = 2
+			}
+			resp := req.Body.ResponseKind().(*kmsg.ListOffsetsResponse)
+			resp.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}
+			return resp, nil
+		})
+		r.fails("begins at offset 2, and had deleted all below 3")
 	})
 }

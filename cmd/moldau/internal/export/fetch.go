@@ -251,7 +251,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		if err = cmp.Or(err, firsts[partition].Err); err != nil {
 			return err
 		}
-		if out.next, out.gap = firsts[partition].At, ErrGap; out.next <= c.next {
+		if out.next, out.gapEnd, out.gap = firsts[partition].At, firsts[partition].At, ErrGap; out.next <= c.next {
 			return errors.New("its leader does not have that offset; the cluster may have lost records")
 		}
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
@@ -274,7 +274,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		if f.movedAt = time.Now(); c.emptySince.IsZero() {
 			c.emptySince = f.movedAt
 		} else if time.Since(c.emptySince) > f.cl.Timeout {
-			out.next, out.gap = c.end, ErrUnsent
+			out.next, out.gapEnd, out.gap = c.end, c.end, ErrUnsent
 		}
 	}
 	if out.next = min(out.next, c.end); out.next <= c.next {

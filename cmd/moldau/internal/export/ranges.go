@@ -190,6 +190,7 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, highs
 	f.use = func(c *cursor, got chunk) error {
 		if got.gap != nil && isStart { // The range must include the gap, so that the export reports it.
 			found[c.partition].offset, c.end = c.next, c.next
+			return nil
 		}
 		for r, err := range got.records() {
 			if err != nil {

@@ -57,7 +57,7 @@ type Partition struct {
 	IsOpenEnded bool `json:"open_ended,omitempty"`
 }
 
-// Gap is a range of offsets whose records were deleted before the export read them. End is not included.
+// Gap is a range of offsets whose records were deleted or lost before the export read them. End is not included.
 type Gap struct {
 	Partition int32 `json:"partition"`
 	Start     int64 `json:"start"`

@@ -225,6 +225,11 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	defer func(from int64) { // The job may stop at any record.
 		c.To.Open = outcome.Advance(c.To.Open, from, c.To.Offset, f.Batches, f.Aborted)
+		for _, g := range f.Lost {
+			if g.End <= c.To.Offset {
+				c.Gaps = append(c.Gaps, g)
+			}
+		}
 	}(c.To.Offset)
 	for _, b := range f.Batches {
 		err := eachRecord(b, c.Partition, c.To.Offset, func(r *record) error {

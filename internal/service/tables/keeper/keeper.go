@@ -105,6 +105,8 @@ type Fetched struct {
 	// HasOpenTransaction means that Stable is below the high watermark.
 	HasOpenTransaction bool
 	Batches            []client.FetchedBatch
+	// Lost has the offsets before and between the batches that the leader has given up as damaged.
+	Lost []plan.Gap
 	// Aborted lists the aborted transactions that are open anywhere in the batches, and maybe later ones.
 	Aborted []outcome.Aborted
 	// AbortedSpan is how many offsets before the end of the batches the oldest aborted transaction began that was open

@@ -60,6 +60,13 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 			f.AbortedSpan = max(f.AbortedSpan, batches[len(batches)-1].NextOffset()-t.FirstOffset)
 		}
 	}
+	next := from.Offset
+	for _, b := range batches {
+		if end := client.LostBefore(got, next, b); end > next {
+			f.Lost = append(f.Lost, plan.Gap{Partition: l.Partition, Start: next, End: end})
+		}
+		next = b.NextOffset()
+	}
 	return f, err
 }
 
