@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -30,6 +31,9 @@ type Version struct {
 	Schema      string             `json:"schema"`
 	TimestampMs int64              `json:"ts,omitempty"`
 	Deleted     bool               `json:"deleted,omitempty"`
+
+	// Contexts is set by ByID if it matters in which context a guid is. It has their names, such as "." and ".staging".
+	Contexts []string `json:"-"`
 }
 
 // Context returns the prefix of the subject that names its context, such as ":.staging:", or "" for the default one.
@@ -96,7 +100,7 @@ func (c *Client) Version(ctx context.Context, subject string, version int) (Vers
 // ByID returns the schema that the id of a record names. subject may be empty; it only chooses the context.
 func (c *Client) ByID(ctx context.Context, id schemaid.ID, subject string) (Version, error) {
 	if id.IsGUID {
-		return request[Version](ctx, c, http.MethodGet, "/schemas/guids/"+id.String(), nil)
+		return c.byGUID(ctx, id, subject)
 	}
 	path := "/schemas/ids/" + id.String()
 	if subject != "" {
@@ -104,6 +108,29 @@ func (c *Client) ByID(ctx context.Context, id schemaid.ID, subject string) (Vers
 	}
 	v, err := request[Version](ctx, c, http.MethodGet, path, nil)
 	v.ID, v.Subject = id.Number, cmp.Or(v.Subject, subject)
+	return v, err
+}
+
+// byGUID also finds the context of the references. A guid covers only their names, so several contexts can have it, each
+// with another meaning. The context of subject comes first then.
+func (c *Client) byGUID(ctx context.Context, id schemaid.ID, subject string) (Version, error) {
+	v, err := request[Version](ctx, c, http.MethodGet, "/schemas/guids/"+id.String(), nil)
+	if err != nil || !slices.ContainsFunc(v.References, func(r schema.Reference) bool { return !strings.HasPrefix(r.Subject, ":.") }) {
+		return v, err
+	}
+	ids, err := request[[]struct{ Context string }](ctx, c, http.MethodGet, "/schemas/guids/"+id.String()+"/ids", nil)
+	for _, in := range ids {
+		prefix := ":" + in.Context + ":"
+		if in.Context == "." {
+			prefix = ""
+		}
+		if len(v.Contexts) == 0 || prefix == (Version{Subject: subject}).Context() {
+			v.Subject = prefix
+		}
+		if !slices.Contains(v.Contexts, in.Context) {
+			v.Contexts = append(v.Contexts, in.Context)
+		}
+	}
 	return v, err
 }
 

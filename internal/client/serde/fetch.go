@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
@@ -23,7 +24,7 @@ var ErrWhichContext = errors.New("a record does not say in which context of the 
 //
 // Each context has its own ids, and a registry looks for a subject in all of them. So whoever may write to any context
 // could change what the records of a topic mean. in names the context, such as .staging, or . for the default. If it is empty, an answer that
-// differs from that of the default context is [ErrWhichContext].
+// differs from that of the default context is [ErrWhichContext]. Each reference is in the context of the schema that has it.
 //
 // Only an error that wraps [ErrNoSchema] says something about the records with this id. After any other error the
 // caller must ask again later. That includes a refused login, and a status 404 without the registry's code, which may
@@ -34,16 +35,16 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 		e, ok := errors.AsType[*schemas.Error](err)
 		return ok && e.Status == http.StatusNotFound && e.Code == code
 	}
-	qualify := func(subject string) string {
-		if in == "" || in == "." || strings.HasPrefix(subject, ":.") {
-			return subject
-		}
-		return ":." + strings.TrimPrefix(in, ".") + ":" + subject
-	}
+	name := "." + strings.TrimPrefix(in, ".")
 	if in == "." { // Even the subject :.:name is looked for in all contexts.
 		subject = ""
+	} else if in != "" {
+		subject = ":" + name + ":" + subject
 	}
-	v, err := registry.ByID(ctx, id, qualify(subject))
+	v, err := registry.ByID(ctx, id, subject)
+	if len(v.Contexts) > 1 && (in == "" || !slices.Contains(v.Contexts, name)) {
+		return nil, fmt.Errorf("%w, and several contexts have the guid %s, each with its own references", ErrWhichContext, id)
+	}
 	if err == nil && in == "" && subject != "" && !id.IsGUID {
 		switch plain, plainErr := registry.ByID(ctx, id, ""); {
 		case hasCode(plainErr, schemaNotFound), plainErr == nil && !reflect.DeepEqual(plain.Source(), v.Source()):
@@ -62,7 +63,7 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 	}
 	var fetchErr error
 	parsed, err := schema.ParseStored(v.Source(), func(r schema.Reference) (schema.Source, error) {
-		found, err := registry.Version(ctx, qualify(r.Subject), r.Version)
+		found, err := registry.Version(ctx, r.Subject, r.Version)
 		if err != nil && !hasCode(err, subjectNotFound) && !hasCode(err, versionNotFound) {
 			fetchErr = err
 		}

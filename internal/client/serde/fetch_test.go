@@ -1,6 +1,7 @@
 package serde
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net/http"
@@ -42,6 +43,43 @@ func TestTrap19RegistryIsDown(t *testing.T) {
 		})})
 		if _, err := FetchSchema(t.Context(), registry, schemaid.ID{Number: 1}, "", ""); err == nil || errors.Is(err, ErrNoSchema) != tc.isFinal {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// Each context has a subject m, whose type has the context's name. A schema that refers to m means that of its own context.
+func TestAReferenceIsInTheContextOfItsSchema(t *testing.T) {
+	refersTo := func(subject string) string {
+		return `"references":[{"name":"` + subject + `","subject":"` + subject + `","version":1}],"schema":"[\"null\",\"M\"]"}`
+	}
+	m := func(subject, field string) string {
+		return `{"subject":"` + subject + `","schema":"{\"type\":\"record\",\"name\":\"M\",\"fields\":[{\"name\":\"` + field + `\",\"type\":\"int\"}]}"}`
+	}
+	guid := schemaid.ID{IsGUID: true}
+	for name, tc := range map[string]struct {
+		id                schemaid.ID
+		in, has, refersTo string
+		want              string // Empty for ErrWhichContext.
+	}{
+		"a guid of another context":          {guid, "", `[{"context":".stg"}]`, "m", "staging"},
+		"a guid of the default context":      {guid, ".stg", `[{"context":"."}]`, "m", "plain"},
+		"a guid of two contexts":             {guid, "", `[{"context":"."},{"context":".stg"}]`, "m", ""},
+		"the setting chooses":                {guid, ".stg", `[{"context":"."},{"context":".stg"}]`, "m", "staging"},
+		"the setting chooses the default":    {guid, ".", `[{"context":".stg"},{"context":"."}]`, "m", "plain"},
+		"the setting names a third":          {guid, ".x", `[{"context":"."},{"context":".stg"}]`, "m", ""},
+		"an id":                              {schemaid.ID{Number: 1}, ".stg", "", "m", "staging"},
+		"a shared schema with its reference": {schemaid.ID{Number: 1}, ".stg", "", ":.:shared", "plain"},
+	} {
+		registry, _ := schemas.New(schemas.Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			io.WriteString(w, cmp.Or(map[string]string{
+				"/subjects/m/versions/1": m("m", "plain"), "/subjects/:.stg:m/versions/1": m(":.stg:m", "staging"),
+				"/subjects/:.:shared/versions/1":           `{"subject":"shared",` + strings.Replace(refersTo("m"), `[\"null\",\"M\"]`, `{\"type\":\"record\",\"name\":\"S\",\"fields\":[{\"name\":\"m\",\"type\":\"M\"}]}`, 1),
+				"/schemas/guids/" + guid.String() + "/ids": tc.has,
+			}[r.URL.Path], "{"+refersTo(tc.refersTo)))
+		})})
+		s, err := FetchSchema(t.Context(), registry, tc.id, tc.in, "t-value")
+		if tc.want == "" && !errors.Is(err, ErrWhichContext) || tc.want != "" && (err != nil || !strings.Contains(s.Format("resolved"), tc.want)) {
+			t.Errorf("%s: the schema lacks %q: %v", name, tc.want, err)
 		}
 	}
 }
