@@ -360,3 +360,26 @@ func TestForkThatCompactionHides(t *testing.T) {
 		c.resumeAt(1)
 	})
 }
+
+// A power cut takes the offsets from 2 on, and retention takes the new record there. The log cannot tell where the fork is.
+func TestForkBelowTheLogStart(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "a", "synced")
+		c.must(c.Restart()) // That syncs the records.
+		c.produce("t", 0, "lost", "lost", "lost")
+		c.awaitRowCount(5)
+		c.set("t", "moldau.table=off")
+		c.must(c.Crash())
+		c.must(c.Restart())
+		c.produce("t", 0, "deleted", "b", "c", "d")
+		c.deleteRecords("t", 0, 3)
+		c.set("t", "moldau.table=raw")
+		c.awaitTrouble("t", "diverged")
+		c.ask(tablestate.Resume, c.head("t"))
+		c.wantRows("t", "0:0 0:1 0:2 0:3 0:3 0:4 0:4 0:5")
+		if g := c.head("t").Gaps; len(g) != 2 || !g[0].IsFork || g[0].Start > 2 || g[1].Start > 2 || g[1].End != 3 {
+			t.Errorf("the gaps are %+v", g)
+		}
+	})
+}

@@ -99,7 +99,11 @@ func (k *Keeper) findShared(ctx context.Context, s *Source, l Leader, end plan.E
 // the last stable offset as of the fork, because a transaction that was open there may now end in the other way.
 func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.End, fork *Fork) (plan.End, error) {
 	shared, f, err := k.findShared(ctx, s, l, from, fork)
-	if err != nil || f.Start > shared.Offset {
+	switch isOnlyOutcome := fork.Epoch < 0 && from.Epoch >= 0; {
+	case err == nil && shared.Epoch >= 0 && f.Start >= shared.Offset && !isOnlyOutcome:
+		// A log forgets the epochs below its start, and confirms any of them up to there. So no row is proven.
+		return shared.Rewind(shared.Runs[0].Start), nil
+	case err != nil || f.Start > shared.Offset:
 		return shared, err
 	}
 	if shared.Epoch < 0 { // The fork may lie before the table's first offset, where this log has records of its own.
