@@ -214,6 +214,8 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 		return nil, errors.New("--after: that place has no _SUCCESS; complete its export first")
 	case previous.differsInSource(wanted) != "":
 		return nil, fmt.Errorf("--after: that place holds an export %s", previous.differsInSource(wanted))
+	case len(previous.Partitions) > len(wanted.Partitions): // The export after this one would take the others for new.
+		return nil, fmt.Errorf("--after: that export has %d partitions, and the broker knows only %d; its metadata may be old, so try again", len(previous.Partitions), len(wanted.Partitions))
 	}
 	wanted.After = previous.ID
 	return previous, nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -658,5 +659,17 @@ func TestAfterAGap(t *testing.T) {
 			return resp, nil
 		})
 		r.fails("begins at offset 2, and had deleted all below 3")
+	})
+}
+
+func TestAfterWithOldMetadata(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		s := r.gives()
+		s.Partitions = append(s.Partitions, Partition{Partition: 1})
+		text, _ := json.Marshal(s)
+		r.must(objectstore.PutBytes(r.t.Context(), r.store, successKey, text))
+		r.options.After = r.store
+		r.moveTo(objectstore.NewMem())
+		r.fails("has 2 partitions")
 	})
 }
