@@ -90,6 +90,26 @@ func (c *Controller) Send(ctx context.Context, req kmsg.Request) (kmsg.Response,
 	}
 }
 
+// CatchUp waits until this node has applied all that the active controller had committed before the call. It asks only once.
+func (c *Controller) CatchUp(ctx context.Context) error {
+	st := c.quorum.Status()
+	if st.Leadership == nil {
+		answer, err := c.remote.DoWithoutRetry(ctx, &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
+			{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
+		}})
+		if err != nil {
+			return err
+		}
+		t := answer.(*kmsg.DescribeQuorumResponse).Topics
+		if len(t) != 1 || len(t[0].Partitions) != 1 || t[0].Partitions[0].ErrorCode != 0 || t[0].Partitions[0].HighWatermark <= 0 {
+			return errMoved
+		}
+		st.Committed = t[0].Partitions[0].HighWatermark
+	}
+	c.images.AwaitApplied(ctx, st.Committed)
+	return ctx.Err()
+}
+
 // errMoved says that a request did not reach the active controller and may be sent again.
 var errMoved = errors.New("the active controller was not reached")
 

@@ -44,6 +44,9 @@ type TablesAccess struct {
 	Place string
 	// Metadata returns the newest metadata of the cluster.
 	Metadata func() Metadata
+	// ConfirmedMetadata returns metadata with all that the controller had committed before the call. A broker that is cut
+	// off gets an error.
+	ConfirmedMetadata func(context.Context) (Metadata, error)
 	// OwnRegistry is the API of the cluster's schema registry, with the right to read all schemas.
 	OwnRegistry http.Handler
 	// NewFile returns an empty file in the data directory, which goes when it is closed.
@@ -148,12 +151,8 @@ func (h *tablesHost) start(context.Context) (err error) {
 	restored := n.images.Newest().Restored()
 	access := TablesAccess{
 		RegistryAccess: n.registry.newAccess("tables"), NodeID: n.Settings.NodeID, Store: h.store, Place: n.Settings.Tables.Place, NewFile: h.newFile,
-		Metadata: func() Metadata {
-			im := n.images.Newest()
-			return Metadata{im, n.live.Layers(im)}
-		},
-		OwnRegistry: (*n.registry.running.Load()).OwnHandler(),
-		Generation:  restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration,
+		Metadata: h.metadata, ConfirmedMetadata: h.confirmedMetadata, OwnRegistry: (*n.registry.running.Load()).OwnHandler(),
+		Generation: restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration,
 	}
 	r := n.Settings.Remote
 	if r.URL != "" {
@@ -180,6 +179,18 @@ func (h *tablesHost) serve(ctx context.Context, q tablestate.Request, principal 
 		return (*t).Serve(ctx, q, principal, may)
 	}
 	return tablestate.Reply{Error: "the broker is starting", IsTemporary: true}
+}
+
+func (h *tablesHost) metadata() Metadata {
+	im := h.node.images.Newest()
+	return Metadata{im, h.node.live.Layers(im)}
+}
+
+func (h *tablesHost) confirmedMetadata(ctx context.Context) (Metadata, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	err := h.node.control.Controller.CatchUp(ctx)
+	return h.metadata(), err
 }
 
 // checkGeneration asks the store of the backup, which a restore marks before its cluster starts.

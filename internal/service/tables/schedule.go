@@ -190,13 +190,28 @@ func (s *service) startDueJobs() {
 	}
 }
 
-// policyLocked has no retention for a table that is off, because its topic may be gone or another one.
 func (s *service) policyLocked(h *plan.Head, reach time.Duration) plan.Policy {
 	p := plan.Policy{Generation: s.node.Generation, Retention: -1, BackupReach: reach.Milliseconds()}
-	if f := s.mu.feeds[h.Topic]; f != nil && f.topic.retention >= 0 && keeper.CheckOwner(h, &f.topic.Source) == nil {
-		p.Retention = f.topic.retention
+	if f := s.mu.feeds[h.Topic]; f != nil {
+		p.Retention = f.topic.retentionOf(h)
 	}
 	return p
+}
+
+// retentionOf is -1 for a table that is off, because its topic may be gone or another one. t may be nil.
+func (t *topic) retentionOf(h *plan.Head) int64 {
+	if t == nil || keeper.CheckOwner(h, &t.Source) != nil {
+		return -1
+	}
+	return max(t.retention, -1)
+}
+
+func (s *service) confirmRetention(ctx context.Context, h *plan.Head) (int64, error) {
+	m, err := s.node.ConfirmedMetadata(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return s.readTopic(m, h.Topic).retentionOf(h), nil
 }
 
 // keepsUp reports whether this broker does the upkeep of a table: the leader of its first partition, or else that of the journal.

@@ -53,6 +53,9 @@ type cluster struct {
 	log   *logBuffer
 	admin *client.Client
 	web   *memnet.Network // Of the catalog.
+	// isStale lets the services see no newer metadata than lastSeen, unless they ask the controller.
+	isStale  atomic.Bool
+	lastSeen atomic.Pointer[broker.Metadata]
 	// intercept, if set, sees each Kafka request of a node's service.
 	intercept atomic.Pointer[func(node int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error)]
 }
@@ -102,7 +105,14 @@ func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 		}
 		cfg.Tables = func(node broker.TablesAccess) (broker.Tables, error) {
 			node.Listen = func(address string) (net.Listener, error) { return c.web.Listen("tcp", address) }
-			send := node.Request
+			send, newest := node.Request, node.Metadata
+			node.Metadata = func() broker.Metadata {
+				if !c.isStale.Load() {
+					c.lastSeen.Store(new(newest()))
+					return newest()
+				}
+				return *c.lastSeen.Load()
+			}
 			node.Store, node.Request = c.lake, func(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
 				if f := c.intercept.Load(); f != nil {
 					return (*f)(node.NodeID, req, func() (kmsg.Response, error) { return send(context.WithoutCancel(ctx), to, req) })

@@ -77,16 +77,32 @@ func TestFreshness(t *testing.T) {
 	})
 }
 
+// The topics have different leaders, so one of them must ask another node for the newest settings.
 func TestRetentionOfATable(t *testing.T) {
-	run(t, 1, "", func(c *cluster) {
-		c.createTopic("t", 1, "retention.ms=-1")
-		for _, age := range []time.Duration{3 * time.Hour, 0} {
-			c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Value: []byte("a"), Time: time.Now().Add(-age)}}))
-			pass(2 * time.Second)
+	run(t, 3, "", func(c *cluster) {
+		for _, topic := range []string{"a", "b", "c"} {
+			c.createTopic(topic, 1, "retention.ms=-1")
+			for _, age := range []time.Duration{3 * time.Hour, 0} {
+				c.must(c.Produce(c.ctx(), topic, []testcluster.Record{{Value: []byte("a"), Time: time.Now().Add(-age)}}))
+				pass(2 * time.Second)
+			}
+			c.wantRows(topic, "0:0 0:1")
+			c.set(topic, "moldau.table.retention.ms=7200000")
+			c.wantRows(topic, "0:1")
 		}
-		c.wantRows("t", "0:0 0:1")
-		c.set("t", "moldau.table.retention.ms=7200000")
-		c.wantRows("t", "0:1")
+	})
+}
+
+func TestNoRowExpiresByOldSettings(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table.retention.ms=7200000")
+		c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Value: []byte("a"), Time: time.Now().Add(-119 * time.Minute)}}))
+		c.wantRows("t", "0:0")
+		c.isStale.Store(true)
+		c.set("t", "moldau.table.retention.ms=-1")
+		pass(5 * time.Minute)
+		c.wantRows("t", "0:0")
+		c.wantLog("an old value of their retention")
 	})
 }
 

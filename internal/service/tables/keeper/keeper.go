@@ -37,6 +37,8 @@ type Keeper struct {
 	FetchSchema func(ctx context.Context, id schemaid.ID, by Use) (*schema.Schema, error)
 	// MayDelete returns an error unless it is certain that no later generation of the cluster uses the tables.
 	MayDelete func(context.Context) error
+	// ConfirmRetention returns plan.Policy.Retention by settings that are not older than the call.
+	ConfirmRetention func(context.Context, *plan.Head) (int64, error)
 
 	Rules plan.Rules
 	// GroupBytes is the memory for the rows of one row group.
