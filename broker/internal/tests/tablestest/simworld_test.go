@@ -50,6 +50,7 @@ type simBatch struct {
 	client.FetchedBatch
 	records []*columns.Record
 	aborted []*columns.Record // They count if the transaction loses its marker, and is then committed.
+	other   *simBatch         // With the other outcome. The checks compare addresses, so each outcome has only one.
 }
 
 // A lineage is all batches that a partition has had between two losses, also those that it has deleted.
@@ -121,7 +122,10 @@ func (s *sim) replaceLostMarker(l *simLog) {
 		return
 	}
 	if s.sometimes(2, "another outcome of a transaction") {
-		b = &simBatch{client.FetchedBatch{Batch: b.Batch, IsAborted: !b.IsAborted}, b.aborted, b.records}
+		if b.other == nil {
+			b.other = &simBatch{client.FetchedBatch{Batch: b.Batch, IsAborted: !b.IsAborted}, b.aborted, b.records, b}
+		}
+		b = b.other
 		l.lineage.batches[l.count-1] = b
 	}
 	s.addMarker(l, b)
