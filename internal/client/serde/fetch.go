@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
@@ -52,8 +53,13 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 		case schemas.StatusOf(plainErr) != http.StatusForbidden: // Some registries authorize only by the subject.
 			err = plainErr
 		}
+		if err == nil {
+			err = checkNamesakes(ctx, registry, id, subject, v)
+		}
 	}
 	switch {
+	case errors.Is(err, ErrWhichContext):
+		return nil, err
 	case hasCode(err, schemaNotFound):
 		return nil, fmt.Errorf("%w: the registry does not have the id %s", ErrNoSchema, id)
 	case err != nil:
@@ -76,4 +82,35 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 		return nil, fmt.Errorf("%w: the schema %s cannot be read: %w", ErrNoSchema, id, err)
 	}
 	return parsed, nil
+}
+
+// checkNamesakes returns ErrWhichContext if the subject has the id in another context too, with another schema than v.
+// A registry that refuses the questions has no contexts, or none that this login may see.
+func checkNamesakes(ctx context.Context, registry *schemas.Client, id schemaid.ID, subject string, v schemas.Version) error {
+	list := func(path string, query url.Values) (subjects []string, _ error) {
+		query.Set("deleted", "true")
+		err := registry.Do(ctx, http.MethodGet, path+"?"+query.Encode(), nil, &subjects)
+		if status := schemas.StatusOf(err); status/100 == 4 && status != http.StatusTooManyRequests {
+			return nil, nil
+		}
+		return subjects, err
+	}
+	all, err := list("/subjects", url.Values{"subjectPrefix": {":*:" + subject}})
+	for _, other := range all {
+		if in := (schemas.Version{Subject: other}).Context(); in == "" || other != in+subject {
+			continue
+		}
+		owners, err := list("/schemas/ids/"+id.String()+"/subjects", url.Values{"subject": {other}})
+		if err != nil {
+			return err
+		} else if !slices.Contains(owners, other) {
+			continue
+		}
+		if theirs, err := registry.ByID(ctx, id, other); err != nil {
+			return err
+		} else if !reflect.DeepEqual(theirs.Source(), v.Source()) {
+			return fmt.Errorf("%w, and another one than the default has the subject %s with the id %s, too", ErrWhichContext, subject, id)
+		}
+	}
+	return err
 }

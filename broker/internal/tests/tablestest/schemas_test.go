@@ -123,7 +123,8 @@ func TestMirroredRecordsNeedTheSchemasOfTheirSource(t *testing.T) {
 func TestAnotherContextDoesNotTakeTheIDsOver(t *testing.T) {
 	run(t, 1, "moldau.registry.listener=127.0.0.1:8081", func(c *cluster) {
 		c.register("by-record-name", "int")
-		for topic, tc := range map[string]struct{ context, want string }{"a": {".", "int"}, "b": {".staging", "string"}} {
+		for topic, tc := range map[string]struct{ context, want string }{"a": {".", "int"}, "b": {".staging", "string"}, "both": {".staging", "string"}} {
+			c.register(map[bool]string{true: "both-value", false: "by-record-name"}[topic == "both"], "int")
 			c.register(":.staging:"+topic+"-value", "string")
 			c.createTopic(topic, 1, "moldau.table=schema")
 			c.produce(topic, 0, "\x00\x00\x00\x00\x01\x00") // 0, or an empty string.

@@ -57,6 +57,8 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case req.URL.Path == "/schemas/ids/1":
 		io.WriteString(w, `{"schema":"\"int\""}`)
+	case req.URL.Path == "/subjects":
+		io.WriteString(w, "[]")
 	case r.registryDown:
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case req.URL.Path == "/schemas/ids/2":
