@@ -25,6 +25,10 @@ func TestExport(t *testing.T) {
 	sh.expect("", export+"/new/folder --mode text", cli.ExitFailed, "another export")
 	sh.expect("", export, cli.ExitFailed, "no part of this export")
 	sh.expect("", "export t --to file://"+dir+"/errors --mode schema --from 2026-01-31 --format json", 0, `"error_rows": 1`, "does not have the id 7")
+	if err := os.WriteFile(filepath.Join(dir, "new", "folder", "part (copy).parquet"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	sh.expect("", export+"/new/folder --mode text --from 2026-01-30 --until 2026-01-31", cli.ExitFailed, "(copy)")
 	sh.expect("", "export none --to "+dir, cli.ExitNotThere)
 	for _, wrong := range []string{
 		"export t", export + " --from 2026-01-31 --until 2026-01-31", export + " --from monday", export + " --mode off",

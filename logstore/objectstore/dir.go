@@ -222,3 +222,15 @@ func (d *Dir) remove(ctx context.Context, key string) error {
 	}
 	return d.fs.SyncDir(filepath.Dir(d.path(key)))
 }
+
+// FindUnlisted returns the name of a file at the top of the directory that List leaves out because no key can have that
+// name, or "". It ignores names that begin with a dot.
+func (d *Dir) FindUnlisted() (string, error) {
+	entries, err := d.fs.ReadDir(d.root)
+	for _, e := range entries {
+		if !keyPart.MatchString(e.Name()) && !strings.HasPrefix(e.Name(), ".") {
+			return e.Name(), nil
+		}
+	}
+	return "", err
+}

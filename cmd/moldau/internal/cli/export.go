@@ -117,7 +117,15 @@ func openExportPlace(flag, to string) (objectstore.Store, error) {
 		_, err := os.Stat(to)
 		return objectstore.NewDir(vfs.OS, to), err
 	}
-	return objectstore.NewDir(vfs.OS, to), os.MkdirAll(to, 0o750)
+	if err := os.MkdirAll(to, 0o750); err != nil {
+		return nil, err
+	}
+	dir := objectstore.NewDir(vfs.OS, to)
+	name, err := dir.FindUnlisted()
+	if name != "" {
+		err = fmt.Errorf("the place has the file %q, which is no part of this export; choose an empty place", name)
+	}
+	return dir, err
 }
 
 func (a *app) export(cmd *cobra.Command, topic string, f exportFlags) error {
