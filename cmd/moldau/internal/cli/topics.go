@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 func topicsCommand(a *app) *cobra.Command {
@@ -293,6 +295,12 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
+// hasTable is false if the cluster does not tell.
+func hasTable(ctx context.Context, adm *client.Client, topic string) bool {
+	found, _ := adm.DescribeTopicConfigs(ctx, topic)
+	return len(found) > 0 && slices.ContainsFunc(found[0].Configs, func(c kadm.Config) bool { return c.Key == config.Table && c.MaybeValue() != "off" })
+}
+
 func describeTopicDeletions(ctx context.Context, adm *client.Client, names []string, ifExists bool) (changes []change, _ error) {
 	topics, err := adm.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
@@ -316,6 +324,9 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 		}
 		if internal.Has(t.Topic) {
 			what += "; it is internal, so the cluster or its schema registry needs it"
+		}
+		if hasTable(ctx, adm, t.Topic) {
+			what += "; its table stays without the records that it has not read, so first run: moldau tables flush " + t.Topic
 		}
 		changes = append(changes, change{"delete", "topic", t.Topic, what})
 	}
