@@ -175,9 +175,9 @@ func (s *service) startDueJobs() {
 		if c != nil && (c.isRunning || now.Before(c.retryAt)) || h.Dropped == nil && s.keeper.CheckAdoption(h) != nil {
 			continue
 		}
-		if undone := s.undone.Load(); undone > s.mu.republished[id] && h.Generation == s.node.Generation && !s.node.IsDrill && s.keepsUp(m, h) {
+		if hints := s.foreignHints.Load(); hints > s.mu.republished[id] && h.Generation == s.node.Generation && !s.node.IsDrill && s.keepsUp(m, h) {
 			c = cmp.Or(c, new(chore))
-			c.isUnpublished, s.mu.republished[id] = true, undone
+			c.isUnpublished, s.mu.republished[id] = true, hints
 		}
 		publish := c != nil && c.isUnpublished
 		if !publish && (s.node.IsDrill || len(h.Due(now.UnixMilli(), p, s.keeper.Rules)) == 0 || !s.keepsUp(m, h)) {

@@ -67,7 +67,7 @@ type service struct {
 		metadataOffset int64
 		feeds          map[string]*feed  // By topic.
 		chores         map[string]*chore // By the id of the table.
-		// republished has the value of undone for which the hint of a table was stored again.
+		// republished has the value of foreignHints for which the hint of a table was stored again.
 		republished map[string]int32
 	}
 	// generation is locked while one job asks the store for all.
@@ -79,8 +79,10 @@ type service struct {
 	isReplaced atomic.Bool
 	// oldestCut is in Unix milliseconds. It is 0 until the store of the backup has answered, so nothing is deleted.
 	oldestCut atomic.Int64
-	// undone is the newest later generation that was undone, or 0. It has left its own version-hint.text in each table.
+	// undone is the newest later generation that was undone, or 0.
 	undone atomic.Int32
+	// foreignHints rises whenever another generation may have left its version-hint.text.
+	foreignHints atomic.Int32
 }
 
 // Start starts the service; see broker.Config.Tables.
@@ -168,14 +170,19 @@ func (s *service) checkMayWrite(ctx context.Context) error {
 // keeps files for longer.
 func (s *service) watchBackup() {
 	var cutsSeenAt time.Time
+	began, mayHaveRival := time.Now(), s.node.Generation > 0
 	every := time.Duration(s.keeper.Rules.Grace) * time.Millisecond / 4
 	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
 		if pause = time.Second; len(s.journal.known()) == 0 {
 			continue
 		}
 		pause = min(every, generationLifetime)
-		if undone, err := s.node.NewestUndone(s.life); err == nil && undone > s.node.Generation {
-			s.undone.Store(undone)
+		if undone, err := s.node.NewestUndone(s.life); err == nil && undone > s.node.Generation && s.undone.Swap(undone) != undone {
+			s.foreignHints.Add(1)
+		}
+		if mayHaveRival && time.Since(began) > 2*generationLifetime { // The replaced cluster has stopped by now.
+			mayHaveRival = false
+			s.foreignHints.Add(1)
 		}
 		if time.Since(cutsSeenAt) < every {
 			continue

@@ -125,6 +125,23 @@ func TestTrap22RestoreToAnEarlierTime(t *testing.T) {
 	})
 }
 
+// The old cluster commits once more before it learns of the restore. No mark is due, which would store the hint too.
+func TestRestoredClusterTakesItsHintBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, backup := objectstore.NewMem(), objectstore.NewMem()
+		old, then := startWithHistory(t, lake, backup, 0)
+		old.stop()
+		restored := newBackedUp(t, lake, backup)
+		restored.config.Settings["moldau.backup.retention.ms"] = "86400000"
+		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		h := restored.head("t")
+		restored.wantRows("t", "0:0 0:1 0:2")
+		pass(time.Minute)
+		restored.must(objectstore.PutBytes(t.Context(), lake, h.HintKey(), []byte("20")))
+		restored.wantRows("t", "0:0 0:1 0:2")
+	})
+}
+
 // A cut ages only while its cluster runs, so its files must stay for longer than the retention.
 func TestTrap22RestoreAfterALongStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
