@@ -99,7 +99,7 @@ func alterResourceConfigs[Q, R any](env *HandlerEnv, call *rpc.Request, asked []
 		r := resources[i]
 		err := env.checkAlterConfigsResource(call, r, times[r.configResource], older)
 		if err == nil {
-			err = cmp.Or(env.checkSchemasDoNotExpire(r, older), env.checkTopicChanges(call.Conn, r))
+			err = cmp.Or(env.checkSchemasDoNotExpire(r, older), env.checkTopicChanges(call.Conn, r, older))
 		}
 		if err == nil && r.kind == kmsg.ConfigResourceTypeBrokerLogger { // The controller does not store log levels.
 			if !validateOnly {

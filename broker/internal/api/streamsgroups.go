@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -79,7 +80,23 @@ func (e *HandlerEnv) checkStreamsHeartbeat(conn *rpc.Conn, req *kmsg.StreamsGrou
 	case !e.mayDescribeAllTopics(conn, topics):
 		return kerr.TopicAuthorizationFailed.Code, nil
 	}
+	// The group keeps the topology, and any later member may create its topics. So its author needs the rights for their settings too.
+	for _, s := range req.Topology.Subtopologies {
+		for _, t := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
+			if refusal := e.checkNewTopic(conn, toCreatableTopic(t)); refusal != nil && !errors.Is(refusal.Kerr, kerr.InvalidConfig) {
+				return kerr.TopicAuthorizationFailed.Code, &refusal.Message
+			}
+		}
+	}
 	return 0, nil
+}
+
+func toCreatableTopic(t kmsg.TopicInfo) kmsg.CreateTopicsRequestTopic {
+	topic := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
+	for _, c := range t.Configs {
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
+	}
+	return topic
 }
 
 func listSubtopologyTopics(sources, sinks []string, repartitioned, changelogs []kmsg.TopicInfo) []string {
@@ -105,10 +122,7 @@ func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *rpc.Request,
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = 7
 	for _, t := range reply.MissingTopics {
-		topic := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
-		for _, c := range t.Configs {
-			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
-		}
+		topic := toCreatableTopic(t)
 		if refusal := e.checkNewTopic(call.Conn, topic); refusal != nil {
 			return "Creation failed: " + t.Topic + " (" + refusal.Message + ")"
 		}

@@ -46,7 +46,7 @@ func (e *HandlerEnv) serveTables(ctx context.Context, conn *rpc.Conn, req *kmsg.
 func (e *HandlerEnv) checkTableSetting(conn *rpc.Conn, topic, name string, value *string) *controller.APIError {
 	changesRows := value != nil && (name == config.TableRetention && strings.TrimSpace(*value) != "-1" || name == config.TableContext && *value != "")
 	if changesRows && !e.mayAccessTopic(conn, kmsg.ACLOperationRead, topic) {
-		return newConfigError(kerr.TopicAuthorizationFailed, "To set %s needs the right READ on the topic, as each change of its table does.", name)
+		return newConfigError(kerr.TopicAuthorizationFailed, "To change %s needs the right READ on the topic, as each change of its table does.", name)
 	}
 	if name != config.Table || value == nil || !config.AsksForTable(*value) {
 		return nil
@@ -70,7 +70,15 @@ func (e *HandlerEnv) checkTableSetting(conn *rpc.Conn, topic, name string, value
 }
 
 // checkTopicChanges checks the changes of a topic's settings that concern the services of Moldau.
-func (e *HandlerEnv) checkTopicChanges(conn *rpc.Conn, r resourceConfigChanges) *controller.APIError {
+func (e *HandlerEnv) checkTopicChanges(conn *rpc.Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
+	if r.kind == kmsg.ConfigResourceTypeTopic { // To remove the context changes the rows as much as to set it.
+		before := e.Image().ResourceConfig(controller.KindTopic, r.name)
+		if old := before[config.TableContext]; old != r.applyTo(before, replacesAll)[config.TableContext] {
+			if err := e.checkTableSetting(conn, r.name, config.TableContext, &old); err != nil {
+				return err
+			}
+		}
+	}
 	for _, o := range r.ops {
 		if r.kind == kmsg.ConfigResourceTypeTopic && o.Op != kmsg.IncrementalAlterConfigOpDelete {
 			if err := e.checkTableSetting(conn, r.name, o.Key, o.Value); err != nil {

@@ -64,6 +64,11 @@ func TestToTurnATableOnNeedsRead(t *testing.T) {
 				t.Errorf("a retention by %s gives %v, want %v", user, got, want)
 			}
 			c.must(set(c.ctx(), cl, "t", "moldau.table=off"))
+			c.set("t", "moldau.table.schema.context=.staging")
+			if emptied, err := cl.AlterTopicConfigsState(c.ctx(), nil, "t"); err != nil || !errors.Is(emptied[0].Err, want) {
+				t.Errorf("to remove the context by %s gives %v, %v, want %v", user, emptied, err, want)
+			}
+			c.set("t", "moldau.table.schema.context=")
 		}
 
 		req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
@@ -78,11 +83,8 @@ func TestToTurnATableOnNeedsRead(t *testing.T) {
 			answer, err := c.SendToAnyNode(c.ctx(), req)
 			c.must(err)
 			resp := answer.(*kmsg.StreamsGroupHeartbeatResponse)
-			if len(resp.Status) == 0 {
-				return cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errors.New("there is no status"))
-			}
-			if detail := resp.Status[0].StatusDetail; !strings.Contains(detail, "needs the right READ") {
-				t.Errorf("a streams group gets %q", detail)
+			if resp.ErrorMessage == nil || !strings.Contains(*resp.ErrorMessage, "needs the right READ") { // The group must not keep that topology.
+				return cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errors.New("the group has taken the topology"))
 			}
 			return nil
 		})
