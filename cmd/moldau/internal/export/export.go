@@ -224,6 +224,9 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 // copyRecords turns the records into rows. stopped says why it did not reach the ends, although its rows are sound.
 func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) {
 	e.Progress(e.state.progress())
+	if err := e.state.checkLastBatches(ctx, e.Cluster); err != nil {
+		return err, nil
+	}
 	hasWarned := false
 	for c, err := range fetch(ctx, e.Cluster, e.state) {
 		if err != nil {
@@ -267,7 +270,7 @@ func (e *exporter) notePosition() {
 	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
 		p := &e.state.Partitions[c.partition]
 		p.Epoch, p.Open = c.stateAt(p.Next)
-		p.FollowsGap = errors.Is(c.gap, ErrGap)
+		p.FollowsGap, p.CRC = errors.Is(c.gap, ErrGap), c.crcAt(p.Next)
 	}
 }
 

@@ -675,3 +675,17 @@ func TestAfterWithOldMetadata(t *testing.T) {
 		r.fails("has 2 partitions")
 	})
 }
+
+// A disk was put back from a snapshot, so the same epoch has other records.
+func TestAnotherBatchInTheSameEpoch(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 2)
+		batches := []batch.Batch{newBatch(0, -1, 2)}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.gives("0/0", "0/1")
+		r.add(0, 1, 1)
+		batches, r.options.After = []batch.Batch{newBatch(0, -1, 3)}, r.store
+		r.moveTo(objectstore.NewMem())
+		r.fails("another history from offset 1")
+	})
+}

@@ -48,6 +48,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		switch {
 		case previous != nil && i < len(previous.Partitions):
 			before := previous.Partitions[i]
+			p.CRC = before.CRC
 			if p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap; p.FollowsGap && first < p.Start {
 				return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records", i, first, p.Start)
 			} else if p.Start > high {
@@ -119,7 +120,28 @@ func (s *State) anchorEmptyRanges(ctx context.Context, cl *client.Client) error 
 	f.use = func(_ *cursor, got chunk) error {
 		p := &s.Partitions[got.partition]
 		p.Epoch, _ = got.stateAt(p.Start)
+		p.CRC = got.crcAt(p.Start)
 		p.Open.Since = p.Start // The export has no row of an earlier transaction.
+		return nil
+	}
+	return f.run(ctx)
+}
+
+// checkLastBatches fails if a partition has another batch where an earlier run or export has stopped.
+func (s *State) checkLastBatches(ctx context.Context, cl *client.Client) error {
+	f := newFetcher(cl, s)
+	for _, p := range s.Partitions {
+		if p.CRC != 0 && p.Next < p.End {
+			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next - 1, end: p.Next, epoch: -1, maxBytes: peekBytes})
+		}
+	}
+	f.isUncommitted = true
+	f.use = func(_ *cursor, got chunk) error {
+		// If the epoch differs too, the next fetch tells more exactly where the histories part.
+		p := s.Partitions[got.partition]
+		if epoch, _ := got.stateAt(p.Next); epoch == p.Epoch && cmp.Or(got.crcAt(p.Next), p.CRC) != p.CRC {
+			return explainFork(p.Next - 1)
+		}
 		return nil
 	}
 	return f.run(ctx)
