@@ -47,6 +47,8 @@ type TablesAccess struct {
 	// ConfirmedMetadata returns metadata with all that the controller had committed before the call. A broker that is cut
 	// off gets an error.
 	ConfirmedMetadata func(context.Context) (Metadata, error)
+	// IsCutOff reports whether the metadata, and so the ACLs, may be old by more than a few seconds.
+	IsCutOff func() bool
 	// OwnRegistry is the API of the cluster's schema registry, with the right to read all schemas.
 	OwnRegistry http.Handler
 	// NewFile returns an empty file in the data directory, which goes when it is closed.
@@ -151,8 +153,9 @@ func (h *tablesHost) start(context.Context) (err error) {
 	restored := n.images.Newest().Restored()
 	access := TablesAccess{
 		RegistryAccess: n.registry.newAccess("tables"), NodeID: n.Settings.NodeID, Store: h.store, Place: n.Settings.Tables.Place, NewFile: h.newFile,
-		Metadata: h.metadata, ConfirmedMetadata: h.confirmedMetadata, OwnRegistry: (*n.registry.running.Load()).OwnHandler(),
-		Generation: restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration,
+		Metadata: h.metadata, ConfirmedMetadata: h.confirmedMetadata, IsCutOff: n.control.Quorum.IsCutOff,
+		OwnRegistry: (*n.registry.running.Load()).OwnHandler(),
+		Generation:  restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration,
 	}
 	r := n.Settings.Remote
 	if r.URL != "" {

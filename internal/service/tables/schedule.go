@@ -29,7 +29,6 @@ type topic struct {
 	keeper.Source // Its leaders are this broker.
 
 	interval       time.Duration
-	retention      int64 // Of the table, in milliseconds.
 	topicRetention int64 // Negative for none.
 }
 
@@ -44,7 +43,7 @@ func (s *service) readTopic(m broker.Metadata, name string) *topic {
 		return nil
 	}
 	source, _ := s.readSource(m, name, mode)
-	out := &topic{source, t.Settings.DurationFromMillis(config.TableInterval), t.Settings.Int(config.TableRetention), t.Settings.Int(config.RetentionMs)}
+	out := &topic{source, t.Settings.DurationFromMillis(config.TableInterval), t.Settings.Int(config.RetentionMs)}
 	if t.Settings(config.CleanupPolicy) == "compact" {
 		out.topicRetention = -1
 	}
@@ -56,6 +55,7 @@ func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) 
 	source := keeper.Source{Topic: name, TopicID: t.ID, Mode: mode, MetadataOffset: m.Offset()}
 	if ok {
 		source.Context, source.IsUnclean = t.Settings(config.TableContext), t.Settings.Bool(config.UncleanLeaderElection)
+		source.Retention, source.IsMirror = max(t.Settings.Int(config.TableRetention), -1), config.ParseMirrorLink(t.Settings(config.Mirror)).IsSet()
 	}
 	for i, l := range t.Partitions {
 		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch}); {
@@ -193,25 +193,17 @@ func (s *service) startDueJobs() {
 func (s *service) policyLocked(h *plan.Head, reach time.Duration) plan.Policy {
 	p := plan.Policy{Generation: s.node.Generation, Retention: -1, BackupReach: reach.Milliseconds()}
 	if f := s.mu.feeds[h.Topic]; f != nil {
-		p.Retention = f.topic.retentionOf(h)
+		p.Retention = f.topic.RetentionOf(h)
 	}
 	return p
 }
 
-// retentionOf is -1 for a table that is off, because its topic may be gone or another one. t may be nil.
-func (t *topic) retentionOf(h *plan.Head) int64 {
-	if t == nil || keeper.CheckOwner(h, &t.Source) != nil {
-		return -1
-	}
-	return max(t.retention, -1)
-}
-
-func (s *service) confirmRetention(ctx context.Context, h *plan.Head) (int64, error) {
+func (s *service) confirm(ctx context.Context, name string) (*keeper.Source, error) {
 	m, err := s.node.ConfirmedMetadata(ctx)
-	if err != nil {
-		return 0, err
+	if t := s.readTopic(m, name); t != nil && err == nil {
+		return &t.Source, nil
 	}
-	return s.readTopic(m, h.Topic).retentionOf(h), nil
+	return nil, err
 }
 
 // keepsUp reports whether this broker does the upkeep of a table: the leader of its first partition, or else that of the journal.

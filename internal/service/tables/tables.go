@@ -112,7 +112,7 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	s.journal = newHeadJournal(s.life, node.RegistryAccess)
 	s.keeper = &keeper.Keeper{
 		Store: node.Store, Place: node.Place, Generation: node.Generation, Backup: node.Backup, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
-		FetchSchema: s.schemas.fetch, MayDelete: node.CheckGeneration, ConfirmRetention: s.confirmRetention,
+		FetchSchema: s.schemas.fetch, MayDelete: node.CheckGeneration, Confirm: s.confirm,
 		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run,
 		NewFile: func() (keeper.File, error) { return node.NewFile() },
 		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,

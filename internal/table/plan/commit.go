@@ -39,6 +39,7 @@ type Moment struct {
 	SnapshotID int64 // Random and positive.
 	Rules      Rules
 	Backup     string // See Head.Backup.
+	Settings   string // See Head.Settings. Only Append needs it.
 }
 
 // Create returns a table without rows, which begins at some ends.
@@ -129,6 +130,7 @@ func (t *Table) Append(ranges map[int32]Range, files []iceberg.DataFile, mode co
 		return nil, err
 	}
 	d := t.begin(m)
+	d.Head.Settings = m.Settings
 	for _, p := range slices.Sorted(maps.Keys(ranges)) {
 		d.Ends[p] = ranges[p].To.shrink(max(len(t.Ends), len(ranges)))
 		for _, g := range ranges[p].Gaps {

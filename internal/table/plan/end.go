@@ -23,6 +23,8 @@ type End struct {
 	Open outcome.Open `json:"open,omitzero"`
 	// FollowsGap means that the log began at Offset or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitzero"`
+	// MirroredCRC is that of the batch with the last offset, if a mirror has written it. Otherwise it is 0.
+	MirroredCRC uint32 `json:"mirrored_crc,omitzero"`
 }
 
 // A Run is the offsets from Start up to the next run. Its epoch is -1 for a gap, and for runs that were forgotten.
@@ -42,7 +44,7 @@ func (e End) Advance(offset int64, epoch int32) End {
 	if epoch != e.Epoch {
 		e.Runs = append(slices.Clip(e.Runs), Run{epoch, e.Offset})
 	}
-	e.Offset, e.Epoch, e.FollowsGap = offset, epoch, false
+	e.Offset, e.Epoch, e.FollowsGap, e.MirroredCRC = offset, epoch, false, 0
 	return e
 }
 
@@ -56,7 +58,7 @@ func (e End) Skip(start int64) End {
 // Rewind returns the newest end up to an offset whose epoch is known, so that a leader can confirm it. If there is
 // none, the end is not above the table's first offset. The result knows no outcomes.
 func (e End) Rewind(offset int64) End {
-	e.Offset = min(e.Offset, offset)
+	e.Offset, e.MirroredCRC = min(e.Offset, offset), 0
 	for i, r := range slices.Backward(e.Runs) {
 		if r.Start < e.Offset && r.Epoch >= 0 {
 			e.Epoch, e.Runs, e.Open, e.FollowsGap = r.Epoch, e.Runs[:i+1], outcome.Open{Since: e.Offset}, false

@@ -33,6 +33,8 @@ type Head struct {
 	Backup    string `json:"backup,omitzero"`
 	UpdatedAt int64  `json:"updated_at"` // Of the metadata.
 
+	// Settings stands for those settings of the topic with which the last append has made its rows.
+	Settings string `json:"settings,omitzero"`
 	// Ends lacks the partitions that were never seen. They begin at offset 0.
 	Ends     map[int32]End  `json:"ends"`
 	Modes    []columns.Mode `json:"modes,omitempty"` // With which rows were made.

@@ -91,6 +91,18 @@ func TestToTurnATableOnNeedsRead(t *testing.T) {
 	})
 }
 
+func TestOldACLsOpenNoTable(t *testing.T) {
+	runWithUsers(t, "admin", func(c *cluster) {
+		c.createTopic("open", 1)
+		c.wantRows("open", "")
+		c.isStale.Store(true)
+		_, _, err := status(c.ctx(), c.clientOf("reader"), "open")
+		if code, _ := c.call("reader", "GET", catalog+"namespaces/kafka/tables/open", ""); code != http.StatusServiceUnavailable || err == nil {
+			t.Errorf("the catalog answers %d, and the command %v", code, err)
+		}
+	})
+}
+
 func TestOnlyReadersLearnOfATable(t *testing.T) {
 	runWithUsers(t, "admin", func(c *cluster) {
 		if code, body := c.call("admin", http.MethodPost, c.RegistryURLs()[0]+"/subjects/secret-value/versions", `{"schema":"\"int\""}`); code != http.StatusOK {

@@ -106,6 +106,8 @@ func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 		cfg.Tables = func(node broker.TablesAccess) (broker.Tables, error) {
 			node.Listen = func(address string) (net.Listener, error) { return c.web.Listen("tcp", address) }
 			send, newest := node.Request, node.Metadata
+			isCutOff := node.IsCutOff
+			node.IsCutOff = func() bool { return c.isStale.Load() || isCutOff() }
 			node.Metadata = func() broker.Metadata {
 				if !c.isStale.Load() {
 					c.lastSeen.Store(new(newest()))

@@ -3,6 +3,8 @@ package tablestest
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -169,6 +171,7 @@ func TestAbortThatCompactionHasRemovedIsNoFork(t *testing.T) {
 		})
 		c.set("t", "moldau.table=off")
 		c.must(y.EndTransaction(c.ctx(), kgo.TryCommit))
+		pass(time.Second) // Its marker comes after the answer.
 		c.must(x.BeginTransaction())
 		c.must(x.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte("x"), Value: []byte("x")}).FirstErr())
 		c.must(x.EndTransaction(c.ctx(), kgo.TryCommit))
@@ -382,4 +385,41 @@ func TestForkBelowTheLogStart(t *testing.T) {
 			t.Errorf("the gaps are %+v", g)
 		}
 	})
+}
+
+// A power cut takes the last batch of a mirror. The test writes the batches in the mirror's place.
+func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
+	for again, isFork := range map[string]bool{"b": false, "other": true} {
+		dir := t.TempDir()
+		runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse(silentSource(t))}, func(c *cluster) {
+			at := time.Now()
+			write := func(value string) {
+				c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Value: []byte(value), Time: at}}))
+			}
+			c.createTopic("t", 1, "moldau.table=off")
+			write("a")
+			segment := filepath.Join(dir, "t-0", "00000000000000000000.log")
+			synced, err := os.ReadFile(segment)
+			c.must(err)
+			write("b")
+			c.link("t", "", fromOld)
+			c.set("t", "moldau.table=raw")
+			c.awaitRowCount(2)
+			c.must(c.Kill())
+			c.must(os.WriteFile(segment, synced, 0o600))
+			c.must(c.Restart())
+			if trouble := c.awaitTrouble("t", "log"); !strings.Contains(trouble, "has not copied them again") {
+				t.Errorf("the trouble is %q", trouble)
+			}
+			c.set("t", "moldau.table=off")
+			c.link("t", fromOld, "")
+			write(again)
+			write("c")
+			if c.set("t", "moldau.table=raw"); isFork {
+				c.resumeAt(1)
+			} else {
+				c.wantRows("t", "0:0 0:1 0:2")
+			}
+		})
+	}
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/registry"
 	"github.com/moldau-broker/moldau/internal/service/tables"
+	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
+	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
@@ -240,5 +242,12 @@ func TestRestoreFromACopyLeavesTheTablesAlone(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The table has had no commit since the backup was switched on, so its head names no store either.
+func TestClusterWithoutABackupStoreAdoptsNothing(t *testing.T) {
+	if (&keeper.Keeper{Generation: 1}).CheckAdoption(new(plan.Head)) == nil {
+		t.Error("it adopts the table")
 	}
 }

@@ -34,13 +34,18 @@ func (c *cluster) register(subject, avroType string) {
 
 const fromOld = "source=old cluster=a topic=b since=1"
 
-// runWithMirrors has a source that does not answer. report is what the tables hear of the mirror of _schemas.
-func runWithMirrors(t *testing.T, play func(c *cluster, report func(mirrorstate.Partition))) {
+// silentSource returns the setting for a source of mirrors that does not answer.
+func silentSource(t *testing.T) string {
 	source := filepath.Join(t.TempDir(), "old")
 	if err := os.WriteFile(source, []byte("bootstrap.servers=127.0.0.1:1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(t, 1, "moldau.registry.listener=127.0.0.1:8081 moldau.mirror.sources=old:"+source, func(c *cluster) {
+	return "moldau.mirror.sources=old:" + source
+}
+
+// runWithMirrors has a silentSource. report is what the tables hear of the mirror of _schemas.
+func runWithMirrors(t *testing.T, play func(c *cluster, report func(mirrorstate.Partition))) {
+	run(t, 1, "moldau.registry.listener=127.0.0.1:8081 "+silentSource(t), func(c *cluster) {
 		var reported atomic.Pointer[mirrorstate.Partition]
 		c.intercept.Store(new(func(_ int32, _ kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
 			resp, err := send()

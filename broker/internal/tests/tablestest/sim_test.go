@@ -145,10 +145,15 @@ func (a *actor) newKeeper(g *generation, broker int32) *keeper.Keeper {
 		MayDelete: func(context.Context) error {
 			return map[bool]error{true: errors.New("a restore has replaced the cluster")}[g != a.live]
 		},
-		ConfirmRetention: func(context.Context, *plan.Head) (int64, error) { return a.policy.Retention, nil },
-		Work:             func(_ context.Context, work func() error) error { return work() },
-		Now:              func() time.Time { return time.UnixMilli(a.now + g.skew[broker]) },
-		Random:           a.random.Uint64,
+		Backup: "backup",
+		Confirm: func(context.Context, string) (*keeper.Source, error) {
+			s := g.source(broker)
+			s.Retention = a.policy.Retention
+			return s, nil
+		},
+		Work:   func(_ context.Context, work func() error) error { return work() },
+		Now:    func() time.Time { return time.UnixMilli(a.now + g.skew[broker]) },
+		Random: a.random.Uint64,
 		Sleep: func(_ context.Context, d time.Duration) error {
 			a.sleep(d.Milliseconds())
 			return nil

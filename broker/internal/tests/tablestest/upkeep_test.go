@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
@@ -102,7 +104,23 @@ func TestNoRowExpiresByOldSettings(t *testing.T) {
 		c.set("t", "moldau.table.retention.ms=-1")
 		pass(5 * time.Minute)
 		c.wantRows("t", "0:0")
-		c.wantLog("an old value of their retention")
+		c.wantLog("had old settings")
+	})
+}
+
+// The broker still has the settings of a moment at which it could not make the table.
+func TestNoRowIsMadeByOldSettings(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.intercept.Store(new(func(int32, kmsg.Request, func() (kmsg.Response, error)) (kmsg.Response, error) { return nil, errFault }))
+		c.createTopic("t", 1, "moldau.table=text")
+		c.produce("t", 0, "\xff")
+		pass(time.Second)
+		c.isStale.Store(true)
+		c.set("t", "moldau.table=raw")
+		c.intercept.Store(nil)
+		pass(2 * time.Minute)
+		c.isStale.Store(false)
+		c.wantRows("t", "0:0")
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
@@ -225,6 +226,9 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	defer func(from int64) { // The job may stop at any record.
 		c.To.Open = outcome.Advance(c.To.Open, from, c.To.Offset, f.Batches, f.Aborted)
+		if i := slices.IndexFunc(f.Batches, func(b client.FetchedBatch) bool { return b.NextOffset() >= c.To.Offset }); i >= 0 && c.To.Offset > from && a.source.IsMirror {
+			c.To.MirroredCRC = f.Batches[i].CRC()
+		}
 		for _, g := range f.Lost {
 			if g.End <= c.To.Offset {
 				c.Gaps = append(c.Gaps, g)
@@ -360,6 +364,7 @@ func (a *appending) commitFiles(ctx context.Context) error {
 		result.Rows, result.ErrorRows, result.Bytes = result.Rows+f.info.Rows, result.ErrorRows+f.info.ErrorRows, result.Bytes+f.Size
 	}
 	c, err := a.commit(ctx, a.id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		m.Settings = a.source.settings()
 		return t.Append(ranges, files, a.source.Mode, m)
 	})
 	if c != nil {

@@ -187,6 +187,17 @@ func CheckOwner(h *plan.Head, s *Source) error {
 	return blamef(CauseName, "the name %s is taken by the table of another topic", h.Name)
 }
 
+// confirm returns an error unless the newest settings of a topic pass a check, which may get nil.
+func (k *Keeper) confirm(ctx context.Context, topic string, isSame func(*Source) bool) error {
+	switch s, err := k.Confirm(ctx, topic); {
+	case err != nil:
+		return blamef(CauseJournal, "this broker cannot confirm the topic's settings with the controller: %w", err)
+	case !isSame(s):
+		return blamef(CauseJournal, "this broker had old settings of the topic")
+	}
+	return nil
+}
+
 // open returns the head of a topic's table, which it creates or adopts if necessary.
 func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 	heads, err := k.Journal.Read(ctx)
@@ -194,6 +205,14 @@ func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 		return nil, Blame(CauseJournal, err)
 	}
 	h := heads.Named(plan.NameOf(s.Topic))
+	if h == nil || h.Settings != s.settings() { // Either the table or this broker is behind.
+		err := k.confirm(ctx, s.Topic, func(now *Source) bool {
+			return now != nil && now.TopicID == s.TopicID && now.settings() == s.settings()
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
 	if h == nil {
 		return k.create(ctx, s, heads)
 	}
@@ -260,10 +279,10 @@ func (k *Keeper) findStarts(ctx context.Context, s *Source) map[int32]plan.End {
 // CheckAdoption returns an error if a table belongs to an older generation with another backup store. A restore fences
 // the old cluster only in its own store, so that one may still use the table, and each would delete the other's files.
 func (k *Keeper) CheckAdoption(h *plan.Head) error {
-	if h.Generation >= k.Generation || h.Backup == k.Backup {
+	if h.Generation >= k.Generation || k.Backup != "" && h.Backup == k.Backup {
 		return nil
 	}
-	return blamef(CauseCopy, "this cluster was restored with another moldau.remote.url, so the old cluster may still use the table; "+
+	return blamef(CauseCopy, "this cluster was restored with another moldau.remote.url or none, so the old cluster may still use the table; "+
 		"if that is gone for good, run: moldau tables resume %s; else drop the table here, which deletes no file, and enable it again", h.Topic)
 }
 

@@ -20,6 +20,9 @@ var errNoRecords = errors.New("the leader gives no records; tiered storage may b
 // fetch is Log.Fetch from a table's end, with the forks that epochs do not show.
 func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
 	f, err := k.fetchOverHoles(ctx, s, l, from, maxBytes)
+	if err == nil && f.Fork != nil && from.MirroredCRC != 0 {
+		f, err = k.fetchOverCopy(ctx, s, l, from, f, maxBytes)
+	}
 	switch {
 	case err != nil || f.Fork != nil:
 		return f, err
@@ -33,6 +36,22 @@ func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, 
 		return Fetched{Fork: &Fork{-1, first}}, err
 	}
 	return f, nil
+}
+
+// fetchOverCopy returns forked, unless a mirror has only lost records and copies them again. They have a new epoch then,
+// but the same offsets and bytes.
+func (k *Keeper) fetchOverCopy(ctx context.Context, s *Source, l Leader, from plan.End, forked Fetched, maxBytes int32) (Fetched, error) {
+	last, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: from.Offset - 1, Epoch: -1}, oneBatch)
+	switch {
+	case err != nil:
+		return Fetched{}, err
+	case len(last.Batches) == 0 && last.Start < from.Offset && s.IsMirror:
+		return Fetched{}, errors.New("the mirror has lost records that the table has, and has not copied them again; see: moldau mirror status")
+	case len(last.Batches) == 0 || last.Batches[0].BaseOffset() >= from.Offset || last.Batches[0].CRC() != from.MirroredCRC:
+		return forked, nil
+	}
+	from.Epoch = last.Batches[0].LeaderEpoch()
+	return k.Log.Fetch(ctx, s, l, from, maxBytes)
 }
 
 // findOtherOutcome returns the first offset of the oldest transaction that has ended in another way than the table

@@ -37,8 +37,9 @@ type Keeper struct {
 	FetchSchema func(ctx context.Context, id schemaid.ID, by Use) (*schema.Schema, error)
 	// MayDelete returns an error unless it is certain that no later generation of the cluster uses the tables.
 	MayDelete func(context.Context) error
-	// ConfirmRetention returns plan.Policy.Retention by settings that are not older than the call.
-	ConfirmRetention func(context.Context, *plan.Head) (int64, error)
+	// Confirm returns a topic by settings that are not older than the call, or nil if it asks for no table. The journal
+	// does not fence a broker that is cut off from the controller.
+	Confirm func(ctx context.Context, topic string) (*Source, error)
 
 	Rules plan.Rules
 	// GroupBytes is the memory for the rows of one row group.
@@ -80,6 +81,10 @@ type Source struct {
 	TopicID [16]byte
 	Mode    columns.Mode
 	Context string // That of moldau.table.schema.context.
+	// Retention is moldau.table.retention.ms, or -1.
+	Retention int64
+	// IsMirror means that the log gets back from its source what it loses.
+	IsMirror bool
 	// Leaders has the partitions to read, and Others those that other brokers lead.
 	Leaders, Others []Leader
 	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.
@@ -87,6 +92,17 @@ type Source struct {
 	// MetadataOffset is that of the cluster's metadata from which all this comes.
 	MetadataOffset int64
 }
+
+// RetentionOf is -1 for a table that is off, because its topic may be gone or another one. s may be nil.
+func (s *Source) RetentionOf(h *plan.Head) int64 {
+	if s == nil || CheckOwner(h, s) != nil {
+		return -1
+	}
+	return s.Retention
+}
+
+// settings returns plan.Head.Settings.
+func (s *Source) settings() string { return fmt.Sprint(s.Mode, " ", s.Context) }
 
 // Leader names a partition and its leader.
 type Leader struct{ Partition, Broker, Epoch int32 }

@@ -197,11 +197,9 @@ func (k *Keeper) retain(ctx context.Context, h *plan.Head, p plan.Policy) error 
 			break
 		}
 	}
-	if len(r.Manifests) > 0 { // The journal does not fence a broker with old settings. Now the time and the files are fixed.
-		if retention, err := k.ConfirmRetention(ctx, h); err != nil {
-			return blamef(CauseJournal, "no rows expire, because this broker cannot confirm their retention with the controller: %w", err)
-		} else if retention != p.Retention {
-			return blamef(CauseJournal, "no rows expire, because this broker had an old value of their retention")
+	if len(r.Manifests) > 0 { // Only now, because the time and the files are fixed.
+		if err := k.confirm(ctx, h.Topic, func(s *Source) bool { return s.RetentionOf(h) == p.Retention }); err != nil {
+			return err
 		}
 	}
 	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Retain(r, now, p, m) })
