@@ -23,7 +23,7 @@ const (
 )
 
 // The kinds of stored records.
-const specKind, topicKind, groupKind, aclsKind = "source", "topic", "group", "acls"
+const specKind, topicKind, groupKind, aclsKind, ownIDsKind = "source", "topic", "group", "acls", "own-ids"
 
 // runner coordinates the mirror of one source.
 type runner struct {
@@ -43,6 +43,7 @@ type runner struct {
 	topics    map[string]*plan.Topic
 	groups    *plan.Groups
 	acls      []client.ACL
+	ownIDs    []string // Those that this cluster has had. Each restore gives it another.
 
 	source      *client.Client // Nil after an error.
 	seen        map[string]plan.SourceTopic
@@ -87,6 +88,8 @@ func (r *runner) load(kind, name string, value []byte) error {
 		return json.Unmarshal(value, &group)
 	case aclsKind:
 		return json.Unmarshal(value, &r.acls)
+	case ownIDsKind:
+		return json.Unmarshal(value, &r.ownIDs)
 	}
 	return nil
 }

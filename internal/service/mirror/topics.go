@@ -34,6 +34,12 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	if err := r.noteMirrors(w); err != nil { // Before a deleted one is made again.
 		return err
 	}
+	if id := r.node.ClusterID(); !slices.Contains(r.ownIDs, id) {
+		r.ownIDs = append(r.ownIDs, id)
+		if err := r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs}); err != nil {
+			return err
+		}
+	}
 	w.Echoes = nil // The source may have promoted one.
 	missing, taken := w.Unmirrored()
 	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
@@ -100,7 +106,7 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	for _, name := range topics {
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
 		isHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source still has the original.
-		if delete(r.echoes, name); link.Cluster == r.node.ClusterID() && !isHandedOver {
+		if delete(r.echoes, name); (link.Cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, link.Cluster)) && !isHandedOver {
 			r.echoes[name] = true
 		}
 		if settings, answered := found[name]; answered {

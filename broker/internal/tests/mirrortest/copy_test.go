@@ -531,24 +531,30 @@ func TestTrap20TieringAndRestore(t *testing.T) {
 		b.kill()
 		end(true)
 		a.produce("t", "k=later")
-		var preview strings.Builder
-		for i, n := range b.nodes {
-			n.disk = vfs.NewMemFS()
-			n.FS = n.disk
-			o := restore.Options{Node: n.Config, TakeOver: true}
-			if i == 0 {
-				_ = restore.Node(w.ctx(), o, &preview)
-			}
-			_, after, _ := strings.Cut(preview.String(), "--cut ")
-			o.Cut, o.Apply = strings.Fields(after + " ?")[0], true
-			w.must(restore.Node(w.ctx(), o, new(strings.Builder)))
-		}
-		b.cl = nil
+		b.restore()
 		b.start().awaitSame(a, "t")
 		b.expectVerified("a")
 		b.awaitOffset("g", "t", 3)
 		b.do(mirrorstate.Promote, "a")
 	})
+}
+
+// restore gives the nodes, which must be down, new disks with the newest cut of their backup.
+func (c *cluster) restore() {
+	c.t.Helper()
+	var preview strings.Builder
+	for i, n := range c.nodes {
+		n.disk = vfs.NewMemFS()
+		n.FS = n.disk
+		o := restore.Options{Node: n.Config, TakeOver: true}
+		if i == 0 {
+			_ = restore.Node(c.ctx(), o, &preview)
+		}
+		_, after, _ := strings.Cut(preview.String(), "--cut ")
+		o.Cut, o.Apply = strings.Fields(after + " ?")[0], true
+		c.must(restore.Node(c.ctx(), o, new(strings.Builder)))
+	}
+	c.cl = nil
 }
 
 func TestTrap22UnknownControlBatch(t *testing.T) {

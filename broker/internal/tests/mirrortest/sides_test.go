@@ -147,3 +147,20 @@ func TestMoveInTwoSteps(t *testing.T) {
 		})
 	}
 }
+
+func TestRestoredClusterKnowsItsOwnTopics(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000")
+		b.createTopic("own", 1)
+		a.mirror("b").awaitSame(b, "own")
+		b.mirror("a").deleteTopic("own")
+		sleep(10 * time.Second)
+		b.kill()
+		b.restore()
+		b.start()
+		a.createTopic("t", 1)
+		if b.awaitSame(a, "t"); b.has(client.TopicPartition{Topic: "own"}) {
+			t.Error("the deleted topic is back")
+		}
+	})
+}
