@@ -129,6 +129,11 @@ func (c *command) recopy(ctx context.Context) error {
 	if _, err := c.readSource(ctx); err != nil {
 		return err
 	}
+	if c.rounds.Newest == nil { // Only a round shows which mirrors lack records.
+		if _, err := c.look(ctx, false); err != nil {
+			return err
+		}
+	}
 	w := c.world()
 	topics, err := selectMirrors(w, c.Topics)
 	if err != nil {
@@ -171,7 +176,8 @@ func (c *command) recopy(ctx context.Context) error {
 		return err
 	}
 	spec := c.spec
-	spec.IsRecopying = true
+	spec.IsRecopying, spec.Lacking = true, "" // The next round finds what still lacks.
+	delete(c.problems, "records")
 	if err := c.storeSpec(spec); err != nil {
 		return err
 	}

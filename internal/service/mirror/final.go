@@ -80,14 +80,15 @@ func (c *command) checkEarlierPromotions(ctx context.Context) error {
 	if len(promoted) == 0 {
 		return nil
 	}
-	if err := c.watch(ctx, promoted); err != nil {
+	unknown, err := c.watch(ctx, promoted)
+	if err != nil {
 		return err
 	}
 	lacking := slices.DeleteFunc(promoted, func(name string) bool {
-		return c.echoes[name] || len(c.topics[name].Promotion.Beyond) == 0 && w.Local[name].Partitions > 0
+		return c.echoes[name] || len(c.topics[name].Promotion.Beyond) == 0 && w.Local[name].Partitions > 0 && !slices.Contains(unknown, name)
 	})
 	if len(lacking) > 0 {
-		return fmt.Errorf("%s were promoted earlier, and lack records that the source has; delete them here and run moldau mirror start again, "+
+		return fmt.Errorf("%s were promoted earlier, and may lack records that the source has; delete them here and run moldau mirror start again, "+
 			"or name the topics to promote, or add --loose", plan.Abridge(lacking))
 	}
 	return nil
@@ -102,8 +103,7 @@ func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
 	}
 	if strayed := c.rounds.Newest.Strayed; len(strayed) > 0 {
-		return refusePromotion("these groups have gone on at the source in topics that were promoted earlier: %s; "+
-			"give them those offsets here with moldau groups reset-offsets, or add --loose", plan.Abridge(strayed))
+		return refusePromotion("%s, or add --loose", describeStrayed(strayed))
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
 		return refusePromotion("%w; wait until it is compacted, raise the setting at the source, or add --loose", err)

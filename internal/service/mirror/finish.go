@@ -72,9 +72,22 @@ func (r *runner) finish(ctx context.Context) error {
 		// The oldest round may wait for something that has been mended since.
 		r.heldBy = cmp.Or(r.rounds.Newest.HeldBy(reports, nil), "the source has deleted records before they were copied")
 	}
-	r.setProblem("records", r.checkNothingLacks(w, reports, nil))
+	err = errors.Join(err, r.noteLacking(w, reports))
 	r.sendHints(ctx, w, reports)
 	return err
+}
+
+// noteLacking changes nothing while there is no round to compare with.
+func (r *runner) noteLacking(w plan.World, reports plan.Reports) error {
+	if r.rounds.Newest == nil {
+		return nil
+	}
+	r.setProblem("records", r.checkNothingLacks(w, reports, nil))
+	if spec := r.spec; spec.Lacking != r.problems["records"] {
+		spec.Lacking = r.problems["records"]
+		return r.storeSpec(spec)
+	}
+	return nil
 }
 
 // checkNothingLacks returns an error for the result of plan.Round.Lacking.

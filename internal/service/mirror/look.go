@@ -34,7 +34,7 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 		r.disconnect()
 		return nil
 	}
-	if err := r.watch(ctx, watched); err != nil { // The source of a promoted topic may well be gone.
+	if _, err := r.watch(ctx, watched); err != nil { // The source of a promoted topic may well be gone.
 		r.disconnect()
 	}
 	return nil
@@ -223,19 +223,23 @@ func (r *runner) watchedTopics() (names []string) {
 	return names
 }
 
-// watch looks for records that the source has after the end of a promoted topic's copy.
-func (r *runner) watch(ctx context.Context, topics []string) error {
+// watch looks for records that the source has after the end of a promoted topic's copy. unknown has the topics in which
+// the source does not tell all ends.
+func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, _ error) {
 	m, err := r.readSource(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := r.refreshSettings(ctx, topics); err != nil { // After the way back, the source has our own records.
-		return err
+		return nil, err
 	}
 	w := r.world()
 	var found []string
 	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
-		if !w.IsMirror(name) && !w.Echoes[name] && !slices.Contains(ends, mirrorstate.Unknown) && r.topics[name].Promotion.Watch(ends) {
+		if slices.Contains(ends, mirrorstate.Unknown) {
+			unknown = append(unknown, name)
+		}
+		if !w.IsMirror(name) && !w.Echoes[name] && r.topics[name].Promotion.Watch(ends) {
 			found = append(found, name)
 		}
 	}
@@ -243,5 +247,5 @@ func (r *runner) watch(ctx context.Context, topics []string) error {
 		r.log.Error("the source has records that promoted topics lack; moldau mirror status tells the offsets",
 			slog.String("topics", plan.Abridge(found)), runbook.MirrorStopped.Attr())
 	}
-	return errors.Join(ctx.Err(), r.storeTopics(found))
+	return unknown, errors.Join(ctx.Err(), r.storeTopics(found))
 }

@@ -48,7 +48,7 @@ func (c *command) promote(ctx context.Context) error {
 	}
 	if spec := c.spec; err == nil && isWhole && !spec.Ended {
 		if c.change("end", "mirror", c.name, "new topics of the source are no longer copied"); c.Apply {
-			spec.Ended, spec.Paused, c.heldBy = true, false, ""
+			spec.Ended, spec.Paused, spec.Lacking, c.heldBy = true, false, "", ""
 			clear(c.problems)
 			err = c.storeSpec(spec)
 		}
@@ -295,6 +295,12 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	if err := c.checkSizes(ctx, topics); err != nil {
 		c.note("WARNING: %v; raise the setting right after the promotion", err)
 	}
+	if c.problems["records"] != "" {
+		c.note("WARNING: the source has the only copy of some older records; if it returns, save all its records of those topics before the way back deletes them")
+	}
+	if newest := c.rounds.Newest; newest != nil && len(newest.Strayed) > 0 {
+		c.note("WARNING: %s", describeStrayed(newest.Strayed))
+	}
 	if slices.Contains(topics, client.DefaultRegistryTopic) {
 		c.note("WARNING: copied records may name a schema that was not copied, whose id the registry would give out again; import such schemas with their ids first")
 	}
@@ -302,7 +308,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, stale, damaged, skipping, kept []string
+	var alive, leaderless, stale, damaged, skipping, kept []string
 	for _, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
 		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
@@ -310,6 +316,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged || w.HasStopped(p.Topic, p.Index) {
 			stale = append(stale, at.String())
+		}
+		if p.Reason == mirrorstate.NoLeader {
+			leaderless = append(leaderless, at.String())
 		}
 		if p.HasHole || w.LostEnd(p) > max(p.Start, 0) {
 			damaged = append(damaged, at.String())
@@ -321,14 +330,15 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 	}
 	for text, partitions := range map[string][]string{
-		"WARNING: the source still answers for %s; what its producers write from now on is not copied":            alive,
-		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":          w.Unverified(topics),
-		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":             c.groups.Disputed(topics),
-		"WARNING: %s have lost records to damage":                                                                 damaged,
-		"WARNING: %s had stopped as stale or diverged before":                                                     stale,
-		"WARNING: groups skip records of %s, which were deleted before they have read them here":                  skipping,
-		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them": kept,
-		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets":               ahead,
+		"WARNING: the source still answers for %s; what its producers write from now on is not copied":             alive,
+		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":           w.Unverified(topics),
+		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":              c.groups.Disputed(topics),
+		"WARNING: %s have lost records to damage":                                                                  damaged,
+		"WARNING: %s have no leader, so the end of their copy is unknown; on the way back, save all their records": leaderless,
+		"WARNING: %s had stopped as stale or diverged before":                                                      stale,
+		"WARNING: groups skip records of %s, which were deleted before they have read them here":                   skipping,
+		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":  kept,
+		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets":                ahead,
 	} {
 		if len(partitions) > 0 {
 			c.note(text, plan.Abridge(partitions))
@@ -347,7 +357,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Reports, topics []string) error {
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
-		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, SourceID: w.Local[name].Link.Topic}
+		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, Cluster: w.Local[name].Link.Cluster, SourceID: w.Local[name].Link.Topic}
 		for i := range w.Local[name].Partitions {
 			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
 			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)

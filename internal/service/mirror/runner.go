@@ -78,7 +78,11 @@ func (r *runner) load(kind, name string, value []byte) error {
 	switch kind {
 	case specKind:
 		r.isStarted = true
-		return json.Unmarshal(value, &r.spec)
+		err := json.Unmarshal(value, &r.spec)
+		if r.spec.Lacking != "" {
+			r.problems["records"] = r.spec.Lacking
+		}
+		return err
 	case topicKind:
 		r.topics[name] = new(plan.Topic)
 		return json.Unmarshal(value, r.topics[name])

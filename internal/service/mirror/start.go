@@ -44,6 +44,13 @@ func (c *command) start(ctx context.Context) error {
 		c.note("%v", err)
 	}
 	if c.Existing { // A restored source has another id.
+		existing = slices.DeleteFunc(existing, func(name string) bool {
+			isOwn := c.topics[name].IsPromoted() && c.topics[name].Promotion.Cluster != m.cluster
+			if isOwn {
+				c.note("%s stays as it is, because it was promoted before the source got another id; to copy it again, delete it here, and repeat this command", name)
+			}
+			return isOwn
+		})
 		handedOver := c.world().HandedOver(w.Mirrors())
 		existing = append(existing, slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 			return w.Local[name].Link.Cluster == m.cluster && !slices.Contains(handedOver, name) || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0

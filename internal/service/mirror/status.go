@@ -67,6 +67,9 @@ func (r *runner) publish() {
 	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
 		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
 	}
+	if newest := r.rounds.Newest; newest != nil && len(newest.Strayed) > 0 && len(w.Mirrors()) > 0 {
+		s.Notes = append(s.Notes, describeStrayed(newest.Strayed))
+	}
 	if disputed := r.groups.Disputed(nil); len(disputed) > 0 {
 		s.Notes = append(s.Notes, describeDisputed(disputed))
 	}
@@ -84,6 +87,11 @@ const refusalsForProblem = 3
 
 func describeBehind(groups []string) string {
 	return "these groups have members in this cluster, so they cannot get their newer offsets of the source: " + plan.Abridge(groups) + "; stop those members for one round"
+}
+
+func describeStrayed(groups []string) string {
+	return "these groups have gone on at the source in topics that belong to this cluster: " + plan.Abridge(groups) +
+		"; such offsets are not copied, so set them with moldau groups reset-offsets before the groups move here"
 }
 
 func describeHandedOver(topics []string) string {

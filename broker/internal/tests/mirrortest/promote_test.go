@@ -299,6 +299,12 @@ func TestMirrorThatBeginsLaterIsNotPromoted(t *testing.T) {
 		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
 		w.must(err)
 		b.awaitText("a", "t-0 begins at offset 2 here, and at 0 at the source")
+		w.setCut(true)
+		b.kill()
+		if preview, err := b.start().cl.Mirror(w.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", SourceIsLost: true}); !strings.Contains(fmt.Sprint(preview.Notes), "begins at offset 2") {
+			t.Errorf("after a disaster the notes are %q, %v", preview.Notes, err)
+		}
+		w.setCut(false)
 		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"}, "begins at offset 2")
 		w.must(a.tryProduce("t", 0, "3"))
 		b.do(mirrorstate.Recopy, "a")
@@ -459,4 +465,40 @@ func TestEmptiedAnchorProvesNothing(t *testing.T) {
 		w.must(err)
 		b.awaitReason("a", "t", mirrorstate.Diverged, "nothing shows")
 	})
+}
+
+func TestUnknownEndsAreNoProof(t *testing.T) {
+	for _, side := range []string{"here", "at the source"} {
+		t.Run(side, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a, b := w.start("a", 3), w.start("b", 3)
+				c := map[string]*cluster{"here": b, "at the source": a}[side]
+				for _, n := range c.nodes {
+					n.Settings["default.replication.factor"], n.Settings["min.insync.replicas"] = "1", "1"
+				}
+				c.stop()
+				c.start()
+				a.createTopic("t", 1)
+				b.choose("a", mirrorstate.Choice{Topics: ".*"})
+				b.awaitSame(a, "t")
+				leader := c.leader("t")
+				if c == b {
+					c.stop(leader)
+					sleep(5 * time.Second)
+				}
+				reply, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"t"}, SourceIsLost: true})
+				if err != nil || c == b && !strings.Contains(fmt.Sprint(reply.Notes), "t-0 have no leader") {
+					t.Errorf("the notes are %q, %v", reply.Notes, err)
+				}
+				b.start()
+				w.setCut(true)
+				if a.produce("t", "k=0"); c == a {
+					c.stop(leader)
+				}
+				w.setCut(false)
+				sleep(15 * time.Second)
+				b.expectRefusal(promoteA, "t were promoted earlier")
+			})
+		})
+	}
 }

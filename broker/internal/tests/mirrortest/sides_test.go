@@ -139,7 +139,7 @@ func TestMoveInTwoSteps(t *testing.T) {
 				a.produce("out", "k=1")
 				a.commit("g", "t", 2)
 				rest := mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: reverse}
-				b.expectRefusal(rest, "have gone on at the source in topics that were promoted earlier: g")
+				b.expectRefusal(rest, "have gone on at the source in topics that belong to this cluster: g")
 				b.commit("g", "t", 2)
 				_, err = b.try(rest)
 				b.must(err)
@@ -162,5 +162,37 @@ func TestRestoredClusterKnowsItsOwnTopics(t *testing.T) {
 		if b.awaitSame(a, "t"); b.has(client.TopicPartition{Topic: "own"}) {
 			t.Error("the deleted topic is back")
 		}
+	})
+}
+
+func TestGroupThatReadsAMirrorOfThisCluster(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.createTopic("in", 1)
+		b.produce("in", "k=0")
+		a.mirror("b").awaitSame(b, "in")
+		a.commit("g", "in", 1)
+		b.expectRefusal(reverseA, "in topics that belong to this cluster: g")
+	})
+}
+
+func TestRestoreOfTheSourceLeavesPromotedTopicsAlone(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000")
+		a.createTopic("t", 1)
+		a.createTopic("moved", 1)
+		b := w.start("b", 1).mirror("a")
+		b.do(mirrorstate.Promote, "a", "moved")
+		sleep(10 * time.Second)
+		a.kill()
+		a.restore()
+		a.start()
+		for range 2 {
+			w.await(func() error {
+				_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+				return err
+			})
+		}
+		b.awaitNoLag("a")
+		w.must(b.tryProduce("moved", 0, "x"))
 	})
 }

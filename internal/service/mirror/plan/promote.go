@@ -20,6 +20,8 @@ type Promotion struct {
 	Ends []int64   `json:"ends"` // Where the copy ends, by partition, or mirrorstate.Unknown.
 	// Stable has the last stable offsets. The promotion aborts transactions after them, which the source may have committed.
 	Stable []int64 `json:"stable,omitempty"`
+	// Cluster is the id that the source had.
+	Cluster string `json:"cluster,omitempty"`
 	// SourceID is the id of the source's topic, or empty.
 	SourceID string `json:"source_id,omitempty"`
 	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done.
@@ -34,10 +36,11 @@ func (p *Promotion) IsWatched(now time.Time) bool {
 	return p != nil && p.Reverse == "" && now.Sub(p.At) < WatchTime
 }
 
-// Watch takes the source's ends, and reports whether another partition has records that were not copied.
+// Watch takes the source's ends, and reports whether another partition has records that were not copied. If the end of the
+// copy is unknown, each record may be one.
 func (p *Promotion) Watch(ends []int64) (news bool) {
 	for i, end := range ends {
-		if (i >= len(p.Ends) && end > 0 || i < len(p.Ends) && p.Ends[i] >= 0 && end > p.Ends[i]) && !slices.Contains(p.Beyond, int32(i)) {
+		if (i >= len(p.Ends) && end > 0 || i < len(p.Ends) && end > max(p.Ends[i], 0)) && !slices.Contains(p.Beyond, int32(i)) {
 			p.Beyond, news = append(p.Beyond, int32(i)), true
 		}
 	}
@@ -151,13 +154,13 @@ func (r *Round) IsOlder(topic string, epochs []int32) bool {
 	return false
 }
 
-// Strayed lists the groups that are further at the source than here in a promoted topic, sorted. No round copies such an
+// Strayed lists the groups that are further at the source than here in a promoted topic or an echo, sorted. No round copies such an
 // offset. A pipeline has to go on at the source for as long as its output is there.
 func (w World) Strayed(source, local Offsets) (groups []string) {
 	for group, offsets := range source {
 		for p, there := range offsets {
 			here, has := local[group][p]
-			if w.Topics[p.Topic].IsPromoted() && !w.IsMirror(p.Topic) && p.Partition < w.Local[p.Topic].Partitions && (!has || here.At < there.At) {
+			if (w.Topics[p.Topic].IsPromoted() || w.Echoes[p.Topic]) && !w.IsMirror(p.Topic) && p.Partition < w.Local[p.Topic].Partitions && (!has || here.At < there.At) {
 				groups = append(groups, group)
 				break
 			}

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,6 +22,8 @@ type Round struct {
 	Strayed  []string        // See World.Strayed.
 	// Incomplete says which groups could not be read, if any. The others do not depend on them.
 	Incomplete error
+
+	oldLeadersSince time.Time // The first of the rounds in a row in which the source has named an old leader, or zero.
 }
 
 // RoundTopic is a topic that is mirrored, or should be. The lists have an offset for each partition, or mirrorstate.Unknown.
@@ -155,15 +158,21 @@ func (r *Rounds) Add(round *Round) {
 	r.pending = slices.Delete(r.pending, drop, drop+1)
 }
 
+// maxOldLeaders is how long all answers must have a lower leader epoch until it counts. The source was then rolled back.
+const maxOldLeaders = 2 * time.Minute
+
 // dropMarksOfOldLeaders is for a broker that is cut off from its cluster, and still answers as the leader. last may be nil.
 func (r *Round) dropMarksOfOldLeaders(last *Round) {
+	if last == nil || !last.oldLeadersSince.IsZero() && r.Began.Sub(last.oldLeadersSince) > maxOldLeaders {
+		return
+	}
 	for name, t := range r.Topics {
-		if last == nil || last.Topics[name].SinceMs != t.SinceMs {
+		if last.Topics[name].SinceMs != t.SinceMs {
 			continue
 		}
 		for i, known := range last.Topics[name].Epochs {
 			if i < len(t.Epochs) && t.Epochs[i] >= 0 && t.Epochs[i] < known {
-				t.Marks[i], t.Epochs[i] = mirrorstate.Unknown, known
+				t.Marks[i], t.Epochs[i], r.oldLeadersSince = mirrorstate.Unknown, known, cmp.Or(last.oldLeadersSince, r.Began)
 			}
 		}
 	}

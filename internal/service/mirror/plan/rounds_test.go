@@ -22,12 +22,13 @@ func TestRoundsOfAnotherHistoryDoNotEnd(t *testing.T) {
 		"the same leader":                       {[]look{{10, 1}, {20, 1}, {30, 1}}, 1, 2},
 		"a new leader":                          {[]look{{10, 1}, {30, 2}}, 2, 0},
 		"an old leader still answers":           {[]look{{30, 2}, {10, 1}, {10, 1}}, 1, 0},
+		"its disk was rolled back":              {[]look{{30, 2}, {10, 1}, {10, 1}, {10, 1}, {10, 1}}, 1, 5},
 		"a source without epochs has lost some": {[]look{{20, -1}, {15, -1}, {30, -1}}, -1, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var rounds Rounds
 			for i, l := range c.looks {
-				rounds.Add(&Round{Number: i + 1, Topics: map[string]RoundTopic{"t": {Marks: []int64{l.mark}, Epochs: []int32{l.epoch}}}})
+				rounds.Add(&Round{Number: i + 1, Began: time.Unix(int64(60*i), 0), Topics: map[string]RoundTopic{"t": {Marks: []int64{l.mark}, Epochs: []int32{l.epoch}}}})
 			}
 			reports := Reports{AskedAt: time.Unix(1, 0), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}
 			reports.Add(mirrorstate.Partition{Key: mirrorstate.Key{Topic: "t"}, End: 20, Committed: 20, Stable: 20, SourceEpoch: c.epoch})

@@ -20,6 +20,8 @@ type Spec struct {
 	Paused    bool      `json:"paused,omitempty"`
 	Ended     bool      `json:"ended,omitempty"`
 	LastRound time.Time `json:"last_round,omitzero"`
+	// Lacking says which records of the source were missing at the last look. After a disaster nobody can find that out again.
+	Lacking string `json:"lacking,omitempty"`
 	// IsRecopying is true from a recopy, the deletion of a mirror, or a wider choice, up to the end of the next round.
 	IsRecopying bool `json:"is_recopying,omitempty"`
 }
@@ -105,7 +107,7 @@ func (w World) Unmirrored() (missing, taken []string) {
 // wasPromoted reports whether this very topic of the source was promoted. It must not come back if it is deleted here.
 func (w World) wasPromoted(name string) bool {
 	t, id := w.Topics[name], w.Source[name].ID
-	return t.IsPromoted() && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id)
+	return t.IsPromoted() && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id || t.Promotion.Cluster != w.Spec.Cluster)
 }
 
 // Grown returns the mirrors whose source has more partitions.
