@@ -198,6 +198,14 @@ func (m MirrorLog) ReplicasStart() int64 {
 	return start
 }
 
+// CheckNoOwnTxn returns an error while a producer of this cluster has an open transaction from before the mirror.
+func (m MirrorLog) CheckNoOwnTxn() error {
+	if p := m.Partition; p.LastStableOffset() < p.LogEndOffset() && len(p.openTxns()) > 0 {
+		return errOwnTxnOpen
+	}
+	return nil
+}
+
 // HasHole reports whether damage has taken records that no replica has brought back so far.
 func (m MirrorLog) HasHole() bool { return m.Partition.checkNoDamage() != nil }
 

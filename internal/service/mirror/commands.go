@@ -141,16 +141,18 @@ func (c *command) recopy(ctx context.Context) error {
 	}
 	reports, chosen := c.askLeaders(ctx, nil, false), []string{}
 	for _, name := range topics {
-		var offsets int64
+		offsets, hasOwnTxn := int64(0), false
 		t, isStopped := w.Local[name], c.checkNothingLacks(w, reports, []string{name}) != nil
 		for i := range t.Partitions {
 			p := reports.Of(name, i, t.Link.SinceMs)
 			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Deleted || p.Reason == mirrorstate.OtherCluster
-			offsets += p.End - p.Start
+			offsets, hasOwnTxn = offsets+p.End-p.Start, hasOwnTxn || p.HasOwnTxn
 		}
 		switch exists := w.Source[name].Partitions > 0; {
 		case !exists && len(c.Topics) > 0:
 			return fmt.Errorf("the source does not have the topic %s, so this is its only copy; promote it with --source-is-lost, or delete it", name)
+		case hasOwnTxn && (isStopped || len(c.Topics) > 0):
+			return fmt.Errorf("%s has an open transaction of this cluster, at which a consumer stops; wait until it has ended, and then save the records after it", name)
 		case exists && (isStopped || len(c.Topics) > 0):
 			chosen = append(chosen, name)
 			c.change("replace", "topic", name, "its %d offsets and the offsets of its groups are deleted here, and it is copied again", offsets)

@@ -253,5 +253,11 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 		ReplicasStart: p.log.ReplicasStart(),
 	}
 	s.Describe(now, log, &r)
+	if err := p.log.CheckNoOwnTxn(); err != nil {
+		// An operator saves the records of a diverged partition, and a consumer would stop at the transaction.
+		if r.HasOwnTxn = true; r.Reason == mirrorstate.Diverged {
+			r.Reason, r.Detail = mirrorstate.Waiting, err.Error()
+		}
+	}
 	return r
 }

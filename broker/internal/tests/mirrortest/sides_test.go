@@ -196,3 +196,22 @@ func TestRestoreOfTheSourceLeavesPromotedTopicsAlone(t *testing.T) {
 		w.must(b.tryProduce("moved", 0, "x"))
 	})
 }
+
+// A consumer stops at the open transaction, so nobody can have saved the records after it.
+func TestWayBackWaitsForOwnTransactions(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.awaitSame(a, "t")
+		b.promoteAfterLoss("a")
+		end := a.begin("x", "t", "k=open")
+		a.produce("t", "k=stranded")
+		b.produce("t", "k=0 k=1 k=2")
+		_, err := a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true})
+		a.must(err)
+		sleep(5 * time.Second)
+		a.awaitReason("b", "t", mirrorstate.Waiting, "open transaction")
+		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "b", Topics: []string{"t"}}, "open transaction")
+		end(false)
+		a.awaitReason("b", "t", mirrorstate.Diverged, "")
+		a.awaitRecords("t", committed, "1:k=stranded")
+	})
+}
