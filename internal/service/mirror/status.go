@@ -44,6 +44,11 @@ func (r *runner) publish() {
 			}
 		}
 	}
+	for _, name := range w.Mirrors() { // A request to make it has arrived after the last promotion.
+		if r.spec.Ended && !w.Local[name].Link.Adopted && !r.topics[name].IsPromoted() {
+			unfinished = append(unfinished, name)
+		}
+	}
 	if len(unfinished) > 0 {
 		s.Problems = append(s.Problems, "the promotion of "+plan.Abridge(unfinished)+" was interrupted; run the same command again")
 	}

@@ -502,3 +502,18 @@ func TestUnknownEndsAreNoProof(t *testing.T) {
 		})
 	}
 }
+
+func TestMirrorThatIsMadeAfterThePromotionIsNamed(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.hold()
+		a.createTopic("late", 1)
+		sleep(3 * time.Second)
+		a.kill()
+		release := b.letNewRequestsPass()
+		b.promoteAfterLoss("a")
+		release()
+		b.awaitText("a", "the promotion of late was interrupted")
+		b.promoteAfterLoss("a")
+		b.produce("late", "k=0")
+	})
+}

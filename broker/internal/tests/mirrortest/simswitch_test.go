@@ -159,7 +159,10 @@ func (s *sim) loseSource() bool {
 
 	s.partitions = slices.DeleteFunc(s.partitions, func(p client.TopicPartition) bool { return !s.target.has(p) })
 	s.mayRepeat, s.maySkip = true, s.maySkip || s.mayBeAhead || s.mayHaveMissed
-	s.takeOver()
+	hasLateRequests := len(s.late) > 0
+	if s.takeOver(); hasLateRequests {
+		s.removeLateMirrors()
+	}
 	if s.oneIn(2) {
 		return false
 	}
@@ -178,6 +181,22 @@ func (s *sim) loseSource() bool {
 	s.histories, s.hasLost, s.hasEverLost, s.mayBeAhead = slices.Insert(s.histories, 0, stranded), true, true, true
 	s.settle()
 	return true
+}
+
+// removeLateMirrors is for a request to make a mirror that has arrived after the promotion. The status must name it, and it
+// must be empty, because its source is gone.
+func (s *sim) removeLateMirrors() {
+	sleep(2 * lingerTime)
+	for _, p := range s.source.status(s.target.name).Partitions {
+		if p.End > 0 {
+			s.violate("M3", "%s is still a mirror after the promotion", p.Topic)
+		}
+		if p.Index == 0 {
+			s.note("a mirror is made after the promotion", p.Topic)
+			s.source.awaitText(s.target.name, "was interrupted")
+			s.source.deleteTopic(p.Topic)
+		}
+	}
 }
 
 // removeWhatOnlyTheOldSideHas deletes the topics of which the disaster has lost whole partitions.
