@@ -275,11 +275,12 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	if err != nil {
 		return newClientCreationException(noConsumer)
 	}
-	cl, err := c.e.newClientAndCheckLogin(ctx, seeds, c.settings, opts)
+	var unparsed client.UnparsedCounter
+	cl, err := c.e.newClientAndCheckLogin(ctx, seeds, c.settings, append(opts, unparsed.Options()...))
 	if err != nil {
 		return err
 	}
-	err = c.pollAndPrintRecords(ctx, cl)
+	err = c.pollAndPrintRecords(ctx, cl, &unparsed)
 	if c.acknowledgement != 0 {
 		cl.MarkAcks(kgo.AckRelease) // Release the records that were not printed.
 	} else if c.group != "" && !strings.EqualFold(c.settings["enable.auto.commit"], "false") {
@@ -296,7 +297,7 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	return err
 }
 
-func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.Client) error {
+func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, unparsed *client.UnparsedCounter) error {
 	last := time.Now()
 	for c.max < 0 || c.count < c.max {
 		wait, cancel := ctx, context.CancelFunc(func() {})
@@ -331,6 +332,9 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 		if err := c.out.Flush(); err != nil {
 			fmt.Fprintln(c.e.Err, "Unable to write to standard out, closing consumer.")
 			return nil
+		}
+		if err := unparsed.Check(); err != nil {
+			c.e.printLogLine("ERROR", c.logger, err.Error())
 		}
 		ending := firstFatalFetchError(fetches)
 		if ending == nil && fetches.NumRecords() == 0 && time.Since(last) >= c.timeout {
