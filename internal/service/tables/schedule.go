@@ -192,6 +192,7 @@ func (s *service) startDueJobs() {
 
 func (s *service) policyLocked(h *plan.Head, reach time.Duration) plan.Policy {
 	p := plan.Policy{Generation: s.node.Generation, Retention: -1, BackupReach: reach.Milliseconds()}
+	p.KeepsFiles = !s.isAlone() && s.keeper.CheckAdoption(h) == nil
 	if f := s.mu.feeds[h.Topic]; f != nil {
 		p.Retention = f.topic.RetentionOf(h)
 	}
@@ -225,6 +226,8 @@ func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 	})
 	if stop := s.checkAdoption(h); stop != nil {
 		lag.HasWork, err = false, stop
+	} else if s.twins.hasTwin.Load() {
+		lag.HasWork, err = false, errTwin
 	} else if h != nil && h.Diverged != nil {
 		lag.HasWork, err = false, keeper.ExplainDivergence(t.Topic)
 	}

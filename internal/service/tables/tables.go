@@ -77,11 +77,12 @@ type service struct {
 		checkedAt time.Time
 	}
 	isReplaced atomic.Bool
+	twins      twinWatch
 	// oldestCut is in Unix milliseconds. It is 0 until the store of the backup has answered, so nothing is deleted.
 	oldestCut atomic.Int64
 	// undone is the newest later generation that was undone, or 0.
 	undone atomic.Int32
-	// foreignHints rises whenever another generation may have left its version-hint.text.
+	// foreignHints rises whenever another generation or a twin may have left its version-hint.text.
 	foreignHints atomic.Int32
 }
 
@@ -112,7 +113,7 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	s.journal = newHeadJournal(s.life, node.RegistryAccess)
 	s.keeper = &keeper.Keeper{
 		Store: node.Store, Place: node.Place, Generation: node.Generation, Backup: node.Backup, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
-		FetchSchema: s.schemas.fetch, MayDelete: node.CheckGeneration, Confirm: s.confirm,
+		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, Confirm: s.confirm,
 		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run,
 		NewFile: func() (keeper.File, error) { return node.NewFile() },
 		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,
@@ -124,6 +125,9 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	}
 	s.journal.follower.Start()
 	s.running.Go(s.schedule)
+	if !node.IsDrill {
+		s.running.Go(s.watchForTwin)
+	}
 	if node.OldestCut != nil {
 		s.running.Go(s.watchBackup)
 	}
@@ -147,6 +151,9 @@ var errDrill = errors.New("this cluster was restored with --read-only, and chang
 func (s *service) checkMayWrite(ctx context.Context) error {
 	if s.node.IsDrill {
 		return keeper.Blame(keeper.CauseRestore, errDrill)
+	}
+	if s.twins.hasTwin.Load() {
+		return errTwin
 	}
 	g := &s.generation
 	if g.TryLock() { // An outage of the backup's store must not stop the tables.

@@ -38,6 +38,8 @@ type Policy struct {
 	Retention int64
 	// BackupReach is how far back a restore can go; 0 without a backup.
 	BackupReach int64
+	// KeepsFiles means that no file may be deleted for now.
+	KeepsFiles bool
 }
 
 // A Chore is one step of upkeep.
@@ -59,7 +61,7 @@ const (
 // Due returns the next chores of a table, the most urgent first. The caller does the first that it can.
 func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
 	if h.Dropped != nil {
-		if c := h.Dropped.chore(now, p, r); c != NoChore {
+		if c := h.Dropped.chore(now, p, r); c != NoChore && !p.KeepsFiles {
 			return []Chore{c}
 		}
 		return nil
@@ -73,7 +75,7 @@ func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
 		}
 	}
 	_, isRipe := h.RipeMark(now, p, r)
-	add(SweepChore, isRipe)
+	add(SweepChore, isRipe && !p.KeepsFiles)
 	// A head has few marks, however long the backup reaches.
 	add(MarkChore, h.MarkedSerial != h.Serial && now >= h.MarkedAt+max(r.Grace, p.BackupReach/8))
 	add(RetainChore, p.Retention >= 0 && h.Totals.Files > 0 && h.FirstToGo < now-p.Retention && now >= h.RetainedAt+min(r.Grace, p.window()))

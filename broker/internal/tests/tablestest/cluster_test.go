@@ -48,17 +48,39 @@ type cluster struct {
 	*testcluster.Cluster
 	reader
 
-	t     *testing.T
-	lake  *objectstore.Mem // Has the faults. The reader has none.
-	log   *logBuffer
-	admin *client.Client
-	web   *memnet.Network // Of the catalog.
+	t       *testing.T
+	lake    *objectstore.Mem // Has the faults. The reader has none.
+	writers *objectstore.Mem // See splitStore.
+	log     *logBuffer
+	admin   *client.Client
+	web     *memnet.Network // Of the catalog.
 	// isStale lets the services see no newer metadata than lastSeen, unless they ask the controller.
 	isStale  atomic.Bool
 	lastSeen atomic.Pointer[broker.Metadata]
 	// intercept, if set, sees each Kafka request of a node's service.
 	intercept atomic.Pointer[func(node int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error)]
 }
+
+// splitStore keeps the brokers' signs of life apart, so that the faults and the counts of the lake are about tables.
+type splitStore struct{ lake, writers *objectstore.Mem }
+
+func (s splitStore) of(key string) objectstore.Store {
+	return map[bool]objectstore.Store{false: s.lake, true: s.writers}[strings.HasPrefix(key, "_writers/")]
+}
+
+func (s splitStore) Put(ctx context.Context, key string, body io.ReaderAt, size int64) error {
+	return s.of(key).Put(ctx, key, body, size)
+}
+
+func (s splitStore) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+	return s.lake.Get(ctx, key, offset, length)
+}
+
+func (s splitStore) List(ctx context.Context, prefix, after string, limit int) ([]objectstore.Object, error) {
+	return s.of(prefix).List(ctx, prefix, after, limit)
+}
+
+func (s splitStore) Delete(ctx context.Context, key string) error { return s.of(key).Delete(ctx, key) }
 
 type logBuffer struct {
 	mu   sync.Mutex
@@ -95,7 +117,7 @@ func run(t *testing.T, nodes int, settings string, play func(*cluster)) {
 func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, lake: objectstore.NewMem(), log: new(logBuffer), web: memnet.New()}
+		c := &cluster{t: t, lake: objectstore.NewMem(), writers: objectstore.NewMem(), log: new(logBuffer), web: memnet.New()}
 		c.store = c.lake.With(nil)
 		cfg.MemoryNetwork, cfg.ShareAdmin, cfg.ReportDefect, cfg.Logger = true, true, t.Errorf, slog.New(slog.NewTextHandler(c.log, nil))
 		for name, value := range parse("moldau.tables.url=" + place + " moldau.admin.listener=127.0.0.1:9644 auto.leader.rebalance.enable=false") {
@@ -115,7 +137,7 @@ func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 				}
 				return *c.lastSeen.Load()
 			}
-			node.Store, node.Request = c.lake, func(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
+			node.Store, node.Request = splitStore{c.lake, c.writers}, func(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
 				if f := c.intercept.Load(); f != nil {
 					return (*f)(node.NodeID, req, func() (kmsg.Response, error) { return send(context.WithoutCancel(ctx), to, req) })
 				}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -250,4 +251,35 @@ func TestClusterWithoutABackupStoreAdoptsNothing(t *testing.T) {
 	if (&keeper.Keeper{Generation: 1}).CheckAdoption(new(plan.Head)) == nil {
 		t.Error("it adopts the table")
 	}
+}
+
+// The original is idle. The copy drops the table as soon as it runs.
+func TestACopyOfTheDisksDeletesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, disk, copied := objectstore.NewMem(), t.TempDir(), t.TempDir()
+		start := func(dir string) *backedUp {
+			n := newBackedUp(t, lake, nil)
+			n.config.FS, n.config.Harness = vfs.OS, broker.Harness{}
+			n.config.Settings = parse("listeners=PLAINTEXT://n:9092 moldau.tables.url=" + place + " log.dirs=" + dir)
+			n.start()
+			return n
+		}
+		original := start(disk)
+		_, err := original.admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"moldau.table": new("raw"), "moldau.table.interval.ms": new("1000")}, "t")
+		original.must(err)
+		original.fill(3)
+		synctest.Wait() // No file changes during the copy.
+		original.must(os.CopyFS(copied, os.DirFS(disk)))
+		h := original.head("t")
+
+		twin := start(copied)
+		twin.set("t", "moldau.table=off")
+		twin.ask(tablestate.Drop, h)
+		pass(10 * time.Minute)
+		original.wantRows("t", offsets(0, 0, 3))
+		original.awaitTrouble("t", "copy")
+		twin.stop()
+		original.fill(1)
+		original.wantRows("t", offsets(0, 0, 4))
+	})
 }

@@ -35,7 +35,7 @@ type Keeper struct {
 	Log        Log
 	// FetchSchema returns a schema, or an error that wraps serde.ErrNoSchema if there is none for certain.
 	FetchSchema func(ctx context.Context, id schemaid.ID, by Use) (*schema.Schema, error)
-	// MayDelete returns an error unless it is certain that no later generation of the cluster uses the tables.
+	// MayDelete returns an error unless it is certain that no later generation and no copy of the cluster uses the tables.
 	MayDelete func(context.Context) error
 	// Confirm returns a topic by settings that are not older than the call, or nil if it asks for no table. The journal
 	// does not fence a broker that is cut off from the controller.
@@ -154,7 +154,7 @@ const (
 	CauseDiverged Cause = "diverged"
 	CauseName     Cause = "name"    // Another table has the name.
 	CauseRestore  Cause = "restore" // The cluster is a drill, or was replaced by a restored one.
-	CauseCopy     Cause = "copy"    // The cluster was restored with another backup store, and the old one may be alive.
+	CauseCopy     Cause = "copy"    // The cluster was restored with another backup store, or its disks were copied, and the other one may be alive.
 	CauseSlow     Cause = "slow"    // Nothing has failed, but a job takes very long.
 )
 
