@@ -21,7 +21,7 @@ func (a *metadataImageApplier) noteFlushedTopics(d *controller.MetadataDelta) (c
 	note := func(r controller.ConfigResource) {
 		switch {
 		case r.Kind != controller.KindTopic, isInternalTopic(r.Name):
-		case r.Name == a.m.opt.SchemasTopic, config.IsJournalTopic(r.Name): // They use no coordinator.
+		case isJournal(r.Name, a.m.opt.SchemasTopic): // They use no coordinator.
 		case a.hasOwnFlushSetting(r.Name) && a.topicConfig(r.Name).commitRequiresFlush():
 			flushed[r.Name] = struct{}{}
 		default:
@@ -62,4 +62,12 @@ func (a *metadataImageApplier) updateInternalTopicConfigs() {
 			a.updatePartitionConfig(p)
 		}
 	}
+}
+
+// IsJournal reports whether a service of the broker keeps its state in the topic. Such a topic has flush.messages=1, although
+// no user has asked for that.
+func (p *Partition) IsJournal() bool { return isJournal(p.topic, p.opt.SchemasTopic) }
+
+func isJournal(topic, schemasTopic string) bool {
+	return topic == schemasTopic || config.IsJournalTopic(topic)
 }

@@ -65,6 +65,8 @@ type FetcherManager struct {
 type source struct {
 	leader int32
 	slowed bool
+	// journal is for the topics of services. A fetcher waits for the sync of their records, and producers must not.
+	journal bool
 }
 
 // NewFetcherManager returns a FetcherManager that has no broker addresses yet.
@@ -79,7 +81,7 @@ func NewFetcherManager(o FetcherOptions) *FetcherManager {
 // OnPartitionChanged tells the fetchers that p has a new leader, or that the parameters of its next
 // fetch have changed. It does not block, so the caller may hold the partition's lock.
 func (f *FetcherManager) OnPartitionChanged(p *replica.Partition) {
-	from := source{p.LeaderAndISR().Leader, p.IsSlowed()}
+	from := source{p.LeaderAndISR().Leader, p.IsSlowed(), p.IsJournal()}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	was := f.mu.at[p]
@@ -128,7 +130,7 @@ func (f *FetcherManager) removeLocked(p *replica.Partition, was *fetcher) {
 	delete(f.mu.at, p)
 	f.mu.load[was]--
 	// One connection to each leader stays, so that it is ready at the next election.
-	if have := f.mu.fetchers[was.source]; f.mu.load[was] == 0 && (was.slowed || len(have) > 1) {
+	if have := f.mu.fetchers[was.source]; f.mu.load[was] == 0 && (was.slowed || was.journal || len(have) > 1) {
 		was.stop()
 		delete(f.mu.load, was)
 		f.mu.fetchers[was.source] = slices.DeleteFunc(have, func(other *fetcher) bool { return other == was })

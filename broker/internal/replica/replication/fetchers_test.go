@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -68,6 +69,13 @@ func TestPartitionsAreSpreadOverFetchers(t *testing.T) {
 	want("when that replica leads", []int{2, 3})
 
 	f.SetFetchersPerLeader(1)
+	journal := [16]byte{3}
+	apply(&metadata.TopicRecord{Name: config.TablesTopic, TopicID: journal})
+	apply(&metadata.PartitionRecord{TopicID: journal, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([][16]byte, 2)})
+	want("with a journal, whose syncs must not delay the others", []int{1, 5})
+	apply(&metadata.RemoveTopicRecord{TopicID: journal})
+	want("without it", []int{5})
+
 	for p := range int32(maxFetcherPartitions - 5) {
 		commit(&metadata.PartitionRecord{TopicID: id, PartitionID: 6 + p, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: 2, Directories: make([][16]byte, 2)})
 	}
