@@ -276,7 +276,10 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 		return newClientCreationException(noConsumer)
 	}
 	var unparsed client.UnparsedCounter
-	cl, err := c.e.newClientAndCheckLogin(ctx, seeds, c.settings, append(opts, unparsed.Options()...))
+	if c.acknowledgement == 0 { // The share consumer of franz-go tells no hook what it has parsed.
+		opts = append(opts, unparsed.Options()...)
+	}
+	cl, err := c.e.newClientAndCheckLogin(ctx, seeds, c.settings, opts)
 	if err != nil {
 		return err
 	}
