@@ -32,7 +32,7 @@ func playTables(p *player) {
 	p.run(`echo garbage | moldau produce orders`)
 	p.wantOutput(p.follow("tables.md: Watch and check").runStep("status"),
 		`(?s)orders +orders +schema +running +3 +0 +1 .*flushed table kafka.orders: 4 rows.*4 rows in 2 files: 4 equal.*deleted table kafka.orders`)
-	p.run(`while find moldau-tables -type f | grep -q .; do sleep 0.1; done`)
+	p.run(`while find moldau-tables -type f -not -path "*/_writers/*" | grep -q .; do sleep 0.1; done`) // The sign of life belongs to the broker.
 }
 
 func playTableStopped(p *player) {
