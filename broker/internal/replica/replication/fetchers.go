@@ -165,13 +165,13 @@ func (f *FetcherManager) SetBrokerAddresses(endpoints map[int32]peer.Endpoint) {
 }
 
 // MinFetchRate returns the recent rate of the slowest fetcher, in fetches per second. It ignores
-// fetchers that are slowed or have no partitions, and returns 0 if no other fetcher remains.
+// fetchers that are slowed, copy only journals or have no partitions, and returns 0 if no other fetcher remains.
 func (f *FetcherManager) MinFetchRate(now time.Time) float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var rates []float64
 	for each, partitions := range f.mu.load {
-		if partitions > 0 && !each.slowed {
+		if partitions > 0 && !each.slowed && !each.journal {
 			rates = append(rates, each.answered.PerSecond(now))
 		}
 	}
