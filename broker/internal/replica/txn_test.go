@@ -2,7 +2,9 @@ package replica
 
 import (
 	"errors"
+	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
@@ -92,4 +94,42 @@ func TestCoordinatorsBatchesHaveTheTopicsTimestampType(t *testing.T) {
 func isAppendRejected(err error) bool {
 	_, ok := errors.AsType[*coordinator.AppendRejectedError](err)
 	return ok
+}
+
+// A hole in an open transaction may have been its abort marker. A commit marker would then bring the aborted records back.
+func TestCommitMarkerWaitsForTheRepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		c.createTopic()
+		h := c.homes[0]
+		p, first := h.partition(), txnBatch(7, 0, "aborted")
+		if _, err := p.Append(time.Now(), first, AppendOptions{Acks: AcksLeader, Guard: producer.Trusted}); err != nil {
+			t.Fatal(err)
+		}
+		mustProduce(t, p, "damaged")
+		mustProduce(t, p, "intact")
+		replicateOnce(t, h, c.homes[1])
+		replicateOnce(t, h, c.homes[1])
+		f, err := h.mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
+		if err == nil {
+			_, err = f.WriteAt(make([]byte, batch.HeaderLen), int64(len(first)))
+			err = errors.Join(err, f.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.m.StartScrub("t", -1)
+		h.runFor(time.Second, ScrubOptions{})
+		if p.log.DamageFrom(0) == nil {
+			t.Fatal("the leader knows of no hole")
+		}
+
+		meta := batch.DefaultHeaderFields(0, -1)
+		meta.ProducerID, meta.ProducerEpoch, meta.Transactional = 7, 0, true
+		commit := batch.NewEndTxnMarker(meta, true, 0, time.Now().UnixMilli())
+		if _, err := p.Append(time.Now(), commit, AppendOptions{Acks: AcksLeader, Origin: producer.Coordinator}); !errors.Is(err, ErrEarlierTxnOpen) {
+			t.Errorf("the commit marker gets %v, want ErrEarlierTxnOpen", err)
+		}
+		endTxn(t, p, 7, false) // An abort is always right.
+	})
 }
