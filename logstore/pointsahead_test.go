@@ -78,3 +78,22 @@ func TestCheckpointsAreLoweredBeforeALostEndIsReplaced(t *testing.T) {
 		t.Errorf("the high watermark is %d, but nobody has committed the records from 3 on", got)
 	}
 }
+
+// A roll without an append closes the segment, and a later start would not scan a closed segment below the recovery point.
+func TestCheckpointsAreLoweredBeforeARoll(t *testing.T) {
+	disk, cfg := vfs.NewMemFS(), Config{ProducerIDExpiry: math.MaxInt64}
+	s, l := logOfThreeBatches(t, disk, cfg)
+	closeWithoutFlush(t, s)
+	modifyFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(f vfs.File) error {
+		return f.Truncate(int64(len(leaderBatch(0, 0, "old"))))
+	})
+
+	s, l = openLog(t, disk, cfg)
+	defer closeStore(t, s)
+	if err := l.roll(t0, l.EndOffset()); err != nil {
+		t.Fatal(err)
+	}
+	if got := storedOffset(t, disk, checkpoint.RecoveryPoints); got > 3 {
+		t.Errorf("the stored recovery point is %d, but the new segment begins at 3", got)
+	}
+}
