@@ -293,8 +293,8 @@ func moldauOnlySettings() []*SettingDefinition {
 			Doc: "Whether the controller ends a broker's session as soon as its process has ended. Kafka always waits for broker.session.timeout.ms.",
 		},
 		{
-			Name: StopDelay, Type: Int, Default: "0", Class: Works, check: minValidator(0),
-			Doc: "How long a stopping broker still answers after it has handed its partitions over, so that clients learn the new leaders from it. Set it where the address of a stopped node stays silent, as on Kubernetes.",
+			Name: StopDelay, Type: Int, Default: "0", Class: Works, check: rangeValidator(0, 60_000),
+			Doc: "How long a stopping broker still answers after it has handed its partitions over, so that clients learn the new leaders from it. Set it where the address of a stopped node stays silent, as on Kubernetes. At most a minute.",
 		},
 		{
 			Name: FirstUsers, Type: Password, NoDefault: true, Class: Works,

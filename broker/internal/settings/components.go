@@ -136,6 +136,9 @@ func (s parser) parseComponents() {
 		ControlledShutdown:  v.Bool("controlled.shutdown.enable"),
 		MaxReplicas:         v.Int(config.MaxReplicas),
 	}
+	if s.Membership.StopDelay > 0 && !s.Membership.ControlledShutdown {
+		s.Warnings = append(s.Warnings, config.Finding{Name: config.StopDelay, Instead: "the broker stops at once, because controlled.shutdown.enable is false"})
+	}
 	if s.Static["broker.heartbeat.interval.ms"] == "" && !s.IsSingleNode() { // Nothing can take over from a single node.
 		s.Membership.HeartbeatInterval = controller.ShortHeartbeatInterval
 	}

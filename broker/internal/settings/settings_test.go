@@ -66,6 +66,10 @@ func TestParse(t *testing.T) {
 		"the user accepts it": {
 			map[string]string{"principal.builder.class": "a.B", "moldau.accept.unsupported": "principal.builder.class"}, "", "its SASL user",
 		},
+		"a stop delay without a controlled shutdown": {
+			map[string]string{"moldau.stop.delay.ms": "2000", "controlled.shutdown.enable": "false"}, "", "the broker stops at once",
+		},
+		"a stop delay of an hour":           {map[string]string{"moldau.stop.delay.ms": "3600000"}, "60000", ""},
 		"a command that renews tickets":     {map[string]string{"listeners": "SASL_PLAINTEXT://:9092", "sasl.kerberos.kinit.cmd": "k"}, "", "with its keytab"},
 		"the classic protocol is required":  {map[string]string{"group.coordinator.rebalance.protocols": "consumer"}, "must contain classic", ""},
 		"a misspelled migration policy":     {map[string]string{"group.consumer.migration.policy": "both"}, "must be one of", ""},
