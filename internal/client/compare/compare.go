@@ -2,7 +2,7 @@
 // which may read from followers (KIP-392), so it works on any Kafka cluster.
 //
 // read.go reads the replicas of a partition side by side. compare.go decides which differences count. mirror.go compares a
-// mirror with its source in the same way, and deletions.go also their tombstones and markers.
+// mirror with its source in the same way. deletions.go has the rules for tombstones and markers.
 package compare
 
 import (
@@ -35,7 +35,8 @@ const (
 	textLacks     = "the records are missing, but other replicas have them"
 	textLacksKey  = "the newest value of a key is missing, but most replicas have it"
 	textKeepsKey  = "a deleted key or an aborted record is still there, but most replicas have removed it"
-	textTombstone = "a tombstone is missing"
+	textTombstone = "a tombstone is missing, and an earlier value of its key is still there"
+	textMarker    = "a marker is missing, and records of its transaction are still there"
 	textSplitKey  = "half of the replicas have a record: either they keep a deleted key or an aborted record, or the others have lost it"
 )
 
@@ -48,16 +49,16 @@ type version struct {
 // comparison compares the replicas of one partition, batch by batch. It does no I/O.
 //
 // Compaction runs on each replica at its own time. So a compacted replica may lack a record if a later committed one has the same
-// key, if its transaction was aborted, or if it is a tombstone or a marker. Only the end of the log shows that.
+// key, if its transaction was aborted, or if it is a tombstone or a marker with nothing left before it. Only the end of the log shows that.
 type comparison struct {
 	compacted bool
-	// doubts, if it is not nil, says whether a tombstone that some replicas lack goes into lacking, with textTombstone.
-	doubts   func(b batch.Batch, lack []int32) bool
-	findings []Finding
+	findings  []Finding
 	// lacking has, by the hash of the key, the records that some replicas lack and that nothing has replaced so far.
 	lacking map[keyHash][]Finding
 	// undecided has, by producer id, the records with a key in lacking whose transaction has not ended so far.
 	undecided map[int64][]keyAt
+	// open has the producers of which a replica has records, and no marker after them so far.
+	open map[writer]bool
 }
 
 type keyHash [16]byte
@@ -68,7 +69,7 @@ type keyAt struct {
 }
 
 func newComparison(compacted bool) *comparison {
-	return &comparison{compacted: compacted, lacking: map[keyHash][]Finding{}, undecided: map[int64][]keyAt{}}
+	return &comparison{compacted: compacted, lacking: map[keyHash][]Finding{}, undecided: map[int64][]keyAt{}, open: map[writer]bool{}}
 }
 
 // report adds a finding, or lengthens one that it continues.
@@ -102,7 +103,7 @@ func (c *comparison) compare(versions []version) {
 	first := intact[0].batch
 	odd := minority(intact, func(a, b version) bool { return bytes.Equal(a.batch, b.batch) })
 	if c.compacted {
-		if len(odd) > 0 {
+		if c.checkMarkers(intact, without); len(odd) > 0 {
 			odd = minority(intact, func(a, b version) bool { return haveSameOrigin(a.batch, b.batch) })
 		}
 		if len(odd) == 0 {
@@ -183,7 +184,7 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 		}
 		if len(lack) > 0 && !r.mayVanish {
 			c.lacking[r.key] = append(c.lacking[r.key], blameMinority(versions, lack, offset))
-		} else if len(lack) > 0 && r.isTombstone && c.doubts != nil && c.doubts(b, lack) {
+		} else if len(lack) > 0 && r.isTombstone { // For checkTombstones.
 			c.lacking[r.key] = append(c.lacking[r.key], Finding{Brokers: lack, From: offset, To: offset + 1, Text: textTombstone})
 		}
 		if b.IsTransactional() && len(c.lacking[r.key]) > 0 {
@@ -275,7 +276,7 @@ func (c *comparison) finish(end int64) []Finding {
 		c.endTransaction(producer, func(lacking, written int64) bool { return unread && lacking <= written })
 	}
 	for _, f := range slices.SortedFunc(slices.Values(slices.Concat(slices.Collect(maps.Values(c.lacking))...)), byOffset) {
-		if f.From < end {
+		if f.From < end && f.Text != textTombstone {
 			c.report(f)
 		}
 	}

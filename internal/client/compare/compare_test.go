@@ -59,6 +59,10 @@ func TestComparison(t *testing.T) {
 		"a committed one does":            {true, [3]string{"a=1,txn:a=2,commit", ",txn:a=2,commit", ",txn:a=2,commit"}, ""},
 		"one is replaced before its end":  {true, [3]string{"txn:a=1,a=2,commit", ",a=2,commit", ",a=2,commit"}, ""},
 		"a marker was missed":             {true, [3]string{",,b=1", ",,b=1", "txn:a=1,,b=1"}, "[3] 0-1 " + textKeepsKey},
+		"a tombstone was missed":          {true, [3]string{"a=1,a", "a=1,", "a=1,a"}, "[2] 1-2 " + textTombstone},
+		"by most replicas":                {true, [3]string{"a=1,", "a=1,", "a=1,a"}, "[1] 1-2 " + textTombstone + "[2] 1-2 " + textTombstone},
+		"an aborted tombstone is removed": {true, [3]string{"a=1,txn:a,abort", "a=1,,abort", "a=1,,"}, ""},
+		"an abort was missed":             {true, [3]string{"txn:a=1,abort,txn:b=1,commit", "txn:a=1,,txn:b=1,commit", ",,txn:b=1,commit"}, "[2] 1-2 " + textMarker},
 		"one against one":                 {true, [3]string{"a=1", "", "!a=1"}, "[3] 0-1 " + textChecksum + "[1 2] 0-1 " + textSplitKey},
 		"a compacted value":               {true, [3]string{"a=1", "a=1", "a=2"}, "[3] 0-1 " + textDiffers},
 	} {
@@ -70,6 +74,16 @@ func TestComparison(t *testing.T) {
 				versions = append(versions, version{int32(i + 1), build(offset, strings.Split(log, ",")[offset])})
 			}
 			c.compare(versions)
+		}
+		for i, log := range tc.logs {
+			_ = c.checkTombstones(int32(i+1), func(_ int64, visit func(batch.Batch)) error {
+				for offset, text := range strings.Split(log, ",") {
+					if text != "" {
+						visit(build(int64(offset), text))
+					}
+				}
+				return nil
+			})
 		}
 		got := ""
 		for _, f := range c.finish(end) {

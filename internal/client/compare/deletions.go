@@ -1,7 +1,6 @@
 package compare
 
 import (
-	"context"
 	"maps"
 	"slices"
 
@@ -9,72 +8,75 @@ import (
 )
 
 // A cleaner removes a tombstone only after the earlier values of its key, and a marker only after the records of its
-// transaction. A mirror that has copied a gap may lack the former, and still have the latter.
+// transaction. A log that has copied a gap may lack the former, and still have the latter.
 
-var sideNames = [...]string{atSource: "the source", atMirror: "the mirror"}
+// readFunc reads one replica again, from its start up to at least the offset end.
+type readFunc func(end int64, visit func(batch.Batch)) error
 
-// doubtsTombstone chooses the tombstones that are worth a second pass. One that only the mirror has is usually old. But
-// in a transaction it may have been aborted, with a marker that the mirror has missed.
-func doubtsTombstone(b batch.Batch, lack []int32) bool {
-	return slices.Contains(lack, atMirror) || b.IsTransactional()
-}
-
-// checkTombstones takes the tombstones out of c.lacking, and reports those whose side still has an earlier value. It reads
-// the side again from an offset on, because the values of all keys would not fit into memory.
-func checkTombstones(ctx context.Context, c *comparison, cur *leaderCursor, from int64) error {
-	lacked, end := map[keyHash]Finding{}, from
+// checkTombstones reports the tombstones that a replica lacks although it has an earlier value of their key. It needs a
+// second pass, because the values of all keys would not fit into memory.
+func (c *comparison) checkTombstones(broker int32, read readFunc) error {
+	lacked, end := map[keyHash]Finding{}, int64(0)
 	for key, findings := range c.lacking {
-		c.lacking[key] = slices.DeleteFunc(findings, func(f Finding) bool {
-			isLacked := f.Text == textTombstone && f.Brokers[0] == cur.side
-			if isLacked {
+		for _, f := range findings {
+			if f.Text == textTombstone && slices.Contains(f.Brokers, broker) {
 				lacked[key], end = f, max(end, f.From)
 			}
-			return isLacked
-		})
+		}
+	}
+	if len(lacked) == 0 {
+		return nil
 	}
 	alive := map[keyHash]Finding{}
-	for cur.next, cur.ready = from, nil; cur.next < end; cur.ready = nil {
-		if err := cur.retry(ctx, cur.fetch); err != nil {
-			return err
+	err := read(end, func(b batch.Batch) {
+		if b.IsControl() || b.CheckCRC() != nil { // The first pass has reported the errors.
+			return
 		}
-		for _, b := range slices.DeleteFunc(cur.ready, batch.Batch.IsControl) {
-			records := b.Records(maxRecordBytes) // The first pass has reported its errors.
-			for records.Next() {
-				key := hashOf(records.Record().Key)
-				if f, isLacked := lacked[key]; isLacked && records.Offset() < f.From {
-					if delete(alive, key); records.Record().Value != nil {
-						alive[key] = f
-					}
+		records := b.Records(maxRecordBytes)
+		defer records.Close()
+		for records.Next() {
+			key := hashOf(records.Record().Key)
+			if f, isLacked := lacked[key]; isLacked && records.Offset() < f.From {
+				if delete(alive, key); records.Record().Value != nil {
+					alive[key] = f
 				}
 			}
-			records.Close()
 		}
+	})
+	if err != nil {
+		return err
 	}
 	for _, f := range slices.SortedFunc(maps.Values(alive), byOffset) {
-		c.report(Finding{From: f.From, To: f.To, Text: sideNames[cur.side] + " lacks this tombstone, and has an earlier value of its key"})
+		c.report(Finding{Brokers: []int32{broker}, From: f.From, To: f.To, Text: textTombstone})
 	}
 	return nil
 }
 
-// openTransactions has the producers of which the mirror has records, and no marker after them so far.
-type openTransactions map[int64]bool
+// writer is a producer in one replica.
+type writer struct {
+	broker   int32
+	producer int64
+}
 
-// check takes the versions of an offset.
-func (open openTransactions) check(c *comparison, versions []version) {
+// checkMarkers takes the intact versions of an offset, and the replicas without a batch there.
+func (c *comparison) checkMarkers(versions []version, without []int32) {
 	var marker batch.Batch
+	without = slices.Clone(without)
 	for _, v := range versions {
-		switch b := v.batch; {
-		case b == nil || b.RecordCount() == 0 || !b.IsTransactional():
-		case v.broker == atSource && b.IsControl():
+		switch b, w := v.batch, (writer{v.broker, v.batch.ProducerID()}); {
+		case b.RecordCount() == 0:
+			without = append(without, v.broker)
+		case b.IsControl():
 			marker = b
-		case v.broker == atMirror && b.IsControl():
-			delete(open, b.ProducerID())
-		case v.broker == atMirror:
-			open[b.ProducerID()] = true
+			delete(c.open, w)
+		case b.IsTransactional():
+			c.open[w] = true
 		}
 	}
-	if marker != nil && open[marker.ProducerID()] {
-		delete(open, marker.ProducerID())
-		c.report(Finding{From: marker.BaseOffset(), To: marker.NextOffset(), Text: "the mirror lacks this marker, and has records of its transaction"})
+	for _, broker := range without {
+		if marker != nil && c.open[writer{broker, marker.ProducerID()}] {
+			delete(c.open, writer{broker, marker.ProducerID()})
+			c.report(Finding{Brokers: []int32{broker}, From: marker.BaseOffset(), To: marker.NextOffset(), Text: textMarker})
+		}
 	}
 }

@@ -23,6 +23,8 @@ import (
 // The two clusters take the places of two replicas in a comparison.
 const atSource, atMirror = 0, 1
 
+var sideNames = [...]string{atSource: "the source", atMirror: "the mirror"}
+
 // Mirrored is a mirror partition to compare with its source.
 type Mirrored struct {
 	client.TopicPartition
@@ -62,7 +64,6 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 
 func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding {
 	c := newComparison(!source.IsWhole)
-	c.doubts = doubtsTombstone
 	// The mirror first, because both of its bounds follow the source's.
 	err := mirror.retry(ctx, mirror.readBounds)
 	if err == nil {
@@ -86,13 +87,13 @@ func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding 
 	}
 	for _, cur := range []*leaderCursor{source, mirror} {
 		if err == nil {
-			err = checkTombstones(ctx, c, cur, start)
+			err = c.checkTombstones(cur.side, cur.reread(ctx, start))
 		}
 	}
 	if err != nil {
 		c.report(Finding{From: min(source.next, mirror.next), To: max(mirror.end, 0), Text: err.Error(), Unchecked: !errors.Is(err, errGarbled)})
 	}
-	findings := slices.DeleteFunc(c.finish(end), func(f Finding) bool { return f.Text == textTombstone }) // An error has left them unchecked.
+	findings := c.finish(end)
 	for i, f := range findings {
 		findings[i] = Finding{Topic: source.Topic, Partition: source.Partition, From: f.From, To: f.To, Text: rewordForMirror(f), Unchecked: f.Unchecked}
 	}
@@ -107,6 +108,10 @@ func rewordForMirror(f Finding) string {
 		return "only one side has the record, and no later one with its key: it was deleted or lost on the other side"
 	case textLacks:
 		return "only " + [...]string{"the mirror", "the source"}[f.Brokers[0]] + " has these records"
+	case textTombstone:
+		return sideNames[f.Brokers[0]] + " lacks this tombstone, and has an earlier value of its key"
+	case textMarker:
+		return sideNames[f.Brokers[0]] + " lacks this marker, and has records of its transaction"
 	case textChecksum:
 		return textChecksum + [...]string{" at the source", " in the mirror"}[f.Brokers[0]]
 	}
@@ -114,7 +119,6 @@ func rewordForMirror(f Finding) string {
 }
 
 func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*leaderCursor) error {
-	open := openTransactions{}
 	for {
 		at := int64(math.MaxInt64)
 		for _, cur := range cursors {
@@ -142,7 +146,6 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 		if c.compacted && slices.ContainsFunc(versions, func(v version) bool { return v.batch == nil }) {
 			reportKeyless(c, versions)
 		}
-		open.check(c, versions)
 		c.compare(versions)
 	}
 }
@@ -174,6 +177,20 @@ type leaderCursor struct {
 	start, end, next int64
 	ready            []batch.Batch
 	emptyFetches     int
+}
+
+func (cur *leaderCursor) reread(ctx context.Context, from int64) readFunc {
+	return func(end int64, visit func(batch.Batch)) error {
+		for cur.next, cur.ready = from, nil; cur.next < end; cur.ready = nil {
+			if err := cur.retry(ctx, cur.fetch); err != nil {
+				return err
+			}
+			for _, b := range cur.ready {
+				visit(b)
+			}
+		}
+		return nil
+	}
 }
 
 // retry finds the leader again after each error.

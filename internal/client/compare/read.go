@@ -149,11 +149,33 @@ func (r *reader) compare(ctx context.Context) []Finding {
 		later, _ := r.highWatermark(ctx)
 		r.compareUpTo(ctx, c, cursors, later)
 	}
+	for _, cur := range cursors {
+		if cur.failed {
+			continue
+		}
+		if err := c.checkTombstones(cur.broker, r.reread(ctx, cur.broker)); err != nil {
+			c.report(Finding{Brokers: []int32{cur.broker}, To: end, Text: err.Error(), Unchecked: true})
+		}
+	}
 	findings := c.finish(end)
 	for i := range findings {
 		findings[i].Topic, findings[i].Partition = r.Topic, r.PartitionDetail.Partition
 	}
 	return findings
+}
+
+func (r *reader) reread(ctx context.Context, broker int32) readFunc {
+	return func(end int64, visit func(batch.Batch)) error {
+		for cur := (&cursor{broker: broker, start: -1}); cur.next < end; cur.ready = nil {
+			if err := r.fill(ctx, cur, end); err != nil {
+				return err
+			}
+			for _, b := range cur.ready {
+				visit(b)
+			}
+		}
+		return nil
+	}
 }
 
 func (r *reader) highWatermark(ctx context.Context) (int64, error) {
