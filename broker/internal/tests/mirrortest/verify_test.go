@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // newTextBatch takes key=value, a key alone for a tombstone, either with "txn:" before it, "commit" or "abort".
@@ -57,4 +58,25 @@ func TestVerifyCountsTombstonesAndMarkers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The source loses records, writes others, and compacts the one that the mirror would compare. No offset is left out.
+func TestContinuationWithoutAnchorMustBeVerified(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.startOldSource()
+		a.change("t", func(t *oldTopic) { t.compacted = true })
+		a.addRecords("t", 0, "lost")
+		b := w.start("b", 1).mirror("a")
+		b.awaitNoLag("a")
+		b.do(mirrorstate.Pause, "a")
+		a.change("t", func(t *oldTopic) { *t = oldTopic{compacted: true} })
+		a.addRecords("t", 1, "new")
+		b.do(mirrorstate.Resume, "a")
+		b.awaitRecords("t", committed, "0:kl=lost 1:kn=new")
+		b.expectRefusal(promoteA, "run: moldau mirror verify")
+		if len(b.verify("a")) == 0 {
+			t.Error("verify finds nothing")
+		}
+		b.expectRefusal(promoteA, "run: moldau mirror verify")
+	})
 }

@@ -21,7 +21,7 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		ok, rest, p.isProven = true, r.Records, true
 	case log.isEmpty(): // The source has older records, as a topic does that was made again.
 		rest = r.Records
-		ok, eff = p.mayGoOnUnproven(log)
+		ok, eff = p.checkNoDoubt(log)
 	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A limit of size has kept the batch back.
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		ok, eff = p.mayGoOnUnproven(log)
@@ -98,9 +98,20 @@ func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
 	return p.mayGoOnUnproven(log)
 }
 
-// mayGoOnUnproven decides if the logs have nothing to compare. Nothing then speaks against the copy, unless this leader
-// or an earlier one has seen a difference.
+// mayGoOnUnproven decides if the logs have nothing to compare at the end of ours. The source may still have earlier
+// records, which need not be ours. So this counts as a gap: the coordinator must first store that it needs a comparison.
 func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
+	ok, eff := p.checkNoDoubt(log)
+	if ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) { // Beyond our end, so that no running comparison covers it.
+		p.isAtGap = true
+		return false, p.waitForHistory()
+	}
+	return ok, eff
+}
+
+// checkNoDoubt is enough if no offset has a record on both sides. Nothing then speaks against the copy, unless this leader
+// or an earlier one has seen a difference.
+func (p *Partition) checkNoDoubt(log Log) (bool, Effects) {
 	switch h := p.history; {
 	case p.doubt.reason != "":
 		return false, p.stopWith(p.doubt)

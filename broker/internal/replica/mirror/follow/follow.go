@@ -8,6 +8,7 @@
 //   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
 //   - It passes a gap only if no tombstone or marker that it needs can have been there (M8). The settings that
 //     tell this may have been different meanwhile, so the coordinator must first store that the partition needs a comparison.
+//   - The same holds if it goes on without an anchor.
 //   - The partition tries again after each reason, and the next anchor decides anew. But once stale, it passes no gap.
 package follow
 
@@ -84,7 +85,7 @@ type Partition struct {
 	history      *mirrorstate.History
 	historyAt    time.Time
 	needsHistory bool
-	isAtGap      bool // The history is needed for a gap.
+	isAtGap      bool // The history is needed for a gap, or to go on without an anchor.
 
 	stop       stop
 	stopPause  time.Duration
@@ -198,7 +199,7 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, start, end int64) (eff
 	case start < log.End || start > end || end > maxOffset:
 		return p.wait("the source's leader is changing")
 	case !wasCopying && log.End > 0:
-		if ok, eff := p.mayGoOnUnproven(log); !ok {
+		if ok, eff := p.checkNoDoubt(log); !ok {
 			return eff
 		}
 	}
