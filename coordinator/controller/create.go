@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 
@@ -97,12 +98,22 @@ func newCreateTopicErrorResult(name string, refusal *APIError) kmsg.CreateTopics
 // same order as in Kafka.
 func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
 	rt := kmsg.NewCreateTopicsResponseTopic()
-	if refusal := s.checkNewTopic(t.Topic); refusal != nil {
+	removal, refusal := s.removeReplacedMirror(t)
+	if removal == nil && refusal == nil {
+		refusal = s.checkNewTopic(t.Topic)
+	}
+	if refusal != nil {
 		return nil, rt, refusal
 	}
 	configs, set, refusal := s.configRecordsForNewTopic(t)
 	if refusal != nil {
 		return nil, rt, refusal
+	}
+	if removal != nil { // It also removes the settings that stay the same.
+		configs = nil
+		for _, name := range slices.Sorted(maps.Keys(set)) {
+			configs = append(configs, &metadata.ConfigRecord{ResourceType: int8(KindTopic), ResourceName: t.Topic, Name: name, Value: new(set[name])})
+		}
 	}
 	parts, refusal := s.buildPartitionsForNewTopic(st.Rand, t)
 	if refusal != nil {
@@ -122,7 +133,7 @@ func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic
 	} else {
 		rt.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 	}
-	recs := slices.Concat([]metadata.Record{&metadata.TopicRecord{Name: t.Topic, TopicID: id}}, configs, s.clearELR(configs))
+	recs := slices.Concat(removal, []metadata.Record{&metadata.TopicRecord{Name: t.Topic, TopicID: id}}, configs, s.clearELR(configs))
 	for _, p := range parts {
 		recs = append(recs, s.partitionRecord(id, p))
 	}
@@ -337,9 +348,7 @@ func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []top
 			if ids[t.TopicID] = 0; n == 0 || n == 1 && s.isTopicAlsoRequestedByName(t.TopicID, topics) {
 				continue
 			}
-			if d = s.findTopicToDeleteByID(t.TopicID, n); d.refusal == nil {
-				_, d.refusal = s.checkIfLink(*d.name, &t.UnknownTags)
-			}
+			d = s.findTopicToDeleteByID(t.TopicID, n)
 		default:
 			n := names[*t.Topic]
 			if names[*t.Topic] = 0; n == 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -35,6 +36,22 @@ func newMirrorRefusal(topic, link, what string) *APIError {
 	source := config.ParseMirrorLink(link).Source
 	return newAPIError(kerr.PolicyViolation, "The topic %s is a mirror, and takes %s from the source %s. Make the change there, or first run: moldau mirror promote %[3]s %[1]s",
 		topic, what, source)
+}
+
+// removeReplacedMirror returns the record that deletes the mirror whose place a new one takes, or nil if the request has no
+// condition. Both changes are in one batch, so no client can create the topic in between.
+func (s *Shard) removeReplacedMirror(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, *APIError) {
+	isByMirror, refusal := s.checkIfLink(t.Topic, &t.UnknownTags)
+	old, exists := s.topics.Get(t.Topic)
+	switch {
+	case !isByMirror || refusal != nil:
+		return nil, refusal
+	case !exists || s.mirrorLinkOf(t.Topic) == "" || !slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return c.Name == config.Mirror }):
+		return nil, newAPIError(kerr.InvalidRequest, "Only a mirror can be replaced, and only by a mirror.")
+	case s.cfg.NoTopicDeletion:
+		return nil, apiErrorWithDefaultMessage(kerr.TopicDeletionDisabled)
+	}
+	return []metadata.Record{&metadata.RemoveTopicRecord{TopicID: old.ID}}, nil
 }
 
 // checkMayAddPartitions lets only the mirror add partitions to its topic.

@@ -95,6 +95,14 @@ func (e *HandlerEnv) checkNewTopic(conn *rpc.Conn, t kmsg.CreateTopicsRequestTop
 	if config.IsJournalTopic(t.Topic) && !e.mayAccessTopic(conn, kmsg.ACLOperationCreate, t.Topic) {
 		return newConfigError(kerr.TopicAuthorizationFailed, "Only the nodes may create this topic.")
 	}
+	if hasMirrorCondition(&t.UnknownTags) { // It deletes the topic of that name.
+		if !e.mayAccessClusterNoAudit(conn, kmsg.ACLOperationDelete) && !e.mayAccessTopic(conn, kmsg.ACLOperationDelete, t.Topic) {
+			return newConfigError(kerr.TopicAuthorizationFailed, "To replace a mirror needs the right Delete on it.")
+		}
+		if slices.Contains(e.protectedTopics(e.Image()), t.Topic) {
+			return newProtectionError(t.Topic, "delete them")
+		}
+	}
 	for _, c := range t.Configs {
 		if c.Name == config.Mirror {
 			if err := e.checkMayChangeMirrors(conn); err != nil {

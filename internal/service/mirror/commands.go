@@ -120,7 +120,7 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	return c.setLinks(ctx, w, links, false)
 }
 
-// recopy deletes mirrors and makes them again.
+// recopy replaces mirrors by empty ones.
 func (c *command) recopy(ctx context.Context) error {
 	if err := c.checkStarted(c.world()); err != nil {
 		return err
@@ -183,21 +183,13 @@ func (c *command) recopy(ctx context.Context) error {
 	if err := c.storeSpec(spec); err != nil {
 		return err
 	}
-	if err := c.deleteTopics(ctx, w, chosen); err != nil {
-		return err
-	}
 	c.rounds = plan.Rounds{} // They have marks for the old topics.
-	for _, name := range chosen {
-		delete(c.topics, name)
-	}
-	if err := errors.Join(c.storeTopics(chosen), c.createTopics(ctx, w, chosen, false)); err != nil {
+	if err := c.createTopics(ctx, w, chosen, false); err != nil {
 		return err
 	}
-	return await(ctx, requestTimeout, func() error {
-		now := c.world()
-		if i := slices.IndexFunc(chosen, func(name string) bool { return !now.IsMirror(name) }); i >= 0 {
-			return fmt.Errorf("%s was deleted, and is no mirror again yet. If a client has created it meanwhile, stop that client, save its records, and delete the topic", chosen[i])
-		}
-		return nil
-	})
+	now := c.localTopics()
+	if i := slices.IndexFunc(chosen, func(name string) bool { return now[name].ID == w.Local[name].ID }); i >= 0 {
+		return fmt.Errorf("%s was not replaced, because the source does not tell its settings now; run the command again", chosen[i])
+	}
+	return nil
 }

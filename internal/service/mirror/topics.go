@@ -137,7 +137,8 @@ func (e *topicErrors) err() error {
 	return e.first
 }
 
-// createTopics makes the mirrors whose settings have been read. It returns when this broker's metadata has them.
+// createTopics makes the mirrors whose settings have been read, and replaces those that w has. It returns when this
+// broker's metadata has them.
 func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
 	var errs topicErrors
 	var made []string
@@ -155,6 +156,9 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 			}
 			// The controller takes only so many partitions at a time. The next look adds the others.
 			t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: min(w.Source[name].Partitions, maxRecords), ReplicationFactor: -1}
+			if w.IsMirror(name) {
+				mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+			}
 			settings := map[string]string{}
 			maps.Copy(settings, w.Local[name].Settings) // A recopy keeps those of the operator, such as tiering.
 			maps.Copy(settings, copied)
@@ -187,7 +191,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 	}
 	err := await(ctx, requestTimeout, func() error {
 		local := r.localTopics()
-		if i := slices.IndexFunc(made, func(name string) bool { return !local[name].Link.IsSet() }); i >= 0 {
+		if i := slices.IndexFunc(made, func(name string) bool { return local[name].Link != links[name] }); i >= 0 {
 			return fmt.Errorf("the new topic %s has not reached broker %d", made[i], r.node.ID)
 		}
 		return nil
@@ -265,25 +269,4 @@ func (r *runner) setLinks(ctx context.Context, w plan.World, links map[string]co
 		}
 		return nil
 	})
-}
-
-// deleteTopics deletes the mirrors whose links are still as in w.
-func (r *runner) deleteTopics(ctx context.Context, w plan.World, topics []string) error {
-	var errs topicErrors
-	for some := range slices.Chunk(topics, chunk) {
-		req := &kmsg.DeleteTopicsRequest{TimeoutMillis: changeTimeoutMs}
-		for _, name := range some {
-			t := kmsg.DeleteTopicsRequestTopic{TopicID: w.Local[name].ID}
-			mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
-			req.Topics = append(req.Topics, t)
-		}
-		resp, err := r.request(ctx, broker.AnyBroker, req)
-		if err != nil {
-			return err
-		}
-		for _, t := range resp.(*kmsg.DeleteTopicsResponse).Topics {
-			errs.add(*cmp.Or(t.Topic, new("?")), t.ErrorCode, t.ErrorMessage)
-		}
-	}
-	return errs.err()
 }

@@ -5,8 +5,9 @@ import "github.com/moldau-broker/moldau/protocol/tagged"
 // A request of the coordinator can arrive long after it was sent, for example if its broker was frozen. So each change
 // names the state on which it was decided, and is refused in any other.
 const (
-	// IfLink is a field of a topic in IncrementalAlterConfigs, CreatePartitions and DeleteTopics. It has the value of
+	// IfLink is a field of a topic in IncrementalAlterConfigs, CreatePartitions and CreateTopics. It has the value of
 	// the topic's setting moldau.mirror, or "" for none. It needs Alter on the cluster. The refusal is POLICY_VIOLATION.
+	// With it, CreateTopics replaces a mirror by a new one in one step.
 	IfLink tagged.Field[string] = tagged.MirrorCondition
 	// IfOffset is a field of a partition in OffsetCommit. It has the committed offset, or -1 for none. The refusal
 	// is OFFSET_OUT_OF_RANGE. Such a commit counts as a copy. In AlterShareGroupOffsets it has the start offset, and

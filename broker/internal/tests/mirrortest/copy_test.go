@@ -618,3 +618,57 @@ func TestWrongFileStopsTheStart(t *testing.T) {
 		}
 	})
 }
+
+// A producer that is refused asks for the topic again and again, and would create it between a deletion and a creation.
+func TestRecopyLeavesTheNameToNobody(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "retention.ms=7200000")
+		a.produce("t", "k=0")
+		a.commit("g", "t", 1)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "t", 1)
+		w.must(b.alter("t", "flush.messages=1"))
+		b.commit("own", "t", 1)
+		_, before, _ := b.leaderOf("t", 0)
+		w.hold()
+		done := make(chan error, 1)
+		go func() {
+			_, err := b.try(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "a", Topics: []string{"t"}})
+			done <- err
+		}()
+		for len(done) == 0 { // One request at a time.
+			sleep(100 * time.Millisecond)
+			release := w.letNewRequestsPass()
+			w.hold()
+			release()
+			sleep(100 * time.Millisecond)
+			if _, err := b.cl.CreateTopic(w.ctx(), 1, -1, nil, "t"); !errors.Is(err, kerr.TopicAlreadyExists) {
+				t.Fatalf("a client that creates the topic gets %v", err)
+			}
+		}
+		w.release()
+		w.must(<-done)
+		b.awaitSame(a, "t")
+		b.awaitOffset("own", "t", -1)
+		b.awaitOffset("g", "t", 1)
+		if _, after, _ := b.leaderOf("t", 0); after == before || b.setting("t", "flush.messages") != "1" || b.setting("t", "retention.ms") != "7200000" {
+			t.Error("the topic is the old one, or has lost a setting")
+		}
+	})
+}
+
+func TestLateRecopyLeavesAPromotedTopicAlone(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		a.hold()
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "a", Topics: []string{"t"}}, "")
+		release := a.letNewRequestsPass()
+		b.promoteAfterLoss("a")
+		b.produce("t", "k=1")
+		release()
+		sleep(2 * lingerTime)
+		b.awaitRecords("t", committed, "0:k=0 1:k=1")
+	})
+}
