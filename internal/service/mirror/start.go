@@ -69,6 +69,9 @@ func (c *command) start(ctx context.Context) error {
 		c.note("the source shows no topic to copy; the login there needs Describe and Read on its topics")
 	}
 	links, err := c.planAdoption(ctx, w, existing)
+	if err == nil {
+		err = c.checkOlderRecords(ctx, w, m, existing)
+	}
 	if err != nil {
 		return err
 	}
@@ -146,7 +149,7 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		link := w.NewLink(name, time.Now())
 		link.Adopted, link.Paused = true, w.Spec.Paused
 		links[name] = link
-		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them; the others lose what the source has deleted")
+		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them; the others lose what the source deletes")
 	}
 	return links, nil
 }

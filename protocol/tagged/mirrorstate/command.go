@@ -46,6 +46,8 @@ type Command struct {
 	Choice Choice `json:"choice,omitzero"` // For Start and Follow.
 	// Existing lets Start turn topics that this cluster already has into mirrors.
 	Existing bool `json:"existing,omitempty"`
+	// DeleteOlder lets those topics lose their records below the source's log start. Otherwise Start refuses.
+	DeleteOlder bool `json:"delete_older,omitempty"`
 
 	// These three are for Promote. Reverse is the name that this cluster has among the sources of the other one.
 	SourceIsLost bool   `json:"source_is_lost,omitempty"`

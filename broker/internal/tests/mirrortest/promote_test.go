@@ -248,7 +248,7 @@ func TestExistingTopicWithNothingToCompare(t *testing.T) {
 		w.must(a.tryDeleteRecords("t", 0, 2))
 		b.createTopic("t", 1)
 		b.produce("t", "k=own")
-		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true, DeleteOlder: true})
 		w.must(err)
 		b.awaitReason("a", "t", mirrorstate.Diverged, "nothing shows")
 		b.awaitRecords("t", committed, "0:k=own")

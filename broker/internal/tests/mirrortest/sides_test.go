@@ -50,7 +50,7 @@ func TestDisasterAfterAHandover(t *testing.T) {
 		for _, action := range []mirrorstate.Action{mirrorstate.Resume, mirrorstate.Recopy} {
 			a.expectRefusal(mirrorstate.Command{Action: action, Source: "b", Topics: []string{"t"}}, "the only copy")
 		}
-		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true})
+		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true, DeleteOlder: true})
 		a.must(err)
 		a.awaitReason("b", "t", mirrorstate.Diverged, "")
 		a.awaitRecords("t", committed, "0:k=0 1:k=stranded")
@@ -214,4 +214,40 @@ func TestWayBackWaitsForOwnTransactions(t *testing.T) {
 		a.awaitReason("b", "t", mirrorstate.Diverged, "")
 		a.awaitRecords("t", committed, "1:k=stranded")
 	})
+}
+
+func TestWayBackKeepsWhatTheNewSourceLacks(t *testing.T) {
+	for name, c := range map[string]struct {
+		settings string
+		refuses  bool
+	}{
+		"the records may be the only ones": {"retention.ms=3600000", true},
+		"also if it is compacted":          {"retention.ms=1000 cleanup.policy=compact,delete", false},
+		"no retention applies":             {"retention.ms=1000 cleanup.policy=", true},
+		"their retention is over":          {"retention.ms=1000", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.start("a", 1, "log.retention.check.interval.ms=86400000 log.initial.task.delay.ms=86400000")
+				a.createTopic("t", 1)
+				a.produce("t", "k=0 k=1 k=2")
+				b := w.start("b", 1).mirror("a")
+				b.awaitSame(a, "t")
+				b.promoteAfterLoss("a")
+				w.must(b.tryDeleteRecords("t", 0, 2)) // The old side cannot tell that from a copy that began there.
+				w.must(a.alter("t", c.settings))
+				sleep(2 * time.Second)
+				back := mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true}
+				if c.refuses {
+					a.expectRefusal(back, "t-0 (offsets 0 to 1)")
+					sleep(5 * time.Second)
+					a.awaitRecords("t", committed, "0:k=0 1:k=1 2:k=2")
+					back.DeleteOlder = true
+				}
+				_, err := a.try(back)
+				w.must(err)
+				a.awaitRecords("t", committed, "2:k=2")
+			})
+		})
+	}
 }

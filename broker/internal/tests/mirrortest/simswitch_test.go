@@ -170,7 +170,7 @@ func (s *sim) loseSource() bool {
 	s.heal()
 	s.removeWhatOnlyTheOldSideHas()
 	s.expectSoon("liveness", func() error {
-		_, err := s.target.try(mirrorstate.Command{Action: mirrorstate.Start, Source: s.source.name, Choice: everything, Existing: true})
+		_, err := s.target.try(mirrorstate.Command{Action: mirrorstate.Start, Source: s.source.name, Choice: everything, Existing: true, DeleteOlder: true})
 		return err
 	})
 	s.rememberSource()

@@ -131,6 +131,7 @@ func mirrorStartCommand(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&c.Choice.Groups, "groups", "", "copy the offsets of the groups that match this `pattern`")
 	cmd.Flags().BoolVar(&c.Choice.ACLs, "acls", false, "also copy the ACLs of those topics and groups")
 	cmd.Flags().BoolVar(&c.Existing, "existing", false, "also turn matching topics that this cluster already has into read-only mirrors")
+	cmd.Flags().BoolVar(&c.DeleteOlder, "delete-older", false, "with --existing, let those topics lose their records from before the source's first one")
 	return cmd
 }
 

@@ -1,0 +1,91 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// A mirror follows the log start of its source. That is right for records which the source has had. But nothing shows
+// whether it ever had those below its start at the time of a conversion. So only their own retention or a person gives them up.
+
+// checkOlderRecords refuses to convert topics that have such records, unless the command has DeleteOlder. The
+// source must have each partition of the topics.
+func (c *command) checkOlderRecords(ctx context.Context, w plan.World, m *sourceMetadata, topics []string) error {
+	if c.DeleteOlder && c.Apply { // That also works while a partition has no leader.
+		return nil
+	}
+	var all []string
+	starts := m.listOffsets(ctx, c.source, topics, earliest)
+	for _, name := range topics {
+		var older []offsetRange
+		err := await(ctx, catchUpTime, func() (err error) {
+			older, err = c.findOlderRecords(ctx, name, starts[name][:w.Local[name].Partitions])
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("%s may have older records than the source: %w; run the command again, or add --delete-older", name, err)
+		}
+		for _, r := range older {
+			all = append(all, fmt.Sprintf("%v (offsets %d to %d)", r.TopicPartition, r.from, r.end-1))
+			c.change("delete", "records of", r.String(), "the offsets %d to %d, which the source lacks", r.from, r.end-1)
+		}
+	}
+	if len(all) > 0 && !c.DeleteOlder {
+		return fmt.Errorf("nothing was changed: a mirror would delete records of %s, which the source has deleted or has never had; "+
+			"save those that you need with moldau consume, and add --delete-older, whose preview lists them all", plan.Abridge(all))
+	}
+	return nil
+}
+
+type offsetRange struct {
+	client.TopicPartition
+
+	from, end int64
+}
+
+// findOlderRecords returns the records of a local topic that lie below the source's starts, and within retention.ms.
+func (c *command) findOlderRecords(ctx context.Context, name string, starts []int64) (older []offsetRange, _ error) {
+	below := map[client.TopicPartition]int64{}
+	for i, start := range starts {
+		if start == mirrorstate.Unknown {
+			return nil, finalError{fmt.Errorf("the source does not tell where partition %d begins", i)}
+		}
+		if start > 0 {
+			below[client.TopicPartition{Topic: name, Partition: int32(i)}] = start
+		}
+	}
+	if len(below) == 0 {
+		return nil, nil
+	}
+	settings, err := readSettings(ctx, c.local, []string{name}, []string{config.CleanupPolicy, config.RetentionMs})
+	if err != nil {
+		return nil, err
+	}
+	since, values := int64(earliest), valuesOf(settings[name])
+	if ms, err := strconv.ParseInt(values[config.RetentionMs], 10, 64); err == nil && ms >= 0 && ms < time.Now().UnixMilli() &&
+		slices.Contains(config.SplitList(values[config.CleanupPolicy]), "delete") {
+		since = time.Now().UnixMilli() - ms
+	}
+	partitions := slices.SortedFunc(maps.Keys(below), client.TopicPartition.Compare)
+	firsts, err := c.local.OffsetsForTimestamp(ctx, partitions, since)
+	ends, endsErr := c.local.OffsetsForTimestamp(ctx, partitions, latest)
+	for _, p := range partitions {
+		if err := cmp.Or(err, endsErr, firsts[p].Err, ends[p].Err); err != nil {
+			return nil, err
+		}
+		if r := (offsetRange{p, firsts[p].At, min(below[p], ends[p].At)}); r.from >= 0 && r.from < r.end {
+			older = append(older, r)
+		}
+	}
+	return older, nil
+}
