@@ -205,6 +205,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if err != nil {
 		return err
 	}
+	if err := c.checkMarksAreEnds(ctx, round, topics); err != nil {
+		return refusePromotion("%w", err)
+	}
 	if why := round.Changed(later, topics); why != "" {
 		return refusePromotion("%s", why)
 	}
@@ -213,9 +216,6 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	}
 	if why := round.Unequal(reports, topics); why != "" {
 		return refusePromotion("%s", why)
-	}
-	if err := c.checkMarksAreEnds(ctx, round, topics); err != nil {
-		return refusePromotion("%w", err)
 	}
 	// A group that writes to the topics must not repeat its work on the mirrors that stay.
 	if ready := c.rounds.Ready(reports); c.Apply && ready != nil && len(topics) < len(round.Topics) {
@@ -296,7 +296,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		c.note("WARNING: %v; raise the setting right after the promotion", err)
 	}
 	if c.problems["records"] != "" {
-		c.note("WARNING: the source has the only copy of some older records; if it returns, save all its records of those topics before the way back deletes them")
+		c.note("WARNING: the source has the only copy of some older records; if it returns, save them when moldau mirror start --existing names them")
 	}
 	if newest := c.rounds.Newest; newest != nil && len(newest.Strayed) > 0 {
 		c.note("WARNING: %s", describeStrayed(newest.Strayed))

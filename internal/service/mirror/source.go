@@ -80,37 +80,64 @@ func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 	return epochs
 }
 
-// listOffsets returns an offset for each partition of the topics, or mirrorstate.Unknown. It asks only the leaders that
+// listOffsets returns an offset for each partition of the topics, or mirrorstate.Unknown. It asks the leaders that
 // the metadata names, and in their epochs.
+//
+// A leader that is cut off from its cluster still answers, with an old end. Its successor is one of the other replicas.
+// So an end counts only if each of those that the metadata calls alive answers, too, and knows no newer leader.
 func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, topics []string, which int64) map[string][]int64 {
 	offsets, requests := map[string][]int64{}, map[int32]*kmsg.ListOffsetsRequest{}
+	leaders, unconfirmed := map[client.TopicPartition]int32{}, map[client.TopicPartition]int{}
 	for _, name := range topics {
 		offsets[name] = slices.Repeat([]int64{mirrorstate.Unknown}, len(m.partitions[name]))
 		for _, p := range m.partitions[name] {
-			if requests[p.Leader] == nil {
-				requests[p.Leader] = &kmsg.ListOffsetsRequest{ReplicaID: -1, TimeoutMillis: int32(requestTimeout.Milliseconds())}
+			at, asked := client.TopicPartition{Topic: name, Partition: p.Partition}, []int32{p.Leader}
+			if p.Leader < 0 || p.Partition < 0 || int(p.Partition) >= len(offsets[name]) {
+				continue
 			}
-			req := requests[p.Leader]
-			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != name {
-				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
+			for _, id := range p.Replicas {
+				if which == latest && slices.Contains(m.brokers, id) && !slices.Contains(asked, id) {
+					asked = append(asked, id)
+				}
 			}
-			t := &req.Topics[len(req.Topics)-1]
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: p.LeaderEpoch, Timestamp: which})
+			leaders[at], unconfirmed[at] = p.Leader, len(asked)-1
+			for _, id := range asked {
+				if requests[id] == nil {
+					requests[id] = &kmsg.ListOffsetsRequest{ReplicaID: -1, TimeoutMillis: int32(requestTimeout.Milliseconds())}
+				}
+				req := requests[id]
+				if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != name {
+					req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
+				}
+				t := &req.Topics[len(req.Topics)-1]
+				t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: p.LeaderEpoch, Timestamp: which})
+			}
 		}
 	}
-	leaders := slices.DeleteFunc(slices.Collect(maps.Keys(requests)), func(id int32) bool { return id < 0 })
-	for some := range slices.Chunk(leaders, 16) {
+	found := map[client.TopicPartition]int64{}
+	for some := range slices.Chunk(slices.Collect(maps.Keys(requests)), 16) {
 		answers, _ := client.AskBrokers(some, func(id int32) (*kmsg.ListOffsetsResponse, error) {
 			return client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, id, requests[id])
 		})
-		for _, resp := range answers {
+		for id, resp := range answers {
 			for _, t := range resp.Topics {
 				for _, p := range t.Partitions {
-					if p.ErrorCode == 0 && p.Offset >= 0 && p.Partition >= 0 && int(p.Partition) < len(offsets[t.Topic]) {
-						offsets[t.Topic][p.Partition] = p.Offset
+					at := client.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+					switch leader, isAsked := leaders[at]; {
+					case !isAsked:
+					case id == leader && p.ErrorCode == 0 && p.Offset >= 0:
+						found[at] = p.Offset
+					// Before version 4 a request has no epoch, so only a refusal shows that the replica is not the leader.
+					case id != leader && p.ErrorCode != kerr.FencedLeaderEpoch.Code && (p.ErrorCode != 0 || resp.Version >= 4):
+						unconfirmed[at]--
 					}
 				}
 			}
+		}
+	}
+	for at, offset := range found {
+		if unconfirmed[at] == 0 {
+			offsets[at.Topic][at.Partition] = offset
 		}
 	}
 	return offsets

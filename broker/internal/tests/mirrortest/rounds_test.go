@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -112,5 +113,37 @@ func TestDisasterAfterMoreTopicsWereChosen(t *testing.T) {
 		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "may be ahead of what they have written") {
 			t.Errorf("the notes are %q", notes)
 		}
+	})
+}
+
+// The mirror gets its metadata from a broker that was replaced as the leader of the output, and does not know it.
+func TestRoundDoesNotBelieveALeaderThatIsCutOff(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 3, "broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=1000")
+		for topic, replicas := range map[string][]int32{"__consumer_offsets": {2, 3}, "in": {1}, "out": {1, 2, 3}} {
+			_, err := client.SendRequest[*kmsg.CreateTopicsResponse](w.ctx(), a.cl, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{
+				{Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}},
+			}})
+			w.must(err)
+		}
+		a.produce("in", "k=0")
+		a.commit("g", "in", 0)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "in", 0)
+		b.kill()
+		w.rewire(func() { w.mu.alone = "a1" })
+		sleep(15 * time.Second)
+		a.cl = a.client(kgo.SeedBrokers("a2:9092"))
+		a.produceWith(a.cl, "out", "k=result")
+		a.commit("g", "in", 1)
+		b.start()
+		for range 100 {
+			sleep(200 * time.Millisecond)
+			if b.offset("g", "in").At == 1 && b.readPartition("out", 0, committed).end == 0 {
+				t.Fatal("the group is ahead of what it has written")
+			}
+		}
+		w.rewire(func() { w.mu.alone = "" })
+		b.awaitOffset("g", "in", 1)
 	})
 }

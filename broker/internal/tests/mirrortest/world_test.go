@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
@@ -43,6 +44,7 @@ type world struct {
 		conns   map[*conn]bool
 		down    map[string]bool // Hosts that reach nobody.
 		cut     bool            // No cluster reaches another.
+		alone   string          // A host that reaches no other of its cluster. Other clusters get their metadata from it.
 		held    chan struct{}   // Not nil while the requests of mirrors are held back.
 		aliases map[string]string
 	}
@@ -129,8 +131,11 @@ const lingerTime = time.Second
 
 func (c *conn) Write(p []byte) (int, error) {
 	c.w.mu.Lock()
-	held := c.w.mu.held
+	held, alone := c.w.mu.held, c.w.mu.alone
 	c.w.mu.Unlock()
+	if alone != "" && c.to != alone && c.to[0] == alone[0] && c.from != "test" && c.from[0] != alone[0] && len(p) > 5 && p[5] == byte(kmsg.Metadata) {
+		c.Conn.Close()
+	}
 	c.mu.Lock()
 	c.mu.isMirrors = c.mu.isMirrors || bytes.Contains(p[:min(len(p), 40)], []byte("moldau-mirror"))
 	// Only requests that change something, so that the coordinator gets as far as sending them.
@@ -174,7 +179,8 @@ func (c *conn) Close() error {
 }
 
 func (w *world) isBrokenLocked(from, to string) bool {
-	return w.mu.down[from] || w.mu.down[to] || w.mu.cut && from != "test" && from[0] != to[0]
+	return w.mu.down[from] || w.mu.down[to] || w.mu.cut && from != "test" && from[0] != to[0] ||
+		from[0] == to[0] && (from == w.mu.alone) != (to == w.mu.alone)
 }
 
 func (w *world) dialer(from string) func(context.Context, string, string) (net.Conn, error) {

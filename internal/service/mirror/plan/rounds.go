@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,8 +21,6 @@ type Round struct {
 	Strayed  []string        // See World.Strayed.
 	// Incomplete says which groups could not be read, if any. The others do not depend on them.
 	Incomplete error
-
-	oldLeadersSince time.Time // The first of the rounds in a row in which the source has named an old leader, or zero.
 }
 
 // RoundTopic is a topic that is mirrored, or should be. The lists have an offset for each partition, or mirrorstate.Unknown.
@@ -104,7 +101,7 @@ func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, ep
 	// The offsets alone prove nothing. The source may have lost records, and written others at their offsets.
 	isConfirmed := p.ConfirmedAgo >= 0 && askedAt.Add(-p.ConfirmedAgo).After(r.MarkedAt)
 	if mark == mirrorstate.Unknown {
-		return "the source does not tell its end"
+		return "the source does not tell its end, or one of its replicas does not confirm its leader"
 	}
 	// Compaction may have replaced what a group had written by a record after the mark.
 	switch mark = max(mark, p.ThinnedEnd); {
@@ -143,7 +140,6 @@ const maxPending = 8
 
 // Add takes a new round. If there are too many, it drops the one whose neighbours are closest to each other.
 func (r *Rounds) Add(round *Round) {
-	round.dropMarksOfOldLeaders(r.Newest)
 	r.pending = slices.DeleteFunc(r.pending, round.hasLessThan)
 	if r.pending, r.Newest = append(r.pending, round), round; len(r.pending) <= maxPending {
 		return
@@ -156,26 +152,6 @@ func (r *Rounds) Add(round *Round) {
 		}
 	}
 	r.pending = slices.Delete(r.pending, drop, drop+1)
-}
-
-// maxOldLeaders is how long all answers must have a lower leader epoch until it counts. The source was then rolled back.
-const maxOldLeaders = 2 * time.Minute
-
-// dropMarksOfOldLeaders is for a broker that is cut off from its cluster, and still answers as the leader. last may be nil.
-func (r *Round) dropMarksOfOldLeaders(last *Round) {
-	if last == nil || !last.oldLeadersSince.IsZero() && r.Began.Sub(last.oldLeadersSince) > maxOldLeaders {
-		return
-	}
-	for name, t := range r.Topics {
-		if last.Topics[name].SinceMs != t.SinceMs {
-			continue
-		}
-		for i, known := range last.Topics[name].Epochs {
-			if i < len(t.Epochs) && t.Epochs[i] >= 0 && t.Epochs[i] < known {
-				t.Marks[i], t.Epochs[i], r.oldLeadersSince = mirrorstate.Unknown, known, cmp.Or(last.oldLeadersSince, r.Began)
-			}
-		}
-	}
 }
 
 // hasLessThan reports whether the source has lost records since an earlier round. It is for sources without leader epochs.

@@ -21,7 +21,6 @@ func TestRoundsOfAnotherHistoryDoNotEnd(t *testing.T) {
 	}{
 		"the same leader":                       {[]look{{10, 1}, {20, 1}, {30, 1}}, 1, 2},
 		"a new leader":                          {[]look{{10, 1}, {30, 2}}, 2, 0},
-		"an old leader still answers":           {[]look{{30, 2}, {10, 1}, {10, 1}}, 1, 0},
 		"its disk was rolled back":              {[]look{{30, 2}, {10, 1}, {10, 1}, {10, 1}, {10, 1}}, 1, 5},
 		"a source without epochs has lost some": {[]look{{20, -1}, {15, -1}, {30, -1}}, -1, 2},
 	} {
