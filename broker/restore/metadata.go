@@ -2,11 +2,14 @@ package restore
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -92,6 +95,7 @@ func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err
 			if !l.keepsSetting(record) {
 				continue
 			}
+			pauseMirror(record)
 		case *metadata.PartitionRecord:
 			l.placeReplicas(record)
 			r.restorePartition(record)
@@ -101,6 +105,30 @@ func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err
 	ids := &metadata.ProducerIDsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: r.old.NextProducerID() + int64(r.gaps())*producerIDGap}
 	restored := controller.Restored{Generation: r.generation, ReadOnly: r.ReadOnly, ClusterID: r.newID}
 	return slices.Concat(records, []metadata.Record{ids}, restored.Records()), nil
+}
+
+// pauseMirror keeps a mirror from repeating the deletion at its source that may be the reason for the restore.
+func pauseMirror(c *metadata.ConfigRecord) {
+	if controller.ConfigResourceType(c.ResourceType) == controller.KindTopic && c.Name == config.Mirror && c.Value != nil {
+		if link := config.ParseMirrorLink(*c.Value); link.IsSet() && !link.Paused {
+			link.Paused = true
+			c.Value = new(link.String())
+		}
+	}
+}
+
+// describeMirrors tells of pauseMirror.
+func (r *nodeRestore) describeMirrors() {
+	sources := map[string]bool{}
+	for t := range r.old.Topics() {
+		if link := config.ParseMirrorLink(r.old.ResourceConfig(controller.KindTopic, t.Name)[config.Mirror]); link.IsSet() {
+			sources[link.Source] = true
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(sources)) {
+		fmt.Fprintf(r.out, "The mirrors of the source %s are paused, so they keep the records of the cut. "+
+			"After moldau mirror resume %[1]s they go on, and delete what the source has deleted.\n", name)
+	}
 }
 
 // restorePartition leaves a partition without a leader. It keeps the directories of the replicas: a broker that starts

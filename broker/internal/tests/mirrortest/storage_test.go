@@ -152,3 +152,31 @@ func TestVerifyTakesNoEmptyAnswerForAGap(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoredMirrorRepeatsNoDeletion(t *testing.T) {
+	for name, remove := range map[string]func(a *cluster){
+		"of records":        func(a *cluster) { a.must(a.tryDeleteRecords("t", 0, 6)) },
+		"beyond its end":    func(a *cluster) { a.produce("t", "k=6"); a.must(a.tryDeleteRecords("t", 0, 7)) },
+		"by other settings": func(a *cluster) { a.must(a.alter("t", "retention.ms=1")) },
+		"by compaction":     func(a *cluster) { a.must(a.alter("t", compacted)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.start("a", 1)
+				a.createTopic("t", 1, "segment.bytes=200")
+				a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+				b := w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000").mirror("a")
+				b.awaitSame(a, "t")
+				sleep(5 * time.Second)
+				b.kill()
+				remove(a)
+				b.restore()
+				b.start()
+				sleep(30 * time.Second)
+				b.promoteAfterLoss("a")
+				sleep(10 * time.Second)
+				b.awaitRecords("t", committed, "0:k=0 1:k=1 2:k=2 3:k=3 4:k=4 5:k=5")
+			})
+		})
+	}
+}

@@ -71,10 +71,10 @@ func (w World) hasPartition(name string, is func(Progress) bool) bool {
 }
 
 // DueSettings returns those of the copied settings that a mirror must get now. If a partition has stopped, the others
-// go on, so the topic still takes the settings that delete less.
+// go on, so the topic still takes the settings that delete less. So does a paused one, which must keep its records.
 func (w World) DueSettings(name string, copied map[string]string) map[string]string {
 	switch changed := ChangedSettings(w.Local[name], copied); {
-	case w.HasOnlySourceRecords(name):
+	case w.HasOnlySourceRecords(name) && !w.Local[name].Link.Paused:
 		return changed
 	case w.hasPartition(name, func(p Progress) bool { return w.isUnproven(name, p) }):
 		return nil
@@ -87,7 +87,7 @@ func (w World) DueSettings(name string, copied map[string]string) map[string]str
 // r may be nil.
 func (r *Round) CleanLimits(w World, name string, copied map[string]string) (limits []mirrorstate.CleanLimit) {
 	t := w.Local[name]
-	if r == nil || r.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
+	if r == nil || t.Link.Paused || r.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
 		return nil
 	}
 	for i, mark := range r.Topics[name].Marks {
