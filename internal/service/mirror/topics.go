@@ -92,7 +92,11 @@ func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
 			doubt = fmt.Errorf("the source's topic %s may be a mirror of one that was deleted here; delete it there, or give the login DescribeConfigs on it", name)
 			return true
 		}
-		return r.echoes[name]
+		if r.oldEchoes[name] {
+			doubt = fmt.Errorf("the source's topic %s is a mirror of this cluster from before a restore, and may be the only copy; "+
+				"to get it back, promote it there with --source-is-lost; if it was deleted here, delete it there, too", name)
+		}
+		return r.echoes[name] || r.oldEchoes[name]
 	})
 	return topics, doubt
 }
@@ -100,14 +104,21 @@ func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
 // refreshSettings forgets the settings of a topic if the source has another error than a missing right.
 func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	found, err := readSettings(ctx, r.source, topics, plan.SettingsToRead)
-	if err != nil {
+	if err != nil || len(topics) == 0 {
 		return err
 	}
+	local := r.localTopics()
 	for _, name := range topics {
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
 		isHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source still has the original.
-		if delete(r.echoes, name); (link.Cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, link.Cluster)) && !isHandedOver {
+		delete(r.echoes, name)
+		delete(r.oldEchoes, name)
+		switch _, isHere := local[name]; {
+		case isHandedOver:
+		case link.Cluster == r.node.ClusterID(), isHere && slices.Contains(r.ownIDs, link.Cluster):
 			r.echoes[name] = true
+		case slices.Contains(r.ownIDs, link.Cluster):
+			r.oldEchoes[name] = true
 		}
 		if settings, answered := found[name]; answered {
 			r.settings[name], _ = plan.CopiedSettings(valuesOf(settings))

@@ -251,3 +251,25 @@ func TestWayBackKeepsWhatTheNewSourceLacks(t *testing.T) {
 		})
 	}
 }
+
+// The restored cluster cannot know whether it has deleted the topic, or has made it after its cut.
+func TestTopicFromAfterTheCutIsNotLeftOut(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=20000")
+		a.createTopic("t", 1)
+		b.mirror("a").awaitSame(a, "t")
+		a.mirror("b")
+		sleep(25 * time.Second) // For a cut, which is the last one.
+		b.createTopic("new", 1)
+		b.produce("new", "k=0")
+		a.awaitSame(b, "new")
+		b.kill()
+		b.restore()
+		b.start().awaitText("a", "the source's topic new is a mirror of this cluster from before a restore")
+		b.do(mirrorstate.Resume, "a")
+		b.expectRefusal(promoteA, "from before a restore")
+		a.promoteAfterLoss("b")
+		b.awaitSame(a, "new")
+		b.do(mirrorstate.Promote, "a")
+	})
+}
