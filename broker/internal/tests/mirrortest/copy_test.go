@@ -634,7 +634,7 @@ func TestRecopyLeavesTheNameToNobody(t *testing.T) {
 		b.commit("own", "t", 1)
 		_, before, _ := b.leaderOf("t", 0)
 		w.hold()
-		done := make(chan error, 1)
+		other, done := b.client(), make(chan error, 1) // The command occupies the connection of b.cl.
 		go func() {
 			_, err := b.try(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "a", Topics: []string{"t"}})
 			done <- err
@@ -645,7 +645,7 @@ func TestRecopyLeavesTheNameToNobody(t *testing.T) {
 			w.hold()
 			release()
 			sleep(100 * time.Millisecond)
-			if _, err := b.cl.CreateTopic(w.ctx(), 1, -1, nil, "t"); !errors.Is(err, kerr.TopicAlreadyExists) {
+			if _, err := other.CreateTopic(w.ctx(), 1, -1, nil, "t"); !errors.Is(err, kerr.TopicAlreadyExists) {
 				t.Fatalf("a client that creates the topic gets %v", err)
 			}
 		}
