@@ -43,19 +43,22 @@ func (c *command) start(ctx context.Context) error {
 	if missing, err = c.leaveOutEchoes(missing); err != nil {
 		c.note("%v", err)
 	}
+	isOwn := func(name string) bool {
+		return c.echoes[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == ""
+	}
 	if c.Existing { // A restored source has another id.
 		existing = slices.DeleteFunc(existing, func(name string) bool {
-			isOwn := c.topics[name].IsPromoted() && c.topics[name].Promotion.Cluster != m.cluster
-			if isOwn {
+			stays := isOwn(name) && c.topics[name].IsPromoted() && c.topics[name].Promotion.Cluster != m.cluster
+			if stays {
 				c.note("%s stays as it is, because it was promoted before the source got another id; to copy it again, delete it here, and repeat this command", name)
 			}
-			return isOwn
+			return stays
 		})
 		handedOver := c.world().HandedOver(w.Mirrors())
 		existing = append(existing, slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 			return w.Local[name].Link.Cluster == m.cluster && !slices.Contains(handedOver, name) || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0
 		})...)
-	} else if taken := slices.DeleteFunc(existing, func(name string) bool { return c.topics[name].IsPromoted() || c.echoes[name] }); len(taken) > 0 {
+	} else if taken := slices.DeleteFunc(existing, isOwn); len(taken) > 0 {
 		c.note("%s", describeTaken(taken))
 	}
 	if !c.Existing {

@@ -273,3 +273,31 @@ func TestTopicFromAfterTheCutIsNotLeftOut(t *testing.T) {
 		b.do(mirrorstate.Promote, "a")
 	})
 }
+
+// After a change of sides, the other side's topic is a mirror only until somebody promotes it.
+func TestWayBackAfterAnEarlierChangeOfSides(t *testing.T) {
+	for _, restores := range []bool{false, true} {
+		t.Run(fmt.Sprint("restore ", restores), func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.start("a", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000")
+				a.createTopic("t", 1)
+				a.produce("t", "k=0")
+				b := w.start("b", 1).mirror("a")
+				_, err := b.try(reverseA)
+				w.must(err)
+				if sleep(10 * time.Second); restores {
+					a.kill()
+					a.restore()
+					a.start()
+				}
+				a.promoteAfterLoss("b")
+				a.produce("t", "k=1")
+				b.mirror("a").awaitText("a", "other topics of these names: t")
+				b.expectRefusal(reverseA, "other topics of these names: t")
+				_, err = b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+				w.must(err)
+				b.awaitRecords("t", committed, "0:k=0 1:k=1")
+			})
+		})
+	}
+}

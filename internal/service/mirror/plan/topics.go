@@ -105,9 +105,10 @@ func (w World) Unmirrored() (missing, taken []string) {
 }
 
 // wasPromoted reports whether this very topic of the source was promoted. It must not come back if it is deleted here.
+// A change of sides does not count: the source's topic is then an echo, or has been promoted there since.
 func (w World) wasPromoted(name string) bool {
 	t, id := w.Topics[name], w.Source[name].ID
-	return t.IsPromoted() && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id || t.Promotion.Cluster != w.Spec.Cluster)
+	return t.IsPromoted() && t.Promotion.Reverse == "" && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id || t.Promotion.Cluster != w.Spec.Cluster)
 }
 
 // Grown returns the mirrors whose source has more partitions.
