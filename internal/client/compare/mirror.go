@@ -62,6 +62,32 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 	return slices.Concat(found...), ctx.Err()
 }
 
+// CheckSource returns nil if the source gives the first records of each partition. Their links must name the topics that it has now.
+func CheckSource(ctx context.Context, source *client.Client, partitions []Mirrored) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var running sync.WaitGroup
+	slots := make(chan struct{}, 4*parallel) // Each reads only once.
+	for _, p := range partitions {
+		if slots <- struct{}{}; ctx.Err() != nil {
+			break
+		}
+		running.Go(func() {
+			defer func() { <-slots }()
+			cur := &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: func(int) {}}
+			err := cur.retry(ctx, cur.readBounds)
+			if err == nil {
+				err = cur.reread(ctx, cur.start)(min(cur.start+1, cur.end), func(batch.Batch) {})
+			}
+			if err != nil {
+				cancel(fmt.Errorf("%v: %w", p.TopicPartition, err))
+			}
+		})
+	}
+	running.Wait()
+	return context.Cause(ctx)
+}
+
 func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding {
 	c := newComparison(!source.IsWhole)
 	// The mirror first, because both of its bounds follow the source's.

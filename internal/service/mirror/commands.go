@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/compare"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -168,14 +170,14 @@ func (c *command) recopy(ctx context.Context) error {
 	if handedOver := w.HandedOver(chosen); len(handedOver) > 0 {
 		return errors.New(describeHandedOver(handedOver))
 	}
+	if err := c.checkSourceGivesRecords(ctx, w, chosen); err != nil {
+		return fmt.Errorf("nothing was deleted, because this may be the only copy: %w", err)
+	}
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil
-	}
-	if err := c.refreshSettings(ctx, chosen); err != nil {
-		return err
 	}
 	spec := c.spec
 	spec.IsRecopying, spec.Lacking = true, "" // The next round finds what still lacks.
@@ -192,4 +194,20 @@ func (c *command) recopy(ctx context.Context) error {
 		return fmt.Errorf("%s was not replaced, because the source does not tell its settings now; run the command again", chosen[i])
 	}
 	return nil
+}
+
+// checkSourceGivesRecords also reads the settings of the topics. The source may show offsets whose records its bucket has lost.
+func (c *command) checkSourceGivesRecords(ctx context.Context, w plan.World, topics []string) error {
+	if err := c.refreshSettings(ctx, topics); err != nil {
+		return err
+	}
+	var partitions []compare.Mirrored
+	for _, name := range topics {
+		for i := range w.Source[name].Partitions {
+			partitions = append(partitions, compare.Mirrored{
+				TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.NewLink(name, time.Now()), IsWhole: !plan.Compacts(c.settings[name]),
+			})
+		}
+	}
+	return compare.CheckSource(ctx, c.source, partitions)
 }

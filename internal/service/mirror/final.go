@@ -29,15 +29,24 @@ const storageTime = 45 * time.Second
 func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		w := c.world()
-		reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{CheckBucket: topics}, storageTime)
-		if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {
-			return finalError{fmt.Errorf("tiered records are not found: %w; mend the bucket, or copy the topic again with moldau mirror recopy %s TOPIC", err, c.name)}
+		reports, err := c.askBuckets(ctx, topics, storageTime)
+		if err != nil {
+			return finalError{fmt.Errorf("%w; mend the bucket, or copy the topic again with moldau mirror recopy %s TOPIC", err, c.name)}
 		}
 		if why := plan.Unreported(w, reports, topics); why != "" {
 			return errors.New(why)
 		}
 		return nil
 	})
+}
+
+// askBuckets returns an error only if a broker has answered with one.
+func (c *command) askBuckets(ctx context.Context, topics []string, patience time.Duration) (plan.Reports, error) {
+	reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{CheckBucket: topics}, patience)
+	if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {
+		return reports, fmt.Errorf("tiered records are not found: %w", err)
+	}
+	return reports, nil
 }
 
 const stoppedAdvice = "resume or recopy it, or promote it as it is with --source-is-lost"

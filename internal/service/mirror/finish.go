@@ -77,12 +77,13 @@ func (r *runner) finish(ctx context.Context) error {
 	return err
 }
 
-// noteLacking changes nothing while there is no round to compare with.
+// noteLacking forgets a lack only if both sides have told all their log starts. A source often dies broker by broker.
 func (r *runner) noteLacking(w plan.World, reports plan.Reports) error {
-	if r.rounds.Newest == nil {
+	err := r.checkNothingLacks(w, reports, nil)
+	if err == nil && !r.rounds.Newest.KnowsStarts(reports) {
 		return nil
 	}
-	r.setProblem("records", r.checkNothingLacks(w, reports, nil))
+	r.setProblem("records", err)
 	if spec := r.spec; spec.Lacking != r.problems["records"] {
 		spec.Lacking = r.problems["records"]
 		return r.storeSpec(spec)

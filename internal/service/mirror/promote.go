@@ -277,12 +277,17 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 			return refusePromotion("%w", err)
 		}
 	}
-	share := map[string]bool{}
+	all, _ := plan.NewPattern(".*")
+	listed, share, unlisted := listGroups(ctx, c.local, all) // Also those that work only here.
 	for name, group := range c.groups.ByName {
-		share[name] = group.IsShare()
+		listed[name], share[name] = "", group.IsShare()
 	}
-	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, withOrigins)
-	ahead := c.groups.Recall(local, unread, c.askLeaders(ctx, nil, false))
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, withOrigins)
+	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+		c.note("WARNING: some groups here cannot be read, and may be beyond the end of their partitions: %v", err)
+	}
+	c.groups.Recall(local, unread)
+	ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics)
 	lowest := c.groups.Lowest() // The next commits would hide that a group has needed earlier records.
 	if round, due := c.groups.Unplaced(w, local, reports, topics); c.Apply {
 		if err := c.commit(ctx, round, due); err != nil {
@@ -294,6 +299,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
 		c.note("WARNING: %v; raise the setting right after the promotion", err)
+	}
+	if _, err := c.askBuckets(ctx, topics, 0); err != nil {
+		c.note("WARNING: %v; if the source returns, it has the only copy of them", err)
 	}
 	if c.problems["records"] != "" {
 		c.note("WARNING: the source has the only copy of some older records; if it returns, save them when moldau mirror start --existing names them")
@@ -381,6 +389,9 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 		c.rounds.Forget(topics)
 	}
 	for _, name := range topics {
+		if c.Apply && c.Reverse != "" { // The next look would find that, too.
+			c.echoes[name] = true
+		}
 		c.change("promote", "topic", name, "it takes producers")
 	}
 	if !c.Apply {

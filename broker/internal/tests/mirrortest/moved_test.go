@@ -384,3 +384,15 @@ func TestPromotionNamesCopiesThatNoLongerFollow(t *testing.T) {
 		}
 	})
 }
+
+func TestDisasterNamesOwnGroupsBeyondTheEnd(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		b.commit("own", "t", 2) // As after a power cut that has taken a record.
+		a.kill()
+		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "beyond the end of t-0 (group own)") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

@@ -180,3 +180,47 @@ func TestRestoredMirrorRepeatsNoDeletion(t *testing.T) {
 		})
 	}
 }
+
+func TestRecordsThatTheBucketHasLostAreNotGivenUp(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "segment.bytes=200")
+		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+		b := w.start("b", 1, "moldau.remote.url=s3://test").mirror("a")
+		w.must(b.alter("t", "remote.storage.enable=true local.retention.bytes=0 file.delete.delay.ms=0"))
+		b.awaitTiered("t", 4)
+		sleep(10 * time.Second)
+		for _, key := range b.store.Keys() {
+			if strings.HasSuffix(key, ".log") {
+				w.must(b.store.Delete(w.ctx(), key))
+			}
+		}
+		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "WARNING: tiered records are not found") {
+			t.Errorf("the notes are %q", notes)
+		}
+		_, err := a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true})
+		w.must(err)
+		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "b", Topics: []string{"t"}}, "may be the only copy")
+		a.awaitRecords("t", committed, "0:k=0 1:k=1 2:k=2 3:k=3 4:k=4 5:k=5")
+	})
+}
+
+// In most disasters the leaders of the source die some seconds before its last broker.
+func TestLackIsNotForgottenWhileTheSourceDies(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 3, "default.replication.factor=1 min.insync.replicas=1")
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1")
+		b := w.start("b", 1).mirror("a")
+		b.do(mirrorstate.Promote, "a")
+		w.must(b.tryDeleteRecords("t", 0, 1))
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		w.must(err)
+		b.awaitText("a", "t-0 begins at offset 1 here")
+		a.kill(a.leader("t"))
+		sleep(time.Minute)
+		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "begins at offset 1") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -191,8 +192,8 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 }
 
 // Recall takes the offsets that some groups really have here, when no round can come. A power cut may have taken the last
-// commits, or the records below them. It returns the partitions in which a group is beyond the end, sorted.
-func (g *Groups) Recall(local Offsets, unread map[string]error, reports Reports) (ahead []string) {
+// commits.
+func (g *Groups) Recall(local Offsets, unread map[string]error) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if unread[name] != nil || at.Moved {
 			return
@@ -202,14 +203,22 @@ func (g *Groups) Recall(local Offsets, unread map[string]error, reports Reports)
 			at.Here = NoOffset
 		case here.IsCopy || slices.Contains(at.Sent, here.At):
 			at.Here = here.At
-		case here.At != at.Here: // It is the group's own. The old value of Here makes each commit fail.
-			return
-		}
-		if end := reports.Of(p.Topic, p.Partition, g.ByName[name][p.Topic].SinceMs).End; end >= 0 && at.Here > end {
-			ahead = append(ahead, p.String())
-		}
+		} // Any other offset is the group's own. The old value of Here makes each commit fail.
 	})
-	return slices.Compact(slices.Sorted(slices.Values(ahead)))
+}
+
+// BeyondEnd names the groups whose offsets lie after the end of a partition of the sorted topics, sorted. A power cut may
+// have taken the records below them.
+func (w World) BeyondEnd(local Offsets, reports Reports, topics []string) (ahead []string) {
+	for group, offsets := range local {
+		for p, o := range offsets {
+			_, isChosen := slices.BinarySearch(topics, p.Topic)
+			if end := reports.Of(p.Topic, p.Partition, w.Local[p.Topic].Link.SinceMs).End; isChosen && end >= 0 && o.At > end {
+				ahead = append(ahead, fmt.Sprintf("%v (group %s)", p, group))
+			}
+		}
+	}
+	return slices.Sorted(slices.Values(ahead))
 }
 
 // Unplaced returns commits of the log start where a copied group has no offset in a partition of a topic that it reads,

@@ -111,6 +111,21 @@ func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []st
 	return slices.Compact(lacking), text
 }
 
+// KnowsStarts reports whether Lacking has the log starts of both sides for each mirror that the source shows. r may be nil.
+func (r *Round) KnowsStarts(reports Reports) bool {
+	if r == nil {
+		return false
+	}
+	for name, t := range r.Topics {
+		for i := range t.Partitions {
+			if !t.IsAbsent && (int(i) >= len(t.Starts) || t.Starts[i] < 0 || reports.Of(name, i, t.SinceMs).Start < 0) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 // StartHints returns, by broker, the hints that move the log starts of the topics to those of the round. There are
 // none if all in-sync replicas have those starts.
 func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrorstate.Hint {
