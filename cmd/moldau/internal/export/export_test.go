@@ -689,3 +689,33 @@ func TestAnotherBatchInTheSameEpoch(t *testing.T) {
 		r.fails("another history from offset 1")
 	})
 }
+
+// The node has also restarted since, so the export's epoch begins only behind its end.
+func TestAnOlderEpochAtTheEnd(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 2)
+		batches := []batch.Batch{newBatch(0, -1, 2)}
+		binary.BigEndian.PutUint32(batches[0][12:], 2)
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.gives("0/0", "0/1")
+		r.add(0, 1, 1)
+		batches, r.options.After = []batch.Batch{newBatch(0, -1, 3)}, r.store
+		r.moveTo(objectstore.NewMem())
+		r.fails("another history from offset 1")
+	})
+}
+
+func TestALogThatBeginsWithAMarkerMayLackTheBeginningOfTheRange(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.transact("a")(kgo.TryCommit)
+		r.add(0, 1, 1)
+		var first kadm.Offsets
+		first.AddOffset("t", 0, 1, -1)
+		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
+		r.must(err)
+		r.options.From = Moment{"1h", time.Now().Add(-time.Hour)}
+		if r.gives("0/2"); !strings.Contains(r.warnings, "retention may have deleted") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}

@@ -57,7 +57,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		case previous != nil: // The partition is new. What retention has taken from it is a gap.
 			p.Start = 0
 		case froms != nil:
-			if p.Start = max(froms[i].offset, first); p.Start == first && first > 0 {
+			if p.Start = max(froms[i].offset, first); min(p.Start, froms[i].searchedFrom) <= first && first > 0 {
 				shortened = append(shortened, p.Partition)
 			}
 		}
@@ -131,15 +131,16 @@ func (s *State) anchorEmptyRanges(ctx context.Context, cl *client.Client) error 
 func (s *State) checkLastBatches(ctx context.Context, cl *client.Client) error {
 	f := newFetcher(cl, s)
 	for _, p := range s.Partitions {
-		if p.CRC != 0 && p.Next < p.End {
+		if p.Epoch >= 0 && p.Next < p.End {
 			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next - 1, end: p.Next, epoch: -1, maxBytes: peekBytes})
 		}
 	}
 	f.isUncommitted = true
 	f.use = func(_ *cursor, got chunk) error {
-		// If the epoch differs too, the next fetch tells more exactly where the histories part.
+		// The next fetch finds only a higher epoch, and tells more exactly where the histories part then.
 		p := s.Partitions[got.partition]
-		if epoch, _ := got.stateAt(p.Next); epoch == p.Epoch && cmp.Or(got.crcAt(p.Next), p.CRC) != p.CRC {
+		epoch, _ := got.stateAt(p.Next)
+		if crc := got.crcAt(p.Next); epoch >= 0 && epoch < p.Epoch || epoch == p.Epoch && crc != 0 && p.CRC != 0 && crc != p.CRC {
 			return explainFork(p.Next - 1)
 		}
 		return nil
@@ -186,6 +187,8 @@ func (s *State) listOffsets(ctx context.Context, cl *client.Client, timestamp in
 type boundary struct {
 	offset int64
 	time   time.Time // Of the record there, or zero.
+	// searchedFrom is where the first record or marker is that is not older than the time.
+	searchedFrom int64
 }
 
 // findTime returns the boundary in each partition, which is its entry of highs if there is no such record. It returns nil
@@ -204,7 +207,8 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, highs
 	}
 	found, f := make([]boundary, len(highs)), newFetcher(cl, s)
 	for i, high := range highs {
-		if found[i].offset = high; candidates[i] >= 0 {
+		if found[i].offset, found[i].searchedFrom = high, high; candidates[i] >= 0 {
+			found[i].searchedFrom = candidates[i]
 			f.left = append(f.left, &cursor{partition: int32(i), next: candidates[i], end: high, epoch: -1, maxBytes: peekBytes})
 		}
 	}
@@ -219,7 +223,7 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, highs
 				return finalError{err}
 			}
 			if r.Timestamp >= timestamp {
-				found[c.partition], c.end = boundary{r.Offset, time.UnixMilli(r.Timestamp)}, c.next
+				found[c.partition].offset, found[c.partition].time, c.end = r.Offset, time.UnixMilli(r.Timestamp), c.next
 				break
 			}
 		}
