@@ -43,6 +43,7 @@ func playTableStopped(p *player) {
 	p.run("moldau tables enable orders --mode text -b $B --apply; moldau tables flush orders -b $B")
 	p.withoutBucket(func() {
 		p.run("echo 101 | moldau produce orders -b $B; ! moldau tables flush orders -b $B --timeout 1s")
+		p.wantOutput(p.run("! moldau topics delete orders -b $B --apply --timeout 1s 2>&1"), "no topic was deleted.*moldau.table=off")
 		p.awaitStep("tables status", `(?s)waiting.*orders \(store\).*`+p.link())
 	})
 	p.wantOutput(p.runStep("tables flush"), "101 rows")
@@ -56,4 +57,7 @@ func playTableStopped(p *player) {
 	p.run("moldau tables enable orders --mode text -b $B --apply")
 	p.wantOutput(p.runStep("tables flush"), "101 rows")
 	p.runStep("tables verify")
+
+	p.run("echo 102 | moldau produce orders -b $B; moldau topics delete orders -b $B --apply")
+	p.awaitStep("tables status", `(?s)ended +102 .*the topic was deleted`)
 }

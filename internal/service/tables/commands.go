@@ -273,7 +273,7 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 		}
 		t := tablestate.Table{Name: plan.NameOf(e.topicName()), Topic: e.topicName(), Mode: config.TableOff}
 		if h := e.head; h != nil {
-			t.ID, t.Location, t.Serial, t.UpdatedAt = h.ID, h.Location(), h.Serial, h.UpdatedAt
+			t.ID, t.Location, t.Serial, t.UpdatedAt, t.IsTopicDeleted = h.ID, h.Location(), h.Serial, h.UpdatedAt, !s.hasTopic(h)
 			t.Rows, t.ErrorRows, t.Files, t.Bytes, t.GapOffsets = h.Totals.Rows, h.Totals.ErrorRows, h.Totals.Files, h.Totals.Bytes, h.Totals.GapOffsets
 			if asked != "" {
 				t.Head = h.Encode()

@@ -16,6 +16,10 @@ type rights func(op kmsg.ACLOperation, topic string) bool
 // ACLs name topics, and a name may get another owner once its topic is deleted. So the table of a deleted topic is only
 // for those with Alter on the cluster, who can give themselves any right.
 func (s *service) appliesTo(h *plan.Head, may rights) bool {
+	return s.hasTopic(h) || may(kmsg.ACLOperationAlter, "")
+}
+
+func (s *service) hasTopic(h *plan.Head) bool {
 	t, ok := s.node.Metadata().Topic(h.Topic)
-	return ok && keeper.TopicIDText(t.ID) == h.TopicID || may(kmsg.ACLOperationAlter, "")
+	return ok && keeper.TopicIDText(t.ID) == h.TopicID
 }

@@ -87,6 +87,12 @@ type feed struct {
 	job
 	topic *topic
 
+	// isNew means that this broker has seen the table being turned on, and that no job has run since. The first job
+	// finds starts, which stay until there is a table. Without them, all that the topic has ever deleted is a gap.
+	// Only the running job uses the two.
+	isNew  bool
+	starts map[int32]plan.End
+
 	took    time.Duration
 	hasMore bool
 	lag     keeper.Lag
@@ -146,7 +152,7 @@ func (s *service) refreshLocked() broker.Metadata {
 			continue
 		}
 		if f == nil || f.topic.TopicID != t.TopicID || len(t.Leaders) == 0 { // What another broker leads is its trouble.
-			f = new(feed)
+			f = &feed{isNew: before != nil && len(t.Leaders) > 0 && (f == nil || f.topic.TopicID != t.TopicID)}
 		}
 		f.topic, s.mu.feeds[name] = t, f
 	}
@@ -242,8 +248,24 @@ func (s *service) checkAdoption(h *plan.Head) error {
 	return s.keeper.CheckAdoption(h)
 }
 
+// sourceOf returns what a job appends from. It needs only the log, so no outage of the store hides a gap.
+func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Source {
+	source := t.Source
+	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil && keeper.CheckOwner(h, &source) == nil {
+		f.starts = nil
+	} else if f.isNew {
+		_ = s.looks.run(ctx, func() error { // It fails only if the service ends.
+			f.starts = s.keeper.FindStarts(ctx, &source)
+			return nil
+		})
+	}
+	f.isNew, source.Starts = false, f.starts
+	return &source
+}
+
 func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}) {
 	ctx, name := s.life, plan.NameOf(t.Topic)
+	source := s.sourceOf(ctx, f, t)
 	if s.journal.known() == nil || flushed != nil {
 		_, _ = s.journal.Read(ctx) // Append reports the error.
 	}
@@ -263,7 +285,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 			}
 			if err == nil && lag.HasWork {
 				publish = false
-				result, err = s.keeper.Append(ctx, &t.Source)
+				result, err = s.keeper.Append(ctx, source)
 			}
 			took = time.Since(began)
 			return err
@@ -304,10 +326,14 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 		s.refreshLocked() // The job may have waited for long, and the retention may be longer now.
 		p := s.policyLocked(h, reach)
 		s.mu.Unlock()
-		publish = false
+		var missing error
+		if publish { // Whoever has changed the hint may also have deleted files.
+			missing = s.keeper.CheckFiles(ctx, h.ID)
+			publish = missing != nil
+		}
 		result, err := s.keeper.Upkeep(ctx, h.ID, p)
 		s.metrics.countUpkeep(result)
-		return err
+		return cmp.Or(missing, err)
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()

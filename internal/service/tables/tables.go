@@ -82,7 +82,7 @@ type service struct {
 	oldestCut atomic.Int64
 	// undone is the newest later generation that was undone, or 0.
 	undone atomic.Int32
-	// foreignHints rises whenever another generation or a twin may have left its version-hint.text.
+	// foreignHints rises whenever another generation or a twin may have left its version-hint.text, or deleted files.
 	foreignHints atomic.Int32
 }
 

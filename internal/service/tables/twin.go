@@ -18,6 +18,9 @@ import (
 // A twin is this broker in a copy of the cluster's disks. Each would take the other's files for garbage, and nothing on
 // the disks tells them apart. So each process stores an empty object with a random name in each round, and deletes those
 // of other processes of its node. An object that comes back belongs to a twin, and one that does not to an earlier run.
+//
+// A copy that runs while this process gives no sign cannot be told from a cluster that has moved, and may delete files.
+// So after each such time, upkeep checks that the files are there.
 
 // quietRounds without another object prove that there is no twin.
 const quietRounds = 3
@@ -49,14 +52,35 @@ func (s *service) mayDelete(ctx context.Context) error {
 
 func (s *service) watchForTwin() {
 	token, seen, doubt := rand.Uint64(), map[string]bool{}, 0
+	var signedAt time.Time // Or when there was no table.
+	var stored string      // The prefix of this cluster's objects, if there may be any.
 	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
 		journal, ok := s.node.Metadata().Topic(config.TablesTopic)
-		if pause = tick; !ok || !s.ownsTable() {
+		if pause = tick; ok && s.journal.known() == nil {
+			continue
+		}
+		if !ok || !s.ownsTable() {
+			if signedAt = time.Now(); stored == "" {
+				continue
+			}
+			s.twins.hasTwin.Store(false)
+			if _, err := s.replaceWriters(stored, ""); err != nil {
+				pause = s.twinRound()
+			} else {
+				stored = ""
+			}
 			continue
 		}
 		// Other clusters may share the place, also with the same cluster id.
-		prefix, began := fmt.Sprintf("_writers/%x-%d-%d-", journal.ID, s.node.Generation, s.node.NodeID), time.Now()
+		stored = fmt.Sprintf("_writers/%x-%d-", journal.ID, s.node.Generation)
+		prefix, began := fmt.Sprintf("%s%d-", stored, s.node.NodeID), time.Now()
 		others, err := s.replaceWriters(prefix, fmt.Sprintf("%s%016x", prefix, token))
+		if len(others) > 0 || err == nil && time.Since(signedAt) >= quietRounds*s.twinRound() {
+			s.foreignHints.Add(1)
+		}
+		if err == nil {
+			signedAt = began
+		}
 		for _, key := range others {
 			s.twins.aloneAt.Store(nil)
 			if seen[key] {
@@ -87,12 +111,14 @@ func (s *service) ownsTable() bool {
 	return false
 }
 
-// replaceWriters stores the own object, and deletes the others with the prefix. It returns those that it has seen.
+// replaceWriters stores the own object unless that is "", and deletes the others with the prefix. It returns those that it has seen.
 func (s *service) replaceWriters(prefix, own string) (others []string, _ error) {
 	ctx, cancel := context.WithTimeout(s.life, max(s.twinRound(), 10*time.Second))
 	defer cancel()
-	if err := objectstore.PutBytes(ctx, s.node.Store, own, nil); err != nil {
-		return nil, err
+	if own != "" {
+		if err := objectstore.PutBytes(ctx, s.node.Store, own, nil); err != nil {
+			return nil, err
+		}
 	}
 	found, err := s.node.Store.List(ctx, prefix, "", 100)
 	for _, o := range found {

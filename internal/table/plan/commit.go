@@ -42,12 +42,13 @@ type Moment struct {
 	Settings   string // See Head.Settings. Only Append needs it.
 }
 
-// Create returns a table without rows, which begins at some ends.
+// Create returns a table without rows, which begins at some ends. Other partitions begin at offset 0.
 func Create(id Identity, generation int32, ends map[int32]End, schema iceberg.Schema, lastColumnID int32, m Moment) *Commit {
 	t := Table{
-		Head:    &Head{Format: format, Identity: id, Generation: generation, Ends: ends, MarkedAt: m.Now},
+		Head:    &Head{Format: format, Identity: id, Generation: generation, Ends: map[int32]End{}, MarkedAt: m.Now},
 		Content: &iceberg.Metadata{UUID: id.ID, Location: id.Location(), LastColumnID: lastColumnID, Schemas: []iceberg.Schema{schema}},
 	}
+	maps.Copy(t.Ends, ends)
 	return t.begin(m).finish()
 }
 

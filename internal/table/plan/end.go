@@ -23,14 +23,40 @@ type End struct {
 	Open outcome.Open `json:"open,omitzero"`
 	// FollowsGap means that the log began at Offset or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitzero"`
-	// MirroredCRC is that of the batch with the last offset, if a mirror has written it. Otherwise it is 0.
-	MirroredCRC uint32 `json:"mirrored_crc,omitzero"`
+	// Sums cover the last batches, if a mirror has written them. The last one is at Offset, and older ones are ever
+	// further apart.
+	Sums []Sum `json:"sums,omitempty"`
 }
 
 // A Run is the offsets from Start up to the next run. Its epoch is -1 for a gap, and for runs that were forgotten.
 type Run struct {
 	Epoch int32 `json:"e"`
 	Start int64 `json:"s"`
+}
+
+// A Sum stands for all batches below an offset. Only the difference of two has a meaning.
+type Sum struct {
+	Offset int64  `json:"o"`
+	Value  uint64 `json:"v"`
+}
+
+// Add returns the sum at a higher offset, for a batch that has the offsets from base up to there. It makes no
+// difference in how many steps a batch is added.
+func (s Sum) Add(base, end int64, crc uint32) Sum {
+	weight := (uint64(base)<<32 | uint64(crc)) * 0x9e3779b97f4a7c15 // So that two changes do not cancel out.
+	return Sum{end, s.Value + (weight^weight>>29|1)*uint64(max(end-max(base, s.Offset), 0))}
+}
+
+// WithSum returns the end with the sums of an earlier one, and a new last one. It keeps about two for each factor of
+// eight in the distance from the end.
+func (e End) WithSum(earlier []Sum, last Sum) End {
+	e.Sums = append(slices.Clone(earlier), last)
+	for i := len(e.Sums) - 2; i > 0; i-- {
+		if e.Offset-e.Sums[i-1].Offset <= 8*(e.Offset-e.Sums[i+1].Offset) {
+			e.Sums = slices.Delete(e.Sums, i, i+1)
+		}
+	}
+	return e
 }
 
 // maxRuns for a partition, and the other two for all together, bound the size of a head. Each entry takes some 30 bytes.
@@ -44,7 +70,7 @@ func (e End) Advance(offset int64, epoch int32) End {
 	if epoch != e.Epoch {
 		e.Runs = append(slices.Clip(e.Runs), Run{epoch, e.Offset})
 	}
-	e.Offset, e.Epoch, e.FollowsGap, e.MirroredCRC = offset, epoch, false, 0
+	e.Offset, e.Epoch, e.FollowsGap, e.Sums = offset, epoch, false, nil
 	return e
 }
 
@@ -58,7 +84,7 @@ func (e End) Skip(start int64) End {
 // Rewind returns the newest end up to an offset whose epoch is known, so that a leader can confirm it. If there is
 // none, the end is not above the table's first offset. The result knows no outcomes.
 func (e End) Rewind(offset int64) End {
-	e.Offset, e.MirroredCRC = min(e.Offset, offset), 0
+	e.Offset, e.Sums = min(e.Offset, offset), nil
 	for i, r := range slices.Backward(e.Runs) {
 		if r.Start < e.Offset && r.Epoch >= 0 {
 			e.Epoch, e.Runs, e.Open, e.FollowsGap = r.Epoch, e.Runs[:i+1], outcome.Open{Since: e.Offset}, false
@@ -85,6 +111,9 @@ func (e End) shrink(partitions int) End {
 	e.Open = e.Open.Keep(max(maxAbortedOfHead/partitions, 1))
 	if extra := len(e.Runs) - min(max(maxRunsOfHead/partitions, 2), maxRuns); extra > 0 {
 		e.Runs = append([]Run{{-1, e.Runs[0].Start}}, e.Runs[extra+1:]...)
+	}
+	if extra := len(e.Sums) - max(maxRunsOfHead/partitions, 2); extra > 0 {
+		e.Sums = slices.Concat(e.Sums[:1], e.Sums[extra+1:])
 	}
 	return e
 }

@@ -55,6 +55,8 @@ type Table struct {
 	Topic string `json:"topic"`
 	// Mode is the topic's moldau.table. It is "off" if the topic is gone.
 	Mode string `json:"mode"`
+	// IsTopicDeleted means that the table lacks for good what the topic had behind its ends. Nobody knows how much that is.
+	IsTopicDeleted bool `json:"is_topic_deleted,omitzero"`
 
 	ID         string `json:"id,omitzero"` // Empty while there is no table.
 	Location   string `json:"location,omitzero"`
@@ -95,6 +97,7 @@ const (
 	Running  = "running"
 	Starting = "starting" // There is no table yet.
 	Off      = "off"
+	Ended    = "ended"   // Its topic was deleted.
 	Waiting  = "waiting" // It goes on by itself when the cause is gone.
 	Stopped  = "stopped" // It needs a person.
 )
@@ -106,6 +109,8 @@ func (t Table) State() string {
 		return Stopped
 	case t.Trouble != "":
 		return Waiting
+	case t.IsTopicDeleted:
+		return Ended
 	case t.Mode == "off":
 		return Off
 	case t.ID == "":

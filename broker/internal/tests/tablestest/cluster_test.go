@@ -277,6 +277,13 @@ func (c *cluster) awaitTrouble(topic, cause string) (trouble string) {
 	return trouble
 }
 
+func (c *cluster) wantState(topic, want string) {
+	c.t.Helper()
+	if t, _, err := status(c.ctx(), c.admin, topic); t.State() != want {
+		c.t.Errorf("the table is %s, want %s: %s %v", t.State(), want, t.Trouble, err)
+	}
+}
+
 func (c *cluster) ask(action tablestate.Action, h *plan.Head) {
 	c.t.Helper()
 	c.await(func() error {

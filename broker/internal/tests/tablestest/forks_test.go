@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
@@ -339,6 +340,29 @@ func TestGapInAPartitionThatWasNeverRead(t *testing.T) {
 	})
 }
 
+// A broker that has restarted does not know where the topic began, so it counts all that is deleted.
+func TestGapOfATableThatBeginsLate(t *testing.T) {
+	for restarts, start := range map[bool]int64{false: 1, true: 0} {
+		runWith(t, testcluster.Config{Nodes: 1, Dir: t.TempDir(), Settings: parse()}, func(c *cluster) {
+			c.createTopic("t", 1, "moldau.table=off")
+			c.produce("t", 0, "before the table", "missed", "a")
+			c.deleteRecords("t", 0, 1)
+			c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+			c.set("t", "moldau.table=raw")
+			c.awaitTrouble("t", "store")
+			if c.deleteRecords("t", 0, 2); restarts {
+				c.must(c.Stop())
+				c.must(c.Restart())
+			}
+			c.lake.SetFaults(nil)
+			c.wantRows("t", "0:2")
+			if g := c.head("t").Gaps; len(g) != 1 || g[0].Start != start || g[0].End != 2 {
+				t.Errorf("the gaps are %+v, want one from %d", g, start)
+			}
+		})
+	}
+}
+
 // The overruled replica leads again, and has compacted its own records at the offsets of the lost rows.
 func TestForkThatCompactionHides(t *testing.T) {
 	run(t, 3, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
@@ -387,7 +411,7 @@ func TestForkBelowTheLogStart(t *testing.T) {
 	})
 }
 
-// A power cut takes the last batch of a mirror. The test writes the batches in the mirror's place.
+// A power cut takes the last two batches of a mirror. The test writes the batches in the mirror's place.
 func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
 	for again, isFork := range map[string]bool{"b": false, "other": true} {
 		dir := t.TempDir()
@@ -402,9 +426,10 @@ func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
 			synced, err := os.ReadFile(segment)
 			c.must(err)
 			write("b")
+			write("c")
 			c.link("t", "", fromOld)
 			c.set("t", "moldau.table=raw")
-			c.awaitRowCount(2)
+			c.awaitRowCount(3)
 			c.must(c.Kill())
 			c.must(os.WriteFile(segment, synced, 0o600))
 			c.must(c.Restart())
@@ -415,10 +440,11 @@ func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
 			c.link("t", fromOld, "")
 			write(again)
 			write("c")
+			write("d")
 			if c.set("t", "moldau.table=raw"); isFork {
 				c.resumeAt(1)
 			} else {
-				c.wantRows("t", "0:0 0:1 0:2")
+				c.wantRows("t", "0:0 0:1 0:2 0:3")
 			}
 		})
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/registry"
@@ -282,4 +283,32 @@ func TestACopyOfTheDisksDeletesNothing(t *testing.T) {
 		original.fill(1)
 		original.wantRows("t", offsets(0, 0, 4))
 	})
+}
+
+// The test deletes a file in the place of a copy, which leaves no other trace.
+func TestFilesThatWentDuringASilenceAreMissed(t *testing.T) {
+	for _, restarts := range []bool{true, false} {
+		runWith(t, testcluster.Config{Nodes: 1, Dir: t.TempDir(), Settings: parse()}, func(c *cluster) {
+			c.createTopic("t", 1)
+			c.fill("t", 1)
+			key := c.lake.Keys()[0]
+			data, err := c.get(key)
+			c.must(err)
+			if c.writers.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} }); restarts {
+				c.must(c.Stop())
+			}
+			c.must(c.store.Delete(c.ctx(), key))
+			pass(5 * time.Second)
+			if c.writers.SetFaults(nil); restarts {
+				c.must(c.Restart())
+			}
+			pass(10 * time.Minute)
+			if trouble := c.awaitTrouble("t", "store"); !strings.Contains(trouble, "missing, such as "+place+"/"+key) {
+				t.Errorf("the trouble is %q", trouble)
+			}
+			c.must(objectstore.PutBytes(c.ctx(), c.store, key, data))
+			pass(5 * time.Minute)
+			c.wantState("t", tablestate.Running)
+		})
+	}
 }

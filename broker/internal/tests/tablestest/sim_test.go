@@ -147,6 +147,9 @@ func (a *actor) newKeeper(g *generation, broker int32) *keeper.Keeper {
 		},
 		Backup: "backup",
 		Confirm: func(context.Context, string) (*keeper.Source, error) {
+			if a.travel(); a.sometimes(4, "a failed confirmation") {
+				return nil, errFault
+			}
 			s := g.source(broker)
 			s.Retention = a.policy.Retention
 			return s, nil
@@ -168,7 +171,13 @@ func (s *sim) startBroker(g *generation, broker int32) {
 		for {
 			a.sleep(500 + a.random.Int64N(6000))
 			source := g.source(broker)
+			if a.sometimes(20, "an old mode") {
+				source.Mode = columns.ModeRaw
+			}
 			if lag, _ := k.Look(ctx, source, g.heads.Named("t")); lag.HasWork {
+				if g.heads.Named("t") == nil && a.random.IntN(2) == 0 {
+					source.Starts = k.FindStarts(ctx, source)
+				}
 				_, err := k.Append(ctx, source)
 				a.checkError(err)
 			}
@@ -181,7 +190,9 @@ func (s *sim) startBroker(g *generation, broker int32) {
 			for _, id := range slices.Sorted(maps.Keys(g.heads)) {
 				if g.leads[broker][0] != nil || a.sometimes(10, "a rival in upkeep") {
 					p := a.policy
-					p.Generation = g.number
+					if p.Generation = g.number; a.sometimes(50, "an old retention") {
+						p.Retention = grace / 2
+					}
 					_, err := k.Upkeep(ctx, id, p)
 					a.checkError(err)
 				}
@@ -344,6 +355,7 @@ func TestSeeds(t *testing.T) {
 	for _, what := range []string{
 		"an append", "a merge", "an expiry of rows", "a deletion", "a wider schema", "a gap", "a divergence", "a restore", "a drop", "a sealed manifest",
 		"a conflict", "a late commit", "a lost answer", "an answer of a replaced leader", "a return of an overruled replica", "another outcome of a transaction",
+		"a failed confirmation", "an old mode", "an old retention",
 	} {
 		if all[what] == 0 && *seedCount >= 100 {
 			t.Errorf("no seed had %s", what)

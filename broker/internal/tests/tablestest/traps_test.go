@@ -241,6 +241,7 @@ func TestTrap15TopicIsMadeAgain(t *testing.T) {
 		c.createTopic("t", 1)
 		c.produce("t", 0, "a", "b", "c")
 		c.awaitTrouble("t", "name")
+		c.wantState("t", tablestate.Ended)
 		c.wantRows("t", "0:0")
 		c.wantMetric(`moldau_table_rows{topic="t"} 1`)
 		c.ask(tablestate.Drop, old)

@@ -191,8 +191,8 @@ func TestDropLeavesNothing(t *testing.T) {
 		pass(2 * time.Second)
 		c.must(objectstore.PutBytes(c.ctx(), c.store, h.DataKey(plan.Origin{}, [32]byte{}), nil)) // An upload that was under way.
 		pass(2 * time.Minute)
-		if _, left, _ := status(c.ctx(), c.admin, "t"); left != nil || len(c.lake.Keys()) > 0 {
-			t.Errorf("%v and %q are left", left, c.lake.Keys())
+		if _, left, _ := status(c.ctx(), c.admin, "t"); left != nil || len(c.lake.Keys())+len(c.writers.Keys()) > 0 {
+			t.Errorf("%v, %q and %q are left", left, c.lake.Keys(), c.writers.Keys())
 		}
 		c.set("t", "moldau.table=raw")
 		c.wantRows("t", offsets(0, 0, 6))

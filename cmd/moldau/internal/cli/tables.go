@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -247,6 +248,9 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 		if s.Trouble != "" {
 			notes, troubled = append(notes, fmt.Sprintf("%s (%s): %s", s.Topic, s.Cause, escaped(s.Trouble))), troubled+1
 		}
+		if s.IsTopicDeleted {
+			notes = append(notes, s.Topic+": the topic was deleted, and the table lacks the records that it had not read by then, if any")
+		}
 		if h, err := plan.DecodeHead(s.Head); err == nil {
 			s.Head, s.Ends, s.Gaps, notes = nil, map[int32]int64{}, h.Gaps, append(notes, "location: "+s.Location)
 			for p, end := range h.Ends {
@@ -293,20 +297,7 @@ func flushTableCommand(a *app) *cobra.Command {
 			"for the transactions that are open. It fails if the table makes no progress for the time of --timeout.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				t, err := readTopic(ctx, cl, args[0])
-				if err != nil {
-					return err
-				}
-				// Not the last stable offsets, because a commit is acknowledged before its markers are written.
-				ends, err := cl.ListEndOffsets(ctx, args[0])
-				if err = cmp.Or(err, ends.Error()); err != nil {
-					return err
-				}
-				f := tableFlush{cl: cl, topic: args[0], topicID: keeper.TopicIDText(t.TopicID), wanted: map[int32]int64{}}
-				for p, end := range ends[args[0]] {
-					f.wanted[p] = end.Offset
-				}
-				table, err := f.await(cmd.Context(), cmd.ErrOrStderr(), a.timeout)
+				table, err := a.flushTable(ctx, cmd, cl, args[0])
 				if err != nil {
 					return err
 				}
@@ -314,6 +305,50 @@ func flushTableCommand(a *app) *cobra.Command {
 			})
 		},
 	})
+}
+
+// flushTable waits for longer than ctx lasts, while the table makes progress.
+func (a *app) flushTable(ctx context.Context, cmd *cobra.Command, cl *client.Client, topic string) (table tablestate.Table, _ error) {
+	t, err := readTopic(ctx, cl, topic)
+	if err != nil {
+		return table, err
+	}
+	// Not the last stable offsets, because a commit is acknowledged before its markers are written.
+	ends, err := cl.ListEndOffsets(ctx, topic)
+	if err = cmp.Or(err, ends.Error()); err != nil {
+		return table, err
+	}
+	f := tableFlush{cl: cl, topic: topic, topicID: keeper.TopicIDText(t.TopicID), wanted: map[int32]int64{}}
+	for p, end := range ends[topic] {
+		f.wanted[p] = end.Offset
+	}
+	return f.await(cmd.Context(), cmd.ErrOrStderr(), a.timeout)
+}
+
+// flushBeforeDeletion flushes the tables of those topics that have one.
+func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics []string) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	defer cancel()
+	for _, topic := range topicsWithTables(ctx, cl, topics...) {
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+		_, err := a.flushTable(ctx, cmd, cl, topic)
+		if cancel(); err != nil {
+			return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; to give those up, first run: moldau topics alter %[1]s --set %[3]s=off",
+				topic, err, config.Table)
+		}
+	}
+	return nil
+}
+
+// topicsWithTables leaves out the topics whose settings the cluster does not tell.
+func topicsWithTables(ctx context.Context, cl *client.Client, topics ...string) (with []string) {
+	found, _ := cl.DescribeTopicConfigs(ctx, topics...)
+	for _, t := range found {
+		if slices.ContainsFunc(t.Configs, func(c kadm.Config) bool { return c.Key == config.Table && c.MaybeValue() != config.TableOff }) {
+			with = append(with, t.Name)
+		}
+	}
+	return with
 }
 
 // tableFlush is one run of `moldau tables flush`.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 func topicsCommand(a *app) *cobra.Command {
@@ -269,6 +267,11 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 					changes, err := describeTopicDeletions(ctx, adm, names, ifExists)
 					return cmp.Or(err, a.preview(cmd, ok, a.bootstrap, changes...))
 				}
+				if err := a.flushBeforeDeletion(cmd, adm, names); err != nil {
+					return err
+				}
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // A flush may take longer.
+				defer cancel()
 				resps, err := adm.DeleteTopics(ctx, names...)
 				if err != nil {
 					return err
@@ -295,12 +298,6 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-// hasTable is false if the cluster does not tell.
-func hasTable(ctx context.Context, adm *client.Client, topic string) bool {
-	found, _ := adm.DescribeTopicConfigs(ctx, topic)
-	return len(found) > 0 && slices.ContainsFunc(found[0].Configs, func(c kadm.Config) bool { return c.Key == config.Table && c.MaybeValue() != "off" })
-}
-
 func describeTopicDeletions(ctx context.Context, adm *client.Client, names []string, ifExists bool) (changes []change, _ error) {
 	topics, err := adm.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
@@ -325,8 +322,8 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 		if internal.Has(t.Topic) {
 			what += "; it is internal, so the cluster or its schema registry needs it"
 		}
-		if hasTable(ctx, adm, t.Topic) {
-			what += "; its table stays without the records that it has not read, so first run: moldau tables flush " + t.Topic
+		if topicsWithTables(ctx, adm, t.Topic) != nil {
+			what += "; its table is flushed first, and stays"
 		}
 		changes = append(changes, change{"delete", "topic", t.Topic, what})
 	}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
@@ -224,17 +223,17 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	}
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
-	defer func(from int64) { // The job may stop at any record.
-		c.To.Open = outcome.Advance(c.To.Open, from, c.To.Offset, f.Batches, f.Aborted)
-		if i := slices.IndexFunc(f.Batches, func(b client.FetchedBatch) bool { return b.NextOffset() >= c.To.Offset }); i >= 0 && c.To.Offset > from && a.source.IsMirror {
-			c.To.MirroredCRC = f.Batches[i].CRC()
+	defer func(from plan.End) { // The job may stop at any record.
+		c.To.Open = outcome.Advance(c.To.Open, from.Offset, c.To.Offset, f.Batches, f.Aborted)
+		if a.source.IsMirror && c.To.Offset > from.Offset {
+			c.To = withSums(c.To, from, f.Batches)
 		}
 		for _, g := range f.Lost {
 			if g.End <= c.To.Offset {
 				c.Gaps = append(c.Gaps, g)
 			}
 		}
-	}(c.To.Offset)
+	}(c.To)
 	for _, b := range f.Batches {
 		err := eachRecord(b, c.Partition, c.To.Offset, func(r *record) error {
 			if err := a.rows.add(ctx, r); err != nil {

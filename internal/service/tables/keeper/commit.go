@@ -237,7 +237,7 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 		return nil, err
 	}
 	first := columns.NewSchema(s.Mode)
-	c := plan.Create(id, k.Generation, k.findStarts(ctx, s), toIceberg(first), first.LastColumnID(), k.moment())
+	c := plan.Create(id, k.Generation, s.Starts, toIceberg(first), first.LastColumnID(), k.moment())
 	if err := k.put(ctx, c.Objects); err != nil {
 		return nil, err
 	}
@@ -257,9 +257,9 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	return c.Head, nil
 }
 
-// findStarts returns the ends of a new table. What a partition deletes from now on is a gap, however late its own leader
-// reads it. If a leader does not answer, all that it has ever deleted counts as one.
-func (k *Keeper) findStarts(ctx context.Context, s *Source) map[int32]plan.End {
+// FindStarts returns the ends for a table that is turned on now. What a partition deletes from now on is a gap, however
+// late the table is made or reads it. If a leader does not answer, all that it has ever deleted counts as one.
+func (k *Keeper) FindStarts(ctx context.Context, s *Source) map[int32]plan.End {
 	ends, isSilent := map[int32]plan.End{}, map[int32]bool{}
 	for _, l := range slices.Concat(s.Leaders, s.Others) {
 		if isSilent[l.Broker] {

@@ -3,6 +3,7 @@ package keeper
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/outcome"
@@ -20,7 +21,7 @@ var errNoRecords = errors.New("the leader gives no records; tiered storage may b
 // fetch is Log.Fetch from a table's end, with the forks that epochs do not show.
 func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
 	f, err := k.fetchOverHoles(ctx, s, l, from, maxBytes)
-	if err == nil && f.Fork != nil && from.MirroredCRC != 0 {
+	if err == nil && f.Fork != nil && len(from.Sums) > 0 {
 		f, err = k.fetchOverCopy(ctx, s, l, from, f, maxBytes)
 	}
 	switch {
@@ -38,8 +39,20 @@ func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, 
 	return f, nil
 }
 
+// withSums gives an end its sums, after the batches of a mirror were read from an earlier one.
+func withSums(to, from plan.End, batches []client.FetchedBatch) plan.End {
+	if len(from.Sums) == 0 {
+		from.Sums = []plan.Sum{{Offset: from.Offset}}
+	}
+	sum := from.Sums[len(from.Sums)-1]
+	for _, b := range batches {
+		sum = sum.Add(b.BaseOffset(), min(b.NextOffset(), to.Offset), b.CRC())
+	}
+	return to.WithSum(from.Sums, sum)
+}
+
 // fetchOverCopy returns forked, unless a mirror has only lost records and copies them again. They have a new epoch then,
-// but the same offsets and bytes.
+// but the same offsets and bytes. It compares all batches that the epochs do not prove.
 func (k *Keeper) fetchOverCopy(ctx context.Context, s *Source, l Leader, from plan.End, forked Fetched, maxBytes int32) (Fetched, error) {
 	last, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: from.Offset - 1, Epoch: -1}, oneBatch)
 	switch {
@@ -47,8 +60,21 @@ func (k *Keeper) fetchOverCopy(ctx context.Context, s *Source, l Leader, from pl
 		return Fetched{}, err
 	case len(last.Batches) == 0 && last.Start < from.Offset && s.IsMirror:
 		return Fetched{}, errors.New("the mirror has lost records that the table has, and has not copied them again; see: moldau mirror status")
-	case len(last.Batches) == 0 || last.Batches[0].BaseOffset() >= from.Offset || last.Batches[0].CRC() != from.MirroredCRC:
+	case len(last.Batches) == 0:
 		return forked, nil
+	}
+	shared, _, err := k.findShared(ctx, s, l, from, forked.Fork)
+	behind := slices.IndexFunc(from.Sums, func(s plan.Sum) bool { return s.Offset > shared.Offset })
+	if err != nil || behind < 1 {
+		return forked, err
+	}
+	sum := from.Sums[behind-1]
+	_, err = k.scanBatches(ctx, s, l, sum.Offset, from.Offset, func(b client.FetchedBatch, _ int64) error {
+		sum = sum.Add(b.BaseOffset(), min(b.NextOffset(), from.Offset), b.CRC())
+		return nil
+	})
+	if err != nil || sum != from.Sums[len(from.Sums)-1] {
+		return forked, err
 	}
 	from.Epoch = last.Batches[0].LeaderEpoch()
 	return k.Log.Fetch(ctx, s, l, from, maxBytes)

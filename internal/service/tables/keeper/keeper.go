@@ -89,6 +89,8 @@ type Source struct {
 	Leaders, Others []Leader
 	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.
 	IsUnclean bool
+	// Starts is the result of FindStarts when the table was turned on, or nil. Only a new table needs it.
+	Starts map[int32]plan.End
 	// MetadataOffset is that of the cluster's metadata from which all this comes.
 	MetadataOffset int64
 }

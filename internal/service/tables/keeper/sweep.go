@@ -3,6 +3,9 @@ package keeper
 import (
 	"context"
 	"fmt"
+	"maps"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
@@ -10,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
-// This file has all deletions of a table's files.
+// This file has all deletions of a table's files, and the check for deletions by others.
 
 const listLimit = 1000
 
@@ -23,7 +26,7 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	if err := k.checkHoldIsOver(ctx, h, mark.StoreAt, p); err != nil {
 		return err
 	}
-	named, err := k.namedBy(ctx, h, mark.Metadata)
+	named, err := k.namedBy(ctx, h, mark.Metadata, math.MaxInt)
 	if err == nil {
 		err = k.deleteIf(ctx, h, func(key string) bool { return h.IsGarbage(key, mark, named) }, result)
 	}
@@ -70,14 +73,14 @@ func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err
 	return millis, err
 }
 
-// namedBy returns the keys of a metadata.json, and of all files that its snapshots need.
-func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref) (map[string]bool, error) {
+// namedBy returns the keys of a metadata.json, and of all files that its newest snapshots need.
+func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, snapshots int) (map[string]bool, error) {
 	content, err := k.readMetadata(ctx, metadata)
 	if err != nil {
 		return nil, err
 	}
 	named := map[string]bool{metadata.Key: true}
-	for _, s := range content.Snapshots {
+	for _, s := range content.Snapshots[max(len(content.Snapshots)-snapshots, 0):] {
 		named[h.Key(s.ManifestList)] = true
 		manifests, err := k.readList(ctx, h, &s)
 		if err != nil {
@@ -102,7 +105,8 @@ func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref) (
 	return named, nil
 }
 
-func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key string) bool, result *Tidied) error {
+// eachPage lists the files of a table.
+func (k *Keeper) eachPage(ctx context.Context, h *plan.Head, use func(keys []string) error) error {
 	for _, folder := range []string{"/data/", "/metadata/"} {
 		for after := ""; ; {
 			var page []objectstore.Object
@@ -113,20 +117,15 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 			if err != nil {
 				return err
 			}
-			if err := k.MayDelete(ctx); err != nil {
-				return Blame(CauseRestore, err)
-			}
+			var keys []string
 			for _, o := range page {
 				if o.Key <= after {
 					return blamef(CauseStore, "the store lists %s out of order", h.Folder())
 				}
-				if after = o.Key; !isGarbage(o.Key) {
-					continue
-				}
-				if err := k.retry(ctx, func() error { return k.Store.Delete(ctx, o.Key) }); err != nil {
-					return err
-				}
-				result.DeletedFiles++
+				keys, after = append(keys, o.Key), o.Key
+			}
+			if err := use(keys); err != nil {
+				return err
 			}
 			if len(page) < listLimit {
 				break
@@ -134,6 +133,48 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 		}
 	}
 	return nil
+}
+
+func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key string) bool, result *Tidied) error {
+	return k.eachPage(ctx, h, func(keys []string) error {
+		if err := k.MayDelete(ctx); err != nil {
+			return Blame(CauseRestore, err)
+		}
+		for _, key := range keys {
+			if !isGarbage(key) {
+				continue
+			}
+			if err := k.retry(ctx, func() error { return k.Store.Delete(ctx, key) }); err != nil {
+				return err
+			}
+			result.DeletedFiles++
+		}
+		return nil
+	})
+}
+
+// CheckFiles returns an error unless the store has all files of a table's current snapshot. It reads no data file.
+func (k *Keeper) CheckFiles(ctx context.Context, id string) error {
+	h, err := k.head(ctx, id)
+	if isRefusal(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	missing, err := k.namedBy(ctx, h, h.Metadata, 1)
+	if err == nil {
+		err = k.eachPage(ctx, h, func(keys []string) error {
+			for _, key := range keys {
+				delete(missing, key)
+			}
+			return nil
+		})
+	}
+	if err == nil && len(missing) > 0 {
+		err = blamef(CauseStore, "%d files of the table are missing, such as %s; a copy of this cluster or another program has deleted them; run: moldau tables verify %s",
+			len(missing), h.URL(slices.Min(slices.Collect(maps.Keys(missing)))), h.Topic)
+	}
+	return err
 }
 
 // empty deletes the files of a dropped table. A drop is never taken back, so an old head is as good as a new one.
