@@ -108,6 +108,7 @@ func joinTables(a, b tablestate.Table) tablestate.Table {
 		joined = a
 	}
 	joined.LagOffsets, joined.LagSeconds = a.LagOffsets+b.LagOffsets, max(a.LagSeconds, b.LagSeconds)
+	joined.Confirmed = slices.Concat(a.Confirmed, b.Confirmed)
 	joined.Cause, joined.Trouble = cmp.Or(a.Cause, b.Cause), cmp.Or(a.Trouble, b.Trouble)
 	joined.IsTopicDeleted = b.IsTopicDeleted && (a.IsTopicDeleted || a.Topic == "") // A broker may not know a new topic yet.
 	return joined

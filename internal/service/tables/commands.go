@@ -130,7 +130,7 @@ func (s *service) flush(ctx context.Context, name string) {
 }
 
 func (s *service) change(ctx context.Context, q tablestate.Request, may rights) error {
-	if err := s.checkMayWrite(ctx); err != nil {
+	if err := s.checkMayWrite(); err != nil {
 		return refusal{err}
 	}
 	heads, err := s.journal.Read(ctx)
@@ -289,6 +289,9 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 				e.err = nil // The look is newer.
 			}
 			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err)
+			if asked != "" {
+				t.Confirmed = lag.Confirmed
+			}
 		}
 		if err := cmp.Or(e.err, journalErr); err != nil {
 			t.Cause, t.Trouble = string(cmp.Or(keeper.CauseOf(err), keeper.CauseSlow)), err.Error()

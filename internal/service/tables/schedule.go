@@ -280,15 +280,18 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	if publish = publish && h != nil; lag.HasWork || publish {
 		err = s.appends.run(ctx, func() (err error) {
 			began := time.Now()
-			if err = s.checkMayWrite(ctx); err == nil && publish {
-				err = s.keeper.Publish(ctx, h.ID)
+			if err := s.checkMayWrite(); err != nil {
+				return err
 			}
-			if err == nil && lag.HasWork {
-				publish = false
+			var unpublished error
+			if publish {
+				unpublished = s.keeper.Publish(ctx, h.ID)
+			}
+			if publish = unpublished != nil; lag.HasWork {
 				result, err = s.keeper.Append(ctx, source)
 			}
 			took = time.Since(began)
-			return err
+			return cmp.Or(err, unpublished)
 		})
 		lag, _ = s.look(ctx, t, s.journal.known().Named(name)) // The next run reports the error.
 	}
@@ -314,26 +317,23 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 
 func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 	ctx := s.life
-	err := s.upkeeps.run(ctx, func() (err error) {
-		if err = s.checkMayWrite(ctx); err == nil && publish {
-			err = s.keeper.Publish(ctx, h.ID)
-		}
-		if err != nil {
+	err := s.upkeeps.run(ctx, func() error {
+		if err := s.checkMayWrite(); err != nil {
 			return err
+		}
+		var unpublished error
+		if publish { // Whoever has changed the hint may also have deleted files.
+			unpublished = cmp.Or(s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
+			publish = unpublished != nil
 		}
 		reach := s.backupReach()
 		s.mu.Lock()
 		s.refreshLocked() // The job may have waited for long, and the retention may be longer now.
 		p := s.policyLocked(h, reach)
 		s.mu.Unlock()
-		var missing error
-		if publish { // Whoever has changed the hint may also have deleted files.
-			missing = s.keeper.CheckFiles(ctx, h.ID)
-			publish = missing != nil
-		}
 		result, err := s.keeper.Upkeep(ctx, h.ID, p)
 		s.metrics.countUpkeep(result)
-		return cmp.Or(missing, err)
+		return cmp.Or(unpublished, err)
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -75,9 +75,9 @@ type service struct {
 		sync.Mutex
 
 		checkedAt time.Time
+		err       error
 	}
-	isReplaced atomic.Bool
-	twins      twinWatch
+	twins twinWatch
 	// oldestCut is in Unix milliseconds. It is 0 until the store of the backup has answered, so nothing is deleted.
 	oldestCut atomic.Int64
 	// undone is the newest later generation that was undone, or 0.
@@ -113,7 +113,7 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	s.journal = newHeadJournal(s.life, node.RegistryAccess)
 	s.keeper = &keeper.Keeper{
 		Store: node.Store, Place: node.Place, Generation: node.Generation, Backup: node.Backup, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
-		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, Confirm: s.confirm,
+		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, MayPublish: s.checkGeneration, Confirm: s.confirm,
 		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run,
 		NewFile: func() (keeper.File, error) { return node.NewFile() },
 		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,
@@ -142,35 +142,46 @@ func (s *service) Close() {
 	s.schemas.client.Close()
 }
 
-// generationLifetime is how long a replaced cluster may still add files of its own. It deletes none in that time.
+// generationLifetime is how long a replaced cluster may still store version-hint.text. It deletes nothing in that time.
 const generationLifetime = time.Minute
+
+const generationTimeout = 5 * time.Second
 
 var errDrill = errors.New("this cluster was restored with --read-only, and changes no table")
 
 // checkMayWrite returns an error if the tables belong to another generation of the cluster.
-func (s *service) checkMayWrite(ctx context.Context) error {
+func (s *service) checkMayWrite() error {
 	if s.node.IsDrill {
 		return keeper.Blame(keeper.CauseRestore, errDrill)
 	}
 	if s.twins.hasTwin.Load() {
 		return errTwin
 	}
-	g := &s.generation
-	if g.TryLock() { // An outage of the backup's store must not stop the tables.
-		defer g.Unlock()
-		if time.Since(g.checkedAt) > generationLifetime || s.isReplaced.Load() && s.undone.Load() > 0 {
-			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-			defer cancel()
-			if err := s.node.CheckGeneration(ctx); err == nil || errors.Is(err, broker.ErrReplaced) {
-				s.isReplaced.Store(err != nil)
-			}
-			g.checkedAt = time.Now()
-		}
-	}
-	if s.isReplaced.Load() {
-		return keeper.Blame(keeper.CauseRestore, broker.ErrReplaced)
+	if err := s.checkGeneration(); errors.Is(err, broker.ErrReplaced) { // Commits need no answer, so that no outage causes a gap.
+		return err
 	}
 	return nil
+}
+
+// checkGeneration returns nil only if the store of the backup has said lately that no restore has replaced this cluster.
+func (s *service) checkGeneration() error {
+	g := &s.generation
+	g.Lock()
+	defer g.Unlock()
+	// Only the wall clock counts the time in which the machine was suspended.
+	age := max(time.Since(g.checkedAt), time.Since(g.checkedAt.Round(0)))
+	if age > generationLifetime || g.err != nil && age > 2*generationTimeout {
+		ctx, cancel := context.WithTimeout(s.life, generationTimeout) // The answer is for all callers.
+		defer cancel()
+		g.checkedAt = time.Now()
+		switch err := s.node.CheckGeneration(ctx); {
+		case errors.Is(err, broker.ErrReplaced):
+			g.err = keeper.Blame(keeper.CauseRestore, err)
+		case err == nil || !errors.Is(g.err, broker.ErrReplaced):
+			g.err = keeper.Blame(keeper.CauseStore, err)
+		}
+	}
+	return g.err
 }
 
 // watchBackup looks for the oldest cut now and then, and more often for a restore that was undone. An old answer only

@@ -5,6 +5,7 @@ package tablestate
 
 import (
 	"encoding/json"
+	"slices"
 
 	"github.com/moldau-broker/moldau/protocol/tagged"
 )
@@ -72,9 +73,26 @@ type Table struct {
 
 	LagOffsets int64   `json:"lag_offsets"`
 	LagSeconds float64 `json:"lag_seconds"`
+	// Confirmed has the ends for which a leader has just found that its log has the table's history. An end alone proves
+	// nothing, because the log may have other records below it. It is set only if the request names the topic.
+	Confirmed []End `json:"confirmed,omitempty"`
 	// Cause is a keeper.Cause, and Trouble says more. Both are empty if all is well.
 	Cause   string `json:"cause,omitzero"`
 	Trouble string `json:"trouble,omitzero"`
+}
+
+// End is the first offset of a partition that a table lacks, with the epoch of a leader.
+type End struct {
+	Partition   int32 `json:"partition"`
+	Offset      int64 `json:"offset"`
+	LeaderEpoch int32 `json:"leader_epoch"`
+}
+
+// Reaches reports whether a table is known to have all records below an end. An older leader may not know of a fork.
+func (t Table) Reaches(want End) bool {
+	return slices.ContainsFunc(t.Confirmed, func(e End) bool {
+		return e.Partition == want.Partition && e.Offset >= want.Offset && e.LeaderEpoch >= want.LeaderEpoch
+	})
 }
 
 // Sample is what some records would make of a table.

@@ -449,3 +449,29 @@ func TestMirrorCopiesAgainWhatItHasLost(t *testing.T) {
 		})
 	}
 }
+
+// The store is down, so the table cannot note the fork. `moldau tables flush` relies on Reaches.
+func TestAnEndBehindAForkIsNotConfirmed(t *testing.T) {
+	dir := t.TempDir()
+	runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse()}, func(c *cluster) {
+		reaches := func(end tablestate.End) bool {
+			table, _, err := status(c.ctx(), c.admin, "t")
+			c.must(err)
+			return table.Reaches(end)
+		}
+		c.createTopic("t", 1)
+		c.produce("t", 0, "lost", "lost")
+		c.awaitRowCount(2)
+		if !reaches(tablestate.End{Offset: 2}) || reaches(tablestate.End{Offset: 3}) || reaches(tablestate.End{Offset: 2, LeaderEpoch: 1}) {
+			t.Error("the table does not end at offset 2 in epoch 0")
+		}
+		c.must(c.Kill())
+		c.must(os.Truncate(filepath.Join(dir, "t-0", "00000000000000000000.log"), 0))
+		c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		c.must(c.Restart())
+		c.produce("t", 0, "a")
+		if c.awaitTrouble("t", "store"); reaches(tablestate.End{Offset: 1}) {
+			t.Error("the table seems to have the new record")
+		}
+	})
+}

@@ -312,3 +312,25 @@ func TestFilesThatWentDuringASilenceAreMissed(t *testing.T) {
 		})
 	}
 }
+
+// The old cluster starts again, and cannot learn that it was replaced.
+func TestOnlyAnAnswerOfTheBackupAllowsAHint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, backup := objectstore.NewMem(), objectstore.NewMem()
+		old, then := startWithHistory(t, lake, backup, 0)
+		old.stop()
+		restored := newBackedUp(t, lake, backup)
+		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		pass(30 * time.Minute)
+		old.config.Harness.Remote = backup.With(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		old.start()
+		for rows := int64(24); rows < 27; rows++ {
+			old.fill(1)
+			old.awaitRowCount(rows)
+		}
+		if trouble := old.awaitTrouble("t", "store"); !strings.Contains(trouble, "cannot tell whether a restore") {
+			t.Errorf("the trouble is %q", trouble)
+		}
+		restored.wantRows("t", "0:0 0:1 0:2")
+	})
+}

@@ -145,7 +145,8 @@ func (a *actor) newKeeper(g *generation, broker int32) *keeper.Keeper {
 		MayDelete: func(context.Context) error {
 			return map[bool]error{true: errors.New("a restore has replaced the cluster")}[g != a.live]
 		},
-		Backup: "backup",
+		MayPublish: func() error { return nil },
+		Backup:     "backup",
 		Confirm: func(context.Context, string) (*keeper.Source, error) {
 			if a.travel(); a.sometimes(4, "a failed confirmation") {
 				return nil, errFault

@@ -244,6 +244,7 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 	t, statuses, notes := newTable("TABLE", "TOPIC", "MODE", "STATE", "ROWS", "ERROR ROWS", "FILES", "SIZE", "LAG", "GAPS"), []tableStatus{}, []string{}
 	troubled := 0
 	for _, table := range all.Tables {
+		table.Confirmed = nil
 		s := tableStatus{Table: table, State: table.State()}
 		if s.Trouble != "" {
 			notes, troubled = append(notes, fmt.Sprintf("%s (%s): %s", s.Topic, s.Cause, escaped(s.Trouble))), troubled+1
@@ -318,9 +319,9 @@ func (a *app) flushTable(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 	if err = cmp.Or(err, ends.Error()); err != nil {
 		return table, err
 	}
-	f := tableFlush{cl: cl, topic: topic, topicID: keeper.TopicIDText(t.TopicID), wanted: map[int32]int64{}}
+	f := tableFlush{cl: cl, topic: topic, topicID: keeper.TopicIDText(t.TopicID)}
 	for p, end := range ends[topic] {
-		f.wanted[p] = end.Offset
+		f.wanted = append(f.wanted, tablestate.End{Partition: p, Offset: end.Offset, LeaderEpoch: end.LeaderEpoch})
 	}
 	return f.await(cmd.Context(), cmd.ErrOrStderr(), a.timeout)
 }
@@ -355,7 +356,7 @@ func topicsWithTables(ctx context.Context, cl *client.Client, topics ...string) 
 type tableFlush struct {
 	cl             *client.Client
 	topic, topicID string
-	wanted         map[int32]int64
+	wanted         []tablestate.End
 }
 
 func (f *tableFlush) await(ctx context.Context, progress io.Writer, patience time.Duration) (tablestate.Table, error) {
@@ -399,16 +400,19 @@ func (f *tableFlush) try(ctx context.Context) (t tablestate.Table, lacking int64
 	if err != nil || h.TopicID != f.topicID {
 		return t, 0, errors.New(cmp.Or(t.Trouble, "the table does not exist yet"))
 	}
-	for p, end := range f.wanted {
-		lacking += max(end-h.Ends[p].Offset, 0)
+	isReached := true
+	for _, end := range f.wanted {
+		lacking, isReached = lacking+max(end.Offset-h.Ends[end.Partition].Offset, 0), isReached && t.Reaches(end)
 	}
 	switch {
-	case lacking == 0 && !strings.Contains(t.Trouble, keeper.ErrNotPublished.Error()):
+	case isReached && !strings.Contains(t.Trouble, keeper.ErrNotPublished.Error()):
 		return t, 0, nil
 	case t.Trouble != "":
 		return t, lacking, errors.New(t.Trouble)
 	case all.Unanswered != nil:
 		return t, lacking, all.Unanswered
+	case lacking == 0:
+		return t, 0, errors.New("not all leaders have confirmed that their partitions have the records that the table has")
 	case t.LagOffsets == 0:
 		return t, lacking, fmt.Errorf("%d offsets lie behind an open transaction, or in a partition without a leader", lacking)
 	}

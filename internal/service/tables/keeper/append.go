@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 const (
@@ -32,6 +33,8 @@ type Lag struct {
 	Oldest time.Time
 	// HasWork is false if Append would do nothing.
 	HasWork bool
+	// Confirmed has the table's ends in those partitions whose logs have answered, and have not forked.
+	Confirmed []tablestate.End
 }
 
 // Look compares a head, which may be old or nil, with the log. It needs neither the store nor the journal.
@@ -39,6 +42,9 @@ func (k *Keeper) Look(ctx context.Context, s *Source, h *plan.Head) (lag Lag, er
 	for _, l := range s.Leaders {
 		c := newCursor(h, l)
 		f, fetchErr := k.fetch(ctx, s, l, c.To, 1)
+		if fetchErr == nil && f.Fork == nil {
+			lag.Confirmed = append(lag.Confirmed, tablestate.End{Partition: l.Partition, Offset: c.To.Offset, LeaderEpoch: l.Epoch})
+		}
 		if fetchErr == nil && f.Start > c.To.Offset {
 			f, fetchErr = k.Log.Fetch(ctx, s, l, plan.End{Offset: f.Start, Epoch: -1}, 1)
 		}

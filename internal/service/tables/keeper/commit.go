@@ -138,6 +138,13 @@ func (k *Keeper) put(ctx context.Context, objects []plan.Object) error {
 	return nil
 }
 
+func (k *Keeper) putCopies(ctx context.Context, copies []plan.Object) error {
+	if err := k.MayPublish(); err != nil {
+		return err
+	}
+	return k.put(ctx, copies)
+}
+
 // Publish stores the files for readers without a catalog again.
 func (k *Keeper) Publish(ctx context.Context, id string) error {
 	h, err := k.head(ctx, id)
@@ -157,7 +164,7 @@ func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (er
 			metadata, err = k.MetadataText(ctx, h)
 		}
 		if err == nil {
-			err = k.put(ctx, h.Copies(metadata))
+			err = k.putCopies(ctx, h.Copies(metadata))
 		}
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrNotPublished, err)

@@ -37,6 +37,8 @@ type Keeper struct {
 	FetchSchema func(ctx context.Context, id schemaid.ID, by Use) (*schema.Schema, error)
 	// MayDelete returns an error unless it is certain that no later generation and no copy of the cluster uses the tables.
 	MayDelete func(context.Context) error
+	// MayPublish returns an error if a later generation may use the tables. All generations share version-hint.text.
+	MayPublish func() error
 	// Confirm returns a topic by settings that are not older than the call, or nil if it asks for no table. The journal
 	// does not fence a broker that is cut off from the controller.
 	Confirm func(ctx context.Context, topic string) (*Source, error)

@@ -53,7 +53,7 @@ func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err
 	if h.Dropped == nil {
 		err = k.publish(ctx, h, nil)
 	} else { // Its metadata may be gone.
-		err = k.put(ctx, h.Copies(nil)[1:])
+		err = k.putCopies(ctx, h.Copies(nil)[1:])
 	}
 	if err != nil {
 		return 0, err
