@@ -719,3 +719,18 @@ func TestALogThatBeginsWithAMarkerMayLackTheBeginningOfTheRange(t *testing.T) {
 		}
 	})
 }
+
+func TestAnEmptyRangeChecksTheHistory(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 2)
+		batches := []batch.Batch{newBatch(0, -1, 2)}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.gives("0/0", "0/1")
+		binary.BigEndian.PutUint32(batches[0][12:], 1)
+		r.options.After = r.store
+		r.moveTo(objectstore.NewMem())
+		r.fails("another history from offset 1")
+		binary.BigEndian.PutUint64(batches[0], 2) // Now the batch only follows a hole.
+		r.gives()
+	})
+}

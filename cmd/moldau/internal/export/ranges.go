@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -127,20 +128,23 @@ func (s *State) anchorEmptyRanges(ctx context.Context, cl *client.Client) error 
 	return f.run(ctx)
 }
 
-// checkLastBatches fails if a partition has another batch where an earlier run or export has stopped.
+// checkLastBatches fails if a partition has another batch where an earlier run or export has stopped, also if nothing is left to read.
 func (s *State) checkLastBatches(ctx context.Context, cl *client.Client) error {
 	f := newFetcher(cl, s)
 	for _, p := range s.Partitions {
-		if p.Epoch >= 0 && p.Next < p.End {
+		if p.Epoch >= 0 {
 			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next - 1, end: p.Next, epoch: -1, maxBytes: peekBytes})
 		}
 	}
 	f.isUncommitted = true
 	f.use = func(_ *cursor, got chunk) error {
-		// The next fetch finds only a higher epoch, and tells more exactly where the histories part then.
 		p := s.Partitions[got.partition]
 		epoch, _ := got.stateAt(p.Next)
-		if crc := got.crcAt(p.Next); epoch >= 0 && epoch < p.Epoch || epoch == p.Epoch && crc != 0 && p.CRC != 0 && crc != p.CRC {
+		switch crc := got.crcAt(p.Next); {
+		case epoch < 0, epoch == p.Epoch && (crc == p.CRC || crc == 0 || p.CRC == 0):
+		case epoch > p.Epoch && p.Next < p.End: // The next fetch tells more exactly where the histories part.
+		case epoch > p.Epoch && !slices.ContainsFunc(got.batches, func(b client.FetchedBatch) bool { return b.BaseOffset() < p.Next }): // Compaction has removed the batch.
+		default:
 			return explainFork(p.Next - 1)
 		}
 		return nil
