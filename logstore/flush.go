@@ -73,6 +73,9 @@ func (u *dirSyncTracker) syncAndMarkDurable(do func() error) error {
 	}
 }
 
+// FlushCommitted blocks until all records below the high watermark are durable.
+func (l *Log) FlushCommitted() error { return l.flushTo(l.HighWatermark(), flushForUpkeep) }
+
 // FlushedOffset returns the offset below which all records are durable.
 func (l *Log) FlushedOffset() int64 { return l.sync.flushed.Load() }
 

@@ -59,6 +59,10 @@ const proofBytes = 4096
 // offset of a later segment, and must not be above the last stable offset. If the batches are damaged, the error
 // is a *logstore.DamagedError, and the log knows of the hole.
 func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64, id ledger.ObjectID, now time.Time) (ledger.Entry, error) {
+	// The Aux tells the outcome of each transaction for good, and the markers may be in the active segment.
+	if err := log.FlushCommitted(); err != nil {
+		return ledger.Entry{}, err
+	}
 	span, aux, err := readSegment(ctx, log, from, upTo)
 	defer span.Release()
 	if err != nil {

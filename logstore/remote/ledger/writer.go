@@ -85,6 +85,8 @@ type Facts struct {
 	StartIsGuess bool
 	// Epochs are the leader epochs of the log, as far as the replica knows them.
 	Epochs []Epoch
+	// Uncommitted are the transactions on disk that are open or aborted. They count only while Writer.IsAdopting.
+	Uncommitted []Txn
 	// Ready is the offset up to which segments may be uploaded now.
 	Ready int64
 	// BytesAbove is the size of the batches on disk from Writer.End on.
@@ -98,6 +100,9 @@ type Facts struct {
 	// Hold is what the cuts of a backup may need.
 	Hold Hold
 }
+
+// Txn has the offsets of a transaction's first record and of its marker. Last is math.MaxInt64 while it is open.
+type Txn struct{ First, Last int64 }
 
 // Hold keeps objects in the bucket although their records are deleted. The zero value keeps none.
 type Hold struct {
@@ -179,6 +184,9 @@ func (w *Writer) Confirmed() *Ledger {
 	}
 	return w.current
 }
+
+// IsAdopting reports whether Next will compare the ledger of an earlier leader with the log.
+func (w *Writer) IsAdopting() bool { return w.phase == deciding && !w.confirmed && w.current != nil }
 
 // End returns the offset below which replicas may delete their segments. It is 0 until a ledger is confirmed.
 func (w *Writer) End() int64 {
@@ -275,12 +283,17 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 		if later := next.firstLaterOffset(f.Epochs); later < next.Start { // An unclean election has given deleted offsets to new records.
 			end = min(end, later)
 		}
-		if at := next.DivergesAt(f.Epochs, end); at < next.End {
-			page, load := w.pageAt(at)
-			if _, paged := next.PageAt(at); paged && load.Kind != None {
+		at, reopened := next.DivergesAt(f.Epochs, end), next.firstReopened(f)
+		if to := min(at, max(reopened, f.LocalStart, next.Start)); to < next.End {
+			page, load := w.pageAt(to)
+			if _, paged := next.PageAt(to); paged && load.Kind != None {
 				return load
 			}
-			w.cut(next, at, page, f)
+			w.cut(next, to, at, page, f)
+		}
+		if reopened < min(at, f.LocalStart) && max(f.Start, next.Start) < f.LocalStart {
+			w.notices = append(w.notices, fmt.Errorf("this leader was elected without the end of the transaction at offset %d; below offset %d "+
+				"readers still get its earlier outcome, because only the bucket has those records", reopened, f.LocalStart))
 		}
 		next.Start = min(next.Start, max(end, f.Start))
 	}
@@ -364,12 +377,31 @@ func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
 	return Task{}
 }
 
-// cut removes from a ledger what an unclean election has made void. It deletes no object.
-func (w *Writer) cut(l *Ledger, at int64, page []Entry, f Facts) {
+// firstReopened returns the first offset of a transaction that had ended when it was uploaded, but is open in the log or
+// was aborted later. Then the log has lost the marker, and the objects may tell another outcome. It returns l.End if there is none.
+func (l *Ledger) firstReopened(f Facts) int64 {
+	first, later := l.End, l.firstLaterOffset(f.Epochs)
+	for _, t := range f.Uncommitted {
+		if t.Last >= later {
+			first = min(first, t.First)
+		}
+	}
+	return first
+}
+
+// cut removes from a ledger what an unclean election has made void: all from the offset "at" on. The log has other
+// records from the offset "diverges" on, and those before it are uploaded again. It deletes no object.
+func (w *Writer) cut(l *Ledger, at, diverges int64, page []Entry, f Facts) {
 	aside := l.Version.AsideKey(CutFolder)
 	w.puts = append(w.puts, Task{Kind: Put, Key: aside, Data: l.Encode()})
-	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
-		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, aside))
+	if diverges < l.End {
+		w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
+			"without them; they can no longer be read, but their objects stay while %s exists", diverges, l.End, aside))
+	}
+	if at < diverges {
+		w.notices = append(w.notices, fmt.Errorf("this leader was elected without the end of a transaction, so it uploads the records from offset %d "+
+			"again; the earlier objects stay while %s exists", at, aside))
+	}
 	if at <= max(l.Start, l.Deleted) {
 		*l = Ledger{Version: l.Version, Start: max(min(l.Start, at), f.Start)}
 		return

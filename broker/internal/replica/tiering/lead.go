@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -117,8 +118,9 @@ func (p *Partition) NextTask(now time.Time) *Task {
 	b.mu.Lock()
 	lead := p.updateLeadershipLocked(now, b)
 	var from int64
+	var isAdopting bool
 	if lead != nil {
-		from = lead.writer.End()
+		from, isAdopting = lead.writer.End(), lead.writer.IsAdopting()
 	}
 	b.mu.Unlock()
 	if lead == nil {
@@ -129,9 +131,19 @@ func (p *Partition) NextTask(now time.Time) *Task {
 		backlog.Due = 0
 	}
 	facts := p.bucketFacts(backlog)
+	var txnErr error
+	if isAdopting {
+		facts.Uncommitted, txnErr = p.uncommittedTxns()
+	}
 
 	b.mu.Lock()
-	if b.mu.lead != lead || lead.writer.End() != from || !p.LeadsIn(lead.epoch) { // A follower's log may have other facts.
+	// A follower's log may have other facts.
+	if b.mu.lead != lead || lead.writer.End() != from || lead.writer.IsAdopting() != isAdopting || !p.LeadsIn(lead.epoch) {
+		b.mu.Unlock()
+		return nil
+	}
+	if txnErr != nil {
+		b.mu.status = p.describeBucket(now, lead, backlog, txnErr)
 		b.mu.Unlock()
 		return nil
 	}
@@ -203,6 +215,23 @@ func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 		}
 	}
 	return f
+}
+
+// uncommittedTxns returns ledger.Facts.Uncommitted.
+func (p *Partition) uncommittedTxns() (txns []ledger.Txn, err error) {
+	if p.log.HasAnyHole() {
+		return nil, nil // A hole may hide a marker, and the bucket may have the only copy of its records.
+	}
+	for _, e := range p.log.OpenTransactions() { // First, so that an abort in between hides none.
+		txns = append(txns, ledger.Txn{First: e.TxnFirst, Last: math.MaxInt64})
+	}
+	view := p.log.View()
+	defer view.Release()
+	aborted, err := view.AbortedTxns(p.log.LocalStartOffset(), math.MaxInt64)
+	for _, a := range aborted {
+		txns = append(txns, ledger.Txn{First: a.First, Last: a.Last})
+	}
+	return txns, err
 }
 
 func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logstore.Backlog, diskErr error) (s Status) {

@@ -1,0 +1,72 @@
+package tieredtest
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// txnRecords fill two segments and a part of the third.
+const txnRecords = 14
+
+// produceInTxn begins a transaction, and writes txnRecords to "t".
+func (c *cluster) produceInTxn(cl *kgo.Client) {
+	c.t.Helper()
+	c.must(cl.BeginTransaction())
+	for n := range txnRecords {
+		c.must(cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: value(n + 1)}).FirstErr())
+	}
+}
+
+// expectSameFromTheBucket checks how many records node 1 gives a reader of committed records, before and after they leave its disk.
+func (c *cluster) expectSameFromTheBucket(want int) {
+	c.t.Helper()
+	c.wait(2 * time.Minute) // An open transaction ends.
+	fromDisk := c.committedFrom("t", 0, c.offset(latest))
+	c.must(c.alter("t", "local.retention.bytes=0"))
+	c.awaitEmptyDisks("t", 1)
+	if fromBucket := c.committedFrom("t", 0, c.offset(latest)); len(fromDisk) != want || !slices.Equal(fromDisk, fromBucket) {
+		c.t.Errorf("the disk gives %v and the bucket %v, want %d records from both", fromDisk, fromBucket, want)
+	}
+}
+
+func TestMarkerOfAnUploadedTransactionSurvivesAPowerCut(t *testing.T) {
+	run(t, 1, "", "local.retention.bytes=-2", func(c *cluster) {
+		cl := c.client(kgo.TransactionalID("p"))
+		defer cl.Close()
+		c.produceInTxn(cl)
+		c.wait(2 * time.Second) // The closed segments are synced without the marker.
+		c.must(cl.EndTransaction(c.ctx(), kgo.TryCommit))
+		c.await("an upload", func() bool { return c.offset(latestTiered) >= 0 })
+		c.must(c.Crash(1))
+		c.must(c.Restart(1))
+		c.expectSameFromTheBucket(txnRecords)
+	})
+}
+
+func TestLeaderWithoutTheMarkerUploadsItsTransactionAgain(t *testing.T) {
+	const settings = "min.insync.replicas=1 transactional.id.expiration.ms=10000 transaction.remove.expired.transaction.cleanup.interval.ms=1000"
+	run(t, 3, settings, "local.retention.bytes=-2 unclean.leader.election.enable=true", func(c *cluster) {
+		c.reassign(2)
+		c.awaitReplicas(2)
+		c.reassign(2, 1)
+		c.awaitReplicas(2, 1)
+		cl := c.client(kgo.TransactionalID("p"))
+		defer cl.Close()
+		c.produceInTxn(cl)
+		c.must(c.Stop(1))
+		c.must(cl.EndTransaction(c.ctx(), kgo.TryCommit))
+		c.wait(time.Minute) // The coordinator forgets the producer, and so the outcome.
+		c.await("an upload", func() bool { return c.offset(latestTiered) >= 0 })
+		c.must(c.Kill(2))
+		c.must(c.Restart(1))
+		c.await("an unclean election", func() bool {
+			id, _ := c.WaitForLeader(c.ctx(), time.Second, "t", 0)
+			return id == 1
+		})
+		c.expectSameFromTheBucket(0)
+		c.expectLog("it uploads the records from offset 0 again", 1)
+	})
+}
