@@ -54,8 +54,9 @@ func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBa
 	end = offset
 	for losses, _ := tagged.Find(&got.UnknownTags, tagged.Losses); len(losses) >= 16; losses = losses[16:] {
 		from, to, upTo := int64(binary.BigEndian.Uint64(losses)), int64(binary.BigEndian.Uint64(losses[8:])), b.BaseOffset()
-		if b.RecordCount() == 0 && to == b.NextOffset() { // An empty batch stands in for the last record of a log.
-			upTo = to
+		// An empty batch stands in for the last record of a log. After a restart, only the hole before it shows that.
+		if b.RecordCount() == 0 && (to == b.NextOffset() || to > b.NextOffset() && offset < upTo && from < upTo && b.LastOffset() == upTo) {
+			upTo = b.NextOffset()
 		}
 		if from < upTo && offset < to {
 			end = max(end, upTo)

@@ -734,3 +734,22 @@ func TestAnEmptyRangeChecksTheHistory(t *testing.T) {
 		r.gives()
 	})
 }
+
+// The leader has restarted, and knows only that the log was never compacted.
+func TestLostRecordsAtTheEdgesOfARange(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 2)
+		time.Sleep(time.Minute)
+		since := Moment{"now", time.Now()}
+		r.add(0, 1, 1)
+		batches := []batch.Batch{newBatch(0, -1, 1), newBatch(2, -1, 1)}
+		r.losses = []byte{8: 0x7f, 15: 0}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.options.From = since
+		r.fails("offsets 1 to 1 of partition 0")
+
+		r.moveTo(objectstore.NewMem())
+		r.options.From, batches[1] = Moment{}, batch.NewEmptyBatch(batch.DefaultHeaderFields(2, 0), 0, batch.NoTimestamp)
+		r.fails("offsets 1 to 2 of partition 0")
+	})
+}

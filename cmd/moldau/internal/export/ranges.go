@@ -27,11 +27,11 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	if err != nil {
 		return err
 	}
-	froms, err := s.findTime(ctx, cl, s.From, highs, true)
+	froms, err := s.findTime(ctx, cl, s.From, firsts, highs)
 	if err != nil {
 		return err
 	}
-	untils, err := s.findTime(ctx, cl, s.Until, highs, false)
+	untils, err := s.findTime(ctx, cl, s.Until, nil, highs)
 	if err != nil {
 		return err
 	}
@@ -196,11 +196,11 @@ type boundary struct {
 }
 
 // findTime returns the boundary in each partition, which is its entry of highs if there is no such record. It returns nil
-// for no moment.
+// for no moment. firsts is nil unless the time begins the range.
 //
 // ListOffsets only says where to begin the search, because it also finds the markers of transactions, which have the
 // broker's time. Records of open and aborted transactions count, so the boundary does not depend on how these end.
-func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, highs []int64, isStart bool) ([]boundary, error) {
+func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, firsts, highs []int64) ([]boundary, error) {
 	if m.Time.IsZero() {
 		return nil, nil
 	}
@@ -211,14 +211,18 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, highs
 	}
 	found, f := make([]boundary, len(highs)), newFetcher(cl, s)
 	for i, high := range highs {
-		if found[i].offset, found[i].searchedFrom = high, high; candidates[i] >= 0 {
-			found[i].searchedFrom = candidates[i]
-			f.left = append(f.left, &cursor{partition: int32(i), next: candidates[i], end: high, epoch: -1, maxBytes: peekBytes})
+		next := high
+		if candidates[i] >= 0 {
+			next = candidates[i]
 		}
+		if found[i].offset, found[i].searchedFrom = high, next; firsts != nil && next > firsts[i] {
+			next-- // Lost records have no time any more. If they lie directly before the range, they may belong to it.
+		}
+		f.left = append(f.left, &cursor{partition: int32(i), next: next, end: high, epoch: -1, maxBytes: peekBytes})
 	}
 	f.isUncommitted = true
 	f.use = func(c *cursor, got chunk) error {
-		if got.gap != nil && isStart { // The range must include the gap, so that the export reports it.
+		if got.gap != nil && firsts != nil { // The range must include the gap, so that the export reports it.
 			found[c.partition].offset, c.end = c.next, c.next
 			return nil
 		}
