@@ -396,3 +396,35 @@ func TestDisasterNamesOwnGroupsBeyondTheEnd(t *testing.T) {
 		}
 	})
 }
+
+func TestTrialThatAPowerCutBringsBackIsNoMove(t *testing.T) {
+	for name, c := range map[string]struct {
+		end  func(a, b *cluster)
+		want int64
+	}{
+		"the group goes on at the source": {func(a, _ *cluster) { a.commit("g", "t", 2) }, 2},
+		"it is deleted here":              {func(_, b *cluster) { _, err := b.cl.DeleteGroup(b.ctx(), "g"); b.must(err) }, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				a.produce("t", "k=0 k=1 k=2 k=3")
+				a.commit("g", "t", 1)
+				b.awaitOffset("g", "t", 1)
+				b.commit("g", "t", 4)
+				b.stop()
+				b.start()
+				sleep(3 * time.Second)
+				c.end(a, b)
+				b.awaitOffset("g", "t", c.want)
+				a.createTopic("other", 1)
+				a.commit("g", "other", 0) // The coordinator stores the group again.
+				b.awaitOffset("g", "other", 0)
+				a.setCut(true)
+				b.cutPower()
+				b.start().awaitOffset("g", "t", 4)
+				a.setCut(false)
+				b.awaitOffset("g", "t", c.want)
+			})
+		})
+	}
+}

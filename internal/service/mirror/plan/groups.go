@@ -63,6 +63,8 @@ type Position struct {
 	// IsDisputed is true if nothing shows that the group's own offset is newer than Seen. A later commit here does.
 	IsDisputed bool  `json:"is_disputed,omitempty"`
 	CommitMs   int64 `json:"commit_ms,omitempty"` // Of the group's own offset.
+	// GivenUpMs is the CommitMs of the last own offset that was replaced or deleted. A power cut can bring it back, or an earlier one.
+	GivenUpMs int64 `json:"given_up_ms,omitempty"`
 
 	metadata    string
 	isSeen      bool      // By this coordinator.
@@ -131,7 +133,10 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 
 // observe reports whether the stored position has become wrong.
 func (at *Position) observe(here Offset, source int64, round int, sinceMs int64) (changed bool) {
-	wasSeen, isOwn := at.isSeen, here.CommitMs > sinceMs
+	if here.CommitMs == 0 {
+		at.GivenUpMs = max(at.GivenUpMs, at.CommitMs)
+	}
+	wasSeen, isOwn := at.isSeen, here.CommitMs > max(sinceMs, at.GivenUpMs)
 	hasChangedThere, hasCommitted := source != at.Seen, here.CommitMs != at.CommitMs || here.At != at.Here
 	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
 	// The order of two commits between the same two looks is unknown.
@@ -280,6 +285,7 @@ func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has boo
 // OnCommitted says that a commit has succeeded.
 func (c Commit) OnCommitted() {
 	at := c.position
+	at.GivenUpMs = max(at.GivenUpMs, at.CommitMs)
 	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
 }
 
