@@ -9,6 +9,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // warnOfRetention names the topics with a partition whose records are all older than their retention by now.
@@ -18,7 +20,10 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 	configOf := live.TopicConfigs(p.image)
 	var topics []string
 	for t := range r.old.Topics() {
-		c := configOf(t.Name).Log
+		c, own := configOf(t.Name).Log, live.Layers(p.image)
+		if own.Topic = p.image.ResourceConfig(controller.KindTopic, t.Name); own.Topic[config.Mirror] != "" { // Its retention begins with the promotion.
+			c.RetentionAge = own.TopicSettingGetter().DurationFromMillis(config.RetentionMs)
+		}
 		for _, at := range t.Partitions {
 			if c.Delete && c.RetentionAge >= 0 && r.isAllBefore(ctx, idOf(t, at), time.Now().Add(-c.RetentionAge).UnixMilli()) {
 				topics = append(topics, t.Name)

@@ -77,8 +77,10 @@ func (s *Shard) checkMirroredSettings(c *resourceConfigChange, after map[string]
 	if before[config.Mirror] != after[config.Mirror] {
 		return newAPIError(kerr.PolicyViolation, "Only the command moldau mirror changes the setting %s of the topic %s.", config.Mirror, c.Name)
 	}
+	isPaused := config.ParseMirrorLink(before[config.Mirror]).Paused
 	for _, name := range config.MirroredSettings {
-		if before[name] != after[name] {
+		// Retention begins with the promotion, and may then delete the only copy at once.
+		if before[name] != after[name] && (!isPaused || name != config.RetentionMs && name != config.RetentionBytes) {
 			return newMirrorRefusal(c.Name, before[config.Mirror], name)
 		}
 	}

@@ -298,7 +298,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
-		c.note("WARNING: %v; raise the setting right after the promotion", err)
+		c.note("WARNING: %v; first pause the mirror, and raise the setting", err)
 	}
 	if _, err := c.askBuckets(ctx, topics, 0); err != nil {
 		c.note("WARNING: %v; if the source returns, it has the only copy of them", err)
@@ -316,7 +316,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, leaderless, stale, damaged, skipping, kept []string
+	var alive, leaderless, stale, damaged, skipping, kept, expired []string
 	for _, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
 		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
@@ -328,6 +328,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		if p.Reason == mirrorstate.NoLeader {
 			leaderless = append(leaderless, at.String())
 		}
+		if w.Local[p.Topic].HasExpired(time.Now(), p.LastTimestampMs) {
+			expired = append(expired, at.String())
+		}
 		if p.HasHole || w.LostEnd(p) > max(p.Start, 0) {
 			damaged = append(damaged, at.String())
 		}
@@ -338,15 +341,16 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 	}
 	for text, partitions := range map[string][]string{
-		"WARNING: the source still answers for %s; what its producers write from now on is not copied":             alive,
-		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":           w.Unverified(topics),
-		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":              c.groups.Disputed(topics),
-		"WARNING: %s have lost records to damage":                                                                  damaged,
-		"WARNING: %s have no leader, so the end of their copy is unknown; on the way back, save all their records": leaderless,
-		"WARNING: %s had stopped as stale or diverged before":                                                      stale,
-		"WARNING: groups skip records of %s, which were deleted before they have read them here":                   skipping,
-		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":  kept,
-		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets":                ahead,
+		"WARNING: the source still answers for %s; what its producers write from now on is not copied":                                   alive,
+		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
+		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    c.groups.Disputed(topics),
+		"WARNING: %s have lost records to damage":                                                                                        damaged,
+		"WARNING: %s have no leader, so the end of their copy is unknown; on the way back, save all their records":                       leaderless,
+		"WARNING: %s had stopped as stale or diverged before":                                                                            stale,
+		"WARNING: groups skip records of %s, which were deleted before they have read them here":                                         skipping,
+		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":                        kept,
+		"WARNING: retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms": expired,
+		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets":                                      ahead,
 	} {
 		if len(partitions) > 0 {
 			c.note(text, plan.Abridge(partitions))

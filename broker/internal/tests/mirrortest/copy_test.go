@@ -541,8 +541,8 @@ func TestTrap20TieringAndRestore(t *testing.T) {
 	})
 }
 
-// restore gives the nodes, which must be down, new disks with the newest cut of their backup.
-func (c *cluster) restore() {
+// restore gives the nodes, which must be down, new disks with the newest cut of their backup. It returns the preview.
+func (c *cluster) restore() string {
 	c.t.Helper()
 	var preview strings.Builder
 	for i, n := range c.nodes {
@@ -557,6 +557,7 @@ func (c *cluster) restore() {
 		c.must(restore.Node(c.ctx(), o, new(strings.Builder)))
 	}
 	c.cl = nil
+	return preview.String()
 }
 
 func TestTrap22UnknownControlBatch(t *testing.T) {

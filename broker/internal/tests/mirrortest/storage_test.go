@@ -224,3 +224,29 @@ func TestLackIsNotForgottenWhileTheSourceDies(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoredMirrorCanOutliveItsRetention(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "retention.ms=60000")
+		a.produce("t", "k=0")
+		b := w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000").mirror("a")
+		b.awaitSame(a, "t")
+		sleep(5 * time.Second)
+		a.kill()
+		b.kill()
+		sleep(2 * time.Minute)
+		if preview := b.restore(); !strings.Contains(preview, "no record within the retention") || !strings.Contains(preview, "mirrors of the source a are paused") {
+			t.Errorf("the preview of the restore is:\n%s", preview)
+		}
+		b.start().awaitReason("a", "t", mirrorstate.Paused, "")
+		preview, err := b.cl.Mirror(w.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", SourceIsLost: true})
+		if !strings.Contains(fmt.Sprint(preview.Notes), "WARNING: retention deletes all records of t-0") {
+			t.Errorf("the notes are %q, %v", preview.Notes, err)
+		}
+		w.must(b.alter("t", "retention.ms=-1"))
+		b.promoteAfterLoss("a")
+		sleep(10 * time.Second)
+		b.awaitRecords("t", committed, "0:k=0")
+	})
+}

@@ -181,6 +181,14 @@ func (t LocalTopic) CompactedSizeLimit() int64 {
 	return -1
 }
 
+// HasExpired reports whether the topic's retention.ms, which a mirror does not apply, is over for a record. It is false for
+// a timestamp that is not positive.
+func (t LocalTopic) HasExpired(now time.Time, timestampMs int64) bool {
+	get := settingsGetter(t.Settings)
+	retentionMs := get.Int(config.RetentionMs)
+	return timestampMs > 0 && retentionMs >= 0 && now.UnixMilli()-timestampMs > retentionMs && commonPolicy("delete", get(config.CleanupPolicy)) != ""
+}
+
 // ChangedSettings returns those of the copied settings that a topic does not have yet.
 func ChangedSettings(t LocalTopic, copied map[string]string) map[string]string {
 	changed := maps.Clone(copied)
