@@ -147,7 +147,7 @@ func (c *command) recopy(ctx context.Context) error {
 		t, isStopped := w.Local[name], c.checkNothingLacks(w, reports, []string{name}) != nil
 		for i := range t.Partitions {
 			p := reports.Of(name, i, t.Link.SinceMs)
-			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Deleted || p.Reason == mirrorstate.OtherCluster
+			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale
 			offsets, hasOwnTxn = offsets+p.End-p.Start, hasOwnTxn || p.HasOwnTxn
 		}
 		switch exists := w.Source[name].Partitions > 0; {
@@ -173,6 +173,9 @@ func (c *command) recopy(ctx context.Context) error {
 	if err := c.checkSourceGivesRecords(ctx, w, chosen); err != nil {
 		return fmt.Errorf("nothing was deleted, because this may be the only copy: %w", err)
 	}
+	if err := c.awaitVerdicts(ctx, chosen); err != nil {
+		return fmt.Errorf("nothing was deleted: %w; save its records if it stops as diverged, and run the command again; to give them up, delete the topic here", err)
+	}
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
@@ -194,6 +197,26 @@ func (c *command) recopy(ctx context.Context) error {
 		return fmt.Errorf("%s was not replaced, because the source does not tell its settings now; run the command again", chosen[i])
 	}
 	return nil
+}
+
+// awaitVerdicts returns nil if the status has said of each partition whether it has the source's records. Nobody has saved the others.
+func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
+	return await(ctx, catchUpTime, func() error {
+		reports, err := c.serveLeaders(ctx)
+		if err != nil {
+			return finalError{err}
+		}
+		w := c.world()
+		for _, name := range topics {
+			for i := range w.Local[name].Partitions {
+				p := reports.Of(name, i, w.Local[name].Link.SinceMs)
+				if slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable}, p.Reason) {
+					return fmt.Errorf("%s-%d is %s", name, i, plan.Explain(p))
+				}
+			}
+		}
+		return nil
+	})
 }
 
 // checkSourceGivesRecords also reads the settings of the topics. The source may show offsets whose records its bucket has lost.

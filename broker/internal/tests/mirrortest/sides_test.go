@@ -301,3 +301,48 @@ func TestWayBackAfterAnEarlierChangeOfSides(t *testing.T) {
 		})
 	}
 }
+
+// Nobody can have saved the records of a partition that has no leader.
+func TestRecopyNeedsAVerdictOnEachPartition(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 3), w.start("b", 1)
+		b.createTopic("t", 2)
+		a.await(func() error { _, err := a.cl.CreateTopic(w.ctx(), 2, 1, nil, "t"); return err })
+		a.produce("t", "k=stranded")
+		w.await(func() error { return a.tryProduce("t", 1, "stranded") })
+		late, _, err := a.leaderOf("t", 1)
+		w.must(err)
+		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true})
+		w.must(err)
+		a.stop(int(late))
+		sleep(15 * time.Second)
+		a.awaitReason("b", "t", mirrorstate.Diverged, "")
+		for _, named := range [][]string{nil, {"t"}} {
+			a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "b", Topics: named}, "t-1 is no-leader")
+		}
+		a.start().do(mirrorstate.Recopy, "b")
+	})
+}
+
+func TestRecopyWithoutNamesLeavesTheTopicsOfAnotherSource(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=20000")
+		a.createTopic("t", 1)
+		b := w.start("b", 1).mirror("a")
+		sleep(25 * time.Second) // For a cut, which is the last one.
+		a.createTopic("new", 1)
+		a.produce("new", "k=0")
+		b.awaitSame(a, "new")
+		a.kill()
+		a.restore()
+		a.start()
+		w.await(func() error {
+			_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+			return err
+		})
+		a.createTopic("new", 1)
+		b.awaitReason("a", "new", mirrorstate.OtherCluster, "")
+		b.do(mirrorstate.Recopy, "a")
+		b.awaitRecords("new", committed, "0:k=0")
+	})
+}
