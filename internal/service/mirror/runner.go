@@ -55,20 +55,20 @@ type runner struct {
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
 	echoes   map[string]bool // See plan.World.
-	// oldEchoes has the source's mirrors of an earlier id of this cluster whose topics it lacks. It may have deleted them, or
-	// have made them after the cut of its restore. They are not copied, and count as missing until a person decides.
-	oldEchoes map[string]bool
-	slowAt    time.Time
-	heldBy    string
-	problems  map[string]string // By subject.
-	warned    string
+	// unclearEchoes has the source's mirrors of topics that this cluster lacks, and may not have deleted for good: they may be
+	// newer than the cut of a restore, or handed over. They are not copied, and count as missing until a person decides.
+	unclearEchoes map[string]bool
+	slowAt        time.Time
+	heldBy        string
+	problems      map[string]string // By subject.
+	warned        string
 }
 
 func newRunner(t *term, name string) *runner {
 	r := &runner{
 		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
 		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
-		echoes: map[string]bool{}, oldEchoes: map[string]bool{},
+		echoes: map[string]bool{}, unclearEchoes: map[string]bool{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
 	return r

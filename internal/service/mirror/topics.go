@@ -92,11 +92,11 @@ func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
 			doubt = fmt.Errorf("the source's topic %s may be a mirror of one that was deleted here; delete it there, or give the login DescribeConfigs on it", name)
 			return true
 		}
-		if r.oldEchoes[name] {
-			doubt = fmt.Errorf("the source's topic %s is a mirror of this cluster from before a restore, and may be the only copy; "+
+		if r.unclearEchoes[name] {
+			doubt = fmt.Errorf("the source's topic %s is a mirror of this cluster, which lacks it; after a restore or a failed change of sides it may be the only copy; "+
 				"to get it back, promote it there with --source-is-lost; if it was deleted here, delete it there, too", name)
 		}
-		return r.echoes[name] || r.oldEchoes[name]
+		return r.echoes[name] || r.unclearEchoes[name]
 	})
 	return topics, doubt
 }
@@ -110,15 +110,16 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	local := r.localTopics()
 	for _, name := range topics {
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
-		isHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source still has the original.
+		isOurs := link.Cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, link.Cluster)
+		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source then has the original.
 		delete(r.echoes, name)
-		delete(r.oldEchoes, name)
+		delete(r.unclearEchoes, name)
 		switch _, isHere := local[name]; {
-		case isHandedOver:
-		case link.Cluster == r.node.ClusterID(), isHere && slices.Contains(r.ownIDs, link.Cluster):
+		case !isOurs:
+		case !isHere && (mayBeHandedOver || link.Cluster != r.node.ClusterID()):
+			r.unclearEchoes[name] = true
+		case !mayBeHandedOver:
 			r.echoes[name] = true
-		case slices.Contains(r.ownIDs, link.Cluster):
-			r.oldEchoes[name] = true
 		}
 		if settings, answered := found[name]; answered {
 			r.settings[name], _ = plan.CopiedSettings(valuesOf(settings))

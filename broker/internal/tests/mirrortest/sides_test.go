@@ -117,6 +117,8 @@ func TestHandedOverTopicIsCopiedAgain(t *testing.T) {
 		b.expectRefusal(reverseA, "open since")
 		end(true)
 		b.deleteTopic("t")
+		b.expectRefusal(reverseA, "promote it there with --source-is-lost")
+		a.promoteAfterLoss("b")
 		b.awaitSame(a, "t")
 		_, err := b.try(reverseA)
 		b.must(err)
@@ -265,9 +267,9 @@ func TestTopicFromAfterTheCutIsNotLeftOut(t *testing.T) {
 		a.awaitSame(b, "new")
 		b.kill()
 		b.restore()
-		b.start().awaitText("a", "the source's topic new is a mirror of this cluster from before a restore")
+		b.start().awaitText("a", "the source's topic new is a mirror of this cluster, which lacks it")
 		b.do(mirrorstate.Resume, "a")
-		b.expectRefusal(promoteA, "from before a restore")
+		b.expectRefusal(promoteA, "may be the only copy")
 		a.promoteAfterLoss("b")
 		b.awaitSame(a, "new")
 		b.do(mirrorstate.Promote, "a")
@@ -344,5 +346,23 @@ func TestRecopyWithoutNamesLeavesTheTopicsOfAnotherSource(t *testing.T) {
 		b.awaitReason("a", "new", mirrorstate.OtherCluster, "")
 		b.do(mirrorstate.Recopy, "a")
 		b.awaitRecords("new", committed, "0:k=0")
+	})
+}
+
+// Such a link looks like that of a handover. A restore pauses it, too.
+func TestPausedConvertedMirrorIsNotCopiedBack(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		a.createTopic("own", 1)
+		b.createTopic("own", 1)
+		_, err := a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true})
+		w.must(err)
+		b.produce("own", "k=0")
+		a.awaitSame(b, "own")
+		a.do(mirrorstate.Pause, "b")
+		b.mirror("a").deleteTopic("own")
+		if sleep(10 * time.Second); b.has(client.TopicPartition{Topic: "own"}) {
+			t.Error("the deleted topic is back")
+		}
 	})
 }
