@@ -273,11 +273,12 @@ func (l *Log) withEndOfLog(markers []batch.Batch, st *logState, h segment.Hole) 
 	return append(markers, batch.NewEmptyBatch(batch.DefaultHeaderFields(h.To-1, l.EpochForOffset(h.To-1)), 0, batch.NoTimestamp))
 }
 
-// Lost returns the holes that SkipDamage has given up since the log was opened, unless retention has passed them.
+// Lost returns the holes that SkipDamage has given up since the log was opened, unless the log start offset has passed them.
+// The copy of their segment in a bucket lacks the records, too.
 func (l *Log) Lost() []Hole {
 	lost := l.lost.Load()
 	if lost == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(*lost), func(h Hole) bool { return h.To <= l.LocalStartOffset() })
+	return slices.DeleteFunc(slices.Clone(*lost), func(h Hole) bool { return h.To <= l.StartOffset() })
 }
