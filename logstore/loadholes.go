@@ -203,6 +203,9 @@ func (l *Log) applyLostMarkers(at holeSite, index []producer.AbortedTxn, noAbort
 			return err
 		}
 	}
+	if lost.commits, err = whoCommitted(at, lost, p.ListProducers()); err != nil {
+		return err
+	}
 	apply := l.newSegmentRecoveryCallback(seg, p)
 	for _, m := range l.lostMarkers(lost, p.ListProducers()) {
 		if err := apply(m); err != nil {

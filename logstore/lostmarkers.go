@@ -34,6 +34,7 @@ type lostBatches struct {
 	doubt    markerDoubt
 	damaged  bool           // For the end of a log: more than a crash explains the loss.
 	wentOn   map[int64]bool // For abortAll; see whoWentOn.
+	commits  map[int64]bool // See whoCommitted.
 }
 
 // addEvidence adds what is known about the batches beside these.
@@ -143,6 +144,37 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 	return wentOn, nil
 }
 
+// whoCommitted returns those of the producers with an open transaction at a hole whose commit marker it held. The index
+// of the segment proves that if it lists a later transaction of the producer and not this one, and no marker lies between
+// them. Without the marker, the later abort would also hide the committed records.
+func whoCommitted(at holeSite, lost lostBatches, producers []producer.SnapshotEntry) (map[int64]bool, error) {
+	if lost.doubt == noMarkers {
+		return nil, nil
+	}
+	commits, nextFirst := map[int64]bool{}, map[int64]int64{}
+	for _, e := range producers {
+		i := slices.IndexFunc(lost.aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == e.ProducerID && a.Last >= at.From })
+		switch {
+		case e.TxnFirst < 0 || i < 0 || lost.aborted[i].First <= at.From:
+		case lost.aborted[i].First < at.To:
+			commits[e.ProducerID] = true
+		default:
+			nextFirst[e.ProducerID] = lost.aborted[i].First
+		}
+	}
+	if len(nextFirst) == 0 {
+		return commits, nil
+	}
+	err := at.segs[0].ForEachValidBatch(at.Position+at.SizeBytes, at.sizeBytes, true, func(b batch.Batch, _ int64) (bool, error) {
+		if first, ok := nextFirst[b.ProducerID()]; ok && (b.IsControl() || b.BaseOffset() >= first) {
+			commits[b.ProducerID()] = !b.IsControl() && b.BaseOffset() == first // With another offset, the index may be damaged.
+			delete(nextFirst, b.ProducerID())
+		}
+		return len(nextFirst) > 0, nil
+	})
+	return commits, err
+}
+
 // correctOneBit returns a copy of the batch b with a right checksum, if at most one bit must be flipped for
 // that. For a marker, other damage passes with a chance of one in nine million. The fields before the
 // checksum stay as they are.
@@ -160,7 +192,7 @@ func correctOneBit(b batch.Batch) (batch.Batch, bool) {
 // lostMarkers returns markers for those of the producers' open transactions that ended among the lost
 // batches, in the order of their offsets. Offsets repeat if there are more markers than lost offsets.
 func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) (markers []batch.Batch) {
-	var guessed []batch.Batch
+	var unplaced []batch.Batch // Their offsets are not known.
 	for _, e := range producers {
 		if e.TxnFirst < 0 || e.TxnFirst >= lost.from {
 			continue
@@ -178,6 +210,8 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 			commit, meta.ProducerEpoch = !m.Abort, lost.marker.ProducerEpoch()
 		case i >= 0 && lost.aborted[i].Last < lost.to:
 			meta.BaseOffset = lost.aborted[i].Last
+		case lost.commits[e.ProducerID]:
+			commit, list = true, &unplaced
 		case i >= 0, lost.doubt == noMarkers:
 			continue
 		case lost.doubt == leaveOpen, !lost.wentOn[e.ProducerID]:
@@ -187,13 +221,13 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		default:
 			l.store.logger.LogAttrs(context.Background(), slog.LevelError,
 				"a transaction may have lost its marker, so its records before the damage count as aborted", append(attrs, runbook.RecordsDamaged.Attr())...)
-			list = &guessed
+			list = &unplaced
 		}
 		*list = append(*list, batch.NewEndTxnMarker(meta, commit, max(e.CoordinatorEpoch, 0), max(e.TimestampMs, 0)))
 	}
 	// The offsets of the known markers are taken, so the others get the highest ones that are left.
 	free := lost.to - 1
-	for _, m := range guessed {
+	for _, m := range unplaced {
 		for free > lost.from && slices.ContainsFunc(markers, func(o batch.Batch) bool { return o.BaseOffset() == free }) {
 			free--
 		}
@@ -215,12 +249,15 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 	if err != nil {
 		return nil, err
 	}
-	// The index has the aborts that a scan has assumed. Further ones would contradict it.
-	lost.doubt = noMarkers
 	before, err := l.rebuildProducerState(l.store.now(), st, h.From)
 	if err != nil {
 		return nil, err
 	}
+	if lost.commits, err = whoCommitted(holeSite{Hole: h, segs: st.segments[i:], sizeBytes: seg.Size()}, lost, before.ListProducers()); err != nil {
+		return nil, err
+	}
+	// The index has the aborts that a scan has assumed. Further ones would contradict it.
+	lost.doubt = noMarkers
 	all := l.lostMarkers(lost, before.ListProducers())
 	n := len(all)
 	markers := slices.CompactFunc(all, func(a, b batch.Batch) bool { return a.BaseOffset() == b.BaseOffset() })

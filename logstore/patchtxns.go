@@ -165,11 +165,15 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		if err != nil {
 			return nil, err
 		}
-		if lost.doubt == abortAll { // The patch replaces the snapshots, so they are no evidence.
-			segs := slices.Concat([]*segment.Segment{seg}, p.st.segments[p.st.segmentIndexOf(old.BaseOffset())+1:])
-			if lost.wentOn, err = p.log.whoWentOn(holeSite{Hole: h, segs: segs, sizeBytes: seg.Size()}, r.state.ListProducers()); err != nil {
-				return nil, err
-			}
+		// The patch replaces the snapshots, so they are no evidence.
+		at := holeSite{Hole: h, segs: slices.Concat([]*segment.Segment{seg}, p.st.segments[p.st.segmentIndexOf(old.BaseOffset())+1:]), sizeBytes: seg.Size()}
+		if lost.doubt == abortAll {
+			lost.wentOn, err = p.log.whoWentOn(at, r.state.ListProducers())
+		} else {
+			lost.commits, err = whoCommitted(at, lost, r.state.ListProducers())
+		}
+		if err != nil {
+			return nil, err
 		}
 		for _, m := range p.log.lostMarkers(lost, r.state.ListProducers()) {
 			_, _ = apply(m, 0) // It cannot fail.
