@@ -88,11 +88,16 @@ func playSecondSite(p *player) {
 	west.writeNumbers(n, n+10)
 	west.commitWithEpoch("billing", 40)
 	east.awaitNumbers(n + 10)
+	out, _ := p.try("moldau mirror promote west --reverse east -b $EAST --apply")
+	p.wantOutput(out, "nothing was promoted.*run: moldau mirror verify west")
+	change.runStep("verify")
 	back.runStep("--reverse")
 	east.awaitCommitted("billing", 40)
 	east.writeNumbers(n+10, n+20)
 	n += 20
 	west.awaitNumbers(n)
+	p.wantOutput(p.run("moldau mirror promote east --source-is-lost -b $WEST --dry-run"), `(?m)^orders +0 .* 0 *$`) // Nothing shows yet that it has all records.
+	p.run("moldau mirror verify east -b $WEST")
 
 	p.run("moldau mirror pause east orders -b $WEST --apply") // It stands for a slow link.
 	p.run("echo stranded | moldau produce orders -b $EAST")
@@ -107,6 +112,7 @@ func playSecondSite(p *player) {
 	east.Start(p.t)
 	back.runStep("--existing")
 	back.awaitStep("status", `(?s)orders .* diverged .*prices +0 +\d +0 +2 +2 +0 +\d+ +copying`)
+	back.awaitStep("verify", `(?m)^orders +0 +`+from+` `)
 	back.runStep("stranded", "TOPIC=orders", "PARTITION=0", "FROM="+from)
 	p.wantOutput(p.run("cat stranded-orders-0.json"), `^[^\n]*"stranded"[^\n]*\n$`)
 	back.runStep("recopy")

@@ -125,7 +125,28 @@ func (r *runner) noteMirrors(w plan.World) error {
 			changed = append(changed, name)
 		}
 	}
-	return r.storeTopics(changed)
+	if err := r.storeTopics(changed); err != nil || !r.isStarted {
+		return err
+	}
+	return r.noteOwnID(w)
+}
+
+// noteOwnID finds out that this cluster was restored. The stored records then describe other logs than those that it has.
+func (r *runner) noteOwnID(w plan.World) error {
+	id := r.node.ClusterID()
+	if slices.Contains(r.ownIDs, id) {
+		return nil
+	}
+	if len(r.ownIDs) > 0 {
+		for _, name := range w.Mirrors() {
+			r.topicOf(w, name).Doubt(time.Now())
+		}
+		if err := r.storeTopics(w.Mirrors()); err != nil {
+			return err
+		}
+	}
+	r.ownIDs = append(r.ownIDs, id)
+	return r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs})
 }
 
 // noteReports stores what the next leaders must know.
@@ -149,12 +170,10 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 	return r.storeTopics(changed)
 }
 
-// topicOf returns the record of a mirror. That of an earlier link does not count. Who makes a link stores its record, so
-// without one, something may have been forgotten.
+// topicOf returns the record of a mirror. That of an earlier link does not count.
 func (r *runner) topicOf(w plan.World, name string) *plan.Topic {
 	if sinceMs := w.Local[name].Link.SinceMs; r.topics[name] == nil || r.topics[name].SinceMs != sinceMs {
 		r.topics[name] = &plan.Topic{SinceMs: sinceMs}
-		r.topics[name].NeedVerify(w.Local[name].Partitions)
 	}
 	return r.topics[name]
 }

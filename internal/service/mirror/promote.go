@@ -300,11 +300,12 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	if err := c.checkSizes(ctx, topics); err != nil {
 		c.note("WARNING: %v; first pause the mirror, and raise the setting", err)
 	}
-	if _, err := c.askBuckets(ctx, topics, 0); err != nil {
-		c.note("WARNING: %v; if the source returns, it has the only copy of them", err)
+	_, bucketErr := c.askBuckets(ctx, topics, 0)
+	if bucketErr != nil {
+		c.note("WARNING: %v; if the source returns, it has the only copy of them", bucketErr)
 	}
 	if c.problems["records"] != "" {
-		c.note("WARNING: the source has the only copy of some older records; if it returns, save them when moldau mirror start --existing names them")
+		c.note("WARNING: the source has the only copy of some older records; if it returns, save those that moldau mirror start --existing names, and all from SAVE FROM on")
 	}
 	if newest := c.rounds.Newest; newest != nil && len(newest.Strayed) > 0 {
 		c.note("WARNING: %s", describeStrayed(newest.Strayed))
@@ -316,9 +317,13 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, leaderless, stale, damaged, skipping, kept, expired []string
-	for _, p := range s.Partitions {
+	var alive, unproven, leaderless, stale, damaged, skipping, kept, expired []string
+	for i, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
+		// Only then is it enough to save the source's records after the end of the copy.
+		if s.Partitions[i].Proven = w.IsComplete(p) && bucketErr == nil; !s.Partitions[i].Proven {
+			unproven = append(unproven, at.String())
+		}
 		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
 			alive = append(alive, at.String())
 		}
@@ -331,7 +336,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		if w.Local[p.Topic].HasExpired(time.Now(), p.LastTimestampMs) {
 			expired = append(expired, at.String())
 		}
-		if p.HasHole || w.LostEnd(p) > max(p.Start, 0) {
+		if w.IsDamaged(p) {
 			damaged = append(damaged, at.String())
 		}
 		if offset, has := lowest[at]; has && (offset < p.MissedTo || offset > 0 && offset < p.Start) {
@@ -345,7 +350,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
 		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    c.groups.Disputed(topics),
 		"WARNING: %s have lost records to damage":                                                                                        damaged,
-		"WARNING: %s have no leader, so the end of their copy is unknown; on the way back, save all their records":                       leaderless,
+		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,
+		"WARNING: the source may have earlier records of %s that are not here; on the way back, save all their records":                  unproven,
+		"WARNING: %s lack settings of the source; check their cleanup.policy and retention, which apply after the promotion":             w.LackingSettings(topics),
 		"WARNING: %s had stopped as stale or diverged before":                                                                            stale,
 		"WARNING: groups skip records of %s, which were deleted before they have read them here":                                         skipping,
 		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":                        kept,

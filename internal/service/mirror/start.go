@@ -138,7 +138,8 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 	if err != nil {
 		return nil, err
 	}
-	links := map[string]config.MirrorLink{}
+	links, handedOver := map[string]config.MirrorLink{}, c.world().HandedOver(topics)
+	var paused []string
 	for _, name := range topics {
 		here := w.Local[name]
 		switch {
@@ -151,8 +152,14 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		}
 		link := w.NewLink(name, time.Now())
 		link.Adopted, link.Paused = true, w.Spec.Paused
+		if here.Link.Paused && !slices.Contains(handedOver, name) { // A restore or a person has paused it.
+			link.Paused, paused = true, append(paused, name)
+		}
 		links[name] = link
 		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them; the others lose what the source deletes")
+	}
+	if len(paused) > 0 {
+		c.note("%s stay paused until moldau mirror resume", plan.Abridge(paused))
 	}
 	return links, nil
 }

@@ -110,8 +110,8 @@ func describeDisputed(groups []string) string {
 }
 
 func describeUnverified(source string, topics []string) string {
-	return fmt.Sprintf("only a comparison can show that %s lack no tombstone or record, for example after compaction at the source; "+
-		"when LAG is near 0, run: moldau mirror verify %s; if that finds differences, use moldau mirror recopy", plan.Abridge(topics), source)
+	return fmt.Sprintf("only a comparison can show that %s lack no tombstone or record, for example after compaction at the source, a change of sides or a restore; "+
+		"when LAG is near 0, run: moldau mirror verify %s; if that finds differences, save the records that the source lacks, and use moldau mirror recopy", plan.Abridge(topics), source)
 }
 
 func describeShareGroups(groups map[string]bool) string {

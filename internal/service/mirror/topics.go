@@ -34,12 +34,6 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	if err := r.noteMirrors(w); err != nil { // Before a deleted one is made again.
 		return err
 	}
-	if id := r.node.ClusterID(); !slices.Contains(r.ownIDs, id) {
-		r.ownIDs = append(r.ownIDs, id)
-		if err := r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs}); err != nil {
-			return err
-		}
-	}
 	w.Echoes = nil // The source may have promoted one.
 	missing, taken := w.Unmirrored()
 	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
@@ -54,35 +48,56 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 		missing = nil
 	}
 	missing, doubt := r.leaveOutEchoes(missing)
-	changes := map[string]map[string]*string{}
+	return errors.Join(r.copySettings(ctx, w, read), doubt, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w))
+}
+
+// copySettings is for mirrors whose settings have just been read at the source.
+func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string) error {
 	var limits []mirrorstate.CleanLimit
-	for _, name := range read {
+	var changed []string
+	changes := map[string]map[string]*string{}
+	for _, name := range topics {
 		limits = append(limits, r.rounds.Newest.CleanLimits(w, name, r.settings[name])...)
-		for setting, value := range w.DueSettings(name, r.settings[name]) {
-			if changes[name] == nil {
-				changes[name] = map[string]*string{}
-			}
-			changes[name][setting] = &value
-		}
-	}
-	var whole []string // The cleaner here may have been faster than the source's.
-	for name := range changes {
+		addChanges(changes, name, w.DueSettings(name, r.settings[name]))
 		if changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name]) {
-			r.topicOf(w, name).NeedVerify(w.Local[name].Partitions)
-			whole = append(whole, name)
+			r.topicOf(w, name).Doubt(time.Now()) // The cleaner here may have been faster than the source's.
+			changed = append(changed, name)
 		}
 	}
-	if err := r.storeTopics(whole); err != nil {
+	if err := r.storeTopics(changed); err != nil {
 		return err
 	}
 	if len(limits) > 0 {
 		_, _ = r.askBrokers(ctx, nil, mirrorstate.Ask{CleanLimits: limits, HintsOnly: true}, 0) // A broker that misses them compacts later.
 	}
 	err := r.alterTopics(ctx, w, changes, false)
-	if err != nil { // The next look tries again, so the problem stays in the status.
-		maps.DeleteFunc(r.settings, func(name string, _ map[string]string) bool { return changes[name] != nil })
+	if _, isRefusal := errors.AsType[*kerr.Error](err); isRefusal { // The controller takes all changes of a topic, or none.
+		local, fewer := r.localTopics(), map[string]map[string]*string{}
+		for name := range changes {
+			addChanges(fewer, name, plan.SettingsThatKeepMore(local[name], r.settings[name]))
+		}
+		_ = r.alterTopics(ctx, w, fewer, false) // The status has the first error.
 	}
-	return errors.Join(err, doubt, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w))
+	local := r.localTopics()
+	changed = nil
+	for _, name := range topics {
+		if t, lacks := r.topicOf(w, name), len(plan.ChangedSettings(local[name], r.settings[name])) > 0; r.settings[name] != nil && t.LacksSettings != lacks {
+			t.LacksSettings, changed = lacks, append(changed, name)
+		}
+		if err != nil && changes[name] != nil { // The next look tries again, so the problem stays in the status.
+			delete(r.settings, name)
+		}
+	}
+	return errors.Join(err, r.storeTopics(changed))
+}
+
+func addChanges(changes map[string]map[string]*string, topic string, settings map[string]string) {
+	for setting, value := range settings {
+		if changes[topic] == nil {
+			changes[topic] = map[string]*string{}
+		}
+		changes[topic][setting] = &value
+	}
 }
 
 // leaveOutEchoes needs the settings of the topics. The error names one that may be an echo.
@@ -211,8 +226,10 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 	if err != nil {
 		return errors.Join(errs.err(), err)
 	}
+	local := r.localTopics()
 	for _, name := range made {
 		r.topics[name] = &plan.Topic{SinceMs: links[name].SinceMs}
+		r.topics[name].TrustEmpty(0, local[name].Partitions)
 	}
 	return errors.Join(errs.err(), r.storeTopics(made))
 }
@@ -222,6 +239,11 @@ func (r *runner) growTopics(ctx context.Context, w plan.World) error {
 	for _, name := range w.Grown() {
 		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: min(w.Source[name].Partitions, w.Local[name].Partitions+maxRecords)}
 		mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+		if r.topicOf(w, name).TrustEmpty(w.Local[name].Partitions, t.Count) { // First, because the answer may get lost.
+			if err := r.storeTopics([]string{name}); err != nil {
+				return err
+			}
+		}
 		resp, err := r.request(ctx, broker.AnyBroker, &kmsg.CreatePartitionsRequest{TimeoutMillis: changeTimeoutMs, Topics: []kmsg.CreatePartitionsRequestTopic{t}})
 		if err != nil {
 			return fmt.Errorf("partitions cannot be added: %w", err)

@@ -124,6 +124,7 @@ func (r *runner) verify(ctx context.Context, c mirrorstate.Command, reply *mirro
 }
 
 func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []string, job *verifyJob) error {
+	began := time.Now()
 	source, err := r.connectToSource(r.name)
 	if err != nil {
 		return err
@@ -148,7 +149,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 		job.mu.progress = mirrorstate.Progress{Partitions: len(partitions), DonePartitions: p.DonePartitions, Bytes: p.DoneBytes}
 	})
 	if err == nil {
-		err = r.noteVerified(ctx, reports, partitions, findings)
+		err = r.noteCompared(ctx, began, reports, partitions, findings)
 	}
 	job.mu.Lock()
 	defer job.mu.Unlock()
@@ -160,20 +161,23 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	return err
 }
 
-// noteVerified stores which partitions have lost nothing in their gaps.
-func (r *runner) noteVerified(ctx context.Context, reports plan.Reports, partitions []compare.Mirrored, findings []compare.Finding) error {
+// noteCompared stores which partitions have the source's records. One that could not be read has not passed.
+func (r *runner) noteCompared(ctx context.Context, began time.Time, reports plan.Reports, partitions []compare.Mirrored, findings []compare.Finding) error {
 	release, err := r.takeTurn(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
+	if err := r.noteMirrors(r.world()); err != nil {
+		return err
+	}
 	differs := map[client.TopicPartition]bool{}
 	for _, f := range findings {
 		differs[client.TopicPartition{Topic: f.Topic, Partition: f.Partition}] = true
 	}
 	var changed []string
 	for _, p := range partitions {
-		if !differs[p.TopicPartition] && r.topics[p.Topic].OnVerified(reports.Of(p.Topic, p.Partition, p.Link.SinceMs)) {
+		if r.topics[p.Topic].OnCompared(began, reports.Of(p.Topic, p.Partition, p.Link.SinceMs), !differs[p.TopicPartition]) {
 			changed = append(changed, p.Topic)
 		}
 	}

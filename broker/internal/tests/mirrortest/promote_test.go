@@ -263,6 +263,9 @@ func TestSidesChangeAndChangeBack(t *testing.T) {
 		to.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "nobody"}, `there is no source "nobody"`)
 		for turn := range 4 {
 			id := from.setting("t", "moldau.mirror")
+			if turn > 0 {
+				to.expectVerified(from.name)
+			}
 			from.begin(fmt.Sprint("x", turn), "t", "k=aborted")(false)
 			end := from.begin("y", "t", "k=committed")
 			from.commit("g", "t", int64(4*turn+1))

@@ -72,6 +72,25 @@ func TestPromotionNeedsTheSettings(t *testing.T) {
 	})
 }
 
+func TestRefusedSettingLetsNoRecordExpire(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "retention.ms=60000")
+		b := w.start("b", 1, withBucket).mirror("a")
+		w.must(b.alter("t", "remote.storage.enable=true"))
+		w.must(a.alter("t", "cleanup.policy=compact retention.ms=-1"))
+		a.produce("t", "k=kept")
+		sleep(2 * time.Minute)
+		a.kill()
+		b.stop()
+		if notes := b.start().promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "WARNING: t lack settings of the source") {
+			t.Errorf("the notes are %q", notes)
+		}
+		sleep(10 * time.Second)
+		b.awaitRecords("t", committed, "0:k=kept")
+	})
+}
+
 func TestDivergedTopicKeepsItsSettings(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a, b := w.start("a", 1), w.start("b", 1)

@@ -104,6 +104,7 @@ func TestWayBackAfterATopicWasDeleted(t *testing.T) {
 		if sleep(5 * time.Second); b.status("a").IsAtRisk() {
 			t.Errorf("the promoted side reports its own records: %+v", b.status("a"))
 		}
+		a.expectVerified("b")
 		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b", Reverse: "a"})
 		a.must(err)
 		a.produce("gone", "k=0")

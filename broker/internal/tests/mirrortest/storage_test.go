@@ -1,10 +1,8 @@
 package mirrortest
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +10,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
@@ -95,14 +92,7 @@ func TestMirrorWithAHoleIsNotPromoted(t *testing.T) {
 		a.produce("t", "k=harmed k=1 k=2 k=3 k=4 k=5")
 		b.awaitSame(a, "t")
 		b.kill() // The next start reads the last segment.
-		const segment = "/data/t-0/00000000000000000000.log"
-		n := b.nodes[0]
-		data, err := vfs.ReadFile(n.disk, segment)
-		b.must(err)
-		file, err := n.disk.OpenFile(segment, os.O_RDWR, 0)
-		b.must(err)
-		_, err = file.WriteAt([]byte("H"), int64(bytes.Index(data, []byte("harmed"))))
-		b.must(errors.Join(err, file.Close()))
+		b.harm()
 		b.start().awaitText("a", "t-0 has lost records before offset 1")
 		b.stop() // The log then forgets what it has given up.
 		b.start().expectRefusal(promoteA, "t-0 has lost records before offset 1")
@@ -179,6 +169,31 @@ func TestRestoredMirrorRepeatsNoDeletion(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestoreOfBothSidesLeavesTheMirrorPaused(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0")
+		b := w.start("b", 1, withBackup).mirror("a")
+		sleep(10 * time.Second)
+		b.kill()
+		a.produce("t", "k")
+		sleep(10 * time.Second)
+		a.kill()
+		for _, c := range []*cluster{a, b} {
+			c.restore()
+			c.start()
+		}
+		if notes := b.convert("a").Notes; !strings.Contains(fmt.Sprint(notes), "t stay paused") {
+			t.Errorf("the notes are %q", notes)
+		}
+		sleep(10 * time.Second)
+		b.awaitRecords("t", committed, "0:k=0")
+		b.do(mirrorstate.Resume, "a")
+		b.awaitRecords("t", committed, "0:k=0 1:k")
+	})
 }
 
 func TestRecordsThatTheBucketHasLostAreNotGivenUp(t *testing.T) {

@@ -156,7 +156,8 @@ func mirrorPromoteCommand(a *app) *cobra.Command {
 func mirrorVerifyCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(&cobra.Command{
 		Use: "verify SOURCE [TOPIC...]", Short: "Compare the records of mirrors with those of the source", Args: requireAtLeastOneArg("SOURCE"),
-		Long: "A broker reads all records of both clusters, as far as they have been copied. The exit code is 4 if they differ, and 1 if some could not be read.",
+		Long: "A broker reads all records of both clusters, as far as they have been copied. The exit code is 4 if they differ, and 1 if some could not be read.\n" +
+			"After either, a planned promotion refuses until a comparison has passed.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, bar := mirrorstate.Command{Action: mirrorstate.Verify, Source: args[0], Topics: args[1:], Job: rand.Text()}, newProgressBar(cmd.ErrOrStderr())
 			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
@@ -181,7 +182,7 @@ func (a *app) printMirrorFindings(cmd *cobra.Command, p *mirrorstate.Progress) e
 	for _, f := range p.Findings {
 		t.addRow(f.Topic, f.Partition, f.From, max(f.To-1, f.From), forTerminal(f.Text))
 		if !f.Unchecked {
-			outcome = &mirrorRisk{"the mirror differs from its source; `moldau mirror recopy` copies a topic again"}
+			outcome = &mirrorRisk{"the mirror differs from its source; save the records that the source lacks; `moldau mirror recopy` then copies a topic again"}
 		}
 		outcome = cmp.Or(outcome, errors.New("some records could not be compared"))
 	}

@@ -142,7 +142,11 @@ func tabulateCopyEnds(s mirrorstate.Source) *table {
 		if p.Stable < p.Committed {
 			open = p.Stable
 		}
-		t.addRow(p.Topic, p.Index, offsetOrNil(p.End), timeOrNil(last), timeOrNil(complete), offsetOrNil(p.Lag()), open, offsetOrNil(p.Stable))
+		var saveFrom int64
+		if p.Proven { // The coordinator knows that the copy lacks no earlier record.
+			saveFrom = p.Stable
+		}
+		t.addRow(p.Topic, p.Index, offsetOrNil(p.End), timeOrNil(last), timeOrNil(complete), offsetOrNil(p.Lag()), open, saveFrom)
 	}
 	return t
 }

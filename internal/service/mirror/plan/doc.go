@@ -4,6 +4,7 @@
 //   - rounds.go: when the offsets that were read at the source may be committed here (M5).
 //   - groups.go: which of them are committed, and which groups have moved.
 //   - history.go: what the leaders of partitions are told, and how far their logs are trimmed.
+//   - trust.go: which partitions are known to have all records, and which need a comparison.
 //   - promote.go: whether a planned promotion would lose nothing (M6).
 //   - acls.go: which ACLs are made and deleted.
 //

@@ -20,10 +20,17 @@ type Topic struct {
 	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
 	// change of sides, and earlier after a restore of the source.
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
+	// LacksSettings is true if the mirror has not taken all copied settings at the last look.
+	LacksSettings bool `json:"lacks_settings,omitempty"`
+
+	doubtedAt time.Time // Of the last call of Doubt. It is not stored, because no comparison outlives its coordinator.
 }
 
 // Progress is what is stored of a partition. Most of it makes a mirrorstate.History.
 type Progress struct {
+	// IsTrusted is true if the partition was empty under this link or has passed a comparison, and nothing has spoken against it since.
+	IsTrusted bool `json:"is_trusted,omitempty"`
+
 	Stop      mirrorstate.Reason `json:"stop,omitempty"`
 	Detail    string             `json:"detail,omitempty"`
 	Proven    bool               `json:"proven,omitempty"`
@@ -32,7 +39,6 @@ type Progress struct {
 	// Retention is the lowest delete.retention.ms that was seen since the partition last had all records, or 0.
 	Retention time.Duration `json:"retention,omitempty"`
 	// GapsBelow is not 0 if leaders may have passed gaps or have gone on without an anchor below this offset, and no comparison has covered them.
-	// It is 1 if the partition needs a comparison for another reason.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
 	// LostEnd is the highest that a leader has reported. The log forgets it at a restart.
 	LostEnd int64 `json:"lost_end,omitempty"`
@@ -79,8 +85,13 @@ func (w World) DueSettings(name string, copied map[string]string) map[string]str
 	case w.hasPartition(name, func(p Progress) bool { return w.isUnproven(name, p) }):
 		return nil
 	default:
-		return settingsThatKeepMore(w.Local[name], changed)
+		return SettingsThatKeepMore(w.Local[name], changed)
 	}
+}
+
+// LackingSettings lists those of the mirrors that had other settings than their source at the last look.
+func (w World) LackingSettings(mirrors []string) []string {
+	return slices.DeleteFunc(slices.Clone(mirrors), func(name string) bool { return w.Topics[name] == nil || !w.Topics[name].LacksSettings })
 }
 
 // CleanLimits returns how far a mirror may be compacted. The copied settings must have been read after the round's marks.
@@ -114,13 +125,6 @@ func (w World) LostEnd(p mirrorstate.Partition) int64 {
 // HasStopped reports whether the last thing that the leaders of a partition have found out is a reason to stop.
 func (w World) HasStopped(name string, index int32) bool { return w.progress(name, index).Stop != "" }
 
-// NeedVerify makes a planned promotion wait for a comparison of all partitions.
-func (t *Topic) NeedVerify(partitions int32) {
-	for i := range partitions {
-		t.change(i).GapsBelow = max(t.progress(i).GapsBelow, 1)
-	}
-}
-
 func (t *Topic) change(index int32) *Progress {
 	if t.Partitions == nil {
 		t.Partitions = map[int32]*Progress{}
@@ -131,20 +135,11 @@ func (t *Topic) change(index int32) *Progress {
 	return t.Partitions[index]
 }
 
-// Adopt returns the record of a topic that gets a new link, and keeps its records. What they may lack stays known. t is
-// its earlier record, or nil.
+// Adopt returns the record of a topic that gets a new link, and keeps its records. t is its earlier record, or nil.
 func (t *Topic) Adopt(here LocalTopic, link config.MirrorLink) *Topic {
-	was, next := cmp.Or(t, &Topic{}), &Topic{SinceMs: link.SinceMs}
-	for i, p := range was.Partitions {
-		if i < here.Partitions && (p.GapsBelow > 0 || p.LostEnd > 0) {
-			next.change(i).GapsBelow = 1
-		}
-	}
+	next := &Topic{SinceMs: link.SinceMs}
 	if here.Link.IsSet() && here.Link.Cluster != link.Cluster { // The source was restored.
-		next.OwnSinceMs = cmp.Or(was.OwnSinceMs, here.Link.SinceMs)
-		if Compacts(here.Settings) { // It may have records again that were gone when they were to be copied.
-			next.NeedVerify(here.Partitions)
-		}
+		next.OwnSinceMs = cmp.Or(cmp.Or(t, &Topic{}).OwnSinceMs, here.Link.SinceMs)
 	}
 	return next
 }
@@ -155,42 +150,13 @@ func Compacts(settings map[string]string) bool {
 	return cleanup == mirrorstate.Compacted
 }
 
-// Unverified lists those of the topics in which a leader may have passed a gap that no comparison has covered.
-func (w World) Unverified(topics []string) []string {
-	return slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
-		return !w.hasPartition(name, func(p Progress) bool { return p.GapsBelow > 0 })
-	})
-}
-
-// BeforeGap names a partition of the topics that does not copy, or still has gaps ahead. Otherwise it returns "".
-func (w World) BeforeGap(reports Reports, topics []string) string {
-	for _, name := range topics {
-		for i := range w.Local[name].Partitions {
-			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < w.progress(name, i).GapsBelow {
-				return client.TopicPartition{Topic: name, Partition: i}.String()
-			}
-		}
-	}
-	return ""
-}
-
-// OnVerified takes the report of a leader after which a comparison has found no difference in the partition. It reports
-// whether the topic must be stored. t may be nil.
-func (t *Topic) OnVerified(p mirrorstate.Partition) bool {
-	if t == nil || t.SinceMs != p.SinceMs || t.progress(p.Index).GapsBelow == 0 || p.Committed < t.progress(p.Index).GapsBelow {
-		return false
-	}
-	t.Partitions[p.Index].GapsBelow = 0
-	return true
-}
-
 // Note takes the report of a leader, and reports whether the topic must be stored. source has the copied settings, or is nil.
 func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt time.Time, p mirrorstate.Partition) bool {
 	was := t.progress(p.Index)
 	next := was
 	next.LostEnd, next.GapsBelow = max(was.LostEnd, p.LostEnd), max(was.GapsBelow, p.WantsGapsBelow)
 	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 { // A source that has lost records may never reach that offset again.
-		next.GapsBelow = min(next.GapsBelow, p.End)
+		next.GapsBelow, next.IsTrusted = min(next.GapsBelow, p.End), was.IsTrusted || p.End == 0
 	}
 	switch {
 	case p.Reason == mirrorstate.Diverged, p.Reason == mirrorstate.Stale, p.Reason == mirrorstate.Deleted && link.Topic == "":
@@ -200,6 +166,9 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt t
 	case was.Stop == mirrorstate.Stale && (p.Reason != "" || p.Lag() != 0): // Only records without a gap prove it wrong.
 	case p.Proven:
 		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
+	}
+	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, also if it returns with our last batch.
+		next.IsTrusted = false
 	}
 	cleanup, retention := cleanupOf(source)
 	if cleanup == mirrorstate.Compacted && (was.Retention == 0 || retention < was.Retention || p.Reason == "" && p.Lag() == 0) {

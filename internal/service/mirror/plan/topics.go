@@ -196,8 +196,8 @@ func ChangedSettings(t LocalTopic, copied map[string]string) map[string]string {
 	return changed
 }
 
-// settingsThatKeepMore returns as much of the changes as lets a topic delete less than before.
-func settingsThatKeepMore(t LocalTopic, changes map[string]string) map[string]string {
+// SettingsThatKeepMore returns as much of the changes as lets a topic delete less than before.
+func SettingsThatKeepMore(t LocalTopic, changes map[string]string) map[string]string {
 	kept, has, wants := map[string]string{}, settingsGetter(t.Settings), settingsGetter(changes)
 	for name, value := range changes {
 		switch name {

@@ -1,0 +1,82 @@
+package plan
+
+import (
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// Equal ends do not show that a mirror has all records of its source. Only two things do: the partition was empty under
+// its present link and has passed no gap since, or a comparison has found no difference. Each is stored, and
+// Progress is zero without it. So a new link or a lost record needs a comparison, and no code has to ask for one.
+
+// TrustEmpty is for the partitions [from, to), which are made under the topic's link. It leaves those alone of which
+// something is known, and reports whether the topic must be stored.
+func (t *Topic) TrustEmpty(from, to int32) (isChanged bool) {
+	for i := from; i < to; i++ {
+		if t.Partitions[i] == nil {
+			t.change(i).IsTrusted, isChanged = true, true
+		}
+	}
+	return isChanged
+}
+
+// Doubt makes all partitions need a comparison that has not begun yet.
+func (t *Topic) Doubt(now time.Time) {
+	t.doubtedAt = now
+	for _, p := range t.Partitions {
+		p.IsTrusted = false
+	}
+}
+
+// OnCompared takes the result of a comparison of one partition, and the report that its leader gave after the comparison
+// began, but before its first read. It reports whether the topic must be stored. t may be nil.
+func (t *Topic) OnCompared(began time.Time, p mirrorstate.Partition, hasPassed bool) bool {
+	if t == nil || t.SinceMs != p.SinceMs {
+		return false
+	}
+	switch was := t.progress(p.Index); {
+	case !hasPassed:
+		t.change(p.Index).IsTrusted = false
+		return was.IsTrusted
+	case was.isComplete() || began.Before(t.doubtedAt) || p.Committed < was.GapsBelow:
+		return false
+	}
+	next := t.change(p.Index)
+	next.IsTrusted, next.GapsBelow = true, 0
+	return true
+}
+
+func (p Progress) isComplete() bool { return p.IsTrusted && p.GapsBelow == 0 }
+
+// IsComplete reports whether a partition is known to lack none of the source's records between its start and its end.
+func (w World) IsComplete(p mirrorstate.Partition) bool {
+	return w.progress(p.Topic, p.Index).isComplete() && !w.IsDamaged(p) && !w.HasStopped(p.Topic, p.Index) &&
+		!slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Stale}, p.Reason)
+}
+
+// IsDamaged reports whether damage has taken records of a partition that it would still have.
+func (w World) IsDamaged(p mirrorstate.Partition) bool {
+	return p.HasHole || w.LostEnd(p) > max(p.Start, 0)
+}
+
+// Unverified lists those of the topics that need a comparison.
+func (w World) Unverified(topics []string) []string {
+	return slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
+		return !w.hasPartition(name, func(p Progress) bool { return !p.isComplete() })
+	})
+}
+
+// BeforeGap names a partition of the topics that does not copy, or still has gaps ahead. Otherwise it returns "".
+func (w World) BeforeGap(reports Reports, topics []string) string {
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < w.progress(name, i).GapsBelow {
+				return client.TopicPartition{Topic: name, Partition: i}.String()
+			}
+		}
+	}
+	return ""
+}
