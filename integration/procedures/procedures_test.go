@@ -273,7 +273,7 @@ func (s *shell) try(commands string, variables ...string) (string, error) {
 	for _, tool := range apacheTool.FindAllStringSubmatch(commands, -1) {
 		integration.ApacheToolPath(s.t, tool[1])
 	}
-	ctx, cancel := context.WithTimeout(s.t.Context(), 15*time.Minute) // The README builds everything.
+	ctx, cancel := context.WithTimeout(s.t.Context(), 15*time.Minute) // The README builds the programs.
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", commands)
 	cmd.Dir, cmd.SysProcAttr = s.dir, &syscall.SysProcAttr{Setpgid: true}

@@ -65,6 +65,6 @@ func playReadme(p *player) {
 	p.wantOutput(run("make install", "GOBIN="+filepath.Dir(installed)), `(?m)^moldau version \S+$`)
 	serve("serve server.properties", started, wantTopics) // It has the data directory of "make run".
 	serve("serve --test-api", started, func(string) { p.run("moldau test reset") })
-	// All tests must build here, but only the examples run. The check "test" runs the others.
-	run("make test", "GOFLAGS=-run=^Example "+os.Getenv("GOFLAGS"))
+	// All tests must find their packages here, without a network. The check "test" builds and runs them with the same command.
+	p.wantOutput(run("make test", "GOFLAGS=-n "+os.Getenv("GOFLAGS")), `logstore\.test`)
 }
