@@ -39,11 +39,6 @@ type Patch struct {
 // start offset.
 func (l *Log) Holes() []Hole { return l.holesOf(l.state.Load().segments, l.LocalStartOffset()) }
 
-// HasAnyHole reports whether a segment has a hole, also one that is skipped.
-func (l *Log) HasAnyHole() bool {
-	return slices.ContainsFunc(l.state.Load().segments, func(seg *segment.Segment) bool { return len(seg.Holes()) > 0 })
-}
-
 func (l *Log) holesOf(segs []*segment.Segment, start int64) (holes []Hole) {
 	if !l.dir.HasSeenHoles() {
 		return nil

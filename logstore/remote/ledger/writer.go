@@ -283,17 +283,18 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 		if later := next.firstLaterOffset(f.Epochs); later < next.Start { // An unclean election has given deleted offsets to new records.
 			end = min(end, later)
 		}
-		at, reopened := next.DivergesAt(f.Epochs, end), next.firstReopened(f)
-		if to := min(at, max(reopened, f.LocalStart, next.Start)); to < next.End {
-			page, load := w.pageAt(to)
-			if _, paged := next.PageAt(to); paged && load.Kind != None {
+		reopened := next.firstReopened(f)
+		if at := next.DivergesAt(f.Epochs, end); at < next.End {
+			page, load := w.pageAt(at)
+			if _, paged := next.PageAt(at); paged && load.Kind != None {
 				return load
 			}
-			w.cut(next, to, at, page, f)
+			w.cut(next, at, page, f)
 		}
-		if reopened < min(at, f.LocalStart) && max(f.Start, next.Start) < f.LocalStart {
-			w.notices = append(w.notices, fmt.Errorf("this leader was elected without the end of the transaction at offset %d; below offset %d "+
-				"readers still get its earlier outcome, because only the bucket has those records", reopened, f.LocalStart))
+		// A cut at that transaction would take records from the bucket that have left the disks of other replicas.
+		if max(reopened, next.Start, f.Start) < next.End {
+			w.notices = append(w.notices, fmt.Errorf("this leader was elected without the end of the transaction at offset %d; however it ends now, "+
+				"the bucket gives its earlier outcome up to offset %d, so readers may get a part of it", reopened, next.End))
 		}
 		next.Start = min(next.Start, max(end, f.Start))
 	}
@@ -389,19 +390,12 @@ func (l *Ledger) firstReopened(f Facts) int64 {
 	return first
 }
 
-// cut removes from a ledger what an unclean election has made void: all from the offset "at" on. The log has other
-// records from the offset "diverges" on, and those before it are uploaded again. It deletes no object.
-func (w *Writer) cut(l *Ledger, at, diverges int64, page []Entry, f Facts) {
+// cut removes from a ledger what an unclean election has made void. It deletes no object.
+func (w *Writer) cut(l *Ledger, at int64, page []Entry, f Facts) {
 	aside := l.Version.AsideKey(CutFolder)
 	w.puts = append(w.puts, Task{Kind: Put, Key: aside, Data: l.Encode()})
-	if diverges < l.End {
-		w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
-			"without them; they can no longer be read, but their objects stay while %s exists", diverges, l.End, aside))
-	}
-	if at < diverges {
-		w.notices = append(w.notices, fmt.Errorf("this leader was elected without the end of a transaction, so it uploads the records from offset %d "+
-			"again; the earlier objects stay while %s exists", at, aside))
-	}
+	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
+		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, aside))
 	if at <= max(l.Start, l.Deleted) {
 		*l = Ledger{Version: l.Version, Start: max(min(l.Start, at), f.Start)}
 		return

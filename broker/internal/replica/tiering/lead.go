@@ -131,19 +131,13 @@ func (p *Partition) NextTask(now time.Time) *Task {
 		backlog.Due = 0
 	}
 	facts := p.bucketFacts(backlog)
-	var txnErr error
 	if isAdopting {
-		facts.Uncommitted, txnErr = p.uncommittedTxns()
+		facts.Uncommitted = p.uncommittedTxns()
 	}
 
 	b.mu.Lock()
 	// A follower's log may have other facts.
 	if b.mu.lead != lead || lead.writer.End() != from || lead.writer.IsAdopting() != isAdopting || !p.LeadsIn(lead.epoch) {
-		b.mu.Unlock()
-		return nil
-	}
-	if txnErr != nil {
-		b.mu.status = p.describeBucket(now, lead, backlog, txnErr)
 		b.mu.Unlock()
 		return nil
 	}
@@ -218,20 +212,17 @@ func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 }
 
 // uncommittedTxns returns ledger.Facts.Uncommitted.
-func (p *Partition) uncommittedTxns() (txns []ledger.Txn, err error) {
-	if p.log.HasAnyHole() {
-		return nil, nil // A hole may hide a marker, and the bucket may have the only copy of its records.
-	}
+func (p *Partition) uncommittedTxns() (txns []ledger.Txn) {
 	for _, e := range p.log.OpenTransactions() { // First, so that an abort in between hides none.
 		txns = append(txns, ledger.Txn{First: e.TxnFirst, Last: math.MaxInt64})
 	}
 	view := p.log.View()
 	defer view.Release()
-	aborted, err := view.AbortedTxns(p.log.LocalStartOffset(), math.MaxInt64)
+	aborted, _ := view.AbortedTxns(p.log.LocalStartOffset(), math.MaxInt64) // They only cause a notice, and the log reports a bad index.
 	for _, a := range aborted {
 		txns = append(txns, ledger.Txn{First: a.First, Last: a.Last})
 	}
-	return txns, err
+	return txns
 }
 
 func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logstore.Backlog, diskErr error) (s Status) {

@@ -20,18 +20,6 @@ func (c *cluster) produceInTxn(cl *kgo.Client) {
 	}
 }
 
-// expectSameFromTheBucket checks how many records node 1 gives a reader of committed records, before and after they leave its disk.
-func (c *cluster) expectSameFromTheBucket(want int) {
-	c.t.Helper()
-	c.wait(2 * time.Minute) // An open transaction ends.
-	fromDisk := c.committedFrom("t", 0, c.offset(latest))
-	c.must(c.alter("t", "local.retention.bytes=0"))
-	c.awaitEmptyDisks("t", 1)
-	if fromBucket := c.committedFrom("t", 0, c.offset(latest)); len(fromDisk) != want || !slices.Equal(fromDisk, fromBucket) {
-		c.t.Errorf("the disk gives %v and the bucket %v, want %d records from both", fromDisk, fromBucket, want)
-	}
-}
-
 func TestMarkerOfAnUploadedTransactionSurvivesAPowerCut(t *testing.T) {
 	run(t, 1, "", "local.retention.bytes=-2", func(c *cluster) {
 		cl := c.client(kgo.TransactionalID("p"))
@@ -42,11 +30,17 @@ func TestMarkerOfAnUploadedTransactionSurvivesAPowerCut(t *testing.T) {
 		c.await("an upload", func() bool { return c.offset(latestTiered) >= 0 })
 		c.must(c.Crash(1))
 		c.must(c.Restart(1))
-		c.expectSameFromTheBucket(txnRecords)
+		c.wait(2 * time.Minute) // An open transaction would end.
+		fromDisk := c.committedFrom("t", 0, c.offset(latest))
+		c.must(c.alter("t", "local.retention.bytes=0"))
+		c.awaitEmptyDisks("t", 1)
+		if fromBucket := c.committedFrom("t", 0, c.offset(latest)); len(fromDisk) != txnRecords || !slices.Equal(fromDisk, fromBucket) {
+			t.Errorf("the disk gives %v and the bucket %v, want %d records from both", fromDisk, fromBucket, txnRecords)
+		}
 	})
 }
 
-func TestLeaderWithoutTheMarkerUploadsItsTransactionAgain(t *testing.T) {
+func TestLeaderWithoutTheMarkerOfAnUploadedTransactionSaysSo(t *testing.T) {
 	const settings = "min.insync.replicas=1 transactional.id.expiration.ms=10000 transaction.remove.expired.transaction.cleanup.interval.ms=1000"
 	run(t, 3, settings, "local.retention.bytes=-2 unclean.leader.election.enable=true", func(c *cluster) {
 		c.reassign(2)
@@ -66,7 +60,8 @@ func TestLeaderWithoutTheMarkerUploadsItsTransactionAgain(t *testing.T) {
 			id, _ := c.WaitForLeader(c.ctx(), time.Second, "t", 0)
 			return id == 1
 		})
-		c.expectSameFromTheBucket(0)
-		c.expectLog("it uploads the records from offset 0 again", 1)
+		c.wait(time.Minute)
+		c.expectLog("a hanging transaction was aborted", 1)
+		c.expectLog("elected without the end of the transaction at offset 0", 1)
 	})
 }
