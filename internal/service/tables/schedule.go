@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -22,6 +23,8 @@ const (
 	minGap = 500 * time.Millisecond
 	// patience is how long a trouble is not logged. A change of leaders is over by then.
 	patience = 30 * time.Second
+	// maxRefusals is how many jobs in a row may be thrown away without a trouble. A change of leaders costs one or two.
+	maxRefusals = 10
 )
 
 // topic is a topic that asks for a table. It never changes.
@@ -93,9 +96,10 @@ type feed struct {
 	isNew  bool
 	starts map[int32]plan.End
 
-	took    time.Duration
-	hasMore bool
-	lag     keeper.Lag
+	took     time.Duration
+	hasMore  bool
+	refusals int // Of the last runs in a row.
+	lag      keeper.Lag
 	// flushed is closed after the next run. It is nil unless somebody waits.
 	flushed chan struct{}
 }
@@ -304,6 +308,11 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f.lag, f.took, f.hasMore = lag, took, result.HasMore
+	if result.Refusal == nil {
+		f.refusals = 0
+	} else if f.refusals++; f.refusals > maxRefusals {
+		err = cmp.Or(err, keeper.Blame(keeper.CauseJournal, fmt.Errorf("the last %d jobs were thrown away: %w", f.refusals, result.Refusal)))
+	}
 	s.finishLocked(&f.job, t.Topic, err, publish, min(t.interval, patience))
 	// One partition that fails must not slow the others down. A job without progress has lost a race, and waits for a tick.
 	if result.HasMore && result.Bytes > 0 {

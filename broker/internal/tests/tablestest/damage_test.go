@@ -5,9 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
@@ -80,4 +84,42 @@ func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
 			})
 		}
 	})
+}
+
+// A leader sends the first batch of partition 0 with an epoch that it has never had, and does not notice it.
+func TestAnEndThatTheLeaderDenies(t *testing.T) {
+	for name, batches := range map[string]int{"the batch ends the log": 1, "the batch ends a fetch": 2} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, "", func(c *cluster) {
+				c.createTopic("t", 2, "moldau.table=off")
+				for range batches {
+					c.produce("t", 0, "v")
+				}
+				c.produce("t", 1, "v")
+				var isRepaired atomic.Bool
+				c.intercept.Store(new(func(_ int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+					resp, err := send()
+					fetch, ok := req.(*kmsg.FetchRequest)
+					if !ok || err != nil || fetch.Topics[0].Topic != "t" || isRepaired.Load() {
+						return resp, err
+					}
+					asked, got := fetch.Topics[0].Partitions[0], &resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]
+					if asked.LastFetchedEpoch == 7 {
+						got.ErrorCode, got.RecordBatches, got.DivergingEpoch.Epoch, got.DivergingEpoch.EndOffset = 0, nil, 0, asked.FetchOffset
+					} else if asked.Partition == 0 && asked.FetchOffset == 0 && len(got.RecordBatches) > 0 {
+						got.RecordBatches = slices.Clone(got.RecordBatches[:12+binary.BigEndian.Uint32(got.RecordBatches[8:])])
+						binary.BigEndian.PutUint32(got.RecordBatches[12:], 7)
+					}
+					return resp, nil
+				}))
+				c.set("t", "moldau.table=raw")
+				if trouble := c.awaitTrouble("t", "log"); !strings.Contains(trouble, "moldau cluster scrub t") {
+					t.Errorf("the trouble is %q", trouble)
+				}
+				c.wantRows("t", "1:0")
+				isRepaired.Store(true)
+				c.wantRows("t", offsets(0, 0, batches)+" 1:0")
+			})
+		})
+	}
 }

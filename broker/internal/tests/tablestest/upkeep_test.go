@@ -225,3 +225,23 @@ func TestNothingWhileOff(t *testing.T) {
 		}
 	})
 }
+
+// The service keeps metadata from before a drop, so the journal refuses each of its jobs.
+func TestJobsThatAreAlwaysThrownAwayAreATrouble(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.wantRows("t", "")
+		old := c.lastSeen.Load()
+		c.set("t", "moldau.table=off")
+		c.ask(tablestate.Drop, c.head("t"))
+		c.isStale.Store(true)
+		c.set("t", "moldau.table=raw")
+		pass(time.Second)
+		c.lastSeen.Store(old)
+		if trouble := c.awaitTrouble("t", "journal"); !strings.Contains(trouble, "thrown away") {
+			t.Errorf("the trouble is %q", trouble)
+		}
+		c.isStale.Store(false)
+		c.wantRows("t", "")
+	})
+}

@@ -89,6 +89,8 @@ func (c *cursor) explain(err error) error {
 	return blamef(CauseLog, "reading partition %d at offset %d: %w", c.Partition, c.To.Offset, err)
 }
 
+func (c *cursor) hasMoved() bool { return c.To.Offset > cmp.Or(c.From, new(plan.End)).Offset }
+
 // advance moves the end to an offset in a batch of this epoch, or to its end.
 func (c *cursor) advance(offset int64, epoch int32) {
 	c.To = c.To.Advance(offset, epoch)
@@ -100,16 +102,23 @@ type Appended struct {
 	Gaps                   []plan.Gap
 	// HasMore means that the job has left records that were committed before it began. Call Append again.
 	HasMore bool
+	// Refusal is why the job was thrown away, or nil. That is no error, unless it happens again and again.
+	Refusal error
 }
 
 // Append moves the records that the table lacks into it, as many as fit into one file. It creates the table if there
 // is none. If a partition or a schema fails, it commits the rest and returns the error.
 func (k *Keeper) Append(ctx context.Context, s *Source) (Appended, error) {
 	a := &appending{Keeper: k, source: s, spool: k.newSpool()}
-	defer a.spool.close()
 	err := a.run(ctx)
+	if len(a.sound) > 0 {
+		rest := *s
+		rest.Leaders = a.sound
+		result, restErr := k.Append(ctx, &rest)
+		return result, cmp.Or(restErr, err)
+	}
 	if isRefusal(err) {
-		return Appended{HasMore: true}, nil
+		return Appended{HasMore: true, Refusal: err}, nil
 	}
 	if errors.Is(err, plan.ErrDiverged) {
 		return a.result, ExplainDivergence(s.Topic)
@@ -137,9 +146,12 @@ type appending struct {
 	files  []spooled
 	// stalled is why a cursor has stopped. The rows before it are good.
 	stalled error
+	// sound has the other partitions, if the files were thrown away because of the rows of some.
+	sound []Leader
 }
 
 func (a *appending) run(ctx context.Context) error {
+	defer a.spool.close()
 	h, err := a.open(ctx, a.source)
 	if err != nil {
 		return err
@@ -169,10 +181,35 @@ func (a *appending) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(a.cursors, func(c *cursor) bool { return c.fork != nil }); i >= 0 {
+	if i := slices.IndexFunc(a.cursors, func(c *cursor) bool { return c.fork != nil && c.From != nil && c.From.Offset == c.To.Offset }); i >= 0 {
 		return a.diverge(ctx, a.cursors[i])
 	}
+	if err := a.checkNewEnds(ctx); err != nil {
+		return err
+	}
 	return cmp.Or(a.commitFiles(ctx), a.stalled)
+}
+
+// checkNewEnds fails if a leader denies an end to which its own batches have led, as with a damaged epoch in a header.
+// With that end the table would stop as diverged, and each resume would add the same rows again.
+func (a *appending) checkNewEnds(ctx context.Context) (denial error) {
+	var sound []Leader
+	for _, c := range a.cursors {
+		if c.fork == nil && c.hasMoved() && c.To.Epoch >= 0 && c.To.Epoch != c.Epoch { // A leader never denies its own epoch.
+			if f, err := a.fetch(ctx, a.source, c.Leader, c.To, 1); err == nil { // An error must not hold back the rows before it.
+				c.fork = f.Fork
+			}
+		}
+		if c.fork == nil {
+			sound = append(sound, c.Leader)
+		} else if denial == nil {
+			denial = c.explain(fmt.Errorf("the leader denies what it has just sent, with the leader epoch %d; if that stays, run: moldau cluster scrub %s", c.To.Epoch, a.source.Topic))
+		}
+	}
+	if denial != nil {
+		a.sound = sound
+	}
+	return denial
 }
 
 // read gives the partitions turns, so that a file has the rows of about the same time.
@@ -323,9 +360,6 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 }
 
 func (a *appending) diverge(ctx context.Context, c *cursor) error {
-	if c.From == nil || c.From.Offset != c.To.Offset { // The lost records are only in this job.
-		return plan.ErrTaken
-	}
 	common, err := a.findCommon(ctx, a.source, c.Leader, *c.From, c.fork)
 	if err == nil {
 		common, err = a.recallOutcomes(ctx, a.source, c.Leader, *c.From, common)
@@ -345,7 +379,7 @@ func (a *appending) diverge(ctx context.Context, c *cursor) error {
 func (a *appending) commitFiles(ctx context.Context) error {
 	ranges, result := map[int32]plan.Range{}, a.result
 	for _, c := range a.cursors {
-		if c.From == nil && c.target >= 0 || c.To.Offset > cmp.Or(c.From, new(plan.End)).Offset {
+		if c.From == nil && c.target >= 0 || c.hasMoved() {
 			ranges[c.Partition], result.Gaps = c.Range, append(result.Gaps, c.Gaps...)
 		}
 	}
