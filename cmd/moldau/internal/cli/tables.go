@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -328,28 +327,39 @@ func (a *app) flushTable(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 
 // flushBeforeDeletion flushes the tables of those topics that have one.
 func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics []string) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-	defer cancel()
-	for _, topic := range topicsWithTables(ctx, cl, topics...) {
+	flush := func(topic string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-		_, err := a.flushTable(ctx, cmd, cl, topic)
-		if cancel(); err != nil {
+		defer cancel()
+		if has, err := hasTable(ctx, cl, topic); err != nil {
+			return fmt.Errorf("no topic was deleted, because the cluster does not tell whether %s has a table: %w", topic, err)
+		} else if !has {
+			return nil
+		}
+		if _, err := a.flushTable(ctx, cmd, cl, topic); err != nil {
 			return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; to give those up, first run: moldau topics alter %[1]s --set %[3]s=off",
 				topic, err, config.Table)
+		}
+		return nil
+	}
+	for _, topic := range topics {
+		if err := flush(topic); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// topicsWithTables leaves out the topics whose settings the cluster does not tell.
-func topicsWithTables(ctx context.Context, cl *client.Client, topics ...string) (with []string) {
-	found, _ := cl.DescribeTopicConfigs(ctx, topics...)
-	for _, t := range found {
-		if slices.ContainsFunc(t.Configs, func(c kadm.Config) bool { return c.Key == config.Table && c.MaybeValue() != config.TableOff }) {
-			with = append(with, t.Name)
-		}
+// hasTable is false for a user without the right DescribeConfigs, because a deletion does not need that right.
+func hasTable(ctx context.Context, cl *client.Client, topic string) (bool, error) {
+	r := client.TopicResource(topic)
+	found, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{r}, config.Table)
+	switch {
+	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.InvalidTopicException):
+		return false, nil
+	case err == nil && found[r] == nil:
+		return false, errors.New("the broker's answer lacks the topic")
 	}
-	return with
+	return config.AsksForTable(found[r][config.Table].Value), err
 }
 
 // tableFlush is one run of `moldau tables flush`.

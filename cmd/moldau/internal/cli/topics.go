@@ -322,7 +322,9 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 		if internal.Has(t.Topic) {
 			what += "; it is internal, so the cluster or its schema registry needs it"
 		}
-		if topicsWithTables(ctx, adm, t.Topic) != nil {
+		if has, tableErr := hasTable(ctx, adm, t.Topic); tableErr != nil {
+			err = errors.Join(err, tableErr)
+		} else if has {
 			what += "; its table is flushed first, and stays"
 		}
 		changes = append(changes, change{"delete", "topic", t.Topic, what})
