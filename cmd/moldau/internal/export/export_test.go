@@ -528,6 +528,13 @@ func newBatch(offset, producer int64, records int) batch.Batch {
 	return b.Build()
 }
 
+// newBatchAt returns a batch of one record that has the time of a moment.
+func newBatchAt(offset int64, m Moment) batch.Batch {
+	b := batch.NewBuilder(batch.DefaultHeaderFields(offset, 0))
+	b.Append(m.Time.UnixMilli(), nil, value(1))
+	return b.Build()
+}
+
 // The first export ends between a record and its marker. The marker is lost, and written again.
 func TestATransactionThatEndsInTheOtherWay(t *testing.T) {
 	type listed = []kmsg.FetchResponseTopicPartitionAbortedTransaction
@@ -742,7 +749,7 @@ func TestLostRecordsAtTheEdgesOfARange(t *testing.T) {
 		time.Sleep(time.Minute)
 		since := Moment{"now", time.Now()}
 		r.add(0, 1, 1)
-		batches := []batch.Batch{newBatch(0, -1, 1), newBatch(2, -1, 1)}
+		batches := []batch.Batch{newBatch(0, -1, 1), newBatchAt(2, since)}
 		r.losses = []byte{8: 0x7f, 15: 0}
 		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
 		r.options.From = since
@@ -751,5 +758,23 @@ func TestLostRecordsAtTheEdgesOfARange(t *testing.T) {
 		r.moveTo(objectstore.NewMem())
 		r.options.From, batches[1] = Moment{}, batch.NewEmptyBatch(batch.DefaultHeaderFields(2, 0), 0, batch.NoTimestamp)
 		r.fails("offsets 1 to 2 of partition 0")
+	})
+}
+
+// ListOffsets finds offset 0, as it does with the markers of a backfill. Offset 1 is lost.
+func TestALossBeforeOlderRecordsIsNoBoundary(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		now := Moment{"now", time.Now()}
+		r.add(0, 1, 4)
+		batches := []batch.Batch{newBatch(0, -1, 1), newBatch(2, -1, 1), newBatchAt(3, now)}
+		r.losses = []byte{7: 1, 15: 2}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.options.Until, r.options.AllowGaps = now, true
+		if s := r.gives("0/0", "0/2"); len(s.Gaps) != 1 {
+			r.t.Errorf("the gaps are %v", s.Gaps)
+		}
+		r.moveTo(objectstore.NewMem())
+		r.options.From, r.options.Until = now, Moment{}
+		r.gives("0/3")
 	})
 }

@@ -222,18 +222,19 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 	}
 	f.isUncommitted = true
 	f.use = func(c *cursor, got chunk) error {
+		b := &found[c.partition]
 		if got.gap != nil && firsts != nil { // The range must include the gap, so that the export reports it.
-			found[c.partition].offset, c.end = c.next, c.next
-			return nil
+			b.offset = min(b.offset, c.next)
 		}
 		for r, err := range got.records() {
 			if err != nil {
 				return finalError{err}
 			}
 			if r.Timestamp >= timestamp {
-				found[c.partition].offset, found[c.partition].time, c.end = r.Offset, time.UnixMilli(r.Timestamp), c.next
+				b.offset, b.time, c.end = min(b.offset, r.Offset), time.UnixMilli(r.Timestamp), c.next
 				break
 			}
+			b.offset = highs[c.partition] // This record belongs to the range before, and so does a gap before it.
 		}
 		return nil
 	}
