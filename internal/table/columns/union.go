@@ -18,10 +18,12 @@ const (
 	maxSources     = 32
 )
 
-// reservedNames cannot be the names of top columns. Spark refuses a table that uses a name of Iceberg's hidden columns.
+// reservedNames cannot be the names of top columns. Spark refuses a table that uses a name of Iceberg's hidden columns,
+// and PyIceberg and pyarrow cannot scan a file that uses one of Arrow's.
 var reservedNames = [...]string{
 	"_kafka", "_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number",
 	"_change_type", "_change_ordinal", "_commit_snapshot_id",
+	"__filename", "__batch_index", "__fragment_index", "__last_in_fragment",
 }
 
 // topFields returns the fields of a value that are the top columns.

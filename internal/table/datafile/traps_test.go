@@ -121,6 +121,9 @@ func TestTrap13Names(t *testing.T) {
 	play(jsonSchema(`{"properties":{"a.b":{"type":"integer"},"a_b":{"type":"integer"},"_Kafka":{"type":"integer"},"_pos":{"type":"integer"},"":{"type":"integer"},"žluť":{"type":"integer"}}}`,
 		`{"a.b":1,"a_b":2,"_Kafka":3,"_pos":4,"":5,"žluť":6}`)).
 		check(t, "a_b: long, a_b_2: long, _Kafka_2: long, _pos_2: long, _: long, žluť: long", "a_b=1 a_b_2=2 _Kafka_2=3 _pos_2=4 _=5 žluť=6")
+	for _, name := range []string{"__filename", "__batch_index", "__fragment_index", "__last_in_fragment"} {
+		play(avro(avroRecord("R", name+` "int"`), `{"`+name+`":1}`)).check(t, name+"_2: int", name+"_2=1")
+	}
 }
 
 func TestTrap18KindsOfNothing(t *testing.T) {
