@@ -201,6 +201,9 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 	if !m.env.mayAccessClusterNoAudit(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
 		return nil, kerr.TopicAuthorizationFailed
 	}
+	if blocksOwnTopic(name) {
+		return nil, kerr.InvalidTopicException
+	}
 	err := m.env.Topics.AutoCreate(ctx, name, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 		return m.env.sendToControllerOnBehalfOfClient(ctx, m.call, req)
 	})

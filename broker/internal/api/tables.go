@@ -95,6 +95,9 @@ func (e *HandlerEnv) checkNewTopic(conn *rpc.Conn, t kmsg.CreateTopicsRequestTop
 	if config.IsJournalTopic(t.Topic) && !e.mayAccessTopic(conn, kmsg.ACLOperationCreate, t.Topic) {
 		return newConfigError(kerr.TopicAuthorizationFailed, "Only the nodes may create this topic.")
 	}
+	if blocksOwnTopic(t.Topic) {
+		return newConfigError(kerr.InvalidTopicException, "This name is reserved, because it collides with that of an internal topic: '.' and '_' count as equal.")
+	}
 	if hasMirrorCondition(&t.UnknownTags) { // It deletes the topic of that name.
 		if !e.mayAccessClusterNoAudit(conn, kmsg.ACLOperationDelete) && !e.mayAccessTopic(conn, kmsg.ACLOperationDelete, t.Topic) {
 			return newConfigError(kerr.TopicAuthorizationFailed, "To replace a mirror needs the right Delete on it.")
@@ -114,6 +117,13 @@ func (e *HandlerEnv) checkNewTopic(conn *rpc.Conn, t kmsg.CreateTopicsRequestTop
 		}
 	}
 	return nil
+}
+
+// blocksOwnTopic reports whether a topic would keep the nodes from creating a journal or an internal topic, because the
+// controller refuses names that differ only in '.' and '_'.
+func blocksOwnTopic(name string) bool {
+	plain := strings.ReplaceAll(name, ".", "_")
+	return plain != name && (config.IsJournalTopic(plain) || isInternalTopic(plain))
 }
 
 // keepsTables reports whether the cluster would forget tables if it lost the topic config.TablesTopic.

@@ -239,3 +239,19 @@ func TestOnlyNodesUseTheJournal(t *testing.T) {
 		want("its deletion by a superuser", err, kerr.PolicyViolation)
 	})
 }
+
+func TestNoTopicTakesThePlaceOfTheJournal(t *testing.T) {
+	run(t, 1, "auto.create.topics.enable=true", func(c *cluster) {
+		cl := c.clientOf("", kgo.AllowAutoTopicCreation())
+		for _, name := range []string{"__moldau.tables", "._moldau_mirrors", "__transaction.state"} {
+			if err := cl.Raw.ProduceSync(c.ctx(), &kgo.Record{Topic: name}).FirstErr(); !errors.Is(err, kerr.InvalidTopicException) {
+				t.Errorf("a record for %s gives %v", name, err)
+			}
+			if _, err := cl.CreateTopic(c.ctx(), 1, 1, nil, name); !errors.Is(err, kerr.InvalidTopicException) {
+				t.Errorf("the creation of %s gives %v", name, err)
+			}
+		}
+		c.createTopic("t", 1)
+		c.wantRows("t", "")
+	})
+}
