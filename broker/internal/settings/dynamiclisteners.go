@@ -103,7 +103,33 @@ func (s *Settings) parsePlannedListeners(values map[string]string) ([]Listener, 
 	if name := s.Quorum.Listener; len(controllers) != len(staticControllers) || cmp.Or(protocols[name], "PLAINTEXT") != s.ControllerProtocol(name) {
 		return nil, fmt.Errorf("the controller listeners and their entries in %s change only with a restart", protocolMapSetting)
 	}
-	return clients, nil
+	return clients, s.checkServiceLogins(clients, values)
+}
+
+// checkServiceLogins returns an error if a planned listener asks clients for a login, and a service would let the same
+// clients in without one. The services choose their listener at the start, from the static settings.
+func (s *Settings) checkServiceLogins(planned []Listener, values map[string]string) error {
+	// Without a password or SASL, the console answers only on its own machine.
+	hasRemoteConsole := s.Admin.Address != "" && s.Values(config.ConsoleMode) != "off" && s.Values(config.ConsolePassword) != ""
+	if s.Values(config.ConsoleListener) != "" || !hasRemoteConsole && s.Values(config.RegistryListener) == "" && s.Values(config.TablesListener) == "" {
+		return nil
+	}
+	strictness := func(l Listener) int {
+		switch auth := clientAuth(l, values); {
+		case l.Protocol.UsesSASL(), l.Protocol.UsesTLS() && auth == "required":
+			return 2
+		case l.Protocol.UsesTLS() && auth == "requested":
+			return 1
+		}
+		return 0
+	}
+	for _, l := range planned {
+		if own := s.ServiceListener; strictness(l) > strictness(own) {
+			return fmt.Errorf("the listener %s asks for a login, but the schema registry, the catalog of tables or the web console would still let "+
+				"clients in without one, as the listener %s does; add %[1]s in the node's file, or set %[3]s=%[2]s there to accept that", l.Name, own.Name, config.ConsoleListener)
+		}
+	}
+	return nil
 }
 
 // listenerNameOf returns the NAME of NAME://HOST:PORT.

@@ -134,7 +134,7 @@ func (s parser) chooseServiceListener() error {
 	// The conditions are listed in order of preference. A listener's rank is the index of the first
 	// one that is true, and the lowest rank wins.
 	rank := func(l Listener) int {
-		usesTLS, auth := l.Protocol.UsesTLS(), s.clientAuth(l)
+		usesTLS, auth := l.Protocol.UsesTLS(), clientAuth(l, s.Static)
 		return slices.Index([]bool{
 			strings.EqualFold(l.Name, name), l.Protocol == "SASL_SSL", l.Protocol.UsesSASL(),
 			usesTLS && auth == "required", usesTLS && auth == "requested", usesTLS, l.Name == s.InterBrokerListener, true,

@@ -115,8 +115,8 @@ func (s parser) warnUnusedSecuritySettings() {
 }
 
 // clientAuth returns the value of ssl.client.auth that counts for a listener, in lower case.
-func (s parser) clientAuth(l Listener) string {
-	return strings.ToLower(security.Listener{Name: l.Name, Protocol: l.Protocol}.Settings(s.Static)("ssl.client.auth"))
+func clientAuth(l Listener, settings map[string]string) string {
+	return strings.ToLower(security.Listener{Name: l.Name, Protocol: l.Protocol}.Settings(settings)("ssl.client.auth"))
 }
 
 // warnIgnoredClientAuth adds a warning for each SASL_SSL listener that ignores ssl.client.auth, because the
