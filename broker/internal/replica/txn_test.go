@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -118,10 +119,8 @@ func TestCommitMarkerWaitsForTheRepair(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.m.StartScrub("t", -1)
-		h.runFor(time.Second, ScrubOptions{})
-		if p.log.DamageFrom(0) == nil {
-			t.Fatal("the leader knows of no hole")
+		if _, err := p.log.Scrub(0, logstore.ScrubOptions{}); err != nil || p.log.DamageFrom(0) == nil {
+			t.Fatalf("the leader knows of no hole: %v", err)
 		}
 
 		meta := batch.DefaultHeaderFields(0, -1)
