@@ -65,6 +65,9 @@ func playReadme(p *player) {
 	p.wantOutput(run("make install", "GOBIN="+filepath.Dir(installed)), `(?m)^moldau version \S+$`)
 	serve("serve server.properties", started, wantTopics) // It has the data directory of "make run".
 	serve("serve --test-api", started, func(string) { p.run("moldau test reset") })
+	if os.Getenv("ALL") != "" { // Before a release all tests must also build here, and the examples run.
+		run("make test", "GOFLAGS=-run=^Example "+os.Getenv("GOFLAGS"))
+	}
 	// All tests must find their packages here, without a network. The check "test" builds and runs them with the same command.
 	p.wantOutput(run("make test", "GOFLAGS=-n "+os.Getenv("GOFLAGS")), `logstore\.test`)
 }
