@@ -2,7 +2,10 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
+
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
 // CheckComplete returns nil if the newest ledger has the offsets [from, end), and the store lists their objects with the
@@ -41,4 +44,29 @@ func (f Folder) CheckComplete(ctx context.Context, from, end int64) error {
 		return fmt.Errorf("%s%s lacks the offsets %d to %d", f.Prefix, l.Version.Key(), from, end-1)
 	}
 	return nil
+}
+
+// noteDamage returns the error of a load from the segment e.
+func (r *Reader) noteDamage(e ledger.Entry, err error) error {
+	if errors.Is(err, ledger.ErrDamaged) {
+		r.damaged.Store(&e)
+	}
+	return err
+}
+
+// CheckMetDamage reads the last segment in which this Reader has met damage, unless it ends at or below the offset start. It
+// returns nil if there is none, or if the segment is intact now. It waits for the store.
+func (r *Reader) CheckMetDamage(ctx context.Context, start int64) error {
+	e := r.damaged.Load()
+	if e == nil || e.End <= start {
+		return nil
+	}
+	aux, err := r.folder.Aux(ctx, *e)
+	for i := 0; err == nil && i < len(aux.Blocks); i++ {
+		_, err = r.folder.Block(ctx, *e, aux.Blocks[i])
+	}
+	if err == nil {
+		r.damaged.CompareAndSwap(e, nil)
+	}
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore"
@@ -21,9 +22,10 @@ import (
 // Each method takes a range of offsets. Its end must be known to be in the bucket or deleted, as the local start
 // offset is. If the ledger in memory may be older than that knowledge, the Reader loads it again.
 type Reader struct {
-	folder Folder
-	cache  *Cache
-	wake   func()
+	folder  Folder
+	cache   *Cache
+	wake    func()
+	damaged atomic.Pointer[ledger.Entry] // The last segment in which a load has found damage.
 
 	mu struct {
 		sync.Mutex
@@ -168,7 +170,7 @@ func (r *Reader) auxLoad(e ledger.Entry) (*Cache, itemKey, int64, func(context.C
 	return r.cache, itemKey{r, e.AuxKey(), 0}, 32 * (1 + e.SizeBytes/ledger.BlockBytes), func(ctx context.Context) (*ledger.Aux, int64, error) {
 		aux, err := r.folder.Aux(ctx, e)
 		if err != nil {
-			return nil, 0, err
+			return nil, 0, r.noteDamage(e, err)
 		}
 		aux.Producers = nil // Reads do not need them, and they may be large.
 		return aux, int64(256 + 32*(len(aux.Blocks)+len(aux.Aborted))), nil
@@ -179,7 +181,7 @@ func (r *Reader) auxLoad(e ledger.Entry) (*Cache, itemKey, int64, func(context.C
 func (r *Reader) blockLoad(e ledger.Entry, b ledger.Block) (*Cache, itemKey, int64, func(context.Context) ([]byte, int64, error)) {
 	return r.cache, itemKey{r, e.LogKey(), b.Position}, int64(b.SizeBytes), func(ctx context.Context) ([]byte, int64, error) {
 		data, err := r.folder.Block(ctx, e, b)
-		return data, int64(len(data)), err
+		return data, int64(len(data)), r.noteDamage(e, err)
 	}
 }
 
@@ -193,6 +195,9 @@ type Records struct {
 	Batches []byte
 	// Aborted lists the aborted transactions that overlap the batches. It is not nil.
 	Aborted []producer.AbortedTxn
+	// End is the offset after the batches, and UploadEpoch the leader epoch in which they were uploaded.
+	End         int64
+	UploadEpoch int32
 	// Gap is true if the log had no batch in the range when it was uploaded. The caller goes on at the end of the range.
 	Gap bool
 }
@@ -263,6 +268,7 @@ func (r *Reader) Read(from, end int64, maxBytes int, minOne bool) (Records, erro
 			out.Aborted = append(out.Aborted, a)
 		}
 	}
+	out.Aborted, out.End, out.UploadEpoch = append(out.Aborted, l.LateAbortsIn(from, next)...), next, e.ID.Epoch
 	return out, nil
 }
 

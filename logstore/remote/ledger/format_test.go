@@ -19,7 +19,8 @@ var (
 		Version: Version{Term{1, 7}, 3}, Start: 120, End: 500, Deleted: 100, Epochs: []Epoch{{5, 0}, {7, 450}}, Trims: []Trim{{120, 1700000009000}},
 		Pages: []Entry{{0, 400, 8000, 1690000000000, 1690000005000, ObjectID{Term{1, 5}, 205}}}, Entries: []Entry{goldenEntry},
 	}
-	goldenAux = &Aux{
+	goldenLate = &Ledger{Version: goldenLedger.Version, End: 500, Entries: []Entry{goldenEntry}, LateAborts: []LateAbort{{9, 480, 500}}}
+	goldenAux  = &Aux{
 		Entry: goldenEntry, Blocks: []Block{{500, 1700000000000, 0, 2000, 305419896}},
 		Aborted: []producer.AbortedTxn{{ProducerID: 9, First: 490, Last: 510, LastStable: 511}}, Producers: producer.EncodeSnapshot(nil),
 	}
@@ -31,6 +32,7 @@ var formats = map[string]struct {
 	decode  func([]byte) (any, error)
 }{
 	"bucket-ledger.hex": {goldenLedger, goldenLedger.Encode(), func(b []byte) (any, error) { return Decode(goldenLedger.Version, b) }},
+	"bucket-late.hex":   {goldenLate, goldenLate.Encode(), func(b []byte) (any, error) { return Decode(goldenLate.Version, b) }},
 	"bucket-page.hex":   {[]Entry{goldenEntry}, EncodePage([]Entry{goldenEntry}), func(b []byte) (any, error) { return DecodePage(goldenEntry, b) }},
 	"bucket-aux.hex":    {goldenAux, goldenAux.Encode(), func(b []byte) (any, error) { return DecodeAux(goldenEntry, b) }},
 }
@@ -59,7 +61,7 @@ func withChecksum(data []byte) []byte {
 
 func TestNewerFormatIsNotCalledDamaged(t *testing.T) {
 	data := goldenLedger.Encode()
-	data[headBytes-1]++
+	data[headBytes-1] = lateAbortsVersion + 1
 	if _, err := Decode(goldenLedger.Version, withChecksum(data[:len(data)-4])); err == nil || errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v", err)
 	}

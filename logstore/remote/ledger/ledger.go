@@ -36,6 +36,8 @@ type Ledger struct {
 	Pages []Entry
 	// Entries are the newest entries.
 	Entries []Entry
+	// LateAborts correct the Aux of some entries. There are none without an unclean election.
+	LateAborts []LateAbort
 }
 
 // A ledger keeps at least KeptEntries entries itself, and moves older ones to pages of PageEntries entries. So a
@@ -70,6 +72,7 @@ type Trim struct{ Start, AtMs int64 }
 func (l *Ledger) Clone() *Ledger {
 	c := *l
 	c.Epochs, c.Trims, c.Pages, c.Entries = slices.Clone(l.Epochs), slices.Clone(l.Trims), slices.Clone(l.Pages), slices.Clone(l.Entries)
+	c.LateAborts = slices.Clone(l.LateAborts)
 	return &c
 }
 
@@ -118,6 +121,7 @@ func (l *Ledger) Cut(end int64, page []Entry) {
 		l.Entries[n-1].End = min(l.Entries[n-1].End, end)
 	}
 	l.Epochs = slices.DeleteFunc(l.Epochs, func(e Epoch) bool { return e.Start >= end })
+	l.keepLateAborts(l.Deleted, end)
 	l.End = end
 }
 
@@ -187,6 +191,7 @@ func (l *Ledger) dropBelow(offset int64) (pages []Entry) {
 	pages = l.Pages[:len(l.Pages)-len(kept)]
 	l.Pages, l.Entries, l.Deleted = kept, Above(l.Entries, offset), offset
 	l.Trims = slices.DeleteFunc(l.Trims, func(t Trim) bool { return t.Start <= offset })
+	l.keepLateAborts(offset, l.End)
 	for len(l.Epochs) > 1 && l.Epochs[1].Start <= offset {
 		l.Epochs = l.Epochs[1:]
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
 // Writer decides what the leader of a partition does in the bucket, during one term. The caller asks Next for a
@@ -39,6 +41,8 @@ type Writer struct {
 	isStored  map[string]bool // By Entry.stem, for the segments that dropAbsent has looked for.
 	chores    chores
 	notices   []error
+	// hasLateAborts says that the confirmed ledger has all that concern the uploads of earlier terms.
+	hasLateAborts bool
 
 	running     Task
 	lanes       [laneCount]lane
@@ -85,8 +89,10 @@ type Facts struct {
 	StartIsGuess bool
 	// Epochs are the leader epochs of the log, as far as the replica knows them.
 	Epochs []Epoch
-	// Uncommitted are the transactions on disk that are open or aborted. They count only while Writer.IsAdopting.
-	Uncommitted []Txn
+	// Aborted lists the aborted transactions that begin below Writer.End, and whose markers do not. IsTxnOpen says
+	// that the list may still grow. Both count only while Writer.AwaitsTxns.
+	Aborted   []producer.AbortedTxn
+	IsTxnOpen bool
 	// Ready is the offset up to which segments may be uploaded now.
 	Ready int64
 	// BytesAbove is the size of the batches on disk from Writer.End on.
@@ -100,9 +106,6 @@ type Facts struct {
 	// Hold is what the cuts of a backup may need.
 	Hold Hold
 }
-
-// Txn has the offsets of a transaction's first record and of its marker. Last is math.MaxInt64 while it is open.
-type Txn struct{ First, Last int64 }
 
 // Hold keeps objects in the bucket although their records are deleted. The zero value keeps none.
 type Hold struct {
@@ -185,9 +188,6 @@ func (w *Writer) Confirmed() *Ledger {
 	return w.current
 }
 
-// IsAdopting reports whether Next will compare the ledger of an earlier leader with the log.
-func (w *Writer) IsAdopting() bool { return w.phase == deciding && !w.confirmed && w.current != nil }
-
 // End returns the offset below which replicas may delete their segments. It is 0 until a ledger is confirmed.
 func (w *Writer) End() int64 {
 	switch l := w.Confirmed(); {
@@ -246,11 +246,11 @@ func (w *Writer) decide(nowMs int64, f Facts) Task {
 	if !w.confirmed {
 		return w.beginFirstLedger(nowMs, f)
 	}
-	if w.beginChange(nowMs, f) {
+	if w.beginLateAborts(nowMs, f) || w.beginChange(nowMs, f) {
 		return Task{}
 	}
 	upload := Task{Kind: Upload, From: max(w.current.End, w.current.Start, f.LocalStart), To: f.Ready, lane: uploadLane}
-	if upload.From >= upload.To || f.Purge {
+	if upload.From >= upload.To || f.Purge || !w.hasLateAborts {
 		w.lanes[uploadLane], upload = lane{}, Task{}
 	}
 	if nowMs < w.lanes[uploadLane].retryMs {
@@ -283,18 +283,12 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 		if later := next.firstLaterOffset(f.Epochs); later < next.Start { // An unclean election has given deleted offsets to new records.
 			end = min(end, later)
 		}
-		reopened := next.firstReopened(f)
 		if at := next.DivergesAt(f.Epochs, end); at < next.End {
 			page, load := w.pageAt(at)
 			if _, paged := next.PageAt(at); paged && load.Kind != None {
 				return load
 			}
 			w.cut(next, at, page, f)
-		}
-		// A cut at that transaction would take records from the bucket that have left the disks of other replicas.
-		if max(reopened, next.Start, f.Start) < next.End {
-			w.notices = append(w.notices, fmt.Errorf("this leader was elected without the end of the transaction at offset %d; however it ends now, "+
-				"the bucket gives its earlier outcome up to offset %d, so readers may get a part of it", reopened, next.End))
 		}
 		next.Start = min(next.Start, max(end, f.Start))
 	}
@@ -376,18 +370,6 @@ func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
 	}
 	l.raiseStart(nowMs, f, l.Start)
 	return Task{}
-}
-
-// firstReopened returns the first offset of a transaction that had ended when it was uploaded, but is open in the log or
-// was aborted later. Then the log has lost the marker, and the objects may tell another outcome. It returns l.End if there is none.
-func (l *Ledger) firstReopened(f Facts) int64 {
-	first, later := l.End, l.firstLaterOffset(f.Epochs)
-	for _, t := range f.Uncommitted {
-		if t.Last >= later {
-			first = min(first, t.First)
-		}
-	}
-	return first
 }
 
 // cut removes from a ledger what an unclean election has made void. It deletes no object.

@@ -3,7 +3,6 @@ package ledger
 import (
 	"errors"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -84,20 +83,8 @@ func TestFirstLedger(t *testing.T) {
 		"a gap before the disk confirms nothing": {5, nil, 0, Facts{LocalStart: 51, End: 70}, outcome{0, 0, 5, 0}},
 		"nor does a cut that would leave a gap":  {5, nil, 0, Facts{LocalStart: 50, End: 70, Epochs: []Epoch{{0, 0}, {1, 35}}}, outcome{0, 0, 5, 0}},
 		"a gap below the log start is no loss":   {5, nil, 0, Facts{Start: 55, LocalStart: 55, End: 70}, outcome{55, 50, 5, 0}},
-		"an open transaction is reported": {
-			5, nil, 0, Facts{LocalStart: 30, End: 55, Epochs: []Epoch{{0, 0}, {1, 55}}, Uncommitted: []Txn{{42, math.MaxInt64}}}, outcome{0, 50, 5, 1},
-		},
-		"so is one that was aborted later": {
-			5, nil, 0, Facts{LocalStart: 30, End: 60, Epochs: []Epoch{{0, 0}, {1, 55}}, Uncommitted: []Txn{{35, 54}, {42, 55}}}, outcome{0, 50, 5, 1},
-		},
-		"also if a part has left the disk": {
-			5, nil, 0, Facts{LocalStart: 30, End: 60, Epochs: []Epoch{{0, 0}, {1, 55}}, Uncommitted: []Txn{{25, 55}}}, outcome{0, 50, 5, 1},
-		},
-		"a transaction after the bucket is none of these": {
-			5, nil, 0, Facts{LocalStart: 30, End: 60, Epochs: []Epoch{{0, 0}, {1, 55}}, Uncommitted: []Txn{{50, 55}}}, outcome{0, 50, 5, 0},
-		},
-		"a restore drops what is on disk":   {5, nil, 1, Facts{LocalStart: 25, End: 45}, outcome{0, 30, 5, 0}},
-		"a restore undoes a later deletion": {5, []Trim{{10, 0}, {40, now}}, 1, Facts{LocalStart: 30, End: 45}, outcome{0, 30, 5, 0}},
+		"a restore drops what is on disk":        {5, nil, 1, Facts{LocalStart: 25, End: 45}, outcome{0, 30, 5, 0}},
+		"a restore undoes a later deletion":      {5, []Trim{{10, 0}, {40, now}}, 1, Facts{LocalStart: 30, End: 45}, outcome{0, 30, 5, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBucket(c.segments, func(l *Ledger) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -118,9 +117,9 @@ func (p *Partition) NextTask(now time.Time) *Task {
 	b.mu.Lock()
 	lead := p.updateLeadershipLocked(now, b)
 	var from int64
-	var isAdopting bool
+	var awaitsTxns bool
 	if lead != nil {
-		from, isAdopting = lead.writer.End(), lead.writer.IsAdopting()
+		from, awaitsTxns = lead.writer.End(), lead.writer.AwaitsTxns()
 	}
 	b.mu.Unlock()
 	if lead == nil {
@@ -131,13 +130,17 @@ func (p *Partition) NextTask(now time.Time) *Task {
 		backlog.Due = 0
 	}
 	facts := p.bucketFacts(backlog)
-	if isAdopting {
-		facts.Uncommitted = p.uncommittedTxns()
+	if awaitsTxns {
+		var txnErr error
+		if facts.IsTxnOpen = p.log.FirstUnstableOffset() < from; !facts.IsTxnOpen { // First, so that an abort in between is not missed.
+			facts.Aborted, txnErr = p.abortsAcross(from)
+		}
+		facts.IsTxnOpen, err = facts.IsTxnOpen || txnErr != nil, errors.Join(err, txnErr)
 	}
 
 	b.mu.Lock()
 	// A follower's log may have other facts.
-	if b.mu.lead != lead || lead.writer.End() != from || lead.writer.IsAdopting() != isAdopting || !p.LeadsIn(lead.epoch) {
+	if b.mu.lead != lead || lead.writer.End() != from || lead.writer.AwaitsTxns() != awaitsTxns || !p.LeadsIn(lead.epoch) {
 		b.mu.Unlock()
 		return nil
 	}
@@ -209,20 +212,6 @@ func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 		}
 	}
 	return f
-}
-
-// uncommittedTxns returns ledger.Facts.Uncommitted.
-func (p *Partition) uncommittedTxns() (txns []ledger.Txn) {
-	for _, e := range p.log.OpenTransactions() { // First, so that an abort in between hides none.
-		txns = append(txns, ledger.Txn{First: e.TxnFirst, Last: math.MaxInt64})
-	}
-	view := p.log.View()
-	defer view.Release()
-	aborted, _ := view.AbortedTxns(p.log.LocalStartOffset(), math.MaxInt64) // They only cause a notice, and the log reports a bad index.
-	for _, a := range aborted {
-		txns = append(txns, ledger.Txn{First: a.First, Last: a.Last})
-	}
-	return txns
 }
 
 func (p *Partition) describeBucket(now time.Time, lead *leadership, backlog logstore.Backlog, diskErr error) (s Status) {

@@ -1,8 +1,10 @@
 package tiering
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -38,12 +40,46 @@ func (p *Partition) Read(log logstore.View, q logstore.ReadRequest) (span logsto
 	case q.MaxBytes <= 0 && !q.MinOne:
 		return span, []producer.AbortedTxn{}, nil
 	}
-	got, err := b.reader.Read(q.From, end, q.MaxBytes, q.MinOne)
+	upTo := end
+	if q.UpTo == logstore.ToLastStable { // An unclean election may have opened a transaction again that began in the bucket.
+		if upTo = min(end, p.log.FirstUnstableOffset()); upTo <= q.From {
+			return span, nil, remote.ErrLoading
+		}
+	}
+	got, err := b.reader.Read(q.From, upTo, q.MaxBytes, q.MinOne)
 	if got.Gap {
-		q.From = end
+		q.From = upTo
 		return p.Read(log, q)
 	}
-	return logstore.NewMemorySpan(got.Batches, q.From), got.Aborted, err
+	if err == nil && q.UpTo == logstore.ToLastStable {
+		err = p.addLateAborts(&got, end)
+	}
+	if err != nil {
+		return span, nil, err
+	}
+	return logstore.NewMemorySpan(got.Batches, q.From), got.Aborted, nil
+}
+
+// addLateAborts adds the aborts that the ledger may not have yet; see ledger.LateAbort. The disk began at localStart before the read.
+func (p *Partition) addLateAborts(got *remote.Records, localStart int64) error {
+	aborted, err := p.abortsAcross(localStart)
+	if err == nil && p.log.LocalStartOffset() != localStart { // A marker may have gone with its segment.
+		return logstore.ErrStale
+	}
+	for _, a := range aborted {
+		isListed := func(o producer.AbortedTxn) bool { return o.ProducerID == a.ProducerID && o.First == a.First }
+		if a.First < got.End && p.log.EpochForOffset(a.Last) > got.UploadEpoch && !slices.ContainsFunc(got.Aborted, isListed) {
+			got.Aborted = append(got.Aborted, a)
+		}
+	}
+	return err
+}
+
+// abortsAcross returns the aborted transactions that begin below an offset, and whose markers are on disk from there on.
+func (p *Partition) abortsAcross(offset int64) ([]producer.AbortedTxn, error) {
+	view := p.log.View()
+	defer view.Release()
+	return view.AbortedTxns(offset, offset)
 }
 
 // OffsetByTime is logstore.Log.OffsetByTime for the bucket and the disk.
@@ -105,7 +141,7 @@ func (p *Partition) UploadedOffset(which int64) (offset int64, err error) {
 }
 
 // CheckBucket returns nil if the bucket has objects for all records that have left the disk, or that may leave it because
-// they were uploaded. Unlike the reads, it waits for the store.
+// they were uploaded, and if no reader has found them damaged. Unlike the reads, it waits for the store.
 func (p *Partition) CheckBucket(ctx context.Context) error {
 	for {
 		start, end := p.log.StartOffsets()
@@ -119,7 +155,7 @@ func (p *Partition) CheckBucket(ctx context.Context) error {
 		if b == nil {
 			return errNoStore
 		}
-		if err := b.folder.CheckComplete(ctx, start, end); err == nil || p.log.StartOffset() == start {
+		if err := cmp.Or(b.folder.CheckComplete(ctx, start, end), b.reader.CheckMetDamage(ctx, start)); err == nil || p.log.StartOffset() == start {
 			return err
 		}
 	}

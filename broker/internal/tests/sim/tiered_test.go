@@ -312,9 +312,6 @@ func (w *simulation) checkOldRecords(k partitionIndex, offset int64, res *readRe
 			continue
 		}
 		hidden := isListed(res.Aborted, b)
-		if t := w.transactionOf(b); t.isExposed && t.commitSent && !hidden {
-			continue // Its commit marker may have been lost after the upload.
-		}
 		if decided, aborted := w.history.parts[k].outcomeOf(b); !decided || hidden != aborted {
 			failInvariant("atomic transactions", "offset %d of %s in the bucket: hidden %v, decided %v, aborted %v", b.BaseOffset(), parts[k], hidden, decided, aborted)
 		}

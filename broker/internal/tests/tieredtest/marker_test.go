@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 // txnRecords fill two segments and a part of the third.
@@ -40,7 +42,7 @@ func TestMarkerOfAnUploadedTransactionSurvivesAPowerCut(t *testing.T) {
 	})
 }
 
-func TestLeaderWithoutTheMarkerOfAnUploadedTransactionSaysSo(t *testing.T) {
+func TestTransactionThatIsAbortedAfterItsUploadIsHiddenInTheBucket(t *testing.T) {
 	const settings = "min.insync.replicas=1 transactional.id.expiration.ms=10000 transaction.remove.expired.transaction.cleanup.interval.ms=1000"
 	run(t, 3, settings, "local.retention.bytes=-2 unclean.leader.election.enable=true", func(c *cluster) {
 		c.reassign(2)
@@ -62,6 +64,45 @@ func TestLeaderWithoutTheMarkerOfAnUploadedTransactionSaysSo(t *testing.T) {
 		})
 		c.wait(time.Minute)
 		c.expectLog("a hanging transaction was aborted", 1)
-		c.expectLog("elected without the end of the transaction at offset 0", 1)
+		c.must(c.alter("t", "local.retention.bytes=0"))
+		c.awaitEmptyDisks("t", 1)
+		if got := c.committedFrom("t", 0, c.offset(latest)); len(got) > 0 {
+			t.Errorf("the bucket gives %v of the aborted records", got)
+		}
+		c.expectLog("the transaction at offset 0 had ended when it was uploaded", 1)
+	})
+}
+
+// The transaction begins in the bucket and ends on the disks. A power cut takes its marker from the next leader, which cannot change the ledger.
+func TestReopenedTransactionIsHiddenBeforeTheLedgerKnows(t *testing.T) {
+	const settings = "min.insync.replicas=1 transactional.id.expiration.ms=10000 transaction.remove.expired.transaction.cleanup.interval.ms=1000"
+	run(t, 3, settings, "local.retention.bytes=1 unclean.leader.election.enable=true", func(c *cluster) {
+		c.reassign(2)
+		c.awaitReplicas(2)
+		c.reassign(2, 1)
+		c.awaitReplicas(2, 1)
+		cl := c.client(kgo.TransactionalID("p"))
+		defer cl.Close()
+		c.produceInTxn(cl)
+		c.wait(2 * time.Second) // The closed segments are synced without the marker.
+		c.must(cl.EndTransaction(c.ctx(), kgo.TryCommit))
+		c.await("the first records leave the follower's disk", func() bool { return c.listAt(1, "t", earliestLocal).Offset > 0 })
+		c.must(c.Crash(1))
+		c.wait(time.Minute) // The coordinator forgets the producer, and so the outcome.
+		c.must(c.Kill(2))
+		c.store.SetFaults(func(call objectstore.Call) objectstore.Fault {
+			return objectstore.Fault{Err: map[bool]error{true: errDown}[call.Op == objectstore.OpPut]}
+		})
+		c.must(c.Restart(1))
+		var batchBytes int
+		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); c.wait(20 * time.Millisecond) {
+			p := c.fetch(1, fetchRequest("t", 0))
+			if batchBytes += len(p.RecordBatches); len(p.RecordBatches) > 0 && len(p.AbortedTransactions) == 0 {
+				t.Fatalf("the records pass for committed, with the last stable offset %d", p.LastStableOffset)
+			}
+		}
+		if c.expectLog("a hanging transaction was aborted", 1); batchBytes == 0 {
+			t.Error("the bucket was not read")
+		}
 	})
 }

@@ -1,0 +1,61 @@
+package ledger
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
+)
+
+// A segment is uploaded when its transactions have ended, and its Aux tells how. Their markers may be on the disks only. If an
+// unclean election loses a commit marker, the new leader aborts that transaction, and the Aux is wrong. No object ever
+// changes, so the ledger corrects it. A writer does that before its first upload, after which the marker may leave the disks.
+
+// LateAbort says that the records of a producer from First to before End are aborted, whatever an Aux says.
+type LateAbort struct{ ProducerID, First, End int64 }
+
+// AwaitsTxns reports whether Next looks at Facts.Aborted and Facts.IsTxnOpen.
+func (w *Writer) AwaitsTxns() bool { return w.confirmed && !w.hasLateAborts }
+
+// beginLateAborts begins a ledger with the late aborts that the confirmed one lacks, and reports whether it did.
+func (w *Writer) beginLateAborts(nowMs int64, f Facts) bool {
+	l := w.current
+	if w.hasLateAborts || f.IsTxnOpen {
+		return false
+	}
+	uploadedIn := EpochAt(l.Epochs, l.End-1)
+	if n := len(l.Entries); n > 0 {
+		uploadedIn = max(uploadedIn, l.Entries[n-1].ID.Epoch)
+	}
+	next := l.Clone()
+	for _, t := range f.Aborted {
+		a := LateAbort{t.ProducerID, t.First, l.End}
+		if t.First < l.End && l.End <= t.Last && l.Deleted < l.End && EpochAt(f.Epochs, t.Last) > uploadedIn && !slices.Contains(l.LateAborts, a) {
+			next.LateAborts = append(next.LateAborts, a)
+			w.notices = append(w.notices, fmt.Errorf("the transaction at offset %d had ended when it was uploaded, but a leader was elected without "+
+				"its marker and has aborted it; readers of committed records no longer get it from the bucket either", t.First))
+		}
+	}
+	if w.hasLateAborts = len(next.LateAborts) == len(l.LateAborts); !w.hasLateAborts {
+		w.store(nowMs, next)
+	}
+	return !w.hasLateAborts
+}
+
+// LateAbortsIn returns the late aborts that overlap the offsets [from, to). Their Last is not above their marker.
+func (l *Ledger) LateAbortsIn(from, to int64) (txns []producer.AbortedTxn) {
+	for _, a := range l.LateAborts {
+		if from < a.End && a.First < to {
+			txns = append(txns, producer.AbortedTxn{ProducerID: a.ProducerID, First: a.First, Last: a.End, LastStable: a.First})
+		}
+	}
+	return txns
+}
+
+// keepLateAborts keeps them for the offsets [from, end).
+func (l *Ledger) keepLateAborts(from, end int64) {
+	for i := range l.LateAborts {
+		l.LateAborts[i].End = min(l.LateAborts[i].End, end) // Other records may get the later offsets.
+	}
+	l.LateAborts = slices.DeleteFunc(l.LateAborts, func(a LateAbort) bool { return a.End <= max(a.First, from) })
+}
