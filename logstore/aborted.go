@@ -1,6 +1,8 @@
 package logstore
 
 import (
+	"slices"
+
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
@@ -45,8 +47,12 @@ func (v View) AbortedTxnsForOversizedBatch(from int64, upTo ReadLimit) ([]produc
 // abortedTxnsBefore returns the aborted transactions from an offset on, for at least the batches of seg that begin
 // before the given byte position.
 func (v View) abortedTxnsBefore(from int64, seg *segment.Segment, position int64) ([]producer.AbortedTxn, error) {
+	next := v.st.segmentIndexOf(seg.BaseOffset()) + 1
+	if !slices.ContainsFunc(v.st.segments[v.st.segmentIndexOf(from):], (*segment.Segment).HasAbortedTxns) { // The bound costs a read.
+		return nil, v.log.staleOr(v.st, nil)
+	}
 	upTo, ok, err := seg.OffsetUpperBoundForPosition(position)
-	switch next := v.st.segmentIndexOf(seg.BaseOffset()) + 1; {
+	switch {
 	case err != nil:
 		return nil, v.log.staleOr(v.st, v.log.wrapIOError("read", err))
 	case ok:

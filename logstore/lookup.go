@@ -20,11 +20,11 @@ func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error
 
 func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, error) {
 	for i, seg := range st.segments {
-		newest, _, err := seg.MaxTimestampAndOffset()
+		isOlder, err := seg.IsOlderThan(tsMs)
 		if err != nil {
 			return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 		}
-		if newest < tsMs {
+		if isOlder {
 			continue
 		}
 		f, ok, err := seg.FindRecordByTimestamp(tsMs, st.start, st.maxReadPositionInSegment(i, st.end))

@@ -16,6 +16,7 @@ type checkedBytes struct {
 	trustedFrom atomic.Int64 // The bytes from this position on need no check.
 	suspect     atomic.Bool  // A reader has passed invalid bytes.
 	rewrite     atomic.Bool  // See MarkForRewrite.
+	newestFits  atomic.Bool  // See IsOlderThan.
 
 	sync.Mutex                // Also held while SkipHole writes.
 	ranges      []byteRange   // Checked bytes below trustedFrom; ascending and apart.

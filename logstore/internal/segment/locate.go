@@ -97,7 +97,7 @@ func ignoreEOF(err error) error {
 
 // OffsetUpperBoundForPosition returns an offset that is higher than every offset in the batches that
 // begin before the given file position. It returns false if the offset index has no entry at or after
-// that position.
+// that position, or if that entry does not fit its batch. With too low a bound, a reader would get aborted records.
 func (s *Segment) OffsetUpperBoundForPosition(position int64) (int64, bool, error) {
 	i, n, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).pos) >= position })
 	if err != nil || i == n {
@@ -107,7 +107,12 @@ func (s *Segment) OffsetUpperBoundForPosition(position int64) (int64, bool, erro
 	if err := s.offsets.readEntry(i, b[:]); err != nil {
 		return 0, false, ignoreEOF(err)
 	}
-	return s.BaseOffset() + int64(parseOffsetIndexEntry(b[:]).rel), true, nil
+	e, w := parseOffsetIndexEntry(b[:]), s.newBatchHeaderReader(s.Size())
+	defer w.close()
+	w.lastBatchBytes = math.MaxInt64 // So it reads only the header.
+	bound := s.BaseOffset() + int64(e.rel)
+	h, err := w.readHeaderAt(int64(e.pos))
+	return bound, err == nil && h.BaseOffset() <= bound, nil
 }
 
 // FindEndOfLastWholeBatch returns the last batch boundary in the file range [from, limit]. A boundary is

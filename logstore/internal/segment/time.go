@@ -29,6 +29,20 @@ func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampAndOffs
 	})
 }
 
+// IsOlderThan reports whether all records of the segment are before ts. It compares the time index of an earlier process with
+// the batch that it names, once.
+func (s *Segment) IsOlderThan(ts int64) (bool, error) {
+	newest, offset, err := s.MaxTimestampAndOffset()
+	if err != nil || newest >= ts {
+		return false, err
+	}
+	if c := &s.checks; c.trustedFrom.Load() > 0 && !c.newestFits.Load() {
+		c.newestFits.Store(s.hasTimestampAt(offset, newest, newest))
+		return c.newestFits.Load(), nil
+	}
+	return true, nil
+}
+
 // FindMaxTimestampRecord returns the first record with the segment's newest timestamp. The caller
 // gets ts and offset from MaxTimestampAndOffset. limit is the file position where the search stops.
 func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampAndOffset, bool, error) {
@@ -43,7 +57,7 @@ func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampAndO
 // lookupPositionByTime uses the indexes to find the file position where a search by timestamp
 // should start. No record before this position has both timestamp >= ts and offset >= from.
 func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
-	i, _, err := s.times.search(func(e []byte) bool { return parseTimeIndexEntry(e).ts > ts })
+	i, _, err := s.times.search(func(e []byte) bool { return parseTimeIndexEntry(e).ts >= ts }) // An equal entry with a damaged offset could fit a later batch.
 	if err != nil {
 		return 0, err
 	}
@@ -52,7 +66,10 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 		if err := s.times.readEntry(i-1, b[:]); err != nil {
 			return 0, ignoreEOF(err)
 		}
-		from = max(from, s.BaseOffset()+int64(parseTimeIndexEntry(b[:]).rel))
+		// A damaged entry must not make the search skip records.
+		if e := parseTimeIndexEntry(b[:]); s.hasTimestampAt(s.BaseOffset()+int64(e.rel), e.ts, e.ts) {
+			from = max(from, s.BaseOffset()+int64(e.rel))
+		}
 	}
 	return s.lookupPositionByOffset(from)
 }

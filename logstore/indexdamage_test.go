@@ -1,0 +1,79 @@
+package logstore
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// No checksum covers the indexes of offsets and of times. A flipped bit there may slow a search down, and nothing else.
+func TestFlippedBitInAnIndexChangesNoAnswer(t *testing.T) {
+	config := holesConfig
+	config.SegmentBytes = 1500
+	stopped := fixedBootIDFS{vfs.NewMemFS()}
+	stopped.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, stopped, config)
+	const transactions = 12
+	at := func(i int) time.Time { return t0.Add(time.Duration(i-transactions) * time.Second) }
+	for i := range transactions { // Each has two offsets, and is aborted.
+		if _, err := l.Append(t0, producerBatch(1, 0, int32(i), 1, true, at(i)), 1, 0); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := l.AppendMarker(t0, markerBatch(1, 0, false, at(i)), 1, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.SetHighWatermark(l.EndOffset())
+	dir := l.Dir()
+	closeStore(t, s)
+	for _, suffix := range []string{logfiles.IndexSuffix, logfiles.TimeIndexSuffix} {
+		path := dir + "/" + logfiles.FileName(0, suffix)
+		index, err := vfs.ReadFile(stopped, path)
+		if err != nil || len(index) < 32 {
+			t.Fatalf("%s has %d bytes: %v", path, len(index), err)
+		}
+		for bit := range 8 * len(index) {
+			disk := fixedBootIDFS{stopped.SimulateCrash(nil, vfs.CrashKeepAll)}
+			disk.SetClock(func() time.Time { return t0 })
+			damageFile(t, disk, path, func(b []byte) []byte { b[bit/8] ^= 1 << (bit % 8); return b })
+			_, l := openLog(t, disk, config)
+			for i := range transactions {
+				if found, _, err := l.OffsetByTime(at(i).UnixMilli()); err != nil || found.Offset != int64(2*i) {
+					t.Fatalf("%s, bit %d: the search for the time of offset %d finds %d, %v", suffix, bit, 2*i, found.Offset, err)
+				}
+				if offset, ok := firstUnlistedBatch(t, l, int64(2*i)); ok {
+					t.Fatalf("%s, bit %d: a read from offset %d does not say that offset %d is aborted", suffix, bit, 2*i, offset)
+				}
+			}
+		}
+	}
+}
+
+// firstUnlistedBatch reads a few batches, and returns the first with records that no aborted transaction of that read begins with.
+func firstUnlistedBatch(t *testing.T, l *Log, from int64) (offset int64, ok bool) {
+	t.Helper()
+	v := l.View()
+	defer v.Release()
+	span, err := v.Read(ReadRequest{From: from, UpTo: ToLastStable, MaxBytes: 600})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer span.Release()
+	aborted, err := v.AbortedTxnsInSpan(span)
+	if err == nil {
+		err = v.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
+			offset = h.BaseOffset()
+			ok = !h.IsControl() && !slices.ContainsFunc(aborted, func(a producer.AbortedTxn) bool { return a.First == offset })
+			return !ok
+		})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return offset, ok
+}
