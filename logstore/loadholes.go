@@ -203,7 +203,7 @@ func (l *Log) applyLostMarkers(at holeSite, index []producer.AbortedTxn, noAbort
 			return err
 		}
 	}
-	if lost.commits, err = whoCommitted(at, lost, p.ListProducers()); err != nil {
+	if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, p.ListProducers()); err != nil {
 		return err
 	}
 	apply := l.newSegmentRecoveryCallback(seg, p)

@@ -16,13 +16,15 @@ import (
 // TestLostCommitMarkerBeforeAnAbort zeroes some batches. The producer's later abort must hide only its own transaction.
 func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 	for name, c := range map[string]struct {
-		log    string // A batch of records, a commit marker, an abort marker; the capitals are damaged.
+		log    string // A batch of records, a commit marker, an abort marker, a new segment; the capitals are damaged.
 		wanted []int64
 	}{
 		"the commit marker":               {"rCra", []int64{0}},
 		"and a commit follows":            {"rCrcra", []int64{0, 2}},
 		"with the next records":           {"rCRra", []int64{0}},
 		"with the next transaction":       {"rCRAra", []int64{0}},
+		"the abort is in a later segment": {"rarC|r|a", []int64{2}},
+		"an abort marker before that":     {"rarA|r|a", nil},
 		"an abort marker":                 {"rAra", nil},
 		"records, and the marker is left": {"rRrcra", []int64{0, 2}},
 		"records of an aborted one":       {"rRrara", nil},
@@ -35,7 +37,11 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 				var sequence int32
 				for _, kind := range c.log {
 					var err error
-					if kind == 'r' || kind == 'R' {
+					if kind == '|' {
+						l.writer.Lock()
+						err = l.sealActiveSegmentLocked()
+						l.writer.Unlock()
+					} else if kind == 'r' || kind == 'R' {
 						_, err = l.Append(t0, producerBatch(1, 0, sequence, 1, true, t0), 1, 0)
 						sequence++
 					} else {
@@ -47,8 +53,11 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 				}
 				l.SetHighWatermark(l.EndOffset())
 				all := readValidBatches(t, l)
-				from, to := all[1].position, all[strings.LastIndexFunc(c.log, unicode.IsUpper)+1].position
-				if stopped.dir = l.Dir(); l.SegmentCount() != 1 {
+				from, to := all[strings.IndexFunc(c.log, unicode.IsUpper)].position, all[strings.LastIndexFunc(c.log, unicode.IsUpper)+1].position
+				if stopped.dir = l.Dir(); to == 0 {
+					to = from + markerBytes
+				}
+				if l.SegmentCount() != 1+strings.Count(c.log, "|") {
 					t.Fatal("the log has rolled")
 				}
 				if clean {

@@ -103,6 +103,14 @@ type holeSite struct {
 	snapshots []int64            // The offsets of producer snapshots that the log will go on using.
 }
 
+// bytesAfter returns the file positions of segs[i] that lie behind the hole.
+func (at holeSite) bytesAfter(i int) (from, to int64) {
+	if i == 0 {
+		return at.Position + at.SizeBytes, at.sizeBytes
+	}
+	return 0, at.segs[i].Size()
+}
+
 // whoWentOn returns those of the producers with an open transaction at a hole that have ended a transaction since.
 func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[int64]bool, error) {
 	open, wentOn := map[int64]producer.SnapshotEntry{}, map[int64]bool{}
@@ -127,10 +135,7 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 		break
 	}
 	for i := 0; i < len(at.segs) && len(wentOn) < len(open); i++ {
-		from, to := int64(0), at.segs[i].Size()
-		if i == 0 {
-			from, to = at.Position+at.SizeBytes, at.sizeBytes
-		}
+		from, to := at.bytesAfter(i)
 		err := at.segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
 			if e, ok := open[b.ProducerID()]; ok && (b.IsControl() || b.ProducerEpoch() > e.Epoch) {
 				wentOn[e.ProducerID] = true
@@ -144,35 +149,53 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 	return wentOn, nil
 }
 
-// whoCommitted returns those of the producers with an open transaction at a hole whose commit marker it held. The index
-// of the segment proves that if it lists a later transaction of the producer and not this one, and no marker lies between
-// them. Without the marker, the later abort would also hide the committed records.
-func whoCommitted(at holeSite, lost lostBatches, producers []producer.SnapshotEntry) (map[int64]bool, error) {
-	if lost.doubt == noMarkers {
+// whoCommitted returns those of the producers with an open transaction at a hole whose commit marker it held. The indexes
+// prove that if they list a later transaction of the producer and not this one, and no marker lies between them. Without
+// the marker, the later abort would also hide the committed records.
+//
+// hasAllAborts says that the index of the hole's segment is known to be whole, also if it is empty. Only then do later ones count.
+func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []producer.SnapshotEntry) (map[int64]bool, error) {
+	producers = slices.DeleteFunc(producers, func(e producer.SnapshotEntry) bool { return e.TxnFirst < 0 })
+	if lost.doubt == noMarkers || len(producers) == 0 {
 		return nil, nil
+	}
+	segs, aborted := at.segs[:1], slices.Clone(lost.aborted)
+	if hasAllAborts {
+		segs = at.segs
+	}
+	for _, seg := range segs[1:] {
+		aborted = append(aborted, abortedTxnsOf(seg)...)
 	}
 	commits, nextFirst := map[int64]bool{}, map[int64]int64{}
 	for _, e := range producers {
-		i := slices.IndexFunc(lost.aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == e.ProducerID && a.Last >= at.From })
+		i := slices.IndexFunc(aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == e.ProducerID && a.Last >= at.From })
 		switch {
-		case e.TxnFirst < 0 || i < 0 || lost.aborted[i].First <= at.From:
-		case lost.aborted[i].First < at.To:
+		case i < 0 || aborted[i].First <= at.From:
+		case aborted[i].First < at.To:
 			commits[e.ProducerID] = true
 		default:
-			nextFirst[e.ProducerID] = lost.aborted[i].First
+			nextFirst[e.ProducerID] = aborted[i].First
 		}
 	}
-	if len(nextFirst) == 0 {
-		return commits, nil
-	}
-	err := at.segs[0].ForEachValidBatch(at.Position+at.SizeBytes, at.sizeBytes, true, func(b batch.Batch, _ int64) (bool, error) {
-		if first, ok := nextFirst[b.ProducerID()]; ok && (b.IsControl() || b.BaseOffset() >= first) {
-			commits[b.ProducerID()] = !b.IsControl() && b.BaseOffset() == first // With another offset, the index may be damaged.
-			delete(nextFirst, b.ProducerID())
+	next := at.To
+	for i := 0; i < len(segs) && len(nextFirst) > 0; i++ {
+		from, to := at.bytesAfter(i)
+		err := segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
+			if i > 0 && b.BaseOffset() != next { // More is lost, and perhaps an abort together with its index.
+				clear(nextFirst)
+			}
+			if first, ok := nextFirst[b.ProducerID()]; ok && (b.IsControl() || b.BaseOffset() >= first) {
+				commits[b.ProducerID()] = !b.IsControl() && b.BaseOffset() == first // With another offset, the index may be damaged.
+				delete(nextFirst, b.ProducerID())
+			}
+			next = b.NextOffset()
+			return len(nextFirst) > 0, nil
+		})
+		if err != nil {
+			return nil, err
 		}
-		return len(nextFirst) > 0, nil
-	})
-	return commits, err
+	}
+	return commits, nil
 }
 
 // correctOneBit returns a copy of the batch b with a right checksum, if at most one bit must be flipped for
@@ -222,6 +245,7 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 			l.store.logger.LogAttrs(context.Background(), slog.LevelError,
 				"a transaction may have lost its marker, so its records before the damage count as aborted", append(attrs, runbook.RecordsDamaged.Attr())...)
 			list = &unplaced
+			l.noteGuessedAbort(e.TxnFirst, lost.to)
 		}
 		*list = append(*list, batch.NewEndTxnMarker(meta, commit, max(e.CoordinatorEpoch, 0), max(e.TimestampMs, 0)))
 	}
@@ -241,6 +265,33 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 	return markers
 }
 
+func (l *Log) noteGuessedAbort(from, to int64) {
+	for {
+		old, guesses := l.guessed.Load(), []Hole{{From: from, To: to}}
+		if old != nil && slices.Contains(*old, guesses[0]) {
+			return
+		} else if old != nil {
+			guesses = append(guesses, *old...)
+		}
+		if l.guessed.CompareAndSwap(old, &guesses) {
+			return
+		}
+	}
+}
+
+// GuessedAborts returns the offsets of the transactions that count as aborted only because their markers may have been in one
+// of Lost. They may have been committed.
+func (l *Log) GuessedAborts() []Hole {
+	guesses := l.guessed.Load()
+	if guesses == nil {
+		return nil
+	}
+	lost := l.Lost()
+	return slices.DeleteFunc(slices.Clone(*guesses), func(g Hole) bool {
+		return !slices.ContainsFunc(lost, func(h Hole) bool { return h.From < g.To && g.To <= h.To })
+	})
+}
+
 // markersToRewrite returns the lost markers of a hole in the i-th segment. It returns ErrNoRoomForMarkers
 // if they do not fit into it.
 func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Batch, error) {
@@ -253,7 +304,8 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 	if err != nil {
 		return nil, err
 	}
-	if lost.commits, err = whoCommitted(holeSite{Hole: h, segs: st.segments[i:], sizeBytes: seg.Size()}, lost, before.ListProducers()); err != nil {
+	at, hasAllAborts := holeSite{Hole: h, segs: st.segments[i:], sizeBytes: seg.Size()}, h.SizeBytes > 0 && l.checkTxnIndex(st, seg) == nil
+	if lost.commits, err = whoCommitted(at, lost, hasAllAborts, before.ListProducers()); err != nil {
 		return nil, err
 	}
 	// The index has the aborts that a scan has assumed. Further ones would contradict it.

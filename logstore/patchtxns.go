@@ -168,11 +168,11 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		// The patch replaces the snapshots, so they are no evidence.
 		at := holeSite{Hole: h, segs: slices.Concat([]*segment.Segment{seg}, p.st.segments[p.st.segmentIndexOf(old.BaseOffset())+1:]), sizeBytes: seg.Size()}
 		if lost.doubt == abortAll {
-			lost.wentOn, err = p.log.whoWentOn(at, r.state.ListProducers())
-		} else {
-			lost.commits, err = whoCommitted(at, lost, r.state.ListProducers())
+			if lost.wentOn, err = p.log.whoWentOn(at, r.state.ListProducers()); err != nil {
+				return nil, err
+			}
 		}
-		if err != nil {
+		if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, r.state.ListProducers()); err != nil {
 			return nil, err
 		}
 		for _, m := range p.log.lostMarkers(lost, r.state.ListProducers()) {

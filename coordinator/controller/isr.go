@@ -144,13 +144,16 @@ func hasDuplicates(ids []int32) bool {
 }
 
 // assignReplicasToDirs handles AssignReplicasToDirs, with which a broker reports where its replicas
-// are, or that they are lost (KIP-858). The request also carries the reports of logs.
+// are, or that they are lost (KIP-858). The request also carries the reports of logs and of lost records.
 func (s *Shard) assignReplicasToDirs(st *handlerContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
 	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
 	if reports, ok := logreport.Reports.Get(&req.UnknownTags); ok && refusal == nil {
 		s.storeLogReports(st, b, reports)
 		return nil, resp
+	}
+	if losses, ok := logreport.Losses.Get(&req.UnknownTags); ok && refusal == nil {
+		return s.storeLosses(losses), resp
 	}
 	if refusal == nil && !s.level.SupportsReplicaLogDirs() {
 		refusal = newAPIError(kerr.UnsupportedVersion, "Directory assignment is not supported yet.")

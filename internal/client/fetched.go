@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"encoding/binary"
+	"iter"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,12 +50,18 @@ func SplitFetched(got *kmsg.FetchResponseTopicPartition, offset int64) (batches 
 }
 
 // LostBefore returns the end of the offsets from an offset on that the broker has lost, or that offset. b is the first
-// batch of the response that reaches it. Only the response to a tagged.CheckedRead tells a loss from compaction.
+// batch of the response that reaches it. It is among them if it is aborted only because damage has taken its marker.
+// Only the response to a tagged.CheckedRead tells a loss from compaction.
 func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBatch) (end int64) {
+	for from, to := range taggedRanges(got, tagged.GuessedAborts) {
+		if b.IsAborted && from <= b.BaseOffset() && b.BaseOffset() < to {
+			return b.NextOffset()
+		}
+	}
 	end = offset
-	for losses, _ := tagged.Find(&got.UnknownTags, tagged.Losses); len(losses) >= 16; losses = losses[16:] {
-		from, to, upTo := int64(binary.BigEndian.Uint64(losses)), int64(binary.BigEndian.Uint64(losses[8:])), b.BaseOffset()
-		// An empty batch stands in for the last record of a log. After a restart, only the hole before it shows that.
+	for from, to := range taggedRanges(got, tagged.Losses) {
+		upTo := b.BaseOffset()
+		// An empty batch stands in for the last record of a log. If the metadata has missed that, only the hole before it shows it.
 		if b.RecordCount() == 0 && (to == b.NextOffset() || to > b.NextOffset() && offset < upTo && from < upTo && b.LastOffset() == upTo) {
 			upTo = b.NextOffset()
 		}
@@ -63,4 +70,14 @@ func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBa
 		}
 	}
 	return end
+}
+
+// taggedRanges returns the pairs of offsets in a tagged field.
+func taggedRanges(got *kmsg.FetchResponseTopicPartition, number uint32) iter.Seq2[int64, int64] {
+	return func(yield func(from, to int64) bool) {
+		pairs, _ := tagged.Find(&got.UnknownTags, number)
+		for len(pairs) >= 16 && yield(int64(binary.BigEndian.Uint64(pairs)), int64(binary.BigEndian.Uint64(pairs[8:]))) {
+			pairs = pairs[16:]
+		}
+	}
 }

@@ -370,7 +370,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	r.out.highWatermark, r.out.stable, r.out.logStart = res.HighWatermark, res.Stable, res.LogStart
 	r.out.aborted, r.out.preferred = res.Aborted, preferred
 	if f.mustCheck {
-		r.out.losses = r.partition.Losses()
+		r.out.losses, r.out.guessedAborts = r.partition.Losses()
 	}
 	if res.Diverging != nil {
 		r.out.diverging = &epochEndOffset{res.Diverging.Epoch, res.Diverging.End}

@@ -40,7 +40,8 @@ type fetchPartitionResult struct {
 	diverging     *epochEndOffset // Nil if the logs do not diverge.
 	currentLeader leaderHint
 	losses        []logstore.Hole // See tagged.Losses.
-	records       rpc.FileRange   // Nil if there are no records.
+	guessedAborts []logstore.Hole
+	records       rpc.FileRange // Nil if there are no records.
 }
 
 // copiedRecords are records in memory. They become a part with bytes, which counts toward the memory of unread responses.
@@ -170,9 +171,7 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.currentLeader != noLeader {
 		n++
 	}
-	if len(p.losses) > 0 {
-		n++
-	}
+	n += min(len(p.losses), 1) + min(len(p.guessedAborts), 1)
 	w.writeUvarint(n)
 	if p.diverging != nil {
 		w.beginTaggedField(0, 4+8+1)
@@ -183,12 +182,18 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.currentLeader != noLeader {
 		w.writeCurrentLeader(1, p.currentLeader)
 	}
-	if len(p.losses) > 0 {
-		w.beginTaggedField(tagged.Losses, 16*len(p.losses))
-		for _, h := range p.losses {
-			w.writeInt64(h.From)
-			w.writeInt64(h.To)
-		}
+	w.writeTaggedRanges(tagged.Losses, p.losses)
+	w.writeTaggedRanges(tagged.GuessedAborts, p.guessedAborts)
+}
+
+// writeTaggedRanges writes no field if there are no ranges.
+func (w *wireWriter) writeTaggedRanges(number int, ranges []logstore.Hole) {
+	if len(ranges) > 0 {
+		w.beginTaggedField(number, 16*len(ranges))
+	}
+	for _, h := range ranges {
+		w.writeInt64(h.From)
+		w.writeInt64(h.To)
 	}
 }
 

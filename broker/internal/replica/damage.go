@@ -110,7 +110,8 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 	if eff.Skip.From < eff.Skip.To {
 		_ = p.log.DropUploadedDamage(now) // The bucket may have the records. After an error, the next lines fail, too.
 		p.doubtDamagedTxnsLocked(eff.Skip)
-		if err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To); err != nil {
+		err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To)
+		if p.reportLosses(); err != nil { // It may have skipped earlier holes.
 			// The next read or the next periodic check tries again.
 			if !errors.Is(err, logstore.ErrNoRoomForMarkers) {
 				p.opt.Logger.Error("damaged records could not be skipped; check the disk and its free space", slog.String("dir", p.log.Dir()), slog.Any("err", err), runbook.DiskFailed.Attr())

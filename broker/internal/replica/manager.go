@@ -49,6 +49,8 @@ type Options struct {
 	AssignDirectory func()
 	// ReportLogs is an optional callback. It is called when Manager.LogReports has something new, and must not block.
 	ReportLogs func()
+	// ReportLosses is the same for Manager.UnstoredLosses.
+	ReportLosses func()
 	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
 	// happen. The callback is optional and must not block.
@@ -73,6 +75,7 @@ type Options struct {
 	background *sync.WaitGroup  // Tracks the partitions' background goroutines.
 	traffic    *TrafficCounters // The counters of the whole broker.
 	txnLeaders *txnLeaders
+	losses     *lossBook
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -108,7 +111,7 @@ func (o Options) withDefaults() Options {
 	}
 	o.Timing = o.Timing.withDefaults()
 	o.background, o.traffic, o.comparer = &sync.WaitGroup{}, new(TrafficCounters), newComparer()
-	o.txnLeaders = new(txnLeaders)
+	o.txnLeaders, o.losses = new(txnLeaders), new(lossBook)
 	return o
 }
 

@@ -209,10 +209,13 @@ func (m MirrorLog) CheckNoOwnTxn() error {
 // HasHole reports whether damage has taken records that no replica has brought back so far.
 func (m MirrorLog) HasHole() bool { return m.Partition.checkNoDamage() != nil }
 
-// LostEnd returns the offset after the last record that was given up as damaged since the log was opened, or 0.
+// LostEnd returns the offset after the last record that was given up as damaged under this link, or 0. A comparison
+// decides about earlier losses, because the source may lack the same records.
 func (m MirrorLog) LostEnd() (end int64) {
-	for _, h := range m.Partition.log.Lost() {
-		end = max(end, h.To)
+	for _, l := range m.Partition.knownLosses() {
+		if l.MirrorSinceMs == m.Link.SinceMs {
+			end = max(end, l.To)
+		}
 	}
 	return end
 }

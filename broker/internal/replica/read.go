@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"math"
 	"slices"
 	"time"
 
@@ -88,15 +87,6 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 		return p.readOrGiveUp(now, q)
 	}
 	return p.read(now, q)
-}
-
-// Losses returns the ranges in which compaction does not explain an offset without a batch. A log remembers what it has
-// given up only while it is open, and a replica that has copied it knows nothing of that. So without compaction it is all.
-func (p *Partition) Losses() []logstore.Hole {
-	if !p.log.MayBeCompacted() {
-		return append(p.log.Lost(), logstore.Hole{To: math.MaxInt64})
-	}
-	return p.log.Lost()
 }
 
 // AreFilesScarce is logstore.Log.AreFilesScarce.

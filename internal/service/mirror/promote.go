@@ -321,7 +321,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	for i, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
 		// Only then is it enough to save the source's records after the end of the copy.
-		if s.Partitions[i].Proven = w.IsComplete(p) && bucketErr == nil; !s.Partitions[i].Proven {
+		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil; !s.Partitions[i].IsComplete {
 			unproven = append(unproven, at.String())
 		}
 		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {

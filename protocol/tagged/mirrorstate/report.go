@@ -113,8 +113,9 @@ type Partition struct {
 	SyncedAgo time.Duration `json:"synced_ago"`
 	SyncedEnd int64         `json:"synced_end"`
 	// Proven is true if this leader has compared the log with the source's, and has found no difference since.
-	// In the reply to a promotion after a disaster, it is true if the copy is known to lack no earlier record.
 	Proven bool `json:"proven,omitempty"`
+	// IsComplete is only in the reply to a promotion after a disaster. The copy is known to lack no record below its end.
+	IsComplete bool `json:"is_complete,omitempty"`
 
 	Reason Reason `json:"reason,omitempty"`
 	Detail string `json:"detail,omitempty"` // For a person.

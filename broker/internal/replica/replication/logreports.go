@@ -7,13 +7,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/tagged"
 	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // reportsPerRequest keeps a request below 2 MiB.
 const reportsPerRequest = 2000
 
-// LogReporter tells the controller about this broker's logs of partitions that have no leader. It is safe for concurrent use.
+// LogReporter tells the controller about this broker's logs of partitions that have no leader, and about
+// the records that they have given up. It is safe for concurrent use.
 type LogReporter struct {
 	node        int32
 	brokerEpoch func() int64
@@ -35,8 +37,8 @@ func (r *LogReporter) Notify() {
 }
 
 // Run sends the reports of next until ctx ends. It repeats them while they are needed, because the controller keeps them
-// only in memory.
-func (r *LogReporter) Run(ctx context.Context, next func() (reports []logreport.Report, isNeeded bool)) {
+// only in memory. It repeats the losses until there are none.
+func (r *LogReporter) Run(ctx context.Context, next func() (reports []logreport.Report, isNeeded bool), losses func() []logreport.PartitionLoss) {
 	var again <-chan time.Time
 	for {
 		select {
@@ -46,13 +48,21 @@ func (r *LogReporter) Run(ctx context.Context, next func() (reports []logreport.
 			return
 		}
 		reports, isNeeded := next()
-		for some := range slices.Chunk(reports, reportsPerRequest) {
-			req := &kmsg.AssignReplicasToDirsRequest{BrokerID: r.node, BrokerEpoch: r.brokerEpoch()}
-			logreport.Reports.Put(&req.UnknownTags, some)
-			_, _ = r.ask(ctx, req) // The next round repeats it in any case. Apache Kafka ignores the reports.
-		}
+		sendReports(ctx, r, logreport.Reports, reports)
+		lost := losses()
+		sendReports(ctx, r, logreport.Losses, lost)
 		if again = nil; isNeeded {
 			again = time.After(max(500*time.Millisecond, time.Duration(len(reports))*100*time.Microsecond))
+		} else if len(lost) > 0 {
+			again = time.After(2 * time.Second)
 		}
+	}
+}
+
+func sendReports[T any](ctx context.Context, r *LogReporter, field tagged.Field[[]T], reports []T) {
+	for some := range slices.Chunk(reports, reportsPerRequest) {
+		req := &kmsg.AssignReplicasToDirsRequest{BrokerID: r.node, BrokerEpoch: r.brokerEpoch()}
+		field.Put(&req.UnknownTags, some)
+		_, _ = r.ask(ctx, req) // The next round repeats it in any case. Apache Kafka ignores the reports.
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
@@ -49,6 +51,31 @@ func TestPromotionNeedsTheBucket(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPromotionKnowsTheDamageThatAConsumerHasMetInTheBucket(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "segment.bytes=200")
+		a.produce("t", "k=harmed k=2 k=3 k=4 k=5 k=6")
+		b := w.start("b", 1, "moldau.remote.url=s3://test").mirror("a")
+		w.must(b.alter("t", "remote.storage.enable=true local.retention.bytes=0 file.delete.delay.ms=0"))
+		b.awaitTiered("t", 4)
+		replace := func(old, with string) {
+			for _, key := range b.store.Keys() {
+				data, err := b.store.Get(w.ctx(), key, 0, objectstore.ToEnd)
+				w.must(err)
+				w.must(objectstore.PutBytes(w.ctx(), b.store, key, []byte(strings.ReplaceAll(string(data), old, with))))
+			}
+		}
+		replace("harmed", "Harmed")
+		consumer := b.client(kgo.ConsumeTopics("t"))
+		sleep(5 * time.Second)
+		consumer.Close()
+		b.expectRefusal(promoteA, "checksum")
+		replace("Harmed", "harmed")
+		b.do(mirrorstate.Promote, "a")
+	})
 }
 
 // awaitTiered waits until the records of partition 0 below an offset have left the leader's disk.
@@ -102,6 +129,25 @@ func TestMirrorWithAHoleIsNotPromoted(t *testing.T) {
 		b.do(mirrorstate.Recopy, "a")
 		b.do(mirrorstate.Promote, "a")
 		b.must(b.compareWith(a, "t", 0))
+	})
+}
+
+func TestLossOutlivesALeaderThatNobodyHasAsked(t *testing.T) {
+	withMirror(t, 1, "segment.bytes=200", func(a, b *cluster) {
+		a.produce("t", "k=0 k=harmed k=2 k=3 k=4 k=5")
+		b.awaitSame(a, "t")
+		b.stop()
+		b.harm()
+		b.start()
+		sleep(2300 * time.Millisecond) // The coordinator asks at each full second.
+		consumer := b.client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().At(1)))
+		if got := consumer.Raw.PollFetches(b.ctx()).Records(); got[0].Offset != 2 {
+			t.Fatalf("the consumer begins at offset %d", got[0].Offset)
+		}
+		consumer.Close()
+		sleep(100 * time.Millisecond)
+		b.kill() // Before the coordinator asks again. The next start does not read the first segment.
+		b.start().expectRefusal(promoteA, "t-0 has lost records before offset 2")
 	})
 }
 

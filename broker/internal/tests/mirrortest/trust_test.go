@@ -179,7 +179,7 @@ func TestDisasterSaysWhetherEarlierRecordsMustBeSaved(t *testing.T) {
 				a.kill()
 				b.stop()
 				reply := b.start().promoteAfterLoss("a")
-				if reply.Sources[0].Partitions[0].Proven != c.isComplete || strings.Contains(fmt.Sprint(reply.Notes), "save all their records") == c.isComplete {
+				if reply.Sources[0].Partitions[0].IsComplete != c.isComplete || strings.Contains(fmt.Sprint(reply.Notes), "save all their records") == c.isComplete {
 					t.Errorf("the reply is %+v", reply)
 				}
 			})

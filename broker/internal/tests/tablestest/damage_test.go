@@ -1,7 +1,9 @@
 package tablestest
 
 import (
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,10 +12,14 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"unicode"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // The CRC of a batch does not cover its offset and its epoch. The leader must notice the damage, so that another replica takes over.
@@ -84,6 +90,76 @@ func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
 			})
 		}
 	})
+}
+
+// A consumer meets the damage. Then the partition moves, so that the table reads a copy that has never been damaged.
+func TestLossIsAGapAfterAMove(t *testing.T) {
+	for name, tc := range map[string]struct {
+		settings, log string // Records, those of a transaction, and its commit marker. The capital is damaged.
+		rows          string
+		gapOffsets    int64
+	}{
+		"compacted":         {"cleanup.policy=compact min.compaction.lag.ms=3600000", "rRr", "0:0 0:2", 1},
+		"in a transaction":  {"", "tTtc", "0:0 0:2", 1},
+		"the last record":   {"", "rrR", "0:0 0:1", 1},
+		"the commit marker": {"", "ttCtc", "0:3", 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			runWith(t, testcluster.Config{Nodes: 3, Dir: dir, Settings: parse("default.replication.factor=1")}, func(c *cluster) {
+				c.createTopic("t", 1, "moldau.table=off", tc.settings)
+				cl := c.clientOf("", kgo.TransactionalID("x")).Raw
+				for _, kind := range strings.ToLower(tc.log) {
+					switch kind {
+					case 'r':
+						c.produce("t", 0, "value")
+					case 't':
+						_ = cl.BeginTransaction() // It fails within one.
+						c.must(cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: []byte("value")}).FirstErr())
+					default:
+						c.must(cl.EndTransaction(c.ctx(), kgo.TryCommit))
+						pass(time.Second)
+					}
+				}
+				old := c.leader("t", 0)
+				files, _ := filepath.Glob(filepath.Join(dir, fmt.Sprint("*", old), "t-0", "*.log"))
+				data, err := os.ReadFile(files[0])
+				c.must(err)
+				end := 0
+				for range strings.IndexFunc(tc.log, unicode.IsUpper) + 1 {
+					end += int(12 + binary.BigEndian.Uint32(data[end+8:]))
+				}
+				copy(data[end-4:], "ZZ")
+				c.must(os.WriteFile(files[0], data, 0o600))
+				if strings.Contains(tc.log, "C") { // Only a start after a crash has to guess.
+					c.must(errors.Join(c.Kill(old), c.Restart(old)))
+				}
+				var moves kadm.AlterPartitionAssignmentsReq
+				moves.Assign("t", 0, []int32{int32(old%3 + 1)})
+				c.await(func() error {
+					req := kmsg.NewPtrFetchRequest()
+					req.UnknownTags.Set(tagged.CheckedRead, nil)
+					wanted := kmsg.NewFetchRequestTopicPartition()
+					topics, _ := c.admin.ListTopics(c.ctx(), "t")
+					wanted.PartitionMaxBytes, req.MaxBytes = 1<<20, 1<<20
+					req.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: topics["t"].ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+					_, err := c.admin.Raw.Broker(old).Request(c.ctx(), req)
+					return cmp.Or(err, map[bool]error{false: errors.New("nothing is given up")}[strings.Contains(c.log.String(), "records lost")])
+				})
+				_, err = c.admin.AlterPartitionAssignments(c.ctx(), moves)
+				c.must(err)
+				c.await(func() error { return map[bool]error{true: errors.New("it has not moved")}[c.leader("t", 0) == old] })
+				c.set("t", "moldau.table=raw")
+				c.wantRows("t", tc.rows)
+				c.await(func() error {
+					if h := c.head("t"); h.Totals.GapOffsets != tc.gapOffsets {
+						return fmt.Errorf("the table has the gaps %v", h.Gaps)
+					}
+					return nil
+				})
+			})
+		})
+	}
 }
 
 // A leader sends the first batch of partition 0 with an epoch that it has never had, and does not notice it.

@@ -143,7 +143,7 @@ func tabulateCopyEnds(s mirrorstate.Source) *table {
 			open = p.Stable
 		}
 		var saveFrom int64
-		if p.Proven { // The coordinator knows that the copy lacks no earlier record.
+		if p.IsComplete {
 			saveFrom = p.Stable
 		}
 		t.addRow(p.Topic, p.Index, offsetOrNil(p.End), timeOrNil(last), timeOrNil(complete), offsetOrNil(p.Lag()), open, saveFrom)

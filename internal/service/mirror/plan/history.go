@@ -40,7 +40,7 @@ type Progress struct {
 	Retention time.Duration `json:"retention,omitempty"`
 	// GapsBelow is not 0 if leaders may have passed gaps or have gone on without an anchor below this offset, and no comparison has covered them.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
-	// LostEnd is the highest that a leader has reported. The log forgets it at a restart.
+	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
 	LostEnd int64 `json:"lost_end,omitempty"`
 }
 

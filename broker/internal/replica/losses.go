@@ -1,0 +1,103 @@
+package replica
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+)
+
+// A log remembers what it has given up only while it is open, and a replica that has copied it knows nothing of that. This
+// file lets the metadata remember it for all replicas, so that tables, exports and mirrors can name it.
+
+// lossBook is what a broker knows of given-up records, apart from its logs.
+type lossBook struct {
+	stored atomic.Pointer[map[logreport.PartitionID][]logreport.Loss] // As of the last image.
+	mu     struct {
+		sync.Mutex
+
+		unstored []logreport.PartitionLoss
+	}
+}
+
+func (b *lossBook) of(id logreport.PartitionID) []logreport.Loss {
+	if stored := b.stored.Load(); stored != nil {
+		return (*stored)[id]
+	}
+	return nil
+}
+
+// apply must come before the roles of an image, so that a new leader knows what the old one has lost. d is nil for a full image.
+func (b *lossBook) apply(im *controller.Image, d *controller.MetadataDelta) {
+	if d == nil || d.ChangesLosses() {
+		b.stored.Store(new(im.Losses()))
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.unstored = slices.DeleteFunc(b.mu.unstored, func(l logreport.PartitionLoss) bool {
+		_, exists := im.TopicByID(l.TopicID)
+		return !exists || l.IsCoveredBy(b.of(l.PartitionID))
+	})
+}
+
+// UnstoredLosses returns what this broker's replicas have given up, and the metadata does not show yet. The caller
+// repeats it to the controller until there is none.
+func (m *Manager) UnstoredLosses() []logreport.PartitionLoss {
+	b := m.opt.losses
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(b.mu.unstored)
+}
+
+func (p *Partition) partitionID() logreport.PartitionID {
+	return logreport.PartitionID{TopicID: p.id, Partition: p.number}
+}
+
+// reportLosses is for a log that has given up records.
+func (p *Partition) reportLosses() {
+	b, id, own := p.opt.losses, p.partitionID(), p.ownLosses()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, l := range own {
+		if loss := (logreport.PartitionLoss{PartitionID: id, Loss: l}); !l.IsCoveredBy(b.of(id)) && !slices.Contains(b.mu.unstored, loss) {
+			b.mu.unstored = append(b.mu.unstored, loss)
+		}
+	}
+	if len(b.mu.unstored) > 0 && p.opt.ReportLosses != nil {
+		p.opt.ReportLosses()
+	}
+}
+
+// ownLosses returns those that the log knows.
+func (p *Partition) ownLosses() (losses []logreport.Loss) {
+	for i, holes := range [...][]logstore.Hole{p.log.Lost(), p.log.GuessedAborts()} {
+		for _, h := range holes {
+			losses = append(losses, logreport.Loss{From: h.From, To: h.To, IsGuessedAbort: i == 1, MirrorSinceMs: p.config.Load().Mirror.SinceMs})
+		}
+	}
+	return losses
+}
+
+// knownLosses returns what any replica has given up, unless the log start offset has passed it.
+func (p *Partition) knownLosses() []logreport.Loss {
+	return slices.DeleteFunc(append(p.ownLosses(), p.opt.losses.of(p.partitionID())...), func(l logreport.Loss) bool { return l.To <= p.LogStartOffset() })
+}
+
+// Losses returns the ranges in which compaction does not explain an offset without a batch, and those in which aborted records
+// may have been committed. Without compaction the first is all, because the metadata may have missed a loss.
+func (p *Partition) Losses() (gaps, guessedAborts []logstore.Hole) {
+	for _, l := range p.knownLosses() {
+		h := logstore.Hole{From: l.From, To: l.To}
+		if gaps = append(gaps, h); l.IsGuessedAbort {
+			guessedAborts = append(guessedAborts, h)
+		}
+	}
+	if !p.log.MayBeCompacted() {
+		gaps = append(gaps, logstore.Hole{To: math.MaxInt64})
+	}
+	return gaps, guessedAborts
+}
