@@ -101,6 +101,17 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	return AppendResult{Base: b.BaseOffset(), Last: b.LastOffset(), TimestampMs: b.MaxTimestamp(), FlushDue: l.NeedsFlushByMessageCount()}, l.Err()
 }
 
+// FindDuplicate returns the result of Append if the log has a client's batch already. It never appends.
+func (l *Log) FindDuplicate(b batch.Batch) (_ AppendResult, found bool) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	v, err := l.checkBatchAgainstProducerState(b, nil, producer.Client, producer.Trusted, 0)
+	if err != nil && l.checkWritableLocked() == nil && l.recallEarlierBatches(b, recallBytes) == nil {
+		v, _ = l.checkBatchAgainstProducerState(b, nil, producer.Client, producer.Trusted, 0) // An error is no duplicate.
+	}
+	return AppendResult{Base: v.Base, Last: v.Last, TimestampMs: v.TimestampMs, Duplicate: true}, v.Duplicate
+}
+
 func (l *Log) checkBatchAgainstProducerState(b batch.Batch, m *producer.TxnMarker, o producer.AppendOrigin, g producer.VerificationGuard, txnVersion int16) (producer.BatchCheckResult, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

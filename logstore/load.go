@@ -506,10 +506,12 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 }
 
 // loadProducerStateAtStartup initializes the producer state. If crash recovery has already rebuilt
-// the state, the caller passes it as "scanned", and the function reuses it. If no producer snapshot
-// exists after a clean shutdown, the function writes empty snapshots, as Kafka does.
+// the state, the caller passes it as "scanned", and the function reuses it.
 func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool, scanned *producer.StateManager) error {
-	none := len(l.writer.snapshots) == 0
+	// Kafka then assumes that there are no producers. The records of an open transaction would pass for committed.
+	if clean && len(l.writer.snapshots) == 0 && st.end.Offset > st.start {
+		l.store.logger.Warn("a log has no producer snapshot, so all its batches are read", slog.String("dir", l.Dir()))
+	}
 	if err := l.removeProducerSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {
 		return err
 	}
@@ -520,13 +522,6 @@ func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool
 		scanned.AdvanceLogStartOffset(st.start)
 		scanned.SetAppliedEndOffset(st.end.Offset)
 		l.mu.producers = scanned
-	} else if clean && none {
-		l.mu.producers.Reset(st.start)
-		for _, s := range st.segments[max(len(st.segments)-2, 0):] {
-			if err := l.takeProducerSnapshot(s.BaseOffset()); err != nil {
-				return err
-			}
-		}
 	} else if err := l.loadProducerState(st, st.end.Offset, now); err != nil {
 		return err
 	}

@@ -239,6 +239,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 		if err := l.loadProducerState(st, r.end, now); err != nil {
 			return err
 		}
+		l.writer.touched = l.writer.touched || !slices.Contains(l.writer.snapshots, r.end) // It was damaged. The next stop writes it again.
 	} else {
 		l.mu.producers.Reset(r.end)
 	}

@@ -99,6 +99,7 @@ func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	p.RemoveTxnsBelowHighWatermark(st.hw.Offset) // The replay has ended them. They would hold the last stable offset back.
 	l.mu.Lock()
 	p.CopyVerificationGuardCounter(l.mu.producers)
 	l.mu.producers = p
@@ -167,9 +168,6 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 	if err := l.loadProducerState(st, end, now); err != nil {
 		return err
 	}
-	l.mu.Lock()
-	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
-	l.mu.Unlock()
 	l.publishLocked(func(*logState) {})
 	return l.takeProducerSnapshot(l.writer.tail.Load())
 }

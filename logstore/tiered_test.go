@@ -147,3 +147,18 @@ func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptiedTieredLogKeepsItsStartInACrash(t *testing.T) {
+	config := holesConfig
+	config.Tiered = true
+	s, l := openLog(t, vfs.NewMemFS(), config)
+	if _, err := l.Append(t0, producerBatch(1, 0, 0, 1, false, t0), 1, 0); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.TruncateFully(200); err != nil {
+		t.Fatal(err)
+	}
+	if _, l = openLog(t, s.fs.(*vfs.MemFS).SimulateCrash(nil, vfs.CrashKeepAll), config); l.StartOffset() != 200 {
+		t.Errorf("the log starts at %d", l.StartOffset())
+	}
+}

@@ -166,7 +166,11 @@ func (l *Log) TruncateFully(start int64) error {
 
 func (l *Log) truncateFullyLocked(start int64) error {
 	l.resetTiered(start)
-	if err := l.SaveTieredStart(); err != nil {
+	save := l.SaveTieredStart
+	if start > 0 && l.tiered.state.Load() != nil { // Without the file, a start would take the old records from the bucket.
+		save = l.saveBeforeRemoval
+	}
+	if err := save(); err != nil {
 		return l.markFailed(err)
 	}
 	return l.resetToEmptyAt(l.store.now(), start)

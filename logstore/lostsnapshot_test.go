@@ -1,0 +1,32 @@
+package logstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+func TestLastStableOffsetOutlivesTheSnapshotOfACleanStop(t *testing.T) {
+	for name, harm := range map[string]func([]byte) []byte{"deleted": nil, "damaged": func(b []byte) []byte { b[20] ^= 1; return b }} {
+		disk := fixedBootIDFS{vfs.NewMemFS()}
+		disk.SetClock(func() time.Time { return t0 })
+		s, l := openLog(t, disk, holesConfig)
+		for i := range int32(2) { // The second transaction stays open.
+			_, err := l.Append(t0, producerBatch(1, 0, i, 1, true, t0), 1, 0)
+			if i == 0 && err == nil {
+				_, err = l.AppendMarker(t0, markerBatch(1, 0, true, t0), 1, 0)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		l.SetHighWatermark(l.EndOffset())
+		closeStore(t, s)
+		damageFile(t, disk, l.Dir()+"/"+logfiles.FileName(3, logfiles.SnapshotSuffix), harm)
+		if _, l = openLog(t, disk, holesConfig); l.LastStableOffset() != 2 {
+			t.Errorf("%s: the last stable offset is %d", name, l.LastStableOffset())
+		}
+	}
+}
