@@ -90,7 +90,8 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 		return nil, err
 	}
 	target := r.codecForStorage(b.Codec())
-	if r.HeaderOnly && target == b.Codec() && !r.Compacted && r.SchemaIDs == nil && areHeaderTimestampsInRange(b, &r) {
+	// Some clients leave the newest timestamp out of the header. No search by time would find their records.
+	if r.HeaderOnly && b.MaxTimestamp() != NoTimestamp && target == b.Codec() && !r.Compacted && r.SchemaIDs == nil && areHeaderTimestampsInRange(b, &r) {
 		updateHeaderTimestamp(b, &r, b.MaxTimestamp())
 		return b, nil
 	}

@@ -348,6 +348,17 @@ func TestAdmitUndecodable(t *testing.T) {
 	}
 }
 
+func TestHeaderWithoutTheNewestTimestampIsFilledIn(t *testing.T) {
+	bl := NewBuilder(DefaultHeaderFields(0, NoLeaderEpoch))
+	bl.Append(nowMs, nil, nil)
+	in := bl.Build()
+	copy(in[atBaseTimestamp+8:], bytes.Repeat([]byte{0xff}, 8))
+	in.UpdateCRC()
+	if b, err := ValidateForAppend(in, rulesWith(func(r *ValidationRules) { r.HeaderOnly = true })); err != nil || b.MaxTimestamp() != nowMs {
+		t.Errorf("got %v, %v", b, err)
+	}
+}
+
 // TestAdmitManyFaults checks that the error lists at most MaxRecordErrors records, and that a bad
 // timestamp in a later record still decides the kind of the error.
 func TestAdmitManyFaults(t *testing.T) {
