@@ -118,7 +118,7 @@ type Node struct {
 		changed chan struct{} // Closed and renewed when status changes.
 		// fetchedAt is the time at which a leader last answered a fetch of this node without an error.
 		fetchedAt time.Time
-		// ledUntil is the time at which this node last stopped being the leader.
+		// ledUntil is the time of this node's last step as the leader.
 		ledUntil time.Time
 	}
 }
@@ -497,7 +497,7 @@ func (n *Node) publishStatus() {
 	n.mu.Lock()
 	last := n.mu.status
 	n.mu.status = next
-	if last.Role == kraft.Leader && next.Role != kraft.Leader {
+	if next.Role == kraft.Leader {
 		n.mu.ledUntil = time.Now()
 	}
 	if next.Leadership != nil { // Under the lock, so that the controller never sees a commit that Status lacks.
@@ -545,12 +545,14 @@ func (n *Node) HasLiveLeader() bool {
 }
 
 // IsCutOff is the opposite of HasLiveLeader, but it gives a leader that has resigned the time to find its successor.
-// A leader does not fetch, so its last fetch may be days old.
+// A leader does not fetch, so its last fetch may be days old. A leader whose disk hangs makes no steps, and does not learn that it was replaced.
 func (n *Node) IsCutOff() bool {
-	hasLeader := n.HasLiveLeader()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return !hasLeader && time.Since(n.mu.ledUntil) >= 2*n.opts.Quorum.FetchTimeout
+	if st := &n.mu.status; st.Role == kraft.Leader && len(st.Voters) == 1 {
+		return false
+	}
+	return min(time.Since(n.mu.fetchedAt), time.Since(n.mu.ledUntil)) >= 2*n.opts.Quorum.FetchTimeout
 }
 
 // DescribeQuorum returns the quorum status and the replication progress of voters and observers (see

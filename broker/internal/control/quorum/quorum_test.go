@@ -538,6 +538,25 @@ func TestStatusIsNotBehindTheController(t *testing.T) {
 	}
 }
 
+func TestLeaderThatMakesNoStepsIsCutOff(t *testing.T) {
+	n := startNode(t, newFormattedFS(t))
+	n.waitForLeader(t)
+	if err := n.runOnEventLoop(t.Context(), func() { // As if this step had hung for an hour.
+		for _, hasRivals := range []bool{false, true} {
+			n.mu.Lock()
+			if n.mu.ledUntil = time.Now().Add(-time.Hour); hasRivals {
+				n.mu.status.Voters = slices.Repeat(n.mu.status.Voters, 3)
+			}
+			n.mu.Unlock()
+			if n.IsCutOff() != hasRivals {
+				t.Errorf("with rivals %t, IsCutOff is %t", hasRivals, !hasRivals)
+			}
+		}
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // WaitForLeadership waits until this node is the leader and has committed a record in its epoch.
 func (n *Node) WaitForLeadership(ctx context.Context) (*LeaderHandle, error) {
 	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Leadership != nil })
