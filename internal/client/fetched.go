@@ -20,6 +20,18 @@ type FetchedBatch struct {
 	IsAborted bool
 }
 
+// NewOffsetCorrector returns a function for the offsets of the batch's records, which must get each once and in their order.
+// It makes them ascend within the batch. Apache Kafka stores an uncompressed batch whose records claim other offsets, also those
+// of later batches.
+func (b FetchedBatch) NewOffsetCorrector() func(claimed int64) int64 {
+	lowest, highest := b.BaseOffset(), b.NextOffset()-int64(b.RecordCount())
+	return func(claimed int64) int64 {
+		offset := max(lowest, min(claimed, highest))
+		lowest, highest = offset+1, highest+1
+		return offset
+	}
+}
+
 // SplitFetched returns the batches of a partition in a Fetch response, without those that end before the offset, and
 // without a last one that is cut off. It does not check their CRCs.
 func SplitFetched(got *kmsg.FetchResponseTopicPartition, offset int64) (batches []FetchedBatch, _ error) {

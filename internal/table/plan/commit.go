@@ -159,7 +159,10 @@ func (h *Head) addGap(g Gap) {
 			break
 		}
 	}
-	h.Gaps = append(h.Gaps[max(len(h.Gaps)+1-maxGaps, 0):], g)
+	if h.Gaps = append(h.Gaps, g); len(h.Gaps) > maxGaps { // No total counts the forks, so they go last.
+		i := max(slices.IndexFunc(h.Gaps, func(g Gap) bool { return !g.IsFork }), 0)
+		h.Gaps = slices.Delete(h.Gaps, i, i+1)
+	}
 }
 
 func (d *draft) newSnapshot() *iceberg.Snapshot {

@@ -39,7 +39,7 @@ type Head struct {
 	Ends     map[int32]End  `json:"ends"`
 	Modes    []columns.Mode `json:"modes,omitempty"` // With which rows were made.
 	Totals   Totals         `json:"totals"`
-	Gaps     []Gap          `json:"gaps,omitempty"` // The newest maxGaps.
+	Gaps     []Gap          `json:"gaps,omitempty"` // At most maxGaps: the forks, and the newest others.
 	Diverged *Divergence    `json:"diverged,omitempty"`
 	Dropped  *Drop          `json:"dropped,omitempty"`
 

@@ -153,6 +153,9 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 	if config.IsTiered(r.Settings) {
 		fmt.Fprintln(r.out, "WARNING: the topic was tiered, and its copy is not. The disks need room for all of it, unless you switch tiering on while it is filled.")
 	}
+	if config.AsksForTable(r.Settings[config.Table]) {
+		fmt.Fprintf(r.out, "The topic had a table, and its copy gets none. To make one, run afterwards: moldau topics alter %s --set %s=%s\n", r.name, config.Table, r.Settings[config.Table])
+	}
 	if r.resume && len(r.Losses) > 0 { // The first run may have begun at an earlier offset, so its count says nothing.
 		return fmt.Errorf("the store has lost records, so the copy cannot go on; delete the topic %s and begin again", r.name)
 	}
@@ -356,7 +359,7 @@ func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have 
 	return err
 }
 
-// restoreSettings gives the topic its old settings, without those about retention, tiering and moves.
+// restoreSettings gives the topic its old settings, without those about retention, tiering and moves, and without a table.
 func (r *topicRestore) restoreSettings(ctx context.Context, timeout time.Duration) error {
 	names := maps.Clone(copySettings)
 	maps.Copy(names, r.Settings)
@@ -364,7 +367,7 @@ func (r *topicRestore) restoreSettings(ctx context.Context, timeout time.Duratio
 	for name := range names {
 		switch value, ok := r.Settings[name]; {
 		case name == config.RetentionMs, name == config.RetentionBytes, strings.HasSuffix(name, ".throttled.replicas"):
-		case strings.HasPrefix(name, "remote."), strings.HasPrefix(name, "local."):
+		case strings.HasPrefix(name, "remote."), strings.HasPrefix(name, "local."), name == config.Table: // The cluster may refuse them.
 		case ok:
 			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &value})
 		default:

@@ -13,7 +13,6 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/outcome"
-	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // The export decodes batches as a table does. The decoder of franz-go ends a batch at a record that it cannot parse,
@@ -102,15 +101,15 @@ func (c *chunk) crcAt(offset int64) uint32 {
 func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 	return func(yield func(*columns.Record, error) bool) {
 		r := &columns.Record{Partition: c.partition}
-		each := func(b batch.Batch) bool {
+		each := func(b client.FetchedBatch) bool {
 			it := b.Records(0)
 			defer it.Close()
-			for it.Next() {
-				if it.Offset() < c.from || it.Offset() >= c.next {
+			for correct := b.NewOffsetCorrector(); it.Next(); {
+				if r.Offset = correct(it.Offset()); r.Offset < c.from || r.Offset >= c.next {
 					continue
 				}
 				in := it.Record()
-				r.Offset, r.Timestamp, r.Key, r.Value, r.Headers = it.Offset(), it.Timestamp(), in.Key, in.Value, r.Headers[:0]
+				r.Timestamp, r.Key, r.Value, r.Headers = it.Timestamp(), in.Key, in.Value, r.Headers[:0]
 				for _, h := range in.Headers {
 					r.Headers = append(r.Headers, columns.Header{Key: string(h.Key), Value: h.Value})
 				}
@@ -124,7 +123,7 @@ func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 			return it.Err() == nil
 		}
 		for _, b := range c.batches {
-			if !b.IsControl() && !b.IsAborted && !each(b.Batch) {
+			if !b.IsControl() && !b.IsAborted && !each(b) {
 				return
 			}
 		}

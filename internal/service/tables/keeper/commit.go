@@ -5,11 +5,13 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
@@ -267,16 +269,29 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 // FindStarts returns the ends for a table that is turned on now. What a partition deletes from now on is a gap, however
 // late the table is made or reads it. If a leader does not answer, all that it has ever deleted counts as one.
 func (k *Keeper) FindStarts(ctx context.Context, s *Source) map[int32]plan.End {
-	ends, isSilent := map[int32]plan.End{}, map[int32]bool{}
+	byBroker, ends := map[int32][]Leader{}, map[int32]plan.End{}
 	for _, l := range slices.Concat(s.Leaders, s.Others) {
-		if isSilent[l.Broker] {
-			continue
-		}
+		byBroker[l.Broker] = append(byBroker[l.Broker], l)
+	}
+	// All at once, because the others would go on deleting while one hangs.
+	found, _ := client.AskBrokers(slices.Collect(maps.Keys(byBroker)), func(id int32) (map[int32]plan.End, error) {
+		return k.findStartsAt(ctx, s, byBroker[id]), nil
+	})
+	for _, some := range found {
+		maps.Copy(ends, some)
+	}
+	return ends
+}
+
+// findStartsAt is FindStarts for the partitions of one broker.
+func (k *Keeper) findStartsAt(ctx context.Context, s *Source, leaders []Leader) map[int32]plan.End {
+	ends := map[int32]plan.End{}
+	for _, l := range leaders {
 		first := plan.End{Epoch: -1, ReadEpoch: l.Epoch}
 		f, err := k.Log.Fetch(ctx, s, l, first, 1)
-		if _, isAnswer := errors.AsType[*kerr.Error](err); err != nil {
-			isSilent[l.Broker] = !isAnswer
-		} else if f.Start > 0 {
+		if _, isAnswer := errors.AsType[*kerr.Error](err); err != nil && !isAnswer {
+			break
+		} else if err == nil && f.Start > 0 {
 			ends[l.Partition] = first.Skip(f.Start)
 		}
 	}

@@ -40,14 +40,14 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 	it := b.Records(maxRecordBytes)
 	defer it.Close()
 	it.LimitHeaders(maxHeaders + 1)
-	for it.Next() {
-		if it.Offset() < from {
+	for correct := b.NewOffsetCorrector(); it.Next(); {
+		if r.Offset = correct(it.Offset()); r.Offset < from {
 			continue
 		}
+		from = r.Offset + 1
 		if err := use(r.set(it)); err != nil {
 			return err
 		}
-		from = it.Offset() + 1
 	}
 	if it.Err() == nil {
 		return nil
@@ -58,9 +58,10 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 	defer small.Close()
 	small.SkipOversizedRecords()
 	small.LimitHeaders(maxHeaders + 1)
+	correct := b.NewOffsetCorrector()
 	for hasSmall := small.Next(); all.Next(io.Discard) && small.Err() == nil; {
 		isSmall := hasSmall && small.Offset() == all.Offset()
-		if *r = (record{columns.Record{Partition: partition, Offset: all.Offset(), Timestamp: all.Timestamp()}, true}); isSmall {
+		if *r = (record{columns.Record{Partition: partition, Offset: correct(all.Offset()), Timestamp: all.Timestamp()}, true}); isSmall {
 			r.set(small)
 		}
 		if r.Offset >= from {
@@ -76,9 +77,10 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 	return nil
 }
 
+// set takes all but the offset.
 func (r *record) set(it *batch.RecordIterator) *record {
 	in := it.Record()
-	r.Offset, r.Timestamp, r.Key, r.Value, r.Headers, r.isTooLarge = it.Offset(), it.Timestamp(), in.Key, in.Value, r.Headers[:0], false
+	r.Timestamp, r.Key, r.Value, r.Headers, r.isTooLarge = it.Timestamp(), in.Key, in.Value, r.Headers[:0], false
 	for _, h := range in.Headers {
 		r.Headers = append(r.Headers, columns.Header{Key: string(h.Key), Value: h.Value})
 	}
