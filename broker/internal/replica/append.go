@@ -97,7 +97,7 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	// Like Kafka, check leadership and in-sync replicas before validating the batch. Append
 	// repeats both checks.
 	if err := p.checkAppendAllowed(o.Acks); err != nil {
-		return AppendResult{}, err
+		return p.answerRetry(in, err)
 	}
 	cfg := p.config.Load()
 	rules := cfg.Rules
@@ -111,7 +111,11 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	}
 	a := AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard}
 	a.onlyAt, a.conditional = batch.Batch(in).AppendCondition() // From the input, because b may be a rewritten batch.
-	return p.Append(now, b, a)
+	result, err := p.Append(now, b, a)
+	if err != nil {
+		return p.answerRetry(b, err)
+	}
+	return result, nil
 }
 
 // StartTxnVerification starts the verification of a transaction (KIP-890) and returns a token. The

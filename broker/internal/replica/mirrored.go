@@ -320,6 +320,27 @@ func (p *Partition) checkNotMirror() error {
 	return nil
 }
 
+// answerRetry returns the error of a produce, unless a mirror has refused a batch that it has from its time as an ordinary topic.
+// Its producer has missed the answer. After a refusal, the application would write the records again at the other side.
+func (p *Partition) answerRetry(in []byte, refusal error) (AppendResult, error) {
+	if !isErrorOfType[*MirrorError](refusal) {
+		return AppendResult{}, refusal
+	}
+	b, err := batch.ParseSingleBatch(in, true)
+	if err != nil || batch.IsMirroredProducer(b.ProducerID()) || !p.lockOwnerOrGiveUp() {
+		return AppendResult{}, refusal
+	}
+	defer p.owner.Unlock()
+	if err := p.checkAppendAllowedLocked(AcksLeader); err != nil {
+		return AppendResult{}, err
+	}
+	a, found := p.log.FindDuplicate(b)
+	if !found {
+		return AppendResult{}, refusal
+	}
+	return AppendResult{Base: a.Base, Last: a.Last, AppendTimeMs: a.TimestampMs, LogStart: p.LogStartOffset(), Duplicate: true, Resignations: p.resignations.Load()}, nil
+}
+
 // updateMirrorLink applies one setting ahead of the others and of the replica's role. One image may have both a new
 // leader and a new kind of writer, and the old kind must not write in between.
 func (a *metadataImageApplier) updateMirrorLink(p *Partition) {

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -79,13 +80,44 @@ func (c *command) findOlderRecords(ctx context.Context, name string, starts []in
 	partitions := slices.SortedFunc(maps.Keys(below), client.TopicPartition.Compare)
 	firsts, err := c.local.OffsetsForTimestamp(ctx, partitions, since)
 	ends, endsErr := c.local.OffsetsForTimestamp(ctx, partitions, latest)
+	begins, beginsErr := c.local.OffsetsForTimestamp(ctx, partitions, earliest)
+	dated, datedErr := c.local.OffsetsForTimestamp(ctx, partitions, 0)
 	for _, p := range partitions {
-		if err := cmp.Or(err, endsErr, firsts[p].Err, ends[p].Err); err != nil {
+		if err := cmp.Or(err, endsErr, beginsErr, datedErr, firsts[p].Err, ends[p].Err, begins[p].Err, dated[p].Err); err != nil {
 			return nil, err
 		}
-		if r := (offsetRange{p, firsts[p].At, min(below[p], ends[p].At)}); r.from >= 0 && r.from < r.end {
+		from := firsts[p].At
+		if dated[p].At != begins[p].At { // No search by time finds a record without a timestamp, so its age is unknown.
+			from = begins[p].At
+		}
+		if r := (offsetRange{p, from, min(below[p], ends[p].At)}); r.from >= 0 && r.from < r.end {
 			older = append(older, r)
 		}
 	}
 	return older, nil
+}
+
+// findRetained returns the first record that retention.ms keeps after a promotion, for the partitions that have records and that
+// setting. Its offset is negative if there is none. The logs tell that, because a new coordinator has never seen the source.
+func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirrorstate.Partition) map[client.TopicPartition]client.OffsetLookupResult {
+	now, bySince := time.Now(), map[int64][]client.TopicPartition{}
+	for _, p := range reports {
+		if since := w.Local[p.Topic].RetainedSinceMs(now); since > 0 && p.Start < p.End && p.Reason != mirrorstate.NoLeader {
+			bySince[since] = append(bySince[since], client.TopicPartition{Topic: p.Topic, Partition: p.Index})
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime) // The bucket may be down.
+	defer cancel()
+	retained := map[client.TopicPartition]client.OffsetLookupResult{}
+	for since, partitions := range bySince {
+		firsts, err := c.local.OffsetsForTimestamp(ctx, partitions, since)
+		for _, p := range partitions {
+			first, has := firsts[p]
+			if !has {
+				first.Err = cmp.Or(err, errors.New("no answer"))
+			}
+			retained[p] = first
+		}
+	}
+	return retained
 }

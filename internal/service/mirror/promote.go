@@ -317,7 +317,8 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, damaged, skipping, kept, expired []string
+	var alive, unproven, leaderless, stale, damaged, skipping, kept, expired, undated []string
+	retained := c.findRetained(ctx, w, s.Partitions)
 	for i, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
 		// Only then is it enough to save the source's records after the end of the copy.
@@ -333,15 +334,18 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		if p.Reason == mirrorstate.NoLeader {
 			leaderless = append(leaderless, at.String())
 		}
-		if w.Local[p.Topic].HasExpired(time.Now(), p.LastTimestampMs) {
-			expired = append(expired, at.String())
+		first, expires := retained[at]
+		if first.Err != nil {
+			undated = append(undated, at.String())
+		} else if expires && first.At < 0 {
+			expired, first.At = append(expired, at.String()), p.End
 		}
 		if w.IsDamaged(p) {
 			damaged = append(damaged, at.String())
 		}
 		if offset, has := lowest[at]; has && (offset < p.MissedTo || offset > 0 && offset < p.Start) {
 			skipping = append(skipping, at.String())
-		} else if has && max(offset, p.Start) < c.rounds.Newest.Start(p.Topic, p.Index) {
+		} else if has && max(offset, p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)) {
 			kept = append(kept, at.String())
 		}
 	}
@@ -357,6 +361,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		"WARNING: groups skip records of %s, which were deleted before they have read them here":                                         skipping,
 		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":                        kept,
 		"WARNING: retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms": expired,
+		"WARNING: the age of the records of %s is unknown, so retention may delete them after the promotion":                             undated,
 		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets":                                      ahead,
 	} {
 		if len(partitions) > 0 {

@@ -154,8 +154,11 @@ func (c *command) follow(ctx context.Context) error {
 	w, links := c.world(), map[string]config.MirrorLink{}
 	var quoted []string
 	for _, name := range c.Topics {
+		if here, exists := w.Local[name]; exists && !here.Link.IsSet() && !c.topics[name].IsPromoted() { // A restore has undone the handover.
+			return fmt.Errorf("its topic %s is no mirror, so both sides take producers; stop them there, and run there: moldau mirror start %s --existing", name, c.name)
+		}
 		if link := w.Local[name].Link; w.IsMirror(name) && link.Cluster == c.Cluster {
-			link.Paused, link.Adopted = false, false
+			link.Paused, link.Adopted = false, link.Adopted && !link.Paused // One that runs was converted since the handover.
 			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
 			c.change("resume", "topic", name, "")
 		}

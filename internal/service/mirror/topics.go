@@ -129,7 +129,10 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source then has the original.
 		delete(r.echoes, name)
 		delete(r.unclearEchoes, name)
+		delete(r.chained, name)
 		switch _, isHere := local[name]; {
+		case !isOurs && link.IsSet():
+			r.chained[name] = true
 		case !isOurs:
 		case !isHere && (mayBeHandedOver || link.Cluster != r.node.ClusterID()):
 			r.unclearEchoes[name] = true

@@ -181,12 +181,13 @@ func (t LocalTopic) CompactedSizeLimit() int64 {
 	return -1
 }
 
-// HasExpired reports whether the topic's retention.ms, which a mirror does not apply, is over for a record. It is false for
-// a timestamp that is not positive.
-func (t LocalTopic) HasExpired(now time.Time, timestampMs int64) bool {
+// RetainedSinceMs returns the oldest timestamp that the topic's retention.ms keeps, which a mirror does not apply. It is 0 if that keeps all.
+func (t LocalTopic) RetainedSinceMs(now time.Time) int64 {
 	get := settingsGetter(t.Settings)
-	retentionMs := get.Int(config.RetentionMs)
-	return timestampMs > 0 && retentionMs >= 0 && now.UnixMilli()-timestampMs > retentionMs && commonPolicy("delete", get(config.CleanupPolicy)) != ""
+	if ms := get.Int(config.RetentionMs); ms >= 0 && commonPolicy("delete", get(config.CleanupPolicy)) != "" {
+		return max(now.UnixMilli()-ms, 0)
+	}
+	return 0
 }
 
 // ChangedSettings returns those of the copied settings that a topic does not have yet.

@@ -1,0 +1,112 @@
+package mirrortest
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the cases in which a command or a producer must be told the truth, so that nobody loses or doubles records afterwards.
+
+func TestPausedMirrorIsNotCopiedAgain(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		b.do(mirrorstate.Pause, "a", "t")
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "a", Topics: []string{"t"}}, "t is paused")
+	})
+}
+
+func TestEndOfAChainIsPromotedLast(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		c := a.world.start("c", 1).mirror("b")
+		c.awaitSame(a, "t")
+		c.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b"}, "are themselves mirrors")
+		b.do(mirrorstate.Promote, "a")
+		c.do(mirrorstate.Promote, "b")
+	})
+}
+
+func TestNewCoordinatorWarnsOfRetention(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "retention.ms=60000 segment.bytes=200")
+		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+		a.commit("g", "t", 1)
+		b := w.start("b", 1, "moldau.remote.url=s3://test").mirror("a")
+		b.awaitOffset("g", "t", 1)
+		w.must(b.alter("t", "remote.storage.enable=true local.retention.bytes=0 file.delete.delay.ms=0"))
+		b.awaitTiered("t", 6)
+		a.kill()
+		b.stop()
+		sleep(2 * time.Minute)
+		notes := fmt.Sprint(b.start().promoteAfterLoss("a").Notes)
+		if !strings.Contains(notes, "retention deletes all records of t-0") || !strings.Contains(notes, "groups need old records of t-0") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
+
+// produceBatch sends one record of the producer 7.
+func (c *cluster) produceBatch(sequence int32, timestampMs int64) (offset int64, _ error) {
+	builder := batch.NewBuilder(batch.HeaderFields{ProducerID: 7, BaseSequence: sequence})
+	builder.Append(timestampMs, []byte("k"), []byte("v"))
+	_, id, err := c.leaderOf("t", 0)
+	c.must(err)
+	req := kmsg.NewPtrProduceRequest()
+	req.Acks, req.TimeoutMillis = -1, 5000
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: builder.Build()}}}}
+	resp, err := req.RequestWith(c.ctx(), c.cl.Raw.Broker(c.leader("t")))
+	c.must(err)
+	return resp.Topics[0].Partitions[0].BaseOffset, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+}
+
+var changeSides = mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"}
+
+func TestOldSideAnswersTheRetryOfAStoredBatch(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		now := time.Now().UnixMilli()
+		_, err := a.produceBatch(0, now)
+		a.must(err)
+		_, err = b.try(changeSides)
+		b.must(err)
+		if offset, err := a.produceBatch(0, now); offset != 1 || err != nil {
+			t.Errorf("the retry gets the offset %d, %v", offset, err)
+		}
+		if _, err := a.produceBatch(1, now); !errors.Is(err, kerr.PolicyViolation) {
+			t.Errorf("a new batch gets %v", err)
+		}
+	})
+}
+
+func TestOlderRecordsWithoutATimestampAreNotTakenForExpired(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		_, err := a.produceBatch(0, batch.NoTimestamp)
+		a.must(err)
+		a.produce("t", "k=1")
+		b.awaitSame(a, "t")
+		b.promoteAfterLoss("a")
+		b.must(b.tryDeleteRecords("t", 0, 1))
+		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true}, "offsets 0 to 0")
+	})
+}
+
+func TestOldSideThatHasForgottenItsHandoverDoesNotFollow(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.awaitSame(a, "t")
+		id, err := b.cl.BrokerMetadata(b.ctx())
+		b.must(err)
+		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Follow, Source: "b", Cluster: id.Cluster, Topics: []string{"t"}}, "both sides take producers")
+	})
+}
