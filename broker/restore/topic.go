@@ -25,6 +25,7 @@ type Topic struct {
 	Partitions int32
 	Replicas   int16
 	Settings   map[string]string // Those that the topic sets itself.
+	WasMirror  bool
 	// Offsets is the number of offsets in all partitions. Compaction, markers and aborts leave fewer records.
 	Offsets int64
 	// Losses has a sentence for each partition whose oldest records were tiered, and are no longer in the store.
@@ -76,6 +77,7 @@ func (s *source) newTopic(cut *catalog.Cut, im *controller.Image, t *controller.
 		Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: maps.Clone(im.ResourceConfig(controller.KindTopic, t.Name)),
 		ID: t.ID, name: t.Name, source: s, cut: cut.Name,
 	}
+	found.WasMirror = found.Settings[config.Mirror] != ""
 	delete(found.Settings, config.Mirror) // Producers fill the restored topic.
 	for _, p := range t.Partitions {
 		log := cut.Partitions[idOf(t, p)]

@@ -158,7 +158,7 @@ func TestRestoredTopicIsNoMirror(t *testing.T) {
 		b := w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000").mirror("a")
 		w.await(func() error {
 			topic, err := restore.OpenTopic(w.ctx(), b.store, restore.Choice{}, "t", new(strings.Builder))
-			if err == nil && (topic.Settings[config.Mirror] != "" || topic.Settings[config.RetentionMs] != "123456789") {
+			if err == nil && (!topic.WasMirror || topic.Settings[config.Mirror] != "" || topic.Settings[config.RetentionMs] != "123456789") {
 				t.Fatalf("the topic has the settings %v", topic.Settings)
 			}
 			return err

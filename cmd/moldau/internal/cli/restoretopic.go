@@ -147,6 +147,9 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 	if !r.Whole {
 		fmt.Fprintln(r.out, "WARNING: the cut is loose, so transactions may be torn.")
 	}
+	if r.WasMirror {
+		fmt.Fprintln(r.out, "WARNING: the topic was a mirror. If that lagged, transactions may be torn, and a compacted topic may lack tombstones.")
+	}
 	for _, loss := range r.Losses {
 		fmt.Fprintln(r.out, loss)
 	}
