@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -37,10 +38,17 @@ func TestFlippedBitInAnIndexChangesNoAnswer(t *testing.T) {
 		if err != nil || len(index) < 32 {
 			t.Fatalf("%s has %d bytes: %v", path, len(index), err)
 		}
-		for bit := range 8 * len(index) {
+		for bit := range 8*len(index) + 1 {
 			disk := fixedBootIDFS{stopped.SimulateCrash(nil, vfs.CrashKeepAll)}
 			disk.SetClock(func() time.Time { return t0 })
-			damageFile(t, disk, path, func(b []byte) []byte { b[bit/8] ^= 1 << (bit % 8); return b })
+			damageFile(t, disk, path, func(b []byte) []byte {
+				if bit == 8*len(b) { // The last harm takes entries away, and the manifest that would tell.
+					_ = disk.Remove(filepath.Join(dir, "..", manifestName))
+					return b[:24]
+				}
+				b[bit/8] ^= 1 << (bit % 8)
+				return b
+			})
 			_, l := openLog(t, disk, config)
 			for i := range transactions {
 				if found, _, err := l.OffsetByTime(at(i).UnixMilli()); err != nil || found.Offset != int64(2*i) {

@@ -257,8 +257,7 @@ func (s *Segment) CorrectMaxTimestamp() (wasTooLow bool, err error) {
 	if err != nil || s.Size() == 0 {
 		return false, err
 	}
-	end, err := s.ScanForEndOffset()
-	if err == nil && (ts < 0 || s.hasTimestampAt(offset, ts, ts)) && s.hasTimestampAt(end-1, NoTimestamp, ts) {
+	if s.isNewest(ts, offset) {
 		return false, nil
 	}
 	err = s.ForEachValidBatch(0, s.Size(), true, func(b batch.Batch, _ int64) (bool, error) {
@@ -271,6 +270,12 @@ func (s *Segment) CorrectMaxTimestamp() (wasTooLow bool, err error) {
 		s.setMaxTimestamp(ts, offset)
 	}
 	return wasTooLow, err
+}
+
+// isNewest reports whether the batch with an offset has the timestamp ts, and the last batch has no newer one.
+func (s *Segment) isNewest(ts, offset int64) bool {
+	end, err := s.ScanForEndOffset()
+	return err == nil && (ts < 0 || s.hasTimestampAt(offset, ts, ts)) && s.hasTimestampAt(end-1, NoTimestamp, ts)
 }
 
 // hasTimestampAt reports whether the batch with an offset can be read, and has its largest timestamp in [least, most].

@@ -30,14 +30,14 @@ func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampAndOffs
 }
 
 // IsOlderThan reports whether all records of the segment are before ts. It compares the time index of an earlier process with
-// the batch that it names, once.
+// the batches, once.
 func (s *Segment) IsOlderThan(ts int64) (bool, error) {
 	newest, offset, err := s.MaxTimestampAndOffset()
 	if err != nil || newest >= ts {
 		return false, err
 	}
 	if c := &s.checks; c.trustedFrom.Load() > 0 && !c.newestFits.Load() {
-		c.newestFits.Store(s.hasTimestampAt(offset, newest, newest))
+		c.newestFits.Store(s.isNewest(newest, offset))
 		return c.newestFits.Load(), nil
 	}
 	return true, nil
