@@ -53,7 +53,7 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		p := c.topics[name].Promotion
 		return p == nil || p.Reverse != c.Reverse || p.IsFollowed || w.IsMirror(name)
 	})
-	if len(topics) == 0 {
+	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // Otherwise the old side must still learn to copy new topics.
 		return nil
 	}
 	choice := c.spec.Choice
@@ -63,7 +63,10 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	if _, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice}); err != nil {
 		return fmt.Errorf("the topics are promoted, but the old side does not follow them yet; run the command again: %w", err)
 	}
-	if c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics)); !c.Apply {
+	if len(topics) > 0 {
+		c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics))
+	}
+	if !c.Apply {
 		return nil
 	}
 	for _, name := range topics {
@@ -167,14 +170,15 @@ func (c *command) follow(ctx context.Context) error {
 	if spec.Choice.Topics == "" { // Only some topics change sides.
 		spec.Choice.Topics = strings.Join(quoted, "|")
 	}
-	if !c.spec.Ended && c.spec.Cluster == c.Cluster { // This side mirrors other topics of that one already.
+	mirrorsOthers := !c.spec.Ended && c.spec.Cluster == c.Cluster
+	if mirrorsOthers {
 		was, more := c.spec.Choice, spec.Choice
 		spec = c.spec
 		spec.Choice = mirrorstate.Choice{Topics: either(was.Topics, more.Topics), Groups: either(was.Groups, more.Groups), ACLs: was.ACLs || more.ACLs}
 	}
 	_, err := plan.NewPattern(spec.Choice.Topics)
 	_, groupsErr := plan.NewPattern(spec.Choice.Groups)
-	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 || !c.Apply {
+	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 && (len(c.Topics) > 0 || !mirrorsOthers) || !c.Apply {
 		return err
 	}
 	// Groups may have committed here since the handover. The promotion has taken those offsets along.

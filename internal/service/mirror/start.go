@@ -46,11 +46,12 @@ func (c *command) start(ctx context.Context) error {
 	isOwn := func(name string) bool {
 		return c.echoes[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == ""
 	}
-	if c.Existing { // A restored source has another id.
+	if c.Existing { // A restored source has another id. Without mirrors to go on with, the command can only mean the way back.
 		existing = slices.DeleteFunc(existing, func(name string) bool {
-			stays := isOwn(name) && c.topics[name].IsPromoted() && c.topics[name].Promotion.Cluster != m.cluster
+			stays := len(w.Mirrors()) > 0 && isOwn(name) && c.topics[name].IsPromoted() && c.topics[name].Promotion.Cluster != m.cluster
 			if stays {
-				c.note("%s stays as it is, because it was promoted before the source got another id; to copy it again, delete it here, and repeat this command", name)
+				c.note("WARNING: %s still takes producers, because it was promoted before the source got another id; to copy it again, save its records, "+
+					"delete it here, and repeat this command", name)
 			}
 			return stays
 		})
@@ -148,7 +149,8 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		case config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster == c.node.ClusterID():
 			return nil, fmt.Errorf("the source's topic %s is a mirror of this cluster, so nobody could write to either; promote it there first", name)
 		case here.Partitions > w.Source[name].Partitions:
-			return nil, fmt.Errorf("the topic %s has %d partitions here, and only %d at the source; delete it here", name, here.Partitions, w.Source[name].Partitions)
+			return nil, fmt.Errorf("the topic %s has %d partitions here, and only %d at the source; add the others there with moldau topics alter, "+
+				"and run this command again", name, here.Partitions, w.Source[name].Partitions)
 		}
 		link := w.NewLink(name, time.Now())
 		link.Adopted, link.Paused = true, w.Spec.Paused

@@ -3,6 +3,8 @@ package mirrortest
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -108,5 +110,58 @@ func TestOldSideThatHasForgottenItsHandoverDoesNotFollow(t *testing.T) {
 		id, err := b.cl.BrokerMetadata(b.ctx())
 		b.must(err)
 		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Follow, Source: "b", Cluster: id.Cluster, Topics: []string{"t"}}, "both sides take producers")
+	})
+}
+
+func TestWayBackAfterASecondDisaster(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		a.kill()
+		b.promoteAfterLoss("a")
+		c := a.world.start("c", 1).mirror("b") // The first site is built again.
+		c.awaitSame(b, "t")
+		c.promoteAfterLoss("b")
+		b.produce("t", "k=stranded")
+		c.produce("t", "k=new")
+		b.must(os.WriteFile(filepath.Join(b.dir, "a"), []byte("bootstrap.servers=c1:9092"), 0o600))
+		b.convert("a")
+		b.awaitReason("a", "t", mirrorstate.Diverged, "")
+	})
+}
+
+func TestNewTopicsFollowAfterAChangeOfSidesTopicByTopic(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.awaitSame(a, "t")
+		one := changeSides
+		one.Topics = []string{"t"}
+		for _, command := range []mirrorstate.Command{one, changeSides} {
+			_, err := b.try(command)
+			b.must(err)
+		}
+		b.createTopic("new", 1)
+		b.produce("new", "k=0")
+		a.awaitSame(b, "new")
+	})
+}
+
+func TestNewTopicWithAPromotedNameIsCopiedFromARestoredSource(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000")
+		a.createTopic("t", 1)
+		a.createTopic("again", 1)
+		b := w.start("b", 1).mirror("a")
+		b.awaitSame(a, "t", "again")
+		b.do(mirrorstate.Promote, "a", "again")
+		sleep(5 * time.Second)
+		a.kill()
+		a.restore()
+		a.start()
+		b.convert("a")
+		b.deleteTopic("again")
+		a.deleteTopic("again")
+		a.createTopic("again", 1)
+		a.produce("again", "k=0")
+		b.awaitSame(a, "again")
 	})
 }

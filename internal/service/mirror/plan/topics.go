@@ -108,7 +108,7 @@ func (w World) Unmirrored() (missing, taken []string) {
 // A change of sides does not count: the source's topic is then an echo, or has been promoted there since.
 func (w World) wasPromoted(name string) bool {
 	t, id := w.Topics[name], w.Source[name].ID
-	return t.IsPromoted() && t.Promotion.Reverse == "" && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id || t.Promotion.Cluster != w.Spec.Cluster)
+	return t.IsPromoted() && t.Promotion.Reverse == "" && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id)
 }
 
 // Grown returns the mirrors whose source has more partitions.
