@@ -16,7 +16,7 @@ import (
 // Losses are stored as settings of a broker id that no node can have, one for each partition.
 const lossesResource = "-3"
 
-// maxLosses bounds the losses of one partition. Beyond it, the two oldest become one.
+// maxLosses bounds the losses of one partition. Beyond it, two of the oldest become one.
 const maxLosses = 32
 
 type storedLosses struct {
@@ -70,11 +70,7 @@ func (s *Shard) storeLosses(reported []logreport.PartitionLoss) (recs []metadata
 		}
 		list := slices.Concat(all[r.PartitionID], []logreport.Loss{r.Loss})
 		if len(list) > maxLosses {
-			a, b := list[0], list[1]
-			list = list[1:]
-			list[0] = logreport.Loss{
-				From: min(a.From, b.From), To: max(a.To, b.To), IsGuessedAbort: a.IsGuessedAbort || b.IsGuessedAbort, MirrorSinceMs: max(a.MirrorSinceMs, b.MirrorSinceMs),
-			}
+			list = joinOldest(list)
 		}
 		text, _ := json.Marshal(storedLosses{r.PartitionID, list}) // It has only numbers.
 		all[r.PartitionID], changed[lossesKey(r.PartitionID)] = list, new(string(text))
@@ -83,6 +79,19 @@ func (s *Shard) storeLosses(reported []logreport.PartitionLoss) (recs []metadata
 		recs = append(recs, &metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: lossesResource, Name: key, Value: changed[key]})
 	}
 	return recs[:min(len(recs), maxRecords)]
+}
+
+// joinOldest joins the first two losses of one kind. There are only two kinds, so these are among the first three.
+func joinOldest(list []logreport.Loss) []logreport.Loss {
+	i := 0
+	if list[0].IsGuessedAbort != list[1].IsGuessedAbort && list[0].IsGuessedAbort != list[2].IsGuessedAbort {
+		i = 1
+	}
+	a := list[i]
+	list = slices.Delete(list, i, i+1)
+	b := &list[slices.IndexFunc(list, func(l logreport.Loss) bool { return l.IsGuessedAbort == a.IsGuessedAbort })]
+	b.From, b.To, b.MirrorSinceMs = min(a.From, b.From), max(a.To, b.To), max(a.MirrorSinceMs, b.MirrorSinceMs)
+	return list
 }
 
 func (s *Shard) hasPartitionWithID(id logreport.PartitionID) bool {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -75,6 +76,10 @@ func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBa
 		upTo := b.BaseOffset()
 		// An empty batch stands in for the last record of a log. If the metadata has missed that, only the hole before it shows it.
 		if b.RecordCount() == 0 && (to == b.NextOffset() || to > b.NextOffset() && offset < upTo && from < upTo && b.LastOffset() == upTo) {
+			upTo = b.NextOffset()
+		}
+		// A marker that was written again may have the offset of a lost record.
+		if b.IsControl() && from <= upTo && upTo < to && to-from > 1 && to < math.MaxInt64 {
 			upTo = b.NextOffset()
 		}
 		if from < upTo && offset < to {

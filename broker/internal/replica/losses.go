@@ -91,9 +91,10 @@ func (p *Partition) knownLosses() []logreport.Loss {
 // may have been committed. Without compaction the first is all, because the metadata may have missed a loss.
 func (p *Partition) Losses() (gaps, guessedAborts []logstore.Hole) {
 	for _, l := range p.knownLosses() {
-		h := logstore.Hole{From: l.From, To: l.To}
-		if gaps = append(gaps, h); l.IsGuessedAbort {
+		if h := (logstore.Hole{From: l.From, To: l.To}); l.IsGuessedAbort {
 			guessedAborts = append(guessedAborts, h)
+		} else {
+			gaps = append(gaps, h)
 		}
 	}
 	if !p.log.MayBeCompacted() {

@@ -94,8 +94,14 @@ func (m *Metadata) Encode() []byte {
 	} else {
 		whole.Snapshots = []Snapshot{} // Readers refuse null.
 	}
-	for _, s := range m.Snapshots {
-		whole.SnapshotLog = append(whole.SnapshotLog, logEntry{s.ID, s.TimestampMillis})
+	for i, s := range m.Snapshots {
+		// Readers look a time up in this log, DuckDB also the start of a transaction. For the time of an expired snapshot they
+		// must get the next one, because the one before it lacks rows.
+		since := s.TimestampMillis
+		if i > 0 && s.ParentID != m.Snapshots[i-1].ID {
+			since = min(since, m.Snapshots[i-1].TimestampMillis+1)
+		}
+		whole.SnapshotLog = append(whole.SnapshotLog, logEntry{s.ID, since})
 	}
 	text, err := json.Marshal(whole)
 	if err != nil {

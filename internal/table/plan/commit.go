@@ -61,6 +61,9 @@ type draft struct {
 func (t *Table) begin(m Moment) *draft {
 	content := *t.Content
 	content.Schemas, content.Snapshots = slices.Clone(content.Schemas), slices.Clone(content.Snapshots)
+	if content.LastUpdatedMillis > m.Now+maxSkewMillis {
+		setTimesBack(&content, m.Now)
+	}
 	content.LastUpdatedMillis = max(m.Now, content.LastUpdatedMillis+1) // Readers refuse times that fall.
 	d := &draft{Commit{Table: Table{t.next(), &content, slices.Clone(t.Manifests)}}, m}
 	d.Version++

@@ -12,6 +12,19 @@ const maxOldSchemaBytes = 512 << 10
 // Expire removes the old snapshots of an idle table. Every other commit does that, too.
 func (t *Table) Expire(m Moment) *Commit { return t.begin(m).finish() }
 
+// maxSkewMillis is how far the time of a table may be ahead of a broker's clock before that broker sets it back.
+const maxSkewMillis = 1000
+
+// setTimesBack undoes the work of a clock that was ahead. DuckDB does not take the current snapshot, but the newest
+// one that is not in the future, so it would lack all later rows until then.
+func setTimesBack(m *iceberg.Metadata, now int64) {
+	m.LastUpdatedMillis = now - 1
+	for i := range slices.Backward(m.Snapshots) {
+		now = min(m.Snapshots[i].TimestampMillis, now-1)
+		m.Snapshots[i].TimestampMillis = now
+	}
+}
+
 // expireSnapshots removes the snapshots that the rules do not keep, and the schemas that only they have used.
 func expireSnapshots(m *iceberg.Metadata, now int64, r Rules) {
 	schemaBytes := map[int32]int{}
@@ -30,7 +43,7 @@ func expireSnapshots(m *iceberg.Metadata, now int64, r Rules) {
 		if !used[s.SchemaID] {
 			usedBytes += schemaBytes[s.SchemaID]
 		}
-		// A clock that has once been far ahead makes all later snapshots look young, so count them, too.
+		// A wrong clock can make all snapshots look young, so count them, too.
 		if !isCurrent && (usedBytes > maxOldSchemaBytes || len(kept) > r.RecentSnapshots+int(r.History/r.Step)) {
 			break
 		}

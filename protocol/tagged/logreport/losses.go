@@ -34,5 +34,5 @@ type PartitionLoss struct {
 
 // IsCoveredBy reports whether one of the known losses says all that l says about its offsets.
 func (l Loss) IsCoveredBy(known []Loss) bool {
-	return slices.ContainsFunc(known, func(k Loss) bool { return k.From <= l.From && l.To <= k.To && (k.IsGuessedAbort || !l.IsGuessedAbort) })
+	return slices.ContainsFunc(known, func(k Loss) bool { return k.From <= l.From && l.To <= k.To && k.IsGuessedAbort == l.IsGuessedAbort })
 }

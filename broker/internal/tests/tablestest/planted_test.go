@@ -18,7 +18,7 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T[12]", "a commit does not compare the ends", inPlan + "commit.go", "ok != (r.From != nil) || ok && !end.Is(*r.From)", "!FAULT && (CODE)"},
 	{"T[12]", "a commit does not compare the heads", inKeeper + "commit.go", "!old.Is(heads[old.ID])", "!FAULT && CODE"},
 	{"T1", "aborted records become rows", inKeeper + "rows.go", "b.IsControl() || b.IsAborted", "CODE && !FAULT"},
-	{"T1", "a job that stops inside a batch reads it again", inKeeper + "rows.go", "if it.Offset() < from {", "if !FAULT && it.Offset() < from {"},
+	{"T1", "a job that stops inside a batch reads it again", inKeeper + "rows.go", "r.Offset < from {", "!FAULT && r.Offset < from {"},
 	{"T1", "an outage of the registry makes error rows", inKeeper + "rows.go", "case errors.Is(err, serde.ErrNoSchema):", "case FAULT && err != nil, errors.Is(err, serde.ErrNoSchema):"},
 	{"T[14]", "two brokers give one id to two columns", inPlan + "commit.go", "schema.ID != t.Content.Schema().ID+1", "!FAULT && CODE"},
 	{"T[1-5]", "the store is trusted", inKeeper + "files.go", "err == nil && !plan.HasHash(key, sha256.Sum256(data))", "!FAULT && CODE"},

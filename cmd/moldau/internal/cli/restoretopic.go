@@ -141,6 +141,9 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 		return fmt.Errorf("the topic %s is internal, and only brokers write to it; a restore of the whole cluster brings the groups back, "+
 			"and --as makes a copy to read", r.name)
 	}
+	if config.IsJournalTopic(r.name) { // This cluster would take the tables of another one for its own, and delete their files.
+		return fmt.Errorf("the topic %s is internal; only a restore of the whole cluster brings tables and mirrors back, and --as makes a copy to read", r.name)
+	}
 	fmt.Fprintf(r.out, "Cut %s has the topic as it was at %s: %d partitions with %d offsets.\n", r.Cut, r.Time.UTC().Format(time.RFC3339), r.Partitions, r.Offsets)
 	AddFact(r.out, "cut", r.Cut)
 	AddFact(r.out, "topic", r.name)

@@ -161,6 +161,7 @@ func TestRestoreTopicWritesOnlyToItsOwnCopy(t *testing.T) {
 				orders := open("orders")
 				expect(orders, "live", true, "is not an unfinished")
 				expect(orders, "__consumer_offsets", false, "is internal")
+				expect(orders, "__moldau_tables", false, "is internal")
 
 				requests := 3 // Each partition is asked whether it can keep the offsets, and then the first one is filled.
 				if !keepsOffsets {

@@ -112,7 +112,19 @@ func Run(ctx context.Context, o Options) (*State, error) {
 	if err = errors.Join(stopped, err); err != nil {
 		return nil, err
 	}
+	e.warnOfReplacedRecords(ctx)
 	return e.state, e.finish(ctx)
+}
+
+// warnOfReplacedRecords is for an export that has read all. The cleaner may have removed a record for one beyond the ends.
+func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
+	if !e.state.Until.Time.IsZero() || !isCompacted(ctx, e.Cluster, e.state.Topic) {
+		return
+	}
+	highs, err := e.state.listOffsets(ctx, e.Cluster, client.Latest)
+	if err != nil || slices.ContainsFunc(e.state.Partitions, func(p Partition) bool { return highs[p.Partition] > p.End }) {
+		e.Warn("the topic is compacted and has got newer records, so the export may lack the keys that these have replaced; an export with --after has them")
+	}
 }
 
 // exporter is one run. After an error of the store or of the temporary file, it must commit nothing more.

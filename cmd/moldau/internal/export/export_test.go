@@ -634,6 +634,36 @@ func TestLostRecordsAreAGap(t *testing.T) {
 	})
 }
 
+// The offsets 1 and 2 are lost, and the broker has written a marker in the place of the second.
+func TestAMarkerInALossIsPartOfTheGap(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 4)
+		batches := []batch.Batch{newBatch(0, -1, 1), batch.NewEndTxnMarker(batch.HeaderFields{BaseOffset: 2, ProducerID: 7}, true, 0, 1), newBatch(3, -1, 1)}
+		r.losses = []byte{7: 1, 15: 3}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.fails("offsets 1 to 2 of partition 0")
+	})
+}
+
+func TestACompactedTopicThatGrowsMeanwhileWarns(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		_, err := r.options.Cluster.CreateTopic(r.t.Context(), 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "c")
+		r.must(err)
+		r.WaitForTopic("c")
+		record := brokertest.Record{Key: []byte("k"), Value: value(1)}
+		r.Produce("c", record)
+		r.options.Topic = "c"
+		if r.gives("0/0"); r.warnings != "" {
+			r.t.Errorf("a quiet topic has the warnings %q", r.warnings)
+		}
+		r.moveTo(objectstore.NewMem())
+		r.options.Progress = func(int64, int64) { r.Produce("c", record) }
+		if r.gives("0/0"); !strings.Contains(r.warnings, "may lack the keys") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}
+
 // An end behind a gap has no epoch. Only the start of the log shows that it has another history.
 func TestAfterAGap(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
