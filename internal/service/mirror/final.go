@@ -94,7 +94,8 @@ func (c *command) checkEarlierPromotions(ctx context.Context) error {
 		return err
 	}
 	lacking := slices.DeleteFunc(promoted, func(name string) bool {
-		return c.echoes[name] || len(c.topics[name].Promotion.Beyond) == 0 && w.Local[name].Partitions > 0 && !slices.Contains(unknown, name)
+		p := c.topics[name].Promotion
+		return c.echoes[name] || len(p.Beyond)+len(p.Shortened) == 0 && w.Local[name].Partitions > 0 && !slices.Contains(unknown, name)
 	})
 	if len(lacking) > 0 {
 		return fmt.Errorf("%s were promoted earlier, and may lack records that the source has; delete them here and run moldau mirror start again, "+

@@ -244,7 +244,7 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 		}
 	}
 	if len(found) > 0 {
-		r.log.Error("the source has records that promoted topics lack; moldau mirror status tells the offsets",
+		r.log.Error("the source may have records that promoted topics lack; moldau mirror status tells the offsets",
 			slog.String("topics", plan.Abridge(found)), runbook.MirrorStopped.Attr())
 	}
 	return unknown, errors.Join(ctx.Err(), r.storeTopics(found))

@@ -30,6 +30,10 @@ func (r *runner) publish() {
 		if !w.IsMirror(name) {
 			s.Promoted = append(s.Promoted, name)
 		}
+		for _, i := range p.Shortened {
+			s.Notes = append(s.Notes, fmt.Sprintf("%s-%d was promoted, and the source has lost records that were copied; if a producer has written there since, "+
+				"its records may have lower offsets than the status names", name, i))
+		}
 		for _, i := range p.Beyond {
 			from := int64(0)
 			if int(i) < len(p.Stable) {

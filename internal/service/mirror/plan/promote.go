@@ -29,6 +29,8 @@ type Promotion struct {
 	IsFollowed bool   `json:"is_followed,omitempty"`
 	// Beyond has the partitions in which the source has records after the end of the copy.
 	Beyond []int32 `json:"beyond,omitempty"`
+	// Shortened has the partitions in which the source has ended below the copy. Ends and Stable are lowered to that end.
+	Shortened []int32 `json:"shortened,omitempty"`
 }
 
 // IsWatched reports whether the source's ends are of interest. p may be nil.
@@ -36,10 +38,18 @@ func (p *Promotion) IsWatched(now time.Time) bool {
 	return p != nil && p.Reverse == "" && now.Sub(p.At) < WatchTime
 }
 
-// Watch takes the source's ends, and reports whether another partition has records that were not copied. If the end of the
-// copy is unknown, each record may be one.
+// Watch takes the source's ends, and reports whether another partition has or may have records that were not copied. If the
+// end of the copy is unknown, each record may be one.
 func (p *Promotion) Watch(ends []int64) (news bool) {
 	for i, end := range ends {
+		if i < len(p.Ends) && 0 <= end && end < p.Ends[i] { // New records get offsets that the copy has.
+			if p.Ends[i], news = end, true; i < len(p.Stable) {
+				p.Stable[i] = min(p.Stable[i], end)
+			}
+			if !slices.Contains(p.Shortened, int32(i)) {
+				p.Shortened = append(p.Shortened, int32(i))
+			}
+		}
 		if (i >= len(p.Ends) && end > 0 || i < len(p.Ends) && end > max(p.Ends[i], 0)) && !slices.Contains(p.Beyond, int32(i)) {
 			p.Beyond, news = append(p.Beyond, int32(i)), true
 		}
