@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
@@ -259,12 +262,29 @@ func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Sourc
 		f.starts = nil
 	} else if f.isNew {
 		_ = s.looks.run(ctx, func() error { // It fails only if the service ends.
-			f.starts = s.keeper.FindStarts(ctx, &source)
+			f.starts = s.findStarts(ctx, source)
 			return nil
 		})
 	}
 	f.isNew, source.Starts = false, f.starts
 	return &source
+}
+
+// findStarts asks all brokers at once, because the others would go on deleting while one hangs.
+func (s *service) findStarts(ctx context.Context, source keeper.Source) map[int32]plan.End {
+	byBroker, starts := map[int32][]keeper.Leader{}, map[int32]plan.End{}
+	for _, l := range slices.Concat(source.Leaders, source.Others) {
+		byBroker[l.Broker] = append(byBroker[l.Broker], l)
+	}
+	found, _ := client.AskBrokers(slices.Collect(maps.Keys(byBroker)), func(id int32) (map[int32]plan.End, error) {
+		part := source
+		part.Leaders, part.Others = byBroker[id], nil
+		return s.keeper.FindStarts(ctx, &part), nil
+	})
+	for _, some := range found {
+		maps.Copy(starts, some)
+	}
+	return starts
 }
 
 func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}) {

@@ -247,6 +247,26 @@ func TestRestoreFromACopyLeavesTheTablesAlone(t *testing.T) {
 	}
 }
 
+// A restore may have replaced the cluster, which only the old store tells.
+func TestClusterThatLeavesItsBackupStoreStopsItsTables(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake := objectstore.NewMem()
+		n, _ := startWithHistory(t, lake, objectstore.NewMem(), time.Second)
+		n.stop()
+		keys := lake.Keys()
+		delete(n.config.Settings, "moldau.remote.url")
+		delete(n.config.Settings, "moldau.backup.enable")
+		n.start()
+		n.fill(1)
+		n.awaitTrouble("t", "copy")
+		if pass(20 * time.Minute); !slices.Equal(lake.Keys(), keys) {
+			t.Error("the cluster has changed the store")
+		}
+		n.ask(tablestate.Resume, n.head("t"))
+		n.wantRows("t", offsets(0, 0, 24))
+	})
+}
+
 // The table has had no commit since the backup was switched on, so its head names no store either.
 func TestClusterWithoutABackupStoreAdoptsNothing(t *testing.T) {
 	if (&keeper.Keeper{Generation: 1}).CheckAdoption(new(plan.Head)) == nil {

@@ -1,17 +1,16 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
@@ -225,7 +224,7 @@ func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 	if h == nil {
 		return k.create(ctx, s, heads)
 	}
-	if err := errors.Join(CheckOwner(h, s), k.CheckPlace(h)); err != nil || h.Generation == k.Generation {
+	if err := cmp.Or(errors.Join(CheckOwner(h, s), k.CheckPlace(h)), k.CheckAdoption(h)); err != nil || h.Generation == k.Generation {
 		return h, err
 	}
 	c, err := k.adopt(ctx, h)
@@ -269,29 +268,16 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 // FindStarts returns the ends for a table that is turned on now. What a partition deletes from now on is a gap, however
 // late the table is made or reads it. If a leader does not answer, all that it has ever deleted counts as one.
 func (k *Keeper) FindStarts(ctx context.Context, s *Source) map[int32]plan.End {
-	byBroker, ends := map[int32][]Leader{}, map[int32]plan.End{}
+	ends, isSilent := map[int32]plan.End{}, map[int32]bool{}
 	for _, l := range slices.Concat(s.Leaders, s.Others) {
-		byBroker[l.Broker] = append(byBroker[l.Broker], l)
-	}
-	// All at once, because the others would go on deleting while one hangs.
-	found, _ := client.AskBrokers(slices.Collect(maps.Keys(byBroker)), func(id int32) (map[int32]plan.End, error) {
-		return k.findStartsAt(ctx, s, byBroker[id]), nil
-	})
-	for _, some := range found {
-		maps.Copy(ends, some)
-	}
-	return ends
-}
-
-// findStartsAt is FindStarts for the partitions of one broker.
-func (k *Keeper) findStartsAt(ctx context.Context, s *Source, leaders []Leader) map[int32]plan.End {
-	ends := map[int32]plan.End{}
-	for _, l := range leaders {
+		if isSilent[l.Broker] {
+			continue
+		}
 		first := plan.End{Epoch: -1, ReadEpoch: l.Epoch}
 		f, err := k.Log.Fetch(ctx, s, l, first, 1)
-		if _, isAnswer := errors.AsType[*kerr.Error](err); err != nil && !isAnswer {
-			break
-		} else if err == nil && f.Start > 0 {
+		if _, isAnswer := errors.AsType[*kerr.Error](err); err != nil {
+			isSilent[l.Broker] = !isAnswer
+		} else if f.Start > 0 {
 			ends[l.Partition] = first.Skip(f.Start)
 		}
 	}
@@ -300,7 +286,12 @@ func (k *Keeper) findStartsAt(ctx context.Context, s *Source, leaders []Leader) 
 
 // CheckAdoption returns an error if a table belongs to an older generation with another backup store. A restore fences
 // the old cluster only in its own store, so that one may still use the table, and each would delete the other's files.
+// For the same reason, a cluster that has left its backup store can no longer tell whether it was replaced.
 func (k *Keeper) CheckAdoption(h *plan.Head) error {
+	if h.Generation == k.Generation && h.Backup != "" && h.Backup != k.Backup {
+		return blamef(CauseCopy, "moldau.remote.url has changed, so this cluster cannot tell whether a restored one uses the table; "+
+			"if none does, run: moldau tables resume %s; else drop the table here, which deletes no file", h.Topic)
+	}
 	if h.Generation >= k.Generation || k.Backup != "" && h.Backup == k.Backup {
 		return nil
 	}
@@ -316,7 +307,12 @@ func (k *Keeper) adopt(ctx context.Context, h *plan.Head) (*plan.Commit, error) 
 }
 
 func (k *Keeper) takeOver(ctx context.Context, h *plan.Head) (*plan.Commit, error) {
-	return k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Adopt(k.Generation, m) })
+	return k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		if t.Generation == k.Generation && t.Head.Backup != m.Backup {
+			return t.Expire(m), nil // Any commit names the new store.
+		}
+		return t.Adopt(k.Generation, m)
+	})
 }
 
 func toIceberg(s *columns.Schema) iceberg.Schema {
