@@ -37,14 +37,15 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 				var sequence int32
 				for _, kind := range c.log {
 					var err error
-					if kind == '|' {
+					switch kind {
+					case '|':
 						l.writer.Lock()
 						err = l.sealActiveSegmentLocked()
 						l.writer.Unlock()
-					} else if kind == 'r' || kind == 'R' {
+					case 'r', 'R':
 						_, err = l.Append(t0, producerBatch(1, 0, sequence, 1, true, t0), 1, 0)
 						sequence++
-					} else {
+					default:
 						_, err = l.AppendMarker(t0, markerBatch(1, 0, kind == 'c' || kind == 'C', t0), 1, 0)
 					}
 					if err != nil {

@@ -48,7 +48,7 @@ func (c *command) start(ctx context.Context) error {
 	}
 	if c.Existing { // A restored source has another id. Without mirrors to go on with, the command can only mean the way back.
 		existing = slices.DeleteFunc(existing, func(name string) bool {
-			stays := len(w.Mirrors()) > 0 && isOwn(name) && c.topics[name].IsPromoted() && c.topics[name].Promotion.Cluster != m.cluster
+			stays := len(w.Mirrors()) > 0 && c.topics[name].IsPromoted() && c.topics[name].Promotion.Cluster != m.cluster
 			if stays {
 				c.note("WARNING: %s still takes producers, because it was promoted before the source got another id; to copy it again, save its records, "+
 					"delete it here, and repeat this command", name)

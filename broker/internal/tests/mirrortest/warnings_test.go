@@ -165,3 +165,24 @@ func TestNewTopicWithAPromotedNameIsCopiedFromARestoredSource(t *testing.T) {
 		b.awaitSame(a, "again")
 	})
 }
+
+func TestRestoredSourceDoesNotTakeBackATopicThatHasChangedSides(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=60000")
+		a.createTopic("t", 1)
+		a.createTopic("other", 1)
+		b := w.start("b", 1).mirror("a")
+		sleep(65 * time.Second)
+		one := changeSides
+		one.Topics = []string{"t"}
+		_, err := b.try(one)
+		w.must(err)
+		a.kill()
+		if a.restore(); a.start().setting("t", "moldau.mirror") != "" {
+			t.Fatal("the cut has the handover")
+		}
+		if notes := fmt.Sprint(b.convert("a").Notes); !strings.Contains(notes, "t still takes producers") || b.tryProduce("t", 0, "x") != nil {
+			t.Errorf("the topic is converted; the notes are %s", notes)
+		}
+	})
+}
