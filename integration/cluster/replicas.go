@@ -67,15 +67,19 @@ func (c *Cluster) findReplicaMismatch(t *testing.T, partitions []PartitionState)
 	t.Helper()
 	for _, p := range partitions {
 		first := c.ReplicaDir(p, p.Replicas[0])
-		want, wantActive := readLogBytes(t, first)
+		want, uncleaned := readLogBytes(t, first)
+		for _, id := range p.Replicas[1:] { // A new replica has what any other has compacted in its active segment.
+			_, active := readLogBytes(t, c.ReplicaDir(p, id))
+			uncleaned = min(uncleaned, active)
+		}
 		for _, id := range p.Replicas[1:] {
-			got, gotActive := readLogBytes(t, c.ReplicaDir(p, id))
+			got, _ := readLogBytes(t, c.ReplicaDir(p, id))
 			compared := max(len(got), len(want)) // These bytes at the end must be equal.
 			switch {
 			case IsTiered(first) || IsTiered(c.ReplicaDir(p, id)): // Replicas roll at different offsets, so one may begin later.
 				compared = min(len(got), len(want))
 			case strings.HasPrefix(p.Topic, "__") && len(got) != len(want): // A repair rolls the log of one replica, and its cleaner goes on.
-				compared = max(min(gotActive, wantActive), 1)
+				compared = max(uncleaned, 1)
 			}
 			if !bytes.Equal(got[max(len(got)-compared, 0):], want[max(len(want)-compared, 0):]) {
 				return fmt.Sprintf("%s has %d bytes on node %d, and %d other bytes on node %d", p.Name(), len(want), p.Replicas[0], len(got), id)
