@@ -21,6 +21,7 @@ func fullReport() (p Partition) {
 			v.SetInt(int64(1000*i - 9001))
 		}
 	}
+	p.IsComplete = false // No leader reports it. Only a Reply has it, as JSON.
 	return p
 }
 
