@@ -67,19 +67,15 @@ func (c *Cluster) findReplicaMismatch(t *testing.T, partitions []PartitionState)
 	t.Helper()
 	for _, p := range partitions {
 		first := c.ReplicaDir(p, p.Replicas[0])
-		want, uncleaned := readLogBytes(t, first)
-		for _, id := range p.Replicas[1:] { // A new replica has what any other has compacted in its active segment.
-			_, active := readLogBytes(t, c.ReplicaDir(p, id))
-			uncleaned = min(uncleaned, active)
-		}
+		want, wantActive := c.readReplica(t, p, p.Replicas[0])
 		for _, id := range p.Replicas[1:] {
-			got, _ := readLogBytes(t, c.ReplicaDir(p, id))
+			got, gotActive := c.readReplica(t, p, id)
 			compared := max(len(got), len(want)) // These bytes at the end must be equal.
 			switch {
 			case IsTiered(first) || IsTiered(c.ReplicaDir(p, id)): // Replicas roll at different offsets, so one may begin later.
 				compared = min(len(got), len(want))
 			case strings.HasPrefix(p.Topic, "__") && len(got) != len(want): // A repair rolls the log of one replica, and its cleaner goes on.
-				compared = max(uncleaned, 1)
+				compared = max(min(gotActive, wantActive), 1)
 			}
 			if !bytes.Equal(got[max(len(got)-compared, 0):], want[max(len(want)-compared, 0):]) {
 				return fmt.Sprintf("%s has %d bytes on node %d, and %d other bytes on node %d", p.Name(), len(want), p.Replicas[0], len(got), id)
@@ -87,6 +83,22 @@ func (c *Cluster) findReplicaMismatch(t *testing.T, partitions []PartitionState)
 		}
 	}
 	return ""
+}
+
+// readReplica is readLogBytes for a replica. A new one has the compacted segments of its source in its active segment. So
+// if another replica has exactly the same bytes and a smaller active segment, that size counts.
+func (c *Cluster) readReplica(t *testing.T, p PartitionState, id int32) (all []byte, activeBytes int) {
+	t.Helper()
+	all, activeBytes = readLogBytes(t, c.ReplicaDir(p, id))
+	for _, other := range p.Replicas {
+		if other == id || !strings.HasPrefix(p.Topic, "__") {
+			continue
+		}
+		if twin, active := readLogBytes(t, c.ReplicaDir(p, other)); bytes.Equal(all, twin) {
+			activeBytes = min(activeBytes, active)
+		}
+	}
+	return all, activeBytes
 }
 
 // IsTiered reports whether the replica in dir has moved segments to a store.
