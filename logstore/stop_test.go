@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -80,6 +81,41 @@ func TestRestartIsDurable(t *testing.T) {
 	}
 	_, after = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
 	compareBatches(t, after, []batch.Batch{want})
+}
+
+// TestInterruptedRestartIsFinished crashes before each change of the disk. A log that ends too early must not lead, so
+// a mirror whose replicas all skip ahead at once would have no leader.
+func TestInterruptedRestartIsFinished(t *testing.T) {
+	mem := vfs.NewMemFS()
+	disk := vfs.NewFaultFS(mem)
+	s, l, _ := newAsideLog(t, disk, aside.Limits{})
+	if err := errors.Join(l.Flush(), s.writeOffsetCheckpoints(), s.writeHighWatermarks()); err != nil {
+		t.Fatal(err)
+	}
+	before, after := [2]int64{l.StartOffset(), l.EndOffset()}, [2]int64{100, 100}
+	var crashes []*vfs.MemFS
+	disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
+		if call.IsMutation() {
+			crashes = append(crashes, mem.SimulateCrash(nil, vfs.CrashKeepAll), mem.SimulateCrash(nil, vfs.CrashLoseAll))
+		}
+	})
+	if err := l.TruncateFully(100); err != nil {
+		t.Fatal(err)
+	}
+	seen := map[[2]int64]bool{}
+	for i, crashed := range crashes {
+		for range 2 { // The first start must make its work durable.
+			_, l := openLog(t, crashed, asideConfig)
+			has := [2]int64{l.StartOffset(), l.EndOffset()}
+			if seen[has] = true; has != before && has != after || l.LostEnd() {
+				t.Fatalf("crash %d: the log has the offsets %v, and a lost end: %v", i, has, l.LostEnd())
+			}
+			crashed = crashed.SimulateCrash(nil, vfs.CrashLoseAll)
+		}
+	}
+	if len(seen) != 2 {
+		t.Errorf("the crashes have left only %v", seen)
+	}
 }
 
 // TestFlushAfterKill checks that Flush also syncs the directory entry of a segment that a killed

@@ -187,6 +187,9 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	if _, exists := files[tieredName]; err == nil {
 		err = l.loadTiered(exists)
 	}
+	if err == nil {
+		err = l.finishRestart(files)
+	}
 	if err != nil {
 		err = fmt.Errorf("open %s: %w", path, toFormatTooNewError(err))
 	}

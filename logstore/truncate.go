@@ -173,6 +173,10 @@ func (l *Log) truncateFullyLocked(start int64) error {
 	if err := save(); err != nil {
 		return l.markFailed(err)
 	}
+	// A second attempt could not keep the records aside, and the quorum repeats its own restarts.
+	if start > l.EndOffset() && l.onDisk.Load() && l.writer.keeper == nil && l.topic != metadataTopic {
+		return l.restartAt(l.store.now(), start)
+	}
 	return l.resetToEmptyAt(l.store.now(), start)
 }
 
