@@ -5,16 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 const (
@@ -254,127 +251,6 @@ func (c *command) noteMovedGroups(groups []string) {
 	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
 		c.note("these groups already work in this cluster, and keep their own offsets: %s", plan.Abridge(moved))
 	}
-}
-
-// promoteAfterLoss does not contact the source.
-func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []string) error {
-	reports := c.askLeaders(ctx, nil, false)
-	if round := c.rounds.Ready(reports); round != nil && c.Apply {
-		if err := c.endRound(ctx, round); err != nil {
-			c.note("the groups keep older offsets: %v", err)
-		}
-	}
-	switch newest := c.rounds.Newest; {
-	case !c.Loose:
-	case newest == nil:
-		c.note("--loose has no effect, because this coordinator has not read any offsets at the source")
-	default:
-		c.note("the groups get their offsets of %s, cut to the ends of the logs; a pipeline may skip records whose results are not here", newest.Began.UTC().Format(time.RFC3339))
-		if !c.Apply {
-			break
-		}
-		if err := c.commit(ctx, newest, c.groups.Due(newest, newest.LooseLimit(reports, topics))); err != nil {
-			return refusePromotion("%w", err)
-		}
-	}
-	all, _ := plan.NewPattern(".*")
-	listed, share, unlisted := listGroups(ctx, c.local, all) // Also those that work only here.
-	for name, group := range c.groups.ByName {
-		listed[name], share[name] = "", group.IsShare()
-	}
-	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, withOrigins)
-	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
-		c.note("WARNING: some groups here cannot be read, and may be beyond the end of their partitions: %v", err)
-	}
-	c.groups.Recall(local, unread)
-	ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics)
-	lowest := c.groups.Lowest() // The next commits would hide that a group has needed earlier records.
-	if round, due := c.groups.Unplaced(w, local, reports, topics); c.Apply {
-		if err := c.commit(ctx, round, due); err != nil {
-			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
-		}
-	}
-	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
-		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
-	}
-	if err := c.checkSizes(ctx, topics); err != nil {
-		c.note("WARNING: %v; first pause the mirror, and raise the setting", err)
-	}
-	_, bucketErr := c.askBuckets(ctx, topics, 0)
-	if bucketErr != nil {
-		c.note("WARNING: %v; if the source returns, it has the only copy of them", bucketErr)
-	}
-	if c.problems["records"] != "" {
-		c.note("WARNING: the source has the only copy of some older records; if it returns, save those that moldau mirror start --existing names, and all from SAVE FROM on")
-	}
-	if newest := c.rounds.Newest; newest != nil && len(newest.Strayed) > 0 {
-		c.note("WARNING: %s", describeStrayed(newest.Strayed))
-	}
-	if slices.Contains(topics, client.DefaultRegistryTopic) {
-		c.note("WARNING: copied records may name a schema that was not copied, whose id the registry would give out again; import such schemas with their ids first")
-	}
-	c.publish()
-	s := c.status(ctx, true)
-	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
-	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, damaged, skipping, kept, expired, undated []string
-	retained := c.findRetained(ctx, w, s.Partitions)
-	for i, p := range s.Partitions {
-		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
-		// Only then is it enough to save the source's records after the end of the copy.
-		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil; !s.Partitions[i].IsComplete {
-			unproven = append(unproven, at.String())
-		}
-		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
-			alive = append(alive, at.String())
-		}
-		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged || w.HasStopped(p.Topic, p.Index) {
-			stale = append(stale, at.String())
-		}
-		if p.Reason == mirrorstate.NoLeader {
-			leaderless = append(leaderless, at.String())
-		}
-		first, expires := retained[at]
-		if first.Err != nil {
-			undated = append(undated, at.String())
-		} else if expires && first.At < 0 {
-			expired, first.At = append(expired, at.String()), p.End
-		}
-		if w.IsDamaged(p) {
-			damaged = append(damaged, at.String())
-		}
-		if offset, has := lowest[at]; has && (offset < p.MissedTo || offset > 0 && offset < p.Start) {
-			skipping = append(skipping, at.String())
-		} else if has && max(offset, p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)) {
-			kept = append(kept, at.String())
-		}
-	}
-	for text, partitions := range map[string][]string{
-		"WARNING: the source still answers for %s; what its producers write from now on is not copied":                                   alive,
-		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
-		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    c.groups.Disputed(topics),
-		"WARNING: %s have lost records to damage":                                                                                        damaged,
-		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,
-		"WARNING: the source may have earlier records of %s that are not here; on the way back, save all their records":                  unproven,
-		"WARNING: %s lack settings of the source; check their cleanup.policy and retention, which apply after the promotion":             w.LackingSettings(topics),
-		"WARNING: %s had stopped as stale or diverged before":                                                                            stale,
-		"WARNING: groups skip records of %s, which were deleted before they have read them here":                                         skipping,
-		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":                        kept,
-		"WARNING: retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms": expired,
-		"WARNING: the age of the records of %s is unknown, so retention may delete them after the promotion":                             undated,
-		"WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets":                                      ahead,
-	} {
-		if len(partitions) > 0 {
-			c.note(text, plan.Abridge(partitions))
-		}
-	}
-	if c.Apply {
-		if _, err := c.flush(ctx, 0); err != nil {
-			c.note("WARNING: %v", err)
-		}
-	}
-	slices.Sort(c.reply.Notes)
-	return c.removeLinks(ctx, w, reports, topics)
 }
 
 // removeLinks stores the promotion first. Otherwise a topic that is deleted later would be copied again.
