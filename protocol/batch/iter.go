@@ -19,22 +19,22 @@ import (
 //	}
 //	return it.Err()
 type RecordIterator struct {
-	batch          Batch  // Only the batch header.
-	flat           []byte // The unread records of an uncompressed batch.
-	win            *decompressingReader
-	left           int32 // The number of unread records.
-	maxRecordBytes int64 // Size limit for one record of a compressed batch.
-	skipOversized  bool
-	keepHeader     func(RecordHeader) bool
-	rec            Record
-	err            error
+	batch                      Batch  // Only the batch header.
+	flat                       []byte // The unread records of an uncompressed batch.
+	win                        *decompressingReader
+	left                       int32 // The number of unread records.
+	maxRecordBytes             int64 // Size limit for one record of a compressed batch.
+	passOversized, isOversized bool
+	keepHeader                 func(RecordHeader) bool
+	rec                        Record
+	err                        error
 }
 
 // Records returns an iterator over the records of b, which must be a complete batch.
 // RecordIterator.Err reports all errors.
 //
 // If b is compressed, the iterator fails at a record larger than maxRecordBytes. This limits memory
-// use. 0 means no limit.
+// use. 0 means no limit. The caller may wait between records, and must bound the number of its iterators; see codec.NewOwnReader.
 //
 // Like Kafka, the iterator reads as many records as the header declares, and treats any bytes after
 // them as corruption. If the header declares 0 records, the iterator reads nothing.
@@ -48,15 +48,19 @@ func (b Batch) Records(maxRecordBytes int64) *RecordIterator {
 		it.flat = b.RawRecords()
 	default:
 		var err error
-		if it.win, err = openDecompressingReader(b); err != nil {
+		if it.win, err = openWith(codec.NewOwnReader, b); err != nil {
 			it.setError(err)
 		}
 	}
 	return it
 }
 
-// SkipOversizedRecords makes Next leave out the records that exceed the size limit, instead of failing.
-func (it *RecordIterator) SkipOversizedRecords() { it.skipOversized = true }
+// PassOversizedRecords makes Next go on at a record that exceeds the size limit. Such a record has its offset and timestamp,
+// but no key, value or headers.
+func (it *RecordIterator) PassOversizedRecords() { it.passOversized = true }
+
+// IsOversized reports whether the current record is one of those.
+func (it *RecordIterator) IsOversized() bool { return it.isOversized }
 
 // LimitHeaders makes each record have only its first n headers. Without a limit, the headers of a record can take 24
 // times its size.
@@ -70,18 +74,12 @@ func (it *RecordIterator) Next() bool {
 		return false
 	}
 	body, err := it.readRecordBody()
-	for it.skipOversized {
-		oversized, ok := errors.AsType[*recordSizeError](err)
-		if !ok || !it.win.skip(oversized.size) {
-			break
-		}
-		if it.left--; it.left == 0 {
-			return false
-		}
-		body, err = it.readRecordBody()
-	}
-	if err == nil {
+	if it.isOversized = false; err == nil {
 		err = it.rec.parse(body, it.keepHeader)
+	} else if oversized, ok := errors.AsType[*recordSizeError](err); ok && it.passOversized {
+		var s recordDeltasAndKeyLength
+		s, _, err = it.win.scanLargeRecord(oversized.size, nil)
+		it.rec, it.isOversized = Record{OffsetDelta: s.offsetDelta, TimestampDelta: s.timestampDelta}, true
 	}
 	it.left--
 	if err == nil && it.left == 0 {

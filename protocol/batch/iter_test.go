@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"io"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
@@ -437,6 +439,44 @@ func TestLimitHeaders(t *testing.T) {
 	for _, want := range []int{2, 1} {
 		if !it.Next() || len(it.Record().Headers) != want || cap(it.Record().Headers) > 10 {
 			t.Fatalf("got %d headers and %v, want %d", len(it.Record().Headers), it.Err(), want)
+		}
+	}
+}
+
+// TestIteratorsDoNotWaitForEachOther reads two batches side by side that need the large window of zstd, and scans a third meanwhile.
+func TestIteratorsDoNotWaitForEachOther(t *testing.T) {
+	far := make([]byte, 100_000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(far)
+	builder := NewBuilder(HeaderFields{})
+	builder.Append(0, nil, far)
+	builder.Append(7, nil, make([]byte, 9<<20))
+	builder.Append(0, nil, far)
+	plain := builder.Build()
+	zw, err := zstd.NewWriter(nil, zstd.WithWindowSize(16<<20), zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := Batch(zw.EncodeAll(plain.RawRecords(), slices.Clone(plain[:HeaderLen])))
+	if len(b) > len(far)*3/2 {
+		t.Fatalf("%d bytes: the frame has no far match", len(b))
+	}
+	b[atAttributes+1] |= byte(codec.Zstd)
+	binary.BigEndian.PutUint32(b[atLength:], uint32(len(b)-atLength-4))
+	for range 2 {
+		it := b.Records(1 << 20)
+		defer it.Close()
+		it.PassOversizedRecords()
+		for i, want := range [][]byte{far, nil, far} {
+			if !it.Next() || it.Offset() != int64(i) || !bytes.Equal(it.Record().Value, want) || it.IsOversized() != (want == nil) || (it.Record().TimestampDelta == 7) != (want == nil) {
+				t.Fatalf("record %d is wrong: %v", i, it.Err())
+			}
+		}
+	}
+	s := b.NewRecordScanner()
+	defer s.Close()
+	for range 3 {
+		if !s.Next(io.Discard) {
+			t.Fatal(s.Err())
 		}
 	}
 }

@@ -26,6 +26,8 @@ type RecordScanner struct {
 
 // NewRecordScanner returns a RecordScanner over the records of b, which must be a complete batch and not only a
 // header.
+//
+// Before Close, the caller must neither wait for long nor use a second scanner; see codec.NewReader.
 func (b Batch) NewRecordScanner() *RecordScanner {
 	s := &RecordScanner{batch: b[:HeaderLen], left: b.RecordCount()}
 	if s.left < 0 {

@@ -29,12 +29,16 @@ type decompressingReader struct {
 }
 
 // openDecompressingReader starts to read the records of b. Records that are not compressed are
-// read in place.
+// read in place. codec.NewReader says what the caller must not do before close.
 func openDecompressingReader(b Batch) (*decompressingReader, error) {
+	return openWith(codec.NewReader, b)
+}
+
+func openWith(open func(codec.Codec, []byte) (io.ReadCloser, error), b Batch) (*decompressingReader, error) {
 	if b.Codec() == codec.None {
 		return &decompressingReader{buf: b.RawRecords(), end: len(b.RawRecords()), err: io.EOF}, nil
 	}
-	src, err := codec.NewReader(b.Codec(), b.RawRecords())
+	src, err := open(b.Codec(), b.RawRecords())
 	if err != nil {
 		return nil, err
 	}

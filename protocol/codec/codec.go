@@ -6,7 +6,7 @@
 //   - gzip: 32 KiB.
 //   - snappy: one block, which is at most 22 times as large as its compressed form.
 //   - lz4: at most 8 MiB.
-//   - zstd: at most 8 MiB, except that one reader at a time may hold up to 128 MiB.
+//   - zstd: at most 8 MiB, or 128 MiB for a frame that needs it; see NewReader.
 //
 // Readers and writers are pooled, because creating one costs more than decompressing a small batch.
 //

@@ -36,7 +36,16 @@ var decoders = [...]sync.Pool{
 //
 // The output may be ten thousand times as large as src, so callers must not read all of it
 // into memory.
-func NewReader(c Codec, src []byte) (io.ReadCloser, error) {
+//
+// These readers take turns with the one large window of zstd, and keep it until Close. So before Close, the caller must neither
+// wait for long nor read from a second one. Otherwise it needs NewOwnReader.
+func NewReader(c Codec, src []byte) (io.ReadCloser, error) { return newReader(c, src, false) }
+
+// NewOwnReader is like NewReader, but neither waits for another reader nor makes one wait. Each may hold 128 MiB, so the caller
+// must bound their number.
+func NewOwnReader(c Codec, src []byte) (io.ReadCloser, error) { return newReader(c, src, true) }
+
+func newReader(c Codec, src []byte, isOwn bool) (io.ReadCloser, error) {
 	s := &decompressingReader{codec: c}
 	switch {
 	case c == None:
@@ -46,6 +55,9 @@ func NewReader(c Codec, src []byte) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("%w %d", ErrUnknown, c)
 	}
 	s.dec = decoders[c].Get().(decoder)
+	if d, isZstd := s.dec.(*zstdDecoder); isZstd {
+		d.isOwn = isOwn
+	}
 	if err := s.recoverPanic(func() error { return s.dec.reset(src) }); err != nil {
 		_ = s.Close()
 		return nil, err

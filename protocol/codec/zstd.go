@@ -46,9 +46,10 @@ type zstdDecoder struct {
 	narrowed []byte        // The original input if limitWindowSize reduced its window, else nil.
 	read     int64         // Bytes that Read returned.
 	wide     *zstd.Decoder // Full-window decoder; replaces zr if the reduced window is too small.
+	isOwn    bool          // wide does not take zstdWide.
 }
 
-// zstdWide ensures that only one decoder at a time has a window larger than zstdWindowBytes.
+// zstdWide ensures that only one decoder of NewReader at a time has a window larger than zstdWindowBytes.
 // This limits the total memory of such windows to zstdLongestWindowBytes.
 var zstdWide sync.Mutex
 
@@ -134,7 +135,9 @@ func (d *zstdDecoder) Read(p []byte) (int, error) {
 // and skips the output that Read has already returned.
 func (d *zstdDecoder) retryWithOriginalWindowSize() error {
 	wide := newZstdReader(zstdLongestWindowBytes)
-	zstdWide.Lock()
+	if !d.isOwn {
+		zstdWide.Lock()
+	}
 	d.wide = wide
 	if err := d.wide.Reset(&passthroughDecoder{d.narrowed}); err != nil {
 		return err
@@ -146,8 +149,9 @@ func (d *zstdDecoder) retryWithOriginalWindowSize() error {
 func (d *zstdDecoder) release() bool {
 	if d.wide != nil {
 		d.wide.Close()
-		d.wide = nil
-		zstdWide.Unlock()
+		if d.wide = nil; !d.isOwn {
+			zstdWide.Unlock()
+		}
 	}
 	d.in.rest, d.narrowed = nil, nil
 	if d.large || isInSynctestBubble() || d.zr.Reset(nil) != nil {

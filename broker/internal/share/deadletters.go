@@ -253,7 +253,7 @@ func (f *logRecordReader) loadBatch(offset int64) error {
 	f.batchEnd = headers[0].End
 	if b, _, err := batch.ParseStored(stored); err == nil && !b.IsControl() && b.CheckCRC() == nil {
 		f.records = b.Records(f.maxRecordBytes)
-		f.records.SkipOversizedRecords()
+		f.records.PassOversizedRecords()
 		f.records.LimitHeaders(0)
 		f.hasRecord = f.records.Next()
 	}

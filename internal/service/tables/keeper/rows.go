@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // maxRecordBytes bounds the memory for a record of a compressed batch. A larger one is a row with an error.
@@ -27,11 +27,8 @@ type record struct {
 
 // eachRecord calls use for the committed records of a batch from an offset on, in their order, until it fails.
 func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*record) error) error {
-	damaged := func(err error) error {
-		return blamef(CauseLog, "the batch at offset %d of partition %d is damaged: %w; run: moldau cluster scrub", b.BaseOffset(), partition, err)
-	}
 	if err := b.CheckCRC(); err != nil { // Also for a batch without rows, because the CRC covers its flags and its end.
-		return damaged(err)
+		return blamef(CauseLog, "the batch at offset %d of partition %d is damaged: %w; run: moldau cluster scrub", b.BaseOffset(), partition, err)
 	}
 	if b.IsControl() || b.IsAborted {
 		return nil
@@ -39,6 +36,7 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 	r := &record{Record: columns.Record{Partition: partition}}
 	it := b.Records(maxRecordBytes)
 	defer it.Close()
+	it.PassOversizedRecords()
 	it.LimitHeaders(maxHeaders + 1)
 	for correct := b.NewOffsetCorrector(); it.Next(); {
 		if r.Offset = correct(it.Offset()); r.Offset < from {
@@ -49,30 +47,9 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 			return err
 		}
 	}
-	if it.Err() == nil {
-		return nil
-	}
-	// A record may be too large. The scanner sees all records without holding them, and the iterator sees the others.
-	all, small := b.NewRecordScanner(), b.Records(maxRecordBytes)
-	defer all.Close()
-	defer small.Close()
-	small.SkipOversizedRecords()
-	small.LimitHeaders(maxHeaders + 1)
-	correct := b.NewOffsetCorrector()
-	for hasSmall := small.Next(); all.Next(io.Discard) && small.Err() == nil; {
-		isSmall := hasSmall && small.Offset() == all.Offset()
-		if *r = (record{columns.Record{Partition: partition, Offset: correct(all.Offset()), Timestamp: all.Timestamp()}, true}); isSmall {
-			r.set(small)
-		}
-		if r.Offset >= from {
-			if err := use(r); err != nil {
-				return err
-			}
-		}
-		hasSmall = hasSmall && (!isSmall || small.Next())
-	}
-	if err := errors.Join(all.Err(), small.Err()); err != nil {
-		return damaged(err)
+	if err := it.Err(); err != nil { // The checksum is right, so no repair helps.
+		return blamef(CauseLog, "the batch at offset %d of partition %d has invalid records, which %s=header lets pass: %w; "+
+			"to go on after it with a gap, delete the records before offset %d", b.BaseOffset(), partition, config.ProduceValidation, err, b.NextOffset())
 	}
 	return nil
 }
@@ -80,7 +57,7 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 // set takes all but the offset.
 func (r *record) set(it *batch.RecordIterator) *record {
 	in := it.Record()
-	r.Timestamp, r.Key, r.Value, r.Headers, r.isTooLarge = it.Timestamp(), in.Key, in.Value, r.Headers[:0], false
+	r.Timestamp, r.Key, r.Value, r.Headers, r.isTooLarge = it.Timestamp(), in.Key, in.Value, r.Headers[:0], it.IsOversized()
 	for _, h := range in.Headers {
 		r.Headers = append(r.Headers, columns.Header{Key: string(h.Key), Value: h.Value})
 	}
