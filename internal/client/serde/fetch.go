@@ -43,7 +43,10 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 		subject = ":" + name + ":" + subject
 	}
 	v, err := registry.ByID(ctx, id, subject)
-	if len(v.Contexts) > 1 && (in == "" || !slices.Contains(v.Contexts, name)) {
+	if len(v.Contexts) > 1 && in != "" && !slices.Contains(v.Contexts, name) { // No setting could decide that.
+		return nil, fmt.Errorf("%w: the context %s does not have the guid %s, and several others do, each with its own references", ErrNoSchema, name, id)
+	}
+	if len(v.Contexts) > 1 && in == "" {
 		return nil, fmt.Errorf("%w, and several contexts have the guid %s, each with its own references", ErrWhichContext, id)
 	}
 	if err == nil && in == "" && subject != "" && !id.IsGUID {

@@ -59,7 +59,7 @@ func TestAReferenceIsInTheContextOfItsSchema(t *testing.T) {
 	for name, tc := range map[string]struct {
 		id                schemaid.ID
 		in, has, refersTo string
-		want              string // Empty for ErrWhichContext.
+		want              string // Empty for ErrWhichContext, or for ErrNoSchema if in is set.
 	}{
 		"a guid of another context":          {guid, "", `[{"context":".stg"}]`, "m", "staging"},
 		"a guid of the default context":      {guid, ".stg", `[{"context":"."}]`, "m", "plain"},
@@ -78,7 +78,7 @@ func TestAReferenceIsInTheContextOfItsSchema(t *testing.T) {
 			}[r.URL.Path], "{"+refersTo(tc.refersTo)))
 		})})
 		s, err := FetchSchema(t.Context(), registry, tc.id, tc.in, "t-value")
-		if tc.want == "" && !errors.Is(err, ErrWhichContext) || tc.want != "" && (err != nil || !strings.Contains(s.Format("resolved"), tc.want)) {
+		if tc.want == "" && !errors.Is(err, map[bool]error{true: ErrWhichContext, false: ErrNoSchema}[tc.in == ""]) || tc.want != "" && (err != nil || !strings.Contains(s.Format("resolved"), tc.want)) {
 			t.Errorf("%s: the schema lacks %q: %v", name, tc.want, err)
 		}
 	}

@@ -475,3 +475,24 @@ func TestAnEndBehindAForkIsNotConfirmed(t *testing.T) {
 		}
 	})
 }
+
+// flush and verify ask that, because a leader that is cut off still tells its old end.
+func TestOldLeaderEpochIsNoticed(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		epochs := func() map[int32]int32 {
+			ends, err := c.admin.ListEndOffsets(c.ctx(), "t")
+			c.must(errors.Join(err, ends.Error()))
+			return map[int32]int32{0: ends["t"][0].LeaderEpoch}
+		}
+		c.produce("t", 0, "a")
+		old := epochs()
+		c.must(c.admin.CheckLeaderEpochs(c.ctx(), "t", old))
+		c.must(c.Stop(c.leader("t", 0)))
+		c.produce("t", 0, "b")
+		c.await(func() error { return c.admin.CheckLeaderEpochs(c.ctx(), "t", epochs()) })
+		if err := c.admin.CheckLeaderEpochs(c.ctx(), "t", old); !errors.Is(err, client.ErrOldLeader) {
+			t.Errorf("the old epoch gives %v", err)
+		}
+	})
+}

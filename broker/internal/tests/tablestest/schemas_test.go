@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/schema"
@@ -174,9 +175,38 @@ func TestVerifyOfALogThatStartsWithinABatch(t *testing.T) {
 	})
 }
 
+// The replicas of a partition are compacted at different times.
+func TestVerifyOfALogThatIsCompactedLess(t *testing.T) {
+	run(t, 1, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
+		const settings = "cleanup.policy=compact min.cleanable.dirty.ratio=0 segment.ms=1000 moldau.table=off"
+		c.createTopic("t", 1, settings)
+		c.createTopic("full", 1, settings+" min.compaction.lag.ms=3600000")
+		for i, key := range []string{"k", "k", "l"} {
+			for _, topic := range []string{"t", "full"} {
+				c.must(c.Produce(c.ctx(), topic, []testcluster.Record{{Key: []byte(key), Value: []byte{'a' + byte(i)}}}))
+			}
+			pass(20 * time.Second)
+		}
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:1 0:2")
+		if r := c.verifyAgainst("full", true); r.ProblemCount != 0 {
+			t.Errorf("the report is %+v", r)
+		}
+		if r := c.verifyAgainst("full", false); r.ProblemCount != 1 {
+			t.Errorf("without compaction the report is %+v", r)
+		}
+	})
+}
+
 // verifyT compares the table t with its topic, on a cluster of one node.
 func (c *cluster) verifyT() keeper.Report {
-	m, err := c.admin.ReadMetadata(c.ctx(), client.AnyBroker, []string{"t"})
+	settings, err := c.admin.ReadSettings(c.ctx(), client.AnyBroker, []client.Resource{client.TopicResource("t")}, config.CleanupPolicy)
+	c.must(err)
+	return c.verifyAgainst("t", settings[client.TopicResource("t")][config.CleanupPolicy].Value == "compact")
+}
+
+func (c *cluster) verifyAgainst(topic string, isCompacted bool) keeper.Report {
+	m, err := c.admin.ReadMetadata(c.ctx(), client.AnyBroker, []string{topic})
 	c.must(err)
 	k := &keeper.Keeper{
 		Store: c.store, Sleep: retry.Sleep,
@@ -185,10 +215,7 @@ func (c *cluster) verifyT() keeper.Report {
 		}),
 		FetchSchema: func(_ context.Context, id schemaid.ID, _ keeper.Use) (*schema.Schema, error) { return findSchema(id) },
 	}
-	source := &keeper.Source{Topic: "t", TopicID: m.Topics[0].TopicID, Leaders: []keeper.Leader{{Broker: 1, Epoch: -1}}}
-	settings, err := c.admin.ReadSettings(c.ctx(), client.AnyBroker, []client.Resource{client.TopicResource("t")}, config.CleanupPolicy)
-	c.must(err)
-	isCompacted := settings[client.TopicResource("t")][config.CleanupPolicy].Value == "compact"
+	source := &keeper.Source{Topic: topic, TopicID: m.Topics[0].TopicID, Leaders: []keeper.Leader{{Broker: 1, Epoch: -1}}}
 	r, err := k.Verify(c.ctx(), keeper.Verification{Head: c.head("t"), Source: source, IsCompacted: isCompacted})
 	c.must(err)
 	return r

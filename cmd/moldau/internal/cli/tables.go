@@ -313,16 +313,30 @@ func (a *app) flushTable(ctx context.Context, cmd *cobra.Command, cl *client.Cli
 	if err != nil {
 		return table, err
 	}
-	// Not the last stable offsets, because a commit is acknowledged before its markers are written.
-	ends, err := cl.ListEndOffsets(ctx, topic)
-	if err = cmp.Or(err, ends.Error()); err != nil {
+	f := tableFlush{cl: cl, topic: topic, topicID: keeper.TopicIDText(t.TopicID)}
+	for tries := 1; ; tries++ { // A leader may change just now.
+		if err = f.readWanted(ctx); !errors.Is(err, client.ErrOldLeader) || tries == 3 || retry.Sleep(ctx, tablesPause) != nil {
+			break
+		}
+	}
+	if err != nil {
 		return table, err
 	}
-	f := tableFlush{cl: cl, topic: topic, topicID: keeper.TopicIDText(t.TopicID)}
-	for p, end := range ends[topic] {
-		f.wanted = append(f.wanted, tablestate.End{Partition: p, Offset: end.Offset, LeaderEpoch: end.LeaderEpoch})
-	}
 	return f.await(cmd.Context(), cmd.ErrOrStderr(), a.timeout)
+}
+
+func (f *tableFlush) readWanted(ctx context.Context) error {
+	// Not the last stable offsets, because a commit is acknowledged before its markers are written.
+	ends, err := f.cl.ListEndOffsets(ctx, f.topic)
+	if err = cmp.Or(err, ends.Error()); err != nil {
+		return err
+	}
+	epochs := map[int32]int32{}
+	f.wanted = nil
+	for p, end := range ends[f.topic] {
+		f.wanted, epochs[p] = append(f.wanted, tablestate.End{Partition: p, Offset: end.Offset, LeaderEpoch: end.LeaderEpoch}), end.LeaderEpoch
+	}
+	return f.cl.CheckLeaderEpochs(ctx, f.topic, epochs)
 }
 
 // flushBeforeDeletion flushes the tables of those topics that have one.

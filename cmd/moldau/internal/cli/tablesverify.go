@@ -111,10 +111,14 @@ func describeVerification(ctx context.Context, cl *client.Client, t topicTable) 
 		return v, err
 	}
 	v.Source = &keeper.Source{Topic: t.Topic, TopicID: topic.TopicID}
+	epochs := map[int32]int32{}
 	for _, p := range topic.Partitions {
 		if p.Leader >= 0 {
-			v.Source.Leaders = append(v.Source.Leaders, keeper.Leader{Partition: p.Partition, Broker: p.Leader, Epoch: -1})
+			v.Source.Leaders, epochs[p.Partition] = append(v.Source.Leaders, keeper.Leader{Partition: p.Partition, Broker: p.Leader, Epoch: -1}), p.LeaderEpoch
 		}
+	}
+	if err := cl.CheckLeaderEpochs(ctx, t.Topic, epochs); err != nil { // A sound table would seem to have rows without records.
+		return v, err
 	}
 	resource := client.TopicResource(t.Topic)
 	settings, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{resource}, config.CleanupPolicy, config.TableContext)

@@ -20,6 +20,8 @@ const (
 	fetchBytes = 1 << 20
 	// maxTurn is how long a table that is behind keeps the others from a processor.
 	maxTurn = 10 * time.Second
+	// rowsPerLook is how many rows a job makes between two looks at the clock. The worst take 70 ms each.
+	rowsPerLook = 16
 	// maxEmptyFetches is how often a job waits for records that come from tiered storage.
 	maxEmptyFetches = 4
 	// maxGroups bounds the footer of a file whose rows shrink to nearly nothing.
@@ -286,8 +288,9 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 			if a.rows.batch.Used() >= a.GroupBytes {
 				return cmp.Or(ctx.Err(), a.writeGroup(), a.checkTurn())
 			}
-			if a.rows.hasWaited { // One batch may name a million unknown schemas.
-				return a.checkTurn()
+			// One batch may name a million unknown schemas, or have as many records that are slow to decode.
+			if a.rows.hasWaited || a.rows.batch.Len()%rowsPerLook == 0 {
+				return cmp.Or(ctx.Err(), a.checkTurn())
 			}
 			return nil
 		})

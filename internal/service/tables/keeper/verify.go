@@ -3,6 +3,7 @@ package keeper
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -240,40 +241,73 @@ func (v *verifier) compareRow(ctx context.Context, r *record, row columns.Row) e
 }
 
 // checkEnd looks for a fork as an append does. The table may be off, and in a compacted topic its rows do not show one.
-func (v *verifier) checkEnd(ctx context.Context, partition int32) error {
+// It returns the last stable offset.
+func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64, _ error) {
 	l, err := v.Source.leaderOf(partition)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	c := newCursor(v.Head, l)
 	f, err := v.fetch(ctx, v.Source, l, c.To, oneBatch)
 	if err == nil && f.Fork != nil {
 		v.problemf("partition %d: the topic has lost records below the table's end %d, or the marker of a transaction among them", partition, c.To.Offset)
 	}
-	return c.explain(err)
+	return f.Stable, c.explain(err)
 }
 
 func (v *verifier) findMissingRows(ctx context.Context) error {
 	for _, partition := range slices.Sorted(maps.Keys(v.Head.Ends)) {
+		var stable int64
+		var err error
 		end := v.Head.Ends[partition].Offset
 		if d := v.Head.Diverged; d != nil && d.Partition == partition {
 			end = d.Common.Offset
 			v.problemf("partition %d: the table has diverged from offset %d on; to keep its rows, see: moldau tables resume %s", partition, end, v.Head.Topic)
-		} else if err := v.checkEnd(ctx, partition); err != nil {
+		} else if stable, err = v.checkEnd(ctx, partition); err != nil {
 			return err
 		}
-		_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *record) error {
-			mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && r.Timestamp <= v.Head.Totals.ExpiredUpTo
-			if !v.see(partition, r.Offset) && !mayHaveExpired {
-				v.problemf("partition %d, offset %d: the record has no row", partition, r.Offset)
-			}
-			return nil
-		})
-		if err != nil {
+		if err := v.findMissingRowsIn(ctx, partition, end, max(end, stable)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// maxLackingKeys bounds the memory for the records of a compacted partition that have no row. Further ones are problems.
+const maxLackingKeys = 1 << 20
+
+// findMissingRowsIn checks the records below end. The table may have read another replica, which was compacted further. So a
+// record of a compacted topic needs no row if it is a tombstone, or if one below stable has replaced it.
+func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
+	lacking := map[[sha256.Size]byte]int64{} // Offsets by key.
+	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }
+	replace := func(r *record) error {
+		if len(lacking) > 0 && r.Key != nil {
+			delete(lacking, sha256.Sum256(r.Key))
+		}
+		return nil
+	}
+	_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *record) error {
+		_ = replace(r)
+		mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && r.Timestamp <= v.Head.Totals.ExpiredUpTo
+		switch {
+		case v.see(partition, r.Offset), mayHaveExpired:
+		case !v.IsCompacted || r.Key == nil || len(lacking) == maxLackingKeys:
+			report(r.Offset)
+		case r.Value != nil:
+			lacking[sha256.Sum256(r.Key)] = r.Offset
+		}
+		return nil
+	})
+	if err == nil && len(lacking) > 0 {
+		_, err = v.scan(ctx, v.Source, partition, end, stable, replace)
+	}
+	if err == nil {
+		for _, offset := range slices.Sorted(maps.Values(lacking)) {
+			report(offset)
+		}
+	}
+	return err
 }
 
 func (s *Source) leaderOf(partition int32) (Leader, error) {

@@ -1,0 +1,40 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// ErrOldLeader is wrapped by the error of CheckLeaderEpochs for a leader that was replaced.
+var ErrOldLeader = errors.New("if this stays, a broker is cut off from its cluster; give the address of another one")
+
+// CheckLeaderEpochs makes sure that no broker knows a later leader epoch than those given, by partition. A leader that is
+// cut off from the controller goes on answering, with an old end. A broker that does not answer within two seconds is left out.
+func (c *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs map[int32]int32) error {
+	first, err := c.ReadMetadata(ctx, AnyBroker, []string{topic})
+	if err != nil {
+		return err
+	}
+	var ids []int32
+	for _, b := range first.Brokers {
+		ids = append(ids, b.NodeID)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	views, _ := AskBrokers(ids, func(id int32) (*kmsg.MetadataResponse, error) { return c.ReadMetadata(ctx, id, []string{topic}) })
+	views[AnyBroker] = first
+	for _, view := range views {
+		for _, t := range view.Topics {
+			for _, p := range t.Partitions {
+				if epoch, has := epochs[p.Partition]; has && 0 <= epoch && epoch < p.LeaderEpoch {
+					return fmt.Errorf("%s-%d has got another leader: %w", topic, p.Partition, ErrOldLeader)
+				}
+			}
+		}
+	}
+	return nil
+}
