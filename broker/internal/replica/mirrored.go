@@ -246,20 +246,25 @@ func (m MirrorLog) LastBatch() (last batch.Batch, err error) {
 }
 
 // FlushMirrors syncs the replicas of mirrors and of the coordinators' topics, with their log starts. After a promotion,
-// no source replaces what a power cut takes. It leaves out the replicas that are offline, and the disks that hang.
+// no source replaces what a power cut takes. It leaves out the replicas that are offline, and the followers on disks that hang.
 func (m *Manager) FlushMirrors() error {
 	var replicas []*Partition
+	var hangs error
 	stores := map[*logstore.Store]bool{}
 	for p := range m.Partitions() {
-		if (p.config.Load().Mirror.IsSet() || isInternalTopic(p.topic)) && p.Err() == nil && !p.Dir().IsStalled() {
+		switch {
+		case !p.config.Load().Mirror.IsSet() && !isInternalTopic(p.topic), p.Err() != nil:
+		case !p.Dir().IsStalled():
 			replicas, stores[p.log.Store()] = append(replicas, p), true
+		case p.view.Load().Role == state.Leader: // It still reports its end, and may be the only replica.
+			hangs = fmt.Errorf("%s-%d: the disk of %s hangs", p.topic, p.Index(), p.Dir().Path)
 		}
 	}
 	err := inParallel(replicas, func(p *Partition) error { return cmp.Or(p.flush(time.Now()), p.log.SaveTieredStart()) })
 	for store := range stores {
 		err = cmp.Or(err, store.SaveStartOffsets())
 	}
-	return err
+	return cmp.Or(err, hangs)
 }
 
 // CheckMirrorBuckets returns nil if the bucket has the tiered records of those partitions of the sorted topics that this broker leads.

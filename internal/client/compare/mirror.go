@@ -32,6 +32,8 @@ type Mirrored struct {
 	Link config.MirrorLink
 	// IsWhole is true if the source does not compact the topic, so that both sides must have each record.
 	IsWhole bool
+	// IsPolicyUnknown is true if the source may or may not compact it. Only the source may lack records then.
+	IsPolicyUnknown bool
 }
 
 // Mirrors compares mirror partitions with those of the source, as far as they have been copied.
@@ -172,7 +174,18 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 		if c.compacted && slices.ContainsFunc(versions, func(v version) bool { return v.batch == nil }) {
 			reportKeyless(c, versions)
 		}
+		if cursors[0].IsPolicyUnknown && len(versions) == 2 {
+			reportThinner(c, versions[atSource].batch, versions[atMirror].batch)
+		}
 		c.compare(versions)
+	}
+}
+
+// reportThinner takes the two versions of a batch, which may be nil.
+func reportThinner(c *comparison, source, mirror batch.Batch) {
+	if source != nil && !source.IsControl() && source.RecordCount() > 0 && (mirror == nil || mirror.RecordCount() < source.RecordCount()) {
+		c.report(Finding{From: source.BaseOffset(), To: source.NextOffset(), Text: "the mirror lacks records, and the source does not tell whether it compacts the topic; " +
+			"give the login there DescribeConfigs, or use recopy"})
 	}
 }
 

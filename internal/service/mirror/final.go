@@ -194,6 +194,19 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 			}
 		}
 	}
+	// A slow follower holds the high watermark, too, while acks=1 is answered. The check above is for a source that tells only that.
+	ends := m.listOffsets(ctx, c.source, topics, logEnd)
+	for _, name := range topics {
+		for i, mark := range round.Topics[name].Marks {
+			switch {
+			case mark < 0 || i >= len(ends[name]): // The comparison with the copy refuses that.
+			case ends[name][i] == mirrorstate.Unknown && !c.Loose:
+				return fmt.Errorf("the source does not tell where the log of %s-%d ends; run the command again, or add --loose", name, i)
+			case ends[name][i] > mark:
+				return fmt.Errorf("%s-%d has records from offset %d on at the source, which are new or not yet replicated; stop its producers, and run the command again", name, i, mark)
+			}
+		}
+	}
 	return nil
 }
 

@@ -34,7 +34,11 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 		r.disconnect()
 		return nil
 	}
-	if _, err := r.watch(ctx, watched); err != nil { // The source of a promoted topic may well be gone.
+	_, err := r.watch(ctx, watched)
+	if err == nil {
+		err = r.findLeftBehind(ctx)
+	}
+	if err != nil { // The source of a promoted topic may well be gone.
 		r.disconnect()
 	}
 	return nil
@@ -248,4 +252,17 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 			slog.String("topics", plan.Abridge(found)), runbook.MirrorStopped.Attr())
 	}
 	return unknown, errors.Join(ctx.Err(), r.storeTopics(found))
+}
+
+// findLeftBehind looks for chosen topics that the source has after the mirror has ended. A forgotten producer may make one each day.
+func (r *runner) findLeftBehind(ctx context.Context) error {
+	w := r.world()
+	w.Spec.Ended, w.Echoes = false, nil
+	missing, taken := w.Unmirrored()
+	found := slices.DeleteFunc(slices.Concat(missing, taken), func(name string) bool { return !r.spec.Ended || r.topics[name].IsPromoted() })
+	if err := r.refreshSettings(ctx, found); err != nil {
+		return err
+	}
+	r.leftBehind = slices.DeleteFunc(found, func(name string) bool { return r.echoes[name] })
+	return nil
 }

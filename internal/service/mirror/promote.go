@@ -214,6 +214,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if why := round.Unequal(reports, topics); why != "" {
 		return refusePromotion("%s", why)
 	}
+	if at := later.UnknownStart(topics); at != "" { // The mirror may lack its first records, or have deleted ones.
+		return refusePromotion("the source does not tell where %s begins; run the command again", at)
+	}
 	// A group that writes to the topics must not repeat its work on the mirrors that stay.
 	if ready := c.rounds.Ready(reports); c.Apply && ready != nil && len(topics) < len(round.Topics) {
 		if err := c.endRound(ctx, ready); err != nil {
@@ -234,6 +237,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	}
 	if c.noteMovedGroups(later.GroupsOf(topics)); len(c.orphans) > 0 {
 		c.note("%s", describeOrphans(c.orphans))
+	}
+	if hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil }); len(hidden) > 0 {
+		c.note("WARNING: %s. Nor does anything show whether they are mirrors at the source, which may lack records", describeUnreadSettings(hidden))
 	}
 	if len(later.Share) > 0 {
 		c.note("%s", describeShareGroups(later.Share))

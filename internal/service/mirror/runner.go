@@ -47,6 +47,7 @@ type runner struct {
 
 	source      *client.Client // Nil after an error.
 	seen        map[string]plan.SourceTopic
+	leftBehind  []string // See findLeftBehind.
 	rounds      plan.Rounds
 	roundNumber int
 	storedRound time.Time

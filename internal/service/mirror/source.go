@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,6 +21,12 @@ import (
 // This file has the requests that read. They work with Kafka 1.0 and later, and believe no index in an answer.
 
 const earliest, latest = client.Earliest, client.Latest
+
+// logEnd is like latest, but includes the records that the followers have not copied yet.
+const logEnd = math.MinInt64
+
+// debuggingReplica is the replica id that makes a leader tell its log end (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
+const debuggingReplica = -2
 
 // chunk bounds the names in one request.
 const chunk = 500
@@ -88,6 +95,10 @@ func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, topics []string, which int64) map[string][]int64 {
 	offsets, requests := map[string][]int64{}, map[int32]*kmsg.ListOffsetsRequest{}
 	leaders, unconfirmed := map[client.TopicPartition]int32{}, map[client.TopicPartition]int{}
+	replica, timestamp := int32(-1), which
+	if which == logEnd {
+		replica, timestamp = debuggingReplica, latest
+	}
 	for _, name := range topics {
 		offsets[name] = slices.Repeat([]int64{mirrorstate.Unknown}, len(m.partitions[name]))
 		for _, p := range m.partitions[name] {
@@ -103,14 +114,14 @@ func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, top
 			leaders[at], unconfirmed[at] = p.Leader, len(asked)-1
 			for _, id := range asked {
 				if requests[id] == nil {
-					requests[id] = &kmsg.ListOffsetsRequest{ReplicaID: -1, TimeoutMillis: int32(requestTimeout.Milliseconds())}
+					requests[id] = &kmsg.ListOffsetsRequest{ReplicaID: replica, TimeoutMillis: int32(requestTimeout.Milliseconds())}
 				}
 				req := requests[id]
 				if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != name {
 					req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
 				}
 				t := &req.Topics[len(req.Topics)-1]
-				t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: p.LeaderEpoch, Timestamp: which})
+				t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: p.LeaderEpoch, Timestamp: timestamp})
 			}
 		}
 	}

@@ -53,6 +53,12 @@ func (r *runner) publish() {
 			unfinished = append(unfinished, name)
 		}
 	}
+	if r.spec.Ended && len(r.leftBehind) > 0 && len(r.watchedTopics()) > 0 {
+		s.Problems = append(s.Problems, "the source has the topics "+plan.Abridge(r.leftBehind)+", which were never copied; stop their producers, and read them there")
+	}
+	if own := w.OnlyAtOldSide(); len(own) > 0 {
+		s.Notes = append(s.Notes, "the sides have changed, but "+plan.Abridge(own)+" still take producers here, and the source does not have them")
+	}
 	if len(unfinished) > 0 {
 		s.Problems = append(s.Problems, "the promotion of "+plan.Abridge(unfinished)+" was interrupted; run the same command again")
 	}
@@ -144,7 +150,7 @@ func describeTaken(topics []string) string {
 
 func describeUnreadSettings(topics []string) string {
 	return "the login at the source lacks DescribeConfigs on " + plan.Abridge(topics) +
-		"; their settings are not copied, so set their retention and cleanup.policy after the promotion"
+		"; they keep all records here, so set their retention and cleanup.policy after the promotion"
 }
 
 // status may be called without the runner's turn.

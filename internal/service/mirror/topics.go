@@ -58,7 +58,7 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 	changes := map[string]map[string]*string{}
 	for _, name := range topics {
 		limits = append(limits, r.rounds.Newest.CleanLimits(w, name, r.settings[name])...)
-		addChanges(changes, name, w.DueSettings(name, r.settings[name]))
+		addChanges(changes, name, w.DueSettings(name, r.wantedSettings(name)))
 		if changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name]) {
 			r.topicOf(w, name).Doubt(time.Now()) // The cleaner here may have been faster than the source's.
 			changed = append(changed, name)
@@ -74,14 +74,14 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 	if _, isRefusal := errors.AsType[*kerr.Error](err); isRefusal { // The controller takes all changes of a topic, or none.
 		local, fewer := r.localTopics(), map[string]map[string]*string{}
 		for name := range changes {
-			addChanges(fewer, name, plan.SettingsThatKeepMore(local[name], r.settings[name]))
+			addChanges(fewer, name, plan.SettingsThatKeepMore(local[name], r.wantedSettings(name)))
 		}
 		_ = r.alterTopics(ctx, w, fewer, false) // The status has the first error.
 	}
 	local := r.localTopics()
 	changed = nil
 	for _, name := range topics {
-		if t, lacks := r.topicOf(w, name), len(plan.ChangedSettings(local[name], r.settings[name])) > 0; r.settings[name] != nil && t.LacksSettings != lacks {
+		if t, lacks := r.topicOf(w, name), len(plan.ChangedSettings(local[name], r.wantedSettings(name))) > 0; r.wantedSettings(name) != nil && t.LacksSettings != lacks {
 			t.LacksSettings, changed = lacks, append(changed, name)
 		}
 		if err != nil && changes[name] != nil { // The next look tries again, so the problem stays in the status.
@@ -89,6 +89,15 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 		}
 	}
 	return errors.Join(err, r.storeTopics(changed))
+}
+
+// wantedSettings returns nil if the source has not answered for a topic.
+func (r *runner) wantedSettings(name string) map[string]string {
+	copied, isRead := r.settings[name]
+	if isRead && copied == nil { // Earlier settings may delete what the source keeps by now.
+		return plan.SafeSettings(name)
+	}
+	return copied
 }
 
 func addChanges(changes map[string]map[string]*string, topic string, settings map[string]string) {
@@ -120,6 +129,9 @@ func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
 func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	found, err := readSettings(ctx, r.source, topics, plan.SettingsToRead)
 	if err != nil || len(topics) == 0 {
+		for _, name := range topics { // A promotion must not take them for the newest.
+			delete(r.settings, name)
+		}
 		return err
 	}
 	local := r.localTopics()
@@ -177,12 +189,9 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		req := &kmsg.CreateTopicsRequest{TimeoutMillis: changeTimeoutMs, ValidateOnly: validateOnly}
 		for records := 0; len(topics) > 0 && (records == 0 || records+recordsPerTopic+int(w.Source[topics[0]].Partitions) <= maxRecords); topics = topics[1:] {
 			name := topics[0]
-			copied, isRead := r.settings[name]
-			if !isRead || w.Source[name].Partitions == 0 { // The source is still making it.
+			copied := r.wantedSettings(name)
+			if copied == nil || w.Source[name].Partitions == 0 { // The source is still making it.
 				continue
-			}
-			if copied == nil {
-				copied = plan.SafeSettings(name)
 			}
 			// The controller takes only so many partitions at a time. The next look adds the others.
 			t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: min(w.Source[name].Partitions, maxRecords), ReplicationFactor: -1}

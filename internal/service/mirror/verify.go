@@ -137,9 +137,11 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	var partitions []compare.Mirrored
 	for _, name := range topics {
 		copied, _ := plan.CopiedSettings(valuesOf(settings[name]))
-		isWhole := copied != nil && !plan.Compacts(copied)
 		for i := range w.Local[name].Partitions {
-			partitions = append(partitions, compare.Mirrored{TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link, IsWhole: isWhole})
+			partitions = append(partitions, compare.Mirrored{
+				TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link,
+				IsWhole: copied != nil && !plan.Compacts(copied), IsPolicyUnknown: copied == nil,
+			})
 		}
 	}
 	reports := r.askLeaders(ctx, nil, false) // The comparison goes at least as far.

@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -427,4 +430,48 @@ func TestTrialThatAPowerCutBringsBackIsNoMove(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTrialEndsInAllPartitions(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		partitions := []client.TopicPartition{{Topic: "t"}, {Topic: "t", Partition: 1}, {Topic: "u"}}
+		commitAll := func(c *cluster, at int64) {
+			for _, p := range partitions {
+				w.await(func() error { return c.tryCommit("g", p.Topic, p.Partition, kadm.Offset{At: at, LeaderEpoch: -1}) })
+			}
+		}
+		a.createTopic("t", 2)
+		a.createTopic("u", 1)
+		for _, p := range slices.Repeat(partitions, 3) {
+			w.await(func() error { return a.tryProduce(p.Topic, p.Partition, "x") })
+		}
+		commitAll(a, 1)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "u", 1)
+		commitAll(b, 3)
+		sleep(5 * time.Second)
+		a.commit("g", "t", 2)
+		b.awaitOffset("g", "t", 2)
+		offsets, err := b.cl.FetchOffsets(w.ctx(), "g")
+		if o, _ := offsets.Lookup("t", 1); err != nil || o.At != 1 {
+			t.Errorf("the other partition has the offset %d, %v", o.At, err)
+		}
+		b.expectRefusal(promoteA, "--loose keeps them") // The group may have moved here with the other topic.
+	})
+}
+
+func TestTrialThatIsDeletedAfterADisaster(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1 k=2")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		b.commit("g", "t", 3)
+		sleep(5 * time.Second)
+		a.kill()
+		_, err := b.cl.DeleteGroup(b.ctx(), "g")
+		b.must(err)
+		b.promoteAfterLoss("a")
+		b.awaitOffset("g", "t", 0)
+	})
 }

@@ -143,7 +143,7 @@ func (s *oldSource) answer(request kmsg.Request) kmsg.Response {
 		for _, asked := range req.Topics {
 			var p kmsg.ListOffsetsResponseTopicPartition
 			if t := s.topics[asked.Topic]; t != nil && asked.Partitions[0].Timestamp == -1 {
-				p.Offset = t.hw
+				p.Offset = map[int32]int64{-1: t.hw, -2: t.end}[req.ReplicaID]
 			}
 			resp.Topics = append(resp.Topics, kmsg.ListOffsetsResponseTopic{Topic: asked.Topic, Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}})
 		}

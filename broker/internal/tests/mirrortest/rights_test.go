@@ -70,7 +70,7 @@ func TestRightsOfAConsumerAreEnough(t *testing.T) {
 		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{acl("reader", mayRead, onTopic, "closed")}))
 		b.awaitOffset("g", "t", 1)
 		b.expectVerified("a")
-		if reply := b.do(mirrorstate.Promote, "a"); len(reply.Changes) != 3 || b.setting("t", "retention.ms") != "-1" {
+		if reply := b.do(mirrorstate.Promote, "a"); len(reply.Changes) != 3 || !strings.Contains(fmt.Sprint(reply.Notes), "whether they are mirrors") || b.setting("t", "retention.ms") != "-1" {
 			t.Errorf("the reply is %+v", reply)
 		}
 	})

@@ -47,6 +47,7 @@ type world struct {
 		alone   string          // A host that reaches no other of its cluster. Other clusters get their metadata from it.
 		held    chan struct{}   // Not nil while the requests of mirrors are held back.
 		aliases map[string]string
+		breaks  func(request []byte) bool // Closes the connection of a request to another cluster.
 	}
 }
 
@@ -131,8 +132,11 @@ const lingerTime = time.Second
 
 func (c *conn) Write(p []byte) (int, error) {
 	c.w.mu.Lock()
-	held, alone := c.w.mu.held, c.w.mu.alone
+	held, alone, breaks := c.w.mu.held, c.w.mu.alone, c.w.mu.breaks
 	c.w.mu.Unlock()
+	if breaks != nil && c.from != "test" && c.from[0] != c.to[0] && len(p) > 5 && breaks(p) {
+		c.Conn.Close()
+	}
 	if alone != "" && c.to != alone && c.to[0] == alone[0] && c.from != "test" && c.from[0] != alone[0] && len(p) > 5 && p[5] == byte(kmsg.Metadata) {
 		c.Conn.Close()
 	}

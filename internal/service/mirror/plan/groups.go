@@ -100,6 +100,7 @@ func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) 
 // Observe takes a new round, and the offsets that its groups had here before the source was asked for theirs.
 func (g *Groups) Observe(round *Round, local Offsets) {
 	for name, offsets := range round.Offsets {
+		hasGoneOn, hasChanged := g.changesAtSource(round, name)
 		for p, source := range offsets {
 			here, has := local[name][p]
 			if !has {
@@ -111,11 +112,33 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				at = g.add(name, p, sinceMs, here.At)
 				g.ByName[name][p.Topic].IsShare = round.Share[name]
 			}
-			if at.observe(here, source.At, round.Number, cmp.Or(round.Topics[p.Topic].OwnSinceMs, sinceMs)) {
+			if at.Moved && hasGoneOn[p.Topic] { // A group reads all partitions of a topic in one cluster, so its work here was a trial.
+				at.Source = NoOffset
+			}
+			if at.observe(here, source.At, hasChanged, round.Number, cmp.Or(round.Topics[p.Topic].OwnSinceMs, sinceMs)) {
 				g.Changed[name] = true
 			}
 		}
 	}
+}
+
+// changesAtSource returns the topics in which an offset of a group has risen since the last look, and whether any has changed.
+func (g *Groups) changesAtSource(round *Round, name string) (risen map[string]bool, hasChanged bool) {
+	for p, source := range round.Offsets[name] {
+		t := g.ByName[name][p.Topic]
+		if t == nil || t.SinceMs != round.Topics[p.Topic].SinceMs {
+			continue
+		}
+		at := t.Partitions[p.Partition]
+		hasChanged = hasChanged || at == nil || source.At != at.Seen
+		if at != nil && source.At > at.Seen && (!at.Moved || source.At > at.Source) {
+			if risen == nil {
+				risen = map[string]bool{}
+			}
+			risen[p.Topic] = true
+		}
+	}
+	return risen, hasChanged
 }
 
 func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) *Position {
@@ -131,13 +154,13 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 	return t.Partitions[p.Partition]
 }
 
-// observe reports whether the stored position has become wrong.
-func (at *Position) observe(here Offset, source int64, round int, sinceMs int64) (changed bool) {
+// observe reports whether the stored position has become wrong. hasGroupChanged is about all its offsets at the source.
+func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, round int, sinceMs int64) (changed bool) {
 	if here.CommitMs == 0 {
 		at.GivenUpMs = max(at.GivenUpMs, at.CommitMs)
 	}
 	wasSeen, isOwn := at.isSeen, here.CommitMs > max(sinceMs, at.GivenUpMs)
-	hasChangedThere, hasCommitted := source != at.Seen, here.CommitMs != at.CommitMs || here.At != at.Here
+	hasChangedThere, hasCommitted := hasGroupChanged || source != at.Seen, here.CommitMs != at.CommitMs || here.At != at.Here
 	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
 	// The order of two commits between the same two looks is unknown.
 	isDisputed := hasChangedThere || at.IsDisputed && !hasCommitted
@@ -200,12 +223,11 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 // commits.
 func (g *Groups) Recall(local Offsets, unread map[string]error) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if unread[name] != nil || at.Moved {
-			return
-		}
 		switch here, has := local[name][p]; {
-		case !has:
-			at.Here = NoOffset
+		case unread[name] != nil:
+		case !has: // Also if somebody has deleted the group here, to undo a trial.
+			at.Here, at.Moved = NoOffset, false
+		case at.Moved:
 		case here.IsCopy || slices.Contains(at.Sent, here.At):
 			at.Here = here.At
 		} // Any other offset is the group's own. The old value of Here makes each commit fail.

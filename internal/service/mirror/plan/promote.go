@@ -136,6 +136,16 @@ func (r *Round) KnowsStarts(reports Reports) bool {
 	return true
 }
 
+// UnknownStart names a partition of the topics whose log start the source has not told, or returns "".
+func (r *Round) UnknownStart(topics []string) string {
+	for _, name := range topics {
+		if i := slices.Index(r.Topics[name].Starts, mirrorstate.Unknown); i >= 0 {
+			return fmt.Sprintf("%s-%d", name, i)
+		}
+	}
+	return ""
+}
+
 // StartHints returns, by broker, the hints that move the log starts of the topics to those of the round. There are
 // none if all in-sync replicas have those starts.
 func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrorstate.Hint {

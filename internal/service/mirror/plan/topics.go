@@ -111,6 +111,18 @@ func (w World) wasPromoted(name string) bool {
 	return t.IsPromoted() && t.Promotion.Reverse == "" && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id)
 }
 
+// OnlyAtOldSide returns the chosen topics that only this cluster has, if it has handed others over to the source. It is sorted.
+func (w World) OnlyAtOldSide() (own []string) {
+	if len(w.Source) == 0 || !slices.ContainsFunc(w.Mirrors(), func(name string) bool { return w.Topics[name] != nil && w.Topics[name].OwnSinceMs > 0 }) {
+		return nil
+	}
+	chosen, _ := NewPattern(w.Spec.Choice.Topics)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
+		_, isThere := w.Source[name]
+		return isThere || !chosen.MatchesTopic(name) || w.Local[name].Link.IsSet()
+	})
+}
+
 // Grown returns the mirrors whose source has more partitions.
 func (w World) Grown() []string {
 	return slices.DeleteFunc(w.Mirrors(), func(name string) bool {
