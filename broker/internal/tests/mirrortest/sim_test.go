@@ -29,6 +29,10 @@ type sim struct {
 	source, target *cluster
 	partitions     []client.TopicPartition
 	isFlushed      bool // Both clusters sync each record.
+	hasBuckets     bool
+	tookOverAt     time.Time // Since then the source has not been a mirror.
+	mirroredAt     time.Time // Since then the target has been a mirror.
+	beganAt        time.Time // Since then both clusters have had the first topics.
 	pipeline       pipeline
 	values         int      // Counts the records, so that each has its own value.
 	late           []func() // Each releases requests that were held back.
@@ -45,7 +49,8 @@ func TestSeeds(t *testing.T) {
 		for _, name := range slices.Sorted(maps.Keys(counts)) {
 			t.Logf("| %s | %d |", name, counts[name])
 		}
-		for _, name := range []string{"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work"} {
+		for _, name := range []string{"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work",
+			"the mirror is restored", "the source is restored"} {
 			if *seeds >= 200 && counts[name] == 0 && !t.Failed() {
 				t.Errorf("no seed has reached this: %s", name)
 			}
@@ -78,9 +83,12 @@ func newSim(w *world, seed uint64) *sim {
 	if s.isFlushed {
 		settings += " log.flush.interval.messages=1"
 	}
+	if s.hasBuckets = seed%4 == 0; s.hasBuckets {
+		settings += " " + s.bucketSettings()
+	}
 	s.source, s.target = w.start("a", oneOf(s, 1, 1, 3), settings), w.start("b", oneOf(s, 1, 3), settings)
-	s.addTopic("in", 2)
-	s.addTopic("out", 1)
+	s.addTopic("in", 2, s.segmentSettings())
+	s.addTopic("out", 1, s.segmentSettings())
 	s.addTopic("kv", 1, compacted, fmt.Sprint("delete.retention.ms=", tombstoneTime.Milliseconds()))
 	s.oracle.reset()
 	return s
@@ -93,6 +101,7 @@ func (s *sim) play() {
 	}
 	s.target.mirror("a")
 	s.awaitTopics()
+	s.beganAt, s.mirroredAt = time.Now(), time.Now()
 	for range 2 {
 		for range 10 + s.rng.IntN(25) {
 			s.step()
@@ -115,11 +124,13 @@ func (s *sim) note(what string, details ...any) {
 	s.steps = append(s.steps, time.Now().Format("04:05.000 ")+strings.TrimSpace(fmt.Sprintln(append([]any{what}, details...)...)))
 }
 
+type operation struct {
+	weight int
+	do     func()
+}
+
 func (s *sim) step() {
-	operations := []struct {
-		weight int
-		do     func()
-	}{
+	operations := []operation{
 		{10, s.feed},
 		{14, s.stepPipeline},
 		{4, s.changeTable},
@@ -137,6 +148,9 @@ func (s *sim) step() {
 		{1, s.holdRequests},
 		{1, s.outage},
 		{5, s.mendOne},
+	}
+	if s.hasBuckets {
+		operations = append(operations, s.bucketOperations()...)
 	}
 	total := 0
 	for _, o := range operations {

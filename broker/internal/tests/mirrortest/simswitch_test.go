@@ -139,6 +139,7 @@ func (s *sim) changeSides() bool {
 	s.checkPlanned()
 	s.takeOver()
 	s.settle()
+	s.mirroredAt, s.tookOverAt = time.Now(), time.Now()
 	return true
 }
 
@@ -169,17 +170,10 @@ func (s *sim) loseSource() bool {
 	s.note("the old side returns")
 	s.heal()
 	s.removeWhatOnlyTheOldSideHas()
-	s.expectSoon("liveness", func() error {
-		_, err := s.target.try(mirrorstate.Command{Action: mirrorstate.Start, Source: s.source.name, Choice: everything, Existing: true, DeleteOlder: true})
-		return err
-	})
-	s.rememberSource()
-	stranded := history{}
-	for p, logs := range s.look(s.target).logs {
-		stranded[p] = [2][]record{logs[uncommitted].records}
-	}
-	s.histories, s.hasLost, s.hasEverLost, s.mayBeAhead = slices.Insert(s.histories, 0, stranded), true, true, true
+	s.convertTarget()
+	s.expectStranded()
 	s.settle()
+	s.mirroredAt, s.tookOverAt = time.Now(), time.Now()
 	return true
 }
 
