@@ -14,8 +14,8 @@ var ErrOldLeader = errors.New("if this stays, a broker is cut off from its clust
 
 // CheckLeaderEpochs makes sure that no broker knows a later leader epoch than those given, by partition. A leader that is
 // cut off from the controller goes on answering, with an old end. A broker that does not answer within two seconds is left out.
-func (c *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs map[int32]int32) error {
-	first, err := c.ReadMetadata(ctx, AnyBroker, []string{topic})
+func (cl *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs map[int32]int32) error {
+	first, err := cl.ReadMetadata(ctx, AnyBroker, []string{topic})
 	if err != nil {
 		return err
 	}
@@ -25,7 +25,7 @@ func (c *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs map
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	views, _ := AskBrokers(ids, func(id int32) (*kmsg.MetadataResponse, error) { return c.ReadMetadata(ctx, id, []string{topic}) })
+	views, _ := AskBrokers(ids, func(id int32) (*kmsg.MetadataResponse, error) { return cl.ReadMetadata(ctx, id, []string{topic}) })
 	views[AnyBroker] = first
 	for _, view := range views {
 		for _, t := range view.Topics {

@@ -49,8 +49,10 @@ func TestSeeds(t *testing.T) {
 		for _, name := range slices.Sorted(maps.Keys(counts)) {
 			t.Logf("| %s | %d |", name, counts[name])
 		}
-		for _, name := range []string{"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work",
-			"the mirror is restored", "the source is restored"} {
+		for _, name := range []string{
+			"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work",
+			"the mirror is restored", "the source is restored",
+		} {
 			if *seeds >= 200 && counts[name] == 0 && !t.Failed() {
 				t.Errorf("no seed has reached this: %s", name)
 			}
