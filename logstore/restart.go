@@ -26,23 +26,31 @@ func (l *Log) restartAt(now time.Time, start int64) error {
 	return nil
 }
 
-// finishRestart ends a restartAt that a crash has interrupted. files is the content of the log's directory.
-func (l *Log) finishRestart(files fileStatsByName) error {
+// interruptedRestart is a restartAt whose file a start has found.
+type interruptedRestart struct {
+	log   *Log
+	start int64
+}
+
+// findRestarts takes the content of the log's directory.
+func (l *Log) findRestarts(files fileStatsByName) (found []interruptedRestart) {
 	for name := range files {
-		start, suffix, ok := logfiles.ParseFileName(name)
-		if !ok || suffix != restartSuffix {
-			continue
+		if start, suffix, ok := logfiles.ParseFileName(name); ok && suffix == restartSuffix {
+			found = append(found, interruptedRestart{l, start})
 		}
-		if l.EndOffset() < start { // Otherwise the restart was done, or Apache Kafka has used the log since.
-			l.store.logger.Warn("a crash has interrupted the restart of a log at a later offset, which is now finished", slog.String("dir", l.Dir()), slog.Int64("offset", start))
-			l.writer.lostEnd, l.doubtfulEnd = nil, nil
-			if err := l.TruncateFully(start); err != nil {
-				return err
-			}
-		}
-		if err := l.dir.DeleteDurably(name); err != nil {
+	}
+	return found
+}
+
+// finish must wait until all logs are loaded. It may write the checkpoints, which would lack the others.
+func (r interruptedRestart) finish() error {
+	l := r.log
+	if l.EndOffset() < r.start { // Otherwise the restart was done, or Apache Kafka has used the log since.
+		l.store.logger.Warn("a crash has interrupted the restart of a log at a later offset, which is now finished", slog.String("dir", l.Dir()), slog.Int64("offset", r.start))
+		l.writer.lostEnd, l.doubtfulEnd = nil, nil
+		if err := l.TruncateFully(r.start); err != nil {
 			return err
 		}
 	}
-	return nil
+	return l.dir.DeleteDurably(logfiles.FileName(r.start, restartSuffix))
 }

@@ -89,7 +89,11 @@ func TestInterruptedRestartIsFinished(t *testing.T) {
 	mem := vfs.NewMemFS()
 	disk := vfs.NewFaultFS(mem)
 	s, l, _ := newAsideLog(t, disk, aside.Limits{})
-	if err := errors.Join(l.Flush(), s.writeOffsetCheckpoints(), s.writeHighWatermarks()); err != nil {
+	other := createLog(t, s, "u", 0, [16]byte{9}, asideConfig)
+	for other.SegmentCount() < 2 {
+		mustAppend(t, other, plainBatch(3, t0, "value"))
+	}
+	if err := errors.Join(other.Flush(), s.writeOffsetCheckpoints(), s.writeHighWatermarks()); err != nil {
 		t.Fatal(err)
 	}
 	before, after := [2]int64{l.StartOffset(), l.EndOffset()}, [2]int64{100, 100}
@@ -105,7 +109,14 @@ func TestInterruptedRestartIsFinished(t *testing.T) {
 	seen := map[[2]int64]bool{}
 	for i, crashed := range crashes {
 		for range 2 { // The first start must make its work durable.
-			_, l := openLog(t, crashed, asideConfig)
+			s := mustOpen(t, Options{Dir: dataDir, FS: crashed, LoadThreads: 1})
+			if s.ExpectedLogEnds()[PartitionDir{"u", 0}] == 0 {
+				t.Fatalf("crash %d: the checkpoint has lost another log", i)
+			}
+			if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return asideConfig, KeepLog }); err != nil {
+				t.Fatal(err)
+			}
+			l, _ := s.Log("t", 0)
 			has := [2]int64{l.StartOffset(), l.EndOffset()}
 			if seen[has] = true; has != before && has != after || l.LostEnd() {
 				t.Fatalf("crash %d: the log has the offsets %v, and a lost end: %v", i, has, l.LostEnd())

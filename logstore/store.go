@@ -142,7 +142,8 @@ type Store struct {
 		metadata *Log
 		toDelete []pendingDeletion
 		failed   map[partitionKey]*logLoadFailure
-		loaded   bool // Load has succeeded.
+		loaded   bool                 // Load has succeeded.
+		restarts []interruptedRestart // Only during Load.
 		closed   bool
 	}
 	random struct {

@@ -60,6 +60,15 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 	if err != nil {
 		return err
 	}
+	s.mu.Lock()
+	restarts := s.mu.restarts
+	s.mu.restarts = nil
+	s.mu.Unlock()
+	for _, r := range restarts {
+		if err := r.finish(); err != nil {
+			return fmt.Errorf("open %s: %w", r.log.Dir(), err)
+		}
+	}
 	s.logger.Info("logs loaded", slog.String("dir", s.dir), slog.Int("logs", len(s.Logs())),
 		slog.Bool("clean", s.clean), slog.Int64("took_ms", s.now().Sub(began).Milliseconds()))
 	s.saveBootID()
@@ -187,9 +196,6 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	if _, exists := files[tieredName]; err == nil {
 		err = l.loadTiered(exists)
 	}
-	if err == nil {
-		err = l.finishRestart(files)
-	}
 	if err != nil {
 		err = fmt.Errorf("open %s: %w", path, toFormatTooNewError(err))
 	}
@@ -203,6 +209,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	}
 	if err == nil {
 		s.setLogLocked(key, l)
+		s.mu.restarts = append(s.mu.restarts, l.findRestarts(files)...)
 	}
 	return err
 }
