@@ -199,9 +199,11 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 	for _, name := range topics {
 		for i, mark := range round.Topics[name].Marks {
 			switch {
-			case mark < 0 || i >= len(ends[name]): // The comparison with the copy refuses that.
-			case ends[name][i] == mirrorstate.Unknown && !c.Loose:
-				return fmt.Errorf("the source does not tell where the log of %s-%d ends; run the command again, or add --loose", name, i)
+			case mark < 0: // The comparison with the copy refuses that.
+			case i >= len(ends[name]) || ends[name][i] == mirrorstate.Unknown: // The metadata of a broker that lags may lack the partition.
+				if !c.Loose {
+					return fmt.Errorf("the source does not tell where the log of %s-%d ends; run the command again, or add --loose", name, i)
+				}
 			case ends[name][i] > mark:
 				return fmt.Errorf("%s-%d has records from offset %d on at the source, which are new or not yet replicated; stop its producers, and run the command again", name, i, mark)
 			}

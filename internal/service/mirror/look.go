@@ -240,7 +240,10 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 	w := r.world()
 	var found []string
 	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
-		if slices.Contains(ends, mirrorstate.Unknown) {
+		if !r.topics[name].IsPromoted() { // The look before has made a new mirror of that name.
+			continue
+		}
+		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) {
 			unknown = append(unknown, name)
 		}
 		if !w.IsMirror(name) && !w.Echoes[name] && r.topics[name].Promotion.Watch(ends) {

@@ -81,7 +81,7 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 	local := r.localTopics()
 	changed = nil
 	for _, name := range topics {
-		if t, lacks := r.topicOf(w, name), len(plan.ChangedSettings(local[name], r.wantedSettings(name))) > 0; r.wantedSettings(name) != nil && t.LacksSettings != lacks {
+		if t, lacks := r.topicOf(w, name), r.settings[name] == nil || len(plan.ChangedSettings(local[name], r.settings[name])) > 0; r.wantedSettings(name) != nil && t.LacksSettings != lacks {
 			t.LacksSettings, changed = lacks, append(changed, name)
 		}
 		if err != nil && changes[name] != nil { // The next look tries again, so the problem stays in the status.

@@ -475,3 +475,26 @@ func TestTrialThatIsDeletedAfterADisaster(t *testing.T) {
 		b.awaitOffset("g", "t", 0)
 	})
 }
+
+// A coordinator that was replaced may tell an old offset for a moment.
+func TestOffsetThatDipsAndReturnsEndsNoMove(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 2)
+		for i := range int32(6) {
+			w.await(func() error { return a.tryProduce("t", i%2, "x") })
+		}
+		commitOther := func(at int64) {
+			w.await(func() error { return a.tryCommit("g", "t", 1, kadm.Offset{At: at, LeaderEpoch: -1}) })
+			sleep(5 * time.Second)
+		}
+		a.commit("g", "t", 1)
+		b := w.start("b", 1).mirror("a")
+		commitOther(2)
+		b.commit("g", "t", 3)
+		sleep(5 * time.Second)
+		commitOther(1)
+		commitOther(2)
+		b.expectOffsetStays("g", "t", 3)
+	})
+}

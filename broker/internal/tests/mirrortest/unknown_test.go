@@ -112,3 +112,14 @@ func TestNewTopicAtTheOldSideIsNamed(t *testing.T) {
 		a.awaitText("b", "today still take producers here")
 	})
 }
+
+func TestDisasterNamesHiddenSettings(t *testing.T) {
+	withHiddenSettings(t, func(a, b *cluster) {
+		b.mirror("a").awaitSame(a, "t")
+		sleep(20 * time.Second)
+		a.kill()
+		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); !strings.Contains(notes, "t lack settings of the source") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}

@@ -55,7 +55,7 @@ type Position struct {
 	Here int64   `json:"here"`
 	Sent []int64 `json:"sent,omitempty"`
 	// Moved is true if Here is the group's own. It stays until the source's offset rises above Source. A lower one may
-	// be no commit, but a loss there.
+	// be no commit, but a loss there. For that reason, Source is otherwise the highest offset that was seen.
 	Moved  bool  `json:"moved,omitempty"`
 	Source int64 `json:"source,omitempty"`
 	// Seen is the source's offset at the last look.
@@ -131,7 +131,7 @@ func (g *Groups) changesAtSource(round *Round, name string) (risen map[string]bo
 		}
 		at := t.Partitions[p.Partition]
 		hasChanged = hasChanged || at == nil || source.At != at.Seen
-		if at != nil && source.At > at.Seen && (!at.Moved || source.At > at.Source) {
+		if at != nil && source.At > max(at.Seen, at.Source) {
 			if risen == nil {
 				risen = map[string]bool{}
 			}
@@ -156,6 +156,9 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 
 // observe reports whether the stored position has become wrong. hasGroupChanged is about all its offsets at the source.
 func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, round int, sinceMs int64) (changed bool) {
+	if !at.Moved {
+		at.Source = max(at.Source, source)
+	}
 	if here.CommitMs == 0 {
 		at.GivenUpMs = max(at.GivenUpMs, at.CommitMs)
 	}

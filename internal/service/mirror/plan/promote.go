@@ -139,8 +139,11 @@ func (r *Round) KnowsStarts(reports Reports) bool {
 // UnknownStart names a partition of the topics whose log start the source has not told, or returns "".
 func (r *Round) UnknownStart(topics []string) string {
 	for _, name := range topics {
-		if i := slices.Index(r.Topics[name].Starts, mirrorstate.Unknown); i >= 0 {
-			return fmt.Sprintf("%s-%d", name, i)
+		t := r.Topics[name]
+		for i := range int(t.Partitions) {
+			if i >= len(t.Starts) || t.Starts[i] < 0 {
+				return fmt.Sprintf("%s-%d", name, i)
+			}
 		}
 	}
 	return ""
