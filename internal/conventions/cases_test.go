@@ -143,6 +143,7 @@ func testNamesIn(t *testing.T, root, folder string) (names []string) {
 // TestCasesAreTested checks that casesPage lists every case, and that the tests, scripts and
 // scenarios that it names exist.
 func TestCasesAreTested(t *testing.T) {
+	enterRoot(t)
 	for _, w := range checkBugCaseTable(t, ".", readFile(t, casesPage)) {
 		t.Errorf("%s: %s", casesPage, w)
 	}
@@ -150,6 +151,7 @@ func TestCasesAreTested(t *testing.T) {
 
 // TestBucketPageNamesTests checks that the tests on the page about tiered storage and the backup exist.
 func TestBucketPageNamesTests(t *testing.T) {
+	enterRoot(t)
 	named := regexp.MustCompile("`(?:(\\S+) )?((?:Test|Benchmark)\\w+)`")
 	for _, m := range named.FindAllStringSubmatch(readFile(t, "docs/evidence/bucket.md"), -1) {
 		if folder := cmp.Or(m[1], "broker/internal/tests/tieredtest"); !slices.Contains(testNamesIn(t, ".", folder), m[2]) {
@@ -161,6 +163,7 @@ func TestBucketPageNamesTests(t *testing.T) {
 // TestWrongCases checks that checkBugCaseTable reports each kind of mistake in a table of cases. It uses a
 // fake repository with one test, one script and one scenario.
 func TestWrongCases(t *testing.T) {
+	enterRoot(t)
 	root := t.TempDir()
 	writeFile(t, root, "broker/x_test.go", "package broker\n\nfunc TestX(t *testing.T) {}\n")
 	writeFile(t, root, "broker/testdata/x.script", "# P03: it is so.\n")

@@ -27,6 +27,7 @@ func findCaptures(pattern *regexp.Regexp, text string) []string {
 // TestDeviations checks that each row of docs/reference/deviations.md is complete and has a unique id. It also
 // checks that each id that Go code refers to has a row.
 func TestDeviations(t *testing.T) {
+	enterRoot(t)
 	page := readFile(t, "docs/reference/deviations.md")
 	rows := findCaptures(deviationRow, page)
 	if all := strings.Count(page, "\n| `"); all != len(rows) || all == 0 {

@@ -12,6 +12,7 @@ import (
 // on a page. The explanations in the files are checked elsewhere, by TestFormatPage in the packages
 // that decode them.
 func TestFormatPagesShowTheGoldenFiles(t *testing.T) {
+	enterRoot(t)
 	pages, err := filepath.Glob("docs/internals/format/*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatal("no pages", err)

@@ -94,6 +94,7 @@ func documentPaths(t *testing.T) []string {
 
 // TestDocumentsNameWhatExists fails if a document names a file that was renamed or deleted.
 func TestDocumentsNameWhatExists(t *testing.T) {
+	enterRoot(t)
 	names := documentPaths(t)
 	if !slices.Contains(names, "docs/internals/architecture.md") {
 		t.Fatalf("documents %q lack the architecture", names)
@@ -108,6 +109,7 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 
 // TestIndexListsEveryPage fails if a reader cannot reach a page from docs/README.md. The decisions have an index of their own.
 func TestIndexListsEveryPage(t *testing.T) {
+	enterRoot(t)
 	listed := map[string]bool{"docs/README.md": true}
 	for _, index := range []string{"docs/README.md", "docs/internals/adr/README.md"} {
 		text := readFile(t, index)
@@ -125,6 +127,7 @@ func TestIndexListsEveryPage(t *testing.T) {
 // TestMissing checks which links and code spans are reported as paths that do not exist. It uses a
 // small fake repository.
 func TestMissing(t *testing.T) {
+	enterRoot(t)
 	root := t.TempDir()
 	writeFileWithImport(t, root, "broker/internal/api/table.go", "fmt")
 	writeFileWithImport(t, root, "docs/there.go", "fmt")

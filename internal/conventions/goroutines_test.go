@@ -12,6 +12,7 @@ import (
 // TestGoroutinesAreNamed checks that the section "Goroutines" of docs/internals/architecture.md lists each file
 // of the broker's production code that starts a goroutine.
 func TestGoroutinesAreNamed(t *testing.T) {
+	enterRoot(t)
 	text := readFile(t, "docs/internals/architecture.md")
 	_, table, ok := strings.Cut(text, "\n## Goroutines\n")
 	table, _, ended := strings.Cut(table, "\n## ")

@@ -9,6 +9,7 @@ import (
 
 // TestOneHTTPServer checks that the product serves HTTP only through internal/httpserver, which has the limits.
 func TestOneHTTPServer(t *testing.T) {
+	enterRoot(t)
 	ownServer, seen := regexp.MustCompile(`\bhttp\.(Server\s*[{)]|(ListenAnd)?Serve(TLS)?\()`), false
 	for _, f := range scanGoFiles(t, ".") {
 		dir := path.Dir(f.path)

@@ -435,6 +435,7 @@ func scanGoFiles(t *testing.T, root string) []goFile {
 // TestLayering checks that no Go file in the repository breaks the import rules or the rules for pure
 // packages.
 func TestLayering(t *testing.T) {
+	enterRoot(t)
 	files := scanGoFiles(t, ".")
 	if !slices.ContainsFunc(files, func(f goFile) bool { return f.path == "internal/conventions/layering_test.go" }) {
 		t.Fatalf("scanned %d files and did not find this one", len(files))
@@ -446,6 +447,7 @@ func TestLayering(t *testing.T) {
 
 // TestLayeringNamesFolders checks that the folders that the layering rules name exist.
 func TestLayeringNamesFolders(t *testing.T) {
+	enterRoot(t)
 	named := slices.Concat(slices.Collect(maps.Keys(allowedImports)), purePackages, isolatedSubfolders)
 	for _, may := range allowedImports {
 		named = append(named, may...)
@@ -466,6 +468,7 @@ func TestLayeringNamesFolders(t *testing.T) {
 // TestLayeringFindsImpureCode checks that each use of a goroutine, a channel, the clock or the global
 // random source in a pure package is reported. Similar code that is allowed must not be reported.
 func TestLayeringFindsImpureCode(t *testing.T) {
+	enterRoot(t)
 	for name, tc := range map[string]struct{ path, code, want string }{
 		"a goroutine":                 {"coordinator/txn/x.go", "func f() { go f() }", "line 3 starts a goroutine"},
 		"a channel":                   {"coordinator/txn/x.go", "var c chan<- int", "has a channel"},
@@ -494,6 +497,7 @@ func TestLayeringFindsImpureCode(t *testing.T) {
 // TestLayeringFindsViolation checks that each kind of forbidden import is reported once, and that
 // similar allowed imports are not reported. Each case uses a small fake repository.
 func TestLayeringFindsViolation(t *testing.T) {
+	enterRoot(t)
 	const kgo = "github.com/twmb/franz-go/pkg/kgo"
 	for name, tc := range map[string]struct {
 		path, imported string
@@ -603,6 +607,7 @@ func writeFile(t *testing.T, root, name, text string) {
 // go.mod, which folders may import it. Every program that imports the broker downloads these
 // requirements, so a new one must be added on purpose.
 func TestRequirementsHaveAHome(t *testing.T) {
+	enterRoot(t)
 	text := readFile(t, "go.mod")
 	direct := regexp.MustCompile(`(?m)^\t(\S+) v\S+$`).FindAllStringSubmatch(text, -1)
 	if len(direct) < 5 {
@@ -621,6 +626,7 @@ func TestRequirementsHaveAHome(t *testing.T) {
 // TestCommandsAreInstallable fails if a module with a command has a replace
 // directive: "go install PATH@VERSION" rejects such a module.
 func TestCommandsAreInstallable(t *testing.T) {
+	enterRoot(t)
 	for _, command := range []string{"cmd/moldau", "compat/cmd/moldau-compat"} {
 		dir := command
 		for ; dir != "."; dir = path.Dir(dir) {

@@ -23,6 +23,7 @@ var nameChangers = []string{
 
 // TestOnlyOnePackageRenamesTheFilesOfALog checks that all other code of the log store asks package logfiles.
 func TestOnlyOnePackageRenamesTheFilesOfALog(t *testing.T) {
+	enterRoot(t)
 	seen := 0
 	for _, f := range scanGoFiles(t, ".") {
 		if f.isTest() || !isWithin(path.Dir(f.path), "logstore") {

@@ -23,6 +23,7 @@ func runbookEntries(t *testing.T) map[string]string {
 }
 
 func TestRunbookEntriesAreComplete(t *testing.T) {
+	enterRoot(t)
 	shape := regexp.MustCompile(`(?s)^[^\n]*\n\n\*\*Symptoms\.\*\* .*\n1\. .*\n2\. .*\n\*\*It is over\*\* when .*\n\*\*What is lost\.\*\* `)
 	contents, _, _ := strings.Cut(readFile(t, runbookPage), "\n## ")
 	for anchor, text := range runbookEntries(t) {
@@ -36,6 +37,7 @@ func TestRunbookEntriesAreComplete(t *testing.T) {
 }
 
 func TestAlertsLinkToTheRunbook(t *testing.T) {
+	enterRoot(t)
 	entries, url := runbookEntries(t), regexp.MustCompile(`runbook_url: https://\S+/`+runbookPage+`#(\S+)`)
 	for _, alert := range strings.Split(readFile(t, "deploy/monitoring/alerts.yml"), "- alert: ")[1:] {
 		name, _, _ := strings.Cut(alert, "\n")
@@ -46,6 +48,7 @@ func TestAlertsLinkToTheRunbook(t *testing.T) {
 }
 
 func TestRunbookHasTheEntriesOfTheCode(t *testing.T) {
+	enterRoot(t)
 	entries := runbookEntries(t)
 	constants := regexp.MustCompile(`Entry = "(.*)"`).FindAllStringSubmatch(readFile(t, "internal/runbook/runbook.go"), -1)
 	if len(constants) == 0 {
@@ -61,6 +64,7 @@ func TestRunbookHasTheEntriesOfTheCode(t *testing.T) {
 
 // TestErrorsLinkToTheRunbook checks each call that logs with the level ERROR, because that level needs a person.
 func TestErrorsLinkToTheRunbook(t *testing.T) {
+	enterRoot(t)
 	logger, calls := regexp.MustCompile(`(?i)(log|logger|slog\.New\(.*\))\.Error$`), 0
 	for _, f := range scanGoFiles(t, ".") {
 		if f.isTest() {

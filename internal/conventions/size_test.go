@@ -18,6 +18,7 @@ var wiringPackages = []string{
 // TestWiringStaysSmall checks that package broker has fewer than 1,000 lines, with its tests, and that no
 // type of a package that wires has more than 25 methods.
 func TestWiringStaysSmall(t *testing.T) {
+	enterRoot(t)
 	for _, dir := range wiringPackages {
 		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(names) == 0 {

@@ -49,6 +49,7 @@ const synctest = "testing/synctest"
 
 // TestNoSleepOutsideBubble checks that test files use time.Sleep only together with testing/synctest.
 func TestNoSleepOutsideBubble(t *testing.T) {
+	enterRoot(t)
 	files := scanGoFiles(t, ".")
 	bubbles := map[string]bool{}
 	for _, f := range files {
@@ -71,6 +72,7 @@ func TestNoSleepOutsideBubble(t *testing.T) {
 
 // TestSleeps checks which uses of time.Sleep are reported as forbidden, using small source files.
 func TestSleeps(t *testing.T) {
+	enterRoot(t)
 	const call = "func TestF() { time.Sleep(1) }"
 	for name, tc := range map[string]struct {
 		imports string

@@ -7,12 +7,12 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
@@ -445,21 +445,18 @@ func TestLimitHeaders(t *testing.T) {
 
 // TestIteratorsDoNotWaitForEachOther reads two batches side by side that need the large window of zstd, and scans a third meanwhile.
 func TestIteratorsDoNotWaitForEachOther(t *testing.T) {
-	far := make([]byte, 100_000)
+	far := make([]byte, 2000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(far)
-	builder := NewBuilder(HeaderFields{})
-	builder.Append(0, nil, far)
-	builder.Append(7, nil, make([]byte, 9<<20))
-	builder.Append(0, nil, far)
-	plain := builder.Build()
-	zw, err := zstd.NewWriter(nil, zstd.WithWindowSize(16<<20), zstd.WithEncoderConcurrency(1))
+	// The frame has three records: far, 9 MiB of zeros with the timestamp 7, and far again, as a match with the first.
+	frame, err := os.ReadFile("testdata/wide.zst")
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := Batch(zw.EncodeAll(plain.RawRecords(), slices.Clone(plain[:HeaderLen])))
-	if len(b) > len(far)*3/2 {
-		t.Fatalf("%d bytes: the frame has no far match", len(b))
+	builder := NewBuilder(HeaderFields{})
+	for range 3 {
+		builder.Append(0, nil, nil)
 	}
+	b := append(builder.Build()[:HeaderLen], frame...)
 	b[atAttributes+1] |= byte(codec.Zstd)
 	binary.BigEndian.PutUint32(b[atLength:], uint32(len(b)-atLength-4))
 	for range 2 {
