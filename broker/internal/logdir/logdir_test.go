@@ -155,6 +155,35 @@ func TestAbsentDiskIsNoOlderCopy(t *testing.T) {
 	}
 }
 
+// TestOlderCopyThatMissesTheFirstStart restores disks. /disk2 comes back only after /meta has recorded a new start.
+func TestOlderCopyThatMissesTheFirstStart(t *testing.T) {
+	for _, restored := range [][]string{{"/meta", "/disk2"}, {"/meta"}} {
+		disk := vfs.NewMemFS()
+		var last logstore.Start
+		start := func(epoch int64, offline ...string) (isSecondOlder bool) {
+			s := openSet(t, disk, nil, offline...)
+			defer s.CloseWithoutFlush()
+			h := s.ReadHistory(last)
+			last = logstore.Start{BrokerEpoch: epoch, Incarnation: s.MarkIncarnation([16]byte{15: byte(epoch)})}
+			s.RecordStart(epoch, last.Incarnation)
+			return h.RolledBack[s.Dirs[1]]
+		}
+		start(10)
+		old := map[string][]byte{}
+		for _, dir := range restored {
+			old[dir], _ = vfs.ReadFile(disk, dir+"/.moldau_last_start")
+		}
+		start(20)
+		for dir, text := range old {
+			_ = vfs.WriteFileAtomic(disk, dir+"/.moldau_last_start", text)
+		}
+		start(30, "/disk2")
+		if got := start(40); got != (len(restored) == 2) {
+			t.Errorf("after a restore of %v, /disk2 is an older copy: %v", restored, got)
+		}
+	}
+}
+
 func TestCleanShutdownNeedsAllDisks(t *testing.T) {
 	disk := vfs.NewMemFS()
 	restart := func(epoch int64, offline ...string) int64 {

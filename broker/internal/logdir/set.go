@@ -61,6 +61,9 @@ type Set struct {
 	PreviousIDs   [][16]byte
 	PreviousEpoch int64
 
+	// forgottenEpoch is that of the last run, if ReadHistory has found that Metadata is older than it.
+	forgottenEpoch int64
+
 	opt    Options
 	failed atomic.Pointer[chan struct{}] // See Failures.
 }

@@ -2,7 +2,6 @@ package logdir
 
 import (
 	"bytes"
-	"maps"
 
 	"github.com/moldau-broker/moldau/logstore"
 )
@@ -37,6 +36,9 @@ func (s *Set) ReadHistory(last logstore.Start) History {
 			bytes.HasPrefix(last.Incarnation[:], s.Metadata.ID[:markBytes])
 	}
 	node, _ := s.Metadata.Store.LastStart()
+	if hasForgotten(node) {
+		s.forgottenEpoch = last.BrokerEpoch
+	}
 	h := History{RolledBack: map[*Dir]bool{}}
 	for id := range node.Dirs {
 		h.Changed = h.Changed || s.IndexOf(id) < 0
@@ -61,7 +63,9 @@ func (s *Set) RecordStart(brokerEpoch int64, incarnation [16]byte) {
 	online := s.Online()
 	if len(online) < len(s.Dirs) {
 		before, _ := s.Metadata.Store.LastStart()
-		maps.Copy(node.Dirs, before.Dirs)
+		for id, seen := range before.Dirs { // If the list is an older copy, an absent directory may be one, too.
+			node.Dirs[id] = max(seen, s.forgottenEpoch)
+		}
 	}
 	for _, d := range online {
 		if d != s.Metadata {
