@@ -364,6 +364,13 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// In this seed retention hides a fork in a gap, and a replica returns that reaches back beyond it.
+func TestForkBeforeAGap(t *testing.T) {
+	if _, v := runSeed(1798607743); v != nil {
+		t.Errorf("it violates %s: %s", v.rule, v.text)
+	}
+}
+
 func TestSeedRepeatsItsRun(t *testing.T) {
 	first, _ := runSeed(3)
 	if second, _ := runSeed(3); !maps.Equal(first, second) {

@@ -144,6 +144,16 @@ func (k *Keeper) findShared(ctx context.Context, s *Source, l Leader, end plan.E
 // the last stable offset as of the fork, because a transaction that was open there may now end in the other way.
 func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.End, fork *Fork) (plan.End, error) {
 	shared, f, err := k.findShared(ctx, s, l, from, fork)
+	// Retention may have hidden an earlier fork in a gap. A log that reaches back beyond the gap shows it.
+	for i := len(shared.Runs) - 1; i > 0 && err == nil; i-- {
+		if gap := shared.Runs[i]; gap.Epoch < 0 && f.Start < gap.Start {
+			var earlier Fetched
+			before := shared.Rewind(gap.Start)
+			if earlier, err = k.Log.Fetch(ctx, s, l, before, oneBatch); err == nil && earlier.Fork != nil {
+				return k.findCommon(ctx, s, l, before, earlier.Fork)
+			}
+		}
+	}
 	switch isOnlyOutcome := fork.Epoch < 0 && from.Epoch >= 0; {
 	case err == nil && shared.Epoch >= 0 && f.Start >= shared.Offset && !isOnlyOutcome:
 		// A log forgets the epochs below its start, and confirms any of them up to there. So no row is proven.
