@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -79,7 +80,7 @@ func newRecordedWorkload(t *testing.T, cfg workloadConfig) *Workload {
 // NewWorkload returns a light load whose clients notice a failed node quickly. Each client pauses
 // for the interval between two operations.
 func (c *Cluster) NewWorkload(t *testing.T, seed uint64, interval time.Duration) *Workload {
-	return newRecordedWorkload(t, workloadConfig{
+	load := newRecordedWorkload(t, workloadConfig{
 		addrs: c.Addrs(), seed: seed, interval: interval, session: 6 * time.Second,
 		segment: 32 << 10, // The load fills it in about ten seconds, so that there are older segments to damage.
 		maxPoll: 200, readFrom: kgo.NewOffset().AtEnd().Relative(-500),
@@ -90,6 +91,16 @@ func (c *Cluster) NewWorkload(t *testing.T, seed uint64, interval time.Duration)
 			kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }),
 		}, c.Login...),
 	})
+	Retry(t, "the topics of the load", func(ctx context.Context) error { // Callers choose topics from Partitions.
+		known, err := c.PartitionsAt(ctx, c.BrokerIDs()[0])
+		for _, topic := range load.topics() {
+			if err == nil && !slices.ContainsFunc(known, func(p PartitionState) bool { return p.Topic == topic }) {
+				err = fmt.Errorf("the first broker does not know the topic %s yet", topic)
+			}
+		}
+		return err
+	})
+	return load
 }
 
 // RunClientsDuring runs the clients until the function faults returns. Then it waits until the groups have
