@@ -71,6 +71,7 @@ func (s *sim) restoreTarget() {
 	if cut.Before(s.mirroredAt) {
 		s.note("a restore undoes the mirror")
 		s.heal()
+		s.removeWhatOnlyTheOldSideHas()
 		s.convertTarget()
 		s.settle()
 		s.mirroredAt = time.Now()
