@@ -456,7 +456,7 @@ func TestIteratorsDoNotWaitForEachOther(t *testing.T) {
 	for range 3 {
 		builder.Append(0, nil, nil)
 	}
-	b := append(builder.Build()[:HeaderLen], frame...)
+	b := slices.Concat(builder.Build()[:HeaderLen], Batch(frame))
 	b[atAttributes+1] |= byte(codec.Zstd)
 	binary.BigEndian.PutUint32(b[atLength:], uint32(len(b)-atLength-4))
 	for range 2 {
