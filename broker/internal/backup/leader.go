@@ -42,6 +42,8 @@ type Leader struct {
 
 	// lost is true from when the store has lost objects of the newest cut until it has a consistent cut again.
 	lost bool
+	// metRival is true once another broker's cut has ended a round, until this broker loses its role.
+	metRival bool
 
 	keptIn  map[[16]byte]bool // The topics that leaveOut has warned of.
 	sharing map[int32]int64   // The epochs of the brokers that have seen a probe.
@@ -99,12 +101,18 @@ func (l *Leader) Run(ctx context.Context) {
 // all that the catalog has.
 func (l *Leader) Round(ctx context.Context) (stored bool) {
 	if leaderOf(l.cfg.Cluster.Image()) != l.cfg.NodeID {
-		l.term = nil
+		l.term, l.metRival = nil, false
 		l.replaced.Store(nil)
 		return false
 	}
 	l.began = time.Now()
 	trouble, err := l.cut(ctx)
+	// Brokers that start together may each take a first cut, and an earlier leader may end its round late. That must not
+	// cost an interval. A rival that comes again is a trouble.
+	if errors.Is(err, errRivalCut) && !l.metRival {
+		l.metRival = true
+		trouble, err = l.cut(ctx)
+	}
 	if err != nil {
 		trouble = err.Error()
 	}
@@ -349,6 +357,8 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 	return cmp.Or(l.lack, cut.Trouble), nil
 }
 
+var errRivalCut = errors.New("has stored a cut, too; if this repeats, a copy of this cluster's disks is running")
+
 // checkStore ends the term if somebody else has stored a newer cut, or has deleted one that the term builds on. The packs
 // that the catalog names may then be gone. It makes one request.
 func (l *Leader) checkStore(ctx context.Context) error {
@@ -366,7 +376,7 @@ func (l *Leader) checkStore(ctx context.Context) error {
 	switch err = checkGeneration(found.Generation(), t.head.Generation); {
 	case err != nil:
 	case hasRival:
-		err = fmt.Errorf("broker %d has stored a cut, too; if this repeats, a copy of this cluster's disks is running", rival.Node)
+		err = fmt.Errorf("broker %d %w", rival.Node, errRivalCut)
 	case missing >= 0:
 		l.cfg.Logger.Error("the store has lost cuts of the backup; the records are uploaded again. Check that no lifecycle rule or person deletes objects",
 			slog.String("first", t.chain[missing].Key()), runbook.BackupLate.Attr())

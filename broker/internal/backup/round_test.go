@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -36,10 +38,11 @@ func newFakeBroker(t *testing.T) (*fakeBroker, Config) {
 	return b, Config{NodeID: 1, Cluster: b, Transactions: b, Random: func() uint64 { return 1 }, WallClock: time.Now}
 }
 
-func (b *fakeBroker) Image() *controller.Image  { return b.image }
-func (b *fakeBroker) HasController() bool       { return !b.noController }
-func (*fakeBroker) HoldMarkers(time.Time)       {}
-func (*fakeBroker) HoldState() marker.HoldState { return marker.Quiet }
+func (b *fakeBroker) Image() *controller.Image   { return b.image }
+func (b *fakeBroker) HasController() bool        { return !b.noController }
+func (*fakeBroker) Voters() []metadata.VoterNode { return nil }
+func (*fakeBroker) HoldMarkers(time.Time)        {}
+func (*fakeBroker) HoldState() marker.HoldState  { return marker.Quiet }
 
 func (b *fakeBroker) Call(context.Context, int32, []byte) ([]byte, error) {
 	return encode(b.answer), nil
@@ -59,6 +62,23 @@ func TestRoundNeedsMetadataAsNewAsThatOfEachBroker(t *testing.T) {
 			b.answer.MetadataOffset = offset
 			expectTrouble(t, NewLeader(cfg).observe(t.Context(), "").trouble, want)
 		})
+	}
+}
+
+func TestFirstCutOfARivalCostsNoInterval(t *testing.T) {
+	_, cfg := newFakeBroker(t)
+	cfg.Store, cfg.Interval, cfg.Retention, cfg.Day, cfg.Parallel = objectstore.NewMem(), time.Second, time.Hour, time.Hour, 1
+	cfg.Logger, cfg.Metrics = slog.New(slog.DiscardHandler), NewMetrics(nil)
+	l := NewLeader(cfg)
+	if !l.Round(t.Context()) {
+		t.Fatal(l.trouble)
+	}
+	for _, want := range []string{"", "has stored a cut, too"} {
+		if rival := NewLeader(cfg); !rival.Round(t.Context()) {
+			t.Fatal(rival.trouble)
+		}
+		l.Round(t.Context())
+		expectTrouble(t, l.trouble, want)
 	}
 }
 
