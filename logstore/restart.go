@@ -1,20 +1,27 @@
 package logstore
 
 import (
+	"bytes"
+	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
 
-// restartSuffix ends the name of an empty file that exists while a log skips to the offset in that name. The old segments go
+// restartSuffix ends the name of a file that exists while a log skips to the offset in that name. The old segments go
 // first. Without the file, a start after a crash would find a log that ends too early, and take its records for lost.
 const restartSuffix = ".moldau_restart"
+
+// restartOwner is the content of that file. A start deletes records on the file's word, so a copy must not count for another log.
+func (l *Log) restartOwner() []byte {
+	return fmt.Appendf(nil, "%s %d %x\n", l.topic, l.partition, l.TopicID())
+}
 
 // restartAt is resetToEmptyAt for an offset beyond the end of a log on disk.
 func (l *Log) restartAt(now time.Time, start int64) error {
 	name := logfiles.FileName(start, restartSuffix)
-	if err := l.dir.ReplaceFile(name, nil); err != nil {
+	if err := l.dir.ReplaceFile(name, l.restartOwner()); err != nil {
 		return l.markFailed(err)
 	}
 	if err := l.resetToEmptyAt(now, start); err != nil {
@@ -44,13 +51,19 @@ func (l *Log) findRestarts(files fileStatsByName) (found []interruptedRestart) {
 
 // finish must wait until all logs are loaded. It may write the checkpoints, which would lack the others.
 func (r interruptedRestart) finish() error {
-	l := r.log
-	if l.EndOffset() < r.start { // Otherwise the restart was done, or Apache Kafka has used the log since.
+	l, name := r.log, logfiles.FileName(r.start, restartSuffix)
+	owner, err := l.dir.ReadFile(name)
+	switch {
+	case err != nil:
+		return err
+	case !bytes.Equal(owner, l.restartOwner()):
+		l.store.logger.Warn("a file that would empty this log is damaged or belongs to another log; the file is deleted, and the records stay", slog.String("dir", l.Dir()), slog.String("file", name))
+	case l.EndOffset() < r.start: // Otherwise the restart was done, or Apache Kafka has used the log since.
 		l.store.logger.Warn("a crash has interrupted the restart of a log at a later offset, which is now finished", slog.String("dir", l.Dir()), slog.Int64("offset", r.start))
 		l.writer.lostEnd, l.doubtfulEnd = nil, nil
 		if err := l.TruncateFully(r.start); err != nil {
 			return err
 		}
 	}
-	return l.dir.DeleteDurably(logfiles.FileName(r.start, restartSuffix))
+	return l.dir.DeleteDurably(name)
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -126,6 +127,25 @@ func TestInterruptedRestartIsFinished(t *testing.T) {
 	}
 	if len(seen) != 2 {
 		t.Errorf("the crashes have left only %v", seen)
+	}
+}
+
+func TestRestartFileOfAnotherLogDeletesNothing(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l, _ := newAsideLog(t, disk, aside.Limits{})
+	sibling := createLog(t, s, "t", 1, l.TopicID(), asideConfig)
+	namesake := createLog(t, mustOpen(t, Options{Dir: dataDir, FS: vfs.NewMemFS()}), "t", 0, [16]byte{9}, asideConfig)
+	for _, owner := range [][]byte{nil, sibling.restartOwner(), namesake.restartOwner()} {
+		if err := errors.Join(l.Flush(), l.dir.ReplaceFile(logfiles.FileName(100, restartSuffix), owner)); err != nil {
+			t.Fatal(err)
+		}
+		s := mustOpen(t, Options{Dir: dataDir, FS: disk.SimulateCrash(nil, vfs.CrashKeepAll)})
+		if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return asideConfig, KeepLog }); err != nil {
+			t.Fatal(err)
+		}
+		if after, _ := s.Log("t", 0); after.StartOffset() != l.StartOffset() || after.EndOffset() != l.EndOffset() {
+			t.Errorf("with the file of %q, the log has the offsets %d to %d", owner, after.StartOffset(), after.EndOffset())
+		}
 	}
 }
 
