@@ -259,10 +259,14 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 
 // findLeftBehind looks for chosen topics that the source has after the mirror has ended. A forgotten producer may make one each day.
 func (r *runner) findLeftBehind(ctx context.Context) error {
+	if !r.spec.Ended {
+		r.leftBehind = nil
+		return nil
+	}
 	w := r.world()
 	w.Spec.Ended, w.Echoes = false, nil
 	missing, taken := w.Unmirrored()
-	found := slices.DeleteFunc(slices.Concat(missing, taken), func(name string) bool { return !r.spec.Ended || r.topics[name].IsPromoted() })
+	found := slices.DeleteFunc(slices.Concat(missing, taken), func(name string) bool { return r.topics[name].IsPromoted() })
 	if err := r.refreshSettings(ctx, found); err != nil {
 		return err
 	}

@@ -128,7 +128,7 @@ func (r *Round) KnowsStarts(reports Reports) bool {
 	}
 	for name, t := range r.Topics {
 		for i := range t.Partitions {
-			if !t.IsAbsent && (int(i) >= len(t.Starts) || t.Starts[i] < 0 || reports.Of(name, i, t.SinceMs).Start < 0) {
+			if !t.IsAbsent && (!t.hasStart(i) || reports.Of(name, i, t.SinceMs).Start < 0) {
 				return false
 			}
 		}
@@ -136,12 +136,16 @@ func (r *Round) KnowsStarts(reports Reports) bool {
 	return true
 }
 
+func (t RoundTopic) hasStart(partition int32) bool {
+	return int(partition) < len(t.Starts) && t.Starts[partition] >= 0
+}
+
 // UnknownStart names a partition of the topics whose log start the source has not told, or returns "".
 func (r *Round) UnknownStart(topics []string) string {
 	for _, name := range topics {
 		t := r.Topics[name]
-		for i := range int(t.Partitions) {
-			if i >= len(t.Starts) || t.Starts[i] < 0 {
+		for i := range t.Partitions {
+			if !t.hasStart(i) {
 				return fmt.Sprintf("%s-%d", name, i)
 			}
 		}
