@@ -42,7 +42,13 @@ type loss struct {
 func (l loss) isIn(log *logstore.Log, end int64) bool {
 	// A log with records from after the loss is judged by its batches. In a gap of compaction, its epochs prove nothing.
 	hasGoneOn := log.EpochForOffset(end-1) >= l.epoch
-	return !l.isRevived && !hasGoneOn && l.from < end && log.EpochForOffset(l.from) == l.firstEpoch
+	from, epoch := l.from, l.firstEpoch
+	if epochs := log.Epochs(); len(epochs) > 0 { // The copy of a compacted log knows no epoch before its first batch.
+		if i := slices.IndexFunc(l.batches, func(b batch.Batch) bool { return b.BaseOffset() == epochs[0].Start }); i > 0 && log.LocalStartOffset() <= from {
+			from, epoch = epochs[0].Start, l.batches[i].LeaderEpoch()
+		}
+	}
+	return !l.isRevived && !hasGoneOn && from < end && log.EpochForOffset(from) == epoch
 }
 
 // uncleanElections is what the rule needs to know about the elections of one partition.
