@@ -234,12 +234,12 @@ func (l *Log) SkipDamage(from, to int64) error {
 			if h.Skipped || max(h.From, from) >= min(h.To, to) {
 				continue
 			}
-			if l.writer.noRoom != nil && h == *l.writer.noRoom {
+			if refused := l.noRoom.Load(); refused != nil && h == *refused {
 				return ErrNoRoomForMarkers
 			}
 			markers, err := l.markersToRewrite(st, i, h)
 			if errors.Is(err, ErrNoRoomForMarkers) {
-				l.writer.noRoom = &h
+				l.noRoom.Store(&h)
 				l.store.logger.LogAttrs(context.Background(), slog.LevelError,
 					"readers stop at damaged records, because aborted transactions could pass for committed behind them; restore the segment from a backup, "+
 						"or save the earlier records and delete them up to to_offset with: moldau tool kafka-delete-records", append(holeAttrs(seg, h), runbook.ReadersStop.Attr())...)

@@ -423,6 +423,22 @@ func TestLostSegmentsAreNoticed(t *testing.T) {
 }
 
 // TestLostSegmentOfCompactedLog checks that a loss does not pass for the work of compaction after a crash.
+// The log start tells the bucket and the mirrors what to delete.
+func TestRetentionDoesNotPassALostSegmentEarly(t *testing.T) {
+	_, l := newStoppedLog(t, true).open(t, 0, nil)
+	c := holesConfig
+	c.Delete, c.RetentionAge = true, time.Hour
+	l.SetHighWatermark(l.EndOffset())
+	if l.SetConfig(c); l.Damage() == nil || l.SkipDamage(0, l.EndOffset()) != nil {
+		t.Fatal("the first segment is not given up")
+	}
+	for _, age := range []time.Duration{time.Minute, 2 * time.Hour} {
+		if _, err := l.ApplyRetention(t0.Add(age)); err != nil || l.StartOffset() > 0 != (age > time.Hour) {
+			t.Errorf("after %v the log begins at %d: %v", age, l.StartOffset(), err)
+		}
+	}
+}
+
 func TestLostSegmentOfCompactedLog(t *testing.T) {
 	cfg := Config{Compact: true, SegmentBytes: 300}
 	for name, harm := range map[string]func([]byte) []byte{
@@ -541,6 +557,9 @@ func TestMoreOpenTxnsThanLostOffsets(t *testing.T) {
 				copyErr := copyLog(t, l, follower)
 				if slices.Contains(committedBatches(t, follower), aborter) {
 					t.Errorf("producer %d, %d lost offsets, start %d: the follower delivers the aborted batch", aborter, lostOffsets, start)
+				}
+				if start == 0 && len(l.GuessedAborts()) != 3 {
+					t.Errorf("producer %d, %d lost offsets: the guesses are %v", aborter, lostOffsets, l.GuessedAborts())
 				}
 				if fits := lostOffsets == 3; errors.Is(skipErr, ErrNoRoomForMarkers) == fits || (copyErr == nil) != fits {
 					t.Errorf("producer %d, %d lost offsets, start %d: skipping gives %v, copying %v", aborter, lostOffsets, start, skipErr, copyErr)
@@ -666,5 +685,43 @@ func TestRewrittenMarkerHasTheEpochOfItsOffset(t *testing.T) {
 	}
 	if !slices.Equal(epochs, []int32{1, 2, 2}) {
 		t.Errorf("the batches have the epochs %v", epochs)
+	}
+}
+
+// After a gap, a batch that overlaps the next one may be right. The hole must cover the true offsets of what it takes,
+// or a repair would not bring them back.
+func TestFlippedOffsetAfterAGap(t *testing.T) {
+	for _, c := range []struct {
+		bases []int64 // The third one loses a bit. The second batch has three records.
+		bit   byte
+		hole  [2]int64
+	}{{[]int64{0, 2, 5, 6}, 4, [2]int64{5, 6}}, {[]int64{0, 10, 13, 14}, 8, [2]int64{1, 14}}} {
+		disk := vfs.NewMemFS()
+		_, l := openLog(t, disk, Config{Compact: true})
+		for i, base := range c.bases {
+			b := plainBatch([]int{1, 3, 1, 1}[i], t0, "value")
+			b.SetBaseOffset(base)
+			b.SetLeaderEpoch(0)
+			mustReplicate(t, l, b)
+		}
+		at := readValidBatches(t, l)[2].position
+		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), at+7, []byte{byte(c.bases[2]) ^ c.bit})
+		_, err := l.Scrub(0, ScrubOptions{})
+		if d := l.Damage(); err != nil || d == nil || [2]int64{d.From, d.To} != c.hole {
+			t.Errorf("with the offsets %v, the damage is %v: %v", c.bases, d, err)
+		}
+	}
+}
+
+// overwrite changes a file in its place, so that an open log sees it.
+func overwrite(t *testing.T, disk vfs.FS, path string, at int64, data []byte) {
+	t.Helper()
+	f, err := disk.OpenFile(path, os.O_RDWR, 0)
+	if err == nil {
+		_, err = f.WriteAt(data, at)
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -152,7 +152,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	if l.topic != metadataTopic || past {
 		size, noAborts := seg.Size(), known.hadNoAborts(seg)
 		onHole = func(h segment.Hole) error {
-			return l.applyLostMarkers(holeSite{h, segs[i:], size, l.writer.snapshots}, index, noAborts, p)
+			return l.applyLostMarkers(holeSite{Hole: h, segs: segs[i:], sizeBytes: size, snapshots: l.writer.snapshots}, index, noAborts, p)
 		}
 	}
 	found, err := seg.Recover(within, visit, onHole)
@@ -206,6 +206,7 @@ func (l *Log) applyLostMarkers(at holeSite, index []producer.AbortedTxn, noAbort
 	if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, p.ListProducers()); err != nil {
 		return err
 	}
+	lost.addLaterAborts(at)
 	apply := l.newSegmentRecoveryCallback(seg, p)
 	for _, m := range l.lostMarkers(lost, p.ListProducers()) {
 		if err := apply(m); err != nil {

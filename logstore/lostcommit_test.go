@@ -10,13 +10,44 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
+
+// deliverAsConsumer is committedBatches for a consumer that fetches whole segments. It knows only where an aborted
+// transaction begins, and takes the producer's next marker for its end.
+func deliverAsConsumer(t *testing.T, l *Log) (bases []int64) {
+	t.Helper()
+	var listed []producer.AbortedTxn
+	isAborting, st, last := map[int64]bool{}, l.state.Load(), -1
+	for _, f := range readValidBatches(t, l) {
+		b := batch.Batch(f.bytes)
+		if i := st.segmentIndexOf(f.base); i != last {
+			var err error
+			if listed, err = abortedTxns(l, f.base, l.EndOffset()); err != nil {
+				t.Fatal(err)
+			}
+			isAborting, last = map[int64]bool{}, i
+		}
+		listed = slices.DeleteFunc(listed, func(a producer.AbortedTxn) bool {
+			isAborting[a.ProducerID] = isAborting[a.ProducerID] || a.First < b.NextOffset()
+			return a.First < b.NextOffset()
+		})
+		if b.IsControl() {
+			delete(isAborting, b.ProducerID())
+		} else if f.base < l.LastStableOffset() && !isAborting[b.ProducerID()] {
+			bases = append(bases, f.base)
+		}
+	}
+	return bases
+}
 
 // TestLostCommitMarkerBeforeAnAbort zeroes some batches. The producer's later abort must hide only its own transaction.
 func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 	for name, c := range map[string]struct {
-		log    string // A batch of records, a commit marker, an abort marker, a new segment; the capitals are damaged.
+		log    string // A batch of records, a commit marker, an abort marker, a new segment, a plain batch; the capitals are damaged.
 		wanted []int64
 	}{
 		"the commit marker":               {"rCra", []int64{0}},
@@ -28,6 +59,13 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 		"an abort marker":                 {"rAra", nil},
 		"records, and the marker is left": {"rRrcra", []int64{0, 2}},
 		"records of an aborted one":       {"rRrara", nil},
+		"a whole aborted transaction":     {"rcRArrc", []int64{0, 4, 5}},
+		"the last marker":                 {"rarC|p", []int64{2, 4}},
+		"the first transactions":          {"RARArc", []int64{4}},
+		"a commit and an aborted one":     {"rarCRArc", []int64{2, 6}},
+		"an aborted one goes on":          {"rCRRra|rc", []int64{0, 6}},
+		"and ends in a later segment":     {"rarCRRr|arc", []int64{2, 8}},
+		"its first records":               {"rRrr|arc", []int64{5}},
 	} {
 		for _, clean := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s/clean %t", name, clean), func(t *testing.T) {
@@ -42,6 +80,8 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 						l.writer.Lock()
 						err = l.sealActiveSegmentLocked()
 						l.writer.Unlock()
+					case 'p':
+						_, err = l.Append(t0, plainBatch(1, t0, "v"), 1, 0)
 					case 'r', 'R':
 						_, err = l.Append(t0, producerBatch(1, 0, sequence, 1, true, t0), 1, 0)
 						sequence++
@@ -71,8 +111,10 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 				check := func(where string, l *Log) {
 					t.Helper()
 					l.SetHighWatermark(math.MaxInt64)
-					if got := committedBatches(t, l); !slices.Equal(got, c.wanted) {
-						t.Errorf("%s: the batches %v are delivered, want %v", where, got, c.wanted)
+					for _, got := range [][]int64{committedBatches(t, l), deliverAsConsumer(t, l)} {
+						if !slices.Equal(got, c.wanted) {
+							t.Errorf("%s: the batches %v are delivered, want %v", where, got, c.wanted)
+						}
 					}
 				}
 				_, err := l.Scrub(0, ScrubOptions{})
@@ -93,5 +135,30 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 				check("after a restart", l)
 			})
 		}
+	}
+}
+
+// The repair of the index assumes an abort. Without its marker, followers would commit the records, and readers here would
+// drop the next transaction.
+func TestLostAbortMarkerAndIndexOfAnOpenLog(t *testing.T) {
+	disk := vfs.NewMemFS()
+	_, l := openLog(t, disk, holesConfig)
+	for i, commit := range []bool{false, true} {
+		mustAppend(t, l, producerBatch(1, 0, int32(i), 1, true, t0))
+		if _, err := l.AppendMarker(t0, markerBatch(1, 0, commit, t0), 1, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.SetHighWatermark(l.EndOffset())
+	at := readValidBatches(t, l)[1].position
+	overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), at, make([]byte, markerBytes))
+	overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 0, make([]byte, 26))
+	_, err := l.Scrub(0, ScrubOptions{})
+	_, follower := openLog(t, vfs.NewMemFS(), holesConfig)
+	if err := errors.Join(err, l.SkipDamage(0, l.EndOffset()), copyLog(t, l, follower)); err != nil {
+		t.Fatal(err)
+	}
+	if got := deliverAsConsumer(t, follower); !slices.Equal(got, []int64{2}) || len(l.GuessedAborts()) != 1 {
+		t.Errorf("the follower delivers the batches %v, and the guesses are %v", got, l.GuessedAborts())
 	}
 }

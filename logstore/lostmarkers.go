@@ -29,12 +29,14 @@ const markerBytes = 78
 // lostBatches is what is known about the batches that had the offsets [from, to).
 type lostBatches struct {
 	from, to int64
-	aborted  []producer.AbortedTxn // The segment's transaction index from before the damage.
+	aborted  []producer.AbortedTxn // The segment's transaction index from before the damage, and see addLaterAborts.
 	marker   batch.Batch           // The only lost batch, if it was a marker and could be corrected.
 	doubt    markerDoubt
 	damaged  bool           // For the end of a log: more than a crash explains the loss.
 	wentOn   map[int64]bool // For abortAll; see whoWentOn.
 	commits  map[int64]bool // See whoCommitted.
+	// keepsIndex says that aborted stays the index, with its entries for transactions of which no record is left.
+	keepsIndex bool
 }
 
 // addEvidence adds what is known about the batches beside these.
@@ -101,6 +103,11 @@ type holeSite struct {
 	segs      []*segment.Segment // They begin with the segment of the hole.
 	sizeBytes int64              // Of segs[0], which does not know it during a scan.
 	snapshots []int64            // The offsets of producer snapshots that the log will go on using.
+
+	// hasEnded reports whether the log, which ends at logEnd, has seen the end of a transaction. It is nil during a scan, and
+	// unless all transaction indexes are intact.
+	hasEnded func(producer.SnapshotEntry) bool
+	logEnd   int64
 }
 
 // bytesAfter returns the file positions of segs[i] that lie behind the hole.
@@ -109,6 +116,17 @@ func (at holeSite) bytesAfter(i int) (from, to int64) {
 		return at.Position + at.SizeBytes, at.sizeBytes
 	}
 	return 0, at.segs[i].Size()
+}
+
+// addLaterAborts adds the aborted transactions that begin before the end of a hole, and end in a later segment. A marker of
+// their producer within them would make readers take the rest for committed. It must come after whoCommitted.
+func (l *lostBatches) addLaterAborts(at holeSite) {
+	l.aborted = slices.Clip(l.aborted)
+	for _, seg := range at.segs[1:] {
+		if more, err := seg.ForEachAbortedTxn(0, at.To, func(a producer.AbortedTxn) { l.aborted = append(l.aborted, a) }); err == nil && !more {
+			break
+		}
+	}
 }
 
 // whoWentOn returns those of the producers with an open transaction at a hole that have ended a transaction since.
@@ -151,7 +169,8 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 
 // whoCommitted returns those of the producers with an open transaction at a hole whose commit marker it held. The indexes
 // prove that if they list a later transaction of the producer and not this one, and no marker lies between them. Without
-// the marker, the later abort would also hide the committed records.
+// the marker, the later abort would also hide the committed records. They also prove it if the transaction has ended, and the
+// producer has no later marker at all. Another replica would find that one open, and abort it.
 //
 // hasAllAborts says that the index of the hole's segment is known to be whole, also if it is empty. Only then do later ones count.
 func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []producer.SnapshotEntry) (map[int64]bool, error) {
@@ -164,12 +183,16 @@ func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []
 		segs = at.segs
 	}
 	for _, seg := range segs[1:] {
-		aborted = append(aborted, abortedTxnsOf(seg)...)
+		if _, err := seg.ForEachAbortedTxn(0, math.MaxInt64, func(a producer.AbortedTxn) { aborted = append(aborted, a) }); err != nil {
+			at.hasEnded = nil // The entry that is not read may be the abort.
+		}
 	}
 	commits, nextFirst := map[int64]bool{}, map[int64]int64{}
 	for _, e := range producers {
 		i := slices.IndexFunc(aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == e.ProducerID && a.Last >= at.From })
 		switch {
+		case i < 0 && at.hasEnded != nil && at.hasEnded(e):
+			nextFirst[e.ProducerID] = math.MaxInt64
 		case i < 0 || aborted[i].First <= at.From:
 		case aborted[i].First < at.To:
 			commits[e.ProducerID] = true
@@ -194,6 +217,9 @@ func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []
 		if err != nil {
 			return nil, err
 		}
+	}
+	for id, first := range nextFirst {
+		commits[id] = first == math.MaxInt64 && next == at.logEnd
 	}
 	return commits, nil
 }
@@ -249,9 +275,13 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		}
 		*list = append(*list, batch.NewEndTxnMarker(meta, commit, max(e.CoordinatorEpoch, 0), max(e.TimestampMs, 0)))
 	}
+	markers = append(markers, lost.markersOfWholeTxns(producers, slices.Concat(markers, unplaced))...)
 	// The offsets of the known markers are taken, so the others get the highest ones that are left.
-	free := lost.to - 1
+	slices.SortStableFunc(unplaced, func(a, b batch.Batch) int {
+		return cmp.Compare(lost.nextAbortedFrom(a.ProducerID()), lost.nextAbortedFrom(b.ProducerID()))
+	})
 	for _, m := range unplaced {
+		free := lost.nextAbortedFrom(m.ProducerID()) - 1
 		for free > lost.from && slices.ContainsFunc(markers, func(o batch.Batch) bool { return o.BaseOffset() == free }) {
 			free--
 		}
@@ -262,6 +292,42 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		m.SetLeaderEpoch(l.EpochForOffset(m.BaseOffset()))
 	}
 	slices.SortStableFunc(markers, func(a, b batch.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
+	return markers
+}
+
+// nextAbortedFrom returns the first offset of the first aborted transaction that a producer has begun among the lost batches,
+// or their end.
+func (l *lostBatches) nextAbortedFrom(id int64) int64 {
+	first := l.to
+	for _, a := range l.aborted {
+		if a.ProducerID == id && a.First >= l.from {
+			first = min(first, a.First)
+		}
+	}
+	return first
+}
+
+// markersOfWholeTxns returns the abort markers of the transactions that are in the index, and have no record before the lost
+// batches. A fetch tells only where an aborted transaction begins. Without its marker, readers and the cleaner would drop
+// the producer's next transaction. others are the markers of the open transactions.
+func (l *lostBatches) markersOfWholeTxns(producers []producer.SnapshotEntry, others []batch.Batch) (markers []batch.Batch) {
+	for _, a := range l.aborted {
+		if !l.keepsIndex || a.Last < l.from || a.Last >= l.to {
+			continue
+		}
+		e := producer.SnapshotEntry{TxnFirst: -1}
+		if i := slices.IndexFunc(producers, func(e producer.SnapshotEntry) bool { return e.ProducerID == a.ProducerID }); i >= 0 {
+			e = producers[i]
+		}
+		isEnded := slices.ContainsFunc(others, func(m batch.Batch) bool { return m.ProducerID() == a.ProducerID })
+		if e.TxnFirst >= 0 && (a.First <= e.TxnFirst || !isEnded) { // It has its marker, or this one would abort an earlier transaction.
+			continue
+		}
+		meta := batch.DefaultHeaderFields(a.Last, batch.NoLeaderEpoch)
+		meta.ProducerID, meta.ProducerEpoch = a.ProducerID, e.Epoch
+		// With an old time, retention would pass a segment that has only such markers.
+		markers = append(markers, batch.NewEndTxnMarker(meta, false, max(e.CoordinatorEpoch, 0), batch.NoTimestamp))
+	}
 	return markers
 }
 
@@ -280,13 +346,16 @@ func (l *Log) noteGuessedAbort(from, to int64) {
 }
 
 // GuessedAborts returns the offsets of the transactions that count as aborted only because their markers may have been in one
-// of Lost. They may have been committed.
+// of Lost, or in a hole that SkipDamage has refused. They may have been committed.
 func (l *Log) GuessedAborts() []Hole {
 	guesses := l.guessed.Load()
 	if guesses == nil {
 		return nil
 	}
 	lost := l.Lost()
+	if h := l.noRoom.Load(); h != nil && slices.ContainsFunc(l.Holes(), h.IsWithin) { // Readers get the records before it.
+		lost = append(lost, *h)
+	}
 	return slices.DeleteFunc(slices.Clone(*guesses), func(g Hole) bool {
 		return !slices.ContainsFunc(lost, func(h Hole) bool { return h.From < g.To && g.To <= h.To })
 	})
@@ -296,7 +365,17 @@ func (l *Log) GuessedAborts() []Hole {
 // if they do not fit into it.
 func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Batch, error) {
 	seg := st.segments[i]
-	lost, err := inspectHole(seg, h, abortedTxnsOf(seg))
+	for _, s := range st.segments[i:] { // The markers are written for good.
+		s.DoubtTxnIndex()
+	}
+	var index []producer.AbortedTxn
+	isIndexIntact := l.checkTxnIndex(st, seg) == nil
+	if isIndexIntact {
+		if _, err := seg.ForEachAbortedTxn(0, math.MaxInt64, func(a producer.AbortedTxn) { index = append(index, a) }); err != nil {
+			return nil, err
+		}
+	}
+	lost, err := inspectHole(seg, h, index)
 	if err != nil {
 		return nil, err
 	}
@@ -304,12 +383,27 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 	if err != nil {
 		return nil, err
 	}
-	at, hasAllAborts := holeSite{Hole: h, segs: st.segments[i:], sizeBytes: seg.Size()}, h.SizeBytes > 0 && l.checkTxnIndex(st, seg) == nil
+	at, hasAllAborts := holeSite{Hole: h, segs: st.segments[i:], sizeBytes: seg.Size()}, h.SizeBytes > 0 && isIndexIntact
+	if hasAllAborts && !slices.ContainsFunc(at.segs, func(s *segment.Segment) bool { return l.checkTxnIndex(st, s) != nil }) {
+		at.logEnd, at.hasEnded = st.end.Offset, func(e producer.SnapshotEntry) bool {
+			now, isOpen := l.OpenTransaction(e.ProducerID)
+			return !isOpen || now.TxnFirst != e.TxnFirst
+		}
+	}
 	if lost.commits, err = whoCommitted(at, lost, hasAllAborts, before.ListProducers()); err != nil {
 		return nil, err
 	}
-	// The index has the aborts that a scan has assumed. Further ones would contradict it.
-	lost.doubt = noMarkers
+	switch {
+	case !isIndexIntact && lost.doubt == abortAll: // The repair of the index will assume the same, and only a marker reaches the followers.
+		at.snapshots = l.writer.snapshots
+		if lost.wentOn, err = l.whoWentOn(at, before.ListProducers()); err != nil {
+			return nil, err
+		}
+	default: // The index has the aborts that a scan has assumed. Further ones would contradict it.
+		lost.doubt = noMarkers
+	}
+	lost.keepsIndex = true
+	lost.addLaterAborts(at)
 	all := l.lostMarkers(lost, before.ListProducers())
 	n := len(all)
 	markers := slices.CompactFunc(all, func(a, b batch.Batch) bool { return a.BaseOffset() == b.BaseOffset() })

@@ -175,6 +175,7 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, r.state.ListProducers()); err != nil {
 			return nil, err
 		}
+		lost.addLaterAborts(at)
 		for _, m := range p.log.lostMarkers(lost, r.state.ListProducers()) {
 			_, _ = apply(m, 0) // It cannot fail.
 		}

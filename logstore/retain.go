@@ -115,6 +115,18 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 		}
 		list[i] = r
 	}
+	// A closed segment without records may stand for lost ones, which a bucket or a mirror still has. It goes with the next.
+	for i := len(list) - 2; i >= 0 && withTimes; i-- {
+		if list[i].newest.IsZero() {
+			list[i].newest = list[i+1].newest
+		}
+		if list[i].newest.IsZero() {
+			var err error
+			if list[i].newest, err = st.segments[i].ModTime(); err != nil {
+				return nil, err
+			}
+		}
+	}
 	return list, nil
 }
 

@@ -66,7 +66,9 @@ func SplitFetched(got *kmsg.FetchResponseTopicPartition, offset int64) (batches 
 // batch of the response that reaches it. It is among them if it is aborted only because damage has taken its marker.
 // Only the response to a tagged.CheckedRead tells a loss from compaction.
 func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBatch) (end int64) {
+	isGuess := false
 	for from, to := range taggedRanges(got, tagged.GuessedAborts) {
+		isGuess = isGuess || from <= b.BaseOffset() && b.BaseOffset() < to
 		if b.IsAborted && from <= b.BaseOffset() && b.BaseOffset() < to {
 			return b.NextOffset()
 		}
@@ -78,8 +80,8 @@ func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBa
 		if b.RecordCount() == 0 && (to == b.NextOffset() || to > b.NextOffset() && offset < upTo && from < upTo && b.LastOffset() == upTo) {
 			upTo = b.NextOffset()
 		}
-		// A marker that was written again may have the offset of a lost record.
-		if b.IsControl() && from <= upTo && upTo < to && to-from > 1 && to < math.MaxInt64 {
+		// A marker that was written again may have the offset of a lost record. A guessed one may even if only one offset is lost.
+		if b.IsControl() && from <= upTo && upTo < to && (to-from > 1 || isGuess) && to < math.MaxInt64 {
 			upTo = b.NextOffset()
 		}
 		if from < upTo && offset < to {

@@ -1,10 +1,14 @@
 package client
 
 import (
+	"encoding/binary"
 	"slices"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 func TestOffsetsOfRecordsAscendWithinTheirBatch(t *testing.T) {
@@ -21,5 +25,21 @@ func TestOffsetsOfRecordsAscendWithinTheirBatch(t *testing.T) {
 		if got := []int64{correct(c[0][0]), correct(c[0][1]), correct(c[0][2])}; !slices.Equal(got, c[1]) {
 			t.Errorf("%v become %v, want %v", c[0], got, c[1])
 		}
+	}
+}
+
+func TestGuessedMarkerDoesNotHideALostRecord(t *testing.T) {
+	offsets := func(from, to uint64) []byte {
+		return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, from), to)
+	}
+	marker := FetchedBatch{Batch: batch.NewEndTxnMarker(batch.DefaultHeaderFields(3, 0), false, 0, 0)}
+	var got kmsg.FetchResponseTopicPartition
+	got.UnknownTags.Set(tagged.Losses, offsets(3, 4))
+	if end := LostBefore(&got, 3, marker); end != 3 {
+		t.Errorf("a marker that is known has a gap up to %d", end)
+	}
+	got.UnknownTags.Set(tagged.GuessedAborts, offsets(1, 4))
+	if end := LostBefore(&got, 3, marker); end != 4 {
+		t.Errorf("a guessed marker has a gap up to %d", end)
 	}
 }

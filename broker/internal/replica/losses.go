@@ -58,8 +58,17 @@ func (p *Partition) partitionID() logreport.PartitionID {
 }
 
 // reportLosses is for a log that has given up records.
-func (p *Partition) reportLosses() {
-	b, id, own := p.opt.losses, p.partitionID(), p.ownLosses()
+func (p *Partition) reportLosses() { p.report(p.ownLosses()...) }
+
+// reportAbortAfterLoss comes before the leader aborts a transaction that no coordinator knows. Its commit marker may be lost.
+func (p *Partition) reportAbortAfterLoss(first int64) {
+	if slices.ContainsFunc(p.knownLosses(), func(l logreport.Loss) bool { return !l.IsGuessedAbort && l.To > first }) {
+		p.report(logreport.Loss{From: first, To: p.LogEndOffset(), IsGuessedAbort: true})
+	}
+}
+
+func (p *Partition) report(own ...logreport.Loss) {
+	b, id := p.opt.losses, p.partitionID()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, l := range own {
@@ -84,7 +93,15 @@ func (p *Partition) ownLosses() (losses []logreport.Loss) {
 
 // knownLosses returns what any replica has given up, unless the log start offset has passed it.
 func (p *Partition) knownLosses() []logreport.Loss {
-	return slices.DeleteFunc(append(p.ownLosses(), p.opt.losses.of(p.partitionID())...), func(l logreport.Loss) bool { return l.To <= p.LogStartOffset() })
+	b, id, known := p.opt.losses, p.partitionID(), p.ownLosses()
+	b.mu.Lock() // First, because apply takes a loss from this list after it has stored it.
+	for _, l := range b.mu.unstored {
+		if l.PartitionID == id && !slices.Contains(known, l.Loss) {
+			known = append(known, l.Loss)
+		}
+	}
+	b.mu.Unlock()
+	return slices.DeleteFunc(append(known, b.of(id)...), func(l logreport.Loss) bool { return l.To <= p.LogStartOffset() })
 }
 
 // Losses returns the ranges in which compaction does not explain an offset without a batch, and those in which aborted records

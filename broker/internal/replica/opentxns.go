@@ -171,6 +171,9 @@ func (t OpenTxn) End(now time.Time, m coordinator.TxnMarker) error {
 		return logdir.ErrStalled
 	}
 	t.Partition.owner.Unlock()
+	if !m.Commit {
+		t.Partition.reportAbortAfterLoss(t.First)
+	}
 	return t.Partition.AsCoordinatorLog(t.LeaderEpoch).(coordinator.TxnLog).AppendTxnMarker(now, m)
 }
 

@@ -63,6 +63,9 @@ func (p *Partition) Repair(ctx context.Context, ask AskReplica) (segments int, e
 			LeaderEpoch: view.LeaderEpoch, Replicas: view.Replicas, Hole: state.OffsetRange(job.Holes[0]), Result: result,
 		})
 	}
+	if segments > 0 && len(p.log.Lost()) > 0 { // The replay may have guessed an abort at records that are given up.
+		p.reportLosses()
+	}
 	if segments > 0 {
 		p.opt.Logger.LogAttrs(ctx, slog.LevelInfo, "log repaired", p.logAttrs(slog.Int("segments", segments),
 			slog.Int64("offsets_copied", result.Filled), slog.Int("holes_left", len(p.log.Holes())))...)

@@ -126,6 +126,7 @@ type scanner struct {
 	holes     []Hole
 	doubtful  int64 // See RecoveryResult.Doubtful.
 	reason    error // Why the scan ended early.
+	blamed    int64 // The position of a batch that contradicts the one before it, or 0.
 
 	intactBytes int64 // See RecoveryResult.IntactBytes.
 }
@@ -205,6 +206,9 @@ func describe(why error) string {
 // readBatch reads the batch at pos and checks its checksum, offset and leader epoch. If the batch
 // is invalid, the second result gives the reason.
 func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
+	if pos > 0 && pos == c.blamed {
+		return nil, &CorruptBatchError{c.s.DataFilePath(), pos, "its offset does not fit the batch before it"}, nil
+	}
 	if c.strict {
 		if why := c.checkOffsetAndEpochAgainstNext(pos); why != nil {
 			return nil, why, nil
@@ -257,10 +261,32 @@ func (c *scanner) checkOffsetAndEpochAgainstNext(pos int64) error {
 	if err != nil || c.checkOffsetAndEpochOrder(a, after) != nil {
 		return nil
 	}
-	if (b.BaseOffset() == c.next || a.BaseOffset() >= b.NextOffset()) && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
+	// A compacted log has gaps, so the next batch may be the one with the wrong offset. It is if this one cannot lie before it.
+	spare := a.BaseOffset() - c.next - int64(b.LastOffsetDelta()) - 1
+	overlaps := a.BaseOffset() < b.NextOffset() && spare >= 0
+	if !overlaps && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
 		return nil
 	}
+	if overlaps && spare > 0 && c.mayFollow(slices.Clone(a), after, b.NextOffset()) { // Only another replica can tell which is right.
+		c.blamed = after
+	}
 	return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the next batch", b.BaseOffset(), b.LeaderEpoch())}
+}
+
+// mayFollow reports whether one flipped bit may have moved the batch at pos down from an offset of at least lowest.
+func (c *scanner) mayFollow(h batch.Batch, pos, lowest int64) bool {
+	end := c.within.End
+	if next, err := c.s.headerAt(c.r, pos+int64(h.Size()), c.size); err == nil {
+		end = next.BaseOffset()
+	} else if end == NoBounds.End {
+		end = c.within.Reached
+	}
+	for bit := range 62 {
+		if offset := h.BaseOffset() | 1<<bit; offset >= lowest && offset+int64(h.LastOffsetDelta()) < end {
+			return true
+		}
+	}
+	return false
 }
 
 func ignoreUnexpectedEOF(err error) error {

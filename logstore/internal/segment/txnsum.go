@@ -85,3 +85,10 @@ func (s *Segment) TxnIndexIsIntact(now time.Time) bool {
 	}
 	return same
 }
+
+// DoubtTxnIndex makes the next TxnIndexIsIntact read the file.
+func (s *Segment) DoubtTxnIndex() {
+	s.txns.sum.Lock()
+	defer s.txns.sum.Unlock()
+	s.txns.sum.checked = nil
+}

@@ -95,14 +95,16 @@ func TestRecordsThatAreGivenUpAreAGap(t *testing.T) {
 // A consumer meets the damage. Then the partition moves, so that the table reads a copy that has never been damaged.
 func TestLossIsAGapAfterAMove(t *testing.T) {
 	for name, tc := range map[string]struct {
-		settings, log string // Records, those of a transaction, and its commit marker. The capital is damaged.
+		settings, log string // Records, those of a transaction, its commit marker, a transaction in another topic, a kill. The capital is damaged.
 		rows          string
 		gapOffsets    int64
 	}{
 		"compacted":         {"cleanup.policy=compact min.compaction.lag.ms=3600000", "rRr", "0:0 0:2", 1},
 		"in a transaction":  {"", "tTtc", "0:0 0:2", 1},
 		"the last record":   {"", "rrR", "0:0 0:1", 1},
-		"the commit marker": {"", "ttCtc", "0:3", 2},
+		"the commit marker": {"", "ttCtck", "0:3", 3},
+		"the last marker":   {"", "ttCro", "0:0 0:1 0:3", 0},
+		"and a crash":       {"", "ttCrok", "0:3", 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -116,7 +118,12 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 					case 't':
 						_ = cl.BeginTransaction() // It fails within one.
 						c.must(cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: []byte("value")}).FirstErr())
-					default:
+					case 'o':
+						c.createTopic("other", 1, "moldau.table=off")
+						for i := range 40 { // The coordinator then knows nothing of the first one.
+							c.must(errors.Join(cl.BeginTransaction(), cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "other"}).FirstErr(), cl.EndTransaction(c.ctx(), i%2 == 0)))
+						}
+					case 'c':
 						c.must(cl.EndTransaction(c.ctx(), kgo.TryCommit))
 						pass(time.Second)
 					}
@@ -131,7 +138,7 @@ func TestLossIsAGapAfterAMove(t *testing.T) {
 				}
 				copy(data[end-4:], "ZZ")
 				c.must(os.WriteFile(files[0], data, 0o600))
-				if strings.Contains(tc.log, "C") { // Only a start after a crash has to guess.
+				if strings.Contains(tc.log, "k") { // Only a start after a crash has to guess.
 					c.must(errors.Join(c.Kill(old), c.Restart(old)))
 				}
 				var moves kadm.AlterPartitionAssignmentsReq
