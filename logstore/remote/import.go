@@ -103,7 +103,7 @@ func (m *importer) copySegment(ctx context.Context, l *ledger.Ledger, task ledge
 	s.Entry = ledger.Entry{Base: task.From, SizeBytes: int64(len(s.data)), MaxTimestampMs: -1, UploadedMs: time.Now().UnixMilli(), ID: task.ID}
 	span := logstore.NewMemorySpan(s.data, task.From)
 	defer span.Release()
-	if err := indexBlocks(ctx, span, math.MaxInt64, &s.Aux); err != nil {
+	if err := indexBlocks(ctx, span, math.MaxInt64, &s.Aux, func(batch.Batch) {}); err != nil {
 		return nil, fmt.Errorf("the records from offset %d on: %w", task.From, err)
 	}
 	m.producers.RemoveTxnsBelowHighWatermark(s.Entry.End)

@@ -267,6 +267,23 @@ func TestDamagedSegmentIsNotUploaded(t *testing.T) {
 	}
 }
 
+// No checksum covers the offset and the leader epoch of a batch.
+func TestFlippedHeaderIsNotUploaded(t *testing.T) {
+	for name, flip := range map[string]struct{ at, bit byte }{"a higher offset": {7, 2}, "a lower offset": {7, 1}, "the epoch": {12, 4}} {
+		disk, store := vfs.NewMemFS(), objectstore.NewMem()
+		l := newLog(t, disk, 1000)
+		all := appendBatches(t, l, 300, 300, 900, 900, 900, 900)
+		at := batch.Batch(all).Size() + int(flip.at)
+		file, _ := disk.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
+		file.WriteAt([]byte{all[at] ^ flip.bit}, int64(at))
+		file.Close()
+		_, err := Folder{Store: store, IsReplicated: true}.Upload(t.Context(), l, 0, 5, ledger.ObjectID{}, time.Now())
+		if _, found := errors.AsType[*logstore.DamagedError](err); !found || len(store.Keys()) > 0 {
+			t.Errorf("with %s: got %v and the objects %v", name, err, store.Keys())
+		}
+	}
+}
+
 // BenchmarkUpload measures the broker's own work for a segment: two reads and the checksums.
 func BenchmarkUpload(b *testing.B) {
 	l := newLog(b, vfs.NewMemFS(), 64<<20)

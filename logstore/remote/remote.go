@@ -67,6 +67,8 @@ type Folder struct {
 	// History, if it is not nil and returns true, makes NewestLedger return the ledger of these records. A drill needs
 	// that, because it cannot store a ledger of its own.
 	History func() (History, bool)
+	// IsReplicated is logstore.ScrubOptions.Replicated for the log of an upload.
+	IsReplicated bool
 }
 
 // FolderOf returns the folder of a partition.

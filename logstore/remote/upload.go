@@ -63,7 +63,7 @@ func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64,
 	if err := log.FlushCommitted(); err != nil {
 		return ledger.Entry{}, err
 	}
-	span, aux, err := readSegment(ctx, log, from, upTo)
+	span, aux, err := f.readSegment(ctx, log, from, upTo)
 	defer span.Release()
 	if err != nil {
 		return ledger.Entry{}, err
@@ -73,7 +73,7 @@ func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64,
 }
 
 // readSegment takes all that an upload needs from one view of the log. The caller releases the span, also after an error.
-func readSegment(ctx context.Context, log *logstore.Log, from, upTo int64) (span logstore.BatchSpan, aux *ledger.Aux, err error) {
+func (f Folder) readSegment(ctx context.Context, log *logstore.Log, from, upTo int64) (span logstore.BatchSpan, aux *ledger.Aux, err error) {
 	view := log.View()
 	defer view.Release()
 	q := logstore.ReadRequest{From: from, UpTo: logstore.ToSegment(upTo), MaxBytes: math.MaxInt32, MinOne: true}
@@ -81,17 +81,27 @@ func readSegment(ctx context.Context, log *logstore.Log, from, upTo int64) (span
 		return span, nil, err
 	}
 	aux = &ledger.Aux{Entry: ledger.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1}}
-	if err := indexBlocks(ctx, span, upTo, aux); err != nil {
-		if ctx.Err() != nil {
-			return span, nil, err
-		}
+	// No checksum covers the offset and the leader epoch of a batch, and the upload may become the only copy.
+	isOdd := false
+	err = indexBlocks(ctx, span, upTo, aux, func(b batch.Batch) {
+		isOdd = isOdd || b.BaseOffset() != aux.Entry.End || b.LeaderEpoch() != log.EpochForOffset(b.BaseOffset())
+	})
+	if ctx.Err() != nil {
+		return span, nil, ctx.Err()
+	}
+	if err != nil || isOdd {
 		// The log must find the damage itself, so that another replica takes over or the hole is skipped.
 		q.Check = true
 		checked, _ := view.Read(q) // Damage has the result.
 		checked.Release()
+		if err == nil && log.Damage() == nil {
+			_, err = log.Scrub(from, logstore.ScrubOptions{Replicated: f.IsReplicated, Pace: func(int) error { return ctx.Err() }})
+		}
 		if hole := log.Damage(); hole != nil {
 			return span, nil, hole
 		}
+	}
+	if err != nil {
 		return span, nil, fmt.Errorf("%s from offset %d: %w", log.Dir(), from, err)
 	}
 	end := aux.Entry.End
@@ -130,7 +140,8 @@ func (f Folder) readBack(ctx context.Context, e ledger.Entry, body io.ReaderAt) 
 }
 
 // indexBlocks checks the batches of a span, and fills in the blocks, the end and the newest timestamp of aux.
-func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *ledger.Aux) error {
+// visit gets each batch before the end passes it.
+func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *ledger.Aux, visit func(batch.Batch)) error {
 	var buf []byte
 	e := &aux.Entry
 	e.End = e.Base
@@ -161,6 +172,7 @@ func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *
 			if isFirst := at == 0 && block.SizeBytes == 0; b.NextOffset() <= e.End || b.BaseOffset() < e.End && !isFirst || b.NextOffset() > upTo {
 				return fmt.Errorf("a batch with offset %d follows offset %d", b.BaseOffset(), e.End)
 			}
+			visit(b)
 			e.End, rest = b.NextOffset(), after
 			block.SizeBytes += int32(b.Size())
 			block.MaxTimestampMs = max(block.MaxTimestampMs, b.MaxTimestamp())

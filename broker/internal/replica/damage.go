@@ -72,7 +72,7 @@ func (p *Partition) handleDamage(now time.Time, err error) (again bool) {
 // checkNoDamage returns a *logstore.DamagedError if the log has a hole. It is for requests whose answer
 // can be wrong although they do not read the hole: it may have had a marker or the first record of a time.
 func (p *Partition) checkNoDamage() error {
-	if p.damaged.Load() {
+	if p.damaged.Load() || p.tiered.AwaitsLedger() {
 		if hole := p.log.Damage(); hole != nil {
 			return hole
 		}
@@ -107,8 +107,9 @@ func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs 
 // applyDamageEffectsLocked does the part of eff that concerns damage. It returns true if the caller must
 // sync the log.
 func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) (flush bool) {
-	if eff.Skip.From < eff.Skip.To {
-		_ = p.log.DropUploadedDamage(now) // The bucket may have the records. After an error, the next lines fail, too.
+	// The bucket may have the records. Readers stop at the hole meanwhile, and each of them brings this decision up again.
+	if eff.Skip.From < eff.Skip.To && !p.tiered.AwaitsLedger() {
+		_ = p.log.DropUploadedDamage(now) // After an error, the next lines fail, too.
 		p.doubtDamagedTxnsLocked(eff.Skip)
 		err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To)
 		if p.reportLosses(); err != nil { // It may have skipped earlier holes.

@@ -250,6 +250,7 @@ func (p *Partition) publishLedgerLocked(b *partitionBucket) {
 	p.setUploadedEnd(lead.epoch, end)
 	b.reader.SetLedger(l)
 	if lead.known == nil {
+		b.knownIn.Store(new(lead.epoch))
 		p.replica.WakeReaders()
 	}
 	lead.known = l
@@ -266,7 +267,9 @@ func (p *Partition) setUploadedEnd(epoch int32, end int64) {
 
 // Run performs the task. It waits for the store.
 func (t *Task) Run(ctx context.Context, now time.Time) {
-	t.result = t.p.bucket().folder.Do(ctx, t.Task, t.p.log, now)
+	folder := t.p.bucket().folder
+	folder.IsReplicated = len(t.p.replica.LeaderAndISR().Replicas) > 1
+	t.result = folder.Do(ctx, t.Task, t.p.log, now)
 }
 
 // Finish tells the partition the result of Run.

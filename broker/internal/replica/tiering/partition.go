@@ -75,6 +75,8 @@ func (p *Partition) logAttrs(more ...slog.Attr) []slog.Attr {
 type partitionBucket struct {
 	folder remote.Folder
 	reader *remote.Reader
+	// knownIn is the last leader epoch in which the log was told what is uploaded, or nil.
+	knownIn atomic.Pointer[int32]
 
 	// mu is not held during a call to the store. It is taken before the replica's owner lock, never after.
 	mu struct {
@@ -120,6 +122,20 @@ func (p *Partition) ForgetLedger() {
 	if b := p.used.Load(); b != nil {
 		b.reader.SetLedger(nil)
 	}
+}
+
+// AwaitsLedger reports whether the replica leads or is the only one, and does not know yet whether the bucket has
+// the segment of its first hole.
+func (p *Partition) AwaitsLedger() bool {
+	v := p.replica.LeaderAndISR()
+	if p.service == nil || !p.replica.LogConfig().Tiered || v.Role != state.Leader && len(v.Replicas) > 1 || p.service.opt.ReadOnly() {
+		return false
+	}
+	if hole := p.log.Damage(); hole == nil || hole.From >= p.log.ActiveBaseOffset() {
+		return false
+	}
+	epoch := p.bucket().knownIn.Load()
+	return epoch == nil || *epoch != v.LeaderEpoch
 }
 
 // DropUploadedDamage mends a tiered log whose holes are in uploaded segments. Service.Run calls it each second.

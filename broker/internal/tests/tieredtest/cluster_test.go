@@ -73,11 +73,17 @@ const tieredTopic = "remote.storage.enable=true internal.segment.bytes=4000 loca
 // run plays a test on a new cluster. Both kinds of settings are blank-separated pairs.
 func run(t *testing.T, nodes int, brokerSettings, topicSettings string, play func(*cluster)) {
 	t.Helper()
+	runIn(t, "", nodes, brokerSettings, topicSettings, play)
+}
+
+// runIn is run with the files in a directory.
+func runIn(t *testing.T, dir string, nodes int, brokerSettings, topicSettings string, play func(*cluster)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, store: objectstore.NewMem(), log: new(logBuffer)}
 		var err error
 		c.Cluster, err = testcluster.Start(testcluster.Config{
-			Nodes: nodes, MemoryNetwork: true, ShareAdmin: true, Remote: c.store, ReportDefect: t.Errorf,
+			Nodes: nodes, Dir: dir, MemoryNetwork: true, ShareAdmin: true, Remote: c.store, ReportDefect: t.Errorf,
 			MaxVersions: func(key int16) (int16, bool) { // The last versions with the names of topics.
 				if key == kmsg.Produce.Int16() || key == kmsg.Fetch.Int16() {
 					return 12, true

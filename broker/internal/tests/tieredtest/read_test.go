@@ -2,10 +2,13 @@ package tieredtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -272,6 +275,22 @@ func TestBrokerStartsAndServesWhileTheStoreIsDown(t *testing.T) {
 		c.await("the error ends", func() bool { return c.fetch(1, fetchRequest("t", 0)).ErrorCode == 0 })
 		c.expectRecords(1, 0)
 		c.expectLog("uploads and deletions in the bucket work again", 1)
+	})
+}
+
+func TestLostFileOfTheOnlyReplicaComesFromTheBucket(t *testing.T) {
+	dir := t.TempDir()
+	runIn(t, dir, 1, "", "local.retention.bytes=-2", func(c *cluster) {
+		c.produce(9)
+		c.await("two uploads", func() bool { return c.objects(".log") >= 2 })
+		c.wait(5 * time.Second)
+		c.must(c.Stop(1))
+		files, _ := filepath.Glob(filepath.Join(dir, "t-0", "*.log"))
+		c.must(errors.Join(os.Remove(files[0]), c.Restart(1)))
+		c.wait(time.Minute)
+		c.expectLog("a segment is damaged", 1)
+		c.expectLog("records lost", 0)
+		c.expectRecords(1, 0)
 	})
 }
 
