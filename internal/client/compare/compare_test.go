@@ -63,6 +63,8 @@ func TestComparison(t *testing.T) {
 		"by most replicas":                {true, [3]string{"a=1,", "a=1,", "a=1,a"}, "[1] 1-2 " + textTombstone + "[2] 1-2 " + textTombstone},
 		"an aborted tombstone is removed": {true, [3]string{"a=1,txn:a,abort", "a=1,,abort", "a=1,,"}, ""},
 		"an abort was missed":             {true, [3]string{"txn:a=1,abort,txn:b=1,commit", "txn:a=1,,txn:b=1,commit", ",,txn:b=1,commit"}, "[2] 1-2 " + textMarker},
+		"an aborted one deletes nothing":  {true, [3]string{"a=1,txn:a,abort,a", "a=1,txn:a,abort,a", "a=1,txn:a,abort,"}, "[3] 3-4 " + textTombstone},
+		"a committed one deletes":         {true, [3]string{"a=1,txn:a,commit,a", "a=1,txn:a,commit,a", "a=1,txn:a,commit,"}, ""},
 		"one against one":                 {true, [3]string{"a=1", "", "!a=1"}, "[3] 0-1 " + textChecksum + "[1 2] 0-1 " + textSplitKey},
 		"a compacted value":               {true, [3]string{"a=1", "a=1", "a=2"}, "[3] 0-1 " + textDiffers},
 	} {

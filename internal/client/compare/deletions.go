@@ -27,26 +27,44 @@ func (c *comparison) checkTombstones(broker int32, read readFunc) error {
 	if len(lacked) == 0 {
 		return nil
 	}
-	alive := map[keyHash]Finding{}
+	alive := map[keyHash]int64{}              // The offset of the last value.
+	deleting := map[int64]map[keyHash]int64{} // The tombstones of each producer's open transaction.
 	err := read(end, func(b batch.Batch) {
-		if b.IsControl() || b.CheckCRC() != nil { // The first pass has reported the errors.
+		if b.CheckCRC() != nil { // The first pass has reported the errors.
+			return
+		}
+		if b.IsControl() {
+			if isCommitMarker(b) {
+				maps.DeleteFunc(deleting[b.ProducerID()], func(key keyHash, offset int64) bool { return alive[key] > offset })
+				for key := range deleting[b.ProducerID()] {
+					delete(alive, key)
+				}
+			}
+			delete(deleting, b.ProducerID())
 			return
 		}
 		records := b.Records(maxRecordBytes)
 		defer records.Close()
 		for records.Next() {
 			key := hashOf(records.Record().Key)
-			if f, isLacked := lacked[key]; isLacked && records.Offset() < f.From {
-				if delete(alive, key); records.Record().Value != nil {
-					alive[key] = f
-				}
+			switch f, isLacked := lacked[key]; {
+			case !isLacked || records.Offset() >= f.From:
+			case records.Record().Value != nil:
+				alive[key] = records.Offset()
+			case !b.IsTransactional():
+				delete(alive, key)
+			case deleting[b.ProducerID()] == nil:
+				deleting[b.ProducerID()] = map[keyHash]int64{key: records.Offset()}
+			default:
+				deleting[b.ProducerID()][key] = records.Offset()
 			}
 		}
 	})
 	if err != nil {
 		return err
 	}
-	for _, f := range slices.SortedFunc(maps.Values(alive), byOffset) {
+	maps.DeleteFunc(lacked, func(key keyHash, _ Finding) bool { _, isAlive := alive[key]; return !isAlive })
+	for _, f := range slices.SortedFunc(maps.Values(lacked), byOffset) {
 		c.report(Finding{Brokers: []int32{broker}, From: f.From, To: f.To, Text: textTombstone})
 	}
 	return nil
@@ -79,4 +97,14 @@ func (c *comparison) checkMarkers(versions []version, without []int32) {
 			c.report(Finding{Brokers: []int32{broker}, From: marker.BaseOffset(), To: marker.NextOffset(), Text: textMarker})
 		}
 	}
+}
+
+func isCommitMarker(marker batch.Batch) bool {
+	records := marker.Records(maxRecordBytes)
+	defer records.Close()
+	if !records.Next() {
+		return false
+	}
+	kind, _ := batch.ParseControlType(records.Record().Key)
+	return kind == batch.ControlCommit
 }
