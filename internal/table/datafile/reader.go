@@ -229,7 +229,7 @@ func Merge(out io.Writer, s *columns.Schema, files []File, groupBytes int) (Info
 	for i, f := range files {
 		for b, err := range Read(f, s) {
 			if err != nil {
-				return Info{}, fmt.Errorf("file %d of the merge: %w", i+1, err)
+				return Info{}, &InputError{i, err}
 			}
 			if joined.Len() > 0 && joined.Size()+b.Size() <= groupBytes {
 				joined.Join(b)
@@ -246,3 +246,13 @@ func Merge(out io.Writer, s *columns.Schema, files []File, groupBytes int) (Info
 	}
 	return w.Close()
 }
+
+// An InputError says that Merge could not read the file with this index.
+type InputError struct {
+	Index int
+	Err   error
+}
+
+func (e *InputError) Error() string { return fmt.Sprintf("file %d of the merge: %v", e.Index+1, e.Err) }
+
+func (e *InputError) Unwrap() error { return e.Err }

@@ -55,8 +55,13 @@ type Keeper struct {
 	Sleep  func(context.Context, time.Duration) error
 	Random func() uint64
 
-	// damaged has the URLs of data files that a merge could not read, with the time.
-	damaged sync.Map
+	// leftOut has the URLs of data files that a merge could not read. The values have the type leftOut.
+	leftOut sync.Map
+}
+
+type leftOut struct {
+	at        time.Time
+	isDamaged bool // Otherwise its rows are too large for the present columns.
 }
 
 // A Use is the record that names a schema.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
@@ -77,10 +78,10 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 // damageLifetime is how long merges leave a damaged file out. Somebody may have mended it since.
 const damageLifetime = time.Hour
 
-func (k *Keeper) isDamaged(url string) bool {
-	at, ok := k.damaged.Load(url)
-	if ok && k.Now().Sub(at.(time.Time)) > damageLifetime {
-		k.damaged.Delete(url)
+func (k *Keeper) isLeftOut(url string) bool {
+	why, ok := k.leftOut.Load(url)
+	if ok && k.Now().Sub(why.(leftOut).at) > damageLifetime {
+		k.leftOut.Delete(url)
 		return false
 	}
 	return ok
@@ -88,8 +89,8 @@ func (k *Keeper) isDamaged(url string) bool {
 
 // DamagedFile returns the URL of a file of the table that a merge has found damaged lately, or "".
 func (k *Keeper) DamagedFile(h *plan.Head) (url string) {
-	k.damaged.Range(func(key, _ any) bool {
-		if found := key.(string); strings.HasPrefix(found, h.Location()+"/") && k.isDamaged(found) {
+	k.leftOut.Range(func(key, why any) bool {
+		if found := key.(string); strings.HasPrefix(found, h.Location()+"/") && k.isLeftOut(found) && why.(leftOut).isDamaged {
 			url = found
 		}
 		return url == ""
@@ -112,7 +113,7 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 		x.Add(m.Path, entries)
 	}
 	var merged []iceberg.DataFile
-	inputs, origin := plan.ChooseMerge(x.Entries, k.isDamaged, k.now(), p, k.Rules)
+	inputs, origin := plan.ChooseMerge(x.Entries, k.isLeftOut, k.now(), p, k.Rules)
 	if len(inputs) > 0 {
 		file, err := k.mergeFiles(ctx, t, inputs, origin)
 		if err != nil {
@@ -121,7 +122,7 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 		merged, result.MergedBytes = append(merged, file), result.MergedBytes+file.Bytes
 	}
 	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
-		return t.Merge(x, inputs, merged, k.isDamaged, p, m)
+		return t.Merge(x, inputs, merged, k.isLeftOut, p, m)
 	})
 	return err
 }
@@ -141,7 +142,7 @@ func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg
 			got, err = k.download(ctx, t.Head, f, in)
 		}
 		if isDamage(err) {
-			k.damaged.Store(f.Path, k.Now())
+			k.leftOut.Store(f.Path, leftOut{k.Now(), true})
 		}
 		if err != nil {
 			return merged, err
@@ -151,6 +152,9 @@ func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg
 	var info datafile.Info
 	err = k.Work(ctx, func() (err error) {
 		info, err = datafile.Merge(interruptible{ctx, out}, s, files, k.GroupBytes)
+		if input, ok := errors.AsType[*datafile.InputError](err); ok && errors.Is(err, columns.ErrTooLarge) {
+			k.leftOut.Store(inputs[input.Index].Path, leftOut{at: k.Now()})
+		}
 		return Blame(CauseDisk, err)
 	})
 	if err != nil {
