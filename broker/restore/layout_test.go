@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // These tests check that a cluster starts on the nodes that an operator has.
@@ -152,5 +154,25 @@ func TestPreviewNamesTheTopicsThatRetentionEmpties(t *testing.T) {
 		for topic, want := range map[string]string{"old": "", "old-tiered": "", "young": "0:k=0", "young-tiered": "0:k=0"} {
 			c.expect(topic, want)
 		}
+	})
+}
+
+func TestNewBrokerOfARestoredNodeSurvivesAPowerCut(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		const voters, listeners = "controller.quorum.voters=1@n1:9093", "PLAINTEXT://n1:9092,CONTROLLER://n1:9093"
+		old := newCluster(t, store, 1).start()
+		waitForCut()
+		old.stop(nil)
+		c := newCluster(t, store, 1, voters)
+		c.nodes[0].Settings["listeners"] = listeners
+		c.restore(restore.Options{})
+		second := c.nodes[0]
+		second.Settings, second.FS = maps.Clone(second.Settings), vfs.NewMemFS()
+		maps.Copy(second.Settings, map[string]string{"node.id": "2", "listeners": "PLAINTEXT://n2:9092", "process.roles": "broker", "controller.listener.names": "CONTROLLER"})
+		c.nodes, c.runs = append(c.nodes, second), append(c.runs, nil)
+		c.start()
+		c.nodes[1].FS = second.FS.(*vfs.MemFS).SimulateCrash(nil, vfs.CrashLoseAll)
+		c.stopNode(2, broker.ErrAbort)
+		c.start()
 	})
 }

@@ -203,6 +203,11 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The snapshot of a restored single node has no address, and a power cut may have taken the record that has it.
+	if voters, static := latestVoterSet(log, opts.Quorum), opts.Quorum.StaticVoters; !opts.Quorum.Controller &&
+		len(voters) == 1 && len(static) == 1 && voters[0].ID == static[0].ID && len(voters[0].Endpoints) == 0 {
+		voters[0].Endpoints = static[0].Endpoints
+	}
 	hadRecords := synced.mu.at.End > 0
 	// An empty log can mean a new node or a node that has lost its disk. The two cannot be
 	// told apart, so the node must catch up before it votes.
