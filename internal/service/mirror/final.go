@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
@@ -160,20 +159,8 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 	if err != nil {
 		return err
 	}
-	// A broker that is cut off from its cluster still answers as the leader. Only the others know better.
-	for some := range slices.Chunk(m.brokers, 16) {
-		_, failures := client.AskBrokers(some, func(id int32) (bool, error) {
-			resp, err := c.source.ReadMetadata(ctx, id, topics)
-			if err == nil && slices.ContainsFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool {
-				return t.Topic != nil && round.IsOlder(*t.Topic, leaderEpochs(t.Partitions))
-			}) {
-				err = errors.New("it knows a newer one")
-			}
-			return true, err
-		})
-		for id, err := range failures {
-			return fmt.Errorf("the source's broker %d does not confirm the leaders that the mirror copies from: %w", id, err)
-		}
+	if err := c.checkBrokersAgree(ctx, m.brokers, round, topics); err != nil {
+		return err
 	}
 	if c.Reverse != "" { // The handover has compared the ends of the logs.
 		return nil
@@ -210,6 +197,47 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 		}
 	}
 	return nil
+}
+
+// checkBrokersAgree asks all brokers of the source. One that lags or is cut off still answers, with old leaders, partitions
+// and settings. Only the others know better.
+func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round *plan.Round, topics []string) error {
+	ownAtFirst := map[string]map[string]client.Setting{}
+	for some := range slices.Chunk(brokers, 16) {
+		views, failures := client.AskBrokers(some, func(id int32) (map[string]map[string]client.Setting, error) {
+			resp, err := c.source.ReadMetadata(ctx, id, topics)
+			if err != nil {
+				return nil, err
+			}
+			for _, t := range resp.Topics {
+				if name := *cmp.Or(t.Topic, new("")); round.IsOlder(name, leaderEpochs(t.Partitions)) || len(t.Partitions) > int(round.Topics[name].Partitions) {
+					return nil, fmt.Errorf("it knows a newer leader or more partitions of %s", name)
+				}
+			}
+			return readSettingsAt(ctx, c.source, id, topics, plan.SettingsToRead)
+		})
+		for id, err := range failures {
+			return fmt.Errorf("the source's broker %d does not confirm the leaders that the mirror copies from: %w", id, err)
+		}
+		for _, view := range views {
+			for name, settings := range view {
+				// The brokers may have different defaults for good. A change of sides is changing the link just now.
+				maps.DeleteFunc(settings, func(key string, s client.Setting) bool { return !s.IsOwn || key == config.Mirror && c.Reverse != "" })
+				if first, has := ownAtFirst[name]; has && !maps.Equal(first, settings) {
+					return fmt.Errorf("the source's brokers tell different settings of %s; run the command again when all are in touch with their controller", name)
+				}
+				ownAtFirst[name] = settings
+			}
+		}
+	}
+	now, err := readSettings(ctx, c.source, topics, plan.SettingsToRead) // A broker may have caught up only since the last look.
+	for _, name := range topics {
+		settings, isTold := now[name]
+		if copied, _ := plan.CopiedSettings(valuesOf(settings)); err == nil && (!isTold || !maps.Equal(copied, c.settings[name])) {
+			return fmt.Errorf("the settings of %s have changed at the source, or it does not tell them; run the command again", name)
+		}
+	}
+	return err
 }
 
 // secure makes the topics begin where the source's do, and syncs all replicas. The groups no longer need what the source

@@ -27,8 +27,8 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 			return err
 		}
 	}
-	if !copies && r.spec.Choice.ACLs && !r.spec.Ended && r.isSlowLookDue() {
-		r.setProblem("acls", r.lookAtACLs(ctx))
+	if !copies && !r.spec.Ended && r.isSlowLookDue() {
+		r.lookDuringPause(ctx)
 	}
 	if len(watched) == 0 {
 		r.disconnect()
@@ -48,16 +48,29 @@ func (r *runner) isSlowLookDue() bool {
 	return time.Since(r.slowAt) >= config.MirrorSettingsIntervals*r.interval
 }
 
-// lookAtACLs is for a mirror that is paused. Its topics can still be read, so a right that the source takes away must go.
-func (r *runner) lookAtACLs(ctx context.Context) error {
-	if _, err := r.readSource(ctx); err != nil {
-		return fmt.Errorf("the ACLs are not copied: %w", err)
+// lookDuringPause copies what must not wait. The topics can still be read, so a right that the source takes away must go.
+// They can also be promoted, so they need the settings that delete less.
+func (r *runner) lookDuringPause(ctx context.Context) {
+	_, err := r.readSource(ctx)
+	if r.slowAt = time.Now(); err != nil {
+		if r.spec.Choice.ACLs {
+			r.slowAt = time.Time{}
+			r.setProblem("acls", fmt.Errorf("the ACLs are not copied: %w", err))
+		}
+		return
+	}
+	w := r.world()
+	mirrors := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !isAtSource(w, name) })
+	if err = r.refreshSettings(ctx, mirrors); err == nil {
+		err = r.copySettings(ctx, w, mirrors)
+	}
+	if r.setProblem("topics", err); !r.spec.Choice.ACLs {
+		return
 	}
 	if chosen, _ := plan.NewPattern(r.spec.Choice.Groups); r.spec.Choice.Groups != "" {
 		r.listed, _, _ = listGroups(ctx, r.source, chosen) // The known groups count, too.
 	}
-	r.slowAt = time.Now()
-	return r.syncACLs(ctx)
+	r.setProblem("acls", r.syncACLs(ctx))
 }
 
 // readSource reads the metadata, and makes sure that it is that of the mirror's cluster.
@@ -98,10 +111,10 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		return nil, err
 	}
 	if len(round.Offsets) > 0 { // A group may have written to a new topic or partition.
-		if m, err = r.readSource(ctx); err != nil {
+		if m, err = m.readAgain(ctx, r.source, int(round.Number)); err != nil {
 			return nil, err
 		}
-		w.Source = m.topics
+		w.Source, r.seen = m.topics, m.topics
 	}
 	marks := m.listOffsets(ctx, r.source, w.Mirrors(), latest)
 	if round.MarkedAt = time.Now(); ctx.Err() != nil {
@@ -173,13 +186,17 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		return nil, fmt.Errorf("the offsets in this cluster cannot be read: %w", err)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return unread[name] != nil })
+	var pending map[string]error
+	if stable { // First, so that the next read has what was committed in between.
+		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] }))
+	}
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
 	round.Strayed = w.Strayed(offsets, local)
 	offsets.Keep(func(topic string, index int32) bool {
 		return w.IsMirror(topic) && index >= 0 && index < w.Local[topic].Partitions
 	})
 	r.listed, round.Offsets, round.Share = states, offsets, share
-	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere)); err != nil {
+	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere), firstOf(pending)); err != nil {
 		round.Incomplete = fmt.Errorf("the offsets of some groups are not copied: %w", err)
 	}
 	listed := map[string]bool{}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -56,6 +57,10 @@ func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
 		r.disconnect()
 		return nil, fmt.Errorf("the source %s does not answer: %w", r.name, err)
 	}
+	return newSourceMetadata(resp), nil
+}
+
+func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
 	m := &sourceMetadata{topics: map[string]plan.SourceTopic{}, partitions: map[string][]kmsg.MetadataResponseTopicPartition{}}
 	if resp.ClusterID != nil {
 		m.cluster = *resp.ClusterID
@@ -73,7 +78,41 @@ func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
 		}
 		m.topics[*t.Topic], m.partitions[*t.Topic] = found, t.Partitions
 	}
-	return m, nil
+	return m
+}
+
+// witnesses is how many brokers of a source are asked for its topics. Each answer has all partitions.
+const witnesses = 3
+
+// readAgain returns newer metadata, with each topic and partition that one of several brokers knows. A single one may lag.
+// turn chooses the brokers.
+func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn int) (joined *sourceMetadata, _ error) {
+	asked := slices.Compact(slices.Sorted(slices.Values(m.brokers)))
+	asked = slices.Concat(asked, asked)[turn%len(asked):][:min(len(asked), witnesses)]
+	views, failures := client.AskBrokers(asked, func(id int32) (*sourceMetadata, error) {
+		resp, err := cl.ReadMetadata(ctx, id, nil)
+		if err != nil {
+			return nil, err
+		}
+		if view := newSourceMetadata(resp); view.cluster == m.cluster && len(view.brokers) > 0 {
+			return view, nil
+		}
+		return nil, errors.New("it has no metadata of this cluster")
+	})
+	for id, err := range failures {
+		if len(views) < 2 {
+			return nil, fmt.Errorf("the source's broker %d does not tell its topics: %w", id, err)
+		}
+	}
+	for _, view := range views {
+		joined = cmp.Or(joined, view)
+		for name, t := range view.topics {
+			if known, has := joined.topics[name]; !has || t.Partitions > known.Partitions {
+				joined.topics[name], joined.partitions[name] = t, view.partitions[name]
+			}
+		}
+	}
+	return joined, nil
 }
 
 // leaderEpochs has mirrorstate.Unknown where the source does not tell.
@@ -155,15 +194,94 @@ func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, top
 }
 
 // readSettings returns the settings of topics at the source. The result has nil for a topic whose settings the login may
-// not read, and nothing for one with another error. If names is nil, it reads all settings.
+// not read, and nothing for one with another error or without a leader. If names is nil, it reads all settings.
+//
+// Each broker fills in its own defaults. So it asks the leaders of a topic, and takes the longest retention.
 func readSettings(ctx context.Context, source *client.Client, topics, names []string) (map[string]map[string]client.Setting, error) {
+	found, led := map[string]map[string]client.Setting{}, map[int32][]string{}
+	if len(topics) == 0 {
+		return found, nil
+	}
+	resp, err := source.ReadMetadata(ctx, client.AnyBroker, topics)
+	if err != nil {
+		return nil, fmt.Errorf("the source does not tell the settings of topics: %w", err)
+	}
+	for name, partitions := range newSourceMetadata(resp).partitions {
+		for _, id := range brokersWithSettings(partitions) {
+			led[id] = append(led[id], name)
+		}
+	}
+	var unanswered []string
+	for some := range slices.Chunk(slices.Sorted(maps.Keys(led)), 16) {
+		views, failures := client.AskBrokers(some, func(id int32) (map[string]map[string]client.Setting, error) {
+			return readSettingsAt(ctx, source, id, led[id], names)
+		})
+		for _, id := range some {
+			err = cmp.Or(err, failures[id])
+			for _, name := range led[id] {
+				if settings, has := views[id][name]; has {
+					found[name] = joinSettings(found[name], settings)
+				} else {
+					unanswered = append(unanswered, name)
+				}
+			}
+		}
+	}
+	for _, name := range unanswered {
+		delete(found, name)
+	}
+	if len(found) > 0 {
+		return found, nil
+	}
+	return found, err
+}
+
+// brokersWithSettings returns the leaders of a topic. A topic that the source does not show has no partitions, and any
+// broker can say why.
+func brokersWithSettings(partitions []kmsg.MetadataResponseTopicPartition) (ids []int32) {
+	if len(partitions) == 0 {
+		return []int32{client.AnyBroker}
+	}
+	for _, p := range partitions {
+		if p.Leader >= 0 && !slices.Contains(ids, p.Leader) {
+			ids = append(ids, p.Leader)
+		}
+	}
+	return ids
+}
+
+// joinSettings adds the settings of another leader. If one compacts and the other does not, the policy is unknown.
+func joinSettings(settings, other map[string]client.Setting) map[string]client.Setting {
+	if settings == nil {
+		return other
+	}
+	ours, _ := plan.CopiedSettings(valuesOf(settings)) // These values are valid.
+	theirs, _ := plan.CopiedSettings(valuesOf(other))
+	if ours == nil || theirs == nil {
+		return settings
+	}
+	longer := plan.SettingsThatKeepMore(plan.LocalTopic{Settings: ours}, theirs)
+	delete(longer, config.DeleteRetentionMs) // The shortest one says when a tombstone may be gone.
+	for name, value := range longer {
+		settings[name] = client.Setting{Value: value}
+	}
+	if _, isShorter := plan.SettingsThatKeepMore(plan.LocalTopic{Settings: theirs}, ours)[config.DeleteRetentionMs]; isShorter && theirs[config.DeleteRetentionMs] != "" {
+		settings[config.DeleteRetentionMs] = other[config.DeleteRetentionMs]
+	}
+	if plan.Compacts(ours) != plan.Compacts(theirs) {
+		delete(settings, config.CleanupPolicy)
+	}
+	return settings
+}
+
+func readSettingsAt(ctx context.Context, source *client.Client, broker int32, topics, names []string) (map[string]map[string]client.Setting, error) {
 	found := map[string]map[string]client.Setting{}
 	for some := range slices.Chunk(topics, chunk) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, name := range some {
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: names})
 		}
-		resp, err := client.SendToBroker[*kmsg.DescribeConfigsResponse](ctx, source, client.AnyBroker, req)
+		resp, err := client.SendToBroker[*kmsg.DescribeConfigsResponse](ctx, source, broker, req)
 		if err != nil {
 			return nil, fmt.Errorf("the source does not tell the settings of topics: %w", err)
 		}
@@ -215,13 +333,13 @@ const (
 	withOrigins          // Only for this cluster.
 )
 
-// fetchOffsets returns the answers by group. The error is for those that are missing.
-func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, kind readKind) (answers map[string]kmsg.OffsetFetchResponseGroup, err error) {
+// fetchOffsets returns the answers by group. The error is for those that are missing. If topics is nil, it asks for all.
+func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topics []kmsg.OffsetFetchRequestGroupTopic, kind readKind) (answers map[string]kmsg.OffsetFetchResponseGroup, err error) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.RequireStable = kind == onlyStable
 	for _, name := range groups {
 		g := kmsg.NewOffsetFetchRequestGroup()
-		if g.Group = name; kind == withOrigins {
+		if g.Group, g.Topics = name, slices.Clone(topics); kind == withOrigins {
 			mirrorstate.AskOrigins.Put(&g.UnknownTags, true)
 		}
 		req.Groups = append(req.Groups, g)
@@ -238,6 +356,47 @@ func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, kind 
 	}
 	return answers, err
 }
+
+// partitionsPerFetch bounds an OffsetFetch request that names partitions, unless one group needs more.
+const partitionsPerFetch = 100_000
+
+// findPendingOffsets returns an error for each group that may have an offset in a mirror that waits for the marker of its
+// transaction. An answer for all topics lacks the partitions in which that is the group's first offset, so this names each.
+func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, groups []string) map[string]error {
+	var topics []kmsg.OffsetFetchRequestGroupTopic
+	errs, partitions := map[string]error{}, 0
+	for _, name := range w.Mirrors() {
+		if there := w.Source[name]; there.Partitions > 0 {
+			t := kmsg.OffsetFetchRequestGroupTopic{Topic: name}
+			for i := range there.Partitions {
+				t.Partitions = append(t.Partitions, i)
+			}
+			topics, partitions = append(topics, t), partitions+len(t.Partitions)
+		}
+	}
+	if partitions == 0 {
+		return nil
+	}
+	for some := range slices.Chunk(groups, min(max(partitionsPerFetch/partitions, 1), chunk)) {
+		answers, err := fetchOffsets(ctx, cl, some, topics, onlyStable)
+		for _, name := range some {
+			g, answered := answers[name]
+			if refusal := kerr.ErrorForCode(g.ErrorCode); !answered || refusal != nil && !errors.Is(refusal, kerr.GroupIDNotFound) {
+				errs[name] = cmp.Or(refusal, err, errNoGroupInAnswer)
+			}
+			for _, t := range g.Topics {
+				if slices.ContainsFunc(t.Partitions, func(p kmsg.OffsetFetchResponseGroupTopicPartition) bool {
+					return p.ErrorCode == kerr.UnstableOffsetCommit.Code
+				}) {
+					errs[name] = kerr.UnstableOffsetCommit
+				}
+			}
+		}
+	}
+	return errs
+}
+
+var errNoGroupInAnswer = errors.New("the answer does not have the group")
 
 // readOffsets returns the offsets of groups, and the errors of those that it could not read.
 func readOffsets(ctx context.Context, cl *client.Client, groups []string, share map[string]bool, kind readKind) (plan.Offsets, map[string]error) {
@@ -256,11 +415,11 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 		}
 	}
 	for some := range slices.Chunk(slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return share[name] }), chunk) {
-		answers, err := fetchOffsets(ctx, cl, some, kind)
+		answers, err := fetchOffsets(ctx, cl, some, nil, kind)
 		for _, name := range some {
 			g, answered := answers[name]
 			if fail(name, kerr.ErrorForCode(g.ErrorCode)); !answered {
-				fail(name, cmp.Or(err, errors.New("the answer does not have the group")))
+				fail(name, cmp.Or(err, errNoGroupInAnswer))
 			}
 			for _, t := range g.Topics {
 				for _, p := range t.Partitions {

@@ -143,7 +143,9 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 	var paused []string
 	for _, name := range topics {
 		here := w.Local[name]
-		switch {
+		switch _, isTold := settings[name]; {
+		case !isTold:
+			return nil, fmt.Errorf("the source does not tell the settings of %s; run the command again when all its leaders answer", name)
 		case here.Link.IsSet() && !w.IsMirror(name):
 			return nil, fmt.Errorf("the topic %s is a mirror of the source %s; promote it first", name, here.Link.Source)
 		case config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster == c.node.ClusterID():

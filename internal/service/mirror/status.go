@@ -150,7 +150,7 @@ func describeTaken(topics []string) string {
 
 func describeUnreadSettings(topics []string) string {
 	return "the login at the source lacks DescribeConfigs on " + plan.Abridge(topics) +
-		"; they keep all records here, so set their retention and cleanup.policy after the promotion"
+		", or only some of their leaders compact; they keep all records here, so set their retention and cleanup.policy after the promotion"
 }
 
 // status may be called without the runner's turn.

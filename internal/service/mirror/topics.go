@@ -38,17 +38,26 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	missing, taken := w.Unmirrored()
 	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
 		_, isKnown := r.settings[name]
-		there, exists := w.Source[name]
-		return isKnown && !allSettings || !exists || !w.Local[name].Follows(w.Spec.Cluster, there)
+		return isKnown && !allSettings || !isAtSource(w, name)
 	})
 	if err := r.refreshSettings(ctx, slices.Concat(missing, taken, read)); err != nil {
 		return err
+	}
+	var silence error
+	if untold := slices.DeleteFunc(slices.Clone(read), func(name string) bool { _, isTold := r.settings[name]; return isTold }); len(untold) > 0 {
+		silence = fmt.Errorf("the source does not tell the settings of %s; a leader there may be down", plan.Abridge(untold))
 	}
 	if r.spec.Paused {
 		missing = nil
 	}
 	missing, doubt := r.leaveOutEchoes(missing)
-	return errors.Join(r.copySettings(ctx, w, read), doubt, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w))
+	return errors.Join(r.copySettings(ctx, w, read), doubt, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w), silence)
+}
+
+// isAtSource reports whether the source still shows the topic that a mirror has copied.
+func isAtSource(w plan.World, name string) bool {
+	there, exists := w.Source[name]
+	return exists && w.Local[name].Follows(w.Spec.Cluster, there)
 }
 
 // copySettings is for mirrors whose settings have just been read at the source.
@@ -136,6 +145,10 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	}
 	local := r.localTopics()
 	for _, name := range topics {
+		if _, isTold := found[name]; !isTold { // What is known of its link stays.
+			delete(r.settings, name)
+			continue
+		}
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
 		isOurs := link.Cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, link.Cluster)
 		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source then has the original.
@@ -151,11 +164,7 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		case !mayBeHandedOver:
 			r.echoes[name] = true
 		}
-		if settings, answered := found[name]; answered {
-			r.settings[name], _ = plan.CopiedSettings(valuesOf(settings))
-		} else {
-			delete(r.settings, name)
-		}
+		r.settings[name], _ = plan.CopiedSettings(valuesOf(found[name]))
 	}
 	return nil
 }

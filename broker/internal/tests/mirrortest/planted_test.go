@@ -28,7 +28,7 @@ var faults = []struct{ name, file, code, replacement string }{
 		"c.groups.Due(later, later.LooseLimit(reports, topics))", "map[bool]map[string][]plan.Commit{false: CODE}[FAULT]",
 	},
 	{"M7 a promotion aborts nothing", "broker/internal/replica/mirrored.go", "if !batch.IsMirroredProducer(e.ProducerID) {", "if FAULT || !batch.IsMirroredProducer(e.ProducerID) {"},
-	{"M8 each gap is passed", follow + "copy.go", "case needsNoHistory:", "case FAULT, needsNoHistory:"},
+	{"M8 each gap is passed", follow + "copy.go", "case h == nil || isFirstAnswer && p.end >= h.GapsBelow:", "case FAULT:\nCODE"},
 }
 
 // TestPlantedFaults checks that the simulation finds each fault, with a seed that is clean without it. Without -mirror.faults, it only checks

@@ -117,33 +117,52 @@ func TestDisasterAfterMoreTopicsWereChosen(t *testing.T) {
 }
 
 // The mirror gets its metadata from a broker that was replaced as the leader of the output, and does not know it.
-func TestRoundDoesNotBelieveALeaderThatIsCutOff(t *testing.T) {
+// withOldMetadata cuts some brokers of the source off, while the mirror is down. The group g then writes a record to a
+// topic, and commits. The mirror gets metadata only from those brokers.
+func withOldMetadata(t *testing.T, nodes int, alone string, replicas map[string][]int32, topic string) {
 	inWorld(t, func(w *world) {
-		a := w.start("a", 3, "broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=1000")
-		for topic, replicas := range map[string][]int32{"__consumer_offsets": {2, 3}, "in": {1}, "out": {1, 2, 3}} {
-			_, err := client.SendRequest[*kmsg.CreateTopicsResponse](w.ctx(), a.cl, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{
+		a := w.start("a", nodes, "broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=1000")
+		create := func(topic string, replicas ...int32) {
+			_, err := client.SendToBroker[*kmsg.CreateTopicsResponse](w.ctx(), a.cl, 3, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{
 				{Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}},
 			}})
 			w.must(err)
+		}
+		for name, replicas := range replicas {
+			create(name, replicas...)
 		}
 		a.produce("in", "k=0")
 		a.commit("g", "in", 0)
 		b := w.start("b", 1).mirror("a")
 		b.awaitOffset("g", "in", 0)
 		b.kill()
-		w.rewire(func() { w.mu.alone = "a1" })
+		w.rewire(func() { w.mu.alone = alone })
 		sleep(15 * time.Second)
-		a.cl = a.client(kgo.SeedBrokers("a2:9092"))
-		a.produceWith(a.cl, "out", "k=result")
+		if a.cl = a.client(kgo.SeedBrokers("a3:9092")); replicas[topic] == nil {
+			create(topic, 3)
+		}
+		a.produceWith(a.cl, topic, "k=result")
 		a.commit("g", "in", 1)
 		b.start()
-		for range 100 {
+		for range 300 {
 			sleep(200 * time.Millisecond)
-			if b.offset("g", "in").At == 1 && b.readPartition("out", 0, committed).end == 0 {
+			if b.offset("g", "in").At != 1 {
+				continue
+			}
+			if copied, _ := b.tryRead(topic, 0, committed); copied.end == 0 {
 				t.Fatal("the group is ahead of what it has written")
 			}
 		}
 		w.rewire(func() { w.mu.alone = "" })
 		b.awaitOffset("g", "in", 1)
 	})
+}
+
+// Two brokers agree on the old leader, so only its replicas know better.
+func TestRoundDoesNotBelieveALeaderThatIsCutOff(t *testing.T) {
+	withOldMetadata(t, 5, "a1 a2", map[string][]int32{"__consumer_offsets": {3, 4}, "in": {1}, "out": {1, 3, 4}}, "out")
+}
+
+func TestRoundDoesNotBelieveTheTopicsOfOneBroker(t *testing.T) {
+	withOldMetadata(t, 3, "a1", map[string][]int32{"__consumer_offsets": {2, 3}, "in": {1}}, "new")
 }

@@ -74,7 +74,7 @@ func (s *sim) restoreTarget() {
 		s.removeWhatOnlyTheOldSideHas()
 		s.convertTarget()
 		s.settle()
-		s.mirroredAt = time.Now()
+		s.beganAt, s.mirroredAt = time.Now(), time.Now() // Its earlier cuts have no topics, also when it has become the source.
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -55,6 +57,71 @@ func TestPromotionSeesRecordsAboveTheHighWatermark(t *testing.T) {
 		b.awaitRecords("t", committed, "0:k0=0")
 		a.change("t", func(t *oldTopic) { t.end = 5 })
 		b.expectRefusal(promoteA, "t-0 has records from offset 1 on")
+	})
+}
+
+// The answer for all offsets of a group lacks a partition whose first offset waits for its marker.
+func TestPromotionSeesAFirstOffsetInATransaction(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		job := a.client(kgo.TransactionalID("job"), kgo.TransactionTimeout(10*time.Minute))
+		id, epoch, err := job.Raw.ProducerID(a.ctx())
+		a.must(err)
+		_, topicID, err := a.leaderOf("t", 0)
+		a.must(err)
+		a.await(func() error {
+			resp, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: "job", Group: "g", Generation: -1, ProducerID: id, ProducerEpoch: epoch, Topics: []kmsg.TxnOffsetCommitRequestTopic{
+				{Topic: "t", TopicID: topicID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}},
+			}}).RequestWith(a.ctx(), job.Raw)
+			if err != nil {
+				return err
+			}
+			return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+		})
+		b.expectRefusal(promoteA, "UNSTABLE_OFFSET_COMMIT")
+		_, err = (&kmsg.EndTxnRequest{TransactionalID: "job", ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(a.ctx(), job.Raw)
+		a.must(err)
+		sleep(time.Second)
+		if b.do(mirrorstate.Promote, "a"); b.offset("g", "t").At != 1 {
+			t.Error("the promotion has left the offset out")
+		}
+	})
+}
+
+// Each broker fills in its own defaults, also for a topic of which it has no replica.
+func TestSettingsComeFromTheLeaders(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.newCluster("a", 3)
+		a.nodes[0].Settings["log.retention.ms"], a.nodes[1].Settings["log.retention.ms"], a.nodes[2].Settings["log.retention.ms"] = "7000000", "8000000", "9000000"
+		a.start()
+		leaders := map[string][]int32{"one": {1}, "two": {1, 2}, "three": {3, 1}}
+		for topic, ids := range leaders {
+			asked := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: -1, ReplicationFactor: -1}
+			for i, id := range ids {
+				asked.ReplicaAssignment = append(asked.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: []int32{id}})
+			}
+			_, err := client.SendRequest[*kmsg.CreateTopicsResponse](w.ctx(), a.cl, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{asked}})
+			w.must(err)
+		}
+		b := w.start("b", 1).mirror("a")
+		b.awaitNoLag("a")
+		b.do(mirrorstate.Promote, "a")
+		for topic, want := range map[string]string{"one": "7000000", "two": "8000000", "three": "9000000"} {
+			if got := b.setting(topic, "retention.ms"); got != want {
+				t.Errorf("%s has the retention %s, want %s", topic, got, want)
+			}
+		}
+	})
+}
+
+func TestPausedSourceTakesALongerRetention(t *testing.T) {
+	withMirror(t, 1, "retention.ms=3600000", func(a, b *cluster) {
+		b.do(mirrorstate.Pause, "a")
+		a.must(a.alter("t", "retention.ms=-1"))
+		if sleep(2 * time.Minute); b.setting("t", "retention.ms") != "-1" {
+			t.Error("a promotion would delete records that the source keeps")
+		}
 	})
 }
 

@@ -44,7 +44,7 @@ type world struct {
 		conns   map[*conn]bool
 		down    map[string]bool // Hosts that reach nobody.
 		cut     bool            // No cluster reaches another.
-		alone   string          // A host that reaches no other of its cluster. Other clusters get their metadata from it.
+		alone   string          // Hosts that do not reach the others of their cluster. Other clusters get their metadata only from them.
 		held    chan struct{}   // Not nil while the requests of mirrors are held back.
 		aliases map[string]string
 		breaks  func(request []byte) bool // Closes the connection of a request to another cluster.
@@ -137,7 +137,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if breaks != nil && c.from != "test" && c.from[0] != c.to[0] && len(p) > 5 && breaks(p) {
 		c.Conn.Close()
 	}
-	if alone != "" && c.to != alone && c.to[0] == alone[0] && c.from != "test" && c.from[0] != alone[0] && len(p) > 5 && p[5] == byte(kmsg.Metadata) {
+	if alone != "" && !strings.Contains(alone, c.to) && c.to[0] == alone[0] && c.from != "test" && c.from[0] != alone[0] && len(p) > 5 && p[5] == byte(kmsg.Metadata) {
 		c.Conn.Close()
 	}
 	c.mu.Lock()
@@ -184,7 +184,7 @@ func (c *conn) Close() error {
 
 func (w *world) isBrokenLocked(from, to string) bool {
 	return w.mu.down[from] || w.mu.down[to] || w.mu.cut && from != "test" && from[0] != to[0] ||
-		from[0] == to[0] && (from == w.mu.alone) != (to == w.mu.alone)
+		from[0] == to[0] && strings.Contains(w.mu.alone, from) != strings.Contains(w.mu.alone, to)
 }
 
 func (w *world) dialer(from string) func(context.Context, string, string) (net.Conn, error) {

@@ -38,7 +38,7 @@ type Progress struct {
 	SyncedEnd int64              `json:"synced_end,omitempty"`
 	// Retention is the lowest delete.retention.ms that was seen since the partition last had all records, or 0.
 	Retention time.Duration `json:"retention,omitempty"`
-	// GapsBelow is not 0 if leaders may have passed gaps or have gone on without an anchor below this offset, and no comparison has covered them.
+	// GapsBelow is not 0 if leaders may have passed gaps or have gone on without a sure anchor below this offset, and no comparison has covered them.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
 	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
 	LostEnd int64 `json:"lost_end,omitempty"`

@@ -40,7 +40,8 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		ok, eff = p.mayGoOnUnproven(log)
 	default:
 		if eff, ok = p.compare(log.Last, theirs, batch.IsOldMessage(r.Records)); ok && shareARecord(log.Last, theirs) {
-			rest, p.isProven, p.doubt = after, true, stop{}
+			rest = after
+			ok, eff = p.mayGoOnWithAnchor(log, theirs)
 		} else if ok { // Two clusters give the same ids to their producers, so equal headers prove nothing.
 			rest = after
 			ok, eff = p.mayGoOnUnproven(log)
@@ -86,8 +87,24 @@ func shareARecord(a, b batch.Batch) bool {
 
 func (p *Partition) diverge(detail string) Effects {
 	p.doubt, p.isProven = stop{mirrorstate.Diverged, detail}, false
+	p.askForComparison()
 	p.pending, p.confirmed = mark{}, mark{} // A round must not count on this log.
 	return p.stopWith(p.doubt)
+}
+
+// mayGoOnWithAnchor is for a source that has our last batch. A doubt may end before the coordinator has heard of it, so
+// the partition waits until that has stored the need for a comparison.
+func (p *Partition) mayGoOnWithAnchor(log Log, theirs batch.Batch) (bool, Effects) {
+	found := sourceBatch{theirs.NextOffset(), theirs.LeaderEpoch()}
+	if p.last.end == found.end && p.last != found { // The source has written the batch again.
+		p.askForComparison()
+	}
+	if p.last = found; p.mustCompare && (p.history == nil || p.history.GapsBelow < min(log.End+1, p.sourceEnd)) {
+		p.isAtGap = true
+		return false, p.waitForHistory()
+	}
+	p.isProven, p.doubt, p.mustCompare = true, stop{}, false
+	return true, Effects{}
 }
 
 // mayGoOnWithoutAnchor is for a source that has later records, but not our last batch.

@@ -47,10 +47,14 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		}
 		if b.BaseOffset() > p.end || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
 			ok := false
-			if ok, eff = p.mayPassGap(now, b.BaseOffset(), log.isEmpty()); !ok {
+			if ok, eff = p.mayPassGap(now, b.BaseOffset(), log.isEmpty()); !ok && log.isEmpty() && p.needsHistory {
+				p.end = log.End // The log stays empty, so that the wait cannot make it stale.
+				return eff
+			} else if !ok {
 				break
 			}
 		}
+		p.last = sourceBatch{b.NextOffset(), b.LeaderEpoch()}
 		switch b.MarkMirrored(); {
 		case b.IsFiller():
 			out.addCopy(appendFillers(nil, p.end, b.NextOffset()))
@@ -102,15 +106,15 @@ func (p *Partition) isGapAtEnd() bool {
 // mayPassGap is called if the source lacks records at or before an offset. A tombstone or a marker stays there for
 // delete.retention.ms, so none is missing that was written since the log last had all records.
 //
-// needsNoHistory is true for the first records of a log. The source has read them all at once.
-func (p *Partition) mayPassGap(now time.Time, offset int64, needsNoHistory bool) (bool, Effects) {
+// isFirstAnswer is true for the first records of a log. The source has read them all at once, so they cannot be stale.
+func (p *Partition) mayPassGap(now time.Time, offset int64, isFirstAnswer bool) (bool, Effects) {
 	switch h := p.history; {
 	case offset-p.end > maxGap:
 		return false, p.refuseBatch(p.end, fmt.Errorf("it begins only at offset %d", offset))
-	case needsNoHistory:
-	case h == nil:
+	case h == nil || isFirstAnswer && p.end >= h.GapsBelow:
 		p.isAtGap = true
 		return false, p.waitForHistory()
+	case isFirstAnswer:
 	case h.Stop == mirrorstate.Stale: // A longer retention brings no tombstone back.
 		return false, p.stopWith(stop{h.Stop, h.Detail})
 	case p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention: // The gap itself shows that the source has compacted, whatever its policy is now.

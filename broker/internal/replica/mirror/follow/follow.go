@@ -8,7 +8,7 @@
 //   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
 //   - It passes a gap only if no tombstone or marker that it needs can have been there (M8). The settings that
 //     tell this may have been different meanwhile, so the coordinator must first store that the partition needs a comparison.
-//   - The same holds if it goes on without an anchor.
+//   - The same holds if it goes on without an anchor, or after a sign that the source has lost records.
 //   - The partition tries again after each reason, and the next anchor decides anew. But once stale, it passes no gap.
 package follow
 
@@ -75,6 +75,10 @@ type Partition struct {
 	emptyFetches int
 	isProven     bool // An anchor has agreed, and none has disagreed since.
 	doubt        stop // Why it must not go on without an anchor that agrees.
+	// mustCompare is true if the source may have other records before an anchor that agrees. A producer that repeats its
+	// last batch after a loss at the source can bring the same bytes to the same offset.
+	mustCompare bool
+	last        sourceBatch // The last one that this leader has copied or compared.
 
 	sourceStart, sourceEnd int64
 	thinnedEnd             int64 // See mirrorstate.Partition. It is math.MaxInt64 at first, because earlier leaders may have passed gaps.
@@ -101,6 +105,12 @@ type mark struct {
 	isVacuous bool
 }
 
+// sourceBatch has what the log does not keep of a batch. It is zero if there is none.
+type sourceBatch struct {
+	end         int64
+	leaderEpoch int32
+}
+
 type stop struct {
 	reason mirrorstate.Reason
 	detail string
@@ -124,7 +134,13 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	if reason == mirrorstate.Deleted && !p.isIdentified { // Only the records can tell it from a new topic of that name.
 		p.doubt, p.isProven = p.stop, false
 	}
+	if reason == mirrorstate.OtherCluster || p.doubt == p.stop {
+		p.askForComparison()
+	}
 }
+
+// askForComparison drops the history, because a comparison may have passed since it was told.
+func (p *Partition) askForComparison() { p.mustCompare, p.history = true, nil }
 
 func (p *Partition) beginAnchor() {
 	p.isCopying, p.probesEnd, p.emptyFetches = false, false, 0

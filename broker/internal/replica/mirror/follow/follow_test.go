@@ -17,6 +17,56 @@ func newBatch(base int64) batch.Batch {
 	return b.Build()
 }
 
+// The source loses the offsets 0 and 1. It takes another record, and then the repeated batch of the offset 1.
+func TestRepeatedBatchIsNoProof(t *testing.T) {
+	now, log := time.Unix(1, 0), Log{End: 2, HighWatermark: 2, Last: newBatch(1)}
+	for name, c := range map[string]struct {
+		meanwhile func(*Partition)
+		epoch     int32
+		waits     bool
+	}{
+		"nothing is lost":          {func(p *Partition) { p.Connect(true) }, 0, false},
+		"the epoch shows it":       {func(p *Partition) { p.Connect(true) }, 1, true},
+		"the log was shorter":      {func(p *Partition) { p.OnOutOfRange(log, now, 0, 0) }, 0, true},
+		"it was another cluster":   {func(p *Partition) { p.Interrupt(mirrorstate.OtherCluster, "") }, 0, true},
+		"the source was only away": {func(p *Partition) { p.Interrupt(mirrorstate.Unreachable, "") }, 0, false},
+	} {
+		p := New(false)
+		p.Connect(true)
+		p.OnResponse(now, Log{}, Response{Sent: now, HighWatermark: 2, Records: slices.Concat(newBatch(0), newBatch(1))})
+		p.SetHistory(now, log, mirrorstate.History{GapsBelow: 9}) // A comparison has passed since.
+		c.meanwhile(p)
+		copies := func() bool {
+			anchor := newBatch(1)
+			anchor.SetLeaderEpoch(c.epoch)
+			return p.OnResponse(now, log, Response{Sent: now, HighWatermark: 3, Records: slices.Concat(anchor, newBatch(2))}).Append != nil
+		}
+		if copies() == c.waits {
+			t.Errorf("%s: it waits for the coordinator: %t", name, !c.waits)
+		} else if c.waits {
+			var report mirrorstate.Partition
+			p.Describe(now, log, &report)
+			if p.SetHistory(now, log, mirrorstate.History{GapsBelow: report.WantsGapsBelow}); report.WantsGapsBelow != 3 || !copies() {
+				t.Errorf("%s: it does not go on after the report %+v", name, report)
+			}
+		}
+	}
+}
+
+func TestGapInTheFirstAnswerNeedsAComparisonAndIsNotStale(t *testing.T) {
+	now, p := time.Unix(1, 0), New(false)
+	answer := func() Effects {
+		return p.OnResponse(now, Log{}, Response{Sent: now, HighWatermark: 3, Records: slices.Concat(newBatch(0), newBatch(2))})
+	}
+	if p.Connect(true); answer().Append != nil {
+		t.Fatal("it copies before the coordinator knows of the gap")
+	}
+	now = now.Add(5 * time.Second)
+	if p.SetHistory(now, Log{}, mirrorstate.History{Cleanup: mirrorstate.Compacted, GapsBelow: 3}); answer().Append == nil || p.end != 3 {
+		t.Errorf("it stops at offset %d: %v", p.end, p.stop)
+	}
+}
+
 // FuzzAnswer checks that whatever a source sends after the anchor, the log gets only valid batches that continue it.
 func FuzzAnswer(f *testing.F) {
 	f.Add(int64(2), []byte(newBatch(1)))
