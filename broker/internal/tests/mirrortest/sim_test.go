@@ -35,6 +35,7 @@ type sim struct {
 	beganAt        time.Time // Since then both clusters have had the first topics.
 	pipeline       pipeline
 	values         int      // Counts the records, so that each has its own value.
+	purged         [2]int64 // How far the partitions of the topic in were deleted.
 	late           []func() // Each releases requests that were held back.
 	steps          []string
 	counts         map[string]int
@@ -137,6 +138,7 @@ func (s *sim) step() {
 		{14, s.stepPipeline},
 		{4, s.changeTable},
 		{3, s.purge},
+		{1, s.purgeBeforeTheOutput},
 		{2, s.grow},
 		{6, s.audit},
 		{2, s.probeTarget},

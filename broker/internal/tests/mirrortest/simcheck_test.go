@@ -199,7 +199,7 @@ func (s *sim) heal() {
 func (s *sim) recopyStopped() error {
 	var problem error
 	status := s.target.status(s.source.name)
-	if text := fmt.Sprint(status.Problems); s.hasEverLost && strings.Contains(text, "recopy") { // The power cut has undone a purge.
+	if text := fmt.Sprint(status.Problems); strings.Contains(text, "recopy") && (s.hasEverLost || s.isPurgeUndone()) {
 		s.onTargetLoss()
 		return cmp.Or(s.command(mirrorstate.Recopy), errors.New(text))
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // This file has the clients of the simulation. They work on the source, one operation at a time.
@@ -135,6 +136,29 @@ func (s *sim) purge() {
 		s.mayHaveMissed = true
 	}
 	s.note("a purge", index, offset, s.source.tryDeleteRecords("in", index, offset))
+	s.purged[index] = max(s.purged[index], offset)
+}
+
+// purgeBeforeTheOutput lets the source delete records whose results the mirror has not copied.
+func (s *sim) purgeBeforeTheOutput() {
+	s.note("a purge before the output", s.command(mirrorstate.Pause, "out"))
+	s.feed()
+	s.stepPipeline()
+	s.stepPipeline()
+	sleep(time.Second)
+	s.purge()
+	sleep(3 * time.Second)
+	s.audit()
+}
+
+// isPurgeUndone reports whether the source has records again that it had deleted. As in Kafka, a kill is enough for that.
+func (s *sim) isPurgeUndone() bool {
+	for index, offset := range s.purged {
+		if l, err := s.source.tryRead("in", int32(index), uncommitted); err == nil && l.start < offset {
+			return true
+		}
+	}
+	return false
 }
 
 // stepPipeline either reads and writes, or commits. So faults come between the two.
