@@ -439,6 +439,23 @@ func TestRetentionDoesNotPassALostSegmentEarly(t *testing.T) {
 	}
 }
 
+// An upload of nothing would fail, and be reported as a stall until the next roll.
+func TestGivenUpSegmentIsNoBacklog(t *testing.T) {
+	disk := vfs.NewMemFS()
+	_, l := openLog(t, disk, Config{SegmentBytes: 700})
+	for l.SegmentCount() < 2 {
+		mustAppend(t, l, plainBatch(1, t0, "value"))
+	}
+	overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), 0, make([]byte, l.state.Load().segments[0].Size()))
+	_, err := l.Scrub(0, ScrubOptions{})
+	for _, want := range []int{1, 0} {
+		if b, other := l.BacklogFrom(t0, 0); errors.Join(err, other) != nil || b.Segments != want {
+			t.Errorf("the backlog is %+v, want %d segments: %v", b, want, errors.Join(err, other))
+		}
+		err = l.SkipDamage(0, l.EndOffset())
+	}
+}
+
 func TestLostSegmentOfCompactedLog(t *testing.T) {
 	cfg := Config{Compact: true, SegmentBytes: 300}
 	for name, harm := range map[string]func([]byte) []byte{

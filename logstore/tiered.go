@@ -395,6 +395,10 @@ func (l *Log) backlogFrom(st *logState, now time.Time, from int64) (b Backlog, e
 			b.Bytes, b.ClosedBytes = b.Bytes-at.Position, max(b.ClosedBytes-at.Position, 0)
 		}
 	}
+	if b.Segments > 0 && l.areClosedGivenUp(st, from) { // The upload of the next segment will cover their offsets.
+		b.Segments, b.ClosedBytes = 0, 0
+		return b, nil
+	}
 	stable, after, due := min(st.stable.Offset, l.FlushedOffset()), b.Bytes, true
 	for i := first; i+1 < len(segs); i++ {
 		b.Closed, after = segs[i+1].BaseOffset(), after-segs[i].Size()
@@ -415,6 +419,21 @@ func (l *Log) backlogFrom(st *logState, now time.Time, from int64) (b Backlog, e
 		}
 	}
 	return b, nil
+}
+
+// areClosedGivenUp reports whether the closed segments have only skipped holes from an offset on.
+func (l *Log) areClosedGivenUp(st *logState, from int64) bool {
+	if !l.dir.HasSeenHoles() {
+		return false
+	}
+	for _, seg := range st.segments[st.segmentIndexOf(from) : len(st.segments)-1] {
+		for _, h := range seg.Holes() {
+			if h.Skipped && h.From <= from {
+				from = max(from, h.To)
+			}
+		}
+	}
+	return from >= st.activeSegment().BaseOffset()
 }
 
 // hasCopyLagPassed reports whether a closed segment is due for its upload. age is that of its newest record, which is
