@@ -143,6 +143,9 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if c.isCopy = isCopy; isCopy && want != s.offsetOrNone(req.Group, rt.Topic, rp.Partition) {
 		return kerr.OffsetOutOfRange.Code
 	}
+	if g := s.groups[req.Group]; isCopy && g != nil && g.hasPendingTxnOffset(rt.Topic, rp.Partition) { // The later record would win.
+		return kerr.OffsetOutOfRange.Code
+	}
 	if req.Version >= commitFirstRetention && req.Version <= commitLastRetention && req.RetentionTimeMillis != -1 {
 		c.expireMs = s.nowMs() + req.RetentionTimeMillis
 	}

@@ -79,11 +79,12 @@ func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 	})
 }
 
-// checkEarlierPromotions is for the promotion that ends a mirror. The source may have gone on with a topic that was cut off.
+// checkEarlierPromotions looks at those of the named topics, or of all. The source may have gone on with a topic that was cut off.
 func (c *command) checkEarlierPromotions(ctx context.Context) error {
 	w := c.world()
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
-		return !c.topics[name].IsPromoted() || c.topics[name].Promotion.Reverse != "" || w.IsMirror(name) || w.Source[name].Partitions == 0
+		return !c.topics[name].IsPromoted() || c.topics[name].Promotion.Reverse != "" || w.IsMirror(name) || w.Source[name].Partitions == 0 ||
+			len(c.Topics) > 0 && !slices.Contains(c.Topics, name)
 	})
 	if len(promoted) == 0 {
 		return nil
@@ -98,7 +99,7 @@ func (c *command) checkEarlierPromotions(ctx context.Context) error {
 	})
 	if len(lacking) > 0 {
 		return fmt.Errorf("%s were promoted earlier, and may lack records that the source has; delete them here and run moldau mirror start again, "+
-			"or name the topics to promote, or add --loose", plan.Abridge(lacking))
+			"or name only the other topics, or add --loose", plan.Abridge(lacking))
 	}
 	return nil
 }

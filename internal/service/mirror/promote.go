@@ -66,7 +66,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err != nil {
 		return err
 	}
-	if len(named) == 0 && !c.Loose {
+	if !c.Loose {
 		if err := c.checkEarlierPromotions(ctx); err != nil {
 			return refusePromotion("%w", err)
 		}

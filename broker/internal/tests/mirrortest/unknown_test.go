@@ -60,29 +60,64 @@ func TestPromotionSeesRecordsAboveTheHighWatermark(t *testing.T) {
 	})
 }
 
+// sendOffset adds an offset of the group g in t-0 to a new transaction.
+func (c *cluster) sendOffset(offset int64) (commit func()) {
+	job := c.client(kgo.TransactionalID("job"), kgo.TransactionTimeout(10*time.Minute))
+	id, epoch, err := job.Raw.ProducerID(c.ctx())
+	c.must(err)
+	_, topicID, err := c.leaderOf("t", 0)
+	c.must(err)
+	c.await(func() error {
+		resp, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: "job", Group: "g", Generation: -1, ProducerID: id, ProducerEpoch: epoch, Topics: []kmsg.TxnOffsetCommitRequestTopic{
+			{Topic: "t", TopicID: topicID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}}},
+		}}).RequestWith(c.ctx(), job.Raw)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	})
+	return func() {
+		_, err := (&kmsg.EndTxnRequest{TransactionalID: "job", ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(c.ctx(), job.Raw)
+		c.must(err)
+		sleep(time.Second)
+	}
+}
+
+// Of two commits the later record wins, also if the earlier one gets its marker afterwards.
+func TestCopyDoesNotOvertakeAnOffsetInATransaction(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1 k=2")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		commit := b.sendOffset(3)
+		b.stop()
+		b.start()
+		sleep(10 * time.Second) // The new coordinator commits its copies again.
+		commit()
+		b.expectOffsetStays("g", "t", 3)
+	})
+}
+
+func TestNamedTopicThatWasCutOffStopsAPromotion(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("u", 1)
+		b.awaitSame(a, "u")
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"t"}, SourceIsLost: true})
+		b.must(err)
+		a.produce("t", "k=0")
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"t", "u"}}, "t were promoted earlier")
+		b.do(mirrorstate.Promote, "a", "u")
+	})
+}
+
 // The answer for all offsets of a group lacks a partition whose first offset waits for its marker.
 func TestPromotionSeesAFirstOffsetInATransaction(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=0")
 		b.awaitSame(a, "t")
-		job := a.client(kgo.TransactionalID("job"), kgo.TransactionTimeout(10*time.Minute))
-		id, epoch, err := job.Raw.ProducerID(a.ctx())
-		a.must(err)
-		_, topicID, err := a.leaderOf("t", 0)
-		a.must(err)
-		a.await(func() error {
-			resp, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: "job", Group: "g", Generation: -1, ProducerID: id, ProducerEpoch: epoch, Topics: []kmsg.TxnOffsetCommitRequestTopic{
-				{Topic: "t", TopicID: topicID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}},
-			}}).RequestWith(a.ctx(), job.Raw)
-			if err != nil {
-				return err
-			}
-			return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
-		})
+		commit := a.sendOffset(1)
 		b.expectRefusal(promoteA, "UNSTABLE_OFFSET_COMMIT")
-		_, err = (&kmsg.EndTxnRequest{TransactionalID: "job", ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(a.ctx(), job.Raw)
-		a.must(err)
-		sleep(time.Second)
+		commit()
 		if b.do(mirrorstate.Promote, "a"); b.offset("g", "t").At != 1 {
 			t.Error("the promotion has left the offset out")
 		}

@@ -67,6 +67,7 @@ type Position struct {
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
 
 	metadata    string
+	isNew       bool      // No commit was answered since this coordinator has made the position.
 	isSeen      bool      // By this coordinator.
 	movedIn     int       // The round that has read Source. Earlier ones have older offsets.
 	refusals    int       // Of commits in a row.
@@ -150,7 +151,7 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 		t = &GroupTopic{SinceMs: sinceMs, Partitions: map[int32]*Position{}}
 		g.ByName[name][p.Topic] = t
 	}
-	t.Partitions[p.Partition], g.Changed[name] = &Position{Here: here, Seen: NoOffset}, true
+	t.Partitions[p.Partition], g.Changed[name] = &Position{Here: here, Seen: NoOffset, isNew: true}, true
 	return t.Partitions[p.Partition]
 }
 
@@ -208,6 +209,9 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 			switch {
 			case at == nil || !at.isSeen || want.At < 0:
 			case at.Moved && (round.Number <= at.movedIn || source.At <= at.Source):
+			// A start offset never expires. To set it again would delete what the group has acknowledged here since.
+			case want.At == at.Here && round.Share[name] && !at.isNew:
+				at.refusals = 0
 			// An offset that does not change is committed again now and then. It would otherwise expire, perhaps during a disaster.
 			case want.At == at.Here && (at.Moved || want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4):
 				at.refusals = 0
@@ -310,7 +314,7 @@ func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has boo
 // OnCommitted says that a commit has succeeded.
 func (c Commit) OnCommitted() {
 	at := c.position
-	at.GivenUpMs = max(at.GivenUpMs, at.CommitMs)
+	at.GivenUpMs, at.isNew = max(at.GivenUpMs, at.CommitMs), false
 	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
 }
 
@@ -318,7 +322,7 @@ func (c Commit) OnCommitted() {
 // the newest round.
 func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 	at := c.position
-	if at.committedAt = c.began; c.At != at.Here {
+	if at.committedAt, at.isNew = c.began, false; c.At != at.Here {
 		at.refusals++
 	}
 	if slices.Contains(at.Sent, c.At) || at.Moved {

@@ -182,7 +182,9 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	if len(r.Records) > 0 || r.HighWatermark != p.sourceEnd {
 		p.emptyFetches = 0
 	} else if r.Alone {
-		p.emptyFetches++
+		if p.emptyFetches++; p.emptyFetches == emptyFetchesForGap { // Only newer settings show that the records are not in a bucket.
+			p.history = nil
+		}
 	}
 	wasProbe := p.probesEnd
 	p.sourceStart, p.sourceEnd, p.probesEnd = r.LogStart, r.HighWatermark, false

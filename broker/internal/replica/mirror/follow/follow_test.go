@@ -67,6 +67,24 @@ func TestGapInTheFirstAnswerNeedsAComparisonAndIsNotStale(t *testing.T) {
 	}
 }
 
+// The source may have ended to compact the topic, and have moved its records into a bucket that is down.
+func TestEmptyAnswersAreAGapOnlyByNewSettings(t *testing.T) {
+	now, p, log := time.Unix(1, 0), New(false), Log{End: 1, HighWatermark: 1}
+	history := mirrorstate.History{Cleanup: mirrorstate.Compacted, DeleteRetention: time.Hour, GapsBelow: 9}
+	p.Connect(true)
+	p.OnResponse(now, Log{}, Response{Sent: now, HighWatermark: 9, Records: newBatch(0)})
+	for _, want := range []bool{false, true} {
+		p.SetHistory(now, log, history)
+		hasPassed := false
+		for i := 0; i < 2*emptyFetchesForGap && !hasPassed; i++ {
+			hasPassed = p.OnResponse(now, log, Response{Sent: now, HighWatermark: 9, Alone: true}).Append != nil
+		}
+		if hasPassed != want {
+			t.Fatalf("it has passed the gap: %t", hasPassed)
+		}
+	}
+}
+
 // FuzzAnswer checks that whatever a source sends after the anchor, the log gets only valid batches that continue it.
 func FuzzAnswer(f *testing.F) {
 	f.Add(int64(2), []byte(newBatch(1)))
