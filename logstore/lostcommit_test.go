@@ -61,6 +61,7 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 		"records of an aborted one":       {"rRrara", nil},
 		"a whole aborted transaction":     {"rcRArrc", []int64{0, 4, 5}},
 		"the last marker":                 {"rarC|p", []int64{2, 4}},
+		"an abort without records":        {"rCRARarc", []int64{0, 6}},
 		"the first transactions":          {"RARArc", []int64{4}},
 		"a commit and an aborted one":     {"rarCRArc", []int64{2, 6}},
 		"an aborted one goes on":          {"rCRRra|rc", []int64{0, 6}},

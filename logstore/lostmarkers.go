@@ -170,7 +170,7 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 // whoCommitted returns those of the producers with an open transaction at a hole whose commit marker it held. The indexes
 // prove that if they list a later transaction of the producer and not this one, and no marker lies between them. Without
 // the marker, the later abort would also hide the committed records. They also prove it if the transaction has ended, and the
-// producer has no later marker at all. Another replica would find that one open, and abort it.
+// producer's next marker is no commit. Another replica would find that transaction open, and abort it.
 //
 // hasAllAborts says that the index of the hole's segment is known to be whole, also if it is empty. Only then do later ones count.
 func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []producer.SnapshotEntry) (map[int64]bool, error) {
@@ -209,6 +209,9 @@ func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []
 			}
 			if first, ok := nextFirst[b.ProducerID()]; ok && (b.IsControl() || b.BaseOffset() >= first) {
 				commits[b.ProducerID()] = !b.IsControl() && b.BaseOffset() == first // With another offset, the index may be damaged.
+				if m, _ := ParseTxnMarker(b); m != nil && first == math.MaxInt64 { // An abort that no index lists has lost all its records.
+					commits[b.ProducerID()] = m.Abort
+				}
 				delete(nextFirst, b.ProducerID())
 			}
 			next = b.NextOffset()
