@@ -730,6 +730,20 @@ func TestFlippedOffsetAfterAGap(t *testing.T) {
 	}
 }
 
+// Zeros that end behind the offset of a batch leave its checksum right.
+func TestZeroedOffsetIsNotTheFirst(t *testing.T) {
+	for _, last := range []int{2, 3} {
+		disk := vfs.NewMemFS()
+		_, l := openLog(t, disk, Config{})
+		appendCopies(t, l, 4, plainBatch(1, t0, "value"))
+		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), 0, make([]byte, readValidBatches(t, l)[last].position+8))
+		_, err := l.Scrub(0, ScrubOptions{})
+		if d := l.Damage(); err != nil || d == nil || d.From != 0 || d.To != int64(last+1) {
+			t.Errorf("with zeros up to the batch %d, the damage is %v: %v", last, d, err)
+		}
+	}
+}
+
 // overwrite changes a file in its place, so that an open log sees it.
 func overwrite(t *testing.T, disk vfs.FS, path string, at int64, data []byte) {
 	t.Helper()

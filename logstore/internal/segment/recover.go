@@ -209,6 +209,9 @@ func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
 	if pos > 0 && pos == c.blamed {
 		return nil, &CorruptBatchError{c.s.DataFilePath(), pos, "its offset does not fit the batch before it"}, nil
 	}
+	if c.afterHole && c.hasZeroedOffset(pos) {
+		return nil, &CorruptBatchError{c.s.DataFilePath(), pos, "its offset is 0, and does not fit the next batch"}, nil
+	}
 	if c.strict {
 		if why := c.checkOffsetAndEpochAgainstNext(pos); why != nil {
 			return nil, why, nil
@@ -223,6 +226,19 @@ func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
 		why = &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the log", b.BaseOffset(), b.LeaderEpoch())}
 	}
 	return b, why, err
+}
+
+// hasZeroedOffset is for a batch behind a hole. Zeros may reach into its offset, which then fits at the start of a log.
+func (c *scanner) hasZeroedOffset(pos int64) bool {
+	h, err := c.s.headerAt(c.r, pos, c.size)
+	if err != nil || h.BaseOffset() != 0 {
+		return false
+	}
+	end := h.NextOffset()
+	if next, err := c.s.headerAt(c.r, pos+int64(h.Size()), c.size); err == nil {
+		return next.BaseOffset() != end
+	}
+	return c.within.End != end
 }
 
 // isOutOfBounds reports whether the offset or the leader epoch of a batch cannot be true.
