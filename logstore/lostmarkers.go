@@ -209,7 +209,7 @@ func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []
 			}
 			if first, ok := nextFirst[b.ProducerID()]; ok && (b.IsControl() || b.BaseOffset() >= first) {
 				commits[b.ProducerID()] = !b.IsControl() && b.BaseOffset() == first // With another offset, the index may be damaged.
-				if m, _ := ParseTxnMarker(b); m != nil && first == math.MaxInt64 { // An abort that no index lists has lost all its records.
+				if m, _ := ParseTxnMarker(b); m != nil && first == math.MaxInt64 {  // An abort that no index lists has lost all its records.
 					commits[b.ProducerID()] = m.Abort
 				}
 				delete(nextFirst, b.ProducerID())

@@ -111,7 +111,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		return nil, err
 	}
 	if len(round.Offsets) > 0 { // A group may have written to a new topic or partition.
-		if m, err = m.readAgain(ctx, r.source, int(round.Number)); err != nil {
+		if m, err = m.readAgain(ctx, r.source, round.Number); err != nil {
 			return nil, err
 		}
 		w.Source, r.seen = m.topics, m.topics
