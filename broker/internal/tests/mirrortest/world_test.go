@@ -373,8 +373,23 @@ func (c *cluster) start() *cluster {
 	}
 	if c.cl == nil {
 		c.cl = c.client()
+		c.awaitAllKnown()
 	}
 	return c
+}
+
+// awaitAllKnown waits until each broker lists all others. A broker that serves may not have heard of the last one yet.
+func (c *cluster) awaitAllKnown() {
+	c.t.Helper()
+	for id := 1; id <= len(c.nodes) && len(c.nodes) > 1; id++ {
+		c.await(func() error {
+			m, err := c.cl.ReadMetadata(c.ctx(), int32(id), []string{})
+			if err == nil && len(m.Brokers) < len(c.nodes) {
+				err = fmt.Errorf("broker %d knows only %d brokers", id, len(m.Brokers))
+			}
+			return err
+		})
+	}
 }
 
 // kill is kill -9 for some nodes, or for all.
