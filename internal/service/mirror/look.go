@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
-// lookIfNeeded leaves the source alone if nothing is copied from it or watched there.
+// lookIfNeeded leaves the source alone if the mirror has ended and nothing is watched there. A pause still reads settings.
 func (r *runner) lookIfNeeded(ctx context.Context) error {
 	w, watched := r.world(), r.watchedTopics()
 	copies := !r.spec.Paused && !r.spec.Ended || slices.ContainsFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Paused })

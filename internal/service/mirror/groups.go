@@ -1,0 +1,185 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the requests that read groups and their offsets. Like those of source.go, they work with Kafka 1.0.
+
+// listGroups returns the states of the chosen groups. A state is empty before Kafka 2.6. After an error, some may be missing.
+func listGroups(ctx context.Context, cl *client.Client, chosen plan.Pattern) (states map[string]string, share map[string]bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	states, share = map[string]string{}, map[string]bool{}
+	listed, err := cl.ListGroups(ctx)
+	for name, g := range listed {
+		if chosen.Matches(name) {
+			if states[name] = g.State; g.ProtocolType == "share" {
+				share[name] = true
+			}
+		}
+	}
+	return states, share, err
+}
+
+type readKind int
+
+const (
+	asCommitted readKind = iota
+	onlyStable           // An offset in an open transaction is an error.
+	withOrigins          // Only for this cluster.
+)
+
+// fetchOffsets returns the answers by group. The error is for those that are missing. If topics is nil, it asks for all.
+func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topics []kmsg.OffsetFetchRequestGroupTopic, kind readKind) (answers map[string]kmsg.OffsetFetchResponseGroup, err error) {
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.RequireStable = kind == onlyStable
+	for _, name := range groups {
+		g := kmsg.NewOffsetFetchRequestGroup()
+		if g.Group, g.Topics = name, slices.Clone(topics); kind == withOrigins {
+			mirrorstate.AskOrigins.Put(&g.UnknownTags, true)
+		}
+		req.Groups = append(req.Groups, g)
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	answers = map[string]kmsg.OffsetFetchResponseGroup{}
+	for _, shard := range cl.Raw.RequestSharded(ctx, req) {
+		if err = cmp.Or(err, shard.Err); shard.Err == nil {
+			for _, g := range shard.Resp.(*kmsg.OffsetFetchResponse).Groups { // franz-go fills them in for old versions, too.
+				answers[g.Group] = g
+			}
+		}
+	}
+	return answers, err
+}
+
+// partitionsPerFetch bounds an OffsetFetch request that names partitions, unless one group needs more.
+const partitionsPerFetch = 100_000
+
+// findPendingOffsets returns an error for each group that may have an offset in a mirror that waits for the marker of its
+// transaction. An answer for all topics lacks the partitions in which that is the group's first offset, so this names each.
+func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, groups []string) map[string]error {
+	var topics []kmsg.OffsetFetchRequestGroupTopic
+	errs, partitions := map[string]error{}, 0
+	for _, name := range w.Mirrors() {
+		if there := w.Source[name]; there.Partitions > 0 {
+			t := kmsg.OffsetFetchRequestGroupTopic{Topic: name}
+			for i := range there.Partitions {
+				t.Partitions = append(t.Partitions, i)
+			}
+			topics, partitions = append(topics, t), partitions+len(t.Partitions)
+		}
+	}
+	if partitions == 0 {
+		return nil
+	}
+	for some := range slices.Chunk(groups, min(max(partitionsPerFetch/partitions, 1), chunk)) {
+		answers, err := fetchOffsets(ctx, cl, some, topics, onlyStable)
+		for _, name := range some {
+			g, answered := answers[name]
+			if refusal := kerr.ErrorForCode(g.ErrorCode); !answered || refusal != nil && !errors.Is(refusal, kerr.GroupIDNotFound) {
+				errs[name] = cmp.Or(refusal, err, errNoGroupInAnswer)
+			}
+			for _, t := range g.Topics {
+				if slices.ContainsFunc(t.Partitions, func(p kmsg.OffsetFetchResponseGroupTopicPartition) bool {
+					return p.ErrorCode == kerr.UnstableOffsetCommit.Code
+				}) {
+					errs[name] = kerr.UnstableOffsetCommit
+				}
+			}
+		}
+	}
+	return errs
+}
+
+var errNoGroupInAnswer = errors.New("the answer does not have the group")
+
+// readOffsets returns the offsets of groups, and the errors of those that it could not read.
+func readOffsets(ctx context.Context, cl *client.Client, groups []string, share map[string]bool, kind readKind) (plan.Offsets, map[string]error) {
+	offsets, errs := plan.Offsets{}, map[string]error{}
+	add := func(group string, p client.TopicPartition, o plan.Offset) {
+		if offsets[group] == nil {
+			offsets[group] = map[client.TopicPartition]plan.Offset{}
+		}
+		if o.At >= 0 {
+			offsets[group][p] = o
+		}
+	}
+	fail := func(group string, err error) {
+		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+			errs[group] = err
+		}
+	}
+	for some := range slices.Chunk(slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return share[name] }), chunk) {
+		answers, err := fetchOffsets(ctx, cl, some, nil, kind)
+		for _, name := range some {
+			g, answered := answers[name]
+			if fail(name, kerr.ErrorForCode(g.ErrorCode)); !answered {
+				fail(name, cmp.Or(err, errNoGroupInAnswer))
+			}
+			for _, t := range g.Topics {
+				for _, p := range t.Partitions {
+					o := plan.Offset{At: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))}
+					if kind == withOrigins {
+						o.CommitMs, _ = mirrorstate.CommitMs.Get(&p.UnknownTags)
+						o.IsCopy = o.CommitMs == 0
+					}
+					fail(name, kerr.ErrorForCode(p.ErrorCode))
+					add(name, client.TopicPartition{Topic: t.Topic, Partition: p.Partition}, o)
+				}
+			}
+		}
+	}
+	for _, name := range groups {
+		if share[name] {
+			starts, err := cl.ShareStartOffsets(ctx, name)
+			fail(name, err)
+			for p, start := range starts {
+				add(name, p, plan.Offset{At: start})
+			}
+		}
+	}
+	if len(errs) > 0 { // franz-go asks a dead coordinator for offsets until new metadata lacks that broker.
+		_, _ = cl.ReadMetadata(ctx, client.AnyBroker, []string{})
+	}
+	maps.DeleteFunc(offsets, func(name string, _ map[client.TopicPartition]plan.Offset) bool { return errs[name] != nil })
+	return offsets, errs
+}
+
+// groupsWithMembers returns those of the groups that have members at the source.
+func (r *runner) groupsWithMembers(ctx context.Context, groups []string) (active []string, _ error) {
+	var unknown []string
+	for _, name := range groups {
+		switch r.listed[name] {
+		case "":
+			unknown = append(unknown, name)
+		case "Empty", "Dead":
+		default:
+			active = append(active, name)
+		}
+	}
+	for some := range slices.Chunk(unknown, chunk) {
+		described, err := r.source.DescribeGroups(ctx, some...)
+		if err == nil {
+			err = described.Error()
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the source does not tell the members of groups: %w", err)
+		}
+		active = append(active, slices.DeleteFunc(some, func(name string) bool { return len(described[name].Members) == 0 })...)
+	}
+	return active, nil
+}
