@@ -34,17 +34,30 @@ type Client struct {
 	QuorumTimeout time.Duration
 
 	preferred atomic.Pointer[int32] // See PreferConnectedBroker.
+	connects  *connectCounter
 }
 
 // NewClient returns a client. It connects when the first request is sent.
 func NewClient(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
 	dial := retry.Redial((&net.Dialer{Timeout: 10 * time.Second}).DialContext) // The timeout is that of franz-go's own dialer.
-	raw, err := kgo.NewClient(append([]kgo.Opt{kgo.RetryTimeout(timeout), kgo.Dialer(dial)}, opts...)...)
+	connects := new(connectCounter)
+	raw, err := kgo.NewClient(append([]kgo.Opt{kgo.RetryTimeout(timeout), kgo.Dialer(dial), kgo.WithHooks(connects)}, opts...)...)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{Client: kadm.NewClient(raw), Raw: raw, Timeout: timeout}, nil
+	return &Client{Client: kadm.NewClient(raw), Raw: raw, Timeout: timeout, connects: connects}, nil
 }
+
+type connectCounter struct{ atomic.Int64 }
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (c *connectCounter) OnBrokerConnect(kgo.BrokerMetadata, time.Duration, net.Conn, error) {
+	c.Add(1)
+}
+
+// Connects returns how often the client has tried to connect. While that stays the same, no answer comes from a broker
+// that has restarted.
+func (cl *Client) Connects() int64 { return cl.connects.Load() }
 
 // SendRequest sends one request and returns the response. franz-go chooses the broker: it uses the
 // partition leader, coordinator or controller if the request needs one, and otherwise any broker.

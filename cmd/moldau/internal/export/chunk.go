@@ -86,17 +86,6 @@ func (c *chunk) stateAt(offset int64) (epoch int32, _ outcome.Open) {
 	return c.batches[i].LeaderEpoch(), outcome.Advance(c.open, c.from, offset, c.batches, c.aborted)
 }
 
-// crcAt returns [Partition.CRC] for an offset.
-func (c *chunk) crcAt(offset int64) uint32 {
-	for _, b := range c.batches {
-		isWhole := int64(b.RecordCount()) == b.NextOffset()-b.BaseOffset() && !b.HasDeleteHorizon()
-		if b.BaseOffset() < offset && offset <= b.NextOffset() && isWhole && b.LeaderEpoch() >= 0 { // An old format has no epoch, and no such CRC.
-			return b.CRC()
-		}
-	}
-	return 0
-}
-
 // records returns the records that are not aborted, or an error as the last thing. Each is valid until the next.
 func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 	return func(yield func(*columns.Record, error) bool) {

@@ -236,9 +236,6 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 // copyRecords turns the records into rows. stopped says why it did not reach the ends, although its rows are sound.
 func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) {
 	e.Progress(e.state.progress())
-	if err := e.state.checkLastBatches(ctx, e.Cluster); err != nil {
-		return err, nil
-	}
 	hasWarned := false
 	for c, err := range fetch(ctx, e.Cluster, e.state) {
 		if err != nil {
@@ -282,7 +279,7 @@ func (e *exporter) notePosition() {
 	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
 		p := &e.state.Partitions[c.partition]
 		p.Epoch, p.Open = c.stateAt(p.Next)
-		p.FollowsGap, p.CRC = errors.Is(c.gap, ErrGap), c.crcAt(p.Next)
+		p.FollowsGap, p.Batch = errors.Is(c.gap, ErrGap), c.batchBefore(p.Next)
 	}
 }
 
@@ -467,6 +464,9 @@ func (e *exporter) rewrite(ctx context.Context, i int) error {
 	}
 	if err := e.place.commit(ctx, s, s.Files[i].Name); err != nil {
 		return err
+	}
+	if slices.Contains(e.place.repeated, old.Name) {
+		e.Warn(old.Name + " is replaced, but may come back, because an upload of it had failed; load only the files that _SUCCESS lists, or run this command again later, which deletes it")
 	}
 	return e.place.delete(ctx, old.Name)
 }

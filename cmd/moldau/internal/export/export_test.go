@@ -808,3 +808,93 @@ func TestALossBeforeOlderRecordsIsNoBoundary(t *testing.T) {
 		r.gives("0/3")
 	})
 }
+
+func TestAnotherBatchThatCompactionHasThinned(t *testing.T) {
+	thin := func(b batch.Batch) batch.Batch {
+		b, _ = b.FilterRecords(func(i int32) bool { return i > 0 }, batch.NoTimestamp)
+		return b
+	}
+	later := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
+	later.Append(2, nil, value(1))
+	later.Append(2, nil, value(1))
+	for name, tc := range map[string]struct {
+		now    []batch.Batch
+		isFork bool
+	}{
+		"the same":     {[]batch.Batch{thin(newBatch(0, -1, 2)), newBatch(2, -1, 1)}, false},
+		"other bounds": {[]batch.Batch{thin(newBatch(0, -1, 3))}, true},
+		"a later time": {[]batch.Batch{thin(later.Build()), newBatch(2, -1, 1)}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 1, func(r *rig) {
+				r.add(0, 1, 2)
+				batches := []batch.Batch{newBatch(0, -1, 2)}
+				r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+				r.gives("0/0", "0/1")
+				r.add(0, 1, 1)
+				batches, r.options.After = tc.now, r.store
+				if r.moveTo(objectstore.NewMem()); tc.isFork {
+					r.fails("another history from offset 1")
+				} else {
+					r.gives("0/2")
+				}
+			})
+		})
+	}
+}
+
+// The node goes back to a snapshot, and is filled again, while a run waits for an answer.
+func TestAnotherHistoryDuringARun(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 4)
+		isRestored := false
+		r.On(kmsg.Fetch).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			p, offset := kmsg.NewFetchResponseTopicPartition(), req.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset
+			switch p.HighWatermark = 4; {
+			case isRestored:
+				p.RecordBatches = newBatch(0, -1, 4)
+			case offset < 2:
+				p.RecordBatches = newBatch(0, -1, 2)
+			default:
+				isRestored = true
+				return nil, errors.New("the node is down")
+			}
+			resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
+			resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}
+			return resp, nil
+		})
+		r.fails("another history from offset 1")
+	})
+}
+
+// The first run ends before it has read anything, and the log is cut below its start.
+func TestAStartFromALostHistory(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		time.Sleep(time.Second)
+		r.options.From = Moment{"now", time.Now()}
+		r.add(0, 2, 1)
+		r.registryDown = true
+		r.fails("registry")
+		r.registryDown = false
+		r.serveLog(&[]batch.Batch{newBatchAt(0, r.options.From), newBatchAt(1, r.options.From)}, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.fails("another history from offset 0")
+	})
+}
+
+func TestAReplacedFileThatMayComeBackWarns(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 40)
+		r.add(0, 2, 5)
+		hasFailed := false
+		r.options.FileBytes, r.options.Store = 700, r.store.With(func(c objectstore.Call) (f objectstore.Fault) {
+			if isPartName(c.Key) && !hasFailed {
+				hasFailed, f.Err = true, errors.New("gateway timeout")
+			}
+			return f
+		})
+		if r.gives(offsetsOf(r.Records("t"))...); !strings.Contains(r.warnings, "may come back") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}

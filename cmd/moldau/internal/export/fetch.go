@@ -39,7 +39,7 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		chunks := make(chan chunk, 1)
 		f := newFetcher(cl, s)
 		for _, p := range s.Partitions {
-			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, open: p.Open, maxBytes: partitionBytes})
+			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, batch: p.Batch, open: p.Open, maxBytes: partitionBytes})
 		}
 		f.use = func(_ *cursor, c chunk) error {
 			select {
@@ -52,7 +52,9 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		var err error
 		go func() {
 			defer close(chunks)
-			err = f.run(ctx)
+			if err = f.checkAfterConnect(ctx, f.left); err == nil { // Also where nothing is left to read.
+				err = f.run(ctx)
+			}
 		}()
 		isWanted := true
 		for c := range chunks {
@@ -86,7 +88,9 @@ type cursor struct {
 	partition  int32
 	next, end  int64
 	epoch      int32        // See [Partition.Epoch].
+	batch      Batch        // See [Partition.Batch].
 	open       outcome.Open // See [Partition.Open].
+	connects   int64        // That of the client when batch was last compared.
 	maxBytes   int32
 	leader     int32
 	emptySince time.Time // Since when the leader sends no records without a reason, or zero.
@@ -218,6 +222,9 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 	if err != nil {
 		return err
 	}
+	if err := f.checkAnswer(ctx, resp, asked); err != nil {
+		return err
+	}
 	for _, topic := range resp.Topics {
 		for i := range topic.Partitions {
 			p := &topic.Partitions[i]
@@ -235,6 +242,19 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 		}
 	}
 	return cmp.Or(trouble, kerr.ErrorForCode(resp.ErrorCode))
+}
+
+// checkAnswer fails if the records of an answer belong to another history than those before them.
+func (f *fetcher) checkAnswer(ctx context.Context, resp *kmsg.FetchResponse, asked map[int32]*cursor) error {
+	var served []*cursor
+	for _, topic := range resp.Topics {
+		for _, p := range topic.Partitions {
+			if c := asked[p.Partition]; c != nil && len(p.RecordBatches) > 0 {
+				served = append(served, c)
+			}
+		}
+	}
+	return f.checkAfterConnect(ctx, served)
 }
 
 // take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
@@ -284,39 +304,9 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		return err
 	}
 	c.epoch, c.open = out.stateAt(out.next)
-	c.next, c.maxBytes = out.next, partitionBytes
+	c.next, c.batch, c.maxBytes = out.next, out.batchBefore(out.next), partitionBytes
 	c.hasMoved, c.emptySince, f.movedAt = true, time.Time{}, time.Now()
 	return nil
-}
-
-func explainFork(offset int64) error {
-	return finalError{fmt.Errorf("its leader has another history from offset %d on, or earlier, as after an unclean election or a power cut; "+
-		"the rows that were exported may differ from its records, so export again to an empty place", offset)}
-}
-
-// checkOutcomes fails if a transaction that is open at the cursor has ended in another way than the export was told.
-func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) error {
-	if c.epoch < 0 || len(got.batches) == 0 || f.isUncommitted {
-		return nil
-	}
-	aborted, unlisted := c.open.Compare(c.next, got.aborted)
-	if len(aborted) > 0 {
-		return explainFork(aborted[0].First)
-	}
-	if len(unlisted) == 0 {
-		return nil
-	}
-	back := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID}
-	back.left = []*cursor{{partition: c.partition, next: unlisted[0].First, end: c.next, epoch: -1, maxBytes: partitionBytes}}
-	back.use = func(_ *cursor, old chunk) error {
-		for _, b := range old.batches {
-			if t, ok := outcome.Owner(unlisted, b); ok && !b.IsAborted && b.BaseOffset() < old.next {
-				return explainFork(t.First)
-			}
-		}
-		return nil
-	}
-	return back.run(ctx)
 }
 
 func (f *fetcher) mayBeTiered(ctx context.Context, c *cursor) bool {

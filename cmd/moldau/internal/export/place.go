@@ -32,7 +32,8 @@ func isPartName(key string) bool {
 type place struct {
 	store    objectstore.Store
 	patience time.Duration
-	note     string // The key of this run's note, after its claim.
+	note     string   // The key of this run's note, after its claim.
+	repeated []string // The files whose upload has failed at first. The store may still carry that one out.
 }
 
 // try repeats a call that fails, until the patience has passed. It does not cut a call short, because an upload may be slow.
@@ -117,7 +118,13 @@ func (p *place) upload(ctx context.Context, s *State, number int, body io.Reader
 	if err := p.checkClaim(ctx); err != nil {
 		return f, err
 	}
-	return f, p.try(ctx, func() error { return p.store.Put(ctx, f.Name, body, f.Bytes) })
+	return f, p.try(ctx, func() error {
+		err := p.store.Put(ctx, f.Name, body, f.Bytes)
+		if err != nil {
+			p.repeated = append(p.repeated, f.Name)
+		}
+		return err
+	})
 }
 
 // findLeftovers returns the files of this export that the state does not list, and the notes before the last one. It

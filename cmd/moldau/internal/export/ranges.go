@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -49,7 +48,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		switch {
 		case previous != nil && i < len(previous.Partitions):
 			before := previous.Partitions[i]
-			p.CRC = before.CRC
+			p.Batch = before.Batch
 			if p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap; p.FollowsGap && first < p.Start {
 				return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records", i, first, p.Start)
 			} else if p.Start > high {
@@ -83,7 +82,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	if len(open) > 0 && isPast { // The next range would not have these records.
 		return fmt.Errorf("a transaction in the range is still open, in the partitions %v; try again when it has ended", open)
 	}
-	if err := s.anchorEmptyRanges(ctx, cl); err != nil {
+	if err := s.anchorRanges(ctx, cl); err != nil {
 		return err
 	}
 	for _, w := range []struct {
@@ -106,50 +105,6 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		warn("compaction may have removed the record at which another export has begun or ended, so the two may skip late records, or both have them; a series with --after does not")
 	}
 	return nil
-}
-
-// anchorEmptyRanges finds the epoch before each range that gives none, because it has no batch. An export after this one
-// could else not see that the log has been cut below its start, and has grown again.
-func (s *State) anchorEmptyRanges(ctx context.Context, cl *client.Client) error {
-	f := newFetcher(cl, s)
-	for _, p := range s.Partitions {
-		if p.Start == p.End && p.Epoch < 0 && !p.FollowsGap {
-			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Start - 1, end: p.Start, epoch: -1, maxBytes: peekBytes})
-		}
-	}
-	f.isUncommitted = true
-	f.use = func(_ *cursor, got chunk) error {
-		p := &s.Partitions[got.partition]
-		p.Epoch, _ = got.stateAt(p.Start)
-		p.CRC = got.crcAt(p.Start)
-		p.Open.Since = p.Start // The export has no row of an earlier transaction.
-		return nil
-	}
-	return f.run(ctx)
-}
-
-// checkLastBatches fails if a partition has another batch where an earlier run or export has stopped, also if nothing is left to read.
-func (s *State) checkLastBatches(ctx context.Context, cl *client.Client) error {
-	f := newFetcher(cl, s)
-	for _, p := range s.Partitions {
-		if p.Epoch >= 0 {
-			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next - 1, end: p.Next, epoch: -1, maxBytes: peekBytes})
-		}
-	}
-	f.isUncommitted = true
-	f.use = func(_ *cursor, got chunk) error {
-		p := s.Partitions[got.partition]
-		epoch, _ := got.stateAt(p.Next)
-		switch crc := got.crcAt(p.Next); {
-		case epoch < 0, epoch == p.Epoch && (crc == p.CRC || crc == 0 || p.CRC == 0):
-		case epoch > p.Epoch && p.Next < p.End: // The next fetch tells more exactly where the histories part.
-		case epoch > p.Epoch && !slices.ContainsFunc(got.batches, func(b client.FetchedBatch) bool { return b.BaseOffset() < p.Next }): // Compaction has removed the batch.
-		default:
-			return explainFork(p.Next - 1)
-		}
-		return nil
-	}
-	return f.run(ctx)
 }
 
 // isCompacted is false if the cluster does not tell, because an export needs no right to read settings.

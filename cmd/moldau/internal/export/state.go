@@ -49,8 +49,8 @@ type Partition struct {
 	End       int64 `json:"end"`
 	// Epoch is the leader epoch of the batch that has the offset before Next, or -1.
 	Epoch int32 `json:"leader_epoch"`
-	// CRC is that of the same batch, or 0 if compaction has changed it. An epoch comes again if a disk is put back from a snapshot.
-	CRC uint32 `json:"batch_crc,omitempty"`
+	// Batch is that batch, unless compaction has removed its records.
+	Batch Batch `json:"last_batch,omitzero"`
 	// Open has the outcomes of the transactions whose markers lie at or behind Next. It counts only with an Epoch.
 	Open outcome.Open `json:"open_transactions,omitzero"`
 	// FollowsGap says that the log began at Next or later, and that no batch was read since.

@@ -1,0 +1,145 @@
+package export
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
+)
+
+// This file finds out whether a partition still has the history from which the export has its rows. The leader checks the
+// epoch of each fetch. But an epoch comes again if a disk is put back from a snapshot, so the export also compares its last batch.
+
+// Batch is what identifies a record batch. The zero value is no batch.
+type Batch struct {
+	// Compaction keeps these four.
+	Start    int64 `json:"start"`
+	End      int64 `json:"end"`
+	Producer int64 `json:"producer"`
+	Sequence int32 `json:"sequence"`
+	// MaxTimestamp can only fall by compaction.
+	MaxTimestamp int64 `json:"max_timestamp"`
+	// CRC is 0 if compaction has changed the batch.
+	CRC uint32 `json:"crc,omitempty"`
+}
+
+// batchBefore returns [Partition.Batch] for an offset.
+func (c *chunk) batchBefore(offset int64) (found Batch) {
+	for _, b := range c.batches {
+		// An empty batch may stand for several. An old format has no epoch, and compaction changes its bounds.
+		if b.BaseOffset() < offset && offset <= b.NextOffset() && b.RecordCount() > 0 && b.LeaderEpoch() >= 0 {
+			found = Batch{Start: b.BaseOffset(), End: b.NextOffset(), Producer: b.ProducerID(), Sequence: b.BaseSequence(), MaxTimestamp: b.MaxTimestamp()}
+			if int64(b.RecordCount()) == found.End-found.Start && !b.HasDeleteHorizon() {
+				found.CRC = b.CRC()
+			}
+		}
+	}
+	return found
+}
+
+// contradicts reports whether two batches cannot be the same one, however far each was compacted.
+func (b Batch) contradicts(other Batch) bool {
+	switch {
+	case b == Batch{} || other == Batch{}:
+		return false
+	case b.Start != other.Start || b.End != other.End || b.Producer != other.Producer || b.Sequence != other.Sequence:
+		return true
+	case b.CRC != 0 && other.CRC != 0:
+		return b.CRC != other.CRC
+	case other.CRC != 0:
+		b, other = other, b
+	}
+	return b.CRC != 0 && b.MaxTimestamp >= 0 && other.MaxTimestamp > b.MaxTimestamp // Some clients leave it out.
+}
+
+// anchorRanges finds the epoch and the batch before each range that has none. A later run or export could else not see
+// that the log has been cut below the start, and has grown again.
+func (s *State) anchorRanges(ctx context.Context, cl *client.Client) error {
+	f := newFetcher(cl, s)
+	for _, p := range s.Partitions {
+		if p.Epoch < 0 && !p.FollowsGap {
+			f.left = append(f.left, newCursorBefore(p.Partition, p.Start))
+		}
+	}
+	f.isUncommitted = true
+	f.use = func(_ *cursor, got chunk) error {
+		p := &s.Partitions[got.partition]
+		p.Epoch, _ = got.stateAt(p.Start)
+		p.Batch = got.batchBefore(p.Start)
+		p.Open.Since = p.Start // The export has no row of an earlier transaction.
+		return nil
+	}
+	return f.run(ctx)
+}
+
+func newCursorBefore(partition int32, offset int64) *cursor {
+	return &cursor{partition: partition, next: offset - 1, end: offset, epoch: -1, maxBytes: peekBytes}
+}
+
+// checkLastBatches fails if a partition has another batch before a cursor than the export has read there.
+func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error {
+	back, asked := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}, map[int32]*cursor{}
+	for _, c := range cursors {
+		if c.epoch >= 0 {
+			back.left, asked[c.partition] = append(back.left, newCursorBefore(c.partition, c.next)), c
+		}
+	}
+	back.use = func(_ *cursor, got chunk) error {
+		c := asked[got.partition]
+		switch epoch, _ := got.stateAt(c.next); {
+		case epoch < 0, epoch == c.epoch && !c.batch.contradicts(got.batchBefore(c.next)):
+		case epoch > c.epoch && c.next < c.end: // The answer for the cursor tells more exactly where the histories part.
+		case epoch > c.epoch && !slices.ContainsFunc(got.batches, func(b client.FetchedBatch) bool { return b.BaseOffset() < c.next }): // Compaction has removed the batch.
+		default:
+			return explainFork(c.next - 1)
+		}
+		return nil
+	}
+	return back.run(ctx)
+}
+
+// checkAfterConnect calls checkLastBatches if an answer for the cursors may have come over a new connection. Only a
+// broker that has restarted can have another history in the same epoch.
+func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) error {
+	connects := f.cl.Connects() // The broker may restart again during the check.
+	unsure := slices.DeleteFunc(slices.Clone(cursors), func(c *cursor) bool { return c.connects == connects })
+	if err := f.checkLastBatches(ctx, unsure); err != nil {
+		return err
+	}
+	for _, c := range unsure {
+		c.connects = connects
+	}
+	return nil
+}
+
+func explainFork(offset int64) error {
+	return finalError{fmt.Errorf("its leader has another history from offset %d on, or earlier, as after an unclean election or a power cut; "+
+		"the rows that were exported may differ from its records, so export again to an empty place", offset)}
+}
+
+// checkOutcomes fails if a transaction that is open at the cursor has ended in another way than the export was told.
+func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) error {
+	if c.epoch < 0 || len(got.batches) == 0 || f.isUncommitted {
+		return nil
+	}
+	aborted, unlisted := c.open.Compare(c.next, got.aborted)
+	if len(aborted) > 0 {
+		return explainFork(aborted[0].First)
+	}
+	if len(unlisted) == 0 {
+		return nil
+	}
+	back := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID}
+	back.left = []*cursor{{partition: c.partition, next: unlisted[0].First, end: c.next, epoch: -1, maxBytes: partitionBytes}}
+	back.use = func(_ *cursor, old chunk) error {
+		for _, b := range old.batches {
+			if t, ok := outcome.Owner(unlisted, b); ok && !b.IsAborted && b.BaseOffset() < old.next {
+				return explainFork(t.First)
+			}
+		}
+		return nil
+	}
+	return back.run(ctx)
+}
