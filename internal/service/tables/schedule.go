@@ -238,13 +238,20 @@ func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 		return err
 	})
 	if stop := s.checkAdoption(h); stop != nil {
-		lag.HasWork, err = false, stop
+		lag.HasWork, lag.Forked, err = false, nil, stop
 	} else if s.twins.hasTwin.Load() {
 		lag.HasWork, err = false, errTwin
 	} else if h != nil && h.Diverged != nil {
 		lag.HasWork, err = false, keeper.ExplainDivergence(t.Topic)
 	}
 	return lag, err
+}
+
+func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.Head, forked []keeper.Leader) error {
+	if err := s.checkMayWrite(); err != nil {
+		return err
+	}
+	return s.looks.run(ctx, func() error { return s.keeper.Diverge(ctx, source, h.ID, forked) })
 }
 
 // checkAdoption is Keeper.CheckAdoption, but a drill has its own reason. h may be nil.
@@ -298,6 +305,11 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	s.mu.Lock()
 	f.lag = lag // The job may wait for long.
 	s.mu.Unlock()
+	if len(lag.Forked) > 0 && h != nil { // It must not wait behind appends that wait for the store.
+		if stop := s.diverge(ctx, source, h, lag.Forked); keeper.CauseOf(stop) == keeper.CauseDiverged {
+			lag.HasWork, err = false, stop
+		}
+	}
 
 	var result keeper.Appended
 	var took time.Duration

@@ -162,7 +162,7 @@ func (h *Head) addGap(g Gap) {
 			break
 		}
 	}
-	if h.Gaps = append(h.Gaps, g); len(h.Gaps) > maxGaps { // No total counts the forks, so they go last.
+	if h.Gaps = append(h.Gaps, g); len(h.Gaps) > h.maxGaps() { // No total counts the forks, so they go last.
 		i := max(slices.IndexFunc(h.Gaps, func(g Gap) bool { return !g.IsFork }), 0)
 		h.Gaps = slices.Delete(h.Gaps, i, i+1)
 	}
@@ -222,18 +222,34 @@ func (d *draft) addSnapshot(s *iceberg.Snapshot, operation string, entries []ice
 	d.Content.Snapshots = append(d.Content.Snapshots, *s)
 }
 
-// Diverge stops a table, because the leader of a partition shares only common with the end from. The leader has the
-// epoch leaderEpoch.
-//
-// The error is ErrTaken if that proves nothing.
-func (h *Head) Diverge(partition int32, from, common End, leaderEpoch int32) (*Head, error) {
-	// A leader that was replaced, and does not know it yet, lacks what its successor has committed.
-	if !h.Ends[partition].Is(from) || leaderEpoch < from.ReadEpoch || h.Diverged != nil {
+// A Fork says that the leader of a partition, in its epoch, shares only Common with the end From.
+type Fork struct {
+	Partition, LeaderEpoch int32
+	From, Common           End
+}
+
+// Diverge stops a table, or adds forks to one that has stopped. They are stored at once, because retention removes the
+// proof. The error is ErrTaken if none of them proves anything new.
+func (h *Head) Diverge(forks []Fork) (*Head, error) {
+	news := map[int32]End{}
+	for _, f := range forks {
+		// A leader that was replaced, and does not know it yet, lacks what its successor has committed.
+		if shared, ok := h.Shared(f.Partition); !ok || !shared.Is(f.From) || f.LeaderEpoch < shared.ReadEpoch {
+			continue
+		}
+		common := f.Common.shrink(len(h.Ends))
+		common.ReadEpoch = f.LeaderEpoch
+		if !common.Is(h.Diverged[f.Partition]) {
+			news[f.Partition] = common
+		}
+	}
+	if len(news) == 0 {
 		return nil, ErrTaken
 	}
-	common.ReadEpoch = leaderEpoch
 	n := h.next()
-	n.Diverged = &Divergence{partition, common.shrink(len(h.Ends))}
+	n.Diverged = map[int32]End{}
+	maps.Copy(n.Diverged, h.Diverged)
+	maps.Copy(n.Diverged, news)
 	return n, nil
 }
 
@@ -242,9 +258,12 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 	if t.Diverged == nil {
 		return nil, ErrTaken
 	}
-	d, p := t.begin(m), t.Diverged.Partition
-	d.addGap(Gap{Partition: p, Start: t.Diverged.Common.Offset, End: t.Ends[p].Offset, At: m.Now, IsFork: true})
-	d.Ends[p], d.Diverged = t.Diverged.Common, nil
+	d := t.begin(m)
+	for _, p := range slices.Sorted(maps.Keys(t.Diverged)) {
+		d.addGap(Gap{Partition: p, Start: t.Diverged[p].Offset, End: t.Ends[p].Offset, At: m.Now, IsFork: true})
+		d.Ends[p] = t.Diverged[p]
+	}
+	d.Diverged = nil
 	return d.finish(), nil
 }
 

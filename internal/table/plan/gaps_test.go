@@ -4,6 +4,7 @@ import "testing"
 
 func TestLaterGapsDoNotPushAForkOut(t *testing.T) {
 	h := &Head{Gaps: []Gap{{End: 2, IsFork: true}}}
+	const maxGaps = 100
 	for p := range int32(2 * maxGaps) {
 		h.addGap(Gap{Partition: p, End: 1})
 	}

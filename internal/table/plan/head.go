@@ -36,12 +36,14 @@ type Head struct {
 	// Settings stands for those settings of the topic with which the last append has made its rows.
 	Settings string `json:"settings,omitzero"`
 	// Ends lacks the partitions that were never seen. They begin at offset 0.
-	Ends     map[int32]End  `json:"ends"`
-	Modes    []columns.Mode `json:"modes,omitempty"` // With which rows were made.
-	Totals   Totals         `json:"totals"`
-	Gaps     []Gap          `json:"gaps,omitempty"` // At most maxGaps: the forks, and the newest others.
-	Diverged *Divergence    `json:"diverged,omitempty"`
-	Dropped  *Drop          `json:"dropped,omitempty"`
+	Ends   map[int32]End  `json:"ends"`
+	Modes  []columns.Mode `json:"modes,omitempty"` // With which rows were made.
+	Totals Totals         `json:"totals"`
+	Gaps   []Gap          `json:"gaps,omitempty"` // The forks, and the newest others; see maxGaps.
+	// Diverged has the partitions that have lost records which the table has, each with the end of what the two share. No
+	// transaction that may have another outcome now is open there. It is nil unless the table has stopped.
+	Diverged map[int32]End `json:"shared_ends,omitempty"`
+	Dropped  *Drop         `json:"dropped,omitempty"`
 
 	Unmerged     int   `json:"unmerged,omitzero"`      // The manifests of appends that upkeep has not seen.
 	MergeIsDue   bool  `json:"merge_is_due,omitzero"`  // Upkeep has left a merge for its next step.
@@ -84,8 +86,8 @@ type Totals struct {
 	ExpiredUpTo int64 `json:"expired_up_to,omitzero"`
 }
 
-// maxGaps bounds the size of a head. Totals.GapOffsets counts all gaps.
-const maxGaps = 100
+// maxGaps bounds the size of a head. One power cut may fork all partitions. Totals.GapOffsets counts all gaps.
+func (h *Head) maxGaps() int { return 100 + len(h.Ends) }
 
 // A Gap is a range of offsets in which the table and the topic differ.
 type Gap struct {
@@ -96,13 +98,6 @@ type Gap struct {
 	// IsFork means that the table has rows that the topic has lost, so an offset may have two rows. Otherwise the
 	// topic has deleted or lost the records before the table read them.
 	IsFork bool `json:"is_fork,omitzero"`
-}
-
-// Divergence says that the topic has lost records which the table has.
-type Divergence struct {
-	Partition int32 `json:"partition"`
-	// Common is the end of what the table and the topic share. No transaction that may have another outcome now is open there.
-	Common End `json:"common"`
 }
 
 // Drop says that a table is gone for its readers, and that its files are to be deleted.
@@ -166,6 +161,14 @@ func (id Identity) Key(url string) string { return strings.TrimPrefix(url, id.Pl
 // Is reports whether two heads are the same state of a table. Either may be nil.
 func (h *Head) Is(other *Head) bool {
 	return h == other || h != nil && other != nil && h.Serial == other.Serial && h.Generation == other.Generation && h.Metadata == other.Metadata
+}
+
+// Shared returns the end up to which the table has exactly the records of a partition, as far as is known.
+func (h *Head) Shared(partition int32) (end End, ok bool) {
+	if end, ok = h.Diverged[partition]; !ok {
+		end, ok = h.Ends[partition]
+	}
+	return end, ok
 }
 
 // next returns a copy that may be changed.

@@ -34,7 +34,7 @@ func (c *cluster) resumeAt(offset int64) {
 	c.set("t", "moldau.table=raw")
 	c.awaitTrouble("t", "diverged")
 	h := c.head("t")
-	if common := h.Diverged.Common; common.Offset != offset || common.Epoch < 0 { // Without an epoch, a second loss would not show.
+	if common := h.Diverged[0]; common.Offset != offset || common.Epoch < 0 { // Without an epoch, a second loss would not show.
 		c.t.Errorf("the table goes on at %+v, want the offset %d and an epoch", common, offset)
 	}
 	c.ask(tablestate.Resume, h)
@@ -467,10 +467,19 @@ func TestAnEndBehindAForkIsNotConfirmed(t *testing.T) {
 		}
 		c.must(c.Kill())
 		c.must(os.Truncate(filepath.Join(dir, "t-0", "00000000000000000000.log"), 0))
-		c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		c.intercept.Store(new(func(_ int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+			if _, isWrite := req.(*kmsg.ProduceRequest); isWrite { // So the fork cannot be stored.
+				return nil, errFault
+			}
+			return send()
+		}))
 		c.must(c.Restart())
 		c.produce("t", 0, "a")
-		if c.awaitTrouble("t", "store"); reaches(tablestate.End{Offset: 1}) {
+		if pass(time.Minute); c.head("t").Diverged != nil || reaches(tablestate.End{Offset: 1}) {
+			t.Error("the table has stopped, or seems to have the new record")
+		}
+		c.intercept.Store(nil)
+		if c.awaitTrouble("t", "diverged"); reaches(tablestate.End{Offset: 1}) || reaches(tablestate.End{}) {
 			t.Error("the table seems to have the new record")
 		}
 	})
@@ -495,4 +504,54 @@ func TestOldLeaderEpochIsNoticed(t *testing.T) {
 			t.Errorf("the old epoch gives %v", err)
 		}
 	})
+}
+
+// Retention passes before the operator comes, and takes what shows the forks.
+func TestAllForksAreStoredAtOnce(t *testing.T) {
+	for name, hinder := range map[string]func(c *cluster){
+		"in one look": func(*cluster) {},
+		"after the table has stopped": func(c *cluster) {
+			c.intercept.Store(new(func(_ int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+				if f, ok := req.(*kmsg.FetchRequest); ok && f.Topics[0].Partitions[0].Partition == 1 {
+					return nil, errFault
+				}
+				return send()
+			}))
+		},
+		"while the bucket is away": func(c *cluster) {
+			c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, "", func(c *cluster) {
+				c.createTopic("t", 2)
+				c.produce("t", 0, "a")
+				c.produce("t", 1, "a")
+				c.must(c.Restart()) // That syncs them.
+				c.produce("t", 0, "lost")
+				c.produce("t", 1, "lost")
+				c.wantRows("t", "0:0 0:1 1:0 1:1")
+				c.must(c.Crash())
+				hinder(c)
+				c.must(c.Restart())
+				c.produce("t", 0, "b", "c")
+				c.produce("t", 1, "b", "c")
+				pass(time.Minute)
+				c.intercept.Store(nil)
+				pass(time.Minute)
+				c.deleteRecords("t", 0, 3)
+				c.deleteRecords("t", 1, 3)
+				c.lake.SetFaults(nil)
+				c.ask(tablestate.Resume, c.head("t"))
+				pass(time.Minute)
+				var got []string
+				for _, g := range c.head("t").Gaps {
+					got = append(got, fmt.Sprint(g.Partition, g.Start, g.End, g.IsFork))
+				}
+				if want := "0 1 2 true, 1 1 2 true, 0 1 3 false, 1 1 3 false"; strings.Join(got, ", ") != want {
+					t.Errorf("the gaps are %q, want %s", got, want)
+				}
+			})
+		})
+	}
 }

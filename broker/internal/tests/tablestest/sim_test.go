@@ -44,6 +44,8 @@ func simRules() plan.Rules {
 
 // sim is one run. Only one of its coroutines runs at a time.
 type sim struct {
+	onlyAppends bool // Only Append finds forks, as if each came just after a look.
+
 	random *rand.Rand
 	now    int64
 	actors []*actor
@@ -175,7 +177,12 @@ func (s *sim) startBroker(g *generation, broker int32) {
 			if a.sometimes(20, "an old mode") {
 				source.Mode = columns.ModeRaw
 			}
-			if lag, _ := k.Look(ctx, source, g.heads.Named("t")); lag.HasWork {
+			h := g.heads.Named("t")
+			lag, _ := k.Look(ctx, source, h)
+			if len(lag.Forked) > 0 && h != nil && h.Generation <= g.number && !s.onlyAppends {
+				a.checkError(k.Diverge(ctx, source, h.ID, lag.Forked))
+			}
+			if lag.HasWork {
 				if g.heads.Named("t") == nil && a.random.IntN(2) == 0 {
 					source.Starts = k.FindStarts(ctx, source)
 				}
@@ -297,6 +304,7 @@ func (s *sim) restore() {
 
 func runSeed(seed uint64) (seen map[string]int, found *violation) {
 	s := &sim{random: rand.New(rand.NewPCG(seed, 0)), now: 1e12, seen: map[string]int{}, hasFaults: true, objects: map[string]object{}}
+	s.onlyAppends = seed%5 == 3
 	defer func() {
 		r := recover()
 		for _, a := range s.actors {
@@ -356,7 +364,7 @@ func TestSeeds(t *testing.T) {
 	for _, what := range []string{
 		"an append", "a merge", "an expiry of rows", "a deletion", "a wider schema", "a gap", "a divergence", "a restore", "a drop", "a sealed manifest",
 		"a conflict", "a late commit", "a lost answer", "an answer of a replaced leader", "a return of an overruled replica", "another outcome of a transaction",
-		"a failed confirmation", "an old mode", "an old retention",
+		"a failed confirmation", "an old mode", "an old retention", "a fork of a table that has stopped",
 	} {
 		if all[what] == 0 && *seedCount >= 100 {
 			t.Errorf("no seed had %s", what)

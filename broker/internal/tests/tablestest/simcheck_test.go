@@ -156,13 +156,17 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 	if old.Dropped != nil || s.live.heads.Named("t") != next {
 		s.failf("T1", "a dropped table is back, or a topic has two")
 	}
-	if d := next.Diverged; d != nil && old.Diverged == nil {
-		s.seen["a divergence"]++
-		l := s.live.logs[d.Partition]
-		if len(s.lineages[d.Partition]) == 1 || s.wasNeverLost(d.Partition, before.last[d.Partition]) {
-			s.failf("T7", "partition %d stops, although its log up to %d has all of the table", d.Partition, l.end())
+	for _, p := range slices.Sorted(maps.Keys(next.Diverged)) {
+		if next.Diverged[p].Is(old.Diverged[p]) {
+			continue
 		}
-		s.checkCommon(next, before)
+		if s.seen["a divergence"]++; old.Diverged != nil {
+			s.seen["a fork of a table that has stopped"]++
+		}
+		if len(s.lineages[p]) == 1 || s.wasNeverLost(p, before.last[p]) {
+			s.failf("T7", "partition %d stops, although its log up to %d has all of the table", p, s.live.logs[p].end())
+		}
+		s.checkCommon(next, p, before)
 	}
 	if next.Metadata == old.Metadata {
 		if !maps.EqualFunc(next.Ends, old.Ends, plan.End.Is) {
@@ -181,8 +185,8 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 }
 
 // checkCommon requires that the leader which has stopped a table has all rows below the place where it would go on.
-func (s *sim) checkCommon(h *plan.Head, m *model) {
-	p, common := h.Diverged.Partition, h.Diverged.Common
+func (s *sim) checkCommon(h *plan.Head, p int32, m *model) {
+	common := h.Diverged[p]
 	if common.Epoch < 0 && !common.FollowsGap {
 		s.failf("T7", "partition %d would go on at %d, which no leader can confirm", p, common.Offset)
 	}
@@ -242,7 +246,7 @@ func (s *sim) checkEnds(old, next *plan.Head, before, m *model) {
 		ends[p] = end.Offset
 	}
 	for p, end := range old.Ends {
-		if isResumed := old.Diverged != nil && old.Diverged.Partition == p && next.Diverged == nil; isResumed {
+		if _, hadDiverged := old.Diverged[p]; hadDiverged && next.Diverged == nil {
 			m.last[p], m.read[p] = nil, slices.DeleteFunc(slices.Clone(m.read[p]), func(r readRecord) bool { return r.offset >= ends[p] })
 			if n := len(m.read[p]); n > 0 && m.read[p][n-1].batch.NextOffset() >= ends[p] {
 				m.last[p] = m.read[p][n-1].batch

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -459,12 +460,11 @@ func resumeTableCommand(a *app) *cobra.Command {
 					return err
 				}
 				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name}
-				switch d := t.head.Diverged; {
+				switch {
 				case t.Cause == string(keeper.CauseCopy):
 					done.What = "this cluster takes its files over; if the cluster of the backup still runs, the two destroy the table"
-				case d != nil:
-					done.What = fmt.Sprintf("partition %d goes on at offset %d, and keeps its rows from there up to %d, so those offsets may get a second row",
-						d.Partition, d.Common.Offset, t.head.Ends[d.Partition].Offset-1)
+				case t.head.Diverged != nil:
+					done.What = describeResume(t.head)
 				default:
 					fmt.Fprintf(cmd.ErrOrStderr(), "the table %s has not diverged\n", t.Name)
 					return a.printChanges(cmd, f.isGiven())
@@ -481,6 +481,14 @@ func resumeTableCommand(a *app) *cobra.Command {
 	})
 	f.registerFlags(c)
 	return c
+}
+
+func describeResume(h *plan.Head) string {
+	var forks []string
+	for _, p := range slices.Sorted(maps.Keys(h.Diverged)) {
+		forks = append(forks, fmt.Sprintf("partition %d goes on at offset %d, and keeps its rows from there up to %d", p, h.Diverged[p].Offset, h.Ends[p].Offset-1))
+	}
+	return strings.Join(forks, "; ") + ", so those offsets may get a second row"
 }
 
 func dropTableCommand(a *app) *cobra.Command {

@@ -35,6 +35,8 @@ type Lag struct {
 	Oldest time.Time
 	// HasWork is false if Append would do nothing.
 	HasWork bool
+	// Forked has the partitions with a fork that the head lacks. See Diverge.
+	Forked []Leader
 	// Confirmed has the table's ends in those partitions whose logs have answered, and have not forked.
 	Confirmed []tablestate.End
 }
@@ -44,7 +46,9 @@ func (k *Keeper) Look(ctx context.Context, s *Source, h *plan.Head) (lag Lag, er
 	for _, l := range s.Leaders {
 		c := newCursor(h, l)
 		f, fetchErr := k.fetch(ctx, s, l, c.To, 1)
-		if fetchErr == nil && f.Fork == nil {
+		if fetchErr == nil && f.Fork != nil {
+			lag.Forked = append(lag.Forked, l)
+		} else if fetchErr == nil && (c.From == nil || c.From.Is(h.Ends[l.Partition])) {
 			lag.Confirmed = append(lag.Confirmed, tablestate.End{Partition: l.Partition, Offset: c.To.Offset, LeaderEpoch: l.Epoch})
 		}
 		if fetchErr == nil && f.Start > c.To.Offset {
@@ -76,7 +80,7 @@ type cursor struct {
 func newCursor(h *plan.Head, l Leader) *cursor {
 	c := &cursor{Leader: l, Range: plan.Range{To: plan.End{Epoch: -1}}, target: -1}
 	if h != nil {
-		if end, ok := h.Ends[l.Partition]; ok {
+		if end, ok := h.Shared(l.Partition); ok {
 			c.From, c.To = &end, end
 		}
 	}
@@ -92,6 +96,9 @@ func (c *cursor) explain(err error) error {
 }
 
 func (c *cursor) hasMoved() bool { return c.To.Offset > cmp.Or(c.From, new(plan.End)).Offset }
+
+// hasDiverged reports whether the leader denies the table's end, and not only one to which the job has come.
+func (c *cursor) hasDiverged() bool { return c.fork != nil && c.From != nil && !c.hasMoved() }
 
 // advance moves the end to an offset in a batch of this epoch, or to its end.
 func (c *cursor) advance(offset int64, epoch int32) {
@@ -126,11 +133,6 @@ func (k *Keeper) Append(ctx context.Context, s *Source) (Appended, error) {
 		return a.result, ExplainDivergence(s.Topic)
 	}
 	return a.result, err
-}
-
-// ExplainDivergence returns the error of a table that has diverged.
-func ExplainDivergence(topic string) error {
-	return blamef(CauseDiverged, "%w, after an unclean election or a power cut; see: moldau tables resume %s", plan.ErrDiverged, topic)
 }
 
 // appending is one call of Append.
@@ -183,8 +185,8 @@ func (a *appending) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(a.cursors, func(c *cursor) bool { return c.fork != nil && c.From != nil && c.From.Offset == c.To.Offset }); i >= 0 {
-		return a.diverge(ctx, a.cursors[i])
+	if slices.ContainsFunc(a.cursors, (*cursor).hasDiverged) {
+		return a.storeForks(ctx, a.source, a.id, a.cursors)
 	}
 	if err := a.checkNewEnds(ctx); err != nil {
 		return err
@@ -360,23 +362,6 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 		return err
 	}
 	return a.rows.batch.Widen(wider)
-}
-
-func (a *appending) diverge(ctx context.Context, c *cursor) error {
-	common, err := a.findCommon(ctx, a.source, c.Leader, *c.From, c.fork)
-	if err == nil {
-		common, err = a.recallOutcomes(ctx, a.source, c.Leader, *c.From, common)
-	}
-	if err != nil {
-		return c.explain(err)
-	}
-	err = a.changeHead(ctx, a.id, func(h *plan.Head) (*plan.Head, error) {
-		return h.Diverge(c.Partition, *c.From, common, c.Epoch)
-	})
-	if errors.Is(err, plan.ErrTaken) {
-		return c.explain(errors.New("this broker seems to be its leader no more"))
-	}
-	return cmp.Or(err, plan.ErrDiverged)
 }
 
 func (a *appending) commitFiles(ctx context.Context) error {

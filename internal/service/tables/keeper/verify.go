@@ -94,8 +94,8 @@ func (v *verifier) see(partition int32, offset int64) (again bool) {
 }
 
 func (v *verifier) isInFork(partition int32, offset int64) bool {
-	d := v.Head.Diverged
-	return d != nil && d.Partition == partition && offset >= d.Common.Offset || slices.ContainsFunc(v.Head.Gaps, func(g plan.Gap) bool {
+	common, hasDiverged := v.Head.Diverged[partition]
+	return hasDiverged && offset >= common.Offset || slices.ContainsFunc(v.Head.Gaps, func(g plan.Gap) bool {
 		return g.IsFork && g.Partition == partition && offset >= g.Start && offset < g.End
 	})
 }
@@ -260,8 +260,8 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 		var stable int64
 		var err error
 		end := v.Head.Ends[partition].Offset
-		if d := v.Head.Diverged; d != nil && d.Partition == partition {
-			end = d.Common.Offset
+		if common, hasDiverged := v.Head.Diverged[partition]; hasDiverged {
+			end = common.Offset
 			v.problemf("partition %d: the table has diverged from offset %d on; to keep its rows, see: moldau tables resume %s", partition, end, v.Head.Topic)
 		} else if stable, err = v.checkEnd(ctx, partition); err != nil {
 			return err

@@ -1,0 +1,63 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/moldau-broker/moldau/internal/table/plan"
+)
+
+// Diverge stops a table at the forks that Look has found in some partitions. It needs no store, and also adds to a
+// table that has stopped, because retention soon removes what shows a fork. It returns nil if there is none.
+func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []Leader) error {
+	h, err := k.head(ctx, id)
+	var cursors []*cursor
+	for i := 0; i < len(forked) && h != nil; i++ {
+		c := newCursor(h, forked[i])
+		f, fetchErr := k.fetch(ctx, s, c.Leader, c.To, oneBatch)
+		if err = cmp.Or(err, c.explain(fetchErr)); fetchErr == nil && f.Fork != nil && c.From != nil {
+			c.fork, cursors = f.Fork, append(cursors, c)
+		}
+	}
+	if len(cursors) > 0 {
+		err = k.storeForks(ctx, s, id, cursors)
+	}
+	switch {
+	case errors.Is(err, plan.ErrDiverged):
+		return ExplainDivergence(s.Topic)
+	case isRefusal(err):
+		return nil
+	}
+	return err
+}
+
+// ExplainDivergence returns the error of a table that has diverged.
+func ExplainDivergence(topic string) error {
+	return blamef(CauseDiverged, "%w, after an unclean election or a power cut; see: moldau tables resume %s", plan.ErrDiverged, topic)
+}
+
+// storeForks returns plan.ErrDiverged if it has stored one. At least one cursor must have diverged.
+func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors []*cursor) (trouble error) {
+	var forks []plan.Fork
+	for _, c := range cursors {
+		if !c.hasDiverged() {
+			continue
+		}
+		common, err := k.findCommon(ctx, s, c.Leader, *c.From, c.fork)
+		if err == nil {
+			common, err = k.recallOutcomes(ctx, s, c.Leader, *c.From, common)
+		}
+		if trouble = cmp.Or(trouble, c.explain(err)); err == nil {
+			forks = append(forks, plan.Fork{Partition: c.Partition, LeaderEpoch: c.Epoch, From: *c.From, Common: common})
+		}
+	}
+	if len(forks) == 0 {
+		return trouble
+	}
+	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) { return h.Diverge(forks) })
+	if errors.Is(err, plan.ErrTaken) {
+		return blamef(CauseLog, "this broker seems to be the leader of partition %d no more", forks[0].Partition)
+	}
+	return cmp.Or(err, plan.ErrDiverged)
+}
