@@ -52,7 +52,7 @@ func copyAndCompare(t *testing.T, leader, follower *testBroker) {
 		if err != nil || got.Diverging != nil {
 			return repair.Answer{Status: repair.Differs}
 		}
-		return repair.Answer{Status: repair.Served, Records: takeRecordBytes(t, got), HighWatermark: got.HighWatermark}
+		return repair.Answer{Status: repair.Served, Records: takeRecordBytes(t, got), HighWatermark: got.HighWatermark, LogStart: got.LogStart}
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -122,7 +122,7 @@ func (p *Partition) Compare(ctx context.Context, ask AskReplica) (progress bool,
 		return false, p.handleLogErrorLocked(err)
 	}
 	if p.stepStateMachineLocked(now, state.LogCompared{Compared: result, LeaderEpoch: epoch}); p.owner.state.IsOvertaken() {
-		return complete || result.Outcome == repair.Behind, nil
+		return complete || result.Outcome == repair.Behind || result.Outcome == repair.InBucket, nil
 	}
 	if complete {
 		p.opt.Logger.LogAttrs(ctx, slog.LevelInfo, "log compared", p.logAttrs(slog.Int("with_broker", int(result.Source)), slog.Int64("to_offset", c.Range.To))...)

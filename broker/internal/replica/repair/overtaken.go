@@ -53,6 +53,8 @@ const (
 	NoSource Outcome = iota
 	// Diverged means that the follower must truncate its log first.
 	Diverged
+	// InBucket means that the leader has a part of the range only in its bucket. The follower must begin again from there.
+	InBucket
 	// Behind means that the follower must copy the log up to Compared.HighWatermark first.
 	Behind
 	// Changed means that the log has got or lost a deletion, or has got a value. The source may have been compacted
@@ -69,7 +71,10 @@ type Compared struct {
 	HighWatermark int64 // Of the source.
 }
 
-var errNoSource = errors.New("the other replica does not serve these offsets of our log")
+var (
+	errNoSource = errors.New("the other replica does not serve these offsets of our log")
+	errInBucket = errors.New("the other replica has these offsets only in its bucket")
+)
 
 // Compare removes the records that another replica has removed, and takes the deletions that the log lacks. A follower
 // also takes the values that it lacks.
@@ -108,11 +113,14 @@ func Compare(c Comparison) (Compared, error) {
 		return p.result, nil
 	}
 	p.result.Outcome, p.next = Same, c.Range.From
-	err := p.run()
-	if errors.Is(err, errNoSource) {
+	switch err := p.run(); {
+	case errors.Is(err, errInBucket) && !c.Leads:
+		return Compared{Outcome: InBucket}, nil
+	case errors.Is(err, errNoSource), errors.Is(err, errInBucket):
 		return Compared{}, nil
+	default:
+		return p.result, err
 	}
-	return p.result, err
 }
 
 // pass is the state of Compare.
@@ -230,6 +238,13 @@ func (p *pass) skipToStart() error {
 	}
 	if !found {
 		return errNoSource
+	}
+	// The pass removes our batches below it. Readers would take that for compaction, so the source must have deleted them.
+	switch a := p.Ask(Request{p.result.Source, at, p.epoch}); {
+	case a.Status != Served:
+		return errNoSource
+	case a.LogStart < at:
+		return errInBucket
 	}
 	p.next = at
 	return nil

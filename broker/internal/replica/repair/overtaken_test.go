@@ -176,3 +176,31 @@ func TestFlippedEpochStopsNoComparison(t *testing.T) {
 		}
 	}
 }
+
+// The source's disk begins at 17, and its bucket has the rest.
+func TestComparisonRemovesNothingThatIsInTheBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newReplicas(t, 2, true)
+		for i := range 30 {
+			for _, r := range all {
+				r.add(1, false, fmt.Sprint(i, "=v"))
+				r.SetHighWatermark(math.MaxInt64)
+			}
+		}
+		must(t, all[0].AdvanceStartOffset(17))
+		for leads, want := range map[bool]Outcome{false: InBucket, true: NoSource} {
+			got, err := Compare(Comparison{
+				Log: all[1], Range: Range{0, 25}, End: 30, Sources: []int32{1}, Leads: leads,
+				Replace: func(from, _ int64, _ batch.Batch) error { return fmt.Errorf("offset %d is removed", from) },
+				Ask: func(q Request) Answer {
+					a := all[0].answer(q)
+					a.LogStart = 0
+					return a
+				},
+			})
+			if err != nil || got.Outcome != want {
+				t.Errorf("leads %t: the outcome is %d, want %d: %v", leads, got.Outcome, want, err)
+			}
+		}
+	})
+}

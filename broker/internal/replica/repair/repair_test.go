@@ -136,9 +136,9 @@ func (r testReplica) answer(q Request) Answer {
 	records := make([]byte, span.Len())
 	must(r.t, errors.Join(err, span.CopyTo(records)))
 	if r.IsOvertaken() {
-		return Answer{Served, records, NotSettled}
+		return Answer{Served, records, NotSettled, r.StartOffset()}
 	}
-	return Answer{Served, records, cmp.Or(r.staleHighWatermark, r.HighWatermark())}
+	return Answer{Served, records, cmp.Or(r.staleHighWatermark, r.HighWatermark()), r.StartOffset()}
 }
 
 // repairFrom makes one attempt. The first of the others leads.

@@ -21,6 +21,7 @@ type Answer struct {
 	Status        Status
 	Records       []byte // Not checked yet. The caller of Run must not use them again.
 	HighWatermark int64
+	LogStart      int64 // If it is Served. A tiered replica serves only what it has on disk, which may begin later.
 }
 
 // Status classifies an Answer.

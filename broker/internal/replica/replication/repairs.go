@@ -53,7 +53,7 @@ func NewRepairFetcher(brokers *peer.Brokers, image func() *controller.Image, log
 			if got.DivergingEpoch.EndOffset >= 0 {
 				return repair.Answer{Status: repair.Differs}
 			}
-			return repair.Answer{Status: repair.Served, Records: got.RecordBatches, HighWatermark: got.HighWatermark}
+			return repair.Answer{Status: repair.Served, Records: got.RecordBatches, HighWatermark: got.HighWatermark, LogStart: got.LogStartOffset}
 		case kerr.OffsetOutOfRange.Code:
 			return repair.Answer{Status: repair.Differs}
 		case kerr.CorruptMessage.Code:

@@ -101,6 +101,11 @@ func (s *ReplicaStateMachine) onLogCompared(now time.Time, ev LogCompared) Effec
 		}
 	case repair.Diverged:
 		s.fetch.compare = true
+	case repair.InBucket: // The leader then sends it to the bucket, as a new replica.
+		if s.role == Follower && s.fetch.status == fetching {
+			s.requestTruncation(Fully, s.start, &eff)
+			eff.Truncate.BelowHW = false // The leader has all of these records.
+		}
 	case repair.Behind:
 		s.fetch.leaderHW = ev.HighWatermark
 	case repair.Changed:

@@ -206,7 +206,7 @@ func (p *process) askReplica(ctx context.Context, r *replica.Partition, req repa
 				if at.flipped[k].to > 0 {
 					p.w.countCoverage(repairedFromDamaged)
 				}
-				reply(repair.Answer{Status: repair.Served, Records: res.records, HighWatermark: res.HighWatermark})
+				reply(repair.Answer{Status: repair.Served, Records: res.records, HighWatermark: res.HighWatermark, LogStart: res.LogStart})
 			}
 		}, func(a repair.Answer) { answer <- a })
 	})
