@@ -18,21 +18,29 @@ import (
 
 func TestEmptyFollowerCopiesWhatTheLeaderHasBelowItsStart(t *testing.T) {
 	for name, tc := range map[string]struct {
-		start    int64
-		isr, elr []int32
-		want     int64
+		start       int64
+		isr, elr    []int32
+		want        int64
+		isCommitted bool
 	}{
-		"within the leader's log": {2, []int32{1}, nil, 0},
-		"beyond the leader's log": {9, []int32{1}, nil, 0},
-		"in sync":                 {3, []int32{1, 2}, nil, 3},
-		"eligible to lead":        {3, []int32{1}, []int32{2}, 3},
+		"within the leader's log": {2, []int32{1}, nil, 0, true},
+		"beyond the leader's log": {9, []int32{1}, nil, 0, true},
+		"in sync":                 {3, []int32{1, 2}, nil, 3, true},
+		"eligible to lead":        {3, []int32{1}, []int32{2}, 3, true},
+		// It has followed the jump of a mirror's earlier leader.
+		"in sync, above the committed records": {2, []int32{1, 2}, nil, 0, false},
+		"in sync, beyond the leader's log":     {9, []int32{1, 2}, nil, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 				a, b := c.homes[0], c.homes[1]
-				c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: tc.isr, ELR: tc.elr})
 				mustProduce(t, a.partition(), "a", "b")
 				mustProduce(t, a.partition(), "c")
+				if tc.isCommitted {
+					replicateOnce(t, a, b)
+					replicateOnce(t, a, b)
+				}
+				c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: tc.isr, ELR: tc.elr})
 				if err := errors.Join(b.partition().log.TruncateFully(tc.start), b.m.Close(1)); err != nil {
 					t.Fatal(err)
 				}

@@ -207,10 +207,17 @@ func (p *Partition) divergenceOfEmptyFollower(q *ReadRequest, logStart int64) *s
 	}
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	if !p.owner.state.EmptyFollowerDiverges(f.ID, f.BrokerEpoch, q.Offset) {
+	var epochStart int64
+	for _, e := range p.log.Epochs() {
+		if e.Start < q.Offset {
+			epochStart = e.Start
+		}
+	}
+	end, diverges := p.owner.state.EmptyFollowerDiverges(f.ID, f.BrokerEpoch, q.Offset, epochStart)
+	if !diverges {
 		return nil
 	}
-	return &state.EpochEndOffset{Epoch: p.view.Load().LeaderEpoch, End: logStart}
+	return &state.EpochEndOffset{Epoch: p.view.Load().LeaderEpoch, End: max(end, logStart)}
 }
 
 // readLogFor is tiering.Partition.Read for a consumer. A follower gets only what is on disk.

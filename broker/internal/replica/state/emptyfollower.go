@@ -6,11 +6,17 @@ import "slices"
 // Apache Kafka lets such a follower go on from there. It then lacks the leader's records below that offset, and when it
 // leads, the other replicas adopt its log start and delete them.
 
-// EmptyFollowerDiverges reports whether a follower with an empty log must begin again at the leader's log start. offset is
-// that of its fetch. The caller then answers with a divergence, and must not count the fetch.
-func (s *ReplicaStateMachine) EmptyFollowerDiverges(id int32, brokerEpoch, offset int64) bool {
+// EmptyFollowerDiverges reports whether a follower with an empty log must begin again at a lower offset, and at which. offset
+// is that of its fetch, and epochStart is where the leader epoch of the offset before it begins in the leader's log. The caller
+// then answers with a divergence, and must not count the fetch.
+func (s *ReplicaStateMachine) EmptyFollowerDiverges(id int32, brokerEpoch, offset, epochStart int64) (end int64, diverges bool) {
 	// Only its first fetch counts. Later its own retention may have been quicker than the leader's.
-	return offset > s.start && s.mustProveLog(id, brokerEpoch)
+	if offset > s.start && s.mustProveLog(id, brokerEpoch) {
+		return s.start, true
+	}
+	// Even a replica that may be elected can have followed a mirror's jump that this leader has missed; see LeaderLogRestarted.
+	// Otherwise it deletes only committed records. The high watermark of a new leader lags, but hardly by a whole epoch.
+	return s.hw, offset > s.hw && epochStart >= s.hw
 }
 
 // noteEligibleReplicas runs before the leader adopts an ISR from the controller's response. The response does not have
