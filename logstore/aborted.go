@@ -8,6 +8,7 @@ import (
 )
 
 // AbortedTxns returns the aborted transactions that overlap [from, upTo), ordered by the offsets of their markers.
+// If one of them is a guess that a repair may still correct, the error is a *DamagedError.
 func (v View) AbortedTxns(from, upTo int64) (found []producer.AbortedTxn, err error) {
 	l, segs := v.log, v.st.segments
 	for i, more := v.st.segmentIndexOf(from), true; more && i < len(segs); i++ {
@@ -16,6 +17,13 @@ func (v View) AbortedTxns(from, upTo int64) (found []producer.AbortedTxn, err er
 		}
 		if more, err = segs[i].ForEachAbortedTxn(from, upTo, func(a producer.AbortedTxn) { found = append(found, a) }); err != nil {
 			return nil, l.staleOr(v.st, l.wrapIOError("read", err))
+		}
+	}
+	for _, a := range found {
+		if a.IsGuess() {
+			if err := l.checkGuess(v.st, a); err != nil {
+				return nil, l.staleOr(v.st, err)
+			}
 		}
 	}
 	return found, l.staleOr(v.st, nil)

@@ -10,7 +10,6 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/mmap"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
-	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -144,7 +143,7 @@ func (l *Log) mayCompact() bool {
 // compacted yet. The caller closes it.
 func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, error) {
 	var txns compact.TxnTracker
-	aborted, err := c.st.abortedTxns(p.From, p.UpTo)
+	aborted, err := View{c.log, c.st}.AbortedTxns(p.From, p.UpTo)
 	if err != nil {
 		return nil, err
 	}
@@ -209,7 +208,7 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 		if i+1 < len(sources) {
 			upTo = sources[i+1].BaseOffset()
 		}
-		aborted, err := c.st.abortedTxns(seg.BaseOffset(), upTo)
+		aborted, err := View{c.log, c.st}.AbortedTxns(seg.BaseOffset(), upTo)
 		if err != nil {
 			return err
 		}
@@ -398,16 +397,4 @@ func (m logPosition) moveToNextSegment(sources []*segment.Segment, end int64) lo
 		return logPosition{m.Offset, end, 0}
 	}
 	return m
-}
-
-// abortedTxns returns the aborted transactions in this snapshot of the log that overlap the offset
-// range [from, upTo).
-func (s *logState) abortedTxns(from, upTo int64) (found []producer.AbortedTxn, err error) {
-	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
-		more, err := s.segments[i].ForEachAbortedTxn(from, upTo, func(a producer.AbortedTxn) { found = append(found, a) })
-		if err != nil || !more {
-			return found, err
-		}
-	}
-	return found, nil
 }

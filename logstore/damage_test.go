@@ -195,6 +195,12 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 			}
 			if b.NextOffset() > next {
 				aborted, err := abortedTxns(l, b.BaseOffset(), b.NextOffset())
+				if d, ok := errors.AsType[*DamagedError](err); ok {
+					if err := l.SkipDamage(d.From, d.To); err != nil {
+						t.Fatal(err)
+					}
+					return readValidBatches(t, l)
+				}
 				if err != nil {
 					t.Fatal(err)
 				}

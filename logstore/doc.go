@@ -89,7 +89,8 @@
 // Damaged indexes, checkpoints and leader epoch files are rebuilt. Damaged or missing batches make a
 // hole. The scan at startup finds holes, and so do reads, which check older bytes before they first
 // return them. A read at a hole fails until the log's owner decides: a Patch if another replica
-// can supply the records, SkipDamage if none can. holes.go has the details, and scrub.go checks what nobody reads. If a log cannot be opened
+// can supply the records, SkipDamage if none can. holes.go has the details, lostmarkers.go and guessedaborts.go deal with the transactions
+// at a hole, and scrub.go checks what nobody reads. If a log cannot be opened
 // at all, only that partition is offline.
 //
 // # Tiered logs

@@ -60,16 +60,30 @@ func (v View) checkRead(q ReadRequest, seg *segment.Segment, p segment.BatchPosi
 	if err := l.checkGap(st, q.From, p.Base); err != nil {
 		return err
 	}
-	if q.sizeOnly || !q.Check && !seg.NeedsCheck(p.Position, p.Position+n) {
+	found := st.segmentIndexOf(seg.BaseOffset())
+	if q.sizeOnly || !q.Check && !seg.NeedsCheck(p.Position, p.Position+n) && (p.Base <= q.From || st.endsBeforeNext(found, p)) {
 		return nil
 	}
-	found := st.segmentIndexOf(seg.BaseOffset())
 	for i := st.segmentIndexOf(q.From); q.Check && i < found; i++ { // A damaged offset may look like a gap of compaction.
 		if err := l.checkSegment(st, i, q.From, st.maxReadPositionInSegment(i, st.end)); err != nil {
 			return err
 		}
 	}
 	return l.checkSegment(st, found, q.From, p.Position+n)
+}
+
+// endsBeforeNext is for a batch of the i-th segment that follows a gap. A flipped bit in its offset may have made that, and a
+// reader who gets only this batch cannot tell.
+func (s *logState) endsBeforeNext(i int, p segment.BatchPosition) bool {
+	next := s.end.Offset
+	if i+1 < len(s.segments) {
+		next = s.segments[i+1].BaseOffset()
+	}
+	err := s.segments[i].ForEachBatchHeaderInRange(p.Position+p.SizeBytes, s.maxReadPositionInSegment(i, s.end), func(b batch.Batch) bool {
+		next = b.BaseOffset()
+		return false
+	})
+	return err == nil && p.Next <= next
 }
 
 // checkGap decides whether a reader may pass the offsets [from, to), for which it has found no batch. The

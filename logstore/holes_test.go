@@ -756,3 +756,19 @@ func overwrite(t *testing.T, disk vfs.FS, path string, at int64, data []byte) {
 		t.Fatal(err)
 	}
 }
+
+// The cleaner has not seen the segment, and this process has written it, so nothing has checked it.
+func TestFlippedOffsetIsNoGapOfCompaction(t *testing.T) {
+	disk, config := vfs.NewMemFS(), holesConfig
+	config.Compact = true
+	_, l := openLog(t, disk, config)
+	for range 3 {
+		mustAppend(t, l, plainBatch(1, t0, "v"))
+	}
+	fillSegments(t, l, 2)
+	overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), readValidBatches(t, l)[1].position+7, []byte{1 + 4})
+	span, err := readSpan(l, 1, 1, ToEnd)
+	if span.Release(); l.Damage() == nil {
+		t.Errorf("a reader gets the batch at a wrong offset, and the error %v", err)
+	}
+}

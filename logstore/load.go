@@ -30,6 +30,10 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	}
 	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, gapEnd: l.readGapEnd(found.files), droppedEnd: found.droppedEnd}
 	list, complete := l.readSegmentList(found.files)
+	known.bases = slices.Concat(found.orphans, found.snapshots)
+	for _, s := range list {
+		known.bases = append(known.bases, s.base)
+	}
 	if complete && was == nil && l.MayBeCompacted() {
 		known.listed = list
 	}
@@ -266,7 +270,7 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known
 		if err != nil {
 			return err
 		}
-		found, err := l.scanSegment(segs, i, known, true, l.newSegmentRecoveryCallback(seg, state), state)
+		found, err := l.scanSegment(segs, i, known, true, state, func(batch.Batch) {})
 		if err != nil {
 			return err
 		}
@@ -281,21 +285,6 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known
 		}
 	}
 	return nil
-}
-
-// newSegmentRecoveryCallback returns the callback that Segment.Recover calls for each batch. The
-// callback updates the producer state p and the transaction index of seg.
-func (l *Log) newSegmentRecoveryCallback(seg *segment.Segment, p *producer.StateManager) func(batch.Batch) error {
-	return func(b batch.Batch) error {
-		m, err := ParseTxnMarker(b)
-		if err != nil {
-			m = nil // Not disk damage, because the checksum is valid.
-		}
-		if done := p.ApplyBatch(b, m); done != nil && done.Aborted {
-			return seg.AddAbortedTxn(done.ToAbortedTxn())
-		}
-		return nil
-	}
 }
 
 // recoverSegments scans the segments from the recovery point on. It returns the segments that remain
@@ -339,11 +328,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 				return nil, nil, err
 			}
 		}
-		replay := l.newSegmentRecoveryCallback(segs[i], prod)
-		found, err := l.scanSegment(segs, i, p, past, func(b batch.Batch) error {
-			l.updateEpochsFromBatch(b, p.start)
-			return replay(b)
-		}, prod)
+		found, err := l.scanSegment(segs, i, p, past, prod, func(b batch.Batch) { l.updateEpochsFromBatch(b, p.start) })
 		if err != nil {
 			return nil, nil, err
 		}

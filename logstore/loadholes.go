@@ -30,6 +30,7 @@ type earlierState struct {
 	listed     []listedSegment // The closed segments of a compacted log, if there is no manifest.
 	gapEnd     int64           // See gapEndName.
 	droppedEnd int64           // See endOfDroppedSegments.
+	bases      []int64         // Offsets at which other files say that a segment may begin.
 }
 
 // end returns an offset that the log must reach.
@@ -126,17 +127,23 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	return l.listDirectory()
 }
 
-// scanSegment rebuilds the indexes of segs[i], and passes its batches to visit, which must apply them to
+// scanSegment rebuilds the indexes of segs[i], passes its batches to visit, and applies them to
 // the producer state p. The scan records the holes, and applies the markers that they held. If past
 // is false, there was a power cut, and the scan stops at any invalid bytes that it may have left.
 //
 // The caller must remove the invalid bytes at the end of the log.
-func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, past bool, visit func(batch.Batch) error, p *producer.StateManager) (segment.RecoveryResult, error) {
+func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, past bool, p *producer.StateManager, visit func(batch.Batch)) (segment.RecoveryResult, error) {
 	seg, newest := segs[i], i+1 == len(segs)
 	lost := known.lossAfter(segs, i)
 	index := abortedTxnsOf(seg) // The scan deletes the old index, which knows the lost abort markers.
 	if known.wrongSums[seg.BaseOffset()] != nil {
 		index = nil
+	}
+	replay := &segmentReplay{seg: seg, state: p, judge: abortJudge{old: index, holeFrom: lastHoleFrom(segs[:i]), earlier: segs[:i], base: seg.BaseOffset()}}
+	if replay.judge.holeFrom > 0 {
+		if err := replay.checkOldIndex(holeSite{segs: segs[i:], sizeBytes: seg.Size()}); err != nil {
+			return segment.RecoveryResult{}, err
+		}
 	}
 	within := segment.NoBounds
 	if !newest {
@@ -152,10 +159,15 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	if l.topic != metadataTopic || past {
 		size, noAborts := seg.Size(), known.hadNoAborts(seg)
 		onHole = func(h segment.Hole) error {
-			return l.applyLostMarkers(holeSite{Hole: h, segs: segs[i:], sizeBytes: size, snapshots: l.writer.snapshots}, index, noAborts, p)
+			at := holeSite{Hole: h, segs: segs[i:], sizeBytes: size, snapshots: l.writer.snapshots}
+			at.lacksFiles = h.Position+h.SizeBytes >= size && slices.ContainsFunc(known.bases, func(base int64) bool { return h.From < base && base < h.To })
+			return l.applyLostMarkers(at, noAborts, replay)
 		}
 	}
-	found, err := seg.Recover(within, visit, onHole)
+	found, err := seg.Recover(within, func(b batch.Batch) error {
+		visit(b)
+		return replay.apply(b)
+	}, onHole)
 	if err != nil || l.topic == metadataTopic {
 		return found, err
 	}
@@ -186,16 +198,49 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	return found, onHole(tail)
 }
 
+// segmentReplay applies the batches of a scan to the producers' state, and to the segment's new transaction index.
+type segmentReplay struct {
+	seg   *segment.Segment
+	state *producer.StateManager
+	judge abortJudge
+
+	isOldChecked bool
+}
+
+func (r *segmentReplay) apply(b batch.Batch) error {
+	if a, isAbort := r.judge.apply(r.state, b); isAbort {
+		return r.seg.AddAbortedTxn(a)
+	}
+	return nil
+}
+
+// checkOldIndex forgets the old index unless it can be evidence. That reads the segment once more, so it waits for a hole.
+func (r *segmentReplay) checkOldIndex(at holeSite) error {
+	if r.isOldChecked {
+		return nil
+	}
+	fits, err := at.fitsBatches(r.judge.old, r.state.ListProducers())
+	if r.isOldChecked = true; !fits {
+		r.judge.old = nil
+	}
+	return err
+}
+
 // applyLostMarkers logs a hole that a scan has found, and ends the transactions whose markers it held. noAborts
 // says that an empty index is the truth.
-func (l *Log) applyLostMarkers(at holeSite, index []producer.AbortedTxn, noAborts bool, p *producer.StateManager) error {
-	seg, h := at.segs[0], at.Hole
+func (l *Log) applyLostMarkers(at holeSite, noAborts bool, replay *segmentReplay) error {
+	seg, h, p := at.segs[0], at.Hole, replay.state
 	l.logHole(seg, h)
-	lost, err := inspectHole(seg, h, index)
-	if err != nil {
+	if err := replay.checkOldIndex(at); err != nil {
 		return err
 	}
-	if h.SizeBytes > 0 && noAborts {
+	lost, err := inspectHole(seg, h, replay.judge.old)
+	switch {
+	case err != nil:
+		return err
+	case at.lacksFiles:
+		lost.doubt = abortAll
+	case h.SizeBytes > 0 && noAborts:
 		lost.doubt = min(lost.doubt, leaveOpen)
 	}
 	if lost.doubt == abortAll {
@@ -207,9 +252,9 @@ func (l *Log) applyLostMarkers(at holeSite, index []producer.AbortedTxn, noAbort
 		return err
 	}
 	lost.addLaterAborts(at)
-	apply := l.newSegmentRecoveryCallback(seg, p)
+	replay.judge.pass(lost)
 	for _, m := range l.lostMarkers(lost, p.ListProducers()) {
-		if err := apply(m); err != nil {
+		if err := replay.apply(m); err != nil {
 			return err
 		}
 	}

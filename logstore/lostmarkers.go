@@ -35,8 +35,6 @@ type lostBatches struct {
 	damaged  bool           // For the end of a log: more than a crash explains the loss.
 	wentOn   map[int64]bool // For abortAll; see whoWentOn.
 	commits  map[int64]bool // See whoCommitted.
-	// keepsIndex says that aborted stays the index, with its entries for transactions of which no record is left.
-	keepsIndex bool
 }
 
 // addEvidence adds what is known about the batches beside these.
@@ -72,7 +70,7 @@ func inspectHole(seg *segment.Segment, h segment.Hole, index []producer.AbortedT
 	if err != nil || h.From >= h.To {
 		return lost, err
 	}
-	b := batch.Batch(head)
+	b, endsFile := batch.Batch(head), h.Position+h.SizeBytes == seg.Size() // More may be cut off.
 	if len(b) == markerBytes && h.SizeBytes == markerBytes {
 		if b, ok := correctOneBit(b); ok && h.From+int64(b.LastOffsetDelta())+1 == h.To {
 			if m, _ := ParseTxnMarker(b); m != nil {
@@ -83,9 +81,12 @@ func inspectHole(seg *segment.Segment, h segment.Hole, index []producer.AbortedT
 	} else if len(b) >= batch.HeaderLen && !b.IsControl() {
 		// Two fields that agree with the hole show that it is one batch of records.
 		size, base, count := int64(b.Size()) == h.SizeBytes, b.BaseOffset() == h.From, int64(b.LastOffsetDelta())+1 == h.To-h.From
-		if size && (base || count) || base && count {
+		if size && (base && !endsFile || count) || base && count {
 			return lost, nil
 		}
+	}
+	if h.To-h.From == 1 && h.SizeBytes != markerBytes && !endsFile {
+		return lost, nil
 	}
 	// A segment without an index had no aborts, or has lost its index, too. Missing bytes may have been
 	// other segments.
@@ -94,137 +95,6 @@ func inspectHole(seg *segment.Segment, h segment.Hole, index []producer.AbortedT
 		lost.doubt = abortAll
 	}
 	return lost, nil
-}
-
-// holeSite is a hole, and the log behind it.
-type holeSite struct {
-	segment.Hole
-
-	segs      []*segment.Segment // They begin with the segment of the hole.
-	sizeBytes int64              // Of segs[0], which does not know it during a scan.
-	snapshots []int64            // The offsets of producer snapshots that the log will go on using.
-
-	// hasEnded reports whether the log, which ends at logEnd, has seen the end of a transaction. It is nil during a scan, and
-	// unless all transaction indexes are intact.
-	hasEnded func(producer.SnapshotEntry) bool
-	logEnd   int64
-}
-
-// bytesAfter returns the file positions of segs[i] that lie behind the hole.
-func (at holeSite) bytesAfter(i int) (from, to int64) {
-	if i == 0 {
-		return at.Position + at.SizeBytes, at.sizeBytes
-	}
-	return 0, at.segs[i].Size()
-}
-
-// addLaterAborts adds the aborted transactions that begin before the end of a hole, and end in a later segment. A marker of
-// their producer within them would make readers take the rest for committed. It must come after whoCommitted.
-func (l *lostBatches) addLaterAborts(at holeSite) {
-	l.aborted = slices.Clip(l.aborted)
-	for _, seg := range at.segs[1:] {
-		if more, err := seg.ForEachAbortedTxn(0, at.To, func(a producer.AbortedTxn) { l.aborted = append(l.aborted, a) }); err == nil && !more {
-			break
-		}
-	}
-}
-
-// whoWentOn returns those of the producers with an open transaction at a hole that have ended a transaction since.
-func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[int64]bool, error) {
-	open, wentOn := map[int64]producer.SnapshotEntry{}, map[int64]bool{}
-	for _, e := range producers {
-		if e.TxnFirst >= 0 {
-			open[e.ProducerID] = e
-		}
-	}
-	for _, offset := range slices.Backward(at.snapshots) {
-		if offset <= at.From || len(open) == 0 {
-			break
-		}
-		later, err := l.readProducerSnapshot(offset)
-		if err != nil {
-			continue
-		}
-		for id, e := range open {
-			if !slices.ContainsFunc(later, func(o producer.SnapshotEntry) bool { return o.ProducerID == id && o.TxnFirst == e.TxnFirst }) {
-				wentOn[id] = true
-			}
-		}
-		break
-	}
-	for i := 0; i < len(at.segs) && len(wentOn) < len(open); i++ {
-		from, to := at.bytesAfter(i)
-		err := at.segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
-			if e, ok := open[b.ProducerID()]; ok && (b.IsControl() || b.ProducerEpoch() > e.Epoch) {
-				wentOn[e.ProducerID] = true
-			}
-			return len(wentOn) < len(open), nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	return wentOn, nil
-}
-
-// whoCommitted returns those of the producers with an open transaction at a hole whose commit marker it held. The indexes
-// prove that if they list a later transaction of the producer and not this one, and no marker lies between them. Without
-// the marker, the later abort would also hide the committed records. They also prove it if the transaction has ended, and the
-// producer's next marker is no commit. Another replica would find that transaction open, and abort it.
-//
-// hasAllAborts says that the index of the hole's segment is known to be whole, also if it is empty. Only then do later ones count.
-func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []producer.SnapshotEntry) (map[int64]bool, error) {
-	producers = slices.DeleteFunc(producers, func(e producer.SnapshotEntry) bool { return e.TxnFirst < 0 })
-	if lost.doubt == noMarkers || len(producers) == 0 {
-		return nil, nil
-	}
-	segs, aborted := at.segs[:1], slices.Clone(lost.aborted)
-	if hasAllAborts {
-		segs = at.segs
-	}
-	for _, seg := range segs[1:] {
-		if _, err := seg.ForEachAbortedTxn(0, math.MaxInt64, func(a producer.AbortedTxn) { aborted = append(aborted, a) }); err != nil {
-			at.hasEnded = nil // The entry that is not read may be the abort.
-		}
-	}
-	commits, nextFirst := map[int64]bool{}, map[int64]int64{}
-	for _, e := range producers {
-		i := slices.IndexFunc(aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == e.ProducerID && a.Last >= at.From })
-		switch {
-		case i < 0 && at.hasEnded != nil && at.hasEnded(e):
-			nextFirst[e.ProducerID] = math.MaxInt64
-		case i < 0 || aborted[i].First <= at.From:
-		case aborted[i].First < at.To:
-			commits[e.ProducerID] = true
-		default:
-			nextFirst[e.ProducerID] = aborted[i].First
-		}
-	}
-	next := at.To
-	for i := 0; i < len(segs) && len(nextFirst) > 0; i++ {
-		from, to := at.bytesAfter(i)
-		err := segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
-			if i > 0 && b.BaseOffset() != next { // More is lost, and perhaps an abort together with its index.
-				clear(nextFirst)
-			}
-			if first, ok := nextFirst[b.ProducerID()]; ok && (b.IsControl() || b.BaseOffset() >= first) {
-				commits[b.ProducerID()] = !b.IsControl() && b.BaseOffset() == first // With another offset, the index may be damaged.
-				if m, _ := ParseTxnMarker(b); m != nil && first == math.MaxInt64 {  // An abort that no index lists has lost all its records.
-					commits[b.ProducerID()] = m.Abort
-				}
-				delete(nextFirst, b.ProducerID())
-			}
-			next = b.NextOffset()
-			return len(nextFirst) > 0, nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	for id, first := range nextFirst {
-		commits[id] = first == math.MaxInt64 && next == at.logEnd
-	}
-	return commits, nil
 }
 
 // correctOneBit returns a copy of the batch b with a right checksum, if at most one bit must be flipped for
@@ -250,21 +120,23 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 			continue
 		}
 		own := func(a producer.AbortedTxn) bool {
-			return a.ProducerID == e.ProducerID && a.First <= e.TxnFirst && a.Last >= lost.from
+			return a.ProducerID == e.ProducerID && a.First < lost.from && a.Last >= lost.from
 		}
 		meta := batch.DefaultHeaderFields(lost.from, batch.NoLeaderEpoch)
 		meta.ProducerID, meta.ProducerEpoch = e.ProducerID, e.Epoch
 		commit, list := false, &markers
 		attrs := []slog.Attr{slog.String("dir", l.Dir()), slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst)}
 		switch i := slices.IndexFunc(lost.aborted, own); {
+		case i >= 0 && lost.aborted[i].Last >= lost.to: // Behind a marker, readers would take the rest of it for committed.
+			continue
 		case lost.marker != nil && lost.marker.ProducerID() == e.ProducerID:
 			m, _ := ParseTxnMarker(lost.marker)
 			commit, meta.ProducerEpoch = !m.Abort, lost.marker.ProducerEpoch()
-		case i >= 0 && lost.aborted[i].Last < lost.to:
+		case i >= 0:
 			meta.BaseOffset = lost.aborted[i].Last
 		case lost.commits[e.ProducerID]:
 			commit, list = true, &unplaced
-		case i >= 0, lost.doubt == noMarkers:
+		case lost.doubt == noMarkers:
 			continue
 		case lost.doubt == leaveOpen, !lost.wentOn[e.ProducerID]:
 			l.store.logger.LogAttrs(context.Background(), slog.LevelWarn,
@@ -278,7 +150,9 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		}
 		*list = append(*list, batch.NewEndTxnMarker(meta, commit, max(e.CoordinatorEpoch, 0), max(e.TimestampMs, 0)))
 	}
-	markers = append(markers, lost.markersOfWholeTxns(producers, slices.Concat(markers, unplaced))...)
+	if lost.to < math.MaxInt64 { // At the end of the log, the index is cut, too.
+		markers = append(markers, lost.markersOfWholeTxns(producers, slices.Concat(markers, unplaced))...)
+	}
 	// The offsets of the known markers are taken, so the others get the highest ones that are left.
 	slices.SortStableFunc(unplaced, func(a, b batch.Batch) int {
 		return cmp.Compare(lost.nextAbortedFrom(a.ProducerID()), lost.nextAbortedFrom(b.ProducerID()))
@@ -315,7 +189,7 @@ func (l *lostBatches) nextAbortedFrom(id int64) int64 {
 // the producer's next transaction. others are the markers of the open transactions.
 func (l *lostBatches) markersOfWholeTxns(producers []producer.SnapshotEntry, others []batch.Batch) (markers []batch.Batch) {
 	for _, a := range l.aborted {
-		if !l.keepsIndex || a.Last < l.from || a.Last >= l.to {
+		if a.Last < l.from || a.Last >= l.to {
 			continue
 		}
 		e := producer.SnapshotEntry{TxnFirst: -1}
@@ -334,42 +208,15 @@ func (l *lostBatches) markersOfWholeTxns(producers []producer.SnapshotEntry, oth
 	return markers
 }
 
-func (l *Log) noteGuessedAbort(from, to int64) {
-	for {
-		old, guesses := l.guessed.Load(), []Hole{{From: from, To: to}}
-		if old != nil && slices.Contains(*old, guesses[0]) {
-			return
-		} else if old != nil {
-			guesses = append(guesses, *old...)
-		}
-		if l.guessed.CompareAndSwap(old, &guesses) {
-			return
-		}
-	}
-}
-
-// GuessedAborts returns the offsets of the transactions that count as aborted only because their markers may have been in one
-// of Lost, or in a hole that SkipDamage has refused. They may have been committed.
-func (l *Log) GuessedAborts() []Hole {
-	guesses := l.guessed.Load()
-	if guesses == nil {
-		return nil
-	}
-	lost := l.Lost()
-	if h := l.noRoom.Load(); h != nil && slices.ContainsFunc(l.Holes(), h.IsWithin) { // Readers get the records before it.
-		lost = append(lost, *h)
-	}
-	return slices.DeleteFunc(slices.Clone(*guesses), func(g Hole) bool {
-		return !slices.ContainsFunc(lost, func(h Hole) bool { return h.From < g.To && g.To <= h.To })
-	})
-}
-
 // markersToRewrite returns the lost markers of a hole in the i-th segment. It returns ErrNoRoomForMarkers
 // if they do not fit into it.
 func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Batch, error) {
 	seg := st.segments[i]
 	for _, s := range st.segments[i:] { // The markers are written for good.
 		s.DoubtTxnIndex()
+	}
+	if err := l.noteGuessesAt(st.segments[i:], h); err != nil {
+		return nil, err
 	}
 	var index []producer.AbortedTxn
 	isIndexIntact := l.checkTxnIndex(st, seg) == nil
@@ -386,14 +233,13 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 	if err != nil {
 		return nil, err
 	}
-	at, hasAllAborts := holeSite{Hole: h, segs: st.segments[i:], sizeBytes: seg.Size()}, h.SizeBytes > 0 && isIndexIntact
-	if hasAllAborts && !slices.ContainsFunc(at.segs, func(s *segment.Segment) bool { return l.checkTxnIndex(st, s) != nil }) {
-		at.logEnd, at.hasEnded = st.end.Offset, func(e producer.SnapshotEntry) bool {
-			now, isOpen := l.OpenTransaction(e.ProducerID)
-			return !isOpen || now.TxnFirst != e.TxnFirst
-		}
+	at := holeSite{Hole: h, segs: st.segments[i:], sizeBytes: seg.Size()}
+	if lost.doubt != noMarkers && !slices.ContainsFunc(at.segs, func(s *segment.Segment) bool { return l.checkTxnIndex(st, s) != nil }) {
+		lost.commits, err = l.whoLacksCommit(at, index, before.ListProducers())
+	} else {
+		lost.commits, err = whoCommitted(at, lost, h.SizeBytes > 0 && isIndexIntact, before.ListProducers())
 	}
-	if lost.commits, err = whoCommitted(at, lost, hasAllAborts, before.ListProducers()); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	switch {
@@ -405,7 +251,6 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 	default: // The index has the aborts that a scan has assumed. Further ones would contradict it.
 		lost.doubt = noMarkers
 	}
-	lost.keepsIndex = true
 	lost.addLaterAborts(at)
 	all := l.lostMarkers(lost, before.ListProducers())
 	n := len(all)

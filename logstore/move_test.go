@@ -110,7 +110,7 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 		appendOne(rt)
 		check(l.Flush())
 		start, want := l.LocalStartOffset(), readToEnd(t, l, l.LocalStartOffset(), 1000)
-		aborted, err := l.state.Load().abortedTxns(start, l.EndOffset())
+		aborted, err := abortedTxns(l, start, l.EndOffset())
 		check(err)
 
 		after := disk.SimulateCrash(nil, vfs.CrashLoseAll)
@@ -119,7 +119,7 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 		if len(logs) != 1 || logs[0].Dir() != l.Dir() || logs[0].LocalStartOffset() != start || !bytes.Equal(readToEnd(t, logs[0], start, 1000), want) {
 			rt.Fatalf("found %d logs, or not the records of %s from %d", len(logs), l.Dir(), start)
 		}
-		if got, err := logs[0].state.Load().abortedTxns(start, l.EndOffset()); err != nil || !slices.Equal(got, aborted) {
+		if got, err := abortedTxns(logs[0], start, l.EndOffset()); err != nil || !slices.Equal(got, aborted) {
 			rt.Fatalf("aborted are %v, want %v: %v", got, aborted, err)
 		}
 	})

@@ -17,6 +17,7 @@ type txnReplay struct {
 	index int // The next segment of Patch.st.
 	// state is that of the producers before this segment. It is nil if the log's own snapshots are right.
 	state     *producer.StateManager
+	holeFrom  int64            // See abortJudge.
 	patched   map[int64]bool   // The producers that have batches in the copies.
 	snapshots map[int64][]byte // The new snapshots, by offset.
 	outdated  [][2]int64       // The old snapshots strictly between these offsets are wrong.
@@ -85,6 +86,7 @@ func (p *Patch) beginReplay() error {
 			break
 		}
 	}
+	r.holeFrom = max(r.holeFrom, lastHoleFrom(p.uncopied(p.st.segments[:max(from, 0)])))
 	for _, seg := range p.st.segments[max(from, 0):r.index] {
 		made := []*segment.Segment{seg}
 		if c := p.findCopy(seg); c != nil {
@@ -97,6 +99,10 @@ func (p *Patch) beginReplay() error {
 		}
 	}
 	return nil
+}
+
+func (p *Patch) uncopied(segs []*segment.Segment) []*segment.Segment {
+	return slices.DeleteFunc(slices.Clone(segs), func(seg *segment.Segment) bool { return p.findCopy(seg) != nil })
 }
 
 // replaySegmentOrCopy replays the next segment, or its copy c if that is not nil.
@@ -142,10 +148,14 @@ func addAbortedTxns(seg *segment.Segment, aborted []producer.AbortedTxn) error {
 // evidence for the markers in holes.
 func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted []producer.AbortedTxn, err error) {
 	r := &p.txns
+	judge := abortJudge{holeFrom: r.holeFrom}
+	isIndexIntact := old.TxnIndexIsIntact(p.log.store.now())
+	if isIndexIntact {
+		judge.old = abortedTxnsOf(old)
+	}
 	apply := func(b batch.Batch, _ int64) (bool, error) {
-		m, _ := ParseTxnMarker(b) // As in a recovery, a marker that cannot be parsed ends nothing.
-		if done := r.state.ApplyBatch(b, m); done != nil && done.Aborted {
-			aborted = append(aborted, done.ToAbortedTxn())
+		if a, isAbort := judge.apply(r.state, b); isAbort {
+			aborted = append(aborted, a)
 		}
 		if patched && b.ProducerID() >= 0 {
 			r.patched[b.ProducerID()] = true
@@ -157,13 +167,12 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		if err := seg.ForEachValidBatch(pos, h.Position, false, apply); err != nil {
 			return nil, p.explain(old, err)
 		}
-		var index []producer.AbortedTxn
-		if old.TxnIndexIsIntact(p.log.store.now()) {
-			index = abortedTxnsOf(old)
-		}
-		lost, err := inspectHole(seg, h, index)
+		lost, err := inspectHole(seg, h, judge.old)
 		if err != nil {
 			return nil, err
+		}
+		if isIndexIntact && h.SizeBytes > 0 { // Also if it is empty. It has the aborts that a scan has assumed.
+			lost.doubt = min(lost.doubt, leaveOpen)
 		}
 		// The patch replaces the snapshots, so they are no evidence.
 		at := holeSite{Hole: h, segs: slices.Concat([]*segment.Segment{seg}, p.st.segments[p.st.segmentIndexOf(old.BaseOffset())+1:]), sizeBytes: seg.Size()}
@@ -176,6 +185,8 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 			return nil, err
 		}
 		lost.addLaterAborts(at)
+		judge.pass(lost)
+		r.holeFrom = judge.holeFrom
 		for _, m := range p.log.lostMarkers(lost, r.state.ListProducers()) {
 			_, _ = apply(m, 0) // It cannot fail.
 		}

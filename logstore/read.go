@@ -214,10 +214,16 @@ func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batc
 		if !ok {
 			continue
 		}
-		stopped := false
+		stopped, end := false, s.end.Offset
+		if i+1 < len(s.segments) {
+			end = s.segments[i+1].BaseOffset()
+		}
 		err = seg.ForEachValidBatch(p.Position, limit, past, func(b batch.Batch, _ int64) (bool, error) {
 			if b.NextOffset() <= from {
 				return true, nil // The search has ended too early, at a damaged header.
+			}
+			if past && b.BaseOffset() >= end { // Its offset is damaged, and must not end the walk.
+				return true, nil
 			}
 			stopped = b.BaseOffset() >= to || !yield(b, nil)
 			return !stopped, nil

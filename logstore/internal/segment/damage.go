@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -64,6 +65,9 @@ func (s *Segment) SkipHole(h Hole, batches []batch.Batch) error {
 			return err
 		}
 		defer f.Unpin()
+		if err := s.blankHeaders(f, h.Position+int64(len(written)), h.Position+h.SizeBytes); err != nil {
+			return err
+		}
 		if _, err := f.WriteAt(written, h.Position); err != nil {
 			return errors.Join(err, f.Truncate(s.Size()))
 		}
@@ -79,6 +83,25 @@ func (s *Segment) SkipHole(h Hole, batches []batch.Batch) error {
 	h.Skipped = true
 	holes[i] = h
 	s.setHoles(holes)
+	return nil
+}
+
+// blankHeaders erases the offset and the length of what a scan may take for a batch in a range of a hole. If that had a lower
+// offset than a batch which is written before it, the scan would blame that one, again and again.
+func (s *Segment) blankHeaders(f vfs.File, pos, end int64) error {
+	const offsetAndLengthBytes = 12
+	r := newReadAheadReader(f, pos, end)
+	defer r.close()
+	for found := pos < end; found; {
+		next, ok, err := s.findNextValidBatch(r, pos, end, 0)
+		if err == nil {
+			_, err = f.WriteAt(make([]byte, min(end-pos, offsetAndLengthBytes)), pos)
+		}
+		if err != nil {
+			return err
+		}
+		pos, found = next, ok
+	}
 	return nil
 }
 
@@ -169,7 +192,7 @@ func (s *Segment) skipDamagedRange(f *logfiles.Handle, pos, limit, from int64, w
 	if next := s.endOfHoleAt(pos); next != pos {
 		return next, nil
 	}
-	size := s.Size()
+	size := max(s.Size(), limit) // During a scan, the segment does not know its size.
 	r := newReadAheadReader(f, pos, size)
 	defer r.close()
 	switch _, invalid, err := s.readValidBatch(r, pos, size); {

@@ -274,16 +274,31 @@ func (c *scanner) checkOffsetAndEpochAgainstNext(pos int64) error {
 	}
 	after := pos + int64(b.Size())
 	a, err := c.s.headerAt(c.r, after, c.size)
+	if (err != nil || c.checkOffsetAndEpochOrder(a, after) != nil) && after < c.size {
+		// The next batch is damaged. A wrong offset or epoch here would make all that follow it look damaged, too.
+		next, found, _ := c.s.findNextValidBatch(c.r, after, c.size, c.next) // The scan meets an error again.
+		if !found && b.LeaderEpoch() > c.within.MaxEpoch {
+			return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("leader epoch %d does not fit the log", b.LeaderEpoch())}
+		} else if !found {
+			return nil
+		}
+		after = next
+		a, err = c.s.headerAt(c.r, after, c.size)
+	}
 	if err != nil || c.checkOffsetAndEpochOrder(a, after) != nil {
 		return nil
 	}
 	// A compacted log has gaps, so the next batch may be the one with the wrong offset. It is if this one cannot lie before it.
 	spare := a.BaseOffset() - c.next - int64(b.LastOffsetDelta()) - 1
-	overlaps := a.BaseOffset() < b.NextOffset() && spare >= 0
+	overlaps := a.BaseOffset() < b.NextOffset() && (spare > 0 || spare == 0 && !c.afterHole) // A hole has had an offset, too.
 	if !overlaps && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
 		return nil
 	}
-	if overlaps && spare > 0 && c.mayFollow(slices.Clone(a), after, b.NextOffset()) { // Only another replica can tell which is right.
+	a = slices.Clone(a)
+	if third, err := c.s.headerAt(c.r, after+int64(a.Size()), c.size); !overlaps && err == nil && third.LeaderEpoch() == b.LeaderEpoch() {
+		return nil // Two batches contradict the next one.
+	}
+	if overlaps && spare > 0 && c.mayFollow(a, after, b.NextOffset()) { // Only another replica can tell which is right.
 		c.blamed = after
 	}
 	return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the next batch", b.BaseOffset(), b.LeaderEpoch())}

@@ -101,8 +101,8 @@ func TestIntactBatchIsBlamedForTheEpochOfItsNeighbor(t *testing.T) {
 				own.AssignEpoch(6)
 				leader = 1
 			}
-			if holes := own.Holes(); len(holes) != 1 || holes[0].From != 1 {
-				t.Fatalf("the start has found the holes %v, want the intact batch blamed", holes)
+			if holes := own.Holes(); len(holes) != 1 || holes[0].From != int64(1+more) {
+				t.Fatalf("the start has found the holes %v, want the intact batch blamed unless a third one speaks for it", holes)
 			}
 			for range 3 {
 				own.repairAs(leader, all[1])

@@ -246,7 +246,7 @@ var faults = []injectedBug{
 		{replicaDir + "read.go", "if q.Repair {", "CODE if err := p.checkNoDamage(); FAULT && err != nil { return ReadResult{}, err }"},
 	}},
 	{"a repaired segment gets no transaction index", []sourceEdit{
-		{"logstore/patchtxns.go", "done != nil && done.Aborted", "CODE && !FAULT"},
+		{"logstore/patchtxns.go", "judge.apply(r.state, b); isAbort", "CODE && !FAULT"},
 	}},
 	{"a repaired segment is not synced", []sourceEdit{
 		{"logstore/patch.go", "if err := seg.Sync(true); err != nil {", "if FAULT { continue }; CODE"},

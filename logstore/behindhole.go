@@ -1,0 +1,209 @@
+package logstore
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// This file reads the log behind a hole, for what it tells about the transactions that were open there. See lostmarkers.go.
+
+// holeSite is a hole, and the log behind it.
+type holeSite struct {
+	segment.Hole
+
+	segs      []*segment.Segment // They begin with the segment of the hole.
+	sizeBytes int64              // Of segs[0], which does not know it during a scan.
+	snapshots []int64            // The offsets of producer snapshots that the log will go on using.
+	// lacksFiles says that the hole reaches over the place of another segment, whose index is gone.
+	lacksFiles bool
+}
+
+// bytesAfter returns the file positions of segs[i] that lie behind the hole.
+func (at holeSite) bytesAfter(i int) (from, to int64) {
+	if i == 0 {
+		return at.Position + at.SizeBytes, at.sizeBytes
+	}
+	return 0, at.segs[i].Size()
+}
+
+// addLaterAborts adds the aborted transactions that begin before the end of a hole, and end in a later segment. A marker of
+// their producer within them would make readers take the rest for committed. It must come after whoCommitted.
+func (l *lostBatches) addLaterAborts(at holeSite) {
+	l.aborted = slices.Clip(l.aborted)
+	for _, seg := range at.segs[1:] {
+		if more, err := seg.ForEachAbortedTxn(0, at.To, func(a producer.AbortedTxn) { l.aborted = append(l.aborted, a) }); err == nil && !more {
+			break
+		}
+	}
+}
+
+// whoWentOn returns those of the producers with an open transaction at a hole that have ended a transaction since.
+func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[int64]bool, error) {
+	open, wentOn := map[int64]producer.SnapshotEntry{}, map[int64]bool{}
+	for _, e := range producers {
+		if e.TxnFirst >= 0 {
+			open[e.ProducerID] = e
+		}
+	}
+	for _, offset := range slices.Backward(at.snapshots) {
+		if offset <= at.From || len(open) == 0 {
+			break
+		}
+		later, err := l.readProducerSnapshot(offset)
+		if err != nil {
+			continue
+		}
+		for id, e := range open {
+			if !slices.ContainsFunc(later, func(o producer.SnapshotEntry) bool { return o.ProducerID == id && o.TxnFirst == e.TxnFirst }) {
+				wentOn[id] = true
+			}
+		}
+		break
+	}
+	for i := 0; i < len(at.segs) && len(wentOn) < len(open); i++ {
+		from, to := at.bytesAfter(i)
+		err := at.segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
+			if e, ok := open[b.ProducerID()]; ok && (b.IsControl() || b.ProducerEpoch() > e.Epoch) {
+				wentOn[e.ProducerID] = true
+			}
+			return len(wentOn) < len(open), nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return wentOn, nil
+}
+
+// fitsBatches reports whether the batches that a segment still has agree with its transaction index, which may have no
+// checksum. producers is their state at the hole.
+func (at holeSite) fitsBatches(index []producer.AbortedTxn, producers []producer.SnapshotEntry) (fits bool, _ error) {
+	seg, end := at.segs[0], int64(math.MaxInt64)
+	if len(at.segs) > 1 {
+		end = at.segs[1].BaseOffset()
+	}
+	type edge struct {
+		offset, producer int64
+		isMarker         bool
+	}
+	var edges []edge
+	for i, a := range index {
+		isOpen := func(e producer.SnapshotEntry) bool {
+			return e.ProducerID == a.ProducerID && 0 <= e.TxnFirst && e.TxnFirst <= at.From
+		}
+		if a.First < 0 || a.First >= a.Last || a.Last < seg.BaseOffset() || a.Last >= end || i > 0 && a.Last < index[i-1].Last ||
+			a.First < seg.BaseOffset() && a.Last >= at.From && at.From > seg.BaseOffset() && !slices.ContainsFunc(producers, isOpen) {
+			return false, nil
+		}
+		edges = append(edges, edge{a.First, a.ProducerID, false}, edge{a.Last, a.ProducerID, true})
+	}
+	slices.SortFunc(edges, func(a, b edge) int { return cmp.Compare(a.offset, b.offset) })
+	fits = true
+	err := seg.ForEachValidBatch(0, at.sizeBytes, true, func(b batch.Batch, _ int64) (bool, error) {
+		for ; len(edges) > 0 && edges[0].offset < b.NextOffset(); edges = edges[1:] {
+			e := edges[0]
+			fits = fits && (e.offset < b.BaseOffset() || b.RecordCount() == 0 || e == edge{b.BaseOffset(), b.ProducerID(), b.IsControl()})
+		}
+		return fits && len(edges) > 0, nil
+	})
+	return fits && (len(at.segs) > 1 || len(edges) == 0), err
+}
+
+// nextAborts returns the first offset of each producer's first aborted transaction that does not end before the hole. index is that
+// of the hole's segment, and later has the segments whose indexes count, too.
+func (at holeSite) nextAborts(index []producer.AbortedTxn, later []*segment.Segment) (map[int64]int64, error) {
+	firsts := map[int64]int64{}
+	add := func(a producer.AbortedTxn) {
+		if _, has := firsts[a.ProducerID]; !has && a.Last >= at.From {
+			firsts[a.ProducerID] = a.First
+		}
+	}
+	for _, a := range index {
+		add(a)
+	}
+	for _, seg := range later {
+		if _, err := seg.ForEachAbortedTxn(0, math.MaxInt64, add); err != nil {
+			return firsts, err
+		}
+	}
+	return firsts, nil
+}
+
+// whoCommitted returns those of the producers with an open transaction at a hole whose commit marker it must have held. The indexes
+// prove that if they list a later transaction of the producer and not this one, and no marker lies between them. Without
+// the marker, the later abort would also hide the committed records.
+//
+// hasAllAborts says that the index of the hole's segment is known to be whole, also if it is empty. Only then do later ones count.
+func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []producer.SnapshotEntry) (map[int64]bool, error) {
+	producers = slices.DeleteFunc(producers, func(e producer.SnapshotEntry) bool { return e.TxnFirst < 0 })
+	if lost.doubt == noMarkers || len(producers) == 0 {
+		return nil, nil
+	}
+	segs := at.segs[:1]
+	if hasAllAborts {
+		segs = at.segs
+	}
+	firsts, _ := at.nextAborts(lost.aborted, segs[1:]) // An entry that cannot be read proves nothing.
+	commits, nextFirst := map[int64]bool{}, map[int64]int64{}
+	for _, e := range producers {
+		switch first, has := firsts[e.ProducerID]; {
+		case !has || first <= at.From:
+		case first < at.To:
+			commits[e.ProducerID] = true
+		default:
+			nextFirst[e.ProducerID] = first
+		}
+	}
+	next := at.To
+	for i := 0; i < len(segs) && len(nextFirst) > 0; i++ {
+		from, to := at.bytesAfter(i)
+		err := segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
+			if i > 0 && b.BaseOffset() != next { // More is lost, and perhaps an abort together with its index.
+				clear(nextFirst)
+			}
+			if first, ok := nextFirst[b.ProducerID()]; ok && (b.IsControl() || b.BaseOffset() >= first) {
+				commits[b.ProducerID()] = !b.IsControl() && b.BaseOffset() == first // With another offset, the index may be damaged.
+				delete(nextFirst, b.ProducerID())
+			}
+			next = b.NextOffset()
+			return len(nextFirst) > 0, nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return commits, nil
+}
+
+// whoLacksCommit is whoCommitted for an open log whose indexes are all intact. Its readers take each transaction for committed
+// that has ended, and that no index lists. A replica that copies the log does so only if a commit marker follows, before the
+// producer's next aborted transaction. The result has the producers for which none does.
+func (l *Log) whoLacksCommit(at holeSite, index []producer.AbortedTxn, producers []producer.SnapshotEntry) (map[int64]bool, error) {
+	firsts, err := at.nextAborts(index, at.segs[1:])
+	lacks, searched := map[int64]bool{}, map[int64]bool{}
+	for _, e := range producers {
+		now, isOpen := l.OpenTransaction(e.ProducerID)
+		first, hasAbort := firsts[e.ProducerID]
+		if e.TxnFirst >= 0 && (!isOpen || now.TxnFirst != e.TxnFirst) && (!hasAbort || first >= at.From) {
+			lacks[e.ProducerID], searched[e.ProducerID] = true, true
+		}
+	}
+	for i := 0; i < len(at.segs) && len(searched) > 0 && err == nil; i++ {
+		from, to := at.bytesAfter(i)
+		err = at.segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
+			if id := b.ProducerID(); searched[id] && b.IsControl() {
+				m, _ := ParseTxnMarker(b)
+				first, hasAbort := firsts[id]
+				lacks[id] = m != nil && m.Abort || hasAbort && first < b.BaseOffset()
+				delete(searched, id)
+			}
+			return len(searched) > 0, nil
+		})
+	}
+	return lacks, err
+}

@@ -1,0 +1,311 @@
+package logstore
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+var (
+	harmFirst = flag.Uint64("harm.first", 1, "the first seed of TestDrawnHarms")
+	harmSeeds = flag.Uint64("harm.seeds", 500, "how many seeds TestDrawnHarms runs")
+)
+
+// TestDrawnHarms damages the only copy of a log with transactions, and compares what a consumer gets with a ledger. It must
+// get no aborted record, and each committed one that the log has not named as lost. That must hold after each restart, and
+// on a replica that copies the log.
+func TestDrawnHarms(t *testing.T) {
+	for seed := *harmFirst; seed < *harmFirst+*harmSeeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
+			h.disk.SetClock(func() time.Time { return t0 })
+			h.store, h.log = openLog(t, h.disk, holesConfig)
+			h.write()
+			h.restart(h.harm)
+			for range 3 {
+				if h.random.IntN(4) > 0 {
+					h.check()
+				}
+				h.restart(func() {})
+			}
+			h.check()
+			closeWithoutFlush(t, h.store)
+		})
+	}
+}
+
+type harmedLog struct {
+	t      *testing.T
+	random *rand.Rand
+	disk   fixedBootIDFS
+	store  *Store
+	log    *Log
+	story  []string
+
+	ledger  []fetchedBatch
+	visible map[int64]bool // By base offset: a consumer must get it.
+	named   []Hole         // The metadata keeps them.
+}
+
+func (h *harmedLog) tell(format string, args ...any) {
+	h.story = append(h.story, fmt.Sprintf(format, args...))
+}
+
+func (h *harmedLog) failf(format string, args ...any) {
+	h.t.Helper()
+	h.t.Fatalf("%s\n%s", fmt.Sprintf(format, args...), strings.Join(h.story, " "))
+}
+
+func (h *harmedLog) must(err error) {
+	h.t.Helper()
+	if err != nil {
+		h.failf("%v", err)
+	}
+}
+
+// write ends each transaction, and then appends a batch that no harm hits. A lost end needs the coordinators.
+func (h *harmedLog) write() {
+	h.visible = map[int64]bool{}
+	open, sequence := make([][]int64, 1+h.random.IntN(3)), [3]int32{}
+	end := func(id int) {
+		commit := h.random.IntN(2) == 0
+		h.tell("%d:%s%c", h.log.EndOffset(), map[bool]string{true: "commit", false: "abort"}[commit], 'X'+id)
+		_, err := h.log.AppendMarker(t0, markerBatch(int64(id), 0, commit, t0), 1, 0)
+		h.must(err)
+		for _, base := range open[id] {
+			h.visible[base] = commit
+		}
+		open[id] = nil
+	}
+	plain := func() {
+		h.tell("%d:plain", h.log.EndOffset())
+		h.visible[mustAppend(h.t, h.log, plainBatch(1, t0, fmt.Sprint(h.log.EndOffset()))).Base] = true
+	}
+	for range 4 + h.random.IntN(24) {
+		switch id, kind := h.random.IntN(len(open)), h.random.IntN(10); {
+		case kind == 0:
+			plain()
+		case kind < 6 && open[id] != nil:
+			end(id)
+		default:
+			n := 1 + h.random.IntN(2)
+			h.tell("%d:%c", h.log.EndOffset(), 'X'+id)
+			open[id] = append(open[id], mustAppend(h.t, h.log, producerBatch(int64(id), 0, sequence[id], n, true, t0)).Base)
+			sequence[id] += int32(n)
+		}
+	}
+	for id := range open {
+		if open[id] != nil {
+			end(id)
+		}
+	}
+	plain()
+	h.log.SetHighWatermark(h.log.EndOffset())
+	h.ledger = readValidBatches(h.t, h.log)
+	h.tell("\nsegments %v\n", h.bases())
+}
+
+func (h *harmedLog) bases() (bases []int64) {
+	for _, b := range h.ledger {
+		bases = append(bases, b.segment)
+	}
+	return slices.Compact(bases)
+}
+
+func (h *harmedLog) restart(meanwhile func()) {
+	if h.random.IntN(2) == 0 {
+		h.tell("stop,")
+		closeStore(h.t, h.store)
+	} else {
+		h.tell("kill,")
+		h.must(errors.Join(h.store.RunMaintenance(t0), h.store.CloseWithoutFlush()))
+	}
+	meanwhile()
+	var err error
+	h.store, err = tryOpenStore(h.disk, holesConfig)
+	h.must(err)
+	h.log, _ = h.store.Log("t", 0)
+	h.log.SetHighWatermark(math.MaxInt64)
+}
+
+// harm keeps the times of the files, as a fault of the disk does.
+func (h *harmedLog) harm() {
+	change := func(base int64, suffix string, harm func([]byte) []byte) {
+		path := h.log.filePath(logfiles.FileName(base, suffix))
+		if data, err := vfs.ReadFile(h.disk, path); err == nil && len(data) > 0 {
+			damageFile(h.t, h.disk, path, harm)
+		}
+	}
+	flip := func(from, to int) func([]byte) []byte {
+		return func(b []byte) []byte {
+			at, bit := from+h.random.IntN(min(to, max(len(b), from+1))-from), h.random.IntN(8)
+			if h.tell("(byte %d, bit %d)", at-from, bit); at < len(b) {
+				b[at] ^= 1 << bit
+			}
+			return b
+		}
+	}
+	last := len(h.ledger) - 1
+	for range 1 + h.random.IntN(4)/3 {
+		i := h.random.IntN(last)
+		first, j := h.ledger[i], i
+		for j+1 < last && h.ledger[j+1].segment == first.segment && h.random.IntN(2) == 0 {
+			j++
+		}
+		from, to := int(first.position), int(h.ledger[j].position)+len(h.ledger[j].bytes)
+		switch kind, isSealed := h.random.IntN(10), first.segment != h.ledger[last].segment; {
+		case kind == 0 && isSealed:
+			h.tell("delete segment %d,", first.segment)
+			change(first.segment, logfiles.LogSuffix, nil)
+		case kind == 1 && isSealed:
+			h.tell("cut at %d,", first.base)
+			change(first.segment, logfiles.LogSuffix, func(b []byte) []byte { return b[:min(from, len(b))] })
+		case kind < 5:
+			h.tell("flip in %d,", first.base)
+			change(first.segment, logfiles.LogSuffix, flip(from, from+len(first.bytes)))
+		default:
+			if kind < 7 {
+				from += h.random.IntN(len(first.bytes) - 2)
+			}
+			h.tell("zero %d+%d to %d,", first.base, from-int(first.position), h.ledger[j].base)
+			change(first.segment, logfiles.LogSuffix, func(b []byte) []byte { clear(b[min(from, len(b)):min(to, len(b))]); return b })
+		}
+	}
+	if bases := h.bases(); h.random.IntN(3) == 0 {
+		base, suffix := bases[h.random.IntN(len(bases))], []string{logfiles.TxnIndexSuffix, logfiles.TxnIndexSuffix, logfiles.SnapshotSuffix, logfiles.IndexSuffix}[h.random.IntN(4)]
+		switch h.random.IntN(4) {
+		case 0:
+			h.tell("delete %d%s,", base, suffix)
+			change(base, suffix, nil)
+		case 1:
+			h.tell("zero %d%s,", base, suffix)
+			change(base, suffix, func(b []byte) []byte { clear(b); return b })
+		default:
+			h.tell("flip in %d%s,", base, suffix)
+			change(base, suffix, flip(0, math.MaxInt))
+		}
+	}
+}
+
+// mend does what the only replica does after an error, and reports whether a read may succeed now.
+func (h *harmedLog) mend() bool {
+	defer func() { h.named = slices.Concat(h.named, h.log.Lost(), h.log.GuessedAborts()) }()
+	if h.log.Damage() != nil {
+		err := h.log.SkipDamage(0, h.log.EndOffset())
+		if errors.Is(err, ErrNoRoomForMarkers) {
+			return false
+		}
+		h.must(err)
+	}
+	if h.log.NeedsRewrite() {
+		p, err := h.log.BeginPatch()
+		h.must(err)
+		defer p.Close()
+		h.must(p.Prepare())
+		_, err = p.Install()
+		h.must(err)
+	}
+	return true
+}
+
+func (h *harmedLog) check() {
+	if h.random.IntN(3) == 0 {
+		h.tell("scrub,")
+		for next, err := int64(0), error(nil); next >= 0; h.must(err) {
+			next, err = h.log.Scrub(next, ScrubOptions{})
+		}
+		h.mend()
+	}
+	h.tell("read,")
+	if h.consume(h.log) < h.log.EndOffset() {
+		return
+	}
+	s, follower := openLog(h.t, vfs.NewMemFS(), holesConfig)
+	defer closeWithoutFlush(h.t, s)
+	h.tell("copy,")
+	for errs := 0; copyLog(h.t, h.log, follower) != nil; errs++ {
+		if !h.mend() {
+			return
+		} else if errs > 5 {
+			h.failf("the copy stays at %d", follower.EndOffset())
+		}
+	}
+	h.consume(follower)
+}
+
+// consume reads as a consumer with read_committed, and returns how far it has come.
+func (h *harmedLog) consume(l *Log) (next int64) {
+	got, maxBytes := map[int64]bool{}, 1+h.random.IntN(800)
+	for errs := 0; ; {
+		batches, listed, err := fetchCommitted(h.t, l, next, maxBytes)
+		if errs++; err == nil {
+			errs = 0
+		} else if errs > 5 {
+			h.failf("the read at %d fails for good: %v", next, err)
+		} else if h.mend() || errs == 1 {
+			continue
+		}
+		if len(batches) == 0 {
+			break
+		}
+		isAborting := map[int64]bool{}
+		for _, b := range batches {
+			listed = slices.DeleteFunc(listed, func(a producer.AbortedTxn) bool {
+				isAborting[a.ProducerID] = isAborting[a.ProducerID] || a.First < b.NextOffset()
+				return a.First < b.NextOffset()
+			})
+			if b.IsControl() {
+				delete(isAborting, b.ProducerID())
+			} else if b.RecordCount() > 0 && !(b.IsTransactional() && isAborting[b.ProducerID()]) {
+				i := slices.IndexFunc(h.ledger, func(f fetchedBatch) bool { return f.base == b.BaseOffset() })
+				if i < 0 || h.ledger[i].bytes[16:] != string(b[16:]) || b.BaseOffset() < next {
+					h.failf("a consumer gets another batch at offset %d than was written", b.BaseOffset())
+				} else if got[b.BaseOffset()] = true; !h.visible[b.BaseOffset()] {
+					h.failf("a consumer gets the aborted batch %d", b.BaseOffset())
+				}
+			}
+			next = b.NextOffset()
+		}
+	}
+	for _, f := range h.ledger {
+		if f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.named, func(n Hole) bool { return n.From <= f.base && f.base < n.To }) {
+			h.failf("a consumer lacks the committed batch %d, and the log has not named it", f.base)
+		}
+	}
+	return next
+}
+
+// fetchCommitted returns what the answer to a Fetch has.
+func fetchCommitted(t *testing.T, l *Log, from int64, maxBytes int) (batches []batch.Batch, listed []producer.AbortedTxn, _ error) {
+	if hole := l.Damage(); hole != nil && l.noRoom.Load() == nil { // As the replica does.
+		return nil, nil, hole
+	}
+	v := l.View()
+	defer v.Release()
+	span, err := v.Read(ReadRequest{From: from, UpTo: ToLastStable, MaxBytes: maxBytes, MinOne: true})
+	if err != nil {
+		return nil, nil, err
+	}
+	defer span.Release()
+	for b, rest, err := batch.ParseFirstBatch(spanBytes(t, span)); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
+		batches = append(batches, b)
+	}
+	if len(batches) == 0 {
+		return nil, nil, nil
+	}
+	if listed, err = v.AbortedTxnsInSpan(span); err != nil {
+		return nil, nil, err
+	}
+	return batches, listed, nil
+}

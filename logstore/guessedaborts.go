@@ -1,0 +1,154 @@
+package logstore
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// If a transaction was open at a hole, and nothing shows how it has ended, a scan may take it for aborted. Its entry in the
+// transaction index then says that it is a guess, so that no later start takes it for evidence. No reader passes such a
+// transaction until the hole is repaired, or is given up and the transaction is named.
+
+// abortJudge tells the guesses among the aborts that a replay of one segment finds.
+type abortJudge struct {
+	old      []producer.AbortedTxn // The segment's index from before the replay, or nil.
+	holeFrom int64                 // Of the newest hole so far that may have had a marker.
+	holeTo   int64                 // Of that hole, if it is in this segment.
+	// For a scan, which may not know the holes of earlier segments: these, and the base offset of its own.
+	earlier []*segment.Segment
+	base    int64
+}
+
+// lastHoleFrom returns where the newest known hole of some segments begins, or 0.
+func lastHoleFrom(segs []*segment.Segment) int64 {
+	for _, seg := range slices.Backward(segs) {
+		if holes := seg.Holes(); len(holes) > 0 {
+			return holes[len(holes)-1].From
+		}
+	}
+	return 0
+}
+
+func (j *abortJudge) pass(lost lostBatches) {
+	if lost.doubt != noMarkers {
+		j.holeFrom, j.holeTo = lost.from, lost.to
+	}
+}
+
+// apply applies a batch to the producers' state, and returns the index entry that it makes, if any.
+func (j *abortJudge) apply(p *producer.StateManager, b batch.Batch) (a producer.AbortedTxn, isAbort bool) {
+	m, _ := ParseTxnMarker(b) // A marker that cannot be parsed ends nothing. That is no damage, because the checksum is valid.
+	done := p.ApplyBatch(b, m)
+	if m == nil || !m.Abort {
+		return a, false
+	}
+	old, isListed := j.find(b.ProducerID(), b.BaseOffset())
+	if done == nil { // If a hole has all its records, its entry still proves that the producer's transaction before it has ended.
+		if !isListed || old.First < j.holeFrom || old.First >= j.holeTo {
+			return a, false
+		}
+		old.LastStable = min(old.LastStable, old.Last+1)
+		for _, e := range p.ListProducers() {
+			if e.TxnFirst >= 0 { // It may end as a guess, and a search must get as far.
+				old.LastStable = min(old.LastStable, e.TxnFirst)
+			}
+		}
+		return old, true
+	}
+	a = done.ToAbortedTxn()
+	switch spansHole := a.First < j.holeFrom; {
+	case spansHole && isListed && (old.First <= a.First || old.First >= j.holeFrom): // The entry is older than the hole, or a guess.
+		old.LastStable = min(old.LastStable, a.LastStable)
+		return old, true
+	case spansHole, isListed && a.First < j.base && (old.First > a.First || old.IsGuess()):
+		for _, seg := range j.earlier { // The state may have missed an abort, whose marker will be written again.
+			_, _ = seg.ForEachAbortedTxn(a.First, math.MaxInt64, func(o producer.AbortedTxn) { // A reader meets the error, too.
+				if o.ProducerID == a.ProducerID {
+					a.First = min(o.Last+1, a.Last-1)
+				}
+			})
+		}
+		return a.AsGuess(), true
+	}
+	return a, true
+}
+
+func (j *abortJudge) find(id, marker int64) (_ producer.AbortedTxn, found bool) {
+	i, _ := slices.BinarySearchFunc(j.old, marker, func(a producer.AbortedTxn, last int64) int { return cmp.Compare(a.Last, last) })
+	for ; i < len(j.old) && j.old[i].Last == marker; i++ { // Markers in a hole can share an offset.
+		if j.old[i].ProducerID == id {
+			return j.old[i], true
+		}
+	}
+	return producer.AbortedTxn{}, false
+}
+
+// checkGuess returns a *DamagedError if a transaction counts as aborted only because of a hole that is not given up. It
+// looks for that hole, because a start after a crash does not scan old segments.
+func (l *Log) checkGuess(st *logState, a producer.AbortedTxn) error {
+	for i := st.segmentIndexOf(a.First); i <= st.segmentIndexOf(a.Last); i++ {
+		seg, size := st.segments[i], st.maxReadPositionInSegment(i, st.end)
+		if !seg.NeedsCheck(0, size) {
+			continue
+		}
+		if err := l.checkSegment(st, i, seg.BaseOffset(), size); err != nil && !errors.Is(err, errNewHole) {
+			return err
+		}
+	}
+	d, refused := l.damageIn(st, a.First, a.Last+1), l.noRoom.Load()
+	if d == nil || refused != nil && refused.From == d.From { // Its guesses are named, and readers may go up to it.
+		return nil
+	}
+	return d
+}
+
+// noteGuessesAt names the guesses that were open at a hole of segs[0], before that is given up.
+func (l *Log) noteGuessesAt(segs []*segment.Segment, h Hole) error {
+	for _, seg := range segs {
+		_, err := seg.ForEachAbortedTxn(h.From, math.MaxInt64, func(a producer.AbortedTxn) { // Older entries do not expect a guess.
+			if a.IsGuess() && a.First < h.From {
+				l.noteGuessedAbort(a.First, h.To)
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Log) noteGuessedAbort(from, to int64) {
+	for {
+		old, guesses := l.guessed.Load(), []Hole{{From: from, To: to}}
+		if old != nil && slices.Contains(*old, guesses[0]) {
+			return
+		} else if old != nil {
+			guesses = append(guesses, *old...)
+		}
+		if l.guessed.CompareAndSwap(old, &guesses) {
+			return
+		}
+	}
+}
+
+// GuessedAborts returns the offsets of the transactions that count as aborted only because their markers may have been in one
+// of Lost, or in a hole that SkipDamage has refused. They may have been committed.
+func (l *Log) GuessedAborts() []Hole {
+	guesses := l.guessed.Load()
+	if guesses == nil {
+		return nil
+	}
+	lost := l.Lost()
+	if h := l.noRoom.Load(); h != nil && slices.ContainsFunc(l.Holes(), h.IsWithin) { // Readers get the records before it.
+		lost = append(lost, *h)
+	}
+	return slices.DeleteFunc(slices.Clone(*guesses), func(g Hole) bool {
+		return !slices.ContainsFunc(lost, func(h Hole) bool { return h.From < g.To && g.To <= h.To })
+	})
+}
