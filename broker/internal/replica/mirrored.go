@@ -31,6 +31,9 @@ func (e *MirrorError) Error() string {
 	return fmt.Sprintf("the topic %s is a read-only mirror of the source %s; write there, or run: moldau mirror promote %[2]s %[1]s", e.Topic, e.Source)
 }
 
+// ErrTxnAtDamage means that a mirror cannot append the next marker.
+var ErrTxnAtDamage = errors.New("records here are damaged, and may have ended the transaction")
+
 var (
 	errMirrorChanged = errors.New("the partition has changed since the fetch")
 	errOwnTxnOpen    = errors.New("a producer of this cluster still has an open transaction in the partition")
@@ -130,7 +133,7 @@ func (m MirrorLog) Append(now time.Time, end int64, batches []byte) error {
 
 func (m MirrorLog) appendLocked(now time.Time, end int64, batches []byte, records int) error {
 	p := m.Partition
-	if err := m.checkMayAppendLocked(now, end, len(batches)); err != nil {
+	if err := cmp.Or(m.checkMayAppendLocked(now, end, len(batches)), m.checkMarkersLocked(batches)); err != nil {
 		return err
 	}
 	if err := p.finishLeaderAppendLocked(now, p.log.AppendAsFollower(now, batches)); err != nil {
@@ -138,6 +141,26 @@ func (m MirrorLog) appendLocked(now time.Time, end int64, batches []byte, record
 	}
 	p.addToTrafficCounter(BytesIn, len(batches))
 	p.addToTrafficCounter(RecordsIn, records)
+	return nil
+}
+
+// checkMarkersLocked refuses a marker for a transaction that was open at damage. That may have taken the marker of an earlier
+// transaction, whose records this one would end, too. No coordinator here knows the source's producers.
+func (m MirrorLog) checkMarkersLocked(batches []byte) error {
+	p, lostEnd := m.Partition, int64(-1)
+	for b, rest, err := batch.ParseStoredHeader(batches); err == nil; b, rest, err = batch.ParseStoredHeader(rest) {
+		if !b.IsControl() {
+			continue
+		}
+		e, isOpen := p.log.OpenTransaction(b.ProducerID())
+		if isOpen && lostEnd < 0 {
+			lostEnd = m.LostEnd()
+		}
+		if isOpen && (e.TxnFirst < lostEnd || p.log.DamageFrom(e.TxnFirst) != nil) {
+			return fmt.Errorf("%w from offset %d; unless another replica repairs them, run: moldau mirror recopy %s %s",
+				ErrTxnAtDamage, e.TxnFirst, m.Link.Source, p.topic)
+		}
+	}
 	return nil
 }
 

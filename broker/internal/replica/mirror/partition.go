@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -212,7 +213,11 @@ func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) er
 
 func (p *partition) noteWriteLocked(now time.Time, err error) {
 	if p.mu.isBlocked = err != nil; err != nil {
-		p.mu.isListening, p.mu.pausedUntil = false, now.Add(p.mu.state.OnWriteFailed(err.Error()).Pause)
+		failed := p.mu.state.OnWriteFailed
+		if errors.Is(err, replica.ErrTxnAtDamage) {
+			failed = p.mu.state.OnLogDamaged
+		}
+		p.mu.isListening, p.mu.pausedUntil = false, now.Add(failed(err.Error()).Pause)
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
@@ -309,5 +311,37 @@ func TestRestoredMirrorCanOutliveItsRetention(t *testing.T) {
 		b.promoteAfterLoss("a")
 		sleep(10 * time.Second)
 		b.awaitRecords("t", committed, "0:k=0")
+	})
+}
+
+// The abort marker and its index are gone, so the aborted records seem to belong to the producer's open transaction.
+func TestCommitDoesNotPassDamage(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		cl := a.client(kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute))
+		a.must(cl.Raw.BeginTransaction())
+		a.produceWith(cl, "t", "k=aborted")
+		a.must(cl.Raw.EndTransaction(a.ctx(), kgo.TryAbort))
+		sleep(time.Second)
+		a.produce("t", "k=plain")
+		b.awaitSame(a, "t")
+		b.kill()
+		const files = "/data/t-0/00000000000000000000"
+		disk := b.nodes[0].disk
+		data, err := vfs.ReadFile(disk, files+".log")
+		a.must(err)
+		marker := data[batch.Batch(data).Size():]
+		clear(marker[:batch.Batch(marker).Size()])
+		a.must(errors.Join(vfs.WriteFileAtomic(disk, files+".log", data), disk.Remove(files+".txnindex")))
+		b.start()
+		sleep(10 * time.Second)
+		a.must(cl.Raw.BeginTransaction())
+		a.produceWith(cl, "t", "k=good")
+		a.must(cl.Raw.EndTransaction(a.ctx(), kgo.TryCommit))
+		b.awaitReason("a", "t", mirrorstate.Damage, "moldau mirror recopy a t")
+		if got, _ := b.tryRead("t", 0, committed); strings.Contains(fmt.Sprint(got), "aborted") {
+			t.Errorf("a reader gets %v", got)
+		}
+		b.do(mirrorstate.Recopy, "a", "t")
+		b.awaitSame(a, "t")
 	})
 }

@@ -239,6 +239,11 @@ func (p *Partition) OnWriteFailed(why string) Effects {
 	return p.wait(why)
 }
 
+// OnLogDamaged is OnWriteFailed for a log that refuses the next batches because of its own damage.
+func (p *Partition) OnLogDamaged(why string) Effects {
+	return p.stopWith(stop{mirrorstate.Damage, why})
+}
+
 // SetHistory takes what the coordinator knows.
 func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
