@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // The two clusters take the places of two replicas in a comparison.
@@ -301,6 +302,7 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 	req, asked := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = cur.Partition, cur.next, fetchBytes
 	req.MaxBytes, req.MinBytes, req.MaxWaitMillis = fetchBytes, 1, 500
+	req.UnknownTags.Set(tagged.CheckedRead, nil) // Other brokers ignore it.
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: cur.Topic, TopicID: cur.topicID, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
 	var answer kmsg.Request = req
 	if cur.topicID == [16]byte{} {
@@ -337,7 +339,7 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 	}
 	cur.onRead(len(p.RecordBatches))
 	cur.emptyFetches = 0
-	return cur.add(p.RecordBatches)
+	return cur.add(p.RecordBatches, p.HighWatermark)
 }
 
 // fetchByName is for a cluster that has no topic ids, although its brokers know the versions that need them.
@@ -346,9 +348,14 @@ type fetchByName struct{ *kmsg.FetchRequest }
 func (fetchByName) MaxVersion() int16 { return 12 }
 
 // add takes the whole batches of a response, without what differs between clusters.
-func (cur *leaderCursor) add(records []byte) error {
+func (cur *leaderCursor) add(records []byte, highWatermark int64) error {
 	before := cur.next
 	for b, rest, err := batch.ParseFetched(records); err == nil && b.NextOffset() > cur.next; b, rest, err = batch.ParseFetched(rest) {
+		if b.BaseOffset() > cur.next {
+			if isConfirmed, err := b.ConfirmOffset(rest, highWatermark); err != nil || !isConfirmed && cur.next > before {
+				break
+			}
+		}
 		if cur.next = b.NextOffset(); b.CheckCRC() != nil {
 			cur.ready = append(cur.ready, b)
 		} else if !b.IsFiller() {

@@ -192,10 +192,11 @@ func TestTrap11StartFollowsAndNeverPasses(t *testing.T) {
 
 func TestTrap12InvalidBatches(t *testing.T) {
 	for name, harm := range map[string]func(b batch.Batch){
-		"the last offset is too low": func(b batch.Batch) { binary.BigEndian.PutUint32(b[23:], 0); b.UpdateCRC() },
-		"a bit has flipped":          func(b batch.Batch) { b[len(b)-2] ^= 1 },
-		"it overlaps":                func(b batch.Batch) { b.SetBaseOffset(0) },
-		"it is far away":             func(b batch.Batch) { b.SetBaseOffset(1 << 50) },
+		"the last offset is too low":   func(b batch.Batch) { binary.BigEndian.PutUint32(b[23:], 0); b.UpdateCRC() },
+		"a bit has flipped":            func(b batch.Batch) { b[len(b)-2] ^= 1 },
+		"it overlaps":                  func(b batch.Batch) { b.SetBaseOffset(0) },
+		"its offset has a flipped bit": func(b batch.Batch) { b.SetBaseOffset(1 + 256) },
+		"it is far away":               func(b batch.Batch) { b.SetBaseOffset(1 << 50) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -41,6 +41,15 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		if err == nil && (b.NextOffset() <= p.end || b.BaseOffset() < p.end && !b.IsFiller() && (!log.isEmpty() || p.end > log.End)) {
 			err = fmt.Errorf("it has the offsets %d to %d", b.BaseOffset(), b.LastOffset())
 		}
+		isConfirmed := true
+		if err == nil && b.BaseOffset() > p.end {
+			isConfirmed, err = b.ConfirmOffset(after, r.HighWatermark)
+		}
+		if isFirst := len(rest) == len(r.Records); err == nil && !isConfirmed && !isFirst {
+			break
+		} else if err == nil && !isConfirmed && b.NextOffset() > r.HighWatermark {
+			err = fmt.Errorf("it has the offsets %d to %d, and the high watermark is %d", b.BaseOffset(), b.LastOffset(), r.HighWatermark)
+		}
 		if err != nil {
 			eff = p.refuseBatch(p.end, err)
 			break
