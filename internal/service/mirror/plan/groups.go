@@ -65,9 +65,13 @@ type Position struct {
 	CommitMs   int64 `json:"commit_ms,omitempty"` // Of the group's own offset.
 	// GivenUpMs is the CommitMs of the last own offset that was replaced or deleted. A power cut can bring it back, or an earlier one.
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
+	// Lowered is the highest offset that a commit has lowered, for a share group. A power cut can bring it back, or a lower one.
+	Lowered int64 `json:"lowered,omitempty"`
 
-	metadata    string
-	isNew       bool      // No commit was answered since this coordinator has made the position.
+	metadata string
+	// isSet says that this coordinator has committed the offset, and that the group has not gone on at the source since.
+	// Otherwise a share group may have acknowledgements here, from a trial or from earlier times, that its start does not show.
+	isSet       bool
 	isSeen      bool      // By this coordinator.
 	movedIn     int       // The round that has read Source. Earlier ones have older offsets.
 	refusals    int       // Of commits in a row.
@@ -116,6 +120,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 			if at.Moved && hasGoneOn[p.Topic] { // A group reads all partitions of a topic in one cluster, so its work here was a trial.
 				at.Source = NoOffset
 			}
+			at.isSet = at.isSet && !hasGoneOn[p.Topic]
 			if at.observe(here, source.At, hasChanged, round.Number, cmp.Or(round.Topics[p.Topic].OwnSinceMs, sinceMs)) {
 				g.Changed[name] = true
 			}
@@ -151,7 +156,7 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 		t = &GroupTopic{SinceMs: sinceMs, Partitions: map[int32]*Position{}}
 		g.ByName[name][p.Topic] = t
 	}
-	t.Partitions[p.Partition], g.Changed[name] = &Position{Here: here, Seen: NoOffset, isNew: true}, true
+	t.Partitions[p.Partition], g.Changed[name] = &Position{Here: here, Seen: NoOffset}, true
 	return t.Partitions[p.Partition]
 }
 
@@ -181,7 +186,7 @@ func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, rou
 	default:
 		// While a moved group works, a new coordinator comes to the same result from the stored position.
 		if changed = changed || !at.Moved || at.Source < source; !at.Moved {
-			at.Source, at.IsDisputed = source, hasChangedThere
+			at.Source, at.IsDisputed = source, hasChangedThere || here.At <= at.Lowered && at.Lowered > 0
 		}
 		at.Moved, at.Source, at.movedIn, at.refusals = true, max(at.Source, source), round, 0
 	}
@@ -210,14 +215,17 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 			case at == nil || !at.isSeen || want.At < 0:
 			case at.Moved && (round.Number <= at.movedIn || source.At <= at.Source):
 			// A start offset never expires. To set it again would delete what the group has acknowledged here since.
-			case want.At == at.Here && round.Share[name] && !at.isNew:
+			case want.At == at.Here && round.Share[name] && at.isSet:
 				at.refusals = 0
 			// An offset that does not change is committed again now and then. It would otherwise expire, perhaps during a disaster.
-			case want.At == at.Here && (at.Moved || want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4):
+			case want.At == at.Here && !round.Share[name] && (at.Moved || want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4):
 				at.refusals = 0
 			default:
 				if round.Share[name] && !slices.Contains(at.Sent, want.At) {
 					at.Sent, g.Changed[name] = append(at.Sent[max(len(at.Sent)+1-maxSent, 0):], want.At), true
+					if want.At < at.Here {
+						at.Lowered = max(at.Lowered, at.Here)
+					}
 				}
 				due[name] = append(due[name], Commit{p, want, at.Here, at, round.Began})
 			}
@@ -314,7 +322,7 @@ func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has boo
 // OnCommitted says that a commit has succeeded.
 func (c Commit) OnCommitted() {
 	at := c.position
-	at.GivenUpMs, at.isNew = max(at.GivenUpMs, at.CommitMs), false
+	at.GivenUpMs, at.isSet = max(at.GivenUpMs, at.CommitMs), true
 	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
 }
 
@@ -322,7 +330,7 @@ func (c Commit) OnCommitted() {
 // the newest round.
 func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 	at := c.position
-	if at.committedAt, at.isNew = c.began, false; c.At != at.Here {
+	if at.committedAt = c.began; c.At != at.Here {
 		at.refusals++
 	}
 	if slices.Contains(at.Sent, c.At) || at.Moved {

@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"encoding/json"
+	"slices"
 	"testing"
 	"time"
 
@@ -21,5 +23,59 @@ func TestUnchangedStartOfAShareGroupIsSetOnce(t *testing.T) {
 		for _, c := range due {
 			c.OnCommitted()
 		}
+	}
+}
+
+// shareGroup plays the rounds of a share group with two partitions.
+type shareGroup struct {
+	*Groups
+	rounds int
+}
+
+// round returns the partitions whose start it has set.
+func (g *shareGroup) round(source, here [2]int64) (set []int32) {
+	offsets := func(at [2]int64) Offsets {
+		return Offsets{"queue": {{Topic: "t"}: {At: at[0]}, {Topic: "t", Partition: 1}: {At: at[1]}}}
+	}
+	g.rounds++
+	round := &Round{Number: g.rounds, Offsets: offsets(source), Share: map[string]bool{"queue": true}}
+	g.Observe(round, offsets(here))
+	for _, c := range g.Due(round, func(client.TopicPartition) int64 { return 200 })["queue"] {
+		c.OnCommitted()
+		set = append(set, c.Partition)
+	}
+	return slices.Sorted(slices.Values(set))
+}
+
+func (g *shareGroup) restart() {
+	stored, _ := json.Marshal(g.ByName)
+	g.Groups = NewGroups(time.Hour)
+	_ = json.Unmarshal(stored, &g.ByName)
+}
+
+// The start of a share group does not show what it has acknowledged behind it, in a trial or before the mirror.
+func TestEqualStartOfAShareGroupIsSetAgain(t *testing.T) {
+	g := &shareGroup{Groups: NewGroups(time.Hour)}
+	g.round([2]int64{10, 10}, [2]int64{NoOffset, NoOffset})
+	g.restart()
+	if set := g.round([2]int64{10, 10}, [2]int64{10, 10}); len(set) != 2 {
+		t.Errorf("a new coordinator sets the partitions %v", set)
+	}
+	if set := g.round([2]int64{10, 10}, [2]int64{20, 10}); set != nil {
+		t.Errorf("during a trial, the partitions %v are set", set)
+	}
+	if set := g.round([2]int64{20, 10}, [2]int64{20, 10}); len(set) != 2 {
+		t.Errorf("after the group has gone on at the source, the partitions %v are set", set)
+	}
+}
+
+func TestStartOfAShareGroupThatAPowerCutBringsBack(t *testing.T) {
+	g := &shareGroup{Groups: NewGroups(time.Hour)}
+	g.round([2]int64{10, 10}, [2]int64{NoOffset, NoOffset})
+	g.round([2]int64{10, 10}, [2]int64{70, 10})
+	g.round([2]int64{20, 10}, [2]int64{70, 10})
+	g.restart()
+	if g.round([2]int64{20, 10}, [2]int64{70, 10}); g.Disputed(nil) == nil {
+		t.Error("the start of the trial passes for new work")
 	}
 }
