@@ -19,15 +19,30 @@ import (
 // This file has the requests that read groups and their offsets. Like those of source.go, they work with Kafka 1.0.
 
 // listGroups returns the states of the chosen groups. A state is empty before Kafka 2.6. After an error, some may be missing.
-func listGroups(ctx context.Context, cl *client.Client, chosen plan.Pattern) (states map[string]string, share map[string]bool, _ error) {
+func listGroups(ctx context.Context, cl *client.Client, chosen plan.Pattern) (states map[string]string, share map[string]bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	states, share = map[string]string{}, map[string]bool{}
-	listed, err := cl.ListGroups(ctx)
-	for name, g := range listed {
-		if chosen.Matches(name) {
-			if states[name] = g.State; g.ProtocolType == "share" {
-				share[name] = true
+	coordinators := map[string]int32{}
+	for _, shard := range cl.Raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
+		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)
+		if shard.Err != nil || resp.ErrorCode != 0 {
+			if shard.Err == nil {
+				shard.Err = kerr.ErrorForCode(resp.ErrorCode)
+			}
+			err = cmp.Or(err, fmt.Errorf("broker %d does not list its groups: %w", shard.Meta.NodeID, shard.Err))
+			continue
+		}
+		for _, g := range resp.Groups {
+			if !chosen.Matches(g.Group) {
+				continue
+			}
+			// A former coordinator whose metadata lags still tells its old offsets, and the client may still ask it.
+			if other, has := coordinators[g.Group]; has && other != shard.Meta.NodeID {
+				err = cmp.Or(err, fmt.Errorf("the brokers %d and %d both coordinate the group %s; one of them has old metadata", other, shard.Meta.NodeID, g.Group))
+			}
+			if states[g.Group], coordinators[g.Group] = g.GroupState, shard.Meta.NodeID; g.ProtocolType == "share" {
+				share[g.Group] = true
 			}
 		}
 	}

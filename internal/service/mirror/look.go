@@ -110,8 +110,8 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if err != nil {
 		return nil, err
 	}
-	if len(round.Offsets) > 0 { // A group may have written to a new topic or partition.
-		if m, err = m.readAgain(ctx, r.source, round.Number); err != nil {
+	if len(round.Offsets) > 0 || isFinal { // A group may have written to a new topic or partition.
+		if m, err = m.readAgain(ctx, r.source, round.Number, isFinal); err != nil {
 			return nil, err
 		}
 		w.Source, r.seen = m.topics, m.topics
@@ -122,7 +122,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	}
 
 	if r.spec.Choice.Groups != "" && round.Incomplete == nil && m.lacksGroupCoordinator() {
-		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader")
+		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader on which its brokers agree")
 	}
 	describeTopics(w, m, round, starts, marks)
 	r.groups.Observe(round, local)
@@ -168,7 +168,11 @@ func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, 
 func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round, stable bool) (local plan.Offsets, _ error) {
 	chosen, _ := plan.NewPattern(r.spec.Choice.Groups) // It was checked before it was stored.
 	if r.listed = nil; r.spec.Choice.Groups == "" {
-		r.groups.Drop(w, map[string]bool{})
+		moved := map[string]bool{} // Only its position tells that the offsets of a share group are its own.
+		for _, name := range r.groups.Moved() {
+			moved[name] = true
+		}
+		r.groups.Drop(w, moved)
 		return nil, nil
 	}
 	states, share, unlisted := listGroups(ctx, r.source, chosen)

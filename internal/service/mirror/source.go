@@ -37,11 +37,25 @@ type sourceMetadata struct {
 	brokers    []int32
 	topics     map[string]plan.SourceTopic
 	partitions map[string][]kmsg.MetadataResponseTopicPartition
+	// doubtsCoordinators says that the brokers of readAgain name different ones. A coordinator that lags lists no groups.
+	doubtsCoordinators bool
+}
+
+const groupsTopic = "__consumer_offsets"
+
+func leaderIDs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
+	ids := make([]int32, len(partitions))
+	for _, p := range partitions {
+		if p.Partition >= 0 && int(p.Partition) < len(ids) {
+			ids[p.Partition] = p.Leader
+		}
+	}
+	return ids
 }
 
 // lacksGroupCoordinator reports whether the list of groups may be short. It needs Describe on __consumer_offsets.
 func (m *sourceMetadata) lacksGroupCoordinator() bool {
-	return slices.ContainsFunc(m.partitions["__consumer_offsets"], func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader < 0 })
+	return m.doubtsCoordinators || slices.Contains(leaderIDs(m.partitions[groupsTopic]), -1)
 }
 
 func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
@@ -84,10 +98,12 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
 const witnesses = 3
 
 // readAgain returns newer metadata, with each topic and partition that one of several brokers knows. A single one may lag.
-// turn chooses the brokers.
-func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn int) (joined *sourceMetadata, _ error) {
+// turn chooses the brokers, unless all are asked.
+func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn int, asksAll bool) (joined *sourceMetadata, _ error) {
 	asked := slices.Compact(slices.Sorted(slices.Values(m.brokers)))
-	asked = slices.Concat(asked, asked)[turn%len(asked):][:min(len(asked), witnesses)]
+	if !asksAll {
+		asked = slices.Concat(asked, asked)[turn%len(asked):][:min(len(asked), witnesses)]
+	}
 	views, failures := client.AskBrokers(asked, func(id int32) (*sourceMetadata, error) {
 		resp, err := cl.ReadMetadata(ctx, id, nil)
 		if err != nil {
@@ -105,6 +121,9 @@ func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn 
 	}
 	for _, view := range views {
 		joined = cmp.Or(joined, view)
+		if ours, theirs := joined.partitions[groupsTopic], view.partitions[groupsTopic]; !slices.Equal(leaderIDs(ours), leaderIDs(theirs)) {
+			joined.doubtsCoordinators = true
+		}
 		for name, t := range view.topics {
 			if known, has := joined.topics[name]; !has || t.Partitions > known.Partitions {
 				joined.topics[name], joined.partitions[name] = t, view.partitions[name]
