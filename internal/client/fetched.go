@@ -66,14 +66,16 @@ func SplitFetched(got *kmsg.FetchResponseTopicPartition, offset int64) (batches 
 // batch of the response that reaches it. It is among them if it is aborted only because damage has taken its marker.
 // Only the response to a tagged.CheckedRead tells a loss from compaction.
 func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBatch) (end int64) {
-	isGuess := false
+	end, isGuess := offset, false
 	for from, to := range taggedRanges(got, tagged.GuessedAborts) {
+		if from < b.BaseOffset() && offset < to { // The cleaner may have removed such records.
+			end = max(end, b.BaseOffset())
+		}
 		isGuess = isGuess || from <= b.BaseOffset() && b.BaseOffset() < to
 		if b.IsAborted && from <= b.BaseOffset() && b.BaseOffset() < to {
 			return b.NextOffset()
 		}
 	}
-	end = offset
 	for from, to := range taggedRanges(got, tagged.Losses) {
 		upTo := b.BaseOffset()
 		// An empty batch stands in for the last record of a log. If the metadata has missed that, only the hole before it shows it.

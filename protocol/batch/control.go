@@ -66,3 +66,17 @@ func ParseEndTxnMarker(value []byte) (coordinatorEpoch int32, ok bool) {
 	}
 	return int32(binary.BigEndian.Uint32(value[2:])), true
 }
+
+// IsCommitMarker reports whether the batch ends a transaction by a commit. It is false for a marker that compaction has emptied.
+func (b Batch) IsCommitMarker() bool {
+	if !b.IsControl() {
+		return false
+	}
+	it := b.Records(int64(len(b))) // Control batches are never compressed.
+	defer it.Close()
+	if !it.Next() {
+		return false
+	}
+	kind, ok := ParseControlType(it.Record().Key)
+	return ok && kind == ControlCommit
+}

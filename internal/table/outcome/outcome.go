@@ -109,3 +109,12 @@ func Owner(open []Aborted, b Batch) (t Aborted, ok bool) {
 	}
 	return open[i], true
 }
+
+// IsCommitted reports whether some batches end a transaction by a commit. It must be open before them.
+func IsCommitted[B interface {
+	Batch
+	IsCommitMarker() bool
+}](t Aborted, batches []B) bool {
+	i := slices.IndexFunc(batches, func(b B) bool { return b.IsControl() && b.ProducerID() == t.Producer })
+	return i >= 0 && batches[i].IsCommitMarker()
+}

@@ -555,3 +555,27 @@ func TestAllForksAreStoredAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// The new replica begins behind the records of the aborted transaction, so it does not list it.
+func TestAbortThatANewReplicaDoesNotKnowIsNoFork(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 1, Configs: parse("moldau.table=raw moldau.table.interval.ms=1000")})
+		c.must(err)
+		x := c.begin("x")
+		c.produce("t", 0, "a")
+		y := c.begin("y")
+		c.produce("t", 0, "b")
+		z := c.begin("z")
+		c.must(x.EndTransaction(c.ctx(), kgo.TryAbort))
+		c.wantRows("t", "0:1")
+		c.deleteRecords("t", 0, 1)
+		next := c.leader("t", 0)%3 + 1
+		_, err = c.admin.Reassign(c.ctx(), map[client.TopicPartition][]int32{{Topic: "t"}: {int32(next)}}, true)
+		c.must(err)
+		c.awaitLeader("t", next)
+		c.must(y.EndTransaction(c.ctx(), kgo.TryCommit))
+		c.wantRows("t", "0:1 0:2 0:3")
+		c.must(z.EndTransaction(c.ctx(), kgo.TryCommit))
+		c.wantRows("t", "0:1 0:2 0:3 0:4")
+	})
+}

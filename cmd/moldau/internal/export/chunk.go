@@ -37,7 +37,7 @@ func (c *chunk) fill(p *kmsg.FetchResponseTopicPartition, end int64) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) { // Only the first partition of a response is sure to get a whole batch.
 		return nil
 	}
-	if err := checkOffsets(batches, p.HighWatermark); err != nil {
+	if err := checkOffsets(batches, c.from, p.HighWatermark); err != nil {
 		return err
 	}
 	batches = slices.DeleteFunc(batches, func(b client.FetchedBatch) bool { return b.NextOffset() <= c.from })
@@ -65,10 +65,11 @@ func (c *chunk) fill(p *kmsg.FetchResponseTopicPartition, end int64) error {
 }
 
 // checkOffsets finds a damaged offset by its neighbors, because the CRC of a batch does not cover it.
-func checkOffsets(batches []client.FetchedBatch, hw int64) error {
+func checkOffsets(batches []client.FetchedBatch, from, hw int64) error {
 	var next int64
-	for _, b := range batches {
-		if b.BaseOffset() < next || b.NextOffset() > hw {
+	for i, b := range batches {
+		// Apache Kafka may send a high watermark from before its read.
+		if followsGap := i > 0 && b.BaseOffset() > next || i == 0 && b.BaseOffset() > from; b.BaseOffset() < next || followsGap && b.NextOffset() > hw {
 			return fmt.Errorf("the leader's copy is damaged: a batch has the offsets %d to %d, behind one that ends at %d, with the high watermark %d",
 				b.BaseOffset(), b.LastOffset(), next-1, hw)
 		}
@@ -81,7 +82,7 @@ func checkOffsets(batches []client.FetchedBatch, hw int64) error {
 func (c *chunk) stateAt(offset int64) (epoch int32, _ outcome.Open) {
 	i := slices.IndexFunc(c.batches, func(b client.FetchedBatch) bool { return b.NextOffset() >= offset })
 	if i < 0 {
-		return -1, outcome.Open{Since: c.open.Since}
+		return -1, outcome.Open{Since: offset}
 	}
 	return c.batches[i].LeaderEpoch(), outcome.Advance(c.open, c.from, offset, c.batches, c.aborted)
 }

@@ -68,7 +68,6 @@ func (s *State) anchorRanges(ctx context.Context, cl *client.Client) error {
 		p := &s.Partitions[got.partition]
 		p.Epoch, _ = got.stateAt(p.Start)
 		p.Batch = got.batchBefore(p.Start)
-		p.Open.Since = p.Start // The export has no row of an earlier transaction.
 		return nil
 	}
 	return f.run(ctx)
@@ -134,6 +133,15 @@ func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) erro
 	back := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID}
 	back.left = []*cursor{{partition: c.partition, next: unlisted[0].First, end: c.next, epoch: -1, maxBytes: partitionBytes}}
 	back.use = func(_ *cursor, old chunk) error {
+		for _, t := range unlisted {
+			switch {
+			case old.gap == nil || t.First >= old.gapEnd: // Its records tell.
+			case outcome.IsCommitted(t, got.batches):
+				return explainFork(t.First)
+			case !slices.Contains(got.aborted, t): // A replica that began behind its records does not list it, and an older one does.
+				got.aborted = append(got.aborted, t)
+			}
+		}
 		for _, b := range old.batches {
 			if t, ok := outcome.Owner(unlisted, b); ok && !b.IsAborted && b.BaseOffset() < old.next {
 				return explainFork(t.First)

@@ -76,6 +76,9 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		if p.End > max(stable.Offset, p.Start) {
 			open, p.End = append(open, p.Partition), stable.Offset
 		}
+		if p.Epoch < 0 { // The export has no row of an earlier transaction.
+			p.Open.Since = p.Start
+		}
 		p.Next, p.End, p.FollowsGap = p.Start, max(p.Start, p.End), p.FollowsGap || p.Epoch < 0 && p.Start <= first
 		s.Partitions[i] = p
 	}

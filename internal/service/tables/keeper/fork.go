@@ -32,7 +32,7 @@ func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, 
 	case from.Epoch < 0 || len(f.Batches) == 0:
 		return f, nil
 	}
-	first, err := k.findOtherOutcome(ctx, s, l, from, f.Aborted)
+	first, err := k.findOtherOutcome(ctx, s, l, from, &f)
 	if err != nil || first < from.Offset {
 		return Fetched{Fork: &Fork{-1, first}}, err
 	}
@@ -81,10 +81,11 @@ func (k *Keeper) fetchOverCopy(ctx context.Context, s *Source, l Leader, from pl
 }
 
 // findOtherOutcome returns the first offset of the oldest transaction that has ended in another way than the table
-// was told, or else the table's end. listed is from an answer with batches for that end.
-func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end plan.End, listed []outcome.Aborted) (first int64, _ error) {
+// was told, or else the table's end. f is an answer with batches for that end. It gets the aborted transactions
+// that the leader does not know, so that the table remembers them up to their markers.
+func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end plan.End, f *Fetched) (first int64, _ error) {
 	first = end.Offset
-	aborted, unlisted := end.Open.Compare(end.Offset, listed)
+	aborted, unlisted := end.Open.Compare(end.Offset, f.Aborted)
 	for _, t := range aborted {
 		first = min(first, t.First)
 	}
@@ -97,8 +98,14 @@ func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end 
 		}
 		return nil
 	})
-	if start > unlisted[0].First { // Retention has taken the records that could tell.
-		first = min(first, unlisted[0].First)
+	for _, t := range unlisted {
+		if t.First >= start {
+			break
+		}
+		// Retention has taken its records, and a replica that began behind them does not list it. Only its marker can tell.
+		if f.Aborted = append(f.Aborted, t); outcome.IsCommitted(t, f.Batches) {
+			first = min(first, t.First)
+		}
 	}
 	return first, err
 }
