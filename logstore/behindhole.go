@@ -81,8 +81,8 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 }
 
 // fitsBatches reports whether the batches that a segment still has agree with its transaction index, which may have no
-// checksum. producers is their state at the hole.
-func (at holeSite) fitsBatches(index []producer.AbortedTxn, producers []producer.SnapshotEntry) (fits bool, _ error) {
+// checksum. producers is their state at the hole, which has each transaction that began below knownEnd.
+func (at holeSite) fitsBatches(index []producer.AbortedTxn, producers []producer.SnapshotEntry, knownEnd int64) (fits bool, _ error) {
 	seg, end := at.segs[0], int64(math.MaxInt64)
 	if len(at.segs) > 1 {
 		end = at.segs[1].BaseOffset()
@@ -93,11 +93,10 @@ func (at holeSite) fitsBatches(index []producer.AbortedTxn, producers []producer
 	}
 	var edges []edge
 	for i, a := range index {
-		isOpen := func(e producer.SnapshotEntry) bool {
-			return e.ProducerID == a.ProducerID && 0 <= e.TxnFirst && e.TxnFirst <= at.From
-		}
+		isOpen := func(e producer.SnapshotEntry) bool { return e.ProducerID == a.ProducerID && e.TxnFirst >= 0 }
+		mustBeOpen := a.First < knownEnd && a.Last >= at.From
 		if a.First < 0 || a.First >= a.Last || a.Last < seg.BaseOffset() || a.Last >= end || i > 0 && a.Last < index[i-1].Last ||
-			a.First < seg.BaseOffset() && a.Last >= at.From && at.From > seg.BaseOffset() && !slices.ContainsFunc(producers, isOpen) {
+			mustBeOpen && !slices.ContainsFunc(producers, isOpen) {
 			return false, nil
 		}
 		edges = append(edges, edge{a.First, a.ProducerID, false}, edge{a.Last, a.ProducerID, true})

@@ -61,6 +61,7 @@ func (l *Log) createFiles() error {
 	if err := l.Store().rewriteCheckpointsIfAheadOfLog(l); err != nil {
 		return err
 	}
+	l.sync.hasTopicID.Store(false)
 	l.sync.isNew.Store(true)
 	l.onDisk.Store(true)
 	l.requestFlushCheck()
@@ -86,7 +87,7 @@ func (l *Log) syncCreation() error {
 	if !l.sync.isNew.Load() {
 		return nil
 	}
-	if err := l.dir.SyncFile(checkpoint.PartitionMetadata); err != nil {
+	if err := l.syncTopicID(); err != nil {
 		return err
 	}
 	if err := l.syncDirectories(); err != nil {
@@ -94,6 +95,15 @@ func (l *Log) syncCreation() error {
 	}
 	l.sync.isNew.Store(false)
 	return nil
+}
+
+func (l *Log) syncTopicID() error {
+	if !l.sync.isNew.Load() || l.sync.hasTopicID.Load() {
+		return nil
+	}
+	err := l.dir.SyncFile(checkpoint.PartitionMetadata)
+	l.sync.hasTopicID.Store(err == nil)
+	return err
 }
 
 // mayBeUnsynced reports whether the checkpoints from before a crash leave it open that the creation of

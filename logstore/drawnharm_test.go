@@ -156,13 +156,14 @@ func (h *harmedLog) harm() {
 			return b
 		}
 	}
-	last := len(h.ledger) - 1
+	last, bases := len(h.ledger)-1, h.bases()
 	for range 1 + h.random.IntN(4)/3 {
 		i := h.random.IntN(last)
 		first, j := h.ledger[i], i
 		for j+1 < last && h.ledger[j+1].segment == first.segment && h.random.IntN(2) == 0 {
 			j++
 		}
+		bases = append(bases, first.segment, first.segment) // Its other files are the evidence.
 		from, to := int(first.position), int(h.ledger[j].position)+len(h.ledger[j].bytes)
 		switch kind, isSealed := h.random.IntN(10), first.segment != h.ledger[last].segment; {
 		case kind == 0 && isSealed:
@@ -182,7 +183,7 @@ func (h *harmedLog) harm() {
 			change(first.segment, logfiles.LogSuffix, func(b []byte) []byte { clear(b[min(from, len(b)):min(to, len(b))]); return b })
 		}
 	}
-	if bases := h.bases(); h.random.IntN(3) == 0 {
+	if h.random.IntN(2) == 0 {
 		base, suffix := bases[h.random.IntN(len(bases))], []string{logfiles.TxnIndexSuffix, logfiles.TxnIndexSuffix, logfiles.SnapshotSuffix, logfiles.IndexSuffix}[h.random.IntN(4)]
 		switch h.random.IntN(4) {
 		case 0:

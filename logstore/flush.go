@@ -22,6 +22,7 @@ type diskSyncState struct {
 	// activeNamed is a sequence number in names at which the active segment's file existed.
 	activeNamed atomic.Int64
 	isNew       atomic.Bool // The creation of the log may not be durable; see syncCreation.
+	hasTopicID  atomic.Bool // That part of it is durable.
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -220,6 +221,9 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	amongSealed := slices.ContainsFunc(waiting, func(s *sealedSegment) bool { return s.Segment == st.segments[last] })
 	if !active && !amongSealed {
 		end = st.segments[last].BaseOffset()
+	}
+	if err := l.syncTopicID(); err != nil { // First, because a start sets records without a topic id aside.
+		return 0, err
 	}
 	for _, s := range waiting {
 		if err := s.Sync(true); err != nil && !errors.Is(err, logfiles.ErrRemoved) {

@@ -772,3 +772,20 @@ func TestFlippedOffsetIsNoGapOfCompaction(t *testing.T) {
 		t.Errorf("a reader gets the batch at a wrong offset, and the error %v", err)
 	}
 }
+
+func TestSearchByTimePassesNoDamage(t *testing.T) {
+	for name, harm := range map[string]struct {
+		at   int64
+		data []byte
+	}{"a lower time": {40, []byte{0}}, "zeros": {0, make([]byte, 30)}} {
+		disk := vfs.NewMemFS()
+		_, l := openLog(t, disk, holesConfig)
+		for i := range 3 {
+			mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(i)*time.Hour), "v"))
+		}
+		overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), readValidBatches(t, l)[1].position+harm.at, harm.data)
+		if f, _, err := l.OffsetByTime(t0.Add(time.Hour).UnixMilli()); l.Damage() == nil || err == nil {
+			t.Errorf("%s: the search finds %v", name, f)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -219,7 +220,7 @@ func (r *segmentReplay) checkOldIndex(at holeSite) error {
 	if r.isOldChecked {
 		return nil
 	}
-	fits, err := at.fitsBatches(r.judge.old, r.state.ListProducers())
+	fits, err := at.fitsBatches(r.judge.old, r.state.ListProducers(), cmp.Or(r.judge.holeFrom, r.seg.BaseOffset()))
 	if r.isOldChecked = true; !fits {
 		r.judge.old = nil
 	}

@@ -8,12 +8,17 @@ import (
 type TimestampAndOffset = segment.TimestampAndOffset
 
 // OffsetByTime finds the first record whose timestamp is at or after tsMs. ok is false if there is no
-// such record. The search also works if the timestamps in the log are out of order. The result is
+// such record. If it finds new damage that may hide an earlier one, the error is a *DamagedError. The search also works if the timestamps in the log are out of order. The result is
 // exact, even inside a compressed batch.
 func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error) {
 	err = l.withView(func(st *logState) error {
-		f, ok, err = l.offsetByTime(st, tsMs)
-		return err
+		switch f, ok, err = l.offsetByTime(st, tsMs); {
+		case err != nil:
+			return err
+		case ok:
+			return l.checkBefore(st, f.Offset)
+		}
+		return l.checkBefore(st, st.end.Offset)
 	})
 	return f, ok, err
 }
@@ -38,6 +43,24 @@ func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, 
 		}
 	}
 	return TimestampAndOffset{}, false, nil
+}
+
+// checkBefore checks the batch before the one with an offset. A search by time passes damaged bytes, and believes the headers.
+func (l *Log) checkBefore(st *logState, offset int64) error {
+	i := st.segmentIndexOf(offset)
+	if p, ok, err := st.segments[i].FindBatchByOffset(offset, st.maxReadPositionInSegment(i, st.end)); ok && err == nil {
+		offset = min(offset, p.Base)
+	}
+	if offset <= st.start || l.Damage() != nil {
+		return nil
+	}
+	if err := l.checkBatchAt(st, st.segmentIndexOf(offset-1), offset-1); err != nil {
+		return err
+	}
+	if hole := l.Damage(); hole != nil {
+		return hole
+	}
+	return nil
 }
 
 // OffsetOfMaxTimestamp finds the record with the highest timestamp in the log. If several records

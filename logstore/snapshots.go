@@ -171,3 +171,36 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 	l.publishLocked(func(*logState) {})
 	return l.takeProducerSnapshot(l.writer.tail.Load())
 }
+
+// endTxnsOfUploadedHoles comes before the n oldest segments leave the disk for the bucket. A transaction that seems open at one of
+// their holes has its marker there, because only ended ones are uploaded. A leader would abort it, in the bucket, too. What its
+// producer has written behind these segments stays open. The caller holds l.writer.
+func (l *Log) endTxnsOfUploadedHoles(now time.Time, n int) error {
+	segs := l.state.Load().segments
+	holeFrom, start, end := lastHoleFrom(segs[:n]), segs[n].BaseOffset(), l.writer.tail.Load()
+	ended := slices.DeleteFunc(l.OpenTransactions(), func(e producer.SnapshotEntry) bool { return e.TxnFirst >= holeFrom })
+	if len(ended) == 0 {
+		return nil
+	}
+	if err := l.takeProducerSnapshot(end); err != nil {
+		return err
+	}
+	for _, offset := range l.writer.snapshots {
+		entries, err := l.readProducerSnapshot(offset)
+		if offset < start || err != nil { // A start deletes one that is damaged.
+			continue
+		}
+		for i, e := range entries {
+			if !slices.ContainsFunc(ended, func(t producer.SnapshotEntry) bool { return t.ProducerID == e.ProducerID && t.TxnFirst == e.TxnFirst }) {
+				continue
+			}
+			if entries[i].TxnFirst = start; e.LastOffset < start {
+				entries[i].TxnFirst = -1
+			}
+		}
+		if err := l.dir.ReplaceFile(logfiles.FileName(offset, logfiles.SnapshotSuffix), producer.EncodeSnapshot(entries)); err != nil {
+			return err
+		}
+	}
+	return l.reloadProducerState(now, end)
+}

@@ -298,6 +298,9 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 	if removed == 0 {
 		return 0, nil
 	}
+	if err := l.endTxnsOfUploadedHoles(now, removed); err != nil {
+		return 0, l.wrapIOError("retention", err)
+	}
 	if err := l.removeOldestSegments(now, removed); err != nil {
 		return 0, err
 	}

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -160,5 +161,42 @@ func TestEmptiedTieredLogKeepsItsStartInACrash(t *testing.T) {
 	}
 	if _, l = openLog(t, s.fs.(*vfs.MemFS).SimulateCrash(nil, vfs.CrashKeepAll), config); l.StartOffset() != 200 {
 		t.Errorf("the log starts at %d", l.StartOffset())
+	}
+}
+
+// The scan cannot tell how the transactions have ended. The bucket has their markers.
+func TestNoTransactionStaysOpenAtAHoleThatIsUploaded(t *testing.T) {
+	config, disk := holesConfig, fixedBootIDFS{vfs.NewMemFS()}
+	config.Tiered, config.LocalRetentionAge, config.LocalRetentionBytes = true, -1, -1
+	s, l := openLog(t, disk, config)
+	for id := range int64(2) {
+		mustAppend(t, l, producerBatch(id, 0, 0, 1, true, t0))
+	}
+	for id := range int64(2) {
+		mustAppend(t, l, markerBatch(id, 0, true, t0))
+	}
+	fillSegments(t, l, 2)
+	mustAppend(t, l, producerBatch(1, 0, 1, 1, true, t0))
+	at, start, path := readValidBatches(t, l)[2].position, l.ActiveBaseOffset(), l.state.Load().segments[0].DataFilePath()
+	closeWithoutFlush(t, s)
+	overwrite(t, disk, path, at, make([]byte, 2*markerBytes))
+
+	s, l = openLog(t, disk, config)
+	if open := l.OpenTransactions(); len(open) != 2 {
+		t.Fatalf("before, the open transactions are %v", open)
+	}
+	commitAll(l)
+	l.SetUploadedEnd(start)
+	if err := l.DropUploadedDamage(t0); err != nil {
+		t.Fatal(err)
+	}
+	for _, when := range []string{"at once", "after a crash"} {
+		if open := l.OpenTransactions(); len(open) != 1 || open[0].ProducerID != 1 || open[0].TxnFirst < start {
+			t.Errorf("%s, the open transactions are %v", when, open)
+		}
+		if err := errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()); err != nil {
+			t.Fatal(err)
+		}
+		s, l = openLog(t, disk, config)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
+	"github.com/moldau-broker/moldau/logstore"
 )
 
 // Special ListOffsets timestamps that request a specific offset instead of a search by time.
@@ -88,6 +89,9 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 	default:
 		f, has, e := p.tiered.OffsetByTime(timestampMs)
 		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
+	}
+	if isErrorOfType[*logstore.DamagedError](err) {
+		p.reportDamage(time.Now())
 	}
 	if err = cmp.Or(err, p.checkNoDamage()); err != nil {
 		return notFound, p.handleLogError(err)
