@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ErrOldLeader is wrapped by the error of CheckLeaderEpochs for a leader that was replaced.
+// ErrOldLeader is wrapped by the error of CheckLeaderEpochs for a leader that was replaced, or a new partition.
 var ErrOldLeader = errors.New("if this stays, a broker is cut off from its cluster; give the address of another one")
 
-// CheckLeaderEpochs makes sure that no broker knows a later leader epoch than those given, by partition. A leader that is
+// CheckLeaderEpochs makes sure that no broker knows another partition or a later leader epoch than those given. -1 fits any. A leader that is
 // cut off from the controller goes on answering, with an old end. A broker that does not answer within two seconds is left out.
 func (cl *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs map[int32]int32) error {
 	first, err := cl.ReadMetadata(ctx, AnyBroker, []string{topic})
@@ -30,7 +30,9 @@ func (cl *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs ma
 	for _, view := range views {
 		for _, t := range view.Topics {
 			for _, p := range t.Partitions {
-				if epoch, has := epochs[p.Partition]; has && 0 <= epoch && epoch < p.LeaderEpoch {
+				if epoch, has := epochs[p.Partition]; !has {
+					return fmt.Errorf("%s has got the partition %d: %w", topic, p.Partition, ErrOldLeader)
+				} else if 0 <= epoch && epoch < p.LeaderEpoch {
 					return fmt.Errorf("%s-%d has got another leader: %w", topic, p.Partition, ErrOldLeader)
 				}
 			}

@@ -497,6 +497,9 @@ func TestOldLeaderEpochIsNoticed(t *testing.T) {
 		c.produce("t", 0, "a")
 		old := epochs()
 		c.must(c.admin.CheckLeaderEpochs(c.ctx(), "t", old))
+		if err := c.admin.CheckLeaderEpochs(c.ctx(), "t", nil); !errors.Is(err, client.ErrOldLeader) {
+			t.Errorf("with a partition too few: %v", err)
+		}
 		c.must(c.Stop(c.leader("t", 0)))
 		c.produce("t", 0, "b")
 		c.await(func() error { return c.admin.CheckLeaderEpochs(c.ctx(), "t", epochs()) })

@@ -113,7 +113,7 @@ func describeVerification(ctx context.Context, cl *client.Client, t topicTable) 
 	v.Source = &keeper.Source{Topic: t.Topic, TopicID: topic.TopicID}
 	epochs := map[int32]int32{}
 	for _, p := range topic.Partitions {
-		if p.Leader >= 0 {
+		if epochs[p.Partition] = -1; p.Leader >= 0 {
 			v.Source.Leaders, epochs[p.Partition] = append(v.Source.Leaders, keeper.Leader{Partition: p.Partition, Broker: p.Leader, Epoch: -1}), p.LeaderEpoch
 		}
 	}
