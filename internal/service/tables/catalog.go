@@ -136,7 +136,7 @@ func (s *service) serveRoute(w http.ResponseWriter, req *http.Request, r route) 
 	case err != nil:
 		w.Header().Set("WWW-Authenticate", `Basic realm="tables"`)
 		respond(w, nil, &catalogError{err.Error(), "NotAuthorizedException", http.StatusUnauthorized})
-	case s.hasOldACLs():
+	case s.hasOldACLs(req.Context()):
 		respond(w, nil, errOldACLs)
 	case asked != namespace && req.PathValue("table") != "": // Spark asks for kafka.T.files in this way, before it asks for kafka.T.
 		respond(w, nil, &catalogError{errNoNamespace.Message, "NoSuchTableException", http.StatusNotFound})

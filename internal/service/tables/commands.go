@@ -34,11 +34,6 @@ type refusal struct{ error }
 
 func refusef(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
 
-var errOldACLs = errors.New("this broker is cut off from the controller, so its ACLs may be old; ask another one")
-
-// hasOldACLs matters because a broker that is cut off still follows the journal, and can still write to it.
-func (s *service) hasOldACLs() bool { return s.node.Authorize != nil && s.node.IsCutOff() }
-
 // Serve implements broker.Tables.
 func (s *service) Serve(ctx context.Context, q tablestate.Request, principal string, may func(kmsg.ACLOperation, string) bool) (r tablestate.Reply) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
@@ -67,7 +62,7 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	if q.Topic == "" && q.Action != tablestate.Status {
 		return r, refusef("the request names no topic")
 	}
-	if s.hasOldACLs() {
+	if s.hasOldACLs(ctx) {
 		return r, errOldACLs
 	}
 	for _, op := range needed {

@@ -128,6 +128,7 @@ func (s *service) schedule() {
 	timer := time.NewTicker(tick)
 	defer timer.Stop()
 	for {
+		s.watchContact()
 		s.startDueJobs()
 		select {
 		case <-timer.C:

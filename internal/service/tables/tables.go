@@ -78,6 +78,8 @@ type service struct {
 		err       error
 	}
 	twins twinWatch
+
+	inContactAt atomic.Pointer[time.Time] // See watchContact.
 	// oldestCut is in Unix milliseconds. It is 0 until the store of the backup has answered, so nothing is deleted.
 	oldestCut atomic.Int64
 	// undone is the newest later generation that was undone, or 0.

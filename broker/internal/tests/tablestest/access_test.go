@@ -96,10 +96,17 @@ func TestOldACLsOpenNoTable(t *testing.T) {
 		c.createTopic("open", 1)
 		c.wantRows("open", "")
 		c.isStale.Store(true)
-		_, _, err := status(c.ctx(), c.clientOf("reader"), "open")
-		if code, _ := c.call("reader", "GET", catalog+"namespaces/kafka/tables/open", ""); code != http.StatusServiceUnavailable || err == nil {
-			t.Errorf("the catalog answers %d, and the command %v", code, err)
+		c.isBehind.Store(true)
+		for _, when := range []string{"without contact", "before it has caught up"} {
+			_, _, err := status(c.ctx(), c.clientOf("reader"), "open")
+			if code, _ := c.call("reader", "GET", catalog+"namespaces/kafka/tables/open", ""); code != http.StatusServiceUnavailable || err == nil {
+				t.Errorf("%s, the catalog answers %d, and the command %v", when, code, err)
+			}
+			c.isStale.Store(false)
 		}
+		c.isBehind.Store(false)
+		_, _, err := status(c.ctx(), c.clientOf("reader"), "open")
+		c.must(err)
 	})
 }
 

@@ -56,6 +56,7 @@ type cluster struct {
 	web     *memnet.Network // Of the catalog.
 	// isStale lets the services see no newer metadata than lastSeen, unless they ask the controller.
 	isStale  atomic.Bool
+	isBehind atomic.Bool // The services cannot catch up with the controller.
 	lastSeen atomic.Pointer[broker.Metadata]
 	// intercept, if set, sees each Kafka request of a node's service.
 	intercept atomic.Pointer[func(node int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error)]
@@ -128,7 +129,13 @@ func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 		cfg.Tables = func(node broker.TablesAccess) (broker.Tables, error) {
 			node.Listen = func(address string) (net.Listener, error) { return c.web.Listen("tcp", address) }
 			send, newest := node.Request, node.Metadata
-			isCutOff := node.IsCutOff
+			isCutOff, confirmed := node.IsCutOff, node.ConfirmedMetadata
+			node.ConfirmedMetadata = func(ctx context.Context) (broker.Metadata, error) {
+				if c.isBehind.Load() {
+					return newest(), errFault
+				}
+				return confirmed(ctx)
+			}
 			node.IsCutOff = func() bool { return c.isStale.Load() || isCutOff() }
 			node.Metadata = func() broker.Metadata {
 				if !c.isStale.Load() {
