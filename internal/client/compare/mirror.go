@@ -327,6 +327,8 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 		return err
 	case len(p.RecordBatches) == 0 && p.HighWatermark <= cur.next:
 		return errBehind
+	case len(p.RecordBatches) == 0 && resp.ThrottleMillis > 0: // That is no gap. The client waits before its next request.
+		return nil
 	case len(p.RecordBatches) == 0:
 		if cur.emptyFetches++; cur.emptyFetches < emptyFetchesForGap {
 			return nil
