@@ -125,33 +125,43 @@ func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 }
 
 // checkSizes makes sure that retention, which begins with the promotion, deletes no key that the source keeps.
-func (c *command) checkSizes(ctx context.Context, topics []string) (tooLarge error) {
+func (c *command) checkSizes(ctx context.Context, topics []string) error {
+	tooLarge, err := c.findLarger(ctx, topics, plan.LocalTopic.CompactedSizeLimit)
+	if err != nil {
+		return fmt.Errorf("a mirror may be larger than its retention.bytes: %w", err)
+	}
+	for p := range tooLarge {
+		return fmt.Errorf("%v is larger than its retention.bytes, which could delete keys that the source keeps", p)
+	}
+	return nil
+}
+
+// findLarger returns the partitions of which a replica has more bytes on disk than a limit. A negative one is none.
+func (c *command) findLarger(ctx context.Context, topics []string, limit func(plan.LocalTopic) int64) (map[client.TopicPartition]bool, error) {
 	var set kadm.TopicsSet
 	w := c.world()
 	for _, name := range topics {
 		for i := range w.Local[name].Partitions {
-			if w.Local[name].CompactedSizeLimit() >= 0 {
+			if limit(w.Local[name]) >= 0 {
 				set.Add(name, i)
 			}
 		}
 	}
 	if len(set) == 0 {
-		return nil
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	larger := map[client.TopicPartition]bool{}
 	dirs, err := c.local.DescribeAllLogDirs(ctx, set)
-	if err != nil {
-		return fmt.Errorf("a mirror may be larger than its retention.bytes: %w", err)
-	}
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if p.Size > w.Local[p.Topic].CompactedSizeLimit() {
-				tooLarge = fmt.Errorf("%s-%d is larger than its retention.bytes, which could delete keys that the source keeps", p.Topic, p.Partition)
+			if p.Size > limit(w.Local[p.Topic]) {
+				larger[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}] = true
 			}
 		})
 	})
-	return tooLarge
+	return larger, err
 }
 
 // checkMarksAreEnds makes sure that the source has acknowledged no record after the marks of a round.

@@ -69,7 +69,13 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", plan.Abridge(ahead))
 	}
 	lowest := c.groups.Lowest() // The next commits would hide that a group has needed earlier records.
-	if round, due := c.groups.Unplaced(w, local, reports, topics); c.Apply {
+	round, due := c.groups.Unplaced(w, local, reports, topics)
+	for _, commits := range due {
+		for _, placed := range commits {
+			lowest[placed.TopicPartition] = 0
+		}
+	}
+	if c.Apply {
 		if err := c.commit(ctx, round, due); err != nil {
 			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
 		}
@@ -106,8 +112,9 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, damaged, skipping, kept, expired, undated []string
+	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated []string
 	retained := c.findRetained(ctx, w, s.Partitions)
+	tooLarge, sizeErr := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	for i, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
 		// Only then is it enough to save the source's records after the end of the copy.
@@ -132,9 +139,16 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		if w.IsDamaged(p) {
 			damaged = append(damaged, at.String())
 		}
-		if offset, has := lowest[at]; has && (offset < p.MissedTo || offset > 0 && offset < p.Start) {
+		if tooLarge[at] || sizeErr != nil && w.Local[p.Topic].SizeOnDiskLimit() >= 0 { // Nothing tells how far that goes.
+			first.At = p.End
+		}
+		switch offset, has := lowest[at]; {
+		case !has:
+		case offset == 0 && p.Reason == mirrorstate.NoLeader:
+			unplaced = append(unplaced, at.String())
+		case offset < p.MissedTo || offset > 0 && offset < p.Start:
 			skipping = append(skipping, at.String())
-		} else if has && max(offset, p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)) {
+		case max(offset, p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
 			kept = append(kept, at.String())
 		}
 	}
@@ -149,6 +163,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		"WARNING: %s had stopped as stale or diverged before":                                                                            stale,
 		"WARNING: groups skip records of %s, which were deleted before they have read them here":                                         skipping,
 		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":                        kept,
+		"WARNING: groups get the offset 0 in %s, and may skip records if the log begins later; reset them when it has a leader":          unplaced,
 		"WARNING: retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms": expired,
 		"WARNING: the age of the records of %s is unknown, so retention may delete them after the promotion":                             undated,
 	} {

@@ -59,6 +59,26 @@ func TestNewCoordinatorWarnsOfRetention(t *testing.T) {
 	})
 }
 
+// The source has not yet checked its retention, and the group has an offset only in the other partition.
+func TestDisasterWarnsOfRetentionBySize(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "log.retention.check.interval.ms=3600000")
+		a.createTopic("t", 2, "retention.bytes=200 segment.bytes=200")
+		sleep(time.Second)
+		for range 9 {
+			w.must(a.tryProduce("t", 1, "v"))
+		}
+		a.commit("g", "t", 0)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "t", 0)
+		b.awaitSame(a, "t")
+		a.kill()
+		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); !strings.Contains(notes, "groups need old records of t-1,") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
+
 // produceBatch sends one record of the producer 7.
 func (c *cluster) produceBatch(sequence int32, timestampMs int64) (offset int64, _ error) {
 	builder := batch.NewBuilder(batch.HeaderFields{ProducerID: 7, BaseSequence: sequence})

@@ -193,6 +193,18 @@ func (t LocalTopic) CompactedSizeLimit() int64 {
 	return -1
 }
 
+// SizeOnDiskLimit returns the size on disk above which retention.bytes may delete records, or -1. The size of a tiered log does not show.
+func (t LocalTopic) SizeOnDiskLimit() int64 {
+	switch get := settingsGetter(t.Settings); {
+	case commonPolicy("delete", get(config.CleanupPolicy)) == "" || get.Int(config.RetentionBytes) < 0:
+		return -1
+	case t.Settings[config.RemoteStorageEnable] == "true":
+		return 0
+	default:
+		return get.Int(config.RetentionBytes)
+	}
+}
+
 // RetainedSinceMs returns the oldest timestamp that the topic's retention.ms keeps, which a mirror does not apply. It is 0 if that keeps all.
 func (t LocalTopic) RetainedSinceMs(now time.Time) int64 {
 	get := settingsGetter(t.Settings)
