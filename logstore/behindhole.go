@@ -67,7 +67,9 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 	}
 	for i := 0; i < len(at.segs) && len(wentOn) < len(open); i++ {
 		from, to := at.bytesAfter(i)
-		err := at.segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
+		mayHideMarker := false
+		err := at.segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, pos int64) (bool, error) {
+			mayHideMarker, from = mayHideMarker || pos-from == markerBytes, pos+int64(b.Size())
 			if e, ok := open[b.ProducerID()]; ok && (b.IsControl() || b.ProducerEpoch() > e.Epoch) {
 				wentOn[e.ProducerID] = true
 			}
@@ -75,6 +77,11 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 		})
 		if err != nil {
 			return nil, err
+		}
+		if mayHideMarker || to-from == markerBytes { // With one flipped bit it will be corrected, and may commit any of them.
+			for id := range open {
+				wentOn[id] = true
+			}
 		}
 	}
 	return wentOn, nil

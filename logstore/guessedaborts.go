@@ -23,6 +23,8 @@ type abortJudge struct {
 	// For a scan, which may not know the holes of earlier segments: these, and the base offset of its own.
 	earlier []*segment.Segment
 	base    int64
+	// guesses are those of the old index, also if that is not trusted. Their hole may be forgotten.
+	guesses []producer.AbortedTxn
 }
 
 // lastHoleFrom returns where the newest known hole of some segments begins, or 0.
@@ -62,11 +64,12 @@ func (j *abortJudge) apply(p *producer.StateManager, b batch.Batch) (a producer.
 		return old, true
 	}
 	a = done.ToAbortedTxn()
+	wasGuess := slices.ContainsFunc(j.guesses, func(g producer.AbortedTxn) bool { return g.Last == a.Last })
 	switch spansHole := a.First < j.holeFrom; {
 	case spansHole && isListed && (old.First <= a.First || old.First >= j.holeFrom): // The entry is older than the hole, or a guess.
-		old.LastStable = min(old.LastStable, a.LastStable)
+		old.First, old.LastStable = max(old.First, a.First), min(old.LastStable, a.LastStable)
 		return old, true
-	case spansHole, isListed && a.First < j.base && (old.First > a.First || old.IsGuess()):
+	case spansHole, a.First < j.base && (wasGuess || isListed && old.First > a.First):
 		for _, seg := range j.earlier { // The state may have missed an abort, whose marker will be written again.
 			_, _ = seg.ForEachAbortedTxn(a.First, math.MaxInt64, func(o producer.AbortedTxn) { // A reader meets the error, too.
 				if o.ProducerID == a.ProducerID {

@@ -187,6 +187,11 @@ func boundsBefore(next *segment.Segment) segment.Bounds {
 	within := segment.Bounds{End: next.BaseOffset(), MaxEpoch: math.MaxInt32}
 	if first, ok, _ := firstBatchHeader(next); ok && first.LeaderEpoch() >= 0 { // Without it, less is known.
 		within.MaxEpoch = first.LeaderEpoch()
+		// That epoch may be the damaged one. An error leaves the bound as it is.
+		_ = next.ForEachBatchHeaderInRange(int64(first.Size()), next.Size(), func(second batch.Batch) bool {
+			within.MaxEpoch = max(within.MaxEpoch, second.LeaderEpoch())
+			return false
+		})
 	}
 	return within
 }

@@ -30,7 +30,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	}
 	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, gapEnd: l.readGapEnd(found.files), droppedEnd: found.droppedEnd}
 	list, complete := l.readSegmentList(found.files)
-	known.bases = slices.Concat(found.orphans, found.snapshots)
+	known.orphans, known.bases = found.orphans, slices.Concat(found.orphans, found.snapshots)
 	for _, s := range list {
 		known.bases = append(known.bases, s.base)
 	}
@@ -304,6 +304,9 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 			return err
 		}
 		// A lost segment must be found now. It may have had the abort markers of earlier records.
+		if slices.ContainsFunc(p.orphans, func(base int64) bool { return segs[i].BaseOffset() < base && base < segs[i+1].BaseOffset() }) && !l.MayBeCompacted() {
+			return errors.New("the next segment has left only its indexes")
+		}
 		reason, err := l.checkOffsetGapAfterSegment(segs, i, l.denseFrom(p))
 		return cmp.Or(reason, err)
 	})

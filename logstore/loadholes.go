@@ -31,6 +31,7 @@ type earlierState struct {
 	listed     []listedSegment // The closed segments of a compacted log, if there is no manifest.
 	gapEnd     int64           // See gapEndName.
 	droppedEnd int64           // See endOfDroppedSegments.
+	orphans    []int64         // See logDirListing.
 	bases      []int64         // Offsets at which other files say that a segment may begin.
 }
 
@@ -137,10 +138,11 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	seg, newest := segs[i], i+1 == len(segs)
 	lost := known.lossAfter(segs, i)
 	index := abortedTxnsOf(seg) // The scan deletes the old index, which knows the lost abort markers.
+	guesses := slices.DeleteFunc(slices.Clone(index), func(a producer.AbortedTxn) bool { return !a.IsGuess() })
 	if known.wrongSums[seg.BaseOffset()] != nil {
 		index = nil
 	}
-	replay := &segmentReplay{seg: seg, state: p, judge: abortJudge{old: index, holeFrom: lastHoleFrom(segs[:i]), earlier: segs[:i], base: seg.BaseOffset()}}
+	replay := &segmentReplay{seg: seg, state: p, judge: abortJudge{old: index, holeFrom: lastHoleFrom(segs[:i]), earlier: segs[:i], base: seg.BaseOffset(), guesses: guesses}}
 	if replay.judge.holeFrom > 0 {
 		if err := replay.checkOldIndex(holeSite{segs: segs[i:], sizeBytes: seg.Size()}); err != nil {
 			return segment.RecoveryResult{}, err
