@@ -194,7 +194,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 	var errs topicErrors
 	var made []string
 	links := map[string]config.MirrorLink{}
-	for len(topics) > 0 {
+	for len(topics) > 0 && ctx.Err() == nil {
 		req := &kmsg.CreateTopicsRequest{TimeoutMillis: changeTimeoutMs, ValidateOnly: validateOnly}
 		for records := 0; len(topics) > 0 && (records == 0 || records+recordsPerTopic+int(w.Source[topics[0]].Partitions) <= maxRecords); topics = topics[1:] {
 			name := topics[0]
@@ -220,7 +220,8 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		if len(req.Topics) == 0 {
 			break
 		}
-		resp, err := r.request(ctx, broker.AnyBroker, req)
+		// A command that ends the look must not cut this short. Without the answer, nothing would show that a mirror began empty.
+		resp, err := r.request(r.life, broker.AnyBroker, req)
 		if err != nil {
 			return fmt.Errorf("mirrors cannot be made: %w", err)
 		}
@@ -235,9 +236,9 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		}
 	}
 	if len(made) == 0 {
-		return errs.err()
+		return errors.Join(errs.err(), ctx.Err())
 	}
-	err := await(ctx, requestTimeout, func() error {
+	err := await(r.life, requestTimeout, func() error {
 		local := r.localTopics()
 		if i := slices.IndexFunc(made, func(name string) bool { return local[name].Link != links[name] }); i >= 0 {
 			return fmt.Errorf("the new topic %s has not reached broker %d", made[i], r.node.ID)
@@ -252,7 +253,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 		r.topics[name] = &plan.Topic{SinceMs: links[name].SinceMs}
 		r.topics[name].TrustEmpty(0, local[name].Partitions)
 	}
-	return errors.Join(errs.err(), r.storeTopics(made))
+	return errors.Join(errs.err(), r.storeTopics(made), ctx.Err())
 }
 
 func (r *runner) growTopics(ctx context.Context, w plan.World) error {
