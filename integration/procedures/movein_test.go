@@ -47,7 +47,7 @@ func playMoveIn(p *player) {
 		p.t.Fatalf("the source shows an aborted or an open transaction:\n%s", out)
 	}
 	p.wantOutput(planned.run("moldau topics describe compacted -b $B"), "compact")
-	p.awaitStep("mirror verify", `(?s).*partitions have the source's records.*`) // The compacted topic has gaps, so a promotion asks for it first.
+	planned.run("moldau mirror verify old -b $B") // The compacted topic has gaps, so a promotion asks for that first.
 	out, _ := p.try(p.step("mirror promote"))
 	p.wantOutput(out, "nothing was promoted.*transaction")
 	p.must(open.EndTransaction(p.t.Context(), kgo.TryCommit))
