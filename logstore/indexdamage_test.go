@@ -85,3 +85,27 @@ func firstUnlistedBatch(t *testing.T, l *Log, from int64) (offset int64, ok bool
 	}
 	return offset, ok
 }
+
+// TestCutTimeIndex takes the entries of the newest batches away. The last batch is older than those, so it shows nothing.
+func TestCutTimeIndex(t *testing.T) {
+	config := Config{SegmentBytes: 700, IndexIntervalBytes: 1, RetentionAge: -1}
+	disk := fixedBootIDFS{vfs.NewMemFS()}
+	disk.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, disk, config)
+	for _, second := range []time.Duration{1, 2, 3, 4, 5, 6, 7, 8, 0, 20} {
+		mustAppend(t, l, plainBatch(1, t0.Add(second*time.Second), "value"))
+	}
+	if base := l.state.Load().activeSegment().BaseOffset(); base != 9 {
+		t.Fatalf("the second segment begins at %d, want 9", base)
+	}
+	l.SetHighWatermark(l.EndOffset())
+	closeStore(t, s)
+	_ = disk.Remove(filepath.Join(l.Dir(), "..", manifestName)) // It would tell.
+	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.TimeIndexSuffix)), func(b []byte) []byte { return b[:2*12] })
+	s, l = openLog(t, disk, config)
+	defer closeWithoutFlush(t, s)
+	l.SetHighWatermark(l.EndOffset())
+	if found, _, err := l.OffsetByTime(t0.Add(5 * time.Second).UnixMilli()); err != nil || found.Offset != 4 {
+		t.Errorf("the search finds offset %d, want 4: %v", found.Offset, err)
+	}
+}

@@ -250,7 +250,7 @@ func (s *Segment) MaxTimestampAndOffset() (ts, offset int64, err error) {
 	return s.mu.maxTS, s.mu.maxOff, nil
 }
 
-// CorrectMaxTimestamp compares MaxTimestampAndOffset with the batch that it names and with the last batch. If one does not
+// CorrectMaxTimestamp compares MaxTimestampAndOffset with the batch that it names and with the later ones. If one does not
 // fit, it reads all valid batches, and raises the timestamp to theirs. Only the writer may call it.
 func (s *Segment) CorrectMaxTimestamp() (wasTooLow bool, err error) {
 	ts, offset, err := s.MaxTimestampAndOffset()
@@ -272,18 +272,24 @@ func (s *Segment) CorrectMaxTimestamp() (wasTooLow bool, err error) {
 	return wasTooLow, err
 }
 
-// isNewest reports whether the batch with an offset has the timestamp ts, and the last batch has no newer one.
+// isNewest reports whether the batch with an offset has the timestamp ts, and no later batch has a newer one. The newest batch
+// is usually near the end, so it reads little.
 func (s *Segment) isNewest(ts, offset int64) bool {
-	end, err := s.ScanForEndOffset()
-	return err == nil && (ts < 0 || s.hasTimestampAt(offset, ts, ts)) && s.hasTimestampAt(end-1, NoTimestamp, ts)
+	at, ok, err := s.FindBatchByOffset(offset, s.Size())
+	if err != nil || !ok || ts >= 0 && !s.hasTimestampAt(offset, ts) {
+		return false
+	}
+	_, hasNewer, err := s.findFirstMatchingRecord(at.Position, s.Size(), func(h batch.Batch) bool { return h.MaxTimestamp() > ts },
+		func(_, recordTS int64) bool { return recordTS > ts })
+	return err == nil && !hasNewer
 }
 
-// hasTimestampAt reports whether the batch with an offset can be read, and has its largest timestamp in [least, most].
-func (s *Segment) hasTimestampAt(offset, least, most int64) (has bool) {
+// hasTimestampAt reports whether the batch with an offset can be read, and has ts as its largest timestamp.
+func (s *Segment) hasTimestampAt(offset, ts int64) (has bool) {
 	at, ok, err := s.FindBatchByOffset(offset, s.Size())
 	if err == nil && ok {
 		err = s.ForEachBatchHeaderInRange(at.Position, s.Size(), func(h batch.Batch) bool {
-			has = least <= h.MaxTimestamp() && h.MaxTimestamp() <= most
+			has = h.MaxTimestamp() == ts
 			return false
 		})
 	}

@@ -67,7 +67,7 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 			return 0, ignoreEOF(err)
 		}
 		// A damaged entry must not make the search skip records.
-		if e := parseTimeIndexEntry(b[:]); s.hasTimestampAt(s.BaseOffset()+int64(e.rel), e.ts, e.ts) {
+		if e := parseTimeIndexEntry(b[:]); s.hasTimestampAt(s.BaseOffset()+int64(e.rel), e.ts) {
 			from = max(from, s.BaseOffset()+int64(e.rel))
 		}
 	}
