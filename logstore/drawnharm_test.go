@@ -165,13 +165,15 @@ func (h *harmedLog) harm() {
 		}
 		bases = append(bases, first.segment, first.segment) // Its other files are the evidence.
 		from, to := int(first.position), int(h.ledger[j].position)+len(h.ledger[j].bytes)
-		switch kind, isSealed := h.random.IntN(10), first.segment != h.ledger[last].segment; {
+		switch kind, isSealed := h.random.IntN(12), first.segment != h.ledger[last].segment; {
 		case kind == 0 && isSealed:
 			h.tell("delete segment %d,", first.segment)
 			change(first.segment, logfiles.LogSuffix, nil)
 		case kind == 1 && isSealed:
 			h.tell("cut at %d,", first.base)
 			change(first.segment, logfiles.LogSuffix, func(b []byte) []byte { return b[:min(from, len(b))] })
+		case kind >= 10:
+			change(first.segment, logfiles.LogSuffix, func(b []byte) []byte { return h.stray(b, first.segment, from, to) })
 		case kind < 5:
 			h.tell("flip in %d,", first.base)
 			change(first.segment, logfiles.LogSuffix, flip(from, from+len(first.bytes)))
@@ -197,6 +199,21 @@ func (h *harmedLog) harm() {
 			change(base, suffix, flip(0, math.MaxInt))
 		}
 	}
+}
+
+// stray writes the bytes [from, to) of a segment to another place in it, too. That is often the start of a batch.
+func (h *harmedLog) stray(b []byte, segment int64, from, to int) []byte {
+	places := slices.DeleteFunc(slices.Clone(h.ledger), func(f fetchedBatch) bool { return f.segment != segment })
+	over, end := places[h.random.IntN(len(places))], len(b)
+	if last := h.ledger[len(h.ledger)-1]; last.segment == segment {
+		end = min(end, int(last.position))
+	}
+	at := int(over.position) + h.random.IntN(2)*h.random.IntN(len(over.bytes))
+	if to <= len(b) && at+to-from <= end && (at >= to || at+to-from <= from) && to-from > 2*markerBytes { // Blocks do not overlap, and hold several markers.
+		h.tell("stray %d bytes from position %d over %d+%d,", to-from, from, over.base, at-int(over.position))
+		copy(b[at:], b[from:to])
+	}
+	return b
 }
 
 // mend does what the only replica does after an error, and reports whether a read may succeed now.

@@ -261,7 +261,7 @@ func (r *harmRound) harm(p *harmedPartition, n *node) bool {
 	if statErr != nil || err != nil || len(before) == 0 { // The cleaner may have removed it.
 		return false
 	}
-	kind, from := []string{"a bit", "a bit", "a zeroed page", "a cut", "deleted"}[r.random.IntN(5)], r.random.IntN(len(before))
+	kind, from := []string{"a bit", "a bit", "a zeroed page", "a cut", "deleted", "a stray block"}[r.random.IntN(6)], r.random.IntN(len(before))
 	var patch []byte
 	to := len(before)
 	switch kind {
@@ -274,6 +274,16 @@ func (r *harmRound) harm(p *harmedPartition, n *node) bool {
 		from -= from % 4096
 		to = min(from+4096, to)
 		patch = make([]byte, to-from)
+	case "a stray block": // The worst one: later batches, over the start of an earlier batch.
+		starts := batchStarts(before)
+		if suffix != ".log" || len(starts) < 4 {
+			return false
+		}
+		j := r.random.IntN(len(starts) - 3)
+		source := starts[j+2+r.random.IntN(len(starts)-j-3)]
+		from = starts[j]
+		patch = before[source:min(source+4096, 2*source-from, len(before))]
+		to = from + len(patch)
 	case "deleted":
 		from = 0
 	}

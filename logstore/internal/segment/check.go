@@ -97,7 +97,7 @@ func (s *Segment) Check(offset, stop, size int64, within Bounds) (end int64, int
 	}
 	defer f.Unpin()
 	c := s.newScanner(f, start, size, within)
-	defer c.r.close()
+	defer c.close()
 	c.strict, c.r.ahead = true, stop+batch.HeaderLen
 	for pos := start; pos < stop; {
 		if next := s.endOfHoleAt(pos); next != pos {
@@ -133,7 +133,7 @@ func (s *Segment) FindHoles(size int64, truncations uint32, within Bounds) (foun
 // last batch.
 func (s *Segment) scanForHoles(f vfs.File, size int64, within Bounds, visit func(batch.Batch, int64) error) (holes []Hole, end int64, err error) {
 	c := s.newScanner(f, 0, size, within)
-	defer c.r.close()
+	defer c.close()
 	c.onHole = func(Hole) error { return nil }
 	valid, err := c.scan(0, size, visit)
 	if err == nil && valid < size {

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -65,7 +66,7 @@ func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole f
 	}
 	size := info.Size()
 	c := s.newScanner(f, 0, size, within)
-	defer c.r.close()
+	defer c.close()
 	c.onHole = onHole
 	valid, err := c.scan(0, size, func(b batch.Batch, pos int64) error {
 		s.maybeAddIndexEntries(b, pos)
@@ -127,13 +128,25 @@ type scanner struct {
 	doubtful  int64 // See RecoveryResult.Doubtful.
 	reason    error // Why the scan ended early.
 	blamed    int64 // The position of a batch that contradicts the one before it, or 0.
+	ahead     lookAhead
+	indexed   int64 // The position of the first batch, if the index has led there, or -1. Nothing is known of the batch before it.
 
 	intactBytes int64 // See RecoveryResult.IntactBytes.
 }
 
-// newScanner returns a scanner for the file positions [start, size). The caller closes its reader.
+// newScanner returns a scanner for the file positions [start, size). The caller closes it.
 func (s *Segment) newScanner(f vfs.File, start, size int64, within Bounds) *scanner {
-	return &scanner{s: s, r: newReadAheadReader(f, start, size), size: size, within: within, doubtful: -1, next: s.BaseOffset(), epoch: batch.NoLeaderEpoch}
+	return &scanner{
+		s: s, r: newReadAheadReader(f, start, size), size: size, within: within,
+		doubtful: -1, indexed: cmp.Or(start, -1), next: s.BaseOffset(), epoch: batch.NoLeaderEpoch,
+	}
+}
+
+func (c *scanner) close() {
+	c.r.close()
+	if c.ahead.r != nil {
+		c.ahead.r.close()
+	}
 }
 
 // scan visits the valid batches that begin in the file range [pos, stop). It returns the position after
@@ -216,6 +229,9 @@ func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
 		if why := c.checkOffsetAndEpochAgainstNext(pos); why != nil {
 			return nil, why, nil
 		}
+	}
+	if (c.strict || c.onHole != nil && c.next < c.within.Synced) && c.isStray(pos) {
+		return nil, &CorruptBatchError{c.s.DataFilePath(), pos, "it belongs to a later place in the log"}, nil
 	}
 	b, why, err = c.s.readValidBatch(c.r, pos, c.size)
 	if why == nil && err == nil {

@@ -1,0 +1,84 @@
+package segment
+
+// A disk can write a block to the wrong place. If that lies before the right one, the segment has stray batches: they are valid,
+// and their offsets ascend, so they look like the records after a gap. Only the step back behind them shows the damage.
+// A scan that had accepted them would blame the intact batches that follow, so it looks ahead at each gap.
+
+// maxStrayBytes is how far a scan looks ahead. Linux rarely sends more to a disk in one request.
+const maxStrayBytes = 1 << 20
+
+// lookAhead is the walk of a scanner over the batches that it has not reached yet. It passes each of them once.
+type lookAhead struct {
+	r    *readAheadReader // Nil until the first gap.
+	pos  int64            // The offsets ascend up to this position.
+	next int64            // The offset after the batches before pos.
+	jump int64            // The offset behind the last gap before pos.
+	// back is -1 while the walk can go on. Otherwise the log steps back at pos, and the stray batches begin at the gap that has this offset, or ends at it.
+	back int64
+
+	strayTo int64 // The batches between the scanner and this position are stray.
+}
+
+// isStray reports whether the batch at pos belongs to a later place.
+func (c *scanner) isStray(pos int64) bool {
+	a := &c.ahead
+	if pos < a.strayTo {
+		return true
+	}
+	h, err := c.s.headerAt(c.r, pos, c.size)
+	if err != nil || h.BaseOffset() <= c.next || pos == c.indexed {
+		return false
+	}
+	if pos >= a.pos {
+		a.pos, a.next, a.back = pos, c.next, -1
+	}
+	c.walkAhead(min(pos+maxStrayBytes, c.size))
+	if a.back < c.next || a.back > h.BaseOffset() {
+		return false
+	}
+	a.strayTo = a.pos
+	return true
+}
+
+// walkAhead goes on until the position stop, or until a step back behind stray batches.
+func (c *scanner) walkAhead(stop int64) {
+	for a := &c.ahead; a.back < 0 && a.pos < stop; {
+		b := c.peek(a.pos)
+		if b.Base >= a.next {
+			if b.Base > a.next {
+				a.jump = b.Base
+			}
+			a.pos, a.next = b.end(), b.Next
+			continue
+		}
+		last, lower := b, 0
+		for ; last.SizeBytes > 0 && last.Base < a.next && (lower < 2 || b.Base > a.jump && last.Position < stop); lower++ {
+			last = c.peek(last.end())
+		}
+		switch {
+		case last.SizeBytes > 0 && last.Base == a.next: // They have replaced nothing, so what is overwritten lies before them.
+			a.pos, a.back = b.Position, min(b.Base, a.jump)
+		case lower >= 2 && b.Base <= a.jump: // One batch alone may have a flipped bit.
+			a.pos, a.back = b.Position, b.Base
+		default:
+			a.pos = max(b.end(), last.Position)
+		}
+	}
+}
+
+func (p BatchPosition) end() int64 { return p.Position + p.SizeBytes }
+
+// peek returns the first valid batch from pos on, or an empty one at the end of the file. It ignores errors, because the scan
+// meets them again.
+func (c *scanner) peek(pos int64) BatchPosition {
+	a := &c.ahead
+	if a.r == nil {
+		a.r = newReadAheadReader(c.r.f, pos, c.size)
+	}
+	for found := true; found && pos < c.size; pos, found, _ = c.s.findNextValidBatch(a.r, pos, c.size, c.s.BaseOffset()) {
+		if b, why, err := c.s.readValidBatch(a.r, pos, c.size); why == nil && err == nil {
+			return BatchPosition{b.BaseOffset(), b.NextOffset(), pos, int64(b.Size())}
+		}
+	}
+	return BatchPosition{Position: c.size}
+}

@@ -1,0 +1,56 @@
+package logstore
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// TestStrayBlock writes a block of a segment to another place in it, too. The holes must name the records that were overwritten,
+// and no others, whether a scrub or a start finds them.
+func TestStrayBlock(t *testing.T) {
+	const batches, block = 24, 4
+	config := Config{SegmentBytes: 1 << 20, IndexIntervalBytes: 150, RetentionAge: -1}
+	for from := 0; from < batches-block; from += block {
+		for to := 0; to < batches-block; to += block {
+			for _, shift := range []int{0, 30} { // With a shift, the block begins and ends within batches.
+				for _, isClean := range []bool{true, false} {
+					if from == to {
+						continue
+					}
+					t.Run(fmt.Sprintf("%d over %d, shift %d, clean %v", from, to, shift, isClean), func(t *testing.T) {
+						disk := fixedBootIDFS{vfs.NewMemFS()}
+						disk.SetClock(func() time.Time { return t0 })
+						s, l := openLog(t, disk, config)
+						for i := range batches {
+							mustAppend(t, l, plainBatch(1, t0, fmt.Sprintf("%03d", i)))
+						}
+						l.SetHighWatermark(batches)
+						if isClean {
+							closeStore(t, s)
+						} else {
+							closeWithoutFlush(t, s)
+						}
+						damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+							size := len(b) / batches
+							copy(b[to*size+shift:], b[from*size+shift:][:block*size])
+							return b
+						})
+						s, l = openLog(t, disk, config)
+						defer closeWithoutFlush(t, s)
+						if _, err := l.Scrub(0, ScrubOptions{}); err != nil {
+							t.Fatal(err)
+						}
+						holes, end := l.Holes(), int64(to+block+min(shift, 1))
+						if len(holes) != 1 || holes[0].From != int64(to) || holes[0].To != end {
+							t.Errorf("holes %+v, want one from %d to %d", holes, to, end)
+						}
+					})
+				}
+			}
+		}
+	}
+}
