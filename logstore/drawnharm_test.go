@@ -30,10 +30,13 @@ func TestDrawnHarms(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
 			h.disk.SetClock(func() time.Time { return t0 })
-			h.store, h.log = openLog(t, h.disk, holesConfig)
+			h.config = holesConfig
+			h.config.Compact, h.config.MinCleanableRatio = h.random.IntN(2) == 0, -1
+			h.store, h.log = openLog(t, h.disk, h.config)
 			h.write()
 			h.restart(h.harm)
 			for range 3 {
+				h.maybeCompact()
 				if h.random.IntN(4) > 0 {
 					h.check()
 				}
@@ -49,12 +52,14 @@ type harmedLog struct {
 	t      *testing.T
 	random *rand.Rand
 	disk   fixedBootIDFS
+	config Config
 	store  *Store
 	log    *Log
 	story  []string
 
 	ledger  []fetchedBatch
 	visible map[int64]bool // By base offset: a consumer must get it.
+	hasGaps bool           // The cleaner has run before the harm.
 	named   []Hole         // The metadata keeps them.
 }
 
@@ -77,11 +82,22 @@ func (h *harmedLog) must(err error) {
 // write ends each transaction, and then appends a batch that no harm hits. A lost end needs the coordinators.
 func (h *harmedLog) write() {
 	h.visible = map[int64]bool{}
-	open, sequence := make([][]int64, 1+h.random.IntN(3)), [3]int32{}
+	open, sequence, producerEpoch := make([][]int64, 1+h.random.IntN(3)), [3]int32{}, [3]int16{}
+	leaderEpoch, bumps := int32(1), int16(h.random.IntN(2)) // With KIP-890, each marker raises the producer's epoch.
+	h.tell("bumps %d,", bumps)
+	records := func(m batch.HeaderFields, n int) int64 { // No key comes twice, so the cleaner must keep all that is committed.
+		keys := []string{fmt.Sprint(h.log.EndOffset()), fmt.Sprint(h.log.EndOffset() + 1)}
+		a, err := h.log.Append(t0, keyedBatchWithHeader(m, t0, "v", keys[:n]...), leaderEpoch, producer.Client)
+		h.must(err)
+		return a.Base
+	}
 	end := func(id int) {
 		commit := h.random.IntN(2) == 0
 		h.tell("%d:%s%c", h.log.EndOffset(), map[bool]string{true: "commit", false: "abort"}[commit], 'X'+id)
-		_, err := h.log.AppendMarker(t0, markerBatch(int64(id), 0, commit, t0), 1, 0)
+		if producerEpoch[id] += bumps; bumps > 0 {
+			sequence[id] = 0
+		}
+		_, err := h.log.AppendMarker(t0, markerBatch(int64(id), producerEpoch[id], commit, t0), leaderEpoch, 2*bumps)
 		h.must(err)
 		for _, base := range open[id] {
 			h.visible[base] = commit
@@ -90,9 +106,13 @@ func (h *harmedLog) write() {
 	}
 	plain := func() {
 		h.tell("%d:plain", h.log.EndOffset())
-		h.visible[mustAppend(h.t, h.log, plainBatch(1, t0, fmt.Sprint(h.log.EndOffset()))).Base] = true
+		h.visible[records(plainMeta, 1)] = true
 	}
 	for range 4 + h.random.IntN(24) {
+		if h.random.IntN(12) == 0 {
+			leaderEpoch += 1 + h.random.Int32N(2)
+			h.tell("(epoch %d)", leaderEpoch)
+		}
 		switch id, kind := h.random.IntN(len(open)), h.random.IntN(10); {
 		case kind == 0:
 			plain()
@@ -101,7 +121,7 @@ func (h *harmedLog) write() {
 		default:
 			n := 1 + h.random.IntN(2)
 			h.tell("%d:%c", h.log.EndOffset(), 'X'+id)
-			open[id] = append(open[id], mustAppend(h.t, h.log, producerBatch(int64(id), 0, sequence[id], n, true, t0)).Base)
+			open[id] = append(open[id], records(batch.HeaderFields{ProducerID: int64(id), ProducerEpoch: producerEpoch[id], BaseSequence: sequence[id], Transactional: true}, n))
 			sequence[id] += int32(n)
 		}
 	}
@@ -112,8 +132,18 @@ func (h *harmedLog) write() {
 	}
 	plain()
 	h.log.SetHighWatermark(h.log.EndOffset())
+	h.hasGaps = h.maybeCompact()
 	h.ledger = readValidBatches(h.t, h.log)
 	h.tell("\nsegments %v\n", h.bases())
+}
+
+func (h *harmedLog) maybeCompact() bool {
+	if !h.config.Compact || h.random.IntN(2) == 0 {
+		return false
+	}
+	h.tell("compact,")
+	compactNow(h.store)
+	return true
 }
 
 func (h *harmedLog) bases() (bases []int64) {
@@ -133,7 +163,7 @@ func (h *harmedLog) restart(meanwhile func()) {
 	}
 	meanwhile()
 	var err error
-	h.store, err = tryOpenStore(h.disk, holesConfig)
+	h.store, err = tryOpenStore(h.disk, h.config)
 	h.must(err)
 	h.log, _ = h.store.Log("t", 0)
 	h.log.SetHighWatermark(math.MaxInt64)
@@ -176,7 +206,10 @@ func (h *harmedLog) harm() {
 			change(first.segment, logfiles.LogSuffix, func(b []byte) []byte { return h.stray(b, first.segment, from, to) })
 		case kind < 5:
 			h.tell("flip in %d,", first.base)
-			change(first.segment, logfiles.LogSuffix, flip(from, from+len(first.bytes)))
+			if to = from + len(first.bytes); h.hasGaps {
+				from += 8 // Nothing shows an offset that moves within a gap; see the limits.
+			}
+			change(first.segment, logfiles.LogSuffix, flip(from, to))
 		default:
 			if kind < 7 {
 				from += h.random.IntN(len(first.bytes) - 2)
@@ -249,7 +282,7 @@ func (h *harmedLog) check() {
 	if h.consume(h.log) < h.log.EndOffset() {
 		return
 	}
-	s, follower := openLog(h.t, vfs.NewMemFS(), holesConfig)
+	s, follower := openLog(h.t, vfs.NewMemFS(), h.config)
 	defer closeWithoutFlush(h.t, s)
 	h.tell("copy,")
 	for errs := 0; copyLog(h.t, h.log, follower) != nil; errs++ {

@@ -15,6 +15,8 @@ type lookAhead struct {
 	jump int64            // The offset behind the last gap before pos.
 	// back is -1 while the walk can go on. Otherwise the log steps back at pos, and the stray batches begin at the gap that has this offset, or ends at it.
 	back int64
+	// doubtTo is the end of the lower batches, if a gap follows them, or 0. It may be they that have strayed.
+	doubtTo int64
 
 	strayTo int64 // The batches between the scanner and this position are stray.
 }
@@ -36,7 +38,9 @@ func (c *scanner) isStray(pos int64) bool {
 	if a.back < c.next || a.back > h.BaseOffset() {
 		return false
 	}
-	a.strayTo = a.pos
+	if a.strayTo = a.pos; c.afterHole { // The hole may have had the lower batches. Only another replica can tell.
+		a.strayTo = max(a.pos, a.doubtTo)
+	}
 	return true
 }
 
@@ -52,14 +56,17 @@ func (c *scanner) walkAhead(stop int64) {
 			continue
 		}
 		last, lower := b, 0
-		for ; last.SizeBytes > 0 && last.Base < a.next && (lower < 2 || b.Base > a.jump && last.Position < stop); lower++ {
+		for ; last.SizeBytes > 0 && last.Base < a.next && (lower < 2 || last.Position < stop); lower++ {
 			last = c.peek(last.end())
 		}
 		switch {
 		case last.SizeBytes > 0 && last.Base == a.next: // They have replaced nothing, so what is overwritten lies before them.
-			a.pos, a.back = b.Position, min(b.Base, a.jump)
+			a.pos, a.back, a.doubtTo = b.Position, min(b.Base, a.jump), 0
 		case lower >= 2 && b.Base <= a.jump: // One batch alone may have a flipped bit.
-			a.pos, a.back = b.Position, b.Base
+			a.pos, a.back, a.doubtTo = b.Position, b.Base, 0
+			if last.Base > a.next {
+				a.doubtTo = last.Position
+			}
 		default:
 			a.pos = max(b.end(), last.Position)
 		}
