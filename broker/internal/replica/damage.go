@@ -123,6 +123,9 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 			p.noteLossLocked()
 		}
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+		if p.hasMirroredTxns.Load() {
+			_ = p.abortMirroredTxnsLocked(now) // The next append and the upkeep try again.
+		}
 	}
 	if eff.EndLostTxns && !p.config.Load().Mirror.IsSet() { // A mirror copies the markers again, to their true offsets.
 		n, err := p.log.EndLostTransactions(now, eff.AssignEpoch)

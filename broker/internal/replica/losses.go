@@ -1,12 +1,15 @@
 package replica
 
 import (
+	"context"
+	"log/slog"
 	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
@@ -63,6 +66,8 @@ func (p *Partition) reportLosses() { p.report(p.ownLosses()...) }
 // reportAbortAfterLoss comes before the leader aborts a transaction that no coordinator knows. Its commit marker may be lost.
 func (p *Partition) reportAbortAfterLoss(first int64) {
 	if slices.ContainsFunc(p.knownLosses(), func(l logreport.Loss) bool { return !l.IsGuessedAbort && l.To > first }) {
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "a transaction may have lost its commit marker, and no coordinator knows it, so its records count as aborted",
+			p.logAttrs(slog.Int64("first_offset", first), runbook.RecordsDamaged.Attr())...)
 		p.report(logreport.Loss{From: first, To: p.LogEndOffset(), IsGuessedAbort: true})
 	}
 }

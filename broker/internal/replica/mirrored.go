@@ -401,6 +401,11 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 		if !batch.IsMirroredProducer(e.ProducerID) {
 			continue
 		}
+		if p.log.DamageFrom(e.TxnFirst) != nil { // A repair may bring its commit marker back.
+			p.hasMirroredTxns.Store(true)
+			continue
+		}
+		p.reportAbortAfterLoss(e.TxnFirst)
 		_, err := p.log.AppendMarker(now, newAbortMarker(e, now), v.LeaderEpoch, 0)
 		if err = p.finishLeaderAppendLocked(now, err); err != nil {
 			p.hasMirroredTxns.Store(true)

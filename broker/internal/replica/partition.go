@@ -63,7 +63,7 @@ type Partition struct {
 	repairing    atomic.Bool // A goroutine is in Repair or Compare, and owns repairFailed.
 	repairFailed *time.Time  // When an attempt last ended with an error, or nil.
 
-	hasMirroredTxns  atomic.Bool // abortMirroredTxnsLocked has failed. It is changed only while p.owner is held.
+	hasMirroredTxns  atomic.Bool // abortMirroredTxnsLocked has failed, or waits for a repair. It is changed only while p.owner is held.
 	mirrorCleanLimit atomic.Pointer[mirrorstate.CleanLimit]
 
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.

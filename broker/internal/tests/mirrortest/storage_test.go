@@ -1,6 +1,7 @@
 package mirrortest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -343,5 +344,22 @@ func TestCommitDoesNotPassDamage(t *testing.T) {
 		}
 		b.do(mirrorstate.Recopy, "a", "t")
 		b.awaitSame(a, "t")
+	})
+}
+
+// No coordinator here knows how the transaction has ended.
+func TestLostMarkerOfAPromotedTopicIsNamed(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.begin("x", "t", "k=aborted")(false)
+		a.begin("y", "t", "k=committed")(true)
+		a.produce("t", "k=later")
+		b.awaitSame(a, "t")
+		b.do(mirrorstate.Promote, "a")
+		b.kill()
+		b.harmAt(func(data []byte) int { return bytes.Index(data, []byte("committed")) + 70 }, "HARMED")
+		b.start().awaitRecords("t", committed, "4:k=later")
+		if !strings.Contains(b.logged(), "may have lost its commit marker") {
+			t.Error("the log does not name the transaction")
+		}
 	})
 }

@@ -26,12 +26,17 @@ const (
 // harm changes a byte of the word "harmed" in the first segment of the topic t.
 func (c *cluster) harm() {
 	c.t.Helper()
+	c.harmAt(func(data []byte) int { return bytes.Index(data, []byte("harmed")) }, "H")
+}
+
+func (c *cluster) harmAt(position func(segment []byte) int, text string) {
+	c.t.Helper()
 	const segment = "/data/t-0/00000000000000000000.log"
 	data, err := vfs.ReadFile(c.nodes[0].disk, segment)
 	c.must(err)
 	file, err := c.nodes[0].disk.OpenFile(segment, os.O_RDWR, 0)
 	c.must(err)
-	_, err = file.WriteAt([]byte("H"), int64(bytes.Index(data, []byte("harmed"))))
+	_, err = file.WriteAt([]byte(text), int64(position(data)))
 	c.must(errors.Join(err, file.Close()))
 }
 
