@@ -198,3 +198,29 @@ func (r *runner) groupsWithMembers(ctx context.Context, groups []string) (active
 	}
 	return active, nil
 }
+
+// groupsThatRead returns the chosen groups that have a member with a partition of the topics at the source. A group has no offsets
+// before its first commit, and would begin anew here.
+func (r *runner) groupsThatRead(ctx context.Context, topics []string) (active []string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(r.listed)), func(name string) bool { return r.listed[name] == "Empty" })
+	reads := func(m client.GroupMember) bool {
+		return slices.ContainsFunc(slices.Concat(m.Assigned, m.Target), func(p client.TopicPartition) bool { return slices.Contains(topics, p.Topic) })
+	}
+	for some := range slices.Chunk(names, chunk) {
+		groups, _ := r.source.DescribeClassicOrConsumerGroups(ctx, some...) // One group of another type makes it fail.
+		for i, name := range some {
+			g, err := client.Group{}, error(nil)
+			if len(groups) == len(some) && groups[i].State != "Dead" {
+				g = groups[i]
+			} else if g, err = r.source.DescribeGroupOfAnyType(ctx, name); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+				return nil, fmt.Errorf("the source does not tell the members of the group %s: %w", name, err)
+			}
+			if slices.ContainsFunc(g.Members, reads) {
+				active = append(active, name)
+			}
+		}
+	}
+	return active, nil
+}

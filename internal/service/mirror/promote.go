@@ -161,6 +161,9 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 		return nil, nil, refusePromotion("%w; mend that, or add --loose", round.Incomplete)
 	}
 	active, err := c.groupsWithMembers(ctx, round.GroupsOf(topics))
+	if err == nil && len(active) == 0 && round.Incomplete == nil {
+		active, err = c.groupsThatRead(ctx, topics)
+	}
 	if err == nil && len(active) > 0 {
 		err = fmt.Errorf("these groups still have members at the source: %s; move them here or stop them", plan.Abridge(active))
 	}

@@ -81,6 +81,9 @@ func TestPlannedPromotionRefuses(t *testing.T) {
 		member, _ := a.join("g", "t")
 		b.expectRefusal(promoteA, "still have members at the source: g")
 		member.Close()
+		member, _ = a.join("without offsets", "t")
+		b.expectRefusal(promoteA, "still have members at the source: without offsets")
+		member.Close()
 
 		end := a.begin("x", "t", "k=1")
 		b.expectRefusal(promoteA, "a transaction of the source is open since offset 1")
