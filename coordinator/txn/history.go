@@ -35,10 +35,16 @@ func (h history) after(from *transactionalIDState, to *transaction) history {
 		h = h.withSharedEpoch(from, to)
 	}
 	if to.isRetired() {
-		h = slices.Clone(h)
-		for i := range h {
-			h[i].lacksEnd = h[i].sharedEpoch
-		}
+		return h.afterLoss()
+	}
+	return h
+}
+
+// afterLoss returns the history of a log that may have lost its newest records.
+func (h history) afterLoss() history {
+	h = slices.Clone(h)
+	for i := range h {
+		h[i].lacksEnd = h[i].sharedEpoch
 	}
 	return h
 }

@@ -59,13 +59,23 @@ func (s *Shard) answerInquiry(t coordinator.RequestID, in Inquiry) {
 		}
 	}
 	verdicts := make([]Verdict, len(in.Txns))
+	var retiring []string
 	for i, open := range in.Txns {
 		switch id := owners[open.ProducerID]; {
 		case open.LeaderEpoch < s.cfg.LeaderEpoch(open.Topic, open.Partition):
 			verdicts[i] = AskAgain // The marker may have gone to the new leader.
 		case id != "":
-			verdicts[i] = s.judge(s.lookupTxnState(id), open, in.Binding)
+			e, mustRetire := *s.ids[id], false
+			if _, isDistrusted := s.distrusted[id]; isDistrusted { // The record of its retirement may wait for this verdict.
+				e.history = e.history.afterLoss()
+			}
+			if verdicts[i], mustRetire = e.judge(open); mustRetire && in.Binding {
+				retiring = append(retiring, id)
+			}
 		}
+	}
+	for _, id := range retiring { // Last, because a staged state has the history from before its record.
+		s.retire(s.lookupTxnState(id))
 	}
 	if in.Binding && len(s.eff.Records) == 0 {
 		s.eff.Records = append(s.eff.Records, coordinator.Record{Key: txnStateRecordKey("")}) // Deletes an id that cannot exist.
@@ -73,30 +83,28 @@ func (s *Shard) answerInquiry(t coordinator.RequestID, in Inquiry) {
 	s.reply(t, verdicts)
 }
 
-// judge returns the verdict on a transaction of one of e's producer ids.
-func (s *Shard) judge(e *transactionalIDState, t OpenTxn, binding bool) Verdict {
+// judge returns the verdict on a transaction of one of e's producer ids. mustRetire says that the producer could
+// otherwise go on, and commit the rest of the transaction.
+func (e *transactionalIDState) judge(t OpenTxn) (_ Verdict, mustRetire bool) {
 	isCurrent := e.producerID == t.ProducerID
 	listed := isCurrent && e.containsPartition(t.Topic, t.Partition)
 	switch {
 	case listed && e.status == ongoing && e.epoch == t.Epoch:
 		if !t.Doubted {
-			return Leave
+			return Leave, false
 		}
 		// The transaction may lack records, or the open records may be of an earlier one with the same epoch.
 	case listed && e.status == prepareCommit && e.epochOfRecords() == t.Epoch:
 		if t.Doubted && e.history.mayBeAborted(t, e.clientVersion < epochBump) {
-			return Abort // The marker would commit both transactions.
+			return Abort, false // The marker would commit both transactions.
 		}
-		return Leave
+		return Leave, false
 	case e.history.provesCommit(t):
-		return Commit
+		return Commit, false
 	case listed && e.status == prepareAbort && e.epoch >= t.Epoch:
-		return Leave
+		return Leave, false
 	}
-	if binding && isCurrent && e.epoch <= t.Epoch {
-		s.retire(e) // Otherwise the producer could go on, and commit the rest of the transaction.
-	}
-	return Abort
+	return Abort, isCurrent && e.epoch <= t.Epoch
 }
 
 // epochOfRecords returns the epoch with which the producer has written a transaction that is being committed.

@@ -99,41 +99,43 @@ func TestVerdicts(t *testing.T) {
 		want     Verdict
 		retires  bool
 	}{
-		"another producer":                    {"", OpenTxn{ProducerID: 7}, NotMine, false},
-		"a replaced leader asks":              {"", OpenTxn{LeaderEpoch: -1}, AskAgain, false},
-		"it is open":                          {open, OpenTxn{}, Leave, false},
-		"it is open, but may lack records":    {open, OpenTxn{Doubted: true}, Abort, true},
-		"it is open without the partition":    {open, OpenTxn{Partition: 1}, Abort, true},
-		"its beginning is lost":               {"", OpenTxn{}, Abort, true},
-		"its epoch is lost":                   {"", OpenTxn{Epoch: 4}, Abort, true},
-		"it is being committed":               {open + "end a 100/0 commit", OpenTxn{Doubted: true}, Leave, false},
-		"it is being aborted":                 {open + "end a 100/0 abort", OpenTxn{Doubted: true}, Leave, false},
-		"it was committed":                    {ownEpoch(0, "commit"), OpenTxn{}, Commit, false},
-		"it was committed before compaction":  {ownEpoch(0, "commit") + "compacted", OpenTxn{}, Commit, false},
-		"it was committed before a loss":      {ownEpoch(0, "commit") + "loss; ids 200 10; init a", OpenTxn{}, Commit, false},
-		"it was committed long ago":           {manyCommits, OpenTxn{}, Commit, false},
-		"its outcome is forgotten":            {manyRuns, OpenTxn{}, Abort, false},
-		"it was aborted between commits":      {ownEpoch(0, "commit") + ownEpoch(1, "abort") + ownEpoch(2, "commit"), OpenTxn{Epoch: 1}, Abort, false},
-		"the next one is being committed":     {ownEpoch(0, "abort") + "add a 100/1 t/0; end a 100/1 commit", OpenTxn{}, Abort, false},
-		"the next one is being aborted":       {ownEpoch(0, "commit") + "add a 100/1 t/0; end a 100/1 abort", OpenTxn{}, Commit, false},
-		"one epoch has only commits":          {sharedEpoch("commit") + sharedEpoch("commit"), OpenTxn{}, Commit, false},
-		"one epoch has an abort":              {sharedEpoch("abort") + sharedEpoch("commit"), OpenTxn{}, Abort, true},
-		"one epoch may have had an abort":     {sharedEpoch("abort") + "compacted; " + sharedEpoch("commit"), OpenTxn{}, Abort, true},
-		"one epoch has other partitions":      {sharedEpoch("commit"), OpenTxn{Partition: 1}, Abort, true},
-		"one epoch may have lost a later one": {sharedEpoch("commit") + "loss", OpenTxn{}, Abort, false},
-		"it is the first one of its epoch":    {sharedEpoch("commit") + "loss", OpenTxn{BeginsEpoch: true}, Commit, false},
-		"compaction may hide an abort":        {sharedEpoch("abort") + "compacted; " + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
-		"compaction has left only the commit": {sharedEpoch("abort") + open + "end a 100/0 commit v=3; compacted", OpenTxn{Doubted: true}, Abort, false},
-		"a commit follows only commits":       {sharedEpoch("commit") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Leave, false},
-		"a commit would include an abort":     {sharedEpoch("abort") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
+		"another producer":                          {"", OpenTxn{ProducerID: 7}, NotMine, false},
+		"a replaced leader asks":                    {"", OpenTxn{LeaderEpoch: -1}, AskAgain, false},
+		"it is open":                                {open, OpenTxn{}, Leave, false},
+		"it is open, but may lack records":          {open, OpenTxn{Doubted: true}, Abort, true},
+		"it follows a commit, and may lack records": {sharedEpoch("commit") + open, OpenTxn{Doubted: true}, Abort, true},
+		"it is open without the partition":          {open, OpenTxn{Partition: 1}, Abort, true},
+		"its beginning is lost":                     {"", OpenTxn{}, Abort, true},
+		"its epoch is lost":                         {"", OpenTxn{Epoch: 4}, Abort, true},
+		"it is being committed":                     {open + "end a 100/0 commit", OpenTxn{Doubted: true}, Leave, false},
+		"it is being aborted":                       {open + "end a 100/0 abort", OpenTxn{Doubted: true}, Leave, false},
+		"it was committed":                          {ownEpoch(0, "commit"), OpenTxn{}, Commit, false},
+		"it was committed before compaction":        {ownEpoch(0, "commit") + "compacted", OpenTxn{}, Commit, false},
+		"it was committed before a loss":            {ownEpoch(0, "commit") + "loss; ids 200 10; init a", OpenTxn{}, Commit, false},
+		"it was committed long ago":                 {manyCommits, OpenTxn{}, Commit, false},
+		"its outcome is forgotten":                  {manyRuns, OpenTxn{}, Abort, false},
+		"it was aborted between commits":            {ownEpoch(0, "commit") + ownEpoch(1, "abort") + ownEpoch(2, "commit"), OpenTxn{Epoch: 1}, Abort, false},
+		"the next one is being committed":           {ownEpoch(0, "abort") + "add a 100/1 t/0; end a 100/1 commit", OpenTxn{}, Abort, false},
+		"the next one is being aborted":             {ownEpoch(0, "commit") + "add a 100/1 t/0; end a 100/1 abort", OpenTxn{}, Commit, false},
+		"one epoch has only commits":                {sharedEpoch("commit") + sharedEpoch("commit"), OpenTxn{}, Commit, false},
+		"one epoch has an abort":                    {sharedEpoch("abort") + sharedEpoch("commit"), OpenTxn{}, Abort, true},
+		"one epoch may have had an abort":           {sharedEpoch("abort") + "compacted; " + sharedEpoch("commit"), OpenTxn{}, Abort, true},
+		"one epoch has other partitions":            {sharedEpoch("commit"), OpenTxn{Partition: 1}, Abort, true},
+		"one epoch may have lost a later one":       {sharedEpoch("commit") + "loss", OpenTxn{}, Abort, false},
+		"it is the first one of its epoch":          {sharedEpoch("commit") + "loss", OpenTxn{BeginsEpoch: true}, Commit, false},
+		"compaction may hide an abort":              {sharedEpoch("abort") + "compacted; " + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
+		"compaction has left only the commit":       {sharedEpoch("abort") + open + "end a 100/0 commit v=3; compacted", OpenTxn{Doubted: true}, Abort, false},
+		"a commit follows only commits":             {sharedEpoch("commit") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Leave, false},
+		"a commit would include an abort":           {sharedEpoch("abort") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newLossyShard(t, tc.commands)
 			tc.txn.Topic, tc.txn.LeaderEpoch, tc.txn.ProducerID = "t", tc.txn.LeaderEpoch+3, tc.txn.ProducerID+100
 			wasRetired := s.ids["a"].isRetired()
 			for _, binding := range []bool{false, true} {
-				eff := s.Step(testCall, 1, Inquiry{Txns: []OpenTxn{tc.txn}, Binding: binding})
-				if got := s.apply(eff).([]Verdict)[0]; got != tc.want || binding != (len(eff.Records) > 0) {
+				// What the shard does about the first one must not change the verdict on the second.
+				eff := s.Step(testCall, 1, Inquiry{Txns: []OpenTxn{tc.txn, tc.txn}, Binding: binding})
+				if got := s.apply(eff).([]Verdict); got[0] != tc.want || got[1] != tc.want || binding != (len(eff.Records) > 0) {
 					t.Errorf("binding %v: verdict %d with %d records, want %d", binding, got, len(eff.Records), tc.want)
 				}
 			}
@@ -203,5 +205,16 @@ func TestRefusedRetirementIsRepeated(t *testing.T) {
 	}
 	if got := s.run("add a 100/0 t/0"); got != "t/0:PRODUCER_FENCED" {
 		t.Error(got)
+	}
+}
+
+// The lost records may have had another transaction of the epoch.
+func TestVerdictBeforeTheRetirement(t *testing.T) {
+	s := newLossyShard(t, sharedEpoch("commit"))
+	s.load(true)
+	s.OnAppendRejected(testCall, 0, nil, errors.New("the disk is full"))
+	eff := s.Step(testCall, 1, Inquiry{Txns: []OpenTxn{{Topic: "t", LeaderEpoch: 3, ProducerID: 100}}, Binding: true})
+	if got := s.apply(eff).([]Verdict)[0]; got != Abort {
+		t.Errorf("verdict %d, want %d", got, Abort)
 	}
 }
