@@ -104,12 +104,20 @@ func (l *Log) checkGuess(st *logState, a producer.AbortedTxn) error {
 			return err
 		}
 	}
-	d, refused := l.damageIn(st, a.First, a.Last+1), l.noRoom.Load()
-	if d == nil || refused != nil && refused.From == d.From { // Its guesses are named, and readers may go up to it.
-		return nil
+	if d := l.damageIn(st, a.First, a.Last+1); l.isUndecided(d) {
+		return d
 	}
-	return d
+	return nil
 }
+
+// isUndecided is false for nil, and for a hole that SkipDamage has refused. Its guesses are named, and readers may go up to it.
+func (l *Log) isUndecided(d *DamagedError) bool {
+	refused := l.noRoom.Load()
+	return d != nil && (refused == nil || refused.From != d.From)
+}
+
+// AwaitsRepairFrom reports whether the first hole from an offset on will still be repaired or given up.
+func (l *Log) AwaitsRepairFrom(offset int64) bool { return l.isUndecided(l.DamageFrom(offset)) }
 
 // noteGuessesAt names the guesses that were open at a hole of segs[0], before that is given up.
 func (l *Log) noteGuessesAt(segs []*segment.Segment, h Hole) error {

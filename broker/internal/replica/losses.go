@@ -63,10 +63,10 @@ func (p *Partition) partitionID() logreport.PartitionID {
 // reportLosses is for a log that has given up records.
 func (p *Partition) reportLosses() { p.report(p.ownLosses()...) }
 
-// reportAbortAfterLoss comes before the leader aborts a transaction that no coordinator knows. Its commit marker may be lost.
+// reportAbortAfterLoss comes before the leader aborts a transaction. If it was open at a loss, its first records may be of one that was committed there.
 func (p *Partition) reportAbortAfterLoss(first int64) {
 	if slices.ContainsFunc(p.knownLosses(), func(l logreport.Loss) bool { return !l.IsGuessedAbort && l.To > first }) {
-		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "a transaction may have lost its commit marker, and no coordinator knows it, so its records count as aborted",
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "a transaction is aborted that was open at lost records; it may have lost its commit marker there",
 			p.logAttrs(slog.Int64("first_offset", first), runbook.RecordsDamaged.Attr())...)
 		p.report(logreport.Loss{From: first, To: p.LogEndOffset(), IsGuessedAbort: true})
 	}

@@ -401,7 +401,7 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 		if !batch.IsMirroredProducer(e.ProducerID) {
 			continue
 		}
-		if p.log.DamageFrom(e.TxnFirst) != nil { // A repair may bring its commit marker back.
+		if p.log.AwaitsRepairFrom(e.TxnFirst) { // A repair may bring its commit marker back.
 			p.hasMirroredTxns.Store(true)
 			continue
 		}

@@ -127,22 +127,25 @@ func (p *Partition) doubtDamagedTxnsLocked(skipped state.OffsetRange) {
 func (p *Partition) admitTxnBatchLocked(b batch.Batch, o AppendOptions) error {
 	p.joinTxnLeadersLocked()
 	e, open := p.log.OpenTransaction(b.ProducerID())
-	switch {
-	case o.endsTxnAt != nil && (!open || e.TxnFirst != *o.endsTxnAt):
+	if o.endsTxnAt != nil && (!open || e.TxnFirst != *o.endsTxnAt) {
 		return errTxnHasEnded
-	case o.endsTxnAt != nil, !open:
+	} else if !open {
 		return nil
 	}
 	m, err := logstore.ParseTxnMarker(b)
-	commit := m != nil && !m.Abort
-	if commit && p.log.DamageFrom(e.TxnFirst) != nil {
-		return ErrEarlierTxnOpen // The hole may have had an abort marker. A repair or doubtDamagedTxnsLocked ends the wait.
-	}
-	if err == nil && !p.owner.txns.Admit(openTxnOf(e), state.TxnAppend{Epoch: b.ProducerEpoch(), Marker: m != nil, Commit: commit}) {
+	commit, abort := m != nil && !m.Abort, m != nil && m.Abort && b.ProducerEpoch() >= e.Epoch
+	switch {
+	case err != nil:
+		return err
+	case abort && p.log.AwaitsRepairFrom(e.TxnFirst), commit && o.endsTxnAt == nil && p.log.DamageFrom(e.TxnFirst) != nil:
+		return ErrEarlierTxnOpen // The hole may have had the other kind of marker. A repair or doubtDamagedTxnsLocked ends the wait.
+	case o.endsTxnAt == nil && !p.owner.txns.Admit(openTxnOf(e), state.TxnAppend{Epoch: b.ProducerEpoch(), Marker: m != nil, Commit: commit}):
 		p.opt.txnLeaders.urgent.Store(true)
 		return ErrEarlierTxnOpen
+	case abort:
+		p.reportAbortAfterLoss(e.TxnFirst)
 	}
-	return err
+	return nil
 }
 
 // Trust says that the coordinator will end the transaction.
@@ -171,9 +174,6 @@ func (t OpenTxn) End(now time.Time, m coordinator.TxnMarker) error {
 		return logdir.ErrStalled
 	}
 	t.Partition.owner.Unlock()
-	if !m.Commit {
-		t.Partition.reportAbortAfterLoss(t.First)
-	}
 	return t.Partition.AsCoordinatorLog(t.LeaderEpoch).(coordinator.TxnLog).AppendTxnMarker(now, m)
 }
 

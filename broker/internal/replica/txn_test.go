@@ -98,7 +98,8 @@ func isAppendRejected(err error) bool {
 }
 
 // A hole in an open transaction may have been its abort marker. A commit marker would then bring the aborted records back.
-func TestCommitMarkerWaitsForTheRepair(t *testing.T) {
+// It may also have been its commit marker, and the bucket would keep an abort for good.
+func TestMarkerWaitsForTheRepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.createTopic()
@@ -125,10 +126,18 @@ func TestCommitMarkerWaitsForTheRepair(t *testing.T) {
 
 		meta := batch.DefaultHeaderFields(0, -1)
 		meta.ProducerID, meta.ProducerEpoch, meta.Transactional = 7, 0, true
-		commit := batch.NewEndTxnMarker(meta, true, 0, time.Now().UnixMilli())
-		if _, err := p.Append(time.Now(), commit, AppendOptions{Acks: AcksLeader, Origin: producer.Coordinator}); !errors.Is(err, ErrEarlierTxnOpen) {
-			t.Errorf("the commit marker gets %v, want ErrEarlierTxnOpen", err)
+		for _, commit := range []bool{true, false} {
+			marker := batch.NewEndTxnMarker(meta, commit, 0, time.Now().UnixMilli())
+			if _, err := p.Append(time.Now(), marker, AppendOptions{Acks: AcksLeader, Origin: producer.Coordinator}); !errors.Is(err, ErrEarlierTxnOpen) {
+				t.Errorf("commit %v: the marker gets %v, want ErrEarlierTxnOpen", commit, err)
+			}
 		}
-		endTxn(t, p, 7, false) // An abort is always right.
+		if err := p.log.SkipDamage(0, p.LogEndOffset()); err != nil {
+			t.Fatal(err)
+		}
+		endTxn(t, p, 7, false)
+		if _, guesses := p.Losses(); len(guesses) != 1 || guesses[0].From != 0 {
+			t.Errorf("the guessed aborts are %v, want one from offset 0", guesses)
+		}
 	})
 }
