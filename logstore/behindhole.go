@@ -42,6 +42,19 @@ func (l *lostBatches) addLaterAborts(at holeSite) {
 	}
 }
 
+// newestProducersAfter returns the newest snapshot behind the start of a hole. It is nil only if there is none.
+func (l *Log) newestProducersAfter(at holeSite) []producer.SnapshotEntry {
+	for _, offset := range slices.Backward(at.snapshots) {
+		if offset <= at.From {
+			break
+		}
+		if later, err := l.readProducerSnapshot(offset); err == nil {
+			return append([]producer.SnapshotEntry{}, later...)
+		}
+	}
+	return nil
+}
+
 // whoWentOn returns those of the producers with an open transaction at a hole that have ended a transaction since.
 func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[int64]bool, error) {
 	open, wentOn := map[int64]producer.SnapshotEntry{}, map[int64]bool{}
@@ -50,20 +63,14 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 			open[e.ProducerID] = e
 		}
 	}
-	for _, offset := range slices.Backward(at.snapshots) {
-		if offset <= at.From || len(open) == 0 {
-			break
-		}
-		later, err := l.readProducerSnapshot(offset)
-		if err != nil {
-			continue
-		}
+	if later := l.newestProducersAfter(at); later != nil {
 		for id, e := range open {
-			if !slices.ContainsFunc(later, func(o producer.SnapshotEntry) bool { return o.ProducerID == id && o.TxnFirst == e.TxnFirst }) {
+			if !slices.ContainsFunc(later, func(o producer.SnapshotEntry) bool {
+				return o.ProducerID == id && 0 <= o.TxnFirst && o.TxnFirst <= e.TxnFirst
+			}) {
 				wentOn[id] = true
 			}
 		}
-		break
 	}
 	for i := 0; i < len(at.segs) && len(wentOn) < len(open); i++ {
 		from, to := at.bytesAfter(i)
@@ -195,7 +202,7 @@ func (l *Log) whoLacksCommit(at holeSite, index []producer.AbortedTxn, producers
 	for _, e := range producers {
 		now, isOpen := l.OpenTransaction(e.ProducerID)
 		first, hasAbort := firsts[e.ProducerID]
-		if e.TxnFirst >= 0 && (!isOpen || now.TxnFirst != e.TxnFirst) && (!hasAbort || first >= at.From) {
+		if e.TxnFirst >= 0 && (!isOpen || now.TxnFirst > e.TxnFirst) && (!hasAbort || first >= at.From) { // An earlier hole may have its first record.
 			lacks[e.ProducerID], searched[e.ProducerID] = true, true
 		}
 	}

@@ -36,6 +36,7 @@ func TestDrawnHarms(t *testing.T) {
 			h.write()
 			h.restart(h.harm)
 			for range 3 {
+				h.maybeAbort()
 				h.maybeCompact()
 				if h.random.IntN(4) > 0 {
 					h.check()
@@ -57,10 +58,11 @@ type harmedLog struct {
 	log    *Log
 	story  []string
 
-	ledger  []fetchedBatch
-	visible map[int64]bool // By base offset: a consumer must get it.
-	hasGaps bool           // The cleaner has run before the harm.
-	named   []Hole         // The metadata keeps them.
+	ledger        []fetchedBatch
+	visible       map[int64]bool // By base offset: a consumer must get it.
+	producerEpoch [3]int16
+	hasGaps       bool   // The cleaner has run before the harm.
+	named         []Hole // The metadata keeps them.
 }
 
 func (h *harmedLog) tell(format string, args ...any) {
@@ -79,20 +81,25 @@ func (h *harmedLog) must(err error) {
 	}
 }
 
-// write ends each transaction, and then appends a batch that no harm hits. A lost end needs the coordinators.
+// write leaves only transactions open that will be aborted, and then appends a batch that no harm hits. A lost end needs the coordinators.
 func (h *harmedLog) write() {
 	h.visible = map[int64]bool{}
 	open, sequence, producerEpoch := make([][]int64, 1+h.random.IntN(3)), [3]int32{}, [3]int16{}
 	leaderEpoch, bumps := int32(1), int16(h.random.IntN(2)) // With KIP-890, each marker raises the producer's epoch.
 	h.tell("bumps %d,", bumps)
-	records := func(m batch.HeaderFields, n int) int64 { // No key comes twice, so the cleaner must keep all that is committed.
-		keys := []string{fmt.Sprint(h.log.EndOffset()), fmt.Sprint(h.log.EndOffset() + 1)}
+	willCommit := [3]bool{}
+	records := func(m batch.HeaderFields, n int) int64 { // Only aborted records repeat a key, so the cleaner must keep all that is committed.
+		key := h.log.EndOffset()
+		if m.Transactional && !willCommit[m.ProducerID] {
+			key = h.random.Int64N(key + 1)
+		}
+		keys := []string{fmt.Sprint(key), fmt.Sprint(key + 1)}
 		a, err := h.log.Append(t0, keyedBatchWithHeader(m, t0, "v", keys[:n]...), leaderEpoch, producer.Client)
 		h.must(err)
 		return a.Base
 	}
 	end := func(id int) {
-		commit := h.random.IntN(2) == 0
+		commit := willCommit[id]
 		h.tell("%d:%s%c", h.log.EndOffset(), map[bool]string{true: "commit", false: "abort"}[commit], 'X'+id)
 		if producerEpoch[id] += bumps; bumps > 0 {
 			sequence[id] = 0
@@ -119,6 +126,9 @@ func (h *harmedLog) write() {
 		case kind < 6 && open[id] != nil:
 			end(id)
 		default:
+			if open[id] == nil {
+				willCommit[id] = h.random.IntN(2) == 0
+			}
 			n := 1 + h.random.IntN(2)
 			h.tell("%d:%c", h.log.EndOffset(), 'X'+id)
 			open[id] = append(open[id], records(batch.HeaderFields{ProducerID: int64(id), ProducerEpoch: producerEpoch[id], BaseSequence: sequence[id], Transactional: true}, n))
@@ -126,15 +136,31 @@ func (h *harmedLog) write() {
 		}
 	}
 	for id := range open {
-		if open[id] != nil {
+		if open[id] != nil && (willCommit[id] || h.random.IntN(3) == 0) {
 			end(id)
 		}
 	}
 	plain()
+	h.producerEpoch = producerEpoch
 	h.log.SetHighWatermark(h.log.EndOffset())
 	h.hasGaps = h.maybeCompact()
 	h.ledger = readValidBatches(h.t, h.log)
 	h.tell("\nsegments %v\n", h.bases())
+}
+
+// maybeAbort does what the leader and the coordinators do about open transactions.
+func (h *harmedLog) maybeAbort() {
+	if len(h.log.OpenTransactions()) == 0 || h.random.IntN(2) == 0 || !h.scrub() { // A second crash can hide a hole; see the limits.
+		return
+	}
+	for _, e := range h.log.OpenTransactions() {
+		if h.tell("abort%c,", 'X'+rune(e.ProducerID)); slices.ContainsFunc(h.named, func(n Hole) bool { return n.To > e.TxnFirst }) {
+			h.named = append(h.named, Hole{From: e.TxnFirst, To: h.log.EndOffset()})
+		}
+		_, err := h.log.AppendMarker(t0, markerBatch(e.ProducerID, h.producerEpoch[e.ProducerID]+1, false, t0), h.log.LastEpoch(), 0)
+		h.must(err)
+		h.log.SetHighWatermark(h.log.EndOffset())
+	}
 }
 
 func (h *harmedLog) maybeCompact() bool {
@@ -270,13 +296,17 @@ func (h *harmedLog) mend() bool {
 	return true
 }
 
+func (h *harmedLog) scrub() (isMended bool) {
+	h.tell("scrub,")
+	for next, err := int64(0), error(nil); next >= 0; h.must(err) {
+		next, err = h.log.Scrub(next, ScrubOptions{})
+	}
+	return h.mend()
+}
+
 func (h *harmedLog) check() {
 	if h.random.IntN(3) == 0 {
-		h.tell("scrub,")
-		for next, err := int64(0), error(nil); next >= 0; h.must(err) {
-			next, err = h.log.Scrub(next, ScrubOptions{})
-		}
-		h.mend()
+		h.scrub()
 	}
 	h.tell("read,")
 	if h.consume(h.log) < h.log.EndOffset() {

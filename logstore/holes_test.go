@@ -789,3 +789,29 @@ func TestSearchByTimePassesNoDamage(t *testing.T) {
 		}
 	}
 }
+
+// One hole takes a commit marker, and the first record of the producer's next transaction, which is open. Behind a marker that is
+// written again, readers and the cleaner would take the rest of that one for committed.
+func TestRewrittenMarkerComesBeforeTheOpenTransaction(t *testing.T) {
+	disk := fixedBootIDFS{vfs.NewMemFS()}
+	s, l := openLog(t, disk, holesConfig)
+	defer closeWithoutFlush(t, s)
+	mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
+	mustAppend(t, l, markerBatch(1, 0, true, t0))
+	for sequence := range int32(3) {
+		mustAppend(t, l, producerBatch(1, 0, 1+sequence, 1, true, t0))
+	}
+	commitAll(l)
+	written := readValidBatches(t, l)
+	f, err := disk.OpenFile(l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), os.O_RDWR, 0)
+	if err == nil {
+		_, err = f.WriteAt(make([]byte, written[3].position-written[1].position), written[1].position)
+		err = errors.Join(err, f.Close())
+	}
+	if _, failed := l.Scrub(0, ScrubOptions{}); errors.Join(err, failed, l.SkipDamage(0, l.EndOffset())) != nil {
+		t.Fatal(err, failed)
+	}
+	if got := readValidBatches(t, l)[1]; got.base != 1 || !batch.Batch(got.bytes).IsControl() {
+		t.Errorf("the second batch has the offset %d, want the marker at 1", got.base)
+	}
+}

@@ -266,7 +266,7 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known
 			continue
 		}
 		l.store.logger.Warn("segment was changed or its indexes are damaged, scanning it and rebuilding the indexes", slog.String("path", seg.DataFilePath()), slog.Any("reason", reason))
-		state, err := l.producerStateAt(now, segs[:i], seg.BaseOffset())
+		state, err := l.producersBefore(now, segs, i, known)
 		if err != nil {
 			return err
 		}
@@ -313,7 +313,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 	if err != nil {
 		return nil, nil, err
 	}
-	prod, err := l.producerStateAt(now, segs[:first], segs[first].BaseOffset())
+	prod, err := l.producersBefore(now, segs, first, p)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -436,6 +436,29 @@ func (l *Log) updateEpochsFromBatch(b batch.Batch, start int64) {
 	if l.mu.epochs.Assign(epoch, from) {
 		l.mu.epochsDirty = true
 	}
+}
+
+// producersBefore returns the producer state at the start of segs[i]. If it lacks a snapshot, and the replay has passed damage, it
+// scans those segments. Only a scan ends the transactions whose markers are lost.
+func (l *Log) producersBefore(now time.Time, segs []*segment.Segment, i int, known *earlierState) (*producer.StateManager, error) {
+	state, err := l.producerStateAt(now, segs[:i], segs[i].BaseOffset())
+	from := i
+	for from > 0 && !slices.Contains(l.writer.snapshots, segs[from].BaseOffset()) {
+		from--
+	}
+	damaged := slices.IndexFunc(segs[from:i], func(seg *segment.Segment) bool { return seg.IsSuspect() || len(seg.Holes()) > 0 })
+	if err != nil || damaged < 0 || l.topic == metadataTopic {
+		return state, err
+	}
+	from += damaged
+	state, err = l.producerStateAt(now, segs[:from], segs[from].BaseOffset())
+	for ; from < i && err == nil; from++ {
+		if _, err = l.scanSegment(segs, from, known, true, state, func(batch.Batch) {}); err == nil {
+			l.sync.names.recordChange()
+			err = segs[from].Sync(true)
+		}
+	}
+	return state, err
 }
 
 // producerStateAt rebuilds the producer state as of the offset "end". The caller passes the

@@ -255,6 +255,7 @@ func (l *Log) applyLostMarkers(at holeSite, noAborts bool, replay *segmentReplay
 		return err
 	}
 	lost.addLaterAborts(at)
+	lost.later = l.newestProducersAfter(at)
 	replay.judge.pass(lost)
 	for _, m := range l.lostMarkers(lost, p.ListProducers()) {
 		if err := replay.apply(m); err != nil {

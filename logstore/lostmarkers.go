@@ -35,6 +35,8 @@ type lostBatches struct {
 	damaged  bool           // For the end of a log: more than a crash explains the loss.
 	wentOn   map[int64]bool // For abortAll; see whoWentOn.
 	commits  map[int64]bool // See whoCommitted.
+	// later has the producers at a later time. One may be in a transaction that it has begun among the lost batches.
+	later []producer.SnapshotEntry
 }
 
 // addEvidence adds what is known about the batches beside these.
@@ -155,10 +157,10 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 	}
 	// The offsets of the known markers are taken, so the others get the highest ones that are left.
 	slices.SortStableFunc(unplaced, func(a, b batch.Batch) int {
-		return cmp.Compare(lost.nextAbortedFrom(a.ProducerID()), lost.nextAbortedFrom(b.ProducerID()))
+		return cmp.Compare(lost.nextTxnFrom(a.ProducerID()), lost.nextTxnFrom(b.ProducerID()))
 	})
 	for _, m := range unplaced {
-		free := lost.nextAbortedFrom(m.ProducerID()) - 1
+		free := lost.nextTxnFrom(m.ProducerID()) - 1
 		for free > lost.from && slices.ContainsFunc(markers, func(o batch.Batch) bool { return o.BaseOffset() == free }) {
 			free--
 		}
@@ -172,10 +174,15 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 	return markers
 }
 
-// nextAbortedFrom returns the first offset of the first aborted transaction that a producer has begun among the lost batches,
-// or their end.
-func (l *lostBatches) nextAbortedFrom(id int64) int64 {
+// nextTxnFrom returns the first offset of the first aborted or open transaction that a producer has begun among the lost batches,
+// or their end. Behind a marker, readers and the cleaner would take the rest of that transaction for committed.
+func (l *lostBatches) nextTxnFrom(id int64) int64 {
 	first := l.to
+	for _, e := range l.later {
+		if e.ProducerID == id && e.TxnFirst >= l.from {
+			first = min(first, e.TxnFirst)
+		}
+	}
 	for _, a := range l.aborted {
 		if a.ProducerID == id && a.First >= l.from {
 			first = min(first, a.First)
@@ -252,6 +259,7 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 		lost.doubt = noMarkers
 	}
 	lost.addLaterAborts(at)
+	lost.later = l.OpenTransactions()
 	all := l.lostMarkers(lost, before.ListProducers())
 	n := len(all)
 	markers := slices.CompactFunc(all, func(a, b batch.Batch) bool { return a.BaseOffset() == b.BaseOffset() })

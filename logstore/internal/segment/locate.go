@@ -235,6 +235,7 @@ type batchHeaderReader struct {
 	have           []byte // The filled part of buf.
 	at             int64  // File position of the buffered bytes.
 	lastBatchBytes int64  // Size of the last batch.
+	lastAt         int64  // Its position.
 }
 
 func (s *Segment) newBatchHeaderReader(limit int64) *batchHeaderReader {
@@ -263,7 +264,7 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.lastBatchBytes = int64(h.Size())
+	w.lastBatchBytes, w.lastAt = int64(h.Size()), pos
 	return h, nil
 }
 
@@ -272,6 +273,12 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 func (w *batchHeaderReader) skipDamagedRange(pos, from int64, why error) (next int64, err error) {
 	if w.err != nil {
 		return 0, w.err
+	}
+	// A wrong length of the last batch may have led here, past the start of an intact one.
+	if w.lastAt < pos && w.lastAt+w.lastBatchBytes == pos && w.s.endOfHoleAt(pos) == pos {
+		if next, err := w.s.skipDamagedRange(w.f, w.lastAt, w.limit, from, why); err == nil && next < pos {
+			return next, nil
+		}
 	}
 	return w.s.skipDamagedRange(w.f, pos, w.limit, from, why)
 }
