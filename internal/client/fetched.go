@@ -93,6 +93,19 @@ func LostBefore(got *kmsg.FetchResponseTopicPartition, offset int64, b FetchedBa
 	return end
 }
 
+// GuessedAborts returns the first offsets of the listed transactions that may be aborted only because damage has taken their
+// markers. Only the response to a tagged.CheckedRead tells them.
+func GuessedAborts(got *kmsg.FetchResponseTopicPartition) (firsts []int64) {
+	for from, to := range taggedRanges(got, tagged.GuessedAborts) {
+		for _, t := range got.AbortedTransactions {
+			if from <= t.FirstOffset && t.FirstOffset < to {
+				firsts = append(firsts, t.FirstOffset)
+			}
+		}
+	}
+	return firsts
+}
+
 // taggedRanges returns the pairs of offsets in a tagged field.
 func taggedRanges(got *kmsg.FetchResponseTopicPartition, number uint32) iter.Seq2[int64, int64] {
 	return func(yield func(from, to int64) bool) {

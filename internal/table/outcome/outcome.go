@@ -80,7 +80,10 @@ func (o Open) Keep(n int) Open {
 //
 // aborted has the transactions that were committed and are aborted now. unlisted has those that were aborted and are not
 // listed any more. Either they are committed now, or compaction has removed them; only their records can tell.
-func (o Open) Compare(offset int64, listed []Aborted) (aborted, unlisted []Aborted) {
+//
+// guesses are the first offsets of those that the leader takes for aborted because it has lost their markers. What the reader
+// was told before is then the truth, and the rest of their records is a gap.
+func (o Open) Compare(offset int64, listed []Aborted, guesses []int64) (aborted, unlisted []Aborted) {
 	was, is := map[int64]bool{}, map[int64]bool{}
 	for _, t := range o.Aborted {
 		was[t.Producer] = true
@@ -89,7 +92,7 @@ func (o Open) Compare(offset int64, listed []Aborted) (aborted, unlisted []Abort
 		if t.First >= offset {
 			continue
 		}
-		if is[t.Producer] = true; !was[t.Producer] && t.First >= o.Since {
+		if is[t.Producer] = true; !was[t.Producer] && t.First >= o.Since && !slices.Contains(guesses, t.First) {
 			aborted = append(aborted, t)
 		}
 	}

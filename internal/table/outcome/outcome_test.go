@@ -51,9 +51,16 @@ func TestCompare(t *testing.T) {
 		"only a producer's next one is listed": {o, []Aborted{{1, 3}, {2, 12}}, nil, []Aborted{{2, 5}}},
 		"one was forgotten":                    {o.Keep(1), []Aborted{{1, 3}, {2, 5}, {3, 4}}, []Aborted{{3, 4}}, nil},
 	} {
-		aborted, unlisted := c.open.Compare(10, c.listed)
+		aborted, unlisted := c.open.Compare(10, c.listed, nil)
 		if diff := cmp.Diff([][]Aborted{c.aborted, c.unlisted}, [][]Aborted{aborted, unlisted}); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
+	}
+}
+
+func TestGuessIsNoOtherOutcome(t *testing.T) {
+	aborted, _ := Open{}.Compare(10, []Aborted{{1, 3}, {2, 5}}, []int64{3})
+	if len(aborted) != 1 || aborted[0].First != 5 {
+		t.Errorf("aborted now: %v, want only the one from offset 5", aborted)
 	}
 }

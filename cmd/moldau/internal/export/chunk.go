@@ -24,6 +24,7 @@ type chunk struct {
 	from, next int64
 	batches    []client.FetchedBatch // The first and the last may reach beyond the chunk.
 	aborted    []outcome.Aborted     // As the leader lists them.
+	guesses    []int64               // See outcome.Open.Compare.
 	open       outcome.Open          // At from.
 	gap        error                 // ErrGap, ErrLost or ErrUnsent, if the records up to gapEnd are missing.
 	gapEnd     int64
@@ -58,6 +59,7 @@ func (c *chunk) fill(p *kmsg.FetchResponseTopicPartition, end int64) error {
 	if len(c.batches) == 0 {
 		return err
 	}
+	c.guesses = client.GuessedAborts(p)
 	for _, t := range p.AbortedTransactions {
 		c.aborted = append(c.aborted, outcome.Aborted{Producer: t.ProducerID, First: t.FirstOffset})
 	}

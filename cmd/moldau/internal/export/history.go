@@ -123,7 +123,7 @@ func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) erro
 	if c.epoch < 0 || len(got.batches) == 0 || f.isUncommitted {
 		return nil
 	}
-	aborted, unlisted := c.open.Compare(c.next, got.aborted)
+	aborted, unlisted := c.open.Compare(c.next, got.aborted, got.guesses)
 	if len(aborted) > 0 {
 		return explainFork(aborted[0].First)
 	}

@@ -85,7 +85,7 @@ func (k *Keeper) fetchOverCopy(ctx context.Context, s *Source, l Leader, from pl
 // that the leader does not know, so that the table remembers them up to their markers.
 func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end plan.End, f *Fetched) (first int64, _ error) {
 	first = end.Offset
-	aborted, unlisted := end.Open.Compare(end.Offset, f.Aborted)
+	aborted, unlisted := end.Open.Compare(end.Offset, f.Aborted, f.Guesses)
 	for _, t := range aborted {
 		first = min(first, t.First)
 	}

@@ -55,6 +55,7 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 	// The start may have moved while the leader read the batches, which are no gap.
 	f := Fetched{Start: min(got.LogStartOffset, from.Offset), Stable: got.LastStableOffset, Batches: batches}
 	if f.HasOpenTransaction = f.Stable < got.HighWatermark; len(batches) > 0 {
+		f.Guesses = client.GuessedAborts(got)
 		for _, t := range got.AbortedTransactions {
 			f.Aborted = append(f.Aborted, outcome.Aborted{Producer: t.ProducerID, First: t.FirstOffset})
 			f.AbortedSpan = max(f.AbortedSpan, batches[len(batches)-1].NextOffset()-t.FirstOffset)
