@@ -106,6 +106,13 @@ func (r *replayer) Apply(offset, _ int64, in *batch.Record) {
 		r.unreadable[id] = fmt.Errorf("the record at offset %d of the topic %s cannot be read: %w; was a newer release here?", offset, config.TablesTopic, err)
 		return
 	}
+	if r.heads[id] == nil && h.Dropped == nil {
+		if old := r.heads.Named(h.Name); old != nil { // Its files stay, because it may not have been a drop that is lost.
+			r.log.Error("the journal of the tables lacks the end of a table whose name a newer one has; if you have dropped it, delete its folder",
+				slog.String("table", h.Name), slog.String("folder", old.Location()), runbook.TableStopped.Attr())
+			delete(r.heads, old.ID)
+		}
+	}
 	r.heads[id] = h
 }
 

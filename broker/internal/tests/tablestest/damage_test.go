@@ -1,6 +1,7 @@
 package tablestest
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/protocol/tagged"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 // The CRC of a batch does not cover its offset and its epoch. The leader must notice the damage, so that another replica takes over.
@@ -205,4 +207,33 @@ func TestAnEndThatTheLeaderDenies(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The journal has two live heads with one name, as after damage in the record of a drop.
+func TestLostDrop(t *testing.T) {
+	dir := t.TempDir()
+	runWith(t, testcluster.Config{Nodes: 1, Dir: dir, Settings: parse()}, func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "a")
+		c.wantRows("t", "0:0")
+		old := c.head("t")
+		c.set("t", "moldau.table=off")
+		c.ask(tablestate.Drop, old)
+		c.set("t", "moldau.table=raw")
+		c.produce("t", 0, "b")
+		c.wantRows("t", "0:0 0:1")
+		fresh := c.head("t")
+		c.must(c.Stop())
+		files, _ := filepath.Glob(filepath.Join(dir, "__moldau_tables-0", "*.log"))
+		data, err := os.ReadFile(files[0])
+		c.must(err)
+		c.must(os.WriteFile(files[0], bytes.ReplaceAll(data, []byte(`"dropped"`), []byte(`"DAMAGED"`)), 0o600))
+		c.must(c.Restart())
+		for range 20 {
+			if h := c.head("t"); h.ID != fresh.ID {
+				t.Fatalf("the table is %s, want %s", h.ID, fresh.ID)
+			}
+		}
+		c.wantLog("lacks the end of a table")
+	})
 }
