@@ -63,13 +63,17 @@ func (p *Partition) partitionID() logreport.PartitionID {
 // reportLosses is for a log that has given up records.
 func (p *Partition) reportLosses() { p.report(p.ownLosses()...) }
 
-// reportAbortAfterLoss comes before the leader aborts a transaction. If it was open at a loss, its first records may be of one that was committed there.
-func (p *Partition) reportAbortAfterLoss(first int64) {
-	if slices.ContainsFunc(p.knownLosses(), func(l logreport.Loss) bool { return !l.IsGuessedAbort && l.To > first }) {
-		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "a transaction is aborted that was open at lost records; it may have lost its commit marker there",
-			p.logAttrs(slog.Int64("first_offset", first), runbook.RecordsDamaged.Attr())...)
-		p.report(logreport.Loss{From: first, To: p.LogEndOffset(), IsGuessedAbort: true})
-	}
+// hasLossAfter reports whether records were given up behind an offset.
+func (p *Partition) hasLossAfter(offset int64) bool {
+	return slices.ContainsFunc(p.knownLosses(), func(l logreport.Loss) bool { return !l.IsGuessedAbort && l.To > offset })
+}
+
+// reportGuessedAbort comes before the leader aborts a transaction that was open at a loss. Its first records may be of one that
+// was committed there.
+func (p *Partition) reportGuessedAbort(first int64) {
+	p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "a transaction is aborted that was open at lost records; it may have lost its commit marker there",
+		p.logAttrs(slog.Int64("first_offset", first), runbook.RecordsDamaged.Attr())...)
+	p.report(logreport.Loss{From: first, To: p.LogEndOffset(), IsGuessedAbort: true})
 }
 
 func (p *Partition) report(own ...logreport.Loss) {

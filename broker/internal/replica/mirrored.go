@@ -397,15 +397,26 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 	if v.Role != state.Leader || p.config.Load().Mirror.IsSet() {
 		return nil
 	}
-	for _, e := range p.log.OpenTransactions() {
-		if !batch.IsMirroredProducer(e.ProducerID) {
-			continue
-		}
+	open := func() []producer.SnapshotEntry {
+		return slices.DeleteFunc(p.log.OpenTransactions(), func(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) })
+	}
+	if len(open()) == 0 {
+		return nil
+	}
+	lacksEnd := p.log.LostEnd() // Any append ends that.
+	// As a mirror, the log has not written the markers again that it has lost at its end.
+	if _, err := p.log.EndLostTransactions(now, v.LeaderEpoch); p.finishLeaderAppendLocked(now, err) != nil {
+		p.hasMirroredTxns.Store(true)
+		return err
+	}
+	for _, e := range open() {
 		if p.log.AwaitsRepairFrom(e.TxnFirst) { // A repair may bring its commit marker back.
 			p.hasMirroredTxns.Store(true)
 			continue
 		}
-		p.reportAbortAfterLoss(e.TxnFirst)
+		if lacksEnd || p.hasLossAfter(e.TxnFirst) {
+			p.reportGuessedAbort(e.TxnFirst)
+		}
 		_, err := p.log.AppendMarker(now, newAbortMarker(e, now), v.LeaderEpoch, 0)
 		if err = p.finishLeaderAppendLocked(now, err); err != nil {
 			p.hasMirroredTxns.Store(true)
@@ -413,9 +424,9 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 		}
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelInfo, "a transaction of the source was aborted, because the mirror was promoted",
 			p.logAttrs(slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst))...)
-		if p.config.Load().commitRequiresFlush() {
-			p.flushInBackground()
-		}
+	}
+	if p.config.Load().commitRequiresFlush() {
+		p.flushInBackground()
 	}
 	return nil
 }

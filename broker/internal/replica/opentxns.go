@@ -142,8 +142,8 @@ func (p *Partition) admitTxnBatchLocked(b batch.Batch, o AppendOptions) error {
 	case o.endsTxnAt == nil && !p.owner.txns.Admit(openTxnOf(e), state.TxnAppend{Epoch: b.ProducerEpoch(), Marker: m != nil, Commit: commit}):
 		p.opt.txnLeaders.urgent.Store(true)
 		return ErrEarlierTxnOpen
-	case abort:
-		p.reportAbortAfterLoss(e.TxnFirst)
+	case abort && p.hasLossAfter(e.TxnFirst):
+		p.reportGuessedAbort(e.TxnFirst)
 	}
 	return nil
 }

@@ -210,8 +210,11 @@ func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 		for _, name := range topics {
 			for i := range w.Local[name].Partitions {
 				p := reports.Of(name, i, w.Local[name].Link.SinceMs)
-				if w.Local[name].Link.Paused && !w.HasStopped(name, i) && p.End > p.Start { // A pause hides that the source has lost records.
+				if w.Local[name].Link.Paused && p.End > p.Start { // A pause hides that the source has lost records.
 					return finalError{fmt.Errorf("%s is paused, so it is not known whether the source has its records; run moldau mirror resume %s %[1]s", name, c.name)}
+				}
+				if p.Committed < p.End && w.HasStopped(name, i) {
+					return fmt.Errorf("no consumer can read %s-%d from offset %d on, because it has too few in-sync replicas", name, i, p.Committed)
 				}
 				if slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable}, p.Reason) {
 					return fmt.Errorf("%s-%d is %s", name, i, plan.Explain(p))

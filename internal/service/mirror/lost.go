@@ -112,7 +112,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	s := c.status(ctx, true)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated []string
+	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short []string
 	retained := c.findRetained(ctx, w, s.Partitions)
 	tooLarge, sizeErr := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	for i, p := range s.Partitions {
@@ -139,6 +139,9 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		if w.IsDamaged(p) {
 			damaged = append(damaged, at.String())
 		}
+		if p.MayBeShort {
+			short = append(short, at.String())
+		}
 		if tooLarge[at] || sizeErr != nil && w.Local[p.Topic].SizeOnDiskLimit() >= 0 { // Nothing tells how far that goes.
 			first.At = p.End
 		}
@@ -157,6 +160,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
 		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    c.groups.Disputed(topics),
 		"WARNING: %s have lost records to damage":                                                                                        damaged,
+		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,
 		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,
 		"WARNING: the source may have earlier records of %s that are not here; on the way back, save all their records":                  unproven,
 		"WARNING: %s lack settings of the source; check their cleanup.policy and retention, which apply after the promotion":             w.LackingSettings(topics),

@@ -122,9 +122,10 @@ type Partition struct {
 	// The source has deleted the offsets from MissedFrom up to MissedTo before they were copied.
 	MissedFrom      int64 `json:"missed_from,omitempty"`
 	MissedTo        int64 `json:"missed_to,omitempty"`
-	HasHole         bool  `json:"has_hole,omitempty"`    // The leader's log is damaged, and not repaired yet.
-	LostEnd         int64 `json:"lost_end,omitempty"`    // The leader has given up damaged records before this offset.
-	HasOwnTxn       bool  `json:"has_own_txn,omitempty"` // A producer of this cluster has an open transaction in it.
+	HasHole         bool  `json:"has_hole,omitempty"`     // The leader's log is damaged, and not repaired yet.
+	LostEnd         int64 `json:"lost_end,omitempty"`     // The leader has given up damaged records before this offset.
+	HasOwnTxn       bool  `json:"has_own_txn,omitempty"`  // A producer of this cluster has an open transaction in it.
+	MayBeShort      bool  `json:"may_be_short,omitempty"` // The log may have lost its newest records, and has not caught up since.
 	NeedsHistory    bool  `json:"needs_history,omitempty"`
 	WantsGapsBelow  int64 `json:"wants_gaps_below,omitempty"` // The History.GapsBelow that it needs.
 	LastTimestampMs int64 `json:"last_timestamp_ms,omitempty"`

@@ -51,7 +51,7 @@ func (c *codec) report(p *Partition) {
 	numbers(c, &p.SinceMs, &p.Start, &p.End, &p.Committed, &p.Stable, &p.ReplicasStart, &p.SourceEnd, &p.ThinnedEnd, &p.SyncedEnd,
 		&p.MissedFrom, &p.MissedTo, &p.LostEnd, &p.WantsGapsBelow, &p.LastTimestampMs)
 	numbers(c, &p.ConfirmedAgo, &p.SyncedAgo)
-	c.flags(&p.Proven, &p.HasHole, &p.NeedsHistory, &p.HasOwnTxn)
+	c.flags(&p.Proven, &p.HasHole, &p.NeedsHistory, &p.HasOwnTxn, &p.MayBeShort)
 }
 
 func numbers[T ~int32 | ~int64](c *codec, values ...*T) {

@@ -28,6 +28,7 @@ type partition struct {
 	f      *Fetchers
 	router *router // Nil if the partition does not copy.
 	log    replica.MirrorLog
+	since  time.Time // When this leader has begun.
 	// retire uses only these two, because its caller holds the replica's lock.
 	isRetired atomic.Bool
 	lane      atomic.Pointer[lane] // Nil while the router has the partition. It changes only while mu is held.
@@ -69,7 +70,7 @@ type fetchPosition struct {
 }
 
 func newPartition(f *Fetchers, log replica.MirrorLog) *partition {
-	p := &partition{f: f, log: log}
+	p := &partition{f: f, log: log, since: time.Now()}
 	p.mu.state, p.mu.answeredIn = follow.New(log.Link.Adopted), mirrorstate.Unknown
 	switch r := f.routers[log.Link.Source]; {
 	case log.Link.Paused:
@@ -258,6 +259,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 		ReplicasStart: p.log.ReplicasStart(),
 	}
 	s.Describe(now, log, &r)
+	r.MayBeShort = p.log.Partition.LastLoss() != nil && (r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since))
 	if err := p.log.CheckNoOwnTxn(); err != nil {
 		// An operator saves the records of a diverged partition, and a consumer would stop at the transaction.
 		if r.HasOwnTxn = true; r.Reason == mirrorstate.Diverged {

@@ -363,3 +363,29 @@ func TestLostMarkerOfAPromotedTopicIsNamed(t *testing.T) {
 		}
 	})
 }
+
+func TestDisasterAfterALostEnd(t *testing.T) {
+	for name, tc := range map[string]struct {
+		damage, want string
+	}{
+		"a flipped bit is corrected": {"\x01", "0:k=committed"},
+		"more damage is named":       {"HARMED", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				a.begin("x", "t", "k=committed")(true)
+				b.awaitSame(a, "t")
+				a.setCut(true)
+				b.stop()
+				b.harmAt(func(data []byte) int { return len(data) - 78 + 23 }, tc.damage) // In the marker.
+				if notes := fmt.Sprint(b.start().promoteAfterLoss("a").Notes); !strings.Contains(notes, "t-0 may have lost their newest copied records") {
+					t.Errorf("the notes are %s", notes)
+				}
+				b.awaitRecords("t", committed, tc.want)
+				if isNamed := strings.Contains(b.logged(), "may have lost its commit marker"); isNamed != (tc.want == "") {
+					t.Errorf("the log names a loss: %v", isNamed)
+				}
+			})
+		})
+	}
+}
