@@ -54,3 +54,29 @@ func TestStrayBlock(t *testing.T) {
 		}
 	}
 }
+
+// The batches behind a gap of compaction are also written to a later place. It is the copy that is stray.
+func TestStrayCopyOfTheBatchesBehindAGap(t *testing.T) {
+	config := Config{SegmentBytes: 1 << 20, Compact: true}
+	disk := fixedBootIDFS{vfs.NewMemFS()}
+	s, l := openLog(t, disk, config)
+	offsets := []int64{0, 10, 11, 12, 13, 14, 15, 16, 17}
+	for _, offset := range offsets {
+		b := plainBatch(1, t0, "value")
+		b.SetBaseOffset(offset)
+		mustReplicate(t, l, b)
+	}
+	commitAll(l)
+	closeStore(t, s)
+	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+		size := len(b) / len(offsets)
+		copy(b[5*size:], b[size:3*size])
+		return b
+	})
+	s, l = openLog(t, disk, config)
+	defer closeWithoutFlush(t, s)
+	_, err := l.Scrub(0, ScrubOptions{})
+	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 14 || holes[0].To != 16 {
+		t.Errorf("holes %+v, want one from 14 to 16: %v", holes, err)
+	}
+}

@@ -13,10 +13,11 @@ type lookAhead struct {
 	pos  int64            // The offsets ascend up to this position.
 	next int64            // The offset after the batches before pos.
 	jump int64            // The offset behind the last gap before pos.
-	// back is -1 while the walk can go on. Otherwise the log steps back at pos, and the stray batches begin at the gap that has this offset, or ends at it.
+	// back is -1 while the walk can go on. Otherwise the log steps back, and the stray batches begin at the gap that has this offset.
+	// They end at pos.
 	back int64
-	// doubtTo is the end of the lower batches, if a gap follows them, or 0. It may be they that have strayed.
-	doubtTo int64
+	// rejoins says that the lower batches end where the higher ones do. The gap may then also end at back.
+	rejoins bool
 
 	strayTo int64 // The batches between the scanner and this position are stray.
 }
@@ -35,12 +36,10 @@ func (c *scanner) isStray(pos int64) bool {
 		a.pos, a.next, a.back = pos, c.next, -1
 	}
 	c.walkAhead(min(pos+maxStrayBytes, c.size))
-	if a.back < c.next || a.back > h.BaseOffset() {
+	if a.back < c.next || a.back > h.BaseOffset() || a.back == h.BaseOffset() && !a.rejoins {
 		return false
 	}
-	if a.strayTo = a.pos; c.afterHole { // The hole may have had the lower batches. Only another replica can tell.
-		a.strayTo = max(a.pos, a.doubtTo)
-	}
+	a.strayTo = a.pos
 	return true
 }
 
@@ -60,12 +59,15 @@ func (c *scanner) walkAhead(stop int64) {
 			last = c.peek(last.end())
 		}
 		switch {
-		case last.SizeBytes > 0 && last.Base == a.next: // They have replaced nothing, so what is overwritten lies before them.
-			a.pos, a.back, a.doubtTo = b.Position, min(b.Base, a.jump), 0
+		case lower == 0: // No valid batch follows.
+			a.pos = c.size
+		case last.SizeBytes > 0 && last.Base == a.next, last.SizeBytes == 0 && c.within.End == a.next:
+			// The lower batches have replaced nothing, so what is overwritten lies before them.
+			a.pos, a.back, a.rejoins = b.Position, min(b.Base, a.jump), true
 		case lower >= 2 && b.Base <= a.jump: // One batch alone may have a flipped bit.
-			a.pos, a.back, a.doubtTo = b.Position, b.Base, 0
-			if last.Base > a.next {
-				a.doubtTo = last.Position
+			a.pos, a.back, a.rejoins = b.Position, b.Base, false
+			if last.Base > a.next { // It may be they that have strayed. Only another replica can tell.
+				a.pos = last.Position
 			}
 		default:
 			a.pos = max(b.end(), last.Position)
