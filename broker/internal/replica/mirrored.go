@@ -403,7 +403,7 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 	if len(open()) == 0 {
 		return nil
 	}
-	lacksEnd := p.log.LostEnd() // Any append ends that.
+	p.owner.hadLostEnd = p.owner.hadLostEnd || p.log.LostEnd()
 	// As a mirror, the log has not written the markers again that it has lost at its end.
 	if _, err := p.log.EndLostTransactions(now, v.LeaderEpoch); p.finishLeaderAppendLocked(now, err) != nil {
 		p.hasMirroredTxns.Store(true)
@@ -414,7 +414,7 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 			p.hasMirroredTxns.Store(true)
 			continue
 		}
-		if lacksEnd || p.hasLossAfter(e.TxnFirst) {
+		if p.owner.hadLostEnd || p.hasLossAfter(e.TxnFirst) {
 			p.reportGuessedAbort(e.TxnFirst)
 		}
 		_, err := p.log.AppendMarker(now, newAbortMarker(e, now), v.LeaderEpoch, 0)

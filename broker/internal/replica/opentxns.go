@@ -156,7 +156,7 @@ func (t OpenTxn) Trust() {
 	}
 	defer p.owner.Unlock()
 	if p.view.Load().LeaderEpoch == t.LeaderEpoch {
-		p.owner.txns.Trust(t.OpenTxn)
+		p.owner.txns.Trust(t.WatchedTxn)
 	}
 }
 

@@ -92,6 +92,7 @@ type Partition struct {
 
 		txns         state.TxnWatch
 		inTxnLeaders bool
+		hadLostEnd   bool // For abortMirroredTxnsLocked. The log forgets it at the next append.
 		closed       bool
 
 		followerThrottled bool // TopicConfig.ThrottledFollowers has this partition.

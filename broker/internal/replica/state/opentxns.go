@@ -46,8 +46,12 @@ func (w *TxnWatch) Doubt(t OpenTxn) {
 	w.put(watched)
 }
 
-// Trust says that the coordinator will end the transaction.
-func (w *TxnWatch) Trust(t OpenTxn) { w.put(WatchedTxn{OpenTxn: t}) }
+// Trust says that the coordinator will end the transaction. Its answer counts only for the reasons that it was told.
+func (w *TxnWatch) Trust(asked WatchedTxn) {
+	if w.get(asked.OpenTxn) == asked {
+		w.put(WatchedTxn{OpenTxn: asked.OpenTxn})
+	}
+}
 
 // Admit reports whether the producer of an open transaction may append a batch or a marker now.
 func (w *TxnWatch) Admit(open OpenTxn, a TxnAppend) bool {

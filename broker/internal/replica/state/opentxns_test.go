@@ -42,3 +42,15 @@ func TestTxnWatchAsksAboutOldTransactions(t *testing.T) {
 		}
 	}
 }
+
+func TestOldAnswerEndsNoNewDoubt(t *testing.T) {
+	var w TxnWatch
+	open := OpenTxn{ProducerID: 1, First: 10}
+	w.Doubt(open)
+	if w.Trust(WatchedTxn{OpenTxn: open}); w.Admit(open, TxnAppend{Marker: true, Commit: true}) {
+		t.Error("a commit is admitted, although the coordinator was not told of the loss")
+	}
+	if w.Trust(w.Due([]OpenTxn{open}, false)[0]); !w.Admit(open, TxnAppend{Marker: true, Commit: true}) {
+		t.Error("a commit is refused, although the coordinator was told")
+	}
+}
