@@ -22,6 +22,7 @@ func (p *process) endHangingTxns() {
 				}, func(verdicts []txn.Verdict) {
 					if in.Binding {
 						p.w.tracef("node %d asks about %+v: %v", p.id, in.Txns, verdicts)
+						p.w.exposeDoubted(in.Txns, verdicts)
 					}
 					done(verdicts)
 				})
@@ -38,6 +39,25 @@ func (p *process) endHangingTxns() {
 		p.runBlocking(func() { h.Check(p.ctx) }, func() { p.after(shards.HangingCheckInterval, check) })
 	}
 	p.after(0, check)
+}
+
+// exposeDoubted allows what the limits admit for shared epochs: a leader that may have lost records aborts a transaction that is
+// being committed.
+func (w *simulation) exposeDoubted(asked []txn.OpenTxn, verdicts []txn.Verdict) {
+	for i, verdict := range verdicts {
+		if !w.sharesEpochs || verdict != txn.Abort || !asked[i].Doubted {
+			continue
+		}
+		var newest *transaction
+		for _, t := range w.load.transactions {
+			if t.producerID == asked[i].ProducerID && t.epoch == asked[i].Epoch && t.wroteAt > 0 && (newest == nil || t.number > newest.number) {
+				newest = t
+			}
+		}
+		if newest != nil {
+			newest.isExposed = true
+		}
+	}
 }
 
 // awaitEventLoop lets a goroutine of runBlocking start an operation in the event loop, and waits for its result.

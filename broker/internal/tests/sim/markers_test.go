@@ -42,10 +42,13 @@ func (p *process) stepMarkerSender(ev any) {
 		if p.w.now() < p.strandedUntil && q.Broker%2 == 1 {
 			q.Broker = -1
 		}
+		isLate := false // See txnProducer.send.
 		callNode(p, q.Broker, requestTraffic, func(at *process, reply func(*kmsg.WriteTxnMarkersResponse)) {
-			at.writeMarkers(q.Body, reply)
+			if !isLate {
+				at.writeMarkers(q.Body, reply)
+			}
 		}, func(resp *kmsg.WriteTxnMarkersResponse) {
-			if resp == nil {
+			if isLate = p.w.sharesEpochs; resp == nil {
 				p.w.countCoverage(markerUnanswered)
 			}
 			p.stepMarkerSender(marker.ResponseEvent{Request: q.ID, Response: resp})

@@ -21,10 +21,11 @@ import (
 // faultPlan fully determines one run of the simulation. Seed determines everything that the operations do
 // not specify, such as message delays and the clients' requests.
 type faultPlan struct {
-	Seed       uint64      `json:"seed"`
-	Theme      theme       `json:"theme,omitempty"`
-	Operations []operation `json:"operations"`
-	Backup     bool        `json:"backup,omitempty"` // The cluster has a backup; see backup_test.go.
+	Seed         uint64      `json:"seed"`
+	Theme        theme       `json:"theme,omitempty"`
+	Operations   []operation `json:"operations"`
+	Backup       bool        `json:"backup,omitempty"`        // The cluster has a backup; see backup_test.go.
+	SharedEpochs bool        `json:"shared_epochs,omitempty"` // See txnProducer.
 }
 
 // operation is one injected fault or one admin request. Each fault ends by itself, so a plan stays
@@ -101,7 +102,7 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 	cryptotest.SetGlobalRandom(t, p.Seed) // For topic ids and the names of deleted directories.
 	synctest.Test(t, func(*testing.T) {
 		w := &simulation{
-			seed: p.Seed, theme: p.Theme, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount) + 1,
+			seed: p.Seed, theme: p.Theme, sharesEpochs: p.SharedEpochs, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount) + 1,
 			trace: trace, digest: fnv.New64a(), counts: map[coveragePoint]int{}, bucket: bucket{Mem: objectstore.NewMem()},
 			history: commitHistory{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewImageBuilder(clusterID, nil)},
 		}
@@ -175,7 +176,7 @@ func (p faultPlan) shrink(fails func(faultPlan) bool) faultPlan {
 	for n := max(len(p.Operations)/2, 1); n > 0; {
 		before := len(p.Operations)
 		for i := before - n; i >= 0; i -= n {
-			if shorter := (faultPlan{p.Seed, p.Theme, slices.Delete(slices.Clone(p.Operations), i, i+n), p.Backup}); fails(shorter) {
+			if shorter := (faultPlan{p.Seed, p.Theme, slices.Delete(slices.Clone(p.Operations), i, i+n), p.Backup, p.SharedEpochs}); fails(shorter) {
 				p = shorter
 			}
 		}

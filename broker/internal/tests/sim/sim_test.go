@@ -21,6 +21,7 @@ var (
 	firstSeed = flag.Uint64("sim.first", 1, "the first seed")
 	twice     = flag.Uint64("sim.twice", defaultSeeds, "how many of the seeds to play twice")
 	tiered    = flag.Bool("sim.tiered", false, "play with tiered storage; the same as adding 1000000000000 to the seeds")
+	shared    = flag.Bool("sim.shared", false, "play with producers that have one epoch for all their transactions")
 	planFile  = flag.String("sim.plan", "", "a file with a plan for TestPlan")
 	shorten   = flag.Bool("sim.shorten", true, "shorten a plan that fails before its trace is printed")
 	goOn      = flag.Bool("sim.all", false, "go on after a seed has failed, and print no traces")
@@ -43,6 +44,7 @@ func playSeeds(t *testing.T, first uint64) {
 	var digest uint64 // A change that is meant to keep all behaviour must keep it.
 	for i := range *seeds {
 		p := randomPlan(first + i)
+		p.SharedEpochs = *shared
 		res := p.run(t, nil)
 		if res.failure != nil {
 			t.Errorf("seed %d violates %s", p.Seed, res.failure)

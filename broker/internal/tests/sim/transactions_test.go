@@ -34,17 +34,20 @@ type transaction struct {
 func (t *transaction) String() string { return fmt.Sprintf("%s-%d", t.id, t.number) }
 
 // txnProducer is a simulated transactional producer. It gets a new producer epoch for each
-// transaction (KIP-890).
+// transaction (KIP-890), unless simulation.sharesEpochs is set. It then works as librdkafka does.
 type txnProducer struct {
 	w          *simulation
 	id         string
 	ready      bool // It has a producer id and epoch.
 	producerID int64
 	epoch      int16
+	sequence   int32 // Each transaction has one record in each partition.
+	requests   int   // See send.
 }
 
 func (c *txnProducer) runTransaction(done func()) {
 	if !c.ready {
+		c.sequence = 0
 		c.requestNextEpoch(&kmsg.InitProducerIDRequest{
 			Version: 5, TransactionalID: &c.id, TransactionTimeoutMillis: 4000, ProducerID: -1, ProducerEpoch: -1,
 		}, done)
@@ -52,16 +55,60 @@ func (c *txnProducer) runTransaction(done func()) {
 	}
 	t := &transaction{id: c.id, number: int64(len(c.w.load.transactions)), producerID: c.producerID, epoch: c.epoch}
 	c.w.load.transactions[t.String()] = t
-	c.writePartitions(t, 0, done)
+	if !c.w.sharesEpochs {
+		c.writePartitions(t, 0, done)
+		return
+	}
+	add := txn.AddPartitionsRequest{}
+	add.TransactionalID, add.ProducerID, add.ProducerEpoch = t.id, t.producerID, t.epoch
+	for k := range offsetsPart + 1 {
+		add.Topics = append(add.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: parts[k], Partitions: []int32{0}})
+	}
+	c.send(txnPart, func(at *process, reply func(requestOutcome)) {
+		submitToShard(at, at.shards.txns, add, func(resp *kmsg.AddPartitionsToTxnResponseTransaction) { reply(outcomeOfAdd(resp)) })
+	}, func(o requestOutcome) {
+		if c.ready = o == success; c.ready {
+			c.writePartitions(t, 0, done)
+		} else {
+			done()
+		}
+	})
+}
+
+// send is sendToLeader. With shared epochs, a request is dropped if it arrives after the producer has gone on. Nothing tells it from
+// one of the next transaction, in Kafka neither; that is the reason for KIP-890.
+func (c *txnProducer) send(k partitionIndex, serve func(at *process, reply func(requestOutcome)), done func(requestOutcome)) {
+	isLate := c.nextRequest()
+	c.w.sendToLeader(k, func(at *process, reply func(requestOutcome)) {
+		if !isLate() {
+			serve(at, reply)
+		}
+	}, done)
+}
+
+func (c *txnProducer) nextRequest() (isLate func() bool) {
+	c.requests++
+	number := c.requests
+	return func() bool { return c.w.sharesEpochs && c.requests != number }
+}
+
+func outcomeOfAdd(resp *kmsg.AddPartitionsToTxnResponseTransaction) requestOutcome {
+	if resp == nil {
+		return retry
+	}
+	if code := resp.Topics[0].Partitions[0].ErrorCode; code != kerr.TransactionAbortable.Code {
+		return outcomeOf(kerr.ErrorForCode(code))
+	}
+	return fenced
 }
 
 // writePartitions writes to partition k and the following ones, and then ends the transaction.
 func (c *txnProducer) writePartitions(t *transaction, k partitionIndex, done func()) {
-	b := newBatch(batch.HeaderFields{ProducerID: t.producerID, ProducerEpoch: t.epoch, Transactional: true}, t.String(), 1)
+	b := newBatch(batch.HeaderFields{ProducerID: t.producerID, ProducerEpoch: t.epoch, BaseSequence: c.sequence, Transactional: true}, t.String(), 1)
 	b = c.w.withKeys(k, b)
-	c.w.sendToLeader(k, func(at *process, reply func(requestOutcome)) {
+	c.send(k, func(at *process, reply func(requestOutcome)) {
 		r := at.replica(k)
-		at.addPartitionToTxn(t, r, reply, func(guard producer.VerificationGuard) {
+		at.addPartitionToTxn(t, r, c.sequence, reply, func(guard producer.VerificationGuard) {
 			if k == offsetsPart {
 				at.commitTxnOffset(t, guard, reply)
 				return
@@ -89,8 +136,12 @@ func (c *txnProducer) writePartitions(t *transaction, k partitionIndex, done fun
 
 func (c *txnProducer) endTransaction(t *transaction, done func()) {
 	t.commitSent = c.w.rand.IntN(3) > 0
+	version := int16(5)
+	if c.w.sharesEpochs { // Only an epoch without an abort proves a commit.
+		version, t.commitSent, c.sequence = 3, c.w.rand.IntN(15) > 0, c.sequence+1
+	}
 	c.requestNextEpoch(&kmsg.EndTxnRequest{
-		Version: 5, TransactionalID: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Commit: t.commitSent,
+		Version: version, TransactionalID: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Commit: t.commitSent,
 	}, func() {
 		if t.committed = c.ready && t.commitSent; t.committed {
 			c.w.countCoverage(txnCommitted)
@@ -102,15 +153,20 @@ func (c *txnProducer) endTransaction(t *transaction, done func()) {
 // requestNextEpoch sends req, an InitProducerId or EndTxn request. It retries until the producer gets its
 // next epoch or is fenced.
 func (c *txnProducer) requestNextEpoch(req kmsg.Request, done func()) {
+	isLate := c.nextRequest()
 	callNode(c.w.clients, c.w.findLeader(txnPart), requestTraffic, func(at *process, reply func(kmsg.Response)) {
-		submitToShard(at, at.shards.txns, txn.ClientRequest{Body: req}, reply)
+		if !isLate() {
+			submitToShard(at, at.shards.txns, txn.ClientRequest{Body: req}, reply)
+		}
 	}, func(resp kmsg.Response) {
 		code := kerr.RequestTimedOut.Code
 		switch r := resp.(type) {
 		case *kmsg.InitProducerIDResponse:
 			code, c.producerID, c.epoch = r.ErrorCode, r.ProducerID, r.ProducerEpoch
 		case *kmsg.EndTxnResponse:
-			code, c.producerID, c.epoch = r.ErrorCode, r.ProducerID, r.ProducerEpoch
+			if code = r.ErrorCode; !c.w.sharesEpochs {
+				c.producerID, c.epoch = r.ProducerID, r.ProducerEpoch
+			}
 		}
 		if outcomeOf(kerr.ErrorForCode(code)) == retry {
 			c.w.clients.after(retryPause, func() { c.requestNextEpoch(req, done) })
@@ -124,8 +180,8 @@ func (c *txnProducer) requestNextEpoch(req kmsg.Request, done func()) {
 
 // addPartitionToTxn imitates how a partition leader adds its partition to a transaction before the first append.
 // It calls then on success, and fail otherwise.
-func (p *process) addPartitionToTxn(t *transaction, r *replica.Partition, fail func(requestOutcome), then func(producer.VerificationGuard)) {
-	v := producer.TxnVerificationRequest{ProducerID: t.producerID, Epoch: t.epoch, EpochBump: true}
+func (p *process) addPartitionToTxn(t *transaction, r *replica.Partition, sequence int32, fail func(requestOutcome), then func(producer.VerificationGuard)) {
+	v := producer.TxnVerificationRequest{ProducerID: t.producerID, Epoch: t.epoch, FirstSequence: sequence, EpochBump: !p.w.sharesEpochs}
 	if partitionIndexOf(r) == offsetsPart {
 		v.FirstSequence = -1
 	}
@@ -139,15 +195,13 @@ func (p *process) addPartitionToTxn(t *transaction, r *replica.Partition, fail f
 		return
 	}
 	add := txn.AddPartitionsRequest{ClientVersion: 2}
-	add.TransactionalID, add.ProducerID, add.ProducerEpoch = t.id, t.producerID, t.epoch
+	add.TransactionalID, add.ProducerID, add.ProducerEpoch, add.VerifyOnly = t.id, t.producerID, t.epoch, p.w.sharesEpochs
 	add.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: r.Topic(), Partitions: []int32{0}}}
 	callNode(p, p.leaderOf(txnPart), requestTraffic, func(at *process, reply func(*kmsg.AddPartitionsToTxnResponseTransaction)) {
 		submitToShard(at, at.shards.txns, add, reply)
 	}, func(resp *kmsg.AddPartitionsToTxnResponseTransaction) {
-		if resp == nil {
-			fail(retry)
-		} else if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); err != nil {
-			fail(outcomeOf(err))
+		if o := outcomeOfAdd(resp); o != success {
+			fail(o)
 		} else {
 			then(guard)
 		}

@@ -21,13 +21,14 @@ import (
 // block runs in another goroutine while the event loop waits for it. Callbacks whose order would be
 // nondeterministic go into the mailbox, and the event loop sorts them before it runs them.
 type simulation struct {
-	seed    uint64
-	theme   theme
-	rand    *rand.Rand
-	began   time.Time
-	queue   eventQueue
-	serial  int
-	mailbox struct {
+	seed         uint64
+	theme        theme
+	sharesEpochs bool // See txnProducer.
+	rand         *rand.Rand
+	began        time.Time
+	queue        eventQueue
+	serial       int
+	mailbox      struct {
 		sync.Mutex
 
 		letters []postedCallback
