@@ -199,6 +199,10 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 		if err := p.abortMirroredTxnsLocked(now); err != nil {
 			return logstore.AppendResult{}, err
 		}
+		// In a mirror of this topic, the two producers would have one id, and the marker of one would end both transactions.
+		if _, isOpen := p.log.OpenTransaction(b.ProducerID() + batch.MirrorProducerStep); isOpen && b.IsTransactional() {
+			return logstore.AppendResult{}, ErrEarlierTxnOpen
+		}
 	}
 	if o.conditional && o.onlyAt != p.LogEndOffset() {
 		return logstore.AppendResult{}, &AppendConditionError{o.onlyAt, p.LogEndOffset()}

@@ -328,6 +328,11 @@ func (m *Manager) SetMirrorCleanLimits(limits []mirrorstate.CleanLimit) {
 	}
 }
 
+func (p *Partition) mirrorKeepsDeletions() bool {
+	limit := p.mirrorCleanLimit.Load()
+	return limit != nil && limit.KeepsDeletions && limit.SinceMs == p.config.Load().Mirror.SinceMs
+}
+
 // mirrorCleanEnd returns the offset that the cleaner must not pass. The source may have stopped to compact before it
 // took the later records, and its settings come here more slowly than they do, or not at all.
 func (p *Partition) mirrorCleanEnd() int64 {
@@ -441,6 +446,10 @@ func newAbortMarker(e producer.SnapshotEntry, now time.Time) batch.Batch {
 // while a transaction has no records in it yet, and a coordinator repeats its marker until it succeeds.
 func (p *Partition) skipsMarkerLocked(b batch.Batch) (logstore.AppendResult, bool) {
 	_, isOpen := p.log.OpenTransaction(b.ProducerID())
+	// During a change of sides, damage may hide a transaction that the other side has copied.
+	if link := p.config.Load().Mirror; link.Paused && link.Adopted && (p.log.Damage() != nil || p.hasLossAfter(0)) {
+		isOpen = true
+	}
 	last := p.LogEndOffset() - 1 // The caller waits for the commit of an earlier try.
 	return logstore.AppendResult{Base: last, Last: last, Duplicate: true}, !isOpen
 }

@@ -112,17 +112,7 @@ func TestMarkerWaitsForTheRepair(t *testing.T) {
 		mustProduce(t, p, "intact")
 		replicateOnce(t, h, c.homes[1])
 		replicateOnce(t, h, c.homes[1])
-		f, err := h.mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
-		if err == nil {
-			_, err = f.WriteAt(make([]byte, batch.HeaderLen), int64(len(first)))
-			err = errors.Join(err, f.Close())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := p.log.Scrub(0, logstore.ScrubOptions{}); err != nil || p.log.DamageFrom(0) == nil {
-			t.Fatalf("the leader knows of no hole: %v", err)
-		}
+		damageHeaderAt(t, h, len(first))
 
 		meta := batch.DefaultHeaderFields(0, -1)
 		meta.ProducerID, meta.ProducerEpoch, meta.Transactional = 7, 0, true
@@ -140,4 +130,46 @@ func TestMarkerWaitsForTheRepair(t *testing.T) {
 			t.Errorf("the guessed aborts are %v, want one from offset 0", guesses)
 		}
 	})
+}
+
+// A promoted topic has an open transaction of its source, with a hole.
+func TestProducerWaitsForItsMirroredNamesake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		c.createTopic()
+		h := c.homes[0]
+		p, first := h.partition(), txnBatch(7+batch.MirrorProducerStep, 0, "open")
+		produce := func(b batch.Batch) error {
+			_, err := p.Append(time.Now(), b, AppendOptions{Acks: AcksLeader, Guard: producer.Trusted})
+			return err
+		}
+		if err := produce(first); err != nil {
+			t.Fatal(err)
+		}
+		mustProduce(t, p, "damaged")
+		mustProduce(t, p, "intact")
+		replicateOnce(t, h, c.homes[1])
+		replicateOnce(t, h, c.homes[1])
+		damageHeaderAt(t, h, len(first))
+		p.hasMirroredTxns.Store(true)
+		if own, other := produce(txnBatch(7, 0, "own")), produce(txnBatch(8, 0, "other")); !errors.Is(own, ErrEarlierTxnOpen) || other != nil {
+			t.Errorf("the namesake gets %v, and another producer %v", own, other)
+		}
+	})
+}
+
+func damageHeaderAt(t *testing.T, h *testBroker, position int) {
+	t.Helper()
+	log := h.partition().log
+	f, err := h.mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
+	if err == nil {
+		_, err = f.WriteAt(make([]byte, batch.HeaderLen), int64(position))
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := log.Scrub(0, logstore.ScrubOptions{}); err != nil || log.DamageFrom(0) == nil {
+		t.Fatalf("the leader knows of no hole: %v", err)
+	}
 }

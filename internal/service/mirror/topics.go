@@ -64,9 +64,9 @@ func isAtSource(w plan.World, name string) bool {
 func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string) error {
 	var limits []mirrorstate.CleanLimit
 	var changed []string
-	changes := map[string]map[string]*string{}
+	changes, lowest := map[string]map[string]*string{}, r.groups.Lowest()
 	for _, name := range topics {
-		limits = append(limits, r.rounds.Newest.CleanLimits(w, name, r.settings[name])...)
+		limits = append(limits, r.rounds.CleanLimits(time.Now(), w, name, r.settings[name], lowest)...)
 		addChanges(changes, name, w.DueSettings(name, r.wantedSettings(name)))
 		if changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name]) {
 			r.topicOf(w, name).Doubt(time.Now()) // The cleaner here may have been faster than the source's.

@@ -46,6 +46,8 @@ type CleanLimit struct {
 	Key
 
 	Below int64 `json:"below"`
+	// KeepsDeletions says that groups wait for newer offsets. After a disaster they would need the tombstones that they have read at the source.
+	KeepsDeletions bool `json:"keeps_deletions,omitempty"`
 }
 
 // Hint is what the coordinator tells the leader of a partition.

@@ -389,3 +389,34 @@ func TestDisasterAfterALostEnd(t *testing.T) {
 		})
 	}
 }
+
+// The group has read the tombstone at the source. Here it has its old offset, and must read it again after a disaster.
+func TestStuckRoundsKeepTombstones(t *testing.T) {
+	withMirror(t, 1, compacted, func(a, b *cluster) {
+		a.createTopic("out", 1)
+		a.produce("t", "k=0")
+		a.produce("out", "k=0")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		b.awaitSame(a, "out")
+		b.do(mirrorstate.Pause, "a", "out")
+		a.produce("out", "k=1")
+		a.produce("t", "k")
+		a.commit("g", "t", 2)
+		for range 30 {
+			a.produce("t", "j=0")
+			sleep(10 * time.Second)
+		}
+		if got := b.readPartition("t", 0, uncommitted).String(); !strings.HasPrefix(got, "1:k") {
+			t.Errorf("the mirror has %s, want the tombstone first", got)
+		}
+		b.do(mirrorstate.Resume, "a", "out")
+		for range 30 {
+			a.produce("t", "j=0")
+			sleep(10 * time.Second)
+		}
+		if got := b.readPartition("t", 0, uncommitted).String(); strings.Contains(got, "k") {
+			t.Errorf("after the rounds have gone on, the mirror has %s", got)
+		}
+	})
+}

@@ -94,16 +94,20 @@ func (w World) LackingSettings(mirrors []string) []string {
 	return slices.DeleteFunc(slices.Clone(mirrors), func(name string) bool { return w.Topics[name] == nil || !w.Topics[name].LacksSettings })
 }
 
-// CleanLimits returns how far a mirror may be compacted. The copied settings must have been read after the round's marks.
-// r may be nil.
-func (r *Round) CleanLimits(w World, name string, copied map[string]string) (limits []mirrorstate.CleanLimit) {
-	t := w.Local[name]
+// CleanLimits returns how far a mirror may be compacted. The copied settings must have been read after the newest round's marks.
+// lowest is the result of Groups.Lowest.
+func (rs *Rounds) CleanLimits(now time.Time, w World, name string, copied map[string]string, lowest map[client.TopicPartition]int64) (limits []mirrorstate.CleanLimit) {
+	r, t := rs.Newest, w.Local[name]
 	if r == nil || t.Link.Paused || r.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
 		return nil
 	}
+	_, retention := cleanupOf(copied)
+	isStuck := rs.Last == nil || !rs.incompleteSince.IsZero() || now.Sub(rs.Last.Began) > min(retention/2, time.Minute)
 	for i, mark := range r.Topics[name].Marks {
 		if p := w.progress(name, int32(i)); mark > 0 && p.Stop == "" && !w.isUnproven(name, p) {
-			limits = append(limits, mirrorstate.CleanLimit{Key: mirrorstate.Key{Topic: name, Index: int32(i), SinceMs: t.Link.SinceMs}, Below: mark})
+			_, isRead := lowest[client.TopicPartition{Topic: name, Partition: int32(i)}]
+			key := mirrorstate.Key{Topic: name, Index: int32(i), SinceMs: t.Link.SinceMs}
+			limits = append(limits, mirrorstate.CleanLimit{Key: key, Below: mark, KeepsDeletions: isStuck && isRead})
 		}
 	}
 	return limits
