@@ -23,7 +23,12 @@ type Open struct {
 	// Since rises where compaction has been, because each replica forgets aborted transactions at its own time.
 	Since   int64     `json:"since,omitzero"`
 	Aborted []Aborted `json:"aborted,omitempty"` // The oldest first.
+	// KnowsEarlier says that Aborted also has those that began before Since, if they have records from there on.
+	KnowsEarlier bool `json:"knows_earlier,omitzero"`
 }
+
+// Begin returns the outcomes of a reader that begins at an offset. A replica that begins there knows no earlier transaction.
+func Begin(offset int64) Open { return Open{Since: offset, KnowsEarlier: offset > 0} }
 
 // Batch is the header of a record batch.
 type Batch interface {
@@ -71,7 +76,7 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Aborted) Ope
 // Keep forgets all but the newest n aborted transactions, and the outcomes of all that began before those.
 func (o Open) Keep(n int) Open {
 	if extra := len(o.Aborted) - n; extra > 0 {
-		return Open{max(o.Since, o.Aborted[extra-1].First+1), o.Aborted[extra:]}
+		return Open{Since: max(o.Since, o.Aborted[extra-1].First+1), Aborted: o.Aborted[extra:]}
 	}
 	return o
 }
@@ -81,8 +86,8 @@ func (o Open) Keep(n int) Open {
 // aborted has the transactions that were committed and are aborted now. unlisted has those that were aborted and are not
 // listed any more. Either they are committed now, or compaction has removed them; only their records can tell.
 //
-// guesses are the first offsets of those that the leader takes for aborted because it has lost their markers. What the reader
-// was told before is then the truth, and the rest of their records is a gap.
+// guesses are the first offsets of those that the leader takes for aborted because it has lost their markers. The bucket of a
+// tiered topic may know better, so they are left to Doubt.
 func (o Open) Compare(offset int64, listed []Aborted, guesses []int64) (aborted, unlisted []Aborted) {
 	was, is := map[int64]bool{}, map[int64]bool{}
 	for _, t := range o.Aborted {
@@ -102,6 +107,19 @@ func (o Open) Compare(offset int64, listed []Aborted, guesses []int64) (aborted,
 		}
 	}
 	return aborted, unlisted
+}
+
+// Doubt returns the listed transactions that the reader does not know as aborted, and that Compare leaves out: the guesses, and those
+// that began before Since. One has ended in another way if a record of it between from and the reader's offset is aborted now.
+func (o Open) Doubt(offset int64, listed []Aborted, guesses []int64) (doubted []Aborted, from int64) {
+	all, _ := Open{Aborted: o.Aborted}.Compare(offset, listed, nil)
+	from = offset
+	for _, t := range all {
+		if offset > o.Since && (t.First < o.Since && o.KnowsEarlier || t.First >= o.Since && slices.Contains(guesses, t.First)) {
+			doubted, from = append(doubted, t), min(from, max(t.First, o.Since))
+		}
+	}
+	return doubted, from
 }
 
 // Owner returns the one of some transactions of which a batch has records. They must all be open behind the batch.

@@ -64,3 +64,15 @@ func TestGuessIsNoOtherOutcome(t *testing.T) {
 		t.Errorf("aborted now: %v, want only the one from offset 5", aborted)
 	}
 }
+
+func TestDoubt(t *testing.T) {
+	listed := []Aborted{{1, 2}, {2, 3}, {3, 6}, {4, 7}}
+	o := Begin(5)
+	o.Aborted = listed[:1]
+	if got, from := o.Doubt(10, listed, []int64{7}); !cmp.Equal(got, []Aborted{{2, 3}, {4, 7}}) || from != 5 {
+		t.Errorf("it doubts %v from offset %d", got, from)
+	}
+	if got, from := o.Keep(0).Doubt(10, listed, nil); got != nil || from != 10 {
+		t.Errorf("a reader that has forgotten a transaction doubts %v from offset %d", got, from)
+	}
+}

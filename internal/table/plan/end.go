@@ -77,7 +77,7 @@ func (e End) Advance(offset int64, epoch int32) End {
 // Skip returns the end at the start of a log that has deleted the offsets between.
 func (e End) Skip(start int64) End {
 	e = e.Advance(start, -1)
-	e.Open, e.FollowsGap = outcome.Open{Since: start}, true // A replica that begins there knows no earlier transaction.
+	e.Open, e.FollowsGap = outcome.Begin(start), true
 	return e
 }
 

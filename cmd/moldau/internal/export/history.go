@@ -127,11 +127,15 @@ func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) erro
 	if len(aborted) > 0 {
 		return explainFork(aborted[0].First)
 	}
-	if len(unlisted) == 0 {
+	doubted, from := c.open.Doubt(c.next, got.aborted, got.guesses)
+	if len(unlisted) > 0 {
+		from = min(from, unlisted[0].First)
+	}
+	if from == c.next {
 		return nil
 	}
 	back := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID}
-	back.left = []*cursor{{partition: c.partition, next: unlisted[0].First, end: c.next, epoch: -1, maxBytes: partitionBytes}}
+	back.left = []*cursor{{partition: c.partition, next: from, end: c.next, epoch: -1, maxBytes: partitionBytes}}
 	back.use = func(_ *cursor, old chunk) error {
 		for _, t := range unlisted {
 			switch {
@@ -144,6 +148,9 @@ func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) erro
 		}
 		for _, b := range old.batches {
 			if t, ok := outcome.Owner(unlisted, b); ok && !b.IsAborted && b.BaseOffset() < old.next {
+				return explainFork(t.First)
+			}
+			if t, ok := outcome.Owner(doubted, b); ok && b.IsAborted && b.NextOffset() > c.open.Since && b.BaseOffset() < old.next {
 				return explainFork(t.First)
 			}
 		}

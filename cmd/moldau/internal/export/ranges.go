@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 )
 
 // findRanges fixes the offsets of the export. previous is the export at whose ends it begins, or nil.
@@ -77,7 +78,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 			open, p.End = append(open, p.Partition), stable.Offset
 		}
 		if p.Epoch < 0 { // The export has no row of an earlier transaction.
-			p.Open.Since = p.Start
+			p.Open = outcome.Begin(p.Start)
 		}
 		p.Next, p.End, p.FollowsGap = p.Start, max(p.Start, p.End), p.FollowsGap || p.Epoch < 0 && p.Start <= first
 		s.Partitions[i] = p

@@ -254,6 +254,9 @@ func (a *appending) checkTurn() error {
 }
 
 func (a *appending) readOnce(ctx context.Context, c *cursor) error {
+	if 0 <= c.Epoch && c.Epoch < c.To.ReadEpoch { // It may have records that the partition has lost.
+		return c.explain(fmt.Errorf("this broker leads it in the epoch %d, and the table has read the epoch %d; is the broker cut off from the controller?", c.Epoch, c.To.ReadEpoch))
+	}
 	f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)
 	switch {
 	case err != nil:

@@ -89,6 +89,17 @@ func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end 
 	for _, t := range aborted {
 		first = min(first, t.First)
 	}
+	if doubted, from := end.Open.Doubt(end.Offset, f.Aborted, f.Guesses); len(doubted) > 0 {
+		_, err := k.scanBatches(ctx, s, l, from, end.Offset, func(b client.FetchedBatch, _ int64) error {
+			if t, ok := outcome.Owner(doubted, b); ok && b.IsAborted {
+				first = min(first, max(t.First, from))
+			}
+			return nil
+		})
+		if err != nil {
+			return first, err
+		}
+	}
 	if len(unlisted) == 0 {
 		return first, nil
 	}
