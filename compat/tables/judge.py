@@ -151,7 +151,8 @@ def judge_tables(cases):
         table = catalog.load_table(f"kafka.{c.topic}")
         blur = lambda rows: [blur_for_pyiceberg(row, table.schema().as_struct()) for row in rows]
         c.judge("table, PyIceberg", blur(c.rows), lambda: blur(table.scan().to_arrow().to_pylist()))
-        if c.column:
+        # PyIceberg 0.12 binds "a float equals infinity" to AlwaysFalse, before it looks at any file.
+        if c.column and c.value not in (float("inf"), -float("inf")):
             c.judge("table, PyIceberg, filtered", blur(c.matches), lambda: blur(table.scan(EqualTo(c.column, c.value)).to_arrow().to_pylist()))
     judge_spark("table, Spark", cases[:SPARK_SCHEMAS], lambda c: f"m.kafka.{c.topic}", CATALOG)
 
