@@ -123,7 +123,9 @@ func awaitSubscription(t *testing.T, w *rawConn, prefix string) {
 // The total in /metrics must equal the number of records sent.
 func TestTelemetryOfJavaClient(t *testing.T) {
 	n, admin := &node{product: moldau, roles: combined}, freeAddr(t)
-	newCluster(t, staticVoters, "auto.create.topics.enable=true\nmoldau.admin.listener="+admin+"\n", n).formatAndStart()
+	c := newCluster(t, staticVoters, "moldau.admin.listener="+admin+"\n", n)
+	c.formatAndStart()
+	c.createTopic("orders", n.id) // A record that comes before the leader is sent again, and counts twice.
 	w := dial(t, n.addr, nil)
 	addSubscription(t, w, "*", "200", "")
 	awaitSubscription(t, w, "*")
@@ -146,7 +148,7 @@ func TestTelemetryOfJavaClient(t *testing.T) {
 			must(t, err)
 			defer resp.Body.Close()
 			if page, err = io.ReadAll(resp.Body); err == nil && !want.Match(page) {
-				return fmt.Errorf("/metrics does not match %s", want)
+				return fmt.Errorf("/metrics does not match %s; it has %q", want, regexp.MustCompile(`\w+_record_send_total\{.*`).FindAll(page, -1))
 			}
 			return err
 		})
