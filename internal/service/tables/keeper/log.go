@@ -52,6 +52,9 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 		return Fetched{Fork: &Fork{got.DivergingEpoch.Epoch, got.DivergingEpoch.EndOffset}}, nil
 	}
 	batches, err := client.SplitFetched(got, from.Offset)
+	if err != nil && maxBytes < oneBatch { // The leader has not checked the batch, so no repair has begun.
+		return send.Fetch(ctx, s, l, from, oneBatch)
+	}
 	// The start may have moved while the leader read the batches, which are no gap.
 	f := Fetched{Start: min(got.LogStartOffset, from.Offset), Stable: got.LastStableOffset, Batches: batches}
 	if f.HasOpenTransaction = f.Stable < got.HighWatermark; len(batches) > 0 {
