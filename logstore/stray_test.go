@@ -55,7 +55,8 @@ func TestStrayBlock(t *testing.T) {
 	}
 }
 
-// The batches behind a gap of compaction are also written to a later place. It is the copy that is stray.
+// The batches behind a gap of compaction are also written to a later place. Nothing tells which of the two is the copy,
+// so the hole must cover both gaps.
 func TestStrayCopyOfTheBatchesBehindAGap(t *testing.T) {
 	config := Config{SegmentBytes: 1 << 20, Compact: true}
 	disk := fixedBootIDFS{vfs.NewMemFS()}
@@ -76,7 +77,7 @@ func TestStrayCopyOfTheBatchesBehindAGap(t *testing.T) {
 	s, l = openLog(t, disk, config)
 	defer closeWithoutFlush(t, s)
 	_, err := l.Scrub(0, ScrubOptions{})
-	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 14 || holes[0].To != 16 {
-		t.Errorf("holes %+v, want one from 14 to 16: %v", holes, err)
+	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 1 || holes[0].To != 16 {
+		t.Errorf("holes %+v, want one from 1 to 16: %v", holes, err)
 	}
 }

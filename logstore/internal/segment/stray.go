@@ -18,6 +18,8 @@ type lookAhead struct {
 	back int64
 	// rejoins says that the lower batches end where the higher ones do. The gap may then also end at back.
 	rejoins bool
+	// doubtTo is the end of the lower batches if a gap follows them, or 0. It may be they that have strayed into that gap.
+	doubtTo int64
 
 	strayTo int64 // The batches between the scanner and this position are stray.
 }
@@ -36,10 +38,14 @@ func (c *scanner) isStray(pos int64) bool {
 		a.pos, a.next, a.back = pos, c.next, -1
 	}
 	c.walkAhead(min(pos+maxStrayBytes, c.size))
-	if a.back < c.next || a.back > h.BaseOffset() || a.back == h.BaseOffset() && !a.rejoins {
+	isRepeated := a.back == h.BaseOffset()
+	if a.back < c.next || a.back > h.BaseOffset() || isRepeated && !a.rejoins && a.doubtTo == 0 {
 		return false
 	}
-	a.strayTo = a.pos
+	// The lower batches may be copies of these, or of some in the hole. Only another replica can tell.
+	if a.strayTo = a.pos; isRepeated || c.afterHole {
+		a.strayTo = max(a.pos, a.doubtTo)
+	}
 	return true
 }
 
@@ -63,11 +69,11 @@ func (c *scanner) walkAhead(stop int64) {
 			a.pos = c.size
 		case last.SizeBytes > 0 && last.Base == a.next, last.SizeBytes == 0 && c.within.End == a.next:
 			// The lower batches have replaced nothing, so what is overwritten lies before them.
-			a.pos, a.back, a.rejoins = b.Position, min(b.Base, a.jump), true
+			a.pos, a.back, a.rejoins, a.doubtTo = b.Position, min(b.Base, a.jump), true, 0
 		case lower >= 2 && b.Base <= a.jump: // One batch alone may have a flipped bit.
-			a.pos, a.back, a.rejoins = b.Position, b.Base, false
-			if last.Base > a.next { // It may be they that have strayed. Only another replica can tell.
-				a.pos = last.Position
+			a.pos, a.back, a.rejoins, a.doubtTo = b.Position, b.Base, false, 0
+			if last.Base > a.next {
+				a.doubtTo = last.Position
 			}
 		default:
 			a.pos = max(b.end(), last.Position)
