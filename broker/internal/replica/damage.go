@@ -128,7 +128,7 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 		}
 	}
 	if eff.EndLostTxns && !p.config.Load().Mirror.IsSet() { // A mirror copies the markers again, to their true offsets.
-		p.owner.hadLostEnd = p.log.LostEnd()
+		p.owner.hadLostEnd = p.owner.hadLostEnd || p.log.LostEnd()
 		n, err := p.log.EndLostTransactions(now, eff.AssignEpoch)
 		if err != nil {
 			_ = p.handleLogErrorLocked(err)

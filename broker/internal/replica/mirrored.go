@@ -406,6 +406,7 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 		return slices.DeleteFunc(p.log.OpenTransactions(), func(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) })
 	}
 	if len(open()) == 0 {
+		p.owner.hadLostEnd = p.owner.hadLostEnd && p.log.Damage() != nil // A repair may bring one back.
 		return nil
 	}
 	p.owner.hadLostEnd = p.owner.hadLostEnd || p.log.LostEnd()
@@ -447,7 +448,7 @@ func newAbortMarker(e producer.SnapshotEntry, now time.Time) batch.Batch {
 func (p *Partition) skipsMarkerLocked(b batch.Batch) (logstore.AppendResult, bool) {
 	_, isOpen := p.log.OpenTransaction(b.ProducerID())
 	// During a change of sides, damage may hide a transaction that the other side has copied.
-	if link := p.config.Load().Mirror; link.Paused && link.Adopted && (p.log.Damage() != nil || p.hasLossAfter(0)) {
+	if link := p.config.Load().Mirror; link.Paused && link.Adopted && (p.log.Damage() != nil || len(p.log.Lost()) > 0) {
 		isOpen = true
 	}
 	last := p.LogEndOffset() - 1 // The caller waits for the commit of an earlier try.

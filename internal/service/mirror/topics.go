@@ -66,7 +66,7 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 	var changed []string
 	changes, lowest := map[string]map[string]*string{}, r.groups.Lowest()
 	for _, name := range topics {
-		limits = append(limits, r.rounds.CleanLimits(time.Now(), w, name, r.settings[name], lowest)...)
+		limits = append(limits, r.rounds.CleanLimits(time.Now(), r.interval, w, name, r.settings[name], lowest)...)
 		addChanges(changes, name, w.DueSettings(name, r.wantedSettings(name)))
 		if changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name]) {
 			r.topicOf(w, name).Doubt(time.Now()) // The cleaner here may have been faster than the source's.

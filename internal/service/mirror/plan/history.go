@@ -95,14 +95,14 @@ func (w World) LackingSettings(mirrors []string) []string {
 }
 
 // CleanLimits returns how far a mirror may be compacted. The copied settings must have been read after the newest round's marks.
-// lowest is the result of Groups.Lowest.
-func (rs *Rounds) CleanLimits(now time.Time, w World, name string, copied map[string]string, lowest map[client.TopicPartition]int64) (limits []mirrorstate.CleanLimit) {
+// lowest is the result of Groups.Lowest, and interval is the time between two rounds.
+func (rs *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, name string, copied map[string]string, lowest map[client.TopicPartition]int64) (limits []mirrorstate.CleanLimit) {
 	r, t := rs.Newest, w.Local[name]
 	if r == nil || t.Link.Paused || r.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
 		return nil
 	}
 	_, retention := cleanupOf(copied)
-	isStuck := rs.Last == nil || !rs.incompleteSince.IsZero() || now.Sub(rs.Last.Began) > min(retention/2, time.Minute)
+	isStuck := rs.Last == nil || !rs.incompleteSince.IsZero() || now.Sub(rs.Last.Began) > max(min(retention/2, time.Minute), 3*interval)
 	for i, mark := range r.Topics[name].Marks {
 		if p := w.progress(name, int32(i)); mark > 0 && p.Stop == "" && !w.isUnproven(name, p) {
 			_, isRead := lowest[client.TopicPartition{Topic: name, Partition: int32(i)}]
