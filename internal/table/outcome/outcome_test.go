@@ -26,12 +26,12 @@ func TestAdvance(t *testing.T) {
 		want Open
 	}{
 		"nothing was read":             {10, Open{}},
-		"before a marker":              {11, Open{0, []Aborted{{9, 4}, {1, 10}}}},
-		"behind a marker":              {12, Open{0, []Aborted{{9, 4}}}},
-		"in the next transaction":      {13, Open{0, []Aborted{{9, 4}, {1, 12}}}},
-		"behind offsets that miss":     {16, Open{15, []Aborted{{9, 4}, {1, 12}, {2, 15}}}},
-		"behind an emptied batch":      {17, Open{17, []Aborted{{9, 4}, {1, 12}, {2, 15}}}},
-		"among offsets that miss, too": {14, Open{14, []Aborted{{9, 4}, {1, 12}}}},
+		"before a marker":              {11, Open{Aborted: []Aborted{{9, 4}, {1, 10}}}},
+		"behind a marker":              {12, Open{Aborted: []Aborted{{9, 4}}}},
+		"in the next transaction":      {13, Open{Aborted: []Aborted{{9, 4}, {1, 12}}}},
+		"behind offsets that miss":     {16, Open{Since: 15, Aborted: []Aborted{{9, 4}, {1, 12}, {2, 15}}}},
+		"behind an emptied batch":      {17, Open{Since: 17, Aborted: []Aborted{{9, 4}, {1, 12}, {2, 15}}}},
+		"among offsets that miss, too": {14, Open{Since: 14, Aborted: []Aborted{{9, 4}, {1, 12}}}},
 	} {
 		if diff := cmp.Diff(c.want, Advance(Open{}, 10, c.to, batches, listed)); diff != "" {
 			t.Errorf("%s: %s", name, diff)

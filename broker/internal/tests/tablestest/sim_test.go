@@ -372,15 +372,6 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// In this seed retention hides a fork in a gap, and a replica returns that reaches back beyond it.
-func TestForkBeforeAGap(t *testing.T) {
-	if seen, v := runSeed(3448); v != nil {
-		t.Errorf("it violates %s: %s", v.rule, v.text)
-	} else if seen["a fork before a gap"] == 0 {
-		t.Error("the simulation has changed, and this seed no longer has the case; take one that fails without the loop over the gaps in keeper.findCommon")
-	}
-}
-
 func TestSeedRepeatsItsRun(t *testing.T) {
 	first, _ := runSeed(3)
 	if second, _ := runSeed(3); !maps.Equal(first, second) {

@@ -191,11 +191,6 @@ func (s *sim) checkCommon(h *plan.Head, p int32, m *model) {
 		s.failf("T7", "partition %d would go on at %d, which no leader can confirm", p, common.Offset)
 	}
 	l := s.leaders[leadership{int(p), common.ReadEpoch}]
-	for i, run := range h.Ends[p].Runs {
-		if i > 0 && run.Epoch < 0 && run.Start > max(common.Offset, l.start) {
-			s.seen["a fork before a gap"]++
-		}
-	}
 	for _, r := range m.read[p] {
 		if r.offset < common.Offset && r.offset >= l.start && !slices.Contains(l.batches(), r.batch) {
 			s.failf("T7", "partition %d would go on at %d, although its log has lost the record %d", p, common.Offset, r.offset)

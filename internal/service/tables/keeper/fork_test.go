@@ -1,0 +1,48 @@
+package keeper
+
+import (
+	"context"
+	"testing"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// epochLog has a batch for each offset from 0 on, with that leader epoch.
+type epochLog []int32
+
+func (log epochLog) Fetch(_ context.Context, _ *Source, _ Leader, from plan.End, _ int32) (Fetched, error) {
+	fork := Fork{Epoch: -1}
+	for _, epoch := range log {
+		if epoch <= from.Epoch {
+			fork = Fork{epoch, fork.End + 1}
+		}
+	}
+	if from.Epoch >= 0 && (fork.Epoch < from.Epoch || fork.End < from.Offset) {
+		return Fetched{Fork: &fork}, nil
+	}
+	f := Fetched{Stable: int64(len(log))}
+	for offset := from.Offset; offset < f.Stable; offset++ {
+		f.Batches = append(f.Batches, client.FetchedBatch{Batch: batch.NewEmptyBatch(batch.DefaultHeaderFields(offset, log[offset]), 0, 0)})
+	}
+	return f, nil
+}
+
+// The table has the epoch 1 up to offset 3, then a gap, and the epoch 3 from offset 5 to 8. The replica that leads now
+// has lost the offset 7, and still has the offsets of the gap.
+func TestForkBeforeAGap(t *testing.T) {
+	end := plan.End{Epoch: -1}.Advance(3, 1).Skip(5).Advance(8, 3)
+	for name, c := range map[string]struct {
+		log  epochLog
+		want int64
+	}{
+		"the gap has hidden nothing":         {epochLog{1, 1, 1, 2, 2, 3, 3, 4}, 7},
+		"the gap has hidden an earlier fork": {epochLog{1, 1, 2, 2, 2, 3, 3, 4}, 2},
+	} {
+		k := &Keeper{Log: c.log}
+		if common, err := k.findCommon(t.Context(), &Source{}, Leader{}, end, &Fork{3, 7}); err != nil || common.Offset != c.want {
+			t.Errorf("%s: the table goes on at %d, want %d: %v", name, common.Offset, c.want, err)
+		}
+	}
+}
