@@ -79,6 +79,12 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 		if err := c.commit(ctx, round, due); err != nil {
 			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
 		}
+		if err := c.resetShareStarts(ctx, topics); err != nil {
+			c.note("WARNING: a share group may skip records that only a trial has acknowledged: %v", err)
+		}
+	}
+	if behind := c.groups.Behind(topics, 1); len(behind) > 0 {
+		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", plan.Abridge(behind))
 	}
 	return lowest
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -231,6 +232,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 		if err := c.commit(ctx, later, c.groups.Due(later, later.LooseLimit(reports, topics))); err != nil {
 			return refusePromotion("%w", err)
 		}
+		if err := c.resetShareStarts(ctx, topics); err != nil {
+			return refusePromotion("%w", err)
+		}
 	}
 	if behind := c.groups.Behind(topics, 1); len(behind) > 0 && !c.Loose {
 		return refusePromotion("%s, or add --loose", describeBehind(behind))
@@ -253,6 +257,20 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 		}
 	}
 	return c.removeLinks(ctx, c.world(), reports, topics)
+}
+
+// resetShareStarts makes the share groups repeat what they have acknowledged here behind a copied start. The source may
+// not have had those records processed. A group with members here is left alone.
+func (c *command) resetShareStarts(ctx context.Context, topics []string) error {
+	share := map[string]bool{}
+	for name, group := range c.groups.ByName {
+		if group.IsShare() {
+			share[name] = true
+		}
+	}
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, asCommitted)
+	round, due := c.groups.ShareStarts(c.world(), local, topics)
+	return cmp.Or(c.commit(ctx, round, due), firstOf(unread))
 }
 
 func (c *command) noteMovedGroups(groups []string) {

@@ -206,3 +206,17 @@ func TestRestoredSourceDoesNotTakeBackATopicThatHasChangedSides(t *testing.T) {
 		}
 	})
 }
+
+func TestDisasterWarnsOfAGroupThatItCannotPlace(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1 k=2")
+		b.awaitSame(a, "t")
+		b.join("g", "t")
+		a.commit("g", "t", 1)
+		sleep(20 * time.Second)
+		a.kill()
+		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); !strings.Contains(notes, "the groups g have members here") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}

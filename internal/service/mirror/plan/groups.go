@@ -266,10 +266,7 @@ func (w World) BeyondEnd(local Offsets, reports Reports, topics []string) (ahead
 // Unplaced returns commits of the log start where a copied group has no offset in a partition of a topic that it reads,
 // among the sorted topics. local is as for Recall. Without an offset, a consumer would begin at the end. The round has only the links of those topics, and the kinds of the groups.
 func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []string) (*Round, map[string][]Commit) {
-	round, due := &Round{Topics: map[string]RoundTopic{}, Share: map[string]bool{}}, map[string][]Commit{}
-	for _, name := range topics {
-		round.Topics[name] = RoundTopic{SinceMs: w.Local[name].Link.SinceMs}
-	}
+	round, due := w.linksOf(topics), map[string][]Commit{}
 	for name, group := range g.ByName {
 		for topic, t := range group {
 			_, isChosen := round.Topics[topic]
@@ -287,6 +284,27 @@ func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []stri
 		}
 	}
 	return round, due
+}
+
+// ShareStarts returns commits that set the copied starts of share groups again, among the sorted topics. That deletes what
+// a trial has acknowledged behind them. local has the present starts. The round is as for Unplaced.
+func (g *Groups) ShareStarts(w World, local Offsets, topics []string) (*Round, map[string][]Commit) {
+	round, due := w.linksOf(topics), map[string][]Commit{}
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		_, isChosen := round.Topics[p.Topic]
+		if here, has := local[name][p]; isChosen && has && here.At == at.Here && !at.Moved && g.ByName[name].IsShare() {
+			round.Share[name], due[name] = true, append(due[name], Commit{p, here, at.Here, at, time.Time{}})
+		}
+	})
+	return round, due
+}
+
+func (w World) linksOf(topics []string) *Round {
+	round := &Round{Topics: map[string]RoundTopic{}, Share: map[string]bool{}}
+	for _, name := range topics {
+		round.Topics[name] = RoundTopic{SinceMs: w.Local[name].Link.SinceMs}
+	}
+	return round
 }
 
 // Relink keeps the groups that have moved here when a mirror gets a new link, because its source was restored.
@@ -330,7 +348,7 @@ func (c Commit) OnCommitted() {
 // the newest round.
 func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 	at := c.position
-	if at.committedAt = c.began; c.At != at.Here {
+	if at.committedAt = c.began; c.At != at.Here || g.ByName[group].IsShare() && !at.isSet {
 		at.refusals++
 	}
 	if slices.Contains(at.Sent, c.At) || at.Moved {

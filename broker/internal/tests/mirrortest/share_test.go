@@ -1,0 +1,85 @@
+package mirrortest
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file is about the acknowledgements that a share group has behind its start offset. No offset shows them.
+
+// withQueue has the records 0 to 3 in t, and a share group that begins at 1 on both sides.
+func withQueue(t *testing.T, play func(a, b *cluster)) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		at := client.TopicPartition{Topic: "t"}
+		a.produce("t", "k=0 k=1 k=2 k=3")
+		a.must(a.cl.AlterShareOffsets(a.ctx(), "queue", map[client.TopicPartition]int64{at: 1}))
+		b.await(func() error {
+			if starts, err := b.cl.ShareStartOffsets(b.ctx(), "queue"); starts[at] != 1 {
+				return fmt.Errorf("the share group has %v: %w", starts, err)
+			}
+			return nil
+		})
+		play(a, b)
+	})
+}
+
+// workOnQueue lets a new member take the records, and accept all but the one at the start. It stays in the group.
+func (c *cluster) workOnQueue() (member *client.Client, offsets string) {
+	c.t.Helper()
+	member = c.client(kgo.ShareGroup("queue"), kgo.ConsumeTopics("t"))
+	ctx, cancel := context.WithTimeout(c.ctx(), time.Minute)
+	defer cancel()
+	fetches := member.Raw.PollFetches(ctx)
+	c.must(fetches.Err0())
+	for _, r := range fetches.Records() {
+		if offsets += fmt.Sprint(r.Offset); r.Offset == 1 {
+			r.Ack(kgo.AckRelease)
+		} else {
+			r.Ack(kgo.AckAccept)
+		}
+	}
+	member.Raw.PauseFetchTopics("t")
+	c.must(member.Raw.FlushAcks(ctx))
+	return member, offsets
+}
+
+func TestPromotionDropsTheAcknowledgementsOfATrial(t *testing.T) {
+	for name, promote := range map[string]func(a, b *cluster){
+		"as planned":       func(_, b *cluster) { b.do(mirrorstate.Promote, "a") },
+		"after a disaster": func(a, b *cluster) { a.kill(); b.promoteAfterLoss("a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withQueue(t, func(a, b *cluster) {
+				trial, _ := b.workOnQueue()
+				trial.Close()
+				promote(a, b)
+				if _, got := b.workOnQueue(); got != "123" {
+					t.Errorf("the group gets the offsets %s", got)
+				}
+			})
+		})
+	}
+}
+
+// The member may have acknowledged other records at these offsets, as on the way back after a disaster.
+func TestShareGroupWhoseStartCannotBeSetHoldsAPromotion(t *testing.T) {
+	withQueue(t, func(a, b *cluster) {
+		b.workOnQueue()
+		b.stop()
+		b.start()
+		sleep(20 * time.Second)
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a"}, "have members in this cluster")
+		a.kill()
+		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); !strings.Contains(notes, "the groups queue have members here") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
