@@ -75,10 +75,7 @@ func (v View) checkRead(q ReadRequest, seg *segment.Segment, p segment.BatchPosi
 // endsBeforeNext is for a batch of the i-th segment that follows a gap. A flipped bit in its offset may have made that, and a
 // reader who gets only this batch cannot tell.
 func (s *logState) endsBeforeNext(i int, p segment.BatchPosition) bool {
-	next := s.end.Offset
-	if i+1 < len(s.segments) {
-		next = s.segments[i+1].BaseOffset()
-	}
+	next := s.endOfSegment(i)
 	err := s.segments[i].ForEachBatchHeaderInRange(p.Position+p.SizeBytes, s.maxReadPositionInSegment(i, s.end), func(b batch.Batch) bool {
 		next = b.BaseOffset()
 		return false
@@ -95,11 +92,19 @@ func (l *Log) checkGap(st *logState, from, to int64) error {
 	if d := l.damageIn(st, from, to); d != nil {
 		return d
 	}
+	// Gaps are normal in a compacted log. If damage has made this one, the reader has passed bytes that now need a check.
+	return l.checkOffsets(st, from, to, !l.config.Load().Compact)
+}
+
+// checkOffsets checks the batches from one offset up to the one at another. Unless again is true, it leaves out the
+// segments that this process has written or checked. The results are those of checkSegment.
+func (l *Log) checkOffsets(st *logState, from, to int64, again bool) error {
+	if from >= to || l.topic == metadataTopic {
+		return nil
+	}
 	for i := st.segmentIndexOf(from); i < len(st.segments) && st.segments[i].BaseOffset() <= to; i++ {
 		seg, stop := st.segments[i], st.maxReadPositionInSegment(i, st.end)
-		// Gaps are normal in a compacted log. If damage has made this one, the reader has passed bytes
-		// that now need a check.
-		if l.config.Load().Compact && !seg.NeedsCheck(0, stop) {
+		if !again && !seg.NeedsCheck(0, stop) {
 			continue
 		}
 		if p, ok, err := seg.FindBatchByOffset(to, stop); ok && err == nil {
@@ -110,13 +115,6 @@ func (l *Log) checkGap(st *logState, from, to int64) error {
 		}
 	}
 	return nil
-}
-
-// isGapOfCompaction reports whether a reader that checks every batch itself may pass the offsets
-// [from, to) without checkGap. A compacted log can have a gap after each batch, so this must not read.
-func (l *Log) isGapOfCompaction(st *logState, from, to int64) bool {
-	passed := st.segments[st.segmentIndexOf(from) : st.segmentIndexOf(to)+1]
-	return l.config.Load().Compact && l.damageIn(st, from, to) == nil && !slices.ContainsFunc(passed, (*segment.Segment).IsSuspect)
 }
 
 // checkSegment checks the i-th segment from an offset up to the file position stop. It returns

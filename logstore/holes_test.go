@@ -815,3 +815,37 @@ func TestRewrittenMarkerComesBeforeTheOpenTransaction(t *testing.T) {
 		t.Errorf("the second batch has the offset %d, want the marker at 1", got.base)
 	}
 }
+
+// The backup and the coordinators get the right batches or an error, wherever they begin and end.
+func TestBatchesPassNoFlippedOffset(t *testing.T) {
+	const count = 24
+	for _, isCompacted := range []bool{false, true} {
+		for damaged := range int64(count) {
+			for bit := range 7 {
+				for _, r := range [][2]int64{{0, count}, {damaged, count}, {0, damaged + 1}, {damaged, damaged + 1}} {
+					disk := vfs.NewMemFS()
+					s, l := openLog(t, disk, Config{Compact: isCompacted, SegmentBytes: 1000})
+					for i := range count {
+						mustAppend(t, l, plainBatch(1, t0, fmt.Sprintf("<%02d>", i)))
+					}
+					st := l.state.Load()
+					seg := st.segments[st.segmentIndexOf(damaged)]
+					at := (damaged - seg.BaseOffset()) * int64(len(plainBatch(1, t0, "<00>")))
+					overwrite(t, disk, seg.DataFilePath(), at+7, []byte{byte(damaged) ^ 1<<bit})
+					next := r[0]
+					for b, err := range l.Batches(r[0], r[1]) {
+						if _, isHole := errors.AsType[*DamagedError](err); isHole {
+							next = r[1]
+						} else if next++; err != nil || b.NextOffset() != next || !strings.Contains(string(b), fmt.Sprintf("<%02d>", next-1)) {
+							next = -1
+							break
+						}
+					}
+					if closeWithoutFlush(t, s); next != r[1] {
+						t.Fatalf("compacted %v, bit %d of offset %d: a reader of %v gets a wrong batch, or lacks one", isCompacted, bit, damaged, r)
+					}
+				}
+			}
+		}
+	}
+}

@@ -153,7 +153,7 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 	return func(yield func(batch.Batch, error) bool) {
 		next := from
 		for {
-			st := l.state.Load()
+			st, checkedTo := l.state.Load(), next
 			if next < lowest(st) || next > st.end.Offset {
 				yield(nil, &OffsetOutOfRangeError{next, st.start, st.end.Offset})
 				return
@@ -164,10 +164,17 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 				if damage = l.staleOr(st, nil); damage != nil {
 					return false
 				}
-				if b.BaseOffset() > next && !l.isGapOfCompaction(st, next, b.BaseOffset()) {
-					if damage = l.checkGap(st, next, b.BaseOffset()); damage != nil {
-						return false
-					}
+				// No checksum covers an offset, so only the batches around it tell a flipped bit from a gap of compaction.
+				// There may be a gap after each batch, so a check reaches as far ahead as the walk has come.
+				if b.BaseOffset() != next && b.NextOffset() > checkedTo {
+					checkedTo = min(b.NextOffset()+(next-from), to, st.endOfSegment(st.segmentIndexOf(b.BaseOffset())))
+					damage = l.checkOffsets(st, next, checkedTo, true)
+				}
+				if d := l.damageIn(st, next, max(next, b.BaseOffset())); damage == nil && d != nil {
+					damage = d
+				}
+				if damage != nil {
+					return false
 				}
 				next = b.NextOffset()
 				stopped = !yield(b, nil)
@@ -176,8 +183,10 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 			if stopped || err == nil && next >= to {
 				return
 			}
-			if err == nil && damage == nil {
-				damage = l.checkGap(st, next, min(to, st.end.Offset))
+			if end := min(to, st.end.Offset); err == nil && damage == nil {
+				if damage = l.checkGap(st, next, end); damage == nil {
+					damage = l.checkOffsets(st, next, end, true)
+				}
 			}
 			err = l.staleOr(st, errors.Join(err, damage))
 			_, isHole := errors.AsType[*DamagedError](err)
@@ -214,10 +223,7 @@ func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batc
 		if !ok {
 			continue
 		}
-		stopped, end := false, s.end.Offset
-		if i+1 < len(s.segments) {
-			end = s.segments[i+1].BaseOffset()
-		}
+		stopped, end := false, s.endOfSegment(i)
 		err = seg.ForEachValidBatch(p.Position, limit, past, func(b batch.Batch, _ int64) (bool, error) {
 			if b.NextOffset() <= from {
 				return true, nil // The search has ended too early, at a damaged header.
@@ -233,6 +239,14 @@ func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batc
 		}
 	}
 	return nil
+}
+
+// endOfSegment returns the offset at which the i-th segment ends.
+func (s *logState) endOfSegment(i int) int64 {
+	if i+1 < len(s.segments) {
+		return s.segments[i+1].BaseOffset()
+	}
+	return s.end.Offset
 }
 
 // ForEachBatchHeaderInSpan calls visit for the header of each batch in a span, until visit returns
