@@ -29,7 +29,7 @@ func (l *Log) Cleaning() (count, below int64, ok bool) {
 	l.list.Lock()
 	defer l.list.Unlock()
 	count = l.state.Load().edits.overwrites + l.list.changed
-	if l.list.changing > 0 {
+	if l.list.changing > 0 || l.isCleaning.Load() {
 		count = -1
 	}
 	return count, l.state.Load().activeSegment().BaseOffset(), true

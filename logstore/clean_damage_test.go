@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -90,5 +91,29 @@ func TestCleanerNoticesAWrongOffset(t *testing.T) {
 			}
 			closeStore(t, s)
 		}
+	}
+}
+
+// Without the list, a start after a kill takes a lost segment for the work of the cleaner.
+func TestSegmentListStaysWhileTheCleanerReads(t *testing.T) {
+	mem := vfs.NewMemFS()
+	disk := vfs.NewFaultFS(mem)
+	s, l := openLog(t, disk, compacted)
+	defer closeStore(t, s)
+	appendCopies(t, l, 60, keyedBatch(t0, 0, "v", "key"))
+	commitAll(l)
+	if err := l.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	listed := map[bool]int{}
+	disk.SetBeforeCallHook(func(call vfs.FileSystemCall) {
+		if call.Op == vfs.OpWrite && strings.HasSuffix(call.Path, ".log.cleaned") {
+			_, err := mem.Stat(l.filePath(segmentListName))
+			listed[err == nil]++
+		}
+	})
+	compactNow(s)
+	if disk.SetBeforeCallHook(nil); listed[true] == 0 || listed[false] > 0 {
+		t.Errorf("the cleaner has written %d times with the list, and %d times without it", listed[true], listed[false])
 	}
 }

@@ -149,12 +149,9 @@ func (l *Log) compact(r *plannedCompaction) error {
 		return err
 	}
 	began := l.store.now()
-	var stats compact.Stats
-	var end int64
-	err := l.changeClosedSegments(func() (err error) {
-		stats, end, err = r.run(r.plan, r.list)
-		return err
-	})
+	l.isCleaning.Store(true)
+	stats, end, err := r.run(r.plan, r.list)
+	l.isCleaning.Store(false)
 	l.store.metrics.observeCompaction(stats, l.store.now().Sub(began))
 	_, corrupt := errors.AsType[*CorruptSegmentError](err)
 	if _, inside := errors.AsType[*batch.CorruptError](err); inside {

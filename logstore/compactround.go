@@ -246,7 +246,11 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 		d.removals.Add(1)
 		defer d.removals.Add(1)
 	}
-	return c.install(sources, w.made, end)
+	err = c.install(sources, w.made, end)
+	if c.log.Err() == nil { // The round may go on for hours.
+		c.log.writeSegmentList(false)
+	}
+	return err
 }
 
 // filterBatch applies the compaction filter to one batch and returns the part to keep.
@@ -383,10 +387,12 @@ func (c *compactionRound) install(sources, fresh []*segment.Segment, end int64) 
 	if l.Damage() != nil || l.state.Load().stable.Offset < end {
 		return ErrStale
 	}
-	return l.applyLocked(edit{kind: compactionEdit, drop: sources, add: fresh, from: c.st, adjust: func(s *logState) {
-		s.hw, s.end = s.hw.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
-		l.mu.recent.evictBelowOffset(end)
-	}})
+	return l.changeClosedSegments(func() error {
+		return l.applyLocked(edit{kind: compactionEdit, drop: sources, add: fresh, from: c.st, adjust: func(s *logState) {
+			s.hw, s.end = s.hw.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
+			l.mu.recent.evictBelowOffset(end)
+		}})
+	})
 }
 
 // moveToNextSegment returns the position m, corrected for a compaction that has replaced the source
