@@ -86,9 +86,13 @@ func (s *Shard) fetchGroupOffsets(id string, topics []kmsg.OffsetFetchRequestGro
 	}
 	if topics == nil {
 		for _, topic := range sortedKeys(g.offsets) {
-			topics = append(topics, kmsg.OffsetFetchRequestGroupTopic{
-				Topic: topic, Partitions: slices.Sorted(maps.Keys(g.offsets[topic])),
+			now, exists := s.cluster.Topic(topic)
+			partitions := slices.DeleteFunc(slices.Sorted(maps.Keys(g.offsets[topic])), func(p int32) bool {
+				return exists && g.offsets[topic][p].isOfOtherTopic(now.ID)
 			})
+			if len(partitions) > 0 {
+				topics = append(topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic, Partitions: partitions})
+			}
 		}
 	}
 	found := make([]kmsg.OffsetFetchResponseGroupTopic, 0, len(topics))
@@ -113,11 +117,16 @@ func (g *group) fetchPartitionOffset(rt kmsg.OffsetFetchRequestGroupTopic, parti
 		op.ErrorCode = kerr.UnstableOffsetCommit.Code
 		return op
 	}
-	var none [16]byte
 	c, ok := g.offsets[rt.Topic][partition]
-	if !ok || c.topicID != none && rt.TopicID != none && c.topicID != rt.TopicID {
+	if !ok || c.isOfOtherTopic(rt.TopicID) {
 		return op
 	}
 	op.Offset, op.LeaderEpoch, op.Metadata = c.offset, c.leaderEpoch, new(c.metadata)
 	return op
+}
+
+// isOfOtherTopic is false if one of the two ids is unknown.
+func (c committedOffset) isOfOtherTopic(id [16]byte) bool {
+	var none [16]byte
+	return c.topicID != none && id != none && c.topicID != id
 }

@@ -21,6 +21,7 @@ type offsetModel struct {
 type modelOffset struct {
 	offset, at         int64 // at is the log offset of the record.
 	commitMs, expireMs int64
+	topicID            [16]byte
 }
 
 func newOffsetModel() *offsetModel {
@@ -46,7 +47,7 @@ func (l *offsetModel) applyRecord(e coordtest.SimulationEvent, mayForget func(k 
 	}
 	v := kmsg.NewOffsetCommitValue()
 	must(v.ReadFrom(e.Record.Value))
-	s := modelOffset{v.Offset, e.Offset, v.CommitTimestamp, -1}
+	s := modelOffset{v.Offset, e.Offset, v.CommitTimestamp, -1, v.TopicID}
 	if v.Version == offsetExpireVersion {
 		s.expireMs = v.ExpireTimestamp
 	}
@@ -93,14 +94,14 @@ func (l *offsetModel) checkShard(s *Shard) error {
 	for id, g := range s.groups {
 		for topic, parts := range g.offsets {
 			for p, c := range parts {
-				has.committed[offsetKey{id, topic, p}] = modelOffset{c.offset, c.at, c.commitMs, c.expireMs}
+				has.committed[offsetKey{id, topic, p}] = modelOffset{c.offset, c.at, c.commitMs, c.expireMs, c.topicID}
 			}
 		}
 	}
 	for producer, offsets := range s.pending {
 		has.open[producer] = make(map[offsetKey]modelOffset)
 		for k, c := range offsets {
-			has.open[producer][k] = modelOffset{c.offset, c.at, c.commitMs, c.expireMs}
+			has.open[producer][k] = modelOffset{c.offset, c.at, c.commitMs, c.expireMs, c.topicID}
 		}
 	}
 	if !maps.Equal(has.committed, l.committed) {
@@ -115,7 +116,7 @@ func (l *offsetModel) checkShard(s *Shard) error {
 // checkFetchResponse returns an error if the topics of an OffsetFetch response disagree with the model. It
 // ignores topic ids. The flags say whether the request had RequireStable set, and whether it asked
 // for all offsets of the group.
-func (l *offsetModel) checkFetchResponse(group string, stable, all bool, topics []kmsg.OffsetFetchResponseGroupTopic) error {
+func (l *offsetModel) checkFetchResponse(group string, stable, all bool, cluster ClusterMetadata, topics []kmsg.OffsetFetchResponseGroupTopic) error {
 	n := 0
 	for _, t := range topics {
 		for _, p := range t.Partitions {
@@ -134,8 +135,9 @@ func (l *offsetModel) checkFetchResponse(group string, stable, all bool, topics 
 		}
 	}
 	of := 0
-	for k := range l.committed {
-		if k.group == group {
+	for k, s := range l.committed {
+		now, exists := cluster.Topic(k.topic)
+		if isOfEarlierTopic := exists && s.topicID != [16]byte{} && s.topicID != now.ID; k.group == group && !isOfEarlierTopic {
 			of++
 		}
 	}

@@ -300,7 +300,7 @@ func (w *simulation) fetchOffsets(t *rapid.T) {
 		}
 		topics = append(topics, og.Topics...)
 	}
-	if err := w.ledger.checkFetchResponse(rg.Group, stable, all, topics); err != nil {
+	if err := w.ledger.checkFetchResponse(rg.Group, stable, all, w.Machine.Shard().(*Shard).cluster, topics); err != nil {
 		t.Fatalf("%v\n%s", err, w.Events.String())
 	}
 }

@@ -203,7 +203,9 @@ func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *rpc.Request, req *k
 	asked, refused := e.filterOffsetFetchTopics(call, req.Version, g)
 	// Ask the coordinator even if no topics remain, because a group-level error takes
 	// precedence over topic errors.
-	out, err := e.Groups.CallShard(ctx, g.Group, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: newSingleGroupOffsetFetchRequest(req, asked)})
+	out, err := e.Groups.CallShard(ctx, g.Group, group.ClientRequest{
+		ClientID: call.ClientIDOrEmpty(), Cluster: clusterMetadataAdapter{e.Image(), e}, Body: newSingleGroupOffsetFetchRequest(req, asked),
+	})
 	if ctx.Err() != nil {
 		return rg, ctx.Err()
 	}
