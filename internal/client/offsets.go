@@ -58,6 +58,7 @@ func offsetsByPartition(committed kadm.OffsetResponses) map[TopicPartition]int64
 const (
 	Latest   = -1
 	Earliest = -2
+	Newest   = -3 // The record with the highest timestamp, from Kafka 3.0 on (KIP-734).
 )
 
 // OffsetLookupResult is the result of an offset lookup in one partition: an offset or an error.

@@ -898,3 +898,23 @@ func TestAReplacedFileThatMayComeBackWarns(t *testing.T) {
 		}
 	})
 }
+
+// Apache Kafka searches only the first segment that has had a record as new as the time.
+func TestASearchThatStopsAtDeletedRecords(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 3)
+		var first kadm.Offsets
+		first.AddOffset("t", 0, 1, -1)
+		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
+		r.must(err)
+		r.On(kmsg.ListOffsets).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			resp, err := req.Serve(ctx)
+			if err == nil && req.Body.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp >= 0 {
+				resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset = -1
+			}
+			return resp, err
+		})
+		r.options.From = Moment{"1h", time.Now().Add(-time.Hour)}
+		r.gives("0/1", "0/2")
+	})
+}

@@ -27,11 +27,11 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	if err != nil {
 		return err
 	}
-	froms, err := s.findTime(ctx, cl, s.From, firsts, highs)
+	froms, err := s.findTime(ctx, cl, s.From, firsts, highs, true)
 	if err != nil {
 		return err
 	}
-	untils, err := s.findTime(ctx, cl, s.Until, nil, highs)
+	untils, err := s.findTime(ctx, cl, s.Until, firsts, highs, false)
 	if err != nil {
 		return err
 	}
@@ -155,11 +155,11 @@ type boundary struct {
 }
 
 // findTime returns the boundary in each partition, which is its entry of highs if there is no such record. It returns nil
-// for no moment. firsts is nil unless the time begins the range.
+// for no moment. isStart says that the time begins the range.
 //
 // ListOffsets only says where to begin the search, because it also finds the markers of transactions, which have the
 // broker's time. Records of open and aborted transactions count, so the boundary does not depend on how these end.
-func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, firsts, highs []int64) ([]boundary, error) {
+func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, firsts, highs []int64, isStart bool) ([]boundary, error) {
 	if m.Time.IsZero() {
 		return nil, nil
 	}
@@ -168,13 +168,16 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 	if err != nil {
 		return nil, err
 	}
+	if err := s.doubtSearches(ctx, cl, timestamp, candidates, firsts); err != nil {
+		return nil, err
+	}
 	found, f := make([]boundary, len(highs)), newFetcher(cl, s)
 	for i, high := range highs {
 		next := high
 		if candidates[i] >= 0 {
 			next = candidates[i]
 		}
-		if found[i].offset, found[i].searchedFrom = high, next; firsts != nil && next > firsts[i] {
+		if found[i].offset, found[i].searchedFrom = high, next; isStart && next > firsts[i] {
 			next-- // Lost records have no time any more. If they lie directly before the range, they may belong to it.
 		}
 		f.left = append(f.left, &cursor{partition: int32(i), next: next, end: high, epoch: -1, maxBytes: peekBytes})
@@ -182,7 +185,7 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 	f.isUncommitted = true
 	f.use = func(c *cursor, got chunk) error {
 		b := &found[c.partition]
-		if got.gap != nil && firsts != nil { // The range must include the gap, so that the export reports it.
+		if got.gap != nil && isStart { // The range must include the gap, so that the export reports it.
 			b.offset = min(b.offset, c.next)
 		}
 		for r, err := range got.records() {
@@ -201,4 +204,25 @@ func (s *State) findTime(ctx context.Context, cl *client.Client, m Moment, first
 		return nil, fmt.Errorf("finding the first records since %s: %w", m.Text, err)
 	}
 	return found, nil
+}
+
+// doubtSearches puts the log start in the place of a search by time that may have ended too early. Apache Kafka looks only
+// into the first segment that has had such a record, and finds nothing if DeleteRecords has taken it.
+func (s *State) doubtSearches(ctx context.Context, cl *client.Client, timestamp int64, candidates, firsts []int64) error {
+	var doubted []client.TopicPartition
+	for i, candidate := range candidates {
+		if candidate < 0 && firsts[i] > 0 {
+			doubted = append(doubted, client.TopicPartition{Topic: s.Topic, Partition: int32(i)})
+		}
+	}
+	if len(doubted) == 0 {
+		return nil
+	}
+	newest, _ := cl.OffsetsForTimestamp(ctx, doubted, client.Newest) // Without an answer, the records tell.
+	for _, p := range doubted {
+		if found, ok := newest[p]; !ok || found.Err != nil || found.At < 0 || found.TimestampMs < 0 || found.TimestampMs >= timestamp {
+			candidates[p.Partition] = firsts[p.Partition]
+		}
+	}
+	return ctx.Err()
 }
