@@ -187,7 +187,7 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 	}
 	// The source may have begun to compact a topic since the last look at its settings.
 	isFresh := r.source != nil && r.refreshSettings(ctx, slices.Compact(slices.Sorted(slices.Values(asking)))) == nil
-	hints, lowest, now := map[int32][]mirrorstate.Hint{}, r.groups.Lowest(), time.Now()
+	hints, needs, now := map[int32][]mirrorstate.Hint{}, r.groups.Needs(), time.Now()
 	for _, p := range reports.Partitions {
 		t, hint := w.Local[p.Topic], mirrorstate.Hint{Key: p.Key}
 		if !w.IsMirror(p.Topic) || t.Link.SinceMs != p.SinceMs {
@@ -196,7 +196,7 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 		if settings, isRead := r.settings[p.Topic]; p.NeedsHistory && isFresh && isRead {
 			hint.History = r.topicOf(w, p.Topic).History(now, t.Link, settings, p)
 		}
-		if start := r.rounds.Start(now, t, client.TopicPartition{Topic: p.Topic, Partition: p.Index}, lowest); start > p.Start && p.Reason == "" {
+		if start := r.rounds.Start(now, t, client.TopicPartition{Topic: p.Topic, Partition: p.Index}, needs); start > p.Start && p.Reason == "" {
 			hint.Start = start
 		}
 		if hint.History != nil || hint.Start > 0 {

@@ -151,6 +151,8 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 					if kind == withOrigins {
 						o.CommitMs, _ = mirrorstate.CommitMs.Get(&p.UnknownTags)
 						o.IsCopy = o.CommitMs == 0
+					} else if p.LeaderEpoch >= 0 {
+						o.Epoch, o.HasEpoch = p.LeaderEpoch, true
 					}
 					fail(name, kerr.ErrorForCode(p.ErrorCode))
 					add(name, client.TopicPartition{Topic: t.Topic, Partition: p.Partition}, o)
@@ -160,10 +162,10 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 	}
 	for _, name := range groups {
 		if share[name] {
-			starts, err := cl.ShareStartOffsets(ctx, name)
+			starts, err := cl.FetchShareOffsets(ctx, name)
 			fail(name, err)
-			for p, start := range starts {
-				add(name, p, plan.Offset{At: start})
+			for _, s := range starts { // A reset stores the epoch 0 in Apache Kafka.
+				add(name, s.Partition, plan.Offset{At: s.Start, Epoch: s.LeaderEpoch, HasEpoch: s.LeaderEpoch > 0})
 			}
 		}
 	}

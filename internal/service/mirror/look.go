@@ -116,6 +116,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		}
 		w.Source, r.seen = m.topics, m.topics
 	}
+	r.lowerToEpochEnds(ctx, m, round.Offsets)
 	marks := m.listOffsets(ctx, r.source, w.Mirrors(), latest)
 	if round.MarkedAt = time.Now(); ctx.Err() != nil {
 		return nil, ctx.Err()

@@ -18,9 +18,9 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	if err := c.commitLastOffsets(ctx, reports, topics); err != nil {
 		return err
 	}
-	lowest := c.placeGroups(ctx, w, reports, topics)
+	needs := c.placeGroups(ctx, w, reports, topics)
 	c.warnOfMirror(ctx, topics)
-	c.warnOfPartitions(ctx, w, topics, lowest)
+	c.warnOfPartitions(ctx, w, topics, needs)
 	if c.Apply {
 		if _, err := c.flush(ctx, 0); err != nil {
 			c.note("WARNING: %v", err)
@@ -53,8 +53,8 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 	return nil
 }
 
-// placeGroups gives the groups an offset in each partition where they have none. It returns the lowest offsets that they had before.
-func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) map[client.TopicPartition]int64 {
+// placeGroups gives the groups an offset in each partition where they have none. It returns what they had needed before.
+func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) map[client.TopicPartition]plan.Need {
 	all, _ := plan.NewPattern(".*")
 	listed, share, unlisted := listGroups(ctx, c.local, all) // Also those that work only here.
 	for name, group := range c.groups.ByName {
@@ -68,11 +68,11 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics); len(ahead) > 0 {
 		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", plan.Abridge(ahead))
 	}
-	lowest := c.groups.Lowest() // The next commits would hide that a group has needed earlier records.
+	needs := c.groups.Needs() // The next commits would hide that a group has needed earlier records.
 	round, due := c.groups.Unplaced(w, local, reports, topics)
 	for _, commits := range due {
 		for _, placed := range commits {
-			lowest[placed.TopicPartition] = 0
+			needs[placed.TopicPartition] = needs[placed.TopicPartition].With(plan.NoOffset)
 		}
 	}
 	if c.Apply {
@@ -86,7 +86,7 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 	if behind := c.groups.Behind(topics, 1); len(behind) > 0 {
 		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", plan.Abridge(behind))
 	}
-	return lowest
+	return needs
 }
 
 // warnOfMirror notes the doubts that are not about single partitions.
@@ -103,13 +103,22 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if newest := c.rounds.Newest; newest != nil && len(newest.Strayed) > 0 {
 		c.note("WARNING: %s", describeStrayed(newest.Strayed))
 	}
+	goneOn := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
+		return !c.topics[name].IsPromoted() || len(c.topics[name].Promotion.Beyond) == 0
+	})
+	if len(goneOn) > 0 && len(c.groups.ByName) > 0 {
+		c.note("WARNING: the source has gone on with %s after their promotion, so the groups that write to them may be ahead; reset their offsets", plan.Abridge(goneOn))
+	}
+	if len(c.orphans) > 0 {
+		c.note("WARNING: %s", describeOrphans(c.orphans))
+	}
 	if slices.Contains(topics, client.DefaultRegistryTopic) {
 		c.note("WARNING: copied records may name a schema that was not copied, whose id the registry would give out again; import such schemas with their ids first")
 	}
 }
 
-// warnOfPartitions puts the status of the partitions into the reply, and notes what each may lack. lowest is from placeGroups.
-func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, lowest map[client.TopicPartition]int64) {
+// warnOfPartitions puts the status of the partitions into the reply, and notes what each may lack. needs is from placeGroups.
+func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, needs map[client.TopicPartition]plan.Need) {
 	_, bucketErr := c.askBuckets(ctx, topics, 0)
 	if bucketErr != nil {
 		c.note("WARNING: %v; if the source returns, it has the only copy of them", bucketErr)
@@ -151,20 +160,20 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		if tooLarge[at] || sizeErr != nil && w.Local[p.Topic].SizeOnDiskLimit() >= 0 { // Nothing tells how far that goes.
 			first.At = p.End
 		}
-		switch offset, has := lowest[at]; {
+		switch need, has := needs[at]; {
 		case !has:
-		case offset == 0 && p.Reason == mirrorstate.NoLeader:
+		case need.From() == 0 && p.Reason == mirrorstate.NoLeader:
 			unplaced = append(unplaced, at.String())
-		case offset < p.MissedTo || offset > 0 && offset < p.Start:
+		case need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start:
 			skipping = append(skipping, at.String())
-		case max(offset, p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
+		case max(need.From(), p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
 			kept = append(kept, at.String())
 		}
 	}
 	for text, partitions := range map[string][]string{
 		"WARNING: the source still answers for %s; what its producers write from now on is not copied":                                   alive,
 		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
-		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    c.groups.Disputed(topics),
+		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    slices.Concat(c.groups.Disputed(topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
 		"WARNING: %s have lost records to damage":                                                                                        damaged,
 		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,
 		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,

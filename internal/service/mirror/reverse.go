@@ -152,8 +152,18 @@ func (c *command) readFinalEnds(w plan.World, reports plan.Reports, links map[st
 	return nil
 }
 
-// follow runs on the old side. It leaves out topics that were deleted or promoted since the handover.
+// follow runs on the old side. It leaves out topics that were deleted since the handover. It fails for those that were promoted
+// since, but the others follow.
 func (c *command) follow(ctx context.Context) error {
+	w := c.world()
+	writable := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { here, exists := w.Local[name]; return !exists || here.Link.IsSet() })
+	if err := c.resumeHandedOver(ctx); err != nil || len(writable) == 0 {
+		return err
+	}
+	return fmt.Errorf("its topics %s were promoted there, too, so both sides take producers; stop them on one side, and run there: moldau mirror start SOURCE --existing", plan.Abridge(writable))
+}
+
+func (c *command) resumeHandedOver(ctx context.Context) error {
 	w, links := c.world(), map[string]config.MirrorLink{}
 	var quoted []string
 	for _, name := range c.Topics {

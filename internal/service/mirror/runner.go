@@ -32,6 +32,8 @@ type runner struct {
 	name    string
 	log     *slog.Logger
 	summary atomic.Pointer[mirrorstate.Source] // Without partitions.
+	// marked has the topics of the newest round. A leader that waits for its rate limit knows only an older end.
+	marked atomic.Pointer[map[string]plan.RoundTopic]
 	// endLook cancels the periodic work, so that a command does not wait for a source that is gone.
 	endLook atomic.Pointer[context.CancelFunc]
 	waiting atomic.Int32  // Commands.
@@ -51,8 +53,9 @@ type runner struct {
 	rounds      plan.Rounds
 	roundNumber int
 	storedRound time.Time
-	listed      map[string]string // The chosen groups of the source, with their states.
-	orphans     []string          // See plan.Round.Orphans.
+	epochEnds   map[pastEpoch]int64 // Those that the last look has needed.
+	listed      map[string]string   // The chosen groups of the source, with their states.
+	orphans     []string            // See plan.Round.Orphans.
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
 	echoes   map[string]bool // See plan.World.
@@ -73,6 +76,7 @@ func newRunner(t *term, name string) *runner {
 		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
+	r.marked.Store(new(map[string]plan.RoundTopic))
 	return r
 }
 

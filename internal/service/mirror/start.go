@@ -112,7 +112,8 @@ func (c *command) checkCluster(w plan.World, cluster string) error {
 }
 
 func (c *command) begin(ctx context.Context, w plan.World, missing []string, links map[string]config.MirrorLink) error {
-	if len(missing)+len(links) > 0 { // The groups have offsets for which no round has looked at these topics.
+	// The groups have offsets for which no round has looked at these topics. During a pause they are only chosen.
+	if len(missing)+len(links) > 0 || w.Spec.Choice.Topics != c.spec.Choice.Topics {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
 	}
 	if err := c.storeSpec(w.Spec); err != nil {

@@ -94,6 +94,11 @@ func (r *runner) publish() {
 	if behind := r.groups.Behind(nil, refusalsForProblem); len(behind) > 0 {
 		s.Problems = append(s.Problems, describeBehind(behind))
 	}
+	var marked map[string]plan.RoundTopic
+	if newest := r.rounds.Newest; newest != nil {
+		marked = maps.Clone(newest.Topics)
+	}
+	r.marked.Store(&marked)
 	r.summary.Store(s)
 }
 
@@ -166,7 +171,11 @@ func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source
 	reports := r.askLeaders(ctx, nil, timestamps)
 	for _, name := range w.Mirrors() {
 		for i := range w.Local[name].Partitions {
-			s.Partitions = append(s.Partitions, reports.Of(name, i, w.Local[name].Link.SinceMs))
+			p := reports.Of(name, i, w.Local[name].Link.SinceMs)
+			if t := (*r.marked.Load())[name]; t.SinceMs == p.SinceMs && int(i) < len(t.Marks) && p.Reason == "" && p.SourceEnd >= 0 && p.SourceEpoch == t.Epochs[i] {
+				p.SourceEnd = max(p.SourceEnd, t.Marks[i])
+			}
+			s.Partitions = append(s.Partitions, p)
 		}
 	}
 	return s

@@ -64,7 +64,7 @@ func isAtSource(w plan.World, name string) bool {
 func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string) error {
 	var limits []mirrorstate.CleanLimit
 	var changed []string
-	changes, lowest := map[string]map[string]*string{}, r.groups.Lowest()
+	changes, lowest := map[string]map[string]*string{}, r.groups.Needs()
 	for _, name := range topics {
 		limits = append(limits, r.rounds.CleanLimits(time.Now(), r.interval, w, name, r.settings[name], lowest)...)
 		addChanges(changes, name, w.DueSettings(name, r.wantedSettings(name)))

@@ -367,3 +367,17 @@ func TestPausedConvertedMirrorIsNotCopiedBack(t *testing.T) {
 		}
 	})
 }
+
+func TestOldSideThatWasPromotedDoesNotClaimToFollow(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.awaitSame(a, "t")
+		m, err := b.cl.ReadMetadata(b.ctx(), client.AnyBroker, nil)
+		b.must(err)
+		step := mirrorstate.Command{Action: mirrorstate.HandOver, Source: "b", Topics: []string{"t"}, Cluster: *m.ClusterID}
+		_, err = a.try(step)
+		a.must(err)
+		a.promoteAfterLoss("b")
+		step.Action = mirrorstate.Follow
+		a.expectRefusal(step, "both sides take producers")
+	})
+}

@@ -220,3 +220,67 @@ func TestDisasterWarnsOfAGroupThatItCannotPlace(t *testing.T) {
 		}
 	})
 }
+
+func (c *cluster) expectWarningAfterLoss(source *cluster, want string) {
+	c.t.Helper()
+	sleep(30 * time.Second)
+	source.kill()
+	if notes := fmt.Sprint(c.promoteAfterLoss("a").Notes); !strings.Contains(notes, want) {
+		c.t.Errorf("the notes lack %q: %s", want, notes)
+	}
+}
+
+// In each case the group g has written to the topic out, whose copy stands still.
+func TestDisasterWarnsOfAGroupThatIsAhead(t *testing.T) {
+	purge := func(a, b *cluster) {
+		b.do(mirrorstate.Pause, "a", "t", "out")
+		a.produce("t", "k=3 k=4 k=5")
+		a.produce("out", "k=0")
+		a.commit("g", "t", 6)
+		a.must(a.tryDeleteRecords("t", 0, 6))
+		b.do(mirrorstate.Resume, "a", "t")
+	}
+	for name, c := range map[string]struct {
+		offset int64
+		play   func(a, b *cluster)
+		want   string
+	}{
+		"it has the offset 0": {0, func(a, b *cluster) {
+			purge(a, b)
+			sleep(30 * time.Second)
+			b.stop()
+			b.start()
+		}, "groups skip records of t-0"},
+		"another group has no offset": {1, func(a, b *cluster) {
+			purge(a, b)
+			a.commit("other", "t", 6)
+			sleep(30 * time.Second)
+			b.stop()
+			b.start()
+		}, "groups skip records of t-0"},
+		"its trial has ended at the same offset": {1, func(a, b *cluster) {
+			b.commit("g", "t", 3)
+			sleep(30 * time.Second)
+			b.do(mirrorstate.Pause, "a", "out")
+			a.produce("out", "k=0")
+			a.commit("g", "t", 3)
+		}, "the groups g keep offsets of their own"},
+		"its output was promoted": {1, func(a, b *cluster) {
+			b.do(mirrorstate.Promote, "a", "out")
+			a.produce("out", "k=0")
+			a.commit("g", "t", 3)
+		}, "the source has gone on with out"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				a.createTopic("out", 1)
+				a.produce("t", "k=0 k=1 k=2")
+				a.commit("g", "t", c.offset)
+				b.awaitSame(a, "t", "out")
+				b.awaitOffset("g", "t", c.offset)
+				c.play(a, b)
+				b.expectWarningAfterLoss(a, c.want)
+			})
+		})
+	}
+}

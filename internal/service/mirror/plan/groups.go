@@ -17,6 +17,9 @@ type Offset struct {
 	// Only an offset of this cluster has one of these two, and not that of a share group.
 	IsCopy   bool  // A mirror has committed it.
 	CommitMs int64 // When anybody else has.
+	// Epoch is the leader epoch in which the source's group has read, if HasEpoch is true. The offsets of a round have none.
+	Epoch    int32
+	HasEpoch bool
 }
 
 // NoOffset stands for the offset of a group that has none.
@@ -406,6 +409,18 @@ func (g *Groups) Disputed(topics []string) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
+// Unconfirmed lists the groups whose own offsets the source has reached later, although last, the last round that has ended, is
+// not that far. What they have written there may not be here. last may be nil. Both lists are sorted.
+func (g *Groups) Unconfirmed(last *Round, topics []string) (names []string) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		ended, has := last.offset(name, p)
+		if _, found := slices.BinarySearch(topics, p.Topic); found && at.Moved && at.IsDisputed && at.Here == at.Seen && (!has || ended.At < at.Here) {
+			names = append(names, name)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
 // Behind lists the groups that keep an old copy of an offset in some topics, because they have members here. Their last commits
 // were refused that many times. Nil means all topics. Both lists are sorted.
 func (g *Groups) Behind(topics []string, times int) (names []string) {
@@ -431,16 +446,40 @@ func (r *Round) Orphans(local Offsets) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// Lowest returns for each partition the lowest offset that the mirror has given to a group. It is 0 while a group waits
-// for its first offset.
-func (g *Groups) Lowest() map[client.TopicPartition]int64 {
-	lowest := map[client.TopicPartition]int64{}
+// A Need says from where on the groups with copied offsets need the records of a partition.
+type Need struct {
+	Offset     int64 // The lowest that the mirror has given to a group, if HasOffset is true.
+	HasOffset  bool
+	IsUnplaced bool // A group waits for its first offset.
+}
+
+// With adds a group that has an offset, or NoOffset.
+func (n Need) With(offset int64) Need {
+	if offset == NoOffset {
+		n.IsUnplaced = true
+	} else if !n.HasOffset || offset < n.Offset {
+		n.Offset, n.HasOffset = offset, true
+	}
+	return n
+}
+
+// From returns the first offset that a group may read.
+func (n Need) From() int64 {
+	if n.IsUnplaced {
+		return 0
+	}
+	return n.Offset
+}
+
+// Needs lacks the partitions that no such group reads.
+func (g *Groups) Needs() map[client.TopicPartition]Need {
+	needs := map[client.TopicPartition]Need{}
 	g.each(func(_ string, p client.TopicPartition, at *Position) {
-		if was, has := lowest[p]; !at.Moved && (!has || at.Here < was) {
-			lowest[p] = max(at.Here, 0)
+		if !at.Moved {
+			needs[p] = needs[p].With(at.Here)
 		}
 	})
-	return lowest
+	return needs
 }
 
 func (g *Groups) each(visit func(group string, p client.TopicPartition, at *Position)) {

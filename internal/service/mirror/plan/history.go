@@ -95,17 +95,17 @@ func (w World) LackingSettings(mirrors []string) []string {
 }
 
 // CleanLimits returns how far a mirror may be compacted. The copied settings must have been read after the newest round's marks.
-// lowest is the result of Groups.Lowest, and interval is the time between two rounds.
-func (rs *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, name string, copied map[string]string, lowest map[client.TopicPartition]int64) (limits []mirrorstate.CleanLimit) {
-	r, t := rs.Newest, w.Local[name]
-	if r == nil || t.Link.Paused || r.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
+// needs is the result of Groups.Needs, and interval is the time between two rounds.
+func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, name string, copied map[string]string, needs map[client.TopicPartition]Need) (limits []mirrorstate.CleanLimit) {
+	newest, t := r.Newest, w.Local[name]
+	if newest == nil || t.Link.Paused || newest.Topics[name].SinceMs != t.Link.SinceMs || !Compacts(copied) || len(ChangedSettings(t, copied)) > 0 {
 		return nil
 	}
 	_, retention := cleanupOf(copied)
-	isStuck := rs.Last == nil || !rs.incompleteSince.IsZero() || now.Sub(rs.Last.Began) > max(min(retention/2, time.Minute), 3*interval)
-	for i, mark := range r.Topics[name].Marks {
+	isStuck := r.Last == nil || !r.incompleteSince.IsZero() || now.Sub(r.Last.Began) > max(min(retention/2, time.Minute), 3*interval)
+	for i, mark := range newest.Topics[name].Marks {
 		if p := w.progress(name, int32(i)); mark > 0 && p.Stop == "" && !w.isUnproven(name, p) {
-			_, isRead := lowest[client.TopicPartition{Topic: name, Partition: int32(i)}]
+			_, isRead := needs[client.TopicPartition{Topic: name, Partition: int32(i)}]
 			key := mirrorstate.Key{Topic: name, Index: int32(i), SinceMs: t.Link.SinceMs}
 			limits = append(limits, mirrorstate.CleanLimit{Key: key, Below: mark, KeepsDeletions: isStuck && isRead})
 		}
@@ -223,16 +223,17 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 // maxSizeHold is how long stuck rounds may keep a topic above its retention.bytes.
 const maxSizeHold = time.Hour
 
-// Start returns how far the log start of a mirror partition may rise. lowest is the result of Groups.Lowest.
+// Start returns how far the log start of a mirror partition may rise. needs is the result of Groups.Needs.
 //
 // The source may delete what a group has processed there. After a disaster the group repeats that work here, so the
 // records must stay until a round has brought the later offset. But stuck rounds must not fill the disk.
-func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, lowest map[client.TopicPartition]int64) int64 {
+func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, needs map[client.TopicPartition]Need) int64 {
 	if r.Newest == nil || r.Newest.Topics[p.Topic].SinceMs != t.Link.SinceMs {
 		return 0
 	}
 	start, get := r.Newest.Start(p.Topic, p.Partition), settingsGetter(t.Settings)
-	needed, isNeeded := lowest[p]
+	need, isNeeded := needs[p]
+	needed := need.From()
 	if !isNeeded || needed >= start {
 		return start
 	}

@@ -41,7 +41,7 @@ func (t *Topic) OnCompared(began time.Time, p mirrorstate.Partition, hasPassed b
 	case !hasPassed:
 		t.change(p.Index).IsTrusted = false
 		return was.IsTrusted
-	case was.isComplete() || began.Before(t.doubtedAt) || p.Committed < was.GapsBelow:
+	case was.isComplete() || began.Before(t.doubtedAt) || p.Committed < max(was.GapsBelow, p.ThinnedEnd):
 		return false
 	}
 	next := t.change(p.Index)
@@ -73,7 +73,7 @@ func (w World) Unverified(topics []string) []string {
 func (w World) BeforeGap(reports Reports, topics []string) string {
 	for _, name := range topics {
 		for i := range w.Local[name].Partitions {
-			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < w.progress(name, i).GapsBelow {
+			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < max(w.progress(name, i).GapsBelow, p.ThinnedEnd) {
 				return client.TopicPartition{Topic: name, Partition: i}.String()
 			}
 		}

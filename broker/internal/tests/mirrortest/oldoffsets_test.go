@@ -1,0 +1,65 @@
+package mirrortest
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the offsets that a source still stores, but that its own consumers would not use.
+
+func TestOffsetOfAnEarlierTopicIsNotCopied(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 2)
+		a.stop()
+		a.start().deleteTopic("t")
+		a.cutPower() // That takes the deletion of the offset.
+		a.start().createTopic("t", 1)
+		a.produce("t", "k=a k=b k=c")
+		b := w.start("b", 1).mirror("a")
+		b.awaitSame(a, "t")
+		b.do(mirrorstate.Promote, "a")
+		if _, first := b.join("g", "t"); first != 0 {
+			t.Errorf("the group begins at %d", first)
+		}
+	})
+}
+
+// The groups have read four records. A power cut takes two of them, and others get their offsets.
+func TestOffsetBeyondItsEpochGoesBack(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, at := w.start("a", 1), client.TopicPartition{Topic: "t"}
+		a.createTopic("t", 1)
+		a.createTopic("flushed", 1, "flush.messages=1") // So the coordinators sync.
+		a.produce("t", "k=0 k=1")
+		a.stop()
+		a.start().produce("t", "k=2 k=3")
+		m, err := a.cl.ReadMetadata(a.ctx(), client.AnyBroker, []string{"t"})
+		w.must(err)
+		a.await(func() error {
+			return a.tryCommit("g", "t", 0, kadm.Offset{At: 4, LeaderEpoch: m.Topics[0].Partitions[0].LeaderEpoch})
+		})
+		w.must(a.cl.AlterShareOffsets(a.ctx(), "queue", map[client.TopicPartition]int64{at: 4}))
+		a.cutPower()
+		a.start().produce("t", "k=a k=b k=c")
+		a.awaitRecords("t", 0, "0:k=0 1:k=1 2:k=a 3:k=b 4:k=c")
+		a.awaitOffset("g", "t", 4)
+		b := w.start("b", 1).mirror("a")
+		sleep(time.Minute)
+		b.awaitOffset("g", "t", 2)
+		b.await(func() error {
+			if starts, err := b.cl.ShareStartOffsets(b.ctx(), "queue"); starts[at] != 2 {
+				return fmt.Errorf("the share group has %v: %w", starts, err)
+			}
+			return nil
+		})
+	})
+}
