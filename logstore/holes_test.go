@@ -822,7 +822,7 @@ func TestBatchesPassNoFlippedOffset(t *testing.T) {
 	for _, isCompacted := range []bool{false, true} {
 		for damaged := range int64(count) {
 			for bit := range 7 {
-				for _, r := range [][2]int64{{0, count}, {damaged, count}, {0, damaged + 1}, {damaged, damaged + 1}} {
+				for _, r := range [][2]int64{{0, count}, {0, damaged}, {damaged, count}, {0, damaged + 1}, {damaged, damaged + 1}} {
 					disk := vfs.NewMemFS()
 					s, l := openLog(t, disk, Config{Compact: isCompacted, SegmentBytes: 1000})
 					for i := range count {
@@ -847,5 +847,27 @@ func TestBatchesPassNoFlippedOffset(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A check for an earlier gap must not pass for one of a batch whose offset was lowered into that range.
+func TestBatchesPassNoLoweredOffsetBehindAGap(t *testing.T) {
+	disk := vfs.NewMemFS()
+	_, l := openLog(t, disk, Config{Compact: true})
+	offsets := []int64{0, 2, 3, 4, 5, 6, 7, 8, 9}
+	for _, offset := range offsets {
+		b := plainBatch(1, t0, "v")
+		b.SetBaseOffset(offset)
+		mustReplicate(t, l, b)
+	}
+	overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), int64(7*len(plainBatch(1, t0, "v"))+7), []byte{0})
+	var got []int64
+	for b, err := range l.Batches(0, 10) {
+		if err == nil {
+			got = append(got, b.BaseOffset())
+		}
+	}
+	if !slices.Equal(got, offsets[:7]) || l.Damage() == nil {
+		t.Errorf("a reader gets the offsets %v, and the damage is %v", got, l.Damage())
 	}
 }

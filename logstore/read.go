@@ -166,8 +166,8 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 				}
 				// No checksum covers an offset, so only the batches around it tell a flipped bit from a gap of compaction.
 				// There may be a gap after each batch, so a check reaches as far ahead as the walk has come.
-				if b.BaseOffset() != next && b.NextOffset() > checkedTo {
-					checkedTo = min(b.NextOffset()+(next-from), to, st.endOfSegment(st.segmentIndexOf(b.BaseOffset())))
+				if reach := max(b.NextOffset(), next+1); b.BaseOffset() != next && reach > checkedTo {
+					checkedTo = min(reach+(next-from), to, st.endOfSegment(st.segmentIndexOf(reach-1)))
 					damage = l.checkOffsets(st, next, checkedTo, true)
 				}
 				if d := l.damageIn(st, next, max(next, b.BaseOffset())); damage == nil && d != nil {
@@ -178,7 +178,7 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 				}
 				next = b.NextOffset()
 				stopped = !yield(b, nil)
-				return !stopped
+				return !stopped && next < to
 			})
 			if stopped || err == nil && next >= to {
 				return
