@@ -140,7 +140,7 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 		return kerr.OffsetMetadataTooLarge.Code
 	}
 	want, isCopy := mirrorstate.IfOffset.Get(&rp.UnknownTags)
-	if c.isCopy = isCopy; isCopy && want != s.offsetOrNone(req.Group, rt.Topic, rp.Partition) {
+	if c.isCopy = isCopy; isCopy && want != s.offsetOrNone(req.Group, rt, rp.Partition) {
 		return kerr.OffsetOutOfRange.Code
 	}
 	if g := s.groups[req.Group]; isCopy && g != nil && g.hasPendingTxnOffset(rt.Topic, rp.Partition) { // The later record would win.
@@ -153,10 +153,10 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	return 0
 }
 
-// offsetOrNone returns a committed offset, or -1.
-func (s *Shard) offsetOrNone(group, topic string, partition int32) int64 {
+// offsetOrNone returns the offset that a fetch would give, or -1.
+func (s *Shard) offsetOrNone(group string, topic kmsg.OffsetCommitRequestTopic, partition int32) int64 {
 	if g := s.groups[group]; g != nil {
-		if c, ok := g.offsets[topic][partition]; ok {
+		if c, ok := g.offsets[topic.Topic][partition]; ok && !c.isOfOtherTopic(topic.TopicID) {
 			return c.offset
 		}
 	}

@@ -104,6 +104,9 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPar
 					if cl.isFailoverError(err) {
 						return err
 					}
+					if timestamp == Newest && shard.Resp.GetVersion() < 7 { // The broker has taken it for a time.
+						err = kerr.UnsupportedVersion
+					}
 					found[TopicPartition{rt.Topic, rp.Partition}] = OffsetLookupResult{rp.Offset, rp.Timestamp, err}
 				}
 			}

@@ -1,10 +1,14 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -12,90 +16,92 @@ import (
 )
 
 // An offset comes with the leader epoch of the last record that its group has read. If the source has lost that record,
-// a consumer there goes back to where the epoch ends (KIP-320). The copy of the offset has no epoch, so it goes back now.
+// a consumer there goes back to where the epoch ends (KIP-320). The copy of an offset has no epoch, so here it would skip
+// records. The mirror cannot go back for it, because sarama commits the same old epoch for ever. A person must decide.
 
-// pastEpoch is an earlier leader epoch of a partition. Its end does not change during the current one.
-type pastEpoch struct {
-	client.TopicPartition
-
-	topicID        string
-	epoch, current int32
-}
-
-// lowerToEpochEnds changes offsets that the source has told before m, and removes their epochs. An offset stays if the source
-// does not tell the end, as before Kafka 2.3 without ClusterAction.
-func (r *runner) lowerToEpochEnds(ctx context.Context, m *sourceMetadata, offsets plan.Offsets) {
-	find := func(p client.TopicPartition, o plan.Offset) (e pastEpoch, isPast bool) {
-		partitions := m.partitions[p.Topic]
-		if !o.HasEpoch || int(p.Partition) >= len(partitions) {
-			return e, false
-		}
-		e = pastEpoch{p, m.topics[p.Topic].ID, o.Epoch, partitions[p.Partition].LeaderEpoch}
-		return e, e.epoch < e.current
+// findBeyondEpoch notes the offsets of a round that lie beyond the end of their epochs. m must be newer than they are.
+func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *plan.Round) error {
+	current := map[string][]int32{}
+	for name := range round.Topics {
+		current[name] = leaderEpochs(m.partitions[name])
 	}
-	ends, unknown := map[pastEpoch]int64{}, map[pastEpoch]bool{}
-	for _, group := range offsets {
-		for p, o := range group {
-			e, isPast := find(p, o)
-			if end, isKnown := r.epochEnds[e]; isPast && isKnown {
-				ends[e] = end
-			} else if isPast {
-				unknown[e] = true
+	past := map[int32]map[client.TopicPartition]int64{} // The ends by epoch, because a request names a partition only once.
+	for _, offsets := range round.Offsets {
+		for p, o := range offsets {
+			if now := current[p.Topic]; o.Epoch > 0 && int(p.Partition) < len(now) && o.Epoch < now[p.Partition] {
+				if past[o.Epoch] == nil {
+					past[o.Epoch] = map[client.TopicPartition]int64{}
+				}
+				past[o.Epoch][p] = -1
 			}
 		}
 	}
-	for len(unknown) > 0 {
-		asked := map[client.TopicPartition]pastEpoch{} // A request names a partition only once.
-		for e := range unknown {
-			asked[e.TopicPartition] = e
-		}
-		maps.DeleteFunc(unknown, func(e pastEpoch, _ bool) bool { return asked[e.TopicPartition] == e })
-		if !r.askEpochEnds(ctx, m, asked, ends) {
-			break
+	for epoch, ends := range past {
+		if err := r.askEpochEnds(ctx, epoch, ends); err != nil {
+			return fmt.Errorf("the source does not tell where the leader epochs of its groups end: %w", err)
 		}
 	}
-	r.epochEnds = ends
-	for _, group := range offsets {
-		for p, o := range group {
-			e, _ := find(p, o)
-			if end, isKnown := ends[e]; isKnown && end >= 0 {
-				o.At = min(o.At, end)
+	r.beyondEpoch = nil
+	for group, offsets := range round.Offsets {
+		for p, o := range offsets {
+			if end, isPast := past[o.Epoch][p]; isPast && 0 <= end && end < o.At {
+				r.beyondEpoch = append(r.beyondEpoch, beyondEpoch{group, p, end})
 			}
-			o.Epoch, o.HasEpoch = 0, false
-			group[p] = o
 		}
 	}
+	return nil
 }
 
-// askEpochEnds adds to ends, with -1 for an epoch that the leader does not know. It reports whether all leaders have answered.
-func (r *runner) askEpochEnds(ctx context.Context, m *sourceMetadata, asked map[client.TopicPartition]pastEpoch, ends map[pastEpoch]int64) bool {
-	requests := map[int32]*kmsg.OffsetForLeaderEpochRequest{}
-	for _, p := range slices.SortedFunc(maps.Keys(asked), client.TopicPartition.Compare) {
-		leader := m.partitions[p.Topic][p.Partition].Leader
-		if leader < 0 {
+// askEpochEnds fills ends in. It leaves an end that the source never tells, as before Kafka 2.3 without ClusterAction.
+func (r *runner) askEpochEnds(ctx context.Context, epoch int32, ends map[client.TopicPartition]int64) error {
+	req := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
+	for topic, indexes := range client.GroupByTopic(slices.Collect(maps.Keys(ends))) {
+		t := kmsg.OffsetForLeaderEpochRequestTopic{Topic: topic}
+		for _, i := range indexes {
+			t.Partitions = append(t.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: i, CurrentLeaderEpoch: -1, LeaderEpoch: epoch})
+		}
+		req.Topics = append(req.Topics, t)
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var failed error
+	for _, shard := range r.source.Raw.RequestSharded(ctx, req) {
+		if failed = cmp.Or(failed, shard.Err); shard.Err != nil {
 			continue
 		}
-		if requests[leader] == nil {
-			requests[leader] = &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
-		}
-		req := requests[leader]
-		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.Topic {
-			req.Topics = append(req.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: p.Topic})
-		}
-		t := &req.Topics[len(req.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: asked[p].current, LeaderEpoch: asked[p].epoch})
-	}
-	answers, failures := client.AskBrokers(slices.Collect(maps.Keys(requests)), func(id int32) (*kmsg.OffsetForLeaderEpochResponse, error) {
-		return client.SendToBroker[*kmsg.OffsetForLeaderEpochResponse](ctx, r.source, id, requests[id])
-	})
-	for _, resp := range answers {
-		for _, t := range resp.Topics {
+		for _, t := range shard.Resp.(*kmsg.OffsetForLeaderEpochResponse).Topics {
 			for _, p := range t.Partitions {
-				if e, isAsked := asked[client.TopicPartition{Topic: t.Topic, Partition: p.Partition}]; isAsked && p.ErrorCode == 0 {
-					ends[e] = p.EndOffset
+				if err := kerr.ErrorForCode(p.ErrorCode); err == nil {
+					ends[client.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.EndOffset
+				} else if !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+					failed = cmp.Or(failed, err)
 				}
 			}
 		}
 	}
-	return len(failures) == 0
+	return failed
+}
+
+// beyondEpoch is an offset of a group, and the end of its epoch.
+type beyondEpoch struct {
+	group string
+	at    client.TopicPartition
+	end   int64
+}
+
+// describeBeyondEpoch returns "" unless a group that has not moved has such an offset in the sorted topics.
+func (r *runner) describeBeyondEpoch(topics []string) string {
+	var found []string
+	moved := r.groups.Moved()
+	for _, o := range r.beyondEpoch {
+		_, isChosen := slices.BinarySearch(topics, o.at.Topic)
+		if _, hasMoved := slices.BinarySearch(moved, o.group); isChosen && !hasMoved {
+			found = append(found, fmt.Sprintf("%s (%v from offset %d on)", o.group, o.at, o.end))
+		}
+	}
+	if slices.Sort(found); len(found) == 0 {
+		return ""
+	}
+	return "the source may have lost records that these groups had read, so here they would skip the records that have replaced them: " + plan.Abridge(found) +
+		"; set those offsets with moldau groups reset-offsets: to that offset, or to their present values if the source has lost nothing"
 }

@@ -115,6 +115,9 @@ func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 	if disputed := c.groups.Disputed(topics); len(disputed) > 0 {
 		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
 	}
+	if text := c.describeBeyondEpoch(topics); text != "" {
+		return refusePromotion("%s; do that at the source, or add --loose", text)
+	}
 	if strayed := c.rounds.Newest.Strayed; len(strayed) > 0 {
 		return refusePromotion("%s, or add --loose", describeStrayed(strayed))
 	}

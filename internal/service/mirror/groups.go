@@ -147,12 +147,10 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 			}
 			for _, t := range g.Topics {
 				for _, p := range t.Partitions {
-					o := plan.Offset{At: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))}
+					o := plan.Offset{At: p.Offset, Metadata: *cmp.Or(p.Metadata, new("")), Epoch: p.LeaderEpoch}
 					if kind == withOrigins {
 						o.CommitMs, _ = mirrorstate.CommitMs.Get(&p.UnknownTags)
 						o.IsCopy = o.CommitMs == 0
-					} else if p.LeaderEpoch >= 0 {
-						o.Epoch, o.HasEpoch = p.LeaderEpoch, true
 					}
 					fail(name, kerr.ErrorForCode(p.ErrorCode))
 					add(name, client.TopicPartition{Topic: t.Topic, Partition: p.Partition}, o)
@@ -164,8 +162,8 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 		if share[name] {
 			starts, err := cl.FetchShareOffsets(ctx, name)
 			fail(name, err)
-			for _, s := range starts { // A reset stores the epoch 0 in Apache Kafka.
-				add(name, s.Partition, plan.Offset{At: s.Start, Epoch: s.LeaderEpoch, HasEpoch: s.LeaderEpoch > 0})
+			for _, s := range starts {
+				add(name, s.Partition, plan.Offset{At: s.Start, Epoch: s.LeaderEpoch})
 			}
 		}
 	}

@@ -116,7 +116,6 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		}
 		w.Source, r.seen = m.topics, m.topics
 	}
-	r.lowerToEpochEnds(ctx, m, round.Offsets)
 	marks := m.listOffsets(ctx, r.source, w.Mirrors(), latest)
 	if round.MarkedAt = time.Now(); ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -133,6 +132,9 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		r.slowAt = time.Now()
 		r.setProblem("acls", r.syncACLs(ctx))
 		r.findOrphans(ctx, round, isFinal)
+		if err := r.findBeyondEpoch(ctx, m, round); isFinal && round.Incomplete == nil { // Otherwise the next one tries again.
+			round.Incomplete = err
+		}
 	}
 	return round, nil
 }

@@ -109,6 +109,9 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if len(goneOn) > 0 && len(c.groups.ByName) > 0 {
 		c.note("WARNING: the source has gone on with %s after their promotion, so the groups that write to them may be ahead; reset their offsets", plan.Abridge(goneOn))
 	}
+	if text := c.describeBeyondEpoch(topics); text != "" {
+		c.note("WARNING: %s", text)
+	}
 	if len(c.orphans) > 0 {
 		c.note("WARNING: %s", describeOrphans(c.orphans))
 	}

@@ -53,9 +53,9 @@ type runner struct {
 	rounds      plan.Rounds
 	roundNumber int
 	storedRound time.Time
-	epochEnds   map[pastEpoch]int64 // Those that the last look has needed.
-	listed      map[string]string   // The chosen groups of the source, with their states.
-	orphans     []string            // See plan.Round.Orphans.
+	beyondEpoch []beyondEpoch     // As of the last slow look.
+	listed      map[string]string // The chosen groups of the source, with their states.
+	orphans     []string          // See plan.Round.Orphans.
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
 	echoes   map[string]bool // See plan.World.

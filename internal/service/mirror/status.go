@@ -88,6 +88,9 @@ func (r *runner) publish() {
 	if disputed := r.groups.Disputed(nil); len(disputed) > 0 {
 		s.Notes = append(s.Notes, describeDisputed(disputed))
 	}
+	if text := r.describeBeyondEpoch(w.Mirrors()); text != "" {
+		s.Notes = append(s.Notes, text)
+	}
 	if len(r.orphans) > 0 {
 		s.Notes = append(s.Notes, describeOrphans(r.orphans))
 	}

@@ -1,9 +1,7 @@
 package mirrortest
 
 import (
-	"fmt"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -16,13 +14,8 @@ import (
 func TestOffsetOfAnEarlierTopicIsNotCopied(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)
+		a.leaveOffsetOfADeletedTopic()
 		a.createTopic("t", 1)
-		a.produce("t", "k=0 k=1")
-		a.commit("g", "t", 2)
-		a.stop()
-		a.start().deleteTopic("t")
-		a.cutPower() // That takes the deletion of the offset.
-		a.start().createTopic("t", 1)
 		a.produce("t", "k=a k=b k=c")
 		b := w.start("b", 1).mirror("a")
 		b.awaitSame(a, "t")
@@ -34,7 +27,7 @@ func TestOffsetOfAnEarlierTopicIsNotCopied(t *testing.T) {
 }
 
 // The groups have read four records. A power cut takes two of them, and others get their offsets.
-func TestOffsetBeyondItsEpochGoesBack(t *testing.T) {
+func TestOffsetBeyondItsEpochHoldsAPromotion(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a, at := w.start("a", 1), client.TopicPartition{Topic: "t"}
 		a.createTopic("t", 1)
@@ -53,13 +46,34 @@ func TestOffsetBeyondItsEpochGoesBack(t *testing.T) {
 		a.awaitRecords("t", 0, "0:k=0 1:k=1 2:k=a 3:k=b 4:k=c")
 		a.awaitOffset("g", "t", 4)
 		b := w.start("b", 1).mirror("a")
-		sleep(time.Minute)
+		b.awaitText("a", "g (t-0 from offset 2 on), queue (t-0 from offset 2 on)")
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a"}, "they would skip the records")
+		a.commit("g", "t", 2)
+		w.must(a.cl.AlterShareOffsets(a.ctx(), "queue", map[client.TopicPartition]int64{at: 4}))
+		b.do(mirrorstate.Promote, "a")
 		b.awaitOffset("g", "t", 2)
-		b.await(func() error {
-			if starts, err := b.cl.ShareStartOffsets(b.ctx(), "queue"); starts[at] != 2 {
-				return fmt.Errorf("the share group has %v: %w", starts, err)
-			}
-			return nil
-		})
 	})
+}
+
+// The mirror must be able to commit over an offset that it does not see.
+func TestOffsetOfAnEarlierTopicHereGivesWay(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		b.leaveOffsetOfADeletedTopic()
+		a.createTopic("t", 1)
+		a.produce("t", "k=a k=b k=c")
+		a.commit("g", "t", 1)
+		b.mirror("a").awaitOffset("g", "t", 1)
+	})
+}
+
+// leaveOffsetOfADeletedTopic leaves the offset 2 of the group g in t.
+func (c *cluster) leaveOffsetOfADeletedTopic() {
+	c.createTopic("t", 1)
+	c.produce("t", "k=0 k=1")
+	c.commit("g", "t", 2)
+	c.stop()
+	c.start().deleteTopic("t")
+	c.cutPower() // That takes the deletion of the offset.
+	c.start()
 }

@@ -17,9 +17,9 @@ type Offset struct {
 	// Only an offset of this cluster has one of these two, and not that of a share group.
 	IsCopy   bool  // A mirror has committed it.
 	CommitMs int64 // When anybody else has.
-	// Epoch is the leader epoch in which the source's group has read, if HasEpoch is true. The offsets of a round have none.
-	Epoch    int32
-	HasEpoch bool
+	// Epoch is the leader epoch in which the source's group has read, if it is above 0. sarama commits 0 for none, and
+	// Apache Kafka stores it for the reset of a share group.
+	Epoch int32
 }
 
 // NoOffset stands for the offset of a group that has none.

@@ -43,6 +43,8 @@ func (t *Topic) OnCompared(began time.Time, p mirrorstate.Partition, hasPassed b
 		return was.IsTrusted
 	case was.isComplete() || began.Before(t.doubtedAt) || p.Committed < max(was.GapsBelow, p.ThinnedEnd):
 		return false
+	case was.GapsBelow > 0 && p.ConfirmedAgo < 0: // A new leader does not know ThinnedEnd yet.
+		return false
 	}
 	next := t.change(p.Index)
 	next.IsTrusted, next.GapsBelow = true, 0
