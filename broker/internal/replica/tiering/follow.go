@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -124,6 +125,19 @@ type Start struct {
 	logStart, end int64
 	epochs        []ledger.Epoch
 	producers     []byte
+	at            time.Time
+}
+
+// A leader that cannot correct the ledger makes its follower cut off what that has taken from there. Without a pause,
+// the follower would empty its log and sync without end.
+const startAgainAfter = time.Minute
+
+var errOtherHistory = errors.New("the leader has refused what this follower has found in the bucket; the log of the leader says why")
+
+// repeats reports whether an earlier start, which may be nil, was the same and is recent.
+func (s *Start) repeats(last *Start) bool {
+	return last != nil && s.at.Sub(last.at) < startAgainAfter && last.Event.CurrentEpoch == s.Event.CurrentEpoch &&
+		last.logStart == s.logStart && last.end == s.end && slices.Equal(last.epochs, s.epochs)
 }
 
 // StartFromBucket empties a follower's log, and lets it begin at the end of the segment in the bucket that holds the
@@ -142,7 +156,11 @@ func (q Question) StartFromBucket(ctx context.Context, now func() time.Time, ans
 	p.service.chores.run(ctx, func() { start, err = b.findStart(ctx, answer) })
 	if err == nil && start.end > q.fetchOffset {
 		start.p, start.Event = p, state.BucketStartFound{CurrentEpoch: q.LeaderEpoch, From: q.fetchOffset, Offset: start.end}
-		p.replica.BeginAt(now(), start)
+		if start.at = now(); start.repeats(b.lastStart.Load()) {
+			err = fmt.Errorf("%s: %w", b.folder.Prefix, errOtherHistory)
+		} else {
+			p.replica.BeginAt(start.at, start)
+		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -182,6 +200,8 @@ func (s *Start) ResetLog() error {
 	if err := p.log.ContinueFromBucket(max(s.logStart, p.log.StartOffset()), s.end, remote.EpochsForLog(s.epochs), s.producers); err != nil {
 		return fmt.Errorf("begin at offset %d, after the records in the bucket: %w", s.end, err)
 	}
+	s.producers = nil
+	p.bucket().lastStart.Store(s)
 	p.replica.Logger().LogAttrs(context.Background(), slog.LevelInfo, "replica skipped the records that are in the bucket",
 		p.logAttrs(slog.Int64("from_offset", was), slog.Int64("to_offset", s.end))...)
 	return nil

@@ -76,7 +76,8 @@ type partitionBucket struct {
 	folder remote.Folder
 	reader *remote.Reader
 	// knownIn is the last leader epoch in which the log was told what is uploaded, or nil.
-	knownIn atomic.Pointer[int32]
+	knownIn   atomic.Pointer[int32]
+	lastStart atomic.Pointer[Start] // Where the follower has last begun anew.
 
 	// mu is not held during a call to the store. It is taken before the replica's owner lock, never after.
 	mu struct {

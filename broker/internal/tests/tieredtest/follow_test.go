@@ -201,3 +201,35 @@ func TestUncleanLeaderCutsTheLedgerAndKeepsTheObjects(t *testing.T) {
 		}
 	})
 }
+
+// The second election brings back a leader whose records the first has cut from the ledger. Its follower finds only
+// the other history there, and must cut that off each time that it begins with it.
+func TestFollowerDoesNotSpinOnTheLedgerOfAnotherHistory(t *testing.T) {
+	run(t, 3, "min.insync.replicas=1", "unclean.leader.election.enable=true", func(c *cluster) {
+		elect := func(from, to int) {
+			c.must(c.Kill(from))
+			c.must(c.Restart(to))
+			c.await("an unclean election", func() bool {
+				id, _ := c.WaitForLeader(c.ctx(), time.Second, "t", 0)
+				return id == to
+			})
+		}
+		c.reassign(1, 2)
+		c.awaitReplicas(1, 2)
+		c.produce(5)
+		c.awaitEmptyDisks("t", 1, 2)
+		c.must(c.Stop(2))
+		c.must(c.Produce(c.ctx(), "t", make([]testcluster.Record, 3)))
+		c.awaitEmptyDisks("t", 1)
+		elect(1, 2)
+		c.produce(6)
+		c.awaitEmptyDisks("t", 2)
+		elect(2, 1)
+		c.store.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Delay: 10 * time.Millisecond} })
+		c.must(c.Restart(2))
+		c.wait(30 * time.Second)
+		c.expectLog("replica skipped the records that are in the bucket", 1)
+		c.deleteRecords(13)
+		c.awaitReplicas(1, 2)
+	})
+}
