@@ -871,3 +871,30 @@ func TestBatchesPassNoLoweredOffsetBehindAGap(t *testing.T) {
 		t.Errorf("a reader gets the offsets %v, and the damage is %v", got, l.Damage())
 	}
 }
+
+// A truncation must not make the log believe whatever its transaction index then has.
+func TestTxnIndexChangesAroundATruncation(t *testing.T) {
+	for _, isBefore := range []bool{true, false} {
+		disk := vfs.NewMemFS()
+		_, l := openLog(t, disk, Config{})
+		for id := range int64(2) {
+			mustAppend(t, l, producerBatch(id+1, 0, 0, 2, true, t0))
+			if _, err := l.AppendMarker(t0, markerBatch(id+1, 0, false, t0), 1, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		flipIf := func(isNow bool) {
+			if isNow {
+				overwrite(t, disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{3}) // The first producer id.
+			}
+		}
+		flipIf(isBefore)
+		if err := l.Truncate(3); err != nil {
+			t.Fatal(err)
+		}
+		flipIf(!isBefore)
+		if found, err := abortedTxns(l, 0, 3); !errors.Is(err, errAbortSum) || !l.NeedsRewrite() {
+			t.Errorf("flipped before: %v; got %v, %v", isBefore, found, err)
+		}
+	}
+}

@@ -117,7 +117,8 @@ func (x *txnIndex) searchByMarkerOffset(offset int64) (int64, error) {
 	return int64(i), failed
 }
 
-// truncate removes the entries whose abort marker is at or above offset.
+// truncate removes the entries whose abort marker is at or above offset. It leaves a file that the disk has changed as
+// it is. The next check then finds the wrong checksum, and the index is built again.
 func (x *txnIndex) truncate(offset int64) error {
 	i, err := x.searchByMarkerOffset(offset)
 	if err != nil {
@@ -125,6 +126,10 @@ func (x *txnIndex) truncate(offset int64) error {
 	}
 	x.sum.Lock() // A check meanwhile would take the truncation for damage.
 	defer x.sum.Unlock()
+	x.sum.checked = nil
+	if same, err := x.readSumLocked(); !same || err != nil || i > 0 && i == x.entryCount() {
+		return err
+	}
 	x.sum.entries, x.sum.crc = 0, 0
 	if i == 0 {
 		x.size.Store(0)
@@ -136,7 +141,11 @@ func (x *txnIndex) truncate(offset int64) error {
 	}
 	defer f.Unpin()
 	x.size.Store(i * txnEntryBytes)
-	return f.Truncate(i * txnEntryBytes)
+	if err := f.Truncate(i * txnEntryBytes); err != nil {
+		return err
+	}
+	_, err = x.readSumLocked() // Now, because the first read is believed.
+	return err
 }
 
 // validate returns an error if the file cannot be used. It reads the entries only if thorough
