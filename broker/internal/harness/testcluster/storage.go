@@ -51,6 +51,16 @@ func (c *Cluster) prepareNodeStorage(from *Snapshot) (err error) {
 	return err
 }
 
+// DataDir returns the file system and the directory of a node's data, for a test that damages them. A crash gives the
+// node another file system.
+func (c *Cluster) DataDir(id int) (fs vfs.FS, dir string, _ error) {
+	err := c.lockAndUpdateNodes([]int{id}, func(nodes []*node) error {
+		fs, dir = nodes[0].storage.fs, nodes[0].storage.dir
+		return nil
+	})
+	return fs, dir, err
+}
+
 // copyCertAuthorityFrom copies the certificate authority generated for moldau.tls=true from the old
 // storage, because clients already trust it.
 func (s nodeStorage) copyCertAuthorityFrom(old nodeStorage) error {

@@ -178,7 +178,7 @@ func (c *cluster) ctx() context.Context { return c.t.Context() }
 
 // clientOf logs in as a user, whose password is its name, unless that is empty.
 func (c *cluster) clientOf(user string, opts ...kgo.Opt) *client.Client {
-	opts = append(opts, kgo.SeedBrokers(c.Addrs()...), kgo.Dialer(c.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))
+	opts = append([]kgo.Opt{kgo.SeedBrokers(c.Addrs()...), kgo.Dialer(c.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100 * time.Millisecond)}, opts...)
 	if user != "" {
 		opts = append(opts, kgo.SASL(plain.Auth{User: user, Pass: user}.AsMechanism()))
 	}

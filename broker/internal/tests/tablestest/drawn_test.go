@@ -1,0 +1,304 @@
+package tablestest
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+)
+
+// The simulation has only a model of the log. This file plays drawn faults on whole brokers, whose logs are replicated,
+// tiered, compacted and cut, and drawncheck_test.go compares the table with its topic. A seed fixes the operations, but
+// not the order of the brokers' goroutines.
+
+var drawnSeeds = flag.Uint64("tables.drawn", 0, "how many seeds TestDrawnFaults runs, from -tables.first on")
+
+const drawnPartitions, drawnSteps = 2, 40
+
+// drawing is one run on three nodes, with the topic t.
+type drawing struct {
+	*cluster
+
+	random *rand.Rand
+	// isLossy allows what takes records from a topic: unclean elections, and power cuts of several nodes.
+	isLossy               bool
+	isCompacted, isTiered bool
+	replicas              int
+	// badNode, if not 0, has a disk that damages t. The two other replicas have all records.
+	badNode int
+	starts  [drawnPartitions]int64 // See giveUpMissing.
+	steps   []string
+	// acknowledged has the values of plain writes and of commits that have succeeded, and whether compaction may replace each.
+	acknowledged sync.Map
+}
+
+func TestDrawnFaults(t *testing.T) {
+	if *drawnSeeds == 0 {
+		t.Skip("run it with: make check WHAT=drawn-tables")
+	}
+	for seed := *firstSeed; seed < *firstSeed+*drawnSeeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			r := rand.New(rand.NewPCG(seed, 0))
+			d := &drawing{random: r, isLossy: seed%2 == 1, isTiered: seed%3 == 1, isCompacted: seed%3 == 2, replicas: 2 + r.IntN(2)}
+			if seed%2 == 0 && seed%8 != 0 {
+				d.badNode, d.replicas = 1+r.IntN(3), 3
+			}
+			settings := parse("log.cleaner.backoff.ms=2000 log.initial.task.delay.ms=0 log.retention.check.interval.ms=2000 transaction.state.log.num.partitions=1")
+			cfg := testcluster.Config{Nodes: 3, Seed: seed, Settings: settings}
+			if d.isTiered {
+				cfg.Remote, settings["moldau.remote.url"] = objectstore.NewMem(), "s3://tiers"
+			}
+			runWith(t, cfg, func(c *cluster) {
+				d.cluster = c
+				defer func() {
+					if t.Failed() {
+						t.Logf("the steps were:\n%s\nrepeat it with: make check WHAT=drawn-tables SEED=%d SEEDS=1", strings.Join(d.steps, "\n"), seed)
+					}
+				}()
+				d.play()
+			})
+		})
+	}
+}
+
+func (d *drawing) note(format string, args ...any) {
+	d.steps = append(d.steps, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
+}
+
+func (d *drawing) play() {
+	settings := "moldau.table=raw moldau.table.interval.ms=2000 segment.bytes=1024 file.delete.delay.ms=0"
+	for more, isOn := range map[string]bool{
+		" unclean.leader.election.enable=true min.insync.replicas=1":                   d.isLossy,
+		" min.insync.replicas=2":                                                       !d.isLossy,
+		" remote.storage.enable=true local.retention.bytes=0":                          d.isTiered,
+		" cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=5000": d.isCompacted,
+	} {
+		if isOn {
+			settings += more
+		}
+	}
+	d.note("%d replicas, %s", d.replicas, settings)
+	_, err := d.CreateTopic(d.ctx(), broker.Topic{Name: "t", Partitions: drawnPartitions, Replicas: int16(d.replicas), Configs: parse(settings)})
+	d.must(err)
+	d.head("t")
+
+	load, stop := context.WithCancel(d.ctx())
+	var producers sync.WaitGroup
+	defer producers.Wait()
+	defer stop()
+	for _, name := range []string{"plain", "new", "old"} {
+		r := rand.New(rand.NewPCG(d.random.Uint64(), 0))
+		producers.Go(func() { d.produceUntil(load, name, r) })
+	}
+	pass(5 * time.Second)
+	for range drawnSteps {
+		d.step()
+		pass(time.Duration(d.random.IntN(1<<d.random.IntN(16))) * time.Millisecond)
+	}
+	d.heal()
+	pass(20 * time.Second)
+	stop()
+	producers.Wait()
+	pass(2 * time.Minute) // The transactions that are still open time out.
+	d.await(func() error { return set(d.ctx(), d.admin, "t", "moldau.table=raw") })
+	d.check()
+}
+
+// produceUntil writes values that name their producer, are all different, and say whether they will be aborted. Every
+// second key is unique, so that compaction leaves it. The producer "old" has one epoch for all its transactions.
+func (d *drawing) produceUntil(ctx context.Context, name string, r *rand.Rand) {
+	// franz-go repeats AddPartitionsToTxn at once after a refused connection, so the clock of the bubble would stand still.
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := d.Dial(ctx, network, address)
+		if err != nil {
+			pass(100 * time.Millisecond)
+		}
+		return conn, err
+	}
+	opts := []kgo.Opt{kgo.RecordDeliveryTimeout(15 * time.Second), kgo.ProducerLinger(0), kgo.Dialer(dial)}
+	if name != "plain" {
+		opts = append(opts, kgo.TransactionalID(name), kgo.TransactionTimeout(40*time.Second))
+	}
+	if name == "old" {
+		opts = append(opts, kgo.MaxVersions(kversion.V3_9_0()))
+	}
+	for n := 0; ctx.Err() == nil; pass(time.Second) {
+		cl := d.clientOf("", opts...).Raw
+		abandon := context.AfterFunc(ctx, cl.Close)
+		// Otherwise two of its goroutines may ask for the id. One would wait for a mutex, which stops the clock, too.
+		for _, _, err := cl.ProducerID(ctx); err == nil && ctx.Err() == nil; {
+			commits := name == "plain" || r.IntN(3) > 0
+			values := map[string]bool{}
+			if name != "plain" {
+				err = cl.BeginTransaction()
+			}
+			for i := r.IntN(4); i >= 0 && err == nil; i-- {
+				n++
+				value := fmt.Appendf(nil, "%s-%d-%s", name, n, map[bool]string{true: "commit", false: "abort"}[commits])
+				key := map[bool][]byte{true: value, false: []byte("k")}[n%2 == 0]
+				err = cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: r.Int32N(drawnPartitions), Key: key, Value: value}).FirstErr()
+				values[string(value)] = n%2 == 1
+				pass(time.Duration(r.IntN(1<<(8+r.IntN(5)))) * time.Millisecond)
+			}
+			if err == nil && name != "plain" {
+				err = cl.EndTransaction(ctx, kgo.TransactionEndTry(commits))
+			}
+			for value, isReplaceable := range values {
+				if err == nil && commits {
+					d.acknowledged.Store(value, isReplaceable)
+				}
+			}
+		}
+		if abandon() {
+			cl.Close()
+		}
+	}
+}
+
+// nodesIn returns the nodes in one of the states, in a drawn order.
+func (d *drawing) nodesIn(states ...string) (ids []int) {
+	for _, n := range d.DescribeNodes() {
+		if slices.Contains(states, n.State) {
+			ids = append(ids, n.Node)
+		}
+	}
+	d.random.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
+	return ids
+}
+
+// heal brings all nodes back.
+func (d *drawing) heal() {
+	d.HealNetwork()
+	d.lake.SetFaults(nil)
+	if paused := d.nodesIn("paused"); len(paused) > 0 {
+		d.must(d.Resume(paused...))
+	}
+	if down := d.nodesIn("down"); len(down) > 0 {
+		d.must(d.Restart(down...))
+	}
+}
+
+var nodeFaults = []string{"stop", "kill", "cut the power of", "pause", "cut off"}
+
+// harm takes an index of nodeFaults.
+func (d *drawing) harm(how, node int) {
+	d.must([]func(...int) error{d.Stop, d.Kill, d.Crash, d.Pause, d.PartitionNetwork}[how](node))
+}
+
+func (d *drawing) step() {
+	ctx, cancel := context.WithTimeout(d.ctx(), 5*time.Second)
+	defer cancel()
+	node, partition := 1+d.random.IntN(3), d.random.Int32N(drawnPartitions)
+	switch kind := d.random.IntN(20); {
+	case kind < 5 && d.isLossy: // The nodes take turns without a pause, so that a replica which lags is the only one.
+		down := d.nodesIn("down")
+		if !slices.Contains(down, node) {
+			how := d.random.IntN(3)
+			d.note("%s node %d, and then start %v", nodeFaults[how], node, down)
+			d.harm(how, node)
+			if len(down) > 0 {
+				d.must(d.Restart(down...))
+			}
+			pass(20 * time.Second)
+		}
+	case kind < 8:
+		how := d.random.IntN(len(nodeFaults))
+		d.note("heal, and %s node %d", nodeFaults[how], node)
+		if d.heal(); !d.isLossy {
+			d.must(d.WaitUntilStable(d.ctx(), 5*time.Minute))
+		}
+		d.harm(how, node)
+	case kind < 10:
+		d.note("heal")
+		d.heal()
+	case kind < 11 && d.isLossy:
+		d.note("cut the power of all")
+		d.heal()
+		d.must(d.Crash())
+		d.heal()
+	case kind < 13:
+		mode := []string{"off", "raw", "raw"}[d.random.IntN(3)]
+		d.note("moldau.table=%s: %v", mode, set(ctx, d.admin, "t", "moldau.table="+mode))
+	case kind < 14:
+		d.note("the bucket of the table fails")
+		d.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+	case kind < 15:
+		var to []int32
+		for _, i := range d.random.Perm(3)[:d.replicas] {
+			to = append(to, int32(i+1))
+		}
+		_, err := d.admin.Reassign(ctx, map[client.TopicPartition][]int32{{Topic: "t", Partition: partition}: to}, true)
+		d.note("move partition %d to %v: %v", partition, to, err)
+	case d.badNode != 0:
+		d.damage(partition)
+	default:
+		if resumed, err := d.resumeIfDiverged(ctx); resumed {
+			d.note("resume: %v", err)
+		}
+	}
+}
+
+// damage harms one file of the bad node. Files are cut or removed only while it is down.
+func (d *drawing) damage(partition int32) {
+	fs, dir, err := d.DataDir(d.badNode)
+	d.must(err)
+	dir = filepath.Join(dir, fmt.Sprint("t-", partition))
+	entries, _ := fs.ReadDir(dir)
+	suffix := []string{".log", ".log", ".log", "index", ".txnindex", ".snapshot", "checkpoint"}[d.random.IntN(7)]
+	if entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !strings.HasSuffix(e.Name(), suffix) }); len(entries) == 0 {
+		return
+	}
+	path := filepath.Join(dir, entries[len(entries)-1-d.random.IntN(1+d.random.IntN(len(entries)))].Name())
+	data, _ := vfs.ReadFile(fs, path)
+	f, err := fs.OpenFile(path, os.O_RDWR, 0)
+	if err != nil || len(data) == 0 {
+		return
+	}
+	defer f.Close()
+	at := d.random.IntN(len(data))
+	switch how := d.random.IntN(map[bool]int{false: 2, true: 4}[slices.Contains(d.nodesIn("down"), d.badNode)]); how {
+	case 0:
+		bit := byte(1) << d.random.IntN(8)
+		d.note("flip the bit %#x at %d of %d in %s of node %d", bit, at, len(data), path, d.badNode)
+		_, err = f.WriteAt([]byte{data[at] ^ bit}, int64(at))
+	case 1:
+		zeros := make([]byte, 1+d.random.IntN(len(data)-at))
+		d.note("write %d zeros at %d of %d in %s of node %d", len(zeros), at, len(data), path, d.badNode)
+		_, err = f.WriteAt(zeros, int64(at))
+	case 2:
+		d.note("cut at %d of %d %s of node %d", at, len(data), path, d.badNode)
+		err = f.Truncate(int64(at))
+	default:
+		d.note("remove %s of node %d", path, d.badNode)
+		err = fs.Remove(path)
+	}
+	d.must(errors.Join(err, f.Sync(), fs.SyncDir(dir)))
+}
+
+func (d *drawing) resumeIfDiverged(ctx context.Context) (isDiverged bool, _ error) {
+	t, h, err := status(ctx, d.admin, "t")
+	if err != nil || t.Cause != "diverged" {
+		return false, err
+	}
+	_, err = d.admin.AskTables(ctx, int32(1+d.random.IntN(3)), tablestate.Request{Action: tablestate.Resume, Topic: "t", TableID: h.ID})
+	return true, err
+}
