@@ -29,13 +29,19 @@ func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 	switch {
 	case next.Leader == node && (was == nil || was.Leader != node || was.LeaderEpoch != next.LeaderEpoch):
 		wasComplete := was != nil && slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node) && !mayHaveMissedCommits(node, was, next)
-		if p.mayBeShort.Load() || next.Recovering && !wasComplete {
+		if p.mayBeShort.Load() && !joinsAsLeader(node, was, next) || next.Recovering && !wasComplete {
 			p.leadsAfterLoss.Store(true)
 		}
 		p.mayBeShort.Store(false)
 	case next.Leader >= 0 && slices.Contains(next.ISR, node):
 		p.mayBeShort.Store(false) // It has copied what it had lost.
 	}
+}
+
+// joinsAsLeader reports whether one change has let a follower into the ISR and made it the leader, as the end of a move does.
+// It has copied all committed records then. An election from outside of the ISR leaves the new leader alone in it.
+func joinsAsLeader(node int32, was, next *controller.Partition) bool {
+	return was != nil && was.Leader >= 0 && !slices.Contains(was.ISR, node) && next.PartitionEpoch == was.PartitionEpoch+1 && len(next.ISR) > 1
 }
 
 // mayHaveMissedCommits reports whether another leader may have committed records without this node between two images. A

@@ -29,3 +29,25 @@ func TestUncleanLeaderTrustsItsLastImageOnlyIfItHasMissedNoLeader(t *testing.T) 
 		}
 	}
 }
+
+// A move ends with the change that lets its last replica into the ISR, and may make that the leader at once.
+func TestReplicaThatHasCaughtUpLeadsWithoutALoss(t *testing.T) {
+	const node = 3
+	was := controller.Partition{Replicas: []int32{node, 2, 1}, ISR: []int32{1, 2}, Leader: 1}
+	for name, tc := range map[string]struct {
+		isr            []int32
+		partitionEpoch int32
+		wantLoss       bool
+	}{
+		"the move has ended":             {[]int32{2, node}, 1, false},
+		"it was elected alone":           {[]int32{node}, 1, true},
+		"several changes lie in between": {[]int32{2, node}, 3, true},
+	} {
+		var p Partition
+		p.mayBeShort.Store(true)
+		p.noteRole(node, &was, &controller.Partition{Replicas: []int32{node, 2}, ISR: tc.isr, Leader: node, LeaderEpoch: 1, PartitionEpoch: tc.partitionEpoch})
+		if got := p.leadsAfterLoss.Load(); got != tc.wantLoss {
+			t.Errorf("%s: leads after a loss: %v", name, got)
+		}
+	}
+}
