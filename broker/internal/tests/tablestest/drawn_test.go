@@ -86,15 +86,16 @@ func (d *drawing) note(format string, args ...any) {
 
 func (d *drawing) play() {
 	settings := "moldau.table=raw moldau.table.interval.ms=2000 segment.bytes=1024 file.delete.delay.ms=0"
-	for more, isOn := range map[string]bool{
-		" unclean.leader.election.enable=true min.insync.replicas=1":                   d.isLossy,
-		" min.insync.replicas=2":                                                       !d.isLossy,
-		" remote.storage.enable=true local.retention.bytes=0":                          d.isTiered,
-		" cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=5000": d.isCompacted,
-	} {
-		if isOn {
-			settings += more
-		}
+	if d.isLossy {
+		settings += " unclean.leader.election.enable=true min.insync.replicas=1"
+	} else {
+		settings += " min.insync.replicas=2"
+	}
+	if d.isTiered {
+		settings += " remote.storage.enable=true local.retention.bytes=0"
+	}
+	if d.isCompacted {
+		settings += " cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=5000"
 	}
 	d.note("%d replicas, %s", d.replicas, settings)
 	_, err := d.CreateTopic(d.ctx(), broker.Topic{Name: "t", Partitions: drawnPartitions, Replicas: int16(d.replicas), Configs: parse(settings)})
