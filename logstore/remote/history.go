@@ -62,6 +62,28 @@ func (f Folder) LedgerOf(ctx context.Context, h History) (best *ledger.Ledger, s
 	return best, start, nil
 }
 
+// agreeingLedger returns the newest ledger as far as it agrees with Folder.Epochs below end. After an unclean election,
+// it has other records at the same offsets until the leader has corrected it.
+func (f Folder) agreeingLedger(ctx context.Context, end int64) (*ledger.Ledger, error) {
+	l, err := f.NewestLedger(ctx)
+	if err != nil || f.Epochs == nil {
+		return l, err
+	}
+	fork := l.DivergesAt(f.Epochs(), end)
+	if fork == min(l.End, end) {
+		return l, nil
+	}
+	var entries []ledger.Entry
+	if page, ok := l.PageAt(fork); ok {
+		if entries, err = f.Page(ctx, page); err != nil {
+			return nil, err
+		}
+	}
+	l.Cut(fork, entries)
+	l.Start, l.Deleted = min(l.Start, fork), min(l.Deleted, fork) // The other history has not deleted our records.
+	return l, nil
+}
+
 // forEachAside visits the ledgers in CutFolder or OffFolder, newest first.
 func (f Folder) forEachAside(ctx context.Context, folder string, visit func(*ledger.Ledger)) error {
 	keys, err := f.list(ctx, folder, "")

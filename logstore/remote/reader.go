@@ -70,7 +70,7 @@ func (r *Reader) ledgerFor(end int64) (*ledger.Ledger, error) {
 		asOf   int64
 	}
 	got, err := get(r.cache, itemKey{r, r.folder.Prefix + ledger.Folder, loads}, 0, func(ctx context.Context) (listed, int64, error) {
-		l, err := r.folder.NewestLedger(ctx)
+		l, err := r.folder.agreeingLedger(ctx, end)
 		return listed{l, end}, 0, err
 	})
 	if err != nil {

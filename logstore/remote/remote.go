@@ -67,6 +67,8 @@ type Folder struct {
 	// History, if it is not nil and returns true, makes NewestLedger return the ledger of these records. A drill needs
 	// that, because it cannot store a ledger of its own.
 	History func() (History, bool)
+	// Epochs, if not nil, returns the leader epochs of the log. A Reader then reads no records of another history.
+	Epochs func() []ledger.Epoch
 	// IsReplicated is logstore.ScrubOptions.Replicated for the log of an upload.
 	IsReplicated bool
 }

@@ -90,10 +90,13 @@ func (w *Writer) Start(nowMs int64, f Facts) int64 {
 
 // pageAt returns the page with the first entry that ends above offset, or the ledger's own entries. If that page is
 // not in memory, it returns the task that loads it.
-func (w *Writer) pageAt(offset int64) ([]Entry, Task) {
-	page, ok := w.current.PageAt(offset)
+func (w *Writer) pageAt(offset int64) ([]Entry, Task) { return w.pageOf(w.current, offset) }
+
+// pageOf is pageAt for any ledger.
+func (w *Writer) pageOf(l *Ledger, offset int64) ([]Entry, Task) {
+	page, ok := l.PageAt(offset)
 	if !ok {
-		return w.current.Entries, Task{}
+		return l.Entries, Task{}
 	}
 	if entries, ok := w.pages[page.ID]; ok {
 		return entries, Task{}

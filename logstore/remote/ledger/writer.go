@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
@@ -39,6 +40,7 @@ type Writer struct {
 	uploaded  *Entry // Stored, but in no ledger yet.
 	pages     map[ObjectID][]Entry
 	isStored  map[string]bool // By Entry.stem, for the segments that dropAbsent has looked for.
+	recall    *recall         // Nil unless the writer looks for a ledger that was set aside.
 	chores    chores
 	notices   []error
 	// hasLateAborts says that the confirmed ledger has all that concern the uploads of earlier terms.
@@ -165,7 +167,7 @@ func (e *FencedError) Error() string {
 }
 
 // MissingError means that the offsets from From to End have left a disk, and that the ledger does not have them. The
-// bucket is another one or an old copy, or an unclean election has cut the ledger.
+// bucket is another one or an old copy, or an unclean election has cut the ledger and no copy in CutFolder has them.
 type MissingError struct{ From, End int64 }
 
 func (e *MissingError) Error() string {
@@ -243,6 +245,9 @@ func (w *Writer) Next(nowMs int64, f Facts) Task {
 
 // decide begins a new ledger, or returns a task that needs none.
 func (w *Writer) decide(nowMs int64, f Facts) Task {
+	if w.recall != nil {
+		return w.beginRecalledLedger(nowMs, f)
+	}
 	if !w.confirmed {
 		return w.beginFirstLedger(nowMs, f)
 	}
@@ -302,9 +307,12 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 	isEmpty := next.End <= max(next.Start, f.Start) // Nothing can be read from the bucket.
 	// Without its log start offset, a replica cannot tell whether an empty bucket should have anything.
 	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !f.StartIsGuess || hasDropped) {
-		w.phase, w.current, w.puts, w.notices = listing, nil, nil, w.notices[:notices] // The objects may come back.
-		w.fail(nowMs, ledgerLane, &MissingError{from, f.LocalStart})
-		return Task{}
+		w.recall, w.puts, w.notices = &recall{missing: &MissingError{from, f.LocalStart}}, nil, w.notices[:notices]
+		if w.current == nil || w.current.Version.Generation != w.term.Generation || hasDropped { // No election has done that.
+			w.endRecall(nowMs, nil)
+			return Task{}
+		}
+		return w.beginRecalledLedger(nowMs, f)
 	}
 	if hasDropped {
 		w.notices = append(w.notices, fmt.Errorf("the bucket lacks the objects of the offsets %d to %d; this leader still has the records, and uploads them again", next.End, namedEnd-1))
@@ -312,9 +320,13 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 	if isEmpty {
 		next.raiseStart(nowMs, f, f.LocalStart)
 	}
-	w.chores.sweepSinceMs, w.chores.mustSweep = nowMs, true
-	w.store(nowMs, next)
+	w.storeFirst(nowMs, next)
 	return Task{}
+}
+
+func (w *Writer) storeFirst(nowMs int64, l *Ledger) {
+	w.chores.sweepSinceMs, w.chores.mustSweep = nowMs, true
+	w.store(nowMs, l)
 }
 
 // dropAbsent cuts off the newest entries of a ledger as long as their objects are not in the bucket. A copy that was made
@@ -374,15 +386,20 @@ func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
 
 // cut removes from a ledger what an unclean election has made void. It deletes no object.
 func (w *Writer) cut(l *Ledger, at int64, page []Entry, f Facts) {
-	aside := l.Version.AsideKey(CutFolder)
-	w.puts = append(w.puts, Task{Kind: Put, Key: aside, Data: l.Encode()})
-	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
-		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, aside))
+	w.setAside(l, at)
 	if at <= max(l.Start, l.Deleted) {
 		*l = Ledger{Version: l.Version, Start: max(min(l.Start, at), f.Start)}
 		return
 	}
 	l.Cut(at, page)
+}
+
+// setAside keeps a copy of a ledger that has other records than the log from an offset on.
+func (w *Writer) setAside(l *Ledger, at int64) {
+	aside := l.Version.AsideKey(CutFolder)
+	w.puts = append(w.puts, Task{Kind: Put, Key: aside, Data: l.Encode()})
+	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
+		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, aside))
 }
 
 // beginChange begins a new ledger if anything has changed, and reports whether it did.
@@ -439,6 +456,8 @@ func (w *Writer) Done(nowMs int64, r Result) {
 	case r.Err == nil && (t.lane != ledgerLane || w.phase == deciding && w.confirmed):
 		w.lanes[t.lane] = lane{} // Not earlier, because the next step of a ledger may be the one that always fails.
 	case r.Err == nil:
+	case w.recall != nil:
+		w.endRecall(nowMs, r.Err)
 	case w.phase == adopting: // An older leader may have deleted that ledger after its next one.
 		w.phase = listing
 		w.fail(nowMs, t.lane, r.Err)
@@ -480,6 +499,9 @@ func (w *Writer) apply(t Task, r Result) (err error) {
 	case confirming:
 		return w.onListedAfterLedger(r.Keys)
 	case deciding, fenced:
+		if strings.HasPrefix(t.Key, CutFolder) {
+			return w.applyRecall(t, r)
+		}
 		if t.Kind == List && !w.confirmed {
 			w.isStored[t.Key] = slices.Contains(r.Keys, t.Key+logSuffix) && slices.Contains(r.Keys, t.Key+auxSuffix)
 			return nil

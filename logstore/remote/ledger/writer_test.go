@@ -219,3 +219,49 @@ func TestExpiredSegmentsLeaveNothing(t *testing.T) {
 		t.Errorf("the ledger has %d bytes and ends at %d, and the bucket has %d ledgers and claims", size, w.End(), len(b))
 	}
 }
+
+// The leader of epoch 1 was elected with the offsets below fork, and has written ten more. The leader of epoch 0 returns.
+func TestLeaderRecallsTheLedgerThatWasSetAside(t *testing.T) {
+	for name, c := range map[string]struct {
+		segments           int
+		fork, expired      int64 // The other leader has deleted the records below expired.
+		epochs             []Epoch
+		wantStart, wantEnd int64 // Both are 0 if the writer must stall.
+	}{
+		"the fork is between segments":         {5, 20, 0, []Epoch{{0, 0}}, 0, 50},
+		"it is within a segment":               {5, 25, 0, []Epoch{{0, 0}}, 0, 50},
+		"it is within a page":                  {2400, 25, 0, []Epoch{{0, 0}}, 0, 24_000},
+		"the other leader had nothing":         {5, 0, 10, []Epoch{{0, 0}}, 0, 50},
+		"shared records have expired":          {5, 25, 10, []Epoch{{0, 0}}, 10, 50},
+		"a shared page has expired":            {2400, 22_000, 11_000, []Epoch{{0, 0}}, 11_000, 24_000},
+		"only the other's records are gone":    {5, 20, 30, []Epoch{{0, 0}}, 20, 50},
+		"the segment of the fork is gone":      {5, 25, 35, []Epoch{{0, 0}}, 0, 0},
+		"the log has a third history":          {5, 20, 0, []Epoch{{0, 0}, {2, 40}}, 0, 0},
+		"it has one only on the disk":          {5, 20, 0, []Epoch{{0, 0}, {2, 48}}, 0, 48},
+		"the log does not know its old epochs": {5, 20, 0, []Epoch{{2, 48}}, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, other := newBucket(c.segments, func(*Ledger) {}), NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
+			f := Facts{End: c.fork + 10, Ready: c.fork + 10, Epochs: []Epoch{{0, 0}, {1, c.fork}}, RetentionBytes: -1, RetentionMs: -1}
+			b.run(other, 1000, f)
+			f.Start, f.LocalStart = c.expired, f.End
+			b.run(other, 2000, f)
+
+			w := NewWriter(Term{Epoch: 3}, rand.New(rand.NewPCG(2, 2)))
+			f = Facts{LocalStart: 10*int64(c.segments) - 5, End: 10 * int64(c.segments), Epochs: c.epochs, RetentionBytes: -1, RetentionMs: -1}
+			b.run(w, 3000, f)
+			if _, stalls := errors.AsType[*MissingError](w.Err()); w.Start(3000, f) != c.wantStart || w.End() != c.wantEnd || stalls != (c.wantEnd == 0) {
+				t.Fatalf("the ledger has the offsets %d to %d, and the error is %v", w.Start(3000, f), w.End(), w.Err())
+			}
+			if _, isKept := b[other.Confirmed().Version.AsideKey(CutFolder)]; isKept != (c.wantEnd > 0) {
+				t.Errorf("the other leader's ledger is set aside: %v", isKept)
+			}
+			for offset := c.wantStart; offset < c.wantEnd; offset += 10 {
+				e := Entry{Base: offset, ID: ObjectID{Random: uint64(offset / 10)}}
+				if _, ok := b[e.LogKey()]; !ok {
+					t.Fatalf("%s is deleted", e.LogKey())
+				}
+			}
+		})
+	}
+}

@@ -102,6 +102,7 @@ func (p *Partition) bucket() *partitionBucket {
 	}
 	b := &partitionBucket{folder: remote.FolderOf(s.store, p.replica.TopicID(), p.Index())}
 	b.folder.Generation, b.folder.History = s.readableGeneration, p.drillHistory
+	b.folder.Epochs = func() []ledger.Epoch { return remote.EpochsForLedger(p.log.Epochs()) }
 	b.reader = remote.NewReader(b.folder, s.cache, p.replica.WakeReaders)
 	b.mu.wanted = -1
 	p.used.CompareAndSwap(nil, b)

@@ -45,7 +45,6 @@ type drawing struct {
 	replicas              int
 	// badNode, if not 0, has a disk that damages t. The two other replicas have all records.
 	badNode int
-	starts  [drawnPartitions]int64 // See giveUpMissing.
 	steps   []string
 	// acknowledged has the values of plain writes and of commits that have succeeded, and whether compaction may replace each.
 	acknowledged sync.Map

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -63,7 +61,6 @@ func (d *drawing) awaitCaughtUp() (h *plan.Head) {
 			return err
 		}
 		for _, p := range topic.Partitions {
-			d.giveUpMissing(p)
 			if h = head; t.State() != tablestate.Running || h.Ends[p.Partition].Offset != p.EndOffset || len(p.InSync) != d.replicas {
 				return fmt.Errorf("the table is %s (%s) at %+v, and its partition is %+v", t.State(), t.Trouble, h.Ends[p.Partition], p)
 			}
@@ -73,25 +70,13 @@ func (d *drawing) awaitCaughtUp() (h *plan.Head) {
 	return h
 }
 
-// giveUpMissing does what a leader's error says if two unclean elections have left a gap between its bucket and its disk.
-func (d *drawing) giveUpMissing(p testcluster.PartitionState) {
-	advice := regexp.MustCompile(fmt.Sprintf(`t-%d: the offsets .* give up all records before offset (\d+)`, p.Partition))
-	if found := advice.FindAllStringSubmatch(d.log.String(), -1); len(found) > 0 && d.isLossy {
-		if before, _ := strconv.ParseInt(found[len(found)-1][1], 10, 64); p.StartOffset < before && before <= p.EndOffset {
-			d.note("delete the records of partition %d before %d", p.Partition, before)
-			d.deleteRecords("t", p.Partition, before)
-			d.starts[p.Partition] = before
-		}
-	}
-}
-
 // check compares the table with what a consumer gets from each node.
 func (d *drawing) check() {
 	d.awaitCaughtUp()
 	pass(10 * time.Second) // A table finds a fork at its end only with its next look.
 	h := d.awaitCaughtUp()
 	rows := d.countRows(h)
-	if slices.ContainsFunc(h.Gaps, func(g plan.Gap) bool { return !d.isLossy || !g.IsFork && g.End > d.starts[g.Partition] }) {
+	if slices.ContainsFunc(h.Gaps, func(g plan.Gap) bool { return !d.isLossy || !g.IsFork }) {
 		d.t.Errorf("the table names a loss that cannot have happened: %+v", h.Gaps)
 	}
 	if d.badNode != 0 {
@@ -173,7 +158,7 @@ func (d *drawing) compare(h *plan.Head, rows map[rawRow]int, records []testclust
 		mayBeReplaced := d.isCompacted && r.Kafka.Key != r.Value && n == 1 && !strings.HasSuffix(r.Value, "abort")
 		// See the limits: a lost commit marker has become an abort, and compaction has removed the record before the table has looked.
 		mayBeLost := d.isCompacted && d.isLossy && n == 1 && !strings.HasPrefix(r.Value, "plain") && !strings.HasSuffix(r.Value, "abort")
-		if !isInFork(r) && !mayBeReplaced && !mayBeLost && r.Kafka.Offset >= d.starts[r.Kafka.Partition] {
+		if !isInFork(r) && !mayBeReplaced && !mayBeLost {
 			problems = append(problems, fmt.Sprintf("the topic lacks the row %v", r))
 		}
 	}

@@ -1,6 +1,7 @@
 package tieredtest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -202,34 +203,65 @@ func TestUncleanLeaderCutsTheLedgerAndKeepsTheObjects(t *testing.T) {
 	})
 }
 
-// The second election brings back a leader whose records the first has cut from the ledger. Its follower finds only
-// the other history there, and must cut that off each time that it begins with it.
-func TestFollowerDoesNotSpinOnTheLedgerOfAnotherHistory(t *testing.T) {
+// electTwice brings node 1 back as the leader, after node 2 has cut its offsets 10 to 15 from the ledger and uploaded others.
+func (c *cluster) electTwice(between func()) {
+	elect := func(from, to int) {
+		c.must(c.Kill(from))
+		c.must(c.Restart(to))
+		c.await("an unclean election", func() bool {
+			id, _ := c.WaitForLeader(c.ctx(), time.Second, "t", 0)
+			return id == to
+		})
+	}
+	c.reassign(1, 2)
+	c.awaitReplicas(1, 2)
+	c.produce(5)
+	c.awaitEmptyDisks("t", 1, 2)
+	c.must(c.Stop(2))
+	c.produce(3)
+	c.awaitEmptyDisks("t", 1)
+	elect(1, 2)
+	c.must(c.Produce(c.ctx(), "t", make([]testcluster.Record, 20)))
+	c.awaitEmptyDisks("t", 2)
+	between()
+	elect(2, 1)
+}
+
+func TestSecondUncleanElectionBringsTieredRecordsBack(t *testing.T) {
 	run(t, 3, "min.insync.replicas=1", "unclean.leader.election.enable=true", func(c *cluster) {
-		elect := func(from, to int) {
-			c.must(c.Kill(from))
-			c.must(c.Restart(to))
-			c.await("an unclean election", func() bool {
-				id, _ := c.WaitForLeader(c.ctx(), time.Second, "t", 0)
-				return id == to
-			})
-		}
-		c.reassign(1, 2)
+		c.electTwice(func() {})
+		c.expectRecords(1, 0)
+		c.must(c.Restart(2))
 		c.awaitReplicas(1, 2)
-		c.produce(5)
+		c.produce(2)
 		c.awaitEmptyDisks("t", 1, 2)
-		c.must(c.Stop(2))
-		c.must(c.Produce(c.ctx(), "t", make([]testcluster.Record, 3)))
-		c.awaitEmptyDisks("t", 1)
-		elect(1, 2)
-		c.produce(6)
-		c.awaitEmptyDisks("t", 2)
-		elect(2, 1)
+		c.wait(20 * time.Second)
+		c.expectRecords(1, 0)
+		c.expectRecords(2, 0)
+	})
+}
+
+// Without the ledger that was set aside, the leader stalls. Its follower finds only the other history in the bucket, and
+// must cut that off each time that it begins with it.
+func TestNobodyTakesTheLedgerOfAnotherHistory(t *testing.T) {
+	run(t, 3, "min.insync.replicas=1", "unclean.leader.election.enable=true", func(c *cluster) {
+		c.electTwice(func() {
+			for _, key := range c.store.Keys() {
+				if strings.Contains(key, "/cut/") {
+					c.must(c.store.Delete(c.ctx(), key))
+				}
+			}
+		})
 		c.store.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Delay: 10 * time.Millisecond} })
 		c.must(c.Restart(2))
 		c.wait(30 * time.Second)
 		c.expectLog("replica skipped the records that are in the bucket", 1)
-		c.deleteRecords(13)
+		ctx, cancel := context.WithTimeout(c.ctx(), 20*time.Second)
+		defer cancel()
+		if got, err := c.ReadRecords(ctx, testcluster.RecordQuery{Topic: "t"}); err == nil {
+			t.Errorf("a consumer gets %d records, with those of the other leader", len(got))
+		}
+		c.deleteRecords(16)
 		c.awaitReplicas(1, 2)
 	})
 }

@@ -1,0 +1,101 @@
+package ledger
+
+import (
+	"errors"
+	"fmt"
+)
+
+// A second unclean election can bring back a leader whose records the first has cut from the ledger. If they have left its
+// disk, only a ledger in CutFolder still names them. The writer then goes on from that one, and sets the newest aside.
+
+// recall is the search for such a ledger.
+type recall struct {
+	missing   *MissingError // What the writer reports if there is none.
+	isListed  bool
+	left      []Version // The ledgers in CutFolder that were not read yet, newest first.
+	candidate *Ledger
+}
+
+// beginRecalledLedger begins the first ledger from one that was set aside, or stalls the writer. It may return a task that must come first.
+func (w *Writer) beginRecalledLedger(nowMs int64, f Facts) Task {
+	r := w.recall
+	if !r.isListed {
+		return Task{Kind: List, Key: CutFolder}
+	}
+	if r.candidate != nil && r.candidate.leadsToDisk(f) {
+		if task, ok := w.goOnFrom(nowMs, r.candidate.Clone(), f); ok {
+			return task
+		}
+	}
+	if r.candidate = nil; len(r.left) > 0 {
+		return Task{Kind: Get, Key: r.left[0].AsideKey(CutFolder)}
+	}
+	w.endRecall(nowMs, nil)
+	return Task{}
+}
+
+// leadsToDisk reports whether the ledger has the last record that has left a log's disk. An unknown epoch proves nothing.
+func (l *Ledger) leadsToDisk(f Facts) bool {
+	last := f.LocalStart - 1
+	epoch := EpochAt(f.Epochs, last)
+	return l.Start <= last && last < l.End && epoch >= 0 && epoch == EpochAt(l.Epochs, last)
+}
+
+// goOnFrom stores l as the first ledger, or returns a task that must come first. ok is false if objects of l are gone.
+func (w *Writer) goOnFrom(nowMs int64, l *Ledger, f Facts) (_ Task, ok bool) {
+	// Below the fork, both ledgers name the same objects, so the deletions of the newest one count.
+	newest := w.current
+	fork := newest.DivergesAt(f.Epochs, f.End)
+	l.raiseStart(nowMs, f, min(newest.Start, fork))
+	if deleted := min(newest.Deleted, fork); deleted > l.Deleted {
+		l.dropBelow(deleted)
+	}
+	// The oldest objects go first. This one may have gone with a segment that the fork has cut, or by a third history.
+	start := max(l.Start, f.Start)
+	entries, load := w.pageOf(l, start)
+	if entries = Above(entries, start); len(entries) == 0 {
+		return load, load.Kind != None
+	}
+	if isStored, known := w.isStored[entries[0].stem()]; !isStored {
+		return Task{Kind: List, Key: entries[0].stem()}, !known
+	}
+	end := l.DivergesAt(f.Epochs, f.End)
+	page, load := w.pageOf(l, end)
+	if load.Kind != None {
+		return load, true
+	}
+	l.Cut(end, page)
+	if fork < newest.End {
+		w.setAside(newest, fork)
+	}
+	w.recall = nil
+	w.storeFirst(nowMs, l)
+	return Task{}, true
+}
+
+// applyRecall takes the result of a task that reads CutFolder.
+func (w *Writer) applyRecall(t Task, result Result) (err error) {
+	r := w.recall
+	if t.Kind == List {
+		for _, key := range result.Keys {
+			// In another generation, the same epoch does not mean the same records.
+			if v, ok := ParseVersion(Folder + key[len(CutFolder):]); ok && v.Generation == w.term.Generation {
+				r.left = append(r.left, v)
+			}
+		}
+		r.isListed = true
+		return nil
+	}
+	if r.candidate, err = Decode(r.left[0], result.Data); err != nil {
+		return fmt.Errorf("%s: %w", t.Key, err)
+	}
+	r.left = r.left[1:]
+	return nil
+}
+
+// endRecall stalls the writer. It begins again after a pause, because the objects may come back.
+func (w *Writer) endRecall(nowMs int64, err error) {
+	w.fail(nowMs, ledgerLane, errors.Join(w.recall.missing, err))
+	w.phase, w.current, w.recall = listing, nil, nil
+	clear(w.isStored)
+}
