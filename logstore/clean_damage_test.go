@@ -117,3 +117,34 @@ func TestSegmentListStaysWhileTheCleanerReads(t *testing.T) {
 		t.Errorf("the cleaner has written %d times with the list, and %d times without it", listed[true], listed[false])
 	}
 }
+
+// The list is written only when a closed segment is synced.
+func TestLostSegmentThatTheListDoesNotHaveYet(t *testing.T) {
+	for _, afterPowerCut := range []bool{false, true} {
+		for lost := range 2 { // The segment that was active when the list was written, or the next.
+			mem := vfs.NewMemFS()
+			s, l := openLog(t, fixedBootIDFS{mem}, compacted)
+			appendCopies(t, l, 30, keyedBatch(t0, 0, "v", "key"))
+			commitAll(l)
+			compactNow(s)
+			if err := l.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			lost += l.SegmentCount() - 1
+			appendCopies(t, l, 30, keyedBatch(t0, 0, "v", "key"))
+			segs := l.state.Load().segments
+			from, to := segs[lost].BaseOffset(), segs[lost+1].BaseOffset()
+			after := mem.SimulateCrash(nil, vfs.CrashKeepAll)
+			if err := after.Remove(segs[lost].DataFilePath()); err != nil {
+				t.Fatal(err)
+			}
+			if afterPowerCut {
+				if _, l = openLog(t, after, compacted); l.EndOffset() != from && l.Damage() == nil {
+					t.Errorf("after a power cut, the log ends at %d, and lacks the offsets %d to %d in silence", l.EndOffset(), from, to)
+				}
+			} else if _, l = openLog(t, fixedBootIDFS{after}, compacted); l.Damage() == nil || l.Damage().From != from || l.Damage().To != to {
+				t.Errorf("the hole is %+v, want the offsets %d to %d", l.Damage(), from, to)
+			}
+		}
+	}
+}

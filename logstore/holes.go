@@ -132,7 +132,7 @@ func (l *Log) checkSegment(st *logState, i int, from, stop int64) error {
 	var found []segment.Hole
 	if !intact {
 		found, err = seg.FindHoles(size, truncations, within)
-	} else if stop == size && !l.everCompacted.Load() {
+	} else if stop == size && !l.MayBeCompacted() {
 		var gap error
 		if gap, err = l.checkOffsetGap(st.segments, i, st.start, end); gap != nil {
 			if h := missingEndOf(st.segments, i, end); seg.AddHole(h) {

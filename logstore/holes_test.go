@@ -207,6 +207,20 @@ func TestPowerCutExplainsNoMissingDirectory(t *testing.T) {
 	}
 }
 
+// The start once cut the later segments off, and kept the hole beyond the end of the log, where no repair could reach it.
+func TestLostFirstSegmentAndPowerCutKeepLaterSegments(t *testing.T) {
+	stopped := newStoppedLog(t, false)
+	disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
+	err := errors.Join(disk.Remove(stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix)), disk.Remove(dataDir+"/recovery-point-offset-checkpoint"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, l := openLog(t, disk, holesConfig)
+	if end := stopped.batches[len(stopped.batches)-1].base + 1; l.EndOffset() != end || l.Damage() == nil || l.Damage().From != 0 {
+		t.Errorf("the log ends at %d with the hole %+v, want %d and a hole at 0", l.EndOffset(), l.Damage(), end)
+	}
+}
+
 // TestFlippedBitAndPowerCutKeepLaterBatches flips a bit above the recovery point, where a start expects torn
 // writes. The batches after it are whole, and may be the only copies.
 func TestFlippedBitAndPowerCutKeepLaterBatches(t *testing.T) {

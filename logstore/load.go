@@ -340,7 +340,11 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 		}
 		bytes, reason := found.TailBytes, found.Reason
 		if reason == nil {
-			if reason, err = l.checkOffsetGapAfterSegment(segs, i, max(p.start, p.cleaned)); err != nil {
+			dense := max(p.start, p.cleaned)
+			if l.config.Load().Compact {
+				dense = p.uncompactedFrom()
+			}
+			if reason, err = l.checkOffsetGapAfterSegment(segs, i, dense); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -377,7 +381,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 // "reason". It ignores gaps below the offset "from", because compaction or interrupted retention may
 // have caused them.
 func (l *Log) checkOffsetGapAfterSegment(segs []*segment.Segment, i int, from int64) (reason, err error) {
-	if i+1 == len(segs) || segs[i+1].BaseOffset() <= from || l.config.Load().Compact {
+	if i+1 == len(segs) || segs[i+1].BaseOffset() <= from {
 		return nil, nil
 	}
 	end, err := segs[i].ScanForEndOffset()
@@ -389,7 +393,7 @@ func (l *Log) checkOffsetGapAfterSegment(segs []*segment.Segment, i int, from in
 
 // checkOffsetGap is checkOffsetGapAfterSegment for a caller who knows the end offset of segs[i].
 func (l *Log) checkOffsetGap(segs []*segment.Segment, i int, from, end int64) (reason, err error) {
-	if i+1 == len(segs) || segs[i+1].BaseOffset() <= max(from, end) || l.config.Load().Compact {
+	if i+1 == len(segs) || segs[i+1].BaseOffset() <= max(from, end) {
 		return nil, nil
 	}
 	if wide, err := overflowsRelativeOffset(segs[i+1], end); wide || err != nil {

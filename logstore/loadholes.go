@@ -57,10 +57,22 @@ func (e *earlierState) hadNoAborts(seg *segment.Segment) bool {
 
 // denseFrom returns the offset from which on compaction has left no gap between segments.
 func (l *Log) denseFrom(known *earlierState) int64 {
+	if l.config.Load().Compact {
+		return known.uncompactedFrom()
+	}
 	if l.everCompacted.Load() {
 		return max(known.start, known.cleaned, known.flushed)
 	}
 	return known.start
+}
+
+// uncompactedFrom returns the offset from which on a compacted log has no gap by its own cleaner, and has copied none.
+// The segments from there on were closed too late for the list.
+func (e *earlierState) uncompactedFrom() int64 {
+	if n := len(e.listed); n > 0 && e.listed[n-1].sizeBytes == stillOpen {
+		return max(e.listed[n-1].base, e.start, e.gapEnd)
+	}
+	return math.MaxInt64
 }
 
 // lossAfter returns an error if batches are known to be missing between segs[i] and the next segment. In a
@@ -74,6 +86,9 @@ func (e *earlierState) lossAfter(segs []*segment.Segment, i int) error {
 	}
 	seg := segs[i]
 	for _, s := range e.listed {
+		if s.sizeBytes == stillOpen { // An empty one may have made way for a later base offset.
+			continue
+		}
 		if s.base == seg.BaseOffset() && s.sizeBytes > seg.Size() || seg.BaseOffset() < s.base && s.base < segs[i+1].BaseOffset() {
 			return fmt.Errorf("%s is missing or has become shorter", logfiles.FileName(s.base, logfiles.LogSuffix))
 		}
@@ -198,6 +213,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 		tail = missingEndOf(segs, i, found.End)
 	}
 	seg.AddHole(tail)
+	found.Damaged = true // The next segments must stay. A hole beyond the end of the log could never be repaired.
 	return found, onHole(tail)
 }
 

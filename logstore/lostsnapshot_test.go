@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -28,5 +29,31 @@ func TestLastStableOffsetOutlivesTheSnapshotOfACleanStop(t *testing.T) {
 		if _, l = openLog(t, disk, holesConfig); l.LastStableOffset() != 2 {
 			t.Errorf("%s: the last stable offset is %d", name, l.LastStableOffset())
 		}
+	}
+}
+
+// The snapshot of a stop is within a segment, so it outlives that segment. The marker of its open transaction does not.
+func TestSnapshotFromBeforeTheFirstSegmentIsNotUsed(t *testing.T) {
+	disk := fixedBootIDFS{vfs.NewMemFS()}
+	disk.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, disk, holesConfig)
+	mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
+	closeStore(t, s)
+	s, l = openLog(t, disk, holesConfig)
+	if _, err := l.AppendMarker(t0, markerBatch(1, 0, true, t0), 0, 0); err != nil {
+		t.Fatal(err)
+	}
+	for l.SegmentCount() == 1 {
+		mustAppend(t, l, plainBatch(1, t0, "value"))
+	}
+	start := l.ActiveBaseOffset()
+	l.SetHighWatermark(l.EndOffset())
+	if err := errors.Join(l.AdvanceStartOffset(start), l.DeleteSegmentsBelowStart(t0), l.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	closeWithoutFlush(t, s)
+	damageFile(t, disk, l.Dir()+"/"+logfiles.FileName(start, logfiles.SnapshotSuffix), nil)
+	if _, l = openLog(t, disk, holesConfig); len(l.OpenTransactions()) > 0 {
+		t.Errorf("a committed transaction is open again: %+v", l.OpenTransactions())
 	}
 }

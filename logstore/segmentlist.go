@@ -19,10 +19,13 @@ import (
 //
 // Other logs have no such file, and Apache Kafka ignores it. The first line is the offset up to which the
 // log is compacted. Each further line has the base offset of a segment, the size of its data file, and the
-// CRC-32C of its transaction index, which is 0 without an index.
+// CRC-32C of its transaction index, which is 0 without an index. In a compacted log, a last line with the size
+// stillOpen names the segment that was active. The cleaner has touched neither that one nor the later ones.
 const segmentListName = ".moldau_segments"
 
 const segmentLineFormat = "%d %d %08x\n"
+
+const stillOpen = -1
 
 // segmentListFile is the state of a log's list of segments.
 type segmentListFile struct {
@@ -48,6 +51,9 @@ func (l *Log) writeSegmentList(withActive bool) {
 		if err == nil && (needsSum || needsSize) {
 			lines = fmt.Appendf(lines, segmentLineFormat, seg.BaseOffset(), seg.Size(), sum)
 		}
+	}
+	if len(lines) > 0 && l.MayBeCompacted() {
+		lines = fmt.Appendf(lines, segmentLineFormat, segs[len(segs)-1].BaseOffset(), stillOpen, 0)
 	}
 	text := fmt.Sprintf("%d\n%s", l.confirmed.Load(), lines)
 	hasNews := len(lines) > 0 && text != l.list.written

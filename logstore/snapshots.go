@@ -116,7 +116,8 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 	for at > 0 && l.writer.snapshots[at-1] > end {
 		at--
 	}
-	for ; at > 0; at-- {
+	// The batches between an older snapshot and the first segment are gone, so its open transactions would never end.
+	for ; at > 0 && l.writer.snapshots[at-1] >= min(st.firstOffset(), end); at-- {
 		offset := l.writer.snapshots[at-1]
 		entries, err := l.readProducerSnapshot(offset)
 		if err == nil {
