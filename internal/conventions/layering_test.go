@@ -154,7 +154,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"github.com/zeebo/xxh3"}, []string{"coordinator"}, false},
 	{
 		[]string{"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kadm"},
-		[]string{"cmd", "internal/client", "internal/service", "bench", "compat", "integration"},
+		[]string{"cmd", "internal/client", "internal/service", "bench", "compat", "integration", "broker/internal/harness/drawn"},
 		true,
 	},
 	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "internal/schema/internal/protobuf", "compat/schemas"}, true},

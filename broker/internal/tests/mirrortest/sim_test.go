@@ -74,13 +74,18 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-func newSim(w *world, seed uint64) *sim {
+func newEmptySim(w *world, seed uint64) *sim {
 	s := &sim{world: w, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), counts: map[string]int{}}
 	w.t.Cleanup(func() {
 		if w.t.Failed() {
 			w.t.Log(strings.Join(s.steps, "\n"))
 		}
 	})
+	return s
+}
+
+func newSim(w *world, seed uint64) *sim {
+	s := newEmptySim(w, seed)
 	s.isFlushed, s.pipeline.hasTransactions = s.oneIn(4), !s.oneIn(3)
 	settings := "transaction.abort.timed.out.transaction.cleanup.interval.ms=2000 broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=1000"
 	if s.isFlushed {

@@ -2,27 +2,22 @@ package tablestest
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/harness/drawn"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
@@ -32,7 +27,7 @@ import (
 
 var drawnSeeds = flag.Uint64("tables.drawn", 0, "how many seeds TestDrawnFaults runs, from -tables.first on")
 
-const drawnPartitions, drawnSteps = 2, 40
+const drawnPartitions, drawnSteps = drawn.Partitions, 40
 
 // drawing is one run on three nodes, with the topic t.
 type drawing struct {
@@ -46,8 +41,7 @@ type drawing struct {
 	// badNode, if not 0, has a disk that damages t. The two other replicas have all records.
 	badNode int
 	steps   []string
-	// acknowledged has the values of plain writes and of commits that have succeeded, and whether compaction may replace each.
-	acknowledged sync.Map
+	load    drawn.Load
 }
 
 func TestDrawnFaults(t *testing.T) {
@@ -101,14 +95,9 @@ func (d *drawing) play() {
 	d.must(err)
 	d.head("t")
 
-	load, stop := context.WithCancel(d.ctx())
-	var producers sync.WaitGroup
-	defer producers.Wait()
+	d.load.Dial, d.load.NewClient = d.Dial, func(opts ...kgo.Opt) *kgo.Client { return d.clientOf("", opts...).Raw }
+	stop := d.load.Start(d.ctx(), d.random)
 	defer stop()
-	for _, name := range []string{"plain", "new", "old"} {
-		r := rand.New(rand.NewPCG(d.random.Uint64(), 0))
-		producers.Go(func() { d.produceUntil(load, name, r) })
-	}
 	pass(5 * time.Second)
 	for range drawnSteps {
 		d.step()
@@ -117,61 +106,9 @@ func (d *drawing) play() {
 	d.heal()
 	pass(20 * time.Second)
 	stop()
-	producers.Wait()
 	pass(2 * time.Minute) // The transactions that are still open time out.
 	d.await(func() error { return set(d.ctx(), d.admin, "t", "moldau.table=raw") })
 	d.check()
-}
-
-// produceUntil writes values that name their producer, are all different, and say whether they will be aborted. Every
-// second key is unique, so that compaction leaves it. The producer "old" has one epoch for all its transactions.
-func (d *drawing) produceUntil(ctx context.Context, name string, r *rand.Rand) {
-	// franz-go repeats AddPartitionsToTxn at once after a refused connection, so the clock of the bubble would stand still.
-	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := d.Dial(ctx, network, address)
-		if err != nil {
-			pass(100 * time.Millisecond)
-		}
-		return conn, err
-	}
-	opts := []kgo.Opt{kgo.RecordDeliveryTimeout(15 * time.Second), kgo.ProducerLinger(0), kgo.Dialer(dial)}
-	if name != "plain" {
-		opts = append(opts, kgo.TransactionalID(name), kgo.TransactionTimeout(40*time.Second))
-	}
-	if name == "old" {
-		opts = append(opts, kgo.MaxVersions(kversion.V3_9_0()))
-	}
-	for n := 0; ctx.Err() == nil; pass(time.Second) {
-		cl := d.clientOf("", opts...).Raw
-		abandon := context.AfterFunc(ctx, cl.Close)
-		// Otherwise two of its goroutines may ask for the id. One would wait for a mutex, which stops the clock, too.
-		for _, _, err := cl.ProducerID(ctx); err == nil && ctx.Err() == nil; {
-			commits := name == "plain" || r.IntN(3) > 0
-			values := map[string]bool{}
-			if name != "plain" {
-				err = cl.BeginTransaction()
-			}
-			for i := r.IntN(4); i >= 0 && err == nil; i-- {
-				n++
-				value := fmt.Appendf(nil, "%s-%d-%s", name, n, map[bool]string{true: "commit", false: "abort"}[commits])
-				key := map[bool][]byte{true: value, false: []byte("k")}[n%2 == 0]
-				err = cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: r.Int32N(drawnPartitions), Key: key, Value: value}).FirstErr()
-				values[string(value)] = n%2 == 1
-				pass(time.Duration(r.IntN(1<<(8+r.IntN(5)))) * time.Millisecond)
-			}
-			if err == nil && name != "plain" {
-				err = cl.EndTransaction(ctx, kgo.TransactionEndTry(commits))
-			}
-			for value, isReplaceable := range values {
-				if err == nil && commits {
-					d.acknowledged.Store(value, isReplaceable)
-				}
-			}
-		}
-		if abandon() {
-			cl.Close()
-		}
-	}
 }
 
 // nodesIn returns the nodes in one of the states, in a drawn order.
@@ -257,41 +194,13 @@ func (d *drawing) step() {
 	}
 }
 
-// damage harms one file of the bad node. Files are cut or removed only while it is down.
 func (d *drawing) damage(partition int32) {
 	fs, dir, err := d.DataDir(d.badNode)
 	d.must(err)
-	dir = filepath.Join(dir, fmt.Sprint("t-", partition))
-	entries, _ := fs.ReadDir(dir)
-	suffix := []string{".log", ".log", ".log", "index", ".txnindex", ".snapshot", "checkpoint"}[d.random.IntN(7)]
-	if entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !strings.HasSuffix(e.Name(), suffix) }); len(entries) == 0 {
-		return
+	what, err := drawn.Damage(d.random, fs, filepath.Join(dir, fmt.Sprint("t-", partition)), slices.Contains(d.nodesIn("down"), d.badNode))
+	if d.must(err); what != "" {
+		d.note("%s of node %d", what, d.badNode)
 	}
-	path := filepath.Join(dir, entries[len(entries)-1-d.random.IntN(1+d.random.IntN(len(entries)))].Name())
-	data, _ := vfs.ReadFile(fs, path)
-	f, err := fs.OpenFile(path, os.O_RDWR, 0)
-	if err != nil || len(data) == 0 {
-		return
-	}
-	defer f.Close()
-	at := d.random.IntN(len(data))
-	switch how := d.random.IntN(map[bool]int{false: 2, true: 4}[slices.Contains(d.nodesIn("down"), d.badNode)]); how {
-	case 0:
-		bit := byte(1) << d.random.IntN(8)
-		d.note("flip the bit %#x at %d of %d in %s of node %d", bit, at, len(data), path, d.badNode)
-		_, err = f.WriteAt([]byte{data[at] ^ bit}, int64(at))
-	case 1:
-		zeros := make([]byte, 1+d.random.IntN(len(data)-at))
-		d.note("write %d zeros at %d of %d in %s of node %d", len(zeros), at, len(data), path, d.badNode)
-		_, err = f.WriteAt(zeros, int64(at))
-	case 2:
-		d.note("cut at %d of %d %s of node %d", at, len(data), path, d.badNode)
-		err = f.Truncate(int64(at))
-	default:
-		d.note("remove %s of node %d", path, d.badNode)
-		err = fs.Remove(path)
-	}
-	d.must(errors.Join(err, f.Sync(), fs.SyncDir(dir)))
 }
 
 func (d *drawing) resumeIfDiverged(ctx context.Context) (isDiverged bool, _ error) {

@@ -162,7 +162,7 @@ func (d *drawing) compare(h *plan.Head, rows map[rawRow]int, records []testclust
 			problems = append(problems, fmt.Sprintf("the topic lacks the row %v", r))
 		}
 	}
-	d.acknowledged.Range(func(value, isReplaceable any) bool {
+	d.load.Acknowledged.Range(func(value, isReplaceable any) bool {
 		if copies[value.(string)] == 0 && !d.isLossy && !(d.isCompacted && isReplaceable.(bool)) {
 			problems = append(problems, fmt.Sprintf("the topic lacks the acknowledged record %s", value))
 		}
