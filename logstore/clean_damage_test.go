@@ -138,12 +138,9 @@ func TestLostSegmentThatTheListDoesNotHaveYet(t *testing.T) {
 			if err := after.Remove(segs[lost].DataFilePath()); err != nil {
 				t.Fatal(err)
 			}
-			if afterPowerCut {
-				if _, l = openLog(t, after, compacted); l.EndOffset() != from && l.Damage() == nil {
-					t.Errorf("after a power cut, the log ends at %d, and lacks the offsets %d to %d in silence", l.EndOffset(), from, to)
-				}
-			} else if _, l = openLog(t, fixedBootIDFS{after}, compacted); l.Damage() == nil || l.Damage().From != from || l.Damage().To != to {
-				t.Errorf("the hole is %+v, want the offsets %d to %d", l.Damage(), from, to)
+			_, l = openLog(t, map[bool]vfs.FS{false: fixedBootIDFS{after}, true: after}[afterPowerCut], compacted)
+			if hole := l.Damage(); hole == nil || hole.From != from || hole.To != to || l.EndOffset() != 60 {
+				t.Errorf("power cut %v: the log ends at %d with the hole %+v, want one from %d to %d", afterPowerCut, l.EndOffset(), hole, from, to)
 			}
 		}
 	}

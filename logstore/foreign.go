@@ -19,7 +19,9 @@ const foreignPrefix = "foreign-"
 func (l *Log) setForeignSegmentsAside(now time.Time, found logDirListing, known *earlierState) (logDirListing, error) {
 	sizes := map[int64]int64{}
 	for _, s := range known.listed {
-		sizes[s.base] = s.sizeBytes
+		if s.sizeBytes != stillOpen {
+			sizes[s.base] = s.sizeBytes
+		}
 	}
 	if m := known.manifest; m != nil {
 		for _, base := range m.segmentBases() {

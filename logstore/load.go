@@ -107,6 +107,9 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 			return err
 		}
 	}
+	if clean && known.listed != nil { // Apache Kafka may have run the log, and notes none of the gaps that it copies.
+		l.writeSegmentList(false)
+	}
 	if clean && !l.keepsKafkaFiles() { // The leader epoch file must be correct up to the recovery point. See also loadTiered.
 		return l.writeEpochs()
 	}
@@ -339,12 +342,8 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 			continue
 		}
 		bytes, reason := found.TailBytes, found.Reason
-		if reason == nil {
-			dense := max(p.start, p.cleaned)
-			if l.config.Load().Compact {
-				dense = p.uncompactedFrom()
-			}
-			if reason, err = l.checkOffsetGapAfterSegment(segs, i, dense); err != nil {
+		if reason == nil && !l.config.Load().Compact {
+			if reason, err = l.checkOffsetGapAfterSegment(segs, i, max(p.start, p.cleaned)); err != nil {
 				return nil, nil, err
 			}
 		}

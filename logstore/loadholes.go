@@ -61,7 +61,7 @@ func (l *Log) denseFrom(known *earlierState) int64 {
 		return known.uncompactedFrom()
 	}
 	if l.everCompacted.Load() {
-		return max(known.start, known.cleaned, known.flushed)
+		return min(max(known.start, known.cleaned, known.flushed), known.uncompactedFrom())
 	}
 	return known.start
 }
@@ -203,7 +203,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	case !newest && found.Damaged: // No power cut has done this, so the next segments stay.
 	case newest, !past && found.Reason != nil:
 		return found, l.noteInvalidEnd(seg, tail, index, past, found.Damaged, known)
-	case !past && lost == nil:
+	case !past && lost == nil && !l.config.Load().Compact: // A power cut leaves no gap in a compacted log; see syncBeforeRoll.
 		return found, nil
 	case found.TailBytes == 0:
 		gap, err := l.checkOffsetGap(segs, i, l.denseFrom(known), found.End)

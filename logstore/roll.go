@@ -91,7 +91,7 @@ func endIn(seg *segment.Segment) func(*logState) {
 //     segment was created. If the segment's file were lost, recovery would assume that retention had
 //     deleted it.
 func (l *Log) syncBeforeRoll(st *logState) error {
-	if l.config.Load().Compact {
+	if l.MayBeCompacted() {
 		if err := st.activeSegment().Sync(false); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/objectstore"
@@ -69,8 +70,8 @@ func (f Folder) agreeingLedger(ctx context.Context, end int64) (*ledger.Ledger, 
 	if err != nil || f.Epochs == nil {
 		return l, err
 	}
-	fork := l.DivergesAt(f.Epochs(), end)
-	if fork == min(l.End, end) {
+	fork := l.DivergesAt(f.Epochs(), math.MaxInt64) // A common epoch beyond end proves all earlier records equal.
+	if fork >= min(l.End, end) {
 		return l, nil
 	}
 	var entries []ledger.Entry

@@ -14,6 +14,7 @@ type recall struct {
 	isListed  bool
 	left      []Version // The ledgers in CutFolder that were not read yet, newest first.
 	candidate *Ledger
+	damage    error // Of a ledger that was passed over.
 }
 
 // beginRecalledLedger begins the first ledger from one that was set aside, or stalls the writer. It may return a task that must come first.
@@ -68,13 +69,13 @@ func (w *Writer) goOnFrom(nowMs int64, l *Ledger, f Facts) (_ Task, ok bool) {
 	if fork < newest.End {
 		w.setAside(newest, fork)
 	}
-	w.recall = nil
+	w.recall, l.Version = nil, newest.Version // The next number must be above that of the newest.
 	w.storeFirst(nowMs, l)
 	return Task{}, true
 }
 
 // applyRecall takes the result of a task that reads CutFolder.
-func (w *Writer) applyRecall(t Task, result Result) (err error) {
+func (w *Writer) applyRecall(t Task, result Result) {
 	r := w.recall
 	if t.Kind == List {
 		for _, key := range result.Keys {
@@ -84,18 +85,18 @@ func (w *Writer) applyRecall(t Task, result Result) (err error) {
 			}
 		}
 		r.isListed = true
-		return nil
+		return
 	}
+	var err error
 	if r.candidate, err = Decode(r.left[0], result.Data); err != nil {
-		return fmt.Errorf("%s: %w", t.Key, err)
+		r.candidate, r.damage = nil, fmt.Errorf("%s: %w", t.Key, ErrDamaged) // An older one may do.
 	}
 	r.left = r.left[1:]
-	return nil
 }
 
 // endRecall stalls the writer. It begins again after a pause, because the objects may come back.
 func (w *Writer) endRecall(nowMs int64, err error) {
-	w.fail(nowMs, ledgerLane, errors.Join(w.recall.missing, err))
+	w.fail(nowMs, ledgerLane, errors.Join(w.recall.missing, w.recall.damage, err))
 	w.phase, w.current, w.recall = listing, nil, nil
 	clear(w.isStored)
 }

@@ -500,7 +500,8 @@ func (w *Writer) apply(t Task, r Result) (err error) {
 		return w.onListedAfterLedger(r.Keys)
 	case deciding, fenced:
 		if strings.HasPrefix(t.Key, CutFolder) {
-			return w.applyRecall(t, r)
+			w.applyRecall(t, r)
+			return nil
 		}
 		if t.Kind == List && !w.confirmed {
 			w.isStored[t.Key] = slices.Contains(r.Keys, t.Key+logSuffix) && slices.Contains(r.Keys, t.Key+auxSuffix)
