@@ -15,19 +15,21 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/drawn"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // The simulation has sound disks, and one client at a time. Here producers write all the time, the sides change under them,
-// and one node of each cluster has a disk that damages the topic. Two sound replicas always have each record, so the check
-// allows no loss and no recopy.
+// and one node of each cluster has a disk that damages the topic and the logs of the coordinators. Two sound replicas
+// always have each record, so the check allows no loss and no recopy.
 
 // drawing is one run.
 type drawing struct {
 	*sim // For its faults and its notes.
 
 	isCompacted bool
+	committed   int64 // The offset of a group, or -1.
 	badNode     map[*cluster]int
 	load        drawn.Load
 	writable    atomic.Pointer[cluster] // Where the producers go next.
@@ -40,7 +42,7 @@ func TestDrawnDamage(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*drawnSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inWorld(t, func(w *world) {
-				d := &drawing{sim: newEmptySim(w, seed), isCompacted: seed%3 == 2}
+				d := &drawing{sim: newEmptySim(w, seed), isCompacted: seed%3 == 2, committed: -1}
 				d.begin(seed%3 == 1)
 				d.play()
 			})
@@ -88,7 +90,15 @@ func (d *drawing) play() {
 
 func (d *drawing) step() {
 	c := oneOf(d.sim, d.source, d.target)
-	switch kind := d.rng.IntN(20); {
+	switch kind := d.rng.IntN(26); {
+	case kind >= 24:
+		d.commitEnd()
+	case kind >= 22 && c.isWhole():
+		node, mode := 1+d.rng.IntN(3), oneOf(d.sim, vfs.CrashPrefix, vfs.CrashSubset, vfs.CrashTorn)
+		d.note("a power cut keeps a part of the writes", c.name, node, mode)
+		c.crash(d.rng, mode, []int{node})
+	case kind >= 20:
+		d.damageLog(c, oneOf(d.sim, "__consumer_offsets-0", "__transaction_state-0", "__moldau_mirrors-0"))
 	case kind < 4:
 		d.crashOne(c)
 	case kind < 5 && c.isWhole():
@@ -112,10 +122,23 @@ func (d *drawing) step() {
 }
 
 func (d *drawing) damage(c *cluster) {
+	d.damageLog(c, fmt.Sprintf("%s-%d", drawn.Topic, d.rng.IntN(drawn.Partitions)))
+}
+
+func (d *drawing) damageLog(c *cluster, name string) {
 	n := c.nodes[d.badNode[c]-1]
-	what, err := drawn.Damage(d.rng, n.disk, fmt.Sprintf("/data/%s-%d", drawn.Topic, d.rng.IntN(drawn.Partitions)), n.broker == nil)
+	what, err := drawn.Damage(d.rng, n.disk, "/data/"+name, n.broker == nil)
 	if d.must(err); what != "" {
 		d.note("damage", n.host, what)
+	}
+}
+
+// commitEnd moves a group to the last stable offset of partition 0.
+func (d *drawing) commitEnd() {
+	if l, err := d.source.tryRead(drawn.Topic, 0, committed); err == nil {
+		d.note("a group commits", l.stable)
+		d.source.commit("readers", drawn.Topic, l.stable)
+		d.committed = l.stable
 	}
 }
 
@@ -141,15 +164,18 @@ func (d *drawing) takeOverWith(command mirrorstate.Command) {
 	if err != nil {
 		d.violate("liveness", "%v", err)
 	}
+	if got := d.target.offset("readers", drawn.Topic).At; got != d.committed {
+		d.violate("M6", "the group has the offset %d, and has committed %d", got, d.committed)
+	}
 }
 
 // scrub requires that all damage of the bad nodes is repaired.
 func (d *drawing) scrub() {
 	for _, c := range []*cluster{d.source, d.target} {
-		request := scrubstate.Request{Start: true, Topic: drawn.Topic, BytesPerSecond: -1}
+		request := scrubstate.Request{Start: true, BytesPerSecond: -1}
 		d.expectSoon("repair", func() error {
 			s := c.cl.Scrub(d.ctx(), []int32{int32(d.badNode[c])}, request)[0].Scrub
-			if request.Start = request.Start && s == nil; s == nil || s.DoneReplicas < drawn.Partitions || s.Unread+s.Waiting+len(s.Damage) > 0 {
+			if request.Start = request.Start && s == nil; s == nil || s.DoneReplicas < s.Replicas || s.Unread+s.Waiting+len(s.Damage) > 0 {
 				return fmt.Errorf("the scrub in %s is at %+v", c.name, s)
 			}
 			return nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -393,12 +394,12 @@ func (c *cluster) awaitAllKnown() {
 }
 
 // kill is kill -9 for some nodes, or for all.
-func (c *cluster) kill(ids ...int) { c.crash(vfs.CrashKeepAll, ids) }
+func (c *cluster) kill(ids ...int) { c.crash(nil, vfs.CrashKeepAll, ids) }
 
 // cutPower loses all that the nodes have not synced.
-func (c *cluster) cutPower(ids ...int) { c.crash(vfs.CrashLoseAll, ids) }
+func (c *cluster) cutPower(ids ...int) { c.crash(nil, vfs.CrashLoseAll, ids) }
 
-func (c *cluster) crash(mode vfs.CrashMode, ids []int) {
+func (c *cluster) crash(r *rand.Rand, mode vfs.CrashMode, ids []int) {
 	nodes := slices.DeleteFunc(c.selectNodes(ids), func(n *node) bool { return n.broker == nil })
 	c.rewire(func() {
 		for _, n := range nodes {
@@ -406,7 +407,7 @@ func (c *cluster) crash(mode vfs.CrashMode, ids []int) {
 		}
 	})
 	for _, n := range nodes {
-		if n.disk = n.disk.SimulateCrash(nil, mode); mode != vfs.CrashKeepAll {
+		if n.disk = n.disk.SimulateCrash(r, mode); mode != vfs.CrashKeepAll {
 			_ = n.disk.Remove("/data/.lock") // It has the id of the last boot, if it has survived.
 		}
 	}
