@@ -38,10 +38,10 @@ func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 	}
 }
 
-// joinsAsLeader reports whether one change has let a follower into the ISR and made it the leader, as the end of a move does.
-// It has copied all committed records then. An election from outside of the ISR leaves the new leader alone in it.
+// joinsAsLeader reports whether a follower has entered the ISR and become the leader between two images, as at the end of a
+// move. It has copied all committed records then. After an election from outside of the ISR, the partition is recovering.
 func joinsAsLeader(node int32, was, next *controller.Partition) bool {
-	return was != nil && was.Leader >= 0 && !slices.Contains(was.ISR, node) && next.PartitionEpoch == was.PartitionEpoch+1 && len(next.ISR) > 1
+	return was != nil && !slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node) && !next.Recovering
 }
 
 // mayHaveMissedCommits reports whether another leader may have committed records without this node between two images. A

@@ -37,16 +37,19 @@ func TestReplicaThatHasCaughtUpLeadsWithoutALoss(t *testing.T) {
 	for name, tc := range map[string]struct {
 		isr            []int32
 		partitionEpoch int32
-		wantLoss       bool
+		isUnclean      bool
 	}{
-		"the move has ended":             {[]int32{2, node}, 1, false},
-		"it was elected alone":           {[]int32{node}, 1, true},
-		"several changes lie in between": {[]int32{2, node}, 3, true},
+		"the move has ended":                {[]int32{2, node}, 1, false},
+		"it was elected from outside":       {[]int32{node}, 1, true},
+		"it is the only replica that stays": {[]int32{node}, 1, false},
+		"several changes lie in between":    {[]int32{2, node}, 3, false},
 	} {
 		var p Partition
 		p.mayBeShort.Store(true)
-		p.noteRole(node, &was, &controller.Partition{Replicas: []int32{node, 2}, ISR: tc.isr, Leader: node, LeaderEpoch: 1, PartitionEpoch: tc.partitionEpoch})
-		if got := p.leadsAfterLoss.Load(); got != tc.wantLoss {
+		p.noteRole(node, &was, &controller.Partition{
+			Replicas: []int32{node, 2}, ISR: tc.isr, Leader: node, LeaderEpoch: 1, PartitionEpoch: tc.partitionEpoch, Recovering: tc.isUnclean,
+		})
+		if got := p.leadsAfterLoss.Load(); got != tc.isUnclean {
 			t.Errorf("%s: leads after a loss: %v", name, got)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
@@ -103,6 +104,33 @@ func TestReopenedTransactionIsHiddenBeforeTheLedgerKnows(t *testing.T) {
 		}
 		if c.expectLog("a hanging transaction was aborted", 1); batchBytes == 0 {
 			t.Error("the bucket was not read")
+		}
+	})
+}
+
+// The end of a move lets the replica into the ISR and makes it the leader in one change. It has lost nothing by then, so it
+// has no reason to doubt the open transaction of a producer with one epoch.
+func TestReplicaThatAMoveElectsAfterItsPowerCutKeepsAnOpenTransaction(t *testing.T) {
+	run(t, 3, "min.insync.replicas=1", "remote.storage.enable=false", func(c *cluster) {
+		c.reassign(2)
+		c.awaitReplicas(2)
+		c.reassign(2, 1)
+		c.awaitReplicas(2, 1)
+		cl := c.client(kgo.TransactionalID("p"), kgo.MaxVersions(kversion.V3_9_0()), kgo.TransactionTimeout(10*time.Minute))
+		defer cl.Close()
+		c.produceInTxn(cl)
+		c.must(cl.EndTransaction(c.ctx(), kgo.TryCommit))
+		c.produceInTxn(cl)
+		c.must(c.Crash(1))
+		c.wait(20 * time.Second)
+		c.reassign(1)
+		c.must(c.Restart(1))
+		c.awaitReplicas(1)
+		c.wait(20 * time.Second)
+		c.must(cl.EndTransaction(c.ctx(), kgo.TryCommit))
+		c.wait(time.Second)
+		if got := c.committedFrom("t", 0, c.offset(latest)); len(got) != 2*txnRecords {
+			t.Errorf("%d records are committed, want %d", len(got), 2*txnRecords)
 		}
 	})
 }
