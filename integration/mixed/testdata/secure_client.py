@@ -9,6 +9,7 @@ import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from importlib import import_module
 from os import environ
 from urllib.request import Request, urlopen
 
@@ -93,7 +94,9 @@ def run_kafka_python(address, protocol, mechanism, name):
 
 
 def main(library, *runs):
-    run_library = {"confluent-kafka": run_confluent_kafka, "kafka-python": run_kafka_python}[library]
+    module, run_library = {"confluent-kafka": ("confluent_kafka", run_confluent_kafka),
+                           "kafka-python": ("kafka", run_kafka_python)}[library]
+    import_module(module)  # Threads that import a package at the same time can see its modules half loaded.
     with ThreadPoolExecutor(6) as threads:
         for future in [threads.submit(run_library, *run.split()) for run in runs]:
             error = future.exception()
