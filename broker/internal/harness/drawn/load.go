@@ -44,7 +44,7 @@ func (l *Load) Start(ctx context.Context, random *rand.Rand) (stop func()) {
 }
 
 // pass advances the clock of the bubble.
-func pass(d time.Duration) { time.Sleep(d) }
+func pass(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // In a bubble, a sleep is exact.
 
 func (l *Load) produceUntil(ctx context.Context, name string, r *rand.Rand) {
 	// franz-go repeats AddPartitionsToTxn at once after a refused connection, so the clock of the bubble would stand still.

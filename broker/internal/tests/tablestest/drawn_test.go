@@ -38,7 +38,7 @@ type drawing struct {
 	isLossy               bool
 	isCompacted, isTiered bool
 	replicas              int
-	// badNode, if not 0, has a disk that damages t. The two other replicas have all records.
+	// badNode, if not 0, has a disk that damages t and the coordinators' logs. The two other replicas have all records.
 	badNode int
 	steps   []string
 	load    drawn.Load
@@ -197,7 +197,11 @@ func (d *drawing) step() {
 func (d *drawing) damage(partition int32) {
 	fs, dir, err := d.DataDir(d.badNode)
 	d.must(err)
-	what, err := drawn.Damage(d.random, fs, filepath.Join(dir, fmt.Sprint("t-", partition)), slices.Contains(d.nodesIn("down"), d.badNode))
+	name := fmt.Sprint("t-", partition)
+	if i := d.random.IntN(6); i < 2 {
+		name = []string{"__moldau_tables-0", "__transaction_state-0"}[i]
+	}
+	what, err := drawn.Damage(d.random, fs, filepath.Join(dir, name), slices.Contains(d.nodesIn("down"), d.badNode))
 	if d.must(err); what != "" {
 		d.note("%s of node %d", what, d.badNode)
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -93,10 +95,10 @@ func (d *drawing) check() {
 
 // scrub requires that all damage of the bad node is repaired.
 func (d *drawing) scrub() {
-	request := scrubstate.Request{Start: true, Topic: "t", BytesPerSecond: -1}
+	request := scrubstate.Request{Start: true, BytesPerSecond: -1}
 	d.await(func() error {
 		s := d.admin.Scrub(d.ctx(), []int32{int32(d.badNode)}, request)[0].Scrub
-		if request.Start = request.Start && s == nil; s == nil || s.DoneReplicas < drawnPartitions || s.Unread+s.Waiting+len(s.Damage) > 0 {
+		if request.Start = request.Start && s == nil; s == nil || s.DoneReplicas < s.Replicas || s.Unread+s.Waiting+len(s.Damage) > 0 {
 			return fmt.Errorf("the scrub is at %+v", s)
 		}
 		return nil
@@ -128,6 +130,16 @@ func (d *drawing) readFrom(node int32) (records []testcluster.Record) {
 	return records
 }
 
+// wasLeftOpen reports whether a leader has said that it aborts a transaction which may hold a row.
+func (d *drawing) wasLeftOpen(r rawRow) bool {
+	const maxSpan = 40 // The offsets that the other producers write during a transaction.
+	said := regexp.MustCompile(fmt.Sprintf(`transaction was aborted.* topic=t partition=%d .*first_offset=(\d+)`, r.Kafka.Partition))
+	return slices.ContainsFunc(said.FindAllStringSubmatch(d.log.String(), -1), func(found []string) bool {
+		first, _ := strconv.ParseInt(found[1], 10, 64)
+		return first <= r.Kafka.Offset && r.Kafka.Offset < first+maxSpan
+	})
+}
+
 // compare allows that a table has more than its topic in a fork, and nowhere less. It changes rows.
 func (d *drawing) compare(h *plan.Head, rows map[rawRow]int, records []testcluster.Record) (problems []string) {
 	isInFork := func(r rawRow) bool {
@@ -157,7 +169,7 @@ func (d *drawing) compare(h *plan.Head, rows map[rawRow]int, records []testclust
 	for r, n := range rows {
 		mayBeReplaced := d.isCompacted && r.Kafka.Key != r.Value && n == 1 && !strings.HasSuffix(r.Value, "abort")
 		// See the limits: a lost commit marker has become an abort, and compaction has removed the record before the table has looked.
-		mayBeLost := d.isCompacted && d.isLossy && n == 1 && !strings.HasPrefix(r.Value, "plain") && !strings.HasSuffix(r.Value, "abort")
+		mayBeLost := d.isCompacted && d.isLossy && n == 1 && !strings.HasPrefix(r.Value, "plain") && !strings.HasSuffix(r.Value, "abort") && d.wasLeftOpen(r)
 		if !isInFork(r) && !mayBeReplaced && !mayBeLost {
 			problems = append(problems, fmt.Sprintf("the topic lacks the row %v", r))
 		}
