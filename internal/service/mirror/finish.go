@@ -217,6 +217,15 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	if r.rounds.End(round); round.Incomplete != nil {
 		return nil
 	}
+	var vouched []string
+	for name, seen := range round.Topics {
+		if t := r.topics[name]; t != nil && t.SinceMs == seen.SinceMs && t.VouchedMs != t.SinceMs {
+			t.VouchedMs, vouched = t.SinceMs, append(vouched, name)
+		}
+	}
+	if err := r.storeTopics(vouched); err != nil {
+		return err
+	}
 	wasRecopying := r.spec.IsRecopying
 	if r.spec.LastRound, r.spec.IsRecopying = round.Began.UTC(), false; len(due) > 0 || wasRecopying || round.Began.Sub(r.storedRound) > roundStoreInterval {
 		return r.storeSpec(r.spec)

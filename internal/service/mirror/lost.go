@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -18,16 +19,73 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	if err := c.commitLastOffsets(ctx, reports, topics); err != nil {
 		return err
 	}
-	needs := c.placeGroups(ctx, w, reports, topics)
+	needs, hasOffsets := c.placeGroups(ctx, w, reports, topics)
 	c.warnOfMirror(ctx, topics)
 	c.warnOfPartitions(ctx, w, topics, needs)
+	if hasOffsets {
+		c.warnOfFirstCopies()
+	}
 	if c.Apply {
 		if _, err := c.flush(ctx, 0); err != nil {
 			c.note("WARNING: %v", err)
 		}
 	}
 	slices.Sort(c.reply.Notes)
+	if err := c.storeWarnings(); err != nil {
+		return err
+	}
 	return c.removeLinks(ctx, w, reports, topics)
+}
+
+// storeWarnings adds those of the reply to the stored ones.
+func (c *command) storeWarnings() error {
+	spec := c.spec
+	for _, note := range slices.Concat(c.reply.Notes, c.describeProblems()) {
+		if line := strings.ReplaceAll(note, "\n", " ") + "\n"; strings.HasPrefix(note, "WARNING") && !strings.Contains(spec.Warnings, line) {
+			spec.Warnings += line
+		}
+	}
+	if !c.Apply || spec.Warnings == c.spec.Warnings {
+		return nil
+	}
+	return c.storeSpec(spec)
+}
+
+// repeatOutcome tells what the earlier promotions of the topics, or of all, have answered.
+func (c *command) repeatOutcome(topics []string) {
+	for line := range strings.Lines(c.spec.Warnings) {
+		c.note("%s", strings.Replace(strings.TrimSuffix(line, "\n"), "WARNING:", "WARNING of an earlier promotion:", 1))
+	}
+	s := mirrorstate.Source{Name: c.name, LastRound: c.spec.LastRound, Groups: len(c.groups.ByName)}
+	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
+		if !c.topics[name].IsPromoted() || len(topics) > 0 && !slices.Contains(topics, name) {
+			continue
+		}
+		p := c.topics[name].Promotion
+		for i := range int32(min(len(p.Ends), len(p.Stable))) {
+			s.Partitions = append(s.Partitions, mirrorstate.Partition{
+				Key: mirrorstate.Key{Topic: name, Index: i}, End: p.Ends[i], Committed: p.Ends[i], Stable: p.Stable[i], IsComplete: slices.Contains(p.Complete, i),
+				SourceEnd: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown,
+			})
+		}
+	}
+	if len(s.Partitions) > 0 {
+		c.reply.Sources = []mirrorstate.Source{s}
+	}
+}
+
+// warnOfFirstCopies names the partitions that lag, and for which no round has vouched. However such a topic has come to be
+// copied, the groups may have got their offsets earlier. It must come after warnOfPartitions.
+func (c *command) warnOfFirstCopies() {
+	var copying []string
+	for _, p := range c.reply.Sources[0].Partitions {
+		if t := c.topics[p.Topic]; (t == nil || t.VouchedMs != t.SinceMs) && p.Lag() != 0 {
+			copying = append(copying, client.TopicPartition{Topic: p.Topic, Partition: p.Index}.String())
+		}
+	}
+	if len(copying) > 0 {
+		c.note("WARNING: the first copy of %s has not ended, so the groups that write to them may be ahead; reset their offsets", plan.Abridge(copying))
+	}
 }
 
 // commitLastOffsets ends a round that is ready. With Loose, it also commits those of a round that is not.
@@ -53,8 +111,9 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 	return nil
 }
 
-// placeGroups gives the groups an offset in each partition where they have none. It returns what they had needed before.
-func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) map[client.TopicPartition]plan.Need {
+// placeGroups gives the groups an offset in each partition where they have none. It returns what they had needed before, and
+// whether any group may have had an offset here.
+func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) (_ map[client.TopicPartition]plan.Need, hasOffsets bool) {
 	all, _ := plan.NewPattern(".*")
 	listed, share, unlisted := listGroups(ctx, c.local, all) // Also those that work only here.
 	for name, group := range c.groups.ByName {
@@ -86,13 +145,19 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 	if behind := c.groups.Behind(topics, 1); len(behind) > 0 {
 		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", plan.Abridge(behind))
 	}
-	return needs
+	for _, offsets := range local {
+		hasOffsets = hasOffsets || len(offsets) > 0
+	}
+	return needs, hasOffsets || unlisted != nil || len(unread) > 0
 }
 
 // warnOfMirror notes the doubts that are not about single partitions.
 func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
 		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
+	}
+	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
+		c.note("WARNING: the source's topics %s are themselves mirrors; if their copy there was not complete, the groups that write to them may be ahead", plan.Abridge(chained))
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
 		c.note("WARNING: %v; first pause the mirror, and raise the setting", err)

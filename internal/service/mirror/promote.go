@@ -38,7 +38,9 @@ func (c *command) promote(ctx context.Context) error {
 	switch {
 	case err != nil:
 	case isWhole && len(topics) == 0 && (c.spec.Ended || c.SourceIsLost), !isWhole && len(named) == 0:
-		c.note("there is no mirror left to promote")
+		if c.note("there is no mirror left to promote"); c.SourceIsLost {
+			c.repeatOutcome(c.Topics)
+		}
 	case c.SourceIsLost:
 		err = c.promoteAfterLoss(ctx, w, topics)
 	default:
@@ -280,6 +282,16 @@ func (c *command) noteMovedGroups(groups []string) {
 	}
 }
 
+// describeProblems returns a warning for each problem of the status that matters after a promotion.
+func (c *command) describeProblems() (warnings []string) {
+	for _, subject := range []string{"topics", "acls", "records"} {
+		if problem := c.problems[subject]; problem != "" {
+			warnings = append(warnings, "WARNING: "+problem)
+		}
+	}
+	return warnings
+}
+
 // removeLinks stores the promotion first. Otherwise a topic that is deleted later would be copied again.
 func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Reports, topics []string) error {
 	links := map[string]config.MirrorLink{}
@@ -293,12 +305,15 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 			c.topicOf(w, name).Promotion = p
 		}
 	}
-	for _, subject := range []string{"topics", "acls", "records"} {
-		if problem := c.problems[subject]; problem != "" {
-			c.note("WARNING: %s", problem)
-		}
-	}
+	c.reply.Notes = append(c.reply.Notes, c.describeProblems()...)
 	if c.Apply {
+		for _, s := range c.reply.Sources {
+			for _, p := range s.Partitions {
+				if promotion := c.topicOf(w, p.Topic).Promotion; p.IsComplete {
+					promotion.Complete = append(promotion.Complete, p.Index)
+				}
+			}
+		}
 		if err := c.storeTopics(topics); err != nil {
 			return err
 		}

@@ -185,6 +185,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 		was, more := c.spec.Choice, spec.Choice
 		spec = c.spec
 		spec.Choice = mirrorstate.Choice{Topics: either(was.Topics, more.Topics), Groups: either(was.Groups, more.Groups), ACLs: was.ACLs || more.ACLs}
+		spec.IsRecopying = spec.IsRecopying || len(c.Topics) == 0 && spec.Choice.Topics != was.Topics // As in begin.
 	}
 	_, err := plan.NewPattern(spec.Choice.Topics)
 	_, groupsErr := plan.NewPattern(spec.Choice.Groups)

@@ -284,3 +284,36 @@ func TestDisasterWarnsOfAGroupThatIsAhead(t *testing.T) {
 		})
 	}
 }
+
+// However a topic with old records comes to be copied, the groups may have got their offsets before. The answer with that
+// warning may be lost, so a second promotion repeats it.
+func TestDisasterDuringAFirstCopyWarnsAlsoTheSecondTime(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 2)
+		b.awaitOffset("g", "t", 2)
+		b.promoteAfterLoss("a") // A drill. It leaves the group's offset, and the mirror forgets the group.
+		sleep(5 * time.Second)
+		a.createTopic("out", 1)
+		for range 20 {
+			a.produce("out", "k="+strings.Repeat("x", 100_000))
+		}
+		b.stop()
+		b.nodes[0].Settings["moldau.mirror.bytes.per.second"] = "1000"
+		b.start()
+		b.await(func() error {
+			_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+			return err
+		})
+		const want = "the first copy of out-0 has not ended"
+		b.expectWarningAfterLoss(a, want)
+		b.stop()
+		again := b.start().promoteAfterLoss("a")
+		if notes := fmt.Sprint(again.Notes); !strings.Contains(notes, want) || len(again.Sources) != 1 || len(again.Sources[0].Partitions) != 2 {
+			t.Fatalf("the second promotion answers %+v", again)
+		}
+		if p := again.Sources[0].Partitions[0]; p.Topic != "out" || p.End >= 20 || p.Stable != p.End || !p.IsComplete {
+			t.Errorf("the copy ends at %+v", p)
+		}
+	})
+}

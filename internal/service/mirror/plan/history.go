@@ -20,6 +20,8 @@ type Topic struct {
 	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
 	// change of sides, and earlier after a restore of the source.
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
+	// VouchedMs is SinceMs once a round has ended that has looked at the topic. Before that, the offsets of groups say nothing about its records.
+	VouchedMs int64 `json:"vouched_ms,omitempty"`
 	// LacksSettings is true if the mirror has not taken all copied settings at the last look.
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 

@@ -20,6 +20,8 @@ type Promotion struct {
 	Ends []int64   `json:"ends"` // Where the copy ends, by partition, or mirrorstate.Unknown.
 	// Stable has the last stable offsets. The promotion aborts transactions after them, which the source may have committed.
 	Stable []int64 `json:"stable,omitempty"`
+	// Complete has the partitions of which a promotion after a disaster has found that they have all earlier records of the source.
+	Complete []int32 `json:"complete,omitempty"`
 	// Cluster is the id that the source had.
 	Cluster string `json:"cluster,omitempty"`
 	// SourceID is the id of the source's topic, or empty.
