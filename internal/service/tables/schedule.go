@@ -98,6 +98,8 @@ type feed struct {
 	// Only the running job uses the two.
 	isNew  bool
 	starts map[int32]plan.End
+	// version is that of the table at the last append, or 0. Only the running job uses it.
+	version int64
 
 	took     time.Duration
 	hasMore  bool
@@ -320,15 +322,16 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 			if err := s.checkMayWrite(); err != nil {
 				return err
 			}
-			var unpublished error
+			var unpublished, unchecked error
 			if publish {
 				unpublished = s.keeper.Publish(ctx, h.ID)
 			}
 			if publish = unpublished != nil; lag.HasWork {
+				unchecked = s.checkVersion(ctx, f, h)
 				result, err = s.keeper.Append(ctx, source)
 			}
 			took = time.Since(began)
-			return cmp.Or(err, unpublished)
+			return cmp.Or(err, unpublished, unchecked)
 		})
 		lag, _ = s.look(ctx, t, s.journal.known().Named(name)) // The next run reports the error.
 	}
@@ -355,6 +358,22 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	if flushed != nil {
 		close(flushed)
 	}
+}
+
+// checkVersion looks for the files of a later version if the table may have gone back: at a feed's first append, and if
+// its version has fallen. h may be nil.
+func (s *service) checkVersion(ctx context.Context, f *feed, h *plan.Head) error {
+	if h == nil {
+		return nil
+	}
+	if f.version == 0 || h.Version < f.version {
+		f.version = 0
+		if err := s.keeper.OvertakeCopies(ctx, h); err != nil {
+			return err
+		}
+	}
+	f.version = h.Version
+	return nil
 }
 
 func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {

@@ -284,6 +284,17 @@ func (t *Table) Adopt(generation int32, m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
+// Overtake gives a table a version above one that the store has a copy of. After the heads have gone back, as with a
+// snapshot of a disk, readers that look for vN+1 would else end in the history that was lost.
+func (t *Table) Overtake(version int64, m Moment) (*Commit, error) {
+	if t.Version >= version {
+		return nil, ErrTaken
+	}
+	d := t.begin(m)
+	d.Version = version + 1
+	return d.finish(), nil
+}
+
 // Drop takes a table away from its readers.
 func (h *Head) Drop(now, metadataOffset int64) *Head {
 	n := h.next()

@@ -95,8 +95,12 @@ func (h *Head) newObject(kind string, data []byte) Object {
 
 // Copies returns the files for readers without a catalog, in the order in which they must be stored.
 func (h *Head) Copies(metadata []byte) []Object {
-	version := strconv.FormatInt(h.Version, 10)
-	return []Object{{h.Folder() + "/metadata/v" + version + kindMetadata, metadata}, {h.HintKey(), []byte(version)}}
+	return []Object{{h.CopyKey(h.Version), metadata}, {h.HintKey(), strconv.AppendInt(nil, h.Version, 10)}}
+}
+
+// CopyKey returns the key of vN.metadata.json.
+func (h *Head) CopyKey(version int64) string {
+	return h.Folder() + "/metadata/v" + strconv.FormatInt(version, 10) + kindMetadata
 }
 
 // HintKey returns the key of the file that has the newest version.

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/table/columns"
@@ -45,7 +46,15 @@ func (r reader) byPath(location string) (*iceberg.Metadata, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.metadata(location + "/metadata/v" + string(hint) + ".metadata.json")
+	version, err := strconv.Atoi(string(hint))
+	path := func(version int) string { return fmt.Sprintf("%s/metadata/v%d.metadata.json", location, version) }
+	for err == nil { // As Iceberg's HadoopTables does.
+		if _, missing := r.get(path(version + 1)); missing != nil {
+			return r.metadata(path(version))
+		}
+		version++
+	}
+	return nil, err
 }
 
 // contents is what a snapshot names.

@@ -146,6 +146,31 @@ func TestRestoredClusterTakesItsHintBack(t *testing.T) {
 	})
 }
 
+// The bucket keeps the later versions, and a reader without a catalog looks for vN+1 until there is none.
+func TestReaderByPathLeavesTheHistoryThatADiskSnapshotHasUndone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newBackedUp(t, objectstore.NewMem(), objectstore.NewMem())
+		n.config.Settings["moldau.backup.enable"] = "false"
+		n.start()
+		_, err := n.admin.CreateTopic(n.ctx(), 1, 1, map[string]*string{"moldau.table": new("raw"), "moldau.table.interval.ms": new("1000")}, "t")
+		n.must(err)
+		n.fill(1)
+		n.awaitRowCount(1)
+		n.stop()
+		snapshot := n.config.FS.(*vfs.MemFS).SimulateCrash(nil, vfs.CrashKeepAll)
+		n.start()
+		for rows := int64(2); rows < 6; rows++ {
+			n.fill(1)
+			n.awaitRowCount(rows)
+		}
+		n.stop()
+		n.config.FS = snapshot
+		n.start()
+		n.fill(1)
+		n.wantRows("t", "0:0 0:1")
+	})
+}
+
 // A cut ages only while its cluster runs, so its files must stay for longer than the retention.
 func TestTrap22RestoreAfterALongStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

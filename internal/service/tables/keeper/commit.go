@@ -158,6 +158,37 @@ func (k *Keeper) Publish(ctx context.Context, id string) error {
 	return err
 }
 
+// OvertakeCopies commits a version above those that follow the head's in the store. Usually there is none, or another broker has just committed it.
+func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
+	if h.Generation != k.Generation { // The adoption comes next, and goes far ahead.
+		return nil
+	}
+	last := h.Version
+	for isStored := true; isStored; {
+		err := k.retry(ctx, func() error {
+			_, err := k.Store.Get(ctx, h.CopyKey(last+1), 0, 1)
+			if isStored = err == nil; errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrRange) {
+				return nil
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if isStored {
+			last++
+		}
+	}
+	if last == h.Version {
+		return nil
+	}
+	_, err := k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Overtake(last, m) })
+	if isRefusal(err) {
+		return nil
+	}
+	return err
+}
+
 // publish takes the metadata.json of the head, or nil.
 func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (err error) {
 	for range storeTries {
