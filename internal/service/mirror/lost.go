@@ -84,7 +84,7 @@ func (c *command) warnOfFirstCopies() {
 		}
 	}
 	if len(copying) > 0 {
-		c.note("WARNING: the first copy of %s has not ended, so the groups that write to them may be ahead; reset their offsets", plan.Abridge(copying))
+		c.note("WARNING: the copy of %s has not caught up since it began, so the groups that write to them may be ahead; reset their offsets", plan.Abridge(copying))
 	}
 }
 

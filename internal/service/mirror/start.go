@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,6 +83,7 @@ func (c *command) start(ctx context.Context) error {
 	if err := errors.Join(c.describeNewTopics(ctx, w, m, missing), c.describeGroupsAndACLs(ctx, w, groups, slices.Concat(missing, existing))); err != nil {
 		return err
 	}
+	c.describeOwnOffsets(ctx, w, groups, links)
 	if _, has := m.topics[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
 		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
 	}
@@ -167,6 +169,32 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		c.note("%s stay paused until moldau mirror resume", plan.Abridge(paused))
 	}
 	return links, nil
+}
+
+// describeOwnOffsets names the chosen groups that have committed here in topics which become mirrors. Such an offset is older
+// than the mirror, so it gives way. Those in a mirror whose source was restored stay.
+func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen plan.Pattern, links map[string]config.MirrorLink) {
+	if len(links) == 0 || c.Choice.Groups == "" {
+		return
+	}
+	listed, share, unlisted := listGroups(ctx, c.local, chosen)
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, withOrigins)
+	var own []string
+	for group, offsets := range local {
+		for p, o := range offsets {
+			link, isAdopted := links[p.Topic]
+			if was := w.Local[p.Topic].Link; isAdopted && !o.IsCopy && (!was.IsSet() || was.Cluster == link.Cluster) {
+				own = append(own, group)
+			}
+		}
+	}
+	if len(own) > 0 {
+		c.note("the groups %s have offsets here that those of the source replace, also with lower ones; leave a group out of --groups if it works here",
+			plan.Abridge(slices.Compact(slices.Sorted(slices.Values(own)))))
+	}
+	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+		c.note("the offsets of the source replace those that groups have here, and some of those groups cannot be read: %v", err)
+	}
 }
 
 func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *sourceMetadata, topics []string) error {

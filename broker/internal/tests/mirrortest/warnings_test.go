@@ -305,7 +305,7 @@ func TestDisasterDuringAFirstCopyWarnsAlsoTheSecondTime(t *testing.T) {
 			_, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
 			return err
 		})
-		const want = "the first copy of out-0 has not ended"
+		const want = "the copy of out-0 has not caught up since it began"
 		b.expectWarningAfterLoss(a, want)
 		b.stop()
 		again := b.start().promoteAfterLoss("a")
@@ -314,6 +314,22 @@ func TestDisasterDuringAFirstCopyWarnsAlsoTheSecondTime(t *testing.T) {
 		}
 		if p := again.Sources[0].Partitions[0]; p.Topic != "out" || p.End >= 20 || p.Stable != p.End || !p.IsComplete {
 			t.Errorf("the copy ends at %+v", p)
+		}
+	})
+}
+
+func TestAdoptionNamesTheGroupsThatItSetsBack(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1 k=2")
+		a.commit("copied", "t", 1)
+		a.commit("moved", "t", 1)
+		b.awaitOffset("copied", "t", 1)
+		b.awaitOffset("moved", "t", 1)
+		b.commit("moved", "t", 3)
+		b.promoteAfterLoss("a")
+		preview, err := b.cl.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		if b.must(err); !strings.Contains(fmt.Sprint(preview.Notes), "the groups moved have offsets here that those of the source replace") {
+			t.Errorf("the preview has the notes %q", preview.Notes)
 		}
 	})
 }
