@@ -342,7 +342,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 			continue
 		}
 		bytes, reason := found.TailBytes, found.Reason
-		if reason == nil && !l.config.Load().Compact {
+		if reason == nil && !l.MayBeCompacted() {
 			if reason, err = l.checkOffsetGapAfterSegment(segs, i, max(p.start, p.cleaned)); err != nil {
 				return nil, nil, err
 			}

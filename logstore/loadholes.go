@@ -201,9 +201,9 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	}
 	switch {
 	case !newest && found.Damaged: // No power cut has done this, so the next segments stay.
-	case newest, !past && found.Reason != nil:
+	case newest, !past && found.Reason != nil && lost == nil:
 		return found, l.noteInvalidEnd(seg, tail, index, past, found.Damaged, known)
-	case !past && lost == nil && !l.config.Load().Compact: // A power cut leaves no gap in a compacted log; see syncBeforeRoll.
+	case !past && lost == nil && !l.MayBeCompacted(): // A power cut leaves no gap in a compacted log; see syncBeforeRoll.
 		return found, nil
 	case found.TailBytes == 0:
 		gap, err := l.checkOffsetGap(segs, i, l.denseFrom(known), found.End)

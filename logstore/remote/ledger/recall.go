@@ -75,7 +75,7 @@ func (w *Writer) goOnFrom(nowMs int64, l *Ledger, f Facts) (_ Task, ok bool) {
 }
 
 // applyRecall takes the result of a task that reads CutFolder.
-func (w *Writer) applyRecall(t Task, result Result) {
+func (w *Writer) applyRecall(t Task, result Result) error {
 	r := w.recall
 	if t.Kind == List {
 		for _, key := range result.Keys {
@@ -85,13 +85,19 @@ func (w *Writer) applyRecall(t Task, result Result) {
 			}
 		}
 		r.isListed = true
-		return
+		return nil
 	}
-	var err error
-	if r.candidate, err = Decode(r.left[0], result.Data); err != nil {
-		r.candidate, r.damage = nil, fmt.Errorf("%s: %w", t.Key, ErrDamaged) // An older one may do.
+	l, err := Decode(r.left[0], result.Data)
+	switch {
+	case errors.Is(err, ErrDamaged): // An older one may do.
+		r.damage = fmt.Errorf("%s: %w", t.Key, ErrDamaged)
+	case err != nil:
+		return fmt.Errorf("%s: %w", t.Key, err)
+	default:
+		r.candidate = l
 	}
 	r.left = r.left[1:]
+	return nil
 }
 
 // endRecall stalls the writer. It begins again after a pause, because the objects may come back.

@@ -449,6 +449,9 @@ func (w *Writer) store(nowMs int64, l *Ledger) {
 func (w *Writer) Done(nowMs int64, r Result) {
 	t := w.running
 	w.running = Task{}
+	if t.Kind == Get && strings.HasPrefix(t.Key, CutFolder) && errors.Is(r.Err, ErrDamaged) { // An encrypted store notices that itself.
+		r = Result{}
+	}
 	if r.Err == nil {
 		r.Err = w.apply(t, r)
 	}
@@ -500,8 +503,7 @@ func (w *Writer) apply(t Task, r Result) (err error) {
 		return w.onListedAfterLedger(r.Keys)
 	case deciding, fenced:
 		if strings.HasPrefix(t.Key, CutFolder) {
-			w.applyRecall(t, r)
-			return nil
+			return w.applyRecall(t, r)
 		}
 		if t.Kind == List && !w.confirmed {
 			w.isStored[t.Key] = slices.Contains(r.Keys, t.Key+logSuffix) && slices.Contains(r.Keys, t.Key+auxSuffix)
