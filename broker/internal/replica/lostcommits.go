@@ -41,7 +41,11 @@ func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 // joinsAsLeader reports whether a follower has entered the ISR and become the leader between two images, as at the end of a
 // move. It has copied all committed records then. After an election from outside of the ISR, the partition is recovering.
 func joinsAsLeader(node int32, was, next *controller.Partition) bool {
-	return was != nil && !slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node) && !next.Recovering
+	if was == nil || slices.Contains(was.ISR, node) || next.Recovering {
+		return false
+	}
+	// An eligible replica can be elected without that, but is then alone in the ISR.
+	return len(next.ISR) > 1 || !slices.Contains(slices.Concat(was.ELR, was.LastKnownELR), node)
 }
 
 // mayHaveMissedCommits reports whether another leader may have committed records without this node between two images. A
