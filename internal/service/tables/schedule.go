@@ -98,7 +98,8 @@ type feed struct {
 	// Only the running job uses the two.
 	isNew  bool
 	starts map[int32]plan.End
-	// version is that of the table at the last append, or 0. Only the running job uses it.
+	// version is the highest that the table had in a job, 0 before the first append, and -1 after checkVersion has failed.
+	// Only the running job uses it.
 	version int64
 
 	took     time.Duration
@@ -316,24 +317,27 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 
 	var result keeper.Appended
 	var took time.Duration
-	if publish = publish && h != nil; lag.HasWork || publish {
+	if publish = publish && h != nil; lag.HasWork || publish || f.version < 0 {
 		err = s.appends.run(ctx, func() (err error) {
 			began := time.Now()
 			if err := s.checkMayWrite(); err != nil {
 				return err
 			}
-			var unpublished, unchecked error
+			var unpublished error
 			if publish {
 				unpublished = s.keeper.Publish(ctx, h.ID)
 			}
+			unchecked := s.checkVersion(ctx, f, h)
 			if publish = unpublished != nil; lag.HasWork {
-				unchecked = s.checkVersion(ctx, f, h)
 				result, err = s.keeper.Append(ctx, source)
 			}
 			took = time.Since(began)
 			return cmp.Or(err, unpublished, unchecked)
 		})
-		lag, _ = s.look(ctx, t, s.journal.known().Named(name)) // The next run reports the error.
+		if h = s.journal.known().Named(name); h != nil && f.version > 0 {
+			f.version = max(f.version, h.Version)
+		}
+		lag, _ = s.look(ctx, t, h) // The next run reports the error.
 	}
 	s.metrics.countAppend(result)
 	for _, g := range result.Gaps {
@@ -364,10 +368,11 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 // its version has fallen. h may be nil.
 func (s *service) checkVersion(ctx context.Context, f *feed, h *plan.Head) error {
 	if h == nil {
+		f.version = 0
 		return nil
 	}
-	if f.version == 0 || h.Version < f.version {
-		f.version = 0
+	if f.version <= 0 || h.Version < f.version {
+		f.version = -1
 		if err := s.keeper.OvertakeCopies(ctx, h); err != nil {
 			return err
 		}

@@ -95,12 +95,21 @@ func (h *Head) newObject(kind string, data []byte) Object {
 
 // Copies returns the files for readers without a catalog, in the order in which they must be stored.
 func (h *Head) Copies(metadata []byte) []Object {
-	return []Object{{h.CopyKey(h.Version), metadata}, {h.HintKey(), strconv.AppendInt(nil, h.Version, 10)}}
+	version := strconv.FormatInt(h.Version, 10)
+	return []Object{{h.CopyPrefix() + version + kindMetadata, metadata}, {h.HintKey(), []byte(version)}}
 }
 
-// CopyKey returns the key of vN.metadata.json.
-func (h *Head) CopyKey(version int64) string {
-	return h.Folder() + "/metadata/v" + strconv.FormatInt(version, 10) + kindMetadata
+// CopyPrefix begins the key of each vN.metadata.json.
+func (h *Head) CopyPrefix() string { return h.Folder() + "/metadata/v" }
+
+// NewestCopy returns the highest N among the keys, or 0. It leaves out those of a restored cluster, which are far ahead.
+func (h *Head) NewestCopy(keys []string) (newest int64) {
+	for _, key := range keys {
+		if version, ok := versionOfCopy(key); ok && h.Owns(key) && version < h.Version+versionGap/2 {
+			newest = max(newest, version)
+		}
+	}
+	return newest
 }
 
 // HintKey returns the key of the file that has the newest version.

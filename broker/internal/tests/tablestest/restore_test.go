@@ -2,6 +2,7 @@ package tablestest
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -163,7 +164,10 @@ func TestReaderByPathLeavesTheHistoryThatADiskSnapshotHasUndone(t *testing.T) {
 			n.fill(1)
 			n.awaitRowCount(rows)
 		}
+		h := n.head("t")
 		n.stop()
+		// A crash can leave a version without its copy. The next commits must not close that gap.
+		n.must(n.lake.Delete(t.Context(), fmt.Sprint(h.CopyPrefix(), h.Version-3, ".metadata.json")))
 		n.config.FS = snapshot
 		n.start()
 		n.fill(1)

@@ -164,25 +164,14 @@ func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 		return nil
 	}
 	last := h.Version
-	for isStored := true; isStored; {
-		err := k.retry(ctx, func() error {
-			_, err := k.Store.Get(ctx, h.CopyKey(last+1), 0, 1)
-			if isStored = err == nil; errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrRange) {
-				return nil
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		if isStored {
-			last++
-		}
-	}
-	if last == h.Version {
+	err := k.eachPageOf(ctx, h.CopyPrefix(), func(keys []string) error { // A copy may be missing, so it does not count upwards.
+		last = max(last, h.NewestCopy(keys))
 		return nil
+	})
+	if err != nil || last == h.Version {
+		return err
 	}
-	_, err := k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Overtake(last, m) })
+	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Overtake(last, m) })
 	if isRefusal(err) {
 		return nil
 	}

@@ -107,32 +107,36 @@ func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, s
 
 // eachPage lists the files of a table.
 func (k *Keeper) eachPage(ctx context.Context, h *plan.Head, use func(keys []string) error) error {
-	for _, folder := range []string{"/data/", "/metadata/"} {
-		for after := ""; ; {
-			var page []objectstore.Object
-			err := k.retry(ctx, func() (err error) {
-				page, err = k.Store.List(ctx, h.Folder()+folder, after, listLimit)
-				return err
-			})
-			if err != nil {
-				return err
+	if err := k.eachPageOf(ctx, h.Folder()+"/data/", use); err != nil {
+		return err
+	}
+	return k.eachPageOf(ctx, h.Folder()+"/metadata/", use)
+}
+
+func (k *Keeper) eachPageOf(ctx context.Context, prefix string, use func(keys []string) error) error {
+	for after := ""; ; {
+		var page []objectstore.Object
+		err := k.retry(ctx, func() (err error) {
+			page, err = k.Store.List(ctx, prefix, after, listLimit)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		var keys []string
+		for _, o := range page {
+			if o.Key <= after {
+				return blamef(CauseStore, "the store lists %s out of order", prefix)
 			}
-			var keys []string
-			for _, o := range page {
-				if o.Key <= after {
-					return blamef(CauseStore, "the store lists %s out of order", h.Folder())
-				}
-				keys, after = append(keys, o.Key), o.Key
-			}
-			if err := use(keys); err != nil {
-				return err
-			}
-			if len(page) < listLimit {
-				break
-			}
+			keys, after = append(keys, o.Key), o.Key
+		}
+		if err := use(keys); err != nil {
+			return err
+		}
+		if len(page) < listLimit {
+			return nil
 		}
 	}
-	return nil
 }
 
 func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key string) bool, result *Tidied) error {
