@@ -41,7 +41,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 func (c *command) storeWarnings() error {
 	spec := c.spec
 	for _, note := range slices.Concat(c.reply.Notes, c.describeProblems()) {
-		if line := strings.ReplaceAll(note, "\n", " ") + "\n"; strings.HasPrefix(note, "WARNING") && !strings.Contains(spec.Warnings, line) {
+		if line := inOneLine(note) + "\n"; strings.HasPrefix(note, "WARNING") && !strings.Contains(spec.Warnings, line) {
 			spec.Warnings += line
 		}
 	}
@@ -51,35 +51,37 @@ func (c *command) storeWarnings() error {
 	return c.storeSpec(spec)
 }
 
-// repeatOutcome tells what the earlier promotions of the topics, or of all, have answered.
-func (c *command) repeatOutcome(topics []string) {
+// repeatOutcome adds what the earlier promotions after a disaster have answered, for the topics or for all, if the reply lacks it.
+func (c *command) repeatOutcome(w plan.World, topics []string) {
 	for line := range strings.Lines(c.spec.Warnings) {
-		c.note("%s", strings.Replace(strings.TrimSuffix(line, "\n"), "WARNING:", "WARNING of an earlier promotion:", 1))
+		if line = strings.TrimSuffix(line, "\n"); !slices.ContainsFunc(c.reply.Notes, func(note string) bool { return inOneLine(note) == line }) {
+			c.note("%s", strings.Replace(line, "WARNING:", "WARNING of an earlier promotion:", 1))
+		}
 	}
-	s := mirrorstate.Source{Name: c.name, LastRound: c.spec.LastRound, Groups: len(c.groups.ByName)}
 	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
-		if !c.topics[name].IsPromoted() || len(topics) > 0 && !slices.Contains(topics, name) {
+		if !c.topics[name].IsPromoted() || w.IsMirror(name) || len(topics) > 0 && !slices.Contains(topics, name) {
 			continue
 		}
-		p := c.topics[name].Promotion
-		for i := range int32(min(len(p.Ends), len(p.Stable))) {
-			s.Partitions = append(s.Partitions, mirrorstate.Partition{
-				Key: mirrorstate.Key{Topic: name, Index: i}, End: p.Ends[i], Committed: p.Ends[i], Stable: p.Stable[i], IsComplete: slices.Contains(p.Complete, i),
+		for _, end := range c.topics[name].Promotion.Told {
+			if len(c.reply.Sources) == 0 {
+				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, Groups: len(c.groups.ByName)}}
+			}
+			c.reply.Sources[0].Partitions = append(c.reply.Sources[0].Partitions, mirrorstate.Partition{
+				Key: mirrorstate.Key{Topic: name, Index: end.Partition}, End: end.End, Committed: end.End, Stable: end.Stable, IsComplete: end.IsComplete,
 				SourceEnd: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown,
 			})
 		}
 	}
-	if len(s.Partitions) > 0 {
-		c.reply.Sources = []mirrorstate.Source{s}
-	}
 }
+
+func inOneLine(note string) string { return strings.ReplaceAll(note, "\n", " ") }
 
 // warnOfFirstCopies names the partitions that lag, and for which no round has vouched. However such a topic has come to be
 // copied, the groups may have got their offsets earlier. It must come after warnOfPartitions.
 func (c *command) warnOfFirstCopies() {
 	var copying []string
 	for _, p := range c.reply.Sources[0].Partitions {
-		if t := c.topics[p.Topic]; (t == nil || t.VouchedMs != t.SinceMs) && p.Lag() != 0 {
+		if t := c.topics[p.Topic]; (t == nil || t.VouchedMs != t.SinceMs && !t.IsHandedOver) && p.Lag() != 0 {
 			copying = append(copying, client.TopicPartition{Topic: p.Topic, Partition: p.Index}.String())
 		}
 	}
@@ -156,7 +158,7 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
 		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
 	}
-	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
+	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsChained }); len(chained) > 0 {
 		c.note("WARNING: the source's topics %s are themselves mirrors; if their copy there was not complete, the groups that write to them may be ahead", plan.Abridge(chained))
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {

@@ -38,13 +38,14 @@ func (c *command) promote(ctx context.Context) error {
 	switch {
 	case err != nil:
 	case isWhole && len(topics) == 0 && (c.spec.Ended || c.SourceIsLost), !isWhole && len(named) == 0:
-		if c.note("there is no mirror left to promote"); c.SourceIsLost {
-			c.repeatOutcome(c.Topics)
-		}
+		c.note("there is no mirror left to promote")
 	case c.SourceIsLost:
 		err = c.promoteAfterLoss(ctx, w, topics)
 	default:
 		err = c.promoteAsPlanned(ctx, named)
+	}
+	if err == nil && c.SourceIsLost {
+		c.repeatOutcome(w, c.Topics)
 	}
 	if spec := c.spec; err == nil && isWhole && !spec.Ended {
 		if c.change("end", "mirror", c.name, "new topics of the source are no longer copied"); c.Apply {
@@ -309,9 +310,8 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	if c.Apply {
 		for _, s := range c.reply.Sources {
 			for _, p := range s.Partitions {
-				if promotion := c.topicOf(w, p.Topic).Promotion; p.IsComplete {
-					promotion.Complete = append(promotion.Complete, p.Index)
-				}
+				promotion := c.topicOf(w, p.Topic).Promotion
+				promotion.Told = append(promotion.Told, plan.CopyEnd{Partition: p.Index, End: p.End, Stable: p.Stable, IsComplete: p.IsComplete})
 			}
 		}
 		if err := c.storeTopics(topics); err != nil {

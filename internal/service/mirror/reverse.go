@@ -185,12 +185,14 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 		was, more := c.spec.Choice, spec.Choice
 		spec = c.spec
 		spec.Choice = mirrorstate.Choice{Topics: either(was.Topics, more.Topics), Groups: either(was.Groups, more.Groups), ACLs: was.ACLs || more.ACLs}
-		spec.IsRecopying = spec.IsRecopying || len(c.Topics) == 0 && spec.Choice.Topics != was.Topics // As in begin.
 	}
 	_, err := plan.NewPattern(spec.Choice.Topics)
 	_, groupsErr := plan.NewPattern(spec.Choice.Groups)
 	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 && (len(c.Topics) > 0 || !mirrorsOthers) || !c.Apply {
 		return err
+	}
+	if mirrorsOthers && len(c.Topics) == 0 && spec.Choice.Topics != c.spec.Choice.Topics { // As in begin.
+		spec.IsRecopying, c.rounds = true, plan.Rounds{}
 	}
 	// Groups may have committed here since the handover. The promotion has taken those offsets along.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))

@@ -35,7 +35,9 @@ func (c *command) start(ctx context.Context) error {
 		return err
 	}
 	w.Source, w.Spec, w.Topics = m.topics, plan.Spec{Cluster: m.cluster, Choice: c.Choice, Paused: c.spec.Paused && !c.spec.Ended, LastRound: c.spec.LastRound}, nil
-	w.Spec.IsRecopying = c.spec.IsRecopying
+	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // The promoted topics stay so.
+		w.Spec.Warnings = c.spec.Warnings
+	}
 	w.Echoes = nil
 	missing, existing := w.Unmirrored()
 	if err := c.refreshSettings(ctx, slices.Concat(missing, existing)); err != nil {

@@ -93,6 +93,9 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 		if t, lacks := r.topicOf(w, name), r.settings[name] == nil || len(plan.ChangedSettings(local[name], r.settings[name])) > 0; r.wantedSettings(name) != nil && t.LacksSettings != lacks {
 			t.LacksSettings, changed = lacks, append(changed, name)
 		}
+		if t := r.topicOf(w, name); r.settings[name] != nil && t.IsChained != r.chained[name] {
+			t.IsChained, changed = r.chained[name], append(changed, name)
+		}
 		if err != nil && changes[name] != nil { // The next look tries again, so the problem stays in the status.
 			delete(r.settings, name)
 		}

@@ -22,6 +22,8 @@ type Topic struct {
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
 	// VouchedMs is SinceMs once a round has ended that has looked at the topic. Before that, the offsets of groups say nothing about its records.
 	VouchedMs int64 `json:"vouched_ms,omitempty"`
+	// IsChained is true if the source's topic was itself a mirror at the last look.
+	IsChained bool `json:"is_chained,omitempty"`
 	// LacksSettings is true if the mirror has not taken all copied settings at the last look.
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 

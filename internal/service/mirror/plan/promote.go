@@ -20,8 +20,8 @@ type Promotion struct {
 	Ends []int64   `json:"ends"` // Where the copy ends, by partition, or mirrorstate.Unknown.
 	// Stable has the last stable offsets. The promotion aborts transactions after them, which the source may have committed.
 	Stable []int64 `json:"stable,omitempty"`
-	// Complete has the partitions of which a promotion after a disaster has found that they have all earlier records of the source.
-	Complete []int32 `json:"complete,omitempty"`
+	// Told has the ends that a promotion after a disaster has answered.
+	Told []CopyEnd `json:"told,omitempty"`
 	// Cluster is the id that the source had.
 	Cluster string `json:"cluster,omitempty"`
 	// SourceID is the id of the source's topic, or empty.
@@ -33,6 +33,14 @@ type Promotion struct {
 	Beyond []int32 `json:"beyond,omitempty"`
 	// Shortened has the partitions in which the source has ended below the copy. Ends and Stable are lowered to that end.
 	Shortened []int32 `json:"shortened,omitempty"`
+}
+
+// CopyEnd has the fields of a mirrorstate.Partition that say from where on the source's records must be saved.
+type CopyEnd struct {
+	Partition  int32 `json:"partition"`
+	End        int64 `json:"end"`
+	Stable     int64 `json:"stable"`
+	IsComplete bool  `json:"is_complete,omitempty"`
 }
 
 // IsWatched reports whether the source's ends are of interest. p may be nil.
