@@ -194,7 +194,7 @@ var faults = []injectedBug{
 		{replicaDir + "append.go", "p.resignations.Load() != b.Resignations", "!FAULT && CODE"},
 	}},
 	{"a compacted log rolls without a sync", []sourceEdit{
-		{"logstore/roll.go", "l.config.Load().Compact", "!FAULT && CODE"},
+		{"logstore/roll.go", "l.MayBeCompacted()", "!FAULT && CODE"},
 	}},
 	{"a repeated batch is appended again", []sourceEdit{
 		{"logstore/producer/check.go", "return BatchCheckResult{Duplicate: true,", "if FAULT { return BatchCheckResult{}, nil }; CODE"},
