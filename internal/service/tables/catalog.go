@@ -125,6 +125,10 @@ func (s *service) listen() error {
 func (s *service) serveRoute(w http.ResponseWriter, req *http.Request, r route) {
 	ctx, cancel := context.WithTimeout(req.Context(), loadTimeout)
 	defer cancel()
+	if s.hasOldACLs(req.Context()) { // First, because the users are as old as the ACLs.
+		respond(w, nil, errOldACLs)
+		return
+	}
 	principal, err := s.node.Authenticate(req)
 	client := principal
 	if principal == protocol.AnonymousPrincipal {
@@ -136,8 +140,6 @@ func (s *service) serveRoute(w http.ResponseWriter, req *http.Request, r route) 
 	case err != nil:
 		w.Header().Set("WWW-Authenticate", `Basic realm="tables"`)
 		respond(w, nil, &catalogError{err.Error(), "NotAuthorizedException", http.StatusUnauthorized})
-	case s.hasOldACLs(req.Context()):
-		respond(w, nil, errOldACLs)
 	case asked != namespace && req.PathValue("table") != "": // Spark asks for kafka.T.files in this way, before it asks for kafka.T.
 		respond(w, nil, &catalogError{errNoNamespace.Message, "NoSuchTableException", http.StatusNotFound})
 	case asked != "" && asked != namespace:

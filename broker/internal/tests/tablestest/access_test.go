@@ -102,6 +102,10 @@ func TestOldACLsOpenNoTable(t *testing.T) {
 			if code, _ := c.call("reader", "GET", catalog+"namespaces/kafka/tables/open", ""); code != http.StatusServiceUnavailable || err == nil {
 				t.Errorf("%s, the catalog answers %d, and the command %v", when, code, err)
 			}
+			// The login must not be judged before the broker has caught up, because it may have been deleted or added.
+			if code, _ := c.call("unknown", "GET", catalog+"namespaces/kafka/tables/open", ""); code != http.StatusServiceUnavailable {
+				t.Errorf("%s, the catalog answers %d to a user that it does not know", when, code)
+			}
 			c.isStale.Store(false)
 		}
 		c.isBehind.Store(false)
