@@ -148,6 +148,7 @@ type appending struct {
 	spool  *spool
 	writer *datafile.Writer // Nil until the file has a row group.
 	files  []spooled
+	schema *columns.Schema // Of the last file. It descends from those of the others.
 	// stalled is why a cursor has stopped. The rows before it are good.
 	stalled error
 	// sound has the other partitions, if the files were thrown away because of the rows of some.
@@ -318,7 +319,7 @@ func (a *appending) writeGroup() error {
 		return nil
 	}
 	if a.writer == nil {
-		a.writer = datafile.NewWriter(a.spool, b.Schema())
+		a.writer, a.schema = datafile.NewWriter(a.spool, b.Schema()), b.Schema()
 	}
 	err := a.writer.Write(b)
 	if b.Clear(); b.Size() > 2*a.GroupBytes { // Each group may be large in another column.
@@ -350,6 +351,11 @@ func (a *appending) closeFile() error {
 func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 	var current *iceberg.Metadata
 	_, err := a.commit(ctx, a.id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		if err := checkDescent(t, a.rows.batch.Schema()); errors.Is(err, plan.ErrTaken) {
+			return nil, blamef(CauseJournal, "the table has lost the schema %d", a.rows.batch.Schema().ID)
+		} else if err != nil {
+			return nil, err
+		}
 		current = t.Content
 		return t.Widen(toIceberg(wider), wider.LastColumnID(), m)
 	})
@@ -365,6 +371,16 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 		return err
 	}
 	return a.rows.batch.Widen(wider)
+}
+
+// checkDescent returns plan.ErrTaken unless a table's schema is the one of some files, or a later form of it. If the
+// journal loses a schema, the next one gives the same ids to other columns.
+func checkDescent(t *plan.Table, ofFiles *columns.Schema) error {
+	current, err := columnsOf(t.Content)
+	if err == nil && columns.NewBatch(ofFiles).Widen(current) != nil {
+		return plan.ErrTaken
+	}
+	return err
 }
 
 func (a *appending) commitFiles(ctx context.Context) error {
@@ -394,6 +410,11 @@ func (a *appending) commitFiles(ctx context.Context) error {
 		result.Rows, result.ErrorRows, result.Bytes = result.Rows+f.info.Rows, result.ErrorRows+f.info.ErrorRows, result.Bytes+f.Size
 	}
 	c, err := a.commit(ctx, a.id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		if len(files) > 0 {
+			if err := checkDescent(t, a.schema); err != nil {
+				return nil, err
+			}
+		}
 		m.Settings = a.source.settings()
 		return t.Append(ranges, files, a.source.Mode, m)
 	})

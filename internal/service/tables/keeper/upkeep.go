@@ -121,7 +121,14 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 		}
 		merged, result.MergedBytes = append(merged, file), result.MergedBytes+file.Bytes
 	}
+	schema, err := columnsOf(t.Content)
+	if err != nil {
+		return err
+	}
 	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		if err := checkDescent(t, schema); err != nil {
+			return nil, err
+		}
 		return t.Merge(x, inputs, merged, k.isLeftOut, p, m)
 	})
 	return err
