@@ -42,7 +42,11 @@ func TestTieredSeeds(t *testing.T) { playSeeds(t, tieredSeeds+1) }
 func playSeeds(t *testing.T, first uint64) {
 	counts, lossy := map[coveragePoint]int{}, 0
 	var digest uint64 // A change that is meant to keep all behaviour must keep it.
-	for i := range *seeds {
+	mustCover := *seeds >= coveringSeeds && *onlyActions == ""
+	isMissing := func(s coveragePoint) bool { return counts[s] == 0 }
+	// A rare situation is missing by chance in some ranges of seeds. It must then come in the next ones.
+	var i uint64
+	for ; i < *seeds || mustCover && i < 3**seeds && slices.ContainsFunc(coveragePoints(isTiered(first)), isMissing); i++ {
 		p := randomPlan(first + i)
 		p.SharedEpochs = *shared
 		res := p.run(t, nil)
@@ -67,8 +71,8 @@ func playSeeds(t *testing.T, first uint64) {
 			lossy++
 		}
 	}
-	t.Logf("%d seeds with the digest %x; %d have gone on after a loss that the rule allows", *seeds, digest, lossy)
-	reportCoverage(t, counts, *seeds >= coveringSeeds && *onlyActions == "", isTiered(first))
+	t.Logf("%d seeds with the digest %x; %d have gone on after a loss that the rule allows", i, digest, lossy)
+	reportCoverage(t, counts, mustCover, isTiered(first))
 	if *seeds >= defaultSeeds && (counts[txnCommitted] == 0 || counts[leaderFromISR] == 0) {
 		t.Error("no transaction was committed, or no leader changed: the runs prove nothing")
 	}

@@ -67,15 +67,18 @@ var (
 
 func (w *simulation) countCoverage(s coveragePoint) { w.counts[s]++ }
 
+func coveragePoints(tiered bool) []coveragePoint {
+	if tiered {
+		return slices.Concat(slices.Sorted(maps.Keys(tieredActions)), tieredSituations)
+	}
+	return slices.Concat(slices.Sorted(maps.Keys(actions)), slices.Sorted(maps.Keys(diskActions)), situations)
+}
+
 // reportCoverage logs how often each coverage point was reached. If all is true, a count of 0 fails
 // the test.
 func reportCoverage(t *testing.T, counts map[coveragePoint]int, all, tiered bool) {
 	t.Helper()
-	points := slices.Concat(slices.Sorted(maps.Keys(actions)), slices.Sorted(maps.Keys(diskActions)), situations)
-	if tiered {
-		points = slices.Concat(slices.Sorted(maps.Keys(tieredActions)), tieredSituations)
-	}
-	for _, s := range points {
+	for _, s := range coveragePoints(tiered) {
 		t.Logf("%8d %s", counts[s], s)
 		if all && counts[s] == 0 {
 			t.Errorf("never happened: %s", s)
