@@ -57,11 +57,19 @@ func FindFreeAddr(t testing.TB) string {
 	t.Helper()
 	const firstPort, ports = 25_000, 4000
 	for range ports {
-		addr := fmt.Sprint("127.0.0.1:", firstPort+(os.Getpid()*97+int(portsTried.Add(1)))%ports)
+		port := firstPort + (os.Getpid()*97+int(portsTried.Add(1)))%ports
+		// Nothing listens on the port until the broker starts. So a UDP port stands for it, and keeps the tests of other processes away.
+		lock, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", port-ports))
+		if err != nil {
+			continue
+		}
+		addr := fmt.Sprint("127.0.0.1:", port)
 		if l, err := net.Listen("tcp", addr); err == nil {
 			_ = l.Close()
+			t.Cleanup(func() { _ = lock.Close() })
 			return addr
 		}
+		_ = lock.Close()
 	}
 	t.Fatal("no free port")
 	return ""
