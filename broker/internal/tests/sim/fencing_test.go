@@ -30,8 +30,9 @@ func (p *process) sendLifecycleRequest(req kmsg.Request, done func(kmsg.Response
 	if p.connection == nil {
 		p.connection = &heartbeatConnection{id: uint64(w.nextSerial()), to: to}
 	}
-	c := p.connection
+	c, isEarly := p.connection, false
 	callNode(p, to, heartbeatTraffic, func(at *process, reply func(kmsg.Response)) {
+		isEarly = p.node.lastConnection != nil && !p.node.lastConnection.closed
 		in := controller.ClientRequest{Body: req, Local: at == p}
 		if at != p {
 			in.Connection = c.id
@@ -41,7 +42,7 @@ func (p *process) sendLifecycleRequest(req kmsg.Request, done func(kmsg.Response
 			at.tellController(controller.ConnectionClosed{Connection: c.id})
 		}
 	}, func(resp kmsg.Response) {
-		w.checkLifecycleResponse(p, resp)
+		w.checkLifecycleResponse(p, resp, isEarly)
 		// A node with a wrong address also gives the other half of the evidence, all the time.
 		if (resp == nil || w.hasWrongAddress(p.node)) && p.connection == c {
 			p.closeHeartbeatConnection()
@@ -73,6 +74,9 @@ func (p *process) tellController(evidence any) {
 func (p *process) closeConnections() {
 	if p.powerless {
 		return
+	}
+	if c := p.connection; c != nil && c.to > 0 {
+		p.node.lastConnection = c
 	}
 	p.closeHeartbeatConnection()
 	for _, reset := range p.resets {
@@ -231,11 +235,15 @@ func (w *simulation) checkFencing(by *controller.Shard, im *controller.Image, m 
 	}
 }
 
-func (w *simulation) checkLifecycleResponse(p *process, resp kmsg.Response) {
+// checkLifecycleResponse checks the answer to a registration or a heartbeat.
+//
+// isEarly says that the request has overtaken the end of the previous process's connection. The controller must then take
+// the node for a copy of a running one.
+func (w *simulation) checkLifecycleResponse(p *process, resp kmsg.Response, isEarly bool) {
 	if w.theme == busyDisks && resp == nil && w.load.consumers != nil {
 		failInvariant("no flapping", "a heartbeat of node %d waits for a disk", p.id)
 	}
-	if r, ok := resp.(*kmsg.BrokerRegistrationResponse); ok && w.theme == kills && r.ErrorCode == kerr.DuplicateBrokerRegistration.Code {
+	if r, ok := resp.(*kmsg.BrokerRegistrationResponse); ok && w.theme == kills && !isEarly && r.ErrorCode == kerr.DuplicateBrokerRegistration.Code {
 		failInvariant("quick failover", "node %d must wait for its old session", p.id)
 	}
 }

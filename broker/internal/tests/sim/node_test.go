@@ -102,6 +102,8 @@ type node struct {
 	starts   int                 // How many processes it has run.
 	running  *process            // Nil while the node is down.
 
+	lastConnection *heartbeatConnection // That of the process that has ended last, or nil.
+
 	powerless     bool          // The machine answers no packet until the next start.
 	diesAtStart   bool          // The next process is killed before it has loaded its logs.
 	busyUntil     time.Duration // Until then, syncs take seconds.
