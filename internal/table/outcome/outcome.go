@@ -4,6 +4,9 @@
 // election may then take only the marker, and the transaction may end in the other way. The leader epochs of the
 // records do not show that. But each answer to a Fetch lists the aborted transactions that are open at its offset.
 // So the reader keeps that list with its offset, and compares it with the next answer.
+//
+// A leader may have forgotten an abort by then. So the reader also keeps the committed transactions that are open at its
+// offset, and looks for their markers if the log has lost offsets behind it.
 package outcome
 
 import (
@@ -11,8 +14,8 @@ import (
 	"slices"
 )
 
-// Aborted is an entry of the list of aborted transactions in a Fetch response.
-type Aborted struct {
+// Txn is a transaction in a partition, as in the list of aborted transactions of a Fetch response.
+type Txn struct {
 	Producer int64 `json:"producer"`
 	First    int64 `json:"first"` // The offset of its first record in the partition.
 }
@@ -21,10 +24,19 @@ type Aborted struct {
 // committed, unless they are in Aborted. Its methods return changed copies.
 type Open struct {
 	// Since rises where compaction has been, because each replica forgets aborted transactions at its own time.
-	Since   int64     `json:"since,omitzero"`
-	Aborted []Aborted `json:"aborted,omitempty"` // The oldest first.
-	// KnowsEarlier says that Aborted also has those that began before Since, if they have records from there on.
+	Since   int64 `json:"since,omitzero"`
+	Aborted []Txn `json:"aborted,omitempty"` // The oldest first.
+	// KnowsEarlier says that Txn also has those that began before Since, if they have records from there on.
 	KnowsEarlier bool `json:"knows_earlier,omitzero"`
+	// Committed has the committed ones of which the reader got records, the oldest first. Their markers were below Seen.
+	Committed []Txn `json:"committed,omitempty"`
+	Seen      Seen  `json:"seen,omitzero"`
+}
+
+// Seen is how far a log reached when it was read. A later leader whose Epoch ends below HighWatermark has lost offsets since.
+type Seen struct {
+	Epoch         int32 `json:"leader_epoch"` // Of the leader, or -1.
+	HighWatermark int64 `json:"high_watermark"`
 }
 
 // Begin returns the outcomes of a reader that begins at an offset. A replica that begins there knows no earlier transaction.
@@ -36,16 +48,22 @@ type Batch interface {
 	NextOffset() int64
 	RecordCount() int32
 	ProducerID() int64
+	IsTransactional() bool
 	IsControl() bool
+	IsCommitMarker() bool
 }
 
-// Advance returns what is open at the offset to, for a reader that had o at the offset from. The batches and the list
-// are the answer for from, and the batches must reach to.
-func Advance[B Batch](o Open, from, to int64, batches []B, listed []Aborted) Open {
+// Advance returns what is open at the offset to, for a reader that had o at the offset from. The batches, the list
+// and seen are the answer for from, and the batches must reach to.
+func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Seen) Open {
 	if to <= from {
 		return o
 	}
 	markers := map[int64]int64{} // The last one of each producer.
+	open := map[int64]int64{}    // The first offsets, by producer.
+	for _, t := range o.Committed {
+		open[t.Producer] = t.First
+	}
 	for _, b := range batches {
 		if b.BaseOffset() > from {
 			o.Since = min(b.BaseOffset(), to)
@@ -56,28 +74,43 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Aborted) Ope
 		if from = b.NextOffset(); b.RecordCount() == 0 {
 			o.Since = min(from, to)
 		}
-		if b.IsControl() && len(listed) > 0 {
+		if _, isOpen := open[b.ProducerID()]; b.IsControl() {
 			markers[b.ProducerID()] = b.BaseOffset()
+			delete(open, b.ProducerID())
+		} else if !isOpen && b.IsTransactional() && b.RecordCount() > 0 {
+			open[b.ProducerID()] = b.BaseOffset()
 		}
 		if from >= to {
 			break
 		}
 	}
-	o.Aborted = nil
+	o.Aborted, o.Committed, o.Seen = nil, nil, Seen{}
 	for _, t := range listed {
 		if marker, ok := markers[t.Producer]; t.First < to && (!ok || marker < t.First) {
 			o.Aborted = append(o.Aborted, t)
+			delete(open, t.Producer)
 		}
 	}
-	slices.SortFunc(o.Aborted, func(a, b Aborted) int { return cmp.Compare(a.First, b.First) })
+	for producer, first := range open {
+		// At the high watermark all have ended, also those whose markers compaction has removed.
+		if to < seen.HighWatermark && seen.Epoch >= 0 {
+			o.Committed, o.Seen = append(o.Committed, Txn{producer, first}), seen
+		}
+	}
+	slices.SortFunc(o.Aborted, byFirst)
+	slices.SortFunc(o.Committed, byFirst)
 	return o
 }
 
-// Keep forgets all but the newest n aborted transactions, and the outcomes of all that began before those.
+func byFirst(a, b Txn) int { return cmp.Compare(a.First, b.First) }
+
+// Keep forgets all but the newest n aborted transactions, and the outcomes of all that began before those. It also keeps
+// only n of Committed.
 func (o Open) Keep(n int) Open {
 	if extra := len(o.Aborted) - n; extra > 0 {
-		return Open{Since: max(o.Since, o.Aborted[extra-1].First+1), Aborted: o.Aborted[extra:]}
+		o.Since, o.Aborted, o.KnowsEarlier = max(o.Since, o.Aborted[extra-1].First+1), o.Aborted[extra:], false
 	}
+	o.Committed = o.Committed[max(len(o.Committed)-n, 0):]
 	return o
 }
 
@@ -88,7 +121,7 @@ func (o Open) Keep(n int) Open {
 //
 // guesses are the first offsets of those that the leader takes for aborted because it has lost their markers. The bucket of a
 // tiered topic may know better, so they are left to Doubt.
-func (o Open) Compare(offset int64, listed []Aborted, guesses []int64) (aborted, unlisted []Aborted) {
+func (o Open) Compare(offset int64, listed []Txn, guesses []int64) (aborted, unlisted []Txn) {
 	was, is := map[int64]bool{}, map[int64]bool{}
 	for _, t := range o.Aborted {
 		was[t.Producer] = true
@@ -111,7 +144,7 @@ func (o Open) Compare(offset int64, listed []Aborted, guesses []int64) (aborted,
 
 // Doubt returns the listed transactions that the reader does not know as aborted, and that Compare leaves out: the guesses, and those
 // that began before Since. One has ended in another way if a record of it between from and the reader's offset is aborted now.
-func (o Open) Doubt(offset int64, listed []Aborted, guesses []int64) (doubted []Aborted, from int64) {
+func (o Open) Doubt(offset int64, listed []Txn, guesses []int64) (doubted []Txn, from int64) {
 	all, _ := Open{Aborted: o.Aborted}.Compare(offset, listed, nil)
 	from = offset
 	for _, t := range all {
@@ -123,8 +156,8 @@ func (o Open) Doubt(offset int64, listed []Aborted, guesses []int64) (doubted []
 }
 
 // Owner returns the one of some transactions of which a batch has records. They must all be open behind the batch.
-func Owner(open []Aborted, b Batch) (t Aborted, ok bool) {
-	i := slices.IndexFunc(open, func(t Aborted) bool { return t.Producer == b.ProducerID() && t.First < b.NextOffset() })
+func Owner(open []Txn, b Batch) (t Txn, ok bool) {
+	i := slices.IndexFunc(open, func(t Txn) bool { return t.Producer == b.ProducerID() && t.First < b.NextOffset() })
 	if i < 0 || b.IsControl() || b.RecordCount() == 0 {
 		return t, false
 	}
@@ -132,10 +165,36 @@ func Owner(open []Aborted, b Batch) (t Aborted, ok bool) {
 }
 
 // IsCommitted reports whether some batches end a transaction by a commit. It must be open before them.
-func IsCommitted[B interface {
-	Batch
-	IsCommitMarker() bool
-}](t Aborted, batches []B) bool {
+func IsCommitted[B Batch](t Txn, batches []B) bool {
 	i := slices.IndexFunc(batches, func(b B) bool { return b.IsControl() && b.ProducerID() == t.Producer })
 	return i >= 0 && batches[i].IsCommitMarker()
+}
+
+// A Search looks for the markers of transactions that were committed. It has their first offsets, by producer.
+type Search map[int64]int64
+
+// NewSearch is for a leader that may have lost offsets below Seen. Its arguments are those of Compare. It leaves out the
+// transactions that the leader takes for aborted by a guess.
+func (o Open) NewSearch(listed []Txn, guesses []int64) Search {
+	s := Search{}
+	for _, t := range o.Committed {
+		s[t.Producer] = t.First
+	}
+	for _, t := range listed {
+		if slices.Contains(guesses, t.First) {
+			delete(s, t.Producer)
+		}
+	}
+	return s
+}
+
+// Step takes each batch from the reader's offset on, until s is empty. If a batch aborts one of the transactions, it returns
+// the first offset of that.
+func (s Search) Step(b Batch) (first int64, isAborted bool) {
+	first, isOpen := s[b.ProducerID()]
+	if !isOpen || !b.IsControl() {
+		return 0, false
+	}
+	delete(s, b.ProducerID())
+	return first, b.RecordCount() > 0 && !b.IsCommitMarker() // An emptied marker does not tell.
 }

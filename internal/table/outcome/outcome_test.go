@@ -18,61 +18,91 @@ func (h header) RecordCount() int32 { return map[bool]int32{false: 1}[h.isEmpty]
 func (h header) ProducerID() int64  { return h.producer }
 func (h header) IsControl() bool    { return h.isMarker }
 
+func (h header) IsTransactional() bool { return h.producer >= 0 }
+func (h header) IsCommitMarker() bool  { return false }
+
 func TestAdvance(t *testing.T) {
 	batches := []header{{10, 1, false, false}, {11, 1, true, false}, {12, 1, false, false}, {15, 2, false, false}, {16, 3, false, true}}
-	listed := []Aborted{{1, 12}, {1, 10}, {9, 4}, {2, 15}}
+	listed := []Txn{{1, 12}, {1, 10}, {9, 4}, {2, 15}}
 	for name, c := range map[string]struct {
 		to   int64
 		want Open
 	}{
 		"nothing was read":             {10, Open{}},
-		"before a marker":              {11, Open{Aborted: []Aborted{{9, 4}, {1, 10}}}},
-		"behind a marker":              {12, Open{Aborted: []Aborted{{9, 4}}}},
-		"in the next transaction":      {13, Open{Aborted: []Aborted{{9, 4}, {1, 12}}}},
-		"behind offsets that miss":     {16, Open{Since: 15, Aborted: []Aborted{{9, 4}, {1, 12}, {2, 15}}}},
-		"behind an emptied batch":      {17, Open{Since: 17, Aborted: []Aborted{{9, 4}, {1, 12}, {2, 15}}}},
-		"among offsets that miss, too": {14, Open{Since: 14, Aborted: []Aborted{{9, 4}, {1, 12}}}},
+		"before a marker":              {11, Open{Aborted: []Txn{{9, 4}, {1, 10}}}},
+		"behind a marker":              {12, Open{Aborted: []Txn{{9, 4}}}},
+		"in the next transaction":      {13, Open{Aborted: []Txn{{9, 4}, {1, 12}}}},
+		"behind offsets that miss":     {16, Open{Since: 15, Aborted: []Txn{{9, 4}, {1, 12}, {2, 15}}}},
+		"behind an emptied batch":      {17, Open{Since: 17, Aborted: []Txn{{9, 4}, {1, 12}, {2, 15}}}},
+		"among offsets that miss, too": {14, Open{Since: 14, Aborted: []Txn{{9, 4}, {1, 12}}}},
 	} {
-		if diff := cmp.Diff(c.want, Advance(Open{}, 10, c.to, batches, listed)); diff != "" {
+		if diff := cmp.Diff(c.want, Advance(Open{}, 10, c.to, batches, listed, Seen{})); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
 }
 
 func TestCompare(t *testing.T) {
-	o := Open{Aborted: []Aborted{{1, 3}, {2, 5}}}
+	o := Open{Aborted: []Txn{{1, 3}, {2, 5}}}
 	for name, c := range map[string]struct {
 		open                      Open
-		listed, aborted, unlisted []Aborted
+		listed, aborted, unlisted []Txn
 	}{
-		"the same, and a later one":            {o, []Aborted{{2, 5}, {1, 3}, {3, 10}}, nil, nil},
-		"a replica knows less of a beginning":  {o, []Aborted{{1, 4}, {2, 5}}, nil, nil},
-		"a committed one is aborted":           {o, []Aborted{{1, 3}, {2, 5}, {3, 9}}, []Aborted{{3, 9}}, nil},
-		"only a producer's next one is listed": {o, []Aborted{{1, 3}, {2, 12}}, nil, []Aborted{{2, 5}}},
-		"one was forgotten":                    {o.Keep(1), []Aborted{{1, 3}, {2, 5}, {3, 4}}, []Aborted{{3, 4}}, nil},
+		"the same, and a later one":            {o, []Txn{{2, 5}, {1, 3}, {3, 10}}, nil, nil},
+		"a replica knows less of a beginning":  {o, []Txn{{1, 4}, {2, 5}}, nil, nil},
+		"a committed one is aborted":           {o, []Txn{{1, 3}, {2, 5}, {3, 9}}, []Txn{{3, 9}}, nil},
+		"only a producer's next one is listed": {o, []Txn{{1, 3}, {2, 12}}, nil, []Txn{{2, 5}}},
+		"one was forgotten":                    {o.Keep(1), []Txn{{1, 3}, {2, 5}, {3, 4}}, []Txn{{3, 4}}, nil},
 	} {
 		aborted, unlisted := c.open.Compare(10, c.listed, nil)
-		if diff := cmp.Diff([][]Aborted{c.aborted, c.unlisted}, [][]Aborted{aborted, unlisted}); diff != "" {
+		if diff := cmp.Diff([][]Txn{c.aborted, c.unlisted}, [][]Txn{aborted, unlisted}); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
 }
 
 func TestGuessIsNoOtherOutcome(t *testing.T) {
-	aborted, _ := Open{}.Compare(10, []Aborted{{1, 3}, {2, 5}}, []int64{3})
+	aborted, _ := Open{}.Compare(10, []Txn{{1, 3}, {2, 5}}, []int64{3})
 	if len(aborted) != 1 || aborted[0].First != 5 {
 		t.Errorf("aborted now: %v, want only the one from offset 5", aborted)
 	}
 }
 
 func TestDoubt(t *testing.T) {
-	listed := []Aborted{{1, 2}, {2, 3}, {3, 6}, {4, 7}}
+	listed := []Txn{{1, 2}, {2, 3}, {3, 6}, {4, 7}}
 	o := Begin(5)
 	o.Aborted = listed[:1]
-	if got, from := o.Doubt(10, listed, []int64{7}); !cmp.Equal(got, []Aborted{{2, 3}, {4, 7}}) || from != 5 {
+	if got, from := o.Doubt(10, listed, []int64{7}); !cmp.Equal(got, []Txn{{2, 3}, {4, 7}}) || from != 5 {
 		t.Errorf("it doubts %v from offset %d", got, from)
 	}
 	if got, from := o.Keep(0).Doubt(10, listed, nil); got != nil || from != 10 {
 		t.Errorf("a reader that has forgotten a transaction doubts %v from offset %d", got, from)
+	}
+}
+
+func TestAdvanceKeepsCommitted(t *testing.T) {
+	batches := []header{{10, 1, false, false}, {11, 2, false, false}, {12, -1, false, false}, {13, 1, false, false}, {14, 7, true, false}, {15, 3, false, false}}
+	before, seen := Open{Committed: []Txn{{7, 4}}, Seen: Seen{1, 15}}, Seen{2, 16}
+	for to, want := range map[int64]Open{
+		14: {Aborted: []Txn{{2, 11}}, Committed: []Txn{{7, 4}, {1, 10}}, Seen: seen},
+		15: {Aborted: []Txn{{2, 11}}, Committed: []Txn{{1, 10}}, Seen: seen},
+		16: {Aborted: []Txn{{2, 11}}},
+	} {
+		if diff := cmp.Diff(want, Advance(before, 10, to, batches, []Txn{{2, 11}}, seen)); diff != "" {
+			t.Errorf("at %d: %s", to, diff)
+		}
+	}
+}
+
+func TestSearch(t *testing.T) {
+	s := Open{Committed: []Txn{{1, 3}, {2, 4}, {3, 5}}}.NewSearch([]Txn{{3, 5}}, []int64{5})
+	var firsts []int64
+	for _, b := range []header{{10, 1, false, false}, {11, 2, true, true}, {12, 2, true, false}, {13, 3, true, false}, {14, 1, true, false}} {
+		if first, isAborted := s.Step(b); isAborted {
+			firsts = append(firsts, first)
+		}
+	}
+	if !cmp.Equal(firsts, []int64{3}) || len(s) > 0 {
+		t.Errorf("aborted are those from %v, and %v are left", firsts, s)
 	}
 }

@@ -161,6 +161,65 @@ func TestLostMarkerBehindTheEnd(t *testing.T) {
 	}
 }
 
+// The table ends between the record of x and its commit marker. The next marker of x that it finds is an abort, and the
+// leader lists no such transaction, because compaction has removed its records.
+func TestAbortThatTheLeaderHasForgotten(t *testing.T) {
+	for _, isLost := range []bool{true, false} {
+		t.Run(fmt.Sprint("the commit is lost: ", isLost), func(t *testing.T) {
+			// The cleaner keeps the last batch of a producer that the log still knows.
+			run(t, 1, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0 producer.id.expiration.ms=1000 producer.id.expiration.check.interval.ms=1000", func(c *cluster) {
+				c.createTopic("t", 1, "cleanup.policy=compact min.cleanable.dirty.ratio=0")
+				c.produce("t", 0, "a")
+				x, y := c.begin("x"), c.begin("y")
+				id, epoch, err := x.ProducerID(c.ctx())
+				c.must(err)
+				c.must(c.Restart()) // That syncs the records.
+				c.mark(id, epoch, true)
+				c.await(func() error {
+					return map[bool]error{true: errors.New("the table is not at y")}[c.head("t").Ends[0].Offset != 2]
+				})
+				c.set("t", "moldau.table=off")
+				if pass(time.Second); isLost {
+					c.must(c.Crash()) // The leader then aborts both transactions, because no coordinator knows them.
+				}
+				c.must(c.Restart())
+				clean := func() {
+					for range 5 {
+						pass(20 * time.Second)
+						c.produce("t", 0, "a")
+					}
+					pass(time.Minute)
+				}
+				write := func(end kgo.TransactionEndTry) {
+					c.must(x.BeginTransaction())
+					c.must(x.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte("x"), Value: []byte("x")}).FirstErr())
+					c.must(x.EndTransaction(c.ctx(), end))
+				}
+				if c.set("t", "segment.ms=1000"); !isLost { // The cleaner removes the commit marker, but not a later abort.
+					c.must(y.EndTransaction(c.ctx(), kgo.TryCommit))
+					c.must(x.EndTransaction(c.ctx(), kgo.TryCommit))
+					c.must(c.clientOf("").Raw.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte("x")}).FirstErr())
+					c.set("t", "delete.retention.ms=1000")
+					write(kgo.TryAbort)
+					clean()
+					c.set("t", "delete.retention.ms=86400000")
+					write(kgo.TryAbort)
+					write(kgo.TryCommit)
+				}
+				clean()
+				if c.set("t", "moldau.table=raw"); isLost {
+					c.resumeAt(1)
+				}
+				c.produce("t", 0, "a")
+				pass(time.Minute)
+				if h := c.head("t"); h.Diverged != nil || h.Ends[0].Offset < 10 {
+					t.Errorf("the table is at %+v, and has the forks %+v", h.Ends[0], h.Diverged)
+				}
+			})
+		})
+	}
+}
+
 // The table ends behind an aborted record, and compaction removes that record and its marker.
 func TestAbortThatCompactionHasRemovedIsNoFork(t *testing.T) {
 	run(t, 1, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {

@@ -231,15 +231,15 @@ func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, 
 	if fork.Epoch < from.Epoch || fork.End < from.Offset {
 		return keeper.Fetched{Fork: &fork}, nil
 	}
-	if f.Start, f.Stable = l.start, l.end(); l.count > 1 && l.batches()[l.count-1].IsControl() && w.sometimes(2, "an end before a marker") {
+	if f.Start, f.Stable, f.HighWatermark = l.start, l.end(), l.end(); l.count > 1 && l.batches()[l.count-1].IsControl() && w.sometimes(2, "an end before a marker") {
 		l = new(*l) // As if another transaction were open there.
 		l.count--
-		f.Stable, f.HasOpenTransaction = l.end(), true
+		f.Stable = l.end()
 	}
 	for most, i := 1+w.random.IntN(4), 0; i < l.count && len(f.Batches) < most; i++ {
 		b := l.batches()[i]
 		if b.IsAborted && b.NextOffset() >= from.Offset { // Its marker is at NextOffset.
-			f.Aborted = append(f.Aborted, outcome.Aborted{Producer: b.ProducerID(), First: b.BaseOffset()})
+			f.Aborted = append(f.Aborted, outcome.Txn{Producer: b.ProducerID(), First: b.BaseOffset()})
 		}
 		if b.NextOffset() > from.Offset {
 			if f.Batches = append(f.Batches, b.FetchedBatch); b.IsAborted || f.AbortedSpan > 0 {

@@ -23,10 +23,11 @@ type chunk struct {
 	partition  int32
 	from, next int64
 	batches    []client.FetchedBatch // The first and the last may reach beyond the chunk.
-	aborted    []outcome.Aborted     // As the leader lists them.
+	aborted    []outcome.Txn         // As the leader lists them.
 	guesses    []int64               // See outcome.Open.Compare.
 	open       outcome.Open          // At from.
-	gap        error                 // ErrGap, ErrLost or ErrUnsent, if the records up to gapEnd are missing.
+	seen       outcome.Seen
+	gap        error // ErrGap, ErrLost or ErrUnsent, if the records up to gapEnd are missing.
 	gapEnd     int64
 
 	isUnchecked bool // The leader is too old to check epochs.
@@ -61,7 +62,7 @@ func (c *chunk) fill(p *kmsg.FetchResponseTopicPartition, end int64) error {
 	}
 	c.guesses = client.GuessedAborts(p)
 	for _, t := range p.AbortedTransactions {
-		c.aborted = append(c.aborted, outcome.Aborted{Producer: t.ProducerID, First: t.FirstOffset})
+		c.aborted = append(c.aborted, outcome.Txn{Producer: t.ProducerID, First: t.FirstOffset})
 	}
 	return nil
 }
@@ -86,7 +87,7 @@ func (c *chunk) stateAt(offset int64) (epoch int32, _ outcome.Open) {
 	if i < 0 {
 		return -1, outcome.Open{Since: offset}
 	}
-	return c.batches[i].LeaderEpoch(), outcome.Advance(c.open, c.from, offset, c.batches, c.aborted)
+	return c.batches[i].LeaderEpoch(), outcome.Advance(c.open, c.from, offset, c.batches, c.aborted, c.seen)
 }
 
 // records returns the records that are not aborted, or an error as the last thing. Each is valid until the next.

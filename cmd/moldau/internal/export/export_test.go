@@ -569,6 +569,33 @@ func TestATransactionThatEndsInTheOtherWay(t *testing.T) {
 	}
 }
 
+// The first export ends between a record and its commit marker. Then the leader has an abort there, and does not list it.
+func TestAnAbortThatTheLeaderHasForgotten(t *testing.T) {
+	for _, isLost := range []bool{true, false} { // Otherwise compaction has removed the commit, and the abort is a later one.
+		withRig(t, 1, func(r *rig) {
+			r.add(0, 1, 2)
+			batches := []batch.Batch{newBatch(0, 7, 1), newBatch(1, -1, 1)}
+			r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+			r.gives("0/0", "0/1")
+			r.Restart(1)
+			r.add(0, 1, 1)
+			r.On(kmsg.OffsetForLeaderEpoch).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+				resp := req.Body.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
+				p := kmsg.OffsetForLeaderEpochResponseTopicPartition{EndOffset: map[bool]int64{true: 2, false: 100}[isLost]}
+				resp.Topics = []kmsg.OffsetForLeaderEpochResponseTopic{{Topic: "t", Partitions: []kmsg.OffsetForLeaderEpochResponseTopicPartition{p}}}
+				return resp, nil
+			})
+			batches = []batch.Batch{batches[1], newBatch(2, -1, 1), batch.NewEndTxnMarker(batch.HeaderFields{BaseOffset: 3, ProducerID: 7}, false, 0, 1)}
+			r.options.After = r.store
+			if r.moveTo(objectstore.NewMem()); isLost {
+				r.fails("another history from offset 0")
+			} else {
+				r.gives("0/2")
+			}
+		})
+	}
+}
+
 func TestNoRecordOfABatchIsPassedInSilence(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 3)

@@ -85,16 +85,17 @@ func newFetcher(cl *client.Client, s *State) *fetcher {
 }
 
 type cursor struct {
-	partition  int32
-	next, end  int64
-	epoch      int32        // See [Partition.Epoch].
-	batch      Batch        // See [Partition.Batch].
-	open       outcome.Open // See [Partition.Open].
-	connects   int64        // That of the client when batch was last compared.
-	maxBytes   int32
-	leader     int32
-	emptySince time.Time // Since when the leader sends no records without a reason, or zero.
-	hasMoved   bool      // In this round.
+	partition   int32
+	next, end   int64
+	epoch       int32        // See [Partition.Epoch].
+	batch       Batch        // See [Partition.Batch].
+	open        outcome.Open // See [Partition.Open].
+	connects    int64        // That of the client when batch was last compared.
+	maxBytes    int32
+	leader      int32
+	leaderEpoch int32     // By the metadata, which may be old.
+	emptySince  time.Time // Since when the leader sends no records without a reason, or zero.
+	hasMoved    bool      // In this round.
 }
 
 // finalError is an error after which another try is of no use.
@@ -186,13 +187,13 @@ func (f *fetcher) findLeaders(ctx context.Context) error {
 	if f.id = topic.TopicID; kadm.TopicID(f.id).String() != f.topicID {
 		return finalError{errors.New("the topic was deleted and made again")}
 	}
-	leaders := map[int32]int32{}
+	partitions := map[int32]kmsg.MetadataResponseTopicPartition{}
 	for _, p := range topic.Partitions {
-		leaders[p.Partition] = p.Leader
+		partitions[p.Partition] = p
 	}
 	for _, c := range f.left {
-		var ok bool
-		if c.leader, ok = leaders[c.partition]; !ok {
+		p, ok := partitions[c.partition]
+		if c.leader, c.leaderEpoch = p.Leader, p.LeaderEpoch; !ok {
 			c.leader = -1
 		}
 	}
@@ -283,6 +284,9 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	case len(p.RecordBatches) > 0:
 		if err := out.fill(p, c.end); err != nil {
 			return finalError{err}
+		}
+		if out.seen = (outcome.Seen{Epoch: c.leaderEpoch, HighWatermark: p.HighWatermark}); len(out.batches) > 0 {
+			out.seen.Epoch = max(c.leaderEpoch, out.batches[len(out.batches)-1].LeaderEpoch())
 		}
 		if err := f.checkOutcomes(ctx, c, &out); err != nil {
 			return err

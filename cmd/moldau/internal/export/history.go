@@ -127,6 +127,9 @@ func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) erro
 	if len(aborted) > 0 {
 		return explainFork(aborted[0].First)
 	}
+	if err := f.checkMarkers(ctx, c, got); err != nil {
+		return err
+	}
 	doubted, from := c.open.Doubt(c.next, got.aborted, got.guesses)
 	if len(unlisted) > 0 {
 		from = min(from, unlisted[0].First)
@@ -157,4 +160,34 @@ func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) erro
 		return nil
 	}
 	return back.run(ctx)
+}
+
+// checkMarkers is checkOutcomes for the aborts that a leader does not list: because compaction has removed their records, or
+// because the replica began behind those.
+func (f *fetcher) checkMarkers(ctx context.Context, c *cursor, got *chunk) error {
+	seen, search := c.open.Seen, c.open.NewSearch(got.aborted, got.guesses)
+	if len(search) == 0 || got.seen.Epoch <= seen.Epoch {
+		return nil
+	}
+	// Without a loss an abort is that of a later transaction, and compaction has removed the marker that committed ours.
+	limited, cancel := context.WithTimeout(ctx, f.cl.Timeout)
+	defer cancel()
+	leader := &client.TieredOffsets{TopicPartition: client.TopicPartition{Topic: f.topic, Partition: c.partition}, Leader: c.leader, LeaderEpoch: c.leaderEpoch}
+	if _, end, err := f.cl.EpochEnd(limited, leader, seen.Epoch); err != nil || end >= seen.HighWatermark {
+		return err
+	}
+	ahead := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}
+	ahead.left = []*cursor{{partition: c.partition, next: c.next, end: got.seen.HighWatermark, epoch: -1, maxBytes: partitionBytes}}
+	ahead.use = func(at *cursor, later chunk) error {
+		for _, b := range later.batches {
+			if first, isAborted := search.Step(b); isAborted {
+				return explainFork(first)
+			}
+		}
+		if len(search) == 0 {
+			at.end = at.next
+		}
+		return nil
+	}
+	return ahead.run(ctx)
 }

@@ -16,7 +16,10 @@ import (
 // oneBatch is the least maxBytes for which a fetch waits for a tiered record.
 const oneBatch = 2
 
-var errNoRecords = errors.New("the leader gives no records; tiered storage may be slow or down")
+var (
+	errNoRecords = errors.New("the leader gives no records; tiered storage may be slow or down")
+	errAllFound  = errors.New("the scan has found all that it looks for")
+)
 
 // fetch is Log.Fetch from a table's end, with the forks that epochs do not show.
 func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
@@ -84,7 +87,10 @@ func (k *Keeper) fetchOverCopy(ctx context.Context, s *Source, l Leader, from pl
 // was told, or else the table's end. f is an answer with batches for that end. It gets the aborted transactions
 // that the leader does not know, so that the table remembers them up to their markers.
 func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end plan.End, f *Fetched) (first int64, _ error) {
-	first = end.Offset
+	first, err := k.findLaterAbort(ctx, s, l, end, f)
+	if err != nil {
+		return first, err
+	}
 	aborted, unlisted := end.Open.Compare(end.Offset, f.Aborted, f.Guesses)
 	for _, t := range aborted {
 		first = min(first, t.First)
@@ -117,6 +123,33 @@ func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end 
 		if f.Aborted = append(f.Aborted, t); outcome.IsCommitted(t, f.Batches) {
 			first = min(first, t.First)
 		}
+	}
+	return first, err
+}
+
+// findLaterAbort is findOtherOutcome for the aborts that a leader does not list: because compaction has removed their
+// records, or because the replica began behind those. Only their markers can tell.
+func (k *Keeper) findLaterAbort(ctx context.Context, s *Source, l Leader, end plan.End, f *Fetched) (first int64, _ error) {
+	first, seen, search := end.Offset, end.Open.Seen, end.Open.NewSearch(f.Aborted, f.Guesses)
+	if len(search) == 0 || l.Epoch <= seen.Epoch {
+		return first, nil
+	}
+	// Without a loss an abort is that of a later transaction, and compaction has removed the marker that committed ours.
+	at, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: seen.HighWatermark, Epoch: seen.Epoch}, 1)
+	if err != nil || at.Fork == nil || at.Fork.End >= seen.HighWatermark {
+		return first, err
+	}
+	_, err = k.scanBatches(ctx, s, l, end.Offset, f.Stable, func(b client.FetchedBatch, _ int64) error {
+		if offset, isAborted := search.Step(b); isAborted {
+			first = min(first, offset)
+		}
+		if len(search) == 0 {
+			return errAllFound
+		}
+		return nil
+	})
+	if errors.Is(err, errAllFound) {
+		err = nil
 	}
 	return first, err
 }
@@ -182,7 +215,7 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 	if shared.Epoch < 0 { // The fork may lie before the table's first offset, where this log has records of its own.
 		return shared.Rewind(f.Start), nil
 	}
-	if f.Stable < shared.Offset && !f.HasOpenTransaction {
+	if f.Stable < shared.Offset && f.Stable >= f.HighWatermark {
 		return shared, errors.New("the topic has lost records that the table has, and its high watermark is too low to tell which; the partition needs min.insync.replicas")
 	}
 	end := min(shared.Offset, f.Stable)
@@ -231,7 +264,7 @@ func (k *Keeper) recallOutcomes(ctx context.Context, s *Source, l Leader, from, 
 	f, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: common.Offset - 1, Epoch: -1}, oneBatch)
 	if len(f.Batches) > 0 {
 		known := outcome.Open{Since: min(from.Open.Since, common.Offset)}
-		common.Open = outcome.Advance(known, common.Offset-1, common.Offset, f.Batches, f.Aborted)
+		common.Open = f.advance(known, common.Offset-1, common.Offset, l)
 	}
 	return common, err
 }

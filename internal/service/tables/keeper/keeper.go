@@ -129,19 +129,24 @@ type Fetched struct {
 	Start int64
 	// Stable is the last stable offset.
 	Stable int64
-	// HasOpenTransaction means that Stable is below the high watermark.
-	HasOpenTransaction bool
-	Batches            []client.FetchedBatch
+	// HighWatermark is above Stable while a transaction is open.
+	HighWatermark int64
+	Batches       []client.FetchedBatch
 	// Lost has the offsets before and between the batches that the leader has given up as damaged.
 	Lost []plan.Gap
 	// Aborted lists the aborted transactions that are open anywhere in the batches, and maybe later ones.
-	Aborted []outcome.Aborted
+	Aborted []outcome.Txn
 	Guesses []int64 // See outcome.Open.Compare.
 	// AbortedSpan is how many offsets before the end of the batches the oldest aborted transaction began that was open
 	// in them, or 0.
 	AbortedSpan int64
 	// Fork, if not nil, says that the log lacks records below the requested end. Nothing else is set then.
 	Fork *Fork
+}
+
+// advance is outcome.Advance for this answer of a leader.
+func (f *Fetched) advance(o outcome.Open, from, to int64, l Leader) outcome.Open {
+	return outcome.Advance(o, from, to, f.Batches, f.Aborted, outcome.Seen{Epoch: l.Epoch, HighWatermark: f.HighWatermark})
 }
 
 // Fork is the newest epoch of a log that is not above the requested one, and its end. If Epoch is -1, the two

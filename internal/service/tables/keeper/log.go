@@ -56,11 +56,11 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 		return send.Fetch(ctx, s, l, from, oneBatch)
 	}
 	// The start may have moved while the leader read the batches, which are no gap.
-	f := Fetched{Start: min(got.LogStartOffset, from.Offset), Stable: got.LastStableOffset, Batches: batches}
-	if f.HasOpenTransaction = f.Stable < got.HighWatermark; len(batches) > 0 {
+	f := Fetched{Start: min(got.LogStartOffset, from.Offset), Stable: got.LastStableOffset, HighWatermark: got.HighWatermark, Batches: batches}
+	if len(batches) > 0 {
 		f.Guesses = client.GuessedAborts(got)
 		for _, t := range got.AbortedTransactions {
-			f.Aborted = append(f.Aborted, outcome.Aborted{Producer: t.ProducerID, First: t.FirstOffset})
+			f.Aborted = append(f.Aborted, outcome.Txn{Producer: t.ProducerID, First: t.FirstOffset})
 			f.AbortedSpan = max(f.AbortedSpan, batches[len(batches)-1].NextOffset()-t.FirstOffset)
 		}
 	}
