@@ -21,9 +21,8 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	}
 	needs, hasOffsets := c.placeGroups(ctx, w, reports, topics)
 	c.warnOfMirror(ctx, topics)
-	c.warnOfPartitions(ctx, w, topics, needs)
-	if hasOffsets {
-		c.warnOfFirstCopies()
+	if all := c.warnOfPartitions(ctx, w, topics, needs); hasOffsets {
+		c.warnOfFirstCopies(w, all)
 	}
 	if c.Apply {
 		if _, err := c.flush(ctx, 0); err != nil {
@@ -77,11 +76,11 @@ func (c *command) repeatOutcome(w plan.World, topics []string) {
 func inOneLine(note string) string { return strings.ReplaceAll(note, "\n", " ") }
 
 // warnOfFirstCopies names the partitions that lag, and for which no round has vouched. However such a topic has come to be
-// copied, the groups may have got their offsets earlier. It must come after warnOfPartitions.
-func (c *command) warnOfFirstCopies() {
+// copied, the groups may have got their offsets earlier. That also counts for the topics that stay mirrors.
+func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Partition) {
 	var copying []string
-	for _, p := range c.reply.Sources[0].Partitions {
-		if t := c.topics[p.Topic]; (t == nil || t.VouchedMs != t.SinceMs && !t.IsHandedOver) && p.Lag() != 0 {
+	for _, p := range partitions {
+		if t := c.topics[p.Topic]; w.IsMirror(p.Topic) && (t == nil || t.VouchedMs != t.SinceMs && !t.IsHandedOver) && p.Lag() != 0 {
 			copying = append(copying, client.TopicPartition{Topic: p.Topic, Partition: p.Index}.String())
 		}
 	}
@@ -188,13 +187,15 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 }
 
 // warnOfPartitions puts the status of the partitions into the reply, and notes what each may lack. needs is from placeGroups.
-func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, needs map[client.TopicPartition]plan.Need) {
+// It returns the status of the partitions of all topics.
+func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, needs map[client.TopicPartition]plan.Need) (all []mirrorstate.Partition) {
 	_, bucketErr := c.askBuckets(ctx, topics, 0)
 	if bucketErr != nil {
 		c.note("WARNING: %v; if the source returns, it has the only copy of them", bucketErr)
 	}
 	c.publish()
 	s := c.status(ctx, true)
+	all = slices.Clone(s.Partitions)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
 	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short []string
@@ -260,4 +261,5 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 			c.note(text, plan.Abridge(partitions))
 		}
 	}
+	return all
 }

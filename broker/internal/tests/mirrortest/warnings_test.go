@@ -306,6 +306,11 @@ func TestDisasterDuringAFirstCopyWarnsAlsoTheSecondTime(t *testing.T) {
 			return err
 		})
 		const want = "the copy of out-0 has not caught up since it began"
+		sleep(30 * time.Second)
+		preview, err := b.cl.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"t"}, SourceIsLost: true})
+		if !strings.Contains(fmt.Sprint(preview.Notes), want) {
+			t.Errorf("a promotion of only the group's input has the notes %q: %v", preview.Notes, err)
+		}
 		b.expectWarningAfterLoss(a, want)
 		b.stop()
 		again := b.start().promoteAfterLoss("a")
