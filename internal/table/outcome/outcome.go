@@ -26,17 +26,23 @@ type Open struct {
 	// Since rises where compaction has been, because each replica forgets aborted transactions at its own time.
 	Since   int64 `json:"since,omitzero"`
 	Aborted []Txn `json:"aborted,omitempty"` // The oldest first.
-	// KnowsEarlier says that Txn also has those that began before Since, if they have records from there on.
+	// KnowsEarlier says that Aborted also has those that began before Since, if they have records from there on.
 	KnowsEarlier bool `json:"knows_earlier,omitzero"`
 	// Committed has the committed ones of which the reader got records, the oldest first. Their markers were below Seen.
 	Committed []Txn `json:"committed,omitempty"`
 	Seen      Seen  `json:"seen,omitzero"`
 }
 
-// Seen is how far a log reached when it was read. A later leader whose Epoch ends below HighWatermark has lost offsets since.
+// Seen is how far a log reached when it was read.
 type Seen struct {
 	Epoch         int32 `json:"leader_epoch"` // Of the leader, or -1.
 	HighWatermark int64 `json:"high_watermark"`
+}
+
+// IsKept reports whether a later leader still has those offsets. It takes that leader's newest epoch that is not above
+// s.Epoch, and the end of that. An epoch without records is unknown to the other replicas, so its predecessor ends there.
+func (s Seen) IsKept(epoch int32, end int64) bool {
+	return end == s.HighWatermark || end > s.HighWatermark && epoch == s.Epoch
 }
 
 // Begin returns the outcomes of a reader that begins at an offset. A replica that begins there knows no earlier transaction.

@@ -207,6 +207,9 @@ func TestAbortThatTheLeaderHasForgotten(t *testing.T) {
 					write(kgo.TryCommit)
 				}
 				clean()
+				if r := c.verifyT(); (r.ProblemCount > 0) != isLost {
+					t.Errorf("the report is %+v", r)
+				}
 				if c.set("t", "moldau.table=raw"); isLost {
 					c.resumeAt(1)
 				}

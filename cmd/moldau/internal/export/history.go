@@ -166,14 +166,14 @@ func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) erro
 // because the replica began behind those.
 func (f *fetcher) checkMarkers(ctx context.Context, c *cursor, got *chunk) error {
 	seen, search := c.open.Seen, c.open.NewSearch(got.aborted, got.guesses)
-	if len(search) == 0 || got.seen.Epoch <= seen.Epoch {
+	if len(search) == 0 || got.seen.Epoch <= seen.Epoch || got.isUnchecked { // An old broker tells epochs only to other brokers.
 		return nil
 	}
 	// Without a loss an abort is that of a later transaction, and compaction has removed the marker that committed ours.
 	limited, cancel := context.WithTimeout(ctx, f.cl.Timeout)
 	defer cancel()
 	leader := &client.TieredOffsets{TopicPartition: client.TopicPartition{Topic: f.topic, Partition: c.partition}, Leader: c.leader, LeaderEpoch: c.leaderEpoch}
-	if _, end, err := f.cl.EpochEnd(limited, leader, seen.Epoch); err != nil || end >= seen.HighWatermark {
+	if epoch, end, err := f.cl.EpochEnd(limited, leader, seen.Epoch); err != nil || seen.IsKept(epoch, end) {
 		return err
 	}
 	ahead := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}

@@ -131,12 +131,12 @@ func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end 
 // records, or because the replica began behind those. Only their markers can tell.
 func (k *Keeper) findLaterAbort(ctx context.Context, s *Source, l Leader, end plan.End, f *Fetched) (first int64, _ error) {
 	first, seen, search := end.Offset, end.Open.Seen, end.Open.NewSearch(f.Aborted, f.Guesses)
-	if len(search) == 0 || l.Epoch <= seen.Epoch {
+	if len(search) == 0 || 0 <= l.Epoch && l.Epoch <= seen.Epoch {
 		return first, nil
 	}
 	// Without a loss an abort is that of a later transaction, and compaction has removed the marker that committed ours.
 	at, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: seen.HighWatermark, Epoch: seen.Epoch}, 1)
-	if err != nil || at.Fork == nil || at.Fork.End >= seen.HighWatermark {
+	if err != nil || at.Fork == nil || seen.IsKept(at.Fork.Epoch, at.Fork.End) {
 		return first, err
 	}
 	_, err = k.scanBatches(ctx, s, l, end.Offset, f.Stable, func(b client.FetchedBatch, _ int64) error {
@@ -264,6 +264,11 @@ func (k *Keeper) recallOutcomes(ctx context.Context, s *Source, l Leader, from, 
 	f, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: common.Offset - 1, Epoch: -1}, oneBatch)
 	if len(f.Batches) > 0 {
 		known := outcome.Open{Since: min(from.Open.Since, common.Offset)}
+		for _, t := range from.Open.Committed {
+			if t.First < common.Offset {
+				known.Committed = append(known.Committed, t)
+			}
+		}
 		common.Open = f.advance(known, common.Offset-1, common.Offset, l)
 	}
 	return common, err
