@@ -77,8 +77,12 @@ def query(to):
 produce()
 want = consume()
 with tempfile.TemporaryDirectory() as folder:
-    to = os.environ.get("TO", folder)
-    resumed, got = export(to), query(to)
-print(f"kills: {len(got)} rows for {len(want)} committed records; {resumed} runs went on from another place")
-assert got == want, "the rows are not the records"
+    place, mark, options = os.environ.get("TO", folder).partition("?")
+    for attempt in range(20):  # On a busy machine, the signals can miss the time between the first file and the end.
+        to = f"{place}/{attempt}{mark}{options}"
+        resumed, got = export(to), query(to)
+        print(f"kills: {len(got)} rows for {len(want)} committed records; {resumed} runs went on from another place")
+        assert got == want, "the rows are not the records"
+        if resumed > 0:
+            break
 assert resumed > 0, "no run was ended in the middle"
