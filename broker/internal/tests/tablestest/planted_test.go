@@ -41,7 +41,7 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := a.fetch(ctx, a.source, c.Leader, from, fetchBytes)"},
 	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "f.LeaderEpoch < shared.ReadEpoch", "!FAULT && CODE"},
 	{"T7", "a table goes back only one epoch", inKeeper + "fork.go", "before := end.Before(f.Fork.Epoch, f.Fork.End)", "CODE; if n := len(end.Runs); FAULT && n > 0 && f.Fork.Epoch >= 0 && f.Fork.Epoch < end.Epoch { if end := end.Rewind(min(f.Fork.End, end.Runs[n-1].Start)); end.Epoch >= 0 { return end, Fetched{Stable: end.Offset}, nil } }"},
-	{"T7", "a table does not see that a commit became an abort", inKeeper + "fork.go", "for _, t := range aborted {", "if FAULT { aborted = nil }; CODE"},
+	{"T7", "a table does not see that a commit became an abort", inKeeper + "fork.go", "for _, t := range aborted {", "if FAULT { aborted, first = nil, end.Offset }; CODE"},
 	{"T7", "a table does not see that an abort became a commit", inKeeper + "fork.go", "if len(unlisted) == 0 {", "if FAULT || len(unlisted) == 0 {"},
 	{"T7", "a resumed table has no epoch", inPlan + "commit.go", "common.ReadEpoch = f.LeaderEpoch", "CODE; if FAULT { common.Epoch = -1 }"},
 	{"T8", "a sweep does not wait for the backup", inPlan + "sweep.go", "return r.Grace + p.BackupReach", "if FAULT { return r.Grace }; CODE"},
