@@ -195,6 +195,9 @@ func (e *exporter) open(ctx context.Context, wanted *State) (err error) {
 	if e.state, err = e.place.open(ctx); e.state != nil && e.state.differsFrom(wanted) != "" {
 		return fmt.Errorf("the place holds another export (%s); choose an empty place", e.state.differsFrom(wanted))
 	}
+	if e.state != nil {
+		e.state.Context = wanted.Context
+	}
 	return err
 }
 

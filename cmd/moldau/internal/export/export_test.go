@@ -596,6 +596,17 @@ func TestAnAbortThatTheLeaderHasForgotten(t *testing.T) {
 	}
 }
 
+// An id means another schema in each context.
+func TestAnExportKeepsItsContext(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.options.SchemaContext = ".a"
+		r.gives("0/0")
+		r.options.SchemaContext = ".b"
+		r.fails(`another export (with --schema-context ".a")`)
+	})
+}
+
 func TestNoRecordOfABatchIsPassedInSilence(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 3)

@@ -24,6 +24,7 @@ type State struct {
 	Topic    string       `json:"topic"`
 	TopicID  string       `json:"topic_id"`
 	Mode     columns.Mode `json:"mode"`
+	Context  string       `json:"schema_context,omitempty"`
 	From     Moment       `json:"from,omitzero"`
 	Until    Moment       `json:"until,omitzero"`
 	Begun    time.Time    `json:"begun"`
@@ -120,6 +121,8 @@ func (s *State) differsFrom(wanted *State) string {
 		return "with another --after"
 	case s.Mode != wanted.Mode:
 		return fmt.Sprintf("with --mode %q", s.Mode)
+	case s.Context != "" && s.Context != wanted.Context: // Without one, a run stops at an id that several contexts have.
+		return fmt.Sprintf("with --schema-context %q", s.Context)
 	case !isSame(s.From, wanted.From) || !isSame(s.Until, wanted.Until):
 		return fmt.Sprintf("from %q until %q", cmp.Or(s.From.Text, "the beginning"), cmp.Or(s.Until.Text, "the end"))
 	}
@@ -135,7 +138,7 @@ func describe(ctx context.Context, o Options) (*State, error) {
 		return nil, err
 	}
 	return &State{
-		Version: stateVersion, ID: randomName(), Cluster: cluster, Topic: o.Topic, TopicID: kadm.TopicID(topic.TopicID).String(), Mode: o.Mode, From: o.From, Until: o.Until,
+		Version: stateVersion, ID: randomName(), Cluster: cluster, Topic: o.Topic, TopicID: kadm.TopicID(topic.TopicID).String(), Mode: o.Mode, Context: o.SchemaContext, From: o.From, Until: o.Until,
 		Begun: now(), Partitions: make([]Partition, len(topic.Partitions)), Gaps: []Gap{}, Files: []File{}, Schema: columns.NewSchema(o.Mode),
 	}, nil
 }
