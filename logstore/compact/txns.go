@@ -42,10 +42,19 @@ func (t *TxnTracker) trackAbortedTxnsUpTo(offset int64) {
 		if t.aborted == nil {
 			t.aborted = make(map[int64]*abortedTxn)
 		}
-		if t.aborted[a.ProducerID] == nil {
+		if old := t.aborted[a.ProducerID]; old == nil || old.Last < a.First {
 			t.aborted[a.ProducerID] = &abortedTxn{AbortedTxn: a}
 		}
 	}
+}
+
+// findAborted returns the aborted transaction to which a batch belongs, or nil. Unlike in Kafka, a transaction also ends
+// if its marker does not come. Damage may have taken that, and the producer's later transactions must stay.
+func (t *TxnTracker) findAborted(b batch.Batch) *abortedTxn {
+	if a := t.aborted[b.ProducerID()]; a != nil && b.BaseOffset() <= a.Last {
+		return a
+	}
+	return nil
 }
 
 // TrackDataBatch reports whether a batch belongs to an aborted transaction.
@@ -54,7 +63,7 @@ func (t *TxnTracker) TrackDataBatch(b batch.Batch) (aborted bool) {
 	if !b.IsTransactional() {
 		return false
 	}
-	if a := t.aborted[b.ProducerID()]; a != nil {
+	if a := t.findAborted(b); a != nil {
 		a.seen = true
 		return true
 	}
@@ -79,7 +88,7 @@ func (t *TxnTracker) TrackControlBatch(b batch.Batch) (needless bool, entry *pro
 	}
 	switch kind {
 	case batch.ControlAbort:
-		a := t.aborted[b.ProducerID()]
+		a := t.findAborted(b)
 		delete(t.aborted, b.ProducerID())
 		if a != nil && a.seen {
 			return false, &a.AbortedTxn, nil
