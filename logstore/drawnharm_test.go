@@ -44,6 +44,7 @@ func TestDrawnHarms(t *testing.T) {
 				h.restart(func() {})
 			}
 			h.check()
+			h.liveOn()
 			closeWithoutFlush(t, h.store)
 		})
 	}
@@ -61,8 +62,9 @@ type harmedLog struct {
 	ledger        []fetchedBatch
 	visible       map[int64]bool // By base offset: a consumer must get it.
 	producerEpoch [3]int16
-	hasGaps       bool   // The cleaner has run before the harm.
-	named         []Hole // The metadata keeps them.
+	hasGaps       bool           // The cleaner has run before the harm.
+	named         []Hole         // The metadata keeps them.
+	delivered     map[int64]bool // By base offset: a consumer has got it since the damage was given up. Nil before.
 }
 
 func (h *harmedLog) tell(format string, args ...any) {
@@ -170,6 +172,30 @@ func (h *harmedLog) maybeCompact() bool {
 	h.tell("compact,")
 	compactNow(h.store)
 	return true
+}
+
+// liveOn is the time after the damage is given up. That decision must hold: no restart, rebuilt index or compaction may take more.
+func (h *harmedLog) liveOn() {
+	for !h.scrub() { // As the runbook says.
+		h.tell("delete below %d,", h.log.noRoom.Load().To)
+		h.must(h.log.AdvanceStartOffset(h.log.noRoom.Load().To))
+		h.must(h.store.writeOffsetCheckpoints())
+	}
+	h.delivered = map[int64]bool{}
+	h.consume(h.log)
+	for range 2 {
+		switch seg := h.log.state.Load().segments[h.random.IntN(h.log.SegmentCount())]; {
+		case h.random.IntN(3) > 0 || !seg.HasAbortedTxns():
+			h.restart(func() {})
+		default:
+			h.tell("flip in the index of %d,", seg.BaseOffset())
+			overwrite(h.t, h.disk, h.log.filePath(logfiles.FileName(seg.BaseOffset(), logfiles.TxnIndexSuffix)), 2, []byte{1})
+			seg.DoubtTxnIndex()
+		}
+		h.scrub()
+		h.maybeCompact()
+		h.consume(h.log)
+	}
 }
 
 func (h *harmedLog) bases() (bases []int64) {
@@ -328,6 +354,7 @@ func (h *harmedLog) check() {
 // consume reads as a consumer with read_committed, and returns how far it has come.
 func (h *harmedLog) consume(l *Log) (next int64) {
 	got, maxBytes := map[int64]bool{}, 1+h.random.IntN(800)
+	next = l.StartOffset()
 	for errs := 0; ; {
 		batches, listed, err := fetchCommitted(h.t, l, next, maxBytes)
 		if errs++; err == nil {
@@ -360,7 +387,12 @@ func (h *harmedLog) consume(l *Log) (next int64) {
 		}
 	}
 	for _, f := range h.ledger {
-		if f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.named, func(n Hole) bool { return n.From <= f.base && f.base < n.To }) {
+		if h.delivered != nil && got[f.base] {
+			h.delivered[f.base] = true
+		} else if h.delivered[f.base] && f.base < next {
+			h.failf("a consumer lacks the batch %d, which it got after the damage was given up", f.base)
+		}
+		if h.log.StartOffset() <= f.base && f.base < next && h.visible[f.base] && !got[f.base] && !slices.ContainsFunc(h.named, func(n Hole) bool { return n.From <= f.base && f.base < n.To }) {
 			h.failf("a consumer lacks the committed batch %d, and the log has not named it", f.base)
 		}
 	}

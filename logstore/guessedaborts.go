@@ -78,8 +78,18 @@ func (j *abortJudge) apply(p *producer.StateManager, b batch.Batch) (a producer.
 			})
 		}
 		return a.AsGuess(), true
+	case isListed && !old.IsGuess() && old.First < a.First && j.isLost(old.First):
+		// If a repair brings its first records back, an entry that begins behind them would prove that they were committed.
+		a.First, a.LastStable = old.First, min(old.LastStable, a.LastStable)
 	}
 	return a, true
+}
+
+// isLost reports whether an offset lies in a hole that the replay has passed.
+func (j *abortJudge) isLost(offset int64) bool {
+	has := func(h Hole) bool { return h.From <= offset && offset < h.To }
+	return has(Hole{From: j.holeFrom, To: j.holeTo}) ||
+		slices.ContainsFunc(j.earlier, func(seg *segment.Segment) bool { return slices.ContainsFunc(seg.Holes(), has) })
 }
 
 func (j *abortJudge) find(id, marker int64) (_ producer.AbortedTxn, found bool) {

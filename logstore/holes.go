@@ -239,6 +239,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 		return err
 	}
 	st := l.state.Load()
+	from = max(from, st.start) // A deletion of records is the way past a hole that was refused.
 	if holes := l.Holes(); len(holes) > 0 && holes[len(holes)-1].To == st.end.Offset && st.end.Offset <= to {
 		// Only a sealed segment can grow by the batch that must end the log.
 		if err := l.sealActiveSegmentLocked(); err != nil {
@@ -277,6 +278,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 					runbook.RecordsDamaged.Attr())...)
 		}
 	}
+	l.writeSegmentList(false)
 	return nil
 }
 

@@ -30,7 +30,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	}
 	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, gapEnd: l.readGapEnd(found.files), droppedEnd: found.droppedEnd}
 	list, complete := l.readSegmentList(found.files)
-	known.orphans, known.bases = found.orphans, slices.Concat(found.orphans, found.snapshots)
+	known.sums, known.orphans, known.bases = list, found.orphans, slices.Concat(found.orphans, found.snapshots)
 	for _, s := range list {
 		known.bases = append(known.bases, s.base)
 	}
@@ -107,7 +107,8 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 			return err
 		}
 	}
-	if clean && known.listed != nil { // Apache Kafka may have run the log, and notes none of the gaps that it copies.
+	// Apache Kafka may have run the log, and notes none of the gaps that it copies. A crash may have come while there was no list.
+	if clean && known.listed != nil || !clean && !l.list.exists || known.hasNewIndexes {
 		l.writeSegmentList(false)
 	}
 	if clean && !l.keepsKafkaFiles() { // The leader epoch file must be correct up to the recovery point. See also loadTiered.
@@ -277,6 +278,7 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known
 		if err != nil {
 			return err
 		}
+		known.hasNewIndexes = true
 		if found.TailBytes > 0 && i+1 == len(segs) {
 			if err := seg.TruncateInvalidTail(found.TailBytes); err != nil {
 				return err
@@ -457,6 +459,7 @@ func (l *Log) producersBefore(now time.Time, segs []*segment.Segment, i int, kno
 	state, err = l.producerStateAt(now, segs[:from], segs[from].BaseOffset())
 	for ; from < i && err == nil; from++ {
 		if _, err = l.scanSegment(segs, from, known, true, state, func(batch.Batch) {}); err == nil {
+			known.hasNewIndexes = true
 			l.sync.names.recordChange()
 			err = segs[from].Sync(true)
 		}

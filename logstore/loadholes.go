@@ -28,11 +28,14 @@ type earlierState struct {
 	// firstLost is true if the first segment is an empty one in place of a lost file.
 	firstLost  bool
 	wrongSums  map[int64]error // See findWrongAbortSums.
+	sums       []listedSegment // The list of segments, if there is one.
 	listed     []listedSegment // The closed segments of a compacted log, if there is no manifest.
 	gapEnd     int64           // See gapEndName.
 	droppedEnd int64           // See endOfDroppedSegments.
 	orphans    []int64         // See logDirListing.
 	bases      []int64         // Offsets at which other files say that a segment may begin.
+	// hasNewIndexes says that this start has rebuilt an index below the recovery point, whose listed checksum may be wrong now.
+	hasNewIndexes bool
 }
 
 // end returns an offset that the log must reach.
@@ -46,10 +49,11 @@ func (e *earlierState) end(sameBoot bool) int64 {
 	return e.flushed // A power cut may lose records below the high watermark.
 }
 
-// hadNoAborts reports whether the segment is known to have had no transaction index while it was intact.
+// hadNoAborts reports whether the segment had no transaction index at a clean stop, or when it was listed. If it was damaged
+// then, that process has judged its transactions, and its guesses would be in the index.
 func (e *earlierState) hadNoAborts(seg *segment.Segment) bool {
-	if e.manifest == nil || len(e.manifest.holes[seg.BaseOffset()]) > 0 {
-		return false
+	if e.manifest == nil {
+		return slices.Contains(e.sums, listedSegment{seg.BaseOffset(), seg.Size(), 0})
 	}
 	data, index := logfiles.FileName(seg.BaseOffset(), logfiles.LogSuffix), logfiles.FileName(seg.BaseOffset(), logfiles.TxnIndexSuffix)
 	return e.manifest.files[data].sizeBytes == seg.Size() && e.manifest.files[index].sizeBytes == 0
@@ -298,11 +302,17 @@ func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []produ
 	if err != nil {
 		return err
 	}
+	// No checksum covers the index. With a damaged offset of its marker, an entry would abort the producer's next transaction.
+	ended := map[[2]int64]bool{}
+	for _, a := range abortedTxnsOf(seg) {
+		ended[[2]int64{a.ProducerID, a.First}] = true
+	}
+	lost.aborted = slices.DeleteFunc(slices.Clone(index), func(a producer.AbortedTxn) bool { return a.Last < h.From || ended[[2]int64{a.ProducerID, a.First}] })
 	if h.From < h.To && (h.SizeBytes > 0 || !l.logInterruptedCut(h.From, known)) {
 		l.logHole(seg, h)
 	}
 	// Even the marker of a torn write counts, because its coordinator had decided before.
-	if n := len(index); h.From < h.To || n > 0 && index[n-1].Last >= h.From {
+	if h.From < h.To || len(lost.aborted) > 0 {
 		lost.damaged, lost.to = h.From < h.To, math.MaxInt64
 		l.writer.lostEnd = &lost
 	}

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 	"unicode"
 
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -70,45 +72,12 @@ func TestLostCommitMarkerBeforeAnAbort(t *testing.T) {
 	} {
 		for _, clean := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s/clean %t", name, clean), func(t *testing.T) {
-				stopped := stoppedLog{disk: fixedBootIDFS{vfs.NewMemFS()}}
-				stopped.disk.SetClock(func() time.Time { return t0 })
-				s, l := openLog(t, stopped.disk, holesConfig)
-				var sequence int32
-				for _, kind := range c.log {
-					var err error
-					switch kind {
-					case '|':
-						l.writer.Lock()
-						err = l.sealActiveSegmentLocked()
-						l.writer.Unlock()
-					case 'p':
-						_, err = l.Append(t0, plainBatch(1, t0, "v"), 1, 0)
-					case 'r', 'R':
-						_, err = l.Append(t0, producerBatch(1, 0, sequence, 1, true, t0), 1, 0)
-						sequence++
-					default:
-						_, err = l.AppendMarker(t0, markerBatch(1, 0, kind == 'c' || kind == 'C', t0), 1, 0)
-					}
-					if err != nil {
-						t.Fatal(err)
-					}
-				}
-				l.SetHighWatermark(l.EndOffset())
-				all := readValidBatches(t, l)
-				from, to := all[strings.IndexFunc(c.log, unicode.IsUpper)].position, all[strings.LastIndexFunc(c.log, unicode.IsUpper)+1].position
-				if stopped.dir = l.Dir(); to == 0 {
+				stopped := newStoppedStory(t, c.log, clean)
+				from, to := stopped.batches[strings.IndexFunc(c.log, unicode.IsUpper)].position, stopped.batches[strings.LastIndexFunc(c.log, unicode.IsUpper)+1].position
+				if to == 0 {
 					to = from + markerBytes
 				}
-				if l.SegmentCount() != 1+strings.Count(c.log, "|") {
-					t.Fatal("the log has rolled")
-				}
-				if clean {
-					closeStore(t, s)
-				} else if err := errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()); err != nil {
-					t.Fatal(err)
-				}
-
-				s, l = stopped.open(t, 0, func(b []byte) []byte { clear(b[from:to]); return b })
+				s, l := stopped.open(t, 0, func(b []byte) []byte { clear(b[from:to]); return b })
 				check := func(where string, l *Log) {
 					t.Helper()
 					l.SetHighWatermark(math.MaxInt64)
@@ -161,5 +130,105 @@ func TestLostAbortMarkerAndIndexOfAnOpenLog(t *testing.T) {
 	}
 	if got := deliverAsConsumer(t, follower); !slices.Equal(got, []int64{2}) || len(l.GuessedAborts()) != 1 {
 		t.Errorf("the follower delivers the batches %v, and the guesses are %v", got, l.GuessedAborts())
+	}
+}
+
+// newStoppedStory writes a log by the letters of TestLostCommitMarkerBeforeAnAbort, and ends its process.
+func newStoppedStory(t *testing.T, story string, clean bool) stoppedLog {
+	t.Helper()
+	stopped := stoppedLog{disk: fixedBootIDFS{vfs.NewMemFS()}}
+	stopped.disk.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, stopped.disk, holesConfig)
+	var sequence int32
+	for _, kind := range story {
+		var err error
+		switch kind {
+		case '|':
+			l.writer.Lock()
+			err = l.sealActiveSegmentLocked()
+			l.writer.Unlock()
+		case 'p':
+			_, err = l.Append(t0, plainBatch(1, t0, "v"), 1, 0)
+		case 'r', 'R':
+			_, err = l.Append(t0, producerBatch(1, 0, sequence, 1, true, t0), 1, 0)
+			sequence++
+		default:
+			_, err = l.AppendMarker(t0, markerBatch(1, 0, kind == 'c' || kind == 'C', t0), 1, 0)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.SetHighWatermark(l.EndOffset())
+	if l.SegmentCount() != 1+strings.Count(story, "|") {
+		t.Fatal("the log has rolled")
+	}
+	if stopped.dir, stopped.batches = l.Dir(), readValidBatches(t, l); clean {
+		closeStore(t, s)
+	} else if err := errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()); err != nil {
+		t.Fatal(err)
+	}
+	return stopped
+}
+
+// Another replica has the first damaged batch, which begins an aborted transaction, but not the second.
+func TestPartialRepairCommitsNoAbortedRecord(t *testing.T) {
+	for name, c := range map[string]struct {
+		log    string
+		harm   func(b []byte, batches []fetchedBatch) []byte
+		wanted []int64
+	}{
+		"the abort is in the next segment": {"rppp|ra|p", func(b []byte, batches []fetchedBatch) []byte { clear(b[:batches[3].position]); return b }, nil},
+		"the file and its index are lost":  {"ra|rc|p", nil, []int64{2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			stopped := newStoppedStory(t, c.log, c.harm == nil)
+			var harm func([]byte) []byte
+			if c.harm != nil {
+				harm = func(b []byte) []byte { return c.harm(b, stopped.batches) }
+				_ = stopped.disk.Remove(path.Join(path.Dir(stopped.dir), checkpoint.RecoveryPoints)) // So the start scans all segments.
+			}
+			_, l := stopped.open(t, 0, harm)
+			stopped.batches = stopped.batches[:1]
+			if err := errors.Join(stopped.mend(l), l.SkipDamage(0, l.EndOffset())); err != nil || len(l.Lost()) != 1 || l.Lost()[0].From != 1 {
+				t.Fatalf("lost are %v: %v", l.Lost(), err)
+			}
+			l.SetHighWatermark(math.MaxInt64)
+			isPlain := func(base int64) bool { return strings.ReplaceAll(c.log, "|", "")[base] == 'p' }
+			if got := slices.DeleteFunc(deliverAsConsumer(t, l), isPlain); !slices.Equal(got, c.wanted) {
+				t.Errorf("the batches %v are delivered, want %v", got, c.wanted)
+			}
+		})
+	}
+}
+
+// The list of segments is removed while a closed segment changes. It has the only checksums of the transaction indexes.
+func TestChecksumsOutliveATruncation(t *testing.T) {
+	for _, isInterrupted := range []bool{false, true} {
+		stopped := newStoppedStory(t, "ra|pp|p", true)
+		s, l := openLog(t, stopped.disk, holesConfig)
+		if err := errors.Join(l.Truncate(3), s.RunMaintenance(t0), s.CloseWithoutFlush()); err != nil {
+			t.Fatal(err)
+		}
+		if isInterrupted {
+			_ = stopped.disk.Remove(l.filePath(segmentListName))
+			s, _ = openLog(t, stopped.disk, holesConfig)
+			closeWithoutFlush(t, s)
+		}
+		overwrite(t, stopped.disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7}) // The producer id.
+		_, l = openLog(t, stopped.disk, holesConfig)
+		if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2}) {
+			t.Errorf("interrupted %t: the batches %v are delivered", isInterrupted, deliverAsConsumer(t, l))
+		}
+	}
+}
+
+// A flipped bit moves the marker of an aborted transaction behind the end of the log, but only in the index.
+func TestDamagedIndexAbortsNoOpenTransaction(t *testing.T) {
+	stopped := newStoppedStory(t, "rar", false)
+	overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix)), 25, []byte{33})
+	_, l := openLog(t, stopped.disk, holesConfig)
+	if n, err := l.EndLostTransactions(t0, 2); n != 0 || err != nil || len(l.OpenTransactions()) != 1 {
+		t.Errorf("it writes %d markers, and %d transactions are open: %v", n, len(l.OpenTransactions()), err)
 	}
 }

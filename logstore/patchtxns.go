@@ -171,7 +171,15 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		if err != nil {
 			return nil, err
 		}
-		if isIndexIntact && h.SizeBytes > 0 { // Also if it is empty. It has the aborts that a scan has assumed.
+		// Where files are missing, the index knows nothing of the transactions that this patch brings back.
+		whole := findHoleAround(old, h)
+		isUnindexed := lost.doubt != noMarkers && h.SizeBytes > 0 && whole.SizeBytes == 0
+		switch {
+		case h.Skipped: // SkipDamage has written all its markers. No marker would end a further abort.
+			lost.doubt = noMarkers
+		case isUnindexed:
+			lost.doubt = abortAll
+		case isIndexIntact && h.SizeBytes > 0: // Also if it is empty. It has the aborts that a scan has assumed.
 			lost.doubt = min(lost.doubt, leaveOpen)
 		}
 		// The patch replaces the snapshots, so they are no evidence.
@@ -179,6 +187,11 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		if lost.doubt == abortAll {
 			if lost.wentOn, err = p.log.whoWentOn(at, r.state.ListProducers()); err != nil {
 				return nil, err
+			}
+		}
+		for _, e := range r.state.ListProducers() {
+			if isUnindexed && isIndexIntact && e.TxnFirst < whole.From { // The scan has judged it.
+				delete(lost.wentOn, e.ProducerID)
 			}
 		}
 		if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, r.state.ListProducers()); err != nil {
@@ -196,6 +209,14 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		return nil, p.explain(old, err)
 	}
 	return aborted, nil
+}
+
+// findHoleAround returns the hole of a segment of which a patch has left h.
+func findHoleAround(seg *segment.Segment, h Hole) Hole {
+	if i := slices.IndexFunc(seg.Holes(), func(o Hole) bool { return o.From <= h.From && h.To <= o.To }); i >= 0 {
+		return seg.Holes()[i]
+	}
+	return h
 }
 
 // snapshotAgrees reports whether the log's producer snapshot at an offset has what the replay has found.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 // segmentListName is the file that lists the closed segments of a log, where Kafka's files cannot show damage:
 //
 //   - A transaction index has no checksum, and one flipped bit in it shows aborted records.
+//   - A damaged segment without a transaction index may have lost that, too. A start after a crash would have to guess.
 //   - In a compacted log, a lost or shortened segment looks like the work of compaction.
 //   - The cleaner's checkpoint has no checksum, and one flipped bit in it brings deleted keys back.
 //
@@ -42,22 +44,35 @@ type segmentListFile struct {
 func (l *Log) writeSegmentList(withActive bool) {
 	l.list.Lock()
 	defer l.list.Unlock()
-	var lines []byte
+	var list []listedSegment
 	segs := l.state.Load().segments
 	for i, seg := range segs {
 		sum, hasAborts, err := seg.TxnIndexChecksum()
 		closed := i+1 < len(segs)
-		needsSum, needsSize := hasAborts && (closed || withActive), closed && l.MayBeCompacted()
+		needsSum, needsSize := (hasAborts || len(seg.Holes()) > 0) && (closed || withActive), closed && l.MayBeCompacted()
 		if err == nil && (needsSum || needsSize) {
-			lines = fmt.Appendf(lines, segmentLineFormat, seg.BaseOffset(), seg.Size(), sum)
+			list = append(list, listedSegment{seg.BaseOffset(), seg.Size(), sum})
 		}
 	}
-	if len(lines) > 0 && l.MayBeCompacted() {
-		lines = fmt.Appendf(lines, segmentLineFormat, segs[len(segs)-1].BaseOffset(), stillOpen, 0)
+	if len(list) > 0 && l.MayBeCompacted() {
+		list = append(list, listedSegment{segs[len(segs)-1].BaseOffset(), stillOpen, 0})
 	}
-	text := fmt.Sprintf("%d\n%s", l.confirmed.Load(), lines)
-	hasNews := len(lines) > 0 && text != l.list.written
-	if !hasNews || l.list.changing > 0 || l.Damage() != nil { // The old list is the evidence of a lost file.
+	cleaned := strconv.FormatInt(l.confirmed.Load(), 10)
+	if l.Damage() != nil && l.list.exists {
+		text, err := l.dir.ReadFile(segmentListName)
+		if err != nil {
+			return
+		}
+		var old []listedSegment
+		cleaned, old = parseSegmentList(text)
+		list = keepEvidence(list, old, segs)
+	}
+	lines := []byte(cleaned + "\n")
+	for _, s := range list {
+		lines = fmt.Appendf(lines, segmentLineFormat, s.base, s.sizeBytes, s.sum)
+	}
+	text := string(lines)
+	if len(list) == 0 && !l.list.exists || text == l.list.written || l.list.changing > 0 {
 		return
 	}
 	l.list.exists = true
@@ -66,6 +81,21 @@ func (l *Log) writeSegmentList(withActive bool) {
 		return
 	}
 	l.list.written = text
+}
+
+// keepEvidence adds to a new list those lines of the old one that show a lost or shortened file. The checksums must follow
+// a rebuilt index even then, or the next start would distrust it, and guess how its transactions have ended.
+func keepEvidence(list, old []listedSegment, segs []*segment.Segment) []listedSegment {
+	list = slices.DeleteFunc(list, func(s listedSegment) bool { return s.sizeBytes == stillOpen })
+	var open []listedSegment
+	for _, was := range old {
+		if seg := segmentAt(segs, was.base); was.sizeBytes == stillOpen {
+			open = append(open, was)
+		} else if seg == nil || seg.Size() < was.sizeBytes {
+			list = append(list, was)
+		}
+	}
+	return append(list, open...)
 }
 
 // changeClosedSegments runs change, which may remove or shorten closed segments. The list does not exist
@@ -102,6 +132,15 @@ func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, comp
 		return nil, false
 	}
 	text, _ := l.dir.ReadFile(segmentListName) // Without the file, nothing is known.
+	cleaned, list := parseSegmentList(text)
+	if offset, err := strconv.ParseInt(cleaned, 10, 64); err == nil {
+		l.confirmed.Store(max(min(offset, l.cleaned.Load()), 0))
+	}
+	return list, cleaned == strconv.FormatInt(l.cleaned.Load(), 10)
+}
+
+// parseSegmentList returns the first line of a list, and those further lines that can be read.
+func parseSegmentList(text []byte) (cleaned string, list []listedSegment) {
 	cleaned, lines, _ := strings.Cut(string(text), "\n")
 	for line := range strings.Lines(lines) {
 		var s listedSegment
@@ -109,10 +148,7 @@ func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, comp
 			list = append(list, s)
 		}
 	}
-	if offset, err := strconv.ParseInt(cleaned, 10, 64); err == nil {
-		l.confirmed.Store(max(min(offset, l.cleaned.Load()), 0))
-	}
-	return list, cleaned == strconv.FormatInt(l.cleaned.Load(), 10)
+	return cleaned, list
 }
 
 // errAbortSum means that a transaction index has a wrong checksum.

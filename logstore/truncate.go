@@ -59,7 +59,9 @@ func (l *Log) truncateToLocked(to int64) error {
 	truncate := func() error { return l.truncateLocked(now, st, i, to) }
 	var err error
 	if i+1 < len(st.segments) {
-		err = l.changeClosedSegments(truncate)
+		if err = l.changeClosedSegments(truncate); err == nil {
+			l.writeSegmentList(false) // The next roll may be days away.
+		}
 	} else {
 		err = truncate()
 	}
