@@ -25,6 +25,9 @@ type abortJudge struct {
 	base    int64
 	// guesses are those of the old index, also if that is not trusted. Their hole may be forgotten.
 	guesses []producer.AbortedTxn
+	// before returns the segments that the replay has passed.
+	before  func() []*segment.Segment
+	markers map[int64]int64 // The offset of each producer's last marker in this segment.
 }
 
 // lastHoleFrom returns where the newest known hole of some segments begins, or 0.
@@ -47,7 +50,14 @@ func (j *abortJudge) pass(lost lostBatches) {
 func (j *abortJudge) apply(p *producer.StateManager, b batch.Batch) (a producer.AbortedTxn, isAbort bool) {
 	m, _ := ParseTxnMarker(b) // A marker that cannot be parsed ends nothing. That is no damage, because the checksum is valid.
 	done := p.ApplyBatch(b, m)
-	if m == nil || !m.Abort {
+	if m == nil {
+		return a, false
+	}
+	if j.markers == nil {
+		j.markers = map[int64]int64{}
+	}
+	defer func() { j.markers[b.ProducerID()] = b.BaseOffset() }()
+	if !m.Abort {
 		return a, false
 	}
 	old, isListed := j.find(b.ProducerID(), b.BaseOffset())
@@ -78,18 +88,32 @@ func (j *abortJudge) apply(p *producer.StateManager, b batch.Batch) (a producer.
 			})
 		}
 		return a.AsGuess(), true
-	case isListed && !old.IsGuess() && old.First < a.First && j.isLost(old.First):
+	case isListed && !old.IsGuess() && old.First < a.First && j.beganInHole(old):
 		// If a repair brings its first records back, an entry that begins behind them would prove that they were committed.
 		a.First, a.LastStable = old.First, min(old.LastStable, a.LastStable)
 	}
 	return a, true
 }
 
-// isLost reports whether an offset lies in a hole that the replay has passed.
-func (j *abortJudge) isLost(offset int64) bool {
-	has := func(h Hole) bool { return h.From <= offset && offset < h.To }
-	return has(Hole{From: j.holeFrom, To: j.holeTo}) ||
-		slices.ContainsFunc(j.earlier, func(seg *segment.Segment) bool { return slices.ContainsFunc(seg.Holes(), has) })
+// beganInHole reports whether an old entry begins in a hole that the replay has passed. It may have no checksum, so it must not
+// reach over a marker of its producer.
+func (j *abortJudge) beganInHole(old producer.AbortedTxn) bool {
+	if last, ok := j.markers[old.ProducerID]; ok && last >= old.First {
+		return false
+	}
+	has := func(h Hole) bool { return h.From <= old.First && old.First < h.To }
+	if has(Hole{From: j.holeFrom, To: j.holeTo}) {
+		return true
+	}
+	segs := j.before()
+	i := slices.IndexFunc(segs, func(seg *segment.Segment) bool { return slices.ContainsFunc(seg.Holes(), has) })
+	return i >= 0 && !slices.ContainsFunc(segs[i:], func(seg *segment.Segment) (hasMarker bool) {
+		err := seg.ForEachValidBatch(0, seg.Size(), true, func(b batch.Batch, _ int64) (bool, error) {
+			hasMarker = b.IsControl() && b.ProducerID() == old.ProducerID && b.BaseOffset() >= old.First
+			return !hasMarker, nil
+		})
+		return hasMarker || err != nil
+	})
 }
 
 func (j *abortJudge) find(id, marker int64) (_ producer.AbortedTxn, found bool) {

@@ -194,9 +194,11 @@ func boundsBefore(next *segment.Segment) segment.Bounds {
 	return within
 }
 
+const missingEndReason = "the end of the file is missing, or the next file"
+
 // missingEndOf returns the hole between the offset end, where segs[i] ends, and the next segment.
 func missingEndOf(segs []*segment.Segment, i int, end int64) segment.Hole {
-	return segment.Hole{Position: segs[i].Size(), From: end, To: segs[i+1].BaseOffset(), Reason: "the end of the file is missing, or the next file"}
+	return segment.Hole{Position: segs[i].Size(), From: end, To: segs[i+1].BaseOffset(), Reason: missingEndReason}
 }
 
 // findHolesInSealedSegments checks all segments but the active one, and reports whether the log is damaged.
@@ -278,7 +280,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 					runbook.RecordsDamaged.Attr())...)
 		}
 	}
-	l.writeSegmentList(false)
+	l.replaceSegmentList(false, true) // The metadata does not know of the loss yet.
 	return nil
 }
 

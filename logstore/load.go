@@ -109,7 +109,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	}
 	// Apache Kafka may have run the log, and notes none of the gaps that it copies. A crash may have come while there was no list.
 	if clean && known.listed != nil || !clean && !l.list.exists || known.hasNewIndexes {
-		l.writeSegmentList(false)
+		l.writeSegmentList(clean)
 	}
 	if clean && !l.keepsKafkaFiles() { // The leader epoch file must be correct up to the recovery point. See also loadTiered.
 		return l.writeEpochs()

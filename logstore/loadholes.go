@@ -162,6 +162,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 		index = nil
 	}
 	replay := &segmentReplay{seg: seg, state: p, judge: abortJudge{old: index, holeFrom: lastHoleFrom(segs[:i]), earlier: segs[:i], base: seg.BaseOffset(), guesses: guesses}}
+	replay.judge.before = func() []*segment.Segment { return segs[:i] }
 	if replay.judge.holeFrom > 0 {
 		if err := replay.checkOldIndex(holeSite{segs: segs[i:], sizeBytes: seg.Size()}); err != nil {
 			return segment.RecoveryResult{}, err
@@ -305,7 +306,7 @@ func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []produ
 	// No checksum covers the index. With a damaged offset of its marker, an entry would abort the producer's next transaction.
 	ended := map[[2]int64]bool{}
 	for _, a := range abortedTxnsOf(seg) {
-		ended[[2]int64{a.ProducerID, a.First}] = true
+		ended[[2]int64{a.ProducerID, a.First}] = !a.IsGuess()
 	}
 	lost.aborted = slices.DeleteFunc(slices.Clone(index), func(a producer.AbortedTxn) bool { return a.Last < h.From || ended[[2]int64{a.ProducerID, a.First}] })
 	if h.From < h.To && (h.SizeBytes > 0 || !l.logInterruptedCut(h.From, known)) {

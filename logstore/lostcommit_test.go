@@ -171,7 +171,7 @@ func newStoppedStory(t *testing.T, story string, clean bool) stoppedLog {
 	return stopped
 }
 
-// Another replica has the first damaged batch, which begins an aborted transaction, but not the second.
+// Other replicas have the damaged batches up to the first one of an aborted transaction, but not the next.
 func TestPartialRepairCommitsNoAbortedRecord(t *testing.T) {
 	for name, c := range map[string]struct {
 		log    string
@@ -180,6 +180,7 @@ func TestPartialRepairCommitsNoAbortedRecord(t *testing.T) {
 	}{
 		"the abort is in the next segment": {"rppp|ra|p", func(b []byte, batches []fetchedBatch) []byte { clear(b[:batches[3].position]); return b }, nil},
 		"the file and its index are lost":  {"ra|rc|p", nil, []int64{2}},
+		"and two repairs bring one each":   {"pra|rc|p", nil, []int64{3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			stopped := newStoppedStory(t, c.log, c.harm == nil)
@@ -189,8 +190,13 @@ func TestPartialRepairCommitsNoAbortedRecord(t *testing.T) {
 				_ = stopped.disk.Remove(path.Join(path.Dir(stopped.dir), checkpoint.RecoveryPoints)) // So the start scans all segments.
 			}
 			_, l := stopped.open(t, 0, harm)
-			stopped.batches = stopped.batches[:1]
-			if err := errors.Join(stopped.mend(l), l.SkipDamage(0, l.EndOffset())); err != nil || len(l.Lost()) != 1 || l.Lost()[0].From != 1 {
+			all, end := stopped.batches, strings.IndexByte(c.log, 'r')+1
+			for i := range end {
+				if stopped.batches = all[i : i+1]; stopped.mend(l) != nil {
+					t.Fatalf("the repair of offset %d fails", i)
+				}
+			}
+			if err := l.SkipDamage(0, l.EndOffset()); err != nil || len(l.Lost()) != 1 || l.Lost()[0].From != int64(end) {
 				t.Fatalf("lost are %v: %v", l.Lost(), err)
 			}
 			l.SetHighWatermark(math.MaxInt64)
@@ -230,5 +236,31 @@ func TestDamagedIndexAbortsNoOpenTransaction(t *testing.T) {
 	_, l := openLog(t, stopped.disk, holesConfig)
 	if n, err := l.EndLostTransactions(t0, 2); n != 0 || err != nil || len(l.OpenTransactions()) != 1 {
 		t.Errorf("it writes %d markers, and %d transactions are open: %v", n, len(l.OpenTransactions()), err)
+	}
+}
+
+// A flipped bit moves the start of an aborted transaction into a hole, across a committed one.
+func TestDamagedIndexReachesOverNoMarker(t *testing.T) {
+	stopped := newStoppedStory(t, "ppp|rc|ra", false)
+	overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(5, logfiles.TxnIndexSuffix)), 17, []byte{1})
+	_, l := stopped.open(t, 0, func(b []byte) []byte { return b[:stopped.batches[1].position] })
+	if err := l.SkipDamage(0, l.EndOffset()); err != nil || len(l.Lost()) != 1 {
+		t.Fatalf("lost are %v: %v", l.Lost(), err)
+	}
+	if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{0, 3}) {
+		t.Errorf("the batches %v are delivered", deliverAsConsumer(t, l))
+	}
+}
+
+// A start that scans an older segment, and giving up a hole, both write the list of segments.
+func TestChecksumOfTheActiveIndexOutlivesAScan(t *testing.T) {
+	stopped := newStoppedStory(t, "ppp|p|ra", true)
+	s, l := stopped.open(t, 0, func(b []byte) []byte { return b[:stopped.batches[1].position] })
+	if err := l.SkipDamage(0, l.EndOffset()); err != nil || len(l.Lost()) != 1 {
+		t.Fatalf("lost are %v: %v", l.Lost(), err)
+	}
+	closeWithoutFlush(t, s)
+	if text, _ := vfs.ReadFile(s.fs, l.filePath(segmentListName)); !strings.Contains(string(text), "\n4 ") {
+		t.Errorf("the list is %q", text)
 	}
 }

@@ -88,17 +88,29 @@ func (p *Patch) beginReplay() error {
 	}
 	r.holeFrom = max(r.holeFrom, lastHoleFrom(p.uncopied(p.st.segments[:max(from, 0)])))
 	for _, seg := range p.st.segments[max(from, 0):r.index] {
-		made := []*segment.Segment{seg}
-		if c := p.findCopy(seg); c != nil {
-			made = c.made
-		}
-		for _, m := range made {
+		for _, m := range p.replacementOf(seg) {
 			if _, err := p.replaySegment(m, seg, false); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// segmentsBefore returns the segments that will lie before one of the log, or of the patch.
+func (p *Patch) segmentsBefore(next *segment.Segment) (segs []*segment.Segment) {
+	for _, seg := range p.st.segments {
+		segs = append(segs, p.replacementOf(seg)...)
+	}
+	return slices.DeleteFunc(segs, func(seg *segment.Segment) bool { return seg.BaseOffset() >= next.BaseOffset() })
+}
+
+// replacementOf returns the segments of a copy, or else seg itself.
+func (p *Patch) replacementOf(seg *segment.Segment) []*segment.Segment {
+	if c := p.findCopy(seg); c != nil {
+		return c.made
+	}
+	return []*segment.Segment{seg}
 }
 
 func (p *Patch) uncopied(segs []*segment.Segment) []*segment.Segment {
@@ -148,7 +160,7 @@ func addAbortedTxns(seg *segment.Segment, aborted []producer.AbortedTxn) error {
 // evidence for the markers in holes.
 func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted []producer.AbortedTxn, err error) {
 	r := &p.txns
-	judge := abortJudge{holeFrom: r.holeFrom}
+	judge := abortJudge{holeFrom: r.holeFrom, before: func() []*segment.Segment { return p.segmentsBefore(seg) }}
 	isIndexIntact := old.TxnIndexIsIntact(p.log.store.now())
 	if isIndexIntact {
 		judge.old = abortedTxnsOf(old)
@@ -173,7 +185,7 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		}
 		// Where files are missing, the index knows nothing of the transactions that this patch brings back.
 		whole := findHoleAround(old, h)
-		isUnindexed := lost.doubt != noMarkers && h.SizeBytes > 0 && whole.SizeBytes == 0
+		isUnindexed := lost.doubt != noMarkers && h.SizeBytes > 0 && (whole.SizeBytes == 0 || whole.Reason == missingEndReason)
 		switch {
 		case h.Skipped: // SkipDamage has written all its markers. No marker would end a further abort.
 			lost.doubt = noMarkers
@@ -190,7 +202,7 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 			}
 		}
 		for _, e := range r.state.ListProducers() {
-			if isUnindexed && isIndexIntact && e.TxnFirst < whole.From { // The scan has judged it.
+			if isUnindexed && isIndexIntact && e.TxnFirst < whole.From { // The scan or an earlier patch has judged it.
 				delete(lost.wentOn, e.ProducerID)
 			}
 		}

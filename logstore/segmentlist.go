@@ -41,7 +41,10 @@ type segmentListFile struct {
 
 // writeSegmentList stores the list of the closed segments, which must be synced. If withActive is true, the
 // active segment is closed, too.
-func (l *Log) writeSegmentList(withActive bool) {
+func (l *Log) writeSegmentList(withActive bool) { l.replaceSegmentList(withActive, false) }
+
+// replaceSegmentList is writeSegmentList. With isDamaged, it keeps the evidence also of the holes that are given up.
+func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 	l.list.Lock()
 	defer l.list.Unlock()
 	var list []listedSegment
@@ -58,7 +61,7 @@ func (l *Log) writeSegmentList(withActive bool) {
 		list = append(list, listedSegment{segs[len(segs)-1].BaseOffset(), stillOpen, 0})
 	}
 	cleaned := strconv.FormatInt(l.confirmed.Load(), 10)
-	if l.Damage() != nil && l.list.exists {
+	if (isDamaged || l.Damage() != nil) && l.list.exists {
 		text, err := l.dir.ReadFile(segmentListName)
 		if err != nil {
 			return
@@ -93,6 +96,8 @@ func keepEvidence(list, old []listedSegment, segs []*segment.Segment) []listedSe
 			open = append(open, was)
 		} else if seg == nil || seg.Size() < was.sizeBytes {
 			list = append(list, was)
+		} else if sum, _, _ := seg.TxnIndexChecksum(); was == (listedSegment{was.base, seg.Size(), sum}) && !slices.Contains(list, was) {
+			list = append(list, was) // That of the active segment, from a clean stop.
 		}
 	}
 	return append(list, open...)
