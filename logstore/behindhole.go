@@ -202,7 +202,9 @@ func (l *Log) whoLacksCommit(at holeSite, index []producer.AbortedTxn, producers
 	for _, e := range producers {
 		now, isOpen := l.OpenTransaction(e.ProducerID)
 		first, hasAbort := firsts[e.ProducerID]
-		if e.TxnFirst >= 0 && (!isOpen || now.TxnFirst > e.TxnFirst) && (!hasAbort || first >= at.From) { // An earlier hole may have its first record.
+		// The producer's state may be older than a guess that had no room for its marker.
+		hasEnded := !isOpen || now.TxnFirst >= at.From
+		if e.TxnFirst >= 0 && hasEnded && (!hasAbort || first >= at.From) { // An earlier hole may have its first record.
 			lacks[e.ProducerID], searched[e.ProducerID] = true, true
 		}
 	}

@@ -216,13 +216,16 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 		if seg.Size() > 0 {
 			filled = seg.BaseOffset()
 		}
-		next := seg.BaseOffset()
+		next, epoch := seg.BaseOffset(), int32(batch.NoLeaderEpoch)
 		err = seg.ForEachBatch(0, seg.Size(), func(b batch.Batch, pos int64) (bool, error) {
 			// No checksum covers the offset. With a wrong one, an old value would replace a newer one.
 			if b.BaseOffset() < next || b.NextOffset() > upTo {
 				return false, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: "its offset does not fit the log"}
 			}
-			next = b.NextOffset()
+			if b.LeaderEpoch() != epoch && c.hasDamagedEpoch(seg, b) {
+				return false, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: "its leader epoch does not fit the log"}
+			}
+			next, epoch = b.NextOffset(), b.LeaderEpoch()
 			r, err := c.filterBatch(f, seg, b, pos)
 			if err != nil {
 				return false, err
@@ -251,6 +254,13 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 		c.log.writeSegmentList(false)
 	}
 	return err
+}
+
+// hasDamagedEpoch reports whether a batch with an unexpected leader epoch leads to a new hole. An earlier process may have given
+// that up, and rebuilt the transaction index without it. Compaction would remove the neighbors that show the damage.
+func (c *compactionRound) hasDamagedEpoch(seg *segment.Segment, b batch.Batch) bool {
+	return b.LeaderEpoch() != c.log.EpochForOffset(b.BaseOffset()) && seg.NeedsCheck(0, seg.Size()) &&
+		errors.Is(c.log.checkSegment(c.st, c.st.segmentIndexOf(seg.BaseOffset()), seg.BaseOffset(), seg.Size()), errNewHole)
 }
 
 // filterBatch applies the compaction filter to one batch and returns the part to keep.

@@ -34,6 +34,9 @@ func TestDrawnHarms(t *testing.T) {
 			h.config.Compact, h.config.MinCleanableRatio = h.random.IntN(2) == 0, -1
 			h.store, h.log = openLog(t, h.disk, h.config)
 			h.write()
+			if !h.config.Compact && seed%2 == 0 {
+				h.elsewhere = slices.DeleteFunc(slices.Clone(h.ledger), func(fetchedBatch) bool { return h.random.IntN(3) == 0 })
+			}
 			h.restart(h.harm)
 			for range 3 {
 				h.maybeAbort()
@@ -60,6 +63,7 @@ type harmedLog struct {
 	story  []string
 
 	ledger        []fetchedBatch
+	elsewhere     []fetchedBatch // What another damaged replica still has.
 	visible       map[int64]bool // By base offset: a consumer must get it.
 	producerEpoch [3]int16
 	hasGaps       bool           // The cleaner has run before the harm.
@@ -304,6 +308,13 @@ func (h *harmedLog) stray(b []byte, segment int64, from, to int) []byte {
 // mend does what the only replica does after an error, and reports whether a read may succeed now.
 func (h *harmedLog) mend() bool {
 	defer func() { h.named = slices.Concat(h.named, h.log.Lost(), h.log.GuessedAborts()) }()
+	for tries := 0; h.elsewhere != nil && h.log.Damage() != nil && tries < 5; tries++ {
+		if err := (stoppedLog{batches: h.elsewhere}).mend(h.log); !errors.Is(err, ErrStale) {
+			h.tell("repair, left %v,", offsetsOfHoles(h.log.Holes()))
+			h.must(err)
+			break
+		}
+	}
 	if h.log.Damage() != nil {
 		err := h.log.SkipDamage(0, h.log.EndOffset())
 		if errors.Is(err, ErrNoRoomForMarkers) {
@@ -320,6 +331,13 @@ func (h *harmedLog) mend() bool {
 		h.must(err)
 	}
 	return true
+}
+
+func offsetsOfHoles(holes []Hole) (offsets [][2]int64) {
+	for _, h := range holes {
+		offsets = append(offsets, [2]int64{h.From, h.To})
+	}
+	return offsets
 }
 
 func (h *harmedLog) scrub() (isMended bool) {

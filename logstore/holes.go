@@ -242,8 +242,10 @@ func (l *Log) SkipDamage(from, to int64) error {
 	}
 	st := l.state.Load()
 	from = max(from, st.start) // A deletion of records is the way past a hole that was refused.
-	if holes := l.Holes(); len(holes) > 0 && holes[len(holes)-1].To == st.end.Offset && st.end.Offset <= to {
-		// Only a sealed segment can grow by the batch that must end the log.
+	if slices.ContainsFunc(l.Holes(), func(h Hole) bool {
+		return from < h.To && h.From < to && (h.To == st.end.Offset || h.From >= st.activeSegment().BaseOffset()) && l.isUndecided(&DamagedError{From: h.From})
+	}) {
+		// Only a sealed segment can grow by the batch that must end the log. And only its index has a checksum after a crash.
 		if err := l.sealActiveSegmentLocked(); err != nil {
 			return l.wrapIOError("roll", err)
 		}

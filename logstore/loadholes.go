@@ -168,6 +168,11 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 			return segment.RecoveryResult{}, err
 		}
 	}
+	defer func(noAborts bool) {
+		if len(replay.judge.old) == 0 && !noAborts {
+			seg.MarkHolesUnindexed()
+		}
+	}(known.hadNoAborts(seg))
 	within := segment.NoBounds
 	if !newest {
 		within = boundsBefore(segs[i+1])

@@ -53,11 +53,16 @@ func (p *Patch) replayTxns() error {
 		r.outdated = append(r.outdated, [2]int64{seg.BaseOffset(), end})
 		if !p.snapshotAgrees(end) {
 			r.snapshots[end] = r.state.EncodeSnapshot()
-		} else if !p.log.MayBeCompacted() || p.hasReplayedAllChanges() {
+		} else if (!p.log.MayBeCompacted() || p.hasReplayedAllChanges()) && !slices.ContainsFunc(segs[r.index+1:], hasGuesses) {
 			r.state = nil
 		}
 	}
 	return nil
+}
+
+// hasGuesses reports whether a segment's transaction index may depend on a hole, although its snapshot does not.
+func hasGuesses(seg *segment.Segment) bool {
+	return slices.ContainsFunc(abortedTxnsOf(seg), producer.AbortedTxn.IsGuess)
 }
 
 // hasReplayedAllChanges reports whether the replay of a compacted log has passed all copies, and the ends of the
@@ -179,13 +184,20 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		if err := seg.ForEachValidBatch(pos, h.Position, false, apply); err != nil {
 			return nil, p.explain(old, err)
 		}
-		lost, err := inspectHole(seg, h, judge.old)
+		// A guess was made for the whole hole. It may reach over a marker that this patch brings back, or end on a record.
+		whole, guessed := findHoleAround(old, h), map[int64]bool{}
+		index := slices.DeleteFunc(slices.Clone(judge.old), func(a producer.AbortedTxn) bool {
+			isVoid := a.IsGuess() && whole.From <= a.Last && a.Last < whole.To && h.To-h.From < whole.To-whole.From
+			guessed[a.ProducerID] = guessed[a.ProducerID] || isVoid
+			return isVoid
+		})
+		lost, err := inspectHole(seg, h, index)
 		if err != nil {
 			return nil, err
 		}
-		// Where files are missing, the index knows nothing of the transactions that this patch brings back.
-		whole := findHoleAround(old, h)
-		isUnindexed := lost.doubt != noMarkers && h.SizeBytes > 0 && (whole.SizeBytes == 0 || whole.Reason == missingEndReason)
+		// If a scan has rebuilt it, or files are missing, the index knows nothing of the transactions that this patch brings back.
+		isRebuilt := len(index) < len(judge.old) || whole.IsUnindexed && h.To-h.From < whole.To-whole.From
+		isUnindexed := lost.doubt != noMarkers && h.SizeBytes > 0 && (isRebuilt || whole.SizeBytes == 0 || whole.Reason == missingEndReason)
 		switch {
 		case h.Skipped: // SkipDamage has written all its markers. No marker would end a further abort.
 			lost.doubt = noMarkers
@@ -200,14 +212,14 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 			if lost.wentOn, err = p.log.whoWentOn(at, r.state.ListProducers()); err != nil {
 				return nil, err
 			}
-		}
-		for _, e := range r.state.ListProducers() {
-			if isUnindexed && isIndexIntact && e.TxnFirst < whole.From { // The scan or an earlier patch has judged it.
-				delete(lost.wentOn, e.ProducerID)
+			for id, isGuessed := range guessed { // The scan may have known more.
+				lost.wentOn[id] = lost.wentOn[id] || isGuessed
 			}
 		}
-		if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, r.state.ListProducers()); err != nil {
-			return nil, err
+		if !isRebuilt {
+			if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, r.state.ListProducers()); err != nil {
+				return nil, err
+			}
 		}
 		lost.addLaterAborts(at)
 		judge.pass(lost)
