@@ -95,9 +95,9 @@ func (s *sim) restoreSource() {
 		s.tookOverAt = time.Now()
 	}
 	s.partitions = slices.DeleteFunc(s.partitions, func(p client.TopicPartition) bool { return !s.source.has(p) })
-	s.removeWhatOnlyTheOldSideHas()
+	deleted := s.removeWhatOnlyTheOldSideHas()
 	for p := range s.ends {
-		if !s.target.has(p) {
+		if slices.Contains(deleted, p.Topic) { // The client's cached metadata may still have the topic.
 			s.onTargetLoss()
 		}
 	}

@@ -193,17 +193,19 @@ func (s *sim) removeLateMirrors() {
 	}
 }
 
-// removeWhatOnlyTheOldSideHas deletes the topics of which the disaster has lost whole partitions.
-func (s *sim) removeWhatOnlyTheOldSideHas() {
+// removeWhatOnlyTheOldSideHas deletes the topics of which the disaster has lost whole partitions, and returns their names.
+func (s *sim) removeWhatOnlyTheOldSideHas() (deleted []string) {
 	s.await(func() error {
 		topics, err := s.target.cl.ListTopics(s.ctx())
 		for name, t := range topics {
 			if err == nil && !slices.Contains(s.partitions, client.TopicPartition{Topic: name, Partition: int32(len(t.Partitions) - 1)}) {
 				_, err = s.target.cl.DeleteTopic(s.ctx(), name)
+				deleted = append(deleted, name)
 			}
 		}
 		return err
 	})
+	return deleted
 }
 
 func (s *sim) checkAfterLoss(before view) {
