@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -118,17 +119,28 @@ func (r *runner) noteMirrors(w plan.World) error {
 		}
 	}
 	for _, name := range changed {
-		delete(r.topics, name)
+		if link := w.Local[name].Link; w.IsMirror(name) && r.topics[name].IsRelinked(link) { // The command has ended before it could store that.
+			r.relink(name, link)
+		} else {
+			delete(r.topics, name)
+		}
 	}
 	for _, name := range w.Mirrors() {
 		if was := r.topics[name]; r.isStarted && r.topicOf(w, name) != was {
 			changed = append(changed, name)
 		}
 	}
-	if err := r.storeTopics(changed); err != nil || !r.isStarted {
+	if err := errors.Join(r.storeGroups(), r.storeTopics(changed)); err != nil || !r.isStarted {
 		return err
 	}
 	return r.noteOwnID(w)
+}
+
+// relink keeps the groups that have moved here when the source of a mirror was restored. The caller must store the groups
+// before the topic, because the next coordinator repeats this only while the topic has its old record.
+func (r *runner) relink(name string, link config.MirrorLink) {
+	r.topics[name] = r.topics[name].Relink(link)
+	r.groups.Relink(name, link.SinceMs)
 }
 
 // noteOwnID finds out that this cluster was restored. The stored records then describe other logs than those that it has.
@@ -172,8 +184,8 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 
 // topicOf returns the record of a mirror. That of an earlier link does not count.
 func (r *runner) topicOf(w plan.World, name string) *plan.Topic {
-	if sinceMs := w.Local[name].Link.SinceMs; r.topics[name] == nil || r.topics[name].SinceMs != sinceMs {
-		r.topics[name] = &plan.Topic{SinceMs: sinceMs}
+	if link := w.Local[name].Link; r.topics[name] == nil || r.topics[name].SinceMs != link.SinceMs {
+		r.topics[name] = plan.NewTopic(link)
 	}
 	return r.topics[name]
 }

@@ -116,7 +116,8 @@ func (c *command) handOver(ctx context.Context) error {
 		return err
 	}
 	for _, name := range c.Topics { // They are no longer promoted.
-		c.topics[name] = &plan.Topic{SinceMs: links[name].SinceMs, IsHandedOver: true}
+		c.topics[name] = plan.NewTopic(links[name])
+		c.topics[name].IsHandedOver = true
 		c.change("stop", "producers of", name, "")
 	}
 	if err := c.storeTopics(c.Topics); err != nil {

@@ -123,19 +123,24 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if err := c.storeSpec(w.Spec); err != nil {
 		return err
 	}
+	if err := c.noteMirrors(w); err != nil { // If the state was lost, the old links have no records yet.
+		return err
+	}
 	c.seen, c.slowAt = w.Source, time.Time{}
 	if err := c.setLinks(ctx, w, links, false); err != nil {
 		return err
 	}
 	for name, link := range links {
-		if c.topics[name] = c.topics[name].Adopt(w.Local[name], link); w.IsMirror(name) && w.Local[name].Link.Cluster != link.Cluster {
-			c.groups.Relink(name, link.SinceMs)
+		if w.IsMirror(name) && w.Local[name].Link.Cluster != link.Cluster {
+			c.relink(name, link)
+		} else {
+			c.topics[name] = plan.NewTopic(link)
 		}
 	}
 	for _, name := range missing { // They are no longer promoted.
 		delete(c.topics, name)
 	}
-	return errors.Join(c.storeTopics(slices.AppendSeq(slices.Clone(missing), maps.Keys(links))), c.storeGroups(), c.createTopics(ctx, w, missing, false))
+	return errors.Join(c.storeGroups(), c.storeTopics(slices.AppendSeq(slices.Clone(missing), maps.Keys(links))), c.createTopics(ctx, w, missing, false))
 }
 
 // planAdoption returns the links for topics that this cluster already has. Their leaders compare the records.

@@ -253,7 +253,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 	}
 	local := r.localTopics()
 	for _, name := range made {
-		r.topics[name] = &plan.Topic{SinceMs: links[name].SinceMs}
+		r.topics[name] = plan.NewTopic(links[name])
 		r.topics[name].TrustEmpty(0, local[name].Partitions)
 	}
 	return errors.Join(errs.err(), r.storeTopics(made), ctx.Err())

@@ -15,6 +15,8 @@ type Topic struct {
 	SinceMs    int64               `json:"since_ms"`
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
+	// Cluster is that of the link.
+	Cluster string `json:"cluster,omitempty"`
 	// IsHandedOver is true on the old side while a change of sides has not ended. It may have the only copy of some records.
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
 	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
@@ -143,12 +145,20 @@ func (t *Topic) change(index int32) *Progress {
 	return t.Partitions[index]
 }
 
-// Adopt returns the record of a topic that gets a new link, and keeps its records. t is its earlier record, or nil.
-func (t *Topic) Adopt(here LocalTopic, link config.MirrorLink) *Topic {
-	next := &Topic{SinceMs: link.SinceMs}
-	if here.Link.IsSet() && here.Link.Cluster != link.Cluster { // The source was restored.
-		next.OwnSinceMs = cmp.Or(cmp.Or(t, &Topic{}).OwnSinceMs, here.Link.SinceMs)
-	}
+// NewTopic returns the record of a topic that has got a link.
+func NewTopic(link config.MirrorLink) *Topic {
+	return &Topic{SinceMs: link.SinceMs, Cluster: link.Cluster}
+}
+
+// IsRelinked reports whether a mirror has kept its records under a new link, because its source was restored.
+func (t *Topic) IsRelinked(link config.MirrorLink) bool {
+	return link.Adopted && link.SinceMs != t.SinceMs && link.Cluster != t.Cluster
+}
+
+// Relink returns the record for such a link.
+func (t *Topic) Relink(link config.MirrorLink) *Topic {
+	next := NewTopic(link)
+	next.OwnSinceMs = cmp.Or(t.OwnSinceMs, t.SinceMs)
 	return next
 }
 

@@ -1,0 +1,56 @@
+package mirrortest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the cases in which a side is restored, or a command ends between two of its changes.
+
+// loseAndRestore leaves time for a cut first.
+func (c *cluster) loseAndRestore() {
+	c.t.Helper()
+	sleep(5 * time.Second)
+	c.kill()
+	c.restore()
+	c.start()
+}
+
+// setLinksLate lets the change of the links arrive when the command has failed. So it stores nothing afterwards, as after a crash.
+func (c *cluster) setLinksLate(command mirrorstate.Command) {
+	c.t.Helper()
+	c.hold()
+	failed := make(chan error)
+	go func() {
+		_, err := c.try(command)
+		failed <- err
+	}()
+	sleep(time.Second)
+	releaseTrial := c.letNewRequestsPass() // The first request only validates the links.
+	c.hold()
+	if releaseTrial(); <-failed == nil {
+		c.t.Fatal("the command has succeeded")
+	}
+	c.release()
+	sleep(3 * time.Second)
+}
+
+func TestInterruptedRelinkKeepsAMovedGroup(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 1)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "t", 1)
+		b.commit("g", "t", 2)
+		a.loseAndRestore()
+		sleep(5 * time.Second)
+		b.setLinksLate(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true})
+		a.commit("other", "t", 1)
+		b.awaitOffset("other", "t", 1)
+		b.expectOffsetStays("g", "t", 2)
+	})
+}
