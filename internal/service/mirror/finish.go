@@ -186,6 +186,7 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 func (r *runner) topicOf(w plan.World, name string) *plan.Topic {
 	if link := w.Local[name].Link; r.topics[name] == nil || r.topics[name].SinceMs != link.SinceMs {
 		r.topics[name] = plan.NewTopic(link)
+		r.topics[name].IsHandedOver = r.spec.IsHandingOver && link.Adopted && link.Paused
 	}
 	return r.topics[name]
 }

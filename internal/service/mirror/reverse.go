@@ -107,10 +107,13 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := c.setLinks(ctx, w, links, true); err != nil || !c.Apply {
 		return err
 	}
-	if !c.isStarted || c.spec.Cluster != m.cluster {
-		if err := c.storeSpec(plan.Spec{Cluster: m.cluster, Ended: true}); err != nil {
-			return err
-		}
+	spec := c.spec
+	if !c.isStarted || spec.Cluster != m.cluster {
+		spec = plan.Spec{Cluster: m.cluster, Ended: true}
+	}
+	spec.IsHandingOver = true
+	if err := c.storeSpec(spec); err != nil {
+		return err
 	}
 	if err := c.setLinks(ctx, w, links, false); err != nil {
 		return err
@@ -120,7 +123,8 @@ func (c *command) handOver(ctx context.Context) error {
 		c.topics[name].IsHandedOver = true
 		c.change("stop", "producers of", name, "")
 	}
-	if err := c.storeTopics(c.Topics); err != nil {
+	spec.IsHandingOver = false
+	if err := errors.Join(c.storeTopics(c.Topics), c.storeSpec(spec)); err != nil {
 		return err
 	}
 	return await(ctx, catchUpTime, func() error {

@@ -54,3 +54,19 @@ func TestInterruptedRelinkKeepsAMovedGroup(t *testing.T) {
 		b.expectOffsetStays("g", "t", 2)
 	})
 }
+
+func TestInterruptedHandoverIsKnown(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		a.mirror("b") // Otherwise the command would first make the topic of the state.
+		id, err := b.cl.BrokerMetadata(b.ctx())
+		b.must(err)
+		a.setLinksLate(mirrorstate.Command{Action: mirrorstate.HandOver, Source: "b", Topics: []string{"t"}, Cluster: id.Cluster})
+		a.awaitText("b", "a change of sides has not ended")
+		b.promoteAfterLoss("a")
+		b.produce("t", "k=1")
+		a.convert("b")
+		a.awaitSame(b, "t")
+	})
+}

@@ -24,6 +24,8 @@ type Spec struct {
 	Lacking string `json:"lacking,omitempty"`
 	// IsRecopying is true from a recopy, the deletion of a mirror, or a wider choice, up to the end of the next round.
 	IsRecopying bool `json:"is_recopying,omitempty"`
+	// IsHandingOver is true while a handover may have set links whose records are not stored yet.
+	IsHandingOver bool `json:"is_handing_over,omitempty"`
 	// Warnings has those of the promotions after a disaster, one in a line. The answer with them may have been lost.
 	Warnings string `json:"warnings,omitempty"`
 }
