@@ -255,12 +255,16 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 }
 
 // secure makes the topics begin where the source's do, and syncs all replicas. The groups no longer need what the source
-// has deleted. It returns the reports that came with the sync, if they show all records of the round.
+// has deleted. It returns the reports that came with the sync, if they show all records of the round, and the
+// groups still have their offsets.
 func (c *command) secure(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
 		if hints := round.StartHints(c.askLeaders(ctx, nil, false), topics); len(hints) > 0 {
 			c.askLeaders(ctx, hints, false)
 			return errStartsBehind
+		}
+		if err := c.checkOffsetsStay(ctx, round, topics); err != nil { // The sync would leave out a coordinator that is fenced.
+			return err
 		}
 		reports, err = c.flush(ctx, storageTime)
 		w := c.world()
@@ -270,9 +274,24 @@ func (c *command) secure(ctx context.Context, round *plan.Round, topics []string
 		if len(round.StartHints(reports, topics)) > 0 {
 			return errStartsBehind
 		}
-		return cmp.Or(err, c.checkNothingLacks(w, reports, topics))
+		if err = cmp.Or(err, c.checkNothingLacks(w, reports, topics)); err != nil {
+			return err
+		}
+		return c.checkOffsetsStay(ctx, round, topics)
 	})
 	return reports, err
+}
+
+// checkOffsetsStay reads the offsets of a round's groups here again. Until the sync, a power cut can take the last commits.
+func (c *command) checkOffsetsStay(ctx context.Context, round *plan.Round, topics []string) error {
+	local, unread := readOffsets(ctx, c.local, round.GroupsOf(topics), round.Share, withOrigins)
+	if err := firstOf(unread); err != nil {
+		return fmt.Errorf("the offsets in this cluster cannot be read again: %w", err)
+	}
+	if undone := c.groups.Undone(round, local, topics); len(undone) > 0 {
+		return finalError{fmt.Errorf("the offsets of the groups %s have changed here, perhaps through a power cut", plan.Abridge(undone))}
+	}
+	return nil
 }
 
 var errStartsBehind = errors.New("not all replicas have deleted the records that the source has deleted")

@@ -256,7 +256,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	}
 	if c.Apply {
 		if reports, err = c.secure(ctx, later, topics); err != nil {
-			return refusePromotion("%w", err)
+			return refusePromotion("%w; run the command again", err)
 		}
 	}
 	return c.removeLinks(ctx, c.world(), reports, topics)

@@ -1,9 +1,12 @@
 package mirrortest
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -68,5 +71,48 @@ func TestInterruptedHandoverIsKnown(t *testing.T) {
 		b.produce("t", "k=1")
 		a.convert("b")
 		a.awaitSame(b, "t")
+	})
+}
+
+func TestPowerCutTakesTheFinalOffsets(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 3, "offsets.topic.replication.factor=1 offsets.topic.num.partitions=3 moldau.mirror.interval.ms=5000")
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1")
+		groups := []string{"g0", "g1", "g2"} // Each broker coordinates one.
+		for _, group := range groups {
+			a.commit(group, "t", 0)
+		}
+		b.mirror("a")
+		for _, group := range groups {
+			b.awaitOffset(group, "t", 0)
+		}
+		victim := 1
+		for victim == b.leader("t") || victim == b.leader(config.MirrorsTopic) {
+			victim++
+		}
+		for _, group := range groups {
+			a.commit(group, "t", 2)
+		}
+		w.must(a.tryDeleteRecords("t", 0, 1)) // The promotion then waits for 50 ms or more between its commits and the sync.
+		first := make(chan error)
+		go func() {
+			_, err := b.try(promoteA)
+			first <- err
+		}()
+		for _, group := range groups {
+			for deadline := time.Now().Add(time.Minute); b.offset(group, "t").At != 2 && time.Now().Before(deadline); {
+				sleep(5 * time.Millisecond)
+			}
+		}
+		b.cutPower(victim)
+		b.start()
+		if err := <-first; !strings.Contains(fmt.Sprint(err), "perhaps through a power cut") {
+			t.Errorf("the promotion ends with %v", err)
+		}
+		w.await(func() error { _, err := b.try(promoteA); return err })
+		for _, group := range groups {
+			b.awaitOffset(group, "t", 2)
+		}
 	})
 }

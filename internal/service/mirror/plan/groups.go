@@ -252,6 +252,25 @@ func (g *Groups) Recall(local Offsets, unread map[string]error) {
 	})
 }
 
+// Undone lists the groups of a round that no longer have, in the sorted topics, the offsets that were last seen or committed
+// here, sorted. A later commit of the group itself does not count.
+func (g *Groups) Undone(round *Round, local Offsets, topics []string) (names []string) {
+	for name, offsets := range round.Offsets {
+		for p := range offsets {
+			at := g.position(name, p, round.Topics[p.Topic].SinceMs)
+			if _, isChosen := slices.BinarySearch(topics, p.Topic); !isChosen || at == nil || at.Here == NoOffset {
+				continue
+			}
+			here, has := local[name][p]
+			hasGoneOn := here.CommitMs > max(at.CommitMs, at.GivenUpMs) || round.Share[name] && at.Moved && here.At > at.Here
+			if !has || here.At != at.Here && !hasGoneOn {
+				names = append(names, name)
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
 // BeyondEnd names the groups whose offsets lie after the end of a partition of the sorted topics, sorted. A power cut may
 // have taken the records below them.
 func (w World) BeyondEnd(local Offsets, reports Reports, topics []string) (ahead []string) {
