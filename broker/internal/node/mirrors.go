@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync/atomic"
+	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/mirror"
@@ -117,7 +118,7 @@ const minMirrorResponseBytes = 16 << 20
 func (r *mirrorRole) Answer(ctx context.Context, ask mirrorstate.Ask) (_ []mirrorstate.Partition, err error) {
 	replicas := r.node.broker.replicas
 	reports := r.Report(ask) // First, so that a partition whose leadership begins meanwhile does not count as checked.
-	replicas.SetMirrorCleanLimits(ask.CleanLimits)
+	replicas.SetMirrorCleanLimits(time.Now(), ask.CleanLimits)
 	if len(ask.CheckBucket) > 0 {
 		err = replicas.CheckMirrorBuckets(ctx, ask.CheckBucket)
 	}

@@ -319,18 +319,28 @@ func inParallel(replicas []*Partition, do func(*Partition) error) error {
 	return cmp.Or(errs...)
 }
 
+// cleanLimit is a limit with the time at which it came.
+type cleanLimit struct {
+	mirrorstate.CleanLimit
+
+	at time.Time
+}
+
 // SetMirrorCleanLimits lets the cleaner go on in the replicas of mirrors.
-func (m *Manager) SetMirrorCleanLimits(limits []mirrorstate.CleanLimit) {
+func (m *Manager) SetMirrorCleanLimits(now time.Time, limits []mirrorstate.CleanLimit) {
 	for _, limit := range limits {
 		if p, err := m.Partition(limit.Topic, limit.Index); err == nil {
-			p.mirrorCleanLimit.Store(&limit)
+			p.mirrorCleanLimit.Store(&cleanLimit{limit, now})
 		}
 	}
 }
 
-func (p *Partition) mirrorKeepsDeletions() bool {
+func (p *Partition) mirrorKeepsDeletions(now time.Time) bool {
 	limit := p.mirrorCleanLimit.Load()
-	return limit != nil && limit.KeepsDeletions && limit.SinceMs == p.config.Load().Mirror.SinceMs
+	if limit == nil || limit.SinceMs != p.config.Load().Mirror.SinceMs {
+		return false
+	}
+	return limit.KeepsDeletions || limit.KeepsDeletionsAfter > 0 && now.Sub(limit.at) > limit.KeepsDeletionsAfter
 }
 
 // mirrorCleanEnd returns the offset that the cleaner must not pass. The source may have stopped to compact before it

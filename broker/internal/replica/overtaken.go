@@ -162,7 +162,7 @@ func (p *Partition) cleanerHold(now time.Time) (h compact.Hold) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	keep := false
-	if keep, h.End = p.owner.state.CleanerHold(now); keep || now.UnixMilli() < p.keepDeletionsMs.Load() || p.mirrorKeepsDeletions() {
+	if keep, h.End = p.owner.state.CleanerHold(now); keep || now.UnixMilli() < p.keepDeletionsMs.Load() || p.mirrorKeepsDeletions(now) {
 		h.Deletions = p.opt.Timing.CompactionHold
 	}
 	h.End = min(h.End, p.mirrorCleanEnd())

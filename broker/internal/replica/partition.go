@@ -18,7 +18,6 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // Partition is this broker's replica of one partition. Its exported methods may be called
@@ -64,7 +63,7 @@ type Partition struct {
 	repairFailed *time.Time  // When an attempt last ended with an error, or nil.
 
 	hasMirroredTxns  atomic.Bool // abortMirroredTxnsLocked has failed, or waits for a repair. It is changed only while p.owner is held.
-	mirrorCleanLimit atomic.Pointer[mirrorstate.CleanLimit]
+	mirrorCleanLimit atomic.Pointer[cleanLimit]
 
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 

@@ -48,6 +48,9 @@ type CleanLimit struct {
 	Below int64 `json:"below"`
 	// KeepsDeletions says that groups wait for newer offsets. After a disaster they would need the tombstones that they have read at the source.
 	KeepsDeletions bool `json:"keeps_deletions,omitempty"`
+	// KeepsDeletionsAfter, if it is not 0, is the time after which that holds anyway, unless another limit comes. None comes
+	// while the topic is paused, or the source or the coordinator is away.
+	KeepsDeletionsAfter time.Duration `json:"keeps_deletions_after,omitempty"`
 }
 
 // Hint is what the coordinator tells the leader of a partition.

@@ -420,3 +420,27 @@ func TestStuckRoundsKeepTombstones(t *testing.T) {
 		}
 	})
 }
+
+// No look at the source tells the replicas that the rounds are stuck. The cleaner comes again when the later records are old enough.
+func TestTombstonesStayWhileNothingIsCopied(t *testing.T) {
+	for name, stop := range map[string]func(a, b *cluster){
+		"the source is down":  func(a, _ *cluster) { a.kill() },
+		"the topic is paused": func(_, b *cluster) { b.do(mirrorstate.Pause, "a", "t") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, compacted+" min.compaction.lag.ms=120000 segment.ms=1000", func(a, b *cluster) {
+				a.produce("t", "k=0")
+				a.commit("g", "t", 1)
+				a.produce("t", "k")
+				sleep(100 * time.Second)
+				a.produce("t", "x=0")
+				sleep(2 * time.Second)
+				a.produce("t", "y=0")
+				b.awaitRecords("t", uncommitted, "1:k 2:x=0 3:y=0")
+				stop(a, b)
+				sleep(3 * time.Minute)
+				b.awaitRecords("t", uncommitted, "1:k 2:x=0 3:y=0")
+			})
+		})
+	}
+}

@@ -113,7 +113,11 @@ func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, nam
 		if p := w.progress(name, int32(i)); mark > 0 && p.Stop == "" && !w.isUnproven(name, p) {
 			_, isRead := needs[client.TopicPartition{Topic: name, Partition: int32(i)}]
 			key := mirrorstate.Key{Topic: name, Index: int32(i), SinceMs: t.Link.SinceMs}
-			limits = append(limits, mirrorstate.CleanLimit{Key: key, Below: mark, KeepsDeletions: isStuck && isRead})
+			limit := mirrorstate.CleanLimit{Key: key, Below: mark, KeepsDeletions: isStuck && isRead}
+			if isRead { // The next limit comes with the next look at the settings, which may be a little late.
+				limit.KeepsDeletionsAfter = (config.MirrorSettingsIntervals + 3) * interval
+			}
+			limits = append(limits, limit)
 		}
 	}
 	return limits
