@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // stepTimeout is how long a leader waits for a step of a round. It is longer than any wait in an agent.
@@ -94,9 +95,9 @@ func (l *Leader) observe(ctx context.Context, unshared string) moment {
 }
 
 // leaveOut empties the notes of a topic that the settings exclude. A tiered topic stays in the backup: a restored cluster
-// would take its tiered records for deleted ones.
+// would take its tiered records for deleted ones. So does the state of a service: a mirror would forget that it has diverged.
 func (l *Leader) leaveOut(t *controller.Topic, notes map[catalog.ID]*catalog.Note) {
-	if l.cfg.IsLeftOut == nil || stepOf(t.Name) != stepRecords || t.Name == TransactionsTopic || !l.cfg.IsLeftOut(t.Name) {
+	if l.cfg.IsLeftOut == nil || stepOf(t.Name) != stepRecords || t.Name == TransactionsTopic || config.IsJournalTopic(t.Name) || !l.cfg.IsLeftOut(t.Name) {
 		return
 	}
 	for _, p := range t.Partitions {

@@ -116,3 +116,14 @@ func TestPowerCutTakesTheFinalOffsets(t *testing.T) {
 		}
 	})
 }
+
+func TestBackupHasTheStateOfMirrors(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.start("a", 1).createTopic("t", 1)
+		b := w.start("b", 1, withBackup, "moldau.backup.exclude.topics=_.*").mirror("a")
+		b.loseAndRestore()
+		if s := b.status("a"); s.Choice != everything {
+			t.Errorf("the status is %+v", s)
+		}
+	})
+}
