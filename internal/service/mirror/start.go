@@ -51,7 +51,8 @@ func (c *command) start(ctx context.Context) error {
 	}
 	if c.Existing { // A restored source has another id. Without mirrors to go on with, the command can only mean the way back.
 		existing = slices.DeleteFunc(existing, func(name string) bool {
-			stays := len(w.Mirrors()) > 0 && c.topics[name].IsPromoted() && c.topics[name].Promotion.Cluster != m.cluster
+			t := c.topics[name]
+			stays := len(w.Mirrors()) > 0 && t.IsPromoted() && (t.Promotion.Cluster != m.cluster || t.Promotion.HasOutlivedCluster)
 			if stays {
 				c.note("WARNING: %s still takes producers, because it was promoted before the source got another id; to copy it again, save its records, "+
 					"delete it here, and repeat this command", name)
@@ -120,7 +121,13 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if len(missing)+len(links) > 0 || w.Spec.Choice.Topics != c.spec.Choice.Topics {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
 	}
-	if err := c.storeSpec(w.Spec); err != nil {
+	var outlived []string
+	for name, t := range c.topics {
+		if t.IsPromoted() && t.Promotion.Cluster != w.Spec.Cluster {
+			t.Promotion.HasOutlivedCluster, outlived = true, append(outlived, name)
+		}
+	}
+	if err := errors.Join(c.storeTopics(outlived), c.storeSpec(w.Spec)); err != nil {
 		return err
 	}
 	if err := c.noteMirrors(w); err != nil { // If the state was lost, the old links have no records yet.

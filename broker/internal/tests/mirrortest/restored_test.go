@@ -2,6 +2,8 @@ package mirrortest
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -124,6 +126,23 @@ func TestBackupHasTheStateOfMirrors(t *testing.T) {
 		b.loseAndRestore()
 		if s := b.status("a"); s.Choice != everything {
 			t.Errorf("the status is %+v", s)
+		}
+	})
+}
+
+// The cluster c stands for the restored source.
+func TestUndoneRestoreLeavesPromotedTopicsAlone(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("moved", 1)
+		b.awaitSame(a, "moved")
+		b.do(mirrorstate.Promote, "a", "moved")
+		a.world.start("c", 1).mirror("a").do(mirrorstate.Promote, "a")
+		for _, host := range []string{"c1", "a1", "a1"} {
+			b.stop()
+			b.must(os.WriteFile(filepath.Join(b.dir, "a"), []byte("bootstrap.servers="+host+":9092"), 0o600))
+			b.start().convert("a")
+			b.awaitNoLag("a")
+			b.must(b.tryProduce("moved", 0, "x"))
 		}
 	})
 }

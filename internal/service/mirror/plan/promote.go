@@ -24,6 +24,8 @@ type Promotion struct {
 	Told []CopyEnd `json:"told,omitempty"`
 	// Cluster is the id that the source had.
 	Cluster string `json:"cluster,omitempty"`
+	// HasOutlivedCluster is true if the source has had another id since. It gets the old one back if its restore is undone.
+	HasOutlivedCluster bool `json:"has_outlived_cluster,omitempty"`
 	// SourceID is the id of the source's topic, or empty.
 	SourceID string `json:"source_id,omitempty"`
 	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done.
