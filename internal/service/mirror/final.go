@@ -39,7 +39,7 @@ func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 	})
 }
 
-// askBuckets returns an error only if a broker has answered with one.
+// askBuckets returns an error only if a broker has answered with one. A broker whose bucket hangs has no reports.
 func (c *command) askBuckets(ctx context.Context, topics []string, patience time.Duration) (plan.Reports, error) {
 	reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{CheckBucket: topics}, patience)
 	if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {

@@ -189,7 +189,7 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 // warnOfPartitions puts the status of the partitions into the reply, and notes what each may lack. needs is from placeGroups.
 // It returns the status of the partitions of all topics.
 func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, needs map[client.TopicPartition]plan.Need) (all []mirrorstate.Partition) {
-	_, bucketErr := c.askBuckets(ctx, topics, 0)
+	checked, bucketErr := c.askBuckets(ctx, topics, 0)
 	if bucketErr != nil {
 		c.note("WARNING: %v; if the source returns, it has the only copy of them", bucketErr)
 	}
@@ -198,13 +198,17 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	all = slices.Clone(s.Partitions)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short []string
+	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short, unchecked []string
 	retained := c.findRetained(ctx, w, s.Partitions)
 	tooLarge, sizeErr := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	for i, p := range s.Partitions {
 		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
+		_, isChecked := checked.Partitions[p.Key]
+		if !isChecked && bucketErr == nil && p.Reason != mirrorstate.NoLeader {
+			unchecked = append(unchecked, at.String())
+		}
 		// Only then is it enough to save the source's records after the end of the copy.
-		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil; !s.Partitions[i].IsComplete {
+		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil && isChecked; !s.Partitions[i].IsComplete {
 			unproven = append(unproven, at.String())
 		}
 		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
@@ -245,6 +249,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		"WARNING: the source still answers for %s; what its producers write from now on is not copied":                                   alive,
 		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
 		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    slices.Concat(c.groups.Disputed(topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
+		"WARNING: the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang":           unchecked,
 		"WARNING: %s have lost records to damage":                                                                                        damaged,
 		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,
 		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,

@@ -444,3 +444,20 @@ func TestTombstonesStayWhileNothingIsCopied(t *testing.T) {
 		})
 	}
 }
+
+func TestDisasterWhileTheBucketHangs(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "segment.bytes=200")
+		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+		b := w.start("b", 1, withBucket).mirror("a")
+		w.must(b.alter("t", allTiered))
+		b.awaitTiered("t", 4)
+		sleep(10 * time.Second)
+		b.store.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Hang: true} })
+		a.kill()
+		if reply := b.promoteAfterLoss("a"); reply.Sources[0].Partitions[0].IsComplete || !strings.Contains(fmt.Sprint(reply.Notes), "bucket") {
+			t.Errorf("the reply is %+v", reply)
+		}
+	})
+}
