@@ -38,7 +38,10 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 	if err == nil {
 		err = r.findLeftBehind(ctx)
 	}
-	if err != nil { // The source of a promoted topic may well be gone.
+	if !errors.Is(ctx.Err(), context.Canceled) { // Otherwise a command has ended the look.
+		r.unwatched = err
+	}
+	if err != nil { // The source of a promoted topic may well be gone, so that is no problem.
 		r.disconnect()
 	}
 	return nil

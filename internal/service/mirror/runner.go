@@ -50,6 +50,7 @@ type runner struct {
 	source      *client.Client // Nil after an error.
 	seen        map[string]plan.SourceTopic
 	leftBehind  []string // See findLeftBehind.
+	unwatched   error    // Why the last look for records of forgotten producers has failed.
 	rounds      plan.Rounds
 	roundNumber int
 	storedRound time.Time

@@ -56,6 +56,10 @@ func (r *runner) publish() {
 	if r.spec.Ended && len(r.leftBehind) > 0 && len(r.watchedTopics()) > 0 {
 		s.Problems = append(s.Problems, "the source has the topics "+plan.Abridge(r.leftBehind)+", which were never copied; stop their producers, and read them there")
 	}
+	if r.unwatched != nil && len(r.watchedTopics()) > 0 {
+		s.Notes = append(s.Notes, fmt.Sprintf("this status cannot show whether a forgotten producer writes to the source: %v; "+
+			"if the source runs, for example after a restore, see whether its topics still grow", r.unwatched))
+	}
 	if own := w.OnlyAtOldSide(); len(own) > 0 {
 		s.Notes = append(s.Notes, "the sides have changed, but "+plan.Abridge(own)+" still take producers here, and the source does not have them")
 	}

@@ -146,3 +146,14 @@ func TestUndoneRestoreLeavesPromotedTopicsAlone(t *testing.T) {
 		}
 	})
 }
+
+func TestStatusSaysThatItCannotWatchARestoredSource(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		b := w.start("b", 1).mirror("a")
+		b.promoteAfterLoss("a")
+		a.loseAndRestore()
+		b.awaitText("a", "a forgotten producer writes to the source: the address of the source leads to the cluster")
+	})
+}
