@@ -63,7 +63,7 @@ type runner struct {
 	// unclearEchoes has the source's mirrors of topics that this cluster lacks, and may not have deleted for good: they may be
 	// newer than the cut of a restore, or handed over. They are not copied, and count as missing until a person decides.
 	unclearEchoes map[string]bool
-	chained       map[string]bool // The source's topics that are themselves mirrors of a third cluster.
+	chained       map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
 	slowAt        time.Time
 	heldBy        string
 	problems      map[string]string // By subject.

@@ -110,7 +110,8 @@ func (c *command) checkCluster(w plan.World, cluster string) error {
 	case strings.ContainsFunc(cluster, func(r rune) bool { return r <= ' ' || r > '~' }) || len(cluster) > 255:
 		return fmt.Errorf("the source has the id %.64q, which is not valid", cluster)
 	case !c.Existing && slices.ContainsFunc(w.Mirrors(), func(name string) bool { return w.Local[name].Link.Cluster != cluster }):
-		return fmt.Errorf("the source %s is now the cluster %s, and its mirrors come from %s; if it was restored from that cluster's backup, add --existing",
+		return fmt.Errorf("the source %s is now the cluster %s, and its mirrors come from %s; if it was restored from that cluster's backup, "+
+			"they need moldau mirror start %[1]s with --existing",
 			c.name, cluster, c.spec.Cluster)
 	}
 	return nil

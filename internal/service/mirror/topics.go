@@ -153,7 +153,7 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 			continue
 		}
 		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
-		isOurs := link.Cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, link.Cluster)
+		isOurs := r.isOwnID(link.Cluster)
 		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source then has the original.
 		delete(r.echoes, name)
 		delete(r.unclearEchoes, name)
@@ -167,9 +167,18 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		case !mayBeHandedOver:
 			r.echoes[name] = true
 		}
+		// A restore here has undone a promotion, so each side is a mirror of the other. The source may lack later records.
+		if isOurs && link.Cluster != r.node.ClusterID() && local[name].Link.Source == r.name {
+			r.chained[name] = true
+		}
 		r.settings[name], _ = plan.CopiedSettings(valuesOf(found[name]))
 	}
 	return nil
+}
+
+// isOwnID reports whether this cluster has an id, or had it before a restore.
+func (r *runner) isOwnID(cluster string) bool {
+	return cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, cluster)
 }
 
 // topicErrors sums up the errors of many topics. It is nil if there are none.

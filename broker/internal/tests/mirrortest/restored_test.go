@@ -157,3 +157,25 @@ func TestStatusSaysThatItCannotWatchARestoredSource(t *testing.T) {
 		b.awaitText("a", "a forgotten producer writes to the source: the address of the source leads to the cluster")
 	})
 }
+
+func TestMirrorsOfEachOtherAreNotPromoted(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1, withBucket, "moldau.backup.enable=true moldau.backup.interval.ms=60000")
+		a.createTopic("t", 1)
+		a.produce("t", "k=0")
+		b.mirror("a")
+		sleep(65 * time.Second) // For a cut, which is the last one.
+		_, err := b.try(reverseA)
+		w.must(err)
+		b.produce("t", "k=1")
+		a.awaitSame(b, "t")
+		b.loseAndRestore()
+		b.do(mirrorstate.Resume, "a")
+		b.awaitSame(a, "t")
+		b.expectVerified("a")
+		b.expectRefusal(reverseA, "are themselves mirrors")
+		b.expectRefusal(promoteA, "are themselves mirrors")
+		a.promoteAfterLoss("b")
+		b.do(mirrorstate.Promote, "a")
+	})
+}
