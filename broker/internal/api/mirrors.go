@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -43,7 +45,26 @@ func (e *HandlerEnv) serveMirrorFields(ctx context.Context, c *rpc.Conn, req *km
 	case command.Source != "":
 		reply.Error, reply.NotFound = "the broker has no sources; give each broker the setting "+config.MirrorSources+"=NAME:FILE. To promote the mirrors of a lost source, its file may name any address", true
 	}
+	// Without sources, the answer to Find is already that to Status.
+	if command.Source == "" && reply.Error == "" && reply.AskBroker == nil {
+		reply.Sources = append(reply.Sources, describeMissingSources(e.Image(), reply.Sources)...)
+	}
 	mirrorstate.ReplyField.Put(&resp.UnknownTags, reply)
+}
+
+// describeMissingSources returns a status for each source that mirrors have, and this broker lacks. A restore on a new machine leaves such mirrors.
+func describeMissingSources(im *controller.Image, known []mirrorstate.Source) (missing []mirrorstate.Source) {
+	for t := range im.Topics() {
+		link := config.ParseMirrorLink(im.ResourceConfig(controller.KindTopic, t.Name)[config.Mirror])
+		isIts := func(s mirrorstate.Source) bool { return s.Name == link.Source }
+		if link.IsSet() && !slices.ContainsFunc(known, isIts) && !slices.ContainsFunc(missing, isIts) {
+			missing = append(missing, mirrorstate.Source{Name: link.Source, Cluster: link.Cluster, Partitions: []mirrorstate.Partition{}, Problems: []string{
+				fmt.Sprintf("topics such as %s are read-only mirrors, and nothing copies them; add %s:FILE to the setting %s of each broker, also to promote them",
+					t.Name, link.Source, config.MirrorSources),
+			}})
+		}
+	}
+	return missing
 }
 
 func hasMirrorCondition(tags *kmsg.Tags) bool {

@@ -38,7 +38,7 @@ func (c *command) start(ctx context.Context) error {
 	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // The promoted topics stay so.
 		w.Spec.Warnings = c.spec.Warnings
 	}
-	w.Echoes = nil
+	w.Spec.IsPausedByRestore, w.Echoes = c.spec.IsPausedByRestore, nil
 	missing, existing := w.Unmirrored()
 	if err := c.refreshSettings(ctx, slices.Concat(missing, existing)); err != nil {
 		return err

@@ -179,3 +179,36 @@ func TestMirrorsOfEachOtherAreNotPromoted(t *testing.T) {
 		b.do(mirrorstate.Promote, "a")
 	})
 }
+
+func TestRestoredMirrorNeedsAttention(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.start("a", 1).createTopic("t", 1)
+		b := w.start("b", 1, withBackup).mirror("a")
+		b.loseAndRestore()
+		b.awaitText("a", "a restore has paused t")
+		b.mirror("a").awaitText("a", "a restore has paused t")
+		for _, step := range []func(){
+			func() { b.do(mirrorstate.Pause, "a") },
+			func() { b.do(mirrorstate.Resume, "a") },
+			func() { b.do(mirrorstate.Pause, "a", "t") },
+		} {
+			step()
+			if sleep(5 * time.Second); b.status("a").IsAtRisk() {
+				t.Errorf("the status is %+v", b.status("a"))
+			}
+		}
+	})
+}
+
+func TestMirrorsWithoutTheirSourceAreNamed(t *testing.T) {
+	withMirror(t, 1, "", func(_, b *cluster) {
+		for _, sources := range []string{"", "c:" + filepath.Join(b.dir, "c")} {
+			b.stop()
+			b.nodes[0].Settings[config.MirrorSources] = sources
+			summaries, err := b.start().cl.SummarizeMirrors(b.ctx())
+			if !strings.Contains(fmt.Sprint(summaries), "such as t are read-only mirrors") {
+				t.Errorf("with the sources %q, the summaries are %v, %v", sources, summaries, err)
+			}
+		}
+	})
+}

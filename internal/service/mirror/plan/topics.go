@@ -24,6 +24,8 @@ type Spec struct {
 	Lacking string `json:"lacking,omitempty"`
 	// IsRecopying is true from a recopy, the deletion of a mirror, or a wider choice, up to the end of the next round.
 	IsRecopying bool `json:"is_recopying,omitempty"`
+	// IsPausedByRestore is true from a restore of this cluster until a person has resumed its mirrors, or has paused the source.
+	IsPausedByRestore bool `json:"is_paused_by_restore,omitempty"`
 	// IsHandingOver is true while a handover may have set links whose records are not stored yet.
 	IsHandingOver bool `json:"is_handing_over,omitempty"`
 	// Warnings has those of the promotions after a disaster, one in a line. The answer with them may have been lost.
@@ -89,6 +91,13 @@ func (w World) IsMirror(topic string) bool { return w.Local[topic].Link.Source =
 // Mirrors lists those topics, sorted.
 func (w World) Mirrors() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(topic string) bool { return !w.IsMirror(topic) })
+}
+
+// Paused lists the paused mirrors, sorted. It leaves out those that wait for the end of a change of sides.
+func (w World) Paused() []string {
+	paused := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Paused })
+	handedOver := w.HandedOver(paused)
+	return slices.DeleteFunc(paused, func(name string) bool { return slices.Contains(handedOver, name) })
 }
 
 // Unmirrored returns the chosen topics of the source that have no mirror and were not promoted, sorted. Those in taken
