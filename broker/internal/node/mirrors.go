@@ -60,6 +60,7 @@ type TopicView struct {
 	Name       string
 	ID         [16]byte
 	Partitions int32
+	Replicas   int16             // Of the first partition, after its reassignment.
 	Settings   map[string]string // Its own. Nobody may change the map.
 }
 
@@ -139,7 +140,11 @@ func (r *mirrorRole) topics() iter.Seq[TopicView] {
 	im := r.node.images.Newest()
 	return func(yield func(TopicView) bool) {
 		for t := range im.Topics() {
-			if !yield(TopicView{t.Name, t.ID, int32(len(t.Partitions)), im.ResourceConfig(controller.KindTopic, t.Name)}) {
+			var replicas int16
+			if len(t.Partitions) > 0 {
+				replicas = int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Removing))
+			}
+			if !yield(TopicView{t.Name, t.ID, int32(len(t.Partitions)), replicas, im.ResourceConfig(controller.KindTopic, t.Name)}) {
 				return
 			}
 		}

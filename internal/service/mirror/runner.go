@@ -138,7 +138,7 @@ func (r *runner) storeGroups() error {
 func (r *runner) localTopics() map[string]plan.LocalTopic {
 	local := map[string]plan.LocalTopic{}
 	for t := range r.node.Topics() {
-		local[t.Name] = plan.LocalTopic{ID: t.ID, Partitions: t.Partitions, Link: config.ParseMirrorLink(t.Settings[config.Mirror]), Settings: t.Settings}
+		local[t.Name] = plan.LocalTopic{ID: t.ID, Partitions: t.Partitions, Replicas: t.Replicas, Link: config.ParseMirrorLink(t.Settings[config.Mirror]), Settings: t.Settings}
 	}
 	return local
 }

@@ -381,3 +381,19 @@ func TestOldSideThatWasPromotedDoesNotClaimToFollow(t *testing.T) {
 		a.expectRefusal(step, "both sides take producers")
 	})
 }
+
+func TestRecopyKeepsTheNumberOfReplicas(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 3, "default.replication.factor=1")
+		a.createTopic("t", 1)
+		_, err := b.cl.CreateTopic(w.ctx(), 1, 3, nil, "t")
+		w.must(err)
+		b.convert("a")
+		b.do(mirrorstate.Recopy, "a", "t")
+		sleep(time.Second)
+		m, err := b.cl.ReadMetadata(w.ctx(), client.AnyBroker, []string{"t"})
+		if w.must(err); len(m.Topics[0].Partitions[0].Replicas) != 3 {
+			t.Errorf("the replicas are %v", m.Topics[0].Partitions[0].Replicas)
+		}
+	})
+}

@@ -65,6 +65,7 @@ type SourceTopic struct {
 type LocalTopic struct {
 	ID         [16]byte
 	Partitions int32
+	Replicas   int16
 	Link       config.MirrorLink
 	Settings   map[string]string // Its own. Nobody may change the map.
 }
