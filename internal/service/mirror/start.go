@@ -77,7 +77,7 @@ func (c *command) start(ctx context.Context) error {
 		c.note("the source shows no topic to copy; the login there needs Describe and Read on its topics")
 	}
 	links, err := c.planAdoption(ctx, w, existing)
-	if err == nil {
+	if existing = slices.Sorted(maps.Keys(links)); err == nil {
 		err = c.checkOlderRecords(ctx, w, m, existing)
 	}
 	if err != nil {
@@ -158,15 +158,19 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		return nil, err
 	}
 	links, handedOver := map[string]config.MirrorLink{}, c.world().HandedOver(topics)
-	var paused []string
+	var paused, own []string
+	hasMirrors := len(w.Mirrors()) > 0
 	for _, name := range topics {
-		here := w.Local[name]
+		here, isEcho := w.Local[name], c.isOwnID(config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster)
 		switch _, isTold := settings[name]; {
 		case !isTold:
 			return nil, fmt.Errorf("the source does not tell the settings of %s; run the command again when all its leaders answer", name)
 		case here.Link.IsSet() && !w.IsMirror(name):
 			return nil, fmt.Errorf("the topic %s is a mirror of the source %s; promote it first", name, here.Link.Source)
-		case config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster == c.node.ClusterID():
+		case isEcho && hasMirrors && !here.Link.IsSet(): // The two clusters mirror each other, and the command is for the other direction.
+			own = append(own, name)
+			continue
+		case isEcho:
 			return nil, fmt.Errorf("the source's topic %s is a mirror of this cluster, so nobody could write to either; promote it there first", name)
 		case here.Partitions > w.Source[name].Partitions:
 			return nil, fmt.Errorf("the topic %s has %d partitions here, and only %d at the source; add the others there with moldau topics alter, "+
@@ -179,6 +183,9 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		}
 		links[name] = link
 		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them; the others lose what the source deletes")
+	}
+	if len(own) > 0 {
+		c.note("%s still take producers here, because the source's topics are mirrors of them", plan.Abridge(own))
 	}
 	if len(paused) > 0 {
 		c.note("%s stay paused until moldau mirror resume", plan.Abridge(paused))

@@ -1,6 +1,7 @@
 package mirrortest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -210,5 +211,21 @@ func TestMirrorsWithoutTheirSourceAreNamed(t *testing.T) {
 				t.Errorf("with the sources %q, the summaries are %v, %v", sources, summaries, err)
 			}
 		}
+	})
+}
+
+func TestClustersThatMirrorEachOtherGoOnAfterARestore(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1, withBackup), w.start("b", 1)
+		a.createTopic("of-a", 1)
+		b.createTopic("of-b", 1)
+		a.mirror("b")
+		b.mirror("a")
+		a.loseAndRestore()
+		a.convert("b") // It is not needed here, and must do no harm, although the links at b have the former id.
+		b.convert("a")
+		a.do(mirrorstate.Resume, "b")
+		w.must(errors.Join(a.tryProduce("of-a", 0, "x"), b.tryProduce("of-b", 0, "x")))
+		a.awaitSame(b, "of-a", "of-b")
 	})
 }
