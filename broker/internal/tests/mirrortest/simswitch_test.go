@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -197,6 +198,9 @@ func (s *sim) removeLateMirrors() {
 func (s *sim) removeWhatOnlyTheOldSideHas() (deleted []string) {
 	s.await(func() error {
 		topics, err := s.target.cl.ListTopics(s.ctx())
+		if s.seed%3 != 0 { // The other seeds also lose the state of the mirrors.
+			delete(topics, config.MirrorsTopic)
+		}
 		for name, t := range topics {
 			if err == nil && !slices.Contains(s.partitions, client.TopicPartition{Topic: name, Partition: int32(len(t.Partitions) - 1)}) {
 				_, err = s.target.cl.DeleteTopic(s.ctx(), name)
