@@ -26,7 +26,11 @@ var (
 // get no aborted record, and each committed one that the log has not named as lost. That must hold after each restart, and
 // on a replica that copies the log.
 func TestDrawnHarms(t *testing.T) {
+	seeds := []uint64{1884, 1971, 7551, 8016, 10096, 21726} // Each has found a rare fault.
 	for seed := *harmFirst; seed < *harmFirst+*harmSeeds; seed++ {
+		seeds = append(seeds, seed)
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
 			h.disk.SetClock(func() time.Time { return t0 })
@@ -35,9 +39,16 @@ func TestDrawnHarms(t *testing.T) {
 			h.store, h.log = openLog(t, h.disk, h.config)
 			h.write()
 			if !h.config.Compact && seed%2 == 0 {
-				h.elsewhere = slices.DeleteFunc(slices.Clone(h.ledger), func(fetchedBatch) bool { return h.random.IntN(3) == 0 })
+				h.elsewhere = h.drawReplica()
 			}
-			h.restart(h.harm)
+			if seed%3 == 0 {
+				h.restart(h.zeroMany)
+			} else {
+				h.restart(h.harm)
+			}
+			for h.elsewhere != nil && seed%4 == 0 && h.random.IntN(3) > 0 { // While a replica is away, the damage is not given up.
+				h.repairInPart()
+			}
 			for range 3 {
 				h.maybeAbort()
 				h.maybeCompact()
@@ -290,6 +301,19 @@ func (h *harmedLog) harm() {
 	}
 }
 
+// zeroMany makes several holes, and spares the other files.
+func (h *harmedLog) zeroMany() {
+	for _, f := range h.ledger[:len(h.ledger)-1] {
+		if h.random.IntN(3) == 0 {
+			h.tell("zero %d,", f.base)
+			damageFile(h.t, h.disk, h.log.filePath(logfiles.FileName(f.segment, logfiles.LogSuffix)), func(b []byte) []byte {
+				clear(b[f.position:][:len(f.bytes)])
+				return b
+			})
+		}
+	}
+}
+
 // stray writes the bytes [from, to) of a segment to another place in it, too. That is often the start of a batch.
 func (h *harmedLog) stray(b []byte, segment int64, from, to int) []byte {
 	places := slices.DeleteFunc(slices.Clone(h.ledger), func(f fetchedBatch) bool { return f.segment != segment })
@@ -305,16 +329,36 @@ func (h *harmedLog) stray(b []byte, segment int64, from, to int) []byte {
 	return b
 }
 
-// mend does what the only replica does after an error, and reports whether a read may succeed now.
-func (h *harmedLog) mend() bool {
-	defer func() { h.named = slices.Concat(h.named, h.log.Lost(), h.log.GuessedAborts()) }()
-	for tries := 0; h.elsewhere != nil && h.log.Damage() != nil && tries < 5; tries++ {
-		if err := (stoppedLog{batches: h.elsewhere}).mend(h.log); !errors.Is(err, ErrStale) {
+// drawReplica returns what another damaged replica has.
+func (h *harmedLog) drawReplica() []fetchedBatch {
+	return slices.DeleteFunc(slices.Clone(h.ledger), func(fetchedBatch) bool { return h.random.IntN(3) == 0 })
+}
+
+// repairInPart may take batches from yet another replica, and may restart.
+func (h *harmedLog) repairInPart() {
+	if h.random.IntN(2) == 0 {
+		h.findHoles()
+		h.repairFrom(h.drawReplica())
+	}
+	if h.random.IntN(2) == 0 {
+		h.restart(func() {})
+	}
+}
+
+func (h *harmedLog) repairFrom(replica []fetchedBatch) {
+	for tries := 0; replica != nil && h.log.Damage() != nil && tries < 5; tries++ {
+		if err := (stoppedLog{batches: replica}).mend(h.log); !errors.Is(err, ErrStale) {
 			h.tell("repair, left %v,", offsetsOfHoles(h.log.Holes()))
 			h.must(err)
 			break
 		}
 	}
+}
+
+// mend does what the only replica does after an error, and reports whether a read may succeed now.
+func (h *harmedLog) mend() bool {
+	defer func() { h.named = slices.Concat(h.named, h.log.Lost(), h.log.GuessedAborts()) }()
+	h.repairFrom(h.elsewhere)
 	if h.log.Damage() != nil {
 		err := h.log.SkipDamage(0, h.log.EndOffset())
 		if errors.Is(err, ErrNoRoomForMarkers) {
@@ -340,11 +384,15 @@ func offsetsOfHoles(holes []Hole) (offsets [][2]int64) {
 	return offsets
 }
 
-func (h *harmedLog) scrub() (isMended bool) {
+func (h *harmedLog) findHoles() {
 	h.tell("scrub,")
 	for next, err := int64(0), error(nil); next >= 0; h.must(err) {
 		next, err = h.log.Scrub(next, ScrubOptions{})
 	}
+}
+
+func (h *harmedLog) scrub() (isMended bool) {
+	h.findHoles()
 	return h.mend()
 }
 

@@ -19,10 +19,9 @@ import (
 type abortJudge struct {
 	old      []producer.AbortedTxn // The segment's index from before the replay, or nil.
 	holeFrom int64                 // Of the newest hole so far that may have had a marker.
-	holeTo   int64                 // Of that hole, if it is in this segment.
-	// For a scan, which may not know the holes of earlier segments: these, and the base offset of its own.
-	earlier []*segment.Segment
-	base    int64
+	holes    []Hole                // The offsets of all holes so far in this segment.
+	base     int64                 // Of this segment.
+	isScan   bool                  // A scan may not know the holes of earlier segments. A patch has replayed them.
 	// guesses are those of the old index, also if that is not trusted. Their hole may be forgotten.
 	guesses []producer.AbortedTxn
 	// before returns the segments that the replay has passed.
@@ -41,8 +40,9 @@ func lastHoleFrom(segs []*segment.Segment) int64 {
 }
 
 func (j *abortJudge) pass(lost lostBatches) {
+	j.holes = append(j.holes, Hole{From: lost.from, To: lost.to})
 	if lost.doubt != noMarkers {
-		j.holeFrom, j.holeTo = lost.from, lost.to
+		j.holeFrom = lost.from
 	}
 }
 
@@ -61,8 +61,8 @@ func (j *abortJudge) apply(p *producer.StateManager, b batch.Batch) (a producer.
 		return a, false
 	}
 	old, isListed := j.find(b.ProducerID(), b.BaseOffset())
-	if done == nil { // If a hole has all its records, its entry still proves that the producer's transaction before it has ended.
-		if !isListed || old.First < j.holeFrom || old.First >= j.holeTo {
+	if done == nil { // Holes have all its records. A repair may bring them back, and the producer's transaction before it has ended.
+		if !isListed || !j.beganInHole(old) {
 			return a, false
 		}
 		old.LastStable = min(old.LastStable, old.Last+1)
@@ -77,10 +77,15 @@ func (j *abortJudge) apply(p *producer.StateManager, b batch.Batch) (a producer.
 	wasGuess := slices.ContainsFunc(j.guesses, func(g producer.AbortedTxn) bool { return g.Last == a.Last })
 	switch spansHole := a.First < j.holeFrom; {
 	case spansHole && isListed && (old.First <= a.First || old.First >= j.holeFrom): // The entry is older than the hole, or a guess.
-		old.First, old.LastStable = max(old.First, a.First), min(old.LastStable, a.LastStable)
+		if old.First < a.First && (old.IsGuess() || !j.beganInHole(old)) {
+			old.First = a.First
+		}
+		old.LastStable = min(old.LastStable, a.LastStable)
 		return old, true
-	case spansHole, a.First < j.base && (wasGuess || isListed && old.First > a.First):
-		for _, seg := range j.earlier { // The state may have missed an abort, whose marker will be written again.
+	case spansHole && !j.isScan:
+		return a.AsGuess(), true
+	case spansHole, j.isScan && a.First < j.base && (wasGuess || isListed && old.First > a.First):
+		for _, seg := range j.before() { // The state may have missed an abort, whose marker will be written again.
 			_, _ = seg.ForEachAbortedTxn(a.First, math.MaxInt64, func(o producer.AbortedTxn) { // A reader meets the error, too.
 				if o.ProducerID == a.ProducerID {
 					a.First = min(o.Last+1, a.Last-1)
@@ -101,18 +106,20 @@ func (j *abortJudge) beganInHole(old producer.AbortedTxn) bool {
 	if last, ok := j.markers[old.ProducerID]; ok && last >= old.First {
 		return false
 	}
-	has := func(h Hole) bool { return h.From <= old.First && old.First < h.To }
-	if has(Hole{From: j.holeFrom, To: j.holeTo}) {
+	if slices.ContainsFunc(j.holes, func(h Hole) bool { return h.From <= old.First && old.First < h.To }) {
 		return true
 	}
+	// A start after a crash does not know the holes of earlier segments, so the batches must tell.
 	segs := j.before()
-	i := slices.IndexFunc(segs, func(seg *segment.Segment) bool { return slices.ContainsFunc(seg.Holes(), has) })
-	return i >= 0 && !slices.ContainsFunc(segs[i:], func(seg *segment.Segment) (hasMarker bool) {
+	if len(segs) == 0 || old.First < segs[0].BaseOffset() || old.First >= j.base {
+		return false
+	}
+	return !slices.ContainsFunc(segs[(&logState{segments: segs}).segmentIndexOf(old.First):], func(seg *segment.Segment) (isRefuted bool) {
 		err := seg.ForEachValidBatch(0, seg.Size(), true, func(b batch.Batch, _ int64) (bool, error) {
-			hasMarker = b.IsControl() && b.ProducerID() == old.ProducerID && b.BaseOffset() >= old.First
-			return !hasMarker, nil
+			isRefuted = b.NextOffset() > old.First && (b.BaseOffset() <= old.First || b.IsControl() && b.ProducerID() == old.ProducerID)
+			return !isRefuted, nil
 		})
-		return hasMarker || err != nil
+		return isRefuted || err != nil
 	})
 }
 

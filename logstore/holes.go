@@ -194,11 +194,9 @@ func boundsBefore(next *segment.Segment) segment.Bounds {
 	return within
 }
 
-const missingEndReason = "the end of the file is missing, or the next file"
-
 // missingEndOf returns the hole between the offset end, where segs[i] ends, and the next segment.
 func missingEndOf(segs []*segment.Segment, i int, end int64) segment.Hole {
-	return segment.Hole{Position: segs[i].Size(), From: end, To: segs[i+1].BaseOffset(), Reason: missingEndReason}
+	return segment.Hole{Position: segs[i].Size(), From: end, To: segs[i+1].BaseOffset(), Reason: "the end of the file is missing, or the next file"}
 }
 
 // findHolesInSealedSegments checks all segments but the active one, and reports whether the log is damaged.
@@ -270,7 +268,10 @@ func (l *Log) SkipDamage(from, to int64) error {
 			if err == nil {
 				l.writer.touched, l.writer.patched = true, false
 				l.publishLocked(func(s *logState) { s.edits = s.edits.afterOverwrite() })
-				err = seg.SkipHole(h, l.withEndOfLog(markers, st, h))
+				err = seg.SkipHole(h, l.withEmptyEnd(markers, st, seg, h))
+			}
+			if err == nil && len(markers) > 0 {
+				err = l.endTxnsInSnapshots(st, h, markers)
 			}
 			if err != nil {
 				return l.wrapIOError("skip damage", err)
@@ -286,11 +287,16 @@ func (l *Log) SkipDamage(from, to int64) error {
 	return nil
 }
 
-// withEndOfLog adds an empty batch to the markers of a hole that ends the log. Followers and consumers fetch from the
-// end of their last batch, so without it they would stay behind until the next append. With min.insync.replicas above
-// one, that append might never come.
-func (l *Log) withEndOfLog(markers []batch.Batch, st *logState, h segment.Hole) []batch.Batch {
-	if n := len(markers); h.To != st.end.Offset || n > 0 && markers[n-1].NextOffset() == h.To {
+// withEmptyEnd adds an empty batch to the markers of a hole in two cases:
+//
+//   - The hole ends the log. Followers and consumers fetch from the end of their last batch, so they would stay behind until
+//     the next append. With min.insync.replicas above one, that append might never come.
+//   - The markers leave none of the damaged bytes that end a file. The next start would take the rest of the hole for
+//     a missing file, and abort the transactions that are open there.
+func (l *Log) withEmptyEnd(markers []batch.Batch, st *logState, seg *segment.Segment, h segment.Hole) []batch.Batch {
+	n := len(markers)
+	fillsFile := h.SizeBytes > 0 && h.Position+int64(n)*markerBytes >= seg.Size()
+	if h.To != st.end.Offset && !fillsFile || n > 0 && markers[n-1].NextOffset() == h.To {
 		return markers
 	}
 	return append(markers, batch.NewEmptyBatch(batch.DefaultHeaderFields(h.To-1, l.EpochForOffset(h.To-1)), 0, batch.NoTimestamp))

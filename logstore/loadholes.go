@@ -34,7 +34,7 @@ type earlierState struct {
 	droppedEnd int64           // See endOfDroppedSegments.
 	orphans    []int64         // See logDirListing.
 	bases      []int64         // Offsets at which other files say that a segment may begin.
-	// hasNewIndexes says that this start has rebuilt an index below the recovery point, whose listed checksum may be wrong now.
+	// hasNewIndexes says that this start has rebuilt an index of which the list of segments may be wrong now.
 	hasNewIndexes bool
 }
 
@@ -161,16 +161,18 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	if known.wrongSums[seg.BaseOffset()] != nil {
 		index = nil
 	}
-	replay := &segmentReplay{seg: seg, state: p, judge: abortJudge{old: index, holeFrom: lastHoleFrom(segs[:i]), earlier: segs[:i], base: seg.BaseOffset(), guesses: guesses}}
+	replay := &segmentReplay{seg: seg, state: p, judge: abortJudge{old: index, holeFrom: lastHoleFrom(segs[:i]), isScan: true, base: seg.BaseOffset(), guesses: guesses}}
 	replay.judge.before = func() []*segment.Segment { return segs[:i] }
+	// An index with a right checksum is true, also if it names records that a forgotten hole has taken.
+	replay.isOldChecked = slices.ContainsFunc(known.sums, func(s listedSegment) bool { return s.base == seg.BaseOffset() && s.sizeBytes == seg.Size() })
 	if replay.judge.holeFrom > 0 {
 		if err := replay.checkOldIndex(holeSite{segs: segs[i:], sizeBytes: seg.Size()}); err != nil {
 			return segment.RecoveryResult{}, err
 		}
 	}
 	defer func(noAborts bool) {
-		if len(replay.judge.old) == 0 && !noAborts {
-			seg.MarkHolesUnindexed()
+		if len(replay.judge.old) == 0 && !noAborts && l.markUnindexed(seg) {
+			known.hasNewIndexes = true
 		}
 	}(known.hadNoAborts(seg))
 	within := segment.NoBounds

@@ -165,7 +165,7 @@ func addAbortedTxns(seg *segment.Segment, aborted []producer.AbortedTxn) error {
 // evidence for the markers in holes.
 func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted []producer.AbortedTxn, err error) {
 	r := &p.txns
-	judge := abortJudge{holeFrom: r.holeFrom, before: func() []*segment.Segment { return p.segmentsBefore(seg) }}
+	judge := abortJudge{holeFrom: r.holeFrom, base: seg.BaseOffset(), before: func() []*segment.Segment { return p.segmentsBefore(seg) }}
 	isIndexIntact := old.TxnIndexIsIntact(p.log.store.now())
 	if isIndexIntact {
 		judge.old = abortedTxnsOf(old)
@@ -196,8 +196,8 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 			return nil, err
 		}
 		// If a scan has rebuilt it, or files are missing, the index knows nothing of the transactions that this patch brings back.
-		isRebuilt := len(index) < len(judge.old) || whole.IsUnindexed && h.To-h.From < whole.To-whole.From
-		isUnindexed := lost.doubt != noMarkers && h.SizeBytes > 0 && (isRebuilt || whole.SizeBytes == 0 || whole.Reason == missingEndReason)
+		isRebuilt := len(index) < len(judge.old) || p.log.isUnindexed(old)
+		isUnindexed := lost.doubt != noMarkers && h.SizeBytes > 0 && (isRebuilt || whole.SizeBytes == 0)
 		switch {
 		case h.Skipped: // SkipDamage has written all its markers. No marker would end a further abort.
 			lost.doubt = noMarkers

@@ -23,6 +23,7 @@ import (
 // log is compacted. Each further line has the base offset of a segment, the size of its data file, and the
 // CRC-32C of its transaction index, which is 0 without an index. In a compacted log, a last line with the size
 // stillOpen names the segment that was active. The cleaner has touched neither that one nor the later ones.
+// unindexed.go adds lines of another kind.
 const segmentListName = ".moldau_segments"
 
 const segmentLineFormat = "%d %d %08x\n"
@@ -37,6 +38,8 @@ type segmentListFile struct {
 	changing int32  // The number of operations that are changing closed segments.
 	written  string // The content, if this process has written it.
 	changed  int64  // The number of those operations that have ended.
+
+	unindexed []int64 // Base offsets; see unindexed.go.
 }
 
 // writeSegmentList stores the list of the closed segments, which must be synced. If withActive is true, the
@@ -74,8 +77,8 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 	for _, s := range list {
 		lines = fmt.Appendf(lines, segmentLineFormat, s.base, s.sizeBytes, s.sum)
 	}
-	text := string(lines)
-	if len(list) == 0 && !l.list.exists || text == l.list.written || l.list.changing > 0 {
+	text := string(append(lines, l.list.unindexedLinesLocked(segs)...))
+	if len(list)+len(l.list.unindexed) == 0 && !l.list.exists || text == l.list.written || l.list.changing > 0 {
 		return
 	}
 	l.list.exists = true
@@ -131,13 +134,14 @@ type listedSegment struct {
 }
 
 // readSegmentList returns the lines of the list of segments that can be read. complete is false if the
-// segments may have been compacted since, for example by Apache Kafka. It also sets Log.confirmed.
+// segments may have been compacted since, for example by Apache Kafka. It also sets Log.confirmed and the unindexed segments.
 func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, complete bool) {
 	if _, l.list.exists = files[segmentListName]; !l.list.exists {
 		return nil, false
 	}
 	text, _ := l.dir.ReadFile(segmentListName) // Without the file, nothing is known.
 	cleaned, list := parseSegmentList(text)
+	l.list.unindexed = parseUnindexedLines(text)
 	if offset, err := strconv.ParseInt(cleaned, 10, 64); err == nil {
 		l.confirmed.Store(max(min(offset, l.cleaned.Load()), 0))
 	}

@@ -173,6 +173,38 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 	return l.takeProducerSnapshot(l.writer.tail.Load())
 }
 
+// endTxnsInSnapshots comes after markers were written into a hole. A scan or a patch may have left their transactions open in
+// later snapshots. A replay from there would take the producer's next abort for their end. The caller holds l.writer.
+func (l *Log) endTxnsInSnapshots(st *logState, h Hole, markers []batch.Batch) error {
+	behind := producer.New(l.config.Load().ProducerIDExpiry)
+	behind.Reset(h.From)
+	for _, offset := range l.writer.snapshots {
+		if offset < h.To {
+			continue
+		}
+		entries, _ := l.readProducerSnapshot(offset) // A start deletes one that is damaged.
+		isChanged := false
+		for i, e := range entries {
+			if e.TxnFirst < 0 || e.TxnFirst >= h.From || !slices.ContainsFunc(markers, func(m batch.Batch) bool { return m.ProducerID() == e.ProducerID }) {
+				continue
+			}
+			if err := replayBatchesIntoProducerState(behind, st, offset); err != nil {
+				return err
+			}
+			entries[i].TxnFirst, isChanged = -1, true
+			if now, ok := behind.LookupProducer(e.ProducerID); ok {
+				entries[i].TxnFirst = now.TxnFirst
+			}
+		}
+		if isChanged {
+			if err := l.dir.ReplaceFile(logfiles.FileName(offset, logfiles.SnapshotSuffix), producer.EncodeSnapshot(entries)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // endTxnsOfUploadedHoles comes before the n oldest segments leave the disk for the bucket. A transaction that seems open at one of
 // their holes has its marker there, because only ended ones are uploaded. A leader would abort it, in the bucket, too. What its
 // producer has written behind these segments stays open. The caller holds l.writer.

@@ -18,19 +18,6 @@ type Hole struct {
 	From, To            int64 // The offsets that may be lost: [From, To). Empty if the bytes only do not belong there.
 	Reason              string
 	Skipped             bool // No other copy exists, so readers pass the hole.
-	// IsUnindexed says that a scan has rebuilt the transaction index without the old one. It then lacks what began in the hole.
-	IsUnindexed bool
-}
-
-// MarkHolesUnindexed sets Hole.IsUnindexed for all known holes.
-func (s *Segment) MarkHolesUnindexed() {
-	s.checks.Lock()
-	defer s.checks.Unlock()
-	holes := slices.Clone(s.Holes())
-	for i := range holes {
-		holes[i].IsUnindexed = true
-	}
-	s.setHoles(holes)
 }
 
 // Holes returns the holes that scans have found, in ascending order. The caller must not change them.
