@@ -107,8 +107,8 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 			return err
 		}
 	}
-	// Apache Kafka may have run the log, and notes none of the gaps that it copies. A crash may have come while there was no list.
-	if clean && known.listed != nil || !clean && !l.list.exists || known.hasNewIndexes {
+	// Apache Kafka may have run the log, and notes none of the gaps that it copies. Kafka writes no list, and a crash may have come while there was none.
+	if clean && known.listed != nil || !l.list.exists || known.hasNewIndexes {
 		l.writeSegmentList(clean)
 	}
 	if clean && !l.keepsKafkaFiles() { // The leader epoch file must be correct up to the recovery point. See also loadTiered.

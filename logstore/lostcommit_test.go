@@ -264,3 +264,20 @@ func TestChecksumOfTheActiveIndexOutlivesAScan(t *testing.T) {
 		t.Errorf("the list is %q", text)
 	}
 }
+
+// Apache Kafka writes no list of segments, and a copy by hand leaves it behind.
+func TestCleanStartWritesAMissingListOfSegments(t *testing.T) {
+	for _, hasManifest := range []bool{false, true} {
+		stopped := newStoppedStory(t, "ra|p|p", true)
+		if _ = stopped.disk.Remove(path.Join(stopped.dir, segmentListName)); !hasManifest {
+			_ = stopped.disk.Remove(path.Join(path.Dir(stopped.dir), ".moldau_manifest"))
+		}
+		s, l := openLog(t, stopped.disk, holesConfig)
+		closeWithoutFlush(t, s)
+		overwrite(t, stopped.disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7}) // The producer id.
+		_, l = openLog(t, stopped.disk, holesConfig)
+		if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 3}) {
+			t.Errorf("with the manifest %t: the batches %v are delivered", hasManifest, deliverAsConsumer(t, l))
+		}
+	}
+}

@@ -245,6 +245,9 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	}
 	l.sync.flushed.Store(r.end)
 	l.publishLocked(func(s *logState) { *s = *st })
+	if !l.list.exists && slices.ContainsFunc(segs, (*segment.Segment).HasAbortedTxns) { // A copy by hand leaves dot files behind.
+		l.writeSegmentList(true)
+	}
 	return nil
 }
 
