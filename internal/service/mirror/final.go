@@ -80,11 +80,13 @@ func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 }
 
 // checkEarlierPromotions looks at those of the named topics, or of all. The source may have gone on with a topic that was cut off.
-func (c *command) checkEarlierPromotions(ctx context.Context) error {
+// If groups move, it looks at all, because they may have written their results there.
+func (c *command) checkEarlierPromotions(ctx context.Context, movesGroups bool) error {
 	w := c.world()
+	isAsked := func(name string) bool { return len(c.Topics) == 0 || slices.Contains(c.Topics, name) }
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
 		return !c.topics[name].IsPromoted() || c.topics[name].Promotion.Reverse != "" || w.IsMirror(name) || w.Source[name].Partitions == 0 ||
-			len(c.Topics) > 0 && !slices.Contains(c.Topics, name)
+			!isAsked(name) && !movesGroups
 	})
 	if len(promoted) == 0 {
 		return nil
@@ -95,13 +97,17 @@ func (c *command) checkEarlierPromotions(ctx context.Context) error {
 	}
 	lacking := slices.DeleteFunc(promoted, func(name string) bool {
 		p := c.topics[name].Promotion
-		return c.echoes[name] || len(p.Beyond)+len(p.Shortened) == 0 && w.Local[name].Partitions > 0 && !slices.Contains(unknown, name)
+		isDeleted := w.Local[name].Partitions == 0 && isAsked(name)
+		return c.echoes[name] || len(p.Beyond)+len(p.Shortened) == 0 && !isDeleted && !slices.Contains(unknown, name)
 	})
-	if len(lacking) > 0 {
-		return fmt.Errorf("%s were promoted earlier, and may lack records that the source has; delete them here and run moldau mirror start again, "+
-			"or name only the other topics, or add --loose", plan.Abridge(lacking))
+	if len(lacking) == 0 {
+		return nil
 	}
-	return nil
+	advice := "or name only other topics that no group reads, or add --loose"
+	if movesGroups {
+		advice = "or add --loose if no group that moves now writes to them, because it would be ahead of what it has written"
+	}
+	return fmt.Errorf("%s were promoted earlier, and may lack records that the source has; delete them here and run moldau mirror start again, %s", plan.Abridge(lacking), advice)
 }
 
 // refuseDoubts has the refusals that only a person can decide to pass. It must follow a look.

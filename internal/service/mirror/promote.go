@@ -71,7 +71,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 		return err
 	}
 	if !c.Loose {
-		if err := c.checkEarlierPromotions(ctx); err != nil {
+		if err := c.checkEarlierPromotions(ctx, len(round.GroupsOf(topics)) > 0); err != nil {
 			return refusePromotion("%w", err)
 		}
 	}

@@ -110,6 +110,19 @@ func TestNamedTopicThatWasCutOffStopsAPromotion(t *testing.T) {
 	})
 }
 
+// The output of a pipeline is promoted first, and the pipeline goes on at the source.
+func TestGroupDoesNotMoveAheadOfAnEarlierPromotion(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("out", 1)
+		b.awaitSame(a, "out")
+		b.do(mirrorstate.Promote, "a", "out")
+		a.produce("t", "k=0")
+		a.produce("out", "k=0")
+		a.commit("g", "t", 1)
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"t"}}, "ahead of what it has written")
+	})
+}
+
 // The answer for all offsets of a group lacks a partition whose first offset waits for its marker.
 func TestPromotionSeesAFirstOffsetInATransaction(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
