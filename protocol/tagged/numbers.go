@@ -26,6 +26,7 @@ const (
 	HiddenTopics     = 0x4d48 // Metadata; package hiddentopics.
 	RecordTimestamps = 0x4d4c // ListOffsets; brokers measure the lag of groups in seconds.
 	CheckedRead      = 0x4d43 // Fetch; without a value. The broker checks the batches first, also their offsets, which no CRC covers.
+	NoColdWait       = 0x4d57 // Fetch; without a value. The broker begins to load tiered records, but waits no longer than the request says.
 	Losses           = 0x4d4c // A partition in the response to a CheckedRead; pairs of int64. Offsets without a batch in these ranges are lost.
 	GuessedAborts    = 0x4d4d // As Losses. The aborted records in these ranges may have been committed.
 	LossReport       = 0x4d47 // AssignReplicasToDirs; package logreport.

@@ -183,7 +183,7 @@ func (f *fetchOperation) awaitRecords(ctx context.Context) error {
 		}
 	}
 	wait := time.Duration(f.req.MaxWaitMillis) * time.Millisecond
-	if f.onlyLoads { // A client that does not wait for new records still expects the old ones.
+	if _, isBound := tagged.Find(&f.req.UnknownTags, tagged.NoColdWait); f.onlyLoads && !isBound { // A client that does not wait for new records still expects the old ones.
 		wait = max(wait, f.env.brokerSettings().DurationFromMillis("remote.fetch.max.wait.ms"))
 	}
 	deadline := f.call.Conn.CapAtSASLExpiry(f.began.Add(wait))

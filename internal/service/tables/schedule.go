@@ -102,6 +102,7 @@ type feed struct {
 	// Only the running job uses it.
 	version int64
 
+	hadTable bool // A job has seen the topic's table.
 	took     time.Duration
 	hasMore  bool
 	refusals int // Of the last runs in a row.
@@ -158,15 +159,27 @@ func (s *service) refreshLocked() broker.Metadata {
 	before := s.mu.feeds
 	s.mu.metadataOffset, s.mu.feeds = m.Offset(), map[string]*feed{}
 	for _, name := range m.TopicsWith(config.Table) {
-		t, f := s.readTopic(m, name), before[name]
+		t, f := s.readTopic(m, name), cmp.Or(before[name], s.mu.paused[name])
 		if t == nil {
 			continue
+		}
+		if delete(s.mu.paused, name); before[name] == nil && f != nil && f.hadTable { // Its last job has made the table.
+			f = nil
 		}
 		if f == nil || f.topic.TopicID != t.TopicID || len(t.Leaders) == 0 { // What another broker leads is its trouble.
 			f = &feed{isNew: before != nil && len(t.Leaders) > 0 && (f == nil || f.topic.TopicID != t.TopicID)}
 		}
 		f.topic, s.mu.feeds[name] = t, f
 	}
+	for name, f := range before {
+		if s.mu.feeds[name] == nil && len(f.topic.Leaders) > 0 && !f.hadTable {
+			s.mu.paused[name] = f
+		}
+	}
+	maps.DeleteFunc(s.mu.paused, func(name string, f *feed) bool {
+		t, exists := m.Topic(name)
+		return !exists || t.ID != f.topic.TopicID || f.hadTable
+	})
 	return m
 }
 
@@ -272,10 +285,7 @@ func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Sourc
 	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil && keeper.CheckOwner(h, &source) == nil {
 		f.starts = nil
 	} else if f.isNew {
-		_ = s.looks.run(ctx, func() error { // It fails only if the service ends.
-			f.starts = s.findStarts(ctx, source)
-			return nil
-		})
+		f.starts = s.findStarts(ctx, source) // It must wait for no other job, because retention goes on.
 	}
 	f.isNew, source.Starts = false, f.starts
 	return &source
@@ -348,6 +358,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f.lag, f.took, f.hasMore = lag, took, result.HasMore
+	f.hadTable = f.hadTable || h != nil && keeper.CheckOwner(h, source) == nil
 	if result.Refusal == nil {
 		f.refusals = 0
 	} else if f.refusals++; f.refusals > maxRefusals {

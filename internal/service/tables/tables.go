@@ -67,6 +67,8 @@ type service struct {
 		metadataOffset int64
 		feeds          map[string]*feed  // By topic.
 		chores         map[string]*chore // By the id of the table.
+		// paused has the feeds that were turned off before their table was made, by topic. Nothing else knows their starts.
+		paused map[string]*feed
 		// republished has the value of foreignHints for which the hint of a table was stored again.
 		republished map[string]int32
 	}
@@ -112,6 +114,7 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.mu.metadataOffset, s.mu.chores, s.mu.republished = -1, map[string]*chore{}, map[string]int32{}
+	s.mu.paused = map[string]*feed{}
 	s.journal = newHeadJournal(s.life, node.RegistryAccess)
 	s.keeper = &keeper.Keeper{
 		Store: node.Store, Place: node.Place, Generation: node.Generation, Backup: node.Backup, Journal: s.journal, Log: keeper.KafkaLog(node.Request),

@@ -142,12 +142,15 @@ type appending struct {
 	cursors []*cursor
 	result  Appended
 
-	began  time.Time // When it got its processor.
-	rows   *rowMaker
-	spool  *spool
-	writer *datafile.Writer // Nil until the file has a row group.
-	files  []spooled
-	schema *columns.Schema // Of the last file. It descends from those of the others.
+	began   time.Time // When its turn began.
+	hasRows bool
+	rows    *rowMaker
+	spool   *spool
+	writer  *datafile.Writer // Nil until the file has a row group.
+	files   []spooled
+	schema  *columns.Schema // Of the last file. It descends from those of the others.
+	// emptyFetches counts the waits in a row that have brought no batch, in whichever partition.
+	emptyFetches int
 	// stalled is why a cursor has stopped. The rows before it are good.
 	stalled error
 	// sound has the other partitions, if the files were thrown away because of the rows of some.
@@ -257,6 +260,11 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	if 0 <= c.Epoch && c.Epoch < c.To.ReadEpoch { // It may have records that the partition has lost.
 		return c.explain(fmt.Errorf("this broker leads it in the epoch %d, and the table has read the epoch %d; is the broker cut off from the controller?", c.Epoch, c.To.ReadEpoch))
 	}
+	if a.emptyFetches >= maxEmptyFetches { // The job has a processor, for which the other tables wait.
+		if f, err := a.Log.Fetch(ctx, a.source, c.Leader, c.To, 1); err == nil && f.Fork == nil && len(f.Batches) == 0 && c.To.Offset < f.Stable {
+			return c.explain(errNoRecords)
+		}
+	}
 	f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)
 	switch {
 	case err != nil:
@@ -286,9 +294,13 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	}(c.To)
 	for _, b := range f.Batches {
 		err := eachRecord(b, c.Partition, c.To.Offset, func(r *record) error {
+			if !a.hasRows && b.BaseOffset() < c.To.Offset { // To pass the records that the table has may take a whole turn.
+				a.began = a.Now()
+			}
 			if err := a.rows.add(ctx, r); err != nil {
 				return err
 			}
+			a.hasRows = true
 			c.advance(r.Offset+1, b.LeaderEpoch())
 			if a.rows.batch.Used() >= a.GroupBytes {
 				return cmp.Or(ctx.Err(), a.writeGroup(), a.checkTurn())
@@ -304,10 +316,13 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		}
 		c.advance(b.NextOffset(), b.LeaderEpoch())
 	}
-	if c.isDone = c.To.Offset >= c.target; c.isDone || len(f.Batches) > 0 {
-		c.emptyFetches = 0
-	} else if c.emptyFetches++; c.emptyFetches == maxEmptyFetches {
-		return c.explain(errNoRecords)
+	if c.isDone = c.To.Offset >= c.target; len(f.Batches) > 0 {
+		a.emptyFetches, c.emptyFetches = 0, 0
+	} else if !c.isDone {
+		a.emptyFetches++
+		if c.emptyFetches++; c.emptyFetches == maxEmptyFetches {
+			return c.explain(errNoRecords)
+		}
 	}
 	return nil
 }

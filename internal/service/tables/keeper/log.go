@@ -82,7 +82,9 @@ func (send KafkaLog) fetch(ctx context.Context, s *Source, l Leader, from plan.E
 	req.Version, req.ReplicaID, req.SessionEpoch, req.IsolationLevel = 13, -1, -1, 1
 	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, maxBytes, waitMillis
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: s.Topic, TopicID: s.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
-	if maxBytes > 1 {
+	if maxBytes < oneBatch {
+		req.UnknownTags.Set(tagged.NoColdWait, nil)
+	} else {
 		req.UnknownTags.Set(tagged.CheckedRead, nil)
 	}
 	answer, err := send(ctx, l.Broker, req)

@@ -1,0 +1,95 @@
+package tablestest
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+func (c *cluster) wantGap(topic string, start, end int64) {
+	c.t.Helper()
+	if g := c.head(topic).Gaps; len(g) != 1 || g[0].Start != start || g[0].End != end {
+		c.t.Errorf("the gaps are %+v, want one from %d to %d", g, start, end)
+	}
+}
+
+func TestPauseBeforeTheTableIsMadeKeepsItsGap(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table=off")
+		c.produce("t", 0, "before the table", "missed", "a")
+		c.deleteRecords("t", 0, 1)
+		c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		c.set("t", "moldau.table=raw")
+		c.awaitTrouble("t", "store")
+		c.deleteRecords("t", 0, 2)
+		for _, mode := range []string{"off", "raw"} {
+			c.set("t", "moldau.table="+mode)
+			pass(time.Minute)
+		}
+		c.lake.SetFaults(nil)
+		c.wantRows("t", "0:2")
+		c.wantGap("t", 1, 2)
+	})
+}
+
+// Other new tables wait for a leader that does not answer.
+func TestSearchForStartsWaitsForNoOtherTable(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		waits := make(chan bool, 8)
+		c.intercept.Store(new(func(_ int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+			if f, ok := req.(*kmsg.FetchRequest); ok && strings.HasPrefix(f.Topics[0].Topic, "slow") && len(waits) < cap(waits) {
+				waits <- true
+				pass(9 * time.Second)
+			}
+			return send()
+		}))
+		for i := range 4 {
+			c.createTopic(fmt.Sprint("slow", i), 1)
+		}
+		pass(time.Second)
+		c.createTopic("t", 1)
+		if pass(2 * time.Second); len(waits) < 2 {
+			t.Fatal("no table waits")
+		}
+		c.produce("t", 0, "missed", "a")
+		c.deleteRecords("t", 0, 1)
+		c.await(func() error { return map[bool]error{true: errors.New("there is no gap")}[len(c.head("t").Gaps) == 0] })
+		c.wantGap("t", 0, 1)
+		pass(time.Minute) // For the fetches that sleep.
+	})
+}
+
+func TestTableWithColdRecordsHoldsNoOtherUp(t *testing.T) {
+	tiers := objectstore.NewMem()
+	settings := parse("moldau.remote.url=s3://tiers log.retention.check.interval.ms=1000 log.initial.task.delay.ms=0")
+	runWith(t, testcluster.Config{Nodes: 1, Remote: tiers, Settings: settings}, func(c *cluster) {
+		cold := []string{"cold", "colder"}
+		for _, topic := range cold {
+			c.createTopic(topic, 60, "moldau.table=off segment.ms=1000 remote.storage.enable=true local.retention.ms=1000")
+			for p := range int32(60) {
+				c.produce(topic, p, "old")
+			}
+		}
+		c.createTopic("t", 1)
+		pass(2 * time.Minute)
+		tiers.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		for _, topic := range cold {
+			c.set(topic, "moldau.table=raw")
+		}
+		for i := range 6 {
+			began := time.Now()
+			c.produce("t", 0, "new")
+			if c.awaitRowCount(int64(i + 1)); time.Since(began) > 12*time.Second {
+				t.Fatalf("record %d has waited for %v", i, time.Since(began))
+			}
+		}
+		c.awaitTrouble("cold", "log")
+	})
+}
