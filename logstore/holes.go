@@ -270,9 +270,6 @@ func (l *Log) SkipDamage(from, to int64) error {
 				l.publishLocked(func(s *logState) { s.edits = s.edits.afterOverwrite() })
 				err = seg.SkipHole(h, l.withEmptyEnd(markers, st, seg, h))
 			}
-			if err == nil && len(markers) > 0 {
-				err = l.endTxnsInSnapshots(st, h, markers)
-			}
 			if err != nil {
 				return l.wrapIOError("skip damage", err)
 			}
@@ -281,6 +278,9 @@ func (l *Log) SkipDamage(from, to int64) error {
 				"records lost: they are damaged and no other replica has them, so readers skip them; only a backup can bring them back",
 				append(holeAttrs(seg, h), slog.String("topic", l.topic), slog.Int("partition", int(l.partition)), slog.Int("markers_rewritten", len(markers)),
 					runbook.RecordsDamaged.Attr())...)
+			if err := l.endTxnsInSnapshots(st, h, markers); err != nil { // No second call comes for this hole.
+				l.store.logger.Error("producer snapshots not corrected after damage; a later repair may hide committed records", slog.String("dir", l.Dir()), slog.Any("err", err))
+			}
 		}
 	}
 	l.replaceSegmentList(false, true) // The metadata does not know of the loss yet.

@@ -265,6 +265,28 @@ func TestChecksumOfTheActiveIndexOutlivesAScan(t *testing.T) {
 	}
 }
 
+// The first repair rebuilds the damaged index, and the second brings back the records of an abort that it lacks.
+func TestIndexThatAPatchHasRebuiltProvesNoCommit(t *testing.T) {
+	stopped := newStoppedStory(t, "rapra|rc|p", true)
+	_, l := openLog(t, stopped.disk, holesConfig)
+	all := stopped.batches
+	overwrite(t, stopped.disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), all[2].position, make([]byte, all[4].position+markerBytes-all[2].position))
+	overwrite(t, stopped.disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7})
+	l.state.Load().segments[0].DoubtTxnIndex()
+	scrubAll(t, l)
+	for i := 2; i < 4; i++ {
+		if stopped.batches = all[i : i+1]; stopped.mend(l) != nil {
+			t.Fatalf("the repair of offset %d fails", i)
+		}
+	}
+	if err := l.SkipDamage(0, l.EndOffset()); err != nil || len(l.Lost()) != 1 || l.Lost()[0].From != 4 {
+		t.Fatalf("lost are %v: %v", l.Lost(), err)
+	}
+	if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 5, 7}) {
+		t.Errorf("the batches %v are delivered", deliverAsConsumer(t, l))
+	}
+}
+
 // Apache Kafka writes no list of segments, and a copy by hand leaves it behind.
 func TestCleanStartWritesAMissingListOfSegments(t *testing.T) {
 	for _, hasManifest := range []bool{false, true} {

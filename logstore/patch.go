@@ -275,6 +275,8 @@ type segmentCopy struct {
 	finished bool
 	filled   int64                   // The size of the batches that the caller has brought.
 	epochs   []checkpoint.EpochEntry // Where the written batches differ from the log's list of epochs.
+
+	hasNewIndex bool // The transaction index of old was damaged, so the replay had no evidence.
 }
 
 // spareBytes is what a patch leaves free, or 2.5 % of the disk if that is less.

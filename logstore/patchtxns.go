@@ -132,6 +132,7 @@ func (p *Patch) replaySegmentOrCopy(seg *segment.Segment, c *segmentCopy) error 
 		if c, err = p.newCopy(p.txns.index); err != nil {
 			return err
 		}
+		c.hasNewIndex = !seg.TxnIndexIsIntact(p.log.store.now())
 		if err := c.finish(); err != nil {
 			return err
 		}
@@ -169,6 +170,8 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 	isIndexIntact := old.TxnIndexIsIntact(p.log.store.now())
 	if isIndexIntact {
 		judge.old = abortedTxnsOf(old)
+	} else if c := p.findCopy(old); c != nil {
+		c.hasNewIndex = true
 	}
 	apply := func(b batch.Batch, _ int64) (bool, error) {
 		if a, isAbort := judge.apply(r.state, b); isAbort {

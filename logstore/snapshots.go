@@ -179,7 +179,7 @@ func (l *Log) endTxnsInSnapshots(st *logState, h Hole, markers []batch.Batch) er
 	behind := producer.New(l.config.Load().ProducerIDExpiry)
 	behind.Reset(h.From)
 	for _, offset := range l.writer.snapshots {
-		if offset < h.To {
+		if offset < h.To || len(markers) == 0 {
 			continue
 		}
 		entries, _ := l.readProducerSnapshot(offset) // A start deletes one that is damaged.

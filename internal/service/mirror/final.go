@@ -107,7 +107,8 @@ func (c *command) checkEarlierPromotions(ctx context.Context, movesGroups bool) 
 	if movesGroups {
 		advice = "or add --loose if no group that moves now writes to them, because it would be ahead of what it has written"
 	}
-	return fmt.Errorf("%s were promoted earlier, and may lack records that the source has; delete them here and run moldau mirror start again, %s", plan.Abridge(lacking), advice)
+	return fmt.Errorf("%s were promoted earlier, and may lack records that the source has; "+
+		"delete them here, with all that was written here since, and run moldau mirror start again, %s", plan.Abridge(lacking), advice)
 }
 
 // refuseDoubts has the refusals that only a person can decide to pass. It must follow a look.

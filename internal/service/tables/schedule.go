@@ -114,6 +114,14 @@ type feed struct {
 // chore is the state of the upkeep of one table.
 type chore struct{ job }
 
+// setLag keeps the age of the last look while the records of this one are still on their way from the bucket.
+func (f *feed) setLag(lag keeper.Lag) {
+	if was := f.lag.Oldest; lag.IsUndated && !was.IsZero() && (lag.Oldest.IsZero() || was.Before(lag.Oldest)) {
+		lag.Oldest = was
+	}
+	f.lag = lag
+}
+
 func (f *feed) isDue(now time.Time) bool {
 	switch since := now.Sub(f.startedAt); {
 	case f.isRunning || len(f.topic.Leaders) == 0:
@@ -317,7 +325,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	h := s.journal.known().Named(name)
 	lag, err := s.look(ctx, t, h)
 	s.mu.Lock()
-	f.lag = lag // The job may wait for long.
+	f.setLag(lag) // The job may wait for long.
 	s.mu.Unlock()
 	if len(lag.Forked) > 0 && h != nil { // It must not wait behind appends that wait for the store.
 		if stop := s.diverge(ctx, source, h, lag.Forked); keeper.CauseOf(stop) == keeper.CauseDiverged {
@@ -357,7 +365,8 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.lag, f.took, f.hasMore = lag, took, result.HasMore
+	f.setLag(lag)
+	f.took, f.hasMore = took, result.HasMore
 	f.hadTable = f.hadTable || h != nil && keeper.CheckOwner(h, source) == nil
 	if result.Refusal == nil {
 		f.refusals = 0

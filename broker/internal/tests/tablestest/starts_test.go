@@ -79,7 +79,9 @@ func TestTableWithColdRecordsHoldsNoOtherUp(t *testing.T) {
 		}
 		c.createTopic("t", 1)
 		pass(2 * time.Minute)
-		tiers.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		tiers.SetFaults(func(call objectstore.Call) objectstore.Fault {
+			return objectstore.Fault{Err: map[bool]error{true: errDown}[strings.HasPrefix(call.Key, "topics/")]}
+		})
 		for _, topic := range cold {
 			c.set(topic, "moldau.table=raw")
 		}

@@ -32,6 +32,8 @@ type Lag struct {
 	Offsets int64
 	// Oldest is the time of the first batch that the table lacks. It is zero if that is unknown.
 	Oldest time.Time
+	// IsUndated means that a partition lags whose next batch could not be read at once, so Oldest may be too late.
+	IsUndated bool
 	// HasWork is false if Append would do nothing.
 	HasWork bool
 	// Forked has the partitions with a fork that the head lacks. See Diverge.
@@ -55,6 +57,7 @@ func (k *Keeper) Look(ctx context.Context, s *Source, h *plan.Head) (lag Lag, er
 		}
 		err = cmp.Or(err, c.explain(fetchErr))
 		lag.Offsets += max(f.Stable-max(c.To.Offset, f.Start), 0)
+		lag.IsUndated = lag.IsUndated || len(f.Batches) == 0 && f.Stable > max(c.To.Offset, f.Start)
 		lag.HasWork = lag.HasWork || fetchErr == nil && (c.From == nil || f.Fork != nil || max(f.Stable, f.Start) > c.To.Offset)
 		if len(f.Batches) > 0 && f.Batches[0].MaxTimestamp() >= 0 {
 			if at := time.UnixMilli(f.Batches[0].MaxTimestamp()); lag.Oldest.IsZero() || at.Before(lag.Oldest) {

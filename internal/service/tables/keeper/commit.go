@@ -285,21 +285,21 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	return c.Head, nil
 }
 
-// startsTimeout bounds FindStarts. What retention deletes before a leader's answer is no gap.
-const startsTimeout = 10 * time.Second
+// startTimeout is how long FindStarts waits for a leader. What retention deletes before its answer is no gap.
+const startTimeout = 10 * time.Second
 
 // FindStarts returns the ends for a table that is turned on now. What a partition deletes from now on is a gap, however
 // late the table is made or reads it. If a leader does not answer, all that it has ever deleted counts as one.
 func (k *Keeper) FindStarts(ctx context.Context, s *Source) map[int32]plan.End {
-	ctx, cancel := context.WithTimeout(ctx, startsTimeout)
-	defer cancel()
 	ends, isSilent := map[int32]plan.End{}, map[int32]bool{}
 	for _, l := range slices.Concat(s.Leaders, s.Others) {
 		if isSilent[l.Broker] {
 			continue
 		}
 		first := plan.End{Epoch: -1, ReadEpoch: l.Epoch}
-		f, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: -1, Epoch: -1}, 1) // Before any start, so the answer has no batch.
+		timed, cancel := context.WithTimeout(ctx, startTimeout)
+		f, err := k.Log.Fetch(timed, s, l, plan.End{Offset: -1, Epoch: -1}, 1) // Before any start, so the answer has no batch.
+		cancel()
 		if _, isAnswer := errors.AsType[*kerr.Error](err); err != nil {
 			isSilent[l.Broker] = !isAnswer
 		} else if f.Start > 0 {
