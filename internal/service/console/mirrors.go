@@ -34,7 +34,7 @@ func mirrorsPage(v *userRequest) (ui.Page, error) {
 	sources := ui.NewTable("Sources", "", "Source", "State", "Topics", "Groups", "Copied groups", "Their offsets are from (UTC)")
 	for _, s := range reply.Sources {
 		var round any
-		if s.Choice.Groups != "" && !s.LastRound.IsZero() {
+		if s.Choice.Groups != "" && !s.LastRound.IsZero() && !s.IsRoundOutdated {
 			round = ui.Timestamp(s.LastRound.UnixMilli())
 		}
 		sources.AddRow(s.Name, renderSourceState(s), ui.MonospaceText(s.Choice.Topics), ui.MonospaceText(s.Choice.Groups), s.Groups, round)

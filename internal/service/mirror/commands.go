@@ -141,13 +141,14 @@ func (c *command) recopy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	reports, chosen := c.askLeaders(ctx, nil, false), []string{}
+	reports, chosen, hasOwnRecords := c.askLeaders(ctx, nil, false), []string{}, false
 	for _, name := range topics {
 		offsets, hasOwnTxn := int64(0), false
 		t, isStopped := w.Local[name], c.checkNothingLacks(w, reports, []string{name}) != nil
 		for i := range t.Partitions {
 			p := reports.Of(name, i, t.Link.SinceMs)
 			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale
+			hasOwnRecords = hasOwnRecords || t.Link.Adopted && p.Reason == mirrorstate.Diverged
 			offsets, hasOwnTxn = offsets+p.End-p.Start, hasOwnTxn || p.HasOwnTxn
 		}
 		switch exists := w.Source[name].Partitions > 0; {
@@ -179,13 +180,19 @@ func (c *command) recopy(ctx context.Context) error {
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
+	if moved := c.groups.Moved(); hasOwnRecords && len(moved) > 0 {
+		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", plan.Abridge(moved))
+	}
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil
 	}
 	spec := c.spec
 	spec.IsRecopying, spec.Lacking = true, "" // The next round finds what still lacks.
 	delete(c.problems, "records")
-	if err := c.storeSpec(spec); err != nil {
+	if hasOwnRecords {
+		c.groups.DisputeMoved()
+	}
+	if err := errors.Join(c.storeGroups(), c.storeSpec(spec)); err != nil {
 		return err
 	}
 	c.rounds = plan.Rounds{} // They have marks for the old topics.

@@ -119,7 +119,7 @@ func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
 		return refusePromotion("the source's topics %s are themselves mirrors, and may lack records of their own source; promote them there first, or add --loose", plan.Abridge(chained))
 	}
-	if disputed := c.groups.Disputed(topics); len(disputed) > 0 {
+	if disputed := c.groups.Disputed(nil); len(disputed) > 0 { // Any group may write to the topics.
 		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
 	}
 	if text := c.describeBeyondEpoch(topics); text != "" {

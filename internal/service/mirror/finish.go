@@ -245,8 +245,9 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	if err := r.storeTopics(vouched); err != nil {
 		return err
 	}
-	wasRecopying := r.spec.IsRecopying
-	if r.spec.LastRound, r.spec.IsRecopying = round.Began.UTC(), false; len(due) > 0 || wasRecopying || round.Began.Sub(r.storedRound) > roundStoreInterval {
+	wasOutdated := r.spec.IsRoundOutdated()
+	r.spec.LastRound, r.spec.IsRecopying, r.spec.HasNewGroups = round.Began.UTC(), false, false
+	if len(due) > 0 || wasOutdated || round.Began.Sub(r.storedRound) > roundStoreInterval {
 		return r.storeSpec(r.spec)
 	}
 	return nil

@@ -201,12 +201,13 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] }))
 	}
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
+	unasked := r.refreshSettings(ctx, w.MayBeEchoes(offsets, local)) // It fills w.Echoes.
 	round.Strayed = w.Strayed(offsets, local)
 	offsets.Keep(func(topic string, index int32) bool {
 		return w.IsMirror(topic) && index >= 0 && index < w.Local[topic].Partitions
 	})
 	r.listed, round.Offsets, round.Share = states, offsets, share
-	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere), firstOf(pending)); err != nil {
+	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere), firstOf(pending), unasked); err != nil {
 		round.Incomplete = fmt.Errorf("the offsets of some groups are not copied: %w", err)
 	}
 	listed := map[string]bool{}

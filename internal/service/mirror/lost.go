@@ -63,7 +63,7 @@ func (c *command) repeatOutcome(w plan.World, topics []string) {
 		}
 		for _, end := range c.topics[name].Promotion.Told {
 			if len(c.reply.Sources) == 0 {
-				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, Groups: len(c.groups.ByName)}}
+				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, IsRoundOutdated: c.spec.IsRoundOutdated(), Groups: len(c.groups.ByName)}}
 			}
 			c.reply.Sources[0].Partitions = append(c.reply.Sources[0].Partitions, mirrorstate.Partition{
 				Key: mirrorstate.Key{Topic: name, Index: end.Partition}, End: end.End, Committed: end.End, Stable: end.Stable, IsComplete: end.IsComplete,

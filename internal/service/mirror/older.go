@@ -30,6 +30,11 @@ func (c *command) checkOlderRecords(ctx context.Context, w plan.World, m *source
 	for _, name := range topics {
 		var older []offsetRange
 		err := await(ctx, catchUpTime, func() (err error) {
+			if c.chained[name] {
+				if err := c.checkChainHasReached(ctx, w, m, name); err != nil {
+					return err
+				}
+			}
 			older, err = c.findOlderRecords(ctx, name, starts[name][:w.Local[name].Partitions])
 			return err
 		})
@@ -44,6 +49,25 @@ func (c *command) checkOlderRecords(ctx context.Context, w plan.World, m *source
 	if len(all) > 0 && !c.DeleteOlder {
 		return fmt.Errorf("nothing was changed: a mirror would delete records of %s, which the source has deleted or has never had; "+
 			"save those that you need with moldau consume, and add --delete-older, whose preview lists them all", plan.Abridge(all))
+	}
+	return nil
+}
+
+// checkChainHasReached is for a source that is itself a mirror. Until it has copied an offset, it may still skip to a later start.
+func (c *command) checkChainHasReached(ctx context.Context, w plan.World, m *sourceMetadata, name string) error {
+	var partitions []client.TopicPartition
+	for i := range w.Local[name].Partitions {
+		partitions = append(partitions, client.TopicPartition{Topic: name, Partition: i})
+	}
+	there := m.listOffsets(ctx, c.source, []string{name}, latest)[name]
+	here, err := c.local.OffsetsForTimestamp(ctx, partitions, latest)
+	for _, p := range partitions {
+		if err := cmp.Or(err, here[p].Err); err != nil {
+			return err
+		}
+		if there[p.Partition] < here[p].At {
+			return finalError{fmt.Errorf("the source's topic is a mirror, and has not copied partition %d up to offset %d", p.Partition, here[p].At)}
+		}
 	}
 	return nil
 }

@@ -66,6 +66,10 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	if len(topics) > 0 {
 		c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics))
 	}
+	if choice.Topics == "" && choice.Groups != "" {
+		c.note("the old side adds only these topics to what it copies. If their groups write to a new topic here, a disaster lets them skip records; "+
+			"so choose those topics there, too, with moldau mirror start %s", c.Reverse)
+	}
 	if !c.Apply {
 		return nil
 	}
@@ -198,6 +202,9 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	}
 	if mirrorsOthers && len(c.Topics) == 0 && spec.Choice.Topics != c.spec.Choice.Topics { // As in begin.
 		spec.IsRecopying, c.rounds = true, plan.Rounds{}
+	}
+	if mirrorsOthers && spec.Choice.Groups != c.spec.Choice.Groups {
+		spec.HasNewGroups, c.rounds = true, plan.Rounds{}
 	}
 	// Groups may have committed here since the handover. The promotion has taken those offsets along.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))

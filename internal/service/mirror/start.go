@@ -122,6 +122,9 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if len(missing)+len(links) > 0 || w.Spec.Choice.Topics != c.spec.Choice.Topics {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
 	}
+	if w.Spec.HasNewGroups = c.spec.HasNewGroups; w.Spec.Choice.Groups != c.spec.Choice.Groups { // The waiting rounds have not read them.
+		w.Spec.HasNewGroups, c.rounds = true, plan.Rounds{}
+	}
 	var outlived []string
 	for name, t := range c.topics {
 		if t.IsPromoted() && t.Promotion.Cluster != w.Spec.Cluster {

@@ -16,7 +16,8 @@ func (r *runner) publish() {
 	w := r.world()
 	s := &mirrorstate.Source{
 		Name: r.name, Cluster: r.spec.Cluster, Choice: r.spec.Choice, Paused: r.spec.Paused, Ended: r.spec.Ended, LastRound: r.spec.LastRound, HeldBy: r.heldBy,
-		Groups: len(r.groups.ByName), MovedGroups: r.groups.Moved(), Problems: slices.Sorted(maps.Values(r.problems)),
+		IsRoundOutdated: r.spec.IsRoundOutdated(),
+		Groups:          len(r.groups.ByName), MovedGroups: r.groups.Moved(), Problems: slices.Sorted(maps.Values(r.problems)),
 	}
 	var unfinished, unread []string
 	for _, name := range slices.Sorted(maps.Keys(r.topics)) {

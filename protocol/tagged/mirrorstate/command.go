@@ -100,6 +100,8 @@ type Source struct {
 	Ended   bool   `json:"ended,omitempty"` // It makes no new topics, because all were promoted.
 	// LastRound is the time at which the source had the offsets that the groups have here. It is zero before the first round.
 	LastRound time.Time `json:"last_round,omitzero"`
+	// IsRoundOutdated is true if groups or topics were added or copied again since LastRound. No group may move by that time then.
+	IsRoundOutdated bool `json:"is_round_outdated,omitempty"`
 	// HeldBy says which partition keeps the next round from its end, if that has lasted for some rounds.
 	HeldBy string `json:"held_by,omitempty"`
 	Groups int    `json:"groups"`

@@ -43,7 +43,8 @@ func (a *app) printMirrorStatus(out io.Writer, sources []mirrorstate.Source, byP
 		for _, s := range sources {
 			all = append(all, map[string]any{
 				"source": s.Name, "cluster": s.Cluster, "choice": s.Choice, "paused": s.Paused, "ended": s.Ended, "last_round": timeOrNil(s.LastRound), "held_by": s.HeldBy,
-				"groups": s.Groups, "moved_groups": orEmpty(s.MovedGroups), "promoted": orEmpty(s.Promoted), "problems": orEmpty(s.Problems), "notes": orEmpty(s.Notes),
+				"round_is_outdated": s.IsRoundOutdated,
+				"groups":            s.Groups, "moved_groups": orEmpty(s.MovedGroups), "promoted": orEmpty(s.Promoted), "problems": orEmpty(s.Problems), "notes": orEmpty(s.Notes),
 				"topics": tabulateMirrors(s).objects(), "partitions": tabulateMirrorPartitions(s).objects(),
 			})
 		}
@@ -106,6 +107,9 @@ func printMirrorSource(out io.Writer, s mirrorstate.Source, byPartition bool) (e
 }
 
 func describeLastRound(s mirrorstate.Source) string {
+	if s.IsRoundOutdated {
+		return fmt.Sprintf("No round has ended since groups or topics were added or copied again. The last one before that began at %s.", s.LastRound.Format(time.RFC3339))
+	}
 	if s.LastRound.IsZero() {
 		return "No offsets of groups have been copied."
 	}

@@ -428,6 +428,16 @@ func (g *Groups) Disputed(topics []string) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
+// DisputeMoved is for a deletion of records that were written here. A group that is further here than at the source may have
+// written them. It counts as disputed until it commits again.
+func (g *Groups) DisputeMoved() {
+	g.each(func(name string, _ client.TopicPartition, at *Position) {
+		if at.Moved && at.Here > at.Seen {
+			at.IsDisputed, g.Changed[name] = true, true
+		}
+	})
+}
+
 // Unconfirmed lists the groups whose own offsets the source has reached later, although last, the last round that has ended, is
 // not that far. What they have written there may not be here. last may be nil. Both lists are sorted.
 func (g *Groups) Unconfirmed(last *Round, topics []string) (names []string) {

@@ -211,16 +211,34 @@ func (r *Round) IsOlder(topic string, epochs []int32) bool {
 // Strayed lists the groups that are further at the source than here in a promoted topic or an echo, sorted. No round copies such an
 // offset. A pipeline has to go on at the source for as long as its output is there.
 func (w World) Strayed(source, local Offsets) (groups []string) {
+	w.eachFurtherAtSource(source, local, func(group, topic string) {
+		if w.Topics[topic].IsPromoted() || w.Echoes[topic] {
+			groups = append(groups, group)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(groups)))
+}
+
+// MayBeEchoes lists the topics of which Strayed must know whether they are echoes, although the mirror has not chosen them.
+func (w World) MayBeEchoes(source, local Offsets) (topics []string) {
+	chosen, _ := NewPattern(w.Spec.Choice.Topics) // It was checked before it was stored.
+	w.eachFurtherAtSource(source, local, func(_, topic string) {
+		if !w.Topics[topic].IsPromoted() && w.Source[topic].Partitions > 0 && (w.Spec.Ended || !chosen.MatchesTopic(topic)) {
+			topics = append(topics, topic)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(topics)))
+}
+
+// eachFurtherAtSource visits the offsets that are higher at the source than here, in topics of this cluster that are no mirrors of it.
+func (w World) eachFurtherAtSource(source, local Offsets, visit func(group, topic string)) {
 	for group, offsets := range source {
 		for p, there := range offsets {
-			here, has := local[group][p]
-			if (w.Topics[p.Topic].IsPromoted() || w.Echoes[p.Topic]) && !w.IsMirror(p.Topic) && p.Partition < w.Local[p.Topic].Partitions && (!has || here.At < there.At) {
-				groups = append(groups, group)
-				break
+			if here, has := local[group][p]; !w.IsMirror(p.Topic) && p.Partition < w.Local[p.Topic].Partitions && (!has || here.At < there.At) {
+				visit(group, p.Topic)
 			}
 		}
 	}
-	return slices.Sorted(slices.Values(groups))
 }
 
 // GroupsOf lists the groups of a round that have offsets in the topics, sorted.

@@ -20,6 +20,8 @@ type Spec struct {
 	Paused    bool      `json:"paused,omitempty"`
 	Ended     bool      `json:"ended,omitempty"`
 	LastRound time.Time `json:"last_round,omitzero"`
+	// HasNewGroups is true from a change of Choice.Groups until the next round ends.
+	HasNewGroups bool `json:"has_new_groups,omitempty"`
 	// Lacking says which records of the source were missing at the last look. After a disaster nobody can find that out again.
 	Lacking string `json:"lacking,omitempty"`
 	// IsRecopying is true from a recopy, the deletion of a mirror, or a wider choice, up to the end of the next round.
@@ -30,6 +32,11 @@ type Spec struct {
 	IsHandingOver bool `json:"is_handing_over,omitempty"`
 	// Warnings has those of the promotions after a disaster, one in a line. The answer with them may have been lost.
 	Warnings string `json:"warnings,omitempty"`
+}
+
+// IsRoundOutdated reports whether the last round has not looked at all the groups and topics that are chosen now.
+func (s Spec) IsRoundOutdated() bool {
+	return !s.LastRound.IsZero() && (s.IsRecopying || s.HasNewGroups)
 }
 
 // Pattern is a regular expression for whole names. The zero value matches nothing.

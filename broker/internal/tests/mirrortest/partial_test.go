@@ -1,0 +1,93 @@
+package mirrortest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has commands that take only some topics or groups. A group that writes to a topic has no offset in it.
+
+func promoteOut(source, reverse string) mirrorstate.Command {
+	return mirrorstate.Command{Action: mirrorstate.Promote, Source: source, Topics: []string{"out"}, Reverse: reverse}
+}
+
+// withPipeline has the group g, which has read one of two records of t, and written one to out.
+func withPipeline(t *testing.T, play func(a, b *cluster)) {
+	t.Helper()
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("out", 1)
+		a.produce("t", "k=0 k=1")
+		a.produce("out", "k=0")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		b.awaitSame(a, "t", "out")
+		play(a, b)
+	})
+}
+
+func TestOutputWaitsForTheOffsetOfItsGroup(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		member, _ := b.join("g", "t")
+		defer member.Close()
+		a.produce("out", "k=1")
+		a.commit("g", "t", 2)
+		b.expectRefusal(promoteOut("a", ""), "have members in this cluster")
+	})
+}
+
+func TestOutputDoesNotChangeBackWithoutItsGroup(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		_, err := b.try(promoteOut("a", "b"))
+		b.must(err)
+		b.produce("out", "k=1")
+		b.commit("g", "t", 2)
+		a.awaitSame(b, "out")
+		a.expectVerified("b")
+		a.expectRefusal(promoteOut("b", "a"), "have gone on at the source")
+	})
+}
+
+func TestRecopyDisputesTheGroupsThatMayHaveWritten(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "out")
+		b.produce("out", "k=1")
+		b.commit("g", "t", 2)
+		sleep(3 * time.Second)
+		b.convert("a")
+		b.awaitReason("a", "out", mirrorstate.Diverged, "")
+		b.do(mirrorstate.Recopy, "a")
+		b.awaitSame(a, "out")
+		b.expectRefusal(promoteA, "do not continue those of the source")
+	})
+}
+
+func TestTimeOfTheRoundIsNotForNewGroups(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.choose("a", mirrorstate.Choice{Topics: ".*", Groups: "g"})
+		a.commit("later", "t", 1)
+		sleep(5 * time.Second)
+		end := a.begin("x", "t", "k=2") // It holds the rounds.
+		b.mirror("a")
+		if sleep(5 * time.Second); !b.status("a").IsRoundOutdated {
+			t.Errorf("the status vouches for a group with the offset %d", b.offset("later", "t").At)
+		}
+		end(true)
+		b.awaitOffset("later", "t", 1)
+		if sleep(time.Second); b.status("a").IsRoundOutdated {
+			t.Error("the round stays outdated")
+		}
+	})
+}
+
+// The middle site will skip to a later start of its own source.
+func TestConversionWaitsForAChainThatIsBehind(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.do(mirrorstate.Pause, "a")
+		c := a.world.start("c", 1)
+		c.createTopic("t", 1)
+		c.produce("t", "k=0")
+		c.expectRefusal(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true}, "has not copied partition 0")
+	})
+}
