@@ -39,7 +39,7 @@ func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (mirro
 }
 
 func (c *command) askSourceToHandOver(ctx context.Context, topics []string) (ends map[string][]int64, _ error) {
-	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.HandOver, Topics: topics})
+	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.HandOver, Topics: topics, Choice: c.spec.Choice})
 	if err != nil {
 		return nil, refusePromotion("%w", err)
 	}
@@ -92,6 +92,9 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := c.checkCluster(w, m.cluster); err != nil {
 		return err
 	}
+	if err := c.checkJoinedChoice(ctx, w); err != nil {
+		return err
+	}
 	w.Source, w.Spec.Cluster = m.topics, m.cluster
 	links := map[string]config.MirrorLink{}
 	for _, name := range c.Topics {
@@ -138,6 +141,41 @@ func (c *command) handOver(ctx context.Context) error {
 		reports, err := c.flush(ctx, catchUpTime) // The markers of the last transactions have come after the new link.
 		return cmp.Or(err, c.readFinalEnds(w, reports, links))
 	})
+}
+
+// checkJoinedChoice is for an old side that has other mirrors of the new one. It has one choice for all its mirrors, so follow
+// joins the two. A group that works on both sides, and that only one of them names, would then get the other side's offsets.
+func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
+	here, there := c.spec.Choice, c.Choice
+	isHandedOver := func(name string) bool { return slices.Contains(c.Topics, name) }
+	switch others := slices.DeleteFunc(w.Mirrors(), isHandedOver); {
+	case len(others) == 0 || c.spec.Ended:
+		return nil
+	case here.ACLs != there.ACLs:
+		return errors.New("it has other mirrors, and only one direction copies ACLs; first give both sides the same --acls with moldau mirror start")
+	case here.Groups == there.Groups:
+		return nil
+	}
+	joined, err := plan.NewPattern(either(here.Groups, there.Groups))
+	if err != nil {
+		return err
+	}
+	ours, _ := plan.NewPattern(here.Groups) // Both were checked before they were stored.
+	theirs, _ := plan.NewPattern(there.Groups)
+	listed, share, unlisted := listGroups(ctx, c.local, joined)
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, asCommitted)
+	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+		return fmt.Errorf("its groups cannot be read: %w", err)
+	}
+	for group, offsets := range local {
+		for p := range offsets {
+			if isHandedOver(p.Topic) && !theirs.Matches(group) || !isHandedOver(p.Topic) && w.IsMirror(p.Topic) && !ours.Matches(group) {
+				return fmt.Errorf("its group %s would get the offsets that this side has in %s, because one choice of groups holds for all its mirrors; "+
+					"first change --groups on one side with moldau mirror start, so that both choose the group or neither does", group, p.Topic)
+			}
+		}
+	}
+	return nil
 }
 
 // readFinalEnds succeeds when each leader refuses producers, and has nothing that is still to be committed.

@@ -91,3 +91,18 @@ func TestConversionWaitsForAChainThatIsBehind(t *testing.T) {
 		c.expectRefusal(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything, Existing: true}, "has not copied partition 0")
 	})
 }
+
+func TestChangeOfSidesWidensNoChoiceOfGroups(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.createTopic("news", 1)
+		a.choose("b", mirrorstate.Choice{Topics: "news"})
+		a.awaitSame(b, "news")
+		a.commit("cache", "news", 0)
+		b.commit("cache", "news", 0)
+		b.expectRefusal(reverseA, "its group cache would get the offsets")
+		a.produce("t", "k=0")
+		a.choose("b", mirrorstate.Choice{Topics: "news", Groups: ".*"})
+		_, err := b.try(reverseA)
+		b.must(err)
+	})
+}
