@@ -141,14 +141,13 @@ func (c *command) recopy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	reports, chosen, hasOwnRecords := c.askLeaders(ctx, nil, false), []string{}, false
+	reports, chosen := c.askLeaders(ctx, nil, false), []string{}
 	for _, name := range topics {
 		offsets, hasOwnTxn := int64(0), false
 		t, isStopped := w.Local[name], c.checkNothingLacks(w, reports, []string{name}) != nil
 		for i := range t.Partitions {
 			p := reports.Of(name, i, t.Link.SinceMs)
 			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale
-			hasOwnRecords = hasOwnRecords || t.Link.Adopted && p.Reason == mirrorstate.Diverged
 			offsets, hasOwnTxn = offsets+p.End-p.Start, hasOwnTxn || p.HasOwnTxn
 		}
 		switch exists := w.Source[name].Partitions > 0; {
@@ -180,6 +179,7 @@ func (c *command) recopy(ctx context.Context) error {
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
+	hasOwnRecords := c.hasOwnRecords(chosen)
 	if moved := c.groups.Moved(); hasOwnRecords && len(moved) > 0 {
 		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", plan.Abridge(moved))
 	}
@@ -190,7 +190,7 @@ func (c *command) recopy(ctx context.Context) error {
 	spec.IsRecopying, spec.Lacking = true, "" // The next round finds what still lacks.
 	delete(c.problems, "records")
 	if hasOwnRecords {
-		c.groups.DisputeMoved()
+		c.groups.DisputeMoved(c.rounds.Newest)
 	}
 	if err := errors.Join(c.storeGroups(), c.storeSpec(spec)); err != nil {
 		return err
@@ -204,6 +204,19 @@ func (c *command) recopy(ctx context.Context) error {
 		return fmt.Errorf("%s was not replaced, because the source does not tell its settings now; run the command again", chosen[i])
 	}
 	return nil
+}
+
+// hasOwnRecords reports whether a topic that took producers here has stopped as diverged. It must follow awaitVerdicts.
+func (c *command) hasOwnRecords(topics []string) bool {
+	w := c.world()
+	return slices.ContainsFunc(topics, func(name string) bool {
+		for i := range w.Local[name].Partitions {
+			if w.Local[name].Link.Adopted && w.HasStopped(name, i) {
+				return true
+			}
+		}
+		return false
+	})
 }
 
 // awaitVerdicts returns nil if the status has said of each partition whether it has the source's records. Nobody has saved the others.

@@ -116,10 +116,13 @@ func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 	if c.Loose {
 		return nil
 	}
+	if behind := c.groups.Behind(nil, 1); len(behind) > 0 { // Any group may write to the topics.
+		return refusePromotion("%s, or add --loose", describeBehind(behind))
+	}
 	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
 		return refusePromotion("the source's topics %s are themselves mirrors, and may lack records of their own source; promote them there first, or add --loose", plan.Abridge(chained))
 	}
-	if disputed := c.groups.Disputed(nil); len(disputed) > 0 { // Any group may write to the topics.
+	if disputed := c.groups.DisputedWriters(c.rounds.Newest, topics); len(disputed) > 0 {
 		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
 	}
 	if text := c.describeBeyondEpoch(topics); text != "" {

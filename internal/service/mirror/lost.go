@@ -143,7 +143,7 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 			c.note("WARNING: a share group may skip records that only a trial has acknowledged: %v", err)
 		}
 	}
-	if behind := c.groups.Behind(topics, 1); len(behind) > 0 {
+	if behind := c.groups.Behind(nil, 1); len(behind) > 0 {
 		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", plan.Abridge(behind))
 	}
 	for _, offsets := range local {
@@ -156,6 +156,9 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
 		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
+	}
+	if c.spec.HasNewGroups && c.spec.IsRoundOutdated() {
+		c.note("WARNING: no round has ended since --groups was changed, so the groups that it added may have no offsets")
 	}
 	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsChained }); len(chained) > 0 {
 		c.note("WARNING: the source's topics %s are themselves mirrors; if their copy there was not complete, the groups that write to them may be ahead", plan.Abridge(chained))
@@ -248,7 +251,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	for text, partitions := range map[string][]string{
 		"WARNING: the source still answers for %s; what its producers write from now on is not copied":                                   alive,
 		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
-		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    slices.Concat(c.groups.Disputed(topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
+		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    slices.Concat(c.groups.DisputedWriters(c.rounds.Newest, topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
 		"WARNING: the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang":           unchecked,
 		"WARNING: %s have lost records to damage":                                                                                        damaged,
 		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,

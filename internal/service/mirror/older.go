@@ -28,9 +28,12 @@ func (c *command) checkOlderRecords(ctx context.Context, w plan.World, m *source
 	var all []string
 	starts := m.listOffsets(ctx, c.source, topics, earliest)
 	for _, name := range topics {
+		if c.chained[name] && c.DeleteOlder {
+			c.note("the source's topic %s is a mirror; if it skips records that it has not copied yet, they are deleted here, too", name)
+		}
 		var older []offsetRange
 		err := await(ctx, catchUpTime, func() (err error) {
-			if c.chained[name] {
+			if c.chained[name] && !c.DeleteOlder {
 				if err := c.checkChainHasReached(ctx, w, m, name); err != nil {
 					return err
 				}

@@ -239,9 +239,6 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 			return refusePromotion("%w", err)
 		}
 	}
-	if behind := c.groups.Behind(nil, 1); len(behind) > 0 && !c.Loose { // Any group may write to the topics.
-		return refusePromotion("%s, or add --loose", describeBehind(behind))
-	}
 	if err := c.refuseDoubts(ctx, topics); err != nil {
 		return err
 	}

@@ -68,7 +68,7 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	}
 	if choice.Topics == "" && choice.Groups != "" {
 		c.note("the old side adds only these topics to what it copies. If their groups write to a new topic here, a disaster lets them skip records; "+
-			"so choose those topics there, too, with moldau mirror start %s", c.Reverse)
+			"so choose those topics there, too, with moldau mirror start %s and the same --groups and --acls", c.Reverse)
 	}
 	if !c.Apply {
 		return nil
@@ -143,16 +143,17 @@ func (c *command) handOver(ctx context.Context) error {
 	})
 }
 
-// checkJoinedChoice is for an old side that has other mirrors of the new one. It has one choice for all its mirrors, so follow
+// checkJoinedChoice is for an old side that mirrors the new one, too. It has one choice for all its mirrors, so follow
 // joins the two. A group that works on both sides, and that only one of them names, would then get the other side's offsets.
 func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 	here, there := c.spec.Choice, c.Choice
-	isHandedOver := func(name string) bool { return slices.Contains(c.Topics, name) }
-	switch others := slices.DeleteFunc(w.Mirrors(), isHandedOver); {
-	case len(others) == 0 || c.spec.Ended:
+	handedOver := slices.Concat(c.Topics, w.HandedOver(w.Mirrors())) // An earlier run may have named more.
+	isHandedOver := func(name string) bool { return slices.Contains(handedOver, name) }
+	switch {
+	case !c.isStarted || c.spec.Ended || c.spec.Cluster != c.Cluster:
 		return nil
 	case here.ACLs != there.ACLs:
-		return errors.New("it has other mirrors, and only one direction copies ACLs; first give both sides the same --acls with moldau mirror start")
+		return errors.New("it mirrors this side, too, and only one direction copies ACLs; first give both sides the same --acls with moldau mirror start")
 	case here.Groups == there.Groups:
 		return nil
 	}
@@ -171,7 +172,7 @@ func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 		for p := range offsets {
 			if isHandedOver(p.Topic) && !theirs.Matches(group) || !isHandedOver(p.Topic) && w.IsMirror(p.Topic) && !ours.Matches(group) {
 				return fmt.Errorf("its group %s would get the offsets that this side has in %s, because one choice of groups holds for all its mirrors; "+
-					"first change --groups on one side with moldau mirror start, so that both choose the group or neither does", group, p.Topic)
+					"first change --groups with moldau mirror start: leave the group out on both sides if each site runs it for itself, and choose it on both only if it moves", group, p.Topic)
 			}
 		}
 	}

@@ -82,6 +82,7 @@ func (a *app) printMirrorReply(cmd *cobra.Command, reply mirrorstate.Reply, appl
 		fields := map[string]any{"changes": orEmpty(reply.Changes), "notes": orEmpty(reply.Notes), "applied": applied}
 		for _, s := range reply.Sources {
 			fields["last_round"], fields["partitions"] = timeOrNil(s.LastRound), tabulateCopyEnds(s).objects()
+			fields["round_is_outdated"] = s.IsRoundOutdated
 		}
 		return writeJSON(out, fields)
 	}

@@ -428,11 +428,20 @@ func (g *Groups) Disputed(topics []string) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
+// DisputedWriters is Disputed for a promotion of some topics. It adds the groups of other mirrors, which may write to them, unless
+// the newest round lacks these. Nothing would end their dispute. newest may be nil.
+func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
+	own := g.Disputed(topics)
+	return slices.DeleteFunc(g.Disputed(nil), func(name string) bool {
+		return !slices.Contains(own, name) && newest != nil && newest.Offsets[name] == nil
+	})
+}
+
 // DisputeMoved is for a deletion of records that were written here. A group that is further here than at the source may have
-// written them. It counts as disputed until it commits again.
-func (g *Groups) DisputeMoved() {
-	g.each(func(name string, _ client.TopicPartition, at *Position) {
-		if at.Moved && at.Here > at.Seen {
+// written them. It counts as disputed until it commits again. Only a round sees that, so the newest one must have the group.
+func (g *Groups) DisputeMoved(newest *Round) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if _, has := newest.offset(name, p); has && at.Moved && at.Here > at.Seen {
 			at.IsDisputed, g.Changed[name] = true, true
 		}
 	})
