@@ -279,7 +279,8 @@ func (l *Log) SkipDamage(from, to int64) error {
 				append(holeAttrs(seg, h), slog.String("topic", l.topic), slog.Int("partition", int(l.partition)), slog.Int("markers_rewritten", len(markers)),
 					runbook.RecordsDamaged.Attr())...)
 			if err := l.endTxnsInSnapshots(st, h, markers); err != nil { // No second call comes for this hole.
-				l.store.logger.Error("producer snapshots not corrected after damage; a later repair may hide committed records", slog.String("dir", l.Dir()), slog.Any("err", err))
+				l.store.logger.Error("producer snapshots not corrected after damage; a later repair may hide committed records",
+					slog.String("dir", l.Dir()), slog.Any("err", err), runbook.RecordsDamaged.Attr())
 			}
 		}
 	}
