@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -79,5 +80,33 @@ func TestStrayCopyOfTheBatchesBehindAGap(t *testing.T) {
 	_, err := l.Scrub(0, ScrubOptions{})
 	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 1 || holes[0].To != 16 {
 		t.Errorf("holes %+v, want one from 1 to 16: %v", holes, err)
+	}
+}
+
+// A batch is also written over the start of the one before it, which has more bytes and fewer offsets. Compaction has left a gap behind it.
+func TestStrayCopyOfTheBatchBeforeAGap(t *testing.T) {
+	config := Config{SegmentBytes: 520, IndexIntervalBytes: 4096, Compact: true, MinCleanableRatio: -1}
+	disk := fixedBootIDFS{vfs.NewMemFS()}
+	disk.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, disk, config)
+	for i, keys := range []string{"a", "b", "c C", "d", "d", "e"} {
+		mustAppend(t, l, keyedBatchWithHeader(plainMeta, t0, strings.Repeat("v", []int{1, 100, 1, 1, 150, 150}[i]), strings.Fields(keys)...))
+	}
+	commitAll(l)
+	compactNow(s)
+	all := readValidBatches(t, l)
+	if all[2].segment != 0 || all[3].segment != 5 {
+		t.Fatalf("the segments begin at %d and %d", all[2].segment, all[3].segment)
+	}
+	closeStore(t, s)
+	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+		copy(b[all[1].position:], all[2].bytes)
+		return b
+	})
+	s, l = openLog(t, disk, config)
+	defer closeWithoutFlush(t, s)
+	_, err := l.Scrub(0, ScrubOptions{})
+	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 1 || holes[0].To != 2 {
+		t.Errorf("holes %+v, want one from 1 to 2: %v", holes, err)
 	}
 }

@@ -67,7 +67,8 @@ func (c *scanner) walkAhead(stop int64) {
 		switch {
 		case lower == 0: // No valid batch follows.
 			a.pos = c.size
-		case last.SizeBytes > 0 && last.Base == a.next, last.SizeBytes == 0 && c.within.End == a.next:
+		case last.SizeBytes > 0 && last.Base == a.next, last.SizeBytes == 0 && c.within.End == a.next,
+			b.Position > a.pos && b.Base == a.jump && b.Next == a.next: // The batch again, behind torn bytes. A gap may follow it.
 			// The lower batches have replaced nothing, so what is overwritten lies before them.
 			a.pos, a.back, a.rejoins, a.doubtTo = b.Position, min(b.Base, a.jump), true, 0
 		case lower >= 2 && b.Base <= a.jump: // One batch alone may have a flipped bit.
