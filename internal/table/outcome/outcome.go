@@ -108,6 +108,28 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 	return o
 }
 
+// Span returns the most offsets that one transaction has been open up to the end of some batches. They begin at the offset of o.
+func Span[B Batch](o Open, batches []B) (span int64) {
+	open := map[int64]int64{} // The first offsets, by producer.
+	for _, t := range o.Committed {
+		open[t.Producer] = t.First
+	}
+	for _, b := range batches {
+		if first, isOpen := open[b.ProducerID()]; isOpen && b.IsControl() {
+			span = max(span, b.BaseOffset()-first)
+			delete(open, b.ProducerID())
+		} else if !isOpen && !b.IsControl() && b.IsTransactional() && b.RecordCount() > 0 {
+			open[b.ProducerID()] = b.BaseOffset()
+		}
+	}
+	if len(batches) > 0 {
+		for _, first := range open {
+			span = max(span, batches[len(batches)-1].NextOffset()-first)
+		}
+	}
+	return span
+}
+
 func byFirst(a, b Txn) int { return cmp.Compare(a.First, b.First) }
 
 // Keep forgets all but the newest n aborted transactions, and the outcomes of all that began before those. It also keeps

@@ -19,6 +19,8 @@ type End struct {
 	ReadEpoch int32 `json:"read_epoch,omitzero"`
 	// AbortedSpan is the most offsets that were read while one aborted transaction was open, or more.
 	AbortedSpan int64 `json:"aborted_span,omitzero"`
+	// TxnSpan is the same for any transaction that had records.
+	TxnSpan int64 `json:"txn_span,omitzero"`
 	// Open has the outcomes of the transactions whose markers lie behind the end. The epochs do not cover those markers.
 	Open outcome.Open `json:"open,omitzero"`
 	// FollowsGap means that the log began at Offset or later, and that no batch was read since.

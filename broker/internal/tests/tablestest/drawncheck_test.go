@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -130,16 +128,6 @@ func (d *drawing) readFrom(node int32) (records []testcluster.Record) {
 	return records
 }
 
-// wasLeftOpen reports whether a leader has said that it aborts a transaction which may hold a row.
-func (d *drawing) wasLeftOpen(r rawRow) bool {
-	const maxSpan = 40 // The offsets that the other producers write during a transaction.
-	said := regexp.MustCompile(fmt.Sprintf(`transaction was aborted.* topic=t partition=%d .*first_offset=(\d+)`, r.Kafka.Partition))
-	return slices.ContainsFunc(said.FindAllStringSubmatch(d.log.String(), -1), func(found []string) bool {
-		first, _ := strconv.ParseInt(found[1], 10, 64)
-		return first <= r.Kafka.Offset && r.Kafka.Offset < first+maxSpan
-	})
-}
-
 // compare allows that a table has more than its topic in a fork, and nowhere less. It changes rows.
 func (d *drawing) compare(h *plan.Head, rows map[rawRow]int, records []testcluster.Record) (problems []string) {
 	isInFork := func(r rawRow) bool {
@@ -168,9 +156,7 @@ func (d *drawing) compare(h *plan.Head, rows map[rawRow]int, records []testclust
 	}
 	for r, n := range rows {
 		mayBeReplaced := d.isCompacted && r.Kafka.Key != r.Value && n == 1 && !strings.HasSuffix(r.Value, "abort")
-		// See the limits: a lost commit marker has become an abort, and compaction has removed the record before the table has looked.
-		mayBeLost := d.isCompacted && d.isLossy && n == 1 && !strings.HasPrefix(r.Value, "plain") && !strings.HasSuffix(r.Value, "abort") && d.wasLeftOpen(r)
-		if !isInFork(r) && !mayBeReplaced && !mayBeLost {
+		if !isInFork(r) && !mayBeReplaced {
 			problems = append(problems, fmt.Sprintf("the topic lacks the row %v", r))
 		}
 	}

@@ -323,6 +323,30 @@ func TestForkInATransaction(t *testing.T) {
 	}
 }
 
+// The table has read the commit marker. After the power cut the transaction is aborted, and compaction removes its record.
+func TestForkInATransactionThatCompactionHasRemoved(t *testing.T) {
+	run(t, 1, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0 producer.id.expiration.ms=1000 producer.id.expiration.check.interval.ms=1000", func(c *cluster) {
+		c.createTopic("t", 1, "cleanup.policy=compact min.cleanable.dirty.ratio=0")
+		c.produce("t", 0, "a")
+		id, epoch, err := c.begin("x").ProducerID(c.ctx())
+		c.must(err)
+		c.must(c.Restart()) // That syncs the records.
+		c.mark(id, epoch, true)
+		c.wantRows("t", "0:0 0:1")
+		c.set("t", "moldau.table=off")
+		pass(time.Second)
+		c.must(c.Crash())
+		c.must(c.Restart())
+		c.set("t", "segment.ms=1000")
+		for range 5 {
+			pass(20 * time.Second)
+			c.must(c.clientOf("").Raw.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte("b"), Value: []byte("b")}).FirstErr())
+		}
+		pass(time.Minute)
+		c.resumeAt(1)
+	})
+}
+
 // The table has begun at 3, and the new leader has its own records below that.
 func TestForkBeforeTheFirstRow(t *testing.T) {
 	run(t, 3, "", func(c *cluster) {

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
@@ -284,6 +285,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	}
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
+	c.To.TxnSpan = max(c.To.TxnSpan, outcome.Span(c.To.Open, f.Batches))
 	defer func(from plan.End) { // The job may stop at any record.
 		c.To.Open = f.advance(c.To.Open, from.Offset, c.To.Offset, c.Leader)
 		if a.source.IsMirror && c.To.Offset > from.Offset {

@@ -205,7 +205,8 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 			}
 		}
 	}
-	switch isOnlyOutcome := fork.Epoch < 0 && from.Epoch >= 0; {
+	isOnlyOutcome := fork.Epoch < 0 && from.Epoch >= 0
+	switch {
 	case err == nil && shared.Epoch >= 0 && f.Start >= shared.Offset && !isOnlyOutcome:
 		// A log forgets the epochs below its start, and confirms any of them up to there. So no row is proven.
 		return shared.Rewind(shared.Runs[0].Start), nil
@@ -233,6 +234,12 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 			return shared, err
 		}
 	}
+	removed := end
+	if !isOnlyOutcome { // Else the table knows the transactions that were open.
+		if removed, err = k.findRemoved(ctx, s, l, max(end-from.TxnSpan, 0), end); err != nil {
+			return shared, err
+		}
+	}
 	open := map[int64]int64{} // The first offsets, by producer.
 	start, err := k.scanBatches(ctx, s, l, max(end-max(from.AbortedSpan, f.AbortedSpan), 0), end, func(b client.FetchedBatch, _ int64) error {
 		if _, isOpen := open[b.ProducerID()]; b.IsControl() {
@@ -253,7 +260,24 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 	for _, first := range open {
 		end = min(end, first)
 	}
-	return shared.Rewind(end), err
+	return shared.Rewind(min(end, removed)), err
+}
+
+// findRemoved returns the first offset in [from, end) whose batch compaction has removed or emptied, or else end.
+// It may have been of a transaction that was committed when the table read it, and was aborted after the fork.
+func (k *Keeper) findRemoved(ctx context.Context, s *Source, l Leader, from, end int64) (next int64, _ error) {
+	next = from
+	start, err := k.scanBatches(ctx, s, l, from, end, func(b client.FetchedBatch, first int64) error {
+		if next = first; b.BaseOffset() > first || b.RecordCount() == 0 && !b.IsControl() {
+			return errAllFound
+		}
+		next = b.NextOffset()
+		return nil
+	})
+	if errors.Is(err, errAllFound) {
+		err = nil
+	}
+	return min(max(next, start), end), err
 }
 
 // recallOutcomes gives the result of findCommon the outcomes that Rewind has dropped, so that a second loss shows too.
