@@ -20,17 +20,24 @@ import (
 var (
 	harmFirst = flag.Uint64("harm.first", 1, "the first seed of TestDrawnHarms")
 	harmSeeds = flag.Uint64("harm.seeds", 500, "how many seeds TestDrawnHarms runs")
+	harmExtra = flag.Int("harm.extra", 0, "how many more harms each log of TestDrawnHarms gets")
 )
 
 // TestDrawnHarms damages the only copy of a log with transactions, and compares what a consumer gets with a ledger. It must
 // get no aborted record, and each committed one that the log has not named as lost. That must hold after each restart, and
 // on a replica that copies the log.
 func TestDrawnHarms(t *testing.T) {
-	seeds := []uint64{1884, 1971, 7551, 8016, 10096, 21726} // Each has found a rare fault.
-	for seed := *harmFirst; seed < *harmFirst+*harmSeeds; seed++ {
-		seeds = append(seeds, seed)
+	type draw struct {
+		seed  uint64
+		extra int
 	}
-	for _, seed := range seeds {
+	// Each of these has found a rare fault.
+	draws := []draw{{1884, 0}, {1971, 0}, {7551, 0}, {8016, 0}, {10096, 0}, {21726, 0}, {1753, 2}, {3302, 2}, {5174, 2}, {5190, 2}, {6263, 2}}
+	for seed := *harmFirst; seed < *harmFirst+*harmSeeds; seed++ {
+		draws = append(draws, draw{seed, *harmExtra})
+	}
+	for _, d := range draws {
+		seed := d.seed
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
 			h.disk.SetClock(func() time.Time { return t0 })
@@ -41,10 +48,10 @@ func TestDrawnHarms(t *testing.T) {
 			if !h.config.Compact && seed%2 == 0 {
 				h.elsewhere = h.drawReplica()
 			}
-			if seed%3 == 0 {
+			if seed%3 == 0 && d.extra == 0 {
 				h.restart(h.zeroMany)
 			} else {
-				h.restart(h.harm)
+				h.restart(func() { h.harm(d.extra) })
 			}
 			for h.elsewhere != nil && seed%4 == 0 && h.random.IntN(3) > 0 { // While a replica is away, the damage is not given up.
 				h.repairInPart()
@@ -237,7 +244,7 @@ func (h *harmedLog) restart(meanwhile func()) {
 }
 
 // harm keeps the times of the files, as a fault of the disk does.
-func (h *harmedLog) harm() {
+func (h *harmedLog) harm(extra int) {
 	change := func(base int64, suffix string, harm func([]byte) []byte) {
 		path := h.log.filePath(logfiles.FileName(base, suffix))
 		if data, err := vfs.ReadFile(h.disk, path); err == nil && len(data) > 0 {
@@ -254,7 +261,7 @@ func (h *harmedLog) harm() {
 		}
 	}
 	last, bases := len(h.ledger)-1, h.bases()
-	for range 1 + h.random.IntN(4)/3 {
+	for range 1 + h.random.IntN(4)/3 + extra {
 		i := h.random.IntN(last)
 		first, j := h.ledger[i], i
 		for j+1 < last && h.ledger[j+1].segment == first.segment && h.random.IntN(2) == 0 {
@@ -411,7 +418,7 @@ func (h *harmedLog) check() {
 		if !h.mend() {
 			return
 		} else if errs > 5 {
-			h.failf("the copy stays at %d", follower.EndOffset())
+			h.failf("the copy stays at %d: %v", follower.EndOffset(), copyLog(h.t, h.log, follower))
 		}
 	}
 	h.consume(follower)

@@ -170,8 +170,9 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 			return segment.RecoveryResult{}, err
 		}
 	}
+	lacksFiles := false
 	defer func(noAborts bool) {
-		if len(replay.judge.old) == 0 && !noAborts && l.markUnindexed(seg) {
+		if (lacksFiles || len(replay.judge.old) == 0 && !noAborts) && l.markUnindexed(seg) {
 			known.hasNewIndexes = true
 		}
 	}(known.hadNoAborts(seg))
@@ -190,7 +191,10 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 		size, noAborts := seg.Size(), known.hadNoAborts(seg)
 		onHole = func(h segment.Hole) error {
 			at := holeSite{Hole: h, segs: segs[i:], sizeBytes: size, snapshots: l.writer.snapshots}
-			at.lacksFiles = h.Position+h.SizeBytes >= size && slices.ContainsFunc(known.bases, func(base int64) bool { return h.From < base && base < h.To })
+			at.lacksFiles = h.Position+h.SizeBytes >= size && slices.ContainsFunc(known.bases, func(base int64) bool {
+				return seg.BaseOffset() < base && h.From <= base && base < h.To
+			})
+			lacksFiles = lacksFiles || at.lacksFiles
 			return l.applyLostMarkers(at, noAborts, replay)
 		}
 	}

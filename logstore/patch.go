@@ -359,6 +359,8 @@ func (c *segmentCopy) advanceBatches(offset, limit int64, keep bool) error {
 			return false, nil
 		case b.BaseOffset() < c.next && keep:
 			return false, &CorruptSegmentError{Path: c.old.DataFilePath(), Position: pos, Reason: "its offset is too low"}
+		case b.NextOffset() > c.end && keep: // No reader would check the copy.
+			return false, &CorruptSegmentError{Path: c.old.DataFilePath(), Position: pos, Reason: "its offset is too high"}
 		case keep:
 			return true, c.write(b)
 		}

@@ -102,12 +102,14 @@ func (p *Patch) beginReplay() error {
 	return nil
 }
 
-// segmentsBefore returns the segments that will lie before one of the log, or of the patch.
-func (p *Patch) segmentsBefore(next *segment.Segment) (segs []*segment.Segment) {
+// segmentsAround returns the segments that will lie before one of the log or of the patch, and those from it on.
+func (p *Patch) segmentsAround(next *segment.Segment) (before, from []*segment.Segment) {
+	var segs []*segment.Segment
 	for _, seg := range p.st.segments {
 		segs = append(segs, p.replacementOf(seg)...)
 	}
-	return slices.DeleteFunc(segs, func(seg *segment.Segment) bool { return seg.BaseOffset() >= next.BaseOffset() })
+	i := (&logState{segments: segs}).segmentIndexOf(next.BaseOffset())
+	return segs[:i], segs[i:]
 }
 
 // replacementOf returns the segments of a copy, or else seg itself.
@@ -166,7 +168,11 @@ func addAbortedTxns(seg *segment.Segment, aborted []producer.AbortedTxn) error {
 // evidence for the markers in holes.
 func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted []producer.AbortedTxn, err error) {
 	r := &p.txns
-	judge := abortJudge{holeFrom: r.holeFrom, base: seg.BaseOffset(), before: func() []*segment.Segment { return p.segmentsBefore(seg) }}
+	judge := abortJudge{holeFrom: r.holeFrom, base: seg.BaseOffset()}
+	judge.before = func() []*segment.Segment {
+		before, _ := p.segmentsAround(seg)
+		return before
+	}
 	isIndexIntact := old.TxnIndexIsIntact(p.log.store.now())
 	if isIndexIntact {
 		judge.old = abortedTxnsOf(old)
@@ -212,7 +218,9 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		// The patch replaces the snapshots, so they are no evidence.
 		at := holeSite{Hole: h, segs: slices.Concat([]*segment.Segment{seg}, p.st.segments[p.st.segmentIndexOf(old.BaseOffset())+1:]), sizeBytes: seg.Size()}
 		if lost.doubt == abortAll {
-			if lost.wentOn, err = p.log.whoWentOn(at, r.state.ListProducers()); err != nil {
+			patchedAt := at // A batch that this patch brings back may show it. The copies have no indexes yet, so the others use at.
+			_, patchedAt.segs = p.segmentsAround(seg)
+			if lost.wentOn, err = p.log.whoWentOn(patchedAt, r.state.ListProducers()); err != nil {
 				return nil, err
 			}
 			for id, isGuessed := range guessed { // The scan may have known more.

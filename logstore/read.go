@@ -49,6 +49,9 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 	}
 	seg, p, limit, ok, err := l.locateBatchForRead(st, from, upTo)
 	if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt || err == nil && !ok {
+		if corrupt { // The bytes may lie behind the limit, if that is an offset in a hole.
+			q.UpTo = ToEnd
+		}
 		if damage := v.checkRead(q, nil, p, 0); damage != nil || err == nil {
 			return BatchSpan{}, damage
 		}
