@@ -57,7 +57,7 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		return nil
 	}
 	choice := c.spec.Choice
-	if !c.spec.Ended {
+	if !c.spec.Ended && choice.Groups == "" { // A group may write to any chosen topic, also to one that is made later.
 		choice.Topics = ""
 	}
 	if _, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice}); err != nil {
@@ -65,10 +65,6 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	}
 	if len(topics) > 0 {
 		c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics))
-	}
-	if choice.Topics == "" && choice.Groups != "" {
-		c.note("the old side adds only these topics to what it copies. If their groups write to a new topic here, a disaster lets them skip records; "+
-			"so choose those topics there, too, with moldau mirror start %s and the same --groups and --acls", c.Reverse)
 	}
 	if !c.Apply {
 		return nil
@@ -239,7 +235,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 && (len(c.Topics) > 0 || !mirrorsOthers) || !c.Apply {
 		return err
 	}
-	if mirrorsOthers && len(c.Topics) == 0 && spec.Choice.Topics != c.spec.Choice.Topics { // As in begin.
+	if mirrorsOthers && c.Choice.Topics != "" && spec.Choice.Topics != c.spec.Choice.Topics { // As in begin.
 		spec.IsRecopying, c.rounds = true, plan.Rounds{}
 	}
 	if mirrorsOthers && spec.Choice.Groups != c.spec.Choice.Groups {

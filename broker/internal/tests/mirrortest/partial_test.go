@@ -49,6 +49,16 @@ func TestOutputDoesNotChangeBackWithoutItsGroup(t *testing.T) {
 	})
 }
 
+func TestOldSideCopiesWhatAGroupWritesLater(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		_, err := b.try(promoteOut("a", "b"))
+		b.must(err)
+		b.createTopic("dead-letters", 1)
+		b.produce("dead-letters", "k=1")
+		a.awaitSame(b, "dead-letters")
+	})
+}
+
 func TestRecopyDisputesTheGroupsThatMayHaveWritten(t *testing.T) {
 	withPipeline(t, func(a, b *cluster) {
 		b.do(mirrorstate.Promote, "a", "out")
