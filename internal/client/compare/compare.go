@@ -267,6 +267,13 @@ func (c *comparison) endTransaction(producer int64, explains func(lacking, writt
 	delete(c.undecided, producer)
 }
 
+func (c *comparison) countLacking() (n int) {
+	for _, findings := range c.lacking {
+		n += len(findings)
+	}
+	return n
+}
+
 // finish returns the findings. Lacking records from the offset end on do not count, because their successors were not read.
 func (c *comparison) finish(end int64) []Finding {
 	// Compaction removes the records of a transaction only after its end. If no replica has shown that end, those with

@@ -83,7 +83,9 @@ func (c *comparison) checkMarkers(versions []version, without []int32) {
 	for _, v := range versions {
 		switch b, w := v.batch, (writer{v.broker, v.batch.ProducerID()}); {
 		case b.RecordCount() == 0:
-			without = append(without, v.broker)
+			if without = append(without, v.broker); b.IsControl() { // An emptied marker ends nothing, but shows where one was.
+				marker = b
+			}
 		case b.IsControl():
 			marker = b
 			delete(c.open, w)

@@ -10,6 +10,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -109,10 +110,8 @@ func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding 
 		source.next, mirror.next = start, start
 		err = compareCursors(ctx, c, end, source, mirror)
 	}
-	if err == nil && len(c.lacking) > 0 { // Compaction may have removed these records for others that came meanwhile.
-		if err = source.retry(ctx, source.readBounds); err == nil {
-			err = compareCursors(ctx, c, source.end, source)
-		}
+	if err == nil && len(c.lacking) > 0 {
+		err = readLaterRecords(ctx, c, source, mirror)
 	}
 	for _, cur := range []*leaderCursor{source, mirror} {
 		if err == nil {
@@ -127,6 +126,27 @@ func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding 
 		findings[i] = Finding{Topic: source.Topic, Partition: source.Partition, From: f.From, To: f.To, Text: rewordForMirror(f), Unchecked: f.Unchecked}
 	}
 	return findings
+}
+
+// readLaterRecords looks for the records that came meanwhile, for which compaction may have removed the lacking ones. Until
+// the mirror has them, too, it serves an older value, which may be that of a deleted key.
+func readLaterRecords(ctx context.Context, c *comparison, source, mirror *leaderCursor) error {
+	if err := source.retry(ctx, source.readBounds); err != nil {
+		return err
+	}
+	before := c.countLacking()
+	if err := compareCursors(ctx, c, source.end, source); err != nil || c.countLacking() == before {
+		return err
+	}
+	for tries := 0; mirror.end < source.end; tries++ {
+		if tries > retries {
+			return errors.New("only later records of the source explain a difference, and they are not copied yet; compare again when LAG is near 0")
+		}
+		if err := cmp.Or(retry.Sleep(ctx, time.Duration(min(tries, 1))*retryPause), mirror.retry(ctx, mirror.readBounds)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func rewordForMirror(f Finding) string {
@@ -149,15 +169,15 @@ func rewordForMirror(f Finding) string {
 
 func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*leaderCursor) error {
 	for {
-		at := int64(math.MaxInt64)
+		at, next := int64(math.MaxInt64), int64(0) // Of the first batch. A log may start within it.
 		for _, cur := range cursors {
 			for len(cur.ready) == 0 && cur.next < end {
 				if err := cur.retry(ctx, cur.fetch); err != nil {
 					return err
 				}
 			}
-			if len(cur.ready) > 0 {
-				at = min(at, cur.ready[0].BaseOffset())
+			if len(cur.ready) > 0 && cur.ready[0].BaseOffset() < at {
+				at, next = cur.ready[0].BaseOffset(), cur.ready[0].NextOffset()
 			}
 		}
 		if at >= end {
@@ -167,7 +187,7 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 		for _, cur := range cursors {
 			if len(cur.ready) > 0 && cur.ready[0].BaseOffset() == at {
 				versions, cur.ready = append(versions, version{cur.side, cur.ready[0]}), cur.ready[1:]
-			} else if at >= cur.start {
+			} else if next > cur.start {
 				versions = append(versions, version{cur.side, nil})
 			}
 		}

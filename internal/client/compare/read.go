@@ -188,14 +188,14 @@ func (r *reader) highWatermark(ctx context.Context) (int64, error) {
 
 func (r *reader) compareUpTo(ctx context.Context, c *comparison, cursors []*cursor, end int64) {
 	for ctx.Err() == nil {
-		at := int64(math.MaxInt64)
+		at, next := int64(math.MaxInt64), int64(0) // Of the first batch. A log may start within it.
 		for _, cur := range cursors {
 			if err := r.fill(ctx, cur, end); err != nil {
 				cur.failed = true
 				c.report(Finding{Brokers: []int32{cur.broker}, From: cur.next, To: end, Text: err.Error(), Unchecked: !errors.Is(err, errGarbled)})
 			}
-			if len(cur.ready) > 0 {
-				at = min(at, cur.ready[0].BaseOffset())
+			if len(cur.ready) > 0 && cur.ready[0].BaseOffset() < at {
+				at, next = cur.ready[0].BaseOffset(), cur.ready[0].NextOffset()
 			}
 		}
 		if at >= end {
@@ -206,7 +206,7 @@ func (r *reader) compareUpTo(ctx context.Context, c *comparison, cursors []*curs
 			switch {
 			case len(cur.ready) > 0 && cur.ready[0].BaseOffset() == at:
 				versions, cur.ready = append(versions, version{cur.broker, cur.ready[0]}), cur.ready[1:]
-			case !cur.failed && at >= cur.start:
+			case !cur.failed && next > cur.start:
 				versions = append(versions, version{cur.broker, nil})
 			}
 		}

@@ -9,10 +9,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
-// newTextBatch takes key=value, a key alone for a tombstone, either with "txn:" before it, "commit" or "abort".
+// newTextBatch takes key=value, a key alone for a tombstone, either with "txn:" before it, "commit", "abort" or "emptied" for a marker without its record.
 func newTextBatch(offset int64, text string) batch.Batch {
 	h := batch.DefaultHeaderFields(offset, 7)
 	text, inTxn := strings.CutPrefix(text, "txn:")
+	if text == "emptied" {
+		h.Transactional, h.Control, h.ProducerID, h.ProducerEpoch = true, true, 5, 0
+		return batch.NewEmptyBatch(h, 0, 1000)
+	}
 	if isMarker := text == "commit" || text == "abort"; isMarker || inTxn {
 		if h.Transactional, h.ProducerID, h.ProducerEpoch = true, 5, 0; isMarker {
 			return batch.NewEndTxnMarker(h, text == "commit", 0, 1000)
@@ -32,6 +36,7 @@ func TestVerifyCountsTombstonesAndMarkers(t *testing.T) {
 		"or the key has come again":   {"k=0,,k=1", "k=0,k,k=1", ""},
 		"the source has dropped one":  {"k=0,k,x=0", ",,x=0", ""},
 		"a marker was missed":         {"txn:k=0,,txn:j=0,commit", "txn:k=0,abort,txn:j=0,commit", "the mirror lacks this marker"},
+		"both have it emptied":        {"txn:k=0,emptied,txn:j=0,commit", ",emptied,txn:j=0,commit", "the mirror lacks this marker"},
 		"with its records":            {",,txn:j=0,commit", "txn:k=0,abort,txn:j=0,commit", ""},
 		"an aborted tombstone counts": {"k=0,txn:k,,txn:j=0,commit", "k=0,,,txn:j=0,commit", "the source lacks this tombstone"},
 	} {
@@ -58,6 +63,28 @@ func TestVerifyCountsTombstonesAndMarkers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The mirror has missed a tombstone. The key has come again, but not to the mirror.
+func TestVerifyWaitsForTheRecordThatExplainsADifference(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.startOldSource()
+		a.change("t", func(t *oldTopic) {
+			t.compacted, t.batches, t.last, t.hw, t.end = true, [][]byte{newTextBatch(0, "k=0"), newTextBatch(2, "x=0")}, []int64{0, 2}, 3, 3
+		})
+		b := w.start("b", 1).mirror("a")
+		b.awaitNoLag("a")
+		b.do(mirrorstate.Pause, "a")
+		a.change("t", func(t *oldTopic) {
+			t.batches, t.last, t.hw, t.end = [][]byte{t.batches[1], newTextBatch(3, "k=1")}, []int64{2, 3}, 4, 4
+		})
+		if found := b.verify("a"); len(found) != 1 || !found[0].Unchecked {
+			t.Errorf("verify finds %+v", found)
+		}
+		b.do(mirrorstate.Resume, "a")
+		b.awaitNoLag("a")
+		b.expectVerified("a")
+	})
 }
 
 // The source loses records, writes others, and compacts the one that the mirror would compare. No offset is left out.
