@@ -69,6 +69,19 @@ func TestEndlessListingEnds(t *testing.T) {
 	}
 }
 
+func TestFindUnlistedInABucket(t *testing.T) {
+	s := newTestS3(t, answer(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "<ListBucketResult>")
+		for _, key := range []string{"", ".keep", "folder/", "old.parquet", "part (1).parquet"} {
+			fmt.Fprintf(w, "<Contents><Key>a/b/%s</Key></Contents>", key)
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+	}))
+	if name, err := s.FindUnlisted(t.Context()); name != "part (1).parquet" {
+		t.Errorf("got %q, %v", name, err)
+	}
+}
+
 // FuzzAnswer checks that no answer of a server gives a range of another length, an invalid key or size, or an error that
 // steers a terminal.
 func FuzzAnswer(f *testing.F) {

@@ -123,12 +123,24 @@ const (
 
 // List implements [Store].
 func (s *S3) List(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
-	found, err := s.list(ctx, prefix, after, limit)
+	found, err := s.list(ctx, prefix, after, limit, func(key string) bool { return len(key) <= maxKeyBytes && checkKey(key) == nil })
 	slices.SortFunc(found, func(a, b Object) int { return strings.Compare(a.Key, b.Key) }) // SeaweedFS sorts folder by folder.
 	return found, err
 }
 
-func (s *S3) list(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
+// FindUnlisted returns the name of an object that List leaves out because no key can have that name, or "". It ignores
+// the empty objects that stand for folders, and names that begin with a dot.
+func (s *S3) FindUnlisted(ctx context.Context) (string, error) {
+	found, err := s.list(ctx, "", "", 1, func(key string) bool {
+		return checkKey(key) != nil && !strings.HasSuffix(key, "/") && !strings.HasPrefix(key, ".")
+	})
+	if len(found) == 0 {
+		return "", err
+	}
+	return found[0].Key, nil
+}
+
+func (s *S3) list(ctx context.Context, prefix, after string, limit int, isWanted func(key string) bool) ([]Object, error) {
 	query := url.Values{"list-type": {"2"}, "prefix": {s.prefix + prefix}}
 	if after != "" {
 		query.Set("start-after", s.prefix+after)
@@ -148,8 +160,8 @@ func (s *S3) list(ctx context.Context, prefix, after string, limit int) ([]Objec
 		}
 		for _, c := range page.Contents {
 			key, ok := strings.CutPrefix(c.Key, s.prefix)
-			if !ok || !strings.HasPrefix(key, prefix) || key <= after || len(key) > maxKeyBytes || checkKey(key) != nil {
-				continue // The object is not ours.
+			if !ok || !strings.HasPrefix(key, prefix) || key <= after || !isWanted(key) {
+				continue
 			}
 			if emptyPages = 0; c.Size < 0 {
 				return nil, fmt.Errorf("list %s: the server says that %s has %d bytes", prefix, key, c.Size)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/url"
@@ -120,12 +121,22 @@ func openExportPlace(flag, to string) (objectstore.Store, error) {
 	if err := os.MkdirAll(to, 0o750); err != nil {
 		return nil, err
 	}
-	dir := objectstore.NewDir(vfs.OS, to)
-	name, err := dir.FindUnlisted()
-	if name != "" {
-		err = fmt.Errorf("the place has the file %q, which is no part of this export; choose an empty place", name)
+	return objectstore.NewDir(vfs.OS, to), nil
+}
+
+// checkUnlisted refuses the files that the export itself cannot see, because no key has such a name. A reader of *.parquet would take them.
+func checkUnlisted(ctx context.Context, place objectstore.Store) (err error) {
+	var name string
+	switch s := place.(type) {
+	case *objectstore.Dir:
+		name, err = s.FindUnlisted()
+	case *objectstore.S3:
+		name, err = s.FindUnlisted(ctx)
 	}
-	return dir, err
+	if name != "" {
+		return fmt.Errorf("the place has the file %q, which is no part of this export; choose an empty place", name)
+	}
+	return err
 }
 
 func (a *app) export(cmd *cobra.Command, topic string, f exportFlags) error {
@@ -153,6 +164,9 @@ func (a *app) export(cmd *cobra.Command, topic string, f exportFlags) error {
 		return err
 	}
 	defer objectstore.CloseIdle(o.Store)
+	if err := checkUnlisted(cmd.Context(), o.Store); err != nil {
+		return err
+	}
 
 	bar, hasBegun := newProgressBar(cmd.ErrOrStderr()), false
 	o.Warn = func(text string) { bar.printLine("warning: " + string(appendForTerminal(nil, []byte(text)))) }
