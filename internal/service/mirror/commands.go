@@ -179,20 +179,17 @@ func (c *command) recopy(ctx context.Context) error {
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
-	hasOwnRecords := c.hasOwnRecords(chosen)
-	if moved := c.groups.Moved(); hasOwnRecords && len(moved) > 0 {
-		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", plan.Abridge(moved))
-	}
+	c.describeDiscarded(chosen)
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil
+	}
+	if err := c.noteDiscarded(chosen); err != nil {
+		return err
 	}
 	spec := c.spec
 	spec.IsRecopying, spec.Lacking = true, "" // The next round finds what still lacks.
 	delete(c.problems, "records")
-	if hasOwnRecords {
-		c.groups.DisputeMoved(c.rounds.Newest)
-	}
-	if err := errors.Join(c.storeGroups(), c.storeSpec(spec)); err != nil {
+	if err := c.storeSpec(spec); err != nil {
 		return err
 	}
 	c.rounds = plan.Rounds{} // They have marks for the old topics.
@@ -206,17 +203,10 @@ func (c *command) recopy(ctx context.Context) error {
 	return nil
 }
 
-// hasOwnRecords reports whether a topic that took producers here has stopped as diverged. It must follow awaitVerdicts.
-func (c *command) hasOwnRecords(topics []string) bool {
-	w := c.world()
-	return slices.ContainsFunc(topics, func(name string) bool {
-		for i := range w.Local[name].Partitions {
-			if w.Local[name].Link.Adopted && w.HasStopped(name, i) {
-				return true
-			}
-		}
-		return false
-	})
+func (c *command) describeDiscarded(topics []string) {
+	if moved := c.groups.Moved(); len(moved) > 0 && c.mayHaveOwnRecords(topics) {
+		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", plan.Abridge(moved))
+	}
 }
 
 // awaitVerdicts returns nil if the status has said of each partition whether it has the source's records. Nobody has saved the others.

@@ -112,6 +112,9 @@ func (r *runner) noteMirrors(w plan.World) error {
 			changed = append(changed, name)
 		}
 	}
+	if err := r.noteDiscarded(slices.DeleteFunc(slices.Clone(changed), func(name string) bool { return w.Local[name].Link.Adopted })); err != nil {
+		return err
+	}
 	if spec := r.spec; len(changed) > 0 && r.isStarted {
 		spec.IsRecopying, r.rounds = true, plan.Rounds{}
 		if err := r.storeSpec(spec); err != nil {
@@ -134,6 +137,21 @@ func (r *runner) noteMirrors(w plan.World) error {
 		return err
 	}
 	return r.noteOwnID(w)
+}
+
+// noteDiscarded is for topics whose records are gone or about to go, and which are copied again.
+func (r *runner) noteDiscarded(topics []string) error {
+	if !r.isStarted || !r.mayHaveOwnRecords(topics) {
+		return nil
+	}
+	spec := r.spec
+	spec.DiscardedMs = time.Now().UnixMilli()
+	r.groups.DisputeMoved(r.rounds.Newest)
+	return errors.Join(r.storeGroups(), r.storeSpec(spec))
+}
+
+func (r *runner) mayHaveOwnRecords(topics []string) bool {
+	return slices.ContainsFunc(topics, func(name string) bool { return r.topics[name].MayHaveOwnRecords() })
 }
 
 // relink keeps the groups that have moved here when the source of a mirror was restored. The caller must store the groups

@@ -105,7 +105,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	r.setProblem("topics", r.syncTopics(ctx, isSlow))
 	w := r.world()
 	r.roundNumber++
-	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}}
+	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}, DiscardedMs: r.spec.DiscardedMs}
 
 	// The order of these reads is what keeps a group from being ahead of what it has written.
 	starts := m.listOffsets(ctx, r.source, w.Mirrors(), earliest)
@@ -248,7 +248,7 @@ func firstOf(errs map[string]error) error {
 
 func (r *runner) watchedTopics() (names []string) {
 	for name, t := range r.topics {
-		if t.Promotion.IsWatched(time.Now()) {
+		if r.spec.Watches(t.Promotion, time.Now()) {
 			names = append(names, name)
 		}
 	}

@@ -87,6 +87,8 @@ func (c *command) start(ctx context.Context) error {
 		return err
 	}
 	c.describeOwnOffsets(ctx, w, groups, links)
+	c.describeDiscarded(missing)
+	c.describeOtherName(w)
 	if _, has := m.topics[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
 		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
 	}
@@ -117,7 +119,22 @@ func (c *command) checkCluster(w plan.World, cluster string) error {
 	return nil
 }
 
+// describeOtherName warns if this cluster mirrors the same one under another name. The rounds of a source see only its own mirrors.
+func (c *command) describeOtherName(w plan.World) {
+	for _, name := range slices.Sorted(maps.Keys(w.Local)) {
+		if link := w.Local[name].Link; link.IsSet() && link.Cluster == w.Spec.Cluster && link.Source != w.Name {
+			c.note("WARNING: the source %s is the same cluster, and has the mirror %s. The groups of one source do not wait for the topics of the other, "+
+				"so a disaster lets a group skip records if it writes to those; copy all topics of a group under one name", link.Source, name)
+			return
+		}
+	}
+}
+
 func (c *command) begin(ctx context.Context, w plan.World, missing []string, links map[string]config.MirrorLink) error {
+	if err := c.noteDiscarded(missing); err != nil {
+		return err
+	}
+	w.Spec.DiscardedMs = c.spec.DiscardedMs
 	// The groups have offsets for which no round has looked at these topics. During a pause they are only chosen.
 	if len(missing)+len(links) > 0 || w.Spec.Choice.Topics != c.spec.Choice.Topics {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}

@@ -133,7 +133,7 @@ func describeHandedOver(topics []string) string {
 
 func describeDisputed(groups []string) string {
 	return "these groups have offsets of their own here, which do not continue those of the source: " + plan.Abridge(groups) +
-		"; let them work on here, or delete them here to get the source's offsets"
+		"; delete them here to get the source's offsets, or let them work on here if nothing that they have written here was deleted"
 }
 
 func describeUnverified(source string, topics []string) string {
@@ -162,7 +162,7 @@ func (s *service) Coordinated() (sources []mirrorstate.Source) {
 
 func describeTaken(topics []string) string {
 	return "not mirrored, because this cluster has other topics of these names: " + plan.Abridge(topics) +
-		"; delete them, leave them out of --topics, or start the mirror with --existing"
+		"; delete them, leave them out of --topics, or start the mirror with --existing. If the source's are copies of these, leave them out, or give the login there DescribeConfigs"
 }
 
 func describeUnreadSettings(topics []string) string {

@@ -51,6 +51,9 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 		missing = nil
 	}
 	missing, doubt := r.leaveOutEchoes(missing)
+	if err := r.noteDiscarded(missing); err != nil {
+		return err
+	}
 	return errors.Join(r.copySettings(ctx, w, read), doubt, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w), silence)
 }
 

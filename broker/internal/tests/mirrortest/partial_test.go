@@ -59,18 +59,32 @@ func TestOldSideCopiesWhatAGroupWritesLater(t *testing.T) {
 	})
 }
 
-func TestRecopyDisputesTheGroupsThatMayHaveWritten(t *testing.T) {
-	withPipeline(t, func(a, b *cluster) {
-		b.do(mirrorstate.Promote, "a", "out")
-		b.produce("out", "k=1")
-		b.commit("g", "t", 2)
-		sleep(3 * time.Second)
+func TestDeletedResultsDisputeTheirGroup(t *testing.T) {
+	diverge := func(b *cluster) {
 		b.convert("a")
 		b.awaitReason("a", "out", mirrorstate.Diverged, "")
-		b.do(mirrorstate.Recopy, "a")
-		b.awaitSame(a, "out")
-		b.expectRefusal(promoteA, "do not continue those of the source")
-	})
+		sleep(3 * time.Second)
+	}
+	for name, discard := range map[string]func(b *cluster){
+		"by recopy":                     func(b *cluster) { diverge(b); b.do(mirrorstate.Recopy, "a") },
+		"by recopy just after a commit": func(b *cluster) { diverge(b); b.commit("g", "t", 2); b.do(mirrorstate.Recopy, "a") },
+		"with the diverged mirror":      func(b *cluster) { diverge(b); b.deleteTopic("out") },
+		"with the promoted topic":       func(b *cluster) { b.deleteTopic("out"); b.mirror("a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPipeline(t, func(a, b *cluster) {
+				b.do(mirrorstate.Promote, "a", "out")
+				b.produce("out", "k=1")
+				b.commit("g", "t", 2)
+				sleep(3 * time.Second)
+				discard(b)
+				b.awaitSame(a, "out")
+				b.expectRefusal(promoteA, "do not continue those of the source")
+				b.commit("g", "t", 2)
+				b.do(mirrorstate.Promote, "a")
+			})
+		})
+	}
 }
 
 func TestTimeOfTheRoundIsNotForNewGroups(t *testing.T) {

@@ -61,6 +61,28 @@ func TestInterruptedRelinkKeepsAMovedGroup(t *testing.T) {
 	})
 }
 
+func TestRestoreOfTheSourceEndsNoDispute(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1 k=2")
+		a.commit("g", "t", 1)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "t", 1)
+		b.do(mirrorstate.Pause, "a")
+		b.commit("g", "t", 3)
+		a.commit("g", "t", 2)
+		b.do(mirrorstate.Resume, "a")
+		b.awaitText("a", "do not continue those of the source")
+		a.loseAndRestore()
+		sleep(5 * time.Second)
+		b.convert("a")
+		sleep(5 * time.Second)
+		b.expectVerified("a")
+		b.expectRefusal(promoteA, "do not continue those of the source")
+	})
+}
+
 func TestInterruptedHandoverIsKnown(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=0")

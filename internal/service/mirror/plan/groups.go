@@ -127,6 +127,10 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 			if at.observe(here, source.At, hasChanged, round.Number, cmp.Or(round.Topics[p.Topic].OwnSinceMs, sinceMs)) {
 				g.Changed[name] = true
 			}
+			// Only a commit after the deletion counts. DisputeMoved knows no more than the look before it.
+			if at.Moved && !at.IsDisputed && at.Here > at.Seen && 0 < at.CommitMs && at.CommitMs <= round.DiscardedMs {
+				at.IsDisputed, g.Changed[name] = true, true
+			}
 		}
 	}
 }
@@ -172,7 +176,8 @@ func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, rou
 		at.GivenUpMs = max(at.GivenUpMs, at.CommitMs)
 	}
 	wasSeen, isOwn := at.isSeen, here.CommitMs > max(sinceMs, at.GivenUpMs)
-	hasChangedThere, hasCommitted := hasGroupChanged || source != at.Seen, here.CommitMs != at.CommitMs || here.At != at.Here
+	hasChangedThere := hasGroupChanged || source != at.Seen
+	hasCommitted := here.CommitMs != at.CommitMs || here.At != at.Here && at.Here != NoOffset // Relink forgets Here.
 	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
 	// The order of two commits between the same two looks is unknown.
 	isDisputed := hasChangedThere || at.IsDisputed && !hasCommitted

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,7 +17,8 @@ type Topic struct {
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
 	// Cluster is that of the link.
-	Cluster string `json:"cluster,omitempty"`
+	Cluster   string `json:"cluster,omitempty"`
+	IsAdopted bool   `json:"is_adopted,omitempty"` // That of the link.
 	// IsHandedOver is true on the old side while a change of sides has not ended. It may have the only copy of some records.
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
 	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
@@ -52,6 +54,15 @@ type Progress struct {
 
 // IsPromoted reports whether a promotion has begun. t may be nil.
 func (t *Topic) IsPromoted() bool { return t != nil && t.Promotion != nil }
+
+// MayHaveOwnRecords reports whether the topic has taken producers here, and nothing shows that the source has their records. t may be nil.
+func (t *Topic) MayHaveOwnRecords() bool {
+	if t == nil || t.IsPromoted() {
+		return t != nil && t.Promotion.Reverse == ""
+	}
+	return t.IsAdopted && (len(t.Partitions) == 0 ||
+		slices.ContainsFunc(slices.Collect(maps.Values(t.Partitions)), func(p *Progress) bool { return p.Stop != "" || !p.Proven && p.SyncedAt.IsZero() }))
+}
 
 func (t *Topic) progress(index int32) Progress {
 	if p := t.Partitions[index]; p != nil {
@@ -151,7 +162,7 @@ func (t *Topic) change(index int32) *Progress {
 
 // NewTopic returns the record of a topic that has got a link.
 func NewTopic(link config.MirrorLink) *Topic {
-	return &Topic{SinceMs: link.SinceMs, Cluster: link.Cluster}
+	return &Topic{SinceMs: link.SinceMs, Cluster: link.Cluster, IsAdopted: link.Adopted}
 }
 
 // IsRelinked reports whether a mirror has kept its records under a new link, because its source was restored.

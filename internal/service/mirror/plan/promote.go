@@ -50,6 +50,11 @@ func (p *Promotion) IsWatched(now time.Time) bool {
 	return p != nil && p.Reverse == "" && now.Sub(p.At) < WatchTime
 }
 
+// Watches is IsWatched without an end while groups are copied. One that writes to the topic at the source gets ahead here.
+func (s Spec) Watches(p *Promotion, now time.Time) bool {
+	return p.IsWatched(now) || p != nil && p.Reverse == "" && !s.Ended && s.Choice.Groups != ""
+}
+
 // Watch takes the source's ends, and reports whether another partition has or may have records that were not copied. If the
 // end of the copy is unknown, each record may be one.
 func (p *Promotion) Watch(ends []int64) (news bool) {

@@ -1,6 +1,10 @@
 package plan
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
 
 func TestWatchFollowsASourceThatHasLostItsEnd(t *testing.T) {
 	p := &Promotion{Ends: []int64{100}, Stable: []int64{100}}
@@ -9,5 +13,14 @@ func TestWatchFollowsASourceThatHasLostItsEnd(t *testing.T) {
 	}
 	if !p.Watch([]int64{30}) || len(p.Beyond) != 1 || p.Stable[0] != 10 {
 		t.Errorf("after new records it is %+v", p)
+	}
+}
+
+func TestPromotedTopicIsWatchedWhileGroupsAreCopied(t *testing.T) {
+	p, groups := &Promotion{}, mirrorstate.Choice{Groups: ".*"}
+	for spec, want := range map[Spec]bool{{Choice: groups}: true, {Choice: groups, Ended: true}: false, {}: false} {
+		if got := spec.Watches(p, p.At.Add(WatchTime)); got != want {
+			t.Errorf("%+v: got %v", spec, got)
+		}
 	}
 }
