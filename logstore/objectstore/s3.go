@@ -131,7 +131,7 @@ func (s *S3) List(ctx context.Context, prefix, after string, limit int) ([]Objec
 // FindUnlisted returns the name of an object that List leaves out because no key can have that name, or "". It ignores
 // the empty objects that stand for folders, and names that begin with a dot.
 func (s *S3) FindUnlisted(ctx context.Context) (string, error) {
-	found, err := s.list(ctx, "", "", 1, func(key string) bool {
+	found, err := s.list(ctx, "", "", 0, func(key string) bool {
 		return checkKey(key) != nil && !strings.HasSuffix(key, "/") && !strings.HasPrefix(key, ".")
 	})
 	if len(found) == 0 {

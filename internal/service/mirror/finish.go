@@ -129,7 +129,7 @@ func (r *runner) noteMirrors(w plan.World) error {
 		}
 	}
 	for _, name := range w.Mirrors() {
-		if was := r.topics[name]; r.isStarted && r.topicOf(w, name) != was {
+		if was := r.topics[name]; r.isStarted && (r.topicOf(w, name).NoteAdopted(w.Local[name]) || r.topics[name] != was) {
 			changed = append(changed, name)
 		}
 	}

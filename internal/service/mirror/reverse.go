@@ -66,6 +66,14 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	if len(topics) > 0 {
 		c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics))
 	}
+	chosen, _ := plan.NewPattern(choice.Topics) // It was checked before it was stored.
+	if both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
+		t := c.topics[name]
+		return !t.IsPromoted() || t.Promotion.Reverse != "" || w.Source[name].Partitions == 0 || !chosen.MatchesTopic(name)
+	}); len(both) > 0 {
+		c.note("WARNING: %s were promoted without --reverse, so both sides have topics of these names, and the old side gets no offsets of groups; "+
+			"its moldau mirror status says what to do", plan.Abridge(both))
+	}
 	if !c.Apply {
 		return nil
 	}

@@ -1,6 +1,8 @@
 package mirrortest
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -56,6 +58,18 @@ func TestOldSideCopiesWhatAGroupWritesLater(t *testing.T) {
 		b.createTopic("dead-letters", 1)
 		b.produce("dead-letters", "k=1")
 		a.awaitSame(b, "dead-letters")
+	})
+}
+
+func TestChangeOfSidesNamesATopicThatBothSidesOwn(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		a.createTopic("x", 1)
+		b.awaitSame(a, "x")
+		b.do(mirrorstate.Promote, "a", "x")
+		if reply, err := b.try(promoteOut("a", "b")); !strings.Contains(fmt.Sprint(reply.Notes), "x were promoted without --reverse") {
+			t.Errorf("the notes are %q, %v", reply.Notes, err)
+		}
+		a.awaitText("b", "other topics of these names: x")
 	})
 }
 

@@ -70,6 +70,8 @@ type Position struct {
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
 	// Lowered is the highest offset that a commit has lowered, for a share group. A power cut can bring it back, or a lower one.
 	Lowered int64 `json:"lowered,omitempty"`
+	// DiscardedMs is that of the last round. A share group has no CommitMs, so all that the first round after a deletion sees is older.
+	DiscardedMs int64 `json:"discarded_ms,omitempty"`
 
 	metadata string
 	// isSet says that this coordinator has committed the offset, and that the group has not gone on at the source since.
@@ -127,9 +129,8 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 			if at.observe(here, source.At, hasChanged, round.Number, cmp.Or(round.Topics[p.Topic].OwnSinceMs, sinceMs)) {
 				g.Changed[name] = true
 			}
-			// Only a commit after the deletion counts. DisputeMoved knows no more than the look before it.
-			if at.Moved && !at.IsDisputed && at.Here > at.Seen && 0 < at.CommitMs && at.CommitMs <= round.DiscardedMs {
-				at.IsDisputed, g.Changed[name] = true, true
+			if at.disputeBefore(round.DiscardedMs) {
+				g.Changed[name] = true
 			}
 		}
 	}
@@ -199,6 +200,15 @@ func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, rou
 		at.Moved, at.Source, at.movedIn, at.refusals = true, max(at.Source, source), round, 0
 	}
 	at.Here, at.Sent = here.At, nil
+	return changed
+}
+
+// disputeBefore is DisputeMoved for a commit between the last look and the deletion. It reports whether the position has changed.
+func (at *Position) disputeBefore(discardedMs int64) (changed bool) {
+	isOlder := at.CommitMs <= discardedMs && (at.CommitMs > 0 || at.DiscardedMs != discardedMs)
+	if changed, at.DiscardedMs = at.DiscardedMs != discardedMs, discardedMs; isOlder && at.Moved && !at.IsDisputed && at.Here > at.Seen {
+		changed, at.IsDisputed = true, true
+	}
 	return changed
 }
 

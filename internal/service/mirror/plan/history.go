@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -17,8 +16,9 @@ type Topic struct {
 	Partitions map[int32]*Progress `json:"partitions,omitempty"`
 	Promotion  *Promotion          `json:"promotion,omitempty"`
 	// Cluster is that of the link.
-	Cluster   string `json:"cluster,omitempty"`
-	IsAdopted bool   `json:"is_adopted,omitempty"` // That of the link.
+	Cluster string `json:"cluster,omitempty"`
+	// AdoptedPartitions is the number of partitions while the link is adopted, and else 0. It outlives the deletion of the topic.
+	AdoptedPartitions int32 `json:"adopted_partitions,omitempty"`
 	// IsHandedOver is true on the old side while a change of sides has not ended. It may have the only copy of some records.
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
 	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
@@ -57,11 +57,19 @@ func (t *Topic) IsPromoted() bool { return t != nil && t.Promotion != nil }
 
 // MayHaveOwnRecords reports whether the topic has taken producers here, and nothing shows that the source has their records. t may be nil.
 func (t *Topic) MayHaveOwnRecords() bool {
-	if t == nil || t.IsPromoted() {
-		return t != nil && t.Promotion.Reverse == ""
+	return t.IsPromoted() || t != nil && slices.ContainsFunc(indexes(t.AdoptedPartitions), func(i int32) bool {
+		p := t.progress(i)
+		return p.Stop != "" || !p.Proven && p.SyncedAt.IsZero()
+	})
+}
+
+// NoteAdopted keeps AdoptedPartitions up to date, and reports whether the topic must be stored.
+func (t *Topic) NoteAdopted(here LocalTopic) (isChanged bool) {
+	was := t.AdoptedPartitions
+	if t.AdoptedPartitions = 0; here.Link.Adopted {
+		t.AdoptedPartitions = here.Partitions
 	}
-	return t.IsAdopted && (len(t.Partitions) == 0 ||
-		slices.ContainsFunc(slices.Collect(maps.Values(t.Partitions)), func(p *Progress) bool { return p.Stop != "" || !p.Proven && p.SyncedAt.IsZero() }))
+	return t.AdoptedPartitions != was
 }
 
 func (t *Topic) progress(index int32) Progress {
@@ -162,7 +170,9 @@ func (t *Topic) change(index int32) *Progress {
 
 // NewTopic returns the record of a topic that has got a link.
 func NewTopic(link config.MirrorLink) *Topic {
-	return &Topic{SinceMs: link.SinceMs, Cluster: link.Cluster, IsAdopted: link.Adopted}
+	t := &Topic{SinceMs: link.SinceMs, Cluster: link.Cluster}
+	t.NoteAdopted(LocalTopic{Link: link, Partitions: 1}) // The next look knows their number.
+	return t
 }
 
 // IsRelinked reports whether a mirror has kept its records under a new link, because its source was restored.

@@ -3,6 +3,7 @@ package plan
 import (
 	"testing"
 
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -22,5 +23,30 @@ func TestPromotedTopicIsWatchedWhileGroupsAreCopied(t *testing.T) {
 		if got := spec.Watches(p, p.At.Add(WatchTime)); got != want {
 			t.Errorf("%+v: got %v", spec, got)
 		}
+	}
+}
+
+func TestMayHaveOwnRecords(t *testing.T) {
+	topic := &Topic{Partitions: map[int32]*Progress{0: {Proven: true}}}
+	for _, c := range []struct {
+		partitions      int32
+		isAdopted, want bool
+	}{{1, true, false}, {2, true, true}, {2, false, false}} {
+		if topic.NoteAdopted(LocalTopic{Partitions: c.partitions, Link: config.MirrorLink{Adopted: c.isAdopted}}); topic.MayHaveOwnRecords() != c.want {
+			t.Errorf("%+v: it says the opposite", c)
+		}
+	}
+	if !(&Topic{Promotion: &Promotion{Reverse: "b"}}).MayHaveOwnRecords() {
+		t.Error("a topic that has changed sides has no records of its own")
+	}
+}
+
+func TestShareGroupIsDisputedAtTheFirstLookAfterADeletion(t *testing.T) {
+	at := &Position{Moved: true, Here: 2, Seen: 1}
+	if at.disputeBefore(0) || !at.disputeBefore(5) || !at.IsDisputed {
+		t.Errorf("at first it is %+v", at)
+	}
+	if at.IsDisputed = false; at.disputeBefore(5) { // It has worked on.
+		t.Errorf("later it is %+v", at)
 	}
 }
