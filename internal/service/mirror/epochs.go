@@ -89,13 +89,11 @@ type beyondEpoch struct {
 	end   int64
 }
 
-// describeBeyondEpoch returns "" unless a group that has not moved has such an offset in the sorted topics.
+// describeBeyondEpoch returns "" unless a group has a copy of such an offset in the sorted topics.
 func (r *runner) describeBeyondEpoch(topics []string) string {
 	var found []string
-	moved := r.groups.Moved()
 	for _, o := range r.beyondEpoch {
-		_, isChosen := slices.BinarySearch(topics, o.at.Topic)
-		if _, hasMoved := slices.BinarySearch(moved, o.group); isChosen && !hasMoved {
+		if _, isChosen := slices.BinarySearch(topics, o.at.Topic); isChosen && !r.groups.HasMoved(o.group, o.at) {
 			found = append(found, fmt.Sprintf("%s (%v from offset %d on)", o.group, o.at, o.end))
 		}
 	}

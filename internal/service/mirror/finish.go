@@ -292,7 +292,7 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 			for _, c := range commits {
 				switch err := errs(c.TopicPartition); {
 				case err == nil:
-					c.OnCommitted()
+					r.groups.OnCommitted(group, c)
 				case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.OffsetOutOfRange):
 					r.groups.OnRefused(group, c, r.rounds.Newest)
 				default:
@@ -305,7 +305,7 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 	if err := firstOf(failed); err != nil {
 		return fmt.Errorf("offsets cannot be committed in this cluster: %w", err)
 	}
-	return nil
+	return r.storeGroups()
 }
 
 // commitGroup returns the outcome for each partition. The group's coordinator refuses the commit if it has members.

@@ -188,7 +188,7 @@ func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, rou
 		changed, at.Moved = true, false
 	case here.IsCopy, here.CommitMs > 0 && !isOwn && !at.Moved, slices.Contains(at.Sent, here.At): // An offset from before the mirror gives way, too.
 		changed, at.Moved = at.Moved, false
-	case here.At == at.Here && (at.Moved || !isOwn):
+	case here.At == at.Here && (at.Moved && !hasCommitted || !at.Moved && !isOwn):
 		return changed
 	case !at.Moved && !isOwn && (here.At == NoOffset || !wasSeen && here.At < at.Here):
 		changed = true // The offset has expired, or a power cut or a restore has taken the last commits.
@@ -236,7 +236,7 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 			case want.At == at.Here && round.Share[name] && at.isSet:
 				at.refusals = 0
 			// An offset that does not change is committed again now and then. It would otherwise expire, perhaps during a disaster.
-			case want.At == at.Here && !round.Share[name] && (at.Moved || want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4):
+			case want.At == at.Here && !round.Share[name] && !at.Moved && want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4:
 				at.refusals = 0
 			default:
 				if round.Share[name] && !slices.Contains(at.Sent, want.At) {
@@ -260,9 +260,8 @@ func (g *Groups) Recall(local Offsets, unread map[string]error) {
 		case unread[name] != nil:
 		case !has: // Also if somebody has deleted the group here, to undo a trial.
 			at.Here, at.Moved = NoOffset, false
-		case at.Moved:
-		case here.IsCopy || slices.Contains(at.Sent, here.At):
-			at.Here = here.At
+		case here.IsCopy || !at.Moved && slices.Contains(at.Sent, here.At): // A crash may have followed the commit that ended a trial.
+			at.Here, at.Moved = here.At, false
 		} // Any other offset is the group's own. The old value of Here makes each commit fail.
 	})
 }
@@ -375,8 +374,11 @@ func (r *Round) offset(group string, p client.TopicPartition) (o Offset, has boo
 }
 
 // OnCommitted says that a commit has succeeded.
-func (c Commit) OnCommitted() {
+func (g *Groups) OnCommitted(group string, c Commit) {
 	at := c.position
+	if at.Moved {
+		g.Changed[group] = true
+	}
 	at.GivenUpMs, at.isSet = max(at.GivenUpMs, at.CommitMs), true
 	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
 }
@@ -430,6 +432,12 @@ func (g *Groups) Moved() (names []string) {
 		}
 	})
 	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// HasMoved reports whether a group has an offset of its own in a partition.
+func (g *Groups) HasMoved(group string, p client.TopicPartition) bool {
+	t := g.ByName[group][p.Topic]
+	return t != nil && t.Partitions[p.Partition] != nil && t.Partitions[p.Partition].Moved
 }
 
 // Disputed lists the groups whose own offsets in some topics do not continue the source's: they are lower, or may be

@@ -21,7 +21,7 @@ func TestUnchangedStartOfAShareGroupIsSetOnce(t *testing.T) {
 			t.Fatalf("round %d has the commits %v", i+1, due)
 		}
 		for _, c := range due {
-			c.OnCommitted()
+			g.OnCommitted("queue", c)
 		}
 	}
 }
@@ -41,7 +41,7 @@ func (g *shareGroup) round(source, here [2]int64) (set []int32) {
 	round := &Round{Number: g.rounds, Offsets: offsets(source), Share: map[string]bool{"queue": true}}
 	g.Observe(round, offsets(here))
 	for _, c := range g.Due(round, func(client.TopicPartition) int64 { return 200 })["queue"] {
-		c.OnCommitted()
+		g.OnCommitted("queue", c)
 		set = append(set, c.Partition)
 	}
 	return slices.Sorted(slices.Values(set))
@@ -77,5 +77,40 @@ func TestStartOfAShareGroupThatAPowerCutBringsBack(t *testing.T) {
 	g.restart()
 	if g.round([2]int64{20, 10}, [2]int64{70, 10}); g.Disputed(nil) == nil {
 		t.Error("the start of the trial passes for new work")
+	}
+}
+
+// A trial has read both partitions up to 10, and then the group goes on at the source in the first one.
+func TestEndOfATrial(t *testing.T) {
+	offsets := func(first, second Offset) Offsets {
+		return Offsets{"g": {{Topic: "t"}: first, {Topic: "t", Partition: 1}: second}}
+	}
+	look := func(g *Groups, number int, source int64, here Offset) []Commit {
+		round := &Round{Number: number, Offsets: offsets(Offset{At: source}, Offset{At: 10})}
+		g.Observe(round, offsets(here, here))
+		return g.Due(round, func(client.TopicPartition) int64 { return 200 })["g"]
+	}
+	begin := func() (*Groups, []Commit) {
+		g := NewGroups(time.Hour)
+		look(g, 1, 5, Offset{At: 10, CommitMs: 1})
+		return g, look(g, 2, 7, Offset{At: 10, CommitMs: 1})
+	}
+
+	g, due := begin()
+	clear(g.Changed)
+	for _, c := range due {
+		g.OnCommitted("g", c)
+	}
+	if len(g.Moved()) > 0 || !g.Changed["g"] {
+		t.Errorf("after the commits %v, the groups %v have moved, and %v must be stored", due, g.Moved(), g.Changed)
+	}
+
+	g, _ = begin() // A crash has come before that.
+	if g.Recall(offsets(Offset{At: 7, IsCopy: true}, Offset{At: 10, IsCopy: true}), nil); len(g.Moved()) > 0 {
+		t.Error("a group with copies counts as moved")
+	}
+	g, _ = begin()
+	if due := look(g, 3, 7, Offset{At: 10, CommitMs: 2}); len(due) > 0 {
+		t.Errorf("a group that has come as far as the trial is set back: %v", due)
 	}
 }
