@@ -192,10 +192,19 @@ func Owner(open []Txn, b Batch) (t Txn, ok bool) {
 	return open[i], true
 }
 
-// IsCommitted reports whether some batches end a transaction by a commit. It must be open before them.
-func IsCommitted[B Batch](t Txn, batches []B) bool {
-	i := slices.IndexFunc(batches, func(b B) bool { return b.IsControl() && b.ProducerID() == t.Producer })
-	return i >= 0 && batches[i].IsCommitMarker()
+// Follow looks for the marker of a transaction that is open at the offset from, where the batches begin. isLost means
+// that compaction may have removed it, so that the producer's next marker would be that of another transaction.
+func Follow[B Batch](t Txn, from int64, batches []B) (isCommitted, isLost bool) {
+	for _, b := range batches {
+		switch {
+		case b.BaseOffset() > from:
+			return false, true
+		case b.IsControl() && b.ProducerID() == t.Producer:
+			return b.IsCommitMarker(), false
+		}
+		from = b.NextOffset()
+	}
+	return false, false
 }
 
 // A Search looks for the markers of transactions that were committed. It has their first offsets, by producer.

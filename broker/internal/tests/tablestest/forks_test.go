@@ -668,3 +668,29 @@ func TestAbortThatANewReplicaDoesNotKnowIsNoFork(t *testing.T) {
 		c.wantRows("t", "0:1 0:2 0:3 0:4")
 	})
 }
+
+// The table ends before an abort marker. Retention takes the aborted record, compaction the marker, and x commits its next transaction.
+func TestAbortWhoseMarkerCompactionHasRemovedIsNoFork(t *testing.T) {
+	run(t, 1, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
+		c.createTopic("t", 1, "cleanup.policy=compact,delete segment.ms=1000 min.cleanable.dirty.ratio=0 delete.retention.ms=1000")
+		x := c.begin("x")
+		c.produce("t", 0, "a")
+		y := c.begin("y")
+		c.must(x.EndTransaction(c.ctx(), kgo.TryAbort))
+		c.wantRows("t", "0:1")
+		c.set("t", "moldau.table=off")
+		c.must(y.EndTransaction(c.ctx(), kgo.TryCommit))
+		pass(time.Second) // Its marker comes after the answer.
+		c.deleteRecords("t", 0, 1)
+		c.must(x.BeginTransaction())
+		c.must(x.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte("x"), Value: []byte("x")}).FirstErr())
+		c.must(x.EndTransaction(c.ctx(), kgo.TryCommit))
+		for range 5 {
+			pass(20 * time.Second)
+			c.produce("t", 0, "a")
+		}
+		pass(time.Minute)
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:1 0:2 0:5 0:10 0:11")
+	})
+}

@@ -141,9 +141,10 @@ func (f *fetcher) checkOutcomes(ctx context.Context, c *cursor, got *chunk) erro
 	back.left = []*cursor{{partition: c.partition, next: from, end: c.next, epoch: -1, maxBytes: partitionBytes}}
 	back.use = func(_ *cursor, old chunk) error {
 		for _, t := range unlisted {
-			switch {
+			switch isCommitted, isLost := outcome.Follow(t, c.next, got.batches); {
 			case old.gap == nil || t.First >= old.gapEnd: // Its records tell.
-			case outcome.IsCommitted(t, got.batches):
+			case isLost:
+			case isCommitted:
 				return explainFork(t.First)
 			case !slices.Contains(got.aborted, t): // A replica that began behind its records does not list it, and an older one does.
 				got.aborted = append(got.aborted, t)

@@ -120,8 +120,12 @@ func (k *Keeper) findOtherOutcome(ctx context.Context, s *Source, l Leader, end 
 			break
 		}
 		// Retention has taken its records, and a replica that began behind them does not list it. Only its marker can tell.
-		if f.Aborted = append(f.Aborted, t); outcome.IsCommitted(t, f.Batches) {
+		isCommitted, isLost := outcome.Follow(t, end.Offset, f.Batches)
+		if isCommitted {
 			first = min(first, t.First)
+		}
+		if !isLost {
+			f.Aborted = append(f.Aborted, t)
 		}
 	}
 	return first, err
