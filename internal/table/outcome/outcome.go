@@ -48,6 +48,13 @@ func (s Seen) IsKept(epoch int32, end int64) bool {
 // Begin returns the outcomes of a reader that begins at an offset. A replica that begins there knows no earlier transaction.
 func Begin(offset int64) Open { return Open{Since: offset, KnowsEarlier: offset > 0} }
 
+// Skip is Begin for a reader that has got records before a gap. Their markers may lie behind it.
+func (o Open) Skip(offset int64) Open {
+	next := Begin(offset)
+	next.Committed, next.Seen = o.Committed, o.Seen
+	return next
+}
+
 // Batch is the header of a record batch.
 type Batch interface {
 	BaseOffset() int64
@@ -158,7 +165,8 @@ func (o Open) Compare(offset int64, listed []Txn, guesses []int64) (aborted, unl
 		if t.First >= offset {
 			continue
 		}
-		if is[t.Producer] = true; !was[t.Producer] && t.First >= o.Since && !slices.Contains(guesses, t.First) {
+		wasCommitted := t.First >= o.Since || slices.ContainsFunc(o.Committed, func(c Txn) bool { return c.Producer == t.Producer && c.First >= t.First })
+		if is[t.Producer] = true; !was[t.Producer] && wasCommitted && !slices.Contains(guesses, t.First) {
 			aborted = append(aborted, t)
 		}
 	}

@@ -48,11 +48,12 @@ func TestCompare(t *testing.T) {
 		open                      Open
 		listed, aborted, unlisted []Txn
 	}{
-		"the same, and a later one":            {o, []Txn{{2, 5}, {1, 3}, {3, 10}}, nil, nil},
-		"a replica knows less of a beginning":  {o, []Txn{{1, 4}, {2, 5}}, nil, nil},
-		"a committed one is aborted":           {o, []Txn{{1, 3}, {2, 5}, {3, 9}}, []Txn{{3, 9}}, nil},
-		"only a producer's next one is listed": {o, []Txn{{1, 3}, {2, 12}}, nil, []Txn{{2, 5}}},
-		"one was forgotten":                    {o.Keep(1), []Txn{{1, 3}, {2, 5}, {3, 4}}, []Txn{{3, 4}}, nil},
+		"the same, and a later one":             {o, []Txn{{2, 5}, {1, 3}, {3, 10}}, nil, nil},
+		"a replica knows less of a beginning":   {o, []Txn{{1, 4}, {2, 5}}, nil, nil},
+		"a committed one is aborted":            {o, []Txn{{1, 3}, {2, 5}, {3, 9}}, []Txn{{3, 9}}, nil},
+		"only a producer's next one is listed":  {o, []Txn{{1, 3}, {2, 12}}, nil, []Txn{{2, 5}}},
+		"one with rows before a gap is aborted": {Open{Committed: []Txn{{3, 2}}}.Skip(6), []Txn{{3, 1}, {4, 1}}, []Txn{{3, 1}}, nil},
+		"one was forgotten":                     {o.Keep(1), []Txn{{1, 3}, {2, 5}, {3, 4}}, []Txn{{3, 4}}, nil},
 	} {
 		aborted, unlisted := c.open.Compare(10, c.listed, nil)
 		if diff := cmp.Diff([][]Txn{c.aborted, c.unlisted}, [][]Txn{aborted, unlisted}); diff != "" {

@@ -79,7 +79,7 @@ func (e End) Advance(offset int64, epoch int32) End {
 // Skip returns the end at the start of a log that has deleted the offsets between.
 func (e End) Skip(start int64) End {
 	e = e.Advance(start, -1)
-	e.Open, e.FollowsGap = outcome.Begin(start), true
+	e.Open, e.FollowsGap = e.Open.Skip(start), true
 	return e
 }
 

@@ -694,3 +694,38 @@ func TestAbortWhoseMarkerCompactionHasRemovedIsNoFork(t *testing.T) {
 		c.wantRows("t", "0:1 0:2 0:5 0:10 0:11")
 	})
 }
+
+// The table has read the commit marker. After the power cut the transaction is aborted, and the log begins within it.
+func TestForkInATransactionThatBeginsBelowTheLogStart(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "a")
+		x := c.begin("x")
+		for range 2 {
+			c.must(x.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: []byte("x")}).FirstErr())
+		}
+		id, epoch, err := x.ProducerID(c.ctx())
+		c.must(err)
+		c.must(c.Restart()) // That syncs the records.
+		c.mark(id, epoch, true)
+		c.wantRows("t", "0:0 0:1 0:2 0:3")
+		c.set("t", "moldau.table=off")
+		c.deleteRecords("t", 0, 3)
+		pass(time.Second)
+		c.must(c.Crash())
+		c.must(c.Restart())
+		c.intercept.Store(new(func(_ int32, _ kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+			resp, err := send()
+			if f, ok := resp.(*kmsg.FetchResponse); ok && len(f.Topics) > 0 {
+				for i := range f.Topics[0].Partitions[0].AbortedTransactions {
+					f.Topics[0].Partitions[0].AbortedTransactions[i].FirstOffset = 3 // As on a replica that has begun there.
+				}
+			}
+			return resp, err
+		}))
+		c.set("t", "moldau.table=raw")
+		if c.awaitTrouble("t", "diverged"); c.head("t").Diverged[0].Offset > 1 {
+			t.Errorf("the fork begins at %+v", c.head("t").Diverged[0])
+		}
+	})
+}

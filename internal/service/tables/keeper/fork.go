@@ -238,14 +238,15 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 			return shared, err
 		}
 	}
-	removed := end
-	if !isOnlyOutcome { // Else the table knows the transactions that were open.
+	removed, span := end, from.AbortedSpan
+	if !isOnlyOutcome { // Else the table knows the committed transactions that were open.
+		span = max(span, from.TxnSpan)
 		if removed, err = k.findRemoved(ctx, s, l, max(end-from.TxnSpan, 0), end); err != nil {
 			return shared, err
 		}
 	}
 	open := map[int64]int64{} // The first offsets, by producer.
-	start, err := k.scanBatches(ctx, s, l, max(end-max(from.AbortedSpan, f.AbortedSpan), 0), end, func(b client.FetchedBatch, _ int64) error {
+	start, err := k.scanBatches(ctx, s, l, max(end-max(span, f.AbortedSpan), 0), end, func(b client.FetchedBatch, _ int64) error {
 		if _, isOpen := open[b.ProducerID()]; b.IsControl() {
 			delete(open, b.ProducerID())
 		} else if b.IsTransactional() && !isOpen {
@@ -253,7 +254,7 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 		}
 		return nil
 	})
-	if oldest := max(end-from.AbortedSpan, 0); start > oldest { // Retention has taken the batches that could tell.
+	if oldest := max(end-span, 0); start > oldest { // Retention has taken the batches that could tell.
 		end = oldest
 	}
 	for _, t := range f.Aborted {
