@@ -116,10 +116,11 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 }
 
 // Span returns the most offsets that one transaction has been open up to the end of some batches. They begin at the offset of o.
-func Span[B Batch](o Open, batches []B) (span int64) {
+// It does not count the offsets below gapEnd, because the marker may have been among those.
+func Span[B Batch](o Open, gapEnd int64, batches []B) (span int64) {
 	open := map[int64]int64{} // The first offsets, by producer.
 	for _, t := range o.Committed {
-		open[t.Producer] = t.First
+		open[t.Producer] = max(t.First, gapEnd)
 	}
 	for _, b := range batches {
 		if first, isOpen := open[b.ProducerID()]; isOpen && b.IsControl() {
@@ -165,8 +166,12 @@ func (o Open) Compare(offset int64, listed []Txn, guesses []int64) (aborted, unl
 		if t.First >= offset {
 			continue
 		}
-		wasCommitted := t.First >= o.Since || slices.ContainsFunc(o.Committed, func(c Txn) bool { return c.Producer == t.Producer && c.First >= t.First })
+		i := slices.IndexFunc(o.Committed, func(c Txn) bool { return c.Producer == t.Producer })
+		wasCommitted := t.First >= o.Since || i >= 0 && o.Committed[i].First >= t.First
 		if is[t.Producer] = true; !was[t.Producer] && wasCommitted && !slices.Contains(guesses, t.First) {
+			if i >= 0 { // A replica that has begun within it knows less.
+				t.First = min(t.First, o.Committed[i].First)
+			}
 			aborted = append(aborted, t)
 		}
 	}
@@ -205,7 +210,7 @@ func Owner(open []Txn, b Batch) (t Txn, ok bool) {
 func Follow[B Batch](t Txn, from int64, batches []B) (isCommitted, isLost bool) {
 	for _, b := range batches {
 		switch {
-		case b.BaseOffset() > from:
+		case b.BaseOffset() > from, b.RecordCount() == 0 && b.ProducerID() < 0: // A mirror fills the gaps of its source.
 			return false, true
 		case b.IsControl() && b.ProducerID() == t.Producer:
 			return b.IsCommitMarker(), false

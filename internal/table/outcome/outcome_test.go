@@ -53,6 +53,7 @@ func TestCompare(t *testing.T) {
 		"a committed one is aborted":            {o, []Txn{{1, 3}, {2, 5}, {3, 9}}, []Txn{{3, 9}}, nil},
 		"only a producer's next one is listed":  {o, []Txn{{1, 3}, {2, 12}}, nil, []Txn{{2, 5}}},
 		"one with rows before a gap is aborted": {Open{Committed: []Txn{{3, 2}}}.Skip(6), []Txn{{3, 1}, {4, 1}}, []Txn{{3, 1}}, nil},
+		"a replica knows less of that":          {Open{Committed: []Txn{{3, 2}}}, []Txn{{3, 4}}, []Txn{{3, 2}}, nil},
 		"one was forgotten":                     {o.Keep(1), []Txn{{1, 3}, {2, 5}, {3, 4}}, []Txn{{3, 4}}, nil},
 	} {
 		aborted, unlisted := c.open.Compare(10, c.listed, nil)
@@ -116,6 +117,24 @@ func TestIsKept(t *testing.T) {
 	}{{3, 20, true}, {3, 25, true}, {2, 20, true}, {3, 19, false}, {2, 19, false}, {2, 200, false}, {-1, -1, false}} {
 		if got := (Seen{3, 20}).IsKept(c.epoch, c.end); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestSpanLeavesOutAGap(t *testing.T) {
+	o, batches := Open{Committed: []Txn{{1, 5}}}, []header{{100, 2, false, false}, {101, 1, true, false}, {102, -1, false, false}}
+	for gapEnd, want := range map[int64]int64{0: 96, 100: 3} {
+		if got := Span(o, gapEnd, batches); got != want {
+			t.Errorf("with a gap up to %d it is %d, want %d", gapEnd, got, want)
+		}
+	}
+}
+
+func TestFollow(t *testing.T) {
+	marker := header{11, 1, true, false}
+	for first, want := range map[header]bool{{10, 2, false, false}: false, {10, 2, false, true}: false, {10, -1, false, true}: true, marker: true} {
+		if _, isLost := Follow(Txn{1, 3}, 10, []header{first, marker}); isLost != want {
+			t.Errorf("behind %+v: got %v", first, isLost)
 		}
 	}
 }

@@ -83,6 +83,18 @@ func (e End) Skip(start int64) End {
 	return e
 }
 
+// GapEnd returns the offset behind the newest run without an epoch, or 0.
+func (e End) GapEnd() int64 {
+	end := e.Offset
+	for _, r := range slices.Backward(e.Runs) {
+		if r.Epoch < 0 {
+			return end
+		}
+		end = r.Start
+	}
+	return 0
+}
+
 // Rewind returns the newest end up to an offset whose epoch is known, so that a leader can confirm it. If there is
 // none, the end is not above the table's first offset. The result knows no outcomes.
 func (e End) Rewind(offset int64) End {

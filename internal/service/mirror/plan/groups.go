@@ -260,7 +260,7 @@ func (g *Groups) Recall(local Offsets, unread map[string]error) {
 		case unread[name] != nil:
 		case !has: // Also if somebody has deleted the group here, to undo a trial.
 			at.Here, at.Moved = NoOffset, false
-		case here.IsCopy || !at.Moved && slices.Contains(at.Sent, here.At): // A crash may have followed the commit that ended a trial.
+		case here.IsCopy || slices.Contains(at.Sent, here.At): // A crash may have followed the commit that ended a trial.
 			at.Here, at.Moved = here.At, false
 		} // Any other offset is the group's own. The old value of Here makes each commit fail.
 	})

@@ -285,7 +285,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	}
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
-	c.To.TxnSpan = max(c.To.TxnSpan, outcome.Span(c.To.Open, f.Batches))
+	c.To.TxnSpan = max(c.To.TxnSpan, outcome.Span(c.To.Open, c.To.GapEnd(), f.Batches))
 	defer func(from plan.End) { // The job may stop at any record.
 		c.To.Open = f.advance(c.To.Open, from.Offset, c.To.Offset, c.Leader)
 		if a.source.IsMirror && c.To.Offset > from.Offset {
