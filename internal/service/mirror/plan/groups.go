@@ -178,7 +178,8 @@ func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, rou
 	}
 	wasSeen, isOwn := at.isSeen, here.CommitMs > max(sinceMs, at.GivenUpMs)
 	hasChangedThere := hasGroupChanged || source != at.Seen
-	hasCommitted := here.CommitMs != at.CommitMs || here.At != at.Here && at.Here != NoOffset // Relink forgets Here.
+	// A power cut brings an earlier commit back, and Relink forgets Here.
+	hasCommitted := here.CommitMs > at.CommitMs || here.CommitMs == at.CommitMs && here.At > at.Here && at.Here != NoOffset
 	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
 	// The order of two commits between the same two looks is unknown.
 	isDisputed := hasChangedThere || at.IsDisputed && !hasCommitted

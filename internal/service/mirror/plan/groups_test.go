@@ -114,3 +114,12 @@ func TestEndOfATrial(t *testing.T) {
 		t.Errorf("a group that has come as far as the trial is set back: %v", due)
 	}
 }
+
+func TestOnlyALaterCommitEndsADispute(t *testing.T) {
+	for here, want := range map[Offset]bool{{At: 90, CommitMs: 4}: true, {At: 100, CommitMs: 5}: true, {At: 90, CommitMs: 6}: false} {
+		at := &Position{Moved: true, IsDisputed: true, Here: 100, CommitMs: 5, Seen: 60, Source: 60}
+		if at.observe(here, 60, false, 1, 1); at.IsDisputed != want {
+			t.Errorf("after %+v it is %+v", here, at)
+		}
+	}
+}
