@@ -1,8 +1,11 @@
 package integration
 
 import (
-	"bytes"
+	"crypto/rand"
+	"errors"
 	"fmt"
+	"hash/crc32"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -51,24 +54,26 @@ func InstallApacheKafka(t testing.TB, release string) string {
 // DownloadJavaClientJars returns the class path of the jars that clients/java/pom.xml lists. It downloads them
 // with Maven if pom.xml has changed since the last download.
 func DownloadJavaClientJars() (string, error) {
-	dir := filepath.Join(ApacheHome(), "clients")
-	stamp := filepath.Join(dir, ".pom")
 	pom, err := os.ReadFile(RepoPath("integration/clients/java/pom.xml"))
 	if err != nil {
 		return "", err
 	}
-	if had, err := os.ReadFile(stamp); err == nil && bytes.Equal(had, pom) {
+	// Checks run side by side, so a folder appears whole, and never changes.
+	dir := filepath.Join(ApacheHome(), fmt.Sprintf("clients-%08x", crc32.ChecksumIEEE(pom)))
+	if _, err := os.Stat(dir); err == nil {
 		return filepath.Join(dir, "*"), nil
 	}
-	if err := os.RemoveAll(dir); err != nil {
-		return "", err
-	}
+	temp := dir + "." + rand.Text()
+	defer os.RemoveAll(temp)
 	cmd := exec.Command("mvn", "-q", "-B", "-f", RepoPath("integration/clients/java/pom.xml"), "dependency:copy-dependencies",
-		"-DoutputDirectory="+dir, "-DincludeScope=runtime")
+		"-DoutputDirectory="+temp, "-DincludeScope=runtime")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("fetching Apache's clients with Maven: %w\n%s", err, out)
 	}
-	return filepath.Join(dir, "*"), os.WriteFile(stamp, pom, 0o644)
+	if err := os.Rename(temp, dir); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	return filepath.Join(dir, "*"), nil
 }
 
 // KcatPath returns the path of kcat. It skips the test if kcat is missing.

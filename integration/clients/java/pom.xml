@@ -1,7 +1,7 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!--
   Apache's own Java clients, for the programs in this folder. The tests of
-  package integration copy these jars into the ignored folder .apache/clients and
+  package integration copy these jars into the ignored folder .apache/clients-* and
   compile the programs against them (java_test.go); nothing here is linked into or
   shipped with the broker.
 
