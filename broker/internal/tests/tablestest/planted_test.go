@@ -16,7 +16,7 @@ const inPlan, inKeeper = "internal/table/plan/", "internal/service/tables/keeper
 // invariant that the simulation must name.
 var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T[12]", "a commit does not compare the ends", inPlan + "commit.go", "ok != (r.From != nil) || ok && !end.Is(*r.From)", "!FAULT && (CODE)"},
-	{"T[12]", "a commit does not compare the heads", inKeeper + "commit.go", "!old.Is(heads[old.ID])", "!FAULT && CODE"},
+	{"T[127]", "a commit does not compare the heads", inKeeper + "commit.go", "!old.Is(heads[old.ID])", "!FAULT && CODE"},
 	{"T1", "aborted records become rows", inKeeper + "rows.go", "b.IsControl() || b.IsAborted", "CODE && !FAULT"},
 	{"T1", "a job that stops inside a batch reads it again", inKeeper + "rows.go", "r.Offset < from {", "!FAULT && r.Offset < from {"},
 	{"T1", "an outage of the registry makes error rows", inKeeper + "rows.go", "case errors.Is(err, serde.ErrNoSchema):", "case FAULT && err != nil, errors.Is(err, serde.ErrNoSchema):"},
