@@ -10,6 +10,7 @@ import (
 
 // A segment is unindexed if it has a hole, and its transaction index was built after the damage. That index lacks the aborts
 // of the transactions whose records are in holes. If a repair brings such records back, the index does not prove their commit.
+// The same holds if the hole reaches over a lost segment, of which the index has never known.
 // It has a right checksum and looks like any other, so the list of segments names these segments.
 
 const unindexedLineFormat = "unindexed %d\n"
