@@ -32,7 +32,7 @@ func TestDrawnHarms(t *testing.T) {
 		extra int
 	}
 	// Each of these has found a rare fault.
-	draws := []draw{{1884, 0}, {1971, 0}, {7551, 0}, {8016, 0}, {10096, 0}, {21726, 0}, {1753, 2}, {3302, 2}, {5174, 2}, {5190, 2}, {6263, 2}}
+	draws := []draw{{1884, 0}, {1971, 0}, {7551, 0}, {8016, 0}, {10096, 0}, {21726, 0}, {1753, 2}, {3302, 2}, {5174, 2}, {5190, 2}, {6263, 2}, {11832, 2}, {23608, 2}}
 	for seed := *harmFirst; seed < *harmFirst+*harmSeeds; seed++ {
 		draws = append(draws, draw{seed, *harmExtra})
 	}

@@ -160,6 +160,9 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		return cmp.Compare(lost.nextTxnFrom(a.ProducerID()), lost.nextTxnFrom(b.ProducerID()))
 	})
 	for _, m := range unplaced {
+		if lost.isWithinNextTxn(m) { // The marker was in an earlier hole, which had no room for it.
+			continue
+		}
 		free := lost.nextTxnFrom(m.ProducerID()) - 1
 		for free > lost.from && slices.ContainsFunc(markers, func(o batch.Batch) bool { return o.BaseOffset() == free }) {
 			free--
@@ -189,6 +192,15 @@ func (l *lostBatches) nextTxnFrom(id int64) int64 {
 		}
 	}
 	return first
+}
+
+// isWithinNextTxn reports whether the next transaction of a marker's producer begins with the first lost batch, and ends behind
+// the last. If that is still open, an abort marker must stay, or its commit would also commit the earlier records.
+func (l *lostBatches) isWithinNextTxn(marker batch.Batch) bool {
+	id := marker.ProducerID()
+	m, _ := ParseTxnMarker(marker)
+	return slices.ContainsFunc(l.aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == id && a.First == l.from && a.Last >= l.to }) ||
+		!m.Abort && slices.ContainsFunc(l.later, func(e producer.SnapshotEntry) bool { return e.ProducerID == id && e.TxnFirst == l.from })
 }
 
 // markersOfWholeTxns returns the abort markers of the transactions that are in the index, and have no record before the lost

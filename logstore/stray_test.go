@@ -110,3 +110,28 @@ func TestStrayCopyOfTheBatchBeforeAGap(t *testing.T) {
 		t.Errorf("holes %+v, want one from 1 to 2: %v", holes, err)
 	}
 }
+
+// The last two batches of a segment are also written over the two before them. A gap lies between them and the next segment.
+func TestStrayCopyOfTheEndOfASegmentBeforeAGap(t *testing.T) {
+	size := len(keyedBatchWithHeader(plainMeta, t0, "v", "a"))
+	config := Config{SegmentBytes: int64(7 * size), IndexIntervalBytes: 4096, Compact: true, MinCleanableRatio: -1}
+	disk := fixedBootIDFS{vfs.NewMemFS()}
+	disk.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, disk, config)
+	for _, key := range "abcdefgghijklmn" {
+		mustAppend(t, l, keyedBatchWithHeader(plainMeta, t0, "v", string(key)))
+	}
+	commitAll(l)
+	compactNow(s)
+	closeStore(t, s)
+	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
+		copy(b[2*size:], b[4*size:])
+		return b
+	})
+	s, l = openLog(t, disk, config)
+	defer closeWithoutFlush(t, s)
+	_, err := l.Scrub(0, ScrubOptions{})
+	if holes := l.Holes(); err != nil || len(holes) != 1 || holes[0].From != 2 || holes[0].To != 7 {
+		t.Errorf("holes %+v, want one from 2 to 7: %v", holes, err)
+	}
+}

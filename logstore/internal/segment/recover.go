@@ -195,6 +195,7 @@ func (c *scanner) isDamage(pos, size int64) bool {
 
 // findEndOfHole returns the position and the offset of the first valid batch after pos.
 func (c *scanner) findEndOfHole(pos int64) (next, offset int64, ok bool, err error) {
+	damaged := c.placeOfDamaged(pos)
 	for {
 		if pos, ok, err = c.s.findNextValidBatch(c.r, pos, c.size, c.next); err != nil || !ok {
 			return 0, 0, false, err
@@ -202,10 +203,20 @@ func (c *scanner) findEndOfHole(pos int64) (next, offset int64, ok bool, err err
 		switch b, why, err := c.readBatch(pos); {
 		case err != nil:
 			return 0, 0, false, err
-		case why == nil:
+		case why == nil && (pos != damaged.end() || b.BaseOffset() >= damaged.Next): // Otherwise its own offset is damaged, too.
 			return pos, b.BaseOffset(), true, nil
 		}
 	}
+}
+
+// placeOfDamaged returns what the header of the invalid batch at pos claims, if it has the expected offset, and its number of records
+// agrees with its last offset. Otherwise the result is empty.
+func (c *scanner) placeOfDamaged(pos int64) BatchPosition {
+	h, err := c.s.headerAt(c.r, pos, c.size)
+	if err != nil || h.BaseOffset() != c.next || h.RecordCount() != h.LastOffsetDelta()+1 {
+		return BatchPosition{}
+	}
+	return BatchPosition{h.BaseOffset(), h.NextOffset(), pos, int64(h.Size())}
 }
 
 // describe returns why a batch is invalid, without the file and the position.

@@ -73,7 +73,7 @@ func (c *scanner) walkAhead(stop int64) {
 			a.pos, a.back, a.rejoins, a.doubtTo = b.Position, min(b.Base, a.jump), true, 0
 		case lower >= 2 && b.Base <= a.jump: // One batch alone may have a flipped bit.
 			a.pos, a.back, a.rejoins, a.doubtTo = b.Position, b.Base, false, 0
-			if last.Base > a.next {
+			if last.Base > a.next || last.SizeBytes == 0 && a.next < c.within.End && c.within.End != NoBounds.End {
 				a.doubtTo = last.Position
 			}
 		default:
