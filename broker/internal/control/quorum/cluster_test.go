@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,6 +38,7 @@ type cluster struct {
 	t       *testing.T
 	network *memnet.Network
 	disks   map[int32]*vfs.MemFS
+	faults  map[int32]*vfs.FaultFS // Nil unless a test makes it.
 	nodes   map[int32]*node
 	change  []func(*Options)
 	alone   atomic.Int32 // The id of the isolated node, or 0 if there is none.
@@ -106,7 +108,12 @@ func (c *cluster) repairAndStart(id int32, change ...func(*Options)) *node {
 			c.t.Fatal(err)
 		}
 	}
-	n, err := tryStartNode(c.t, disk, change...)
+	fsys := vfs.FS(disk)
+	if c.faults != nil {
+		c.faults[id] = vfs.NewFaultFS(disk)
+		fsys = c.faults[id]
+	}
+	n, err := tryStartNode(c.t, fsys, change...)
 	if _, lost := errors.AsType[*UnrecoverableLogError](err); lost {
 		const old = dataDir + "/old"
 		err = errors.Join(disk.Rename(metaDir, old), WriteBootstrapSnapshot(disk, metaDir, nil, nil, 1), CopyElectionStateFile(disk, old, metaDir), disk.RemoveAll(old))
@@ -250,6 +257,24 @@ func (c *cluster) expectCommittedOn(ids []int32, want ...int) {
 			c.t.Errorf("node %d: %s", id, diff)
 		}
 	}
+}
+
+func TestLeaderWithAFullDiskResigns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.faults = map[int32]*vfs.FaultFS{}
+		c.start(1, 2, 3)
+		full := c.waitForLeader()
+		full.commitLevels(t, 7)
+		c.expectCommitted(7)
+		c.faults[full.node.opts.Quorum.Replica.ID].AddRule(vfs.FaultRule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 1})
+		if _, err := full.Append(time.UnixMilli(2), []coordinator.Record{featureRecord(8)}); !errors.Is(err, syscall.ENOSPC) {
+			t.Fatalf("the append gives %v", err)
+		}
+		if time.Sleep(time.Second); c.waitForLeader().node == full.node {
+			t.Error("it still leads")
+		}
+	})
 }
 
 func TestThreeVotersAndAnObserver(t *testing.T) {

@@ -88,6 +88,10 @@ func (n *Node) appendAsLeader(b batch.Batch) error {
 	// Reserve disk space first, so that a full disk only rejects this append. An error during the
 	// write itself stops the node.
 	if err := n.log.ReserveDiskSpace(len(b)); err != nil {
+		// While this node leads, no ISR can shrink, so each partition with a replica on this disk stands still.
+		if len(n.state.Voters().Voters) > 1 {
+			n.stepStateMachine(kraft.ResignRequested{Epoch: n.state.Epoch()}, fetchResponsePayload{})
+		}
 		return &coordinator.AppendRejectedError{Err: err}
 	}
 	n.failed = n.log.AppendAsFollower(time.Now(), b)
