@@ -99,8 +99,10 @@ type node struct {
 	second   secondDisk
 	election kraft.ElectionState // The content of the file quorum-state.
 	boots    int                 // How often the machine has lost its power.
-	starts   int                 // How many processes it has run.
-	running  *process            // Nil while the node is down.
+	// hasDroppedWrites means that a clean stop could not sync a failed disk. For that disk it was a power cut.
+	hasDroppedWrites bool
+	starts           int      // How many processes it has run.
+	running          *process // Nil while the node is down.
 
 	lastConnection *heartbeatConnection // That of the process that has ended last, or nil.
 
@@ -403,6 +405,7 @@ func (p *process) stopAndScheduleRestart(clean bool) {
 	if clean && p.confirmed {
 		// Discard all unsynced writes, to check that the clean shutdown has synced everything.
 		p.disk = p.disk.SimulateCrash(p.w.rand, vfs.CrashLoseAll)
+		p.hasDroppedWrites = p.hasDroppedWrites || !p.diskFailed.IsZero()
 	}
 	if change := p.whileDown; change != nil {
 		p.whileDown = nil

@@ -251,7 +251,7 @@ func (w *simulation) electWhereLogsHaveVanished() {
 		doubtful := slices.DeleteFunc(slices.Clone(at.Replicas), func(id int32) bool {
 			n := w.nodes[id-1]
 			r := n.running.replica(partitionIndex(k))
-			return r != nil && !r.LacksRecords() && n.boots == 0 && n.starts <= 2
+			return r != nil && !r.LacksRecords() && n.boots == 0 && !n.hasDroppedWrites && n.starts <= 2
 		})
 		if len(vanished) > 0 && len(doubtful) >= minISR {
 			w.askForUncleanElection(partitionIndex(k))
