@@ -73,7 +73,7 @@ func TestCommandsEndIfANodeDiesAtAnyStep(t *testing.T) {
 		for role, victim := range map[string]int{"source": source, "bystander": bystander, "target": target, "controller": controller} {
 			t.Run(line+"/"+role, func(t *testing.T) {
 				t.Parallel()
-				for step, died := 1, true; died && !t.Failed(); step++ {
+				for step, died := 1, true; died && !t.Failed() && (step <= 2 || !testing.Short()); step++ {
 					died = false
 					inCluster(t, 6, []int32{source, bystander, 3}, func(c testCluster) {
 						dead := victim
