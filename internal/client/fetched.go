@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/codec"
 	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
@@ -31,6 +32,23 @@ func (b FetchedBatch) NewOffsetCorrector() func(claimed int64) int64 {
 		lowest, highest = offset+1, highest+1
 		return offset
 	}
+}
+
+// HasWrongOffsets reports whether the batch is uncompressed, and has a committed record with an offset that NewOffsetCorrector changes. Compaction can
+// change the corrected offsets, so a reader must not store a position within such a batch.
+func (b FetchedBatch) HasWrongOffsets() bool {
+	if b.IsAborted || b.IsControl() || b.Codec() != codec.None { // Apache Kafka corrects a compressed one, which may be of any size.
+		return false
+	}
+	it := b.Records(0)
+	defer it.Close()
+	it.LimitHeaders(0)
+	for correct := b.NewOffsetCorrector(); it.Next(); {
+		if correct(it.Offset()) != it.Offset() {
+			return true
+		}
+	}
+	return false
 }
 
 // SplitFetched returns the batches of a partition in a Fetch response, without those that end before the offset, and

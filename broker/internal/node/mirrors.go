@@ -92,14 +92,7 @@ func (r *mirrorRole) create(context.Context) error {
 		ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Replicas: offsets.ReplicationFactor, FewerReplicas: offsets.FewerReplicas,
 		Dial: n.Dial, NodeLogin: n.nodeLogin, Coordinator: r.coordinator, Topics: r.topics,
 		ClusterID: func() string { return n.images.Newest().ClusterID },
-		Brokers: func() (ids []int32) {
-			for b := range n.images.Newest().Brokers() {
-				if !b.Fenced {
-					ids = append(ids, b.ID)
-				}
-			}
-			return ids
-		},
+		Brokers:   func() []int32 { return Metadata{im: n.images.Newest()}.Brokers() },
 	})
 	if err != nil {
 		return err

@@ -90,6 +90,16 @@ type Metadata struct {
 // Offset rises with each change.
 func (m Metadata) Offset() int64 { return m.im.Offset }
 
+// Brokers returns the ids of those that are not fenced.
+func (m Metadata) Brokers() (ids []int32) {
+	for b := range m.im.Brokers() {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
 // TopicsWith returns the topics that have their own value of a setting.
 func (m Metadata) TopicsWith(setting string) (topics []string) {
 	for r := range m.im.ConfigResources() {

@@ -237,7 +237,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 
 	entries = slices.DeleteFunc(entries, func(e entry) bool { return !isWanted(e.topicName()) })
 	for i, e := range entries {
-		if err := s.checkAdoption(e.head); err != nil || keeper.CauseOf(e.err) == keeper.CauseCopy {
+		if err := s.checkAdoption(e.head); err != nil || keeper.CauseOf(e.err) == keeper.CauseCopy && (!errors.Is(e.err, errTwin) || !s.twins.hasTwin.Load()) {
 			entries[i].err = err
 		}
 		if e.head == nil || entries[i].err != nil {

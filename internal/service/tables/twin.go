@@ -86,6 +86,9 @@ func (s *service) watchForTwin() {
 			if seen[key] {
 				s.twins.hasTwin.Store(true)
 			}
+			if seen[key] && !strings.HasSuffix(key, relayed) {
+				s.relayTwin(stored)
+			}
 			seen[key] = true
 		}
 		if pause = s.twinRound(); err != nil || len(others) > 0 { // The jobs report the troubles of the store.
@@ -98,6 +101,20 @@ func (s *service) watchForTwin() {
 			if s.twins.aloneAt.Store(&began); s.twins.hasTwin.Swap(false) {
 				s.foreignHints.Add(1)
 			}
+		}
+	}
+}
+
+// relayed ends the name of an object that another node has stored. It is not relayed again, or the alarm would never end.
+const relayed = "-relayed"
+
+// relayTwin tells the other brokers of a twin. One of the copy has none if its original is down.
+func (s *service) relayTwin(stored string) {
+	ctx, cancel := context.WithTimeout(s.life, max(s.twinRound(), 10*time.Second))
+	defer cancel()
+	for _, id := range s.node.Metadata().Brokers() {
+		if id != s.node.NodeID {
+			_ = objectstore.PutBytes(ctx, s.node.Store, fmt.Sprint(stored, id, relayed), nil) // The next round tries again.
 		}
 	}
 }

@@ -172,6 +172,12 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 	return nil
 }
 
+// UnknownID returns the id that Append would ask for, if there is one.
+func (c *Converter) UnknownID(r *Record) (_ schemaid.ID, isNeeded bool) {
+	data, err := findSchemaID(r)
+	return data.ID, c.valueType == nil && r.Value != nil && err == nil && c.known[data.ID] == nil
+}
+
 // AppendError adds a row that has the reason as its error, and the record's value as its raw bytes. It is for a record
 // that the caller itself could not read whole.
 func (c *Converter) AppendError(b *Batch, r *Record, reason string) {

@@ -77,6 +77,9 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 	for _, t := range o.Committed {
 		open[t.Producer] = t.First
 	}
+	if _, unlisted := o.Compare(from, listed, nil); len(unlisted) > 0 { // Another replica may still list them.
+		o.Since = from
+	}
 	for _, b := range batches {
 		if b.BaseOffset() > from {
 			o.Since = min(b.BaseOffset(), to)
@@ -116,11 +119,13 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 }
 
 // Span returns the most offsets that one transaction has been open up to the end of some batches. They begin at the offset of o.
-// It does not count the offsets below gapEnd, because the marker may have been among those.
+// It does not follow the transactions of o that began below gapEnd, because their markers may have been in the gap.
 func Span[B Batch](o Open, gapEnd int64, batches []B) (span int64) {
 	open := map[int64]int64{} // The first offsets, by producer.
 	for _, t := range o.Committed {
-		open[t.Producer] = max(t.First, gapEnd)
+		if t.First >= gapEnd {
+			open[t.Producer] = t.First
+		}
 	}
 	for _, b := range batches {
 		if first, isOpen := open[b.ProducerID()]; isOpen && b.IsControl() {

@@ -82,6 +82,13 @@ func TestDoubt(t *testing.T) {
 	}
 }
 
+func TestAbortThatOneLeaderHasForgottenIsNoForkAtTheNext(t *testing.T) {
+	o := Advance(Open{Aborted: []Txn{{1, 3}}}, 10, 11, []header{{10, -1, false, false}}, nil, Seen{})
+	if aborted, _ := o.Compare(11, []Txn{{1, 3}}, nil); aborted != nil {
+		t.Errorf("%v has become an abort", aborted)
+	}
+}
+
 func TestAdvanceKeepsCommitted(t *testing.T) {
 	batches := []header{{10, 1, false, false}, {11, 2, false, false}, {12, -1, false, false}, {13, 1, false, false}, {14, 7, true, false}, {15, 3, false, false}}
 	before, seen := Open{Committed: []Txn{{7, 4}}, Seen: Seen{1, 15}}, Seen{2, 16}
@@ -122,8 +129,8 @@ func TestIsKept(t *testing.T) {
 }
 
 func TestSpanLeavesOutAGap(t *testing.T) {
-	o, batches := Open{Committed: []Txn{{1, 5}}}, []header{{100, 2, false, false}, {101, 1, true, false}, {102, -1, false, false}}
-	for gapEnd, want := range map[int64]int64{0: 96, 100: 3} {
+	o, batches := Open{Committed: []Txn{{1, 5}}}, []header{{100, -1, false, false}, {101, 1, true, false}, {102, -1, false, false}}
+	for gapEnd, want := range map[int64]int64{0: 96, 100: 0} {
 		if got := Span(o, gapEnd, batches); got != want {
 			t.Errorf("with a gap up to %d it is %d, want %d", gapEnd, got, want)
 		}

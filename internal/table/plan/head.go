@@ -110,6 +110,8 @@ type Drop struct {
 	StoreAt int64 `json:"store_at,omitzero"`
 	// EmptiedAt is when the files were deleted, or 0. A second pass follows, for uploads that were under way.
 	EmptiedAt int64 `json:"emptied_at,omitzero"`
+	// IsDisowned means that the files belonged to another cluster at EmptiedAt, and were not deleted. They then stay.
+	IsDisowned bool `json:"is_disowned,omitzero"`
 }
 
 // Heads are all tables of a cluster by their ids, also the dropped ones whose files are not gone yet.

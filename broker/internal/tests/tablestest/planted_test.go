@@ -35,7 +35,7 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T3", "a file is deleted after an unclear commit", inKeeper + "append.go", "if c != nil {", "if FAULT && c == nil && len(files) > 0 { _ = a.Store.Delete(ctx, h.Key(files[0].Path)) }\nCODE"},
 	{"T4", "a merge does not see that its files are gone", inPlan + "merge.go", "before-len(d.Manifests) != len(x.Manifests)", "!FAULT && CODE"},
 	{"T4", "a merge drops the large files of a manifest", inPlan + "merge.go", "if len(large)+len(open) > 0 {", "if FAULT { large = nil }\nCODE"},
-	{"T5", "an unknown schema stops the table", inKeeper + "rows.go", "m.converter.Reject(need.ID, err.Error())", "if FAULT { return Blame(CauseRegistry, err) }; CODE"},
+	{"T5", "an unknown schema stops the table", inKeeper + "rows.go", "m.converter.Reject(id, err.Error())", "if FAULT { return Blame(CauseRegistry, err) }; CODE"},
 	{"T5", "a marker does not move the end", inKeeper + "append.go", "c.advance(b.NextOffset(), b.LeaderEpoch())", "if FAULT && b.IsControl() { c.isDone = true; return nil }; CODE"},
 	{"T6", "a gap is not recorded", inKeeper + "append.go", "c.To = c.To.Skip(f.Start)", "if FAULT { c.Gaps = nil }; CODE"},
 	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := a.fetch(ctx, a.source, c.Leader, from, fetchBytes)"},

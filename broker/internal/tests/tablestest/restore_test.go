@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -19,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/service/registry"
 	"github.com/moldau-broker/moldau/internal/service/tables"
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
@@ -331,6 +333,68 @@ func TestACopyOfTheDisksDeletesNothing(t *testing.T) {
 		twin.stop()
 		original.fill(1)
 		original.wantRows("t", offsets(0, 0, 4))
+	})
+}
+
+// Only the first of two nodes has a twin, which the test plays.
+func TestATwinOfOneNodeStopsTheOthers(t *testing.T) {
+	run(t, 2, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.fill("t", 1)
+		pass(5 * time.Second)
+		other := fmt.Sprintf("-0-%d-", 3-c.leader("t", 0))
+		i := slices.IndexFunc(c.writers.Keys(), func(key string) bool { return strings.Contains(key, other) })
+		key := c.writers.Keys()[i] + "0"
+		for began := time.Now(); time.Since(began) < 20*time.Second; pass(200 * time.Millisecond) {
+			c.must(objectstore.PutBytes(c.ctx(), c.writers, key, nil))
+			if time.Since(began) == 10*time.Second {
+				c.produce("t", 0, "a")
+			}
+		}
+		if _, h, err := status(c.ctx(), c.admin, "t"); err != nil || h.Totals.Rows != 1 {
+			t.Errorf("the table has gone on: %+v, %v", h, err)
+		}
+		c.wantRows("t", offsets(0, 0, 2))
+	})
+}
+
+func TestATwinShowsInTheMetrics(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.fill("t", 1)
+		pass(5 * time.Second)
+		key := c.writers.Keys()[0] + "0"
+		go func() {
+			for retry.Sleep(c.ctx(), 200*time.Millisecond) == nil {
+				_ = objectstore.PutBytes(c.ctx(), c.writers, key, nil)
+			}
+		}()
+		pass(10 * time.Second)
+		c.produce("t", 0, "a")
+		c.wantMetric(`moldau_table_trouble{cause="copy",topic="t"} 1`)
+	})
+}
+
+// A start without the backup lies between the drop and the end of its wait for the backup.
+func TestDroppedTableOutlivesAStartWithoutItsBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake := objectstore.NewMem()
+		n, _ := startWithHistory(t, lake, objectstore.NewMem(), time.Second)
+		h := n.head("t")
+		n.set("t", "moldau.table=off")
+		n.ask(tablestate.Drop, h)
+		n.stop()
+		settings := maps.Clone(n.config.Settings)
+		delete(n.config.Settings, "moldau.remote.url")
+		delete(n.config.Settings, "moldau.backup.enable")
+		n.start()
+		pass(20 * time.Second)
+		n.stop()
+		n.config.Settings = settings
+		n.start()
+		if pass(2 * time.Minute); !slices.Contains(lake.Keys(), h.Metadata.Key) {
+			t.Error("the files are deleted")
+		}
 	})
 }
 

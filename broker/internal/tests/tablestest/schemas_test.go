@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
 	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -219,4 +220,29 @@ func (c *cluster) verifyAgainst(topic string, isCompacted bool) keeper.Report {
 	r, err := k.Verify(c.ctx(), keeper.Verification{Head: c.head("t"), Source: source, IsCompacted: isCompacted})
 	c.must(err)
 	return r
+}
+
+// Compaction can change the offsets that the rows of such a batch get, so a table that ended within it could lose rows.
+func TestTableNeverEndsWithinABatchWithWrongOffsets(t *testing.T) {
+	run(t, 1, "moldau.produce.validation=header moldau.registry.listener=127.0.0.1:8081", func(c *cluster) {
+		c.createTopic("t", 2, "moldau.table=schema")
+		b := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
+		for _, value := range []string{"garbage", framed(1, 2), framed(1, 4)} {
+			b.Append(time.Now().UnixMilli(), nil, []byte(value))
+			b.Skip(-1)
+		}
+		b.Skip(3)
+		topics, err := c.admin.ListTopics(c.ctx(), "t")
+		c.must(err)
+		req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 5000, Topics: []kmsg.ProduceRequestTopic{
+			{Topic: "t", TopicID: topics["t"].ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}}},
+		}}
+		_, err = c.admin.Raw.Broker(1).Request(c.ctx(), req)
+		c.must(err)
+		c.produce("t", 1, "garbage")
+		c.awaitTrouble("t", "registry")
+		c.wantRows("t", "1:0!")
+		c.register("t-value", "int")
+		c.wantRows("t", "0:0! 0:1 0:2 1:0!")
+	})
 }

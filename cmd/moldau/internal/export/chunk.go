@@ -85,9 +85,16 @@ func checkOffsets(batches []client.FetchedBatch, from, hw int64) error {
 func (c *chunk) stateAt(offset int64) (epoch int32, _ outcome.Open) {
 	i := slices.IndexFunc(c.batches, func(b client.FetchedBatch) bool { return b.NextOffset() >= offset })
 	if i < 0 {
-		return -1, outcome.Open{Since: offset}
+		return -1, c.open.Skip(offset)
 	}
 	return c.batches[i].LeaderEpoch(), outcome.Advance(c.open, c.from, offset, c.batches, c.aborted, c.seen)
+}
+
+// splitsWrongOffsets reports whether an offset that the chunk has reached lies within a batch whose records claim wrong offsets.
+func (c *chunk) splitsWrongOffsets(offset int64) bool {
+	return offset > c.from && slices.ContainsFunc(c.batches, func(b client.FetchedBatch) bool {
+		return b.BaseOffset() < offset && offset < b.NextOffset() && b.HasWrongOffsets()
+	})
 }
 
 // records returns the records that are not aborted, or an error as the last thing. Each is valid until the next.

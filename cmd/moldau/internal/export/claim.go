@@ -82,12 +82,18 @@ func (p *place) release(ctx context.Context) error {
 	return p.delete(ctx, p.note)
 }
 
-// commit stores the state. uploaded is the file that no stored state lists yet, or empty.
-func (p *place) commit(ctx context.Context, s *State, uploaded string) error {
-	switch err := p.checkClaim(ctx); {
-	case errors.Is(err, errTakenOver) && uploaded != "": // The other run may be finished, and would not delete it.
+// checkUpload is checkClaim after an upload. uploaded is the file that no stored state lists yet, or empty.
+func (p *place) checkUpload(ctx context.Context, uploaded string) error {
+	err := p.checkClaim(ctx)
+	if errors.Is(err, errTakenOver) && uploaded != "" { // The other run may be finished, and would not delete it.
 		return errors.Join(err, p.delete(ctx, uploaded))
-	case err != nil:
+	}
+	return err
+}
+
+// commit stores the state. uploaded is as for checkUpload.
+func (p *place) commit(ctx context.Context, s *State, uploaded string) error {
+	if err := p.checkUpload(ctx, uploaded); err != nil {
 		return err
 	}
 	if err := p.write(ctx, p.note, s); err != nil {

@@ -106,7 +106,7 @@ func Run(ctx context.Context, o Options) (*State, error) {
 	if err == nil && stopped == nil {
 		err = e.checkProbe(ctx, 1)
 	}
-	if err == nil && (!e.isProbing || e.values == 0) { // The next run must probe the same values.
+	if err == nil && (!e.isProbing || e.values == 0) && e.mayStore() { // The next run must probe the same values.
 		err = e.commitFile(saveCtx, stopped == nil && len(e.state.Files) == 0)
 	}
 	if err = errors.Join(stopped, err); err != nil {
@@ -139,6 +139,8 @@ type exporter struct {
 	batch     *columns.Batch
 	file      *tempFile // Nil until the batch is first written.
 	writer    *datafile.Writer
+	// hasUnlistedFiles is true if a file has ended where the state could not be stored.
+	hasUnlistedFiles bool
 
 	isProbing  bool // No value was decoded yet.
 	values     int  // Counted while isProbing.
@@ -271,7 +273,11 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 		}
 		p.Next = c.next
 		e.notePosition()
-		e.reading = nil
+		if e.reading = nil; e.hasUnlistedFiles {
+			if err := e.commitFile(saveCtx, false); err != nil {
+				return nil, err
+			}
+		}
 		e.Progress(e.state.progress())
 	}
 	return nil, nil
@@ -284,6 +290,11 @@ func (e *exporter) notePosition() {
 		p.Epoch, p.Open = c.stateAt(p.Next)
 		p.FollowsGap, p.Batch = errors.Is(c.gap, ErrGap), c.batchBefore(p.Next)
 	}
+}
+
+// mayStore reports whether a later run could go on from the state.
+func (e *exporter) mayStore() bool {
+	return e.reading == nil || !e.reading.splitsWrongOffsets(e.state.Partitions[e.reading.partition].Next)
 }
 
 func (e *exporter) addRow(ctx, saveCtx context.Context, r *columns.Record) (stopped, _ error) {
@@ -408,7 +419,7 @@ func (e *exporter) closeFile() {
 func (e *exporter) commitFile(ctx context.Context, evenEmpty bool) error {
 	e.notePosition()
 	if e.writer == nil && e.batch.Len() == 0 && !evenEmpty {
-		return e.place.commit(ctx, e.state, "")
+		return e.store(ctx, "")
 	}
 	defer e.closeFile()
 	if err := e.writeGroup(); err != nil {
@@ -426,7 +437,15 @@ func (e *exporter) commitFile(ctx context.Context, evenEmpty bool) error {
 	raw := info.Columns[slices.IndexFunc(info.Columns, func(c datafile.Column) bool { return c.ID == columns.RawID })]
 	s.Rows, s.ErrorRows, s.PartialRows = s.Rows+info.Rows, s.ErrorRows+info.ErrorRows, s.PartialRows+raw.Values-raw.Nulls-info.ErrorRows
 	s.Files, s.FirstError = append(s.Files, f), cmp.Or(s.FirstError, e.firstError)
-	return e.place.commit(ctx, s, f.Name)
+	return e.store(ctx, f.Name)
+}
+
+// store commits the state now, or at the end of the chunk. uploaded is as for place.commit.
+func (e *exporter) store(ctx context.Context, uploaded string) error {
+	if e.hasUnlistedFiles = !e.mayStore(); e.hasUnlistedFiles {
+		return e.place.checkUpload(ctx, uploaded)
+	}
+	return e.place.commit(ctx, e.state, uploaded)
 }
 
 // finish gives all files the newest schema, because most readers take the columns of a folder from one of its files.

@@ -39,6 +39,7 @@ type rig struct {
 	warnings     string
 	registryDown bool
 	losses       []byte // For serveLog.
+	start        int64  // For serveLog.
 }
 
 func withRig(t *testing.T, partitions int, test func(*rig), opts ...brokertest.Option) {
@@ -507,6 +508,9 @@ func (r *rig) serveLog(batches *[]batch.Batch, aborted *[]kmsg.FetchResponseTopi
 				p.RecordBatches = append(p.RecordBatches, b...)
 			}
 		}
+		if req.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset < r.start {
+			p.RecordBatches, p.ErrorCode = nil, kerr.OffsetOutOfRange.Code
+		}
 		p.AbortedTransactions, p.HighWatermark = *aborted, 100
 		p.UnknownTags.Set(tagged.Losses, r.losses)
 		resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
@@ -739,6 +743,46 @@ func TestAfterAGap(t *testing.T) {
 	})
 }
 
+// The first export has a row of a transaction, the second passes a gap, and neither reaches the marker.
+func TestATransactionAcrossAGapThatEndsInTheOtherWay(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		next := func(records int) { r.add(0, 1, records); r.options.After = r.store; r.moveTo(objectstore.NewMem()) }
+		batches := []batch.Batch{newBatch(0, 7, 1), newBatch(2, -1, 1), newBatch(3, -1, 1)}
+		var aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
+		r.add(0, 1, 1)
+		r.serveLog(&batches, &aborted)
+		r.gives("0/0")
+		next(2)
+		var first kadm.Offsets
+		first.AddOffset("t", 0, 2, -1)
+		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
+		r.must(err)
+		r.start, r.options.AllowGaps = 2, true
+		if s := r.gives("0/2"); len(s.Gaps) != 1 {
+			r.t.Fatalf("the gaps are %v", s.Gaps)
+		}
+		next(1)
+		aborted = append(aborted, kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: 7})
+		r.fails("another history from offset 0")
+	})
+}
+
+// The first leader has compacted the last batch of an epoch away, and the second has not.
+func TestALeaderThatIsCompactedLessIsNoOtherHistory(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 2)
+		later := newBatch(2, -1, 1)
+		later.SetLeaderEpoch(2)
+		batches := []batch.Batch{newBatch(0, -1, 1), later}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.gives("0/0")
+		r.add(0, 1, 1)
+		batches, r.options.After = []batch.Batch{batches[0], newBatch(1, -1, 1), later}, r.store
+		r.moveTo(objectstore.NewMem())
+		r.gives("0/2")
+	})
+}
+
 func TestAfterWithOldMetadata(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		s := r.gives()
@@ -954,5 +998,28 @@ func TestASearchThatStopsAtDeletedRecords(t *testing.T) {
 		})
 		r.options.From = Moment{"1h", time.Now().Add(-time.Hour)}
 		r.gives("0/1", "0/2")
+	})
+}
+
+// All records of a batch claim the same offset. The export stops within it, and compaction then removes its first records.
+func TestAStopWithinABatchWithWrongOffsets(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 6)
+		b := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
+		for _, id := range []byte{1, 1, 1, 3, 3, 3} {
+			b.Append(1, nil, value(id))
+			b.Skip(-1)
+		}
+		b.Skip(6)
+		batches := []batch.Batch{b.Build()}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.registryDown, r.options.FileBytes = true, 1
+		r.fails("error 503")
+		thinned, err := batches[0].FilterRecords(func(index int32) bool { return index >= 3 }, batch.NoTimestamp)
+		r.must(err)
+		r.registryDown, batches[0] = false, thinned
+		if s := r.gives("0/0", "0/1", "0/2"); s.ErrorRows != 3 {
+			r.t.Errorf("%d of the last three records have rows", s.ErrorRows)
+		}
 	})
 }

@@ -89,6 +89,7 @@ func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error
 		c := asked[got.partition]
 		switch epoch, _ := got.stateAt(c.next); {
 		case epoch < 0, epoch == c.epoch && !c.batch.contradicts(got.batchBefore(c.next)):
+		case epoch < c.epoch && c.batch == Batch{}: // Compaction had removed the batch, so the epoch is that of a later one.
 		case epoch > c.epoch && c.next < c.end: // The answer for the cursor tells more exactly where the histories part.
 		case epoch > c.epoch && !slices.ContainsFunc(got.batches, func(b client.FetchedBatch) bool { return b.BaseOffset() < c.next }): // Compaction has removed the batch.
 		default:

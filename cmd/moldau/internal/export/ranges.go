@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/table/outcome"
 )
 
 // findRanges fixes the offsets of the export. previous is the export at whose ends it begins, or nil.
@@ -77,8 +76,8 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		if p.End > max(stable.Offset, p.Start) {
 			open, p.End = append(open, p.Partition), stable.Offset
 		}
-		if p.Epoch < 0 { // The export has no row of an earlier transaction.
-			p.Open = outcome.Begin(p.Start)
+		if p.Epoch < 0 { // Of earlier transactions, only those count that have rows before a gap.
+			p.Open = p.Open.Skip(p.Start)
 		}
 		p.Next, p.End, p.FollowsGap = p.Start, max(p.Start, p.End), p.FollowsGap || p.Epoch < 0 && p.Start <= first
 		s.Partitions[i] = p

@@ -52,7 +52,7 @@ type Partition struct {
 	Epoch int32 `json:"leader_epoch"`
 	// Batch is that batch, unless compaction has removed its records.
 	Batch Batch `json:"last_batch,omitzero"`
-	// Open has the outcomes of the transactions whose markers lie at or behind Next. It counts only with an Epoch.
+	// Open has the outcomes of the transactions whose markers lie at or behind Next. It is compared only with an Epoch.
 	Open outcome.Open `json:"open_transactions,omitzero"`
 	// FollowsGap says that the log began at Next or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitempty"`

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
@@ -78,6 +79,7 @@ type cursor struct {
 	emptyFetches int
 	isDone       bool
 	fork         *Fork
+	unsound      error // Why the table must not end at To, or nil.
 }
 
 func newCursor(h *plan.Head, l Leader) *cursor {
@@ -201,9 +203,9 @@ func (a *appending) run(ctx context.Context) error {
 	return cmp.Or(a.commitFiles(ctx), a.stalled)
 }
 
-// checkNewEnds fails if a leader denies an end to which its own batches have led, as with a damaged epoch in a header.
-// With that end the table would stop as diverged, and each resume would add the same rows again.
-func (a *appending) checkNewEnds(ctx context.Context) (denial error) {
+// checkNewEnds fails if a cursor is unsound, or if a leader denies an end to which its own batches have led, as with a damaged
+// epoch in a header. With that end the table would stop as diverged, and each resume would add the same rows again.
+func (a *appending) checkNewEnds(ctx context.Context) (problem error) {
 	var sound []Leader
 	for _, c := range a.cursors {
 		if c.fork == nil && c.hasMoved() && c.To.Epoch >= 0 && c.To.Epoch != c.Epoch { // A leader never denies its own epoch.
@@ -211,16 +213,17 @@ func (a *appending) checkNewEnds(ctx context.Context) (denial error) {
 				c.fork = f.Fork
 			}
 		}
-		if c.fork == nil {
+		if c.fork != nil {
+			c.unsound = c.explain(fmt.Errorf("the leader denies what it has just sent, with the leader epoch %d; if that stays, run: moldau cluster scrub %s", c.To.Epoch, a.source.Topic))
+		}
+		if problem = cmp.Or(problem, c.unsound); c.unsound == nil {
 			sound = append(sound, c.Leader)
-		} else if denial == nil {
-			denial = c.explain(fmt.Errorf("the leader denies what it has just sent, with the leader epoch %d; if that stays, run: moldau cluster scrub %s", c.To.Epoch, a.source.Topic))
 		}
 	}
-	if denial != nil {
+	if problem != nil {
 		a.sound = sound
 	}
-	return denial
+	return problem
 }
 
 // read gives the partitions turns, so that a file has the rows of about the same time.
@@ -298,28 +301,13 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		}
 	}(c.To)
 	for _, b := range f.Batches {
-		err := eachRecord(b, c.Partition, c.To.Offset, func(r *record) error {
-			if !a.hasRows && b.BaseOffset() < c.To.Offset { // To pass the records that the table has may take a whole turn.
-				a.began = a.Now()
-			}
-			if err := a.rows.add(ctx, r); err != nil {
-				return err
-			}
-			a.hasRows = true
-			c.advance(r.Offset+1, b.LeaderEpoch())
-			if a.rows.batch.Used() >= a.GroupBytes {
-				return cmp.Or(ctx.Err(), a.writeGroup(), a.checkTurn())
-			}
-			// One batch may name a million unknown schemas, or have as many records that are slow to decode.
-			if a.rows.hasWaited || a.rows.batch.Len()%rowsPerLook == 0 {
-				return cmp.Or(ctx.Err(), a.checkTurn())
-			}
-			return nil
-		})
-		if err != nil {
+		if err := a.readBatch(ctx, c, b); err != nil {
 			return err
 		}
 		c.advance(b.NextOffset(), b.LeaderEpoch())
+		if err := a.checkTurn(); err != nil && a.hasRows && b.HasWrongOffsets() { // Its records have not asked.
+			return err
+		}
 	}
 	if c.isDone = c.To.Offset >= c.target; len(f.Batches) > 0 {
 		a.emptyFetches, c.emptyFetches = 0, 0
@@ -330,6 +318,44 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		}
 	}
 	return nil
+}
+
+// readBatch adds the rows of a batch. It may stop within it, unless its records claim wrong offsets.
+func (a *appending) readBatch(ctx context.Context, c *cursor, b client.FetchedBatch) error {
+	from, isIndivisible := c.To.Offset, b.HasWrongOffsets()
+	if isIndivisible {
+		if err := eachRecord(b, c.Partition, from, func(r *record) error { return a.rows.prepare(ctx, r) }); err != nil {
+			return err
+		}
+	}
+	checkTurn := func() error {
+		if isIndivisible {
+			return nil
+		}
+		return a.checkTurn()
+	}
+	err := eachRecord(b, c.Partition, from, func(r *record) error {
+		if !a.hasRows && b.BaseOffset() < c.To.Offset { // To pass the records that the table has may take a whole turn.
+			a.began = a.Now()
+		}
+		if err := a.rows.add(ctx, r); err != nil {
+			return err
+		}
+		a.hasRows = true
+		c.advance(r.Offset+1, b.LeaderEpoch())
+		if a.rows.batch.Used() >= a.GroupBytes {
+			return cmp.Or(ctx.Err(), a.writeGroup(), checkTurn())
+		}
+		// One batch may name a million unknown schemas, or have as many records that are slow to decode.
+		if a.rows.hasWaited || a.rows.batch.Len()%rowsPerLook == 0 {
+			return cmp.Or(ctx.Err(), checkTurn())
+		}
+		return nil
+	})
+	if CauseOf(err) == CauseRegistry && c.To.Offset > from && isIndivisible { // It has more schemas than the converter keeps.
+		c.unsound = err
+	}
+	return err
 }
 
 func (a *appending) writeGroup() error {

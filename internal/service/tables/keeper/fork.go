@@ -224,7 +224,8 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 		return shared, errors.New("the topic has lost records that the table has, and its high watermark is too low to tell which; the partition needs min.insync.replicas")
 	}
 	end := min(shared.Offset, f.Stable)
-	if end == 0 {
+	// The oldest open transaction may have begun before the log start, and no span tells how far one reaches across a gap.
+	if end == 0 || f.Stable <= f.Start && f.Stable < f.HighWatermark && shared.GapEnd() > 0 {
 		return shared.Rewind(0), nil
 	}
 	// The table knows how far back the transactions reach that were aborted then, and the leader those that are now.

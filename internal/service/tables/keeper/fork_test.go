@@ -29,6 +29,29 @@ func (log epochLog) Fetch(_ context.Context, _ *Source, _ Leader, from plan.End,
 	return f, nil
 }
 
+// openLog begins at an offset, where a transaction is open.
+type openLog struct {
+	epochLog
+
+	start int64
+}
+
+func (log openLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
+	if f, err := log.epochLog.Fetch(ctx, s, l, from, maxBytes); f.Fork != nil {
+		return f, err
+	}
+	return Fetched{Start: log.start, Stable: log.start, HighWatermark: int64(len(log.epochLog))}, nil
+}
+
+// The transaction has a row before the gap. Its commit marker at offset 6 is lost.
+func TestForkInATransactionAcrossAGap(t *testing.T) {
+	end := plan.End{Epoch: -1}.Advance(2, 1).Skip(5).Advance(7, 1)
+	k := &Keeper{Log: openLog{epochLog{1, 1, 1, 1, 1, 1, 2}, 5}}
+	if common, err := k.findCommon(t.Context(), &Source{}, Leader{}, end, &Fork{1, 6}); err != nil || common.Offset != 0 {
+		t.Errorf("the table goes on at %d: %v", common.Offset, err)
+	}
+}
+
 // The table has the epoch 1 up to offset 3, then a gap, and the epoch 3 from offset 5 to 8. The replica that leads now
 // has lost the offset 7, and still has the offsets of the gap.
 func TestForkBeforeAGap(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // maxRecordBytes bounds the memory for a record of a compressed batch. A larger one is a row with an error.
@@ -102,14 +103,29 @@ func (m *rowMaker) add(ctx context.Context, r *record) error {
 			}
 			continue
 		}
-		m.use.Offset = r.Offset
-		switch s, err := m.keeper.FetchSchema(ctx, need.ID, m.use); {
-		case errors.Is(err, serde.ErrNoSchema):
-			m.converter.Reject(need.ID, err.Error())
-		case err != nil:
-			return Blame(CauseRegistry, err)
-		default:
-			m.converter.Learn(need.ID, s)
+		if err := m.learn(ctx, need.ID, r.Offset); err != nil {
+			return err
 		}
 	}
+}
+
+// prepare fetches the schema that add would need.
+func (m *rowMaker) prepare(ctx context.Context, r *record) error {
+	if id, isNeeded := m.converter.UnknownID(&r.Record); isNeeded && len(r.Headers) <= maxHeaders {
+		return m.learn(ctx, id, r.Offset)
+	}
+	return nil
+}
+
+func (m *rowMaker) learn(ctx context.Context, id schemaid.ID, offset int64) error {
+	m.use.Offset = offset
+	switch s, err := m.keeper.FetchSchema(ctx, id, m.use); {
+	case errors.Is(err, serde.ErrNoSchema):
+		m.converter.Reject(id, err.Error())
+	case err != nil:
+		return Blame(CauseRegistry, err)
+	default:
+		m.converter.Learn(id, s)
+	}
+	return nil
 }

@@ -41,8 +41,12 @@ func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result T
 }
 
 func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Policy, result *Tidied) (err error) {
-	if h.Dropped != nil && k.CheckAdoption(h) != nil { // The files belong to another cluster, so only the head goes.
-		return k.replace(ctx, h, h.Emptied(k.now()))
+	if h.Dropped != nil && (h.Dropped.IsDisowned || k.CheckAdoption(h) != nil) { // The files belong to another cluster, so only the head goes.
+		next := h.Emptied(k.now())
+		if next != nil {
+			next.Dropped.IsDisowned = true // The second pass does not wait for the backup.
+		}
+		return k.replace(ctx, h, next)
 	}
 	switch c {
 	case plan.AdoptChore:
