@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -179,7 +180,7 @@ func (c *command) recopy(ctx context.Context) error {
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
-	c.describeDiscarded(chosen)
+	c.describeDiscarded(chosen, chosen)
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil
 	}
@@ -203,9 +204,15 @@ func (c *command) recopy(ctx context.Context) error {
 	return nil
 }
 
-func (c *command) describeDiscarded(topics []string) {
+// describeDiscarded is for topics that are copied again. The same command makes mirrors of the converted ones.
+func (c *command) describeDiscarded(topics, converted []string) {
 	if moved := c.groups.Moved(); len(moved) > 0 && c.mayHaveOwnRecords(topics) {
 		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", plan.Abridge(moved))
+	}
+	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.localTopics())), func(name string) bool { return !c.topics[name].IsPromoted() || slices.Contains(converted, name) })
+	if len(promoted) > 0 && c.mayHaveOwnRecords(topics) {
+		c.note("WARNING: a group that has read %s here, and has written to the topics that are copied again, is then ahead of its results; "+
+			"no promotion notices that, so reset its offsets", plan.Abridge(promoted))
 	}
 }
 

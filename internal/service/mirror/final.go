@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -81,25 +82,43 @@ func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 
 // checkEarlierPromotions looks at those of the named topics, or of all. The source may have gone on with a topic that was cut off.
 // If groups move, it looks at all, because they may have written their results there.
-func (c *command) checkEarlierPromotions(ctx context.Context, movesGroups bool) error {
-	w := c.world()
+func (c *command) checkEarlierPromotions(ctx context.Context, round *plan.Round, topics []string) error {
+	w, movesGroups := c.world(), len(round.GroupsOf(topics)) > 0
 	isAsked := func(name string) bool { return len(c.Topics) == 0 || slices.Contains(c.Topics, name) }
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
-		return !c.topics[name].IsPromoted() || c.topics[name].Promotion.Reverse != "" || w.IsMirror(name) || w.Source[name].Partitions == 0 ||
-			!isAsked(name) && !movesGroups
+		return !c.topics[name].IsPromoted() || c.topics[name].Promotion.Reverse != "" || w.IsMirror(name) || !isAsked(name) && !movesGroups
 	})
 	if len(promoted) == 0 {
 		return nil
 	}
 	unknown, err := c.watch(ctx, promoted)
 	if err != nil {
-		return err
+		return c.doubt("the topics that were promoted earlier cannot be checked: "+err.Error(), "")
 	}
-	lacking := slices.DeleteFunc(promoted, func(name string) bool {
-		p := c.topics[name].Promotion
-		isDeleted := w.Local[name].Partitions == 0 && isAsked(name)
-		return c.echoes[name] || len(p.Beyond)+len(p.Shortened) == 0 && !isDeleted && !slices.Contains(unknown, name)
-	})
+	var hidden, givenUp, lacking []string
+	for _, name := range promoted {
+		p, isUnknown := c.topics[name].Promotion, slices.Contains(unknown, name)
+		switch hasGoneOn := len(p.Beyond)+len(p.Shortened) > 0; {
+		case c.echoes[name] || w.Source[name].Partitions == 0: // A new copy would not bring the records.
+			if hasGoneOn && movesGroups && !w.HasLostPromoted(name) && !w.WereOwnAfter(topics, p.At) {
+				givenUp = append(givenUp, name)
+			} else if isUnknown && !c.echoes[name] {
+				hidden = append(hidden, name)
+			}
+		case hasGoneOn || isUnknown || w.HasLostPromoted(name) && isAsked(name):
+			lacking = append(lacking, name)
+		}
+	}
+	if text := "WARNING: the login at the source no longer sees %s, which were promoted earlier; if producers have gone on there, those records are not here, " +
+		"and their groups are ahead"; len(hidden) > 0 {
+		c.note(text, plan.Abridge(hidden))
+	}
+	if len(givenUp) > 0 {
+		if err := c.doubt("the source had gone on with "+plan.Abridge(givenUp)+" after their promotion, so the groups that write to them would be ahead",
+			"; reset the offsets of those at the source, and add --loose"); err != nil {
+			return err
+		}
+	}
 	if len(lacking) == 0 {
 		return nil
 	}
@@ -107,32 +126,44 @@ func (c *command) checkEarlierPromotions(ctx context.Context, movesGroups bool) 
 	if movesGroups {
 		advice = "or add --loose if no group that moves now writes to them, because it would be ahead of what it has written"
 	}
-	return fmt.Errorf("%s were promoted earlier, and may lack records that the source has; "+
-		"delete them here, with all that was written here since, and run moldau mirror start again, %s", plan.Abridge(lacking), advice)
+	return c.doubt(plan.Abridge(lacking)+" were promoted earlier, and may lack records that the source has",
+		"; delete them here, with all that was written here since, and run moldau mirror start again, "+advice)
 }
 
-// refuseDoubts has the refusals that only a person can decide to pass. It must follow a look.
-func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
-	if c.Loose {
-		return nil
+// doubt returns a refusal that only a person can decide to pass. With Loose it is a warning, because the person may have meant another one.
+func (c *command) doubt(problem, advice string) error {
+	if !c.Loose {
+		return errors.New(problem + advice)
 	}
+	if note := "WARNING: --loose passes this: " + problem; !slices.Contains(c.reply.Notes, note) {
+		c.note("%s", note)
+	}
+	return nil
+}
+
+// refuseDoubts must follow a look. It names all doubts at once.
+func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
+	var doubts []error
 	if behind := c.groups.Behind(nil, 1); len(behind) > 0 { // Any group may write to the topics.
-		return refusePromotion("%s, or add --loose", describeBehind(behind))
+		doubts = append(doubts, c.doubt(describeBehind(behind), ", or add --loose"))
 	}
 	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !c.chained[name] }); len(chained) > 0 {
-		return refusePromotion("the source's topics %s are themselves mirrors, and may lack records of their own source; promote them there first, or add --loose", plan.Abridge(chained))
+		doubts = append(doubts, c.doubt("the source's topics "+plan.Abridge(chained)+" are themselves mirrors, and may lack records of their own source", "; promote them there first, or add --loose"))
 	}
 	if disputed := c.groups.DisputedWriters(c.rounds.Newest, topics); len(disputed) > 0 {
-		return refusePromotion("%s; --loose keeps them as they are", describeDisputed(disputed))
+		doubts = append(doubts, c.doubt(describeDisputed(disputed), "; --loose keeps them as they are"))
 	}
 	if text := c.describeBeyondEpoch(topics); text != "" {
-		return refusePromotion("%s; do that at the source, or add --loose", text)
+		doubts = append(doubts, c.doubt(text, "; do that at the source, or add --loose"))
 	}
 	if strayed := c.rounds.Newest.Strayed; len(strayed) > 0 {
-		return refusePromotion("%s, or add --loose", describeStrayed(strayed))
+		doubts = append(doubts, c.doubt(describeStrayed(strayed), ", or add --loose"))
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {
-		return refusePromotion("%w; wait until it is compacted, raise the setting at the source, or add --loose", err)
+		doubts = append(doubts, c.doubt(err.Error(), "; wait until it is compacted, raise the setting at the source, or add --loose"))
+	}
+	if err := errors.Join(doubts...); err != nil {
+		return refusePromotion("%s", strings.ReplaceAll(err.Error(), "\n", ". Also, "))
 	}
 	return nil
 }
@@ -207,18 +238,20 @@ func (c *command) checkMarksAreEnds(ctx context.Context, round *plan.Round, topi
 	}
 	// A slow follower holds the high watermark, too, while acks=1 is answered. The check above is for a source that tells only that.
 	ends := m.listOffsets(ctx, c.source, topics, logEnd)
+	var unknown []string
 	for _, name := range topics {
 		for i, mark := range round.Topics[name].Marks {
 			switch {
 			case mark < 0: // The comparison with the copy refuses that.
 			case i >= len(ends[name]) || ends[name][i] == mirrorstate.Unknown: // The metadata of a broker that lags may lack the partition.
-				if !c.Loose {
-					return fmt.Errorf("the source does not tell where the log of %s-%d ends; run the command again, or add --loose", name, i)
-				}
+				unknown = append(unknown, fmt.Sprintf("%s-%d", name, i))
 			case ends[name][i] > mark:
 				return fmt.Errorf("%s-%d has records from offset %d on at the source, which are new or not yet replicated; stop its producers, and run the command again", name, i, mark)
 			}
 		}
+	}
+	if len(unknown) > 0 {
+		return c.doubt("the source does not tell where the log of "+plan.Abridge(unknown)+" ends", "; run the command again, or add --loose")
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -144,14 +145,13 @@ func (r *runner) noteDiscarded(topics []string) error {
 	if !r.isStarted || !r.mayHaveOwnRecords(topics) {
 		return nil
 	}
-	spec := r.spec
-	spec.DiscardedMs = time.Now().UnixMilli()
-	r.groups.DisputeMoved(r.rounds.Newest)
-	return errors.Join(r.storeGroups(), r.storeSpec(spec))
+	r.groups.OnDiscarded()
+	return r.storeGroups()
 }
 
 func (r *runner) mayHaveOwnRecords(topics []string) bool {
-	return slices.ContainsFunc(topics, func(name string) bool { return r.topics[name].MayHaveOwnRecords() })
+	taken := strings.Fields(r.spec.Taken)
+	return slices.ContainsFunc(topics, func(name string) bool { return r.topics[name].MayHaveOwnRecords() || slices.Contains(taken, name) })
 }
 
 // relink keeps the groups that have moved here when the source of a mirror was restored. The caller must store the groups

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
@@ -34,12 +36,14 @@ func (r *runner) lookIfNeeded(ctx context.Context) error {
 		r.disconnect()
 		return nil
 	}
-	_, err := r.watch(ctx, watched)
+	unknown, err := r.watch(ctx, watched)
 	if err == nil {
 		err = r.findLeftBehind(ctx)
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) { // Otherwise a command has ended the look.
-		r.unwatched = err
+		if r.unwatched = err; err == nil && len(unknown) > 0 {
+			r.unwatched = fmt.Errorf("the source does not tell the ends of %s, for lack of a right or of a leader", plan.Abridge(unknown))
+		}
 	}
 	if err != nil { // The source of a promoted topic may well be gone, so that is no problem.
 		r.disconnect()
@@ -105,7 +109,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	r.setProblem("topics", r.syncTopics(ctx, isSlow))
 	w := r.world()
 	r.roundNumber++
-	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}, DiscardedMs: r.spec.DiscardedMs}
+	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}}
 
 	// The order of these reads is what keeps a group from being ahead of what it has written.
 	starts := m.listOffsets(ctx, r.source, w.Mirrors(), earliest)
@@ -129,6 +133,9 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	}
 	describeTopics(w, m, round, starts, marks)
 	r.groups.Observe(round, local)
+	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
+		return nil, err
+	}
 	r.rounds.Add(round)
 	r.setProblem("groups", round.Incomplete)
 	if isSlow {
@@ -173,6 +180,7 @@ func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, 
 // readGroups puts the source's offsets into a round. It returns those that the groups had here before.
 func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round, stable bool) (local plan.Offsets, _ error) {
 	chosen, _ := plan.NewPattern(r.spec.Choice.Groups) // It was checked before it was stored.
+	r.dropDeletedGroups(ctx, chosen)
 	if r.listed = nil; r.spec.Choice.Groups == "" {
 		moved := map[string]bool{} // Only its position tells that the offsets of a share group are its own.
 		for _, name := range r.groups.Moved() {
@@ -196,6 +204,11 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		return nil, fmt.Errorf("the offsets in this cluster cannot be read: %w", err)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return unread[name] != nil })
+	for _, name := range names {
+		if local[name] == nil {
+			local[name] = map[client.TopicPartition]plan.Offset{}
+		}
+	}
 	var pending map[string]error
 	if stable { // First, so that the next read has what was committed in between.
 		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] }))
@@ -217,6 +230,16 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	}
 	r.groups.Drop(w, listed)
 	return local, nil
+}
+
+// dropDeletedGroups ends the dispute of a group that is no longer chosen, and that somebody has deleted here.
+func (r *runner) dropDeletedGroups(ctx context.Context, chosen plan.Pattern) {
+	for _, name := range slices.DeleteFunc(r.groups.Disputed(nil), chosen.Matches) {
+		local, unread := readOffsets(ctx, r.local, []string{name}, map[string]bool{name: r.groups.ByName[name].IsShare()}, asCommitted)
+		if len(unread) == 0 {
+			r.groups.DropDeleted(name, local)
+		}
+	}
 }
 
 // findOrphans looks for offsets that the source has deleted. They stay, as a deleted topic does, because they may be the last ones.
@@ -256,7 +279,7 @@ func (r *runner) watchedTopics() (names []string) {
 }
 
 // watch looks for records that the source has after the end of a promoted topic's copy. unknown has the topics in which
-// the source does not tell all ends.
+// the source does not tell all ends, sorted, without those that it is known to have deleted.
 func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, _ error) {
 	m, err := r.readSource(ctx)
 	if err != nil {
@@ -266,12 +289,16 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 		return nil, err
 	}
 	w := r.world()
+	deleted, err := r.findDeleted(ctx, slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return w.Source[name].Partitions > 0 }))
+	if err != nil {
+		return nil, err
+	}
 	var found []string
 	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
 		if !r.topics[name].IsPromoted() { // The look before has made a new mirror of that name.
 			continue
 		}
-		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) {
+		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) && !deleted[name] {
 			unknown = append(unknown, name)
 		}
 		if !w.IsMirror(name) && !w.Echoes[name] && r.topics[name].Promotion.Watch(ends) {
@@ -282,7 +309,24 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 		r.log.Error("the source may have records that promoted topics lack; moldau mirror status tells the offsets",
 			slog.String("topics", plan.Abridge(found)), runbook.MirrorStopped.Attr())
 	}
+	slices.Sort(unknown)
 	return unknown, errors.Join(ctx.Err(), r.storeTopics(found))
+}
+
+// findDeleted asks for topics by their names. The list of all topics also lacks those that the login may not see.
+func (r *runner) findDeleted(ctx context.Context, topics []string) (deleted map[string]bool, _ error) {
+	if len(topics) == 0 {
+		return deleted, nil
+	}
+	resp, err := r.source.ReadMetadata(ctx, client.AnyBroker, topics)
+	if err != nil {
+		return nil, err
+	}
+	deleted = map[string]bool{}
+	for _, t := range resp.Topics {
+		deleted[*cmp.Or(t.Topic, new(""))] = t.ErrorCode == kerr.UnknownTopicOrPartition.Code
+	}
+	return deleted, nil
 }
 
 // findLeftBehind looks for chosen topics that the source has after the mirror has ended. A forgotten producer may make one each day.

@@ -30,27 +30,29 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 		}
 	}
 	slices.Sort(c.reply.Notes)
-	if err := c.storeWarnings(); err != nil {
-		return err
-	}
 	return c.removeLinks(ctx, w, reports, topics)
 }
 
-// storeWarnings adds those of the reply to the stored ones.
+const maxWarningBytes = 64 << 10
+
+// storeWarnings adds those of the reply to the stored ones. The oldest ones make room.
 func (c *command) storeWarnings() error {
 	spec := c.spec
-	for _, note := range slices.Concat(c.reply.Notes, c.describeProblems()) {
+	for _, note := range c.reply.Notes {
 		if line := inOneLine(note) + "\n"; strings.HasPrefix(note, "WARNING") && !strings.Contains(spec.Warnings, line) {
 			spec.Warnings += line
 		}
 	}
-	if !c.Apply || spec.Warnings == c.spec.Warnings {
+	for len(spec.Warnings) > maxWarningBytes {
+		_, spec.Warnings, _ = strings.Cut(spec.Warnings, "\n")
+	}
+	if spec.Warnings == c.spec.Warnings {
 		return nil
 	}
 	return c.storeSpec(spec)
 }
 
-// repeatOutcome adds what the earlier promotions after a disaster have answered, for the topics or for all, if the reply lacks it.
+// repeatOutcome adds what the earlier promotions have answered, for the topics or for all, if the reply lacks it.
 func (c *command) repeatOutcome(w plan.World, topics []string) {
 	for line := range strings.Lines(c.spec.Warnings) {
 		if line = strings.TrimSuffix(line, "\n"); !slices.ContainsFunc(c.reply.Notes, func(note string) bool { return inOneLine(note) == line }) {
@@ -71,6 +73,19 @@ func (c *command) repeatOutcome(w plan.World, topics []string) {
 			})
 		}
 	}
+}
+
+// giveUpFollowing ends a change of sides whose old side was lost before it could follow.
+func (c *command) giveUpFollowing() error {
+	var changed []string
+	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
+		if t := c.topics[name]; t.IsPromoted() && t.Promotion.Reverse != "" && !t.Promotion.IsFollowed && (len(c.Topics) == 0 || slices.Contains(c.Topics, name)) {
+			if c.change("end", "topic", name, "the old side is no longer asked to follow it; if it returns, run moldau mirror start --existing there"); c.Apply {
+				t.Promotion.IsFollowed, changed = true, append(changed, name)
+			}
+		}
+	}
+	return c.storeTopics(changed)
 }
 
 func inOneLine(note string) string { return strings.ReplaceAll(note, "\n", " ") }
@@ -156,6 +171,14 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
 		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
+	}
+	w := c.world()
+	missing, taken := w.Unmirrored()
+	if w.Source == nil {
+		taken = strings.Fields(c.spec.Taken)
+	}
+	if lacking := slices.Concat(missing, taken, w.Grown()); len(lacking) > 0 {
+		c.note("WARNING: %s have partitions at the source of which nothing was copied; if the source returns, save all their records", plan.Abridge(lacking))
 	}
 	if c.spec.HasNewGroups && c.spec.IsRoundOutdated() {
 		c.note("WARNING: no round has ended since --groups was changed, so the groups that it added may have no offsets")

@@ -44,8 +44,11 @@ func (c *command) promote(ctx context.Context) error {
 	default:
 		err = c.promoteAsPlanned(ctx, named)
 	}
-	if err == nil && c.SourceIsLost {
+	if err == nil && (c.SourceIsLost || len(c.reply.Changes) == 0) {
 		c.repeatOutcome(w, c.Topics)
+	}
+	if err == nil && c.SourceIsLost {
+		err = c.giveUpFollowing()
 	}
 	if spec := c.spec; err == nil && isWhole && !spec.Ended {
 		if c.change("end", "mirror", c.name, "new topics of the source are no longer copied"); c.Apply {
@@ -70,10 +73,8 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err != nil {
 		return err
 	}
-	if !c.Loose {
-		if err := c.checkEarlierPromotions(ctx, len(round.GroupsOf(topics)) > 0); err != nil {
-			return refusePromotion("%w", err)
-		}
+	if err := c.checkEarlierPromotions(ctx, round, topics); err != nil {
+		return refusePromotion("%w", err)
 	}
 	if len(topics) == 0 {
 		c.note("there is no mirror left to promote")
@@ -90,6 +91,8 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	}
 	ends, err := c.askSourceToHandOver(ctx, topics)
 	if err == nil && !c.Apply {
+		c.describeOutcome(round, topics)
+		c.reply.Notes = append(c.reply.Notes, c.describeProblems()...)
 		for _, name := range topics {
 			c.change("promote", "topic", name, "the source's topic first becomes read-only, and then a mirror of this one")
 		}
@@ -161,8 +164,10 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	if i := slices.IndexFunc(topics, func(name string) bool { return !w.HasOnlySourceRecords(name) }); i >= 0 {
 		return nil, nil, refusePromotion("the leaders of %s have not found yet that its records are those of the source", topics[i])
 	}
-	if round.Incomplete != nil && !c.Loose {
-		return nil, nil, refusePromotion("%w; mend that, or add --loose", round.Incomplete)
+	if round.Incomplete != nil {
+		if err := c.doubt(round.Incomplete.Error(), "; mend that, or add --loose"); err != nil {
+			return nil, nil, refusePromotion("%w", err)
+		}
 	}
 	active, err := c.groupsWithMembers(ctx, round.GroupsOf(topics))
 	if err == nil && len(active) == 0 && round.Incomplete == nil {
@@ -197,8 +202,11 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 		if held := round.HeldBy(reports, topics); held != "" {
 			return errors.New(held)
 		}
-		if held := round.HeldBy(reports, nil); held != "" && !c.Loose && len(round.Offsets) > 0 { // Any group may write to the topics.
-			return fmt.Errorf("the offsets of groups wait for %s; --loose takes them without waiting", held)
+		if held := round.HeldBy(reports, nil); held != "" && len(round.Offsets) > 0 { // Any group may write to the topics.
+			if c.Loose && time.Since(round.MarkedAt) < 2*confirmTime { // Until then each round is held.
+				return errors.New(held)
+			}
+			return c.doubt("the offsets of groups wait for "+held, "; --loose takes them without waiting")
 		}
 		return nil
 	})
@@ -242,21 +250,26 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if err := c.refuseDoubts(ctx, topics); err != nil {
 		return err
 	}
-	if c.noteMovedGroups(later.GroupsOf(topics)); len(c.orphans) > 0 {
-		c.note("%s", describeOrphans(c.orphans))
-	}
-	if hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil }); len(hidden) > 0 {
-		c.note("WARNING: %s. Nor does anything show whether they are mirrors at the source, which may lack records", describeUnreadSettings(hidden))
-	}
-	if len(later.Share) > 0 {
-		c.note("%s", describeShareGroups(later.Share))
-	}
+	c.describeOutcome(later, topics)
 	if c.Apply {
 		if reports, err = c.secure(ctx, later, topics); err != nil {
 			return refusePromotion("%w; run the command again", err)
 		}
 	}
 	return c.removeLinks(ctx, c.world(), reports, topics)
+}
+
+// describeOutcome notes what a person must know of a planned promotion, also in its preview.
+func (c *command) describeOutcome(round *plan.Round, topics []string) {
+	if c.noteMovedGroups(round.GroupsOf(topics)); len(c.orphans) > 0 {
+		c.note("%s", describeOrphans(c.orphans))
+	}
+	if hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil }); len(hidden) > 0 {
+		c.note("WARNING: %s. Nor does anything show whether they are mirrors at the source, which may lack records", describeUnreadSettings(hidden))
+	}
+	if len(round.Share) > 0 {
+		c.note("%s", describeShareGroups(round.Share))
+	}
 }
 
 // resetShareStarts makes the share groups repeat what they have acknowledged here behind a copied start. The source may
@@ -294,7 +307,7 @@ func (c *command) describeProblems() (warnings []string) {
 func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Reports, topics []string) error {
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
-		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, Cluster: w.Local[name].Link.Cluster, SourceID: w.Local[name].Link.Topic}
+		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, Cluster: w.Local[name].Link.Cluster, SourceID: w.Local[name].Link.Topic, LocalID: w.Local[name].ID}
 		for i := range w.Local[name].Partitions {
 			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
 			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)
@@ -305,6 +318,9 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	}
 	c.reply.Notes = append(c.reply.Notes, c.describeProblems()...)
 	if c.Apply {
+		if err := c.storeWarnings(); err != nil {
+			return err
+		}
 		for _, s := range c.reply.Sources {
 			for _, p := range s.Partitions {
 				promotion := c.topicOf(w, p.Topic).Promotion

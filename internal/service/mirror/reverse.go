@@ -222,7 +222,10 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 		if here, exists := w.Local[name]; exists && !here.Link.IsSet() && !c.topics[name].IsPromoted() { // A restore has undone the handover.
 			return fmt.Errorf("its topic %s is no mirror, so both sides take producers; stop them there, and run there: moldau mirror start %s --existing", name, c.name)
 		}
-		if link := w.Local[name].Link; w.IsMirror(name) && link.Cluster == c.Cluster {
+		if w.IsMirror(name) && w.Local[name].Link.Cluster != c.Cluster {
+			return fmt.Errorf("its topic %s was handed over to a cluster with another id; after a restore, run there: moldau mirror start %s --existing", name, c.name)
+		}
+		if link := w.Local[name].Link; w.IsMirror(name) {
 			link.Paused, link.Adopted = false, link.Adopted && !link.Paused // One that runs was converted since the handover.
 			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
 			c.change("resume", "topic", name, "")

@@ -46,8 +46,9 @@ func (c *command) start(ctx context.Context) error {
 	if missing, err = c.leaveOutEchoes(missing); err != nil {
 		c.note("%v", err)
 	}
+	was := c.world()
 	isOwn := func(name string) bool {
-		return c.echoes[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == ""
+		return c.echoes[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == "" && !was.HasLostPromoted(name)
 	}
 	if c.Existing { // A restored source has another id. Without mirrors to go on with, the command can only mean the way back.
 		existing = slices.DeleteFunc(existing, func(name string) bool {
@@ -64,6 +65,7 @@ func (c *command) start(ctx context.Context) error {
 			return w.Local[name].Link.Cluster == m.cluster && !slices.Contains(handedOver, name) || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0
 		})...)
 	} else if taken := slices.DeleteFunc(existing, isOwn); len(taken) > 0 {
+		w.Spec.Taken = strings.Join(taken, " ")
 		c.note("%s", describeTaken(taken))
 	}
 	if !c.Existing {
@@ -87,7 +89,7 @@ func (c *command) start(ctx context.Context) error {
 		return err
 	}
 	c.describeOwnOffsets(ctx, w, groups, links)
-	c.describeDiscarded(missing)
+	c.describeDiscarded(missing, existing)
 	c.describeOtherName(w)
 	if _, has := m.topics[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
 		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
@@ -96,10 +98,9 @@ func (c *command) start(ctx context.Context) error {
 		c.change("start", "mirror", c.name, "of the cluster %s, with the topics %q and the groups %q", m.cluster, c.Choice.Topics, c.Choice.Groups)
 	}
 	if w.Spec.Paused {
-		missing = nil
 		c.note("the mirror is paused; it makes new topics after moldau mirror resume")
 	}
-	if err := errors.Join(c.createTopics(ctx, w, missing, true), c.setLinks(ctx, w, links, true)); err != nil || !c.Apply {
+	if err := errors.Join(c.createUnlessPaused(ctx, w, missing, true), c.setLinks(ctx, w, links, true)); err != nil || !c.Apply {
 		return err
 	}
 	return c.begin(ctx, w, missing, links)
@@ -134,7 +135,6 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if err := c.noteDiscarded(missing); err != nil {
 		return err
 	}
-	w.Spec.DiscardedMs = c.spec.DiscardedMs
 	// The groups have offsets for which no round has looked at these topics. During a pause they are only chosen.
 	if len(missing)+len(links) > 0 || w.Spec.Choice.Topics != c.spec.Choice.Topics {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
@@ -168,7 +168,14 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	for _, name := range missing { // They are no longer promoted.
 		delete(c.topics, name)
 	}
-	return errors.Join(c.storeGroups(), c.storeTopics(slices.AppendSeq(slices.Clone(missing), maps.Keys(links))), c.createTopics(ctx, w, missing, false))
+	return errors.Join(c.storeGroups(), c.storeTopics(slices.AppendSeq(slices.Clone(missing), maps.Keys(links))), c.createUnlessPaused(ctx, w, missing, false))
+}
+
+func (c *command) createUnlessPaused(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
+	if w.Spec.Paused {
+		return nil
+	}
+	return c.createTopics(ctx, w, topics, validateOnly)
 }
 
 // planAdoption returns the links for topics that this cluster already has. Their leaders compare the records.
@@ -216,7 +223,10 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 // describeOwnOffsets names the chosen groups that have committed here in topics which become mirrors. Such an offset is older
 // than the mirror, so it gives way. Those in a mirror whose source was restored stay.
 func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen plan.Pattern, links map[string]config.MirrorLink) {
-	if len(links) == 0 || c.Choice.Groups == "" {
+	wasOwn := func(name string) bool {
+		return w.Local[name].Link.Adopted || c.topics[name] != nil && c.topics[name].OwnSinceMs > 0
+	}
+	if c.Choice.Groups == "" || len(links) == 0 && !slices.ContainsFunc(w.Mirrors(), wasOwn) {
 		return
 	}
 	listed, share, unlisted := listGroups(ctx, c.local, chosen)
@@ -227,6 +237,8 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen p
 			link, isAdopted := links[p.Topic]
 			if was := w.Local[p.Topic].Link; isAdopted && !o.IsCopy && (!was.IsSet() || was.Cluster == link.Cluster) {
 				own = append(own, group)
+			} else if t := c.topics[p.Topic]; t != nil && w.IsMirror(p.Topic) && o.CommitMs > 0 && o.CommitMs <= cmp.Or(t.OwnSinceMs, t.SinceMs) && c.groups.ByName[group] == nil {
+				own = append(own, group) // An earlier command has made the mirror, and had not chosen the group.
 			}
 		}
 	}

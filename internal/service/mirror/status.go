@@ -133,7 +133,7 @@ func describeHandedOver(topics []string) string {
 
 func describeDisputed(groups []string) string {
 	return "these groups have offsets of their own here, which do not continue those of the source: " + plan.Abridge(groups) +
-		"; delete them here to get the source's offsets, or let them work on here if nothing that they have written here was deleted"
+		"; delete them here to get the source's offsets, or let them work on here, which does not help if a new copy has replaced records that were written here"
 }
 
 func describeUnverified(source string, topics []string) string {

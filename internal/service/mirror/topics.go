@@ -43,6 +43,12 @@ func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
 	if err := r.refreshSettings(ctx, slices.Concat(missing, taken, read)); err != nil {
 		return err
 	}
+	if spec := r.spec; spec.Taken != r.world().NoteTaken() {
+		spec.Taken = r.world().NoteTaken()
+		if err := r.storeSpec(spec); err != nil {
+			return err
+		}
+	}
 	var silence error
 	if untold := slices.DeleteFunc(slices.Clone(read), func(name string) bool { _, isTold := r.settings[name]; return isTold }); len(untold) > 0 {
 		silence = fmt.Errorf("the source does not tell the settings of %s; a leader there may be down", plan.Abridge(untold))

@@ -179,7 +179,7 @@ func (r *runner) noteCompared(ctx context.Context, began time.Time, reports plan
 	}
 	var changed []string
 	for _, p := range partitions {
-		if r.topics[p.Topic].OnCompared(began, reports.Of(p.Topic, p.Partition, p.Link.SinceMs), !differs[p.TopicPartition]) {
+		if r.topics[p.Topic].OnCompared(began, time.Now(), reports.Of(p.Topic, p.Partition, p.Link.SinceMs), !differs[p.TopicPartition]) {
 			changed = append(changed, p.Topic)
 		}
 	}

@@ -94,8 +94,13 @@ func TestDeletedResultsDisputeTheirGroup(t *testing.T) {
 				discard(b)
 				b.awaitSame(a, "out")
 				b.expectRefusal(promoteA, "do not continue those of the source")
-				b.commit("g", "t", 2)
+				b.commit("g", "t", 2) // A consumer that runs commits all the time.
+				b.kill()
+				b.start().expectRefusal(promoteA, "do not continue those of the source")
+				_, err := b.cl.DeleteGroup(b.ctx(), "g")
+				b.must(err)
 				b.do(mirrorstate.Promote, "a")
+				b.awaitOffset("g", "t", a.offset("g", "t").At)
 			})
 		})
 	}
@@ -142,5 +147,102 @@ func TestChangeOfSidesWidensNoChoiceOfGroups(t *testing.T) {
 		a.choose("b", mirrorstate.Choice{Topics: "news", Groups: ".*"})
 		_, err := b.try(reverseA)
 		b.must(err)
+	})
+}
+
+func TestDeletedResultsOfAGroupThatIsNoLongerChosen(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "out")
+		b.commit("g", "t", 2)
+		sleep(3 * time.Second)
+		b.deleteTopic("out")
+		b.choose("a", mirrorstate.Choice{Topics: ".*"})
+		b.awaitSame(a, "out")
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"out"}}, "do not continue those of the source")
+		_, err := b.cl.DeleteGroup(b.ctx(), "g")
+		b.must(err)
+		b.do(mirrorstate.Promote, "a")
+	})
+}
+
+func TestPromotedTopicThatAClientMakesAgain(t *testing.T) {
+	withPipeline(t, func(_, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "out")
+		b.deleteTopic("out")
+		b.createTopic("out", 1)
+		b.expectRefusal(promoteA, "out were promoted earlier, and may lack records")
+	})
+}
+
+func TestDeletedPromotedTopicIsChosenAgainDuringAPause(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "out")
+		b.deleteTopic("out")
+		b.do(mirrorstate.Pause, "a")
+		b.mirror("a").do(mirrorstate.Resume, "a")
+		b.awaitSame(a, "out")
+	})
+}
+
+func TestResultsThatTheSourceHasGivenUp(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "out")
+		a.produce("out", "k=1")
+		a.commit("g", "t", 2)
+		b.awaitText("a", "out-0 was promoted, and the source has records")
+		_, err := a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: mirrorstate.Choice{Topics: "out"}, Existing: true})
+		a.must(err)
+		b.expectRefusal(promoteA, "the groups that write to them would be ahead")
+	})
+}
+
+func TestLooseNamesAllThatItPasses(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "out")
+		a.produce("out", "k=1")
+		b.commit("g", "t", 0)
+		for range 2 { // The first answer may be lost.
+			reply, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Loose: true})
+			b.must(err)
+			for _, want := range []string{"passes this: out were promoted earlier", "passes this: these groups have offsets of their own"} {
+				if !strings.Contains(fmt.Sprint(reply.Notes), want) {
+					t.Errorf("the notes are %q", reply.Notes)
+				}
+			}
+		}
+	})
+}
+
+// withTaken has a topic out on each side.
+func withTaken(t *testing.T, play func(a, b *cluster)) {
+	t.Helper()
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.createTopic("out", 1)
+		a.createTopic("out", 1)
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 1)
+		b.awaitText("a", "other topics of these names: out")
+		sleep(3 * time.Second)
+		play(a, b)
+	})
+}
+
+func TestResultsInATopicThatWasInTheWay(t *testing.T) {
+	withTaken(t, func(a, b *cluster) {
+		b.commit("g", "t", 2)
+		sleep(3 * time.Second)
+		b.deleteTopic("out")
+		b.awaitSame(a, "out")
+		b.expectRefusal(promoteA, "do not continue those of the source")
+	})
+}
+
+func TestDisasterNamesATopicWithoutAMirror(t *testing.T) {
+	withTaken(t, func(a, b *cluster) {
+		a.kill()
+		b.kill()
+		if notes := b.start().promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "out have partitions at the source of which nothing was copied") {
+			t.Errorf("the notes are %q", notes)
+		}
 	})
 }

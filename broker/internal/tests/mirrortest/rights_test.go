@@ -171,3 +171,19 @@ func TestACLsFollowDuringAPause(t *testing.T) {
 		awaitRight(false)
 	})
 }
+
+func TestPromotedTopicThatTheSourceHides(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.startSecured("a"), w.start("b", 1)
+		a.createTopic("t", 1)
+		a.createTopic("out", 1)
+		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{acl("reader", mayAll, onTopic, "*")}))
+		b.mirror("a").awaitSame(a, "t", "out")
+		b.do(mirrorstate.Promote, "a", "out")
+		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{denial(acl("reader", mayAll, onTopic, "out"))}))
+		b.awaitText("a", "the source does not tell the ends of out")
+		if notes := b.do(mirrorstate.Promote, "a").Notes; !strings.Contains(fmt.Sprint(notes), "no longer sees out") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

@@ -52,7 +52,7 @@ func TestSeeds(t *testing.T) {
 		}
 		for _, name := range []string{
 			"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work",
-			"the mirror is restored", "the source is restored",
+			"the mirror is restored", "the source is restored", "a trial is deleted", "a trial ends at the source",
 		} {
 			if *seeds >= 200 && counts[name] == 0 && !t.Failed() {
 				t.Errorf("no seed has reached this: %s", name)
@@ -111,6 +111,9 @@ func (s *sim) play() {
 	s.awaitTopics()
 	s.beganAt, s.mirroredAt = time.Now(), time.Now()
 	for range 2 {
+		if s.seed%5 == 4 {
+			s.tryPipelineHere()
+		}
 		for range 10 + s.rng.IntN(25) {
 			s.step()
 		}

@@ -3,6 +3,7 @@ package mirrortest
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -286,4 +287,40 @@ func (s *sim) drain() {
 		return s.endWork(true)
 	})
 	sleep(time.Second) // For the markers.
+}
+
+// tryPipelineHere lets the group read at the mirror without any results, and ends that trial in one of the two ways of the guide.
+// It must then get the source's offsets again. TestDrawnGroups of package plan has the other orders.
+func (s *sim) tryPipelineHere() {
+	s.settle()
+	s.note("a trial")
+	for index, offset := range s.source.offsetsIn() {
+		s.await(func() error {
+			return s.target.tryCommit(pipelineGroup, "in", int32(index), kadm.Offset{At: offset + 1 + s.rng.Int64N(3), LeaderEpoch: -1})
+		})
+	}
+	s.expectSoon("liveness", func() error {
+		if moved := s.target.status(s.source.name).MovedGroups; !slices.Contains(moved, pipelineGroup) {
+			return fmt.Errorf("the groups %v have moved", moved)
+		}
+		return nil
+	})
+	crash := func() { oneOf(s, func() {}, func() { s.crashOne(s.target) }, s.crashTarget)() }
+	if crash(); s.oneIn(2) {
+		s.note("a trial is deleted")
+		s.await(func() error {
+			if _, err := s.target.cl.DeleteGroup(s.ctx(), pipelineGroup); !errors.Is(err, kerr.GroupIDNotFound) {
+				return err
+			}
+			return nil
+		})
+		sleep(s.upTo(3 * time.Second))
+		s.crashOne(s.target)
+	} else {
+		s.note("a trial ends at the source")
+		s.await(func() error { return s.source.tryProduce("in", 0, s.newValue()) })
+		s.drain()
+		crash()
+	}
+	s.settle()
 }

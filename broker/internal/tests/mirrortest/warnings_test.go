@@ -338,3 +338,19 @@ func TestAdoptionNamesTheGroupsThatItSetsBack(t *testing.T) {
 		}
 	})
 }
+
+func TestOutageDoesNotEndTheStopOfATopicThatWasMadeAgain(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		a.deleteTopic("t")
+		a.createTopic("t", 1)
+		b.awaitReason("a", "t", mirrorstate.Diverged, "")
+		sleep(3 * time.Second)
+		a.kill()
+		sleep(30 * time.Second)
+		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "had stopped as stale or diverged") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

@@ -149,7 +149,7 @@ func mirrorPromoteCommand(a *app) *cobra.Command {
 		return nil
 	}
 	cmd.Flags().BoolVar(&c.SourceIsLost, "source-is-lost", false, "do not contact the source, and give up what has not been copied")
-	cmd.Flags().BoolVar(&c.Loose, "loose", false, "take the newest offsets of groups, also if not all that they have written is here; also pass the refusals that name this flag")
+	cmd.Flags().BoolVar(&c.Loose, "loose", false, "take the newest offsets of groups, also if not all that they have written is here; also turn the refusals that name this flag into warnings")
 	cmd.Flags().StringVar(&c.Reverse, "reverse", "", "make the source a mirror of this cluster, which has this `name` among its sources; it must be a Moldau")
 	return cmd
 }

@@ -28,6 +28,13 @@ const NoOffset = -1
 // Offsets has offsets by group and partition.
 type Offsets map[string]map[client.TopicPartition]Offset
 
+func (o Offsets) of(group string, p client.TopicPartition) Offset {
+	if offset, has := o[group][p]; has {
+		return offset
+	}
+	return Offset{At: NoOffset}
+}
+
 // Keep removes the offsets of the other partitions, and the groups that are left without any.
 func (o Offsets) Keep(keep func(topic string, index int32) bool) {
 	maps.DeleteFunc(o, func(_ string, offsets map[client.TopicPartition]Offset) bool {
@@ -66,12 +73,12 @@ type Position struct {
 	// IsDisputed is true if nothing shows that the group's own offset is newer than Seen. A later commit here does.
 	IsDisputed bool  `json:"is_disputed,omitempty"`
 	CommitMs   int64 `json:"commit_ms,omitempty"` // Of the group's own offset.
-	// GivenUpMs is the CommitMs of the last own offset that was replaced or deleted. A power cut can bring it back, or an earlier one.
+	// GivenUpMs is the time up to which the own offsets were replaced or deleted. A power cut can bring one back.
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
-	// Lowered is the highest offset that a commit has lowered, for a share group. A power cut can bring it back, or a lower one.
+	// Lowered is the highest offset that was lowered or deleted, for a share group. A power cut can bring it back, or a lower one.
 	Lowered int64 `json:"lowered,omitempty"`
-	// DiscardedMs is that of the last round. A share group has no CommitMs, so all that the first round after a deletion sees is older.
-	DiscardedMs int64 `json:"discarded_ms,omitempty"`
+	// MayLackResults is true from a deletion of records that were written here, until a look finds the group no further than at the source.
+	MayLackResults bool `json:"may_lack_results,omitempty"`
 
 	metadata string
 	// isSet says that this coordinator has committed the offset, and that the group has not gone on at the source since.
@@ -108,15 +115,12 @@ func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) 
 }
 
 // Observe takes a new round, and the offsets that its groups had here before the source was asked for theirs.
+// local has an empty map for a group that was read and has none.
 func (g *Groups) Observe(round *Round, local Offsets) {
 	for name, offsets := range round.Offsets {
 		hasGoneOn, hasChanged := g.changesAtSource(round, name)
 		for p, source := range offsets {
-			here, has := local[name][p]
-			if !has {
-				here.At = NoOffset
-			}
-			sinceMs := round.Topics[p.Topic].SinceMs
+			here, sinceMs := local.of(name, p), round.Topics[p.Topic].SinceMs
 			at := g.position(name, p, sinceMs)
 			if at == nil {
 				at = g.add(name, p, sinceMs, here.At)
@@ -126,14 +130,22 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				at.Source = NoOffset
 			}
 			at.isSet = at.isSet && !hasGoneOn[p.Topic]
-			if at.observe(here, source.At, hasChanged, round.Number, cmp.Or(round.Topics[p.Topic].OwnSinceMs, sinceMs)) {
-				g.Changed[name] = true
-			}
-			if at.disputeBefore(round.DiscardedMs) {
+			if at.observe(round, p.Topic, here, source.At, hasChanged, round.Share[name]) {
 				g.Changed[name] = true
 			}
 		}
 	}
+	if round.Incomplete != nil {
+		return
+	}
+	// The source's offsets of a moved group expire. Its commits and its deletion here must still end a dispute.
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if _, has := round.offset(name, p); at.Moved && !has && local[name] != nil {
+			if at.observe(round, p.Topic, local.of(name, p), at.Seen, false, round.Share[name]) {
+				g.Changed[name] = true
+			}
+		}
+	})
 }
 
 // changesAtSource returns the topics in which an offset of a group has risen since the last look, and whether any has changed.
@@ -169,7 +181,39 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 }
 
 // observe reports whether the stored position has become wrong. hasGroupChanged is about all its offsets at the source.
-func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, round int, sinceMs int64) (changed bool) {
+func (at *Position) observe(round *Round, topic string, here Offset, source int64, hasGroupChanged, isShare bool) (changed bool) {
+	was := *at
+	if here.At == NoOffset && at.Here != NoOffset { // It may have had commits that no look has seen.
+		at.GivenUpMs = max(at.GivenUpMs, round.Began.UnixMilli())
+	}
+	if isShare && here.At < at.Here {
+		at.Lowered = max(at.Lowered, at.Here)
+	}
+	t := round.Topics[topic]
+	changed = at.observeOwner(here, source, hasGroupChanged, round.Number, cmp.Or(t.OwnSinceMs, t.SinceMs))
+
+	if at.Moved && (!was.Moved || at.Here != was.Here) && was.mayHaveHad(here, isShare) {
+		changed, at.IsDisputed = true, true
+	}
+	if at.MayLackResults && (!at.Moved || at.Here <= at.Seen) {
+		changed, at.MayLackResults = true, false
+	}
+	return changed || at.Lowered != was.Lowered
+}
+
+// mayHaveHad reports whether an offset that looks like new work may be an old one, which a power cut has brought back.
+func (at *Position) mayHaveHad(here Offset, isShare bool) bool {
+	switch {
+	case !isShare:
+		return here.CommitMs < at.CommitMs && (!at.Moved || here.At > at.Here)
+	case at.isSeen:
+		return !at.Moved && here.At <= at.Lowered
+	}
+	return !at.Moved || at.IsDisputed || here.At <= at.Lowered
+}
+
+// observeOwner finds out whose offset it is, the group's or the mirror's.
+func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool, round int, sinceMs int64) (changed bool) {
 	if !at.Moved {
 		at.Source = max(at.Source, source)
 	}
@@ -191,25 +235,16 @@ func (at *Position) observe(here Offset, source int64, hasGroupChanged bool, rou
 		changed, at.Moved = at.Moved, false
 	case here.At == at.Here && (at.Moved && !hasCommitted || !at.Moved && !isOwn):
 		return changed
-	case !at.Moved && !isOwn && (here.At == NoOffset || !wasSeen && here.At < at.Here):
+	case !at.Moved && !isOwn && (here.At == NoOffset || !wasSeen && here.At < slices.Min(append(at.Sent, at.Here))):
 		changed = true // The offset has expired, or a power cut or a restore has taken the last commits.
 	default:
 		// While a moved group works, a new coordinator comes to the same result from the stored position.
 		if changed = changed || !at.Moved || at.Source < source; !at.Moved {
-			at.Source, at.IsDisputed = source, hasChangedThere || here.At <= at.Lowered && at.Lowered > 0
+			at.Source, at.IsDisputed = source, hasChangedThere
 		}
 		at.Moved, at.Source, at.movedIn, at.refusals = true, max(at.Source, source), round, 0
 	}
 	at.Here, at.Sent = here.At, nil
-	return changed
-}
-
-// disputeBefore is DisputeMoved for a commit between the last look and the deletion. It reports whether the position has changed.
-func (at *Position) disputeBefore(discardedMs int64) (changed bool) {
-	isOlder := at.CommitMs <= discardedMs && (at.CommitMs > 0 || at.DiscardedMs != discardedMs)
-	if changed, at.DiscardedMs = at.DiscardedMs != discardedMs, discardedMs; isOlder && at.Moved && !at.IsDisputed && at.Here > at.Seen {
-		changed, at.IsDisputed = true, true
-	}
 	return changed
 }
 
@@ -221,6 +256,7 @@ type Commit struct {
 	If       int64
 	position *Position
 	began    time.Time
+	isFirst  bool // It has added its offset to Position.Sent. Otherwise an earlier try may have succeeded.
 }
 
 // Due returns the commits of a round by group. limit returns the highest offset for a partition, or a negative one to
@@ -240,13 +276,14 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 			case want.At == at.Here && !round.Share[name] && !at.Moved && want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4:
 				at.refusals = 0
 			default:
-				if round.Share[name] && !slices.Contains(at.Sent, want.At) {
+				isFirst := round.Share[name] && !slices.Contains(at.Sent, want.At)
+				if isFirst {
 					at.Sent, g.Changed[name] = append(at.Sent[max(len(at.Sent)+1-maxSent, 0):], want.At), true
 					if want.At < at.Here {
 						at.Lowered = max(at.Lowered, at.Here)
 					}
 				}
-				due[name] = append(due[name], Commit{p, want, at.Here, at, round.Began})
+				due[name] = append(due[name], Commit{p, want, at.Here, at, round.Began, isFirst})
 			}
 		}
 	}
@@ -315,7 +352,7 @@ func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []stri
 				}
 				if _, has := local[name][p]; isChosen && !has && at != nil && at.Here == NoOffset && !at.Moved {
 					round.Share[name] = group.IsShare()
-					due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(topic, i, round.Topics[topic].SinceMs).Start, 0)}, NoOffset, at, time.Time{}})
+					due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(topic, i, round.Topics[topic].SinceMs).Start, 0)}, NoOffset, at, time.Time{}, false})
 				}
 			}
 		}
@@ -330,7 +367,7 @@ func (g *Groups) ShareStarts(w World, local Offsets, topics []string) (*Round, m
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		_, isChosen := round.Topics[p.Topic]
 		if here, has := local[name][p]; isChosen && has && here.At == at.Here && !at.Moved && g.ByName[name].IsShare() {
-			round.Share[name], due[name] = true, append(due[name], Commit{p, here, at.Here, at, time.Time{}})
+			round.Share[name], due[name] = true, append(due[name], Commit{p, here, at.Here, at, time.Time{}, false})
 		}
 	})
 	return round, due
@@ -391,8 +428,8 @@ func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
 	if at.committedAt = c.began; c.At != at.Here || g.ByName[group].IsShare() && !at.isSet {
 		at.refusals++
 	}
-	if slices.Contains(at.Sent, c.At) || at.Moved {
-		at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return o == c.At }), true
+	if c.isFirst || at.Moved {
+		at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return c.isFirst && o == c.At }), true
 	}
 	if source, has := newest.offset(group, c.TopicPartition); at.Moved && has { // It must not go back when its members restart.
 		at.Source, at.movedIn = max(at.Source, source.At), newest.Number
@@ -412,6 +449,19 @@ func (g *Groups) Drop(w World, listed map[string]bool) {
 		}
 		return len(group) == 0
 	})
+}
+
+// DropDeleted forgets the positions of a group that is not chosen any more, where it has lost the offsets that it had here.
+func (g *Groups) DropDeleted(name string, local Offsets) {
+	for topic, t := range g.ByName[name] {
+		maps.DeleteFunc(t.Partitions, func(index int32, _ *Position) bool {
+			isDeleted := local.of(name, client.TopicPartition{Topic: topic, Partition: index}).At == NoOffset
+			if isDeleted {
+				g.Changed[name] = true
+			}
+			return isDeleted
+		})
+	}
 }
 
 // Forget drops the positions in a topic.
@@ -441,11 +491,11 @@ func (g *Groups) HasMoved(group string, p client.TopicPartition) bool {
 	return t != nil && t.Partitions[p.Partition] != nil && t.Partitions[p.Partition].Moved
 }
 
-// Disputed lists the groups whose own offsets in some topics do not continue the source's: they are lower, or may be
-// older. Nil means all topics. Both lists are sorted.
+// Disputed lists the groups whose own offsets in some topics do not continue the source's: they are lower, may be
+// older, or may lack their results. Nil means all topics. Both lists are sorted.
 func (g *Groups) Disputed(topics []string) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if _, found := slices.BinarySearch(topics, p.Topic); at.Moved && (at.Here < at.Seen || at.IsDisputed && at.Here > at.Seen) && (found || topics == nil) {
+		if _, found := slices.BinarySearch(topics, p.Topic); at.Moved && (at.Here < at.Seen || (at.IsDisputed || at.MayLackResults) && at.Here > at.Seen) && (found || topics == nil) {
 			names = append(names, name)
 		}
 	})
@@ -453,20 +503,26 @@ func (g *Groups) Disputed(topics []string) (names []string) {
 }
 
 // DisputedWriters is Disputed for a promotion of some topics. It adds the groups of other mirrors, which may write to them, unless
-// the newest round lacks these. Nothing would end their dispute. newest may be nil.
+// the newest round lacks these, and they have all their results. They may be no longer chosen, and no commit would end their dispute.
+// newest may be nil.
 func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 	own := g.Disputed(topics)
+	g.each(func(name string, _ client.TopicPartition, at *Position) {
+		if at.MayLackResults && at.Moved && at.Here > at.Seen {
+			own = append(own, name)
+		}
+	})
 	return slices.DeleteFunc(g.Disputed(nil), func(name string) bool {
 		return !slices.Contains(own, name) && newest != nil && newest.Offsets[name] == nil
 	})
 }
 
-// DisputeMoved is for a deletion of records that were written here. A group that is further here than at the source may have
-// written them. It counts as disputed until it commits again. Only a round sees that, so the newest one must have the group.
-func (g *Groups) DisputeMoved(newest *Round) {
-	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if _, has := newest.offset(name, p); has && at.Moved && at.Here > at.Seen {
-			at.IsDisputed, g.Changed[name] = true, true
+// OnDiscarded is for a deletion of records that were written here. A group that is further here than at the source may have
+// written them, also since the last look. No later commit brings them back.
+func (g *Groups) OnDiscarded() {
+	g.each(func(name string, _ client.TopicPartition, at *Position) {
+		if !at.MayLackResults {
+			at.MayLackResults, g.Changed[name] = true, true
 		}
 	})
 }

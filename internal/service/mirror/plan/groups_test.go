@@ -2,6 +2,7 @@ package plan
 
 import (
 	"encoding/json"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -118,8 +119,23 @@ func TestEndOfATrial(t *testing.T) {
 func TestOnlyALaterCommitEndsADispute(t *testing.T) {
 	for here, want := range map[Offset]bool{{At: 90, CommitMs: 4}: true, {At: 100, CommitMs: 5}: true, {At: 90, CommitMs: 6}: false} {
 		at := &Position{Moved: true, IsDisputed: true, Here: 100, CommitMs: 5, Seen: 60, Source: 60}
-		if at.observe(here, 60, false, 1, 1); at.IsDisputed != want {
+		if at.observe(&Round{}, "t", here, 60, false, false); at.IsDisputed != want {
 			t.Errorf("after %+v it is %+v", here, at)
+		}
+	}
+}
+
+// The offsets of a moved group expire at the source, so that no round has it.
+func TestDisputeEndsWithoutOffsetsAtTheSource(t *testing.T) {
+	p := client.TopicPartition{Topic: "t"}
+	for _, later := range []map[client.TopicPartition]Offset{{}, {p: {At: 11, CommitMs: 2}}} {
+		g := NewGroups(time.Hour)
+		g.Observe(&Round{Number: 1, Offsets: Offsets{"g": {p: {At: 5}}}}, Offsets{"g": {p: {At: 10, CommitMs: 1}}})
+		if g.Observe(&Round{Number: 2, Incomplete: errors.New("no coordinator")}, Offsets{"g": later}); g.Disputed(nil) == nil {
+			t.Errorf("%v ends the dispute, although the source has not answered", later)
+		}
+		if g.Observe(&Round{Number: 3}, Offsets{"g": later}); g.Disputed(nil) != nil {
+			t.Errorf("%v does not end the dispute", later)
 		}
 	}
 }

@@ -19,6 +19,8 @@ type Topic struct {
 	Cluster string `json:"cluster,omitempty"`
 	// AdoptedPartitions is the number of partitions while the link is adopted, and else 0. It outlives the deletion of the topic.
 	AdoptedPartitions int32 `json:"adopted_partitions,omitempty"`
+	// WasMirror is true if the link is adopted only because the source was restored.
+	WasMirror bool `json:"was_mirror,omitempty"`
 	// IsHandedOver is true on the old side while a change of sides has not ended. It may have the only copy of some records.
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
 	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
@@ -31,7 +33,9 @@ type Topic struct {
 	// LacksSettings is true if the mirror has not taken all copied settings at the last look.
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 
-	doubtedAt time.Time // Of the last call of Doubt. It is not stored, because no comparison outlives its coordinator.
+	// These are not stored, because no comparison outlives its coordinator.
+	doubtedAt time.Time           // Of the last call of Doubt.
+	failedAt  map[int32]time.Time // When a comparison of a partition has last failed.
 }
 
 // Progress is what is stored of a partition. Most of it makes a mirrorstate.History.
@@ -57,7 +61,7 @@ func (t *Topic) IsPromoted() bool { return t != nil && t.Promotion != nil }
 
 // MayHaveOwnRecords reports whether the topic has taken producers here, and nothing shows that the source has their records. t may be nil.
 func (t *Topic) MayHaveOwnRecords() bool {
-	return t.IsPromoted() || t != nil && slices.ContainsFunc(indexes(t.AdoptedPartitions), func(i int32) bool {
+	return t.IsPromoted() || t != nil && !t.WasMirror && slices.ContainsFunc(indexes(t.AdoptedPartitions), func(i int32) bool {
 		p := t.progress(i)
 		return p.Stop != "" || !p.Proven && p.SyncedAt.IsZero()
 	})
@@ -183,7 +187,7 @@ func (t *Topic) IsRelinked(link config.MirrorLink) bool {
 // Relink returns the record for such a link.
 func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	next := NewTopic(link)
-	next.OwnSinceMs = cmp.Or(t.OwnSinceMs, t.SinceMs)
+	next.OwnSinceMs, next.WasMirror = cmp.Or(t.OwnSinceMs, t.SinceMs), !t.MayHaveOwnRecords()
 	return next
 }
 

@@ -28,7 +28,9 @@ type Promotion struct {
 	HasOutlivedCluster bool `json:"has_outlived_cluster,omitempty"`
 	// SourceID is the id of the source's topic, or empty.
 	SourceID string `json:"source_id,omitempty"`
-	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done.
+	// LocalID is the id of the topic here.
+	LocalID [16]byte `json:"local_id,omitzero"`
+	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done, or given up.
 	Reverse    string `json:"reverse,omitempty"`
 	IsFollowed bool   `json:"is_followed,omitempty"`
 	// Beyond has the partitions in which the source has records after the end of the copy.

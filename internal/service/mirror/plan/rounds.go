@@ -19,8 +19,6 @@ type Round struct {
 	Offsets  Offsets
 	Share    map[string]bool // The share groups among them.
 	Strayed  []string        // See World.Strayed.
-	// DiscardedMs is that of the Spec.
-	DiscardedMs int64
 	// Incomplete says which groups could not be read, if any. The others do not depend on them.
 	Incomplete error
 }

@@ -26,13 +26,13 @@ type Spec struct {
 	Lacking string `json:"lacking,omitempty"`
 	// IsRecopying is true from a recopy, the deletion of a mirror, or a wider choice, up to the end of the next round.
 	IsRecopying bool `json:"is_recopying,omitempty"`
-	// DiscardedMs is the last time at which a new copy has replaced records that were written here. See Groups.DisputeMoved.
-	DiscardedMs int64 `json:"discarded_ms,omitempty"`
 	// IsPausedByRestore is true from a restore of this cluster until a person has resumed its mirrors, or has paused the source.
 	IsPausedByRestore bool `json:"is_paused_by_restore,omitempty"`
 	// IsHandingOver is true while a handover may have set links whose records are not stored yet.
 	IsHandingOver bool `json:"is_handing_over,omitempty"`
-	// Warnings has those of the promotions after a disaster, one in a line. The answer with them may have been lost.
+	// Taken has the chosen topics of which this cluster has had another one of that name, until their mirrors are made. Spaces part them.
+	Taken string `json:"taken,omitempty"`
+	// Warnings has those of the promotions, one in a line. The answer with them may have been lost.
 	Warnings string `json:"warnings,omitempty"`
 }
 
@@ -132,6 +132,29 @@ func (w World) Unmirrored() (missing, taken []string) {
 func (w World) wasPromoted(name string) bool {
 	t, id := w.Topics[name], w.Source[name].ID
 	return t.IsPromoted() && t.Promotion.Reverse == "" && (id == "" || t.Promotion.SourceID == "" || t.Promotion.SourceID == id)
+}
+
+// HasLostPromoted reports whether a promoted topic was deleted here. A client may have made another one of that name.
+func (w World) HasLostPromoted(name string) bool {
+	t := w.Topics[name]
+	here, exists := w.Local[name]
+	return t.IsPromoted() && (!exists || t.Promotion.LocalID != [16]byte{} && t.Promotion.LocalID != here.ID)
+}
+
+// WereOwnAfter reports whether all the mirrors have taken producers here after a time. The source then has its offsets of groups from here.
+func (w World) WereOwnAfter(mirrors []string, at time.Time) bool {
+	return !slices.ContainsFunc(mirrors, func(name string) bool {
+		t, link := w.Topics[name], w.Local[name].Link
+		return t == nil || t.WasMirror || t.OwnSinceMs <= at.UnixMilli() && (!link.Adopted || link.SinceMs <= at.UnixMilli())
+	})
+}
+
+// NoteTaken returns the new value of Spec.Taken.
+func (w World) NoteTaken() string {
+	missing, taken := w.Unmirrored()
+	was := strings.Fields(w.Spec.Taken)
+	missing = slices.DeleteFunc(missing, func(name string) bool { _, found := slices.BinarySearch(was, name); return !found })
+	return strings.Join(slices.Sorted(slices.Values(slices.Concat(missing, taken))), " ")
 }
 
 // OnlyAtOldSide returns the chosen topics that only this cluster has, if it has handed others over to the source. It is sorted.

@@ -33,15 +33,18 @@ func (t *Topic) Doubt(now time.Time) {
 
 // OnCompared takes the result of a comparison of one partition, and the report that its leader gave after the comparison
 // began, but before its first read. It reports whether the topic must be stored. t may be nil.
-func (t *Topic) OnCompared(began time.Time, p mirrorstate.Partition, hasPassed bool) bool {
+func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPassed bool) bool {
 	if t == nil || t.SinceMs != p.SinceMs {
 		return false
 	}
 	switch was := t.progress(p.Index); {
 	case !hasPassed:
-		t.change(p.Index).IsTrusted = false
+		if t.failedAt == nil {
+			t.failedAt = map[int32]time.Time{}
+		}
+		t.change(p.Index).IsTrusted, t.failedAt[p.Index] = false, now
 		return was.IsTrusted
-	case was.isComplete() || began.Before(t.doubtedAt) || p.Committed < max(was.GapsBelow, p.ThinnedEnd):
+	case was.isComplete() || began.Before(t.doubtedAt) || began.Before(t.failedAt[p.Index]) || p.Committed < max(was.GapsBelow, p.ThinnedEnd):
 		return false
 	case was.GapsBelow > 0 && p.ConfirmedAgo < 0: // A new leader does not know ThinnedEnd yet.
 		return false

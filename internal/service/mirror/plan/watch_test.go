@@ -2,6 +2,7 @@ package plan
 
 import (
 	"testing"
+	"time"
 
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -41,12 +42,13 @@ func TestMayHaveOwnRecords(t *testing.T) {
 	}
 }
 
-func TestShareGroupIsDisputedAtTheFirstLookAfterADeletion(t *testing.T) {
-	at := &Position{Moved: true, Here: 2, Seen: 1}
-	if at.disputeBefore(0) || !at.disputeBefore(5) || !at.IsDisputed {
-		t.Errorf("at first it is %+v", at)
+func TestOlderComparisonDoesNotUndoANewerOne(t *testing.T) {
+	topic := new(Topic)
+	topic.OnCompared(time.Unix(2, 0), time.Unix(3, 0), mirrorstate.Partition{}, false)
+	if topic.OnCompared(time.Unix(1, 0), time.Unix(4, 0), mirrorstate.Partition{}, true) {
+		t.Error("the older one counts")
 	}
-	if at.IsDisputed = false; at.disputeBefore(5) { // It has worked on.
-		t.Errorf("later it is %+v", at)
+	if !topic.OnCompared(time.Unix(5, 0), time.Unix(6, 0), mirrorstate.Partition{}, true) {
+		t.Error("a later one does not count")
 	}
 }

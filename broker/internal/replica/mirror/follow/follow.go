@@ -134,6 +134,9 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 	if reason == mirrorstate.Deleted && !p.isIdentified { // Only the records can tell it from a new topic of that name.
 		p.doubt, p.isProven = p.stop, false
 	}
+	if reason == mirrorstate.Diverged { // Otherwise the next outage would end what the coordinator has stored.
+		p.isProven = false
+	}
 	if reason == mirrorstate.OtherCluster || p.doubt == p.stop {
 		p.askForComparison()
 	}
