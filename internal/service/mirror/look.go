@@ -293,13 +293,16 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 	if err != nil {
 		return nil, err
 	}
-	var found []string
+	var found, changed []string
 	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
 		if !r.topics[name].IsPromoted() { // The look before has made a new mirror of that name.
 			continue
 		}
 		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) && !deleted[name] {
 			unknown = append(unknown, name)
+		}
+		if p, isHidden := r.topics[name].Promotion, len(unknown) > 0 && unknown[len(unknown)-1] == name && !w.Echoes[name]; p.IsHidden != isHidden && ctx.Err() == nil {
+			p.IsHidden, changed = isHidden, append(changed, name)
 		}
 		if !w.IsMirror(name) && !w.Echoes[name] && r.topics[name].Promotion.Watch(ends) {
 			found = append(found, name)
@@ -310,7 +313,7 @@ func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, 
 			slog.String("topics", plan.Abridge(found)), runbook.MirrorStopped.Attr())
 	}
 	slices.Sort(unknown)
-	return unknown, errors.Join(ctx.Err(), r.storeTopics(found))
+	return unknown, errors.Join(ctx.Err(), r.storeTopics(append(changed, found...)))
 }
 
 // findDeleted asks for topics by their names. The list of all topics also lacks those that the login may not see.

@@ -201,6 +201,10 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if len(goneOn) > 0 && len(c.groups.ByName) > 0 {
 		c.note("WARNING: the source has gone on with %s after their promotion, so the groups that write to them may be ahead; reset their offsets", plan.Abridge(goneOn))
 	}
+	hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool { return !c.topics[name].IsPromoted() || !c.topics[name].Promotion.IsHidden })
+	if len(hidden) > 0 && len(c.groups.ByName) > 0 {
+		c.note("WARNING: the source has not told whether it has gone on with %s after their promotion; if it has, the groups that write to them are ahead", plan.Abridge(hidden))
+	}
 	if text := c.describeBeyondEpoch(topics); text != "" {
 		c.note("WARNING: %s", text)
 	}

@@ -10,9 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 const (
@@ -91,7 +93,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	}
 	ends, err := c.askSourceToHandOver(ctx, topics)
 	if err == nil && !c.Apply {
-		c.describeOutcome(round, topics)
+		c.describeOutcome(ctx, round, topics)
 		c.reply.Notes = append(c.reply.Notes, c.describeProblems()...)
 		for _, name := range topics {
 			c.change("promote", "topic", name, "the source's topic first becomes read-only, and then a mirror of this one")
@@ -250,7 +252,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	if err := c.refuseDoubts(ctx, topics); err != nil {
 		return err
 	}
-	c.describeOutcome(later, topics)
+	c.describeOutcome(ctx, later, topics)
 	if c.Apply {
 		if reports, err = c.secure(ctx, later, topics); err != nil {
 			return refusePromotion("%w; run the command again", err)
@@ -260,7 +262,8 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 }
 
 // describeOutcome notes what a person must know of a planned promotion, also in its preview.
-func (c *command) describeOutcome(round *plan.Round, topics []string) {
+func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
+	c.warnOfUnreadRecords(ctx, round, topics)
 	if c.noteMovedGroups(round.GroupsOf(topics)); len(c.orphans) > 0 {
 		c.note("%s", describeOrphans(c.orphans))
 	}
@@ -269,6 +272,31 @@ func (c *command) describeOutcome(round *plan.Round, topics []string) {
 	}
 	if len(round.Share) > 0 {
 		c.note("%s", describeShareGroups(round.Share))
+	}
+}
+
+// warnOfUnreadRecords is for records that are past retention.ms. The source may keep them, because its segments end elsewhere.
+func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, topics []string) {
+	lowest := map[client.TopicPartition]plan.Need{}
+	for group, offsets := range round.Offsets {
+		for p, o := range offsets {
+			if _, isChosen := slices.BinarySearch(topics, p.Topic); isChosen && o.At < round.Mark(p) && !c.groups.HasMoved(group, p) {
+				lowest[p] = lowest[p].With(max(o.At, round.Start(p.Topic, p.Partition)))
+			}
+		}
+	}
+	var lagging []mirrorstate.Partition
+	for p := range lowest {
+		lagging = append(lagging, mirrorstate.Partition{Key: mirrorstate.Key{Topic: p.Topic, Index: p.Partition}, Start: lowest[p].Offset, End: round.Mark(p)})
+	}
+	var unread []string
+	for p, first := range c.findRetained(ctx, c.world(), lagging) {
+		if first.Err == nil && (first.At < 0 || lowest[p].Offset < first.At) {
+			unread = append(unread, p.String())
+		}
+	}
+	if slices.Sort(unread); len(unread) > 0 {
+		c.note("WARNING: groups need old records of %s, which retention may delete after the promotion; raise it at the source first, or let them read there", plan.Abridge(unread))
 	}
 }
 

@@ -187,3 +187,22 @@ func TestPromotedTopicThatTheSourceHides(t *testing.T) {
 		}
 	})
 }
+
+func TestDisasterNamesAPromotedTopicThatTheSourceHides(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.startSecured("a"), w.start("b", 1)
+		a.createTopic("t", 1)
+		a.createTopic("out", 1)
+		a.commit("g", "t", 0)
+		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{acl("reader", mayAll, onTopic, "*"), acl("reader", mayAll, onGroup, "*")}))
+		b.mirror("a").awaitOffset("g", "t", 0)
+		b.do(mirrorstate.Promote, "a", "out")
+		w.must(a.cl.AddACLs(w.ctx(), []client.ACL{denial(acl("reader", mayAll, onTopic, "out"))}))
+		b.awaitText("a", "the source does not tell the ends of out")
+		a.kill()
+		b.kill()
+		if notes := b.start().promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "has not told whether it has gone on with out") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

@@ -354,3 +354,17 @@ func TestOutageDoesNotEndTheStopOfATopicThatWasMadeAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestPlannedPromotionNamesExpiredRecordsThatAGroupNeeds(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.must(a.alter("t", "retention.ms=20000"))
+		a.produce("t", "k=0")
+		a.commit("g", "t", 0)
+		sleep(15 * time.Second)
+		a.produce("t", "k=1") // It keeps the segment.
+		sleep(6 * time.Second)
+		if notes := b.do(mirrorstate.Promote, "a").Notes; !strings.Contains(fmt.Sprint(notes), "groups need old records of t-0") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

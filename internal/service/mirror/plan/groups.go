@@ -589,12 +589,17 @@ func (n Need) From() int64 {
 	return n.Offset
 }
 
+// anyPartitionOf is the key in Needs that says that a group reads a topic.
+func anyPartitionOf(topic string) client.TopicPartition {
+	return client.TopicPartition{Topic: topic, Partition: -1}
+}
+
 // Needs lacks the partitions that no such group reads.
 func (g *Groups) Needs() map[client.TopicPartition]Need {
 	needs := map[client.TopicPartition]Need{}
 	g.each(func(_ string, p client.TopicPartition, at *Position) {
 		if !at.Moved {
-			needs[p] = needs[p].With(at.Here)
+			needs[p], needs[anyPartitionOf(p.Topic)] = needs[p].With(at.Here), Need{IsUnplaced: true}
 		}
 	})
 	return needs

@@ -35,6 +35,8 @@ type Promotion struct {
 	IsFollowed bool   `json:"is_followed,omitempty"`
 	// Beyond has the partitions in which the source has records after the end of the copy.
 	Beyond []int32 `json:"beyond,omitempty"`
+	// IsHidden is true if the source has answered the last look, but has not told all ends.
+	IsHidden bool `json:"is_hidden,omitempty"`
 	// Shortened has the partitions in which the source has ended below the copy. Ends and Stable are lowered to that end.
 	Shortened []int32 `json:"shortened,omitempty"`
 }

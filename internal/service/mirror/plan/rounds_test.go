@@ -1,9 +1,11 @@
 package plan
 
 import (
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -42,5 +44,18 @@ func TestRoundsOfAnotherHistoryDoNotEnd(t *testing.T) {
 				t.Errorf("round %d is ready, want %d", ready, c.ready)
 			}
 		})
+	}
+}
+
+// The group has a position only in the first partition, and may have begun to read the second.
+func TestStartWaitsForAGroupThatCannotBeRead(t *testing.T) {
+	groups, second := NewGroups(time.Hour), client.TopicPartition{Topic: "t", Partition: 1}
+	groups.Observe(&Round{Offsets: Offsets{"g": {{Topic: "t"}: {At: 5}}}}, nil)
+	for want, incomplete := range map[int64]error{10: nil, 0: errors.New("no coordinator")} {
+		var rounds Rounds
+		rounds.Add(&Round{Topics: map[string]RoundTopic{"t": {Starts: []int64{0, 10}}}, Incomplete: incomplete, Began: time.Unix(1, 0)})
+		if got := rounds.Start(time.Unix(2, 0), LocalTopic{}, second, groups.Needs()); got != want {
+			t.Errorf("with the error %v, the start may rise to %d", incomplete, got)
+		}
 	}
 }
