@@ -64,6 +64,12 @@ func (l *Log) IsTieredStartGuess() bool {
 	return t != nil && t.isGuess
 }
 
+// HasTieredEpochs reports whether the replica knows leader epochs of the records in the bucket.
+func (l *Log) HasTieredEpochs() bool {
+	t := l.tiered.state.Load()
+	return t != nil && len(t.epochs) > 0
+}
+
 // SetUploadedEnd lets local retention delete the segments below end. A confirmed ledger must cover them. The log
 // forgets the offset at a restart.
 func (l *Log) SetUploadedEnd(end int64) { l.tiered.uploaded.Store(end) }

@@ -105,7 +105,11 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 // EndOffsetForEpoch returns the log's largest leader epoch that is less than or equal to the
 // requested epoch, together with its end offset. Both values are -1 if unknown.
 func (p *Partition) EndOffsetForEpoch(currentEpoch, epoch int32, anyReplica bool) (state.EpochEndOffset, error) {
-	if err := p.checkReadable(currentEpoch, anyReplica); err != nil {
+	err := p.checkReadable(currentEpoch, anyReplica)
+	if err == nil {
+		err = p.tiered.RequireEpoch(epoch)
+	}
+	if err != nil {
 		return state.EpochEndOffset{Epoch: -1, End: -1}, err
 	}
 	found, end := p.log.EndOffsetForEpoch(epoch)

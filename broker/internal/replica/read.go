@@ -134,6 +134,11 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		return r, nil
 	}
 	if q.LastFetchedEpoch >= 0 {
+		if q.Follower == nil {
+			if err := p.tiered.RequireEpoch(q.LastFetchedEpoch); err != nil {
+				return ReadResult{}, err
+			}
+		}
 		d, ok := state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
 		if q.Follower != nil {
 			if err := p.checkEpochsAreKnown(q.LastFetchedEpoch, q.Offset, d); err != nil {

@@ -77,6 +77,19 @@ func (p *Partition) usesBucket() bool {
 	return c.Tiered || c.DeleteTiered || start < local
 }
 
+// RequireEpoch returns remote.ErrLoading while only the ledger can tell where a leader epoch ends, because the replica has lost
+// the epochs of the bucket. Each older epoch would seem to reach up to the disk, and a client would miss a fork.
+func (p *Partition) RequireEpoch(epoch int32) error {
+	start, local := p.log.StartOffsets()
+	if start == local || p.log.HasTieredEpochs() || p.bucket() == nil {
+		return nil
+	}
+	if known := p.log.Epochs(); len(known) > 0 && known[0].Epoch <= epoch {
+		return nil
+	}
+	return p.requireConfirmedLedger()
+}
+
 // requireConfirmedLedger returns remote.ErrLoading until a leader knows what is uploaded.
 func (p *Partition) requireConfirmedLedger() error {
 	s, v := p.service, p.replica.LeaderAndISR()

@@ -131,3 +131,27 @@ func TestWithoutAURLNoGoroutineServesTheBucket(t *testing.T) {
 		})
 	}
 }
+
+// A consumer has read the first epoch up to offset 16, although that ends at 12. Only the bucket still knows that.
+func TestEpochOfAConsumerWaitsForTheLostEpochs(t *testing.T) {
+	run(t, 1, "", "", func(c *cluster) {
+		c.produce(6)
+		c.restart(1)
+		c.produce(6)
+		c.awaitEmptyDisks("t", 1)
+		c.must(c.Stop(1))
+		fs, dir, err := c.DataDir(1)
+		c.must(err)
+		c.must(fs.Remove(dir + "/t-0/.moldau_tiered"))
+		c.takeStoreDown()
+		c.must(c.Restart(1))
+		c.produce(1)
+		req := fetchRequest("t", 16)
+		req.Topics[0].Partitions[0].LastFetchedEpoch = 0
+		if p := c.fetch(1, req); p.ErrorCode == 0 {
+			t.Errorf("the leader confirms the epoch: %+v", p)
+		}
+		c.store.SetFaults(nil)
+		c.await("the fork", func() bool { return c.fetch(1, req).DivergingEpoch.EndOffset == 12 })
+	})
+}
