@@ -220,7 +220,7 @@ func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool
 	if here.CommitMs == 0 {
 		at.GivenUpMs = max(at.GivenUpMs, at.CommitMs)
 	}
-	wasSeen, isOwn := at.isSeen, here.CommitMs > max(sinceMs, at.GivenUpMs)
+	wasSeen, isOwn, isEarlier := at.isSeen, here.CommitMs > max(sinceMs, at.GivenUpMs), here.CommitMs < at.CommitMs
 	hasChangedThere := hasGroupChanged || source != at.Seen
 	// A power cut brings an earlier commit back, and Relink forgets Here.
 	hasCommitted := here.CommitMs > at.CommitMs || here.CommitMs == at.CommitMs && here.At > at.Here && at.Here != NoOffset
@@ -231,7 +231,7 @@ func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool
 	switch {
 	case here.At == NoOffset && at.Moved: // Somebody has deleted the group here, to undo a trial.
 		changed, at.Moved = true, false
-	case here.IsCopy, here.CommitMs > 0 && !isOwn && !at.Moved, slices.Contains(at.Sent, here.At): // An offset from before the mirror gives way, too.
+	case here.IsCopy, here.CommitMs > 0 && !isOwn && (!at.Moved || isEarlier), slices.Contains(at.Sent, here.At): // An offset from before the mirror gives way, too.
 		changed, at.Moved = at.Moved, false
 	case here.At == at.Here && (at.Moved && !hasCommitted || !at.Moved && !isOwn):
 		return changed

@@ -139,3 +139,10 @@ func TestDisputeEndsWithoutOffsetsAtTheSource(t *testing.T) {
 		}
 	}
 }
+
+func TestOffsetFromBeforeTheMirrorThatAPowerCutBringsBackIsNoMove(t *testing.T) {
+	at := &Position{Moved: true, Here: 20, CommitMs: 9, Seen: 10, Source: 10}
+	if at.observe(&Round{Topics: map[string]RoundTopic{"t": {SinceMs: 5}}}, "t", Offset{At: 3, CommitMs: 2}, 10, false, false); at.Moved {
+		t.Errorf("it is %+v", at)
+	}
+}
