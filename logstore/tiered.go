@@ -64,12 +64,6 @@ func (l *Log) IsTieredStartGuess() bool {
 	return t != nil && t.isGuess
 }
 
-// HasTieredEpochs reports whether the replica knows leader epochs of the records in the bucket.
-func (l *Log) HasTieredEpochs() bool {
-	t := l.tiered.state.Load()
-	return t != nil && len(t.epochs) > 0
-}
-
 // SetUploadedEnd lets local retention delete the segments below end. A confirmed ledger must cover them. The log
 // forgets the offset at a restart.
 func (l *Log) SetUploadedEnd(end int64) { l.tiered.uploaded.Store(end) }
@@ -112,7 +106,9 @@ func (l *Log) AdoptLedger(start int64, epochs []EpochEntry) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	l.changeTiered(func(t *tieredState) {
-		if t.isGuess || len(t.epochs) == 0 && start < l.LocalStartOffset() {
+		// A follower that has lost the file stores only the epochs that it had on disk.
+		lacksOldest := len(t.epochs) == 0 || len(epochs) > 0 && max(epochs[0].Start, t.start) < t.epochs[0].Start
+		if t.isGuess || lacksOldest && start < l.LocalStartOffset() {
 			t.start, t.isGuess, t.epochs = max(t.start, min(start, l.LocalStartOffset())), false, toEpochList(epochs)
 		}
 	})

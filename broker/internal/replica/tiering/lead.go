@@ -81,7 +81,7 @@ func (p *Partition) usesBucket() bool {
 // the epochs of the bucket. Each older epoch would seem to reach up to the disk, and a client would miss a fork.
 func (p *Partition) RequireEpoch(epoch int32) error {
 	start, local := p.log.StartOffsets()
-	if start == local || p.log.HasTieredEpochs() || p.bucket() == nil {
+	if start == local || p.log.EpochForOffset(start) >= 0 || p.bucket() == nil {
 		return nil
 	}
 	if known := p.log.Epochs(); len(known) > 0 && known[0].Epoch <= epoch {
