@@ -132,16 +132,22 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader on which its brokers agree")
 	}
 	describeTopics(w, m, round, starts, marks)
+	if newest := r.rounds.Newest; newest != nil && round.Incomplete != nil {
+		round.Strayed = slices.Compact(slices.Sorted(slices.Values(slices.Concat(round.Strayed, newest.Strayed))))
+	}
 	r.groups.Observe(round, local)
 	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
 		return nil, err
 	}
+	hasOtherLeaders := round.HasOtherLeaders(r.rounds.Newest)
 	r.rounds.Add(round)
 	r.setProblem("groups", round.Incomplete)
 	if isSlow {
 		r.slowAt = time.Now()
 		r.setProblem("acls", r.syncACLs(ctx))
 		r.findOrphans(ctx, round, isFinal)
+	}
+	if isSlow || hasOtherLeaders { // Before the round commits such an offset.
 		if err := r.findBeyondEpoch(ctx, m, round); isFinal && round.Incomplete == nil { // Otherwise the next one tries again.
 			round.Incomplete = err
 		}
@@ -245,7 +251,10 @@ func (r *runner) dropDeletedGroups(ctx context.Context, chosen plan.Pattern) {
 // findOrphans looks for offsets that the source has deleted. They stay, as a deleted topic does, because they may be the last ones.
 // With allGroups it also finds the copies of groups that are no longer chosen.
 func (r *runner) findOrphans(ctx context.Context, round *plan.Round, allGroups bool) {
-	if r.orphans = nil; r.spec.Choice.Groups == "" && !allGroups || round.Incomplete != nil {
+	if round.Incomplete != nil { // The last ones stay.
+		return
+	}
+	if r.orphans = nil; r.spec.Choice.Groups == "" && !allGroups {
 		return
 	}
 	chosen, _ := plan.NewPattern(r.spec.Choice.Groups)

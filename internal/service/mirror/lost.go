@@ -169,8 +169,8 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 
 // warnOfMirror notes the doubts that are not about single partitions.
 func (c *command) warnOfMirror(ctx context.Context, topics []string) {
-	if c.spec.IsRecopying && len(c.groups.ByName) > 0 {
-		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written; reset the offsets of those that write to such a topic")
+	if c.spec.IsRecopying && (len(c.groups.ByName) > 0 || c.problems["groups"] != "" || c.rounds.Newest == nil && c.spec.Choice.Groups != "") {
+		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written, or lack offsets; reset the offsets of those that use such a topic")
 	}
 	w := c.world()
 	missing, taken := w.Unmirrored()
@@ -269,7 +269,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		case !has:
 		case need.From() == 0 && p.Reason == mirrorstate.NoLeader:
 			unplaced = append(unplaced, at.String())
-		case need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start:
+		case need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start || need.IsUnplaced && c.rounds.Last.Start(p.Topic, p.Index) < p.Start:
 			skipping = append(skipping, at.String())
 		case max(need.From(), p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
 			kept = append(kept, at.String())

@@ -498,3 +498,23 @@ func TestOffsetThatDipsAndReturnsEndsNoMove(t *testing.T) {
 		b.expectOffsetStays("g", "t", 3)
 	})
 }
+
+func TestDyingSourceDoesNotEraseTheWarningOfAnOrphan(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 3, "offsets.topic.replication.factor=1")
+		a.createTopic("t", 1)
+		a.commit("g", "t", 0)
+		a.commit("other", "t", 0)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "t", 0)
+		_, err := a.cl.DeleteGroup(a.ctx(), "g")
+		a.must(err)
+		b.awaitText("a", "that the source lacks")
+		a.stop(a.leader("__consumer_offsets"))
+		b.awaitText("a", "the offsets of some groups are not copied")
+		sleep(time.Minute)
+		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "that the source lacks") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

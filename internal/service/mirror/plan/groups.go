@@ -491,6 +491,12 @@ func (g *Groups) HasMoved(group string, p client.TopicPartition) bool {
 	return t != nil && t.Partitions[p.Partition] != nil && t.Partitions[p.Partition].Moved
 }
 
+// HasCopy reports whether a group has an offset here, and that is not its own.
+func (g *Groups) HasCopy(group string, p client.TopicPartition, offset int64) bool {
+	t := g.ByName[group][p.Topic]
+	return t != nil && t.Partitions[p.Partition] != nil && !t.Partitions[p.Partition].Moved && t.Partitions[p.Partition].Here == offset
+}
+
 // Disputed lists the groups whose own offsets in some topics do not continue the source's: they are lower, may be
 // older, or may lack their results. Nil means all topics. Both lists are sorted.
 func (g *Groups) Disputed(topics []string) (names []string) {
@@ -551,12 +557,12 @@ func (g *Groups) Behind(topics []string, times int) (names []string) {
 }
 
 // Orphans lists the groups that have an offset which the source lacks, and which is a copy or older than the mirror, sorted.
+// The start of a share group may always be one.
 func (r *Round) Orphans(local Offsets) (names []string) {
 	for name, offsets := range local {
 		for p, here := range offsets {
 			t, isMirror := r.Topics[p.Topic]
-			isOlder := here.CommitMs > 0 && here.CommitMs <= t.SinceMs
-			if _, has := r.Offsets[name][p]; (here.IsCopy || isOlder) && isMirror && !has {
+			if _, has := r.Offsets[name][p]; here.CommitMs <= t.SinceMs && isMirror && !has {
 				names = append(names, name)
 			}
 		}

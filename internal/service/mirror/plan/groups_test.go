@@ -146,3 +146,11 @@ func TestOffsetFromBeforeTheMirrorThatAPowerCutBringsBackIsNoMove(t *testing.T) 
 		t.Errorf("it is %+v", at)
 	}
 }
+
+func TestStartOfAShareGroupIsAnOrphan(t *testing.T) {
+	round := &Round{Topics: map[string]RoundTopic{"t": {SinceMs: 5}}}
+	local := Offsets{"queue": {{Topic: "t"}: {At: 10}}, "own": {{Topic: "t"}: {At: 10, CommitMs: 6}}}
+	if got := round.Orphans(local); !slices.Equal(got, []string{"queue"}) {
+		t.Errorf("the orphans are %v", got)
+	}
+}

@@ -166,6 +166,11 @@ func (r *Round) hasLessThan(earlier *Round) bool {
 	return false
 }
 
+// HasOtherLeaders reports whether a leader at the source may have changed since an earlier round, which may be nil.
+func (r *Round) HasOtherLeaders(earlier *Round) bool {
+	return earlier == nil || !maps.EqualFunc(r.Topics, earlier.Topics, func(a, b RoundTopic) bool { return slices.Equal(a.Epochs, b.Epochs) })
+}
+
 // Ready returns the newest round whose offsets may be committed, or nil.
 func (r *Rounds) Ready(reports Reports) *Round {
 	for _, round := range slices.Backward(r.pending) {
