@@ -109,7 +109,14 @@ func (l *Log) AdoptLedger(start int64, epochs []EpochEntry) {
 		// A follower that has lost the file stores only the epochs that it had on disk.
 		lacksOldest := len(t.epochs) == 0 || len(epochs) > 0 && max(epochs[0].Start, t.start) < t.epochs[0].Start
 		if t.isGuess || lacksOldest && start < l.LocalStartOffset() {
-			t.start, t.isGuess, t.epochs = max(t.start, min(start, l.LocalStartOffset())), false, toEpochList(epochs)
+			all := toEpochList(epochs)
+			if len(t.epochs) > 0 { // The ledger may end before them.
+				all.TruncateFromEnd(t.epochs[0].Start)
+			}
+			for _, e := range t.epochs {
+				all.Assign(e.Epoch, e.Start)
+			}
+			t.start, t.isGuess, t.epochs = max(t.start, min(start, l.LocalStartOffset())), false, all
 		}
 	})
 }

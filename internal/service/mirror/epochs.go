@@ -113,5 +113,5 @@ func (r *runner) describeBeyondEpoch(topics []string) string {
 		return ""
 	}
 	return "the source may have lost records that these groups had read, so here they would skip the records that have replaced them: " + plan.Abridge(found) +
-		"; set those offsets with moldau groups reset-offsets: to that offset, or to their present values if the source has lost nothing"
+		"; set those offsets with moldau groups reset-offsets: to that offset, or to their present values if the source has lost nothing. That counts once a round has copied them"
 }

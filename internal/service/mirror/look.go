@@ -139,7 +139,8 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
 		return nil, err
 	}
-	hasOtherLeaders := round.HasOtherLeaders(r.rounds.Newest)
+	r.areEpochsDue = r.areEpochsDue || isSlow || round.HasOtherLeaders(r.rounds.Newest)
+	maps.Copy(r.wasShare, round.Share)
 	r.rounds.Add(round)
 	r.setProblem("groups", round.Incomplete)
 	if isSlow {
@@ -147,8 +148,9 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		r.setProblem("acls", r.syncACLs(ctx))
 		r.findOrphans(ctx, round, isFinal)
 	}
-	if isSlow || hasOtherLeaders { // Before the round commits such an offset.
-		if err := r.findBeyondEpoch(ctx, m, round); isFinal && round.Incomplete == nil { // Otherwise the next one tries again.
+	if r.areEpochsDue { // Before the round commits such an offset.
+		err := r.findBeyondEpoch(ctx, m, round)
+		if r.areEpochsDue = err != nil || round.Incomplete != nil && !isSlow; isFinal && round.Incomplete == nil {
 			round.Incomplete = err
 		}
 	}
@@ -265,7 +267,10 @@ func (r *runner) findOrphans(ctx context.Context, round *plan.Round, allGroups b
 	states, share, _ := listGroups(ctx, r.local, listed) // The next look finds what an error has hidden.
 	local, _ := readOffsets(ctx, r.local, slices.Collect(maps.Keys(states)), share, withOrigins)
 	for name, offsets := range local {
-		maps.DeleteFunc(offsets, func(_ client.TopicPartition, o plan.Offset) bool { return !o.IsCopy && !chosen.Matches(name) })
+		isOwnShare := share[name] && !r.wasShare[name] // Its start does not tell who has set it.
+		maps.DeleteFunc(offsets, func(_ client.TopicPartition, o plan.Offset) bool {
+			return isOwnShare || !o.IsCopy && !chosen.Matches(name)
+		})
 	}
 	r.orphans = round.Orphans(local)
 }

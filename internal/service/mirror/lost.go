@@ -228,7 +228,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	all = slices.Clone(s.Partitions)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short, unchecked []string
+	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short, unchecked, late []string
 	retained := c.findRetained(ctx, w, s.Partitions)
 	tooLarge, sizeErr := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	for i, p := range s.Partitions {
@@ -265,11 +265,14 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		if tooLarge[at] || sizeErr != nil && w.Local[p.Topic].SizeOnDiskLimit() >= 0 { // Nothing tells how far that goes.
 			first.At = p.End
 		}
+		if needs[at].IsUnplaced && c.rounds.Last.Start(p.Topic, p.Index) < p.Start {
+			late = append(late, at.String())
+		}
 		switch need, has := needs[at]; {
 		case !has:
 		case need.From() == 0 && p.Reason == mirrorstate.NoLeader:
 			unplaced = append(unplaced, at.String())
-		case need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start || need.IsUnplaced && c.rounds.Last.Start(p.Topic, p.Index) < p.Start:
+		case need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start:
 			skipping = append(skipping, at.String())
 		case max(need.From(), p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
 			kept = append(kept, at.String())
@@ -287,6 +290,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		"WARNING: %s lack settings of the source; check their cleanup.policy and retention, which apply after the promotion":             w.LackingSettings(topics),
 		"WARNING: %s had stopped as stale or diverged before":                                                                            stale,
 		"WARNING: groups skip records of %s, which were deleted before they have read them here":                                         skipping,
+		"WARNING: groups without an offset in %s begin at the log start, and may skip earlier records":                                   late,
 		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":                        kept,
 		"WARNING: groups get the offset 0 in %s, and may skip records if the log begins later; reset them when it has a leader":          unplaced,
 		"WARNING: retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms": expired,

@@ -290,8 +290,8 @@ func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, to
 		lagging = append(lagging, mirrorstate.Partition{Key: mirrorstate.Key{Topic: p.Topic, Index: p.Partition}, Start: lowest[p].Offset, End: round.Mark(p)})
 	}
 	var unread []string
-	for p, first := range c.findRetained(ctx, c.world(), lagging) {
-		if first.Err == nil && (first.At < 0 || lowest[p].Offset < first.At) {
+	for p, first := range c.findRetained(ctx, c.world(), lagging) { // In the preview of a change of sides, the copy may lack the new records.
+		if first.Err == nil && (first.At < 0 && (c.Apply || c.Reverse == "") || lowest[p].Offset < first.At) {
 			unread = append(unread, p.String())
 		}
 	}

@@ -47,16 +47,18 @@ type runner struct {
 	acls      []client.ACL
 	ownIDs    []string // Those that this cluster has had. Each restore gives it another.
 
-	source      *client.Client // Nil after an error.
-	seen        map[string]plan.SourceTopic
-	leftBehind  []string // See findLeftBehind.
-	unwatched   error    // Why the last look for records of forgotten producers has failed.
-	rounds      plan.Rounds
-	roundNumber int
-	storedRound time.Time
-	beyondEpoch []beyondEpoch     // As of the last slow look.
-	listed      map[string]string // The chosen groups of the source, with their states.
-	orphans     []string          // See plan.Round.Orphans.
+	source       *client.Client // Nil after an error.
+	seen         map[string]plan.SourceTopic
+	leftBehind   []string // See findLeftBehind.
+	unwatched    error    // Why the last look for records of forgotten producers has failed.
+	rounds       plan.Rounds
+	roundNumber  int
+	storedRound  time.Time
+	beyondEpoch  []beyondEpoch     // As of the last slow look, or change of a leader there.
+	areEpochsDue bool              // The next look must find beyondEpoch again.
+	wasShare     map[string]bool   // The share groups that this coordinator has seen at the source.
+	listed       map[string]string // The chosen groups of the source, with their states.
+	orphans      []string          // See plan.Round.Orphans.
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
 	echoes   map[string]bool // See plan.World.
@@ -74,7 +76,7 @@ func newRunner(t *term, name string) *runner {
 	r := &runner{
 		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
 		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
-		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{},
+		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{}, wasShare: map[string]bool{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
 	r.marked.Store(new(map[string]plan.RoundTopic))

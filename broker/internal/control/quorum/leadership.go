@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
@@ -89,7 +90,7 @@ func (n *Node) appendAsLeader(b batch.Batch) error {
 	// write itself stops the node.
 	if err := n.log.ReserveDiskSpace(len(b)); err != nil {
 		// While this node leads, no ISR can shrink, so each partition with a replica on this disk stands still.
-		if len(n.state.Voters().Voters) > 1 {
+		if len(n.state.Voters().Voters) > 1 && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) {
 			n.stepStateMachine(kraft.ResignRequested{Epoch: n.state.Epoch()}, fetchResponsePayload{})
 		}
 		return &coordinator.AppendRejectedError{Err: err}

@@ -575,11 +575,13 @@ type Need struct {
 	Offset     int64 // The lowest that the mirror has given to a group, if HasOffset is true.
 	HasOffset  bool
 	IsUnplaced bool // A group waits for its first offset.
+
+	groups int
 }
 
 // With adds a group that has an offset, or NoOffset.
 func (n Need) With(offset int64) Need {
-	if offset == NoOffset {
+	if n.groups++; offset == NoOffset {
 		n.IsUnplaced = true
 	} else if !n.HasOffset || offset < n.Offset {
 		n.Offset, n.HasOffset = offset, true
@@ -595,7 +597,7 @@ func (n Need) From() int64 {
 	return n.Offset
 }
 
-// anyPartitionOf is the key in Needs that says that a group reads a topic.
+// anyPartitionOf is the key in Needs that counts the groups of a topic.
 func anyPartitionOf(topic string) client.TopicPartition {
 	return client.TopicPartition{Topic: topic, Partition: -1}
 }
@@ -603,11 +605,19 @@ func anyPartitionOf(topic string) client.TopicPartition {
 // Needs lacks the partitions that no such group reads.
 func (g *Groups) Needs() map[client.TopicPartition]Need {
 	needs := map[client.TopicPartition]Need{}
-	g.each(func(_ string, p client.TopicPartition, at *Position) {
-		if !at.Moved {
-			needs[p], needs[anyPartitionOf(p.Topic)] = needs[p].With(at.Here), Need{IsUnplaced: true}
+	for _, group := range g.ByName {
+		for topic, t := range group {
+			isRead := false
+			for index, at := range t.Partitions {
+				if p := (client.TopicPartition{Topic: topic, Partition: index}); !at.Moved {
+					needs[p], isRead = needs[p].With(at.Here), true
+				}
+			}
+			if isRead {
+				needs[anyPartitionOf(topic)] = needs[anyPartitionOf(topic)].With(NoOffset)
+			}
 		}
-	})
+	}
 	return needs
 }
 

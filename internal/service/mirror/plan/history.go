@@ -276,7 +276,7 @@ func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, nee
 	}
 	start, get := r.Newest.Start(p.Topic, p.Partition), settingsGetter(t.Settings)
 	need, isNeeded := needs[p]
-	if unseen, isRead := needs[anyPartitionOf(p.Topic)]; isRead && r.Newest.Incomplete != nil { // A group may have got its first offset there.
+	if unseen := needs[anyPartitionOf(p.Topic)]; unseen.groups > need.groups && r.Newest.Incomplete != nil { // A group may have got its first offset there.
 		need, isNeeded = unseen, true
 	}
 	needed := need.From()
