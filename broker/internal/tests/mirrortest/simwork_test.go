@@ -309,6 +309,7 @@ func (s *sim) tryPipelineHere() {
 	if crash(); s.oneIn(2) {
 		s.note("a trial is deleted")
 		s.await(func() error {
+			_, _, _ = s.target.leaderOf("in", 0) // As in offsetsIn.
 			if _, err := s.target.cl.DeleteGroup(s.ctx(), pipelineGroup); !errors.Is(err, kerr.GroupIDNotFound) {
 				return err
 			}
