@@ -120,6 +120,9 @@ type toolCommandLine struct {
 	// is no longer listed. Apache Kafka answers as soon as the controller has deleted a topic, but
 	// the broker still lists the topic for a moment.
 	gone string
+	// made comes from the annotation "made NAME". After the command, the test waits until the leaders of this topic
+	// answer. Apache Kafka answers before its broker has made the logs.
+	made string
 	// set comes from the annotation "set KIND NAME KEY VALUE". After the command, the test waits
 	// until the config KEY has this value. KIND is topic or broker. The NAME "-" means the default
 	// for all brokers, and the VALUE "-" means that the config is not set.
@@ -141,6 +144,7 @@ func readSessionFile(t *testing.T, file string) []toolCommandLine {
 		text, marks, _ := strings.Cut(text, " ## ")
 		line := toolCommandLine{text: text, anyOrder: strings.Contains(marks, "any order"), ownStderr: strings.Contains(marks, "own stderr")}
 		_, line.gone, _ = strings.Cut(marks, "gone ")
+		_, line.made, _ = strings.Cut(marks, "made ")
 		if _, set, ok := strings.Cut(marks, "set "); ok {
 			line.set = strings.Fields(set)
 		}
@@ -225,11 +229,11 @@ func (l toolCommandLine) formatResult(c toolInvocation, addr, stdout, stderr str
 	return fmt.Sprintf("%s\nexit %d\nstderr %s", strings.Join(out, "\n"), code, first)
 }
 
-// awaitEffect waits until the broker shows the topic deletion or config change that the line's annotation
+// awaitEffect waits until the broker shows the new topic, the deletion or the config change that the line's annotation
 // names. It returns at once if there is no such annotation.
 func (l toolCommandLine) awaitEffect(t *testing.T, b integration.Broker) {
 	t.Helper()
-	if l.gone == "" && l.set == nil {
+	if l.gone == "" && l.made == "" && l.set == nil {
 		return
 	}
 	adm := integration.NewAdminClient(t, b.Addr())
@@ -238,6 +242,10 @@ func (l toolCommandLine) awaitEffect(t *testing.T, b integration.Broker) {
 	if err := integration.WaitUntil(ctx, "the effect of "+l.text, func() bool {
 		if l.set != nil {
 			return hasConfigValue(ctx, adm, l.set[0], l.set[1], l.set[2], l.set[3])
+		}
+		if l.made != "" {
+			ends, err := adm.ListEndOffsets(ctx, l.made)
+			return err == nil && len(ends[l.made]) > 0 && ends.Error() == nil
 		}
 		topics, err := adm.ListTopics(ctx)
 		return err == nil && !topics.Has(l.gone)
