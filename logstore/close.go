@@ -96,6 +96,10 @@ func (l *Log) syncAndCloseFiles() error {
 			return err
 		}
 	}
+	// A sync of the whole file system writes no list, and the last list may be without the active segment.
+	if l.state.Load().activeSegment().HasAbortedTxns() && (l.writer.touched || l.list.wasWritten()) {
+		l.writeSegmentList(true)
+	}
 	l.tiered.Lock()
 	defer l.tiered.Unlock()
 	if err := cmp.Or(l.syncAuxiliaryFiles(), l.saveTieredLocked()); err != nil {
@@ -139,7 +143,7 @@ func (l *Log) isOnlyActiveSegmentUnsynced() bool {
 
 func (l *Log) writeTempEpochFile() error {
 	return l.runIfLeaderEpochFileStale(func(list checkpoint.LeaderEpochList) error {
-		return l.dir.WriteTemp(checkpoint.LeaderEpochs, checkpoint.EncodeLeaderEpochs(list))
+		return l.dir.WriteTemp(checkpoint.LeaderEpochs, checkpoint.EncodeCheckedLeaderEpochs(list))
 	})
 }
 

@@ -72,7 +72,12 @@ func closeManyLogsAndCrash(t *testing.T, foreign bool, failAt int) (files map[st
 	}}, Config{})
 	for n := range int32(manyLogs) {
 		l := createLog(t, s, "t", n, testID, Config{})
-		mustAppend(t, l, producerBatch(7, 0, 0, 2, false, t0))
+		mustAppend(t, l, producerBatch(7, 0, 0, 2, n == 0, t0))
+		if n == 0 { // Its transaction index needs a checksum.
+			if _, err := l.AppendMarker(t0, markerBatch(7, 0, false, t0), 1, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
 	}
 	var count atomic.Int64
 	fault.SetBeforeSyncHook(func(vfs.FileSystemCall) { count.Add(1) })

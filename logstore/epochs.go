@@ -88,7 +88,7 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 }
 
 // CorrectEpochsAt compares the list of leader epochs with the batches around an offset, and reports whether it has rebuilt
-// the list. No checksum covers the file of the list, or the epoch of a batch. So two batches must agree against the list.
+// the list. No checksum covers the epoch of a batch, or a list that Apache Kafka has written. So two batches must agree against the list.
 func (l *Log) CorrectEpochsAt(offset int64) bool {
 	against, previous := false, int32(-1)
 	for b, err := range l.Batches(max(offset-1, l.LocalStartOffset()), l.EndOffset()) {
@@ -224,7 +224,9 @@ func (l *Log) writeEpochs() error {
 	if !dirty {
 		return nil
 	}
-	err := l.sync.names.syncAndMarkDurable(func() error { return l.dir.ReplaceFile(checkpoint.LeaderEpochs, checkpoint.EncodeLeaderEpochs(list)) })
+	err := l.sync.names.syncAndMarkDurable(func() error {
+		return l.dir.ReplaceFile(checkpoint.LeaderEpochs, checkpoint.EncodeCheckedLeaderEpochs(list))
+	})
 	if err != nil {
 		l.mu.Lock()
 		l.mu.epochsDirty = true

@@ -2,10 +2,13 @@ package logstore
 
 import (
 	"errors"
+	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -141,5 +144,60 @@ func TestEpochOfTheStartComesFromTheBatchesBelowIt(t *testing.T) {
 		if got := l.LastEpoch(); got != 1 {
 			t.Errorf("the last epoch is %d, want 1", got)
 		}
+	}
+}
+
+// The start after a crash reads only the newest segment, and the other batches have no say.
+func TestFlippedBitInTheFileOfEpochs(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, Config{})
+	want := []int32{0, 0, 0, 0, 2, 2, 2, 3, 3}
+	for offset, epoch := range want {
+		if offset == 8 {
+			l.writer.Lock()
+			err := l.sealActiveSegmentLocked()
+			if l.writer.Unlock(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := l.Append(t0, plainBatch(1, t0, "v"), epoch, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	closeStore(t, s)
+	s, _ = openLog(t, disk, Config{})
+	closeWithoutFlush(t, s)
+	file := l.filePath(checkpoint.LeaderEpochs)
+	whole, _ := vfs.ReadFile(disk, file)
+	for bit := range 8 * len(whole) {
+		flipped := slices.Clone(whole)
+		flipped[bit/8] ^= 1 << (bit % 8)
+		if err := vfs.WriteFileAtomic(disk, file, flipped); err != nil {
+			t.Fatal(err)
+		}
+		s, l = openLog(t, disk, Config{})
+		for offset, epoch := range want {
+			if got := l.EpochForOffset(int64(offset)); got != epoch {
+				t.Fatalf("with the file %q, offset %d has the epoch %d, want %d", flipped, offset, got, epoch)
+			}
+		}
+		closeWithoutFlush(t, s)
+	}
+}
+
+// Two batches agree against the one between them, but the next segment shows that their epoch cannot be.
+func TestTwoFlippedEpochsCostNoIntactBatch(t *testing.T) {
+	stopped := newStoppedStory(t, "pppp|pp", true)
+	_, l := stopped.open(t, 0, func(b []byte) []byte {
+		b[stopped.batches[1].position+15] ^= 8
+		b[stopped.batches[3].position+15] ^= 8
+		return b
+	})
+	scrubAll(t, l)
+	if err := l.SkipDamage(0, l.EndOffset()); err != nil {
+		t.Fatal(err)
+	}
+	if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{0, 2, 4, 5}) || l.LastEpoch() != 1 {
+		t.Errorf("the batches %v are delivered, and the last epoch is %d", deliverAsConsumer(t, l), l.LastEpoch())
 	}
 }

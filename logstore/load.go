@@ -265,7 +265,7 @@ func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fil
 // because new batches will be appended there.
 func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known *earlierState, reasonToScan func(i int) error) error {
 	for i, seg := range segs[:n] {
-		reason := cmp.Or(known.wrongSums[seg.BaseOffset()], reasonToScan(i))
+		reason := cmp.Or(known.wrongSums[seg.BaseOffset()], l.checkIsListed(seg, known.sums), reasonToScan(i))
 		if reason == nil {
 			continue
 		}

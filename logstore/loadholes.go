@@ -164,7 +164,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	replay := &segmentReplay{seg: seg, state: p, judge: abortJudge{old: index, holeFrom: lastHoleFrom(segs[:i]), isScan: true, base: seg.BaseOffset(), guesses: guesses}}
 	replay.judge.before = func() []*segment.Segment { return segs[:i] }
 	// An index with a right checksum is true, also if it names records that a forgotten hole has taken.
-	replay.isOldChecked = slices.ContainsFunc(known.sums, func(s listedSegment) bool { return s.base == seg.BaseOffset() && s.sizeBytes == seg.Size() })
+	replay.isOldChecked = isListed(seg, known.sums)
 	if replay.judge.holeFrom > 0 {
 		if err := replay.checkOldIndex(holeSite{segs: segs[i:], sizeBytes: seg.Size()}); err != nil {
 			return segment.RecoveryResult{}, err

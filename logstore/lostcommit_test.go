@@ -303,3 +303,23 @@ func TestCleanStartWritesAMissingListOfSegments(t *testing.T) {
 		}
 	}
 }
+
+// One bit flips in a transaction index, and the line with its checksum is damaged or lost.
+func TestIndexWithoutAChecksumIsNotBelieved(t *testing.T) {
+	for name, harm := range map[string]func(s stoppedLog, list string){
+		"the list is lost":    func(s stoppedLog, list string) { _ = s.disk.Remove(list) },
+		"another base offset": func(s stoppedLog, list string) { overwrite(t, s.disk, list, 2, []byte("1")) },
+		"another size":        func(s stoppedLog, list string) { overwrite(t, s.disk, list, 4, []byte("9")) },
+		"no number":           func(s stoppedLog, list string) { overwrite(t, s.disk, list, 3, []byte("$")) },
+	} {
+		for _, clean := range []bool{false, true} {
+			stopped := newStoppedStory(t, "ra|p|p", clean)
+			harm(stopped, path.Join(stopped.dir, segmentListName))
+			overwrite(t, stopped.disk, path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix)), 9, []byte{7}) // The producer id.
+			_, l := openLog(t, stopped.disk, holesConfig)
+			if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 3}) {
+				t.Errorf("%s, clean %t: the batches %v are delivered", name, clean, deliverAsConsumer(t, l))
+			}
+		}
+	}
+}

@@ -217,7 +217,8 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	var err error
 	st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end))
 	list, _ := l.readSegmentList(r.files)
-	if isCorruptionError(err) || len(findWrongAbortSums(segs, list)) > 0 {
+	isUnlisted := func(seg *segment.Segment) bool { return l.checkIsListed(seg, list) != nil }
+	if isCorruptionError(err) || len(findWrongAbortSums(segs, list)) > 0 || slices.ContainsFunc(segs, isUnlisted) {
 		for _, seg := range segs {
 			seg.Files().Close()
 		}
@@ -245,9 +246,6 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	}
 	l.sync.flushed.Store(r.end)
 	l.publishLocked(func(s *logState) { *s = *st })
-	if !l.list.exists && slices.ContainsFunc(segs, (*segment.Segment).HasAbortedTxns) { // A copy by hand leaves dot files behind.
-		l.writeSegmentList(true)
-	}
 	return nil
 }
 

@@ -42,6 +42,12 @@ type segmentListFile struct {
 	unindexed []int64 // Base offsets; see unindexed.go.
 }
 
+func (f *segmentListFile) wasWritten() bool {
+	f.Lock()
+	defer f.Unlock()
+	return f.written != "" || f.changed > 0
+}
+
 // writeSegmentList stores the list of the closed segments, which must be synced. If withActive is true, the
 // active segment is closed, too.
 func (l *Log) writeSegmentList(withActive bool) { l.replaceSegmentList(withActive, false) }
@@ -180,6 +186,23 @@ func findWrongAbortSums(segs []*segment.Segment, list []listedSegment) map[int64
 		}
 	}
 	return wrong
+}
+
+// errUnlisted means that a transaction index has lost its checksum.
+var errUnlisted = errors.New(segmentListName + " has no checksum for the transaction index")
+
+// checkIsListed returns errUnlisted if a synced segment has a transaction index, but no line in the list. Only the batches can then
+// tell whether the index is right. The indexes of Apache Kafka are believed, because its place could otherwise be taken only
+// after all of those segments were read.
+func (l *Log) checkIsListed(seg *segment.Segment, list []listedSegment) error {
+	if seg.HasAbortedTxns() && (l.list.exists || l.store.hasRunBefore) && !isListed(seg, list) {
+		return errUnlisted
+	}
+	return nil
+}
+
+func isListed(seg *segment.Segment, list []listedSegment) bool {
+	return slices.ContainsFunc(list, func(s listedSegment) bool { return s.base == seg.BaseOffset() && s.sizeBytes == seg.Size() })
 }
 
 // checkTxnIndex returns an error if the disk has changed a transaction index since this process wrote or first

@@ -195,6 +195,7 @@ func checkShutdownWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (call
 	var made atomic.Int64 // Atomic, because logs are closed concurrently.
 	w.fs.SetBeforeCallHook(func(vfs.FileSystemCall) { made.Add(1) })
 	w.fs.AddRule(rule)
+	w.mayLackChecksums = rule.Op == vfs.OpAny
 	_ = w.store.Close(7) // Ignore the error: Close may fail even after it wrote the clean shutdown file.
 	w.fs.SetBeforeCallHook(nil)
 	w.fs.ClearRules()
@@ -220,6 +221,10 @@ type shutdownFixture struct {
 	store   *Store
 	now     time.Time
 	flushed map[string]int64 // Flushed offset of each log, by directory.
+
+	// mayLackChecksums says that the stop may have failed to write a list of segments. That does not make it unclean, but the start
+	// must then rebuild the transaction indexes.
+	mayLackChecksums bool
 }
 
 func newShutdownFixture(t *testing.T, seed uint64) *shutdownFixture {
@@ -435,7 +440,7 @@ func (w *shutdownFixture) reopenAndCompare(disk *vfs.MemFS, want map[string]capt
 	// the segments are so small that every lookup may read a whole segment.
 	for _, l := range after.store.allLogs() {
 		for _, seg := range l.state.Load().segments {
-			if _, scanned := removed.Load(strings.TrimSuffix(seg.DataFilePath(), ".log") + ".index"); clean && scanned {
+			if _, scanned := removed.Load(strings.TrimSuffix(seg.DataFilePath(), ".log") + ".index"); clean && scanned && !(w.mayLackChecksums && seg.HasAbortedTxns()) {
 				w.t.Fatalf("the start after a clean stop scanned %s", seg.DataFilePath())
 			}
 		}

@@ -115,12 +115,13 @@ type Store struct {
 	lock    io.Closer
 	aside   *aside.Shelf
 
-	meta        MetaProperties
-	formatted   bool
-	sameBoot    bool  // The machine was not rebooted since the directory was last used.
-	brokerEpoch int64 // Saved by the last clean shutdown; -1 if unknown.
-	clean       bool
-	loadBegun   bool // Load was called, and may have changed logs.
+	meta         MetaProperties
+	formatted    bool
+	sameBoot     bool  // The machine was not rebooted since the directory was last used.
+	hasRunBefore bool  // Moldau, and not only Apache Kafka, has used the directory.
+	brokerEpoch  int64 // Saved by the last clean shutdown; -1 if unknown.
+	clean        bool
+	loadBegun    bool // Load was called, and may have changed logs.
 
 	logsToLoad atomic.Int64           // See RemainingLogsToLoad.
 	failedLogs logList                // Only grows, so it also has logs that were deleted; see FailedLog.
@@ -268,7 +269,7 @@ func (s *Store) readDataDirMetadata() error {
 			return err
 		}
 	}
-	s.sameBoot = s.isSameBoot()
+	s.readBootID()
 	manifest, err := s.readAndDeleteShutdownManifest()
 	if err != nil {
 		return err
@@ -315,19 +316,16 @@ func (s *Store) readDataDirMetadata() error {
 		c.file.most = sortedCheckpointEntries(stored)
 	}
 	s.manifest = s.readShutdownManifest(manifest)
+	s.hasRunBefore = s.hasRunBefore || len(s.manifest) > 0
 	return nil
 }
 
-// isSameBoot reports whether the machine has run without a reboot since the logs were last loaded. If so,
-// even unsynced writes are intact. It compares the current boot id with the id in the lock file. It
-// returns false if the system has no boot id.
-func (s *Store) isSameBoot() bool {
-	id := vfs.BootID(s.fs)
-	if id == "" {
-		return false
-	}
-	was, err := vfs.ReadFile(s.fs, s.pathInDataDir(lockName))
-	return err == nil && string(was) == id
+// readBootID compares the id in the lock file with the current boot id. If they are equal, the machine has run without a reboot
+// since the logs were last loaded, so even unsynced writes are intact. A system without a boot id never shows that.
+func (s *Store) readBootID() {
+	was, _ := vfs.ReadFile(s.fs, s.pathInDataDir(lockName)) // Apache Kafka leaves the file empty.
+	s.hasRunBefore = len(was) > 0
+	s.sameBoot = s.hasRunBefore && string(was) == vfs.BootID(s.fs)
 }
 
 // MayHaveLostWrites reports whether the last run may have ended in a power cut.

@@ -322,8 +322,9 @@ func (c *scanner) checkOffsetAndEpochAgainstNext(pos int64) error {
 		return nil
 	}
 	a = slices.Clone(a)
-	if third, err := c.s.headerAt(c.r, after+int64(a.Size()), c.size); !overlaps && err == nil && third.LeaderEpoch() == b.LeaderEpoch() {
-		return nil // Two batches contradict the next one.
+	third, err := c.s.headerAt(c.r, after+int64(a.Size()), c.size)
+	if !overlaps && err == nil && third.LeaderEpoch() == b.LeaderEpoch() && b.LeaderEpoch() <= c.within.MaxEpoch {
+		return nil // Two batches contradict the next one, and the next segment does not take its side.
 	}
 	if overlaps && spare > 0 && c.mayFollow(a, after, b.NextOffset()) { // Only another replica can tell which is right.
 		c.blamed = after

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"bytes"
 	"errors"
 	"strings"
 	"testing"
@@ -121,7 +122,10 @@ func TestWrongListOfEpochsCutsNoFollower(t *testing.T) {
 		produceSegments()
 		restart(4, func() {
 			mustSucceed(t, n.disks[4].Remove("/data/.moldau_manifest"))
-			mustSucceed(t, editFile(n.disks[4], "/data/lines-0/leader-epoch-checkpoint", func(b []byte) []byte { b[4] ^= 1; return b }))
+			mustSucceed(t, editFile(n.disks[4], "/data/lines-0/leader-epoch-checkpoint", func(b []byte) []byte {
+				b[4] ^= 1
+				return bytes.TrimSpace(b) // Without the checksum, as from Apache Kafka.
+			}))
 		})
 		restart(5, func() { n.disks[5] = nil })
 		time.Sleep(time.Minute)
