@@ -279,7 +279,11 @@ func (s *Shard) describeOfflinePartition(t *Topic, p *Partition) logreport.Offli
 		if report != nil {
 			r.Log, r.Eligible = &report.Log, r.Eligible && !report.Lacking
 			for _, other := range logs {
-				if from := commonEnd(r.Log, &other.Log); from < other.End {
+				from := commonEnd(r.Log, &other.Log)
+				if from == other.End && len(r.Log.Epochs) == 0 && !p.covers(reportedLog{report, id}, other) && len(other.Epochs) > 0 {
+					from = other.Epochs[0].Start // An empty log does not show where the two differ. This epoch is later, in any case.
+				}
+				if from < other.End {
 					r.Cuts = append(r.Cuts, logreport.Cut{Broker: other.broker, From: from, To: other.End})
 				}
 			}

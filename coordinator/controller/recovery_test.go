@@ -427,6 +427,32 @@ func TestCommittedLogCoversOneWithOtherEpochs(t *testing.T) {
 	}
 }
 
+// The leader of a mirror has begun again at offset 1000, and has died before a follower knew. The topic was promoted under the next one.
+func TestLogThatHasJumpedAloneWinsNoElection(t *testing.T) {
+	for name, jumped := range map[string]logreport.Log{"empty": logOf(1000), "with records": logOf(1010, 3, 1000)} {
+		jumped.HighWatermark = 1000
+		logs := []reportedLog{{&logreport.Report{Log: jumped}, 0}, {&logreport.Report{Log: logOf(150, 4, 100, 3, 0)}, 1}}
+		p := &Partition{LeaderEpoch: 5, departures: []departure{{broker: 0, leaderEpoch: 3}, {broker: 1, leaderEpoch: 5}}}
+		if best := p.bestLog(logs, 1); best.broker != 1 {
+			t.Errorf("%s: the log of broker %d is chosen, which ends at %d", name, best.broker, best.End)
+		}
+		// If it was in sync until the end, retention has emptied it, and the other log has lost its end.
+		if p.departures[0].leaderEpoch = 5; len(jumped.Epochs) == 0 && p.bestLog(logs, 1).broker != 0 {
+			t.Errorf("%s: the shorter log is chosen over one that was in sync", name)
+		}
+	}
+}
+
+// A flipped bit has raised the last epoch of the stale log, and retention has deleted its offsets in the other one.
+func TestLogWithCommittedRecordsHasNotJumpedAlone(t *testing.T) {
+	current := logOf(2000, 4, 1000)
+	current.HighWatermark = 2000
+	logs := []reportedLog{{&logreport.Report{Log: current}, 0}, {&logreport.Report{Log: logOf(150, 5, 149, 1, 0)}, 1}}
+	if best := (&Partition{LeaderEpoch: 6}).bestLog(logs, 0); best.broker != 0 {
+		t.Errorf("the log of broker %d is chosen, which ends at %d", best.broker, best.End)
+	}
+}
+
 // One flipped bit gives the last batch of a stale log the epoch in which the partition has no leader.
 func TestImpossibleEpochWinsNoElection(t *testing.T) {
 	logs := []reportedLog{{&logreport.Report{Log: logOf(9, 1, 8, 0, 0)}, 0}, {&logreport.Report{Log: logOf(45, 0, 0)}, 1}}

@@ -189,36 +189,37 @@ func (m MirrorLog) AdvanceStart(now time.Time, start int64) error {
 	return m.change(func() error { return p.advanceLeaderStartLocked(now, min(start, p.HighWatermark())) })
 }
 
-// CommittedOffset returns an offset that each in-sync replica has reached. After Restart, the high watermark is higher.
+// CommittedOffset returns an offset that each replica has reached which may be elected, or 0 if that is unknown. After Restart, the high
+// watermark is higher.
 func (m MirrorLog) CommittedOffset() int64 {
 	p := m.Partition
-	hw, start := p.HighWatermark(), p.LogStartOffset()
-	if hw > start || !p.lockOwnerOrGiveUp() { // Only the followers can have raised it above the start.
+	hw := p.HighWatermark()
+	if hw > p.LogStartOffset() { // Only the followers can have raised it above the start.
 		return hw
 	}
-	defer p.owner.Unlock()
-	for _, f := range p.owner.state.FollowerProgress() {
-		if slices.Contains(p.view.Load().ISR, f.ID) {
-			hw = min(hw, max(f.End, 0))
-		}
-	}
-	return hw
+	return m.lowestOfElectable(hw, func(f state.FollowerProgress) int64 { return f.End })
 }
 
-// ReplicasStart returns the lowest log start of the in-sync replicas, or 0 if that is unknown.
+// ReplicasStart returns the lowest log start of the replicas that may be elected, or 0 if that is unknown.
 func (m MirrorLog) ReplicasStart() int64 {
+	return m.lowestOfElectable(m.Partition.LogStartOffset(), func(f state.FollowerProgress) int64 { return f.LogStart })
+}
+
+func (m MirrorLog) lowestOfElectable(own int64, offset func(state.FollowerProgress) int64) int64 {
 	p := m.Partition
-	start := p.LogStartOffset()
-	if start == 0 || !p.lockOwnerOrGiveUp() {
+	if own == 0 || !p.lockOwnerOrGiveUp() {
 		return 0
 	}
 	defer p.owner.Unlock()
+	// Below min.insync.replicas, a follower that leaves the ISR may still be elected (KIP-966). One that has never
+	// fetched from this leader does not count, or an empty partition would stop all rounds after a failover.
+	isBelowMin := p.owner.state.CheckAppendAllowed(true) != nil
 	for _, f := range p.owner.state.FollowerProgress() {
-		if slices.Contains(p.view.Load().ISR, f.ID) {
-			start = min(start, max(f.LogStart, 0))
+		if isBelowMin && f.End >= 0 || slices.Contains(p.view.Load().ISR, f.ID) {
+			own = min(own, max(offset(f), 0))
 		}
 	}
-	return start
+	return own
 }
 
 // CheckNoOwnTxn returns an error while a producer of this cluster has an open transaction from before the mirror.

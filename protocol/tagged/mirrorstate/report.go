@@ -101,10 +101,10 @@ type Partition struct {
 	LeaderEpoch int32 `json:"leader_epoch"`
 	Start       int64 `json:"start"`
 	End         int64 `json:"end"`
-	// Committed is an offset that all in-sync replicas have reached. Stable is the last stable offset, and at most Committed.
+	// Committed is an offset that all replicas have reached which may be elected. Stable is the last stable offset, and at most Committed.
 	Committed int64 `json:"committed"`
 	Stable    int64 `json:"stable"`
-	// ReplicasStart is the lowest log start of the in-sync replicas, or 0.
+	// ReplicasStart is the lowest log start of those replicas, or 0.
 	ReplicasStart int64 `json:"replicas_start,omitempty"`
 	// SourceEnd is the newest high watermark that the source has told.
 	SourceEnd int64 `json:"source_end"`

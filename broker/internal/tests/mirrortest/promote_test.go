@@ -523,3 +523,29 @@ func TestMirrorThatIsMadeAfterThePromotionIsNamed(t *testing.T) {
 		b.produce("late", "k=0")
 	})
 }
+
+// The follower that is away may still be elected. It has the purged records, and would give their offsets out again.
+func TestPlannedPromotionWaitsForAnEligibleReplicaThatLacksANewStart(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0")
+		b := w.start("b", 3, "default.replication.factor=2 replica.lag.time.max.ms=30000").mirror("a")
+		b.awaitSame(a, "t")
+		w.setCut(true)
+		a.produce("t", "k=1 k=2")
+		w.must(a.tryDeleteRecords("t", 0, 3))
+		topics, err := b.cl.ListTopics(w.ctx(), "t")
+		w.must(err)
+		p := topics["t"].Partitions[0]
+		follower := int(p.Replicas[0] + p.Replicas[1] - p.Leader)
+		w.rewire(func() { w.mu.cut, w.mu.noOffsets = false, fmt.Sprint("b", follower) })
+		sleep(2 * time.Minute)
+		if topics, err = b.cl.ListTopics(w.ctx(), "t"); err != nil || len(topics["t"].Partitions[0].ISR) != 1 {
+			t.Fatalf("the topic is %+v: %v", topics, err)
+		}
+		if r := b.status("a").Partitions[0]; r.Start != 3 || r.Committed >= 3 {
+			t.Errorf("the leader reports %+v", r)
+		}
+	})
+}

@@ -41,14 +41,15 @@ type world struct {
 	mu struct {
 		sync.Mutex
 
-		log     bytes.Buffer
-		conns   map[*conn]bool
-		down    map[string]bool // Hosts that reach nobody.
-		cut     bool            // No cluster reaches another.
-		alone   string          // Hosts that do not reach the others of their cluster. Other clusters get their metadata only from them.
-		held    chan struct{}   // Not nil while the requests of mirrors are held back.
-		aliases map[string]string
-		breaks  func(request []byte) bool // Closes the connection of a request to another cluster.
+		log       bytes.Buffer
+		conns     map[*conn]bool
+		down      map[string]bool // Hosts that reach nobody.
+		cut       bool            // No cluster reaches another.
+		alone     string          // Hosts that do not reach the others of their cluster. Other clusters get their metadata only from them.
+		held      chan struct{}   // Not nil while the requests of mirrors are held back.
+		noOffsets string          // A host whose requests for the offsets of its leaders fail, so that it cannot follow a new start.
+		aliases   map[string]string
+		breaks    func(request []byte) bool // Closes the connection of a request to another cluster.
 	}
 }
 
@@ -133,8 +134,11 @@ const lingerTime = time.Second
 
 func (c *conn) Write(p []byte) (int, error) {
 	c.w.mu.Lock()
-	held, alone, breaks := c.w.mu.held, c.w.mu.alone, c.w.mu.breaks
+	held, alone, breaks, noOffsets := c.w.mu.held, c.w.mu.alone, c.w.mu.breaks, c.w.mu.noOffsets
 	c.w.mu.Unlock()
+	if c.from == noOffsets && c.from[0] == c.to[0] && len(p) > 5 && p[5] == byte(kmsg.ListOffsets) {
+		c.Conn.Close()
+	}
 	if breaks != nil && c.from != "test" && c.from[0] != c.to[0] && len(p) > 5 && breaks(p) {
 		c.Conn.Close()
 	}
