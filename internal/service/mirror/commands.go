@@ -180,7 +180,7 @@ func (c *command) recopy(ctx context.Context) error {
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
-	c.describeDiscarded(chosen, chosen)
+	c.describeDiscarded(ctx, chosen, chosen)
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil
 	}
@@ -205,12 +205,31 @@ func (c *command) recopy(ctx context.Context) error {
 }
 
 // describeDiscarded is for topics that are copied again. The same command makes mirrors of the converted ones.
-func (c *command) describeDiscarded(topics, converted []string) {
-	if moved := c.groups.Moved(); len(moved) > 0 && c.mayHaveOwnRecords(topics) {
+func (c *command) describeDiscarded(ctx context.Context, topics, converted []string) {
+	if !c.mayHaveOwnRecords(topics) {
+		return
+	}
+	local, _, err := c.readLocalGroups(ctx, allGroups())
+	w, unknown := c.world(), []string{}
+	for group, offsets := range local {
+		for p, o := range offsets {
+			if !o.IsCopy && c.groups.ByName[group][p.Topic] == nil && w.IsMirror(p.Topic) {
+				unknown = append(unknown, group)
+			}
+		}
+	}
+	if len(unknown) > 0 {
+		c.note("WARNING: the groups %s have offsets here that the mirror does not follow; if they have written to the topics that are copied again, they are then ahead of their results; "+
+			"no promotion notices that, so reset their offsets", plan.Abridge(slices.Compact(slices.Sorted(slices.Values(unknown)))))
+	}
+	if err != nil {
+		c.note("WARNING: some groups here cannot be read, and may be ahead of their results afterwards: %v", err)
+	}
+	if moved := c.groups.Moved(); len(moved) > 0 {
 		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", plan.Abridge(moved))
 	}
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.localTopics())), func(name string) bool { return !c.topics[name].IsPromoted() || slices.Contains(converted, name) })
-	if len(promoted) > 0 && c.mayHaveOwnRecords(topics) {
+	if len(promoted) > 0 {
 		c.note("WARNING: a group that has read %s here, and has written to the topics that are copied again, is then ahead of its results; "+
 			"no promotion notices that, so reset its offsets", plan.Abridge(promoted))
 	}

@@ -41,24 +41,15 @@ func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *
 			return fmt.Errorf("the source does not tell where the leader epochs of its groups end: %w", err)
 		}
 	}
-	var kept []beyondEpoch
-	for _, o := range r.beyondEpoch {
-		switch now, has := round.Offsets[o.group][o.at]; {
-		case !has && round.Incomplete != nil: // A source often dies broker by broker.
-			kept = append(kept, o)
-		case has && now.At != o.offset && r.groups.HasCopy(o.group, o.at, o.offset):
-			o.isMended = true
-			kept = append(kept, o)
-		}
-	}
-	r.beyondEpoch = kept
+	var found []plan.Doubt
 	for group, offsets := range round.Offsets {
 		for p, o := range offsets {
 			if end, isPast := past[o.Epoch][p]; isPast && 0 <= end && end < o.At {
-				r.beyondEpoch = append(r.beyondEpoch, beyondEpoch{group, p, o.At, end, false})
+				found = append(found, plan.Doubt{Kind: plan.BeyondEpoch, Name: group, Topic: p.Topic, Index: p.Partition, From: end})
 			}
 		}
 	}
+	r.doubts.Note(round, plan.BeyondEpoch, found)
 	return nil
 }
 
@@ -92,24 +83,16 @@ func (r *runner) askEpochEnds(ctx context.Context, epoch int32, ends map[client.
 	return failed
 }
 
-// beyondEpoch is an offset of a group, and the end of its epoch.
-type beyondEpoch struct {
-	group       string
-	at          client.TopicPartition
-	offset, end int64
-	isMended    bool // At the source. It then counts only as long as the group has the old copy here.
-}
-
 // describeBeyondEpoch returns "" unless a group has a copy of such an offset in the sorted topics.
-func (r *runner) describeBeyondEpoch(topics []string) string {
+func (r *runner) describeBeyondEpoch(topics []string, view plan.DoubtView) string {
 	var found []string
-	for _, o := range r.beyondEpoch {
-		if _, isChosen := slices.BinarySearch(topics, o.at.Topic); isChosen && !r.groups.HasMoved(o.group, o.at) &&
-			(!o.isMended || r.groups.HasCopy(o.group, o.at, o.offset)) {
-			found = append(found, fmt.Sprintf("%s (%v from offset %d on)", o.group, o.at, o.end))
+	for _, d := range r.doubts.Of(plan.BeyondEpoch, view) {
+		at := client.TopicPartition{Topic: d.Topic, Partition: d.Index}
+		if _, isChosen := slices.BinarySearch(topics, d.Topic); isChosen && !r.groups.HasMoved(d.Name, at) {
+			found = append(found, fmt.Sprintf("%s (%v from offset %d on)", d.Name, at, d.From))
 		}
 	}
-	if slices.Sort(found); len(found) == 0 {
+	if len(found) == 0 {
 		return ""
 	}
 	return "the source may have lost records that these groups had read, so here they would skip the records that have replaced them: " + plan.Abridge(found) +

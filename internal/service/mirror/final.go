@@ -153,10 +153,10 @@ func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 	if disputed := c.groups.DisputedWriters(c.rounds.Newest, topics); len(disputed) > 0 {
 		doubts = append(doubts, c.doubt(describeDisputed(disputed), "; --loose keeps them as they are"))
 	}
-	if text := c.describeBeyondEpoch(topics); text != "" {
+	if text := c.describeBeyondEpoch(topics, plan.AtSource); text != "" {
 		doubts = append(doubts, c.doubt(text, "; do that at the source, or add --loose"))
 	}
-	if strayed := c.rounds.Newest.Strayed; len(strayed) > 0 {
+	if strayed := c.doubts.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 {
 		doubts = append(doubts, c.doubt(describeStrayed(strayed), ", or add --loose"))
 	}
 	if err := c.checkSizes(ctx, topics); err != nil {

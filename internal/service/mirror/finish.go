@@ -260,7 +260,8 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 			t.VouchedMs, vouched = t.SinceMs, append(vouched, name)
 		}
 	}
-	if err := r.storeTopics(vouched); err != nil {
+	r.doubts.OnEnded(round)
+	if err := errors.Join(r.storeTopics(vouched), r.storeDoubts()); err != nil {
 		return err
 	}
 	wasOutdated := r.spec.IsRoundOutdated()
@@ -282,7 +283,7 @@ func (r *runner) commit(ctx context.Context, round *plan.Round, due map[string][
 	slots := make(chan struct{}, parallelCommits)
 	for group, commits := range due {
 		// A topic may have been made again since the round began.
-		commits = slices.DeleteFunc(commits, func(c plan.Commit) bool { return w.Local[c.Topic].Link.SinceMs != round.Topics[c.Topic].SinceMs })
+		commits = slices.DeleteFunc(slices.Clone(commits), func(c plan.Commit) bool { return w.Local[c.Topic].Link.SinceMs != round.Topics[c.Topic].SinceMs })
 		slots <- struct{}{}
 		running.Go(func() {
 			errs := r.commitGroup(ctx, w, group, round.Share[group], commits)

@@ -5,18 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // lookIfNeeded leaves the source alone if the mirror has ended and nothing is watched there. A pause still reads settings.
@@ -67,6 +62,10 @@ func (r *runner) lookDuringPause(ctx context.Context) {
 		return
 	}
 	w := r.world()
+	r.doubts.NoteUncopied(w)
+	if r.storeDoubts() != nil { // That has ended the term.
+		return
+	}
 	mirrors := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !isAtSource(w, name) })
 	if err = r.refreshSettings(ctx, mirrors); err == nil {
 		err = r.copySettings(ctx, w, mirrors)
@@ -132,9 +131,8 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader on which its brokers agree")
 	}
 	describeTopics(w, m, round, starts, marks)
-	if newest := r.rounds.Newest; newest != nil && round.Incomplete != nil {
-		round.Strayed = slices.Compact(slices.Sorted(slices.Values(slices.Concat(round.Strayed, newest.Strayed))))
-	}
+	r.doubts.NoteNames(round, plan.Strayed, round.Strayed)
+	r.doubts.NoteUncopied(w)
 	r.groups.Observe(round, local)
 	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
 		return nil, err
@@ -154,7 +152,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 			round.Incomplete = err
 		}
 	}
-	return round, nil
+	return round, r.storeDoubts()
 }
 
 func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, marks map[string][]int64) {
@@ -236,6 +234,9 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
 		listed[name] = true
 	}
+	for _, name := range slices.Concat(slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
+		r.groups.KeepTopics(w, name)
+	}
 	r.groups.Drop(w, listed)
 	return local, nil
 }
@@ -251,28 +252,42 @@ func (r *runner) dropDeletedGroups(ctx context.Context, chosen plan.Pattern) {
 }
 
 // findOrphans looks for offsets that the source has deleted. They stay, as a deleted topic does, because they may be the last ones.
-// With allGroups it also finds the copies of groups that are no longer chosen.
-func (r *runner) findOrphans(ctx context.Context, round *plan.Round, allGroups bool) {
-	if round.Incomplete != nil { // The last ones stay.
-		return
-	}
-	if r.orphans = nil; r.spec.Choice.Groups == "" && !allGroups {
+// With isFinal it also finds the copies of groups that are no longer chosen.
+func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal bool) {
+	if round.Incomplete != nil || r.spec.Choice.Groups == "" && !isFinal {
+		r.doubts.Note(round, plan.Orphan, nil)
 		return
 	}
 	chosen, _ := plan.NewPattern(r.spec.Choice.Groups)
 	listed := chosen
-	if allGroups {
-		listed, _ = plan.NewPattern(".*")
+	if isFinal {
+		listed = allGroups()
 	}
-	states, share, _ := listGroups(ctx, r.local, listed) // The next look finds what an error has hidden.
-	local, _ := readOffsets(ctx, r.local, slices.Collect(maps.Keys(states)), share, withOrigins)
+	local, share, err := r.readLocalGroups(ctx, listed)
+	known := r.doubts.Names(plan.Orphan, plan.AtSource)
 	for name, offsets := range local {
-		isOwnShare := share[name] && !r.wasShare[name] // Its start does not tell who has set it.
+		_, isKnown := slices.BinarySearch(known, name)
+		isOwnShare := share[name] && !r.wasShare[name] && !isKnown // Its start does not tell who has set it.
 		maps.DeleteFunc(offsets, func(_ client.TopicPartition, o plan.Offset) bool {
 			return isOwnShare || !o.IsCopy && !chosen.Matches(name)
 		})
 	}
-	r.orphans = round.Orphans(local)
+	if err == nil { // Otherwise the next look finds what the error has hidden.
+		known = nil
+	}
+	r.doubts.NoteNames(round, plan.Orphan, append(known, round.Orphans(local)...))
+}
+
+// readLocalGroups returns the offsets that the chosen groups have in this cluster. After an error it lacks some groups.
+func (r *runner) readLocalGroups(ctx context.Context, chosen plan.Pattern) (_ plan.Offsets, share map[string]bool, _ error) {
+	listed, share, unlisted := listGroups(ctx, r.local, chosen)
+	local, unread := readOffsets(ctx, r.local, slices.Collect(maps.Keys(listed)), share, withOrigins)
+	return local, share, cmp.Or(unlisted, firstOf(unread))
+}
+
+func allGroups() plan.Pattern {
+	all, _ := plan.NewPattern(".*")
+	return all
 }
 
 func firstOf(errs map[string]error) error {
@@ -281,84 +296,4 @@ func firstOf(errs map[string]error) error {
 	}
 	name := slices.Min(slices.Collect(maps.Keys(errs)))
 	return fmt.Errorf("group %s: %w", name, errs[name])
-}
-
-func (r *runner) watchedTopics() (names []string) {
-	for name, t := range r.topics {
-		if r.spec.Watches(t.Promotion, time.Now()) {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// watch looks for records that the source has after the end of a promoted topic's copy. unknown has the topics in which
-// the source does not tell all ends, sorted, without those that it is known to have deleted.
-func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, _ error) {
-	m, err := r.readSource(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := r.refreshSettings(ctx, topics); err != nil { // After the way back, the source has our own records.
-		return nil, err
-	}
-	w := r.world()
-	deleted, err := r.findDeleted(ctx, slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return w.Source[name].Partitions > 0 }))
-	if err != nil {
-		return nil, err
-	}
-	var found, changed []string
-	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
-		if !r.topics[name].IsPromoted() { // The look before has made a new mirror of that name.
-			continue
-		}
-		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) && !deleted[name] {
-			unknown = append(unknown, name)
-		}
-		if p, isHidden := r.topics[name].Promotion, len(unknown) > 0 && unknown[len(unknown)-1] == name && !w.Echoes[name]; p.IsHidden != isHidden && ctx.Err() == nil {
-			p.IsHidden, changed = isHidden, append(changed, name)
-		}
-		if !w.IsMirror(name) && !w.Echoes[name] && r.topics[name].Promotion.Watch(ends) {
-			found = append(found, name)
-		}
-	}
-	if len(found) > 0 {
-		r.log.Error("the source may have records that promoted topics lack; moldau mirror status tells the offsets",
-			slog.String("topics", plan.Abridge(found)), runbook.MirrorStopped.Attr())
-	}
-	slices.Sort(unknown)
-	return unknown, errors.Join(ctx.Err(), r.storeTopics(append(changed, found...)))
-}
-
-// findDeleted asks for topics by their names. The list of all topics also lacks those that the login may not see.
-func (r *runner) findDeleted(ctx context.Context, topics []string) (deleted map[string]bool, _ error) {
-	if len(topics) == 0 {
-		return deleted, nil
-	}
-	resp, err := r.source.ReadMetadata(ctx, client.AnyBroker, topics)
-	if err != nil {
-		return nil, err
-	}
-	deleted = map[string]bool{}
-	for _, t := range resp.Topics {
-		deleted[*cmp.Or(t.Topic, new(""))] = t.ErrorCode == kerr.UnknownTopicOrPartition.Code
-	}
-	return deleted, nil
-}
-
-// findLeftBehind looks for chosen topics that the source has after the mirror has ended. A forgotten producer may make one each day.
-func (r *runner) findLeftBehind(ctx context.Context) error {
-	if !r.spec.Ended {
-		r.leftBehind = nil
-		return nil
-	}
-	w := r.world()
-	w.Spec.Ended, w.Echoes = false, nil
-	missing, taken := w.Unmirrored()
-	found := slices.DeleteFunc(slices.Concat(missing, taken), func(name string) bool { return r.topics[name].IsPromoted() })
-	if err := r.refreshSettings(ctx, found); err != nil {
-		return err
-	}
-	r.leftBehind = slices.DeleteFunc(found, func(name string) bool { return r.echoes[name] })
-	return nil
 }

@@ -19,15 +19,23 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	if err := c.commitLastOffsets(ctx, reports, topics); err != nil {
 		return err
 	}
-	needs, hasOffsets := c.placeGroups(ctx, w, reports, topics)
+	groups := c.recallGroups(ctx, w, reports, topics)
 	c.warnOfMirror(ctx, topics)
-	if all := c.warnOfPartitions(ctx, w, topics, needs); hasOffsets {
+	if all := c.warnOfPartitions(ctx, w, topics, groups); groups.hasOffsets {
 		c.warnOfFirstCopies(w, all)
 	}
 	if c.Apply {
+		if err := c.storeWarnings(); err != nil { // The new offsets hide from a second run what the groups have needed.
+			return err
+		}
+		c.placeGroups(ctx, groups, topics)
 		if _, err := c.flush(ctx, 0); err != nil {
 			c.note("WARNING: %v", err)
 		}
+	}
+	behind := slices.Concat(c.groups.Behind(nil, 1), plan.Refused(groups.due))
+	if behind = slices.Compact(slices.Sorted(slices.Values(behind))); len(behind) > 0 {
+		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", plan.Abridge(behind))
 	}
 	slices.Sort(c.reply.Notes)
 	return c.removeLinks(ctx, w, reports, topics)
@@ -116,9 +124,12 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 	case newest == nil:
 		c.note("--loose has no effect, because this coordinator has not read any offsets at the source")
 	default:
-		c.note("the groups get their offsets of %s, cut to the ends of the logs; a pipeline may skip records whose results are not here", newest.Began.UTC().Format(time.RFC3339))
+		c.note("WARNING: the groups get their offsets of %s, cut to the ends of the logs; a pipeline may skip records whose results are not here", newest.Began.UTC().Format(time.RFC3339))
 		if !c.Apply {
 			break
+		}
+		if err := c.storeWarnings(); err != nil {
+			return err
 		}
 		if err := c.commit(ctx, newest, c.groups.Due(newest, newest.LooseLimit(reports, topics))); err != nil {
 			return refusePromotion("%w", err)
@@ -127,11 +138,17 @@ func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, t
 	return nil
 }
 
-// placeGroups gives the groups an offset in each partition where they have none. It returns what they had needed before, and
-// whether any group may have had an offset here.
-func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) (_ map[client.TopicPartition]plan.Need, hasOffsets bool) {
-	all, _ := plan.NewPattern(".*")
-	listed, share, unlisted := listGroups(ctx, c.local, all) // Also those that work only here.
+// recalledGroups is what the groups have in this cluster when the source is lost.
+type recalledGroups struct {
+	needs      map[client.TopicPartition]plan.Need // Of the copied groups.
+	lowest     map[client.TopicPartition]plan.Need // Of all groups, also those that work only here.
+	hasOffsets bool                                // Any group may have an offset.
+	round      *plan.Round                         // With due, the result of plan.Groups.Unplaced.
+	due        map[string][]plan.Commit
+}
+
+func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) (g recalledGroups) {
+	listed, share, unlisted := listGroups(ctx, c.local, allGroups())
 	for name, group := range c.groups.ByName {
 		listed[name], share[name] = "", group.IsShare()
 	}
@@ -143,28 +160,30 @@ func (c *command) placeGroups(ctx context.Context, w plan.World, reports plan.Re
 	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics); len(ahead) > 0 {
 		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", plan.Abridge(ahead))
 	}
-	needs := c.groups.Needs() // The next commits would hide that a group has needed earlier records.
-	round, due := c.groups.Unplaced(w, local, reports, topics)
-	for _, commits := range due {
+	g.needs, g.hasOffsets = c.groups.Needs(), unlisted != nil || len(unread) > 0
+	g.round, g.due = c.groups.Unplaced(w, local, reports, topics)
+	for _, commits := range g.due {
 		for _, placed := range commits {
-			needs[placed.TopicPartition] = needs[placed.TopicPartition].With(plan.NoOffset)
+			g.needs[placed.TopicPartition] = g.needs[placed.TopicPartition].With(plan.NoOffset)
 		}
 	}
-	if c.Apply {
-		if err := c.commit(ctx, round, due); err != nil {
-			c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
-		}
-		if err := c.resetShareStarts(ctx, topics); err != nil {
-			c.note("WARNING: a share group may skip records that only a trial has acknowledged: %v", err)
-		}
-	}
-	if behind := c.groups.Behind(nil, 1); len(behind) > 0 {
-		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", plan.Abridge(behind))
-	}
+	g.lowest = maps.Clone(g.needs)
 	for _, offsets := range local {
-		hasOffsets = hasOffsets || len(offsets) > 0
+		for p, o := range offsets {
+			g.lowest[p], g.hasOffsets = g.lowest[p].With(o.At), true
+		}
 	}
-	return needs, hasOffsets || unlisted != nil || len(unread) > 0
+	return g
+}
+
+// placeGroups gives the groups an offset in each partition where they have none.
+func (c *command) placeGroups(ctx context.Context, g recalledGroups, topics []string) {
+	if err := c.commit(ctx, g.round, g.due); err != nil {
+		c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
+	}
+	if err := c.resetShareStarts(ctx, topics); err != nil {
+		c.note("WARNING: a share group may skip records that only a trial has acknowledged: %v", err)
+	}
 }
 
 // warnOfMirror notes the doubts that are not about single partitions.
@@ -173,11 +192,11 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written, or lack offsets; reset the offsets of those that use such a topic")
 	}
 	w := c.world()
-	missing, taken := w.Unmirrored()
+	lacking := w.Uncopied()
 	if w.Source == nil {
-		taken = strings.Fields(c.spec.Taken)
+		lacking = slices.Compact(slices.Sorted(slices.Values(slices.Concat(strings.Fields(c.spec.Taken), c.doubts.Names(plan.Uncopied, plan.AtSource)))))
 	}
-	if lacking := slices.Concat(missing, taken, w.Grown()); len(lacking) > 0 {
+	if len(lacking) > 0 {
 		c.note("WARNING: %s have partitions at the source of which nothing was copied; if the source returns, save all their records", plan.Abridge(lacking))
 	}
 	if c.spec.HasNewGroups && c.spec.IsRoundOutdated() {
@@ -192,11 +211,11 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if c.problems["records"] != "" {
 		c.note("WARNING: the source has the only copy of some older records; if it returns, save those that moldau mirror start --existing names, and all from SAVE FROM on")
 	}
-	if newest := c.rounds.Newest; newest != nil && len(newest.Strayed) > 0 {
-		c.note("WARNING: %s", describeStrayed(newest.Strayed))
+	if strayed := c.doubts.Names(plan.Strayed, plan.Here); len(strayed) > 0 {
+		c.note("WARNING: %s", describeStrayed(strayed))
 	}
 	goneOn := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
-		return !c.topics[name].IsPromoted() || len(c.topics[name].Promotion.Beyond) == 0
+		return !c.topics[name].IsPromoted() || len(c.topics[name].Promotion.Beyond)+len(c.topics[name].Promotion.Shortened) == 0
 	})
 	if len(goneOn) > 0 && len(c.groups.ByName) > 0 {
 		c.note("WARNING: the source has gone on with %s after their promotion, so the groups that write to them may be ahead; reset their offsets", plan.Abridge(goneOn))
@@ -205,20 +224,19 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	if len(hidden) > 0 && len(c.groups.ByName) > 0 {
 		c.note("WARNING: the source has not told whether it has gone on with %s after their promotion; if it has, the groups that write to them are ahead", plan.Abridge(hidden))
 	}
-	if text := c.describeBeyondEpoch(topics); text != "" {
+	if text := c.describeBeyondEpoch(topics, plan.Here); text != "" {
 		c.note("WARNING: %s", text)
 	}
-	if len(c.orphans) > 0 {
-		c.note("WARNING: %s", describeOrphans(c.orphans))
+	if orphans := c.doubts.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
+		c.note("WARNING: %s", describeOrphans(orphans))
 	}
 	if slices.Contains(topics, client.DefaultRegistryTopic) {
 		c.note("WARNING: copied records may name a schema that was not copied, whose id the registry would give out again; import such schemas with their ids first")
 	}
 }
 
-// warnOfPartitions puts the status of the partitions into the reply, and notes what each may lack. needs is from placeGroups.
-// It returns the status of the partitions of all topics.
-func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, needs map[client.TopicPartition]plan.Need) (all []mirrorstate.Partition) {
+// warnOfPartitions puts the status of the partitions into the reply, and notes what each may lack. It returns the status of the partitions of all topics.
+func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, groups recalledGroups) (all []mirrorstate.Partition) {
 	checked, bucketErr := c.askBuckets(ctx, topics, 0)
 	if bucketErr != nil {
 		c.note("WARNING: %v; if the source returns, it has the only copy of them", bucketErr)
@@ -265,16 +283,17 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		if tooLarge[at] || sizeErr != nil && w.Local[p.Topic].SizeOnDiskLimit() >= 0 { // Nothing tells how far that goes.
 			first.At = p.End
 		}
-		if needs[at].IsUnplaced && c.rounds.Last.Start(p.Topic, p.Index) < p.Start {
+		need, has := groups.needs[at]
+		lowest, isRead := groups.lowest[at]
+		if need.IsUnplaced && c.rounds.Last.Start(p.Topic, p.Index) < p.Start {
 			late = append(late, at.String())
 		}
-		switch need, has := needs[at]; {
-		case !has:
-		case need.From() == 0 && p.Reason == mirrorstate.NoLeader:
+		switch {
+		case has && need.From() == 0 && p.Reason == mirrorstate.NoLeader:
 			unplaced = append(unplaced, at.String())
-		case need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start:
+		case has && need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start:
 			skipping = append(skipping, at.String())
-		case max(need.From(), p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
+		case isRead && max(lowest.From(), p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
 			kept = append(kept, at.String())
 		}
 	}

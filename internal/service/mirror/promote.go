@@ -56,7 +56,8 @@ func (c *command) promote(ctx context.Context) error {
 		if c.change("end", "mirror", c.name, "new topics of the source are no longer copied"); c.Apply {
 			spec.Ended, spec.Paused, spec.Lacking, c.heldBy = true, false, "", ""
 			clear(c.problems)
-			err = c.storeSpec(spec)
+			c.doubts = plan.Doubts{}
+			err = errors.Join(c.storeSpec(spec), c.storeDoubts())
 		}
 	}
 	if err != nil || c.Reverse == "" {
@@ -264,8 +265,9 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 // describeOutcome notes what a person must know of a planned promotion, also in its preview.
 func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
 	c.warnOfUnreadRecords(ctx, round, topics)
-	if c.noteMovedGroups(round.GroupsOf(topics)); len(c.orphans) > 0 {
-		c.note("%s", describeOrphans(c.orphans))
+	c.noteMovedGroups(round.GroupsOf(topics))
+	if orphans := c.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
+		c.note("%s", describeOrphans(orphans))
 	}
 	if hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil }); len(hidden) > 0 {
 		c.note("WARNING: %s. Nor does anything show whether they are mirrors at the source, which may lack records", describeUnreadSettings(hidden))
@@ -278,25 +280,37 @@ func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics
 // warnOfUnreadRecords is for records that are past retention.ms. The source may keep them, because its segments end elsewhere.
 func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, topics []string) {
 	lowest := map[client.TopicPartition]plan.Need{}
-	for group, offsets := range round.Offsets {
-		for p, o := range offsets {
-			if _, isChosen := slices.BinarySearch(topics, p.Topic); isChosen && o.At < round.Mark(p) && !c.groups.HasMoved(group, p) {
-				lowest[p] = lowest[p].With(max(o.At, round.Start(p.Topic, p.Partition)))
+	add := func(offsets plan.Offsets, counts func(group string, p client.TopicPartition) bool) {
+		for group, offsets := range offsets {
+			for p, o := range offsets {
+				if _, isChosen := slices.BinarySearch(topics, p.Topic); isChosen && o.At < round.Mark(p) && counts(group, p) {
+					lowest[p] = lowest[p].With(max(o.At, round.Start(p.Topic, p.Partition)))
+				}
 			}
 		}
 	}
+	isCopied := func(group string, p client.TopicPartition) bool {
+		_, has := round.Offsets[group][p]
+		return has && !c.groups.HasMoved(group, p)
+	}
+	local, _, err := c.readLocalGroups(ctx, allGroups())
+	add(round.Offsets, isCopied)
+	add(local, func(group string, p client.TopicPartition) bool { return !isCopied(group, p) })
 	var lagging []mirrorstate.Partition
 	for p := range lowest {
 		lagging = append(lagging, mirrorstate.Partition{Key: mirrorstate.Key{Topic: p.Topic, Index: p.Partition}, Start: lowest[p].Offset, End: round.Mark(p)})
 	}
 	var unread []string
 	for p, first := range c.findRetained(ctx, c.world(), lagging) { // In the preview of a change of sides, the copy may lack the new records.
-		if first.Err == nil && (first.At < 0 && (c.Apply || c.Reverse == "") || lowest[p].Offset < first.At) {
+		if err = cmp.Or(err, first.Err); first.Err == nil && (first.At < 0 && (c.Apply || c.Reverse == "") || lowest[p].Offset < first.At) {
 			unread = append(unread, p.String())
 		}
 	}
 	if slices.Sort(unread); len(unread) > 0 {
 		c.note("WARNING: groups need old records of %s, which retention may delete after the promotion; raise it at the source first, or let them read there", plan.Abridge(unread))
+	}
+	if err != nil {
+		c.note("WARNING: it is not known whether groups need old records that retention may delete after the promotion: %v", err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -23,7 +24,7 @@ const (
 )
 
 // The kinds of stored records.
-const specKind, topicKind, groupKind, aclsKind, ownIDsKind = "source", "topic", "group", "acls", "own-ids"
+const specKind, topicKind, groupKind, aclsKind, ownIDsKind, doubtsKind = "source", "topic", "group", "acls", "own-ids", "doubts"
 
 // runner coordinates the mirror of one source.
 type runner struct {
@@ -44,6 +45,7 @@ type runner struct {
 	isStarted bool
 	topics    map[string]*plan.Topic
 	groups    *plan.Groups
+	doubts    plan.Doubts
 	acls      []client.ACL
 	ownIDs    []string // Those that this cluster has had. Each restore gives it another.
 
@@ -54,11 +56,10 @@ type runner struct {
 	rounds       plan.Rounds
 	roundNumber  int
 	storedRound  time.Time
-	beyondEpoch  []beyondEpoch     // As of the last slow look, or change of a leader there.
-	areEpochsDue bool              // The next look must find beyondEpoch again.
+	storedDoubts []plan.Doubt
+	areEpochsDue bool              // The next look must call findBeyondEpoch.
 	wasShare     map[string]bool   // The share groups that this coordinator has seen at the source.
 	listed       map[string]string // The chosen groups of the source, with their states.
-	orphans      []string          // See plan.Round.Orphans.
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
 	echoes   map[string]bool // See plan.World.
@@ -102,6 +103,10 @@ func (r *runner) load(kind, name string, value []byte) error {
 		group := plan.Group{}
 		r.groups.ByName[name] = group
 		return json.Unmarshal(value, &group)
+	case doubtsKind:
+		err := json.Unmarshal(value, &r.storedDoubts)
+		r.doubts = plan.LoadDoubts(r.storedDoubts)
+		return err
 	case aclsKind:
 		return json.Unmarshal(value, &r.acls)
 	case ownIDsKind:
@@ -134,6 +139,15 @@ func (r *runner) storeGroups() error {
 	}
 	clear(r.groups.Changed)
 	return r.store(values)
+}
+
+func (r *runner) storeDoubts() error {
+	now := r.doubts.Stored()
+	if slices.Equal(now, r.storedDoubts) {
+		return nil
+	}
+	r.storedDoubts = now
+	return r.store(map[string]any{r.key(doubtsKind, ""): now})
 }
 
 // localTopics returns the topics in this broker's metadata.

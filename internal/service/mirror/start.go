@@ -89,7 +89,7 @@ func (c *command) start(ctx context.Context) error {
 		return err
 	}
 	c.describeOwnOffsets(ctx, w, groups, links)
-	c.describeDiscarded(missing, existing)
+	c.describeDiscarded(ctx, missing, existing)
 	c.describeOtherName(w)
 	if _, has := m.topics[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
 		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
@@ -229,8 +229,7 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen p
 	if c.Choice.Groups == "" || len(links) == 0 && !slices.ContainsFunc(w.Mirrors(), wasOwn) {
 		return
 	}
-	listed, share, unlisted := listGroups(ctx, c.local, chosen)
-	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, withOrigins)
+	local, _, err := c.readLocalGroups(ctx, chosen)
 	var own []string
 	for group, offsets := range local {
 		for p, o := range offsets {
@@ -246,7 +245,7 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen p
 		c.note("the groups %s have offsets here that those of the source replace, also with lower ones; leave a group out of --groups if it works here",
 			plan.Abridge(slices.Compact(slices.Sorted(slices.Values(own)))))
 	}
-	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+	if err != nil {
 		c.note("the offsets of the source replace those that groups have here, and some of those groups cannot be read: %v", err)
 	}
 }

@@ -91,17 +91,17 @@ func (r *runner) publish() {
 	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
 		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
 	}
-	if newest := r.rounds.Newest; newest != nil && len(newest.Strayed) > 0 && len(w.Mirrors()) > 0 {
-		s.Notes = append(s.Notes, describeStrayed(newest.Strayed))
+	if strayed := r.doubts.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 && len(w.Mirrors()) > 0 {
+		s.Notes = append(s.Notes, describeStrayed(strayed))
 	}
 	if disputed := r.groups.Disputed(nil); len(disputed) > 0 {
 		s.Notes = append(s.Notes, describeDisputed(disputed))
 	}
-	if text := r.describeBeyondEpoch(w.Mirrors()); text != "" {
+	if text := r.describeBeyondEpoch(w.Mirrors(), plan.Here); text != "" {
 		s.Notes = append(s.Notes, text)
 	}
-	if len(r.orphans) > 0 {
-		s.Notes = append(s.Notes, describeOrphans(r.orphans))
+	if orphans := r.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 && len(w.Mirrors()) > 0 {
+		s.Notes = append(s.Notes, describeOrphans(orphans))
 	}
 	if behind := r.groups.Behind(nil, refusalsForProblem); len(behind) > 0 {
 		s.Problems = append(s.Problems, describeBehind(behind))

@@ -270,6 +270,7 @@ func (r *Round) LooseLimit(reports Reports, topics []string) func(client.TopicPa
 		if _, found := slices.BinarySearch(topics, p.Topic); !found {
 			return -1
 		}
-		return reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs).Stable
+		report := reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs)
+		return max(report.Stable, report.Start) // A lower offset is out of range, and a consumer may then go to the end.
 	}
 }

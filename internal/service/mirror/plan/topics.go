@@ -177,6 +177,12 @@ func (w World) Grown() []string {
 	})
 }
 
+// Uncopied returns the chosen topics of the source that have partitions without a mirror.
+func (w World) Uncopied() []string {
+	missing, taken := w.Unmirrored()
+	return slices.Concat(missing, taken, w.Grown())
+}
+
 // NewLink returns the setting of a new mirror. It differs from each earlier one of that name.
 func (w World) NewLink(topic string, now time.Time) config.MirrorLink {
 	link := config.MirrorLink{Source: w.Name, Cluster: w.Spec.Cluster, Topic: w.Source[topic].ID, SinceMs: now.UnixMilli()}

@@ -1,0 +1,132 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+)
+
+// This file makes the commits of copied offsets, and takes their outcomes.
+
+// Commit is an offset to commit here, if the group still has the offset If.
+type Commit struct {
+	client.TopicPartition
+	Offset
+
+	If       int64
+	position *Position
+	began    time.Time
+	isFirst  bool // It has added its offset to Position.Sent. Otherwise an earlier try may have succeeded.
+}
+
+// Due returns the commits of a round by group. limit returns the highest offset for a partition, or a negative one to
+// leave it out.
+func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[string][]Commit {
+	due := map[string][]Commit{}
+	for name, offsets := range round.Offsets {
+		for p, source := range offsets {
+			at, want := g.position(name, p, round.Topics[p.Topic].SinceMs), Offset{At: min(source.At, limit(p)), Metadata: source.Metadata}
+			switch {
+			case at == nil || !at.isSeen || want.At < 0:
+			case at.Moved && (round.Number <= at.movedIn || source.At <= at.Source):
+			// A start offset never expires. To set it again would delete what the group has acknowledged here since.
+			case want.At == at.Here && round.Share[name] && at.isSet:
+				at.refusals = 0
+			// An offset that does not change is committed again now and then. It would otherwise expire, perhaps during a disaster.
+			case want.At == at.Here && !round.Share[name] && !at.Moved && want.Metadata == at.metadata && round.Began.Sub(at.committedAt) < g.retention/4:
+				at.refusals = 0
+			default:
+				isFirst := round.Share[name] && !slices.Contains(at.Sent, want.At)
+				if isFirst {
+					at.Sent, g.Changed[name] = append(at.Sent[max(len(at.Sent)+1-maxSent, 0):], want.At), true
+					if want.At < at.Here {
+						at.Lowered = max(at.Lowered, at.Here)
+					}
+				}
+				due[name] = append(due[name], Commit{p, want, at.Here, at, round.Began, isFirst})
+			}
+		}
+	}
+	return due
+}
+
+// Unplaced returns commits of the log start where a copied group has no offset in a partition of a topic that it reads,
+// among the sorted topics. local is as for Recall. Without an offset, a consumer would begin at the end. The round has only the links of those topics, and the kinds of the groups.
+func (g *Groups) Unplaced(w World, local Offsets, reports Reports, topics []string) (*Round, map[string][]Commit) {
+	round, due := w.linksOf(topics), map[string][]Commit{}
+	for name, group := range g.ByName {
+		for topic, t := range group {
+			_, isChosen := round.Topics[topic]
+			hasMoved := slices.ContainsFunc(slices.Collect(maps.Values(t.Partitions)), func(at *Position) bool { return at.Moved })
+			for i := range w.Local[topic].Partitions {
+				p, at := client.TopicPartition{Topic: topic, Partition: i}, t.Partitions[i]
+				if at == nil && !hasMoved { // Its first commit there may have come after the last look.
+					at = &Position{Here: NoOffset}
+				}
+				if _, has := local[name][p]; isChosen && !has && at != nil && at.Here == NoOffset && !at.Moved {
+					round.Share[name] = group.IsShare()
+					due[name] = append(due[name], Commit{p, Offset{At: max(reports.Of(topic, i, round.Topics[topic].SinceMs).Start, 0)}, NoOffset, at, time.Time{}, false})
+				}
+			}
+		}
+	}
+	return round, due
+}
+
+// Refused lists the groups whose commits of Unplaced were refused. Groups.Behind lacks those that have no position there.
+func Refused(due map[string][]Commit) (names []string) {
+	for name, commits := range due {
+		if slices.ContainsFunc(commits, func(c Commit) bool { return c.position.refusals > 0 }) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// ShareStarts returns commits that set the copied starts of share groups again, among the sorted topics. That deletes what
+// a trial has acknowledged behind them. local has the present starts. The round is as for Unplaced.
+func (g *Groups) ShareStarts(w World, local Offsets, topics []string) (*Round, map[string][]Commit) {
+	round, due := w.linksOf(topics), map[string][]Commit{}
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		_, isChosen := round.Topics[p.Topic]
+		if here, has := local[name][p]; isChosen && has && here.At == at.Here && !at.Moved && g.ByName[name].IsShare() {
+			round.Share[name], due[name] = true, append(due[name], Commit{p, here, at.Here, at, time.Time{}, false})
+		}
+	})
+	return round, due
+}
+
+func (w World) linksOf(topics []string) *Round {
+	round := &Round{Topics: map[string]RoundTopic{}, Share: map[string]bool{}}
+	for _, name := range topics {
+		round.Topics[name] = RoundTopic{SinceMs: w.Local[name].Link.SinceMs}
+	}
+	return round
+}
+
+// OnCommitted says that a commit has succeeded.
+func (g *Groups) OnCommitted(group string, c Commit) {
+	at := c.position
+	if at.Moved {
+		g.Changed[group] = true
+	}
+	at.GivenUpMs, at.isSet = max(at.GivenUpMs, at.CommitMs), true
+	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began
+}
+
+// OnRefused says that a commit has certainly not happened, because the group has members or another offset. newest is
+// the newest round.
+func (g *Groups) OnRefused(group string, c Commit, newest *Round) {
+	at := c.position
+	if at.committedAt = c.began; c.At != at.Here || g.ByName[group].IsShare() && !at.isSet {
+		at.refusals++
+	}
+	if c.isFirst || at.Moved {
+		at.Sent, g.Changed[group] = slices.DeleteFunc(at.Sent, func(o int64) bool { return c.isFirst && o == c.At }), true
+	}
+	if source, has := newest.offset(group, c.TopicPartition); at.Moved && has { // It must not go back when its members restart.
+		at.Source, at.movedIn = max(at.Source, source.At), newest.Number
+	}
+}
