@@ -197,7 +197,7 @@ func (l *Log) GuessedAborts() []Hole {
 		return nil
 	}
 	lost := l.Lost()
-	if h := l.noRoom.Load(); h != nil && slices.ContainsFunc(l.Holes(), h.IsWithin) { // Readers get the records before it.
+	if h := l.RefusedHole(); h != nil { // Readers get the records before it.
 		lost = append(lost, *h)
 	}
 	return slices.DeleteFunc(slices.Clone(*guesses), func(g Hole) bool {

@@ -312,3 +312,11 @@ func (l *Log) Lost() []Hole {
 	}
 	return slices.DeleteFunc(slices.Clone(*lost), func(h Hole) bool { return h.To <= l.StartOffset() })
 }
+
+// RefusedHole returns the hole for which SkipDamage has returned ErrNoRoomForMarkers, or nil if there is none any more.
+func (l *Log) RefusedHole() *Hole {
+	if h := l.noRoom.Load(); h != nil && slices.ContainsFunc(l.Holes(), func(known Hole) bool { return h.IsWithin(known) && known.From <= h.From && h.From <= known.To }) {
+		return h
+	}
+	return nil
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
+	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // This file judges a cluster. `moldau cluster`, may-stop, `moldau migrate status` and the console all show its findings.
@@ -133,8 +134,12 @@ func (h *Health) judge(dirs []LogDir) {
 		if d.State == "offline" {
 			h.addWithSteps(Problem, runbook.DiskFailed, d.DescribeProblem(), "repair, mount or replace its disk, and restart the node")
 		}
-		for _, text := range d.DescribeDamage("") {
-			h.addWithSteps(Warning, runbook.RecordsDamaged, strings.TrimSuffix(text, "."), "start all its replicas, and run `moldau cluster scrub`")
+		for _, damage := range cmp.Or(d.Scrub, &scrubstate.Status{}).Damage {
+			if damage.StopsReaders {
+				h.addWithSteps(Problem, runbook.ReadersStop, d.describeRange(damage), "put a copy of the segment in its place, or save the earlier records and delete them")
+			} else {
+				h.addWithSteps(Warning, runbook.RecordsDamaged, d.describeRange(damage), "start all its replicas, and run `moldau cluster scrub`")
+			}
 		}
 		h.judgeTails(d)
 	}

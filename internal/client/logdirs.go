@@ -39,15 +39,21 @@ func (d LogDir) DescribeDamage(topic string) (texts []string) {
 		return nil
 	}
 	for _, h := range d.Scrub.Damage {
-		state := "are damaged, and no other replica has supplied them yet"
-		if h.Lost {
-			state = "are lost, because no replica had them intact when they were given up"
-		}
 		if topic == "" || h.Topic == topic {
-			texts = append(texts, fmt.Sprintf("Offsets %d to %d of %s-%d on node %d %s.", h.First, h.Last, h.Topic, h.Partition, d.Broker, state))
+			texts = append(texts, d.describeRange(h)+".")
 		}
 	}
 	return texts
+}
+
+func (d LogDir) describeRange(h scrubstate.Damage) string {
+	state := "are damaged, and no other replica has supplied them yet"
+	if h.Lost {
+		state = "are lost, because no replica had them intact when they were given up"
+	} else if h.StopsReaders {
+		state = "are damaged on all replicas, and readers stop there, because they may have had the markers of transactions"
+	}
+	return fmt.Sprintf("Offsets %d to %d of %s-%d on node %d %s", h.First, h.Last, h.Topic, h.Partition, d.Broker, state)
 }
 
 // DescribeProblem returns a sentence if the directory is full or offline, and otherwise "".

@@ -128,7 +128,10 @@ func (m *Manager) ScrubStatus(d *logdir.Dir) scrubstate.Status {
 
 func (p *Partition) appendDamage(list []scrubstate.Damage, holes []logstore.Hole, lost bool) []scrubstate.Damage {
 	for _, h := range holes[:min(len(holes), scrubstate.MaxDamage-len(list))] {
-		list = append(list, scrubstate.Damage{Topic: p.topic, Partition: p.number, First: h.From, Last: h.To - 1, Lost: lost})
+		refused := p.log.RefusedHole()
+		list = append(list, scrubstate.Damage{
+			Topic: p.topic, Partition: p.number, First: h.From, Last: h.To - 1, Lost: lost, StopsReaders: !lost && refused != nil && h.From <= refused.From && refused.From < h.To,
+		})
 	}
 	return list
 }

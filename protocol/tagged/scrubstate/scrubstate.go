@@ -57,6 +57,8 @@ type Damage struct {
 	Last      int64  `json:"last_offset"`
 	// Lost says that no replica has the records, so readers skip them. Otherwise they wait for a repair.
 	Lost bool `json:"lost"`
+	// StopsReaders says that no replica has the records, and that they cannot be skipped. An operator must act.
+	StopsReaders bool `json:"stops_readers,omitempty"`
 }
 
 // Ask adds r to a request of version 2 or later.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
@@ -96,6 +98,9 @@ func newCursor(h *plan.Head, l Leader) *cursor {
 func (c *cursor) explain(err error) error {
 	if err == nil {
 		return nil
+	}
+	if errors.Is(err, kerr.KafkaStorageError) { // A fetch has only the code.
+		err = fmt.Errorf("%w If that stays, run: moldau cluster", err)
 	}
 	return blamef(CauseLog, "reading partition %d at offset %d: %w", c.Partition, c.To.Offset, err)
 }
@@ -287,6 +292,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		c.target = f.Stable
 	}
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
+	a.rows.converter.ForgetRejected() // The wait for a missing schema has covered only the records of one partition, up to that time.
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	c.To.TxnSpan = max(c.To.TxnSpan, outcome.Span(c.To.Open, c.To.GapEnd(), f.Batches))
 	defer func(from plan.End) { // The job may stop at any record.
