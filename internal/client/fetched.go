@@ -22,18 +22,6 @@ type FetchedBatch struct {
 	IsAborted bool
 }
 
-// NewOffsetCorrector returns a function for the offsets of the batch's records, which must get each once and in their order.
-// It makes them ascend within the batch. Apache Kafka stores an uncompressed batch whose records claim other offsets, also those
-// of later batches.
-func (b FetchedBatch) NewOffsetCorrector() func(claimed int64) int64 {
-	lowest, highest := b.BaseOffset(), b.NextOffset()-int64(b.RecordCount())
-	return func(claimed int64) int64 {
-		offset := max(lowest, min(claimed, highest))
-		lowest, highest = offset+1, highest+1
-		return offset
-	}
-}
-
 // HasWrongOffsets reports whether the batch is uncompressed, and has a committed record with an offset that NewOffsetCorrector changes. Compaction can
 // change the corrected offsets, so a reader must not store a position within such a batch.
 func (b FetchedBatch) HasWrongOffsets() bool {

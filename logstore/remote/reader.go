@@ -361,8 +361,8 @@ func searchBatches(data []byte, from, tsMs int64) (found logstore.TimestampAndOf
 			continue
 		}
 		s := b.NewRecordScanner()
-		for !ok && s.Next(io.Discard) {
-			found = logstore.TimestampAndOffset{Offset: s.Offset(), TimestampMs: s.Timestamp(), Epoch: b.LeaderEpoch()}
+		for correct := b.NewOffsetCorrector(); !ok && s.Next(io.Discard); {
+			found = logstore.TimestampAndOffset{Offset: min(correct(s.Offset()), b.LastOffset()), TimestampMs: s.Timestamp(), Epoch: b.LeaderEpoch()}
 			ok = found.Offset >= from && found.TimestampMs >= tsMs
 		}
 		err = s.Err()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
@@ -104,6 +105,14 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 		return rewriteBatch(b, &r, target)
 	case !dense:
 		return nil, newInvalidBatchError("offset deltas of the records are not 0, 1, 2, …")
+	case b.UsesLogAppendTime() && !r.LogAppendTime:
+		// The flag has hidden the records' own timestamps from the checks, and it is cleared. Kafka then keeps the newest timestamp that
+		// the header claims, so that no search by time finds the records.
+		b = slices.Clone(b)
+		updateHeaderTimestamp(b, &r, newest)
+		if newest, _, err = checkRecords(b, &r); err != nil {
+			return nil, err
+		}
 	}
 	updateHeaderTimestamp(b, &r, newest)
 	return b, nil

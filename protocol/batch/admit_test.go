@@ -359,6 +359,17 @@ func TestHeaderWithoutTheNewestTimestampIsFilledIn(t *testing.T) {
 	}
 }
 
+// Consumers see the records' own timestamps once the flag is cleared.
+func TestFlagOfAppendTimeHidesNoTimestamp(t *testing.T) {
+	bl := NewBuilder(DefaultHeaderFields(0, NoLeaderEpoch))
+	bl.Append(nowMs, nil, nil)
+	in := bl.Build()
+	updateHeaderTimestamp(in, &ValidationRules{LogAppendTime: true, NowMs: nowMs - 5}, NoTimestamp)
+	if b, err := ValidateForAppend(in, rulesWith(func(*ValidationRules) {})); err != nil || b.MaxTimestamp() != nowMs || b.UsesLogAppendTime() {
+		t.Errorf("got %v, %v", b, err)
+	}
+}
+
 // TestAdmitManyFaults checks that the error lists at most MaxRecordErrors records, and that a bad
 // timestamp in a later record still decides the kind of the error.
 func TestAdmitManyFaults(t *testing.T) {

@@ -116,9 +116,9 @@ func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Bat
 func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset, ts int64, ok bool, err error) {
 	s := b.NewRecordScanner()
 	defer s.Close()
-	for s.Next(io.Discard) {
-		if is(s.Offset(), s.Timestamp()) {
-			return s.Offset(), s.Timestamp(), true, nil
+	for correct := b.NewOffsetCorrector(); s.Next(io.Discard); { // A reader that began at a claimed offset could skip other batches.
+		if offset := min(correct(s.Offset()), b.LastOffset()); is(offset, s.Timestamp()) {
+			return offset, s.Timestamp(), true, nil
 		}
 	}
 	return 0, 0, false, s.Err()

@@ -45,7 +45,7 @@ func verifyTableCommand(a *app) *cobra.Command {
 					}
 				}
 				if report.ProblemCount > 0 {
-					return atRiskError{fmt.Errorf("the table has %d problems; drop it and enable it again to build it from the topic", report.ProblemCount)}
+					return atRiskError{fmt.Errorf("the table has %d problems; drop it and enable it again to build it from the topic, which loses the rows of records that the topic no longer has", report.ProblemCount)}
 				}
 				return err
 			})

@@ -102,6 +102,10 @@ func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 	return func(yield func(*columns.Record, error) bool) {
 		r := &columns.Record{Partition: c.partition}
 		each := func(b client.FetchedBatch) bool {
+			if err := b.CheckRoomForRecords(); err != nil {
+				yield(nil, fmt.Errorf("partition %d: %w", c.partition, err))
+				return false
+			}
 			it := b.Records(0)
 			defer it.Close()
 			for correct := b.NewOffsetCorrector(); it.Next(); {

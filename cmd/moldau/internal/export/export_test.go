@@ -1001,6 +1001,21 @@ func TestASearchThatStopsAtDeletedRecords(t *testing.T) {
 	})
 }
 
+func TestBatchWithMoreRecordsThanOffsetsIsRefused(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 2)
+		b := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
+		for range 3 {
+			b.Append(1, nil, value(1))
+		}
+		batches := []batch.Batch{b.Build()}
+		batches[0][26] = 1 // The last offset delta.
+		batches[0].UpdateCRC()
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.fails("has 3 records, but only 2 offsets")
+	})
+}
+
 // All records of a batch claim the same offset. The export stops within it, and compaction then removes its first records.
 func TestAStopWithinABatchWithWrongOffsets(t *testing.T) {
 	withRig(t, 1, func(r *rig) {

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,8 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 	defer it.Close()
 	it.PassOversizedRecords()
 	it.LimitHeaders(maxHeaders + 1)
-	for correct := b.NewOffsetCorrector(); it.Next(); {
+	tooMany := b.CheckRoomForRecords()
+	for correct := b.NewOffsetCorrector(); tooMany == nil && it.Next(); {
 		if r.Offset = correct(it.Offset()); r.Offset < from {
 			continue
 		}
@@ -48,7 +50,7 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 			return err
 		}
 	}
-	if err := it.Err(); err != nil { // The checksum is right, so no repair helps.
+	if err := cmp.Or(tooMany, it.Err()); err != nil { // The checksum is right, so no repair helps.
 		return blamef(CauseLog, "the batch at offset %d of partition %d has invalid records (%w); it came through a mirror, or with %s=header. "+
 			"To go on with a gap, delete the records before offset %d; the topic then loses all earlier records, too", b.BaseOffset(), partition, err, config.ProduceValidation, b.NextOffset())
 	}

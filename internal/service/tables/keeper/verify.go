@@ -204,8 +204,15 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 	if err != nil {
 		return err
 	}
-	for _, offset := range slices.Sorted(maps.Keys(rows)) {
-		if offset < start || v.IsCompacted {
+	left, isInGap := slices.Sorted(maps.Keys(rows)), false
+	if n := len(left); n > 0 && left[n-1] >= start && !v.IsCompacted { // Damage, or compaction under an earlier setting, has taken the records.
+		f, err := v.Log.Fetch(ctx, v.Source, l, plan.End{Offset: left[n-1], Epoch: -1}, oneBatch)
+		if isInGap = len(f.Batches) > 0; err != nil {
+			return err
+		}
+	}
+	for _, offset := range left {
+		if offset < start || v.IsCompacted || isInGap {
 			v.report.Outlived++
 		} else {
 			v.problemf("partition %d, offset %d: the row has no committed record", partition, offset)
