@@ -293,8 +293,8 @@ func (r *sizeRun) awaitSettled(ctx context.Context) error {
 	for _, p := range r.cluster.nodes {
 		for {
 			var version, logs int
-			text, _ := os.ReadFile(filepath.Join(p.data, "replication-offset-checkpoint")) // It may not exist yet.
-			if _, err := fmt.Sscan(string(text), &version, &logs); err == nil && logs >= r.partitions {
+			text, _ := os.ReadFile(filepath.Join(p.data, "replication-offset-checkpoint"))             // It may not exist yet.
+			if _, err := fmt.Sscan(string(text), &version, &logs); err == nil && logs > r.partitions { // One is the checksum.
 				break
 			}
 			if err := retry.Sleep(ctx, time.Second); err != nil {

@@ -67,17 +67,18 @@ func (f *offsetCheckpointFile) writeCollected(s *Store, collect func(empty offse
 	// Collect under the lock. Otherwise mayExceed could miss the offset of a log that was just deleted.
 	scratch := &s.pointsFile.scratch
 	f.mu.Lock()
-	values := collect(scratch.offsets[:0])
+	values := slices.Grow(collect(scratch.offsets[:0]), 1) // For the checksum.
 	scratch.offsets = values
 	f.writing = values
 	f.mu.Unlock()
 	var err error
 	if f.doubtful || !slices.Equal(values, f.most) {
-		entries := values
-		if f.name == checkpoint.LogStarts { // One flipped bit in it would delete records, in the end on all replicas.
-			entries = checkpoint.WithChecksum(entries)
+		write := checkpoint.WriteOffsets
+		// One flipped bit would delete records, in the end on all replicas; or make a stale log win the recovery by logs.
+		if f.name == checkpoint.LogStarts || f.name == checkpoint.HighWatermarks {
+			write = checkpoint.WriteCheckedOffsets
 		}
-		err = checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), entries, &scratch.text)
+		err = write(s.fs, s.pathInDataDir(f.name), values, &scratch.text)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -99,6 +99,8 @@ func (l *Log) syncAndCloseFiles() error {
 	// A sync of the whole file system writes no list, and the last list may be without the active segment.
 	if l.state.Load().activeSegment().HasAbortedTxns() && (l.writer.touched || l.list.wasWritten()) {
 		l.writeSegmentList(true)
+	} else {
+		l.retrySegmentList(true)
 	}
 	l.tiered.Lock()
 	defer l.tiered.Unlock()

@@ -230,3 +230,6 @@ func (p *byteRateLimiter) throttle(ctx context.Context, bytes int) error {
 	}
 	return retry.Sleep(ctx, nap)
 }
+
+// CompactedOffset returns the offset up to which the log is compacted, or 0.
+func (l *Log) CompactedOffset() int64 { return l.cleaned.Load() }

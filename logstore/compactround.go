@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/compact"
@@ -24,7 +25,7 @@ const cleanBufferBytes = 1 << 20
 // segment except the active one.
 func (l *Log) planCompaction(now time.Time, st *logState, hold compact.Hold) (compact.Plan, []compact.SegmentInfo, error) {
 	rules := l.config.Load().compactionRules()
-	if rules.MaxLag > 0 { // Segment.FirstBatchTimestamp requires the writer lock.
+	if rules.MaxLag > 0 || rules.MinLag > 0 { // Segment.FirstBatchTimestamp and CorrectMaxTimestamp require the writer lock.
 		l.writer.Lock()
 		defer l.writer.Unlock()
 	}
@@ -52,6 +53,16 @@ func (l *Log) planCompaction(now time.Time, st *logState, hold compact.Hold) (co
 		list[i] = c
 	}
 	p := compact.NewPlan(list, rules, now, l.confirmed.Load(), st.start, st.end.Offset, min(st.stable.Offset, hold.End))
+	if rules.MinLag > 0 && p.ShouldRun(rules) {
+		// No checksum covers the time index. With a flipped bit, a young segment would be compacted at once.
+		doubted := slices.DeleteFunc(slices.Clone(st.segments[st.segmentIndexOf(p.From):st.segmentIndexOf(p.UpTo)]), func(seg *segment.Segment) bool {
+			isOld, _ := seg.IsOlderThan(now.Add(-rules.MinLag).UnixMilli() + 1) // It reads a segment only once.
+			return isOld
+		})
+		if n, err := l.countSegmentsWithTrueTimes(doubted); err != nil || n < len(doubted) {
+			return compact.Plan{}, nil, err // The next plan has the true time.
+		}
+	}
 	return p, list, nil
 }
 

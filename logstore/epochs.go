@@ -68,6 +68,9 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 	if was != nil && files[checkpoint.LeaderEpochs] != was.files[checkpoint.LeaderEpochs] && haveSameLogFiles(files, was.files) {
 		list, reason = was.epochs, errors.New("the file changed while the broker was stopped")
 	} else if reason == nil {
+		if files[checkpoint.LeaderEpochs].sizeBytes == 0 {
+			start = 0 // The file is lost, so any batch with an epoch contradicts it.
+		}
 		if reason, err = checkEpochsMatchSegment(list, segs, start); err != nil {
 			return err
 		}

@@ -154,11 +154,7 @@ func TestFlippedBitInTheFileOfEpochs(t *testing.T) {
 	want := []int32{0, 0, 0, 0, 2, 2, 2, 3, 3}
 	for offset, epoch := range want {
 		if offset == 8 {
-			l.writer.Lock()
-			err := l.sealActiveSegmentLocked()
-			if l.writer.Unlock(); err != nil {
-				t.Fatal(err)
-			}
+			mustRoll(t, l)
 		}
 		if _, err := l.Append(t0, plainBatch(1, t0, "v"), epoch, 0); err != nil {
 			t.Fatal(err)

@@ -147,6 +147,7 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 		err = l.flushSealedSegments()
 	}
 	if err == nil {
+		l.retrySegmentList(false)
 		err = l.passHoles()
 	}
 	if err == nil {

@@ -77,6 +77,9 @@ func (files fileStatsByName) expect(segs []*segment.Segment) {
 		if found, exists := files[name]; !exists || found.sizeBytes < seg.Size() {
 			files[name] = fileSizeAndModTime{sizeBytes: seg.Size()}
 		}
+		if name = logfiles.FileName(seg.BaseOffset(), logfiles.TxnIndexSuffix); seg.HasAbortedTxns() && files[name].sizeBytes == 0 {
+			files[name] = fileSizeAndModTime{sizeBytes: 1}
+		}
 	}
 }
 

@@ -67,7 +67,7 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 		// Followers may still need the records above the high watermark, whatever their age.
 		n := min(rule.run(segs, cfg, now), countSegmentsBelowHighWatermark(segs, l.HighWatermark()))
 		if rule.name == "retention.ms" {
-			if n, err = l.countSegmentsWithTrueTimes(n); err != nil {
+			if n, err = l.countSegmentsWithTrueTimes(l.state.Load().segments[:n]); err != nil {
 				return removed, l.wrapIOError("retention", err)
 			}
 		}
@@ -130,10 +130,10 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 	return list, nil
 }
 
-// countSegmentsWithTrueTimes checks the n oldest segments up to the first one that is newer than its time index says.
+// countSegmentsWithTrueTimes checks segments up to the first one that is newer than its time index says.
 // That index has no checksum, and the other replicas delete what this one has deleted as soon as it leads.
-func (l *Log) countSegmentsWithTrueTimes(n int) (int, error) {
-	for i, seg := range l.state.Load().segments[:n] {
+func (l *Log) countSegmentsWithTrueTimes(segs []*segment.Segment) (int, error) {
+	for i, seg := range segs {
 		wasTooOld, err := seg.CorrectMaxTimestamp()
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
@@ -143,7 +143,7 @@ func (l *Log) countSegmentsWithTrueTimes(n int) (int, error) {
 			return i, nil
 		}
 	}
-	return n, nil
+	return len(segs), nil
 }
 
 // newestRecordTime returns the zero time for a segment without records.

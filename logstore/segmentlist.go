@@ -35,6 +35,7 @@ type segmentListFile struct {
 	sync.Mutex // Held while the file is written or removed.
 
 	exists   bool
+	isDue    bool   // The last write has failed.
 	changing int32  // The number of operations that are changing closed segments.
 	written  string // The content, if this process has written it.
 	changed  int64  // The number of those operations that have ended.
@@ -89,10 +90,24 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 	}
 	l.list.exists = true
 	if err := l.dir.ReplaceFile(segmentListName, []byte(text)); err != nil {
-		l.store.logger.Warn("list of segments not written, the next start may not notice damage", slog.String("dir", l.Dir()), slog.Any("err", err))
+		if !l.list.isDue {
+			l.store.logger.Warn("list of segments not written, the next start may not notice damage", slog.String("dir", l.Dir()), slog.Any("err", err))
+		}
+		l.list.isDue, l.list.written = true, ""
+		l.requestFlushCheck()
 		return
 	}
-	l.list.written = text
+	l.list.isDue, l.list.written = false, text
+}
+
+// retrySegmentList writes the list if the last try has failed, as on a full disk.
+func (l *Log) retrySegmentList(withActive bool) {
+	l.list.Lock()
+	isDue := l.list.isDue
+	l.list.Unlock()
+	if isDue {
+		l.writeSegmentList(withActive)
+	}
 }
 
 // keepEvidence adds to a new list those lines of the old one that show a lost or shortened file. The checksums must follow

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/aside"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
@@ -300,6 +301,10 @@ func (s *Store) readDataDirMetadata() error {
 		list, err := checkpoint.ReadOffsets(s.fs, s.pathInDataDir(c.name))
 		if reason := errIfCheckpointCorrupt(err); reason != nil {
 			s.logger.Warn("damaged checkpoint ignored, its offsets are determined again", slog.String("path", s.pathInDataDir(c.name)), slog.Any("reason", reason))
+			if c.name == checkpoint.LogStarts && !s.clean {
+				s.logger.Error("the log start offsets are lost, so records that DeleteRecords has deleted may be served again; repeat those requests",
+					slog.String("dir", s.dir), runbook.RecordsDamaged.Attr())
+			}
 			c.file.doubtful = true
 			continue
 		}

@@ -182,6 +182,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	l.mu.topicID = id
 	l.cleaned.Store(s.points[key].cleaned)
 	_, overtaken := files[overtakenName]
+	_, wasOvertaken := r.files[overtakenName]
 	l.everCompacted.Store(s.cleaned.mayHave(key))
 	l.deletions.overtaken.Store(overtaken)
 	l.initEmpty(s.now())
@@ -189,7 +190,15 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	case same:
 		err = l.loadFromShutdownManifest(s.now(), s.points[key], r)
 	case known:
-		err = l.load(s.now(), s.clean, s.points[key], &r)
+		points := s.points[key]
+		if haveSameLogFiles(files, r.files) { // The checkpoint may be lost.
+			points.start = max(points.start, r.start)
+		}
+		if wasOvertaken && !overtaken { // Not SetOvertaken, which writes the checkpoints, although most logs are not loaded yet.
+			l.deletions.overtaken.Store(true)
+			s.logger.Warn("a lost file is made again", slog.String("path", l.filePath(overtakenName)), slog.Any("err", l.dir.ReplaceFile(overtakenName, nil)))
+		}
+		err = l.load(s.now(), s.clean, points, &r)
 	default:
 		err = l.load(s.now(), s.clean, s.points[key], nil)
 	}

@@ -45,8 +45,7 @@ func TestMaintenanceWritesAllHighWatermarks(t *testing.T) {
 			"tick":     func(*rapid.T) { must(maintain(0)) },
 			"checkpoint": func(*rapid.T) {
 				must(maintain(s.opt.HighWatermarkInterval))
-				text, _ := vfs.ReadFile(fs, s.pathInDataDir(checkpoint.HighWatermarks)) // There is none before the first entry.
-				got, _ := checkpoint.DecodeOffsets(text)
+				got, _ := checkpoint.ReadOffsets(fs, s.pathInDataDir(checkpoint.HighWatermarks))
 				want := s.collectCheckpointOffsets(nil, (*Log).highWatermarkForCheckpoint, nil)
 				if !slices.Equal(got, want) {
 					r.Fatalf("the file has %v, want %v", got, want)

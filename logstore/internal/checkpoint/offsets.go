@@ -2,7 +2,6 @@ package checkpoint
 
 import (
 	"hash/crc32"
-	"slices"
 	"strconv"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -56,30 +55,22 @@ func DecodeOffsets(data []byte) (offsets []PartitionOffset, err error) {
 	return offsets, nil
 }
 
-// checksumTopic names the entry that WithChecksum adds. No topic can have this name. Apache Kafka ignores the entry of a
+// checksumTopic names the entry that WriteCheckedOffsets adds. No topic can have this name. Apache Kafka ignores the entry of a
 // partition that it does not have, and leaves it out when it writes the file.
 const checksumTopic = "#crc32c"
 
-// WithChecksum returns the entries, followed by one that lets ReadOffsets notice a changed digit.
-func WithChecksum(offsets []PartitionOffset) []PartitionOffset {
-	if len(offsets) == 0 {
-		return nil
-	}
-	return append(slices.Clip(offsets), checksumOf(offsets))
+func checksumOf(encoded []byte) PartitionOffset {
+	return PartitionOffset{Topic: checksumTopic, Offset: int64(crc32.Checksum(encoded, crc32.MakeTable(crc32.Castagnoli)))}
 }
 
-func checksumOf(offsets []PartitionOffset) PartitionOffset {
-	return PartitionOffset{Topic: checksumTopic, Offset: int64(crc32.Checksum(EncodeOffsets(offsets), crc32.MakeTable(crc32.Castagnoli)))}
-}
-
-// ReadOffsets reads an offset checkpoint. A missing file has no entries. It checks and removes the entry of WithChecksum.
+// ReadOffsets reads an offset checkpoint. A missing file has no entries. It checks and removes the entry of WriteCheckedOffsets.
 func ReadOffsets(fsys vfs.FS, path string) ([]PartitionOffset, error) {
 	offsets, err := decodeFileIfExists(fsys, path, DecodeOffsets)
 	last := len(offsets) - 1
 	switch {
 	case last < 0 || offsets[last].Topic != checksumTopic:
 		return offsets, err
-	case offsets[last] != checksumOf(offsets[:last]):
+	case offsets[last] != checksumOf(EncodeOffsets(offsets[:last])):
 		return nil, &CorruptFileError{Path: path, Reason: "the entries do not have the checksum in the last line"}
 	}
 	return offsets[:last], nil
@@ -89,4 +80,13 @@ func ReadOffsets(fsys vfs.FS, path string) ([]PartitionOffset, error) {
 func WriteOffsets(fsys vfs.FS, path string, offsets []PartitionOffset, buf *[]byte) error {
 	*buf = appendOffsets((*buf)[:0], offsets)
 	return vfs.WriteFileAtomic(fsys, path, *buf)
+}
+
+// WriteCheckedOffsets is WriteOffsets with a last entry that lets ReadOffsets notice a changed digit. It may use the room behind offsets.
+func WriteCheckedOffsets(fsys vfs.FS, path string, offsets []PartitionOffset, buf *[]byte) error {
+	if len(offsets) > 0 {
+		*buf = appendOffsets((*buf)[:0], offsets)
+		offsets = append(offsets, checksumOf(*buf))
+	}
+	return WriteOffsets(fsys, path, offsets, buf)
 }
