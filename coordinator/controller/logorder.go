@@ -32,16 +32,22 @@ func (p *Partition) lineageOf(l reportedLog) lineage {
 	if len(l.Epochs) > 0 && l.LastEpoch() >= p.LeaderEpoch {
 		byRecord = lineage{(&logreport.Log{Epochs: l.Epochs[1:]}).LastEpoch(), -1}
 	}
-	d, departed := p.departureOf(l.broker)
-	byISR := lineage{d.leaderEpoch, d.partitionEpoch}
-	if p.isComplete(l.broker) {
-		byISR, departed = lineage{p.LeaderEpoch, p.PartitionEpoch}, true
-	}
-	// The log of a lacking replica may be an older copy, and not the one that was in sync.
-	if departed && !l.Lacking && byISR.compare(byRecord) > 0 {
+	if byISR, isKnown := p.lastInSync(l); isKnown && byISR.compare(byRecord) > 0 {
 		return byISR
 	}
 	return byRecord
+}
+
+// lastInSync returns when a log has left the ISR and the ELR, or the present epochs.
+func (p *Partition) lastInSync(l reportedLog) (_ lineage, isKnown bool) {
+	if l.Lacking { // Its log may be an older copy, and not the one that was in sync.
+		return lineage{}, false
+	}
+	if p.isComplete(l.broker) {
+		return lineage{p.LeaderEpoch, p.PartitionEpoch}, true
+	}
+	d, departed := p.departureOf(l.broker)
+	return lineage{d.leaderEpoch, d.partitionEpoch}, departed
 }
 
 // bestLog returns the log that has the most committed records. logs must not be empty. Among equal logs it prefers that of the
@@ -83,8 +89,16 @@ func (p *Partition) mayHaveJumped(l, other reportedLog) bool {
 	if start < other.End || l.HighWatermark > start { // Only followers raise it further.
 		return false
 	}
-	epoch := p.lineageOf(l).leaderEpoch // If a snapshot has dropped that of an empty log, mayBeOverruled decides.
-	return (epoch >= 0 || l.Lacking) && epoch < min(other.LastEpoch(), p.lineageOf(other).leaderEpoch)
+	own := p.lineageOf(l)
+	if own.leaderEpoch < 0 && !l.Lacking { // A snapshot may have dropped it, and then mayBeOverruled decides.
+		return false
+	}
+	// It may have been eligible for a while under the next leader, or have followed the jump and died a moment later. An ordinary
+	// topic looks the same if retention has emptied this log, and a power cut has taken the end of the other.
+	if inSync, isKnown := p.lastInSync(other); isKnown && own.leaderEpoch == other.LastEpoch() && l.LastEpoch() < other.LastEpoch() {
+		return own.compare(inSync) < 0 && (p.wasMirror || other.Kept)
+	}
+	return own.leaderEpoch < min(other.LastEpoch(), p.lineageOf(other).leaderEpoch)
 }
 
 // mayBeOverruled reports whether the end offset of an empty log may stem from before an unclean election, and the

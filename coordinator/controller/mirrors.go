@@ -19,7 +19,7 @@ import (
 // of mirror topics. A broker also has this name with a colon and the name of each of its sources.
 const FeatureMirrors = "moldau.mirrors"
 
-func (s *Shard) mirrorLinkOf(topic string) string {
+func (s *clusterState) mirrorLinkOf(topic string) string {
 	return s.resourceConfig(ConfigResource{KindTopic, topic})[config.Mirror]
 }
 

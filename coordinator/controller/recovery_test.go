@@ -432,10 +432,16 @@ func TestLogThatHasJumpedAloneWinsNoElection(t *testing.T) {
 	for name, jumped := range map[string]logreport.Log{"empty": logOf(1000), "with records": logOf(1010, 3, 1000)} {
 		jumped.HighWatermark = 1000
 		logs := []reportedLog{{&logreport.Report{Log: jumped}, 0}, {&logreport.Report{Log: logOf(150, 4, 100, 3, 0)}, 1}}
-		p := &Partition{LeaderEpoch: 5, departures: []departure{{broker: 0, leaderEpoch: 3}, {broker: 1, leaderEpoch: 5}}}
-		if best := p.bestLog(logs, 1); best.broker != 1 {
-			t.Errorf("%s: the log of broker %d is chosen, which ends at %d", name, best.broker, best.End)
+		p := &Partition{LeaderEpoch: 5, wasMirror: true, departures: []departure{{broker: 0}, {broker: 1, leaderEpoch: 5}}}
+		for _, epoch := range []int32{3, 4} { // It may have been in the ELR under the next leader.
+			if p.departures[0].leaderEpoch = epoch; p.bestLog(logs, 1).broker != 1 {
+				t.Errorf("%s: it is chosen if it has left in the epoch %d", name, epoch)
+			}
 		}
+		if p.wasMirror = false; len(jumped.Epochs) == 0 && p.bestLog(logs, 1).broker != 0 {
+			t.Errorf("%s: an ordinary topic gets deleted records back after a power cut", name)
+		}
+		p.wasMirror = true
 		// If it was in sync until the end, retention has emptied it, and the other log has lost its end.
 		if p.departures[0].leaderEpoch = 5; len(jumped.Epochs) == 0 && p.bestLog(logs, 1).broker != 0 {
 			t.Errorf("%s: the shorter log is chosen over one that was in sync", name)

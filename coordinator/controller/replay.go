@@ -241,6 +241,7 @@ func (mr *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChan
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
 	next.shareLists(t)
+	next.wasMirror = p.wasMirror || mr.mirrorLinkOf(t.Name) != ""
 	mr.noteDepartures(p, next)
 	mr.setPartition(t, next)
 	mr.changes.markTopicChanged(r.TopicID)

@@ -25,5 +25,10 @@ func (s *ReplicaStateMachine) noteEligibleReplicas(isr []int32) {
 	if len(isr) < s.minISR() {
 		left := slices.DeleteFunc(slices.Clone(s.isr), func(id int32) bool { return slices.Contains(isr, id) })
 		s.known.ELR = slices.Concat(s.known.ELR, left)
+	} else { // The high watermark now moves on without them.
+		s.known.ELR = nil
 	}
 }
+
+// IsEligible reports whether a replica outside of the ISR may be elected (KIP-966). Only a leader knows that.
+func (s *ReplicaStateMachine) IsEligible(id int32) bool { return slices.Contains(s.known.ELR, id) }
