@@ -197,26 +197,28 @@ func (m MirrorLog) CommittedOffset() int64 {
 	if hw > p.LogStartOffset() { // Only the followers can have raised it above the start.
 		return hw
 	}
-	return m.lowestOfElectable(hw, func(f state.FollowerProgress) int64 { return f.End })
+	return m.lowestOfElectable(hw, func(f state.FollowerProgress, isInSync bool) int64 {
+		if f.End < 0 && !isInSync { // It has never fetched from this leader. An empty partition must not stop all rounds after a failover.
+			return hw
+		}
+		return f.End
+	})
 }
 
 // ReplicasStart returns the lowest log start of the replicas that may be elected, or 0 if that is unknown.
 func (m MirrorLog) ReplicasStart() int64 {
-	return m.lowestOfElectable(m.Partition.LogStartOffset(), func(f state.FollowerProgress) int64 { return f.LogStart })
+	return m.lowestOfElectable(m.Partition.LogStartOffset(), func(f state.FollowerProgress, _ bool) int64 { return f.LogStart })
 }
 
-func (m MirrorLog) lowestOfElectable(own int64, offset func(state.FollowerProgress) int64) int64 {
+func (m MirrorLog) lowestOfElectable(own int64, offset func(f state.FollowerProgress, isInSync bool) int64) int64 {
 	p := m.Partition
 	if own == 0 || !p.lockOwnerOrGiveUp() {
 		return 0
 	}
 	defer p.owner.Unlock()
-	// Below min.insync.replicas, a follower that leaves the ISR may still be elected (KIP-966). One that has never
-	// fetched from this leader does not count, or an empty partition would stop all rounds after a failover.
-	isBelowMin := p.owner.state.CheckAppendAllowed(true) != nil
 	for _, f := range p.owner.state.FollowerProgress() {
-		if isBelowMin && f.End >= 0 || slices.Contains(p.view.Load().ISR, f.ID) {
-			own = min(own, max(offset(f), 0))
+		if isInSync := slices.Contains(p.view.Load().ISR, f.ID); isInSync || p.owner.state.IsEligible(f.ID) {
+			own = min(own, max(offset(f, isInSync), 0))
 		}
 	}
 	return own
@@ -229,6 +231,9 @@ func (m MirrorLog) CheckNoOwnTxn() error {
 	}
 	return nil
 }
+
+// CompactedEnd returns the offset up to which the log is compacted, or 0.
+func (m MirrorLog) CompactedEnd() int64 { return m.Partition.log.CompactedOffset() }
 
 // HasHole reports whether damage has taken records that no replica has brought back so far.
 func (m MirrorLog) HasHole() bool { return m.Partition.checkNoDamage() != nil }

@@ -337,7 +337,7 @@ func (c *command) checkOffsetsStay(ctx context.Context, round *plan.Round, topic
 	return nil
 }
 
-var errStartsBehind = errors.New("not all replicas have deleted the records that the source has deleted")
+var errStartsBehind = errors.New("not all replicas have deleted the records that the source has deleted; a replica that is down counts if it may be elected, so start it")
 
 // flush returns what the leaders had before their brokers synced.
 func (c *command) flush(ctx context.Context, patience time.Duration) (plan.Reports, error) {

@@ -58,7 +58,7 @@ func (r *runner) askBrokers(ctx context.Context, hints map[int32][]mirrorstate.H
 func (r *runner) finish(ctx context.Context) error {
 	w := r.world()
 	if len(w.Mirrors()) == 0 && r.rounds.Waiting() == nil {
-		r.heldBy = ""
+		r.heldBy, r.behindCleaner = "", nil
 		r.groups.Drop(w, nil)
 		return errors.Join(r.storeGroups(), r.noteReports(w, plan.Reports{}))
 	}
@@ -74,6 +74,7 @@ func (r *runner) finish(ctx context.Context) error {
 		// The oldest round may wait for something that has been mended since.
 		r.heldBy = cmp.Or(r.rounds.Newest.HeldBy(reports, nil), "the source has deleted records before they were copied")
 	}
+	r.behindCleaner = r.groups.BehindCompaction(time.Now(), w, reports, nil)
 	err = errors.Join(err, r.noteLacking(w, reports))
 	r.sendHints(ctx, w, reports)
 	return err

@@ -137,7 +137,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
 		return nil, err
 	}
-	r.areEpochsDue = r.areEpochsDue || isSlow || round.HasOtherLeaders(r.rounds.Newest)
+	r.areEpochsDue = r.areEpochsDue || isSlow || round.MayHaveLostOffsets(r.rounds.Newest)
 	maps.Copy(r.wasShare, round.Share)
 	r.rounds.Add(round)
 	r.setProblem("groups", round.Incomplete)

@@ -136,6 +136,7 @@ func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirr
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime) // The bucket may be down.
 	defer cancel()
 	retained := map[client.TopicPartition]client.OffsetLookupResult{}
+	var compacted []client.TopicPartition
 	for since, partitions := range bySince {
 		firsts, err := c.local.OffsetsForTimestamp(ctx, partitions, since)
 		for _, p := range partitions {
@@ -143,6 +144,18 @@ func (c *command) findRetained(ctx context.Context, w plan.World, reports []mirr
 			if !has {
 				first.Err = cmp.Or(err, errors.New("no answer"))
 			}
+			if retained[p] = first; first.At > 0 && plan.Compacts(w.Local[p.Topic].Settings) {
+				compacted = append(compacted, p)
+			}
+		}
+	}
+	if len(compacted) == 0 {
+		return retained
+	}
+	oldest, _ := c.local.OffsetsForTimestamp(ctx, compacted, 0) // Without an answer, more counts as expired.
+	for p, first := range oldest {
+		if first.Err == nil && first.At == retained[p].At { // Only a gap lies before it, and no expired record.
+			first.At = 0
 			retained[p] = first
 		}
 	}

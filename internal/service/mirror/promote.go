@@ -265,6 +265,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 // describeOutcome notes what a person must know of a planned promotion, also in its preview.
 func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
 	c.warnOfUnreadRecords(ctx, round, topics)
+	c.warnOfTombstones(c.askLeaders(ctx, nil, false), topics)
 	c.noteMovedGroups(round.GroupsOf(topics))
 	if orphans := c.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
 		c.note("%s", describeOrphans(orphans))
@@ -274,6 +275,12 @@ func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics
 	}
 	if len(round.Share) > 0 {
 		c.note("%s", describeShareGroups(round.Share))
+	}
+}
+
+func (c *command) warnOfTombstones(reports plan.Reports, topics []string) {
+	if behind := c.groups.BehindCompaction(time.Now(), c.world(), reports, topics); len(behind) > 0 {
+		c.note("WARNING: %s", describeBehindCompaction(behind))
 	}
 }
 

@@ -53,26 +53,26 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 		p := c.topics[name].Promotion
 		return p == nil || p.Reverse != c.Reverse || p.IsFollowed || w.IsMirror(name)
 	})
-	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // Otherwise the old side must still learn to copy new topics.
-		return nil
-	}
 	choice := c.spec.Choice
 	if !c.spec.Ended && choice.Groups == "" { // A group may write to any chosen topic, also to one that is made later.
 		choice.Topics = ""
+	}
+	chosen, _ := plan.NewPattern(choice.Topics) // It was checked before it was stored.
+	if both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
+		t := c.topics[name]
+		return !t.IsPromoted() || t.Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0 || !chosen.MatchesTopic(name) && !slices.Contains(c.Topics, name)
+	}); len(both) > 0 {
+		c.note("WARNING: %s were promoted without --reverse, so both sides have topics of these names, and the old side gets no offsets of groups; "+
+			"its moldau mirror status says what to do", plan.Abridge(both))
+	}
+	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // Otherwise the old side must still learn to copy new topics.
+		return nil
 	}
 	if _, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice}); err != nil {
 		return fmt.Errorf("the topics are promoted, but the old side does not follow them yet; run the command again: %w", err)
 	}
 	if len(topics) > 0 {
 		c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics))
-	}
-	chosen, _ := plan.NewPattern(choice.Topics) // It was checked before it was stored.
-	if both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
-		t := c.topics[name]
-		return !t.IsPromoted() || t.Promotion.Reverse != "" || w.Source[name].Partitions == 0 || !chosen.MatchesTopic(name)
-	}); len(both) > 0 {
-		c.note("WARNING: %s were promoted without --reverse, so both sides have topics of these names, and the old side gets no offsets of groups; "+
-			"its moldau mirror status says what to do", plan.Abridge(both))
 	}
 	if !c.Apply {
 		return nil

@@ -69,6 +69,7 @@ type runner struct {
 	chained       map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
 	slowAt        time.Time
 	heldBy        string
+	behindCleaner []string          // See plan.Groups.BehindCompaction.
 	problems      map[string]string // By subject.
 	warned        string
 }

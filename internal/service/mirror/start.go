@@ -226,10 +226,11 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen p
 	wasOwn := func(name string) bool {
 		return w.Local[name].Link.Adopted || c.topics[name] != nil && c.topics[name].OwnSinceMs > 0
 	}
-	if c.Choice.Groups == "" || len(links) == 0 && !slices.ContainsFunc(w.Mirrors(), wasOwn) {
+	choosesMore := c.Choice.Groups != c.spec.Choice.Groups && len(w.Mirrors()) > 0
+	if c.Choice.Groups == "" || len(links) == 0 && !choosesMore && !slices.ContainsFunc(w.Mirrors(), wasOwn) {
 		return
 	}
-	local, _, err := c.readLocalGroups(ctx, chosen)
+	local, share, err := c.readLocalGroups(ctx, chosen)
 	var own []string
 	for group, offsets := range local {
 		for p, o := range offsets {
@@ -238,6 +239,8 @@ func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen p
 				own = append(own, group)
 			} else if t := c.topics[p.Topic]; t != nil && w.IsMirror(p.Topic) && o.CommitMs > 0 && o.CommitMs <= cmp.Or(t.OwnSinceMs, t.SinceMs) && c.groups.ByName[group] == nil {
 				own = append(own, group) // An earlier command has made the mirror, and had not chosen the group.
+			} else if share[group] && w.IsMirror(p.Topic) && c.groups.ByName[group] == nil {
+				own = append(own, group) // Its start does not tell who has set it.
 			}
 		}
 	}

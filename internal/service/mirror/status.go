@@ -103,6 +103,9 @@ func (r *runner) publish() {
 	if orphans := r.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 && len(w.Mirrors()) > 0 {
 		s.Notes = append(s.Notes, describeOrphans(orphans))
 	}
+	if len(r.behindCleaner) > 0 {
+		s.Notes = append(s.Notes, describeBehindCompaction(r.behindCleaner))
+	}
 	if behind := r.groups.Behind(nil, refusalsForProblem); len(behind) > 0 {
 		s.Problems = append(s.Problems, describeBehind(behind))
 	}
@@ -144,6 +147,11 @@ func describeUnverified(source string, topics []string) string {
 func describeShareGroups(groups map[string]bool) string {
 	return "only the start offsets of share groups are copied: " + plan.Abridge(slices.Sorted(maps.Keys(groups))) +
 		"; they may get records again, and need their settings here, such as share.isolation.level"
+}
+
+func describeBehindCompaction(groups []string) string {
+	return "these groups lag in records that are compacted here, and may miss the tombstones of values, or other records, that they have read at the source: " + plan.Abridge(groups) +
+		"; let them catch up there before they move, or let them build their state again here"
 }
 
 func describeOrphans(groups []string) string {

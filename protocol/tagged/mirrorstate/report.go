@@ -106,6 +106,8 @@ type Partition struct {
 	Stable    int64 `json:"stable"`
 	// ReplicasStart is the lowest log start of those replicas, or 0.
 	ReplicasStart int64 `json:"replicas_start,omitempty"`
+	// CompactedEnd is the offset up to which this replica has compacted its log, or 0.
+	CompactedEnd int64 `json:"compacted_end,omitempty"`
 	// SourceEnd is the newest high watermark that the source has told.
 	SourceEnd int64 `json:"source_end"`
 	// ConfirmedAgo is the age of the last fetch which has shown that the source's log continues this one.

@@ -49,7 +49,7 @@ func (c *codec) report(p *Partition) {
 	c.texts(&p.Topic, (*string)(&p.Reason), &p.Detail)
 	numbers(c, &p.Index, &p.Broker, &p.LeaderEpoch, &p.SourceEpoch)
 	numbers(c, &p.SinceMs, &p.Start, &p.End, &p.Committed, &p.Stable, &p.ReplicasStart, &p.SourceEnd, &p.ThinnedEnd, &p.SyncedEnd,
-		&p.MissedFrom, &p.MissedTo, &p.LostEnd, &p.WantsGapsBelow, &p.LastTimestampMs)
+		&p.MissedFrom, &p.MissedTo, &p.LostEnd, &p.WantsGapsBelow, &p.LastTimestampMs, &p.CompactedEnd)
 	numbers(c, &p.ConfirmedAgo, &p.SyncedAgo)
 	c.flags(&p.Proven, &p.HasHole, &p.NeedsHistory, &p.HasOwnTxn, &p.MayBeShort)
 }

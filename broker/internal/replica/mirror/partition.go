@@ -256,7 +256,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	r := mirrorstate.Partition{
 		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: p.log.Partition.LogStartOffset(), End: log.End,
 		Committed: committed, Stable: min(p.log.Partition.LastStableOffset(), committed), HasHole: p.log.HasHole(), LostEnd: p.log.LostEnd(),
-		ReplicasStart: p.log.ReplicasStart(),
+		ReplicasStart: p.log.ReplicasStart(), CompactedEnd: p.log.CompactedEnd(),
 	}
 	s.Describe(now, log, &r)
 	r.MayBeShort = p.log.Partition.LastLoss() != nil && (r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since))

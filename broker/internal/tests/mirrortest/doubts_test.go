@@ -90,3 +90,67 @@ func TestRecopyNamesAGroupThatOnlyThisSideHas(t *testing.T) {
 		}
 	})
 }
+
+// The source has not reached its dirty ratio, and still has the value and the tombstone.
+func TestGroupThatMayMissATombstoneIsNamed(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "log.cleaner.backoff.ms=3600000")
+		a.createTopic("t", 1, compacted)
+		a.produce("t", "k=deleted")
+		a.produce("t", "k")
+		b := w.start("b", 1).mirror("a")
+		a.compactAway("t", 2*time.Minute)
+		if strings.Contains(b.readPartition("t", 0, uncommitted).String(), "deleted") || !strings.Contains(a.readPartition("t", 0, uncommitted).String(), "deleted") {
+			t.Fatal("not only the mirror was compacted")
+		}
+		a.commit("g", "t", 1)
+		b.awaitText("a", "may miss the tombstones")
+		b.expectWarningAfterLoss(a, "have read at the source: g (t-0)")
+	})
+}
+
+func TestStuckRoundsHoldTheCleanerAtAGroup(t *testing.T) {
+	withMirror(t, 1, compacted, func(a, b *cluster) {
+		a.createTopic("out", 1)
+		a.produce("t", "k=0")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		b.awaitSame(a, "out")
+		b.do(mirrorstate.Pause, "a", "out")
+		sleep(90 * time.Second)
+		a.produce("t", "k=unconfirmed")
+		a.produce("out", "k=result")
+		a.commit("g", "t", 2)
+		b.awaitSame(a, "t")
+		a.produce("t", "k=2")
+		a.compactAway("t", 30*time.Second)
+		if strings.Contains(a.readPartition("t", 0, uncommitted).String(), "unconfirmed") {
+			t.Fatal("the source has not been compacted")
+		}
+		if log := b.readPartition("t", 0, uncommitted).String(); !strings.Contains(log, "unconfirmed") {
+			t.Errorf("the mirror has %s", log)
+		}
+	})
+}
+
+func TestChoiceNamesAShareGroupThatWorksHere(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		b.awaitSame(a, "t")
+		b.choose("a", mirrorstate.Choice{Topics: ".*"})
+		b.must(b.cl.AlterShareOffsets(b.ctx(), "queue", map[client.TopicPartition]int64{{Topic: "t"}: 2}))
+		preview, err := b.cl.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything})
+		if b.must(err); !strings.Contains(fmt.Sprint(preview.Notes), "the groups queue have offsets here that those of the source replace") {
+			t.Errorf("the preview has the notes %q", preview.Notes)
+		}
+	})
+}
+
+func TestChangeOfSidesNamesATopicThatIsPromotedAlready(t *testing.T) {
+	withPipeline(t, func(_, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "out")
+		if reply, err := b.try(promoteOut("a", "b")); !strings.Contains(fmt.Sprint(reply.Notes), "out were promoted without --reverse") {
+			t.Errorf("the notes are %q: %v", reply.Notes, err)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
 )
@@ -113,4 +114,23 @@ func (r *Round) Orphans(local Offsets) (names []string) {
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// BehindCompaction names the groups that have stopped at the source within the part of a mirror that is compacted here, sorted. The source may
+// compact much later. Such a group may then have read a value there, whose tombstone is gone here. It also names those whose copied offset
+// is older than that, and which would repeat only a part of their work. Nil means all topics.
+func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topics []string) (found []string) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		t := w.Local[p.Topic]
+		report := reports.Of(p.Topic, p.Partition, t.Link.SinceMs)
+		if at.Seen <= report.Start || at.Here >= report.CompactedEnd || report.CompactedEnd <= report.Start || topics != nil && !slices.Contains(topics, p.Topic) {
+			return
+		}
+		_, retention := cleanupOf(t.Settings)
+		mayMissTombstones := at.Seen < report.CompactedEnd && (t.Link.Adopted || now.Sub(time.UnixMilli(t.Link.SinceMs)) > retention)
+		if mayMissTombstones || !at.Moved && at.Here != NoOffset && at.Seen >= report.CompactedEnd {
+			found = append(found, fmt.Sprintf("%s (%v)", name, p))
+		}
+	})
+	return slices.Sorted(slices.Values(found))
 }

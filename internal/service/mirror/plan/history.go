@@ -134,9 +134,12 @@ func (r *Rounds) CleanLimits(now time.Time, interval time.Duration, w World, nam
 	isStuck := r.Last == nil || !r.incompleteSince.IsZero() || now.Sub(r.Last.Began) > max(min(retention/2, time.Minute), 3*interval)
 	for i, mark := range newest.Topics[name].Marks {
 		if p := w.progress(name, int32(i)); mark > 0 && p.Stop == "" && !w.isUnproven(name, p) {
-			_, isRead := needs[client.TopicPartition{Topic: name, Partition: int32(i)}]
+			need, isRead := needs[client.TopicPartition{Topic: name, Partition: int32(i)}]
 			key := mirrorstate.Key{Topic: name, Index: int32(i), SinceMs: t.Link.SinceMs}
 			limit := mirrorstate.CleanLimit{Key: key, Below: mark, KeepsDeletions: isStuck && isRead}
+			if limit.KeepsDeletions && r.stuckFor(now) <= maxSizeHold { // At the source, min.compaction.lag.ms may have let the groups see each record.
+				limit.Below = min(mark, need.From())
+			}
 			if isRead { // The next limit comes with the next look at the settings, which may be a little late.
 				limit.KeepsDeletionsAfter = (config.MirrorSettingsIntervals + 3) * interval
 			}
@@ -263,7 +266,7 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 	return h
 }
 
-// maxSizeHold is how long stuck rounds may keep a topic above its retention.bytes.
+// maxSizeHold is how long stuck rounds may keep a topic above its retention.bytes, or keep it from being compacted.
 const maxSizeHold = time.Hour
 
 // Start returns how far the log start of a mirror partition may rise. needs is the result of Groups.Needs.
@@ -274,7 +277,7 @@ func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, nee
 	if r.Newest == nil || r.Newest.Topics[p.Topic].SinceMs != t.Link.SinceMs {
 		return 0
 	}
-	start, get := r.Newest.Start(p.Topic, p.Partition), settingsGetter(t.Settings)
+	start := r.Newest.Start(p.Topic, p.Partition)
 	need, isNeeded := needs[p]
 	if unseen := needs[anyPartitionOf(p.Topic)]; unseen.groups > need.groups && r.Newest.Incomplete != nil { // A group may have got its first offset there.
 		need, isNeeded = unseen, true
@@ -283,18 +286,23 @@ func (r *Rounds) Start(now time.Time, t LocalTopic, p client.TopicPartition, nee
 	if !isNeeded || needed >= start {
 		return start
 	}
-	since := r.incompleteSince
-	if oldest := r.Waiting(); oldest != nil && since.IsZero() {
-		since = oldest.Began
-	}
-	if !since.IsZero() {
-		stuck := now.Sub(since)
-		if get.Int(config.RetentionMs) >= 0 && stuck > max(get.DurationFromMillis(config.RetentionMs), time.Minute) || get.Int(config.RetentionBytes) >= 0 && stuck > maxSizeHold {
-			return start
-		}
+	stuck, get := r.stuckFor(now), settingsGetter(t.Settings)
+	if get.Int(config.RetentionMs) >= 0 && stuck > max(get.DurationFromMillis(config.RetentionMs), time.Minute) || get.Int(config.RetentionBytes) >= 0 && stuck > maxSizeHold {
+		return start
 	}
 	if r.Last != nil && r.Last.Topics[p.Topic].SinceMs == t.Link.SinceMs {
 		return min(max(needed, r.Last.Start(p.Topic, p.Partition)), start)
 	}
 	return needed
+}
+
+// stuckFor returns how long no round with all groups has ended although one has begun, or 0.
+func (r *Rounds) stuckFor(now time.Time) time.Duration {
+	if !r.incompleteSince.IsZero() {
+		return now.Sub(r.incompleteSince)
+	}
+	if oldest := r.Waiting(); oldest != nil {
+		return now.Sub(oldest.Began)
+	}
+	return 0
 }

@@ -166,9 +166,20 @@ func (r *Round) hasLessThan(earlier *Round) bool {
 	return false
 }
 
-// HasOtherLeaders reports whether a leader at the source may have changed since an earlier round, which may be nil.
-func (r *Round) HasOtherLeaders(earlier *Round) bool {
-	return earlier == nil || !maps.EqualFunc(r.Topics, earlier.Topics, func(a, b RoundTopic) bool { return slices.Equal(a.Epochs, b.Epochs) })
+// MayHaveLostOffsets reports whether an offset may have come to lie beyond its leader epoch since an earlier round, which may be nil:
+// because a leader at the source has changed, or because a group has committed with the epoch of an earlier one.
+func (r *Round) MayHaveLostOffsets(earlier *Round) bool {
+	if earlier == nil || !maps.EqualFunc(r.Topics, earlier.Topics, func(a, b RoundTopic) bool { return slices.Equal(a.Epochs, b.Epochs) }) {
+		return true
+	}
+	for group, offsets := range r.Offsets {
+		for p, o := range offsets {
+			if now := r.Topics[p.Topic].Epochs; o.Epoch > 0 && int(p.Partition) < len(now) && o.Epoch < now[p.Partition] && o != earlier.Offsets[group][p] {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Ready returns the newest round whose offsets may be committed, or nil.

@@ -59,3 +59,25 @@ func TestStartWaitsForAGroupThatCannotBeRead(t *testing.T) {
 		}
 	}
 }
+
+// The commit arrives after the mirror has seen the new leader.
+func TestLateCommitOfAnOldEpochIsChecked(t *testing.T) {
+	round := func(o Offset) *Round {
+		return &Round{Topics: map[string]RoundTopic{"t": {Epochs: []int32{3}}}, Offsets: Offsets{"g": {{Topic: "t"}: o}}}
+	}
+	earlier := round(Offset{At: 10, Epoch: 2})
+	for o, want := range map[Offset]bool{{At: 10, Epoch: 2}: false, {At: 15, Epoch: 2}: true, {At: 15, Epoch: 3}: false} {
+		if round(o).MayHaveLostOffsets(earlier) != want {
+			t.Errorf("for %+v, the answer is not %t", o, want)
+		}
+	}
+}
+
+func TestSpellingOfASettingHidesNoLimit(t *testing.T) {
+	for settings, want := range map[[2]string]int64{{"True", "5"}: 0, {"false", " 5 "}: 5} {
+		topic := LocalTopic{Settings: map[string]string{"remote.storage.enable": settings[0], "retention.bytes": settings[1]}}
+		if got := topic.SizeOnDiskLimit(); got != want {
+			t.Errorf("with %q, the limit is %d, want %d", settings, got, want)
+		}
+	}
+}

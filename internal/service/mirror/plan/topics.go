@@ -221,7 +221,7 @@ func CopiedSettings(source map[string]string) (copied map[string]string, dropped
 			copied[name], dropped = SafeSettings("")[name], append(dropped, name+"="+text)
 		}
 	}
-	if source[config.RemoteStorageEnable] == "true" { // It may show the brokers' default, but a tiered topic is never compacted.
+	if config.IsTiered(source) { // It may show the brokers' default, but a tiered topic is never compacted.
 		copied[config.CleanupPolicy] = commonPolicy(copied[config.CleanupPolicy], "delete")
 	}
 	maps.DeleteFunc(copied, func(name, value string) bool { return value == "" && name != config.CleanupPolicy })
@@ -250,7 +250,7 @@ func (t LocalTopic) SizeOnDiskLimit() int64 {
 	switch get := settingsGetter(t.Settings); {
 	case commonPolicy("delete", get(config.CleanupPolicy)) == "" || get.Int(config.RetentionBytes) < 0:
 		return -1
-	case t.Settings[config.RemoteStorageEnable] == "true":
+	case config.IsTiered(t.Settings):
 		return 0
 	default:
 		return get.Int(config.RetentionBytes)
@@ -297,11 +297,15 @@ func commonPolicy(a, b string) string {
 // settingsGetter adds Kafka's defaults to a topic's settings.
 func settingsGetter(set map[string]string) config.SettingValueGetter {
 	return func(name string) string {
-		if value, ok := set[name]; ok {
-			return value
-		}
 		d, _ := config.LookupTopicSetting(name)
-		return d.Default
+		value, ok := set[name]
+		if !ok {
+			return d.Default
+		}
+		if normal, err := d.NormalizeValue(value); err == nil { // The metadata has it as a client has spelled it.
+			return normal
+		}
+		return value
 	}
 }
 
