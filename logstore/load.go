@@ -265,8 +265,11 @@ func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fil
 // because new batches will be appended there.
 func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known *earlierState, reasonToScan func(i int) error) error {
 	for i, seg := range segs[:n] {
-		reason := cmp.Or(known.wrongSums[seg.BaseOffset()], l.checkIsListed(seg, known.sums), reasonToScan(i))
-		if reason == nil {
+		reason := cmp.Or(known.wrongSums[seg.BaseOffset()], l.checkIsListed(seg, known.sums))
+		if errors.Is(reason, errUnlisted) && !l.listAsWrong(seg) {
+			reason = nil
+		}
+		if reason = cmp.Or(reason, reasonToScan(i)); reason == nil {
 			continue
 		}
 		l.store.logger.Warn("segment was changed or its indexes are damaged, scanning it and rebuilding the indexes", slog.String("path", seg.DataFilePath()), slog.Any("reason", reason))

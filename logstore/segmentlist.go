@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -214,6 +215,25 @@ func (l *Log) checkIsListed(seg *segment.Segment, list []listedSegment) error {
 		return errUnlisted
 	}
 	return nil
+}
+
+// listAsWrong durably gives a segment a line with a wrong checksum, and reports whether it could. It must come before the
+// rebuild of an index without a line. A crash during that may leave no index, and nothing else would tell the next start.
+func (l *Log) listAsWrong(seg *segment.Segment) bool {
+	l.list.Lock()
+	defer l.list.Unlock()
+	text, _ := l.dir.ReadFile(segmentListName) // Without the file, nothing is known.
+	if len(text) == 0 {
+		text = []byte("0")
+	}
+	sum, _, _ := seg.TxnIndexChecksum()
+	text = fmt.Appendf(bytes.TrimSuffix(text, []byte("\n")), "\n"+segmentLineFormat, seg.BaseOffset(), seg.Size(), ^sum|1)
+	if err := l.dir.ReplaceFile(segmentListName, text); err != nil {
+		l.store.logger.Warn("a transaction index has no checksum, and cannot be rebuilt now", slog.String("path", seg.DataFilePath()), slog.Any("err", err))
+		return false
+	}
+	l.list.exists, l.list.written = true, ""
+	return true
 }
 
 func isListed(seg *segment.Segment, list []listedSegment) bool {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"math"
+	"math/rand/v2"
 	"path"
 	"slices"
 	"syscall"
@@ -128,5 +129,27 @@ func TestWrongTimeIndexDoesNotShortenTheLagOfCompaction(t *testing.T) {
 	_, l = openLog(t, disk, config)
 	if p, _, err := l.planCompaction(t0, l.state.Load(), l.cleanerHold(t0)); err != nil || p.DirtyBytes > 0 {
 		t.Errorf("the plan is %+v: %v", p, err)
+	}
+}
+
+// The start rebuilds an index that has no checksum, and loses its power at each sync of that work.
+func TestInterruptedRebuildOfAnUnlistedIndexIsRepeated(t *testing.T) {
+	stopped := newStoppedStory(t, "ra|p|p", true)
+	_ = stopped.disk.Remove(path.Join(stopped.dir, segmentListName))
+	var cuts []*vfs.MemFS
+	faulty := vfs.NewFaultFS(stopped.disk)
+	rng := rand.New(rand.NewPCG(1, 2))
+	faulty.SetBeforeSyncHook(func(vfs.FileSystemCall) {
+		for _, mode := range slices.Repeat(vfs.CrashModes(), 40) {
+			cuts = append(cuts, stopped.disk.SimulateCrash(rng, mode))
+		}
+	})
+	openLog(t, faulty, holesConfig)
+	faulty.SetBeforeSyncHook(nil)
+	for i, disk := range cuts {
+		_, l := openLog(t, disk, holesConfig)
+		if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 3}) {
+			t.Fatalf("after the power cut %d of %d, the batches %v are delivered", i, len(cuts), deliverAsConsumer(t, l))
+		}
 	}
 }
