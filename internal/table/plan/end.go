@@ -25,6 +25,8 @@ type End struct {
 	Open outcome.Open `json:"open,omitzero"`
 	// FollowsGap means that the log began at Offset or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitzero"`
+	// OldEnd is the offset behind the newest batch without an epoch that was read, or 0. Messages of the formats 0 and 1 have none.
+	OldEnd int64 `json:"old_end,omitzero"`
 	// Sums cover the last batches, if a mirror has written them. The last one is at Offset, and older ones are ever
 	// further apart.
 	Sums []Sum `json:"sums,omitempty"`
@@ -67,8 +69,15 @@ const maxRuns, maxRunsOfHead, maxAbortedOfHead = 16, 4096, 4096
 // Is reports whether two ends are the same.
 func (e End) Is(other End) bool { return reflect.DeepEqual(e, other) }
 
-// Advance returns the end at a higher offset. The offsets between have the epoch.
+// Advance returns the end at a higher offset. The batches between have the epoch, which may be -1.
 func (e End) Advance(offset int64, epoch int32) End {
+	if epoch < 0 && offset > e.Offset {
+		e.OldEnd = offset
+	}
+	return e.moveTo(offset, epoch)
+}
+
+func (e End) moveTo(offset int64, epoch int32) End {
 	if epoch != e.Epoch {
 		e.Runs = append(slices.Clip(e.Runs), Run{epoch, e.Offset})
 	}
@@ -78,7 +87,7 @@ func (e End) Advance(offset int64, epoch int32) End {
 
 // Skip returns the end at the start of a log that has deleted the offsets between.
 func (e End) Skip(start int64) End {
-	e = e.Advance(start, -1)
+	e = e.moveTo(start, -1)
 	e.Open, e.FollowsGap = e.Open.Skip(start), true
 	return e
 }
@@ -106,7 +115,7 @@ func (e End) Rewind(offset int64) End {
 		}
 		e.Offset = min(e.Offset, r.Start)
 	}
-	e.Epoch, e.Runs, e.Open, e.FollowsGap = -1, nil, outcome.Open{}, true
+	e.Epoch, e.Runs, e.Open, e.FollowsGap, e.OldEnd = -1, nil, outcome.Open{}, true, 0
 	return e
 }
 

@@ -207,6 +207,10 @@ func warnOfExport(s *export.State, warn func(string)) {
 	if s.RowsOutOfTime > 0 {
 		warn(fmt.Sprintf("%d rows have a timestamp outside of the range, because their records came out of order", s.RowsOutOfTime))
 	}
+	if s.RowsPastUntil > 0 {
+		warn(fmt.Sprintf("%d rows are not older than --until, although the leader had found none there; it may have lost records since, as in an unclean election. "+
+			"An export with --from at that time can have these rows again, so go on with --after", s.RowsPastUntil))
+	}
 }
 
 func (a *app) explainExportError(cmd *cobra.Command, err error, topic string, hasBegun bool) error {

@@ -307,7 +307,9 @@ func (e *exporter) addRow(ctx, saveCtx context.Context, r *columns.Record) (stop
 			return err, nil
 		}
 	}
-	if from, until := e.state.From.Time, e.state.Until.Time; !from.IsZero() && r.Timestamp < from.UnixMilli() || !until.IsZero() && r.Timestamp >= until.UnixMilli() {
+	if from, until := e.state.From.Time, e.state.Until.Time; !until.IsZero() && r.Timestamp >= until.UnixMilli() {
+		e.state.RowsPastUntil++
+	} else if !from.IsZero() && r.Timestamp < from.UnixMilli() {
 		e.state.RowsOutOfTime++
 	}
 	if e.isProbing && r.Value != nil {

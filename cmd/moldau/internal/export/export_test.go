@@ -511,7 +511,7 @@ func (r *rig) serveLog(batches *[]batch.Batch, aborted *[]kmsg.FetchResponseTopi
 		if req.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset < r.start {
 			p.RecordBatches, p.ErrorCode = nil, kerr.OffsetOutOfRange.Code
 		}
-		p.AbortedTransactions, p.HighWatermark = *aborted, 100
+		p.AbortedTransactions, p.HighWatermark, p.LogStartOffset = *aborted, 100, r.start
 		p.UnknownTags.Set(tagged.Losses, r.losses)
 		resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
 		resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}
@@ -1035,6 +1035,55 @@ func TestAStopWithinABatchWithWrongOffsets(t *testing.T) {
 		r.registryDown, batches[0] = false, thinned
 		if s := r.gives("0/0", "0/1", "0/2"); s.ErrorRows != 3 {
 			r.t.Errorf("%d of the last three records have rows", s.ErrorRows)
+		}
+	})
+}
+
+// No leader checks an end without an epoch, and one with old messages confirms any epoch.
+func TestForkAtMessagesWithoutAnEpoch(t *testing.T) {
+	for _, epochs := range [][2]int32{{-1, -1}, {-1, 0}, {0, -1}} {
+		withRig(t, 1, func(r *rig) {
+			r.add(0, 1, 2)
+			batches := []batch.Batch{newBatch(0, -1, 2)}
+			batches[0].SetLeaderEpoch(epochs[0])
+			r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+			r.gives("0/0", "0/1")
+			r.add(0, 1, 1)
+			batches[0].SetLeaderEpoch(epochs[1])
+			batches, r.options.After = append(batches, newBatch(2, -1, 1)), r.store
+			if r.moveTo(objectstore.NewMem()); epochs[0] == epochs[1] {
+				r.gives("0/2")
+			} else {
+				r.fails("another history from offset 1")
+			}
+		})
+	}
+}
+
+// The run has stopped at the log start, so it has no epoch. The next leader has the deleted offsets again.
+func TestARunAtTheLogStartDoesNotGoOnInALongerLog(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 3)
+		var first kadm.Offsets
+		first.AddOffset("t", 0, 2, -1)
+		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
+		r.must(err)
+		batches := []batch.Batch{newBatch(0, -1, 3)}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.fails("begins at offset 0, and had deleted all below 2")
+	})
+}
+
+// The log was cut behind the last row, and has newer records at the offsets of the range.
+func TestRowsPastUntilAreCounted(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		until := Moment{"u", time.Now().Add(-time.Hour)}
+		r.Produce("t", brokertest.Record{Time: until.Time.Add(-time.Minute), Value: value(1)})
+		batches := []batch.Batch{newBatchAt(0, until)}
+		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.options.Until = until
+		if s := r.gives("0/0"); s.RowsPastUntil != 1 || s.RowsOutOfTime != 0 {
+			r.t.Errorf("%d rows are past the end, and %d out of order", s.RowsPastUntil, s.RowsOutOfTime)
 		}
 	})
 }

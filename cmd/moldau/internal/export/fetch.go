@@ -39,7 +39,9 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		chunks := make(chan chunk, 1)
 		f := newFetcher(cl, s)
 		for _, p := range s.Partitions {
-			f.left = append(f.left, &cursor{partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, batch: p.Batch, open: p.Open, maxBytes: partitionBytes})
+			f.left = append(f.left, &cursor{
+				partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, batch: p.Batch, open: p.Open, followsGap: p.FollowsGap, maxBytes: partitionBytes,
+			})
 		}
 		f.use = func(_ *cursor, c chunk) error {
 			select {
@@ -90,6 +92,7 @@ type cursor struct {
 	epoch       int32        // See [Partition.Epoch].
 	batch       Batch        // See [Partition.Batch].
 	open        outcome.Open // See [Partition.Open].
+	followsGap  bool         // See [Partition.FollowsGap].
 	connects    int64        // That of the client when batch was last compared.
 	maxBytes    int32
 	leader      int32
@@ -193,6 +196,9 @@ func (f *fetcher) findLeaders(ctx context.Context) error {
 	}
 	for _, c := range f.left {
 		p, ok := partitions[c.partition]
+		if c.leader != p.Leader || c.leaderEpoch != p.LeaderEpoch {
+			c.connects = -1 // The epoch of a fetch does not cover old messages.
+		}
 		if c.leader, c.leaderEpoch = p.Leader, p.LeaderEpoch; !ok {
 			c.leader = -1
 		}
@@ -281,6 +287,9 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		return err
 	case c.epoch >= 0 && p.DivergingEpoch.EndOffset >= 0:
 		return explainFork(min(p.DivergingEpoch.EndOffset, c.next))
+	case c.followsGap && 0 <= p.LogStartOffset && p.LogStartOffset < c.next: // The log has offsets again that it had deleted, and maybe with other records.
+		return finalError{fmt.Errorf("its log begins at offset %d, and had deleted all below %d, as after an unclean election or a power cut; "+
+			"the offsets between may have new records, so export again to an empty place", p.LogStartOffset, c.next)}
 	case len(p.RecordBatches) > 0:
 		if err := out.fill(p, c.end); err != nil {
 			return finalError{err}
@@ -309,7 +318,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	}
 	c.epoch, c.open = out.stateAt(out.next)
 	c.next, c.batch, c.maxBytes = out.next, out.batchBefore(out.next), partitionBytes
-	c.hasMoved, c.emptySince, f.movedAt = true, time.Time{}, time.Now()
+	c.followsGap, c.hasMoved, c.emptySince, f.movedAt = errors.Is(out.gap, ErrGap), true, time.Time{}, time.Now()
 	return nil
 }
 

@@ -23,13 +23,18 @@ type Batch struct {
 	MaxTimestamp int64 `json:"max_timestamp"`
 	// CRC is 0 if compaction has changed the batch.
 	CRC uint32 `json:"crc,omitempty"`
+	// IsOld says that the batch has no leader epoch, as messages of the formats 0 and 1. Compaction changes their bounds, so the rest is zero.
+	IsOld bool `json:"old,omitempty"`
 }
 
 // batchBefore returns [Partition.Batch] for an offset.
 func (c *chunk) batchBefore(offset int64) (found Batch) {
 	for _, b := range c.batches {
-		// An empty batch may stand for several. An old format has no epoch, and compaction changes its bounds.
-		if b.BaseOffset() < offset && offset <= b.NextOffset() && b.RecordCount() > 0 && b.LeaderEpoch() >= 0 {
+		switch {
+		case offset <= b.BaseOffset() || offset > b.NextOffset() || b.RecordCount() == 0: // An empty batch may stand for several.
+		case b.LeaderEpoch() < 0:
+			found = Batch{IsOld: true}
+		default:
 			found = Batch{Start: b.BaseOffset(), End: b.NextOffset(), Producer: b.ProducerID(), Sequence: b.BaseSequence(), MaxTimestamp: b.MaxTimestamp()}
 			if int64(b.RecordCount()) == found.End-found.Start && !b.HasDeleteHorizon() {
 				found.CRC = b.CRC()
@@ -44,7 +49,7 @@ func (b Batch) contradicts(other Batch) bool {
 	switch {
 	case b == Batch{} || other == Batch{}:
 		return false
-	case b.Start != other.Start || b.End != other.End || b.Producer != other.Producer || b.Sequence != other.Sequence:
+	case b.IsOld != other.IsOld, b.Start != other.Start || b.End != other.End || b.Producer != other.Producer || b.Sequence != other.Sequence:
 		return true
 	case b.CRC != 0 && other.CRC != 0:
 		return b.CRC != other.CRC
@@ -59,7 +64,7 @@ func (b Batch) contradicts(other Batch) bool {
 func (s *State) anchorRanges(ctx context.Context, cl *client.Client) error {
 	f := newFetcher(cl, s)
 	for _, p := range s.Partitions {
-		if p.Epoch < 0 && !p.FollowsGap {
+		if p.Epoch < 0 && !p.FollowsGap && !p.Batch.IsOld {
 			f.left = append(f.left, newCursorBefore(p.Partition, p.Start))
 		}
 	}
@@ -81,14 +86,17 @@ func newCursorBefore(partition int32, offset int64) *cursor {
 func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error {
 	back, asked := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}, map[int32]*cursor{}
 	for _, c := range cursors {
-		if c.epoch >= 0 {
+		if c.epoch >= 0 || c.batch.IsOld {
 			back.left, asked[c.partition] = append(back.left, newCursorBefore(c.partition, c.next)), c
 		}
 	}
 	back.use = func(_ *cursor, got chunk) error {
 		c := asked[got.partition]
+		found := got.batchBefore(c.next)
 		switch epoch, _ := got.stateAt(c.next); {
-		case epoch < 0, epoch == c.epoch && !c.batch.contradicts(got.batchBefore(c.next)):
+		case (c.batch.IsOld || found.IsOld) && c.batch.contradicts(found): // No leader checks that.
+			return explainFork(c.next - 1)
+		case epoch < 0, c.batch.IsOld, epoch == c.epoch && !c.batch.contradicts(found):
 		case epoch < c.epoch && c.batch == Batch{}: // Compaction had removed the batch, so the epoch is that of a later one.
 		case epoch > c.epoch && c.next < c.end: // The answer for the cursor tells more exactly where the histories part.
 		case epoch > c.epoch && !slices.ContainsFunc(got.batches, func(b client.FetchedBatch) bool { return b.BaseOffset() < c.next }): // Compaction has removed the batch.

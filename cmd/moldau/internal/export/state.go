@@ -32,8 +32,9 @@ type State struct {
 
 	Rows          int64  `json:"rows"`
 	ErrorRows     int64  `json:"error_rows"`
-	PartialRows   int64  `json:"partial_rows"`     // They have no error, but their columns lack a part of the record.
-	RowsOutOfTime int64  `json:"rows_out_of_time"` // Their timestamps lie outside of From and Until.
+	PartialRows   int64  `json:"partial_rows"`              // They have no error, but their columns lack a part of the record.
+	RowsOutOfTime int64  `json:"rows_out_of_time"`          // Their timestamps lie before From.
+	RowsPastUntil int64  `json:"rows_past_until,omitempty"` // The search for Until should have ended the range before them.
 	FirstError    string `json:"first_error,omitempty"`
 
 	Partitions []Partition     `json:"partitions"` // The index is the partition's number.

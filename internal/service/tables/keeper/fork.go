@@ -32,6 +32,12 @@ func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, 
 		return f, err
 	case from.FollowsGap && f.Start < from.Offset: // The log has offsets again that it had deleted, and maybe with other records.
 		return Fetched{Fork: &Fork{-1, from.Offset - 1}}, nil
+	}
+	switch isOther, err := k.hasOtherFormat(ctx, s, l, from, &f, maxBytes); {
+	case err != nil:
+		return Fetched{}, err
+	case isOther: // Nothing tells how far the old messages are the same.
+		return Fetched{Fork: &Fork{-1, 0}}, nil
 	case from.Epoch < 0 || len(f.Batches) == 0:
 		return f, nil
 	}
@@ -40,6 +46,29 @@ func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, 
 		return Fetched{Fork: &Fork{-1, first}}, err
 	}
 	return f, nil
+}
+
+// hasOtherFormat reports whether the batch before a table's end has a leader epoch although it had none, or the reverse. No
+// leader can check an end without an epoch, and one whose log has none up to there confirms any. f is the answer for that end.
+func (k *Keeper) hasOtherFormat(ctx context.Context, s *Source, l Leader, end plan.End, f *Fetched, maxBytes int32) (bool, error) {
+	hadNone := end.Epoch < 0 && end.OldEnd == end.Offset
+	switch {
+	case f.Start >= end.Offset, end.Epoch < 0 && !hadNone:
+		return false, nil
+	case len(f.Batches) > 0 && f.Batches[0].LeaderEpoch() == end.Epoch:
+		return false, nil
+	case end.OldEnd <= f.Start && (len(f.Batches) == 0 || f.Batches[0].LeaderEpoch() >= 0): // Nothing says that the log has old messages.
+		return false, nil
+	}
+	last, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: end.Offset - 1, Epoch: -1}, min(maxBytes, oneBatch))
+	if len(last.Batches) == 0 {
+		if err == nil && maxBytes >= oneBatch && len(f.Batches) > 0 && last.Start < end.Offset {
+			err = errNoRecords
+		}
+		return false, err
+	}
+	b := last.Batches[0] // An empty batch may stand for others, of any format.
+	return b.BaseOffset() < end.Offset && !b.IsFiller() && b.LeaderEpoch() < 0 != hadNone, err
 }
 
 // withSums gives an end its sums, after the batches of a mirror were read from an earlier one.

@@ -69,3 +69,42 @@ func TestForkBeforeAGap(t *testing.T) {
 		}
 	}
 }
+
+// oldLog has a record for each offset. It confirms each epoch, as a leader does below its first one.
+type oldLog []int32
+
+func (log oldLog) Fetch(_ context.Context, _ *Source, _ Leader, from plan.End, _ int32) (Fetched, error) {
+	f := Fetched{Stable: int64(len(log)), HighWatermark: int64(len(log))}
+	for offset := from.Offset; offset < f.Stable; offset++ {
+		fields := batch.DefaultHeaderFields(offset, log[offset])
+		fields.ProducerID = 1
+		f.Batches = append(f.Batches, client.FetchedBatch{Batch: batch.NewEmptyBatch(fields, 0, 0)})
+	}
+	return f, nil
+}
+
+func TestForkAtMessagesWithoutAnEpoch(t *testing.T) {
+	old := plan.End{Epoch: -1}.Advance(3, -1)
+	for name, c := range map[string]struct {
+		end       plan.End
+		log       oldLog
+		hasForked bool
+	}{
+		"the same old messages":       {old, oldLog{-1, -1, -1, 1}, false},
+		"the same batch behind them":  {old.Advance(4, 1), oldLog{-1, -1, -1, 1, 2}, false},
+		"fewer old messages":          {old, oldLog{-1, -1, 1, 1}, true},
+		"fewer, with the same end":    {old, oldLog{-1, -1, 1}, true},
+		"more old messages":           {old.Advance(4, 1), oldLog{-1, -1, -1, -1, -1}, true},
+		"more, up to the table's end": {old.Advance(4, 1), oldLog{-1, -1, -1, -1, 2}, true},
+	} {
+		k := &Keeper{Log: c.log}
+		f, err := k.fetch(t.Context(), &Source{}, Leader{}, c.end, oneBatch)
+		if err != nil || f.Fork != nil != c.hasForked {
+			t.Errorf("%s: the fork is %v: %v", name, f.Fork, err)
+		} else if c.hasForked {
+			if common, err := k.findCommon(t.Context(), &Source{}, Leader{}, c.end, f.Fork); err != nil || common.Offset != 0 {
+				t.Errorf("%s: the table goes on at %d: %v", name, common.Offset, err)
+			}
+		}
+	}
+}

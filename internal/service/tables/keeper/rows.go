@@ -51,7 +51,7 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 		}
 	}
 	if err := cmp.Or(tooMany, it.Err()); err != nil { // The checksum is right, so no repair helps.
-		return blamef(CauseLog, "the batch at offset %d of partition %d has invalid records (%w); it came through a mirror, or with %s=header. "+
+		return blamef(CauseLog, "the batch at offset %d of partition %d has invalid records (%w); it came through a mirror, in old files, or with %s=header. "+
 			"To go on with a gap, delete the records before offset %d; the topic then loses all earlier records, too", b.BaseOffset(), partition, err, config.ProduceValidation, b.NextOffset())
 	}
 	return nil
