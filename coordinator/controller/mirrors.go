@@ -38,16 +38,21 @@ func newMirrorRefusal(topic, link, what string) *APIError {
 		topic, what, source)
 }
 
-// removeReplacedMirror returns the record that deletes the mirror whose place a new one takes, or nil if the request has no
-// condition. Both changes are in one batch, so no client can create the topic in between.
+// removeReplacedMirror returns the record that deletes the mirror whose place a new one takes, or nil if there is
+// none. Both changes are in one batch, so no client can create the topic in between.
 func (s *Shard) removeReplacedMirror(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, *APIError) {
 	isByMirror, refusal := s.checkIfLink(t.Topic, &t.UnknownTags)
 	old, exists := s.topics.Get(t.Topic)
+	hasLink := slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool {
+		return c.Name == config.Mirror && c.Value != nil && *c.Value != ""
+	})
 	switch {
-	case !isByMirror || refusal != nil:
+	case hasLink && !isByMirror && !exists: // An empty topic would inherit all that is known about the mirror whose settings it has.
+		return nil, newAPIError(kerr.PolicyViolation, "Only the command moldau mirror gives a topic the setting %s. A mirror that was deleted is made again by itself.", config.Mirror)
+	case !isByMirror || refusal != nil || !exists || s.mirrorLinkOf(t.Topic) == "":
 		return nil, refusal
-	case !exists || s.mirrorLinkOf(t.Topic) == "" || !slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return c.Name == config.Mirror }):
-		return nil, newAPIError(kerr.InvalidRequest, "Only a mirror can be replaced, and only by a mirror.")
+	case !hasLink:
+		return nil, newAPIError(kerr.InvalidRequest, "A mirror can be replaced only by a mirror.")
 	case s.cfg.NoTopicDeletion:
 		return nil, apiErrorWithDefaultMessage(kerr.TopicDeletionDisabled)
 	}

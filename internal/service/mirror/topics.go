@@ -225,10 +225,12 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 			}
 			// The controller takes only so many partitions at a time. The next look adds the others.
 			t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: min(w.Source[name].Partitions, maxRecords), ReplicationFactor: -1}
+			replaced := ""
 			if w.IsMirror(name) {
 				t.ReplicationFactor = w.Local[name].Replicas // Its min.insync.replicas stays, too.
-				mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+				replaced = w.Local[name].Settings[config.Mirror]
 			}
+			mirrorstate.IfLink.Put(&t.UnknownTags, replaced)
 			settings := map[string]string{}
 			maps.Copy(settings, w.Local[name].Settings) // A recopy keeps those of the operator, such as tiering.
 			maps.Copy(settings, copied)

@@ -1,10 +1,13 @@
 package mirrortest
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -106,6 +109,53 @@ func TestGroupThatMayMissATombstoneIsNamed(t *testing.T) {
 		a.commit("g", "t", 1)
 		b.awaitText("a", "may miss the tombstones")
 		b.expectWarningAfterLoss(a, "have read at the source: g (t-0)")
+	})
+}
+
+// The first offset of the group is the only one that the coordinator has stored as seen.
+func TestNewCoordinatorNamesAGroupThatMayMissATombstone(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "log.cleaner.backoff.ms=3600000")
+		a.createTopic("t", 1, compacted)
+		a.commit("g", "t", 0)
+		a.produce("t", "k=deleted")
+		a.produce("t", "k")
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "t", 0)
+		a.compactAway("t", 2*time.Minute)
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		w.setCut(true)
+		b.stop()
+		b.start().expectWarningAfterLoss(a, "have read at the source: g (t-0)")
+	})
+}
+
+// The old side has compacted long before it became a mirror.
+func TestGroupThatMayMissATombstoneIsNamedAfterAChangeOfSides(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, compacted, "delete.retention.ms=300000")
+		a.produce("t", "k=deleted")
+		a.produce("t", "k")
+		b := w.start("b", 1, "log.cleaner.backoff.ms=36000000").mirror("a")
+		b.awaitSame(a, "t")
+		a.compactAway("t", 10*time.Minute)
+		b.await(func() error { _, err := b.try(reverseA); return err })
+		b.commit("g", "t", 1)
+		a.awaitOffset("g", "t", 1)
+		a.awaitText("b", "may miss the tombstones")
+	})
+}
+
+func TestMirrorCannotBeMadeAgainWithItsOwnSettings(t *testing.T) {
+	withMirror(t, 1, "", func(_, b *cluster) {
+		link := b.setting("t", "moldau.mirror")
+		b.setCut(true)
+		b.deleteTopic("t")
+		if _, err := b.cl.CreateTopic(b.ctx(), 1, 1, map[string]*string{"moldau.mirror": &link}, "t"); !errors.Is(err, kerr.PolicyViolation) {
+			t.Errorf("CreateTopics gives %v", err)
+		}
 	})
 }
 

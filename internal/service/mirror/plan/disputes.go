@@ -123,12 +123,17 @@ func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topic
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		t := w.Local[p.Topic]
 		report := reports.Of(p.Topic, p.Partition, t.Link.SinceMs)
-		if at.Seen <= report.Start || at.Here >= report.CompactedEnd || report.CompactedEnd <= report.Start || topics != nil && !slices.Contains(topics, p.Topic) {
+		seen := at.Seen
+		if !at.Moved { // Seen is not stored at each look, so a new coordinator may have an old one.
+			seen = max(seen, at.Here)
+		}
+		if seen <= report.Start || at.Here >= report.CompactedEnd || report.CompactedEnd <= report.Start || topics != nil && !slices.Contains(topics, p.Topic) {
 			return
 		}
 		_, retention := cleanupOf(t.Settings)
-		mayMissTombstones := at.Seen < report.CompactedEnd && (t.Link.Adopted || now.Sub(time.UnixMilli(t.Link.SinceMs)) > retention)
-		if mayMissTombstones || !at.Moved && at.Here != NoOffset && at.Seen >= report.CompactedEnd {
+		isOlderThanLink := t.Link.Adopted || w.Topics[p.Topic] != nil && w.Topics[p.Topic].OwnSinceMs > 0
+		mayMissTombstones := seen < report.CompactedEnd && (isOlderThanLink || now.Sub(time.UnixMilli(t.Link.SinceMs)) > retention)
+		if mayMissTombstones || !at.Moved && at.Here != NoOffset && seen >= report.CompactedEnd {
 			found = append(found, fmt.Sprintf("%s (%v)", name, p))
 		}
 	})
