@@ -93,13 +93,13 @@ func (im *Image) ResourceConfig(kind ConfigResourceType, name string) map[string
 	return im.state.resourceConfig(ConfigResource{kind, name})
 }
 
-// ConfigResources lists the resources that have settings, sorted by kind and name. It leaves out the permit to stop
-// and the losses, which are only stored like settings.
+// ConfigResources lists the resources that have settings, sorted by kind and name. It leaves out the permit to stop,
+// the losses and the restarts, which are only stored like settings.
 func (im *Image) ConfigResources() iter.Seq[ConfigResource] {
 	return func(yield func(ConfigResource) bool) {
 		im.state.configs.Scan(func(key string, _ map[string]string) bool {
 			r := ConfigResource{ConfigResourceType(key[0]), key[1:]}
-			return r == ConfigResource{KindBroker, permitResource} || r == ConfigResource{KindBroker, lossesResource} || yield(r)
+			return r == ConfigResource{KindBroker, permitResource} || r == ConfigResource{KindBroker, lossesResource} || r.HasRestarts() || yield(r)
 		})
 	}
 }

@@ -144,7 +144,7 @@ func hasDuplicates(ids []int32) bool {
 }
 
 // assignReplicasToDirs handles AssignReplicasToDirs, with which a broker reports where its replicas
-// are, or that they are lost (KIP-858). The request also carries the reports of logs and of lost records.
+// are, or that they are lost (KIP-858). The request also carries the reports of logs and of lost records, and the restarts of mirrors.
 func (s *Shard) assignReplicasToDirs(st *handlerContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
 	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
@@ -154,6 +154,9 @@ func (s *Shard) assignReplicasToDirs(st *handlerContext, req *kmsg.AssignReplica
 	}
 	if losses, ok := logreport.Losses.Get(&req.UnknownTags); ok && refusal == nil {
 		return s.storeLosses(losses), resp
+	}
+	if restarts, ok := logreport.Restarts.Get(&req.UnknownTags); ok && refusal == nil {
+		return s.storeRestarts(b.ID, restarts), resp
 	}
 	if refusal == nil && !s.level.SupportsReplicaLogDirs() {
 		refusal = newAPIError(kerr.UnsupportedVersion, "Directory assignment is not supported yet.")

@@ -75,30 +75,7 @@ func (p *Partition) covers(l, other reportedLog) bool {
 	// The epochs may differ although the logs have not diverged. A replica that has copied across a gap, of compaction or of records
 	// that were given up, has never seen the epochs in it.
 	hasCommittedAll := l.HighWatermark >= other.End && l.LastEpoch() >= p.LastUncleanEpoch()
-	return (hasCommittedAll || commonEnd(&other.Log, &l.Log) == other.End && !p.mayBeOverruled(l, other)) && !p.mayHaveJumped(l, other)
-}
-
-// mayHaveJumped reports whether a log begins after another one, and has left the ISR before the other's last records were written.
-// The leader of a mirror begins again behind what its source has deleted, and does not wait for its followers. If it dies then, its
-// offsets look committed, but the next leader gives lower ones to other records.
-func (p *Partition) mayHaveJumped(l, other reportedLog) bool {
-	start := l.End
-	if n := len(l.Epochs); n > 0 {
-		start = l.Epochs[n-1].Start
-	}
-	if start < other.End || l.HighWatermark > start { // Only followers raise it further.
-		return false
-	}
-	own := p.lineageOf(l)
-	if own.leaderEpoch < 0 && !l.Lacking { // A snapshot may have dropped it, and then mayBeOverruled decides.
-		return false
-	}
-	// It may have been eligible for a while under the next leader, or have followed the jump and died a moment later. An ordinary
-	// topic looks the same if retention has emptied this log, and a power cut has taken the end of the other.
-	if inSync, isKnown := p.lastInSync(other); isKnown && own.leaderEpoch == other.LastEpoch() && l.LastEpoch() < other.LastEpoch() {
-		return own.compare(inSync) < 0 && (p.wasMirror || other.Kept)
-	}
-	return own.leaderEpoch < min(other.LastEpoch(), p.lineageOf(other).leaderEpoch)
+	return hasCommittedAll || commonEnd(&other.Log, &l.Log) == other.End && !p.mayBeOverruled(l, other)
 }
 
 // mayBeOverruled reports whether the end offset of an empty log may stem from before an unclean election, and the

@@ -427,30 +427,8 @@ func TestCommittedLogCoversOneWithOtherEpochs(t *testing.T) {
 	}
 }
 
-// The leader of a mirror has begun again at offset 1000, and has died before a follower knew. The topic was promoted under the next one.
-func TestLogThatHasJumpedAloneWinsNoElection(t *testing.T) {
-	for name, jumped := range map[string]logreport.Log{"empty": logOf(1000), "with records": logOf(1010, 3, 1000)} {
-		jumped.HighWatermark = 1000
-		logs := []reportedLog{{&logreport.Report{Log: jumped}, 0}, {&logreport.Report{Log: logOf(150, 4, 100, 3, 0)}, 1}}
-		p := &Partition{LeaderEpoch: 5, wasMirror: true, departures: []departure{{broker: 0}, {broker: 1, leaderEpoch: 5}}}
-		for _, epoch := range []int32{3, 4} { // It may have been in the ELR under the next leader.
-			if p.departures[0].leaderEpoch = epoch; p.bestLog(logs, 1).broker != 1 {
-				t.Errorf("%s: it is chosen if it has left in the epoch %d", name, epoch)
-			}
-		}
-		if p.wasMirror = false; len(jumped.Epochs) == 0 && p.bestLog(logs, 1).broker != 0 {
-			t.Errorf("%s: an ordinary topic gets deleted records back after a power cut", name)
-		}
-		p.wasMirror = true
-		// If it was in sync until the end, retention has emptied it, and the other log has lost its end.
-		if p.departures[0].leaderEpoch = 5; len(jumped.Epochs) == 0 && p.bestLog(logs, 1).broker != 0 {
-			t.Errorf("%s: the shorter log is chosen over one that was in sync", name)
-		}
-	}
-}
-
 // A flipped bit has raised the last epoch of the stale log, and retention has deleted its offsets in the other one.
-func TestLogWithCommittedRecordsHasNotJumpedAlone(t *testing.T) {
+func TestLogWithLaterCommittedRecordsWinsOverARaisedEpoch(t *testing.T) {
 	current := logOf(2000, 4, 1000)
 	current.HighWatermark = 2000
 	logs := []reportedLog{{&logreport.Report{Log: current}, 0}, {&logreport.Report{Log: logOf(150, 5, 149, 1, 0)}, 1}}

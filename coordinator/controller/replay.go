@@ -241,7 +241,6 @@ func (mr *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChan
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
 	next.shareLists(t)
-	next.wasMirror = p.wasMirror || mr.mirrorLinkOf(t.Name) != ""
 	mr.noteDepartures(p, next)
 	mr.setPartition(t, next)
 	mr.changes.markTopicChanged(r.TopicID)
@@ -292,6 +291,7 @@ func (mr *metadataReplayer) applyRemoveTopicRecord(r *metadata.RemoveTopicRecord
 	if key, ok := topicNameCollisionKey(t.Name); ok {
 		mr.collisions.Delete(key + t.Name)
 	}
+	mr.removeRestarts(t)
 	mr.changes.markTopicDeleted(t)
 	resource := ConfigResource{KindTopic, t.Name}
 	if _, ok := mr.configs.Delete(configKey(resource)); ok {
@@ -345,7 +345,11 @@ func (mr *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
 	} else {
 		mr.configs.Set(configKey(resource), next)
 	}
-	mr.changes.markConfigChanged(resource)
+	if resource.HasRestarts() {
+		mr.markRestartsChanged(resource)
+	} else {
+		mr.changes.markConfigChanged(resource)
+	}
 }
 
 func (mr *metadataReplayer) applyFeatureLevelRecord(r *metadata.FeatureLevelRecord) error {

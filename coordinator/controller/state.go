@@ -39,8 +39,6 @@ type Partition struct {
 	departures []departure // Of the replicas that are neither in sync nor eligible, as far as they are known.
 	// uncleanEpoch is in no record, so it can differ between nodes; see LastUncleanEpoch.
 	uncleanEpoch int32
-	// wasMirror says that the partition has changed while its topic was a mirror. A snapshot does not keep it; see mayHaveJumped.
-	wasMirror bool
 }
 
 // LastUncleanEpoch returns the newest leader epoch whose leader may have lacked committed records, or 0. A snapshot does not

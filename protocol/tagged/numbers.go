@@ -30,5 +30,6 @@ const (
 	Losses           = 0x4d4c // A partition in the response to a CheckedRead; pairs of int64. Offsets without a batch in these ranges are lost.
 	GuessedAborts    = 0x4d4d // As Losses. The aborted records in these ranges may have been committed.
 	LossReport       = 0x4d47 // AssignReplicasToDirs; package logreport.
+	RestartRequest   = 0x4d52 // AssignReplicasToDirs; package logreport.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

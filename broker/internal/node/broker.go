@@ -238,7 +238,7 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	n.loops.Go(b.applyImagesLoop)
 	n.loops.Go(b.proposals.Run)
 	n.loops.Go(b.directories.Run)
-	n.loops.Go(func(ctx context.Context) { b.logReports.Run(ctx, b.replicas.LogReports, b.replicas.UnstoredLosses) })
+	n.loops.Go(func(ctx context.Context) { b.logReports.Run(ctx, b.replicas) })
 	if !n.Settings.IsSingleNode() || len(n.dir.Set.All) > 1 {
 		// The controller must know which replicas have lost records before it unfences this broker, or
 		// it could elect them. A single node records its start only to compare its directories later.

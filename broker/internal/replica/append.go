@@ -187,6 +187,9 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	if epoch >= 0 && epoch != v.LeaderEpoch {
 		return logstore.AppendResult{}, &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}
+	if err := p.restartLocked(now); err != nil {
+		return logstore.AppendResult{}, err
+	}
 	if err := p.checkNotMirror(); err != nil {
 		if !b.IsControl() || batch.IsMirroredProducer(b.ProducerID()) {
 			return logstore.AppendResult{}, err

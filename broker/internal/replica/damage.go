@@ -127,7 +127,7 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 			_ = p.abortMirroredTxnsLocked(now) // The next append and the upkeep try again.
 		}
 	}
-	if eff.EndLostTxns && !p.config.Load().Mirror.IsSet() { // A mirror copies the markers again, to their true offsets.
+	if eff.EndLostTxns && !p.config.Load().Mirror.IsSet() && !p.isBelowRestart() { // A mirror copies the markers again, to their true offsets.
 		p.owner.hadLostEnd = p.owner.hadLostEnd || p.log.LostEnd()
 		n, err := p.log.EndLostTransactions(now, eff.AssignEpoch)
 		if err != nil {

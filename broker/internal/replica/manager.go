@@ -49,7 +49,7 @@ type Options struct {
 	AssignDirectory func()
 	// ReportLogs is an optional callback. It is called when Manager.LogReports has something new, and must not block.
 	ReportLogs func()
-	// ReportLosses is the same for Manager.UnstoredLosses.
+	// ReportLosses is the same for Manager.UnstoredLosses and Manager.UnstoredRestarts.
 	ReportLosses func()
 	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
@@ -76,6 +76,7 @@ type Options struct {
 	traffic    *TrafficCounters // The counters of the whole broker.
 	txnLeaders *txnLeaders
 	losses     *lossBook
+	restarts   *restartRequests
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -111,7 +112,7 @@ func (o Options) withDefaults() Options {
 	}
 	o.Timing = o.Timing.withDefaults()
 	o.background, o.traffic, o.comparer = &sync.WaitGroup{}, new(TrafficCounters), newComparer()
-	o.txnLeaders, o.losses = new(txnLeaders), new(lossBook)
+	o.txnLeaders, o.losses, o.restarts = new(txnLeaders), new(lossBook), new(restartRequests)
 	return o
 }
 

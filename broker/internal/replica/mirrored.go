@@ -85,6 +85,9 @@ func (m MirrorLog) change(do func() error) error {
 
 func (m MirrorLog) checkMayAppendLocked(now time.Time, end int64, sizeBytes int) error {
 	p := m.Partition
+	if err := p.restartLocked(now); err != nil {
+		return err
+	}
 	if end != p.LogEndOffset() {
 		return errMirrorChanged
 	}
@@ -164,64 +167,26 @@ func (m MirrorLog) checkMarkersLocked(batches []byte) error {
 	return nil
 }
 
-// Restart removes all records if the log ends at the offset end. The log then begins at start, which must be higher.
-// The followers do the same, because their next fetch is out of range.
-func (m MirrorLog) Restart(now time.Time, end, start int64) error {
-	p := m.Partition
-	return m.change(func() error {
-		if err := cmp.Or(m.checkMayAppendLocked(now, end, 0), p.checkNoDamage(), p.checkNotOvertaken()); err != nil {
-			return err
-		}
-		defer p.tiered.ForgetLedger()
-		if err := p.log.TruncateFully(start); err != nil {
-			return p.handleLogErrorLocked(err)
-		}
-		p.log.AssignEpoch(m.Epoch)
-		p.started.Store(start)
-		p.stepStateMachineLocked(now, state.LeaderLogRestarted{Start: start})
-		return nil
-	})
-}
-
 // AdvanceStart deletes the committed records below an offset.
 func (m MirrorLog) AdvanceStart(now time.Time, start int64) error {
 	p := m.Partition
 	return m.change(func() error { return p.advanceLeaderStartLocked(now, min(start, p.HighWatermark())) })
 }
 
-// CommittedOffset returns an offset that each replica has reached which may be elected, or 0 if that is unknown. After Restart, the high
-// watermark is higher.
-func (m MirrorLog) CommittedOffset() int64 {
-	p := m.Partition
-	hw := p.HighWatermark()
-	if hw > p.LogStartOffset() { // Only the followers can have raised it above the start.
-		return hw
-	}
-	return m.lowestOfElectable(hw, func(f state.FollowerProgress, isInSync bool) int64 {
-		if f.End < 0 && !isInSync { // It has never fetched from this leader. An empty partition must not stop all rounds after a failover.
-			return hw
-		}
-		return f.End
-	})
-}
-
 // ReplicasStart returns the lowest log start of the replicas that may be elected, or 0 if that is unknown.
 func (m MirrorLog) ReplicasStart() int64 {
-	return m.lowestOfElectable(m.Partition.LogStartOffset(), func(f state.FollowerProgress, _ bool) int64 { return f.LogStart })
-}
-
-func (m MirrorLog) lowestOfElectable(own int64, offset func(f state.FollowerProgress, isInSync bool) int64) int64 {
 	p := m.Partition
-	if own == 0 || !p.lockOwnerOrGiveUp() {
+	start := p.LogStartOffset()
+	if start == 0 || !p.lockOwnerOrGiveUp() {
 		return 0
 	}
 	defer p.owner.Unlock()
 	for _, f := range p.owner.state.FollowerProgress() {
-		if isInSync := slices.Contains(p.view.Load().ISR, f.ID); isInSync || p.owner.state.IsEligible(f.ID) {
-			own = min(own, max(offset(f, isInSync), 0))
+		if slices.Contains(p.view.Load().ISR, f.ID) || p.owner.state.IsEligible(f.ID) {
+			start = min(start, max(f.LogStart, 0))
 		}
 	}
-	return own
+	return start
 }
 
 // CheckNoOwnTxn returns an error while a producer of this cluster has an open transaction from before the mirror.
@@ -393,6 +358,7 @@ func (p *Partition) answerRetry(in []byte, refusal error) (AppendResult, error) 
 // updateMirrorLink applies one setting ahead of the others and of the replica's role. One image may have both a new
 // leader and a new kind of writer, and the old kind must not write in between.
 func (a *metadataImageApplier) updateMirrorLink(p *Partition) {
+	a.updateRestart(p)
 	link := config.ParseMirrorLink(a.im.ResourceConfig(controller.KindTopic, p.topic)[config.Mirror])
 	if link == p.config.Load().Mirror {
 		return
@@ -407,7 +373,8 @@ func (a *metadataImageApplier) updateMirrorLink(p *Partition) {
 	cfg.Mirror = link
 	p.config.Store(&cfg)
 	p.opt.Mirror(p)
-	_ = p.abortMirroredTxnsLocked(a.now) // The next append and the upkeep try again.
+	_ = p.restartLocked(a.now) // The next append and the upkeep try both again.
+	_ = p.abortMirroredTxnsLocked(a.now)
 }
 
 // abortMirroredTxnsLocked ends the transactions that were open when a mirror was promoted. Their markers will never come.
@@ -415,7 +382,7 @@ func (a *metadataImageApplier) updateMirrorLink(p *Partition) {
 func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 	p.hasMirroredTxns.Store(false)
 	v := p.view.Load()
-	if v.Role != state.Leader || p.config.Load().Mirror.IsSet() {
+	if v.Role != state.Leader || p.config.Load().Mirror.IsSet() || p.isBelowRestart() {
 		return nil
 	}
 	open := func() []producer.SnapshotEntry {

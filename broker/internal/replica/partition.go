@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // Partition is this broker's replica of one partition. Its exported methods may be called
@@ -64,6 +65,7 @@ type Partition struct {
 
 	hasMirroredTxns  atomic.Bool // abortMirroredTxnsLocked has failed, or waits for a repair. It is changed only while p.owner is held.
 	mirrorCleanLimit atomic.Pointer[cleanLimit]
+	restart          atomic.Pointer[logreport.Restart] // As of the last image, or nil.
 
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 
@@ -244,8 +246,9 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	}
 	eff.Flush = p.applyDamageEffectsLocked(now, &eff) || eff.Flush
 	if eff.AssignEpoch >= 0 {
+		_ = p.restartLocked(now) // The next append and the upkeep try both again.
 		p.beginLeaderEpochLocked()
-		_ = p.abortMirroredTxnsLocked(now) // The next append and the upkeep try again.
+		_ = p.abortMirroredTxnsLocked(now)
 	}
 	if what&changedRole != 0 && p.config.Load().Mirror.IsSet() {
 		p.opt.Mirror(p)
@@ -452,9 +455,10 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	}
 	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
 	p.requestRepair()
-	if p.hasMirroredTxns.Load() {
+	if p.hasMirroredTxns.Load() || p.isBelowRestart() {
 		p.owner.Lock()
-		_ = p.abortMirroredTxnsLocked(now) // The log reports a failed write.
+		_ = p.restartLocked(now) // The log reports a failed write.
+		_ = p.abortMirroredTxnsLocked(now)
 		p.owner.Unlock()
 	}
 	if start := p.log.StartOffset(); start != p.started.Load() {

@@ -247,7 +247,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 	all = slices.Clone(s.Partitions)
 	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
 	c.reply.Sources = []mirrorstate.Source{s}
-	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short, unchecked, late, jumped []string
+	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short, unchecked, late []string
 	retained := c.findRetained(ctx, w, s.Partitions)
 	tooLarge, sizeErr := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
 	for i, p := range s.Partitions {
@@ -278,9 +278,6 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		if w.IsDamaged(p) {
 			damaged = append(damaged, at.String())
 		}
-		if p.Reason != mirrorstate.NoLeader && p.Committed < p.Start {
-			jumped = append(jumped, at.String())
-		}
 		if p.MayBeShort {
 			short = append(short, at.String())
 		}
@@ -302,12 +299,11 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		}
 	}
 	for text, partitions := range map[string][]string{
-		"WARNING: the source still answers for %s; what its producers write from now on is not copied":                         alive,
-		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                       w.Unverified(topics),
-		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                          slices.Concat(c.groups.DisputedWriters(c.rounds.Newest, topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
-		"WARNING: the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang": unchecked,
-		"WARNING: some replicas of %s have not confirmed the log start; if one of them leads, reset the offsets of the groups": jumped,
-		"WARNING: %s have lost records to damage": damaged,
+		"WARNING: the source still answers for %s; what its producers write from now on is not copied":                                   alive,
+		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
+		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    slices.Concat(c.groups.DisputedWriters(c.rounds.Newest, topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
+		"WARNING: the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang":           unchecked,
+		"WARNING: %s have lost records to damage":                                                                                        damaged,
 		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,
 		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,
 		"WARNING: the source may have earlier records of %s that are not here; on the way back, save all their records":                  unproven,

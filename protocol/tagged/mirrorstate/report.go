@@ -101,10 +101,10 @@ type Partition struct {
 	LeaderEpoch int32 `json:"leader_epoch"`
 	Start       int64 `json:"start"`
 	End         int64 `json:"end"`
-	// Committed is an offset that all replicas have reached which may be elected. Stable is the last stable offset, and at most Committed.
+	// Committed is the high watermark. Stable is the last stable offset, and at most Committed.
 	Committed int64 `json:"committed"`
 	Stable    int64 `json:"stable"`
-	// ReplicasStart is the lowest log start of those replicas, or 0.
+	// ReplicasStart is the lowest log start of the replicas that may be elected, or 0.
 	ReplicasStart int64 `json:"replicas_start,omitempty"`
 	// CompactedEnd is the offset up to which this replica has compacted its log, or 0.
 	CompactedEnd int64 `json:"compacted_end,omitempty"`

@@ -21,6 +21,7 @@ const (
 	// out of the ISR.
 	maxUncommittedBytes = 32 << 20
 	commitPause         = 5 * time.Millisecond
+	restartPause        = 100 * time.Millisecond
 )
 
 // partition is a mirror partition that this broker leads. It is replaced when the leader epoch or the topic's link changes.
@@ -96,7 +97,12 @@ func (p *partition) retire() {
 // localLog reads the high watermark before the end, so that it is not above it.
 func (p *partition) localLog() follow.Log {
 	r := p.log.Partition
-	return follow.Log{HighWatermark: r.HighWatermark(), Start: r.LogStartOffset(), End: r.LogEndOffset()}
+	for {
+		end := r.LogEndOffset() // The upkeep can restart the log at any time.
+		if log := (follow.Log{HighWatermark: r.HighWatermark(), Start: r.LogStartOffset(), End: r.LogEndOffset()}); log.End == end {
+			return log
+		}
+	}
 }
 
 // assign gives the partition to the lane that choose returns, unless it has that route already.
@@ -154,6 +160,9 @@ func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle
 	if p.mu.isBlocked && !now.Before(p.mu.pausedUntil) {
 		p.noteWriteLocked(now, p.log.CheckWritable(now))
 	}
+	if err := p.log.TakeRestart(now); err != nil {
+		p.noteWriteLocked(now, err)
+	}
 	log := p.localLog()
 	if p.mu.laterBytes > maxUncommittedBytes/2 {
 		if log.HighWatermark >= p.mu.mustCommit {
@@ -161,6 +170,9 @@ func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle
 		} else if p.noteWriteLocked(now, p.log.CheckWritable(now)); !p.mu.isBlocked {
 			p.mu.pausedUntil = now.Add(commitPause)
 		}
+	}
+	if p.mu.state.AwaitsRestart(log) {
+		p.mu.pausedUntil = now.Add(restartPause)
 	}
 	if now.Before(p.mu.pausedUntil) {
 		p.catchUpLocked()
@@ -197,11 +209,7 @@ func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow
 
 func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) error {
 	if eff.RestartAt > 0 {
-		if err := p.log.Restart(now, end, eff.RestartAt); err != nil || end == 0 {
-			return err
-		}
-		p.f.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "the source has deleted records before they were copied; the mirror begins again after them",
-			p.logAttrs(slog.Int64("from", end), slog.Int64("to", eff.RestartAt), runbook.MirrorStopped.Attr())...)
+		return p.log.RequestRestart(now, end, eff.RestartAt)
 	}
 	if len(eff.Append) == 0 {
 		return nil
@@ -252,12 +260,13 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	if start := s.LimitStart(log, hint.Start); start > log.Start {
 		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint. A failed log reports itself.
 	}
-	committed := p.log.CommittedOffset()
+	log = p.localLog()
 	r := mirrorstate.Partition{
-		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: p.log.Partition.LogStartOffset(), End: log.End,
-		Committed: committed, Stable: min(p.log.Partition.LastStableOffset(), committed), HasHole: p.log.HasHole(), LostEnd: p.log.LostEnd(),
+		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: log.Start, End: log.End,
+		Committed: log.HighWatermark, Stable: min(p.log.Partition.LastStableOffset(), log.HighWatermark), HasHole: p.log.HasHole(), LostEnd: p.log.LostEnd(),
 		ReplicasStart: p.log.ReplicasStart(), CompactedEnd: p.log.CompactedEnd(),
 	}
+	r.MissedFrom, r.MissedTo = p.log.Missed()
 	s.Describe(now, log, &r)
 	r.MayBeShort = p.log.Partition.LastLoss() != nil && (r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since))
 	if err := p.log.CheckNoOwnTxn(); err != nil {

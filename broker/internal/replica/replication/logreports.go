@@ -15,7 +15,7 @@ import (
 const reportsPerRequest = 2000
 
 // LogReporter tells the controller about this broker's logs of partitions that have no leader, and about
-// the records that they have given up. It is safe for concurrent use.
+// the records that they have given up. It also asks for the restarts of mirrors. It is safe for concurrent use.
 type LogReporter struct {
 	node        int32
 	brokerEpoch func() int64
@@ -36,9 +36,16 @@ func (r *LogReporter) Notify() {
 	}
 }
 
-// Run sends the reports of next until ctx ends. It repeats them while they are needed, because the controller keeps them
-// only in memory. It repeats the losses until there are none.
-func (r *LogReporter) Run(ctx context.Context, next func() (reports []logreport.Report, isNeeded bool), losses func() []logreport.PartitionLoss) {
+// LogNews is the part of replica.Manager that a LogReporter asks.
+type LogNews interface {
+	LogReports() (reports []logreport.Report, isNeeded bool)
+	UnstoredLosses() []logreport.PartitionLoss
+	UnstoredRestarts() []logreport.RestartRequest
+}
+
+// Run sends the reports until ctx ends. It repeats them while they are needed, because the controller keeps them
+// only in memory. It repeats the losses and the restarts until there are none.
+func (r *LogReporter) Run(ctx context.Context, from LogNews) {
 	var again <-chan time.Time
 	for {
 		select {
@@ -47,13 +54,14 @@ func (r *LogReporter) Run(ctx context.Context, next func() (reports []logreport.
 		case <-ctx.Done():
 			return
 		}
-		reports, isNeeded := next()
+		reports, isNeeded := from.LogReports()
 		sendReports(ctx, r, logreport.Reports, reports)
-		lost := losses()
+		lost, restarts := from.UnstoredLosses(), from.UnstoredRestarts()
 		sendReports(ctx, r, logreport.Losses, lost)
+		sendReports(ctx, r, logreport.Restarts, restarts)
 		if again = nil; isNeeded {
 			again = time.After(max(500*time.Millisecond, time.Duration(len(reports))*100*time.Microsecond))
-		} else if len(lost) > 0 {
+		} else if len(lost)+len(restarts) > 0 {
 			again = time.After(2 * time.Second)
 		}
 	}

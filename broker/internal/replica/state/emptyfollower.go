@@ -14,7 +14,7 @@ func (s *ReplicaStateMachine) EmptyFollowerDiverges(id int32, brokerEpoch, offse
 	if offset > s.start && s.mustProveLog(id, brokerEpoch) {
 		return s.start, true
 	}
-	// Even a replica that may be elected can have followed a mirror's jump that this leader has missed; see LeaderLogRestarted.
+	// Even a replica that may be elected can have followed a mirror's restart that this leader has not needed; see LeaderLogRestarted.
 	// Otherwise it deletes only committed records. The high watermark of a new leader lags, but hardly by a whole epoch.
 	return s.hw, offset > s.hw && epochStart >= s.hw
 }

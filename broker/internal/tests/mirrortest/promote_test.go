@@ -524,28 +524,46 @@ func TestMirrorThatIsMadeAfterThePromotionIsNamed(t *testing.T) {
 	})
 }
 
-// The follower that is away may still be elected. It has the purged records, and would give their offsets out again.
-func TestPlannedPromotionWaitsForAnEligibleReplicaThatLacksANewStart(t *testing.T) {
-	inWorld(t, func(w *world) {
-		a := w.start("a", 1)
-		a.createTopic("t", 1)
-		a.produce("t", "k=0")
-		b := w.start("b", 3, "default.replication.factor=2 replica.lag.time.max.ms=30000").mirror("a")
-		b.awaitSame(a, "t")
-		w.setCut(true)
-		a.produce("t", "k=1 k=2")
-		w.must(a.tryDeleteRecords("t", 0, 3))
-		topics, err := b.cl.ListTopics(w.ctx(), "t")
-		w.must(err)
-		p := topics["t"].Partitions[0]
-		follower := int(p.Replicas[0] + p.Replicas[1] - p.Leader)
-		w.rewire(func() { w.mu.cut, w.mu.noOffsets = false, fmt.Sprint("b", follower) })
-		sleep(2 * time.Minute)
-		if topics, err = b.cl.ListTopics(w.ctx(), "t"); err != nil || len(topics["t"].Partitions[0].ISR) != 1 {
-			t.Fatalf("the topic is %+v: %v", topics, err)
-		}
-		if r := b.status("a").Partitions[0]; r.Start != 3 || r.Committed >= 3 {
-			t.Errorf("the leader reports %+v", r)
-		}
-	})
+// Only the dead leader has begun again behind the purged records. The next one must not give their offsets to others.
+func TestNextLeaderTakesTheRestartOfAMirror(t *testing.T) {
+	for _, promotesFirst := range []bool{false, true} {
+		inWorld(t, func(w *world) {
+			a := w.start("a", 1)
+			a.createTopic("t", 1)
+			a.produce("t", "k=0")
+			a.commit("g", "t", 1)
+			b := w.start("b", 3, "default.replication.factor=3 replica.lag.time.max.ms=600000").mirror("a")
+			b.awaitOffset("g", "t", 1)
+			w.setCut(true)
+			a.produce("t", "k=1 k=2")
+			w.must(a.tryDeleteRecords("t", 0, 3))
+			w.rewire(func() { w.mu.cut, w.mu.noOffsets = false, "b" })
+			w.await(func() error {
+				if r := b.status("a").Partitions[0]; r.Start != 3 || r.ReplicasStart != 0 || r.MissedFrom != 1 {
+					return fmt.Errorf("the leader reports %+v", r)
+				}
+				return nil
+			})
+			w.setCut(true)
+			old := b.leader("t")
+			if promotesFirst {
+				b.promoteAfterLoss("a")
+			}
+			b.kill(old)
+			w.rewire(func() { w.mu.noOffsets = "" })
+			if !promotesFirst {
+				b.awaitReason("a", "t", mirrorstate.Unreachable, "")
+				if text := fmt.Sprint(b.promoteAfterLoss("a")); !strings.Contains(text, "groups skip records of t-0") {
+					t.Errorf("the promotion says %s", text)
+				}
+			}
+			b.produce("t", "own=0")
+			b.awaitRecords("t", committed, "3:own=0")
+			b.cutPower(1+old%3, 1+(old+1)%3)
+			b.start()
+			if l := b.readPartition("t", 0, committed); l.start != 3 {
+				t.Errorf("after a power cut, the log begins at %d, and has %v", l.start, l)
+			}
+		})
+	}
 }

@@ -150,6 +150,9 @@ func (s *sim) loseSource() bool {
 	for range s.rng.IntN(3) {
 		oneOf(s, s.feed, s.stepPipeline)()
 	}
+	if s.seed%3 == 1 {
+		s.loseLeaderAtRestart()
+	}
 	s.rememberSource()
 	s.setCut(true)
 	s.dropPipeline()
@@ -176,6 +179,32 @@ func (s *sim) loseSource() bool {
 	s.settle()
 	s.mirroredAt, s.tookOverAt = time.Now(), time.Now()
 	return true
+}
+
+// loseLeaderAtRestart kills a leader that has begun again behind purged records, before a follower has done so.
+func (s *sim) loseLeaderAtRestart() {
+	if len(s.target.nodes) == 1 || !s.target.isWhole() || s.hasLost {
+		return
+	}
+	s.setCut(true)
+	s.feed()
+	s.rememberSource()
+	had, end := s.target.readPartition("in", 0, uncommitted).end, s.source.readPartition("in", 0, committed).stable
+	if end <= had || s.source.tryDeleteRecords("in", 0, end) != nil {
+		return
+	}
+	s.mayHaveMissed, s.purged[0] = true, end
+	s.rewire(func() { s.mu.cut, s.mu.noOffsets = false, s.target.name })
+	defer s.rewire(func() { s.mu.noOffsets = "" })
+	sleep(3 * time.Second)
+	s.setCut(true)
+	if start := s.target.readPartition("in", 0, uncommitted).start; start == end {
+		s.note("a leader dies at a restart", had, start)
+		s.target.kill(s.target.leader("in"))
+		if l := s.target.readPartition("in", 0, uncommitted); l.end < start {
+			s.violate("M2", "a leader has begun again at offset %d, and the log of the next one ends at %d", start, l.end)
+		}
+	}
 }
 
 // removeLateMirrors is for a request to make a mirror that has arrived after the promotion. The status must name it, and it

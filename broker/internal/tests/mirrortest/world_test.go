@@ -47,7 +47,7 @@ type world struct {
 		cut       bool            // No cluster reaches another.
 		alone     string          // Hosts that do not reach the others of their cluster. Other clusters get their metadata only from them.
 		held      chan struct{}   // Not nil while the requests of mirrors are held back.
-		noOffsets string          // A host whose requests for the offsets of its leaders fail, so that it cannot follow a new start.
+		noOffsets string          // Hosts whose requests for the offsets of their leaders fail, so that they cannot follow a new start.
 		aliases   map[string]string
 		breaks    func(request []byte) bool // Closes the connection of a request to another cluster.
 	}
@@ -132,11 +132,19 @@ type conn struct {
 // lingerTime lets a broker work on a late request, although its sender has given up.
 const lingerTime = time.Second
 
+func isListOffsetsOfFollower(request []byte) bool {
+	if len(request) < 14 || request[5] != byte(kmsg.ListOffsets) {
+		return false
+	}
+	replicaID := 14 + int(request[13]) + 1 // Behind the client id and the header's tags.
+	return len(request) > replicaID && request[replicaID] != 0xff
+}
+
 func (c *conn) Write(p []byte) (int, error) {
 	c.w.mu.Lock()
 	held, alone, breaks, noOffsets := c.w.mu.held, c.w.mu.alone, c.w.mu.breaks, c.w.mu.noOffsets
 	c.w.mu.Unlock()
-	if c.from == noOffsets && c.from[0] == c.to[0] && len(p) > 5 && p[5] == byte(kmsg.ListOffsets) {
+	if noOffsets != "" && strings.HasPrefix(c.from, noOffsets) && c.from[0] == c.to[0] && isListOffsetsOfFollower(p) {
 		c.Conn.Close()
 	}
 	if breaks != nil && c.from != "test" && c.from[0] != c.to[0] && len(p) > 5 && breaks(p) {

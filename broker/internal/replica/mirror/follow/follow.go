@@ -55,6 +55,7 @@ type Response struct {
 // Effects says what the caller must do, in the order of the fields. It must report a failed write to OnWriteFailed.
 type Effects struct {
 	// RestartAt, if not 0, means that the source has deleted the next records. The log must begin anew at this offset.
+	// That may take a while; see AwaitsRestart.
 	RestartAt int64
 	// Append has whole batches without a gap, the first of which has the end of the log.
 	Append []byte
@@ -70,6 +71,7 @@ type Partition struct {
 
 	isCopying bool
 	end       int64 // While isCopying, the end that the log must have.
+	restart   mark  // Effects.RestartAt, until the log has reached it or the partition anchors.
 	probesEnd bool  // The next fetch finds out whether the source's log is shorter, or only its high watermark lower.
 	// emptyFetches counts the answers in a row that had no records although the source's end is higher.
 	emptyFetches int
@@ -91,10 +93,8 @@ type Partition struct {
 	needsHistory bool
 	isAtGap      bool // The history is needed for a gap, or to go on without an anchor.
 
-	stop       stop
-	stopPause  time.Duration
-	missedFrom int64
-	missedTo   int64
+	stop      stop
+	stopPause time.Duration
 }
 
 // A mark says that the source's high watermark was at least end at a time. It is zero if there is none.
@@ -146,7 +146,7 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 func (p *Partition) askForComparison() { p.mustCompare, p.history = true, nil }
 
 func (p *Partition) beginAnchor() {
-	p.isCopying, p.probesEnd, p.emptyFetches = false, false, 0
+	p.isCopying, p.probesEnd, p.emptyFetches, p.restart = false, false, 0, mark{}
 }
 
 // NextOffset returns the offset of the next fetch.
@@ -165,6 +165,9 @@ func (p *Partition) NeedsLastBatch(log Log) bool {
 // continues is false if another writer has moved the end of the log, as the marker of a local transaction does.
 func (p *Partition) continues(log Log) bool { return p.isCopying && p.end == log.End }
 
+// AwaitsRestart reports whether the log has not reached Effects.RestartAt yet. The caller must not fetch meanwhile.
+func (p *Partition) AwaitsRestart(log Log) bool { return p.restart.end > log.End }
+
 // IsIdle reports whether the log has all that the source has told of.
 func (p *Partition) IsIdle(log Log) bool {
 	return p.continues(log) && p.sourceEnd == log.End && p.stop.reason == ""
@@ -179,6 +182,7 @@ func (p *Partition) OnQuiet(log Log, sent time.Time) {
 
 // OnResponse takes an answer of the source.
 func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects) {
+	p.noteRestart(log)
 	if now.Sub(p.historyAt) > historyLifetime {
 		p.history = nil
 	}
@@ -211,6 +215,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 
 // OnOutOfRange takes the source's first and last offset, after it has refused a fetch as out of range.
 func (p *Partition) OnOutOfRange(log Log, sent time.Time, start, end int64) (eff Effects) {
+	p.noteRestart(log)
 	wasCopying := p.continues(log) && (p.isIdentified || sent.Sub(p.confirmed.at) <= maxBlindTime)
 	p.beginAnchor()
 	p.sourceStart, p.sourceEnd = start, end
@@ -224,16 +229,20 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, start, end int64) (eff
 			return eff
 		}
 	}
-	if start > log.End {
-		if eff.RestartAt = start; log.End > 0 {
-			p.missedFrom, p.missedTo = log.End, start
-		}
-		log = Log{Start: start, End: start, HighWatermark: log.HighWatermark}
-		p.isProven = true
+	if p.isCopying, p.end, p.stop = true, start, (stop{}); start > log.End {
+		p.restart = mark{at: sent, end: start}
+		return Effects{RestartAt: start}
 	}
-	p.isCopying, p.end, p.stop = true, log.End, stop{}
 	p.confirm(log, sent)
 	return eff
+}
+
+// noteRestart counts the answer that has led to a restart only when the log is empty. The controller may never store it.
+func (p *Partition) noteRestart(log Log) {
+	if r := p.restart; r.end > 0 && r.end == log.End {
+		p.restart, p.isProven = mark{}, true
+		p.confirm(log, r.at)
+	}
 }
 
 // OnWriteFailed says that the caller could not do what the Effects have asked for.
@@ -269,6 +278,7 @@ func (p *Partition) LimitStart(log Log, allowed int64) int64 {
 
 // Describe fills in what the partition knows.
 func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition) {
+	p.noteRestart(log)
 	p.settle(log)
 	age := func(m mark) time.Duration {
 		if m.at.IsZero() {
@@ -278,7 +288,9 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	}
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
-	into.MissedFrom, into.MissedTo = p.missedFrom, p.missedTo
+	if p.AwaitsRestart(log) {
+		into.Reason, into.Detail = mirrorstate.Waiting, fmt.Sprintf("the controller must store that the partition begins at offset %d", p.restart.end)
+	}
 	if !p.confirmed.at.IsZero() {
 		into.ThinnedEnd = p.thinnedEnd
 	}

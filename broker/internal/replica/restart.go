@@ -1,0 +1,148 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+)
+
+// A mirror begins again behind the records that its source has deleted before they were copied. Its leader asks the controller
+// to store that, and changes its log only when the metadata has it. The invariant: no leader appends to a log that ends below
+// the stored restart, also after a promotion. The followers take the step when their next fetch is out of range.
+
+// restartRequests has the restarts that the leaders of a broker wait for.
+type restartRequests struct {
+	mu struct {
+		sync.Mutex
+
+		all map[MirrorLog]logreport.Restart
+	}
+}
+
+// RequestRestart asks to remove all records if the log ends at the offset end. The log then begins at start, which must be higher.
+// That happens later, and only unless m is out of date before the controller has stored it.
+func (m MirrorLog) RequestRestart(now time.Time, end, start int64) error {
+	p := m.Partition
+	return m.change(func() error {
+		if err := cmp.Or(m.checkMayAppendLocked(now, end, 0), p.checkNoDamage(), p.checkNotOvertaken()); err != nil {
+			return err
+		}
+		r := p.opt.restarts
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.mu.all == nil {
+			r.mu.all = map[MirrorLog]logreport.Restart{}
+		}
+		r.mu.all[m] = logreport.Restart{From: end, To: start, MirrorSinceMs: m.Link.SinceMs, LeaderEpoch: m.Epoch}
+		if p.opt.ReportLosses != nil {
+			p.opt.ReportLosses()
+		}
+		return nil
+	})
+}
+
+// UnstoredRestarts returns the requests that the metadata does not show yet. The caller repeats them to the controller until there is none.
+func (m *Manager) UnstoredRestarts() (requests []logreport.RestartRequest) {
+	r := m.opt.restarts
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for log, want := range r.mu.all {
+		p := log.Partition
+		if current, leads := p.AsMirror(); !leads || current != log || p.storedRestart().Covers(want) || p.LogEndOffset() != want.From {
+			delete(r.mu.all, log)
+		} else {
+			requests = append(requests, logreport.RestartRequest{PartitionID: p.partitionID(), Restart: want})
+		}
+	}
+	if len(requests) == 0 {
+		r.mu.all = nil // A first copy can have made it large.
+	}
+	return requests
+}
+
+// TakeRestart empties the log if the metadata has a restart above its end.
+func (m MirrorLog) TakeRestart(now time.Time) error {
+	if !m.Partition.isBelowRestart() {
+		return nil
+	}
+	return m.change(func() error { return m.Partition.restartLocked(now) })
+}
+
+// Missed returns the last offsets [from, to) that the source has deleted before this link has copied them, or zeros. The log may not
+// have passed them yet.
+func (m MirrorLog) Missed() (from, to int64) {
+	p, requests := m.Partition, m.Partition.opt.restarts
+	requests.mu.Lock()
+	r, isRequested := requests.mu.all[m]
+	requests.mu.Unlock()
+	if !isRequested {
+		// An earlier leader may have copied them, and may lead again.
+		if r = p.storedRestart(); !p.isBelowRestart() && p.LogStartOffset() < r.To {
+			return 0, 0
+		}
+	}
+	if r.From == 0 || r.MirrorSinceMs != m.Link.SinceMs {
+		return 0, 0
+	}
+	return r.From, r.To
+}
+
+func (p *Partition) storedRestart() (r logreport.Restart) {
+	if stored := p.restart.Load(); stored != nil {
+		r = *stored
+	}
+	return r
+}
+
+// isBelowRestart reports whether restartLocked has work to do if the replica leads.
+func (p *Partition) isBelowRestart() bool {
+	r, end := p.storedRestart(), p.LogEndOffset()
+	if r.To <= end {
+		return false
+	}
+	// The cluster may have gone back to Apache Kafka for a while, and have lost the log there. Its new records must stay.
+	return p.log.EpochForOffset(end-1) <= r.LeaderEpoch
+}
+
+// updateRestart must come before a new role or a new link of the same image. It leaves the work on the disk to the fetchers of
+// mirrors and to the upkeep, because a first copy restarts all its partitions at once.
+func (a *metadataImageApplier) updateRestart(p *Partition) {
+	if r := a.im.Restart(p.partitionID()); r != p.storedRestart() {
+		p.restart.Store(new(r))
+	}
+}
+
+// restartLocked lets the log of a leader begin at the stored restart if it ends below that. It must succeed before each append.
+func (p *Partition) restartLocked(now time.Time) error {
+	if !p.isBelowRestart() || p.view.Load().Role != state.Leader || p.owner.closed {
+		return nil
+	}
+	end, start := p.LogEndOffset(), p.storedRestart().To
+	if hole := p.log.DamageFrom(end - 1); hole != nil { // It may have taken later records, and an empty log would not show that.
+		return hole
+	}
+	if err := cmp.Or(p.Err(), p.checkNotOvertaken()); err != nil {
+		return err
+	}
+	defer p.tiered.ForgetLedger()
+	if err := p.log.TruncateFully(start); err != nil {
+		return p.handleLogErrorLocked(err)
+	}
+	p.log.AssignEpoch(p.view.Load().LeaderEpoch)
+	p.started.Store(start)
+	p.stepStateMachineLocked(now, state.LeaderLogRestarted{Start: start})
+	if p.damaged.Load() {
+		p.stepStateMachineLocked(now, state.DamageChanged{})
+	}
+	if end > 0 {
+		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "the source has deleted records before they were copied; the mirror begins again after them",
+			p.logAttrs(slog.Int64("from", end), slog.Int64("to", start), runbook.MirrorStopped.Attr())...)
+	}
+	return nil
+}

@@ -1,0 +1,53 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// storeRestart says that a leader of the epoch 0 has begun again at offset 100.
+func (c *cluster) storeRestart() {
+	c.commitMetadata(&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), ResourceName: fmt.Sprintf("-4.%x.0", id1), Name: "0", Value: new(`{"to":100}`)})
+}
+
+// The other replica is away, so the hole cannot be given up.
+func TestLeaderWithAHoleTakesTheRestart(t *testing.T) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+		p := c.homes[0].partition()
+		mustProduce(t, p, "damaged")
+		mustProduce(t, p, "b")
+		f, err := c.homes[0].mem.OpenFile("/data/t-0/00000000000000000000.log", os.O_RDWR, 0)
+		if err == nil {
+			_, err = f.WriteAt([]byte("?"), 70)
+			err = errors.Join(err, f.Close())
+		}
+		_, _ = p.log.Scrub(0, logstore.ScrubOptions{})
+		if p.handleBackgroundLogChanges(time.Now()); err != nil || !p.damaged.Load() {
+			t.Fatal("the leader knows no damage:", err)
+		}
+		c.storeRestart()
+		if a := mustProduce(t, p, "own"); a.Base != 100 || p.damaged.Load() {
+			t.Errorf("the record has the offset %d; damaged: %v", a.Base, p.damaged.Load())
+		}
+	})
+}
+
+// A release that does not know restarts has led meanwhile.
+func TestRestartKeepsTheRecordsOfALaterLeader(t *testing.T) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+		p := c.homes[0].partition()
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
+		mustProduce(t, p, "a")
+		c.storeRestart()
+		if a := mustProduce(t, p, "b"); a.Base != 1 {
+			t.Errorf("the record has the offset %d", a.Base)
+		}
+	})
+}
