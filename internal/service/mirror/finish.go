@@ -108,10 +108,13 @@ func (r *runner) checkNothingLacks(w plan.World, reports plan.Reports, topics []
 // noteMirrors keeps one stored record for each mirror. So it finds those that somebody has deleted, with records for which
 // earlier rounds have vouched.
 func (r *runner) noteMirrors(w plan.World) error {
-	var changed []string
+	var changed, promoted []string
 	for name, t := range r.topics {
-		if !t.IsPromoted() && (!w.IsMirror(name) || w.Local[name].Link.SinceMs != t.SinceMs) {
+		switch isPending := t.IsPromoted() && t.Promotion.IsPending; {
+		case isPending && w.HasLostPromoted(name), !t.IsPromoted() && (!w.IsMirror(name) || w.Local[name].Link.SinceMs != t.SinceMs):
 			changed = append(changed, name)
+		case isPending && !w.IsMirror(name): // The command has ended before it could store that.
+			t.Promotion.IsPending, promoted = false, append(promoted, name)
 		}
 	}
 	if err := r.noteDiscarded(slices.DeleteFunc(slices.Clone(changed), func(name string) bool { return w.Local[name].Link.Adopted })); err != nil {
@@ -131,11 +134,16 @@ func (r *runner) noteMirrors(w plan.World) error {
 		}
 	}
 	for _, name := range w.Mirrors() {
-		if was := r.topics[name]; r.isStarted && (r.topicOf(w, name).NoteAdopted(w.Local[name]) || r.topics[name] != was) {
+		if !r.isStarted {
+			break
+		}
+		was := r.topics[name]
+		t := r.topicOf(w, name)
+		if isLower := t.NoteRetention(w.Local[name]); t.NoteAdopted(w.Local[name]) || isLower || t != was {
 			changed = append(changed, name)
 		}
 	}
-	if err := errors.Join(r.storeGroups(), r.storeTopics(changed)); err != nil || !r.isStarted {
+	if err := errors.Join(r.storeGroups(), r.storeTopics(append(changed, promoted...))); err != nil || !r.isStarted {
 		return err
 	}
 	return r.noteOwnID(w)

@@ -22,6 +22,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	groups := c.recallGroups(ctx, w, reports, topics)
 	c.warnOfMirror(ctx, topics)
 	c.warnOfTombstones(reports, topics)
+	c.noteMovedGroups(c.groups.Moved())
 	if all := c.warnOfPartitions(ctx, w, topics, groups); groups.hasOffsets {
 		c.warnOfFirstCopies(w, all)
 	}

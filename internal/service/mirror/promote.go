@@ -357,6 +357,7 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
 		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, Cluster: w.Local[name].Link.Cluster, SourceID: w.Local[name].Link.Topic, LocalID: w.Local[name].ID}
+		p.IsPending = true
 		for i := range w.Local[name].Partitions {
 			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
 			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)
@@ -383,6 +384,12 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 			return fmt.Errorf("the promotion is not finished; run the command again: %w", err)
 		}
 		c.rounds.Forget(topics)
+		for _, name := range topics {
+			c.topics[name].Promotion.IsPending = false
+		}
+		if err := c.storeTopics(topics); err != nil {
+			return fmt.Errorf("the promotion is not finished; run the command again: %w", err)
+		}
 	}
 	for _, name := range topics {
 		if c.Apply && c.Reverse != "" { // The next look would find that, too.

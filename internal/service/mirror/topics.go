@@ -79,6 +79,7 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 		addChanges(changes, name, w.DueSettings(name, r.wantedSettings(name)))
 		if changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name]) {
 			r.topicOf(w, name).Doubt(time.Now()) // The cleaner here may have been faster than the source's.
+			r.topics[name].WasCompacted = true
 			changed = append(changed, name)
 		}
 	}

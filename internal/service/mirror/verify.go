@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -151,6 +152,11 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 		job.mu.progress = mirrorstate.Progress{Partitions: len(partitions), DonePartitions: p.DonePartitions, Bytes: p.DoneBytes}
 	})
 	if err == nil {
+		var more []compare.Finding
+		more, err = r.compareReplicas(ctx, topics)
+		findings = append(findings, more...)
+	}
+	if err == nil {
 		err = r.noteCompared(ctx, began, reports, partitions, findings)
 	}
 	job.mu.Lock()
@@ -161,6 +167,27 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 		})
 	}
 	return err
+}
+
+// compareReplicas is for those of the topics whose followers may lack records that the leaders have.
+func (r *runner) compareReplicas(ctx context.Context, topics []string) ([]compare.Finding, error) {
+	release, err := r.takeTurn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return r.topics[name] == nil || !r.topics[name].WasCompacted })
+	if release(); len(topics) == 0 {
+		return nil, nil
+	}
+	partitions, err := compare.ListPartitions(ctx, r.local, topics...)
+	if err != nil {
+		return nil, err
+	}
+	findings, err := compare.Replicas(ctx, r.local, partitions, func(compare.Progress) {})
+	for i, f := range findings {
+		findings[i].Text = fmt.Sprintf("the replicas of the mirror on the brokers %v: %s", f.Brokers, f.Text)
+	}
+	return findings, err
 }
 
 // noteCompared stores which partitions have the source's records. One that could not be read has not passed.

@@ -108,6 +108,7 @@ func TestGroupThatMayMissATombstoneIsNamed(t *testing.T) {
 		}
 		a.commit("g", "t", 1)
 		b.awaitText("a", "may miss the tombstones")
+		w.must(a.alter("t", "delete.retention.ms=86400000")) // It is too late for that.
 		b.expectWarningAfterLoss(a, "have read at the source: g (t-0)")
 	})
 }

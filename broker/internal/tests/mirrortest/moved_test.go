@@ -518,3 +518,13 @@ func TestDyingSourceDoesNotEraseTheWarningOfAnOrphan(t *testing.T) {
 		}
 	})
 }
+
+func TestDisasterNamesTheGroupsThatKeepTheirOwnOffsets(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		b.commit("g", "t", 2)
+		b.expectWarningAfterLoss(a, "keep their own offsets: g")
+	})
+}

@@ -567,3 +567,19 @@ func TestNextLeaderTakesTheRestartOfAMirror(t *testing.T) {
 		})
 	}
 }
+
+func TestMirrorThatIsDeletedAfterAFailedPromotionIsCopiedAgain(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		sleep(5 * time.Second)
+		b.hold()
+		if _, err := b.try(promoteA); !strings.Contains(fmt.Sprint(err), "is not finished") {
+			t.Fatalf("the promotion gives %v", err)
+		}
+		defer b.letNewRequestsPass()()
+		b.deleteTopic("t")
+		sleep(5 * time.Second)
+		b.awaitSame(a, "t")
+	})
+}

@@ -302,3 +302,23 @@ func TestFirstCopyHasNoLagInTime(t *testing.T) {
 		}
 	})
 }
+
+func TestComparisonFindsAFollowerThatHasCompactedBeforeItsSource(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, "log.cleaner.backoff.ms=3600000")
+		a.createTopic("t", 1, compacted)
+		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+		b := w.start("b", 3, "log.cleaner.backoff.ms=3600000").mirror("a")
+		b.awaitSame(a, "t")
+		follower := 1 + b.leader("t")%3
+		b.stop(follower)
+		b.nodes[follower-1].Settings["log.cleaner.backoff.ms"] = "500"
+		b.start()
+		sleep(2 * time.Minute)
+		w.must(a.alter("t", "cleanup.policy=delete"))
+		b.expectRefusal(promoteA, "run: moldau mirror verify")
+		if found := fmt.Sprint(b.verify("a")); !strings.Contains(found, fmt.Sprintf("the brokers [%d]", follower)) {
+			t.Errorf("the findings are %s", found)
+		}
+	})
+}

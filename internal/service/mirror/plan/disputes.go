@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -131,7 +132,11 @@ func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topic
 			return
 		}
 		_, retention := cleanupOf(t.Settings)
-		isOlderThanLink := t.Link.Adopted || w.Topics[p.Topic] != nil && w.Topics[p.Topic].OwnSinceMs > 0
+		stored := cmp.Or(w.Topics[p.Topic], new(Topic))
+		if stored.LowestRetention != nil {
+			retention = min(retention, *stored.LowestRetention)
+		}
+		isOlderThanLink := t.Link.Adopted || stored.OwnSinceMs > 0
 		mayMissTombstones := seen < report.CompactedEnd && (isOlderThanLink || now.Sub(time.UnixMilli(t.Link.SinceMs)) > retention)
 		if mayMissTombstones || !at.Moved && at.Here != NoOffset && seen >= report.CompactedEnd {
 			found = append(found, fmt.Sprintf("%s (%v)", name, p))

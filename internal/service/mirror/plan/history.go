@@ -30,6 +30,10 @@ type Topic struct {
 	VouchedMs int64 `json:"vouched_ms,omitempty"`
 	// IsChained is true if the source's topic was itself a mirror at the last look.
 	IsChained bool `json:"is_chained,omitempty"`
+	// WasCompacted is true if the source has ended to compact the topic. Each replica here may have removed other records before that.
+	WasCompacted bool `json:"was_compacted,omitempty"`
+	// LowestRetention is the lowest delete.retention.ms that the mirror has had while it was compacted, or nil.
+	LowestRetention *time.Duration `json:"lowest_retention,omitempty"`
 	// LacksSettings is true if the mirror has not taken all copied settings at the last look.
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 
@@ -65,6 +69,15 @@ func (t *Topic) MayHaveOwnRecords() bool {
 		p := t.progress(i)
 		return p.Stop != "" || !p.Proven && p.SyncedAt.IsZero()
 	})
+}
+
+// NoteRetention keeps LowestRetention up to date, and reports whether the topic must be stored.
+func (t *Topic) NoteRetention(here LocalTopic) (isChanged bool) {
+	_, retention := cleanupOf(here.Settings)
+	if isChanged = Compacts(here.Settings) && (t.LowestRetention == nil || retention < *t.LowestRetention); isChanged {
+		t.LowestRetention = &retention
+	}
+	return isChanged
 }
 
 // NoteAdopted keeps AdoptedPartitions up to date, and reports whether the topic must be stored.

@@ -28,6 +28,8 @@ type Promotion struct {
 	HasOutlivedCluster bool `json:"has_outlived_cluster,omitempty"`
 	// SourceID is the id of the source's topic, or empty.
 	SourceID string `json:"source_id,omitempty"`
+	// IsPending is true until the topic was seen without its link. One that is deleted before that was still a mirror, as far as is known.
+	IsPending bool `json:"is_pending,omitempty"`
 	// LocalID is the id of the topic here.
 	LocalID [16]byte `json:"local_id,omitzero"`
 	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done, or given up.
