@@ -102,6 +102,9 @@ type feed struct {
 	// Only the running job uses it.
 	version int64
 
+	isLooking bool      // lookForForks runs.
+	lookedAt  time.Time // When that or a job has begun.
+
 	hadTable bool // A job has seen the topic's table.
 	took     time.Duration
 	hasMore  bool
@@ -199,8 +202,11 @@ func (s *service) startDueJobs() {
 	for _, f := range s.mu.feeds {
 		if f.isDue(now) {
 			t, flushed, publish := f.topic, f.flushed, f.isUnpublished
-			f.isRunning, f.startedAt, f.flushed = true, now, nil
+			f.isRunning, f.startedAt, f.lookedAt, f.flushed = true, now, now, nil
 			s.running.Go(func() { s.runFeed(f, t, publish, flushed) })
+		} else if t := f.topic; f.isRunning && !f.isLooking && now.Sub(f.lookedAt) >= t.interval {
+			f.isLooking, f.lookedAt = true, now
+			s.running.Go(func() { s.lookForForks(f, t) })
 		}
 	}
 	for id := range s.mu.chores {
@@ -263,7 +269,7 @@ func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 		return err
 	})
 	if stop := s.checkAdoption(h); stop != nil {
-		lag.HasWork, lag.Forked, err = false, nil, stop
+		lag.HasWork, err = false, stop
 	} else if s.twins.hasTwin.Load() {
 		lag.HasWork, err = false, errTwin
 	} else if h != nil && h.Diverged != nil {
@@ -272,11 +278,24 @@ func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 	return lag, err
 }
 
+// diverge changes only this cluster's journal, so it does not ask whether another cluster has the table.
 func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.Head, forked []keeper.Leader) error {
-	if err := s.checkMayWrite(); err != nil {
-		return err
+	if s.node.IsDrill {
+		return s.checkMayWrite()
 	}
 	return s.looks.run(ctx, func() error { return s.keeper.Diverge(ctx, source, h.ID, forked) })
+}
+
+// lookForForks runs beside a job that takes long, as when the store hangs. Retention soon removes what shows a fork.
+func (s *service) lookForForks(f *feed, t *topic) {
+	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil {
+		if lag, _ := s.look(s.life, t, h); len(lag.Forked) > 0 {
+			_ = s.diverge(s.life, &t.Source, h, lag.Forked) // The job reports it.
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f.isLooking = false
 }
 
 // checkAdoption is Keeper.CheckAdoption, but a drill has its own reason. h may be nil.
@@ -328,7 +347,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	f.setLag(lag) // The job may wait for long.
 	s.mu.Unlock()
 	if len(lag.Forked) > 0 && h != nil { // It must not wait behind appends that wait for the store.
-		if stop := s.diverge(ctx, source, h, lag.Forked); keeper.CauseOf(stop) == keeper.CauseDiverged {
+		if stop := s.diverge(ctx, source, h, lag.Forked); keeper.CauseOf(stop) == keeper.CauseDiverged && keeper.CauseOf(err) != keeper.CauseCopy {
 			lag.HasWork, err = false, stop
 		}
 	}

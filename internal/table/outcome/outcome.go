@@ -119,15 +119,21 @@ func Advance[B Batch](o Open, from, to int64, batches []B, listed []Txn, seen Se
 }
 
 // Span returns the most offsets that one transaction has been open up to the end of some batches. They begin at the offset of o.
-// It does not follow the transactions of o that began below gapEnd, because their markers may have been in the gap.
+// A transaction of o that began below gapEnd counts only up to a batch of its producer, because its marker may have been in the gap.
 func Span[B Batch](o Open, gapEnd int64, batches []B) (span int64) {
-	open := map[int64]int64{} // The first offsets, by producer.
+	open, beforeGap := map[int64]int64{}, map[int64]int64{} // The first offsets, by producer.
 	for _, t := range o.Committed {
 		if t.First >= gapEnd {
 			open[t.Producer] = t.First
+		} else {
+			beforeGap[t.Producer] = t.First
 		}
 	}
 	for _, b := range batches {
+		if first, mayBeOpen := beforeGap[b.ProducerID()]; mayBeOpen {
+			open[b.ProducerID()] = first
+			delete(beforeGap, b.ProducerID())
+		}
 		if first, isOpen := open[b.ProducerID()]; isOpen && b.IsControl() {
 			span = max(span, b.BaseOffset()-first)
 			delete(open, b.ProducerID())

@@ -128,11 +128,11 @@ func TestIsKept(t *testing.T) {
 	}
 }
 
-func TestSpanLeavesOutAGap(t *testing.T) {
+func TestSpanCrossesAGapOnlyIfTheProducerGoesOn(t *testing.T) {
 	o, batches := Open{Committed: []Txn{{1, 5}}}, []header{{100, -1, false, false}, {101, 1, true, false}, {102, -1, false, false}}
-	for gapEnd, want := range map[int64]int64{0: 96, 100: 0} {
-		if got := Span(o, gapEnd, batches); got != want {
-			t.Errorf("with a gap up to %d it is %d, want %d", gapEnd, got, want)
+	for _, c := range []struct{ gapEnd, batches, want int64 }{{0, 1, 96}, {0, 3, 96}, {100, 1, 0}, {100, 3, 96}} {
+		if got := Span(o, c.gapEnd, batches[:c.batches]); got != c.want {
+			t.Errorf("%+v: it is %d", c, got)
 		}
 	}
 }

@@ -239,6 +239,7 @@ func (h *Head) Diverge(forks []Fork) (*Head, error) {
 		}
 		common := f.Common.shrink(len(h.Ends))
 		common.ReadEpoch = f.LeaderEpoch
+		common.IsLowerBound = common.IsLowerBound && f.From.Is(h.Ends[f.Partition]) // Else the next look would forget an earlier fork.
 		if !common.Is(h.Diverged[f.Partition]) {
 			news[f.Partition] = common
 		}
@@ -261,7 +262,9 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 	d := t.begin(m)
 	for _, p := range slices.Sorted(maps.Keys(t.Diverged)) {
 		d.addGap(Gap{Partition: p, Start: t.Diverged[p].Offset, End: t.Ends[p].Offset, At: m.Now, IsFork: true})
-		d.Ends[p] = t.Diverged[p]
+		end := t.Diverged[p]
+		end.IsLowerBound = false
+		d.Ends[p] = end
 	}
 	d.Diverged = nil
 	return d.finish(), nil

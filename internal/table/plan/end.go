@@ -27,6 +27,8 @@ type End struct {
 	FollowsGap bool `json:"follows_gap,omitzero"`
 	// OldEnd is the offset behind the newest batch without an epoch that was read, or 0. Messages of the formats 0 and 1 have none.
 	OldEnd int64 `json:"old_end,omitzero"`
+	// IsLowerBound is for an end of Head.Diverged. The log could not be read to find the fork, so a later look may raise the end.
+	IsLowerBound bool `json:"is_lower_bound,omitzero"`
 	// Sums cover the last batches, if a mirror has written them. The last one is at Offset, and older ones are ever
 	// further apart.
 	Sums []Sum `json:"sums,omitempty"`

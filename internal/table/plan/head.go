@@ -165,9 +165,10 @@ func (h *Head) Is(other *Head) bool {
 	return h == other || h != nil && other != nil && h.Serial == other.Serial && h.Generation == other.Generation && h.Metadata == other.Metadata
 }
 
-// Shared returns the end up to which the table has exactly the records of a partition, as far as is known.
+// Shared returns the end up to which the table has exactly the records of a partition, as far as is known. While a fork has only
+// a lower bound, it returns the end that the leader has denied, so that each look tries again.
 func (h *Head) Shared(partition int32) (end End, ok bool) {
-	if end, ok = h.Diverged[partition]; !ok {
+	if end, ok = h.Diverged[partition]; !ok || end.IsLowerBound {
 		end, ok = h.Ends[partition]
 	}
 	return end, ok

@@ -729,3 +729,64 @@ func TestForkInATransactionThatBeginsBelowTheLogStart(t *testing.T) {
 		}
 	})
 }
+
+// loseSecondRecord lets a table read two records, and elects the replica that has only the first. between runs before that.
+func (c *cluster) loseSecondRecord(between func()) {
+	c.t.Helper()
+	first, second := c.createUncleanTopic("moldau.table=raw")
+	c.produce("t", 0, "a")
+	c.wantRows("t", "0:0")
+	c.must(c.Stop(second))
+	c.produce("t", 0, "lost")
+	c.wantRows("t", "0:0 0:1")
+	between()
+	c.handOver(first, second)
+	c.must(c.Restart(first))
+}
+
+// The new leader's first job has found no fork, and then waits for the store.
+func TestForkIsStoredWhileAJobHangs(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		var hides atomic.Bool
+		c.loseSecondRecord(func() {
+			hides.Store(true)
+			c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Delay: 5 * time.Minute} })
+			c.intercept.Store(new(func(_ int32, _ kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+				resp, err := send()
+				if f, ok := resp.(*kmsg.FetchResponse); ok && len(f.Topics) > 0 && f.Topics[0].Partitions[0].DivergingEpoch.EndOffset >= 0 && hides.Load() {
+					p := &f.Topics[0].Partitions[0]
+					p.ErrorCode, p.DivergingEpoch.EndOffset, p.LastStableOffset = 0, -1, 10
+				}
+				return resp, err
+			}))
+		})
+		if c.head("t").Diverged != nil {
+			t.Fatal("the fork was not hidden")
+		}
+		hides.Store(false)
+		if pass(5 * time.Second); c.head("t").Diverged == nil {
+			t.Error("no fork is stored")
+		}
+		c.lake.SetFaults(nil)
+	})
+}
+
+func TestForkIsStoredBeforeTheLogCanTellWhereItBegins(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		c.loseSecondRecord(func() {
+			c.intercept.Store(new(func(_ int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+				resp, err := send()
+				if f, ok := resp.(*kmsg.FetchResponse); ok && len(f.Topics) > 0 && req.(*kmsg.FetchRequest).Topics[0].Topic == "t" && len(f.Topics[0].Partitions[0].RecordBatches) > 0 {
+					f.Topics[0].Partitions[0].ErrorCode = kerr.KafkaStorageError.Code
+				}
+				return resp, err
+			}))
+		})
+		if at, ok := c.head("t").Diverged[0]; !ok || !at.IsLowerBound || at.Offset != 0 {
+			t.Errorf("the fork is %+v", c.head("t").Diverged)
+		}
+		c.intercept.Store(nil)
+		pass(5 * time.Second)
+		c.resumeAt(1)
+	})
+}

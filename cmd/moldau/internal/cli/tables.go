@@ -487,6 +487,9 @@ func describeResume(h *plan.Head) string {
 	var forks []string
 	for _, p := range slices.Sorted(maps.Keys(h.Diverged)) {
 		forks = append(forks, fmt.Sprintf("partition %d goes on at offset %d, and keeps its rows from there up to %d", p, h.Diverged[p].Offset, h.Ends[p].Offset-1))
+		if h.Diverged[p].IsLowerBound {
+			forks[len(forks)-1] += " (its log could not be read to find the fork; if you wait until it can, the offset may be higher)"
+		}
 	}
 	return strings.Join(forks, "; ") + ", so those offsets may get a second row"
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/moldau-broker/moldau/internal/table/plan"
 )
 
@@ -48,14 +50,23 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 		if err == nil {
 			common, err = k.recallOutcomes(ctx, s, c.Leader, *c.From, common)
 		}
-		if trouble = cmp.Or(trouble, c.explain(err)); err == nil {
-			forks = append(forks, plan.Fork{Partition: c.Partition, LeaderEpoch: c.Epoch, From: *c.From, Common: common})
+		trouble = cmp.Or(trouble, c.explain(err))
+		if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) { // The next leader decides.
+			continue
 		}
+		if err != nil { // Retention may hide the fork before the log can be read.
+			common = c.From.Rewind(0)
+			common.IsLowerBound = true
+		}
+		forks = append(forks, plan.Fork{Partition: c.Partition, LeaderEpoch: c.Epoch, From: *c.From, Common: common})
 	}
 	if len(forks) == 0 {
 		return trouble
 	}
 	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) { return h.Diverge(forks) })
+	if errors.Is(err, plan.ErrTaken) && trouble != nil { // The head has the lower bound already.
+		return trouble
+	}
 	if errors.Is(err, plan.ErrTaken) {
 		return blamef(CauseLog, "this broker seems to be the leader of partition %d no more", forks[0].Partition)
 	}
