@@ -103,6 +103,10 @@ func Run(ctx context.Context, o Options) (*State, error) {
 		cancel()
 	})()
 	stopped, err := e.copyRecords(ctx, saveCtx)
+	if errors.Is(stopped, errForked) && err == nil { // No run needs the rows, so it does not matter where they end.
+		e.state.Fork = stopped.Error()
+		return nil, errors.Join(stopped, e.place.commit(saveCtx, e.state, ""))
+	}
 	if err == nil && stopped == nil {
 		err = e.checkProbe(ctx, 1)
 	}
@@ -196,6 +200,9 @@ func (e *exporter) begin(ctx context.Context) error {
 func (e *exporter) open(ctx context.Context, wanted *State) (err error) {
 	if e.state, err = e.place.open(ctx); e.state != nil && e.state.differsFrom(wanted) != "" {
 		return fmt.Errorf("the place holds another export (%s); choose an empty place", e.state.differsFrom(wanted))
+	}
+	if e.state != nil && e.state.Fork != "" {
+		return errors.New("an earlier run has stopped for good: " + e.state.Fork)
 	}
 	if e.state != nil {
 		e.state.Context = wanted.Context

@@ -850,6 +850,7 @@ func TestAnEmptyRangeChecksTheHistory(t *testing.T) {
 		r.moveTo(objectstore.NewMem())
 		r.fails("another history from offset 1")
 		binary.BigEndian.PutUint64(batches[0], 2) // Now the batch only follows a hole.
+		r.moveTo(objectstore.NewMem())
 		r.gives()
 	})
 }
@@ -1071,6 +1072,8 @@ func TestARunAtTheLogStartDoesNotGoOnInALongerLog(t *testing.T) {
 		batches := []batch.Batch{newBatch(0, -1, 3)}
 		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
 		r.fails("begins at offset 0, and had deleted all below 2")
+		r.start = 2 // Nothing shows the fork now.
+		r.fails("has stopped for good")
 	})
 }
 

@@ -289,7 +289,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		return explainFork(min(p.DivergingEpoch.EndOffset, c.next))
 	case c.followsGap && 0 <= p.LogStartOffset && p.LogStartOffset < c.next: // The log has offsets again that it had deleted, and maybe with other records.
 		return finalError{fmt.Errorf("its log begins at offset %d, and had deleted all below %d, as after an unclean election or a power cut; "+
-			"the offsets between may have new records, so export again to an empty place", p.LogStartOffset, c.next)}
+			"the offsets between may have new records, so %w", p.LogStartOffset, c.next, errForked)}
 	case len(p.RecordBatches) > 0:
 		if err := out.fill(p, c.end); err != nil {
 			return finalError{err}

@@ -2,6 +2,7 @@ package export
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -122,9 +123,12 @@ func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) erro
 	return nil
 }
 
+// errForked ends an export for good, because retention soon hides the fork from a later run.
+var errForked = errors.New("export again to an empty place")
+
 func explainFork(offset int64) error {
 	return finalError{fmt.Errorf("its leader has another history from offset %d on, or earlier, as after an unclean election or a power cut; "+
-		"the rows that were exported may differ from its records, so export again to an empty place", offset)}
+		"the rows that were exported may differ from its records, so %w", offset, errForked)}
 }
 
 // checkOutcomes fails if a transaction that is open at the cursor has ended in another way than the export was told.

@@ -30,12 +30,14 @@ type State struct {
 	Begun    time.Time    `json:"begun"`
 	Finished time.Time    `json:"finished,omitzero"`
 
-	Rows          int64  `json:"rows"`
-	ErrorRows     int64  `json:"error_rows"`
-	PartialRows   int64  `json:"partial_rows"`              // They have no error, but their columns lack a part of the record.
-	RowsOutOfTime int64  `json:"rows_out_of_time"`          // Their timestamps lie before From.
-	RowsPastUntil int64  `json:"rows_past_until,omitempty"` // The search for Until should have ended the range before them.
-	FirstError    string `json:"first_error,omitempty"`
+	Rows          int64 `json:"rows"`
+	ErrorRows     int64 `json:"error_rows"`
+	PartialRows   int64 `json:"partial_rows"`              // They have no error, but their columns lack a part of the record.
+	RowsOutOfTime int64 `json:"rows_out_of_time"`          // Their timestamps lie before From.
+	RowsPastUntil int64 `json:"rows_past_until,omitempty"` // The search for Until should have ended the range before them.
+	// Fork is why the export can never go on, or empty.
+	Fork       string `json:"fork,omitempty"`
+	FirstError string `json:"first_error,omitempty"`
 
 	Partitions []Partition     `json:"partitions"` // The index is the partition's number.
 	Gaps       []Gap           `json:"gaps"`
