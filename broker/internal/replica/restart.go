@@ -54,7 +54,10 @@ func (m *Manager) UnstoredRestarts() (requests []logreport.RestartRequest) {
 	defer r.mu.Unlock()
 	for log, want := range r.mu.all {
 		p := log.Partition
-		if current, leads := p.AsMirror(); !leads || current != log || p.storedRestart().Covers(want) || p.LogEndOffset() != want.From {
+		// An empty log may have taken an earlier request. One with new records has found that the source still has them.
+		end := p.LogEndOffset()
+		hasGoneOn := end >= want.To || end != want.From && end > p.LogStartOffset()
+		if current, leads := p.AsMirror(); !leads || current != log || p.storedRestart().Covers(want) || hasGoneOn {
 			delete(r.mu.all, log)
 		} else {
 			requests = append(requests, logreport.RestartRequest{PartitionID: p.partitionID(), Restart: want})

@@ -292,15 +292,17 @@ func (r *reader) firstOffsetOnDisk(ctx context.Context, broker int32) (start int
 
 // add takes the whole batches of a response.
 func (cur *cursor) add(records []byte) error {
-	for len(records) > 0 {
+	for before := cur.next; len(records) > 0; {
 		b, rest, err := batch.ParseFirstBatch(records)
 		if err != nil || b.NextOffset() <= cur.next {
-			if len(cur.ready) > 0 { // The next fetch begins here. A broker may also cut the last batch short.
+			if len(cur.ready) > 0 || cur.next > before { // The next fetch begins here. A broker may also cut the last batch short.
 				return nil
 			}
 			return errGarbled
 		}
-		cur.ready, records = append(cur.ready, b), rest
+		if records = rest; !b.IsFiller() || b.CheckCRC() != nil { // A cleaner drops the batches that fill the gaps of a mirror.
+			cur.ready = append(cur.ready, b)
+		}
 		if cur.next = b.NextOffset(); b.CheckCRC() != nil { // The number of its records may be wrong, too.
 			if following, _, err := batch.ParseFirstBatch(rest); err == nil && following.BaseOffset() > b.BaseOffset() {
 				cur.next = following.BaseOffset()

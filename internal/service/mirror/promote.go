@@ -40,7 +40,11 @@ func (c *command) promote(ctx context.Context) error {
 	switch {
 	case err != nil:
 	case isWhole && len(topics) == 0 && (c.spec.Ended || c.SourceIsLost), !isWhole && len(named) == 0:
-		c.note("there is no mirror left to promote")
+		if c.note("there is no mirror left to promote"); isWhole && !c.spec.Ended { // The last one may have been deleted.
+			if c.warnOfMirror(ctx, nil); c.Apply {
+				err = c.storeWarnings()
+			}
+		}
 	case c.SourceIsLost:
 		err = c.promoteAfterLoss(ctx, w, topics)
 	default:

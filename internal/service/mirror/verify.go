@@ -152,11 +152,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 		job.mu.progress = mirrorstate.Progress{Partitions: len(partitions), DonePartitions: p.DonePartitions, Bytes: p.DoneBytes}
 	})
 	if err == nil {
-		var more []compare.Finding
-		more, err = r.compareReplicas(ctx, topics)
-		findings = append(findings, more...)
-	}
-	if err == nil {
+		findings = append(findings, r.compareReplicas(ctx, topics, partitions)...)
 		err = r.noteCompared(ctx, began, reports, partitions, findings)
 	}
 	job.mu.Lock()
@@ -169,25 +165,30 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	return err
 }
 
-// compareReplicas is for those of the topics whose followers may lack records that the leaders have.
-func (r *runner) compareReplicas(ctx context.Context, topics []string) ([]compare.Finding, error) {
+// compareReplicas is for those of the topics whose followers may lack records that the leaders have. After an error,
+// each of their partitions has a finding.
+func (r *runner) compareReplicas(ctx context.Context, topics []string, all []compare.Mirrored) (findings []compare.Finding) {
+	var partitions []compare.Partition
 	release, err := r.takeTurn(ctx)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return r.topics[name] == nil || !r.topics[name].WasCompacted })
+		if release(); len(topics) == 0 {
+			return nil
+		}
+		partitions, err = compare.ListPartitions(ctx, r.local, topics...)
 	}
-	topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return r.topics[name] == nil || !r.topics[name].WasCompacted })
-	if release(); len(topics) == 0 {
-		return nil, nil
+	if err == nil {
+		findings, err = compare.Replicas(ctx, r.local, partitions, func(compare.Progress) {})
 	}
-	partitions, err := compare.ListPartitions(ctx, r.local, topics...)
-	if err != nil {
-		return nil, err
-	}
-	findings, err := compare.Replicas(ctx, r.local, partitions, func(compare.Progress) {})
 	for i, f := range findings {
 		findings[i].Text = fmt.Sprintf("the replicas of the mirror on the brokers %v: %s", f.Brokers, f.Text)
 	}
-	return findings, err
+	for _, p := range all {
+		if err != nil && slices.Contains(topics, p.Topic) {
+			findings = append(findings, compare.Finding{Topic: p.Topic, Partition: p.Partition, Text: "the replicas of the mirror: " + err.Error(), Unchecked: true})
+		}
+	}
+	return findings
 }
 
 // noteCompared stores which partitions have the source's records. One that could not be read has not passed.
@@ -209,6 +210,10 @@ func (r *runner) noteCompared(ctx context.Context, began time.Time, reports plan
 		if r.topics[p.Topic].OnCompared(began, time.Now(), reports.Of(p.Topic, p.Partition, p.Link.SinceMs), !differs[p.TopicPartition]) {
 			changed = append(changed, p.Topic)
 		}
+	}
+	w := r.world()
+	for _, name := range slices.Compact(slices.Clone(changed)) {
+		r.topics[name].WasCompacted = r.topics[name].WasCompacted && len(w.Unverified([]string{name})) > 0
 	}
 	return r.storeTopics(changed)
 }

@@ -583,3 +583,13 @@ func TestMirrorThatIsDeletedAfterAFailedPromotionIsCopiedAgain(t *testing.T) {
 		b.awaitSame(a, "t")
 	})
 }
+
+func TestDisasterWarnsAlsoIfTheLastMirrorWasDeleted(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		b.setCut(true)
+		b.deleteTopic("t")
+		b.expectWarningAfterLoss(a, "WARNING")
+	})
+}

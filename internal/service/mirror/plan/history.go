@@ -30,7 +30,7 @@ type Topic struct {
 	VouchedMs int64 `json:"vouched_ms,omitempty"`
 	// IsChained is true if the source's topic was itself a mirror at the last look.
 	IsChained bool `json:"is_chained,omitempty"`
-	// WasCompacted is true if the source has ended to compact the topic. Each replica here may have removed other records before that.
+	// WasCompacted is true if the source has ended to compact the topic, until a comparison has passed. Each replica here may have removed other records before that.
 	WasCompacted bool `json:"was_compacted,omitempty"`
 	// LowestRetention is the lowest delete.retention.ms that the mirror has had while it was compacted, or nil.
 	LowestRetention *time.Duration `json:"lowest_retention,omitempty"`
@@ -203,7 +203,7 @@ func (t *Topic) IsRelinked(link config.MirrorLink) bool {
 // Relink returns the record for such a link.
 func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	next := NewTopic(link)
-	next.OwnSinceMs, next.WasMirror = cmp.Or(t.OwnSinceMs, t.SinceMs), !t.MayHaveOwnRecords()
+	next.OwnSinceMs, next.WasMirror, next.WasCompacted = cmp.Or(t.OwnSinceMs, t.SinceMs), !t.MayHaveOwnRecords(), t.WasCompacted
 	return next
 }
 
