@@ -143,7 +143,7 @@ func (s *service) change(ctx context.Context, q tablestate.Request, may rights) 
 		return nil
 	}
 	if q.Action == tablestate.Resume {
-		return s.keeper.Resume(ctx, h.ID)
+		return s.keeper.Resume(ctx, h.ID, q.OnlyTakeOver)
 	}
 	m := s.node.Metadata()
 	if t := s.readTopic(m, q.Topic); t != nil && keeper.CheckOwner(h, &t.Source) == nil {
@@ -287,6 +287,9 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 			if asked != "" {
 				t.Confirmed = lag.Confirmed
 			}
+		}
+		if e.head != nil && e.head.Diverged != nil { // Also if the table is off, or its topic is gone.
+			e.err = cmp.Or(e.err, keeper.ExplainDivergence(t.Topic))
 		}
 		if err := cmp.Or(e.err, journalErr); err != nil {
 			t.Cause, t.Trouble = string(cmp.Or(keeper.CauseOf(err), keeper.CauseSlow)), err.Error()

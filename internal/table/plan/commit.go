@@ -234,12 +234,11 @@ func (h *Head) Diverge(forks []Fork) (*Head, error) {
 	news := map[int32]End{}
 	for _, f := range forks {
 		// A leader that was replaced, and does not know it yet, lacks what its successor has committed.
-		if shared, ok := h.Shared(f.Partition); !ok || !shared.Is(f.From) || f.LeaderEpoch < shared.ReadEpoch {
+		if shared, ok := h.Shared(f.Partition); !ok || !shared.Is(f.From) || f.LeaderEpoch < max(shared.ReadEpoch, h.Diverged[f.Partition].ReadEpoch) {
 			continue
 		}
 		common := f.Common.shrink(len(h.Ends))
 		common.ReadEpoch = f.LeaderEpoch
-		common.IsLowerBound = common.IsLowerBound && f.From.Is(h.Ends[f.Partition]) // Else the next look would forget an earlier fork.
 		if !common.Is(h.Diverged[f.Partition]) {
 			news[f.Partition] = common
 		}
@@ -263,7 +262,7 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 	for _, p := range slices.Sorted(maps.Keys(t.Diverged)) {
 		d.addGap(Gap{Partition: p, Start: t.Diverged[p].Offset, End: t.Ends[p].Offset, At: m.Now, IsFork: true})
 		end := t.Diverged[p]
-		end.IsLowerBound = false
+		end.Denied = nil
 		d.Ends[p] = end
 	}
 	d.Diverged = nil

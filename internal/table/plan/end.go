@@ -27,8 +27,9 @@ type End struct {
 	FollowsGap bool `json:"follows_gap,omitzero"`
 	// OldEnd is the offset behind the newest batch without an epoch that was read, or 0. Messages of the formats 0 and 1 have none.
 	OldEnd int64 `json:"old_end,omitzero"`
-	// IsLowerBound is for an end of Head.Diverged. The log could not be read to find the fork, so a later look may raise the end.
-	IsLowerBound bool `json:"is_lower_bound,omitzero"`
+	// Denied is set if an end of Head.Diverged is only a lower bound, because the log could not be read to find the fork. It is the
+	// end that the leader has denied. A later look begins there again, and may raise the bound.
+	Denied *End `json:"denied,omitzero"`
 	// Sums cover the last batches, if a mirror has written them. The last one is at Offset, and older ones are ever
 	// further apart.
 	Sums []Sum `json:"sums,omitempty"`

@@ -168,8 +168,10 @@ func (h *Head) Is(other *Head) bool {
 // Shared returns the end up to which the table has exactly the records of a partition, as far as is known. While a fork has only
 // a lower bound, it returns the end that the leader has denied, so that each look tries again.
 func (h *Head) Shared(partition int32) (end End, ok bool) {
-	if end, ok = h.Diverged[partition]; !ok || end.IsLowerBound {
+	if end, ok = h.Diverged[partition]; !ok {
 		end, ok = h.Ends[partition]
+	} else if end.Denied != nil {
+		end = *end.Denied
 	}
 	return end, ok
 }

@@ -37,6 +37,8 @@ type Request struct {
 	TableID string `json:"table_id,omitzero"`
 	// OnlyCheck lets Resume and Drop check the rights and the table, and change nothing.
 	OnlyCheck bool `json:"only_check,omitzero"`
+	// OnlyTakeOver keeps Resume from passing a fork. The user has only agreed to take the table from another cluster.
+	OnlyTakeOver bool `json:"only_take_over,omitzero"`
 }
 
 // Reply is the answer of one broker.

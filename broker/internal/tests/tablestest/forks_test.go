@@ -782,7 +782,7 @@ func TestForkIsStoredBeforeTheLogCanTellWhereItBegins(t *testing.T) {
 				return resp, err
 			}))
 		})
-		if at, ok := c.head("t").Diverged[0]; !ok || !at.IsLowerBound || at.Offset != 0 {
+		if at, ok := c.head("t").Diverged[0]; !ok || at.Denied == nil || at.Offset != 0 {
 			t.Errorf("the fork is %+v", c.head("t").Diverged)
 		}
 		c.intercept.Store(nil)

@@ -39,7 +39,7 @@ var faults = []struct{ rule, name, file, code, replacement string }{
 	{"T5", "a marker does not move the end", inKeeper + "append.go", "c.advance(b.NextOffset(), b.LeaderEpoch())", "if FAULT && b.IsControl() { c.isDone = true; return nil }; CODE"},
 	{"T6", "a gap is not recorded", inKeeper + "append.go", "c.To = c.To.Skip(f.Start)", "if FAULT { c.Gaps = nil }; CODE"},
 	{"T7", "a table does not remember its epochs", inKeeper + "append.go", "f, err := a.fetch(ctx, a.source, c.Leader, c.To, fetchBytes)", "from := c.To; if FAULT { from.Epoch = -1 }; f, err := a.fetch(ctx, a.source, c.Leader, from, fetchBytes)"},
-	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "f.LeaderEpoch < shared.ReadEpoch", "!FAULT && CODE"},
+	{"T7", "a replaced leader stops the table", inPlan + "commit.go", "f.LeaderEpoch < max(shared.ReadEpoch, h.Diverged[f.Partition].ReadEpoch)", "!FAULT && CODE"},
 	{"T7", "a table goes back only one epoch", inKeeper + "fork.go", "before := end.Before(f.Fork.Epoch, f.Fork.End)", "CODE; if n := len(end.Runs); FAULT && n > 0 && f.Fork.Epoch >= 0 && f.Fork.Epoch < end.Epoch { if end := end.Rewind(min(f.Fork.End, end.Runs[n-1].Start)); end.Epoch >= 0 { return end, Fetched{Stable: end.Offset}, nil } }"},
 	{"T7", "a table does not see that a commit became an abort", inKeeper + "fork.go", "for _, t := range aborted {", "if FAULT { aborted, first = nil, end.Offset }; CODE"},
 	{"T7", "a table does not see that an abort became a commit", inKeeper + "fork.go", "if len(unlisted) == 0 {", "if FAULT || len(unlisted) == 0 {"},

@@ -271,7 +271,7 @@ func (s *sim) operate(a *actor) {
 	for {
 		a.sleep(grace / 4)
 		if h := s.live.heads.Named("t"); h != nil && h.Diverged != nil {
-			a.checkError(a.newKeeper(s.live, 0).Resume(context.Background(), h.ID))
+			a.checkError(a.newKeeper(s.live, 0).Resume(context.Background(), h.ID, false))
 		}
 	}
 }

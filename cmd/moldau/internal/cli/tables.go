@@ -257,6 +257,9 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 			for p, end := range h.Ends {
 				s.Ends[p] = end.Offset
 			}
+			for _, p := range slices.Sorted(maps.Keys(h.Diverged)) {
+				notes = append(notes, fmt.Sprintf("partition %d: the offsets %d to %d may have rows that the topic has lost or aborted", p, h.Diverged[p].Offset, h.Ends[p].Offset-1))
+			}
 			for _, g := range h.Gaps {
 				what := map[bool]string{false: "were deleted or lost before the table read them", true: "may have rows that the topic has lost or aborted, and a second row"}[g.IsFork]
 				notes = append(notes, fmt.Sprintf("partition %d: the offsets %d to %d %s", g.Partition, g.Start, g.End-1, what))
@@ -472,7 +475,8 @@ func resumeTableCommand(a *app) *cobra.Command {
 				if !f.isGiven() {
 					return a.preview(cmd, f, a.bootstrap, done)
 				}
-				if err := askAnyBroker(ctx, cl, tablestate.Request{Action: tablestate.Resume, Topic: t.Topic, TableID: t.ID}); err != nil {
+				q := tablestate.Request{Action: tablestate.Resume, Topic: t.Topic, TableID: t.ID, OnlyTakeOver: t.Cause == string(keeper.CauseCopy)}
+				if err := askAnyBroker(ctx, cl, q); err != nil {
 					return err
 				}
 				return a.printChanges(cmd, true, done)
@@ -487,7 +491,7 @@ func describeResume(h *plan.Head) string {
 	var forks []string
 	for _, p := range slices.Sorted(maps.Keys(h.Diverged)) {
 		forks = append(forks, fmt.Sprintf("partition %d goes on at offset %d, and keeps its rows from there up to %d", p, h.Diverged[p].Offset, h.Ends[p].Offset-1))
-		if h.Diverged[p].IsLowerBound {
+		if h.Diverged[p].Denied != nil {
 			forks[len(forks)-1] += " (its log could not be read to find the fork; if you wait until it can, the offset may be higher)"
 		}
 	}

@@ -53,7 +53,7 @@ func (k *Keeper) Look(ctx context.Context, s *Source, h *plan.Head) (lag Lag, er
 		f, fetchErr := k.fetch(ctx, s, l, c.To, 1)
 		if fetchErr == nil && f.Fork != nil {
 			lag.Forked = append(lag.Forked, l)
-		} else if fetchErr == nil && (c.From == nil || c.From.Is(h.Ends[l.Partition])) {
+		} else if fetchErr == nil && (c.From == nil || c.From.Is(h.Ends[l.Partition])) && max(f.Stable, f.Start) >= c.To.Offset { // A marker may be lost.
 			lag.Confirmed = append(lag.Confirmed, tablestate.End{Partition: l.Partition, Offset: c.To.Offset, LeaderEpoch: l.Epoch})
 		}
 		if fetchErr == nil && f.Start > c.To.Offset {

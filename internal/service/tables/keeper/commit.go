@@ -48,6 +48,15 @@ func (k *Keeper) moment() plan.Moment {
 
 // head returns the present head of a table, if this broker may change it.
 func (k *Keeper) head(ctx context.Context, id string) (*plan.Head, error) {
+	h, err := k.headInAnyPlace(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return h, k.CheckPlace(h)
+}
+
+// headInAnyPlace is for work that needs no store.
+func (k *Keeper) headInAnyPlace(ctx context.Context, id string) (*plan.Head, error) {
 	heads, err := k.Journal.Read(ctx)
 	switch h := heads[id]; {
 	case err != nil:
@@ -55,7 +64,7 @@ func (k *Keeper) head(ctx context.Context, id string) (*plan.Head, error) {
 	case h == nil || h.Dropped != nil:
 		return nil, plan.ErrDropped
 	default:
-		return h, k.CheckPlace(h)
+		return h, nil
 	}
 }
 
@@ -81,7 +90,7 @@ func (k *Keeper) replace(ctx context.Context, old, next *plan.Head) error {
 func (k *Keeper) untilNoConflict(ctx context.Context, id string, try func(*plan.Head) error) error {
 	for conflicts := 1; ; conflicts++ {
 		began := k.Now()
-		h, err := k.head(ctx, id)
+		h, err := k.headInAnyPlace(ctx, id)
 		if err == nil {
 			err = try(h)
 		}
@@ -112,6 +121,9 @@ func (k *Keeper) changeHead(ctx context.Context, id string, change func(*plan.He
 func (k *Keeper) commit(ctx context.Context, id string, change func(*plan.Table, plan.Moment) (*plan.Commit, error)) (*plan.Commit, error) {
 	var c *plan.Commit
 	err := k.untilNoConflict(ctx, id, func(h *plan.Head) error {
+		if err := k.CheckPlace(h); err != nil {
+			return err
+		}
 		t, err := k.load(ctx, h)
 		if err == nil {
 			c, err = change(t, k.moment())
@@ -348,14 +360,15 @@ func toIceberg(s *columns.Schema) iceberg.Schema {
 	return iceberg.Schema{ID: s.ID, JSON: text}
 }
 
-// Resume lets a table go on that CheckAdoption refuses, or else one that has diverged; see plan.Table.Resume.
-func (k *Keeper) Resume(ctx context.Context, id string) error {
+// Resume lets a table go on that CheckAdoption refuses, or else one that has diverged; see plan.Table.Resume. With onlyTakeOver
+// it never does the second, so that a request can be repeated.
+func (k *Keeper) Resume(ctx context.Context, id string, onlyTakeOver bool) error {
 	h, err := k.head(ctx, id)
 	switch {
 	case err != nil:
 	case k.CheckAdoption(h) != nil:
 		_, err = k.takeOver(ctx, h)
-	default:
+	case !onlyTakeOver:
 		_, err = k.commit(ctx, id, (*plan.Table).Resume)
 	}
 	if isRefusal(err) {

@@ -13,7 +13,7 @@ import (
 // Diverge stops a table at the forks that Look has found in some partitions. It needs no store, and also adds to a
 // table that has stopped, because retention soon removes what shows a fork. It returns nil if there is none.
 func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []Leader) error {
-	h, err := k.head(ctx, id)
+	h, err := k.headInAnyPlace(ctx, id)
 	var cursors []*cursor
 	for i := 0; i < len(forked) && h != nil; i++ {
 		c := newCursor(h, forked[i])
@@ -56,7 +56,7 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 		}
 		if err != nil { // Retention may hide the fork before the log can be read.
 			common = c.From.Rewind(0)
-			common.IsLowerBound = true
+			common.Denied = c.From
 		}
 		forks = append(forks, plan.Fork{Partition: c.Partition, LeaderEpoch: c.Epoch, From: *c.From, Common: common})
 	}
@@ -64,8 +64,8 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 		return trouble
 	}
 	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) { return h.Diverge(forks) })
-	if errors.Is(err, plan.ErrTaken) && trouble != nil { // The head has the lower bound already.
-		return trouble
+	if trouble != nil && (err == nil || errors.Is(err, plan.ErrTaken)) { // The head has a lower bound, now or since an earlier look.
+		return blamef(CauseDiverged, "%v; where the two differ is not known yet: %v", ExplainDivergence(s.Topic), trouble)
 	}
 	if errors.Is(err, plan.ErrTaken) {
 		return blamef(CauseLog, "this broker seems to be the leader of partition %d no more", forks[0].Partition)

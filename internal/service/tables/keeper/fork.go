@@ -242,12 +242,11 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 	switch {
 	case err == nil && shared.Epoch >= 0 && f.Start >= shared.Offset && !isOnlyOutcome:
 		// A log forgets the epochs below its start, and confirms any of them up to there. So no row is proven.
-		return shared.Rewind(shared.Runs[0].Start), nil
+		return shared.Rewind(0), nil
+	case err == nil && shared.Epoch < 0: // The fork may lie before the table's first offset, where this log has or had records of its own.
+		return shared.Rewind(0), nil
 	case err != nil || f.Start > shared.Offset:
 		return shared, err
-	}
-	if shared.Epoch < 0 { // The fork may lie before the table's first offset, where this log has records of its own.
-		return shared.Rewind(f.Start), nil
 	}
 	if f.Stable < shared.Offset && f.Stable >= f.HighWatermark {
 		return shared, errors.New("the topic has lost records that the table has, and its high watermark is too low to tell which; the partition needs min.insync.replicas")
@@ -321,7 +320,13 @@ func (k *Keeper) recallOutcomes(ctx context.Context, s *Source, l Leader, from, 
 		return common, nil
 	}
 	f, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: common.Offset - 1, Epoch: -1}, oneBatch)
-	if len(f.Batches) > 0 {
+	switch {
+	case err != nil || len(f.Batches) == 0 && from.TxnSpan == 0:
+	case f.Start >= common.Offset: // A transaction may be open there, and nothing would show that it ends in another way.
+		return common.Rewind(0), nil
+	case len(f.Batches) == 0:
+		err = errNoRecords
+	default:
 		known := outcome.Open{Since: min(from.Open.Since, common.Offset)}
 		for _, t := range from.Open.Committed {
 			if t.First < common.Offset {
