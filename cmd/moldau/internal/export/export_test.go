@@ -1071,6 +1071,12 @@ func TestARunAtTheLogStartDoesNotGoOnInALongerLog(t *testing.T) {
 		r.must(err)
 		batches := []batch.Batch{newBatch(0, -1, 3)}
 		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.fails("a follower has answered")
+		r.On(kmsg.ListOffsets).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			resp := req.Body.ResponseKind().(*kmsg.ListOffsetsResponse)
+			resp.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: 0}}}}
+			return resp, nil
+		})
 		r.fails("begins at offset 0, and had deleted all below 2")
 		r.start = 2 // Nothing shows the fork now.
 		r.fails("has stopped for good")

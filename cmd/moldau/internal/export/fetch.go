@@ -264,6 +264,13 @@ func (f *fetcher) checkAnswer(ctx context.Context, resp *kmsg.FetchResponse, ask
 	return f.checkAfterConnect(ctx, served)
 }
 
+// askStart returns the log start that the leader has now.
+func (f *fetcher) askStart(ctx context.Context, c *cursor) (int64, error) {
+	partition := client.TopicPartition{Topic: f.topic, Partition: c.partition}
+	firsts, err := f.cl.OffsetsForTimestamp(ctx, []client.TopicPartition{partition}, client.Earliest)
+	return firsts[partition].At, cmp.Or(err, firsts[partition].Err)
+}
+
 // take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
 func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopicPartition, version int16, isComplete bool) error {
 	out := chunk{partition: p.Partition, from: c.next, next: c.next, open: c.open, isUnchecked: version < firstCheckingVersion}
@@ -273,12 +280,11 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	}
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		partition := client.TopicPartition{Topic: f.topic, Partition: p.Partition}
-		firsts, err := f.cl.OffsetsForTimestamp(ctx, []client.TopicPartition{partition}, client.Earliest)
-		if err = cmp.Or(err, firsts[partition].Err); err != nil {
+		start, err := f.askStart(ctx, c)
+		if err != nil {
 			return err
 		}
-		if out.next, out.gapEnd, out.gap = firsts[partition].At, firsts[partition].At, ErrGap; out.next <= c.next {
+		if out.next, out.gapEnd, out.gap = start, start, ErrGap; out.next <= c.next {
 			return errors.New("its leader does not have that offset; the cluster may have lost records")
 		}
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
@@ -287,9 +293,8 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		return err
 	case c.epoch >= 0 && p.DivergingEpoch.EndOffset >= 0:
 		return explainFork(min(p.DivergingEpoch.EndOffset, c.next))
-	case c.followsGap && 0 <= p.LogStartOffset && p.LogStartOffset < c.next: // The log has offsets again that it had deleted, and maybe with other records.
-		return finalError{fmt.Errorf("its log begins at offset %d, and had deleted all below %d, as after an unclean election or a power cut; "+
-			"the offsets between may have new records, so %w", p.LogStartOffset, c.next, errForked)}
+	case c.followsGap && 0 <= p.LogStartOffset && p.LogStartOffset < c.next:
+		return f.explainLowerStart(ctx, c)
 	case len(p.RecordBatches) > 0:
 		if err := out.fill(p, c.end); err != nil {
 			return finalError{err}

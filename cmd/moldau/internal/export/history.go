@@ -123,6 +123,19 @@ func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) erro
 	return nil
 }
 
+// explainLowerStart is for an answer whose log has offsets again that were deleted, and maybe with other records.
+func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
+	switch start, err := f.askStart(ctx, c); {
+	case err != nil:
+		return err
+	case start >= c.next: // A replaced leader also answers, and learns of a deletion a moment later.
+		return errors.New("a follower has answered, which still has deleted records")
+	default:
+		return finalError{fmt.Errorf("its log begins at offset %d, and had deleted all below %d, as after an unclean election or a power cut; "+
+			"the offsets between may have new records, so %w", start, c.next, errForked)}
+	}
+}
+
 // errForked ends an export for good, because retention soon hides the fork from a later run.
 var errForked = errors.New("export again to an empty place")
 
