@@ -153,6 +153,9 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 	})
 	if err == nil {
 		findings = append(findings, r.compareReplicas(ctx, topics, partitions)...)
+		err = ctx.Err()
+	}
+	if err == nil {
 		err = r.noteCompared(ctx, began, reports, partitions, findings)
 	}
 	job.mu.Lock()

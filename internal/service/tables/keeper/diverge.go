@@ -63,8 +63,12 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 	if len(forks) == 0 {
 		return trouble
 	}
-	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) { return h.Diverge(forks) })
-	if trouble != nil && (err == nil || errors.Is(err, plan.ErrTaken)) { // The head has a lower bound, now or since an earlier look.
+	hadDiverged := false
+	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) {
+		hadDiverged = h.Diverged != nil
+		return h.Diverge(forks)
+	})
+	if trouble != nil && (err == nil || hadDiverged && errors.Is(err, plan.ErrTaken)) { // The head has a lower bound, now or since an earlier look.
 		return blamef(CauseDiverged, "%v; where the two differ is not known yet: %v", ExplainDivergence(s.Topic), trouble)
 	}
 	if errors.Is(err, plan.ErrTaken) {
