@@ -2,12 +2,16 @@ package cluster
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -17,10 +21,14 @@ import (
 // NewSteadyWorkload returns a load whose clients run from beginning to end, unless they get an error. They
 // have the timeouts of applications, and pause for the interval between two operations.
 func (c *Cluster) NewSteadyWorkload(t *testing.T, interval time.Duration) *Workload {
-	connect := c.Login
-	if connect == nil { // franz-go takes either a dialer or TLS.
-		connect = []kgo.Opt{kgo.Dialer(c.dialPatiently)}
+	probe, err := kgo.NewClient(c.Login...)
+	if err != nil {
+		t.Fatal(err)
 	}
+	secure, _ := probe.OptValue(kgo.DialTLSConfig).(*tls.Config)
+	probe.Close()
+	// franz-go takes either a dialer or TLS.
+	connect := slices.Concat(c.Login, []kgo.Opt{kgo.DialTLSConfig(nil), kgo.Dialer(c.steadyDialer(secure))})
 	return newRecordedWorkload(t, workloadConfig{
 		addrs: c.Addrs(), seed: 1, interval: interval, session: 12 * time.Second, steady: true,
 		segment: 1 << 20, maxPoll: 200, readFrom: kgo.NewOffset().AtStart(),
@@ -30,6 +38,29 @@ func (c *Cluster) NewSteadyWorkload(t *testing.T, interval time.Duration) *Workl
 			kgo.FetchMaxWait(500 * time.Millisecond), kgo.RetryTimeout(time.Minute), kgo.RequestRetries(600), kgo.RecordDeliveryTimeout(2 * time.Minute),
 		}, connect...),
 	})
+}
+
+// steadyDialer uses TLS unless secure is nil. It lets a refused connection count as a timeout, which franz-go retries as the Java
+// client does. Otherwise a request for any broker fails if it draws the same stopped node twice in a row.
+func (c *Cluster) steadyDialer(secure *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := c.dialPatiently(ctx, network, address)
+		if errors.Is(err, syscall.ECONNREFUSED) {
+			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError(err.Error(), syscall.ETIMEDOUT)}
+		}
+		if err != nil || secure == nil {
+			return conn, err
+		}
+		config := secure.Clone()
+		if config.ServerName == "" {
+			config.ServerName, _, _ = net.SplitHostPort(address)
+		}
+		secured := tls.Client(conn, config)
+		if err := secured.HandshakeContext(ctx); err != nil {
+			return nil, errors.Join(err, conn.Close())
+		}
+		return secured, nil
+	}
 }
 
 // dialPatiently waits for a node while it restarts. The Java client reconnects until its timeout, but franz-go
