@@ -229,6 +229,10 @@ func (d *drawing) check() {
 		acknowledged := 0
 		d.load.Acknowledged.Range(func(value, isReplaceable any) bool {
 			if acknowledged++; copies[value.(string)] == 0 && !(d.isCompacted && isReplaceable.(bool)) {
+				for p := range int32(drawn.Partitions) {
+					all, _ := c.tryRead(drawn.Topic, p, uncommitted)
+					d.t.Logf("%s-%d, with aborted records: %v", drawn.Topic, p, all)
+				}
 				d.violate("M6", "%s%d lacks the acknowledged record %s", c.name, node, value)
 			}
 			return true
