@@ -7,6 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // Future is the directory of an unfinished move to this store, by Apache Kafka or by a Move. It may lack
@@ -62,4 +63,25 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 	}
 	l.closeIdleFiles() // Windows cannot rename a directory with open files.
 	return l.dir.MoveDurablyTo(live)
+}
+
+// awaitsLogsName is the empty file that exists while Store.AwaitsLogs is true. Apache Kafka ignores it.
+const awaitsLogsName = ".moldau_awaits_logs"
+
+// AwaitsLogs reports whether the metadata may name this directory for a log that is in another one. A replica
+// without files here is then not known to be empty.
+func (s *Store) AwaitsLogs() bool {
+	_, err := s.fs.Stat(s.pathInDataDir(awaitsLogsName))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// SetAwaitsLogs changes the result of AwaitsLogs. Only the value true is durable when it returns.
+func (s *Store) SetAwaitsLogs(awaits bool) error {
+	switch {
+	case awaits:
+		return vfs.WriteFileAtomic(s.fs, s.pathInDataDir(awaitsLogsName), nil)
+	case s.AwaitsLogs():
+		return s.fs.Remove(s.pathInDataDir(awaitsLogsName))
+	}
+	return nil
 }

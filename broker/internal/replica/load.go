@@ -69,6 +69,9 @@ type loader struct {
 	// expected has, for each directory, the offsets that its logs must reach.
 	expected []map[logstore.PartitionDir]int64
 	history  logdir.History
+	// awaited has, for each directory, what logstore.Store.AwaitsLogs has said. awaits is true for those that the
+	// metadata names for a log in another one.
+	awaited, awaits []bool
 }
 
 func (l *loader) loadDir(ctx context.Context, i int, d *logdir.Dir) error {
@@ -131,6 +134,7 @@ func (l *loader) locateReplicas() error {
 	}
 	l.history = m.dirs.ReadHistory(logstore.Start{BrokerEpoch: last.Epoch, Incarnation: last.Incarnation})
 	online := make([]bool, len(m.dirs.Dirs))
+	l.awaited, l.awaits = make([]bool, len(online)), make([]bool, len(online))
 	futures := map[logstore.PartitionDir]map[int]logstore.Future{}
 	for i, d := range m.dirs.Dirs {
 		if online[i] = d.Err() == nil; !online[i] {
@@ -139,6 +143,7 @@ func (l *loader) locateReplicas() error {
 			}
 			continue
 		}
+		l.awaited[i] = len(online) > 1 && d.Store.AwaitsLogs()
 		if l.history.RolledBack[d] {
 			m.logger.Error("the data directory is older than the last run of this broker, so its replicas do not lead until they have copied the newer records",
 				slog.String("dir", d.Path), runbook.NodeLostData.Attr())
@@ -170,7 +175,23 @@ func (l *loader) locateReplicas() error {
 			}
 		}
 	}
+	l.storeAwaits(online)
 	return nil
+}
+
+// storeAwaits tells the next start which directories the metadata names wrongly, because it may come before the correction.
+// The requests of earlier runs can no longer change the metadata.
+func (l *loader) storeAwaits(online []bool) {
+	for i, d := range l.m.dirs.Dirs {
+		// Nobody knows which logs an offline directory has.
+		if !online[i] || l.awaits[i] == l.awaited[i] || l.awaited[i] && slices.Contains(online, false) {
+			continue
+		}
+		if err := d.Store.SetAwaitsLogs(l.awaits[i]); err != nil {
+			l.m.logger.Warn("a log directory cannot note whether the metadata names it for logs of another one; do not start without one of them",
+				slog.String("dir", d.Path), slog.Any("err", err))
+		}
+	}
 }
 
 // locate does what policy.Locate decides for one replica.
@@ -188,6 +209,10 @@ func (l *loader) locate(t *controller.Topic, p *controller.Partition, online []b
 		if _, ok := futures[i]; ok {
 			e.Futures = append(e.Futures, i)
 		}
+	}
+	if e.Named != policy.None {
+		e.Awaited = l.awaited[e.Named]
+		l.awaits[e.Named] = l.awaits[e.Named] || len(e.Logs) > 0 && !slices.Contains(e.Logs, e.Named)
 	}
 	v := policy.Locate(e)
 	switch v.Action {

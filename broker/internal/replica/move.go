@@ -285,7 +285,15 @@ func (m *Manager) suspendMoves() {
 		if mv.canceled || mv.announced || named {
 			suspend = mv.files.Cancel
 		}
-		if err := suspend(); err != nil {
+		var err error
+		// Without the future directory, a start that lacks the old disk would take the replica for empty.
+		if (mv.announced || named) && mv.p.log.Store() != mv.to.Store {
+			err = mv.to.Store.SetAwaitsLogs(true)
+		}
+		if err == nil {
+			err = suspend()
+		}
+		if err != nil {
 			mv.to.Fail(err) // So that the shutdown does not count as clean.
 		}
 	}

@@ -21,6 +21,8 @@ type Evidence struct {
 	Unassigned, Reported bool
 	// Logs and Futures list the online directories that have a log of the replica, or a future directory.
 	Logs, Futures []int
+	// Awaited is true if the metadata may name its directory for a log that is still in another one.
+	Awaited bool
 	// Alone is true if the partition has no other replica.
 	Alone bool
 	// CleanlyLeft is true if the directory in the metadata took part in the last run, and that run ended
@@ -72,7 +74,7 @@ func Locate(e Evidence) Verdict {
 		// A move changes the metadata before the log, and keeps the log complete until it ends.
 		complete := e.Unassigned && !anyOffline || e.CleanlyLeft || slices.Contains(e.Futures, e.Named)
 		return Verdict{Action: Open, Dir: e.Logs[0], Lost: !complete || len(e.Logs) > 1}
-	case anyOffline && (e.Named == None || len(e.Futures) > 0):
+	case anyOffline && (e.Named == None || len(e.Futures) > 0 || e.Awaited):
 		return Verdict{Action: Hold, Dir: None}
 	case slices.Contains(e.Futures, e.Named):
 		return Verdict{Action: Promote, Dir: e.Named, Lost: true}

@@ -30,6 +30,8 @@ func TestLocate(t *testing.T) {
 		"two logs of the only replica":                {Evidence{Online: both, Named: None, Logs: []int{0, 1}, Alone: true}, Verdict{Refuse, None, false}},
 		"a move was announced":                        {Evidence{Online: both, Named: 1, Logs: []int{0}, Futures: []int{1}}, Verdict{Open, 0, false}},
 		"a move comes from an offline disk":           {Evidence{Online: first, Named: 0, Futures: []int{0}}, Verdict{Hold, None, false}},
+		"a move was given up at a stop":               {Evidence{Online: first, Named: 0, Awaited: true}, Verdict{Hold, None, false}},
+		"no disk has the awaited log":                 {Evidence{Online: both, Named: 0, Awaited: true}, Verdict{Create, 0, false}},
 		"only a move is left":                         {Evidence{Online: both, Named: 1, Futures: []int{0, 1}}, Verdict{Promote, 1, true}},
 	} {
 		if got := Locate(tc.e); got != tc.want {

@@ -348,6 +348,13 @@ func TestPowerCutDuringMove(t *testing.T) {
 		cuts = append(cuts, disk.SimulateCrash(nil, vfs.CrashLoseAll))
 		w.expectDirs(map[string]string{"/one": "", "/two": "a-0 b-0"})
 	})
+	expectWholeOrOffline(t, cuts, 5)
+}
+
+// expectWholeOrOffline starts a node on each of the disks, also without one of its directories. Topic a must have the
+// offsets from "first" to 20, or be offline while a directory is missing.
+func expectWholeOrOffline(t *testing.T, cuts []*vfs.MemFS, first int64) {
+	t.Helper()
 	for i, cut := range cuts {
 		for _, missing := range []string{"", "/one", "/two"} {
 			synctest.Test(t, func(t *testing.T) {
@@ -363,12 +370,50 @@ func TestPowerCutDuringMove(t *testing.T) {
 				ends, _ := kadm.NewClient(cl).ListEndOffsets(t.Context(), "a")
 				start, _ := starts.Lookup("a", 0)
 				end, served := ends.Lookup("a", 0)
-				if (missing == "" || served && end.Err == nil) && (start.Offset != 5 || end.Offset != 20) {
+				if (missing == "" || served && end.Err == nil) && (start.Offset != first || end.Offset != 20) {
 					t.Fatalf("after cut %d of %d, without %q, a has the offsets %+v to %+v:\n%s", i, len(cuts), missing, start, end, w.log)
 				}
 			})
 		}
 	}
+}
+
+// TestStopDuringAnnouncedMove stops a node before it hears that the metadata names the new directory. It then cuts the
+// power before each change of the next start, which has to correct the metadata.
+func TestStopDuringAnnouncedMove(t *testing.T) {
+	var cuts []*vfs.MemFS
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMemFS()
+		faults := vfs.NewFaultFS(disk)
+		startWithTwoTopics(t, disk).shutdown()
+		settings := withDirs("/one,/two")
+		settings["controlled.shutdown.enable"] = "false"
+		w := startBroker(t, faults, settings)
+		faults.SetBeforeSyncHook(func(c vfs.FileSystemCall) {
+			if strings.HasPrefix(c.Path, "/meta/") && strings.HasSuffix(c.Path, ".log") {
+				time.Sleep(time.Second)
+			}
+		})
+		mustSucceed(t, w.askForMove("a", "/two"))
+		time.Sleep(500 * time.Millisecond)
+		w.shutdown()
+		if _, err := disk.Stat("/one/a-0"); err != nil {
+			t.Fatalf("the move has ended: %v", err)
+		}
+		cuts = append(cuts, disk.SimulateCrash(nil, vfs.CrashLoseAll))
+		faults.SetBeforeSyncHook(func(vfs.FileSystemCall) { cuts = append(cuts, disk.SimulateCrash(nil, vfs.CrashLoseAll)) })
+		w = startBroker(t, faults, settings)
+		time.Sleep(time.Second)
+		faults.SetBeforeCallHook(nil)
+		w.shutdown()
+
+		w = startBroker(t, disk, settings)
+		w.expectDirs(map[string]string{"/one": "a-0", "/two": "b-0"})
+		if _, err := disk.Stat("/two/.moldau_awaits_logs"); err == nil {
+			t.Error("/two still awaits a log")
+		}
+	})
+	expectWholeOrOffline(t, cuts, 0)
 }
 
 // measuredDisk reports a volume of 100 MiB, and the free space that a test sets for /two.
