@@ -596,3 +596,30 @@ func readDirFiles(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	}
 	return files
 }
+
+// TestTornBatchAfterGapIsNoDamage truncates a log within a batch, so that the next batch follows a gap. That batch is
+// never synced, and a power cut leaves zeros in its place.
+func TestTornBatchAfterGapIsNoDamage(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, Config{SegmentBytes: 1 << 20})
+	mustAppend(t, l, plainBatch(2, t0, "kept"))
+	kept := l.Size()
+	mustAppend(t, l, plainBatch(5, t0, "cut"))
+	l.SetHighWatermark(7)
+	if err := errors.Join(l.Flush(), l.Truncate(6)); err != nil {
+		t.Fatal(err)
+	}
+	mustAppend(t, l, plainBatch(1, t0, "torn"))
+	if err := s.writeOffsetCheckpoints(); err != nil {
+		t.Fatal(err)
+	}
+	after := disk.SimulateCrash(nil, vfs.CrashKeepAll)
+	modifyFile(t, after, l.state.Load().activeSegment().DataFilePath(), func(f vfs.File) error {
+		_, err := f.WriteAt(make([]byte, l.Size()-kept), kept)
+		return err
+	})
+	if _, l := openLog(t, after, Config{SegmentBytes: 1 << 20}); l.LostEnd() || l.EndOffset() != 2 {
+		t.Errorf("the log ends at %d, and counts as damaged: %v; want 2 and false", l.EndOffset(), l.LostEnd())
+	}
+	closeStore(t, s)
+}

@@ -33,6 +33,8 @@ type diskSyncState struct {
 		// sealed lists the rolled segments whose index files are not synced yet. The recovery point must
 		// not advance past them, so that recovery can rebuild their indexes after a crash.
 		sealed []*sealedSegment
+		// cut spans the offsets that truncations have left without batches. It counts until a later batch is synced.
+		cut struct{ from, to int64 }
 	}
 	epochs    sync.Mutex // Held while the leader epoch file is written.
 	snapshots sync.Mutex // Held while producer snapshots are synced.
@@ -100,6 +102,9 @@ func (l *Log) recoveryPoint() int64 {
 	}
 	// A follower often truncates above the high watermark, which need not rewrite the checkpoint.
 	end := min(flushed, st.hw.Offset, tail)
+	if cut := l.sync.mu.cut; flushed <= cut.to { // A start would take a torn batch after the gap for damage.
+		end = min(end, cut.from)
+	}
 	if next := st.segmentIndexOf(base) + 1; next < len(st.segments) {
 		end = min(end, st.segments[next].BaseOffset())
 	}
@@ -321,6 +326,11 @@ func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, s
 // below the recovery point.
 func (l *Log) rewindFlushedOffset(offset int64) error {
 	l.sync.mu.Lock()
+	cut, from := &l.sync.mu.cut, l.writer.tail.Load()
+	if cut.from < cut.to && l.sync.flushed.Load() <= cut.to {
+		from = min(from, cut.from)
+	}
+	cut.from, cut.to = from, offset
 	l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))
 	l.sync.mu.Unlock()
 	l.rewindCompactedOffset(offset)
