@@ -544,3 +544,37 @@ func TestCompactionTrustsOnlyADurableCommit(t *testing.T) {
 		t.Error("the old value is gone, and the new one is not committed")
 	}
 }
+
+// A producer snapshot does not say that the marker of a transaction is still above the high watermark.
+func TestCompactionWaitsForAnUnreplicatedMarkerAfterARestart(t *testing.T) {
+	for _, commit := range []bool{false, true} {
+		disk := vfs.NewMemFS()
+		s, l := openLog(t, disk, compacted)
+		txn := plainMeta
+		txn.ProducerID, txn.ProducerEpoch, txn.BaseSequence, txn.Transactional = 1, 0, 0, true
+		mustAppend(t, l, keyedBatch(t0, 0, "old", "k"))
+		mustAppend(t, l, keyedBatchWithHeader(txn, t0, "new", "k"))
+		commitAll(l)
+		l.writer.Lock()
+		err := l.sealActiveSegmentLocked()
+		l.writer.Unlock()
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustAppend(t, l, markerBatch(1, 0, commit, t0))
+		closeStore(t, s)
+		s, l = openLog(t, disk, compacted)
+		size := l.Size()
+		if compactNow(s); l.Size() != size {
+			t.Errorf("commit %v: a marker above the high watermark has removed a value", commit)
+		}
+		if b, err := l.BacklogFrom(t0, 0); err != nil || b.Stable > 0 {
+			t.Errorf("commit %v: an upload may go up to offset %d, %v", commit, b.Stable, err)
+		}
+		commitAll(l)
+		if compactNow(s); l.Size() == size {
+			t.Errorf("commit %v: nothing is removed after the marker is replicated", commit)
+		}
+		closeStore(t, s)
+	}
+}

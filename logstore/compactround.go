@@ -52,7 +52,7 @@ func (l *Log) planCompaction(now time.Time, st *logState, hold compact.Hold) (co
 		}
 		list[i] = c
 	}
-	p := compact.NewPlan(list, rules, now, l.confirmed.Load(), st.start, st.end.Offset, min(st.stable.Offset, hold.End))
+	p := compact.NewPlan(list, rules, now, l.confirmed.Load(), st.start, st.end.Offset, min(l.decidedEnd(st), hold.End))
 	if rules.MinLag > 0 && p.ShouldRun(rules) {
 		// No checksum covers the time index. With a flipped bit, a young segment would be compacted at once.
 		doubted := slices.DeleteFunc(slices.Clone(st.segments[st.segmentIndexOf(p.From):st.segmentIndexOf(p.UpTo)]), func(seg *segment.Segment) bool {

@@ -542,6 +542,7 @@ func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool
 		scanned.AdvanceLogStartOffset(st.start)
 		scanned.SetAppliedEndOffset(st.end.Offset)
 		l.mu.producers = scanned
+		l.loadedEnd.Store(st.end.Offset)
 	} else if err := l.loadProducerState(st, st.end.Offset, now); err != nil {
 		return err
 	}

@@ -100,11 +100,21 @@ func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
 		return err
 	}
 	p.RemoveTxnsBelowHighWatermark(st.hw.Offset) // The replay has ended them. They would hold the last stable offset back.
+	l.loadedEnd.Store(end)
 	l.mu.Lock()
 	p.CopyVerificationGuardCounter(l.mu.producers)
 	l.mu.producers = p
 	l.mu.Unlock()
 	return nil
+}
+
+// decidedEnd returns an offset below which all transactions have replicated markers. The next leader may lack any other
+// marker, and end its transaction in the other way.
+func (l *Log) decidedEnd(st *logState) int64 {
+	if st.hw.Offset < min(l.loadedEnd.Load(), st.end.Offset) {
+		return 0
+	}
+	return st.stable.Offset
 }
 
 // rebuildProducerState returns the producer state as of the offset "end". It loads the newest valid

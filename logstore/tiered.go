@@ -411,7 +411,7 @@ func (l *Log) backlogFrom(st *logState, now time.Time, from int64) (b Backlog, e
 		b.Segments, b.ClosedBytes = 0, 0
 		return b, nil
 	}
-	stable, after, due := min(st.stable.Offset, l.FlushedOffset()), b.Bytes, true
+	stable, after, due := min(l.decidedEnd(st), l.FlushedOffset()), b.Bytes, true
 	for i := first; i+1 < len(segs); i++ {
 		b.Closed, after = segs[i+1].BaseOffset(), after-segs[i].Size()
 		var newest time.Time

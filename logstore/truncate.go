@@ -193,6 +193,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	fresh := segment.New(l.dir, start, "", l.config.Load().IndexIntervalBytes, now)
 	at := logPosition{start, start, 0}
 	l.writer.tail.Store(start)
+	l.loadedEnd.Store(start)
 	l.mu.Lock()
 	l.mu.recent.clear()
 	l.mu.unstable = nil
