@@ -330,7 +330,7 @@ func (l *Log) rewindFlushedOffset(offset int64) error {
 	if cut.from < cut.to && l.sync.flushed.Load() <= cut.to {
 		from = min(from, cut.from)
 	}
-	cut.from, cut.to = from, offset
+	cut.from, cut.to = from, l.EndOffset()
 	l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))
 	l.sync.mu.Unlock()
 	l.rewindCompactedOffset(offset)
