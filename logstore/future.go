@@ -7,7 +7,6 @@ import (
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // Future is the directory of an unfinished move to this store, by Apache Kafka or by a Move. It may lack
@@ -75,13 +74,13 @@ func (s *Store) AwaitsLogs() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// SetAwaitsLogs changes the result of AwaitsLogs. Only the value true is durable when it returns.
+// SetAwaitsLogs changes the result of AwaitsLogs durably.
 func (s *Store) SetAwaitsLogs(awaits bool) error {
 	switch {
 	case awaits:
-		return vfs.WriteFileAtomic(s.fs, s.pathInDataDir(awaitsLogsName), nil)
+		return s.dirAt(s.dir).ReplaceFile(awaitsLogsName, nil)
 	case s.AwaitsLogs():
-		return s.fs.Remove(s.pathInDataDir(awaitsLogsName))
+		return s.dirAt(s.dir).DeleteDurably(awaitsLogsName)
 	}
 	return nil
 }

@@ -143,7 +143,7 @@ func (l *loader) locateReplicas() error {
 			}
 			continue
 		}
-		l.awaited[i] = len(online) > 1 && d.Store.AwaitsLogs()
+		l.awaited[i] = d.Store.AwaitsLogs()
 		if l.history.RolledBack[d] {
 			m.logger.Error("the data directory is older than the last run of this broker, so its replicas do not lead until they have copied the newer records",
 				slog.String("dir", d.Path), runbook.NodeLostData.Attr())

@@ -81,7 +81,8 @@ func Locate(e Evidence) Verdict {
 	case len(e.Futures) > 0:
 		return Verdict{Action: Promote, Dir: e.Futures[0], Lost: true}
 	case e.Named != None:
-		return Verdict{Action: Create, Dir: e.Named} // The checkpoints there tell whether it had records.
+		// The checkpoints there tell whether it had records, unless its log was on a disk that is gone.
+		return Verdict{Action: Create, Dir: e.Named, Lost: e.Awaited && e.DirsChanged}
 	}
 	// An unassigned replica may have got records on a disk that was replaced before the controller heard of it.
 	return Verdict{Action: Create, Dir: None, Lost: !e.Unassigned || e.DirsChanged}

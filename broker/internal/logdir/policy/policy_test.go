@@ -32,6 +32,7 @@ func TestLocate(t *testing.T) {
 		"a move comes from an offline disk":           {Evidence{Online: first, Named: 0, Futures: []int{0}}, Verdict{Hold, None, false}},
 		"a move was given up at a stop":               {Evidence{Online: first, Named: 0, Awaited: true}, Verdict{Hold, None, false}},
 		"no disk has the awaited log":                 {Evidence{Online: both, Named: 0, Awaited: true}, Verdict{Create, 0, false}},
+		"the disk of the awaited log was replaced":    {Evidence{Online: both, Named: 0, Awaited: true, DirsChanged: true}, Verdict{Create, 0, true}},
 		"only a move is left":                         {Evidence{Online: both, Named: 1, Futures: []int{0, 1}}, Verdict{Promote, 1, true}},
 	} {
 		if got := Locate(tc.e); got != tc.want {
