@@ -90,6 +90,18 @@ func (c *chunk) stateAt(offset int64) (epoch int32, _ outcome.Open) {
 	return c.batches[i].LeaderEpoch(), outcome.Advance(c.open, c.from, offset, c.batches, c.aborted, c.seen)
 }
 
+// isThinned reports whether an offset of the chunk has no record, and lies in no gap.
+func (c *chunk) isThinned() bool {
+	next := max(c.from, c.gapEnd)
+	for _, b := range c.batches {
+		if b.BaseOffset() > next || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
+			return true
+		}
+		next = b.NextOffset()
+	}
+	return false
+}
+
 // splitsWrongOffsets reports whether an offset that the chunk has reached lies within a batch whose records claim wrong offsets.
 func (c *chunk) splitsWrongOffsets(offset int64) bool {
 	return offset > c.from && slices.ContainsFunc(c.batches, func(b client.FetchedBatch) bool {

@@ -93,6 +93,7 @@ func Run(ctx context.Context, o Options) (*State, error) {
 		return e.state, err
 	}
 	defer e.closeFile()
+	defer e.warnOfLateUploads()
 	e.batch, e.isProbing = columns.NewBatch(e.state.Schema), !o.KeepUndecoded && len(e.state.Files) == 0
 
 	// An interrupt must not end an upload at once, or its rows would have to be read again.
@@ -120,9 +121,17 @@ func Run(ctx context.Context, o Options) (*State, error) {
 	return e.state, e.finish(ctx)
 }
 
+// warnOfLateUploads is for the end of a run. The next run gives the rows of an unlisted file another name.
+func (e *exporter) warnOfLateUploads() {
+	if e.place.failed != "" {
+		e.Warn("the upload of " + e.place.failed + " has failed, but the store may still carry it out; " +
+			"load only the files that _SUCCESS lists, or run this command again later, which deletes it")
+	}
+}
+
 // warnOfReplacedRecords is for an export that has read all. The cleaner may have removed a record for one beyond the ends.
 func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
-	if !e.state.Until.Time.IsZero() || !isCompacted(ctx, e.Cluster, e.state.Topic) {
+	if !e.state.Until.Time.IsZero() || !e.state.IsThinned && !isCompacted(ctx, e.Cluster, e.state.Topic) {
 		return
 	}
 	highs, err := e.state.listOffsets(ctx, e.Cluster, client.Latest)
@@ -265,7 +274,7 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 			}
 			e.state.Gaps, p.Next = append(e.state.Gaps, gap), gap.End
 		}
-		e.reading = &c
+		e.reading, e.state.IsThinned = &c, e.state.IsThinned || c.isThinned()
 		for r, err := range c.records() {
 			if err != nil {
 				return err, nil

@@ -1096,3 +1096,83 @@ func TestRowsPastUntilAreCounted(t *testing.T) {
 		}
 	})
 }
+
+// answerOffsets makes ListOffsets give other offsets for some timestamps. The key 0 stands for all times.
+func (r *rig) answerOffsets(offsets map[int64]int64) {
+	r.On(kmsg.ListOffsets).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
+		resp, err := req.Serve(ctx)
+		if at, has := offsets[min(req.Body.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp, 0)]; has && err == nil {
+			resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset = at
+		}
+		return resp, err
+	})
+}
+
+func TestALogThatBeginsWithAGapMayLackTheBeginningOfTheRange(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 3)
+		r.options.From = Moment{"now", time.Now()}
+		r.answerOffsets(map[int64]int64{client.Earliest: 1, 0: 2})
+		r.start = 1
+		r.serveLog(&[]batch.Batch{newBatchAt(2, r.options.From)}, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		if r.gives("0/2"); !strings.Contains(r.warnings, "retention may have deleted") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}
+
+// The export needs no right to read the topic's settings.
+func TestGapsShowThatATopicIsCompacted(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 3)
+		r.serveLog(&[]batch.Batch{newBatch(0, -1, 1), newBatch(2, -1, 1)}, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.options.Progress = func(int64, int64) { r.add(0, 1, 1) }
+		if r.gives("0/0", "0/2"); !strings.Contains(r.warnings, "may lack the keys") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}
+
+func TestUntilThatPassesDuringTheStartWarns(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.options.Until = Moment{"soon", time.Now().Add(time.Second)}
+		r.On(kmsg.ListOffsets).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			defer time.Sleep(2 * time.Second)
+			return req.Serve(ctx)
+		})
+		if r.gives("0/0"); !strings.Contains(r.warnings, "lies in the future") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}
+
+func TestALogThatIsShorterThanTheRowsStopsForGood(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 3)
+		r.add(0, 2, 1)
+		r.registryDown = true
+		r.fails("registry")
+		r.start = 100
+		r.serveLog(new([]batch.Batch), new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		r.fails("does not have that offset") // The leader has it, so a follower has answered.
+		r.answerOffsets(map[int64]int64{client.Latest: 1})
+		r.fails("another history from offset 1")
+		r.fails("has stopped for good")
+	})
+}
+
+func TestAnUploadThatMayStillArriveWarns(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.options.Store = r.store.With(func(c objectstore.Call) (f objectstore.Fault) {
+			if isPartName(c.Key) {
+				f.Err = errors.New("gateway timeout")
+			}
+			return f
+		})
+		if r.fails("gateway timeout"); !strings.Contains(r.warnings, "may still carry it out") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}

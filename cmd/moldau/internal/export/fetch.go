@@ -93,6 +93,7 @@ type cursor struct {
 	batch       Batch        // See [Partition.Batch].
 	open        outcome.Open // See [Partition.Open].
 	followsGap  bool         // See [Partition.FollowsGap].
+	reader      *cursor      // The one that has read the offsets below end before, or nil.
 	connects    int64        // That of the client when batch was last compared.
 	maxBytes    int32
 	leader      int32
@@ -264,11 +265,11 @@ func (f *fetcher) checkAnswer(ctx context.Context, resp *kmsg.FetchResponse, ask
 	return f.checkAfterConnect(ctx, served)
 }
 
-// askStart returns the log start that the leader has now.
-func (f *fetcher) askStart(ctx context.Context, c *cursor) (int64, error) {
+// askLeader returns the offset that the leader has now for client.Earliest or client.Latest.
+func (f *fetcher) askLeader(ctx context.Context, c *cursor, which int64) (int64, error) {
 	partition := client.TopicPartition{Topic: f.topic, Partition: c.partition}
-	firsts, err := f.cl.OffsetsForTimestamp(ctx, []client.TopicPartition{partition}, client.Earliest)
-	return firsts[partition].At, cmp.Or(err, firsts[partition].Err)
+	found, err := f.cl.OffsetsForTimestamp(ctx, []client.TopicPartition{partition}, which)
+	return found[partition].At, cmp.Or(err, found[partition].Err)
 }
 
 // take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
@@ -280,12 +281,15 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	}
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		start, err := f.askStart(ctx, c)
+		start, err := f.askLeader(ctx, c, client.Earliest)
 		if err != nil {
 			return err
 		}
+		if c.followsGap && start < c.next {
+			return f.explainLowerStart(ctx, c)
+		}
 		if out.next, out.gapEnd, out.gap = start, start, ErrGap; out.next <= c.next {
-			return errors.New("its leader does not have that offset; the cluster may have lost records")
+			return cmp.Or(f.checkEnd(ctx, c), errors.New("its leader does not have that offset; the cluster may have lost records"))
 		}
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return finalError{err}
@@ -306,7 +310,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 			return err
 		}
 	case readable < c.end:
-		return fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable)
+		return cmp.Or(f.checkEnd(ctx, c), fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable))
 	case isComplete && !f.mayBeTiered(ctx, c):
 		// Compaction may have removed the last records. No answer proves that, so it is a gap that the user must allow.
 		if f.movedAt = time.Now(); c.emptySince.IsZero() {

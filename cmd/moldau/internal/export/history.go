@@ -88,7 +88,8 @@ func (f *fetcher) checkLastBatches(ctx context.Context, cursors []*cursor) error
 	back, asked := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}, map[int32]*cursor{}
 	for _, c := range cursors {
 		if c.epoch >= 0 || c.batch.IsOld {
-			back.left, asked[c.partition] = append(back.left, newCursorBefore(c.partition, c.next)), c
+			before := newCursorBefore(c.partition, c.next)
+			before.reader, back.left, asked[c.partition] = c, append(back.left, before), c
 		}
 	}
 	back.use = func(_ *cursor, got chunk) error {
@@ -123,9 +124,21 @@ func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) erro
 	return nil
 }
 
+// checkEnd is for an answer that lacks offsets. A follower may only lag, but the leader has then lost records.
+func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
+	if c.reader == nil || c.leaderEpoch < max(c.reader.epoch, c.reader.leaderEpoch) { // Old metadata leads to a replaced leader.
+		return nil
+	}
+	end, err := f.askLeader(ctx, c, client.Latest)
+	if err == nil && end >= 0 && end < c.end {
+		return explainFork(end)
+	}
+	return err
+}
+
 // explainLowerStart is for an answer whose log has offsets again that were deleted, and maybe with other records.
 func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
-	switch start, err := f.askStart(ctx, c); {
+	switch start, err := f.askLeader(ctx, c, client.Earliest); {
 	case err != nil:
 		return err
 	case start >= c.next: // A replaced leader also answers, and learns of a deletion a moment later.

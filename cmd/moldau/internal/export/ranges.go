@@ -17,6 +17,7 @@ import (
 // A time stands for the first offset whose record has that time or a later one. Two exports that meet at a time have each
 // record once if both find the same record. findRanges warns where that is not sure.
 func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *State, warn func(string)) error {
+	isPast := !s.Until.Time.IsZero() && s.Until.Time.Before(time.Now()) // Records that are on time can still come behind the ends otherwise.
 	// The ends come first. If a time then has no offset, all records below the end are older.
 	highs, err := s.listOffsets(ctx, cl, client.Latest)
 	if err != nil {
@@ -34,6 +35,12 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	if err != nil {
 		return err
 	}
+	oldest := firsts
+	if froms != nil { // Compaction may have removed the records at the log start.
+		if found, err := s.listOffsets(ctx, cl, 0); err == nil { // They may be in a bucket that is down, and only a warning needs them.
+			oldest = found
+		}
+	}
 	limited, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	stables, err := cl.ListCommittedOffsets(limited, s.Topic)
@@ -41,7 +48,6 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		return fmt.Errorf("finding the ends of the committed records: %w", err)
 	}
 
-	isPast := !s.Until.Time.IsZero() && s.Until.Time.Before(time.Now())
 	var shortened, open, quiet, wild []int32
 	for i, high := range highs {
 		p, first := Partition{Partition: int32(i), Start: firsts[i], End: high, Epoch: -1}, firsts[i]
@@ -50,14 +56,14 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 			before := previous.Partitions[i]
 			p.Batch = before.Batch
 			if p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap; p.FollowsGap && first < p.Start {
-				return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records", i, first, p.Start)
+				return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records, so %w", i, first, p.Start, errForked)
 			} else if p.Start > high {
-				return fmt.Errorf("partition %d ends at offset %d, and the export of --after at %d; the cluster may have lost records", i, high, p.Start)
+				return fmt.Errorf("partition %d ends at offset %d, and the export of --after at %d; the cluster may have lost records, so %w", i, high, p.Start, errForked)
 			}
 		case previous != nil: // The partition is new. What retention has taken from it is a gap.
 			p.Start = 0
 		case froms != nil:
-			if p.Start = max(froms[i].offset, first); min(p.Start, froms[i].searchedFrom) <= first && first > 0 {
+			if p.Start = max(froms[i].offset, first); min(p.Start, froms[i].searchedFrom) <= max(first, oldest[i]) && first > 0 {
 				shortened = append(shortened, p.Partition)
 			}
 		}
@@ -101,7 +107,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 			warn(fmt.Sprintf("in the partitions %v %s", w.partitions, w.text))
 		}
 	}
-	if s.Until.Time.After(time.Now()) {
+	if !s.Until.Time.IsZero() && !isPast {
 		warn("--until lies in the future, and the export has only the records that are there now")
 	}
 	if (froms != nil || untils != nil && previous == nil) && isCompacted(ctx, cl, s.Topic) {

@@ -35,6 +35,8 @@ type State struct {
 	PartialRows   int64 `json:"partial_rows"`              // They have no error, but their columns lack a part of the record.
 	RowsOutOfTime int64 `json:"rows_out_of_time"`          // Their timestamps lie before From.
 	RowsPastUntil int64 `json:"rows_past_until,omitempty"` // The search for Until should have ended the range before them.
+	// IsThinned says that offsets without a record were met, which compaction leaves.
+	IsThinned bool `json:"thinned,omitempty"`
 	// Fork is why the export can never go on, or empty.
 	Fork       string `json:"fork,omitempty"`
 	FirstError string `json:"first_error,omitempty"`
