@@ -180,7 +180,9 @@ func (c *command) recopy(ctx context.Context) error {
 	if len(c.groups.ByName) > 0 {
 		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
 	}
-	c.describeDiscarded(ctx, chosen, chosen)
+	if c.describeDiscarded(ctx, chosen, chosen); !c.mayHaveOwnRecords(chosen) && c.spec.Choice.Groups != "" {
+		c.warnOfPromotedInput(chosen) // The source may have lost results for which it had given those offsets.
+	}
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil
 	}
@@ -228,9 +230,14 @@ func (c *command) describeDiscarded(ctx context.Context, topics, converted []str
 	if moved := c.groups.Moved(); len(moved) > 0 {
 		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", plan.Abridge(moved))
 	}
+	c.warnOfPromotedInput(converted)
+}
+
+// warnOfPromotedInput is for topics that are copied again. No round corrects the offsets in a promoted topic.
+func (c *command) warnOfPromotedInput(converted []string) {
 	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.localTopics())), func(name string) bool { return !c.topics[name].IsPromoted() || slices.Contains(converted, name) })
 	if len(promoted) > 0 {
-		c.note("WARNING: a group that has read %s here, and has written to the topics that are copied again, is then ahead of its results; "+
+		c.note("WARNING: a group that has offsets in %s, and has written to the topics that are copied again, is then ahead of its results; "+
 			"no promotion notices that, so reset its offsets", plan.Abridge(promoted))
 	}
 }

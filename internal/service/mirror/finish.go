@@ -155,7 +155,9 @@ func (r *runner) noteDiscarded(topics []string) error {
 		return nil
 	}
 	r.groups.OnDiscarded()
-	return r.storeGroups()
+	spec := r.spec
+	spec.HasDiscarded = true // For the groups that no look has read yet.
+	return errors.Join(r.storeGroups(), r.storeSpec(spec))
 }
 
 func (r *runner) mayHaveOwnRecords(topics []string) bool {
@@ -256,6 +258,15 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 
 // endRound commits the offsets of a round whose records are here.
 func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
+	var changed []string
+	for name, seen := range round.Topics {
+		if t := r.topics[name]; t != nil && t.SinceMs == seen.SinceMs && t.IsPassedOver != seen.IsAbsent {
+			t.IsPassedOver, changed = seen.IsAbsent, append(changed, name)
+		}
+	}
+	if err := r.storeTopics(changed); err != nil { // Before the groups get ahead of such a topic.
+		return err
+	}
 	due := r.groups.Due(round, round.Mark)
 	if err := r.commit(ctx, round, due); err != nil {
 		return err // The round stays, and so do the records that the groups' older offsets need.
@@ -265,7 +276,7 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	}
 	var vouched []string
 	for name, seen := range round.Topics {
-		if t := r.topics[name]; t != nil && t.SinceMs == seen.SinceMs && t.VouchedMs != t.SinceMs {
+		if t := r.topics[name]; t != nil && !seen.IsAbsent && t.SinceMs == seen.SinceMs && t.VouchedMs != t.SinceMs {
 			t.VouchedMs, vouched = t.SinceMs, append(vouched, name)
 		}
 	}
@@ -273,8 +284,9 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	if err := errors.Join(r.storeTopics(vouched), r.storeDoubts()); err != nil {
 		return err
 	}
-	wasOutdated := r.spec.IsRoundOutdated()
+	wasOutdated := r.spec.IsRoundOutdated() || r.spec.HasDiscarded
 	r.spec.LastRound, r.spec.IsRecopying, r.spec.HasNewGroups = round.Began.UTC(), false, false
+	r.spec.HasDiscarded = r.spec.HasDiscarded && !round.FollowsDiscard
 	if len(due) > 0 || wasOutdated || round.Began.Sub(r.storedRound) > roundStoreInterval {
 		return r.storeSpec(r.spec)
 	}

@@ -108,7 +108,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	r.setProblem("topics", r.syncTopics(ctx, isSlow))
 	w := r.world()
 	r.roundNumber++
-	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}}
+	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}, FollowsDiscard: r.spec.HasDiscarded}
 
 	// The order of these reads is what keeps a group from being ahead of what it has written.
 	starts := m.listOffsets(ctx, r.source, w.Mirrors(), earliest)
@@ -132,18 +132,22 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	}
 	describeTopics(w, m, round, starts, marks)
 	r.doubts.NoteNames(round, plan.Strayed, round.Strayed)
+	r.doubts.NoteNames(round, plan.Rewound, r.groups.Rewound(round))
 	r.doubts.NoteUncopied(w)
 	r.groups.Observe(round, local)
 	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
 		return nil, err
 	}
 	r.areEpochsDue = r.areEpochsDue || isSlow || round.MayHaveLostOffsets(r.rounds.Newest)
+	r.areOrphansDue = r.areOrphansDue || round.LacksOffsetsOf(r.rounds.Newest)
 	maps.Copy(r.wasShare, round.Share)
 	r.rounds.Add(round)
 	r.setProblem("groups", round.Incomplete)
 	if isSlow {
 		r.slowAt = time.Now()
 		r.setProblem("acls", r.syncACLs(ctx))
+	}
+	if isSlow || r.areOrphansDue { // The log starts of this round may take the results of a deleted group.
 		r.findOrphans(ctx, round, isFinal)
 	}
 	if r.areEpochsDue { // Before the round commits such an offset.
@@ -234,6 +238,12 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
 		listed[name] = true
 	}
+	// The offsets of a group go with its topics, maybe since the metadata was read. A disaster must still give it offsets here.
+	for name, group := range r.groups.ByName {
+		wasSeen := r.rounds.Newest != nil && r.rounds.Newest.Offsets[name] != nil
+		hasLostTopic := slices.ContainsFunc(slices.Collect(maps.Keys(group)), func(topic string) bool { return !isAtSource(w, topic) })
+		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic)
+	}
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
 		r.groups.KeepTopics(w, name)
 	}
@@ -254,7 +264,7 @@ func (r *runner) dropDeletedGroups(ctx context.Context, chosen plan.Pattern) {
 // findOrphans looks for offsets that the source has deleted. They stay, as a deleted topic does, because they may be the last ones.
 // With isFinal it also finds the copies of groups that are no longer chosen.
 func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal bool) {
-	if round.Incomplete != nil || r.spec.Choice.Groups == "" && !isFinal {
+	if r.areOrphansDue = round.Incomplete != nil; round.Incomplete != nil || r.spec.Choice.Groups == "" && !isFinal {
 		r.doubts.Note(round, plan.Orphan, nil)
 		return
 	}
@@ -272,7 +282,7 @@ func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal boo
 			return isOwnShare || !o.IsCopy && !chosen.Matches(name)
 		})
 	}
-	if err == nil { // Otherwise the next look finds what the error has hidden.
+	if r.areOrphansDue = err != nil; err == nil { // Otherwise the next look finds what the error has hidden.
 		known = nil
 	}
 	r.doubts.NoteNames(round, plan.Orphan, append(known, round.Orphans(local)...))

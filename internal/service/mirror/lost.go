@@ -100,7 +100,7 @@ func (c *command) giveUpFollowing() error {
 
 func inOneLine(note string) string { return strings.ReplaceAll(note, "\n", " ") }
 
-// warnOfFirstCopies names the partitions that lag, and for which no round has vouched. However such a topic has come to be
+// warnOfFirstCopies names the partitions that lag, and for which no round has vouched, and the topics that rounds pass over. However such a topic has come to be
 // copied, the groups may have got their offsets earlier. That also counts for the topics that stay mirrors.
 func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Partition) {
 	var copying []string
@@ -111,6 +111,9 @@ func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Parti
 	}
 	if len(copying) > 0 {
 		c.note("WARNING: the copy of %s has not caught up since it began, so the groups that write to them may be ahead; reset their offsets", plan.Abridge(copying))
+	}
+	if deleted := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsPassedOver }); len(deleted) > 0 {
+		c.note("WARNING: the source has deleted %s, perhaps before all was copied, so the groups that wrote to them may be ahead", plan.Abridge(deleted))
 	}
 }
 
@@ -228,6 +231,9 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 	}
 	if text := c.describeBeyondEpoch(topics, plan.Here); text != "" {
 		c.note("WARNING: %s", text)
+	}
+	if rewound := c.doubts.Names(plan.Rewound, plan.Here); len(rewound) > 0 {
+		c.note("WARNING: the source has set back the groups %s, and their lower offsets may not be here; they may be ahead of what they have written again, so reset their offsets", plan.Abridge(rewound))
 	}
 	if orphans := c.doubts.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
 		c.note("WARNING: %s", describeOrphans(orphans))

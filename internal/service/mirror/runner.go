@@ -49,17 +49,18 @@ type runner struct {
 	acls      []client.ACL
 	ownIDs    []string // Those that this cluster has had. Each restore gives it another.
 
-	source       *client.Client // Nil after an error.
-	seen         map[string]plan.SourceTopic
-	leftBehind   []string // See findLeftBehind.
-	unwatched    error    // Why the last look for records of forgotten producers has failed.
-	rounds       plan.Rounds
-	roundNumber  int
-	storedRound  time.Time
-	storedDoubts []plan.Doubt
-	areEpochsDue bool              // The next look must call findBeyondEpoch.
-	wasShare     map[string]bool   // The share groups that this coordinator has seen at the source.
-	listed       map[string]string // The chosen groups of the source, with their states.
+	source        *client.Client // Nil after an error.
+	seen          map[string]plan.SourceTopic
+	leftBehind    []string // See findLeftBehind.
+	unwatched     error    // Why the last look for records of forgotten producers has failed.
+	rounds        plan.Rounds
+	roundNumber   int
+	storedRound   time.Time
+	storedDoubts  []plan.Doubt
+	areEpochsDue  bool              // The next look must call findBeyondEpoch.
+	areOrphansDue bool              // The next look must call findOrphans.
+	wasShare      map[string]bool   // The share groups that this coordinator has seen at the source.
+	listed        map[string]string // The chosen groups of the source, with their states.
 	// settings has the copied settings by topic. The value is nil if the source does not tell them.
 	settings map[string]map[string]string
 	echoes   map[string]bool // See plan.World.

@@ -43,6 +43,10 @@ func (c *command) start(ctx context.Context) error {
 	if err := c.refreshSettings(ctx, slices.Concat(missing, existing)); err != nil {
 		return err
 	}
+	if lost := slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !c.echoes[name] }); len(lost) > 0 {
+		c.note("the source's topics %s are mirrors of topics that this cluster no longer has, and are not copied; "+
+			"if this cluster has lost them, promote them there with --source-is-lost", plan.Abridge(lost))
+	}
 	if missing, err = c.leaveOutEchoes(missing); err != nil {
 		c.note("%v", err)
 	}
@@ -135,6 +139,7 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	if err := c.noteDiscarded(missing); err != nil {
 		return err
 	}
+	w.Spec.HasDiscarded = c.spec.HasDiscarded
 	// The groups have offsets for which no round has looked at these topics. During a pause they are only chosen.
 	if len(missing)+len(links) > 0 || w.Spec.Choice.Topics != c.spec.Choice.Topics {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}

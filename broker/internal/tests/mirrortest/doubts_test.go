@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -202,6 +203,132 @@ func TestChangeOfSidesNamesATopicThatIsPromotedAlready(t *testing.T) {
 		b.do(mirrorstate.Promote, "a", "out")
 		if reply, err := b.try(promoteOut("a", "b")); !strings.Contains(fmt.Sprint(reply.Notes), "out were promoted without --reverse") {
 			t.Errorf("the notes are %q: %v", reply.Notes, err)
+		}
+	})
+}
+
+func TestDisasterWarnsOfAGroupThatWasSetBack(t *testing.T) {
+	for name, then := range map[string]int64{"it is still behind": 0, "it has caught up": 2} {
+		t.Run(name, func(t *testing.T) {
+			withPipeline(t, func(a, b *cluster) {
+				a.begin("x", "out", "k=open") // It holds the rounds.
+				sleep(3 * time.Second)
+				a.commit("g", "t", 0)
+				sleep(3 * time.Second)
+				a.commit("g", "t", then)
+				sleep(3 * time.Second)
+				a.kill()
+				b.kill()
+				if notes := fmt.Sprint(b.start().promoteAfterLoss("a").Notes); !strings.Contains(notes, "has set back the groups g") {
+					t.Errorf("the notes are %s", notes)
+				}
+			})
+		})
+	}
+}
+
+func TestLowerOffsetThatHasArrivedIsNoDoubt(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		a.commit("g", "t", 0)
+		b.awaitOffset("g", "t", 0)
+		sleep(5 * time.Second)
+		a.kill()
+		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); strings.Contains(notes, "set back") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
+
+// The looks at the settings are twelve rounds apart, so not both deletions can come just before one.
+func TestNextRoundFindsADeletedGroup(t *testing.T) {
+	for _, pause := range []time.Duration{0, 5 * time.Second} {
+		withPipeline(t, func(a, b *cluster) {
+			sleep(pause)
+			_, err := a.cl.DeleteGroup(a.ctx(), "g")
+			a.must(err)
+			sleep(3 * time.Second)
+			a.kill()
+			if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); !strings.Contains(notes, "that the source lacks") {
+				t.Errorf("after %v the notes are %s", pause, notes)
+			}
+		})
+	}
+}
+
+func TestGroupOfADeletedTopicGetsAnOffset(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		b.awaitSame(a, "t")
+		a.begin("x", "t", "k=open") // It holds the rounds.
+		sleep(3 * time.Second)
+		a.commit("g", "t", 1)
+		b.expectOffsetStays("g", "t", -1)
+		a.deleteTopic("t")
+		_, err := a.cl.DeleteGroup(a.ctx(), "g") // It has expired, or the source has lost its disk.
+		a.must(err)
+		sleep(15 * time.Second)
+		b.promoteAfterLoss("a")
+		b.awaitOffset("g", "t", 0)
+	})
+}
+
+func TestDisasterWarnsOfADeletedTopicThatLacksResults(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.do(mirrorstate.Pause, "a", "out")
+		a.produce("out", "k=1")
+		a.commit("g", "t", 2)
+		b.expectOffsetStays("g", "t", 1)
+		a.deleteTopic("out")
+		b.do(mirrorstate.Resume, "a", "out")
+		b.awaitOffset("g", "t", 2)
+		b.expectWarningAfterLoss(a, "the source has deleted out, perhaps before")
+	})
+}
+
+// On the way back, a consumer at the old side commits the offset from before the disaster again.
+func TestOldOffsetThatIsCommittedAfterARecopyIsDisputed(t *testing.T) {
+	for name, groups := range map[string]string{"a look has read the group": ".*", "none has": ""} {
+		t.Run(name, func(t *testing.T) {
+			withPipeline(t, func(a, b *cluster) {
+				a.produce("t", "k=2")
+				b.awaitSame(a, "t")
+				b.promoteAfterLoss("a")
+				a.produce("out", "k=stranded")
+				a.commit("g", "t", 2)
+				member, _ := a.join("g", "t")
+				_, err := a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: mirrorstate.Choice{Topics: ".*", Groups: groups}, Existing: true})
+				a.must(err)
+				a.awaitReason("b", "out", mirrorstate.Diverged, "")
+				sleep(3 * time.Second)
+				a.do(mirrorstate.Recopy, "b")
+				a.mirror("b").awaitSame(b, "out")
+				sleep(3 * time.Second)
+				a.must(member.Raw.CommitRecords(a.ctx(), &kgo.Record{Topic: "t", Offset: 1, LeaderEpoch: -1}))
+				member.Close()
+				sleep(3 * time.Second)
+				a.expectVerified("b")
+				a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b"}, "do not continue those of the source")
+			})
+		})
+	}
+}
+
+func TestRecopyWarnsOfOffsetsInAPromotedTopic(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "t")
+		if notes := fmt.Sprint(b.do(mirrorstate.Recopy, "a", "out").Notes); !strings.Contains(notes, "a group that has offsets in t,") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
+
+func TestStartNamesTheMirrorOfATopicThatIsGoneHere(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.awaitSame(a, "t")
+		a.deleteTopic("t")
+		reply, err := a.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "b", Choice: everything})
+		if !strings.Contains(fmt.Sprint(reply.Notes), "topics t are mirrors of topics that this cluster no longer has") {
+			t.Errorf("the notes are %q, %v", reply.Notes, err)
 		}
 	})
 }

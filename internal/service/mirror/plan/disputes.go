@@ -117,6 +117,32 @@ func (r *Round) Orphans(local Offsets) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
+// LacksOffsetsOf reports whether a round lacks an offset that an earlier one has, which may be nil.
+func (r *Round) LacksOffsetsOf(earlier *Round) bool {
+	if earlier == nil {
+		return false
+	}
+	for name, offsets := range earlier.Offsets {
+		for p := range offsets {
+			if _, has := r.offset(name, p); !has {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Rewound lists the groups that the source has set back behind an offset which they have here, or which an earlier round will bring.
+// What they write again at the source arrives before the lower offset does. Call it before Observe.
+func (g *Groups) Rewound(round *Round) (names []string) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if source, has := round.offset(name, p); has && !at.Moved && source.At < max(at.Here, at.Seen) {
+			names = append(names, name)
+		}
+	})
+	return names
+}
+
 // BehindCompaction names the groups that have stopped at the source within the part of a mirror that is compacted here, sorted. The source may
 // compact much later. Such a group may then have read a value there, whose tombstone is gone here. It also names those whose copied offset
 // is older than that, and which would repeat only a part of their work. Nil means all topics.

@@ -22,6 +22,7 @@ type DoubtKind string
 const (
 	BeyondEpoch DoubtKind = "beyond-epoch" // The source has lost the records that the group had read, from that offset on.
 	Orphan      DoubtKind = "orphan"       // See Round.Orphans.
+	Rewound     DoubtKind = "rewound"      // See Groups.Rewound.
 	Strayed     DoubtKind = "strayed"      // See World.Strayed.
 	Uncopied    DoubtKind = "uncopied"     // The topic has partitions at the source that have no mirror.
 )
@@ -114,7 +115,7 @@ const maxStoredBytes = 32 << 10
 // Stored returns what the next coordinator must know, in a fixed order.
 func (d *Doubts) Stored() (stored []Doubt) {
 	const fieldsBytes = 64
-	for _, kind := range []DoubtKind{BeyondEpoch, Orphan, Strayed, Uncopied} {
+	for _, kind := range []DoubtKind{BeyondEpoch, Orphan, Rewound, Strayed, Uncopied} {
 		size := 0
 		for _, doubt := range d.Of(kind, Here) {
 			stored = append(stored, doubt)

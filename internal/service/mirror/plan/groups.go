@@ -87,7 +87,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 			at := g.position(name, p, sinceMs)
 			if at == nil {
 				at = g.add(name, p, sinceMs, here.At)
-				g.ByName[name][p.Topic].IsShare = round.Share[name]
+				g.ByName[name][p.Topic].IsShare, at.MayLackResults = round.Share[name], round.FollowsDiscard
 			}
 			if at.Moved && hasGoneOn[p.Topic] { // A group reads all partitions of a topic in one cluster, so its work here was a trial.
 				at.Source = NoOffset

@@ -28,6 +28,8 @@ type Topic struct {
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
 	// VouchedMs is SinceMs once a round has ended that has looked at the topic. Before that, the offsets of groups say nothing about its records.
 	VouchedMs int64 `json:"vouched_ms,omitempty"`
+	// IsPassedOver is true if the last round has not waited for the topic, because the source had deleted it.
+	IsPassedOver bool `json:"is_passed_over,omitempty"`
 	// IsChained is true if the source's topic was itself a mirror at the last look.
 	IsChained bool `json:"is_chained,omitempty"`
 	// WasCompacted is true if the source has ended to compact the topic, until a comparison has passed. Each replica here may have removed other records before that.

@@ -58,7 +58,8 @@ func (at *Position) observe(round *Round, topic string, here Offset, source int6
 	if at.Moved && (!was.Moved || at.Here != was.Here) && was.mayHaveHad(here, isShare) {
 		changed, at.IsDisputed = true, true
 	}
-	if at.MayLackResults && (!at.Moved || at.Here <= at.Seen) {
+	// An offset from before the mirror becomes the group's own if a member commits it again.
+	if at.MayLackResults && (here.IsCopy || at.Here <= at.Seen) {
 		changed, at.MayLackResults = true, false
 	}
 	return changed || at.Lowered != was.Lowered

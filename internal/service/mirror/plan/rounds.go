@@ -19,6 +19,8 @@ type Round struct {
 	Offsets  Offsets
 	Share    map[string]bool // The share groups among them.
 	Strayed  []string        // See World.Strayed.
+	// FollowsDiscard is Spec.HasDiscarded. Groups.OnDiscarded has missed the groups that this round reads first.
+	FollowsDiscard bool
 	// Incomplete says which groups could not be read, if any. The others do not depend on them.
 	Incomplete error
 }
