@@ -804,6 +804,32 @@ func TestSearchByTimePassesNoDamage(t *testing.T) {
 	}
 }
 
+func TestSearchByTimeGivesNoFlippedOffset(t *testing.T) {
+	const records = 20
+	for want := range int64(records) {
+		for bit := range 8 {
+			disk := vfs.NewMemFS()
+			_, l := openLog(t, disk, holesConfig)
+			for i := range records {
+				mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(i)*time.Second), "v"))
+			}
+			st := l.state.Load()
+			seg := st.segments[st.segmentIndexOf(want)]
+			p, _, _ := seg.FindBatchByOffset(want, seg.Size())
+			overwrite(t, disk, seg.DataFilePath(), p.Position+7, []byte{byte(want) ^ 1<<bit})
+			search := func() (TimestampAndOffset, bool, error) {
+				return l.OffsetByTime(t0.Add(time.Duration(want) * time.Second).UnixMilli())
+			}
+			if want == records-1 && bit%2 == 0 {
+				search = l.OffsetOfMaxTimestamp
+			}
+			if f, _, err := search(); err == nil {
+				t.Errorf("bit %d of offset %d: the search finds %v", bit, want, f)
+			}
+		}
+	}
+}
+
 // One hole takes a commit marker, and the first record of the producer's next transaction, which is open. Behind a marker that is
 // written again, readers and the cleaner would take the rest of that one for committed.
 func TestRewrittenMarkerComesBeforeTheOpenTransaction(t *testing.T) {

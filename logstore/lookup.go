@@ -1,6 +1,8 @@
 package logstore
 
 import (
+	"errors"
+
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
@@ -39,10 +41,29 @@ func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, 
 		// If all matching records in this segment are below the log start offset, ok is false, and
 		// the search continues in the next segment. Kafka would stop here instead.
 		if ok {
-			return f, true, nil
+			return f.TimestampAndOffset, true, l.checkFound(st, i, f)
 		}
 	}
 	return TimestampAndOffset{}, false, nil
+}
+
+// checkFound returns a *DamagedError if the batch that a search has found in the i-th segment may have a wrong offset.
+func (l *Log) checkFound(st *logState, i int, f segment.FoundRecord) error {
+	if l.topic == metadataTopic || l.Damage() != nil {
+		return nil
+	}
+	seg, size := st.segments[i], st.maxReadPositionInSegment(i, st.end)
+	from, stop := seg.BaseOffset(), size // A wrong offset may lead to another batch, or to none.
+	if p, ok, err := seg.FindBatchByOffset(f.Offset, size); ok && err == nil && p.Position == f.Position {
+		from, stop = f.Offset, p.Position+p.SizeBytes
+	}
+	if err := l.checkSegment(st, i, from, stop); !errors.Is(err, errNewHole) {
+		return err
+	}
+	if hole := l.Damage(); hole != nil {
+		return hole
+	}
+	return nil
 }
 
 // checkBefore checks the batch before the one with an offset. A search by time passes damaged bytes, and believes the headers.
@@ -88,5 +109,8 @@ func (l *Log) offsetOfMaxTimestamp(st *logState) (TimestampAndOffset, bool, erro
 	if err != nil {
 		return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 	}
-	return f, ok, nil
+	if ok {
+		err = l.checkFound(st, best, f)
+	}
+	return f.TimestampAndOffset, ok, err
 }

@@ -15,12 +15,19 @@ type TimestampAndOffset struct {
 	Epoch       int32 // Leader epoch of its batch; -1 if unknown.
 }
 
+// FoundRecord is the result of a search in one segment. No checksum covers its offset.
+type FoundRecord struct {
+	TimestampAndOffset
+
+	Position int64 // Of its batch in the file.
+}
+
 // FindRecordByTimestamp returns the first record with timestamp >= ts and offset >= from. The
 // parameter limit is the file position where the search stops.
-func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampAndOffset, bool, error) {
+func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (FoundRecord, bool, error) {
 	start, err := s.lookupPositionByTime(ts, from)
 	if err != nil {
-		return TimestampAndOffset{}, false, err
+		return FoundRecord{}, false, err
 	}
 	return s.findFirstMatchingRecord(start, limit, func(h batch.Batch) bool {
 		return h.MaxTimestamp() >= ts && h.LastOffset() >= from
@@ -45,10 +52,10 @@ func (s *Segment) IsOlderThan(ts int64) (bool, error) {
 
 // FindMaxTimestampRecord returns the first record with the segment's newest timestamp. The caller
 // gets ts and offset from MaxTimestampAndOffset. limit is the file position where the search stops.
-func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampAndOffset, bool, error) {
+func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (FoundRecord, bool, error) {
 	start, err := s.lookupPositionByOffset(offset)
 	if err != nil {
-		return TimestampAndOffset{}, false, err
+		return FoundRecord{}, false, err
 	}
 	return s.findFirstMatchingRecord(start, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
 		func(_, recordTS int64) bool { return recordTS == ts })
@@ -77,14 +84,14 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 // findFirstMatchingRecord returns the first matching record in the byte range [start, limit). The first callback
 // selects the batches to search, by their header. The second callback decides whether a record
 // matches.
-func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (TimestampAndOffset, bool, error) {
+func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (FoundRecord, bool, error) {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
 	for pos := start; pos < limit; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			if pos, err = w.skipDamagedRange(pos, s.BaseOffset(), err); err != nil {
-				return TimestampAndOffset{}, false, err
+				return FoundRecord{}, false, err
 			}
 			continue
 		}
@@ -94,23 +101,23 @@ func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Bat
 			// If the batch has only one record, the header already gives its offset and timestamp.
 			// Avoid reading the record, because it may be large.
 			if h.RecordCount() == 1 && h.LastOffsetDelta() == 0 && is(h.BaseOffset(), h.MaxTimestamp()) {
-				return TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), epoch}, true, nil
+				return FoundRecord{TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), epoch}, pos}, true, nil
 			}
 			b, err := s.batchAt(w, pos, size)
 			if err != nil {
-				return TimestampAndOffset{}, false, err
+				return FoundRecord{}, false, err
 			}
 			offset, ts, ok, err := firstMatchingRecord(b, is)
 			if err != nil {
-				return TimestampAndOffset{}, false, fmt.Errorf("%s: batch at position %d: %w", s.DataFilePath(), pos, err)
+				return FoundRecord{}, false, fmt.Errorf("%s: batch at position %d: %w", s.DataFilePath(), pos, err)
 			}
 			if ok {
-				return TimestampAndOffset{offset, ts, epoch}, true, nil
+				return FoundRecord{TimestampAndOffset{offset, ts, epoch}, pos}, true, nil
 			}
 		}
 		pos += size
 	}
-	return TimestampAndOffset{}, false, nil
+	return FoundRecord{}, false, nil
 }
 
 func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset, ts int64, ok bool, err error) {
