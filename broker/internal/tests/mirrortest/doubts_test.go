@@ -314,7 +314,7 @@ func TestOldOffsetThatIsCommittedAfterARecopyIsDisputed(t *testing.T) {
 }
 
 func TestRecopyWarnsOfOffsetsInAPromotedTopic(t *testing.T) {
-	withPipeline(t, func(a, b *cluster) {
+	withPipeline(t, func(_, b *cluster) {
 		b.do(mirrorstate.Promote, "a", "t")
 		if notes := fmt.Sprint(b.do(mirrorstate.Recopy, "a", "out").Notes); !strings.Contains(notes, "a group that has offsets in t,") {
 			t.Errorf("the notes are %s", notes)
