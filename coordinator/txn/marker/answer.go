@@ -38,7 +38,7 @@ type markerKey struct {
 }
 
 // onResponse handles the response to a request. Markers that the response does not mention
-// are retried: writing a marker twice does no harm.
+// are retried. See resendToNewLeaders for what a second marker does.
 func (s *Sender) onResponse(now time.Time, a ResponseEvent) {
 	f := s.requests[a.Request]
 	if f == nil {
