@@ -102,6 +102,11 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.sync.activeNamed.Store(l.sync.names.changed.Load())
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.publishLocked(func(s *logState) { *s = *st })
+	// A crash forgets holes, but the snapshots keep a transaction open whose marker was in one.
+	scanStart := st.segments[st.segmentIndexOf(p.flushed)].BaseOffset()
+	if err := l.findHolesInOpenTxns(func(seg *segment.Segment) bool { return seg.IsSuspect() || !clean && seg.BaseOffset() < scanStart }); err != nil {
+		return err
+	}
 	if resumed {
 		if err := l.endPatchIntent(); err != nil {
 			return err

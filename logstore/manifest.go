@@ -249,7 +249,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	}
 	l.sync.flushed.Store(r.end)
 	l.publishLocked(func(s *logState) { *s = *st })
-	return nil
+	return l.findHolesInOpenTxns((*segment.Segment).IsSuspect)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -180,7 +180,28 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 		return err
 	}
 	l.publishLocked(func(*logState) {})
+	if err := l.findHolesInOpenTxns((*segment.Segment).IsSuspect); err != nil {
+		return err
+	}
 	return l.takeProducerSnapshot(l.writer.tail.Load())
+}
+
+// findHolesInOpenTxns checks those of the segments with open transactions for which mayBeDamaged is true. A replay passes
+// damaged bytes, which may have been a marker. Without a known hole, nobody would repair them, and a leader would abort that transaction.
+func (l *Log) findHolesInOpenTxns(mayBeDamaged func(*segment.Segment) bool) error {
+	st := l.state.Load()
+	first := st.end.Offset
+	for _, e := range l.OpenTransactions() {
+		first = min(first, e.TxnFirst)
+	}
+	for i := st.segmentIndexOf(first); first < st.end.Offset && i < len(st.segments); i++ {
+		if seg := st.segments[i]; mayBeDamaged(seg) {
+			if err := l.checkSegment(st, i, max(first, seg.BaseOffset()), seg.Size()); err != nil && !errors.Is(err, errNewHole) {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // endTxnsInSnapshots comes after markers were written into a hole. A scan or a patch may have left their transactions open in

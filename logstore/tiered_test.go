@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -210,5 +211,64 @@ func TestLedgerBringsTheOldestEpochsBack(t *testing.T) {
 	l.AdoptLedger(1, []EpochEntry{{Epoch: 0, Start: 1}, {Epoch: 2, Start: 5}})
 	if _, end := l.EndOffsetForEpoch(0); end != 5 {
 		t.Errorf("the first epoch ends at %d", end)
+	}
+}
+
+// Nobody has met the damaged commit marker when the producer state is rebuilt.
+func TestReplayAcrossADamagedMarkerFindsTheHole(t *testing.T) {
+	config := holesConfig
+	config.SegmentBytes = 1 << 20
+	for name, replay := range map[string]func(*vfs.MemFS, *Store, *Log) *Log{
+		"after a truncation": func(_ *vfs.MemFS, _ *Store, l *Log) *Log {
+			if err := l.Truncate(l.EndOffset() - 1); err != nil {
+				t.Fatal(err)
+			}
+			return l
+		},
+		"for a damaged snapshot": func(disk *vfs.MemFS, s *Store, l *Log) *Log {
+			path := l.filePath(logfiles.FileName(l.EndOffset(), logfiles.SnapshotSuffix))
+			closeStore(t, s)
+			overwrite(t, disk, path, 8, []byte("damage"))
+			_, l = openLog(t, disk, config)
+			return l
+		},
+	} {
+		disk := vfs.NewMemFS()
+		s, l := openLog(t, disk, config)
+		mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
+		mustAppend(t, l, markerBatch(1, 0, true, t0))
+		appendCopies(t, l, 10, plainBatch(1, t0, "v"))
+		overwrite(t, disk, l.state.Load().segments[0].DataFilePath(), readValidBatches(t, l)[1].position, make([]byte, markerBytes))
+		if l = replay(disk, s, l); len(l.OpenTransactions()) > 0 && l.Damage() == nil {
+			t.Errorf("%s, the committed transaction is open, and no damage is known", name)
+		}
+	}
+}
+
+// The producer snapshots have a transaction open whose marker is damaged. A leader would abort it, in the bucket, too.
+func TestSecondCrashDoesNotForgetTheHoleInAnOpenTransaction(t *testing.T) {
+	config, disk := holesConfig, fixedBootIDFS{vfs.NewMemFS()}
+	config.Tiered, config.LocalRetentionAge, config.LocalRetentionBytes = true, -1, 0
+	s, l := openLog(t, disk, config)
+	mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
+	mustAppend(t, l, markerBatch(1, 0, true, t0))
+	fillSegments(t, l, 3)
+	mustAppend(t, l, plainBatch(1, t0, "v"))
+	at, start, path := readValidBatches(t, l)[1].position, l.ActiveBaseOffset(), l.state.Load().segments[0].DataFilePath()
+	closeWithoutFlush(t, s)
+	overwrite(t, disk, path, at, make([]byte, markerBytes))
+	s, l = openLog(t, disk, config)
+	commitAll(l)
+	if err := errors.Join(l.Flush(), s.writeOffsetCheckpoints(), s.CloseWithoutFlush()); err != nil {
+		t.Fatal(err)
+	}
+	_, l = openLog(t, disk, config)
+	if len(l.OpenTransactions()) != 1 || l.Damage() == nil {
+		t.Errorf("before, the open transactions are %v, and the damage is %v", l.OpenTransactions(), l.Damage())
+	}
+	commitAll(l)
+	l.SetUploadedEnd(start)
+	if n, err := l.ApplyRetention(t0); n == 0 || err != nil || len(l.OpenTransactions()) > 0 {
+		t.Errorf("%d segments have left the disk, %v, and the open transactions are %v", n, err, l.OpenTransactions())
 	}
 }
