@@ -63,7 +63,7 @@ func (l *Log) checkFound(st *logState, i int, f segment.FoundRecord) error {
 	if hole := l.Damage(); hole != nil {
 		return hole
 	}
-	return nil
+	return ErrStale // The hole lies below the log start. The next search passes it.
 }
 
 // checkBefore checks the batch before the one with an offset. A search by time passes damaged bytes, and believes the headers.
