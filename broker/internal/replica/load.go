@@ -215,6 +215,9 @@ func (l *loader) locate(t *controller.Topic, p *controller.Partition, online []b
 		l.awaits[e.Named] = l.awaits[e.Named] || len(e.Logs) > 0 && !slices.Contains(e.Logs, e.Named)
 	}
 	v := policy.Locate(e)
+	if e.Awaited && v.Action == policy.Create && v.Lost { // The next start may come before the controller knows of the loss.
+		l.awaits[e.Named] = true
+	}
 	switch v.Action {
 	case policy.Hold:
 		return foundReplica{held: true}, nil
