@@ -102,10 +102,10 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.sync.activeNamed.Store(l.sync.names.changed.Load())
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.publishLocked(func(s *logState) { *s = *st })
-	// A crash forgets holes, but the snapshots keep a transaction open whose marker was in one.
-	scanStart := st.segments[st.segmentIndexOf(p.flushed)].BaseOffset()
-	if err := l.findHolesInOpenTxns(func(seg *segment.Segment) bool { return seg.IsSuspect() || !clean && seg.BaseOffset() < scanStart }); err != nil {
-		return err
+	if clean {
+		l.findHolesInOpenTxns(l.writer.replayedFrom, st.end.Offset)
+	} else { // A crash forgets holes, but the snapshots keep a transaction open whose marker was in one. The scan has read the rest.
+		l.findHolesInOpenTxns(0, st.segments[st.segmentIndexOf(p.flushed)].BaseOffset())
 	}
 	if resumed {
 		if err := l.endPatchIntent(); err != nil {

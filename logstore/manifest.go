@@ -249,7 +249,8 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	}
 	l.sync.flushed.Store(r.end)
 	l.publishLocked(func(s *logState) { *s = *st })
-	return l.findHolesInOpenTxns((*segment.Segment).IsSuspect)
+	l.findHolesInOpenTxns(l.writer.replayedFrom, r.end)
+	return nil
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -111,10 +112,17 @@ func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
 // decidedEnd returns an offset below which all transactions have replicated markers. The next leader may lack any other
 // marker, and end its transaction in the other way.
 func (l *Log) decidedEnd(st *logState) int64 {
-	if st.hw.Offset < min(l.loadedEnd.Load(), st.end.Offset) {
+	if l.isBelowLoadedEnd(st) {
 		return 0
 	}
 	return st.stable.Offset
+}
+
+// MayHaveUnreplicatedMarkers reports whether FirstUnstableOffset may miss a transaction, as it does after a start or a truncation.
+func (l *Log) MayHaveUnreplicatedMarkers() bool { return l.isBelowLoadedEnd(l.state.Load()) }
+
+func (l *Log) isBelowLoadedEnd(st *logState) bool {
+	return st.hw.Offset < min(l.loadedEnd.Load(), st.end.Offset)
 }
 
 // rebuildProducerState returns the producer state as of the offset "end". It loads the newest valid
@@ -143,6 +151,7 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 			return nil, err
 		}
 	}
+	l.writer.replayedFrom = p.AppliedEndOffset()
 	return p, replayBatchesIntoProducerState(p, st, end)
 }
 
@@ -180,28 +189,25 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 		return err
 	}
 	l.publishLocked(func(*logState) {})
-	if err := l.findHolesInOpenTxns((*segment.Segment).IsSuspect); err != nil {
-		return err
-	}
+	l.findHolesInOpenTxns(l.writer.replayedFrom, l.writer.tail.Load())
 	return l.takeProducerSnapshot(l.writer.tail.Load())
 }
 
-// findHolesInOpenTxns checks those of the segments with open transactions for which mayBeDamaged is true. A replay passes
-// damaged bytes, which may have been a marker. Without a known hole, nobody would repair them, and a leader would abort that transaction.
-func (l *Log) findHolesInOpenTxns(mayBeDamaged func(*segment.Segment) bool) error {
-	st := l.state.Load()
-	first := st.end.Offset
+// findHolesInOpenTxns checks the offsets [from, to), as far as open transactions reach back. A replay passes damaged batches,
+// and one may have been a marker. Without a known hole, nobody would repair it, and a leader would abort that transaction.
+func (l *Log) findHolesInOpenTxns(from, to int64) {
+	st, first := l.state.Load(), to
 	for _, e := range l.OpenTransactions() {
-		first = min(first, e.TxnFirst)
+		first = min(first, max(e.TxnFirst, from))
 	}
-	for i := st.segmentIndexOf(first); first < st.end.Offset && i < len(st.segments); i++ {
-		if seg := st.segments[i]; mayBeDamaged(seg) {
-			if err := l.checkSegment(st, i, max(first, seg.BaseOffset()), seg.Size()); err != nil && !errors.Is(err, errNewHole) {
-				return err
-			}
+	for i := st.segmentIndexOf(first); first < to && i < len(st.segments) && st.segments[i].BaseOffset() < to; i++ {
+		seg := st.segments[i]
+		// The search for an offset could pass a batch whose own has fallen.
+		if err := l.checkSegment(st, i, max(first-1, seg.BaseOffset()), seg.Size()); err != nil && !errors.Is(err, errNewHole) {
+			l.store.logger.Error("the records of an open transaction cannot be read, and may have its marker; run moldau cluster scrub",
+				slog.String("path", seg.DataFilePath()), slog.Any("err", err), runbook.RecordsDamaged.Attr())
 		}
 	}
-	return nil
 }
 
 // endTxnsInSnapshots comes after markers were written into a hole. A scan or a patch may have left their transactions open in

@@ -233,14 +233,16 @@ func TestReplayAcrossADamagedMarkerFindsTheHole(t *testing.T) {
 			return l
 		},
 	} {
-		disk := vfs.NewMemFS()
-		s, l := openLog(t, disk, config)
-		mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
-		mustAppend(t, l, markerBatch(1, 0, true, t0))
-		appendCopies(t, l, 10, plainBatch(1, t0, "v"))
-		overwrite(t, disk, l.state.Load().segments[0].DataFilePath(), readValidBatches(t, l)[1].position, make([]byte, markerBytes))
-		if l = replay(disk, s, l); len(l.OpenTransactions()) > 0 && l.Damage() == nil {
-			t.Errorf("%s, the committed transaction is open, and no damage is known", name)
+		for _, harm := range [][]byte{make([]byte, markerBytes), {5: 1, 7: 1}, {7: 0}} { // The last two change only its offset.
+			disk := vfs.NewMemFS()
+			s, l := openLog(t, disk, config)
+			mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
+			mustAppend(t, l, markerBatch(1, 0, true, t0))
+			appendCopies(t, l, 10, plainBatch(1, t0, "v"))
+			overwrite(t, disk, l.state.Load().segments[0].DataFilePath(), readValidBatches(t, l)[1].position, harm)
+			if l = replay(disk, s, l); len(l.OpenTransactions()) > 0 && l.Damage() == nil {
+				t.Errorf("%s, with the bytes %v, the committed transaction is open, and no damage is known", name, harm)
+			}
 		}
 	}
 }

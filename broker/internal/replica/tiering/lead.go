@@ -145,7 +145,7 @@ func (p *Partition) NextTask(now time.Time) *Task {
 	facts := p.bucketFacts(backlog)
 	if awaitsTxns {
 		var txnErr error
-		if facts.IsTxnOpen = p.log.FirstUnstableOffset() < from; !facts.IsTxnOpen { // First, so that an abort in between is not missed.
+		if facts.IsTxnOpen = p.log.MayHaveUnreplicatedMarkers() || p.log.FirstUnstableOffset() < from; !facts.IsTxnOpen { // First, so that an abort in between is not missed.
 			facts.Aborted, txnErr = p.abortsAcross(from)
 		}
 		facts.IsTxnOpen, err = facts.IsTxnOpen || txnErr != nil, errors.Join(err, txnErr)
