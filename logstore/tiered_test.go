@@ -237,6 +237,9 @@ func TestReplayAcrossADamagedMarkerFindsTheHole(t *testing.T) {
 			disk := vfs.NewMemFS()
 			s, l := openLog(t, disk, config)
 			mustAppend(t, l, producerBatch(1, 0, 0, 1, true, t0))
+			if err := l.takeProducerSnapshot(l.EndOffset()); err != nil { // A replay from here skips a marker whose offset has fallen.
+				t.Fatal(err)
+			}
 			mustAppend(t, l, markerBatch(1, 0, true, t0))
 			appendCopies(t, l, 10, plainBatch(1, t0, "v"))
 			overwrite(t, disk, l.state.Load().segments[0].DataFilePath(), readValidBatches(t, l)[1].position, harm)
