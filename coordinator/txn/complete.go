@@ -11,7 +11,7 @@ const completeRetry = 100 * time.Millisecond
 
 // newWriteMarkersRequest returns the request to write commit or abort markers to the transaction's
 // partitions.
-func (t *transaction) newWriteMarkersRequest() WriteMarkersRequest {
+func (t *transaction) newWriteMarkersRequest(load uint64) WriteMarkersRequest {
 	return WriteMarkersRequest{
 		TransactionalID: t.id,
 		ProducerID:      t.producerID,
@@ -19,6 +19,7 @@ func (t *transaction) newWriteMarkersRequest() WriteMarkersRequest {
 		Commit:          t.isCommittingOrCommitted(),
 		Version:         t.clientVersion,
 		Topics:          t.topics,
+		Load:            load,
 	}
 }
 
@@ -28,6 +29,10 @@ func (s *Shard) onMarkersWritten(in MarkersWrittenEvent) {
 	e := s.ids[in.TransactionalID]
 	// A late event must not complete a newer transaction, whose markers would then never be written.
 	if e == nil || !e.isPreparingCommitOrAbort() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
+		return
+	}
+	// The markers that this shard has asked for may still be on their way. With one epoch, they would end the next transaction.
+	if in.Load != s.cfg.Load {
 		return
 	}
 	if in.Outdated {

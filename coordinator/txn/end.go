@@ -130,7 +130,7 @@ func (s *Shard) prepareCommitOrAbort(e *transactionalIDState, commit bool, versi
 	}
 	// The runtime sends this only after the Prepare record is committed. With earlier markers, the next
 	// coordinator could abort a transaction that some partitions have committed (KIP-98).
-	s.eff.Sends = append(s.eff.Sends, next.newWriteMarkersRequest())
+	s.eff.Sends = append(s.eff.Sends, next.newWriteMarkersRequest(s.cfg.Load))
 	return next.stateAfterCompletion(s.nowMs()), true
 }
 

@@ -193,6 +193,21 @@ func TestOutdatedMarkerRetiresItsProducerID(t *testing.T) {
 	}
 }
 
+// The markers that the new shard sends could otherwise arrive within the producer's next transaction.
+func TestMarkersOfAnEarlierLoadCompleteNothing(t *testing.T) {
+	s := newLossyShard(t, "add a 100/0 t/0; end a 100/0 commit")
+	s.cfg.Load = 2
+	if sent := s.OnLoaded(testCall).Sends; len(sent) != 1 || sent[0].(WriteMarkersRequest).Load != 2 {
+		t.Fatalf("it sends %v", sent)
+	}
+	for load := range uint64(3) {
+		eff := s.Step(testCall, 1, MarkersWrittenEvent{TransactionalID: "a", ProducerID: 100, Epoch: 1, Load: load})
+		if isComplete := len(eff.Records) > 0; isComplete != (load == 2) {
+			t.Errorf("after the markers of load %d, complete is %t", load, isComplete)
+		}
+	}
+}
+
 func TestRefusedRetirementIsRepeated(t *testing.T) {
 	s := newLossyShard(t, "")
 	s.load(true)

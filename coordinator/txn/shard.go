@@ -42,6 +42,7 @@ type MarkersWrittenEvent struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
+	Load            uint64 // That of the WriteMarkersRequest.
 	// Outdated is true if a partition has refused its marker because it knows a later epoch.
 	Outdated bool
 }
@@ -66,6 +67,7 @@ type WriteMarkersRequest struct {
 	// transaction's records.
 	Version int16
 	Topics  []TopicPartitions
+	Load    uint64 // See Config.Load.
 }
 
 // ProducerIDBlockRequest asks the broker for unused producer ids. The broker answers with a
@@ -302,7 +304,7 @@ func (s *Shard) resume() {
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		// The outcome is decided, but the log does not say which markers are written. Send them all again.
 		if e := s.ids[id]; e.isPreparingCommitOrAbort() {
-			s.eff.Sends = append(s.eff.Sends, e.newWriteMarkersRequest())
+			s.eff.Sends = append(s.eff.Sends, e.newWriteMarkersRequest(s.cfg.Load))
 		}
 	}
 	if len(s.ongoing) > 0 {

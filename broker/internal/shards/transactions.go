@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -51,10 +52,15 @@ func newTransactions(o Options, groups *Groups) *Transactions {
 	cfg.LeaderEpoch = func(topic string, n int32) int32 { return LeaderEpoch(o.Images.Newest(), topic, n) }
 	metrics := coordinator.NewMetrics(o.Metrics, "transaction")
 	metrics.LoadTime = &t.LoadTime
+	var loads atomic.Uint64
 	t.host = newHost(o, o.Settings.Transactions.Topic, coordinator.Options{
 		Name: "transaction", Now: o.Now, Metrics: metrics,
-		NewShard: func(int32) coordinator.Shard { return txn.New(cfg) },
-		Deliver:  t.handleMessageFromShard,
+		NewShard: func(int32) coordinator.Shard {
+			cfg := cfg
+			cfg.Load = loads.Add(1)
+			return txn.New(cfg)
+		},
+		Deliver: t.handleMessageFromShard,
 	})
 	t.markers = newTxnMarkerSender(t)
 	return t

@@ -279,7 +279,7 @@ func (s *Sender) completeTxnIfMarkersWritten(j *pendingTxn) {
 	delete(s.jobs, pendingTxnKey{j.Partition, m.TransactionalID})
 	s.eff.Done = append(s.eff.Done, CompletedTxn{
 		Partition: j.Partition,
-		Written:   txn.MarkersWrittenEvent{TransactionalID: m.TransactionalID, ProducerID: m.ProducerID, Epoch: m.Epoch, Outdated: j.outdated},
+		Written:   txn.MarkersWrittenEvent{TransactionalID: m.TransactionalID, ProducerID: m.ProducerID, Epoch: m.Epoch, Load: m.Load, Outdated: j.outdated},
 	})
 }
 

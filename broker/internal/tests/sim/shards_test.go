@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -39,9 +40,10 @@ func (p *process) startCoordinators() {
 		}, p.quorum.leads.seed)
 	})
 	s.groups = p.newRuntime(func() coordinator.Shard { return group.New(group.DefaultConfig()) })
+	var loads atomic.Uint64
 	s.txns = p.newRuntime(func() coordinator.Shard {
 		cfg := txn.DefaultConfig()
-		cfg.AbortInterval = time.Second
+		cfg.AbortInterval, cfg.Load = time.Second, loads.Add(1)
 		cfg.LeaderEpoch = func(topic string, n int32) int32 { return shards.LeaderEpoch(p.shownImage.Load(), topic, n) }
 		return txn.New(cfg)
 	})
