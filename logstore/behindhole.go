@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"slices"
 
@@ -33,26 +34,33 @@ func (at holeSite) bytesAfter(i int) (from, to int64) {
 
 // addLaterAborts adds the aborted transactions that begin before the end of a hole, and end in a later segment. A marker of
 // their producer within them would make readers take the rest for committed. It must come after whoCommitted.
-func (l *lostBatches) addLaterAborts(at holeSite) {
+func (l *lostBatches) addLaterAborts(at holeSite) error {
 	l.aborted = slices.Clip(l.aborted)
 	for _, seg := range at.segs[1:] {
-		if more, err := seg.ForEachAbortedTxn(0, at.To, func(a producer.AbortedTxn) { l.aborted = append(l.aborted, a) }); err == nil && !more {
+		more, err := seg.ForEachAbortedTxn(0, at.To, func(a producer.AbortedTxn) { l.aborted = append(l.aborted, a) })
+		if err == nil && !more {
 			break
 		}
+		if err := errIfIndexMayReturn(seg, err); err != nil {
+			return err
+		}
 	}
+	return nil
 }
 
 // newestProducersAfter returns the newest snapshot behind the start of a hole. It is nil only if there is none.
-func (l *Log) newestProducersAfter(at holeSite) []producer.SnapshotEntry {
+func (l *Log) newestProducersAfter(at holeSite) ([]producer.SnapshotEntry, error) {
 	for _, offset := range slices.Backward(at.snapshots) {
 		if offset <= at.From {
 			break
 		}
 		if later, err := l.readProducerSnapshot(offset); err == nil {
-			return append([]producer.SnapshotEntry{}, later...)
+			return append([]producer.SnapshotEntry{}, later...), nil
+		} else if !isLostSnapshot(err) {
+			return nil, err
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // whoWentOn returns those of the producers with an open transaction at a hole that have ended a transaction since.
@@ -63,7 +71,9 @@ func (l *Log) whoWentOn(at holeSite, producers []producer.SnapshotEntry) (map[in
 			open[e.ProducerID] = e
 		}
 	}
-	if later := l.newestProducersAfter(at); later != nil {
+	if later, err := l.newestProducersAfter(at); err != nil {
+		return nil, err
+	} else if later != nil {
 		for id, e := range open {
 			if !slices.ContainsFunc(later, func(o producer.SnapshotEntry) bool {
 				return o.ProducerID == id && 0 <= o.TxnFirst && o.TxnFirst <= e.TxnFirst
@@ -141,7 +151,7 @@ func (at holeSite) nextAborts(index []producer.AbortedTxn, later []*segment.Segm
 	}
 	for _, seg := range later {
 		if _, err := seg.ForEachAbortedTxn(0, math.MaxInt64, add); err != nil {
-			return firsts, err
+			return firsts, cmp.Or(errIfIndexMayReturn(seg, err), err)
 		}
 	}
 	return firsts, nil
@@ -161,7 +171,10 @@ func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []
 	if hasAllAborts {
 		segs = at.segs
 	}
-	firsts, _ := at.nextAborts(lost.aborted, segs[1:]) // An entry that cannot be read proves nothing.
+	firsts, err := at.nextAborts(lost.aborted, segs[1:])
+	if errors.Is(err, errMoveAway) { // A damaged entry only proves nothing.
+		return nil, err
+	}
 	commits, nextFirst := map[int64]bool{}, map[int64]int64{}
 	for _, e := range producers {
 		switch first, has := firsts[e.ProducerID]; {

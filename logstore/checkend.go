@@ -90,7 +90,11 @@ func (l *Log) cutHolesAtEnd() error {
 			if h.From == h.To || h.To != lost.from || h.To <= st.start {
 				continue
 			}
-			found, err := inspectHole(seg, h, abortedTxnsOf(seg))
+			index, err := abortedTxnsOf(seg)
+			if err != nil {
+				return err
+			}
+			found, err := inspectHole(seg, h, index)
 			if err != nil {
 				return err
 			}

@@ -92,10 +92,13 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 
 // CorrectEpochsAt compares the list of leader epochs with the batches around an offset, and reports whether it has rebuilt
 // the list. No checksum covers the epoch of a batch, or a list that Apache Kafka has written. So two batches must agree against the list.
-func (l *Log) CorrectEpochsAt(offset int64) bool {
+// The error is a *StorageError.
+func (l *Log) CorrectEpochsAt(offset int64) (bool, error) {
 	against, previous := false, int32(-1)
 	for b, err := range l.Batches(max(offset-1, l.LocalStartOffset()), l.EndOffset()) {
-		if err != nil {
+		if errIfUnreadable(err) != nil {
+			return false, err
+		} else if err != nil {
 			break
 		}
 		epoch, listed := b.LeaderEpoch(), l.EpochForOffset(b.BaseOffset())
@@ -108,14 +111,17 @@ func (l *Log) CorrectEpochsAt(offset int64) bool {
 		previous = epoch
 	}
 	if !against {
-		return false
+		return false, nil
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	st := l.state.Load()
 	list, err := epochsFromBatches(st.segments)
+	if errIfUnreadable(err) != nil {
+		return false, l.wrapIOError("read", err)
+	}
 	if err != nil || l.checkWritableLocked() != nil {
-		return false
+		return false, nil
 	}
 	list.TruncateFromStart(st.start)
 	l.mu.Lock()
@@ -124,12 +130,12 @@ func (l *Log) CorrectEpochsAt(offset int64) bool {
 		list.Assign(last.Epoch, last.Start)
 	}
 	if slices.Equal(list, l.mu.epochs) {
-		return false
+		return false, nil
 	}
 	l.mu.epochs, l.mu.epochsDirty = list, true
 	l.store.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)),
 		slog.String("reason", fmt.Sprintf("the batches at offset %d contradict the file", offset)))
-	return true
+	return true, nil
 }
 
 // haveSameLogFiles reports whether the two listings have the same .log files.

@@ -16,11 +16,11 @@ func (l *Log) storeGapEnd(x batchSummary) error {
 }
 
 // readGapEnd returns 0 if the file is missing or damaged.
-func (l *Log) readGapEnd(files fileStatsByName) int64 {
+func (l *Log) readGapEnd(files fileStatsByName) (int64, error) {
 	if _, exists := files[gapEndName]; !exists {
-		return 0
+		return 0, nil
 	}
-	text, _ := l.dir.ReadFile(gapEndName)
+	text, err := l.readIfExists(gapEndName)
 	end, _ := strconv.ParseInt(string(text), 10, 64)
-	return end
+	return end, err
 }

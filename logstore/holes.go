@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -240,6 +241,9 @@ func (l *Log) SkipDamage(from, to int64) error {
 	}
 	st := l.state.Load()
 	from = max(from, st.start) // A deletion of records is the way past a hole that was refused.
+	if err := l.rereadHoles(st); err != nil {
+		return l.wrapIOError("skip damage", err)
+	}
 	if slices.ContainsFunc(l.Holes(), func(h Hole) bool {
 		return from < h.To && h.From < to && (h.To == st.end.Offset || h.From >= st.activeSegment().BaseOffset()) && l.isUndecided(&DamagedError{From: h.From})
 	}) {
@@ -265,6 +269,10 @@ func (l *Log) SkipDamage(from, to int64) error {
 						"or save the earlier records and delete them up to to_offset with: moldau tool kafka-delete-records", append(holeAttrs(seg, h), runbook.ReadersStop.Attr())...)
 				return err
 			}
+			var snapshots map[int64][]producer.SnapshotEntry
+			if err == nil && len(markers) > 0 { // No second call comes for this hole, so they are read before it changes.
+				snapshots, err = l.readProducerSnapshots(h.To)
+			}
 			if err == nil {
 				l.writer.touched, l.writer.patched = true, false
 				l.publishLocked(func(s *logState) { s.edits = s.edits.afterOverwrite() })
@@ -278,7 +286,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 				"records lost: they are damaged and no other replica has them, so readers skip them; only a backup can bring them back",
 				append(holeAttrs(seg, h), slog.String("topic", l.topic), slog.Int("partition", int(l.partition)), slog.Int("markers_rewritten", len(markers)),
 					runbook.RecordsDamaged.Attr())...)
-			if err := l.endTxnsInSnapshots(st, h, markers); err != nil { // No second call comes for this hole.
+			if err := l.endTxnsInSnapshots(st, h, markers, snapshots); err != nil {
 				l.store.logger.Error("producer snapshots not corrected after damage; a later repair may hide committed records",
 					slog.String("dir", l.Dir()), slog.Any("err", err), runbook.RecordsDamaged.Attr())
 			}

@@ -27,10 +27,15 @@ type Start struct {
 	Dirs map[[16]byte]int64
 }
 
+func (s *Store) readLastStart() error {
+	text, err := vfs.ReadFile(s.fs, s.pathInDataDir(lastStartName))
+	s.lastStart.Store(&text)
+	return errIfUnreadable(err)
+}
+
 // LastStart returns the value of the last RecordStart on this directory. ok is false if it is unknown.
 func (s *Store) LastStart() (last Start, ok bool) {
-	text, _ := vfs.ReadFile(s.fs, s.pathInDataDir(lastStartName))
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(*s.lastStart.Load())) {
 		var epoch int64
 		var id []byte
 		switch _, err := fmt.Sscanf(line, "%d %x\n", &epoch, &id); {
@@ -56,8 +61,10 @@ func (s *Store) RecordStart(start Start) {
 	}
 	err := vfs.WriteFileAtomic(s.fs, path, text)
 	if err == nil {
+		s.lastStart.Store(&text)
 		return
 	}
+	s.lastStart.Store(new([]byte))
 	// With the old content, the directory would look like an older copy.
 	if removed := s.fs.Remove(path); !errors.Is(removed, fs.ErrNotExist) {
 		err = errors.Join(err, removed, s.fs.SyncDir(s.dir))

@@ -28,8 +28,14 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if err != nil {
 		return err
 	}
-	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, gapEnd: l.readGapEnd(found.files), droppedEnd: found.droppedEnd}
-	list, complete := l.readSegmentList(found.files)
+	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, droppedEnd: found.droppedEnd}
+	if known.gapEnd, err = l.readGapEnd(found.files); err != nil {
+		return err
+	}
+	list, complete, err := l.readSegmentList(found.files)
+	if err != nil {
+		return err
+	}
 	known.sums, known.orphans, known.bases = list, found.orphans, slices.Concat(found.orphans, found.snapshots)
 	for _, s := range list {
 		known.bases = append(known.bases, s.base)
@@ -103,9 +109,12 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.publishLocked(func(s *logState) { *s = *st })
 	if clean {
-		l.findHolesInOpenTxns(l.writer.replayedFrom, st.end.Offset)
+		err = l.findHolesInOpenTxns(l.writer.replayedFrom, st.end.Offset)
 	} else { // A crash forgets holes, but the snapshots keep a transaction open whose marker was in one. The scan has read the rest.
-		l.findHolesInOpenTxns(0, st.segments[st.segmentIndexOf(p.flushed)].BaseOffset())
+		err = l.findHolesInOpenTxns(0, st.segments[st.segmentIndexOf(p.flushed)].BaseOffset())
+	}
+	if err != nil {
+		return err
 	}
 	if resumed {
 		if err := l.endPatchIntent(); err != nil {

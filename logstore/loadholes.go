@@ -127,7 +127,9 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	if known.manifest != nil {
 		start = known.manifest.start
 	} else {
-		switch epochs, _ := checkpoint.ReadLeaderEpochs(l.store.fs, l.filePath(checkpoint.LeaderEpochs)); {
+		switch epochs, err := checkpoint.ReadLeaderEpochs(l.store.fs, l.filePath(checkpoint.LeaderEpochs)); {
+		case errIfUnreadable(err) != nil:
+			return found, errIfUnreadable(err)
 		case len(epochs) > 0 && !l.epochsReachIntoBucket(epochs[0].Start):
 			start = max(known.start, epochs[0].Start)
 		case len(epochs) == 0 && known.flushed > found.bases[0] && !known.clean:
@@ -153,10 +155,27 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 // is false, there was a power cut, and the scan stops at any invalid bytes that it may have left.
 //
 // The caller must remove the invalid bytes at the end of the log.
-func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, past bool, p *producer.StateManager, visit func(batch.Batch)) (segment.RecoveryResult, error) {
+func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, past bool, p *producer.StateManager, visit func(batch.Batch)) (_ segment.RecoveryResult, err error) {
 	seg, newest := segs[i], i+1 == len(segs)
 	lost := known.lossAfter(segs, i)
-	index := abortedTxnsOf(seg) // The scan deletes the old index, which knows the lost abort markers.
+	index, err := abortedTxnsOf(seg) // The scan replaces the old index, which knows the lost abort markers.
+	if wrong := known.wrongSums[seg.BaseOffset()]; err == nil && errIfUnreadable(wrong) != nil {
+		return segment.RecoveryResult{}, wrong
+	}
+	if err != nil {
+		if !hasBadSector(seg, err) || lost != nil || lastHoleFrom(segs[:i]) > 0 || !l.isWhole(segs, i) {
+			return segment.RecoveryResult{}, err
+		}
+		index = nil                                  // The batches tell all.
+		if err := seg.DeleteTxnIndex(); err != nil { // A bad sector may refuse a write, too.
+			return segment.RecoveryResult{}, err
+		}
+	}
+	defer func() {
+		if err == nil {
+			err = seg.TrimTxnIndex()
+		}
+	}()
 	guesses := slices.DeleteFunc(slices.Clone(index), func(a producer.AbortedTxn) bool { return !a.IsGuess() })
 	if known.wrongSums[seg.BaseOffset()] != nil {
 		index = nil
@@ -233,6 +252,13 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	return found, onHole(tail)
 }
 
+// isWhole reports whether segs[i] has only valid batches, up to the next segment.
+func (l *Log) isWhole(segs []*segment.Segment, i int) bool {
+	seg := segs[i]
+	end, intact, err := seg.Check(seg.BaseOffset(), seg.Size(), seg.Size(), segment.NoBounds)
+	return err == nil && intact && (i+1 == len(segs) || l.MayBeCompacted() || end == segs[i+1].BaseOffset())
+}
+
 // segmentReplay applies the batches of a scan to the producers' state, and to the segment's new transaction index.
 type segmentReplay struct {
 	seg   *segment.Segment
@@ -286,8 +312,12 @@ func (l *Log) applyLostMarkers(at holeSite, noAborts bool, replay *segmentReplay
 	if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, p.ListProducers()); err != nil {
 		return err
 	}
-	lost.addLaterAborts(at)
-	lost.later = l.newestProducersAfter(at)
+	if err := lost.addLaterAborts(at); err != nil {
+		return err
+	}
+	if lost.later, err = l.newestProducersAfter(at); err != nil {
+		return err
+	}
 	replay.judge.pass(lost)
 	for _, m := range l.lostMarkers(lost, p.ListProducers()) {
 		if err := replay.apply(m); err != nil {
@@ -316,7 +346,11 @@ func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []produ
 	}
 	// No checksum covers the index. With a damaged offset of its marker, an entry would abort the producer's next transaction.
 	ended := map[[2]int64]bool{}
-	for _, a := range abortedTxnsOf(seg) {
+	rebuilt, err := abortedTxnsOf(seg)
+	if err != nil {
+		return err
+	}
+	for _, a := range rebuilt {
 		ended[[2]int64{a.ProducerID, a.First}] = !a.IsGuess()
 	}
 	lost.aborted = slices.DeleteFunc(slices.Clone(index), func(a producer.AbortedTxn) bool { return a.Last < h.From || ended[[2]int64{a.ProducerID, a.First}] })

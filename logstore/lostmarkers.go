@@ -59,10 +59,10 @@ const (
 	abortAll                     // No index can tell. If its producer went on, hiding committed records is the lesser harm.
 )
 
-// abortedTxnsOf returns as much of a segment's transaction index as can be read.
-func abortedTxnsOf(seg *segment.Segment) (all []producer.AbortedTxn) {
-	_, _ = seg.ForEachAbortedTxn(0, math.MaxInt64, func(a producer.AbortedTxn) { all = append(all, a) })
-	return all
+// abortedTxnsOf returns a segment's transaction index, up to any damage. The error is that of errIfUnreadable.
+func abortedTxnsOf(seg *segment.Segment) (all []producer.AbortedTxn, err error) {
+	_, err = seg.ForEachAbortedTxn(0, math.MaxInt64, func(a producer.AbortedTxn) { all = append(all, a) })
+	return all, errIfUnreadable(err)
 }
 
 // inspectHole collects the evidence about a hole. index is the transaction index of seg.
@@ -270,7 +270,9 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 	default: // The index has the aborts that a scan has assumed. Further ones would contradict it.
 		lost.doubt = noMarkers
 	}
-	lost.addLaterAborts(at)
+	if err := lost.addLaterAborts(at); err != nil {
+		return nil, err
+	}
 	lost.later = l.OpenTransactions()
 	all := l.lostMarkers(lost, before.ListProducers())
 	n := len(all)

@@ -219,7 +219,10 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	st.edits = l.state.Load().edits
 	var err error
 	st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end))
-	list, _ := l.readSegmentList(r.files)
+	list, _, listErr := l.readSegmentList(r.files)
+	if listErr != nil {
+		return listErr
+	}
 	isUnlisted := func(seg *segment.Segment) bool { return l.checkIsListed(seg, list) != nil }
 	if isCorruptionError(err) || len(findWrongAbortSums(segs, list)) > 0 || slices.ContainsFunc(segs, isUnlisted) {
 		for _, seg := range segs {
@@ -249,8 +252,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	}
 	l.sync.flushed.Store(r.end)
 	l.publishLocked(func(s *logState) { *s = *st })
-	l.findHolesInOpenTxns(l.writer.replayedFrom, r.end)
-	return nil
+	return l.findHolesInOpenTxns(l.writer.replayedFrom, r.end)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

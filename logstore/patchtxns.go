@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -32,12 +33,14 @@ func (p *Patch) replayTxns() error {
 		if r.state == nil && c == nil {
 			continue
 		}
-		if r.state == nil && c.filled == 0 && len(c.made[0].Holes()) > 0 && seg.TxnIndexIsIntact(p.log.store.now()) {
+		if r.state == nil && c.filled == 0 && len(c.made[0].Holes()) > 0 {
 			// A replay would have to guess, and the old index may be from before the damage.
-			if err := addAbortedTxns(c.made[0], abortedTxnsOf(seg)); err != nil {
-				return err
+			if index, isIntact, err := p.readOldIndex(seg); err != nil || isIntact {
+				if err := errors.Join(err, addAbortedTxns(c.made[0], index)); err != nil {
+					return err
+				}
+				continue
 			}
-			continue
 		}
 		if r.state == nil {
 			if err := p.beginReplay(); err != nil {
@@ -60,9 +63,19 @@ func (p *Patch) replayTxns() error {
 	return nil
 }
 
+// readOldIndex returns the transaction index of a segment of the log, or nothing if it is damaged.
+func (p *Patch) readOldIndex(seg *segment.Segment) (index []producer.AbortedTxn, isIntact bool, _ error) {
+	index, err := abortedTxnsOf(seg)
+	if err != nil || !seg.TxnIndexIsIntact(p.log.store.now()) {
+		return nil, false, errIfIndexMayReturn(seg, err)
+	}
+	return index, true, nil
+}
+
 // hasGuesses reports whether a segment's transaction index may depend on a hole, although its snapshot does not.
 func hasGuesses(seg *segment.Segment) bool {
-	return slices.ContainsFunc(abortedTxnsOf(seg), producer.AbortedTxn.IsGuess)
+	index, err := abortedTxnsOf(seg)
+	return err != nil || slices.ContainsFunc(index, producer.AbortedTxn.IsGuess)
 }
 
 // hasReplayedAllChanges reports whether the replay of a compacted log has passed all copies, and the ends of the
@@ -89,6 +102,8 @@ func (p *Patch) beginReplay() error {
 		if entries, err := l.readProducerSnapshot(base); err == nil && !l.MayBeCompacted() {
 			r.state.LoadSnapshot(entries, base, l.store.now().UnixMilli())
 			break
+		} else if err != nil && from == 0 && !l.MayBeCompacted() && !isLostSnapshot(err) {
+			return err // No batches can take the place of the first snapshot.
 		}
 	}
 	r.holeFrom = max(r.holeFrom, lastHoleFrom(p.uncopied(p.st.segments[:max(from, 0)])))
@@ -128,13 +143,14 @@ func (p *Patch) uncopied(segs []*segment.Segment) []*segment.Segment {
 func (p *Patch) replaySegmentOrCopy(seg *segment.Segment, c *segmentCopy) error {
 	if c == nil {
 		aborted, err := p.replaySegment(seg, seg, false)
-		if err != nil || slices.Equal(aborted, abortedTxnsOf(seg)) {
+		index, unread := abortedTxnsOf(seg)
+		if err != nil || unread == nil && slices.Equal(aborted, index) {
 			return err
 		}
 		if c, err = p.newCopy(p.txns.index); err != nil {
 			return err
 		}
-		c.hasNewIndex = !seg.TxnIndexIsIntact(p.log.store.now())
+		c.hasNewIndex = unread != nil || !seg.TxnIndexIsIntact(p.log.store.now())
 		if err := c.finish(); err != nil {
 			return err
 		}
@@ -173,9 +189,12 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 		before, _ := p.segmentsAround(seg)
 		return before
 	}
-	isIndexIntact := old.TxnIndexIsIntact(p.log.store.now())
+	oldIndex, isIndexIntact, err := p.readOldIndex(old)
+	if err != nil {
+		return nil, err
+	}
 	if isIndexIntact {
-		judge.old = abortedTxnsOf(old)
+		judge.old = oldIndex
 	} else if c := p.findCopy(old); c != nil {
 		c.hasNewIndex = true
 	}
@@ -232,7 +251,9 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 				return nil, err
 			}
 		}
-		lost.addLaterAborts(at)
+		if err := lost.addLaterAborts(at); err != nil {
+			return nil, err
+		}
 		judge.pass(lost)
 		r.holeFrom = judge.holeFrom
 		for _, m := range p.log.lostMarkers(lost, r.state.ListProducers()) {

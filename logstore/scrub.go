@@ -69,7 +69,7 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 		// Look through the page cache, too. If it still has the batches, they need not be copied or given up.
 		switch err := l.checkSegment(st, i, seg.BaseOffset(), in.Size); {
 		case errors.Is(err, syscall.EIO):
-			l.recordHoles(seg, found.Holes, truncations)
+			l.recordHoles(seg, asUnreadable(found.Holes), truncations)
 		case err != nil && !errors.Is(err, errNewHole):
 			return err
 		}

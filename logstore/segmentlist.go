@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -157,17 +158,20 @@ type listedSegment struct {
 
 // readSegmentList returns the lines of the list of segments that can be read. complete is false if the
 // segments may have been compacted since, for example by Apache Kafka. It also sets Log.confirmed and the unindexed segments.
-func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, complete bool) {
+func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, complete bool, err error) {
 	if _, l.list.exists = files[segmentListName]; !l.list.exists {
-		return nil, false
+		return nil, false, nil
 	}
-	text, _ := l.dir.ReadFile(segmentListName) // Without the file, nothing is known.
+	text, err := l.readIfExists(segmentListName)
+	if err != nil {
+		return nil, false, err
+	}
 	cleaned, list := parseSegmentList(text)
 	l.list.unindexed = parseUnindexedLines(text)
 	if offset, err := strconv.ParseInt(cleaned, 10, 64); err == nil {
 		l.confirmed.Store(max(min(offset, l.cleaned.Load()), 0))
 	}
-	return list, cleaned == strconv.FormatInt(l.cleaned.Load(), 10)
+	return list, cleaned == strconv.FormatInt(l.cleaned.Load(), 10), nil
 }
 
 // parseSegmentList returns the first line of a list, and those further lines that can be read.
@@ -186,7 +190,7 @@ func parseSegmentList(text []byte) (cleaned string, list []listedSegment) {
 var errAbortSum = errors.New("the transaction index has changed or is missing")
 
 // findWrongAbortSums returns errAbortSum for the base offset of each segment whose transaction index does
-// not have the listed checksum. A line counts only while the size is right.
+// not have the listed checksum, or the error of its read. A line counts only while the size is right.
 func findWrongAbortSums(segs []*segment.Segment, list []listedSegment) map[int64]error {
 	var wrong map[int64]error
 	for _, want := range list {
@@ -198,7 +202,7 @@ func findWrongAbortSums(segs []*segment.Segment, list []listedSegment) map[int64
 			if wrong == nil {
 				wrong = map[int64]error{}
 			}
-			wrong[want.base] = errAbortSum
+			wrong[want.base] = cmp.Or(errIfUnreadable(err), errAbortSum)
 		}
 	}
 	return wrong
@@ -222,13 +226,16 @@ func (l *Log) checkIsListed(seg *segment.Segment, list []listedSegment) error {
 func (l *Log) listAsWrong(seg *segment.Segment) bool {
 	l.list.Lock()
 	defer l.list.Unlock()
-	text, _ := l.dir.ReadFile(segmentListName) // Without the file, nothing is known.
+	text, err := l.readIfExists(segmentListName)
 	if len(text) == 0 {
 		text = []byte("0")
 	}
 	sum, _, _ := seg.TxnIndexChecksum()
 	text = fmt.Appendf(bytes.TrimSuffix(text, []byte("\n")), "\n"+segmentLineFormat, seg.BaseOffset(), seg.Size(), ^sum|1)
-	if err := l.dir.ReplaceFile(segmentListName, text); err != nil {
+	if err == nil {
+		err = l.dir.ReplaceFile(segmentListName, text)
+	}
+	if err != nil {
 		l.store.logger.Warn("a transaction index has no checksum, and cannot be rebuilt now", slog.String("path", seg.DataFilePath()), slog.Any("err", err))
 		return false
 	}

@@ -1,14 +1,16 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"slices"
+	"syscall"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -142,7 +144,7 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 			p.LoadSnapshot(entries, offset, now.UnixMilli())
 			break
 		}
-		if _, damaged := errors.AsType[*producer.CorruptSnapshotError](err); !damaged && !errors.Is(err, fs.ErrNotExist) {
+		if !isLostSnapshot(err) {
 			return nil, err
 		}
 		l.store.logger.Warn("damaged producer snapshot deleted, using an older one",
@@ -158,9 +160,31 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 func (l *Log) readProducerSnapshot(offset int64) ([]producer.SnapshotEntry, error) {
 	bytes, err := l.dir.ReadFile(logfiles.FileName(offset, logfiles.SnapshotSuffix))
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(errIfUnreadable(err), err)
 	}
 	return producer.DecodeSnapshot(bytes)
+}
+
+// isLostSnapshot reports whether an error of readProducerSnapshot means that the file is missing or damaged.
+func isLostSnapshot(err error) bool {
+	_, damaged := errors.AsType[*producer.CorruptSnapshotError](err)
+	return damaged || errors.Is(err, fs.ErrNotExist)
+}
+
+// readProducerSnapshots returns the snapshots from an offset on. It leaves out the damaged ones, which a start deletes.
+func (l *Log) readProducerSnapshots(from int64) (map[int64][]producer.SnapshotEntry, error) {
+	all := map[int64][]producer.SnapshotEntry{}
+	for _, offset := range l.writer.snapshots {
+		if offset < from {
+			continue
+		}
+		if entries, err := l.readProducerSnapshot(offset); err == nil {
+			all[offset] = entries
+		} else if !isLostSnapshot(err) {
+			return nil, err
+		}
+	}
+	return all, nil
 }
 
 // replayBatchesIntoProducerState applies the batches up to offset end to the producer state p.
@@ -189,13 +213,15 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 		return err
 	}
 	l.publishLocked(func(*logState) {})
-	l.findHolesInOpenTxns(l.writer.replayedFrom, l.writer.tail.Load())
+	if err := l.findHolesInOpenTxns(l.writer.replayedFrom, l.writer.tail.Load()); err != nil {
+		return err
+	}
 	return l.takeProducerSnapshot(l.writer.tail.Load())
 }
 
 // findHolesInOpenTxns checks the offsets [from, to), as far as open transactions reach back. A replay passes damaged batches,
 // and one may have been a marker. Without a known hole, nobody would repair it, and a leader would abort that transaction.
-func (l *Log) findHolesInOpenTxns(from, to int64) {
+func (l *Log) findHolesInOpenTxns(from, to int64) error {
 	st, first := l.state.Load(), to
 	for _, e := range l.OpenTransactions() {
 		first = min(first, max(e.TxnFirst, from))
@@ -203,24 +229,26 @@ func (l *Log) findHolesInOpenTxns(from, to int64) {
 	for i := st.segmentIndexOf(first); first < to && i < len(st.segments) && st.segments[i].BaseOffset() < to; i++ {
 		seg := st.segments[i]
 		// The search for an offset could pass a batch whose own has fallen.
-		if err := l.checkSegment(st, i, max(first-1, seg.BaseOffset()), seg.Size()); err != nil && !errors.Is(err, errNewHole) {
-			l.store.logger.Error("the records of an open transaction cannot be read, and may have its marker; run moldau cluster scrub",
-				slog.String("path", seg.DataFilePath()), slog.Any("err", err), runbook.RecordsDamaged.Attr())
+		err := l.checkSegment(st, i, max(first-1, seg.BaseOffset()), seg.Size())
+		if errors.Is(err, syscall.EIO) {
+			var holes []Hole
+			holes, err = l.scanForUnreadable(st, i)
+			l.recordHoles(seg, holes, seg.Truncations())
+		}
+		if err != nil && !errors.Is(err, errNewHole) {
+			return err
 		}
 	}
+	return nil
 }
 
 // endTxnsInSnapshots comes after markers were written into a hole. A scan or a patch may have left their transactions open in
 // later snapshots. A replay from there would take the producer's next abort for their end. The caller holds l.writer.
-func (l *Log) endTxnsInSnapshots(st *logState, h Hole, markers []batch.Batch) error {
+func (l *Log) endTxnsInSnapshots(st *logState, h Hole, markers []batch.Batch, snapshots map[int64][]producer.SnapshotEntry) error {
 	behind := producer.New(l.config.Load().ProducerIDExpiry)
 	behind.Reset(h.From)
 	for _, offset := range l.writer.snapshots {
-		if offset < h.To || len(markers) == 0 {
-			continue
-		}
-		entries, _ := l.readProducerSnapshot(offset) // A start deletes one that is damaged.
-		isChanged := false
+		entries, isChanged := snapshots[offset], false
 		for i, e := range entries {
 			if e.TxnFirst < 0 || e.TxnFirst >= h.From || !slices.ContainsFunc(markers, func(m batch.Batch) bool { return m.ProducerID() == e.ProducerID }) {
 				continue
@@ -255,11 +283,12 @@ func (l *Log) endTxnsOfUploadedHoles(now time.Time, n int) error {
 	if err := l.takeProducerSnapshot(end); err != nil {
 		return err
 	}
-	for _, offset := range l.writer.snapshots {
-		entries, err := l.readProducerSnapshot(offset)
-		if offset < start || err != nil { // A start deletes one that is damaged.
-			continue
-		}
+	snapshots, err := l.readProducerSnapshots(start)
+	if err != nil {
+		return err
+	}
+	for _, offset := range slices.Sorted(maps.Keys(snapshots)) {
+		entries := snapshots[offset]
 		for i, e := range entries {
 			if !slices.ContainsFunc(ended, func(t producer.SnapshotEntry) bool { return t.ProducerID == e.ProducerID && t.TxnFirst == e.TxnFirst }) {
 				continue

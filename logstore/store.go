@@ -118,11 +118,13 @@ type Store struct {
 
 	meta         MetaProperties
 	formatted    bool
-	sameBoot     bool  // The machine was not rebooted since the directory was last used.
-	hasRunBefore bool  // Moldau, and not only Apache Kafka, has used the directory.
-	brokerEpoch  int64 // Saved by the last clean shutdown; -1 if unknown.
-	clean        bool
-	loadBegun    bool // Load was called, and may have changed logs.
+	sameBoot     bool // The machine was not rebooted since the directory was last used.
+	hasRunBefore bool // Moldau, and not only Apache Kafka, has used the directory.
+
+	lastStart   atomic.Pointer[[]byte] // The content of its file.
+	brokerEpoch int64                  // Saved by the last clean shutdown; -1 if unknown.
+	clean       bool
+	loadBegun   bool // Load was called, and may have changed logs.
 
 	logsToLoad atomic.Int64           // See RemainingLogsToLoad.
 	failedLogs logList                // Only grows, so it also has logs that were deleted; see FailedLog.
@@ -270,7 +272,12 @@ func (s *Store) readDataDirMetadata() error {
 			return err
 		}
 	}
-	s.readBootID()
+	if err := s.readBootID(); err != nil {
+		return err
+	}
+	if err := s.readLastStart(); err != nil {
+		return err
+	}
 	manifest, err := s.readAndDeleteShutdownManifest()
 	if err != nil {
 		return err
@@ -327,10 +334,14 @@ func (s *Store) readDataDirMetadata() error {
 
 // readBootID compares the id in the lock file with the current boot id. If they are equal, the machine has run without a reboot
 // since the logs were last loaded, so even unsynced writes are intact. A system without a boot id never shows that.
-func (s *Store) readBootID() {
-	was, _ := vfs.ReadFile(s.fs, s.pathInDataDir(lockName)) // Apache Kafka leaves the file empty.
+func (s *Store) readBootID() error {
+	was, err := vfs.ReadFile(s.fs, s.pathInDataDir(lockName))              // Apache Kafka leaves the file empty.
+	if err := errIfUnreadable(err); err != nil && vfs.BootID(s.fs) != "" { // Windows does not read a locked file.
+		return err
+	}
 	s.hasRunBefore = len(was) > 0
 	s.sameBoot = s.hasRunBefore && string(was) == vfs.BootID(s.fs)
+	return nil
 }
 
 // MayHaveLostWrites reports whether the last run may have ended in a power cut.

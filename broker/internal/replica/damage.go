@@ -86,7 +86,9 @@ func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs 
 	// A second crash makes the log forget a hole, but not the epochs that it has guessed for it.
 	if byEpochs != nil {
 		// The read also records any hole. With a wrong list, the follower would cut off committed records.
-		if p.log.CorrectEpochsAt(byEpochs.End) {
+		if isCorrected, err := p.log.CorrectEpochsAt(byEpochs.End); err != nil {
+			return err
+		} else if isCorrected {
 			return &logstore.DamagedError{Dir: p.log.Dir(), From: byEpochs.End, To: byEpochs.End + 1} // The follower asks again.
 		}
 	} else if !p.damaged.Load() {
@@ -109,9 +111,11 @@ func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs 
 func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) (flush bool) {
 	// The bucket may have the records. Readers stop at the hole meanwhile, and each of them brings this decision up again.
 	if eff.Skip.From < eff.Skip.To && !p.tiered.AwaitsLedger() {
-		_ = p.log.DropUploadedDamage(now) // After an error, the next lines fail, too.
-		p.doubtDamagedTxnsLocked(eff.Skip)
-		err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To)
+		err := p.log.DropUploadedDamage(now)
+		if err == nil {
+			p.doubtDamagedTxnsLocked(eff.Skip)
+			err = p.log.SkipDamage(eff.Skip.From, eff.Skip.To)
+		}
 		if p.reportLosses(); err != nil { // It may have skipped earlier holes.
 			// The next read or the next periodic check tries again.
 			if !errors.Is(err, logstore.ErrNoRoomForMarkers) {

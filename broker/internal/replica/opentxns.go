@@ -178,12 +178,17 @@ func (t OpenTxn) End(now time.Time, m coordinator.TxnMarker) error {
 }
 
 // BeginsEpoch reports whether the transaction has the first batch of its producer's epoch in this partition.
-func (t OpenTxn) BeginsEpoch() bool {
+// The error is a *logstore.StorageError.
+func (t OpenTxn) BeginsEpoch() (bool, error) {
 	if t.Partition.internal {
-		return false // The batches of coordinators have no sequences.
+		return false, nil // The batches of coordinators have no sequences.
 	}
 	for b, err := range t.Partition.log.Batches(t.First, t.First+1) {
-		return err == nil && b.BaseOffset() == t.First && b.BaseSequence() == 0
+		if isErrorOfType[*logstore.StorageError](err) {
+			t.Partition.handleDamage(time.Now(), err)
+			return false, err
+		}
+		return err == nil && b.BaseOffset() == t.First && b.BaseSequence() == 0, nil
 	}
-	return false
+	return false, nil
 }

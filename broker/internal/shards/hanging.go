@@ -57,19 +57,28 @@ func (h *HangingTxns) Check(ctx context.Context) {
 // inquire returns the transactions that hang, and their markers. A transaction that has ended meanwhile is not among them.
 func (h *HangingTxns) inquire(ctx context.Context, open []replica.OpenTxn, binding bool) (hanging []replica.OpenTxn, markers []coordinator.TxnMarker) {
 	in := txn.Inquiry{Binding: binding}
+	var asked []replica.OpenTxn
 	for _, t := range open {
+		var beginsEpoch bool
+		if binding {
+			var err error
+			if beginsEpoch, err = t.BeginsEpoch(); err != nil {
+				continue // The verdict could be an abort that the batch would have prevented.
+			}
+		}
+		asked = append(asked, t)
 		in.Txns = append(in.Txns, txn.OpenTxn{
 			Topic: t.Partition.Topic(), Partition: t.Partition.Index(), LeaderEpoch: t.LeaderEpoch, ProducerID: t.ProducerID, Epoch: t.Epoch,
-			BeginsEpoch: binding && t.BeginsEpoch(), Doubted: t.Doubted, Superseded: t.Superseded,
+			BeginsEpoch: beginsEpoch, Doubted: t.Doubted, Superseded: t.Superseded,
 		})
 	}
 	for i, verdict := range in.Conclude(h.Ask(ctx, in)) {
 		switch verdict {
 		case txn.Leave:
-			open[i].Trust()
+			asked[i].Trust()
 		case txn.Commit, txn.Abort:
-			if m, ok := open[i].Marker(verdict == txn.Commit); ok {
-				hanging, markers = append(hanging, open[i]), append(markers, m)
+			if m, ok := asked[i].Marker(verdict == txn.Commit); ok {
+				hanging, markers = append(hanging, asked[i]), append(markers, m)
 			}
 		case txn.AskAgain, txn.NotMine:
 		}

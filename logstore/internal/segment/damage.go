@@ -49,6 +49,15 @@ func (s *Segment) AddHole(h Hole) bool {
 	return true
 }
 
+// ReplaceHole forgets a hole whose bytes have come back. The holes in left, which may be none, lie within it and ascend.
+func (s *Segment) ReplaceHole(h Hole, left []Hole) {
+	s.checks.Lock()
+	defer s.checks.Unlock()
+	if i := slices.Index(s.Holes(), h); i >= 0 {
+		s.setHoles(slices.Replace(slices.Clone(s.Holes()), i, i+1, left...))
+	}
+}
+
 // SkipHole marks a hole as skipped, and durably writes the given batches over its first bytes. They must
 // have ascending offsets within the hole. They must also fit into it, unless the hole ends the file.
 func (s *Segment) SkipHole(h Hole, batches []batch.Batch) error {

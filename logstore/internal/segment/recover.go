@@ -48,11 +48,14 @@ var NoBounds = Bounds{End: math.MaxInt64, MaxEpoch: math.MaxInt32}
 // each hole that has a valid batch after it, passes it to onHole, and goes on. Recover does not change
 // the data file. Use TruncateInvalidTail to remove invalid bytes at its end.
 //
+// The new transaction index is written over the old one, usually with the same bytes. So a scan that is interrupted leaves the
+// only evidence for the markers in a hole. The caller must end with TrimTxnIndex.
+//
 // A batch is valid if it is complete and has a correct checksum. Also, offsets
 // and leader epochs must not decrease from one batch to the next. Unlike Kafka, Recover checks the
 // epochs, because a power failure can make truncated batches reappear after newer batches.
 func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole func(Hole) error) (found RecoveryResult, err error) {
-	if err := s.deleteIndexes(); err != nil {
+	if err := s.resetIndexes(); err != nil {
 		return found, err
 	}
 	f, err := s.data().Pin(true)
@@ -84,8 +87,8 @@ func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole f
 // TruncateInvalidTail durably removes the invalid bytes at the end of the file.
 func (s *Segment) TruncateInvalidTail(bytes int64) error { return s.truncateData(s.Size() - bytes) }
 
-// deleteIndexes deletes the index files.
-func (s *Segment) deleteIndexes() error {
+// resetIndexes deletes the offset index and the time index, and begins the transaction index again.
+func (s *Segment) resetIndexes() error {
 	// Delete the index files instead of truncating them, because a damaged index file may have an
 	// invalid size.
 	for _, x := range []*indexFile{&s.offsets, &s.times} {
@@ -95,9 +98,6 @@ func (s *Segment) deleteIndexes() error {
 		x.mu.Lock()
 		x.stored, x.tail, x.exists = 0, nil, false
 		x.mu.Unlock()
-	}
-	if err := s.txns.file.Delete(); err != nil {
-		return err
 	}
 	s.txns.size.Store(0)
 	s.txns.sum.forget()

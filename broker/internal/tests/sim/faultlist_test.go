@@ -258,7 +258,7 @@ var faults = []injectedBug{
 		{"logstore/holes.go", "if q.sizeOnly ||", "if FAULT || q.sizeOnly ||"},
 	}},
 	{"a start that is killed hides a power cut from the next one", []sourceEdit{
-		{"logstore/store.go", "s.readBootID()", "CODE; if FAULT { s.clean = true; s.saveBootID() }"},
+		{"logstore/store.go", "s.sameBoot = s.hasRunBefore && string(was) == vfs.BootID(s.fs)", "CODE; if FAULT { s.clean = true; s.saveBootID() }"},
 	}},
 	{"the voters change again before their last change is committed", []sourceEdit{
 		{kraftDir + "reconfig.go", "set.Offset >= s.leader.committed", "!FAULT && CODE"},

@@ -1,0 +1,211 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+	"unicode"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// harmedDisk returns a copy of the disk of a story, with zeros in the place of the batches that have capitals.
+func (s stoppedLog) harmedDisk(t *testing.T, story string) *vfs.FaultFS {
+	t.Helper()
+	disk := fixedBootIDFS{s.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+	disk.SetClock(func() time.Time { return t0 })
+	var base, offset int64
+	for _, kind := range story {
+		if kind == '|' {
+			base = offset
+			continue
+		}
+		if b := s.batches[offset]; unicode.IsUpper(kind) {
+			overwrite(t, disk, path.Join(s.dir, logfiles.FileName(base, logfiles.LogSuffix)), b.position, make([]byte, len(b.bytes)))
+		}
+		offset++
+	}
+	return vfs.NewFaultFS(disk)
+}
+
+// settle starts a log, scrubs and rewrites it, and gives up its holes. It repeats each step that fails, and returns what a
+// consumer then gets. The faults of the disk end with the first failure, or after the scrub.
+func settle(t *testing.T, disk *vfs.FaultFS, mend func(*Log) error, isOutage bool) []int64 {
+	t.Helper()
+	repeat := func(step func() error) {
+		t.Helper()
+		if step() != nil {
+			disk.ClearRules()
+			if err := step(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	var l *Log
+	repeat(func() error {
+		s, err := tryOpenStore(disk, holesConfig)
+		if err == nil {
+			if l, _ = s.Log("t", 0); l == nil {
+				err = errors.New("the partition is offline")
+			}
+		}
+		if err != nil && s != nil {
+			_ = s.CloseWithoutFlush()
+		}
+		return err
+	})
+	scrub := func() (err error) {
+		for offset := int64(0); offset >= 0 && err == nil; {
+			offset, err = l.Scrub(offset, ScrubOptions{})
+		}
+		return err
+	}
+	if repeat(scrub); isOutage {
+		disk.ClearRules()
+	}
+	repeat(func() error { return mend(l) })
+	repeat(func() error { return l.SkipDamage(0, l.EndOffset()) })
+	disk.ClearRules()
+	if err := errors.Join(scrub(), l.SkipDamage(0, l.EndOffset()), stoppedLog{}.mend(l)); err != nil {
+		t.Fatal(err)
+	}
+	l.SetHighWatermark(math.MaxInt64)
+	defer closeWithoutFlush(t, l.store)
+	return deliverAsConsumer(t, l)
+}
+
+// A read fails, each in its turn, while the log meets damage. The end must be the same as without that error.
+func TestReadErrorDecidesNothing(t *testing.T) {
+	stories := []string{"raPra|rc|p", "rarC|r|a", "ra|rc|p", "rCra|p", "rAra|rc", "rarA|r|a|p", "rarCRRr|arc", "rc|rRr|ra|p"}
+	if testing.Short() {
+		stories = stories[:2]
+	}
+	for _, story := range stories {
+		for _, clean := range []bool{true, false} {
+			stopped := newStoppedStory(t, strings.ReplaceAll(story, "P", "p"), clean)
+			for name, mend := range map[string]func(*Log) error{
+				"alone": func(*Log) error { return nil }, "rewritten": stoppedLog{}.mend, "repaired": stopped.mend,
+			} {
+				t.Run(fmt.Sprintf("%s/clean %t/%s", story, clean, name), func(t *testing.T) {
+					disk, reads := stopped.harmedDisk(t, story), []string{}
+					disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
+						if c.Op == vfs.OpRead {
+							reads = append(reads, path.Base(c.Path))
+						}
+					})
+					want := settle(t, disk, mend, false)
+					for n, file := range reads {
+						for _, times := range []int{1 + n%2, -1} {
+							disk := stopped.harmedDisk(t, story)
+							disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Skip: n, Times: times, Err: syscall.EIO})
+							if got := settle(t, disk, mend, times < 0); !slices.Equal(got, want) {
+								t.Errorf("%d reads fail from number %d on, of %s: a consumer gets %v, want %v", times, n, file, got, want)
+							}
+						}
+					}
+				})
+			}
+		}
+	}
+}
+
+// The start is killed at each of its changes in turn. The transaction indexes are the only evidence for the lost markers.
+func TestInterruptedScanKeepsTheEvidence(t *testing.T) {
+	for _, story := range []string{"rCra|p", "rarCra", "rarArc", "rarC|r|a", "rarA|r|c|p"} {
+		stopped, alone := newStoppedStory(t, story, false), func(*Log) error { return nil }
+		disk, calls := stopped.harmedDisk(t, story), 0
+		disk.SetBeforeCallHook(func(vfs.FileSystemCall) { calls++ })
+		s, _ := openLog(t, disk, holesConfig)
+		disk.SetBeforeCallHook(nil)
+		closeWithoutFlush(t, s)
+		want := settle(t, stopped.harmedDisk(t, story), alone, false)
+		for n := range calls {
+			disk := stopped.harmedDisk(t, story)
+			disk.AddRule(vfs.FaultRule{Op: vfs.OpAny, Skip: n, Times: -1, Err: syscall.EIO})
+			s, _ := tryOpenStore(disk, holesConfig)
+			if disk.ClearRules(); s != nil {
+				_ = s.CloseWithoutFlush()
+			}
+			if got := settle(t, disk, alone, false); !slices.Equal(got, want) {
+				t.Errorf("%s, after call %d: a consumer gets %v, want %v", story, n, got, want)
+			}
+		}
+	}
+}
+
+// badSectorFS fails the reads of a file until the file is replaced.
+type badSectorFS struct {
+	*vfs.FaultFS
+
+	path string
+}
+
+func (f *badSectorFS) spoil() *badSectorFS {
+	f.AddRule(vfs.FaultRule{Op: vfs.OpRead, Path: path.Base(f.path), Times: -1, Err: syscall.EIO})
+	return f
+}
+
+func (f *badSectorFS) Remove(name string) error {
+	if name == f.path {
+		f.ClearRules()
+	}
+	return f.FaultFS.Remove(name)
+}
+
+func (f *badSectorFS) Rename(from, to string) error {
+	if from == f.path || to == f.path {
+		f.ClearRules()
+	}
+	return f.FaultFS.Rename(from, to)
+}
+
+func TestBadSectorInATransactionIndexIsRepaired(t *testing.T) {
+	for _, story := range []string{"ra|rc|p", "raP|rc|p"} {
+		stopped := newStoppedStory(t, strings.ToLower(story), true)
+		disk, index := stopped.harmedDisk(t, story), path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix))
+		bad := &badSectorFS{disk, index}
+		s, l := openLog(t, bad, holesConfig)
+		bad.spoil()
+		if scrubAll(t, l); !l.NeedsRewrite() {
+			t.Fatal("the scrub has found nothing")
+		}
+		if err := errors.Join(stoppedLog{}.mend(l), l.SkipDamage(0, l.EndOffset())); err != nil {
+			t.Fatal(err)
+		}
+		l.SetHighWatermark(math.MaxInt64)
+		if got := deliverAsConsumer(t, l); len(got) != 2 || got[0] == 0 {
+			t.Errorf("%s: a consumer gets %v", story, got)
+		}
+		closeStore(t, s)
+	}
+
+	stopped := newStoppedStory(t, "ra|rc|p", false)
+	bad := &badSectorFS{stopped.harmedDisk(t, ""), path.Join(stopped.dir, logfiles.FileName(0, logfiles.TxnIndexSuffix))}
+	_, l := openLog(t, bad.spoil(), holesConfig)
+	if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 4}) {
+		t.Errorf("after a start, a consumer gets %v", deliverAsConsumer(t, l))
+	}
+}
+
+func TestNothingIsGivenUpWhileTheDiskReadsNothing(t *testing.T) {
+	disk := newStoppedStory(t, "pp|p", true).harmedDisk(t, "")
+	_, l := openLog(t, disk, holesConfig)
+	disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Times: -1, Err: syscall.EIO})
+	if _, err := l.Scrub(0, ScrubOptions{}); err != nil || l.Damage() == nil {
+		t.Fatalf("no hole is found: %v", err)
+	}
+	if err := l.SkipDamage(0, l.EndOffset()); !errors.Is(err, syscall.EIO) {
+		t.Errorf("during the outage: %v", err)
+	}
+	disk.ClearRules()
+	if err := l.SkipDamage(0, l.EndOffset()); err != nil || len(l.Holes())+len(l.Lost()) > 0 {
+		t.Errorf("the holes are %v, and lost are %v: %v", l.Holes(), l.Lost(), err)
+	}
+}
