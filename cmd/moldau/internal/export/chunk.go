@@ -31,6 +31,7 @@ type chunk struct {
 	gapEnd     int64
 
 	isUnchecked bool // The leader is too old to check epochs.
+	isUnproven  bool // The log begins at from, in another epoch than that of the rows before.
 }
 
 // fill takes the sound batches at the start of an answer, up to an end. It fails if the first is damaged.

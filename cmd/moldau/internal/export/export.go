@@ -118,26 +118,9 @@ func Run(ctx context.Context, o Options) (*State, error) {
 		return nil, err
 	}
 	e.warnOfReplacedRecords(ctx)
+	e.warnOfRemovedTombstones(ctx)
+	e.warnOfMovedEnds(ctx)
 	return e.state, e.finish(ctx)
-}
-
-// warnOfLateUploads is for the end of a run. The next run gives the rows of an unlisted file another name.
-func (e *exporter) warnOfLateUploads() {
-	if e.place.failed != "" {
-		e.Warn("the upload of " + e.place.failed + " has failed, but the store may still carry it out; " +
-			"load only the files that _SUCCESS lists, or run this command again later, which deletes it")
-	}
-}
-
-// warnOfReplacedRecords is for an export that has read all. The cleaner may have removed a record for one beyond the ends.
-func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
-	if !e.state.Until.Time.IsZero() || !e.state.IsThinned && !isCompacted(ctx, e.Cluster, e.state.Topic) {
-		return
-	}
-	highs, err := e.state.listOffsets(ctx, e.Cluster, client.Latest)
-	if err != nil || slices.ContainsFunc(e.state.Partitions, func(p Partition) bool { return highs[p.Partition] > p.End }) {
-		e.Warn("the topic is compacted and has got newer records, so the export may lack the keys that these have replaced; an export with --after has them")
-	}
 }
 
 // exporter is one run. After an error of the store or of the temporary file, it must commit nothing more.
@@ -154,6 +137,9 @@ type exporter struct {
 	writer    *datafile.Writer
 	// hasUnlistedFiles is true if a file has ended where the state could not be stored.
 	hasUnlistedFiles bool
+
+	// readSince is the oldest time at which a tombstone of the range may have been written for a key that has a row.
+	readSince time.Time
 
 	isProbing  bool // No value was decoded yet.
 	values     int  // Counted while isProbing.
@@ -179,7 +165,9 @@ func (e *exporter) begin(ctx context.Context) error {
 	case e.isFinished():
 		return e.checkFinished(ctx)
 	case hasRanges:
-		if err := wanted.findRanges(ctx, e.Cluster, previous, e.Warn); err != nil {
+		if err := wanted.findRanges(ctx, e.Cluster, previous, e.Warn); errors.Is(err, errForked) {
+			wanted.Fork, wanted.Partitions = err.Error(), nil // It is stored, because the log may grow, and hide that.
+		} else if err != nil {
 			return err
 		}
 	}
@@ -198,6 +186,15 @@ func (e *exporter) begin(ctx context.Context) error {
 		e.state = wanted
 	default:
 		e.Warn(fmt.Sprintf("going on with the export of %s, which has %d rows", e.state.Begun.Format(time.RFC3339), e.state.Rows))
+	}
+	if e.state.Fork = wanted.Fork; wanted.Fork != "" {
+		return errors.Join(errors.New(wanted.Fork), e.place.commit(ctx, e.state, ""))
+	}
+	if e.readSince = e.state.Begun; previous != nil {
+		e.readSince = previous.Begun
+		if until := previous.Until.Time; !until.IsZero() && until.Before(previous.Begun) {
+			e.readSince = until
+		}
 	}
 	if err := e.place.commit(ctx, e.state, ""); err != nil {
 		return err
@@ -266,6 +263,9 @@ func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) 
 		if c.isUnchecked && !hasWarned {
 			hasWarned = true
 			e.Warn("the brokers are older than Kafka 2.7, so the export cannot notice if they lose records that it has read")
+		}
+		if c.isUnproven {
+			e.Warn(fmt.Sprintf("partition %d has deleted all below offset %d, and has had a new leader; so the export cannot tell whether it had lost and replaced records there", c.partition, c.from))
 		}
 		if c.gap != nil {
 			gap := Gap{c.partition, p.Next, min(c.gapEnd, c.next), errors.Is(c.gap, ErrUnsent)}

@@ -305,6 +305,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		}
 		if out.seen = (outcome.Seen{Epoch: c.leaderEpoch, HighWatermark: p.HighWatermark}); len(out.batches) > 0 {
 			out.seen.Epoch = max(c.leaderEpoch, out.batches[len(out.batches)-1].LeaderEpoch())
+			out.isUnproven = c.epoch >= 0 && p.LogStartOffset == c.next && out.batches[0].LeaderEpoch() != c.epoch
 		}
 		if err := f.checkOutcomes(ctx, c, &out); err != nil {
 			return err

@@ -150,7 +150,7 @@ func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
 }
 
 // errForked ends an export for good, because retention soon hides the fork from a later run.
-var errForked = errors.New("export again to an empty place")
+var errForked = errors.New("export again to an empty place, without --after")
 
 func explainFork(offset int64) error {
 	return finalError{fmt.Errorf("its leader has another history from offset %d on, or earlier, as after an unclean election or a power cut; "+

@@ -34,7 +34,6 @@ type place struct {
 	patience time.Duration
 	note     string   // The key of this run's note, after its claim.
 	repeated []string // The files whose upload has failed at first. The store may still carry that one out.
-	failed   string   // The one of them that no try has uploaded, or empty.
 }
 
 // try repeats a call that fails, until the patience has passed. It does not cut a call short, because an upload may be slow.
@@ -121,8 +120,8 @@ func (p *place) upload(ctx context.Context, s *State, number int, body io.Reader
 	}
 	return f, p.try(ctx, func() error {
 		err := p.store.Put(ctx, f.Name, body, f.Bytes)
-		if p.failed = ""; err != nil {
-			p.repeated, p.failed = append(p.repeated, f.Name), f.Name
+		if err != nil {
+			p.repeated = append(p.repeated, f.Name)
 		}
 		return err
 	})

@@ -116,19 +116,23 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	return nil
 }
 
-// isCompacted is false if the cluster does not tell, because an export needs no right to read settings.
 func isCompacted(ctx context.Context, cl *client.Client, topic string) bool {
+	return strings.Contains(topicSetting(ctx, cl, topic, "cleanup.policy"), "compact")
+}
+
+// topicSetting is empty if the cluster does not tell, because an export needs no right to read settings.
+func topicSetting(ctx context.Context, cl *client.Client, topic, key string) string {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	found, _ := cl.DescribeTopicConfigs(ctx, topic)
 	for _, resource := range found {
 		for _, c := range resource.Configs {
-			if c.Key == "cleanup.policy" {
-				return strings.Contains(c.MaybeValue(), "compact")
+			if c.Key == key {
+				return c.MaybeValue()
 			}
 		}
 	}
-	return false
+	return ""
 }
 
 // listOffsets returns the answer of ListOffsets for each partition.

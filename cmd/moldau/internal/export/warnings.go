@@ -1,0 +1,69 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+)
+
+// This file has the warnings at the end of a run, about what has happened since the ranges were fixed.
+
+// warnOfLateUploads is for a run that has not finished. The next one does not know these names, and may replace their rows.
+func (e *exporter) warnOfLateUploads() {
+	if names := slices.Compact(e.place.repeated); len(names) > 0 && !e.isFinished() {
+		e.Warn("an upload of " + strings.Join(names, ", ") + " has failed, but the store may still carry it out; " +
+			"load only the files that _SUCCESS lists, or run this command again later, which deletes it")
+	}
+}
+
+// warnOfReplacedRecords warns if the cleaner may have removed a record for one beyond the ends. findRanges has done that for a
+// first export with Until.
+func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
+	if !e.state.Until.Time.IsZero() && e.state.After == "" || !e.state.IsThinned && !isCompacted(ctx, e.Cluster, e.state.Topic) {
+		return
+	}
+	highs, err := e.state.listOffsets(ctx, e.Cluster, client.Latest)
+	if err != nil || slices.ContainsFunc(e.state.Partitions, func(p Partition) bool { return highs[p.Partition] > p.End }) {
+		e.Warn("the topic is compacted and has got newer records, so the export may lack the keys that these have replaced; an export with --after has them")
+	}
+}
+
+// warnOfRemovedTombstones warns if the cleaner has had the time to remove a tombstone whose value has a row.
+func (e *exporter) warnOfRemovedTombstones(ctx context.Context) {
+	if !e.state.IsThinned {
+		return
+	}
+	keptMs, err := strconv.ParseInt(topicSetting(ctx, e.Cluster, e.state.Topic, "delete.retention.ms"), 10, 64)
+	if err != nil {
+		keptMs = (24 * time.Hour).Milliseconds() // Kafka's default.
+	}
+	if time.Since(e.readSince).Milliseconds() >= keptMs {
+		e.Warn("more than delete.retention.ms has passed since " + e.readSince.Format(time.RFC3339) + ", so compaction may have removed tombstones " +
+			"of keys that have rows; for the topic's state, export again to an empty place, without --after")
+	}
+}
+
+// warnOfMovedEnds searches for Until again. An export with that time as its From begins where it lies now.
+func (e *exporter) warnOfMovedEnds(ctx context.Context) {
+	s := e.state
+	if s.Until.Time.IsZero() {
+		return
+	}
+	var ends []boundary
+	highs, err := s.listOffsets(ctx, e.Cluster, client.Latest)
+	firsts, other := s.listOffsets(ctx, e.Cluster, client.Earliest)
+	if err = cmp.Or(err, other); err == nil {
+		ends, err = s.findTime(ctx, e.Cluster, s.Until, firsts, highs, false)
+	}
+	if err != nil || slices.ContainsFunc(s.Partitions, func(p Partition) bool {
+		end := max(ends[p.Partition].offset, p.Start)
+		return end < p.End || end > p.End && !p.IsOpenEnded
+	}) {
+		e.Warn("--until may now stand for another offset than at the start, so an export with it as --from can repeat or miss records; go on with --after")
+	}
+}
