@@ -280,13 +280,16 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 			t.VouchedMs, vouched = t.SinceMs, append(vouched, name)
 		}
 	}
+	if round == r.rounds.Newest { // Its commits have mended what its look has found.
+		r.doubts.NoteNames(round, plan.Rewound, r.groups.Rewound(round))
+	}
 	r.doubts.OnEnded(round)
 	if err := errors.Join(r.storeTopics(vouched), r.storeDoubts()); err != nil {
 		return err
 	}
-	wasOutdated := r.spec.IsRoundOutdated() || r.spec.HasDiscarded
+	wasOutdated := r.spec.IsRoundOutdated() || r.spec.HasDiscarded && r.spec.Choice.Groups != ""
 	r.spec.LastRound, r.spec.IsRecopying, r.spec.HasNewGroups = round.Began.UTC(), false, false
-	r.spec.HasDiscarded = r.spec.HasDiscarded && !round.FollowsDiscard
+	r.spec.HasDiscarded = r.spec.HasDiscarded && (!round.FollowsDiscard || r.spec.Choice.Groups == "") // Such a round has read no group.
 	if len(due) > 0 || wasOutdated || round.Began.Sub(r.storedRound) > roundStoreInterval {
 		return r.storeSpec(r.spec)
 	}

@@ -54,7 +54,7 @@ type readKind int
 const (
 	asCommitted readKind = iota
 	onlyStable           // An offset in an open transaction is an error.
-	withOrigins          // Only for this cluster.
+	withOrigins          // Only Moldau tells them.
 )
 
 // fetchOffsets returns the answers by group. The error is for those that are missing. If topics is nil, it asks for all.

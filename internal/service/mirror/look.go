@@ -132,9 +132,10 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	}
 	describeTopics(w, m, round, starts, marks)
 	r.doubts.NoteNames(round, plan.Strayed, round.Strayed)
-	r.doubts.NoteNames(round, plan.Rewound, r.groups.Rewound(round))
 	r.doubts.NoteUncopied(w)
-	r.groups.Observe(round, local)
+	rewound := r.groups.Rewound(round)
+	r.groups.Observe(round, local) // Only now does a new coordinator know the offsets here.
+	r.doubts.NoteNames(round, plan.Rewound, slices.Concat(rewound, r.groups.Rewound(round)))
 	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
 		return nil, err
 	}
@@ -225,12 +226,16 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	}
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
 	unasked := r.refreshSettings(ctx, w.MayBeEchoes(offsets, local)) // It fills w.Echoes.
-	round.Strayed = w.Strayed(offsets, local)
+	if err := r.storeTopics(w.NoteAgreed(offsets, local)); err != nil {
+		return nil, err
+	}
+	var untold error
+	round.Strayed, untold = r.findStrayed(ctx, w, offsets, local, share)
 	offsets.Keep(func(topic string, index int32) bool {
 		return w.IsMirror(topic) && index >= 0 && index < w.Local[topic].Partitions
 	})
 	r.listed, round.Offsets, round.Share = states, offsets, share
-	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere), firstOf(pending), unasked); err != nil {
+	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere), firstOf(pending), unasked, untold); err != nil {
 		round.Incomplete = fmt.Errorf("the offsets of some groups are not copied: %w", err)
 	}
 	listed := map[string]bool{}
@@ -249,6 +254,21 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	}
 	r.groups.Drop(w, listed)
 	return local, nil
+}
+
+// findStrayed lists the groups that have gone on at the source in topics of this cluster, sorted.
+func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local plan.Offsets, share map[string]bool) ([]string, error) {
+	strayed, inEchoes := w.StrayedBelow(source, local)
+	// Only Moldau has echoes, so it tells origins. The start of a share group has none.
+	origins, untold := readOffsets(ctx, r.source, slices.DeleteFunc(inEchoes, func(name string) bool { return share[name] }), nil, withOrigins)
+	for name, offsets := range origins {
+		for p, there := range offsets {
+			if w.Echoes[p.Topic] && !w.IsMirror(p.Topic) && !there.IsCopy && there.At < local[name][p].At {
+				strayed = append(strayed, name)
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(append(strayed, w.Strayed(source, local)...)))), firstOf(untold)
 }
 
 // dropDeletedGroups ends the dispute of a group that is no longer chosen, and that somebody has deleted here.

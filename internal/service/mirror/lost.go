@@ -233,7 +233,7 @@ func (c *command) warnOfMirror(ctx context.Context, topics []string) {
 		c.note("WARNING: %s", text)
 	}
 	if rewound := c.doubts.Names(plan.Rewound, plan.Here); len(rewound) > 0 {
-		c.note("WARNING: the source has set back the groups %s, and their lower offsets may not be here; they may be ahead of what they have written again, so reset their offsets", plan.Abridge(rewound))
+		c.note("WARNING: the groups %s have had lower offsets at the source than here, as after a reset there; they may be ahead of what they have written, so reset their offsets", plan.Abridge(rewound))
 	}
 	if orphans := c.doubts.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
 		c.note("WARNING: %s", describeOrphans(orphans))

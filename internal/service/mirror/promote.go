@@ -183,10 +183,27 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	if err == nil && len(active) > 0 {
 		err = fmt.Errorf("these groups still have members at the source: %s; move them here or stop them", plan.Abridge(active))
 	}
+	if err == nil && round.Incomplete == nil {
+		err = c.checkPromotedAreUnread(ctx, w)
+	}
 	if err != nil {
 		return nil, nil, refusePromotion("%w", err)
 	}
 	return round, topics, nil
+}
+
+// checkPromotedAreUnread finds a pipeline that goes on at the source after the promotion of its input. It may have written
+// results without a commit so far, and would write them again here.
+func (c *command) checkPromotedAreUnread(ctx context.Context, w plan.World) error {
+	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool { return !c.topics[name].IsPromoted() || w.IsMirror(name) })
+	if len(promoted) == 0 {
+		return nil
+	}
+	active, err := c.groupsThatRead(ctx, promoted)
+	if err != nil || len(active) == 0 {
+		return err
+	}
+	return c.doubt("these groups still read promoted topics at the source: "+plan.Abridge(active), "; stop them, or add --loose")
 }
 
 // lookAgain refuses if the command no longer means the same topics.
@@ -372,6 +389,9 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	}
 	c.reply.Notes = append(c.reply.Notes, c.describeProblems()...)
 	if c.Apply {
+		if newest := c.rounds.Newest; newest != nil {
+			w.NoteAgreed(newest.Offsets, newest.Offsets)
+		}
 		if err := c.storeWarnings(); err != nil {
 			return err
 		}

@@ -219,7 +219,7 @@ func TestDisasterWarnsOfAGroupThatWasSetBack(t *testing.T) {
 				sleep(3 * time.Second)
 				a.kill()
 				b.kill()
-				if notes := fmt.Sprint(b.start().promoteAfterLoss("a").Notes); !strings.Contains(notes, "has set back the groups g") {
+				if notes := fmt.Sprint(b.start().promoteAfterLoss("a").Notes); !strings.Contains(notes, "the groups g have had lower offsets") {
 					t.Errorf("the notes are %s", notes)
 				}
 			})
@@ -233,7 +233,7 @@ func TestLowerOffsetThatHasArrivedIsNoDoubt(t *testing.T) {
 		b.awaitOffset("g", "t", 0)
 		sleep(5 * time.Second)
 		a.kill()
-		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); strings.Contains(notes, "set back") {
+		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); strings.Contains(notes, "lower offsets") {
 			t.Errorf("the notes are %s", notes)
 		}
 	})
@@ -301,6 +301,7 @@ func TestOldOffsetThatIsCommittedAfterARecopyIsDisputed(t *testing.T) {
 				a.awaitReason("b", "out", mirrorstate.Diverged, "")
 				sleep(3 * time.Second)
 				a.do(mirrorstate.Recopy, "b")
+				sleep(5 * time.Second) // A round ends.
 				a.mirror("b").awaitSame(b, "out")
 				sleep(3 * time.Second)
 				a.must(member.Raw.CommitRecords(a.ctx(), &kgo.Record{Topic: "t", Offset: 1, LeaderEpoch: -1}))
@@ -330,5 +331,44 @@ func TestStartNamesTheMirrorOfATopicThatIsGoneHere(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(reply.Notes), "topics t are mirrors of topics that this cluster no longer has") {
 			t.Errorf("the notes are %q, %v", reply.Notes, err)
 		}
+	})
+}
+
+func TestGroupGoesOnAtLowerOffsetsInAPromotedTopic(t *testing.T) {
+	for _, reverse := range []string{"", "b"} {
+		for name, c := range map[string]struct{ here, there int64 }{"after a reset": {1, 0}, "after a trial": {3, 2}} {
+			t.Run(name+" with reverse "+reverse, func(t *testing.T) {
+				withPipeline(t, func(a, b *cluster) {
+					a.produce("t", "k=2")
+					b.awaitSame(a, "t")
+					_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"t"}, Reverse: reverse})
+					b.must(err)
+					b.commit("g", "t", c.here)
+					sleep(5 * time.Second)
+					a.commit("g", "t", c.there)
+					b.kill()
+					b.start().awaitText("a", "have gone on at the source")
+					rest := mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: reverse}
+					b.expectRefusal(rest, "have gone on at the source in topics that belong to this cluster: g")
+					b.commit("g", "t", c.there)
+					sleep(5 * time.Second)
+					b.commit("g", "t", 3) // It has moved, and goes on here.
+					_, err = b.try(rest)
+					b.must(err)
+				})
+			})
+		}
+	}
+}
+
+// The member may have written results, and commits only later.
+func TestOutputWaitsForTheReadersOfAPromotedInput(t *testing.T) {
+	withPipeline(t, func(a, b *cluster) {
+		b.do(mirrorstate.Promote, "a", "t")
+		member, _ := a.join("g", "t")
+		b.expectRefusal(promoteOut("a", ""), "still read promoted topics at the source: g")
+		member.Close()
+		b.commit("g", "t", 2) // It has moved.
+		b.do(mirrorstate.Promote, "a")
 	})
 }

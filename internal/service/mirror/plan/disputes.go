@@ -133,7 +133,7 @@ func (r *Round) LacksOffsetsOf(earlier *Round) bool {
 }
 
 // Rewound lists the groups that the source has set back behind an offset which they have here, or which an earlier round will bring.
-// What they write again at the source arrives before the lower offset does. Call it before Observe.
+// What they write again at the source arrives before the lower offset does. Observe forgets the latter.
 func (g *Groups) Rewound(round *Round) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if source, has := round.offset(name, p); has && !at.Moved && source.At < max(at.Here, at.Seen) {

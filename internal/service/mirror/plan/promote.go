@@ -35,6 +35,8 @@ type Promotion struct {
 	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done, or given up.
 	Reverse    string `json:"reverse,omitempty"`
 	IsFollowed bool   `json:"is_followed,omitempty"`
+	// Agreed has, by group, a checksum of the source's offsets at the promotion, or when both sides last had the same.
+	Agreed map[string]uint32 `json:"agreed,omitempty"`
 	// Beyond has the partitions in which the source has records after the end of the copy.
 	Beyond []int32 `json:"beyond,omitempty"`
 	// IsHidden is true if the source has answered the last look, but has not told all ends.

@@ -26,7 +26,7 @@ type Spec struct {
 	Lacking string `json:"lacking,omitempty"`
 	// IsRecopying is true from a recopy, the deletion of a mirror, or a wider choice, up to the end of the next round.
 	IsRecopying bool `json:"is_recopying,omitempty"`
-	// HasDiscarded is true from a deletion of records that were written here, up to the end of the next round.
+	// HasDiscarded is true from a deletion of records that were written here, up to the end of the next round with groups.
 	HasDiscarded bool `json:"has_discarded,omitempty"`
 	// IsPausedByRestore is true from a restore of this cluster until a person has resumed its mirrors, or has paused the source.
 	IsPausedByRestore bool `json:"is_paused_by_restore,omitempty"`

@@ -1,0 +1,64 @@
+package plan
+
+import (
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+
+	"github.com/moldau-broker/moldau/internal/client"
+)
+
+// A lower offset at the source is normal in a promoted topic, because the group has moved and goes on here. So only a change of
+// that offset shows that the group goes on there, too, as after a reset there or a trial here.
+
+// maxAgreed keeps the record of a topic far below the size of a batch. A further group counts as strayed.
+const maxAgreed = 2000
+
+// checksums sums up the offsets of a group in each promoted topic.
+func (w World) checksums(offsets map[client.TopicPartition]Offset) map[string]uint32 {
+	sums := map[string]uint32{}
+	for p, o := range offsets {
+		if w.Topics[p.Topic].IsPromoted() {
+			sums[p.Topic] += crc32.ChecksumIEEE(fmt.Appendf(nil, "%d:%d", p.Partition, o.At))
+		}
+	}
+	return sums
+}
+
+// NoteAgreed keeps Promotion.Agreed up to date, and returns the topics that must be stored.
+func (w World) NoteAgreed(source, local Offsets) (changed []string) {
+	for _, group := range slices.Sorted(maps.Keys(source)) {
+		here := w.checksums(local[group])
+		for topic, sum := range w.checksums(source[group]) {
+			p := w.Topics[topic].Promotion
+			old, has := p.Agreed[group]
+			if here[topic] != sum || has && old == sum || !has && len(p.Agreed) >= maxAgreed {
+				continue
+			}
+			if p.Agreed == nil {
+				p.Agreed = map[string]uint32{}
+			}
+			p.Agreed[group], changed = sum, append(changed, topic)
+		}
+	}
+	return changed
+}
+
+// StrayedBelow is like Strayed for offsets that are lower at the source, and have changed there. In an echo, such an offset may also
+// be a copy that lags, which only its origin tells. Both lists are sorted.
+func (w World) StrayedBelow(source, local Offsets) (groups, inEchoes []string) {
+	for _, group := range slices.Sorted(maps.Keys(source)) {
+		sums := w.checksums(source[group])
+		for p, there := range source[group] {
+			switch t := w.Topics[p.Topic]; {
+			case w.IsMirror(p.Topic), there.At >= local.of(group, p).At, t.IsPromoted() && t.Promotion.Agreed[group] == sums[p.Topic]:
+			case w.Echoes[p.Topic]:
+				inEchoes = append(inEchoes, group)
+			case t.IsPromoted():
+				groups = append(groups, group)
+			}
+		}
+	}
+	return slices.Compact(groups), slices.Compact(inEchoes)
+}
