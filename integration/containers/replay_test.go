@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/testcontainers/testcontainers-go"
+	"github.com/testcontainers/testcontainers-go/exec"
 	"github.com/testcontainers/testcontainers-go/wait"
 )
 
@@ -47,8 +48,13 @@ func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.
 		if out, code := execInContainer(t, c, "sh", "-c", "echo '"+body+"' > "+r.script); code != 0 {
 			t.Fatalf("the user of the image cannot write %s: %s", r.script, out)
 		}
-	} else if err := c.CopyToContainer(ctx, []byte(body), r.script, r.mode); err != nil {
-		t.Fatal(err)
+	} else {
+		// The modules copy the script to its name. If their loop runs it meanwhile, that fails with "Text file busy", with any image.
+		if err := c.CopyToContainer(ctx, []byte(body), r.script+".new", r.mode); err != nil {
+			t.Fatal(err)
+		}
+		// The script may end the container at once, so only the log tells the result.
+		_, _, _ = c.Exec(ctx, []string{"mv", r.script + ".new", r.script}, exec.WithUser("0"))
 	}
 	if err := wait.ForLog(r.waits).AsRegexp().WaitUntilReady(ctx, c); err != nil {
 		t.Fatalf("%v\n%s", err, logOf(t, c))

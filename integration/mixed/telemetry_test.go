@@ -130,7 +130,10 @@ func TestTelemetryOfJavaClient(t *testing.T) {
 	addSubscription(t, w, "*", "200", "")
 	awaitSubscription(t, w, "*")
 
-	producer := exec.Command(filepath.Join(apache.installDir(), "bin", "kafka-console-producer.sh"), "--bootstrap-server", n.addr, "--topic", "orders")
+	// This tool gives a request only 1.5 s. After a timeout, the client sends no telemetry for five minutes.
+	producer := exec.Command(filepath.Join(apache.installDir(), "bin", "kafka-console-producer.sh"), "--bootstrap-server", n.addr, "--topic", "orders",
+		"--request-timeout-ms", "100000")
+	producer.Stderr = t.Output()
 	input, err := producer.StdinPipe()
 	must(t, err)
 	must(t, producer.Start())
