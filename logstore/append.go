@@ -289,7 +289,7 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 		}
 		return l.wrapIOError("append", err)
 	}
-	l.writer.lostEnd = nil // Other batches take the place of the lost ones.
+	l.forgetLostEnd() // Other batches take the place of the lost ones.
 	l.store.metrics.observeAppend(len(batches))
 	return nil
 }

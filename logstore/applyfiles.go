@@ -107,12 +107,18 @@ func (l *Log) beginSwap(fresh []*segment.Segment) (release func(), err error) {
 // undoSwap deletes the compacted segments. If that fails, too, the log fails, because the next start would find the
 // remaining files and complete the replacement.
 func (l *Log) undoSwap(fresh []*segment.Segment, why error) error {
+	// While a .cleaned file exists, a start adopts none of the others. A full disk must not keep them from being deleted.
+	guard := logfiles.FileName(0, logfiles.SnapshotSuffix+logfiles.CleanedSuffix)
+	_ = l.dir.ReplaceFile(guard, nil)
 	for _, seg := range fresh {
 		if err := seg.Files().DeleteUnfinished(); err != nil {
 			return l.failIf("compaction", errors.Join(why, err))
 		}
 	}
 	if err := l.dir.Sync(); err != nil {
+		return l.failIf("compaction", errors.Join(why, err))
+	}
+	if err := l.dir.DeleteDurably(guard); err != nil { // It would undo a later compaction whose sources are gone.
 		return l.failIf("compaction", errors.Join(why, err))
 	}
 	return l.wrapIOError("compact", why)

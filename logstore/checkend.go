@@ -115,7 +115,7 @@ func (l *Log) cutHolesAtEnd() error {
 	if later := l.writer.lostEnd; later != nil {
 		lost.addEvidence(*later)
 	}
-	l.writer.lostEnd = &lost
+	l.setLostEnd(&lost)
 	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
@@ -126,5 +126,5 @@ func (l *Log) cutHolesAtEnd() error {
 func (l *Log) noteDamagedEnd(from int64) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	l.writer.lostEnd = &lostBatches{from: from, to: math.MaxInt64, damaged: true}
+	l.setLostEnd(&lostBatches{from: from, to: math.MaxInt64, damaged: true})
 }

@@ -26,6 +26,11 @@ func (l *Log) recoverInterruptedCompaction(entries []fs.DirEntry) error {
 	if err != nil {
 		return err
 	}
+	for _, name := range plan.undo { // First, or a crash would leave them without the .cleaned file, and the next start would adopt them.
+		if err := l.dir.DeleteDurably(name); err != nil {
+			return err
+		}
+	}
 	for _, name := range plan.remove {
 		if err := l.dir.Delete(name); err != nil {
 			return err
@@ -54,6 +59,7 @@ func (l *Log) recoverInterruptedCompaction(entries []fs.DirEntry) error {
 // compactionRecoveryPlan lists the files that recoverInterruptedCompaction removes, and then those
 // that it renames.
 type compactionRecoveryPlan struct {
+	undo   []string // .swap files of an incomplete compaction.
 	remove []string
 	adopt  []string // .swap files that get their final names.
 }
@@ -81,7 +87,7 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 	for _, name := range swaps {
 		base, kind, _ := logfiles.ParseFileName(name)
 		if base >= firstCleaned {
-			plan.remove = append(plan.remove, name)
+			plan.undo = append(plan.undo, name)
 			continue
 		}
 		plan.adopt = append(plan.adopt, name)

@@ -25,7 +25,7 @@ func TestPlanSettle(t *testing.T) {
 		},
 		"renaming, from the highest base down": {
 			[]string{name(0, ".log"), name(0, ".log.cleaned"), name(10, ".log"), name(15, ".log.swap"), name(20, ".log"), name(30, ".log")},
-			compactionRecoveryPlan{remove: []string{name(0, ".log.cleaned"), name(15, ".log.swap")}},
+			compactionRecoveryPlan{undo: []string{name(15, ".log.swap")}, remove: []string{name(0, ".log.cleaned")}},
 		},
 		"all renamed, sources still there": {
 			[]string{name(0, ".index.swap"), name(0, ".log"), name(0, ".log.swap"), name(10, ".log"), name(10, ".timeindex"), name(15, ".log.swap"), name(20, ".log"), name(30, ".log")},

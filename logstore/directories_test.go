@@ -40,6 +40,12 @@ func TestLoadUnusualDirectories(t *testing.T) {
 	if err := os.Symlink(target, link); err != nil {
 		t.Skipf("SKIP symbolic links: %v", err)
 	}
+	fsys.AddRule(vfs.FaultRule{Op: vfs.OpStat, Path: "linked-0", Err: os.ErrNotExist})
+	s = mustOpen(t, Options{Dir: dir, FS: fsys})
+	if _, err := s.scanPartitionDirs(); err == nil {
+		t.Error("a link without its target is ignored")
+	}
+	closeWithoutFlush(t, s)
 	fsys.AddRule(vfs.FaultRule{Op: vfs.OpRename, Path: "mounted-0", Err: os.ErrPermission})
 	s = load()
 	defer closeStore(t, s)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -21,6 +22,7 @@ var (
 	harmFirst = flag.Uint64("harm.first", 1, "the first seed of TestDrawnHarms")
 	harmSeeds = flag.Uint64("harm.seeds", 500, "how many seeds TestDrawnHarms runs")
 	harmExtra = flag.Int("harm.extra", 0, "how many more harms each log of TestDrawnHarms gets")
+	harmKills = flag.Bool("harm.kills", false, "whether TestDrawnHarms kills starts")
 )
 
 // TestDrawnHarms damages the only copy of a log with transactions, and compares what a consumer gets with a ledger. It must
@@ -40,6 +42,9 @@ func TestDrawnHarms(t *testing.T) {
 		seed := d.seed
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
+			if *harmKills {
+				h.kills = rand.New(rand.NewPCG(seed, 1))
+			}
 			h.disk.SetClock(func() time.Time { return t0 })
 			h.config = holesConfig
 			h.config.Compact, h.config.MinCleanableRatio = h.random.IntN(2) == 0, -1
@@ -74,6 +79,7 @@ func TestDrawnHarms(t *testing.T) {
 type harmedLog struct {
 	t      *testing.T
 	random *rand.Rand
+	kills  *rand.Rand // Nil if no start is killed.
 	disk   fixedBootIDFS
 	config Config
 	store  *Store
@@ -236,11 +242,39 @@ func (h *harmedLog) restart(meanwhile func()) {
 		h.must(errors.Join(h.store.RunMaintenance(t0), h.store.CloseWithoutFlush()))
 	}
 	meanwhile()
+	h.maybeKillStart()
 	var err error
 	h.store, err = tryOpenStore(h.disk, h.config)
 	h.must(err)
 	h.log, _ = h.store.Log("t", 0)
 	h.log.SetHighWatermark(math.MaxInt64)
+}
+
+func (h *harmedLog) maybeKillStart() {
+	if h.kills == nil || h.kills.IntN(2) == 0 {
+		return
+	}
+	calls, counted := 0, vfs.NewFaultFS(fixedBootIDFS{h.disk.SimulateCrash(nil, vfs.CrashKeepAll)})
+	counted.SetBeforeCallHook(func(vfs.FileSystemCall) { calls++ })
+	s, err := tryOpenStore(counted, h.config)
+	h.must(err)
+	at := h.kills.IntN(calls)
+	closeWithoutFlush(h.t, s)
+
+	disk, last := vfs.NewFaultFS(h.disk), vfs.FileSystemCall{}
+	var left *vfs.MemFS
+	disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
+		if at--; at == -1 {
+			left, last = h.disk.SimulateCrash(nil, vfs.CrashKeepAll), c
+		}
+	})
+	s, err = tryOpenStore(disk, h.config)
+	h.must(err)
+	if closeWithoutFlush(h.t, s); left != nil {
+		h.tell("kill the start before %v %s,", last.Op, path.Base(last.Path))
+		h.disk = fixedBootIDFS{left}
+		h.disk.SetClock(func() time.Time { return t0 })
+	}
 }
 
 // harm keeps the times of the files, as a fault of the disk does.

@@ -19,9 +19,10 @@ type Future struct {
 	points  checkpointOffsets
 }
 
-func (s *Store) addFuture(key partitionKey, path string) {
-	id, _ := checkpoint.ReadTopicID(s.fs, filepath.Join(path, checkpoint.PartitionMetadata))
+func (s *Store) addFuture(key partitionKey, path string) error {
+	id, err := checkpoint.ReadTopicID(s.fs, filepath.Join(path, checkpoint.PartitionMetadata))
 	s.futures = append(s.futures, Future{PartitionDir{key.topic, key.partition}, path, id, s.points[key]})
+	return errIfUnreadable(err) // Without its id, it would pass for a later topic with this name.
 }
 
 // Futures returns the unfinished moves that Load has found.
@@ -51,11 +52,18 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 	if err := l.load(s.now(), false, checkpointOffsets{start: f.points.start}, nil); err != nil {
 		return err
 	}
-	_, missing := s.fs.Stat(l.filePath(overtakenName))
-	l.deletions.overtaken.Store(missing == nil)
-	_, missing = s.fs.Stat(l.filePath(tieredName))
-	if err := l.loadTiered(missing == nil); err != nil {
+	files, _, err := listFiles(s.fs, f.Path)
+	if err != nil {
 		return err
+	}
+	_, isOvertaken := files[overtakenName]
+	_, isTiered := files[tieredName]
+	l.deletions.overtaken.Store(isOvertaken)
+	if err := l.loadTiered(isTiered); err != nil {
+		return err
+	}
+	if _, exists := files[lostEndName]; exists {
+		l.resumeLostEnd()
 	}
 	if err := s.adopt(l); err != nil {
 		return err

@@ -234,6 +234,9 @@ func holeAttrs(seg *segment.Segment, h segment.Hole) []slog.Attr {
 // would also commit its aborted records, here and on every replica that copies this log. If they do not
 // fit, the hole stays and the error is ErrNoRoomForMarkers.
 func (l *Log) SkipDamage(from, to int64) error {
+	if err := l.rereadHoles(true); err != nil {
+		return l.wrapIOError("skip damage", err)
+	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
@@ -241,9 +244,6 @@ func (l *Log) SkipDamage(from, to int64) error {
 	}
 	st := l.state.Load()
 	from = max(from, st.start) // A deletion of records is the way past a hole that was refused.
-	if err := l.rereadHoles(st); err != nil {
-		return l.wrapIOError("skip damage", err)
-	}
 	if slices.ContainsFunc(l.Holes(), func(h Hole) bool {
 		return from < h.To && h.From < to && (h.To == st.end.Offset || h.From >= st.activeSegment().BaseOffset()) && l.isUndecided(&DamagedError{From: h.From})
 	}) {

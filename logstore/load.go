@@ -49,6 +49,9 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if found, err = l.replaceLostFirstSegment(now, found, known); err != nil {
 		return err
 	}
+	if err := l.deleteOrphanedIndexes(found.orphans); err != nil { // Only now, because they show a lost first segment.
+		return err
+	}
 	l.writer.snapshots = found.snapshots
 	l.expireDamagedBytes(found.files)
 	l.onDisk.Store(true)
@@ -137,7 +140,7 @@ type logDirListing struct {
 	segments   map[int64]segment.FileSizes
 	bases      []int64 // Base offsets of the segments, ascending.
 	snapshots  []int64 // Offsets of the producer snapshots, ascending.
-	orphans    []int64 // Base offsets of index files that had no segment, and are now deleted.
+	orphans    []int64 // Base offsets of index files that have no segment.
 	droppedEnd int64   // See endOfDroppedSegments.
 }
 
@@ -163,7 +166,7 @@ func (l *Log) listDirectory() (logDirListing, error) {
 		}
 	}
 	found.orphans = found.addFiles(files)
-	return found, l.deleteOrphanedIndexes(found.orphans)
+	return found, nil
 }
 
 // addFiles adds the given files to the listing. It returns the base offsets of index files that

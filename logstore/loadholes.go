@@ -130,8 +130,12 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 		switch epochs, err := checkpoint.ReadLeaderEpochs(l.store.fs, l.filePath(checkpoint.LeaderEpochs)); {
 		case errIfUnreadable(err) != nil:
 			return found, errIfUnreadable(err)
-		case len(epochs) > 0 && !l.epochsReachIntoBucket(epochs[0].Start):
-			start = max(known.start, epochs[0].Start)
+		case len(epochs) > 0:
+			if isInBucket, err := l.epochsReachIntoBucket(epochs[0].Start); err != nil {
+				return found, err
+			} else if !isInBucket {
+				start = max(known.start, epochs[0].Start)
+			}
 		case len(epochs) == 0 && known.flushed > found.bases[0] && !known.clean:
 			start = known.start // The epochs and the start were stored before that recovery point, so the epochs are lost, too.
 		case len(epochs) == 0 && len(found.orphans) > 0:
@@ -142,10 +146,18 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 		return found, nil
 	}
 	empty := segment.New(l.dir, start, "", 0, now)
-	if err := empty.CreateDataFile(0); err != nil {
+	if err := empty.CreateDataFileInNewDir(0); err != nil { // The old indexes must stay until it is there.
 		return found, err
 	}
 	empty.Files().Close()
+	if err := l.dir.Sync(); err != nil {
+		return found, err
+	}
+	for _, suffix := range []string{logfiles.IndexSuffix, logfiles.TimeIndexSuffix, logfiles.TxnIndexSuffix} { // Those of the lost file.
+		if err := l.dir.Delete(logfiles.FileName(start, suffix)); err != nil {
+			return found, err
+		}
+	}
 	known.firstLost = true
 	return l.listDirectory()
 }
@@ -360,7 +372,7 @@ func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []produ
 	// Even the marker of a torn write counts, because its coordinator had decided before.
 	if h.From < h.To || len(lost.aborted) > 0 {
 		lost.damaged, lost.to = h.From < h.To, math.MaxInt64
-		l.writer.lostEnd = &lost
+		l.setLostEnd(&lost)
 	}
 	return nil
 }

@@ -291,6 +291,9 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 func (l *Log) EndLostTransactions(now time.Time, epoch int32) (int, error) {
 	l.writer.Lock()
 	lost := l.writer.lostEnd
+	if l.writer.hasLostEndFile && len(l.OpenTransactions()) == 0 { // It leads, so the loss is accepted. An idle log may never append.
+		l.deleteLostEndFile()
+	}
 	l.writer.Unlock()
 	if lost == nil {
 		return 0, nil

@@ -55,6 +55,9 @@ func (l *Log) holesOf(segs []*segment.Segment, start int64) (holes []Hole) {
 
 // BeginPatch seals the active segment if that is needed, and returns an empty Patch.
 func (l *Log) BeginPatch() (*Patch, error) {
+	if err := l.rereadHoles(false); err != nil { // The other replicas may lack these records.
+		return nil, l.wrapIOError("repair", err)
+	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {

@@ -60,7 +60,8 @@ func (r interruptedRestart) finish() error {
 		l.store.logger.Warn("a file that would empty this log is damaged or belongs to another log; the file is deleted, and the records stay", slog.String("dir", l.Dir()), slog.String("file", name))
 	case l.EndOffset() < r.start: // Otherwise the restart was done, or Apache Kafka has used the log since.
 		l.store.logger.Warn("a crash has interrupted the restart of a log at a later offset, which is now finished", slog.String("dir", l.Dir()), slog.Int64("offset", r.start))
-		l.writer.lostEnd, l.doubtfulEnd = nil, nil
+		l.forgetLostEnd()
+		l.doubtfulEnd = nil
 		if err := l.TruncateFully(r.start); err != nil {
 			return err
 		}

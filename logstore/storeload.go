@@ -96,6 +96,11 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 				s.logger.Warn("directory ignored: a file system check has put files there", slog.String("path", s.pathInDataDir(e.Name())))
 			}
 		}
+		if _, _, kind, reason := parseDirName(e.Name()); e.Type()&fs.ModeSymlink != 0 && reason == "" && kind != deletedDir && kind != strayDir {
+			if _, err := s.fs.Stat(s.pathInDataDir(e.Name())); err != nil { // The partition would begin again at offset 0.
+				return nil, fmt.Errorf("%w; mount the target of this link, or delete the link if its records are lost", err)
+			}
+		}
 		if !isDirOrLinkToDir(s.fs, s.dir, e) || isIgnoredDir(e.Name()) {
 			continue
 		}
@@ -112,7 +117,9 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 		case kind == strayDir:
 			s.logger.Warn("directory of an unassigned partition found, delete it if you do not need its records", slog.String("path", path))
 		case kind == futureDir:
-			s.addFuture(partitionKey{topic, partition}, path)
+			if err := s.addFuture(partitionKey{topic, partition}, path); err != nil {
+				return nil, err
+			}
 		case topic == metadataTopic && partition != 0:
 			s.logger.Warn("directory ignored: the metadata log has only partition 0", slog.String("path", path))
 		case topic == metadataTopic:
@@ -204,6 +211,9 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	}
 	if _, exists := files[tieredName]; err == nil {
 		err = l.loadTiered(exists)
+	}
+	if _, exists := files[lostEndName]; exists && err == nil {
+		l.resumeLostEnd()
 	}
 	if err != nil {
 		err = fmt.Errorf("open %s: %w", path, toFormatTooNewError(err))

@@ -27,14 +27,14 @@ type KafkaTieredLog struct {
 	dir string
 }
 
-// LogStarts returns the entries of log-start-offset-checkpoint. It ignores a damaged file.
-func (r *DirReader) LogStarts() map[PartitionDir]int64 {
+// LogStarts returns the entries of log-start-offset-checkpoint. It ignores a damaged file, but not one that it cannot read.
+func (r *DirReader) LogStarts() (map[PartitionDir]int64, error) {
 	starts := map[PartitionDir]int64{}
-	list, _ := checkpoint.ReadOffsets(r.fs, filepath.Join(r.dir, checkpoint.LogStarts))
+	list, err := checkpoint.ReadOffsets(r.fs, filepath.Join(r.dir, checkpoint.LogStarts))
 	for _, o := range list {
 		starts[PartitionDir{o.Topic, o.Partition}] = o.Offset
 	}
-	return starts
+	return starts, errIfUnreadable(err)
 }
 
 // KafkaTieredLog describes a partition whose entry in LogStarts is start.
@@ -89,11 +89,11 @@ func (l *Log) epochsForFileLocked() checkpoint.LeaderEpochList {
 
 // epochsReachIntoBucket reports whether an epoch file whose first entry begins at the offset "first" also describes
 // records in the bucket. Such a file is no sign of a lost segment. It reads tieredName, because the log is not loaded yet.
-func (l *Log) epochsReachIntoBucket(first int64) bool {
+func (l *Log) epochsReachIntoBucket(first int64) (bool, error) {
 	if !l.config.Load().Tiered || l.keepsKafkaFiles() {
-		return l.keepsKafkaFiles()
+		return l.keepsKafkaFiles(), nil
 	}
-	data, _ := l.dir.ReadFile(tieredName) // loadTiered reports an error.
+	data, err := l.readIfExists(tieredName)
 	t, ok := decodeTiered(data)
-	return ok && len(t.epochs) > 0 && first <= t.epochs[0].Start
+	return ok && len(t.epochs) > 0 && first <= t.epochs[0].Start, err
 }

@@ -29,7 +29,8 @@ func TestPausedLogKeepsTheFilesOfKafka(t *testing.T) {
 	closeStore(t, s)
 	read := func(disk vfs.FS) KafkaTieredLog {
 		r := NewUnlockedDirReader(disk, dir)
-		k, err := r.KafkaTieredLog(found, r.LogStarts()[found.PartitionDir])
+		starts, _ := r.LogStarts()
+		k, err := r.KafkaTieredLog(found, starts[found.PartitionDir])
 		must(err)
 		return k
 	}

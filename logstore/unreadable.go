@@ -63,6 +63,9 @@ const unreadableReason = "the disk could not read these bytes"
 // scanForUnreadable returns the holes of the i-th segment. A page that the disk cannot read counts as damaged.
 func (l *Log) scanForUnreadable(st *logState, i int) ([]Hole, error) {
 	in := segment.Inspector{Size: st.maxReadPositionInSegment(i, st.end), Within: l.boundsOf(st, i)}
+	if holes, err := st.segments[i].ReadHoles(in.Size, in.Within); !errors.Is(err, syscall.EIO) {
+		return holes, err
+	}
 	found, err := in.Inspect(st.segments[i], func(batch.Batch, int64) error { return nil })
 	return asUnreadable(found.Holes), err
 }
@@ -75,9 +78,12 @@ func asUnreadable(holes []Hole) []Hole {
 	return holes
 }
 
-// rereadHoles comes before a hole is given up. It takes what can be read again out of all unreadable holes, because the
+// rereadHoles comes before a hole is repaired or given up. It takes what can be read again out of all unreadable holes, because the
 // others count for its transactions.
-func (l *Log) rereadHoles(st *logState) error {
+//
+// A repair is tried again and again, so without isFinal a segment is scanned only if all those holes can be read.
+func (l *Log) rereadHoles(isFinal bool) error {
+	st := l.state.Load()
 	for i, seg := range st.segments {
 		holes := slices.DeleteFunc(slices.Clone(seg.Holes()), func(h Hole) bool {
 			refused := l.noRoom.Load() // Each reader brings it up again.
@@ -86,8 +92,13 @@ func (l *Log) rereadHoles(st *logState) error {
 		if len(holes) == 0 {
 			continue
 		}
-		if err := l.probeDisk(); err != nil {
-			return err
+		// The repair of a segment that has no other batch would not notice that the disk is away.
+		away := l.probeDisk()
+		if away != nil && (isFinal || holes[0].SizeBytes == seg.Size()) {
+			return away
+		}
+		if away != nil || !isFinal && slices.ContainsFunc(holes, func(h Hole) bool { return !seg.CanRead(h) }) {
+			continue
 		}
 		found, err := l.scanForUnreadable(st, i)
 		if err != nil {
@@ -97,8 +108,12 @@ func (l *Log) rereadHoles(st *logState) error {
 			left := slices.DeleteFunc(slices.Clone(found), func(o Hole) bool {
 				return o.Position+o.SizeBytes <= h.Position || h.Position+h.SizeBytes <= o.Position
 			})
-			if !slices.ContainsFunc(left, func(o Hole) bool { return h.IsWithin(o) || !o.IsWithin(h) }) {
-				seg.ReplaceHole(h, left)
+			if k := slices.IndexFunc(left, func(o Hole) bool { return !o.IsWithin(h) }); k >= 0 { // The next scrub finds the rest.
+				kept := h
+				kept.Reason = left[k].Reason
+				left = []Hole{kept}
+			}
+			if seg.ReplaceHole(h, left); !slices.ContainsFunc(left, h.IsWithin) {
 				l.store.logger.LogAttrs(context.Background(), slog.LevelWarn, "records can be read again; check the disk", holeAttrs(seg, h)...)
 			}
 		}

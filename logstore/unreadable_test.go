@@ -195,17 +195,19 @@ func TestBadSectorInATransactionIndexIsRepaired(t *testing.T) {
 }
 
 func TestNothingIsGivenUpWhileTheDiskReadsNothing(t *testing.T) {
-	disk := newStoppedStory(t, "pp|p", true).harmedDisk(t, "")
-	_, l := openLog(t, disk, holesConfig)
-	disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Times: -1, Err: syscall.EIO})
-	if _, err := l.Scrub(0, ScrubOptions{}); err != nil || l.Damage() == nil {
-		t.Fatalf("no hole is found: %v", err)
-	}
-	if err := l.SkipDamage(0, l.EndOffset()); !errors.Is(err, syscall.EIO) {
-		t.Errorf("during the outage: %v", err)
-	}
-	disk.ClearRules()
-	if err := l.SkipDamage(0, l.EndOffset()); err != nil || len(l.Holes())+len(l.Lost()) > 0 {
-		t.Errorf("the holes are %v, and lost are %v: %v", l.Holes(), l.Lost(), err)
+	for name, mend := range map[string]func(*Log) error{"skip": func(l *Log) error { return l.SkipDamage(0, l.EndOffset()) }, "repair": stoppedLog{}.mend} {
+		disk := newStoppedStory(t, "pp|p", true).harmedDisk(t, "")
+		_, l := openLog(t, disk, holesConfig)
+		disk.AddRule(vfs.FaultRule{Op: vfs.OpRead, Times: -1, Err: syscall.EIO})
+		if _, err := l.Scrub(0, ScrubOptions{}); err != nil || l.Damage() == nil {
+			t.Fatalf("no hole is found: %v", err)
+		}
+		if err := mend(l); !errors.Is(err, syscall.EIO) {
+			t.Errorf("a %s during the outage: %v", name, err)
+		}
+		disk.ClearRules()
+		if err := mend(l); err != nil || len(l.Holes())+len(l.Lost()) > 0 {
+			t.Errorf("after a %s, the holes are %v, and lost are %v: %v", name, l.Holes(), l.Lost(), err)
+		}
 	}
 }

@@ -32,7 +32,7 @@ type TieredReplica struct {
 	logstore.KafkaTieredLog
 
 	TopicID [16]byte
-	Err     error // Its folder cannot be listed.
+	Err     error // Its folder cannot be listed, or the checkpoint with its start cannot be read.
 }
 
 // Preview returns the error with which a start would refuse the directories, and whether it would format them. It
@@ -99,7 +99,12 @@ func (d *directory) tieredReplicas(im *controller.Image) (list []TieredReplica) 
 			continue
 		}
 		if starts[p.reader] == nil {
-			starts[p.reader] = p.reader.LogStarts()
+			found, err := p.reader.LogStarts()
+			if err != nil {
+				list = append(list, TieredReplica{PartitionDir: p.PartitionDir, Err: err})
+				continue
+			}
+			starts[p.reader] = found
 		}
 		log, err := p.reader.KafkaTieredLog(p.FoundDir, starts[p.reader][p.PartitionDir])
 		list = append(list, TieredReplica{p.PartitionDir, log, t.ID, err})
@@ -111,6 +116,9 @@ func (d *directory) tieredReplicas(im *controller.Image) (list []TieredReplica) 
 // is written, because only a start on the files of Apache Kafka has a survey.
 func (s *Survey) takeOverTiered() error {
 	for _, t := range s.Tiered {
+		if t.Err != nil {
+			return t.Err
+		}
 		if err := t.TakeOver(); err != nil {
 			return err
 		}

@@ -117,16 +117,22 @@ func (s *Segment) Check(offset, stop, size int64, within Bounds) (end int64, int
 // were not known. within.End must be known. FindHoles records nothing if the result of Truncations is no longer
 // truncations.
 func (s *Segment) FindHoles(size int64, truncations uint32, within Bounds) (found []Hole, err error) {
+	holes, err := s.ReadHoles(size, within)
+	if err != nil {
+		return nil, err
+	}
+	return s.RecordHoles(holes, truncations), nil
+}
+
+// ReadHoles is like FindHoles, but returns all holes that the bytes have now, and records none.
+func (s *Segment) ReadHoles(size int64, within Bounds) ([]Hole, error) {
 	f, err := s.data().Pin(false)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Unpin()
 	holes, _, err := s.scanForHoles(f, size, within, func(batch.Batch, int64) error { return nil })
-	if err != nil {
-		return nil, err
-	}
-	return s.RecordHoles(holes, truncations), nil
+	return holes, err
 }
 
 // scanForHoles visits the valid batches in the first size bytes of f. It returns the holes, and the offset after the

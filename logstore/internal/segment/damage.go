@@ -2,6 +2,7 @@ package segment
 
 import (
 	"errors"
+	"io"
 	"math"
 	"slices"
 
@@ -127,6 +128,17 @@ func (s *Segment) ReadHole(h Hole, n int64) ([]byte, error) {
 	b := make([]byte, min(n, h.SizeBytes))
 	read, err := f.ReadAt(b, h.Position)
 	return b[:read], ignoreEOF(err)
+}
+
+// CanRead reports whether the system returns the bytes of a hole, whatever they are.
+func (s *Segment) CanRead(h Hole) bool {
+	f, err := s.data().Pin(false)
+	if err != nil {
+		return false
+	}
+	defer f.Unpin()
+	_, err = io.Copy(io.Discard, io.NewSectionReader(f, h.Position, h.SizeBytes))
+	return err == nil
 }
 
 // endOfHoleAt returns the end of the known hole that contains pos. If there is none, it returns pos. An index entry
