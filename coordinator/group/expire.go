@@ -181,7 +181,8 @@ func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {
 		if g.sinceMs >= 0 {
 			sinceMs = g.sinceMs
 		}
-		if c.isCopy { // Its members work in another cluster.
+		// The members of a copy work in another cluster. Only copies keep a group beyond its time, and Kafka would have made a new one.
+		if c.isCopy || c.commitMs-sinceMs >= s.cfg.OffsetsRetention.Milliseconds() {
 			sinceMs = max(sinceMs, c.commitMs)
 		}
 	case g.state == stable && g.usesConsumerProtocol() && g.subscribed != nil:

@@ -455,7 +455,7 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	}
 	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
 	p.requestRepair()
-	if p.hasMirroredTxns.Load() || p.isBelowRestart() {
+	if p.hasMirroredTxns.Load() || p.isBelowRestart() || p.mayShowDeletedPart() {
 		p.owner.Lock()
 		_ = p.restartLocked(now) // The log reports a failed write.
 		_ = p.abortMirroredTxnsLocked(now)

@@ -123,8 +123,11 @@ func (a *metadataImageApplier) updateRestart(p *Partition) {
 
 // restartLocked lets the log of a leader begin at the stored restart if it ends below that. It must succeed before each append.
 func (p *Partition) restartLocked(now time.Time) error {
-	if !p.isBelowRestart() || p.view.Load().Role != state.Leader || p.owner.closed {
+	if p.view.Load().Role != state.Leader || p.owner.closed {
 		return nil
+	}
+	if !p.isBelowRestart() {
+		return p.hideDeletedPartLocked(now)
 	}
 	end, start := p.LogEndOffset(), p.storedRestart().To
 	if hole := p.log.DamageFrom(end - 1); hole != nil { // It may have taken later records, and an empty log would not show that.
@@ -148,4 +151,28 @@ func (p *Partition) restartLocked(now time.Time) error {
 			p.logAttrs(slog.Int64("from", end), slog.Int64("to", start), runbook.MirrorStopped.Attr())...)
 	}
 	return nil
+}
+
+// hideDeletedPartLocked is for a first copy that has begun within a batch. Only a checkpoint hides the records before that, and a crash
+// may have come before it was written.
+func (p *Partition) hideDeletedPartLocked(now time.Time) error {
+	if !p.mayShowDeletedPart() {
+		return nil
+	}
+	r, start := p.storedRestart(), p.LogStartOffset()
+	for b, err := range p.log.Batches(start, start+1) {
+		if err == nil && r.To < b.NextOffset() {
+			return p.advanceLeaderStartLocked(now, r.To)
+		}
+	}
+	return nil
+}
+
+func (p *Partition) mayShowDeletedPart() bool {
+	r := p.storedRestart()
+	if r.From > 0 || r.To == 0 {
+		return false
+	}
+	start := p.LogStartOffset()
+	return start < r.To && r.To <= p.HighWatermark() && p.log.EpochForOffset(start) <= r.LeaderEpoch
 }

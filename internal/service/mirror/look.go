@@ -116,6 +116,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if err != nil {
 		return nil, err
 	}
+	before := m
 	if len(round.Offsets) > 0 || isFinal { // A group may have written to a new topic or partition.
 		if m, err = m.readAgain(ctx, r.source, round.Number, isFinal); err != nil {
 			return nil, err
@@ -123,6 +124,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 		w.Source, r.seen = m.topics, m.topics
 	}
 	marks := m.listOffsets(ctx, r.source, w.Mirrors(), latest)
+	m.forgetMarksOfNewLeaders(before, marks)
 	if round.MarkedAt = time.Now(); ctx.Err() != nil {
 		return nil, ctx.Err()
 	}

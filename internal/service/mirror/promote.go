@@ -264,7 +264,13 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 	}
 	if c.Apply {
 		// The later round has the same offsets for these topics, and knows which groups have moved meanwhile.
-		if err := c.commit(ctx, later, c.groups.Due(later, later.LooseLimit(reports, topics))); err != nil {
+		due := c.groups.Due(later, later.LooseLimit(reports, topics))
+		if c.Loose && len(due) > 0 { // The offsets stay if the promotion is refused after all.
+			if err := c.storeWarnings(); err != nil {
+				return err
+			}
+		}
+		if err := c.commit(ctx, later, due); err != nil {
 			return refusePromotion("%w", err)
 		}
 		if err := c.resetShareStarts(ctx, topics); err != nil {
@@ -324,6 +330,20 @@ func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, to
 	local, _, err := c.readLocalGroups(ctx, allGroups())
 	add(round.Offsets, isCopied)
 	add(local, func(group string, p client.TopicPartition) bool { return !isCopied(group, p) })
+	for group, offsets := range round.Offsets { // A group may need all of a partition in which it has no offset yet.
+		starts, seen := map[client.TopicPartition]plan.Offset{}, map[string]bool{}
+		for p := range offsets {
+			for i := int32(0); !seen[p.Topic] && i < round.Topics[p.Topic].Partitions; i++ {
+				starts[client.TopicPartition{Topic: p.Topic, Partition: i}] = plan.Offset{At: max(round.Start(p.Topic, i), 0)}
+			}
+			seen[p.Topic] = true
+		}
+		add(plan.Offsets{group: starts}, func(group string, p client.TopicPartition) bool {
+			_, isThere := offsets[p]
+			_, isHere := local[group][p]
+			return !isThere && !isHere
+		})
+	}
 	var lagging []mirrorstate.Partition
 	for p := range lowest {
 		lagging = append(lagging, mirrorstate.Partition{Key: mirrorstate.Key{Topic: p.Topic, Index: p.Partition}, Start: lowest[p].Offset, End: round.Mark(p)})

@@ -133,6 +133,19 @@ func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn 
 	return joined, nil
 }
 
+// forgetMarksOfNewLeaders is for the ends of a look whose offsets were read with the older metadata. The earlier leader may have lost
+// what those groups had written.
+func (m *sourceMetadata) forgetMarksOfNewLeaders(older *sourceMetadata, marks map[string][]int64) {
+	for name, ends := range marks {
+		now := leaderEpochs(m.partitions[name])
+		for i, was := range leaderEpochs(older.partitions[name]) {
+			if i < min(len(now), len(ends)) && 0 <= was && was < now[i] {
+				ends[i] = mirrorstate.Unknown
+			}
+		}
+	}
+}
+
 // leaderEpochs has mirrorstate.Unknown where the source does not tell.
 func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 	epochs := slices.Repeat([]int32{mirrorstate.Unknown}, len(partitions))

@@ -361,6 +361,108 @@ func TestGroupGoesOnAtLowerOffsetsInAPromotedTopic(t *testing.T) {
 	}
 }
 
+// The source loses its end, takes other records, and goes down again before the coordinator has asked the leader.
+func TestOutageDoesNotHideADivergence(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0")
+		a.stop()
+		b := a.start().world.start("b", 1, "moldau.mirror.interval.ms=60000").mirror("a")
+		a.produce("t", "k=lost")
+		b.awaitSame(a, "t")
+		a.cutPower()
+		a.start()
+		b.await(func() error {
+			if !strings.Contains(w.logged(), "diverged") {
+				return errors.New("the leader has not seen it")
+			}
+			return nil
+		})
+		a.kill()
+		sleep(2 * time.Minute)
+		b.awaitReason("a", "t", mirrorstate.Diverged, "")
+	})
+}
+
+func TestKillDoesNotShowTheDeletedPartOfAFirstBatch(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		producer := a.client(kgo.ProducerLinger(time.Second))
+		w.must(producer.Raw.ProduceSync(w.ctx(), newRecord("t", 0, "k=deleted"), newRecord("t", 0, "k=1")).FirstErr())
+		w.must(a.tryDeleteRecords("t", 0, 1))
+		b := w.start("b", 1).mirror("a")
+		b.awaitSame(a, "t")
+		a.kill()
+		b.kill()
+		b.start().promoteAfterLoss("a")
+		if got := b.readPartition("t", 0, uncommitted).String(); strings.Contains(got, "deleted") {
+			t.Errorf("the topic has %s", got)
+		}
+	})
+}
+
+// The source has not reached its dirty ratio, and still has the tombstone. The group has read the value.
+func TestMissedTombstoneIsNamedAtTheLogStartAndAfterARestore(t *testing.T) {
+	for name, then := range map[string]func(a, b *cluster){
+		"at the log start": func(a, _ *cluster) { a.must(a.tryDeleteRecords("t", 0, 1)); sleep(time.Minute) },
+		"after a restore":  func(_, b *cluster) { b.kill(); b.restore(); b.start() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.start("a", 1, "log.cleaner.backoff.ms=3600000")
+				a.createTopic("t", 1, compacted, "cleanup.policy=compact,delete")
+				a.produce("t", "k=deleted")
+				a.produce("t", "k")
+				b := w.start("b", 1, "moldau.remote.url=s3://test moldau.backup.enable=true moldau.backup.interval.ms=1000").mirror("a")
+				a.compactAway("t", 2*time.Minute)
+				a.commit("g", "t", 1)
+				b.awaitText("a", "may miss the tombstones")
+				sleep(10 * time.Second)
+				then(a, b)
+				b.expectWarningAfterLoss(a, "have read at the source: g (t-0)")
+			})
+		})
+	}
+}
+
+// Only the copies have kept the group of a trial.
+func TestResetAfterAPromotionDoesNotExpireAtOnce(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 1)
+		b := w.start("b", 1, "offsets.retention.minutes=2 offsets.retention.check.interval.ms=10000").mirror("a")
+		b.awaitOffset("g", "t", 1)
+		member, _ := b.join("g", "t")
+		member.Close()
+		sleep(3 * time.Minute)
+		b.do(mirrorstate.Promote, "a")
+		b.commit("g", "t", 0)
+		if sleep(30 * time.Second); b.offset("g", "t").At != 0 {
+			t.Error("the offset has expired")
+		}
+	})
+}
+
+func TestPromotionNamesExpiredRecordsOfAPartitionWithoutAnOffset(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 2, "retention.ms=20000")
+		b := w.start("b", 1).mirror("a")
+		w.must(a.tryProduce("t", 1, "old"))
+		a.commit("g", "t", 0)
+		sleep(15 * time.Second)
+		w.must(a.tryProduce("t", 1, "new")) // It keeps the segment.
+		sleep(6 * time.Second)
+		if notes := b.do(mirrorstate.Promote, "a").Notes; !strings.Contains(fmt.Sprint(notes), "groups need old records of t-1") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}
+
 // The member may have written results, and commits only later.
 func TestOutputWaitsForTheReadersOfAPromotedInput(t *testing.T) {
 	withPipeline(t, func(a, b *cluster) {

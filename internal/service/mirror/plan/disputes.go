@@ -150,11 +150,12 @@ func (g *Groups) BehindCompaction(now time.Time, w World, reports Reports, topic
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		t := w.Local[p.Topic]
 		report := reports.Of(p.Topic, p.Partition, t.Link.SinceMs)
+		report.CompactedEnd = max(report.CompactedEnd, w.progress(p.Topic, p.Partition).CompactedEnd)
 		seen := at.Seen
 		if !at.Moved { // Seen is not stored at each look, so a new coordinator may have an old one.
 			seen = max(seen, at.Here)
 		}
-		if seen <= report.Start || at.Here >= report.CompactedEnd || report.CompactedEnd <= report.Start || topics != nil && !slices.Contains(topics, p.Topic) {
+		if seen < max(report.Start, 1) || at.Here >= report.CompactedEnd || report.CompactedEnd <= report.Start || topics != nil && !slices.Contains(topics, p.Topic) {
 			return
 		}
 		_, retention := cleanupOf(t.Settings)

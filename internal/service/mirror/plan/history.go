@@ -60,6 +60,8 @@ type Progress struct {
 	GapsBelow int64 `json:"gaps_below,omitempty"`
 	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
 	LostEnd int64 `json:"lost_end,omitempty"`
+	// CompactedEnd is the highest that a leader has reported. A restore and a new replica forget it.
+	CompactedEnd int64 `json:"compacted_end,omitempty"`
 }
 
 // IsPromoted reports whether a promotion has begun. t may be nil.
@@ -220,6 +222,7 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt t
 	was := t.progress(p.Index)
 	next := was
 	next.LostEnd, next.GapsBelow = max(was.LostEnd, p.LostEnd), max(was.GapsBelow, p.WantsGapsBelow)
+	next.CompactedEnd = max(was.CompactedEnd, p.CompactedEnd)
 	if p.Reason == "" && p.Lag() == 0 && p.ConfirmedAgo >= 0 { // A source that has lost records may never reach that offset again.
 		next.GapsBelow, next.IsTrusted = min(next.GapsBelow, p.End), was.IsTrusted || p.End == 0
 	}

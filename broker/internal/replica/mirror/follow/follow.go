@@ -288,6 +288,10 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	}
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
+	// An outage may follow before the coordinator has heard of the doubt, and the next leader would not know it.
+	if p.doubt.reason != "" && !p.needsHistory && p.stop.reason != mirrorstate.OtherCluster && p.stop.reason != mirrorstate.Diverged {
+		into.Reason, into.Detail = p.doubt.reason, p.doubt.detail
+	}
 	if p.AwaitsRestart(log) {
 		into.Reason, into.Detail = mirrorstate.Waiting, fmt.Sprintf("the controller must store that the partition begins at offset %d", p.restart.end)
 	}
