@@ -183,6 +183,9 @@ func (s *service) refreshLocked() broker.Metadata {
 		f.topic, s.mu.feeds[name] = t, f
 	}
 	for name, f := range before {
+		if s.mu.feeds[name] != f && (f.isRunning || f.isUnpublished) {
+			s.mu.ended = append(s.mu.ended, f)
+		}
 		if s.mu.feeds[name] == nil && len(f.topic.Leaders) > 0 && !f.hadTable {
 			s.mu.paused[name] = f
 		}
@@ -209,6 +212,7 @@ func (s *service) startDueJobs() {
 			s.running.Go(func() { s.lookForForks(f, t) })
 		}
 	}
+	s.mu.ended = slices.DeleteFunc(s.mu.ended, func(f *feed) bool { return s.handOverLocked(f, heads.Named(plan.NameOf(f.topic.Topic))) })
 	for id := range s.mu.chores {
 		if heads[id] == nil {
 			delete(s.mu.chores, id)
@@ -232,6 +236,18 @@ func (s *service) startDueJobs() {
 		c.isRunning, c.startedAt, s.mu.chores[id] = true, now, c
 		s.running.Go(func() { s.runUpkeep(c, h, publish) })
 	}
+}
+
+// handOverLocked leaves the hint that an ended feed has not stored to the upkeep, and reports whether that is done. h may be nil.
+func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
+	if f.isRunning || !f.isUnpublished || h == nil {
+		return !f.isRunning
+	}
+	c := cmp.Or(s.mu.chores[h.ID], new(chore))
+	if !c.isRunning {
+		c.isUnpublished, s.mu.chores[h.ID] = true, c
+	}
+	return !c.isRunning
 }
 
 func (s *service) policyLocked(h *plan.Head, reach time.Duration) plan.Policy {

@@ -71,6 +71,8 @@ type service struct {
 		paused map[string]*feed
 		// republished has the value of foreignHints for which the hint of a table was stored again.
 		republished map[string]int32
+		// ended has the feeds that this broker no longer runs, whose last job may not have stored its hint.
+		ended []*feed
 	}
 	// generation is locked while one job asks the store for all.
 	generation struct {

@@ -231,7 +231,9 @@ func (c *Converter) findPlan(s *Schema, t *typed.Type) (_ *plan, wider *Schema) 
 		return &p, nil
 	}
 	if wider = unite(s, t); !wider.isTooWide() {
-		return nil, wider
+		if _, helps := planFields(wider.valueFields(), topFields(t)); helps { // Otherwise the caller would widen again and again.
+			return nil, wider
+		}
 	}
 	c.plans[t] = nil
 	return nil, nil

@@ -205,7 +205,9 @@ func formerNames(f typed.Field) (sources []string) {
 
 // shortenSource returns a text of bounded length that JSON can hold.
 func shortenSource(source string) string {
-	if len(source) <= maxSourceBytes && strings.ToValidUTF8(source, "") == source {
+	const suffixBytes = 33
+	looksShortened := len(source) >= suffixBytes && source[len(source)-suffixBytes] == '~' // Two fields must never get one key.
+	if len(source) <= maxSourceBytes && !looksShortened && strings.ToValidUTF8(source, "") == source {
 		return source
 	}
 	return fmt.Sprintf("%s~%.16x", strings.ToValidUTF8(source[:min(len(source), maxSourceBytes/2)], ""), sha256.Sum256([]byte(source)))

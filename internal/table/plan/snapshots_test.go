@@ -39,9 +39,20 @@ func TestReaderGetsAllRowsOfItsTime(t *testing.T) {
 			t.Fatalf("the time of commit %d gives commit %d", i+1, got)
 		}
 	}
+	if got := sequenceAt(t, table, begin+second-1); got != 1 {
+		t.Errorf("the first commit is kept, and its time gives commit %d", got)
+	}
 	table = appendRow(t, table, begin+2*3600*second) // One clock is ahead.
 	table = appendRow(t, table, begin+commits*second)
 	if got := sequenceAt(t, table, begin+commits*second); got != commits+2 {
 		t.Errorf("after a wrong clock, the present gives commit %d", got)
+	}
+}
+
+func TestTimeOfTheOldestExpiredSnapshotGivesTheNext(t *testing.T) {
+	const begin, week = 1 << 40, 7 * 24 * 3600 * 1000
+	table := appendRow(t, appendRow(t, newTable(), begin), begin+week)
+	if got := sequenceAt(t, table, begin+week-1); len(table.Content.Snapshots) != 1 || got != 2 {
+		t.Errorf("%d snapshots are kept, and the time gives commit %d", len(table.Content.Snapshots), got)
 	}
 }

@@ -438,3 +438,26 @@ func TestTrap22PowerCutOfOneNode(t *testing.T) {
 		c.wantRows("t", "0:0 0:1 0:1 0:2 0:2 0:3")
 	})
 }
+
+func TestHintIsStoredAfterTheTableIsTurnedOff(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.wantRows("t", "")
+		c.lake.SetFaults(func(call objectstore.Call) (f objectstore.Fault) {
+			if call.Op == objectstore.OpPut && strings.HasSuffix(call.Key, "version-hint.text") {
+				f.Err = errDown
+			}
+			return f
+		})
+		c.produce("t", 0, "a")
+		c.awaitTrouble("t", "store")
+		h := c.head("t")
+		c.set("t", "moldau.table=off")
+		pass(10 * time.Second)
+		c.lake.SetFaults(nil)
+		pass(30 * time.Second) // The first upkeep comes after a minute, and would store it, too.
+		if hint, err := objectstore.GetAll(c.ctx(), c.lake, h.HintKey()); string(hint) != fmt.Sprint(h.Version) {
+			t.Errorf("the hint is %q, and the version %d: %v", hint, h.Version, err)
+		}
+	})
+}
