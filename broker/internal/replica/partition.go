@@ -66,6 +66,7 @@ type Partition struct {
 	hasMirroredTxns  atomic.Bool // abortMirroredTxnsLocked has failed, or waits for a repair. It is changed only while p.owner is held.
 	mirrorCleanLimit atomic.Pointer[cleanLimit]
 	restart          atomic.Pointer[logreport.Restart] // As of the last image, or nil.
+	checkedRestart   atomic.Int64                      // The last restart of which the first batch is known to show no deleted records.
 
 	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 

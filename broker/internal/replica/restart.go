@@ -153,7 +153,7 @@ func (p *Partition) restartLocked(now time.Time) error {
 	return nil
 }
 
-// hideDeletedPartLocked is for a first copy that has begun within a batch. Only a checkpoint hides the records before that, and a crash
+// hideDeletedPartLocked is for a log that has begun again within a batch. Only a checkpoint hides the records before that, and a crash
 // may have come before it was written.
 func (p *Partition) hideDeletedPartLocked(now time.Time) error {
 	if !p.mayShowDeletedPart() {
@@ -163,6 +163,8 @@ func (p *Partition) hideDeletedPartLocked(now time.Time) error {
 	for b, err := range p.log.Batches(start, start+1) {
 		if err == nil && r.To < b.NextOffset() {
 			return p.advanceLeaderStartLocked(now, r.To)
+		} else if err == nil { // An earlier leader has copied more.
+			p.checkedRestart.Store(r.To)
 		}
 	}
 	return nil
@@ -170,7 +172,7 @@ func (p *Partition) hideDeletedPartLocked(now time.Time) error {
 
 func (p *Partition) mayShowDeletedPart() bool {
 	r := p.storedRestart()
-	if r.From > 0 || r.To == 0 {
+	if r.To == 0 || r.To == p.checkedRestart.Load() {
 		return false
 	}
 	start := p.LogStartOffset()

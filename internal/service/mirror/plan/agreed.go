@@ -33,7 +33,8 @@ func (w World) NoteAgreed(source, local Offsets) (changed []string) {
 		for topic, sum := range w.checksums(source[group]) {
 			p := w.Topics[topic].Promotion
 			old, has := p.Agreed[group]
-			if here[topic] != sum || has && old == sum || !has && len(p.Agreed) >= maxAgreed {
+			isNew := !has && w.Spec.HasNewGroups // It was not chosen at the promotion.
+			if here[topic] != sum && !isNew || has && old == sum || !has && len(p.Agreed) >= maxAgreed {
 				continue
 			}
 			if p.Agreed == nil {

@@ -15,6 +15,7 @@ package follow
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -135,7 +136,7 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 		p.doubt, p.isProven = p.stop, false
 	}
 	if reason == mirrorstate.Diverged { // Otherwise the next outage would end what the coordinator has stored.
-		p.isProven = false
+		p.doubt, p.isProven = p.stop, false
 	}
 	if reason == mirrorstate.OtherCluster || p.doubt == p.stop {
 		p.askForComparison()
@@ -229,7 +230,7 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, start, end int64) (eff
 			return eff
 		}
 	}
-	if p.isCopying, p.end, p.stop = true, start, (stop{}); start > log.End {
+	if p.isCopying, p.end, p.stop, p.doubt = true, start, (stop{}), (stop{}); start > log.End {
 		p.restart = mark{at: sent, end: start}
 		return Effects{RestartAt: start}
 	}
@@ -289,7 +290,9 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
 	// An outage may follow before the coordinator has heard of the doubt, and the next leader would not know it.
-	if p.doubt.reason != "" && !p.needsHistory && p.stop.reason != mirrorstate.OtherCluster && p.stop.reason != mirrorstate.Diverged {
+	isAnchoring := p.needsHistory && p.stop.reason == mirrorstate.Waiting
+	isLasting := slices.Contains([]mirrorstate.Reason{mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Deleted}, p.stop.reason)
+	if p.doubt.reason != "" && !isAnchoring && !isLasting {
 		into.Reason, into.Detail = p.doubt.reason, p.doubt.detail
 	}
 	if p.AwaitsRestart(log) {
@@ -312,6 +315,7 @@ func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
 }
 
 func (p *Partition) confirm(log Log, sent time.Time) {
+	p.doubt = stop{} // An empty log goes on without an anchor.
 	p.settle(log)
 	p.thinnedEnd = min(p.thinnedEnd, p.sourceEnd)
 	if p.confirmed = (mark{at: sent, end: p.sourceEnd}); p.pending.at.IsZero() {

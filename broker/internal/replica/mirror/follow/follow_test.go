@@ -104,3 +104,34 @@ func FuzzAnswer(f *testing.F) {
 		}
 	})
 }
+
+func TestWhichReasonADoubtReports(t *testing.T) {
+	now, log := time.Unix(1, 0), Log{End: 1, HighWatermark: 1}
+	diverge := func(p *Partition) { p.OnOutOfRange(log, now, 0, 0) }
+	outage := func(p *Partition) { p.Interrupt(mirrorstate.Unreachable, "") }
+	deleted := func(p *Partition) { p.Interrupt(mirrorstate.Deleted, "") }
+	madeAgain := func(p *Partition) { p.Interrupt(mirrorstate.Diverged, "") }
+	atGap := func(p *Partition) { p.waitForHistory() }
+	firstCopy := func(p *Partition) {
+		p.OnResponse(now, Log{}, Response{Sent: now, HighWatermark: 1, Records: newBatch(0)})
+	}
+	for name, c := range map[string]struct {
+		steps []func(*Partition)
+		want  mirrorstate.Reason
+	}{
+		"an outage hides no divergence":    {[]func(*Partition){diverge, outage}, mirrorstate.Diverged},
+		"nor one at a gap":                 {[]func(*Partition){atGap, diverge, outage}, mirrorstate.Diverged},
+		"nor a topic that was made again":  {[]func(*Partition){madeAgain, outage}, mirrorstate.Diverged},
+		"the rounds pass a deleted topic":  {[]func(*Partition){diverge, func(p *Partition) { p.Connect(true) }, deleted}, mirrorstate.Deleted},
+		"a broker has not known the topic": {[]func(*Partition){deleted, firstCopy}, ""},
+	} {
+		p := New(false)
+		for _, step := range c.steps {
+			step(p)
+		}
+		var report mirrorstate.Partition
+		if p.Describe(now, log, &report); report.Reason != c.want {
+			t.Errorf("%s: the reason is %q", name, report.Reason)
+		}
+	}
+}
