@@ -191,10 +191,7 @@ func (e *exporter) begin(ctx context.Context) error {
 		return errors.Join(errors.New(wanted.Fork), e.place.commit(ctx, e.state, ""))
 	}
 	if e.readSince = e.state.Begun; previous != nil {
-		e.readSince = previous.Begun
-		if until := previous.Until.Time; !until.IsZero() && until.Before(previous.Begun) {
-			e.readSince = until
-		}
+		e.readSince = cmp.Or(previous.LacksSince, previous.Begun)
 	}
 	if err := e.place.commit(ctx, e.state, ""); err != nil {
 		return err

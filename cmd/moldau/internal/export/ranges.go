@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -86,8 +87,12 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 			p.Open = p.Open.Skip(p.Start)
 		}
 		p.Next, p.End, p.FollowsGap = p.Start, max(p.Start, p.End), p.FollowsGap || p.Epoch < 0 && p.Start <= first
+		if p.End < high {
+			p.LogEnd = high
+		}
 		s.Partitions[i] = p
 	}
+	s.LacksSince = s.findLacksSince(previous)
 	if len(open) > 0 && isPast { // The next range would not have these records.
 		return fmt.Errorf("a transaction in the range is still open, in the partitions %v; try again when it has ended", open)
 	}
@@ -114,6 +119,19 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		warn("compaction may have removed the record at which another export has begun or ended, so the two may skip late records, or both have them; a series with --after does not")
 	}
 	return nil
+}
+
+// findLacksSince does not go by Until, because one record with a wrong time can hold the ends back.
+func (s *State) findLacksSince(previous *State) time.Time {
+	switch {
+	case !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.LogEnd > 0 }):
+		return time.Time{}
+	case previous == nil:
+		return s.Begun
+	case slices.ContainsFunc(previous.Partitions, func(p Partition) bool { return s.Partitions[p.Partition].End < p.LogEnd }):
+		return previous.LacksSince
+	}
+	return previous.Begun
 }
 
 func isCompacted(ctx context.Context, cl *client.Client, topic string) bool {

@@ -35,6 +35,9 @@ type State struct {
 	PartialRows   int64 `json:"partial_rows"`              // They have no error, but their columns lack a part of the record.
 	RowsOutOfTime int64 `json:"rows_out_of_time"`          // Their timestamps lie before From.
 	RowsPastUntil int64 `json:"rows_past_until,omitempty"` // The search for Until should have ended the range before them.
+	// LacksSince is zero if the ranges reach the ends of the logs. Otherwise the records beyond them were written after that time,
+	// or before the first export of the series began at that time.
+	LacksSince time.Time `json:"lacks_since,omitzero"`
 	// IsThinned says that offsets without a record were met, which compaction leaves.
 	IsThinned bool `json:"thinned,omitempty"`
 	// Fork is why the export can never go on, or empty.
@@ -63,6 +66,8 @@ type Partition struct {
 	FollowsGap bool `json:"follows_gap,omitempty"`
 	// IsOpenEnded says that no record at or after Until was there. A later export may so find another offset for that time.
 	IsOpenEnded bool `json:"open_ended,omitempty"`
+	// LogEnd is the high watermark at the start of the export, or 0 if End reaches it.
+	LogEnd int64 `json:"log_end,omitempty"`
 }
 
 // Gap is a range of offsets whose records were deleted or lost before the export read them. End is not included.

@@ -21,10 +21,9 @@ func (e *exporter) warnOfLateUploads() {
 	}
 }
 
-// warnOfReplacedRecords warns if the cleaner may have removed a record for one beyond the ends. findRanges has done that for a
-// first export with Until.
+// warnOfReplacedRecords warns if the cleaner may have removed a record for one beyond the ends.
 func (e *exporter) warnOfReplacedRecords(ctx context.Context) {
-	if !e.state.Until.Time.IsZero() && e.state.After == "" || !e.state.IsThinned && !isCompacted(ctx, e.Cluster, e.state.Topic) {
+	if !e.state.IsThinned && !isCompacted(ctx, e.Cluster, e.state.Topic) {
 		return
 	}
 	highs, err := e.state.listOffsets(ctx, e.Cluster, client.Latest)

@@ -92,3 +92,20 @@ func TestASeriesThatMayLackTombstonesWarns(t *testing.T) {
 		})
 	}
 }
+
+// A record with a wrong time holds the ends of the series back, although its exports are recent.
+func TestASeriesThatIsHeldBackWarnsOfTombstones(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.serveLog(&[]batch.Batch{newBatch(0, -1, 1), newBatch(2, -1, 1)}, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
+		s := r.gives("0/0")
+		s.LacksSince, s.Partitions[0].LogEnd = s.Begun.Add(-25*time.Hour), 2
+		if held := (&State{Partitions: s.Partitions}).findLacksSince(s); !held.Equal(s.LacksSince) {
+			r.t.Errorf("the next export with these ends lacks records since %v", held)
+		}
+		r.goOnAfter(s)
+		r.add(0, 1, 2)
+		r.gives("0/2")
+		r.expectWarning("removed tombstones", true)
+	})
+}
