@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 )
 
 // Metadata is the content of a metadata.json.
@@ -54,9 +53,6 @@ type Snapshot struct {
 	Summary         map[string]string `json:"summary"`
 	SchemaID        int32             `json:"schema-id"`
 }
-
-// ReplacedAtKey is the entry of a snapshot's summary with the time of its successor, in Unix milliseconds, if that has expired.
-const ReplacedAtKey = "moldau.replaced-at-ms"
 
 // Schema returns the current schema.
 func (m *Metadata) Schema() Schema { return m.Schemas[len(m.Schemas)-1] }
@@ -102,12 +98,10 @@ func (m *Metadata) Encode() []byte {
 		// Readers look a time up in this log, DuckDB also the start of a transaction. For the time of an expired snapshot they
 		// must get the next one, because the one before it lacks rows.
 		since := s.TimestampMillis
-		switch {
-		case i == 0 && s.ParentID != 0:
+		if i == 0 && s.ParentID != 0 {
 			since = 1 // Before its first entry, a table is empty.
-		case i > 0 && s.ParentID != m.Snapshots[i-1].ID:
-			replaced, _ := strconv.ParseInt(m.Snapshots[i-1].Summary[ReplacedAtKey], 10, 64)
-			since = min(since, max(replaced, m.Snapshots[i-1].TimestampMillis+1))
+		} else if i > 0 && s.ParentID != m.Snapshots[i-1].ID {
+			since = min(since, m.Snapshots[i-1].TimestampMillis+1)
 		}
 		whole.SnapshotLog = append(whole.SnapshotLog, logEntry{s.ID, since})
 	}

@@ -1,9 +1,7 @@
 package plan
 
 import (
-	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 )
@@ -23,9 +21,7 @@ func setTimesBack(m *iceberg.Metadata, now int64) {
 	m.LastUpdatedMillis = now - 1
 	for i := range slices.Backward(m.Snapshots) {
 		now = min(m.Snapshots[i].TimestampMillis, now-1)
-		s := &m.Snapshots[i]
-		s.TimestampMillis, s.Summary = now, maps.Clone(s.Summary)
-		delete(s.Summary, iceberg.ReplacedAtKey)
+		m.Snapshots[i].TimestampMillis = now
 	}
 }
 
@@ -50,10 +46,6 @@ func expireSnapshots(m *iceberg.Metadata, now int64, r Rules) {
 		// A wrong clock can make all snapshots look young, so count them, too.
 		if !isCurrent && (usedBytes > maxOldSchemaBytes || len(kept) > r.RecentSnapshots+int(r.History/r.Step)) {
 			break
-		}
-		if !isCurrent && m.Snapshots[i+1].ParentID == s.ID && m.Snapshots[i+1].ID != kept[len(kept)-1].ID {
-			s.Summary = maps.Clone(s.Summary) // Readers share the old metadata.
-			s.Summary[iceberg.ReplacedAtKey] = strconv.FormatInt(m.Snapshots[i+1].TimestampMillis, 10)
 		}
 		kept, used[s.SchemaID] = append(kept, s), true
 	}

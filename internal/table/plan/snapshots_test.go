@@ -39,9 +39,6 @@ func TestReaderGetsAllRowsOfItsTime(t *testing.T) {
 			t.Fatalf("the time of commit %d gives commit %d", i+1, got)
 		}
 	}
-	if got := sequenceAt(t, table, begin+second-1); got != 1 {
-		t.Errorf("the first commit is kept, and its time gives commit %d", got)
-	}
 	table = appendRow(t, table, begin+2*3600*second) // One clock is ahead.
 	table = appendRow(t, table, begin+commits*second)
 	if got := sequenceAt(t, table, begin+commits*second); got != commits+2 {
