@@ -59,7 +59,8 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.requestFlushCheck()
 
 	segs := found.openSegments(l, now)
-	known.wrongSums = findWrongAbortSums(segs, list)
+	known.sums = dropReplacedSums(segs, list)
+	known.wrongSums, known.hasNewIndexes = findWrongAbortSums(segs, known.sums), len(known.sums) < len(list)
 	resumed, err := l.resumeInterruptedPatch(segs, found.files, known)
 	if err != nil {
 		return err
@@ -283,8 +284,11 @@ func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fil
 func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known *earlierState, reasonToScan func(i int) error) error {
 	for i, seg := range segs[:n] {
 		reason := cmp.Or(known.wrongSums[seg.BaseOffset()], l.checkIsListed(seg, known.sums))
-		if errors.Is(reason, errUnlisted) && !l.listAsWrong(seg) {
-			reason = nil
+		if errors.Is(reason, errUnlisted) {
+			if err := l.addToSegmentList(nil); err != nil { // The scan would fail, too, and a broker must be able to start on a full disk.
+				l.store.logger.Warn("a transaction index has no checksum, and cannot be rebuilt now", slog.String("path", seg.DataFilePath()), slog.Any("err", err))
+				reason = nil
+			}
 		}
 		if reason = cmp.Or(reason, reasonToScan(i)); reason == nil {
 			continue

@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -170,43 +169,15 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, past bool, p *producer.StateManager, visit func(batch.Batch)) (_ segment.RecoveryResult, err error) {
 	seg, newest := segs[i], i+1 == len(segs)
 	lost := known.lossAfter(segs, i)
-	index, err := abortedTxnsOf(seg) // The scan replaces the old index, which knows the lost abort markers.
-	if wrong := known.wrongSums[seg.BaseOffset()]; err == nil && errIfUnreadable(wrong) != nil {
-		return segment.RecoveryResult{}, wrong
-	}
+	replay, err := l.beginReplay(segs, i, known, p)
 	if err != nil {
-		if !hasBadSector(seg, err) || lost != nil || lastHoleFrom(segs[:i]) > 0 || !l.isWhole(segs, i) {
-			return segment.RecoveryResult{}, err
-		}
-		index = nil                                  // The batches tell all.
-		if err := seg.DeleteTxnIndex(); err != nil { // A bad sector may refuse a write, too.
-			return segment.RecoveryResult{}, err
-		}
+		return segment.RecoveryResult{}, err
 	}
 	defer func() {
 		if err == nil {
-			err = seg.TrimTxnIndex()
+			err = l.storeTxnIndex(replay, known)
 		}
 	}()
-	guesses := slices.DeleteFunc(slices.Clone(index), func(a producer.AbortedTxn) bool { return !a.IsGuess() })
-	if known.wrongSums[seg.BaseOffset()] != nil {
-		index = nil
-	}
-	replay := &segmentReplay{seg: seg, state: p, judge: abortJudge{old: index, holeFrom: lastHoleFrom(segs[:i]), isScan: true, base: seg.BaseOffset(), guesses: guesses}}
-	replay.judge.before = func() []*segment.Segment { return segs[:i] }
-	// An index with a right checksum is true, also if it names records that a forgotten hole has taken.
-	replay.isOldChecked = isListed(seg, known.sums)
-	if replay.judge.holeFrom > 0 {
-		if err := replay.checkOldIndex(holeSite{segs: segs[i:], sizeBytes: seg.Size()}); err != nil {
-			return segment.RecoveryResult{}, err
-		}
-	}
-	lacksFiles := false
-	defer func(noAborts bool) {
-		if (lacksFiles || len(replay.judge.old) == 0 && !noAborts) && l.markUnindexed(seg) {
-			known.hasNewIndexes = true
-		}
-	}(known.hadNoAborts(seg))
 	within := segment.NoBounds
 	if !newest {
 		within = boundsBefore(segs[i+1])
@@ -219,19 +190,20 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	}
 	var onHole func(segment.Hole) error
 	if l.topic != metadataTopic || past {
-		size, noAborts := seg.Size(), known.hadNoAborts(seg)
+		size := seg.Size()
 		onHole = func(h segment.Hole) error {
 			at := holeSite{Hole: h, segs: segs[i:], sizeBytes: size, snapshots: l.writer.snapshots}
 			at.lacksFiles = h.Position+h.SizeBytes >= size && slices.ContainsFunc(known.bases, func(base int64) bool {
 				return seg.BaseOffset() < base && h.From <= base && base < h.To
 			})
-			lacksFiles = lacksFiles || at.lacksFiles
-			return l.applyLostMarkers(at, noAborts, replay)
+			replay.lacksFiles = replay.lacksFiles || at.lacksFiles
+			return l.applyLostMarkers(at, replay)
 		}
 	}
 	found, err := seg.Recover(within, func(b batch.Batch) error {
 		visit(b)
-		return replay.apply(b)
+		replay.apply(b)
+		return nil
 	}, onHole)
 	if err != nil || l.topic == metadataTopic {
 		return found, err
@@ -249,7 +221,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	switch {
 	case !newest && found.Damaged: // No power cut has done this, so the next segments stay.
 	case newest, !past && found.Reason != nil && lost == nil:
-		return found, l.noteInvalidEnd(seg, tail, index, past, found.Damaged, known)
+		return found, l.noteInvalidEnd(replay, tail, past, found.Damaged, known)
 	case !past && lost == nil && !l.MayBeCompacted(): // A power cut leaves no gap in a compacted log; see syncBeforeRoll.
 		return found, nil
 	case found.TailBytes == 0:
@@ -264,44 +236,8 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	return found, onHole(tail)
 }
 
-// isWhole reports whether segs[i] has only valid batches, up to the next segment.
-func (l *Log) isWhole(segs []*segment.Segment, i int) bool {
-	seg := segs[i]
-	end, intact, err := seg.Check(seg.BaseOffset(), seg.Size(), seg.Size(), segment.NoBounds)
-	return err == nil && intact && (i+1 == len(segs) || l.MayBeCompacted() || end == segs[i+1].BaseOffset())
-}
-
-// segmentReplay applies the batches of a scan to the producers' state, and to the segment's new transaction index.
-type segmentReplay struct {
-	seg   *segment.Segment
-	state *producer.StateManager
-	judge abortJudge
-
-	isOldChecked bool
-}
-
-func (r *segmentReplay) apply(b batch.Batch) error {
-	if a, isAbort := r.judge.apply(r.state, b); isAbort {
-		return r.seg.AddAbortedTxn(a)
-	}
-	return nil
-}
-
-// checkOldIndex forgets the old index unless it can be evidence. That reads the segment once more, so it waits for a hole.
-func (r *segmentReplay) checkOldIndex(at holeSite) error {
-	if r.isOldChecked {
-		return nil
-	}
-	fits, err := at.fitsBatches(r.judge.old, r.state.ListProducers(), cmp.Or(r.judge.holeFrom, r.seg.BaseOffset()))
-	if r.isOldChecked = true; !fits {
-		r.judge.old = nil
-	}
-	return err
-}
-
-// applyLostMarkers logs a hole that a scan has found, and ends the transactions whose markers it held. noAborts
-// says that an empty index is the truth.
-func (l *Log) applyLostMarkers(at holeSite, noAborts bool, replay *segmentReplay) error {
+// applyLostMarkers logs a hole that a scan has found, and ends the transactions whose markers it held.
+func (l *Log) applyLostMarkers(at holeSite, replay *segmentReplay) error {
 	seg, h, p := at.segs[0], at.Hole, replay.state
 	l.logHole(seg, h)
 	if err := replay.checkOldIndex(at); err != nil {
@@ -313,7 +249,7 @@ func (l *Log) applyLostMarkers(at holeSite, noAborts bool, replay *segmentReplay
 		return err
 	case at.lacksFiles:
 		lost.doubt = abortAll
-	case h.SizeBytes > 0 && noAborts:
+	case h.SizeBytes > 0 && replay.hadNoAborts:
 		lost.doubt = min(lost.doubt, leaveOpen)
 	}
 	if lost.doubt == abortAll {
@@ -332,16 +268,14 @@ func (l *Log) applyLostMarkers(at holeSite, noAborts bool, replay *segmentReplay
 	}
 	replay.judge.pass(lost)
 	for _, m := range l.lostMarkers(lost, p.ListProducers()) {
-		if err := replay.apply(m); err != nil {
-			return err
-		}
+		replay.apply(m)
 	}
 	return nil
 }
 
 // noteInvalidEnd keeps what the invalid bytes h at the end of the log say, before they are removed.
-func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []producer.AbortedTxn, past, damaged bool, known *earlierState) error {
-	expected := known.end(l.store.sameBoot)
+func (l *Log) noteInvalidEnd(replay *segmentReplay, h segment.Hole, past, damaged bool, known *earlierState) error {
+	seg, index, expected := replay.seg, replay.old, known.end(l.store.sameBoot)
 	head, err := seg.ReadHole(h, batch.HeaderLen)
 	if err != nil {
 		return err
@@ -358,11 +292,7 @@ func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []produ
 	}
 	// No checksum covers the index. With a damaged offset of its marker, an entry would abort the producer's next transaction.
 	ended := map[[2]int64]bool{}
-	rebuilt, err := abortedTxnsOf(seg)
-	if err != nil {
-		return err
-	}
-	for _, a := range rebuilt {
+	for _, a := range replay.rebuilt {
 		ended[[2]int64{a.ProducerID, a.First}] = !a.IsGuess()
 	}
 	lost.aborted = slices.DeleteFunc(slices.Clone(index), func(a producer.AbortedTxn) bool { return a.Last < h.From || ended[[2]int64{a.ProducerID, a.First}] })

@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -221,26 +220,32 @@ func (l *Log) checkIsListed(seg *segment.Segment, list []listedSegment) error {
 	return nil
 }
 
-// listAsWrong durably gives a segment a line with a wrong checksum, and reports whether it could. It must come before the
-// rebuild of an index without a line. A crash during that may leave no index, and nothing else would tell the next start.
-func (l *Log) listAsWrong(seg *segment.Segment) bool {
+// addToSegmentList durably adds lines to the list, during a start.
+func (l *Log) addToSegmentList(lines []byte) error {
 	l.list.Lock()
 	defer l.list.Unlock()
 	text, err := l.readIfExists(segmentListName)
-	if len(text) == 0 {
-		text = []byte("0")
-	}
-	sum, _, _ := seg.TxnIndexChecksum()
-	text = fmt.Appendf(bytes.TrimSuffix(text, []byte("\n")), "\n"+segmentLineFormat, seg.BaseOffset(), seg.Size(), ^sum|1)
-	if err == nil {
-		err = l.dir.ReplaceFile(segmentListName, text)
-	}
 	if err != nil {
-		l.store.logger.Warn("a transaction index has no checksum, and cannot be rebuilt now", slog.String("path", seg.DataFilePath()), slog.Any("err", err))
-		return false
+		return err
+	}
+	first, rest, _ := strings.Cut(string(text), "\n") // The order of the last lines has a meaning.
+	if err := l.dir.ReplaceFile(segmentListName, []byte(cmp.Or(first, "0")+"\n"+string(lines)+rest)); err != nil {
+		return err
 	}
 	l.list.exists, l.list.written = true, ""
-	return true
+	return nil
+}
+
+// dropReplacedSums removes the other checksum of each index that a killed start was replacing; see loadtxnindex.go.
+func dropReplacedSums(segs []*segment.Segment, list []listedSegment) []listedSegment {
+	return slices.DeleteFunc(slices.Clone(list), func(line listedSegment) bool {
+		seg := segmentAt(segs, line.base)
+		if seg == nil || seg.Size() != line.sizeBytes {
+			return false
+		}
+		sum, _, err := seg.TxnIndexChecksum()
+		return err == nil && sum != line.sum && slices.Contains(list, listedSegment{line.base, line.sizeBytes, sum})
+	})
 }
 
 func isListed(seg *segment.Segment, list []listedSegment) bool {

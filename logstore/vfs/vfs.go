@@ -86,16 +86,20 @@ const tmpSuffix = ".tmp"
 // WriteFileAtomic first writes the temporary file path + ".tmp". If a crash leaves that file behind,
 // the next call overwrites it. Calls for the same path must not run concurrently.
 func WriteFileAtomic(fsys FS, path string, data []byte) error {
-	return replaceFileAtomically(fsys, path, data, 0o644)
+	return replaceFileAtomically(fsys, path, path+tmpSuffix, data, 0o644)
+}
+
+// WriteFileAtomicVia is WriteFileAtomic with the given temporary file, which a crash can leave behind.
+func WriteFileAtomicVia(fsys FS, path, tmp string, data []byte) error {
+	return replaceFileAtomically(fsys, path, tmp, data, 0o644)
 }
 
 // WriteSecretFile is like WriteFileAtomic, but only the file's owner may read the file.
 func WriteSecretFile(fsys FS, path string, data []byte) error {
-	return replaceFileAtomically(fsys, path, data, 0o600)
+	return replaceFileAtomically(fsys, path, path+tmpSuffix, data, 0o600)
 }
 
-func replaceFileAtomically(fsys FS, path string, data []byte, perm fs.FileMode) error {
-	tmp := path + tmpSuffix
+func replaceFileAtomically(fsys FS, path, tmp string, data []byte, perm fs.FileMode) error {
 	if err := writeWholeFile(fsys, tmp, data, perm, true); err != nil {
 		_ = fsys.Remove(tmp) // If this fails, the next call overwrites the file.
 		return err

@@ -157,6 +157,17 @@ func (f *File) Delete() error {
 	return f.group.dir.Delete(f.name())
 }
 
+// Replace durably puts a new file in the place of this one, or none if data is empty. Nobody may use the file meanwhile.
+func (f *File) Replace(data []byte) error {
+	if len(data) == 0 {
+		return errors.Join(f.Delete(), f.group.dir.Sync())
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closeLocked()
+	return f.lookUpLocked(true, func(path string) error { return vfs.WriteFileAtomicVia(f.pool().fs, path, path+RepairSuffix, data) })
+}
+
 // renameLocked also takes the new suffix if the file is missing.
 func (f *File) renameLocked(suffix string) error {
 	to := FileName(f.group.base, kindSuffixes[f.kind]) + suffix

@@ -43,13 +43,10 @@ type Bounds struct {
 // NoBounds says nothing about a segment.
 var NoBounds = Bounds{End: math.MaxInt64, MaxEpoch: math.MaxInt32}
 
-// Recover scans the data file and rebuilds the indexes. It passes each valid batch (of an old message, only a
-// header) to visit, which may call AddAbortedTxn. If onHole is nil, the scan stops at the first damage. Otherwise it records
+// Recover scans the data file and rebuilds the indexes of offsets and times. It passes each valid batch (of an old message, only a
+// header) to visit. If onHole is nil, the scan stops at the first damage. Otherwise it records
 // each hole that has a valid batch after it, passes it to onHole, and goes on. Recover does not change
 // the data file. Use TruncateInvalidTail to remove invalid bytes at its end.
-//
-// The new transaction index is written over the old one, usually with the same bytes. So a scan that is interrupted leaves the
-// only evidence for the markers in a hole. The caller must end with TrimTxnIndex.
 //
 // A batch is valid if it is complete and has a correct checksum. Also, offsets
 // and leader epochs must not decrease from one batch to the next. Unlike Kafka, Recover checks the
@@ -87,7 +84,7 @@ func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole f
 // TruncateInvalidTail durably removes the invalid bytes at the end of the file.
 func (s *Segment) TruncateInvalidTail(bytes int64) error { return s.truncateData(s.Size() - bytes) }
 
-// resetIndexes deletes the offset index and the time index, and begins the transaction index again.
+// resetIndexes deletes the offset index and the time index.
 func (s *Segment) resetIndexes() error {
 	// Delete the index files instead of truncating them, because a damaged index file may have an
 	// invalid size.
@@ -99,8 +96,6 @@ func (s *Segment) resetIndexes() error {
 		x.stored, x.tail, x.exists = 0, nil, false
 		x.mu.Unlock()
 	}
-	s.txns.size.Store(0)
-	s.txns.sum.forget()
 	s.size.Store(0)
 	s.setHoles(nil)
 	s.sinceEntry = 0

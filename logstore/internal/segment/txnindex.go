@@ -180,29 +180,6 @@ func (s *Segment) AddAbortedTxn(a producer.AbortedTxn) error {
 	return s.txns.add(a)
 }
 
-// DeleteTxnIndex deletes the file of the transaction index before Recover.
-func (s *Segment) DeleteTxnIndex() error {
-	s.txns.size.Store(0)
-	return s.txns.file.Delete()
-}
-
-// TrimTxnIndex removes what is left of the old transaction index after Recover.
-func (s *Segment) TrimTxnIndex() error {
-	x := &s.txns
-	if x.size.Load() == 0 {
-		return x.file.Delete()
-	}
-	f, err := x.file.Pin(false)
-	if err != nil {
-		return err
-	}
-	defer f.Unpin()
-	if info, err := f.Stat(); err != nil || info.Size() == x.size.Load() {
-		return err
-	}
-	return errors.Join(f.Truncate(x.size.Load()), f.Sync()) // After a power cut, old entries would abort later records.
-}
-
 // ForEachAbortedTxn calls visit for each aborted transaction of this segment that overlaps the offset
 // range [from, upTo). The result "more" is true if the caller must also search later segments for
 // such transactions.

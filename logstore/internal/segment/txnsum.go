@@ -31,12 +31,6 @@ func (s *txnIndexSum) add(i int64, entry []byte) {
 	}
 }
 
-func (s *txnIndexSum) forget() {
-	s.Lock()
-	defer s.Unlock()
-	s.entries, s.crc = 0, 0
-}
-
 // readSumLocked reads the index, and reports whether the entries that the checksum covers are unchanged. If
 // so, it extends the checksum to all entries.
 func (x *txnIndex) readSumLocked() (same bool, err error) {
