@@ -2,7 +2,6 @@ package logstore
 
 import (
 	"cmp"
-	"errors"
 	"math"
 	"slices"
 
@@ -172,7 +171,7 @@ func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []
 		segs = at.segs
 	}
 	firsts, err := at.nextAborts(lost.aborted, segs[1:])
-	if errors.Is(err, errMoveAway) { // A damaged entry only proves nothing.
+	if isUnreadable(err) { // A damaged entry only proves nothing.
 		return nil, err
 	}
 	commits, nextFirst := map[int64]bool{}, map[int64]int64{}
@@ -186,9 +185,20 @@ func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []
 		}
 	}
 	next := at.To
+	passGap := func() { // If the aborted transaction begins with the next hole, that has no room for the marker.
+		for id, first := range nextFirst {
+			if first == next {
+				commits[id] = true
+				delete(nextFirst, id)
+			}
+		}
+	}
 	for i := 0; i < len(segs) && len(nextFirst) > 0; i++ {
 		from, to := at.bytesAfter(i)
 		err := segs[i].ForEachValidBatch(from, to, true, func(b batch.Batch, _ int64) (bool, error) {
+			if b.BaseOffset() > next {
+				passGap()
+			}
 			if i > 0 && b.BaseOffset() != next { // More is lost, and perhaps an abort together with its index.
 				clear(nextFirst)
 			}
@@ -203,6 +213,7 @@ func whoCommitted(at holeSite, lost lostBatches, hasAllAborts bool, producers []
 			return nil, err
 		}
 	}
+	passGap()
 	return commits, nil
 }
 

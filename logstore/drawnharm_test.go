@@ -32,17 +32,26 @@ func TestDrawnHarms(t *testing.T) {
 	type draw struct {
 		seed  uint64
 		extra int
+		kills bool
+	}
+	var draws []draw
+	add := func(extra int, kills bool, seeds ...uint64) {
+		for _, seed := range seeds {
+			draws = append(draws, draw{seed, extra, kills})
+		}
 	}
 	// Each of these has found a rare fault.
-	draws := []draw{{1884, 0}, {1971, 0}, {7551, 0}, {8016, 0}, {10096, 0}, {21726, 0}, {1753, 2}, {3302, 2}, {5174, 2}, {5190, 2}, {6263, 2}, {11832, 2}, {23608, 2}}
+	add(0, false, 1884, 1971, 7551, 8016, 10096, 21726)
+	add(2, false, 1753, 3302, 5174, 5190, 6263, 11832, 23608)
+	add(0, true, 810, 2769, 10296)
 	for seed := *harmFirst; seed < *harmFirst+*harmSeeds; seed++ {
-		draws = append(draws, draw{seed, *harmExtra})
+		add(*harmExtra, *harmKills, seed)
 	}
 	for _, d := range draws {
 		seed := d.seed
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
-			if *harmKills {
+			if d.kills {
 				h.kills = rand.New(rand.NewPCG(seed, 1))
 			}
 			h.disk.SetClock(func() time.Time { return t0 })
@@ -261,17 +270,21 @@ func (h *harmedLog) maybeKillStart() {
 	at := h.kills.IntN(calls)
 	closeWithoutFlush(h.t, s)
 
+	// What the start has found is on the disk, but a power cut can take its own changes.
+	h.disk = fixedBootIDFS{h.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+	h.disk.SetClock(func() time.Time { return t0 })
+	mode := []vfs.CrashMode{vfs.CrashKeepAll, vfs.CrashKeepAll, vfs.CrashPrefix, vfs.CrashSubset}[h.kills.IntN(4)]
 	disk, last := vfs.NewFaultFS(h.disk), vfs.FileSystemCall{}
 	var left *vfs.MemFS
 	disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
 		if at--; at == -1 {
-			left, last = h.disk.SimulateCrash(nil, vfs.CrashKeepAll), c
+			left, last = h.disk.SimulateCrash(h.kills, mode), c
 		}
 	})
 	s, err = tryOpenStore(disk, h.config)
 	h.must(err)
 	if closeWithoutFlush(h.t, s); left != nil {
-		h.tell("kill the start before %v %s,", last.Op, path.Base(last.Path))
+		h.tell("kill the start (%v) before %v %s,", mode, last.Op, path.Base(last.Path))
 		h.disk = fixedBootIDFS{left}
 		h.disk.SetClock(func() time.Time { return t0 })
 	}

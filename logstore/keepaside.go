@@ -35,10 +35,13 @@ func (l *Log) keepAndCut(from int64, truncate func() error) error {
 	if len(sources) == 0 {
 		return truncate()
 	}
-	l.writer.keeper = l.Store().aside.Keep(aside.Tail{
+	l.writer.keeper, err = l.Store().aside.Keep(aside.Tail{
 		NodeID: l.Store().meta.NodeID, Topic: l.topic, TopicID: l.TopicID(), Partition: l.partition,
 		From: max(sources[0].Base, st.start), HighWatermark: st.hw.Offset, Time: l.store.now(),
-	}, sources)
+	}, sources, l.probeDisk)
+	if err != nil {
+		return l.markFailed(l.wrapIOError("read", err))
+	}
 	err = truncate()
 	l.writer.keeper.Finish(err == nil)
 	l.writer.keeper = nil

@@ -33,6 +33,7 @@ type Patch struct {
 	txns   txnReplay
 	// replacedTo is the offset after the last range that Replace has got.
 	replacedTo int64
+	readErr    error // Of DamagedBytes.
 }
 
 // Holes returns the holes that may cost records and are not skipped, in ascending order. None reaches below the log
@@ -110,14 +111,19 @@ func (p *Patch) Holes() []Hole {
 const maxDamagedBytes = 16 << 20
 
 // DamagedBytes returns the bytes of the hole that begins at an offset, and whether they end their file. It returns none
-// if they are too many or cannot be read.
+// if they are too many or cannot be read. In the second case Prepare fails, because the caller has decided without them.
 func (p *Patch) DamagedBytes(from int64) (data []byte, atEnd bool) {
 	seg := p.st.segments[p.st.segmentIndexOf(from)]
 	for _, h := range seg.Holes() {
+		if h.From != from || h.From >= h.To || h.SizeBytes > maxDamagedBytes {
+			continue
+		}
 		var buf bytes.Buffer
-		if h.From == from && h.From < h.To && h.SizeBytes <= maxDamagedBytes && seg.CopyHole(&buf, h) == nil {
+		err := p.log.copyHole(&buf, seg, h)
+		if err == nil {
 			return buf.Bytes(), h.Position+h.SizeBytes >= seg.Size()
 		}
+		p.readErr = cmp.Or(p.readErr, errIfUnreadable(err))
 	}
 	return nil, false
 }
@@ -204,6 +210,9 @@ func (p *Patch) findCopy(seg *segment.Segment) *segmentCopy {
 // Prepare does the slow part of the work. It also copies the segments for which Log.NeedsRewrite is true.
 func (p *Patch) Prepare() (err error) {
 	defer p.explainRemoval(&err)
+	if p.readErr != nil {
+		return p.readErr
+	}
 	for i, seg := range p.st.segments[:len(p.st.segments)-1] {
 		c, err := p.findCopy(seg), error(nil)
 		if c == nil && seg.NeedsRewrite() {
@@ -401,7 +410,7 @@ func (c *segmentCopy) keepHole(h Hole, from, to int64) error {
 		return err
 	}
 	if from == h.From && to == h.To { // Its bytes may tell which markers it held.
-		return c.last().AppendHole(h, func(w io.Writer) error { return c.old.CopyHole(w, h) })
+		return c.last().AppendHole(h, func(w io.Writer) error { return c.patch.log.copyHole(w, c.old, h) })
 	}
 	// Zeros, so that the next start finds the hole again, also in a compacted log.
 	h.From, h.To, h.SizeBytes = from, to, min(to-from, maxLostMarkers)*markerBytes

@@ -229,7 +229,7 @@ func Open(o Options) (*Store, error) {
 	}
 	s.lock = lock
 	if err := s.readDataDirMetadata(); err != nil {
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(explainFailedRead(err), lock.Close())
 	}
 	s.aside = aside.NewShelf(aside.Options{
 		Limits: o.Aside, DataDir: s.dir, FS: s.fs, Pool: s.pool, Logger: s.logger, OnChange: s.metrics.countAside,

@@ -55,7 +55,7 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 	err = forEachParallel(ctx, s.opt.LoadThreads, found, func(key partitionKey) error {
 		defer progress()
 		defer s.logsToLoad.Add(-1)
-		return s.loadPartition(key, cfg)
+		return explainFailedRead(s.loadPartition(key, cfg))
 	})
 	if err != nil {
 		return err

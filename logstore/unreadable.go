@@ -1,14 +1,17 @@
 package logstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"slices"
 	"syscall"
 
+	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -25,13 +28,33 @@ func errIfUnreadable(err error) error {
 	if _, isRefused := errors.AsType[syscall.Errno](err); !isRefused || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if errors.Is(err, errMoveAway) {
+	if isUnreadable(err) {
 		return err
 	}
-	return fmt.Errorf("%w (%w)", err, errMoveAway)
+	return &unreadableError{err}
 }
 
-var errMoveAway = errors.New("if the disk has lost this file for good, and it is no .log file, move it away")
+// unreadableError must never advise to remove the file, which may be the only sign of aborted or lost records.
+type unreadableError struct{ err error }
+
+func (e *unreadableError) Error() string {
+	return fmt.Sprintf("%v; check the disk and the rights of the file, and do not remove it; see %s", e.err, runbook.FileUnreadable.URL())
+}
+
+func (e *unreadableError) Unwrap() error { return e.err }
+
+func isUnreadable(err error) bool {
+	_, is := errors.AsType[*unreadableError](err)
+	return is
+}
+
+// explainFailedRead gives the advice of unreadableError to an error that is from a read.
+func explainFailedRead(err error) error {
+	if failed, ok := errors.AsType[*fs.PathError](err); ok && failed.Op == "read" {
+		return cmp.Or(errIfUnreadable(err), err)
+	}
+	return err
+}
 
 // readIfExists returns the content of a small file of the log, or nothing if the file is missing.
 func (l *Log) readIfExists(name string) ([]byte, error) {
@@ -57,9 +80,6 @@ func errIfIndexMayReturn(seg *segment.Segment, err error) error {
 	return errIfUnreadable(err)
 }
 
-// unreadableReason is the Reason of a hole that the page cache could not confirm.
-const unreadableReason = "the disk could not read these bytes"
-
 // scanForUnreadable returns the holes of the i-th segment. A page that the disk cannot read counts as damaged.
 func (l *Log) scanForUnreadable(st *logState, i int) ([]Hole, error) {
 	in := segment.Inspector{Size: st.maxReadPositionInSegment(i, st.end), Within: l.boundsOf(st, i)}
@@ -73,7 +93,7 @@ func (l *Log) scanForUnreadable(st *logState, i int) ([]Hole, error) {
 func asUnreadable(holes []Hole) []Hole {
 	holes = slices.Clone(holes)
 	for i := range holes {
-		holes[i].Reason = unreadableReason
+		holes[i].Reason, holes[i].Unreadable = "the disk could not read these bytes", true
 	}
 	return holes
 }
@@ -87,7 +107,7 @@ func (l *Log) rereadHoles(isFinal bool) error {
 	for i, seg := range st.segments {
 		holes := slices.DeleteFunc(slices.Clone(seg.Holes()), func(h Hole) bool {
 			refused := l.noRoom.Load() // Each reader brings it up again.
-			return h.Skipped || h.Reason != unreadableReason || refused != nil && h == *refused
+			return h.Skipped || !h.Unreadable || refused != nil && h == *refused
 		})
 		if len(holes) == 0 {
 			continue
@@ -105,20 +125,34 @@ func (l *Log) rereadHoles(isFinal bool) error {
 			return err
 		}
 		for _, h := range holes {
-			left := slices.DeleteFunc(slices.Clone(found), func(o Hole) bool {
-				return o.Position+o.SizeBytes <= h.Position || h.Position+h.SizeBytes <= o.Position
-			})
-			if k := slices.IndexFunc(left, func(o Hole) bool { return !o.IsWithin(h) }); k >= 0 { // The next scrub finds the rest.
-				kept := h
-				kept.Reason = left[k].Reason
-				left = []Hole{kept}
-			}
+			left := whatIsLeftOf(h, found)
 			if seg.ReplaceHole(h, left); !slices.ContainsFunc(left, h.IsWithin) {
 				l.store.logger.LogAttrs(context.Background(), slog.LevelWarn, "records can be read again; check the disk", holeAttrs(seg, h)...)
 			}
 		}
 	}
 	return nil
+}
+
+// whatIsLeftOf returns the parts of a hole that a new scan has found again.
+func whatIsLeftOf(h Hole, found []Hole) (left []Hole) {
+	for _, o := range found {
+		switch {
+		case o.Position+o.SizeBytes <= h.Position || h.Position+h.SizeBytes <= o.Position:
+		case o.IsWithin(h):
+			left = append(left, o)
+		default: // The next scrub finds the rest.
+			h.Reason, h.Unreadable = o.Reason, o.Unreadable
+			return []Hole{h}
+		}
+	}
+	return left
+}
+
+// copyHole writes the bytes of a hole to w; see segment.Segment.Salvage.
+func (l *Log) copyHole(w io.Writer, seg *segment.Segment, h Hole) error {
+	_, err := seg.Salvage(w, h.Position, h.SizeBytes, l.probeDisk)
+	return err
 }
 
 // probeDisk fails while the disk reads nothing, as when its cable is pulled. The page cache could hide that.

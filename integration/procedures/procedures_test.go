@@ -97,6 +97,7 @@ var plays = map[string]struct {
 	"runbook.md: A node runs out of file descriptors":        {quick, playFileDescriptors},
 	"runbook.md: A disk is full":                             {isolated, playDiskFull},
 	"runbook.md: A disk has failed":                          {long, playDiskFailed},
+	"runbook.md: A file cannot be read":                      {quick, playFileUnreadable},
 	"runbook.md: Records are damaged":                        {long, playRecordsDamaged},
 	"runbook.md: Readers stop at damaged records":            {quick, playReadersStop},
 	"runbook.md: A partition has no leader":                  {quick, playUncleanElection},

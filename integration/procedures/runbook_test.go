@@ -263,6 +263,29 @@ func playReadersStop(p *player) {
 	p.wantOutput(p.runStep("--read-committed"), `^61\n$`)
 }
 
+// playFileUnreadable lets strace fail each read of one file, for the node and for the steps.
+func playFileUnreadable(p *player) {
+	p.startOne()
+	if out, err := p.try("strace -o /dev/null true"); err != nil {
+		p.t.Skip("SKIP unreadable-file: strace does not work:", out)
+	}
+	p.fillOrders("")
+	p.Nodes[0].Stop(p.t)
+	p.StartNode(p.t, 0)
+	p.AwaitReady(p.t, 0)
+	p.Nodes[0].Kill(p.t) // After a clean stop, a start reads no file of the partition.
+	p.set("BAD="+filepath.Join(p.Nodes[0].DataDir, "orders-0", "partition.metadata"), "STEP="+p.step("dd if"))
+	const onBadDisk = `strace -f -o /dev/null -P "$BAD" -e inject=read,pread64:error=EIO`
+	out, _ := p.try(onBadDisk + " timeout 60 moldau serve --config $FILE")
+	p.wantOutput(out, "partition.metadata.*do not remove it.*"+p.link())
+	p.run(onBadDisk + `:when=1 sh -c "$STEP"`) // The second read is behind the end of the file.
+	p.run(`test -s "$BAD" && ! grep -q topic_id "$BAD"`)
+	p.StartNode(p.t, 0)
+	p.AwaitReady(p.t, 0)
+	p.runStep("cluster scrub")
+	p.wantOutput(p.run("moldau consume orders -b $B | wc -l"), `^100\n`)
+}
+
 func playMetadataDamaged(p *player) {
 	p.startOne()
 	p.fillOrders("")

@@ -18,6 +18,7 @@ const (
 	MajorityGone         Entry = "Two of three nodes are gone"
 	DiskFull             Entry = "A disk is full"
 	DiskFailed           Entry = "A disk has failed"
+	FileUnreadable       Entry = "A file cannot be read"
 	RecordsDamaged       Entry = "Records are damaged"
 	ReadersStop          Entry = "Readers stop at damaged records"
 	NoLeader             Entry = "A partition has no leader"

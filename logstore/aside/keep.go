@@ -59,15 +59,18 @@ type Keeper struct {
 	dir   *logfiles.Dir
 	// leaving has the index of the piece of each segment that Take will get.
 	leaving map[*segment.Segment]int
-	why     error // Of the missing offsets.
+	why     error        // Of the missing offsets.
+	probe   func() error // See segment.Segment.Salvage.
 }
 
 var errNoRoom = errors.New("they need more than moldau.aside.bytes leaves, or more than half of the free space")
 
 // Keep must be called before a truncation changes anything. t needs no id and no pieces, and sources has at least one
 // element. The caller then passes each segment that leaves the log to Take, and at last calls Finish.
-func (s *Shelf) Keep(t Tail, sources []Source) *Keeper {
-	k := &Keeper{shelf: s, tail: t, leaving: map[*segment.Segment]int{}}
+//
+// probe must fail while the disk reads nothing. An error means that the sources cannot be read now, and must not be cut off.
+func (s *Shelf) Keep(t Tail, sources []Source, probe func() error) (*Keeper, error) {
+	k := &Keeper{shelf: s, tail: t, probe: probe, leaving: map[*segment.Segment]int{}}
 	for i, from := range sources {
 		k.tail.Pieces = append(k.tail.Pieces, Piece{Extent: from.Extent, KeptEnd: from.Base})
 		if from.Leaves {
@@ -81,16 +84,29 @@ func (s *Shelf) Keep(t Tail, sources []Source) *Keeper {
 	isNew := k.reserve(sources, free/2) // The replica needs room for the leader's records.
 	k.dir = s.dirAt(k.tail.folderName())
 	if !isNew || k.tail.Bytes() == 0 {
-		return k
+		return k, nil
 	}
-	if err := k.createFiles(sources); err != nil || k.tail.Bytes() == 0 {
+	err := k.createFiles(sources)
+	if mayBeReadLater(err) {
+		s.removeFolder(k.dir)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.forgetLocked(k.tail.ID)
+		return nil, err
+	}
+	if err != nil || k.tail.Bytes() == 0 {
 		k.why = errors.Join(k.why, err)
 		for i := range k.tail.Pieces {
 			k.tail.Pieces[i].giveUp()
 		}
 		s.removeFolder(k.dir)
 	}
-	return k
+	return k, nil
+}
+
+func mayBeReadLater(err error) bool {
+	_, isRead := errors.AsType[*segment.ReadError](err)
+	return isRead && !errors.Is(err, os.ErrNotExist)
 }
 
 // reserve adds a busy tail to the shelf, with as many bytes as fit. If it returns false, k has taken over an
@@ -144,7 +160,11 @@ func (k *Keeper) createFiles(sources []Source) error {
 	}
 	for i, from := range sources {
 		if p := &k.tail.Pieces[i]; p.Bytes > 0 && (!from.Leaves || p.IsShortened) {
-			k.giveUpIf(p, k.copyPiece(p, from.Segment, from.Position))
+			err := k.copyPiece(p, from.Segment, from.Position)
+			if mayBeReadLater(err) {
+				return err
+			}
+			k.giveUpIf(p, err)
 		}
 	}
 	if err := k.tail.writeDescription(k.dir); err != nil {
@@ -166,30 +186,51 @@ const syncEveryBytes = 32 << 20
 // copyPiece durably copies at most p.Bytes of a segment.
 func (k *Keeper) copyPiece(p *Piece, seg *segment.Segment, position int64) (err error) {
 	if p.IsShortened {
-		if err := shortenToWholeBatches(p, seg, position); err != nil || p.Bytes == 0 {
-			return err
+		if err := shortenToWholeBatches(p, seg, position); err != nil { // The batches before the error can be kept.
+			if away := k.probe(); away != nil {
+				return &segment.ReadError{Err: away}
+			}
+			k.why = errors.Join(k.why, err)
+		}
+		if p.Bytes == 0 {
+			return nil
 		}
 	}
-	from, err := seg.PinDataFile()
-	if err != nil {
-		return err
-	}
-	defer from.Unpin()
 	to, err := k.dir.Open(p.fileName(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
+	hasZeros := false
 	for done := int64(0); done < p.Bytes; done += syncEveryBytes {
-		n := min(p.Bytes-done, syncEveryBytes)
-		if _, err := io.CopyN(io.NewOffsetWriter(to, done), io.NewSectionReader(from, position+done, n), n); err != nil {
+		isWhole, err := seg.Salvage(io.NewOffsetWriter(to, done), position+done, min(p.Bytes-done, syncEveryBytes), k.probe)
+		if err != nil {
 			return err
 		}
 		if err := to.Sync(); err != nil {
 			return err
 		}
+		hasZeros = hasZeros || !isWhole
+	}
+	if hasZeros {
+		k.why = errors.Join(k.why, fmt.Errorf("a part of %s cannot be read", seg.DataFilePath()), k.countDamage(p))
 	}
 	return k.dir.Sync()
+}
+
+// countDamage sets p.DamagedOffsets by the copy. If that cannot be read, all its offsets count.
+func (k *Keeper) countDamage(p *Piece) error {
+	seg := k.shelf.openPiece(&k.tail, p)
+	defer seg.Files().Close()
+	holes, err := seg.ReadHoles(p.Bytes, segment.Bounds{End: p.KeptEnd, MaxEpoch: math.MaxInt32})
+	if err != nil {
+		holes = []segment.Hole{{From: p.Base, To: p.KeptEnd}}
+	}
+	p.DamagedOffsets = 0
+	for _, h := range holes {
+		p.DamagedOffsets += max(h.To-max(h.From, k.tail.From), 0)
+	}
+	return err
 }
 
 func shortenToWholeBatches(p *Piece, seg *segment.Segment, position int64) error {

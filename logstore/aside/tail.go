@@ -40,7 +40,7 @@ type Piece struct {
 
 	KeptEnd int64 `json:"kept_end"` // The offsets from here to End are not kept.
 	Bytes   int64 `json:"bytes"`    // Of its file; 0 if it has none.
-	// DamagedOffsets counts the offsets below KeptEnd whose bytes the log knew to be damaged.
+	// DamagedOffsets counts the offsets below KeptEnd whose bytes were known to be damaged, or could not be read.
 	DamagedOffsets int64 `json:"damaged_offsets,omitempty"`
 	// IsShortened says that there was room only for a copy of the first batches.
 	IsShortened bool `json:"shortened,omitempty"`

@@ -19,6 +19,7 @@ type Hole struct {
 	From, To            int64 // The offsets that may be lost: [From, To). Empty if the bytes only do not belong there.
 	Reason              string
 	Skipped             bool // No other copy exists, so readers pass the hole.
+	Unreadable          bool // The disk has refused the bytes, so they may come back.
 }
 
 // Holes returns the holes that scans have found, in ascending order. The caller must not change them.

@@ -52,25 +52,6 @@ func (s *Segment) RestoreFiles() (paths []string, err error) {
 	return paths, err
 }
 
-// CopyHole writes the bytes of a hole to w. Bytes that cannot be read become zeros.
-func (s *Segment) CopyHole(w io.Writer, h Hole) error {
-	f, err := s.data().Pin(false)
-	if err != nil {
-		return err
-	}
-	defer f.Unpin()
-	buf := make([]byte, min(h.SizeBytes, searchWindowBytes))
-	for done := int64(0); done < h.SizeBytes; done += int64(len(buf)) {
-		part := buf[:min(int64(len(buf)), h.SizeBytes-done)]
-		n, _ := f.ReadAt(part, h.Position+done)
-		clear(part[n:])
-		if _, err := w.Write(part); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // AppendHole appends a hole to a segment that a repair is writing. fill writes its h.SizeBytes bytes.
 func (s *Segment) AppendHole(h Hole, fill func(io.Writer) error) error {
 	f, err := s.data().Pin(false)
