@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"time"
@@ -37,6 +38,7 @@ func (p *Partition) Repair(ctx context.Context, ask AskReplica) (segments int, e
 		d.Bytes, d.AtEnd = patch.DamagedBytes(h.From)
 		return d
 	}
+	job.IsUnreadable = isErrorOfType[*fs.PathError]
 	job.Sealed.From, job.Sealed.To = patch.Range()
 	job.Holes = offsetsOf(patch.Holes())
 	result, err := repair.Run(job)

@@ -311,6 +311,7 @@ func (a *attempt) ownBatchAt(offset int64) (b batch.Batch, readable bool) {
 		return nil, false
 	}
 	for b, err := range a.Log.Batches(offset, offset+1) {
+		a.noteFailedRead(Range{offset, offset + 1}, err)
 		return slices.Clone(b), err == nil
 	}
 	return nil, true
@@ -328,11 +329,19 @@ func (a *attempt) hasOwnMovedCopy(b batch.Batch) bool {
 
 func (a *attempt) hasOwnValue(r Range) bool {
 	for b, err := range a.Log.Batches(r.From, r.To) {
-		if err == nil && hasValue(b) {
+		if a.noteFailedRead(r, err); err == nil && hasValue(b) {
 			return true
 		}
 	}
 	return false
+}
+
+// noteFailedRead makes the attempt fail if the system has refused a read of our log, which would pass for the lack of a batch.
+// A hole may be a bad sector, so it can refuse each attempt.
+func (a *attempt) noteFailedRead(r Range, err error) {
+	if err != nil && a.IsUnreadable(err) && !slices.ContainsFunc(a.Holes, func(h Range) bool { return h.From < r.To && r.From < h.To }) {
+		a.readErr = err
+	}
 }
 
 func hasValue(b batch.Batch) (found bool) {

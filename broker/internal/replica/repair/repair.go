@@ -31,6 +31,8 @@ type Job struct {
 	Compacted bool
 	// Damaged returns the bytes of one of Holes, or none.
 	Damaged func(Range) DamagedBytes
+	// IsUnreadable tells the errors of Log that come from the system, and say nothing about its content.
+	IsUnreadable func(error) bool
 
 	Others []int32 // The other replicas.
 	Leader int32   // -1 if there is none.
@@ -69,6 +71,7 @@ type attempt struct {
 	damaged      DamagedBytes   // Its bytes.
 	complete     map[int32]bool // The results of source.showsAllDeletions.
 	ownMisplaced map[int64]bool // The result of findOwnMisplaced, or nil.
+	readErr      error          // See noteFailedRead.
 }
 
 // Run fills as much of the holes as the other replicas have. After an error, the caller must discard what Job.Replace
@@ -96,7 +99,10 @@ func (a *attempt) run() error {
 	}
 	if a.Compacted {
 		a.complete = map[int32]bool{}
-		return a.merge()
+		if err := a.merge(); err != nil {
+			return err
+		}
+		return a.readErr
 	}
 	for _, h := range a.Holes {
 		if err := a.fill(h, a.takeFromAny, a.Replace); err != nil {

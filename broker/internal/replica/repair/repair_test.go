@@ -11,6 +11,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -141,16 +142,9 @@ func (r testReplica) answer(q Request) Answer {
 	return Answer{Served, records, cmp.Or(r.staleHighWatermark, r.HighWatermark()), r.StartOffset()}
 }
 
-// repairFrom makes one attempt. The first of the others leads.
-func (r testReplica) repairFrom(others ...testReplica) Result { return r.repairAs(0, others...) }
-
-// repairAs makes one attempt while the other replica with the index leader leads. If there is none, this one does.
-func (r testReplica) repairAs(leader int32, others ...testReplica) Result {
-	p, err := r.BeginPatch()
-	must(r.t, err)
-	defer p.Close()
+func (r testReplica) newJob(p *logstore.Patch, leader int32, others []testReplica) Job {
 	job := Job{Log: r, End: r.EndOffset(), Compacted: r.MayBeCompacted(), Replace: p.Replace, Ask: func(q Request) Answer { return others[q.Replica].answer(q) }}
-	job.Leader = leader
+	job.Leader, job.IsUnreadable = leader, func(err error) bool { return errors.Is(err, syscall.EIO) }
 	job.Damaged = func(h Range) (d DamagedBytes) {
 		d.Bytes, d.AtEnd = p.DamagedBytes(h.From)
 		return d
@@ -162,7 +156,18 @@ func (r testReplica) repairAs(leader int32, others ...testReplica) Result {
 	for _, h := range p.Holes() {
 		job.Holes = append(job.Holes, Range{h.From, h.To})
 	}
-	result, err := Run(job)
+	return job
+}
+
+// repairFrom makes one attempt. The first of the others leads.
+func (r testReplica) repairFrom(others ...testReplica) Result { return r.repairAs(0, others...) }
+
+// repairAs makes one attempt while the other replica with the index leader leads. If there is none, this one does.
+func (r testReplica) repairAs(leader int32, others ...testReplica) Result {
+	p, err := r.BeginPatch()
+	must(r.t, err)
+	defer p.Close()
+	result, err := Run(r.newJob(p, leader, others))
 	if errors.Is(err, logstore.ErrStale) {
 		return Result{Unanswered: true} // The next attempt knows more.
 	}
