@@ -78,6 +78,7 @@ func (d *Dir) Check() (err error) {
 	if d.preview || content.isFromKafka() {
 		d.Survey = content.survey()
 	}
+	d.scan = content.log
 	if d.Findings, err = content.check(); err != nil {
 		return err
 	}

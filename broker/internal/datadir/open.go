@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore"
@@ -47,6 +48,7 @@ type Dir struct {
 	Survey   *Survey                 // Set by Preview, and by Check if Apache Kafka ran here last. Open drops it.
 
 	preview bool
+	scan    quorum.LogScan // Set by Check.
 }
 
 // New returns a Dir. It touches no file.
@@ -124,7 +126,10 @@ func (d *Dir) Open(f Founding, metrics prometheus.Registerer, skippedSince func(
 		if !formatted {
 			return nil
 		}
-		return d.checkOwner(m, d.Logger)
+		if err := d.checkOwner(m, d.Logger); err != nil {
+			return err
+		}
+		return quorum.KeepSignOfDamage(d.FS, d.metadataPath(), d.scan) // The mark of a clean stop may be the only one.
 	}
 	store, err := logstore.Open(opts)
 	if err != nil {

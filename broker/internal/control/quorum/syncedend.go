@@ -62,6 +62,18 @@ func WriteSyncedEnd(fsys vfs.FS, logDir string, end int64) error {
 	return vfs.WriteFileAtomic(fsys, syncedEndPath(logDir), encodeSyncedEnd(kraft.EpochEndOffset{Epoch: -1, End: end}))
 }
 
+// KeepSignOfDamage must come before a damaged log is opened. That cuts the damage off, and the node stores its loss only
+// afterwards. If syncedEndFile cannot show the loss meanwhile, it gets an offset that the log does not reach.
+func KeepSignOfDamage(fsys vfs.FS, logDir string, log LogScan) error {
+	if log.Damage == "" {
+		return nil
+	}
+	if had, err := readSyncedEnd(fsys, logDir); err != nil || had.Epoch >= 0 || had.End > log.End {
+		return err
+	}
+	return WriteSyncedEnd(fsys, logDir, max(log.Highest, log.End)+1)
+}
+
 // syncedEnd keeps syncedEndFile in step with a log. Any goroutine may use it.
 type syncedEnd struct {
 	fs  vfs.FS

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -369,5 +371,43 @@ func TestRepairRefusals(t *testing.T) {
 		if _, err := repairMetadata(n.disks[1], true); !strings.Contains(fmt.Sprint(err), "not the only voter") {
 			t.Errorf("on a node of a cluster: %v", err)
 		}
+	})
+}
+
+// The start is killed before each of its changes in turn. Afterwards the files must still show the loss, or the node would vote.
+func TestKilledStartRemembersLostMetadata(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		n.launchThreeNodes("broker,controller")
+		n.createTopic(1, "last", 1, 3)
+		for id := 3; id > 0; id-- {
+			n.stopNode(id)
+		}
+		disk := n.disks[3]
+		segment, err := vfs.ReadFile(disk, firstSegment)
+		segment[len(segment)-1] ^= 1
+		mustSucceed(t, err, vfs.WriteFileAtomic(disk, firstSegment, segment), disk.Remove(syncedEndPath))
+
+		var forgotten, remembered atomic.Int32
+		watched := vfs.NewFaultFS(disk)
+		watched.SetBeforeCallHook(func(vfs.FileSystemCall) {
+			left := disk.SimulateCrash(nil, vfs.CrashKeepAll)
+			_, unclean := left.Stat("/data/.kafka_cleanshutdown")
+			switch scan, err := quorum.ScanLog(left, metadataPath, unclean == nil, func(batch.Batch, bool) {}); {
+			case scan.CatchingUp:
+				remembered.Add(1)
+			case err != nil || scan.Damage == "":
+				forgotten.Add(1)
+			}
+		})
+		n.faults = map[int]vfs.FS{3: watched}
+		n.launch(3, "broker,controller")
+		time.Sleep(time.Second)
+		if watched.SetBeforeCallHook(nil); forgotten.Load() > 0 || remembered.Load() == 0 {
+			t.Errorf("%d kills leave no sign of the loss, and %d leave it in quorum-state", forgotten.Load(), remembered.Load())
+		}
+		n.launch(1, "broker,controller")
+		n.launch(2, "broker,controller")
+		n.awaitReady(1, 2, 3)
 	})
 }
