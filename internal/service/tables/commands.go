@@ -85,10 +85,24 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 	case tablestate.Status:
 	}
 	r.Tables, err = s.status(ctx, q.Topic, may)
-	if len(r.Tables) > 0 {
-		r.URL = s.node.Settings(config.TablesURL)
+	for i := range r.Tables {
+		if r.URL = s.node.Settings(config.TablesURL); q.Action == tablestate.Flush {
+			s.confirmHint(ctx, &r.Tables[i])
+		}
 	}
 	return r, err
+}
+
+// confirmHint takes back the confirmed ends of a flush until readers without a catalog have them, too. The broker that has
+// committed them may have died, or may still wait for the store.
+func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
+	h := s.journal.known()[t.ID]
+	if h == nil || len(t.Confirmed) == 0 || h.Generation != s.node.Generation || s.checkAdoption(h) != nil || s.checkMayWrite() != nil {
+		return
+	}
+	if err := s.keeper.PublishIfBehind(ctx, h); err != nil {
+		t.Confirmed, t.Cause, t.Trouble = nil, cmp.Or(t.Cause, string(keeper.CauseStore)), cmp.Or(t.Trouble, err.Error())
+	}
 }
 
 // readHeads returns the newest heads. If the journal does not answer, it returns the known ones, if any, with the error.

@@ -105,7 +105,6 @@ type feed struct {
 	isLooking bool      // lookForForks runs.
 	lookedAt  time.Time // When that or a job has begun.
 
-	hadTable bool // A job has seen the topic's table.
 	took     time.Duration
 	hasMore  bool
 	refusals int // Of the last runs in a row.
@@ -163,6 +162,7 @@ func (s *service) wakeUp() {
 
 // refreshLocked brings the feeds up to the newest metadata.
 func (s *service) refreshLocked() broker.Metadata {
+	s.forgetMadeTablesLocked()
 	m := s.node.Metadata()
 	if m.Offset() == s.mu.metadataOffset {
 		return m
@@ -172,11 +172,12 @@ func (s *service) refreshLocked() broker.Metadata {
 	for _, name := range m.TopicsWith(config.Table) {
 		t, f := s.readTopic(m, name), cmp.Or(before[name], s.mu.paused[name])
 		if t == nil {
+			if source, ok := s.readSource(m, name, ""); ok && before == nil { // It may have been on before this process began.
+				s.mu.paused[name] = &feed{topic: &topic{Source: source}}
+			}
 			continue
 		}
-		if delete(s.mu.paused, name); before[name] == nil && f != nil && f.hadTable { // Its last job has made the table.
-			f = nil
-		}
+		delete(s.mu.paused, name)
 		if f == nil || f.topic.TopicID != t.TopicID || len(t.Leaders) == 0 { // What another broker leads is its trouble.
 			f = &feed{isNew: before != nil && len(t.Leaders) > 0 && (f == nil || f.topic.TopicID != t.TopicID)}
 		}
@@ -186,15 +187,28 @@ func (s *service) refreshLocked() broker.Metadata {
 		if s.mu.feeds[name] != f && (f.isRunning || f.isUnpublished) {
 			s.mu.ended = append(s.mu.ended, f)
 		}
-		if s.mu.feeds[name] == nil && len(f.topic.Leaders) > 0 && !f.hadTable {
+		if s.mu.feeds[name] == nil { // Also if another broker leads now, because this one may make the table.
 			s.mu.paused[name] = f
 		}
 	}
 	maps.DeleteFunc(s.mu.paused, func(name string, f *feed) bool {
 		t, exists := m.Topic(name)
-		return !exists || t.ID != f.topic.TopicID || f.hadTable
+		return !exists || t.ID != f.topic.TopicID
 	})
 	return m
+}
+
+// forgetMadeTablesLocked removes the paused feeds that have led to a table. One that was dropped before does not count.
+func (s *service) forgetMadeTablesLocked() {
+	if len(s.mu.paused) == 0 {
+		return
+	}
+	for _, h := range s.journal.known() {
+		f := s.mu.paused[h.Topic]
+		if f != nil && keeper.CheckOwner(h, &f.topic.Source) == nil && (h.Dropped == nil || h.Dropped.MetadataOffset >= f.topic.MetadataOffset) {
+			delete(s.mu.paused, h.Topic)
+		}
+	}
 }
 
 func (s *service) startDueJobs() {
@@ -402,7 +416,6 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	defer s.mu.Unlock()
 	f.setLag(lag)
 	f.took, f.hasMore = took, result.HasMore
-	f.hadTable = f.hadTable || h != nil && keeper.CheckOwner(h, source) == nil
 	if result.Refusal == nil {
 		f.refusals = 0
 	} else if f.refusals++; f.refusals > maxRefusals {

@@ -16,6 +16,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -124,6 +125,9 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run,
 		NewFile: func() (keeper.File, error) { return node.NewFile() },
 		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,
+	}
+	if strings.ContainsAny(node.Place, "#?") {
+		s.log.Warn("PyIceberg cannot read tables whose path has # or ?; change moldau.tables.url before the first table", slog.String("place", node.Place))
 	}
 	s.metrics = newMetrics(s)
 	if err := s.listen(); err != nil {

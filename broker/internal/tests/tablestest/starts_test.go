@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 func (c *cluster) wantGap(topic string, start, end int64) {
@@ -36,6 +37,63 @@ func TestPauseBeforeTheTableIsMadeKeepsItsGap(t *testing.T) {
 		c.lake.SetFaults(nil)
 		c.wantRows("t", "0:2")
 		c.wantGap("t", 1, 2)
+	})
+}
+
+func TestPauseKeepsTheGapForAnotherProcess(t *testing.T) {
+	for name, tc := range map[string]struct {
+		nodes     int
+		meanwhile func(*cluster)
+	}{
+		"the broker restarts": {1, func(c *cluster) { c.must(c.Restart()) }},
+		"another one leads":   {3, func(c *cluster) { c.must(c.Stop(c.leader("t", 0))) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, tc.nodes, "", func(c *cluster) {
+				c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+				c.createTopic("t", 1)
+				c.produce("t", 0, "missed", "a")
+				c.awaitTrouble("t", "store")
+				c.deleteRecords("t", 0, 1)
+				c.set("t", "moldau.table=off")
+				pass(time.Minute)
+				tc.meanwhile(c)
+				pass(time.Minute)
+				c.lake.SetFaults(nil)
+				c.set("t", "moldau.table=raw")
+				c.wantRows("t", "0:1")
+				c.wantGap("t", 0, 1)
+			})
+		})
+	}
+}
+
+func TestTableAfterADropBeginsWithoutAGap(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "old", "a")
+		c.wantRows("t", "0:0 0:1")
+		c.set("t", "moldau.table=off")
+		c.ask(tablestate.Drop, c.head("t"))
+		c.deleteRecords("t", 0, 1)
+		c.must(c.Stop(c.leader("t", 0)))
+		pass(time.Minute)
+		c.set("t", "moldau.table=raw")
+		if c.wantRows("t", "0:1"); len(c.head("t").Gaps) > 0 {
+			t.Errorf("the gaps are %+v", c.head("t").Gaps)
+		}
+	})
+}
+
+func TestTableOfAnEmptiedTopicIsFoundByItsPath(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table=off")
+		c.produce("t", 0, "old")
+		c.deleteRecords("t", 0, 1)
+		c.set("t", "moldau.table=raw")
+		pass(3 * time.Second)
+		_, err := c.byPath(c.head("t").Location())
+		c.must(err)
 	})
 }
 

@@ -433,7 +433,7 @@ func (f *tableFlush) try(ctx context.Context) (t tablestate.Table, lacking int64
 		lacking, isReached = lacking+max(end.Offset-h.Ends[end.Partition].Offset, 0), isReached && t.Reaches(end)
 	}
 	switch {
-	case isReached && !strings.Contains(t.Trouble, keeper.ErrNotPublished.Error()):
+	case isReached:
 		return t, 0, nil
 	case t.Trouble != "":
 		return t, lacking, errors.New(t.Trouble)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -170,6 +171,15 @@ func (k *Keeper) Publish(ctx context.Context, id string) error {
 	return err
 }
 
+// PublishIfBehind returns nil only if readers without a catalog get this head or a later one.
+func (k *Keeper) PublishIfBehind(ctx context.Context, h *plan.Head) error {
+	hint, _ := objectstore.GetAll(ctx, k.Store, h.HintKey()) // Publish reports a store that is down.
+	if version, err := strconv.ParseInt(string(hint), 10, 64); err == nil && version == h.Version {
+		return nil
+	}
+	return k.Publish(ctx, h.ID)
+}
+
 // OvertakeCopies commits a version above those that follow the head's in the store. Usually there is none, or another broker has just committed it.
 func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 	if h.Generation != k.Generation { // The adoption comes next, and goes far ahead.
@@ -293,6 +303,9 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	}
 	if err != nil {
 		return nil, Blame(CauseJournal, err)
+	}
+	if len(s.Starts) > 0 { // These partitions need no first append.
+		return c.Head, k.publish(ctx, c.Head, nil)
 	}
 	return c.Head, nil
 }
