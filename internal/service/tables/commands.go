@@ -208,6 +208,8 @@ type entry struct {
 	err   error
 	// failingSince is when the jobs began to fail.
 	failingSince time.Time
+	// lacksFiles means that the topic may have the only copy of some rows.
+	lacksFiles bool
 }
 
 // entries returns what this broker knows of the tables of some topics.
@@ -216,7 +218,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 	s.refreshLocked()
 	fed := map[string]bool{}
 	note := func(e *entry, j *job) {
-		if e.err == nil && j.err != nil {
+		if e.lacksFiles = e.lacksFiles || keeper.LacksFiles(j.err); e.err == nil && j.err != nil {
 			e.err, e.failingSince = j.err, j.failingSince
 		}
 	}
@@ -254,11 +256,12 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 		if err := s.checkAdoption(e.head); err != nil || keeper.CauseOf(e.err) == keeper.CauseCopy && (!errors.Is(e.err, errTwin) || !s.twins.hasTwin.Load()) {
 			entries[i].err = err
 		}
-		if e.head == nil || entries[i].err != nil {
+		if e.head == nil {
 			continue
 		}
 		if url := s.keeper.DamagedFile(e.head); url != "" {
-			entries[i].err = keeper.Blame(keeper.CauseStore, fmt.Errorf("%s is damaged or missing; run: moldau tables verify %s", url, e.head.Topic))
+			damage := keeper.Blame(keeper.CauseStore, fmt.Errorf("%s is damaged or missing; run: moldau tables verify %s", url, e.head.Topic))
+			entries[i].err, entries[i].lacksFiles = cmp.Or(entries[i].err, damage), true
 		}
 	}
 	return entries
@@ -297,8 +300,8 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 			if cause := keeper.CauseOf(e.err); cause == keeper.CauseName || cause == keeper.CauseDiverged && (named == nil || named.Diverged == nil) {
 				e.err = nil // The look is newer.
 			}
-			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err)
-			if asked != "" {
+			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err, e.topic.leaderless)
+			if asked != "" && !e.lacksFiles {
 				t.Confirmed = lag.Confirmed
 			}
 		}

@@ -36,6 +36,7 @@ type topic struct {
 
 	interval       time.Duration
 	topicRetention int64 // Negative for none.
+	leaderless     error // Names a partition that no job reads, or is nil.
 }
 
 // readTopic returns nil unless the topic asks for a table.
@@ -49,7 +50,12 @@ func (s *service) readTopic(m broker.Metadata, name string) *topic {
 		return nil
 	}
 	source, _ := s.readSource(m, name, mode)
-	out := &topic{source, t.Settings.DurationFromMillis(config.TableInterval), t.Settings.Int(config.RetentionMs)}
+	out := &topic{Source: source, interval: t.Settings.DurationFromMillis(config.TableInterval), topicRetention: t.Settings.Int(config.RetentionMs)}
+	for i, l := range t.Partitions {
+		if l.Broker < 0 && out.leaderless == nil {
+			out.leaderless = keeper.Blame(keeper.CauseLog, fmt.Errorf("partition %d has no leader; run: moldau cluster", i))
+		}
+	}
 	if t.Settings(config.CleanupPolicy) == "compact" {
 		out.topicRetention = -1
 	}

@@ -286,6 +286,13 @@ func (t *Table) Adopt(generation int32, m Moment) (*Commit, error) {
 	return d.finish(), nil
 }
 
+// Cede notes that a cluster with another store for its backup has had the table since this head.
+func (h *Head) Cede(backup string) *Head {
+	n := h.next()
+	n.Backup = backup
+	return n
+}
+
 // Overtake gives a table a version above one that the store has a copy of. After the heads have gone back, as with a
 // snapshot of a disk, readers that look for vN+1 would else end in the history that was lost.
 func (t *Table) Overtake(version int64, m Moment) (*Commit, error) {

@@ -115,6 +115,9 @@ func (h *Head) NewestCopy(keys []string) (newest int64) {
 // HintKey returns the key of the file that has the newest version.
 func (h *Head) HintKey() string { return h.Folder() + "/metadata/version-hint.text" }
 
+// OwnerKey returns the key of the file that has Head.Backup, once an operator has let that change.
+func (h *Head) OwnerKey() string { return h.Folder() + "/metadata/moldau-owner.text" }
+
 func versionOfCopy(key string) (version int64, ok bool) {
 	text, ok := strings.CutPrefix(strings.TrimSuffix(path.Base(key), kindMetadata), "v")
 	version, err := strconv.ParseInt(text, 10, 64)

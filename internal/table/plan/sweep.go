@@ -50,7 +50,7 @@ func (h *Head) Owns(key string) bool {
 	_, isCopy := versionOfCopy(key)
 	_, hasStamp := StampOf(key)
 	folder := path.Dir(key)
-	return key == h.HintKey() || (isCopy || hasStamp) && key == path.Clean(key) && (folder == h.Folder()+"/data" || folder == h.Folder()+"/metadata")
+	return key == h.HintKey() || key == h.OwnerKey() || (isCopy || hasStamp) && key == path.Clean(key) && (folder == h.Folder()+"/data" || folder == h.Folder()+"/metadata")
 }
 
 // IsGarbage reports whether a sweep by one of the head's marks deletes an object of the table's folder. named has the

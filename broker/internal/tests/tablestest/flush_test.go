@@ -1,12 +1,21 @@
 package tablestest
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
+
+// isFlushed makes one try of a flush of the topic t, whose only partition has the given end.
+func (c *cluster) isFlushed(end int64) bool {
+	all, err := c.admin.AskAllTables(c.ctx(), tablestate.Request{Action: tablestate.Flush, Topic: "t"})
+	c.must(err)
+	return all.Tables[0].Reaches(tablestate.End{Offset: end})
+}
 
 func TestFlushCoversReadersWithoutACatalog(t *testing.T) {
 	run(t, 1, "", func(c *cluster) {
@@ -14,25 +23,50 @@ func TestFlushCoversReadersWithoutACatalog(t *testing.T) {
 		c.produce("t", 0, "a")
 		c.wantRows("t", "0:0")
 		hint := c.head("t").HintKey()
-		isFlushed := func() bool {
-			all, err := c.admin.AskAllTables(c.ctx(), tablestate.Request{Action: tablestate.Flush, Topic: "t"})
-			c.must(err)
-			return all.Tables[0].Reaches(tablestate.End{Offset: 2})
-		}
 		c.lake.SetFaults(func(call objectstore.Call) objectstore.Fault { return objectstore.Fault{Hang: call.Key == hint} })
 		c.produce("t", 0, "b")
-		if c.awaitRowCount(2); isFlushed() {
+		if c.awaitRowCount(2); c.isFlushed(2) {
 			t.Error("a flush passes while the upload of the hint hangs")
 		}
 		c.lake.SetFaults(nil)
 		pass(5 * time.Minute)
 
 		c.must(c.lake.Delete(c.ctx(), hint)) // No job knows of that, as after the death of a broker.
-		if !isFlushed() {
+		if !c.isFlushed(2) {
 			t.Error("the flush fails")
 		}
 		if rows, err := c.currentRows(c.byPath(c.head("t").Location())); len(rows) != 2 {
 			t.Errorf("after the flush, a reader gets %d rows: %v", len(rows), err)
+		}
+	})
+}
+
+// A deletion of the topic would take the last copy of those rows.
+func TestTableThatLacksAFileIsNotFlushed(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "a")
+		c.wantRows("t", "0:0")
+		for _, key := range c.lake.Keys() {
+			if strings.HasSuffix(key, ".parquet") {
+				c.must(c.lake.Delete(c.ctx(), key))
+			}
+		}
+		c.must(c.Restart())
+		if c.awaitTrouble("t", "store"); c.isFlushed(1) {
+			t.Error("the flush passes")
+		}
+	})
+}
+
+func TestStatusNamesAPartitionWithoutALeader(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 1, Configs: parse("moldau.table=raw")})
+		c.must(err)
+		c.wantRows("t", "")
+		c.must(c.Stop(c.leader("t", 0)))
+		if trouble := c.awaitTrouble("t", "log"); !strings.Contains(trouble, "partition 0 has no leader") {
+			t.Errorf("the trouble is %q", trouble)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -296,6 +297,77 @@ func TestClusterThatLeavesItsBackupStoreStopsItsTables(t *testing.T) {
 		n.ask(tablestate.Resume, n.head("t"))
 		n.wantRows("t", offsets(0, 0, 24))
 	})
+}
+
+// The restore fences nobody, because the old cluster no longer looks into that store.
+func TestRestoreFromAFormerStoreLeavesTheTablesAlone(t *testing.T) {
+	for name, isLakeLate := range map[string]bool{"the table stops": false, "a drop comes first": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				lake, former := objectstore.NewMem(), objectstore.NewMem()
+				old, then := startWithHistory(t, lake, former, time.Second)
+				old.stop()
+				old.config.Settings["moldau.remote.url"], old.config.Harness.Remote = "s3://new", objectstore.NewMem()
+				old.start()
+				old.ask(tablestate.Resume, old.head("t"))
+				old.stop()
+				keys := keysOfTables(lake)
+
+				clone := newBackedUp(t, lake, former)
+				if isLakeLate {
+					clone.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+				}
+				if clone.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true}); !isLakeLate {
+					clone.awaitTrouble("t", "copy")
+				}
+				clone.set("t", "moldau.table=off")
+				clone.ask(tablestate.Drop, clone.head("t"))
+				clone.lake.SetFaults(nil)
+				if pass(30 * time.Minute); !slices.Equal(keysOfTables(lake), keys) {
+					t.Error("the restored cluster has changed the table's files")
+				}
+				if rows, err := old.currentRows(old.byPath(place + "/" + path.Dir(path.Dir(keys[0])))); len(rows) != 23 {
+					t.Errorf("by its path the table has %d rows: %v", len(rows), err)
+				}
+			})
+		})
+	}
+}
+
+// The store of the old cluster's backup knows of no restore.
+func TestResumeInAnotherClusterStopsTheOldOne(t *testing.T) {
+	for name, appends := range map[string]bool{"it appends": true, "it only drops": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				lake, backup := objectstore.NewMem(), objectstore.NewMem()
+				old, then := startWithHistory(t, lake, backup, time.Second)
+				old.stop()
+				clone := newBackedUp(t, lake, backup.Clone())
+				clone.config.Settings["moldau.remote.url"] = "s3://copy"
+				clone.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+				clone.ask(tablestate.Resume, clone.head("t"))
+
+				old.config.Settings["moldau.backup.enable"] = "false"
+				for _, key := range backup.Keys() {
+					if strings.HasPrefix(key, "backup/") { // Its cuts would keep the files.
+						old.must(backup.Delete(t.Context(), key))
+					}
+				}
+				if old.start(); appends {
+					old.fill(1)
+					old.awaitTrouble("t", "copy")
+				}
+				old.set("t", "moldau.table=off")
+				old.ask(tablestate.Drop, old.head("t"))
+				pass(20 * time.Minute)
+				clone.wantRows("t", "0:0 0:1 0:2")
+			})
+		})
+	}
+}
+
+func keysOfTables(lake *objectstore.Mem) []string {
+	return slices.DeleteFunc(lake.Keys(), func(key string) bool { return strings.HasPrefix(key, "_writers/") })
 }
 
 // The table has had no commit since the backup was switched on, so its head names no store either.

@@ -1,7 +1,6 @@
 package keeper
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -163,6 +162,9 @@ func (k *Keeper) putCopies(ctx context.Context, copies []plan.Object) error {
 func (k *Keeper) Publish(ctx context.Context, id string) error {
 	h, err := k.head(ctx, id)
 	if err == nil {
+		err = k.checkUnclaimed(ctx, h)
+	}
+	if err == nil {
 		err = k.publish(ctx, h, nil)
 	}
 	if isRefusal(err) {
@@ -266,10 +268,13 @@ func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 	if h == nil {
 		return k.create(ctx, s, heads)
 	}
-	if err := cmp.Or(errors.Join(CheckOwner(h, s), k.CheckPlace(h)), k.CheckAdoption(h)); err != nil || h.Generation == k.Generation {
+	if err := errors.Join(CheckOwner(h, s), k.CheckPlace(h)); err != nil {
 		return h, err
 	}
-	c, err := k.adopt(ctx, h)
+	if err := k.checkUnclaimed(ctx, h); err != nil || h.Generation == k.Generation {
+		return h, err
+	}
+	c, err := k.takeOver(ctx, h)
 	if err != nil {
 		return nil, err
 	}
@@ -334,37 +339,6 @@ func (k *Keeper) FindStarts(ctx context.Context, s *Source) map[int32]plan.End {
 	return ends
 }
 
-// CheckAdoption returns an error if a table belongs to an older generation with another backup store. A restore fences
-// the old cluster only in its own store, so that one may still use the table, and each would delete the other's files.
-// For the same reason, a cluster that has left its backup store can no longer tell whether it was replaced.
-func (k *Keeper) CheckAdoption(h *plan.Head) error {
-	if h.Generation == k.Generation && h.Backup != "" && h.Backup != k.Backup {
-		return blamef(CauseCopy, "moldau.remote.url has changed, so this cluster cannot tell whether a restored one uses the table; "+
-			"if none does, run: moldau tables resume %s; else drop the table here, which deletes no file", h.Topic)
-	}
-	if h.Generation >= k.Generation || k.Backup != "" && h.Backup == k.Backup {
-		return nil
-	}
-	return blamef(CauseCopy, "this cluster was restored with another moldau.remote.url or none, so the old cluster may still use the table; "+
-		"if that is gone for good, run: moldau tables resume %s; else drop the table here, which deletes no file, and enable it again", h.Topic)
-}
-
-func (k *Keeper) adopt(ctx context.Context, h *plan.Head) (*plan.Commit, error) {
-	if err := k.CheckAdoption(h); err != nil {
-		return nil, err
-	}
-	return k.takeOver(ctx, h)
-}
-
-func (k *Keeper) takeOver(ctx context.Context, h *plan.Head) (*plan.Commit, error) {
-	return k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
-		if t.Generation == k.Generation && t.Head.Backup != m.Backup {
-			return t.Expire(m), nil // Any commit names the new store.
-		}
-		return t.Adopt(k.Generation, m)
-	})
-}
-
 func toIceberg(s *columns.Schema) iceberg.Schema {
 	text, err := s.MarshalJSON()
 	if err != nil {
@@ -380,7 +354,7 @@ func (k *Keeper) Resume(ctx context.Context, id string, onlyTakeOver bool) error
 	switch {
 	case err != nil:
 	case k.CheckAdoption(h) != nil:
-		_, err = k.takeOver(ctx, h)
+		err = k.claim(ctx, h)
 	case !onlyTakeOver:
 		_, err = k.commit(ctx, id, (*plan.Table).Resume)
 	}

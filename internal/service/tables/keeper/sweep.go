@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -157,6 +158,13 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 	})
 }
 
+var errFilesMissing = errors.New("files of the table are missing")
+
+// LacksFiles reports whether the error of a job shows that the store has lost a file of its table.
+func LacksFiles(err error) bool {
+	return errors.Is(err, errFilesMissing) || errors.Is(err, objectstore.ErrNotFound)
+}
+
 // CheckFiles returns an error unless the store has all files of a table's current snapshot. It reads no data file.
 func (k *Keeper) CheckFiles(ctx context.Context, id string) error {
 	h, err := k.head(ctx, id)
@@ -175,8 +183,8 @@ func (k *Keeper) CheckFiles(ctx context.Context, id string) error {
 		})
 	}
 	if err == nil && len(missing) > 0 {
-		err = blamef(CauseStore, "%d files of the table are missing, such as %s; a copy of this cluster or another program has deleted them; run: moldau tables verify %s",
-			len(missing), h.URL(slices.Min(slices.Collect(maps.Keys(missing)))), h.Topic)
+		err = blamef(CauseStore, "%d %w, such as %s; a copy of this cluster or another program has deleted them; run: moldau tables verify %s",
+			len(missing), errFilesMissing, h.URL(slices.Min(slices.Collect(maps.Keys(missing)))), h.Topic)
 	}
 	return err
 }

@@ -48,9 +48,12 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 		}
 		return k.replace(ctx, h, next)
 	}
+	if err := k.checkUnclaimed(ctx, h); err != nil {
+		return err
+	}
 	switch c {
 	case plan.AdoptChore:
-		_, err = k.adopt(ctx, h)
+		_, err = k.takeOver(ctx, h)
 	case plan.SweepChore:
 		err = k.sweep(ctx, h, p, result)
 	case plan.MarkChore:
