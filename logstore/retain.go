@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -69,6 +70,9 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 		if rule.name == "retention.ms" {
 			if n, err = l.countSegmentsWithTrueTimes(l.state.Load().segments[:n]); err != nil {
 				return removed, l.wrapIOError("retention", err)
+			}
+			if i := slices.IndexFunc(l.state.Load().segments[:n], func(s *segment.Segment) bool { return hasUndatedRecordsSince(s, now.Add(-cfg.RetentionAge)) }); i >= 0 {
+				n = i
 			}
 		}
 		if n == 0 {
@@ -144,6 +148,16 @@ func (l *Log) countSegmentsWithTrueTimes(segs []*segment.Segment) (int, error) {
 		}
 	}
 	return len(segs), nil
+}
+
+// hasUndatedRecordsSince reports whether records without timestamps may have been appended to a segment after a time. Its
+// timestamps can be far older: a mirror keeps writing to a segment that its source has expired and closed.
+func hasUndatedRecordsSince(seg *segment.Segment, since time.Time) bool {
+	if written, err := seg.ModTime(); err != nil || written.Before(since) {
+		return false
+	}
+	has, err := seg.HasUndatedEnd()
+	return has || errIfUnreadable(err) != nil
 }
 
 // newestRecordTime returns the zero time for a segment without records.

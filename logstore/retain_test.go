@@ -197,3 +197,17 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	fs.SetBeforeCallHook(nil)
 	closeStore(t, s)
 }
+
+func TestOldTimestampExpiresNoLaterRecordWithoutOne(t *testing.T) {
+	disk := vfs.NewMemFS()
+	disk.SetClock(func() time.Time { return t0 })
+	_, l := openLog(t, disk, Config{Delete: true, RetentionAge: time.Hour, RetentionBytes: -1})
+	mustAppend(t, l, plainBatch(1, t0.Add(-2*time.Hour), "old"))
+	mustAppend(t, l, plainBatch(1, time.UnixMilli(-1), "fresh"))
+	commitAll(l)
+	for want, after := range []time.Duration{time.Hour, time.Hour + time.Second} {
+		if removed, err := l.ApplyRetention(t0.Add(after)); removed != want || err != nil {
+			t.Errorf("after %v, %d segments are removed: %v", after, removed, err)
+		}
+	}
+}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"encoding/binary"
 	"iter"
 	"math"
 	"slices"
@@ -114,10 +113,6 @@ func GuessedAborts(got *kmsg.FetchResponseTopicPartition) (firsts []int64) {
 
 // taggedRanges returns the pairs of offsets in a tagged field.
 func taggedRanges(got *kmsg.FetchResponseTopicPartition, number uint32) iter.Seq2[int64, int64] {
-	return func(yield func(from, to int64) bool) {
-		pairs, _ := tagged.Find(&got.UnknownTags, number)
-		for len(pairs) >= 16 && yield(int64(binary.BigEndian.Uint64(pairs)), int64(binary.BigEndian.Uint64(pairs[8:]))) {
-			pairs = pairs[16:]
-		}
-	}
+	pairs, _ := tagged.Find(&got.UnknownTags, number)
+	return tagged.Ranges(pairs)
 }

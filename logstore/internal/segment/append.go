@@ -284,6 +284,22 @@ func (s *Segment) isNewest(ts, offset int64) bool {
 	return err == nil && !hasNewer
 }
 
+// HasUndatedEnd reports whether a batch of records without timestamps follows the batch with the newest one.
+func (s *Segment) HasUndatedEnd() (has bool, _ error) {
+	ts, offset, err := s.MaxTimestampAndOffset()
+	if err != nil || ts < 0 {
+		return false, err
+	}
+	at, ok, err := s.FindBatchByOffset(offset, s.Size())
+	if err == nil && ok {
+		err = s.ForEachBatchHeaderInRange(at.Position, s.Size(), func(h batch.Batch) bool {
+			has = h.MaxTimestamp() < 0 && h.RecordCount() > 0 && !h.IsControl()
+			return !has
+		})
+	}
+	return has, err
+}
+
 // hasTimestampAt reports whether the batch with an offset can be read, and has ts as its largest timestamp.
 func (s *Segment) hasTimestampAt(offset, ts int64) (has bool) {
 	at, ok, err := s.FindBatchByOffset(offset, s.Size())

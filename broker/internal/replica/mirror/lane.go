@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/replica/mirror/follow"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -269,6 +270,12 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 	for _, key := range next.Forgotten {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: key.Topic, TopicID: key.TopicID, Partitions: []int32{key.Partition}})
 	}
+	for m := range l.hungry {
+		if m.isAnchor { // Only then, because it costs the source a check of each batch.
+			req.UnknownTags.Set(tagged.CheckedRead, nil)
+			break
+		}
+	}
 	l.fetches++
 	answer, err := l.ask(ctx, fetchRequest{req}, minFetchVersion)
 	if err != nil {
@@ -293,6 +300,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 		switch part.errorCode {
 		case 0:
 			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
+			r.IsOffsetLost = part.hasLost(m.offset)
 			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects { return m.mu.state.OnResponse(now, log, r) })
 		case kerr.OffsetOutOfRange.Code:
 			outOfRange = append(outOfRange, m)

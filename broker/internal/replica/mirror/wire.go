@@ -1,10 +1,13 @@
 package mirror
 
 import (
+	"math"
+
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // The versions of Fetch. Version 4 has transactions, and version 13 names topics by their ids.
@@ -30,6 +33,17 @@ type fetchedPartition struct {
 	errorCode               int16
 	highWatermark, logStart int64
 	records                 []byte
+	losses                  []byte // See tagged.Losses.
+}
+
+// hasLost reports whether the source has given up an offset as damaged. A range without an end only says that it does not compact.
+func (p *fetchedPartition) hasLost(offset int64) bool {
+	for from, to := range tagged.Ranges(p.losses) {
+		if from <= offset && offset < to && to < math.MaxInt64 {
+			return true
+		}
+	}
+	return false
 }
 
 // ReadFrom implements kmsg.Response.
@@ -47,14 +61,16 @@ func (r *fetchResponse) ReadFrom(body []byte) error {
 // forEachPartition fails only in ReadFrom.
 func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
 	in, flexible := kbin.Reader{Src: r.topics}, r.IsFlexible()
-	length, text, bytes, skipTags := in.ArrayLen, in.String, in.NullableBytes, func() {}
+	length, text, bytes, readTags := in.ArrayLen, in.String, in.NullableBytes, func() []byte { return nil }
 	if flexible {
 		length, text, bytes = in.CompactArrayLen, in.CompactString, in.CompactNullableBytes
-		skipTags = func() {
+		readTags = func() (losses []byte) {
 			for n := in.Uvarint(); n > 0 && in.Ok(); n-- {
-				in.Uvarint()
-				in.Span(int(in.Uvarint()))
+				if number, value := in.Uvarint(), in.Span(int(in.Uvarint())); number == tagged.Losses {
+					losses = value
+				}
 			}
+			return losses
 		}
 	}
 	for topics := length(); topics > 0 && in.Ok(); topics-- {
@@ -71,17 +87,17 @@ func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
 			}
 			for aborted := length(); aborted > 0 && in.Ok(); aborted-- {
 				in.Span(16)
-				skipTags()
+				readTags()
 			}
 			if r.Version >= 11 {
 				in.Int32() // The preferred replica. A fetch without a rack gets none.
 			}
 			p.records = bytes()
-			if skipTags(); in.Ok() {
+			if p.losses = readTags(); in.Ok() {
 				visit(p)
 			}
 		}
-		skipTags()
+		readTags()
 	}
 	return in.Complete()
 }

@@ -154,6 +154,23 @@ func TestLossOutlivesALeaderThatNobodyHasAsked(t *testing.T) {
 	})
 }
 
+// The source loses a whole aborted transaction, of which the mirror has only the records. The next marker would commit them.
+func TestLossAtACompactedSourceIsNoGap(t *testing.T) {
+	withMirror(t, 1, "cleanup.policy=compact min.compaction.lag.ms=86400000 segment.bytes=200", func(a, b *cluster) {
+		end := a.begin("x", "t", "k=aborted")
+		b.awaitRecords("t", uncommitted, "0:k=aborted")
+		b.stop()
+		end(false)
+		a.begin("x", "t", "n=next")(true)
+		a.awaitRecords("t", committed, "2:n=next")
+		a.stop()
+		a.must(a.nodes[0].disk.Remove("/data/t-0/00000000000000000000.log"))
+		a.start().awaitRecords("t", committed, "2:n=next")
+		b.start().awaitReason("a", "t", mirrorstate.Diverged, "lost the record at offset 0")
+		b.awaitRecords("t", committed, "")
+	})
+}
+
 func TestRestoredTopicIsNoMirror(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)

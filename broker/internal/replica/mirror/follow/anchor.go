@@ -23,6 +23,9 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		rest = r.Records
 		ok, eff = p.checkNoDoubt(log)
 	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A limit of size has kept the batch back.
+	case r.IsOffsetLost && hasRecords(log.Last) && (err != nil || theirs.BaseOffset() >= log.End || !hasRecords(theirs)):
+		// It looks like compaction, but may have taken the marker of a transaction that only this log still has.
+		eff = p.diverge(fmt.Sprintf("the source has lost the record at offset %d to damage", log.End-1))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		ok, eff = p.mayGoOnUnproven(log)
 	case err != nil:
@@ -52,6 +55,8 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 	}
 	return rest, eff
 }
+
+func hasRecords(b batch.Batch) bool { return b != nil && b.RecordCount() > 0 }
 
 // compare allows that compaction has thinned either batch. It keeps the first offset of a batch, but not that of a
 // compressed message of the old formats.

@@ -51,6 +51,8 @@ type Response struct {
 	Records                 []byte    // OnResponse changes them.
 	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back.
 	Alone bool
+	// IsOffsetLost is true if the source has given up the requested offset as damaged. Only a Moldau tells that.
+	IsOffsetLost bool
 }
 
 // Effects says what the caller must do, in the order of the fields. It must report a failed write to OnWriteFailed.
