@@ -298,6 +298,7 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known
 		if err != nil {
 			return err
 		}
+		l.announceScan(seg, known)
 		found, err := l.scanSegment(segs, i, known, true, state, func(batch.Batch) {})
 		if err != nil {
 			return err
@@ -482,6 +483,7 @@ func (l *Log) producersBefore(now time.Time, segs []*segment.Segment, i int, kno
 	from += damaged
 	state, err = l.producerStateAt(now, segs[:from], segs[from].BaseOffset())
 	for ; from < i && err == nil; from++ {
+		l.announceScan(segs[from], known)
 		if _, err = l.scanSegment(segs, from, known, true, state, func(batch.Batch) {}); err == nil {
 			known.hasNewIndexes = true
 			l.sync.names.recordChange()

@@ -63,6 +63,17 @@ func (l *Log) beginReplay(segs []*segment.Segment, i int, known *earlierState, s
 	return r, nil
 }
 
+// announceScan comes before the scan of a synced segment. If that has neither a transaction index nor a line in the list, it gets a
+// line with a wrong checksum. After a kill, its new offset index would otherwise make it look like a segment without aborts.
+func (l *Log) announceScan(seg *segment.Segment, known *earlierState) {
+	if l.topic == metadataTopic || seg.Size() == 0 || seg.HasAbortedTxns() || isListed(seg, known.sums) || known.hadNoAborts(seg) {
+		return
+	}
+	if err := l.addToSegmentList(fmt.Appendf(nil, segmentLineFormat, seg.BaseOffset(), seg.Size(), 1)); err != nil {
+		l.store.logger.Warn("the scan of a segment is not noted on disk; do not interrupt this start", slog.String("path", seg.DataFilePath()), slog.Any("err", err))
+	}
+}
+
 // isWhole reports whether segs[i] has only valid batches, up to the next segment.
 func (l *Log) isWhole(segs []*segment.Segment, i int) bool {
 	seg := segs[i]
@@ -120,5 +131,10 @@ func (l *Log) storeTxnIndex(r *segmentReplay, known *earlierState) error {
 		return err
 	}
 	l.store.logger.Warn("the disk is full, so a transaction index is rebuilt in its place; do not interrupt this start", slog.String("path", seg.DataFilePath()))
+	if r.hasBadSector { // It may refuse a write, too.
+		if err := seg.OverwriteTxnIndex(nil); err != nil {
+			return err
+		}
+	}
 	return seg.OverwriteTxnIndex(content)
 }

@@ -123,7 +123,9 @@ func (p *Patch) DamagedBytes(from int64) (data []byte, atEnd bool) {
 		if err == nil {
 			return buf.Bytes(), h.Position+h.SizeBytes >= seg.Size()
 		}
-		p.readErr = cmp.Or(p.readErr, errIfUnreadable(err))
+		if !h.Unreadable { // Otherwise each attempt may fail, although another replica has the records.
+			p.readErr = cmp.Or(p.readErr, errIfUnreadable(err))
+		}
 	}
 	return nil, false
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -71,9 +70,7 @@ func (l *Log) applyTotalRetention(now time.Time) (removed int, err error) {
 			if n, err = l.countSegmentsWithTrueTimes(l.state.Load().segments[:n]); err != nil {
 				return removed, l.wrapIOError("retention", err)
 			}
-			if i := slices.IndexFunc(l.state.Load().segments[:n], func(s *segment.Segment) bool { return hasUndatedRecordsSince(s, now.Add(-cfg.RetentionAge)) }); i >= 0 {
-				n = i
-			}
+			n = l.spareUndatedRecords(now, n)
 		}
 		if n == 0 {
 			continue
@@ -150,14 +147,24 @@ func (l *Log) countSegmentsWithTrueTimes(segs []*segment.Segment) (int, error) {
 	return len(segs), nil
 }
 
-// hasUndatedRecordsSince reports whether records without timestamps may have been appended to a segment after a time. Its
-// timestamps can be far older: a mirror keeps writing to a segment that its source has expired and closed.
-func hasUndatedRecordsSince(seg *segment.Segment, since time.Time) bool {
-	if written, err := seg.ModTime(); err != nil || written.Before(since) {
-		return false
+// spareUndatedRecords returns how many of the first n segments may expire. One stays if it has lately got records without
+// timestamps. Its other records can be far older: a mirror keeps writing to a segment that its source has expired and closed.
+func (l *Log) spareUndatedRecords(now time.Time, n int) int {
+	st := l.state.Load()
+	for i, seg := range st.segments[:n] {
+		written, err := seg.ModTime()
+		isFresh := err == nil && now.Sub(written) <= l.config.Load().RetentionAge
+		if isFresh {
+			isFresh, err = seg.HasUndatedEnd()
+		}
+		if isFresh && seg == st.activeSegment() { // Such records do not count for segment.ms, and each would renew it.
+			_ = l.roll(now, l.writer.tail.Load()) // The next check tries again.
+		}
+		if isFresh || errIfUnreadable(err) != nil {
+			return i
+		}
 	}
-	has, err := seg.HasUndatedEnd()
-	return has || errIfUnreadable(err) != nil
+	return n
 }
 
 // newestRecordTime returns the zero time for a segment without records.

@@ -209,5 +209,8 @@ func TestOldTimestampExpiresNoLaterRecordWithoutOne(t *testing.T) {
 		if removed, err := l.ApplyRetention(t0.Add(after)); removed != want || err != nil {
 			t.Errorf("after %v, %d segments are removed: %v", after, removed, err)
 		}
+		disk.SetClock(func() time.Time { return t0.Add(after) })
+		mustAppend(t, l, plainBatch(1, time.UnixMilli(-1), "it must not keep the others"))
+		commitAll(l)
 	}
 }

@@ -16,11 +16,17 @@ import (
 
 // Each read of a truncation fails in turn, alone or with all later ones. Every record must then be in the log or aside.
 func TestReadErrorCostsNoRecordOfATail(t *testing.T) {
+	checkReadErrorsOfATail(t, aside.Limits{}, asideEnd)
+	checkReadErrorsOfATail(t, aside.Limits{MaxBytes: 12<<10 + 2*int64(len(plainBatch(2, t0, "at 00")))}, 14)
+}
+
+func checkReadErrorsOfATail(t *testing.T, limits aside.Limits, keptEnd int64) {
+	t.Helper()
 	for _, fault := range []vfs.FaultRule{{Times: 1, Err: syscall.EIO}, {Times: -1, Err: syscall.EIO}, {Times: 1, Err: syscall.ENOMEM}} {
 		for reads := 1; fault.Skip < reads; fault.Skip++ {
 			mem := vfs.NewMemFS()
 			disk := vfs.NewFaultFS(mem)
-			_, l, _ := newAsideLog(t, disk, aside.Limits{})
+			_, l, _ := newAsideLog(t, disk, limits)
 			reads, fault.Op = 1, vfs.OpRead
 			disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
 				if c.Op == vfs.OpRead {
@@ -33,7 +39,7 @@ func TestReadErrorCostsNoRecordOfATail(t *testing.T) {
 			if err := l.KeepAndTruncate(10); err != nil {
 				t.Fatal(err)
 			}
-			if got, _ := offsetsAside(t, s); !slices.Equal(got, evenOffsets(10, asideEnd)) {
+			if got, _ := offsetsAside(t, s); !slices.Equal(got, evenOffsets(10, asideEnd)) && !slices.Equal(got, evenOffsets(10, keptEnd)) {
 				t.Errorf("%+v: the truncation returned %v, and %v are kept", fault, err, got)
 			}
 		}

@@ -140,6 +140,28 @@ func TestInterruptedScanKeepsTheEvidence(t *testing.T) {
 	}
 }
 
+// After the kill, a segment with a new offset index must not pass for one without aborts.
+func TestKilledScanOfALogWithoutIndexes(t *testing.T) {
+	stopped := newStoppedStory(t, "ra|rc|p", true)
+	mem := fixedBootIDFS{stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+	files, _ := mem.ReadDir(stopped.dir)
+	for _, f := range files {
+		if strings.HasSuffix(f.Name(), "index") || f.Name() == segmentListName {
+			damageFile(t, mem, path.Join(stopped.dir, f.Name()), nil)
+		}
+	}
+	disk := vfs.NewFaultFS(mem)
+	disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
+		s, l := openLog(t, fixedBootIDFS{mem.SimulateCrash(nil, vfs.CrashKeepAll)}, holesConfig)
+		if l.SetHighWatermark(math.MaxInt64); !slices.Equal(deliverAsConsumer(t, l), []int64{2, 4}) {
+			t.Errorf("after a kill before %v %s, a consumer gets %v", c.Op, c.Path, deliverAsConsumer(t, l))
+		}
+		closeWithoutFlush(t, s)
+	})
+	openLog(t, disk, holesConfig)
+	disk.SetBeforeCallHook(nil)
+}
+
 // badSectorFS fails the reads of a file until the file is replaced.
 type badSectorFS struct {
 	*vfs.FaultFS

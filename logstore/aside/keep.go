@@ -186,11 +186,12 @@ const syncEveryBytes = 32 << 20
 // copyPiece durably copies at most p.Bytes of a segment.
 func (k *Keeper) copyPiece(p *Piece, seg *segment.Segment, position int64) (err error) {
 	if p.IsShortened {
-		if err := shortenToWholeBatches(p, seg, position); err != nil { // The batches before the error can be kept.
+		room := p.Bytes
+		if shortenToWholeBatches(p, seg, position, room) != nil {
 			if away := k.probe(); away != nil {
 				return &segment.ReadError{Err: away}
 			}
-			k.why = errors.Join(k.why, err)
+			k.why = errors.Join(k.why, shortenToWholeBatches(p, seg, position, room)) // The batches before a second error stay.
 		}
 		if p.Bytes == 0 {
 			return nil
@@ -233,8 +234,7 @@ func (k *Keeper) countDamage(p *Piece) error {
 	return err
 }
 
-func shortenToWholeBatches(p *Piece, seg *segment.Segment, position int64) error {
-	room := p.Bytes
+func shortenToWholeBatches(p *Piece, seg *segment.Segment, position, room int64) error {
 	p.giveUp()
 	return seg.ForEachBatchHeaderInRange(position, seg.Size(), func(h batch.Batch) bool {
 		fits := p.Bytes+int64(h.Size()) <= room
