@@ -208,8 +208,8 @@ type entry struct {
 	err   error
 	// failingSince is when the jobs began to fail.
 	failingSince time.Time
-	// lacksFiles means that the topic may have the only copy of some rows.
-	lacksFiles bool
+	// mayLackFiles means that the topic may have the only copy of some rows.
+	mayLackFiles bool
 }
 
 // entries returns what this broker knows of the tables of some topics.
@@ -218,7 +218,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 	s.refreshLocked()
 	fed := map[string]bool{}
 	note := func(e *entry, j *job) {
-		if e.lacksFiles = e.lacksFiles || keeper.LacksFiles(j.err); e.err == nil && j.err != nil {
+		if e.mayLackFiles = e.mayLackFiles || keeper.LacksFiles(j.err); e.err == nil && j.err != nil {
 			e.err, e.failingSince = j.err, j.failingSince
 		}
 	}
@@ -240,6 +240,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 		}
 		if c := s.mu.chores[h.ID]; c != nil {
 			note(&e, &c.job)
+			e.mayLackFiles = e.mayLackFiles || c.isUnpublished // Its check of the files has not passed yet.
 		}
 		entries = append(entries, e)
 	}
@@ -261,7 +262,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 		}
 		if url := s.keeper.DamagedFile(e.head); url != "" {
 			damage := keeper.Blame(keeper.CauseStore, fmt.Errorf("%s is damaged or missing; run: moldau tables verify %s", url, e.head.Topic))
-			entries[i].err, entries[i].lacksFiles = cmp.Or(entries[i].err, damage), true
+			entries[i].err, entries[i].mayLackFiles = cmp.Or(entries[i].err, damage), true
 		}
 	}
 	return entries
@@ -301,7 +302,7 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 				e.err = nil // The look is newer.
 			}
 			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err, e.topic.leaderless)
-			if asked != "" && !e.lacksFiles {
+			if asked != "" && !e.mayLackFiles {
 				t.Confirmed = lag.Confirmed
 			}
 		}

@@ -356,6 +356,9 @@ func TestResumeInAnotherClusterStopsTheOldOne(t *testing.T) {
 				if old.start(); appends {
 					old.fill(1)
 					old.awaitTrouble("t", "copy")
+					if rows, err := clone.currentRows(clone.byPath(clone.head("t").Location())); len(rows) != 3 {
+						t.Errorf("by its path the table has %d rows: %v", len(rows), err)
+					}
 				}
 				old.set("t", "moldau.table=off")
 				old.ask(tablestate.Drop, old.head("t"))

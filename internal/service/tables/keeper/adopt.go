@@ -33,22 +33,23 @@ func (k *Keeper) CheckAdoption(h *plan.Head) error {
 		"if that is gone for good, run: moldau tables resume %s; else drop the table here, which deletes no file, and enable it again", h.Topic)
 }
 
-func (k *Keeper) takeOver(ctx context.Context, h *plan.Head) (*plan.Commit, error) {
-	return k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
-		if t.Generation == k.Generation && t.Head.Backup != m.Backup {
-			return t.Expire(m), nil // Any commit names the new store.
-		}
-		return t.Adopt(k.Generation, m)
-	})
+func (k *Keeper) takeOver(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+	if t.Generation == k.Generation && t.Head.Backup != m.Backup {
+		return t.Expire(m), nil // Any commit names the new store.
+	}
+	return t.Adopt(k.Generation, m)
 }
 
 // claim is the takeover that an operator has asked for. No store of a backup fences the other clusters then: the old one, or
 // one that is restored from the former store later. So a file of the table does.
 func (k *Keeper) claim(ctx context.Context, h *plan.Head) error {
+	if _, err := k.load(ctx, h); err != nil { // The owner may have deleted this version, and must then go on.
+		return err
+	}
 	if err := k.put(ctx, []plan.Object{{Key: h.OwnerKey(), Data: []byte(ownerText(k.Backup))}}); err != nil {
 		return err
 	}
-	_, err := k.takeOver(ctx, h)
+	_, err := k.commitAsOwner(ctx, h.ID, k.takeOver)
 	return err
 }
 

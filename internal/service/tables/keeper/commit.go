@@ -119,6 +119,16 @@ func (k *Keeper) changeHead(ctx context.Context, id string, change func(*plan.He
 // commit makes a change of the table with an id. It stores all files first, and the head last. After any error the
 // change may still count, so nothing is deleted. The result is not nil if it counts for certain.
 func (k *Keeper) commit(ctx context.Context, id string, change func(*plan.Table, plan.Moment) (*plan.Commit, error)) (*plan.Commit, error) {
+	return k.commitAsOwner(ctx, id, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+		if t.Head.Backup == claimedElsewhere { // Since this job has begun.
+			return nil, k.CheckAdoption(t.Head)
+		}
+		return change(t, m)
+	})
+}
+
+// commitAsOwner is commit, also for a table that another cluster has claimed.
+func (k *Keeper) commitAsOwner(ctx context.Context, id string, change func(*plan.Table, plan.Moment) (*plan.Commit, error)) (*plan.Commit, error) {
 	var c *plan.Commit
 	err := k.untilNoConflict(ctx, id, func(h *plan.Head) error {
 		if err := k.CheckPlace(h); err != nil {
@@ -193,6 +203,9 @@ func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 		return nil
 	})
 	if err != nil || last == h.Version {
+		return err
+	}
+	if err := k.checkUnclaimed(ctx, h); err != nil { // The later versions may be those of the owner.
 		return err
 	}
 	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Overtake(last, m) })
@@ -274,7 +287,7 @@ func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 	if err := k.checkUnclaimed(ctx, h); err != nil || h.Generation == k.Generation {
 		return h, err
 	}
-	c, err := k.takeOver(ctx, h)
+	c, err := k.commit(ctx, h.ID, k.takeOver)
 	if err != nil {
 		return nil, err
 	}
@@ -356,7 +369,9 @@ func (k *Keeper) Resume(ctx context.Context, id string, onlyTakeOver bool) error
 	case k.CheckAdoption(h) != nil:
 		err = k.claim(ctx, h)
 	case !onlyTakeOver:
-		_, err = k.commit(ctx, id, (*plan.Table).Resume)
+		if err = k.checkUnclaimed(ctx, h); err == nil {
+			_, err = k.commit(ctx, id, (*plan.Table).Resume)
+		}
 	}
 	if isRefusal(err) {
 		return nil

@@ -53,7 +53,7 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 	}
 	switch c {
 	case plan.AdoptChore:
-		_, err = k.takeOver(ctx, h)
+		_, err = k.commit(ctx, h.ID, k.takeOver)
 	case plan.SweepChore:
 		err = k.sweep(ctx, h, p, result)
 	case plan.MarkChore:
