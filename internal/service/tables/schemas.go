@@ -22,8 +22,10 @@ const (
 	// registryRest is how long jobs fail at once after the registry has not answered in time. Each would else hold a
 	// thread for registryTimeout, also against tables that need no registry.
 	registryRest = 15 * time.Second
-	// schemaLifetime bounds the harm of a registry that was replaced by one with other ids.
-	schemaLifetime = 10 * time.Minute
+	// An id can get another meaning: by a new context, an import, or another registry. So the known schemas are forgotten after
+	// lifetimeFactor times as long as it took to fetch them. Each job then asks again, unless that would hold the tables back.
+	lifetimeFactor = 10
+	maxLifetime    = 10 * time.Minute
 )
 
 var errNoRegistry = errors.New("there is no schema registry; set " + config.RegistryListener + " or " + config.TablesRegistry +
@@ -42,6 +44,7 @@ type schemaSource struct {
 		known     map[schemaKey]*schema.Schema
 		bytes     int
 		clearedAt time.Time
+		fetchTime time.Duration // Of all known schemas.
 		failedAt  time.Time
 		failure   error
 		// registryID is that of the topic from which the known schemas are.
@@ -82,6 +85,7 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	}
 	asking, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
+	began := time.Now()
 	found, err := serde.FetchSchema(asking, s.client, id, by.Context, by.Topic+"-value")
 
 	s.mu.Lock()
@@ -89,6 +93,7 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	switch {
 	case err == nil && r.id == s.mu.registryID:
 		s.mu.known[key], s.mu.bytes = found, s.mu.bytes+found.Size()
+		s.mu.fetchTime += time.Since(began)
 	case errors.Is(err, serde.ErrWhichContext):
 		err = fmt.Errorf("%w; give the topic the setting %s, which is . for the default", err, config.TableContext)
 	case errors.Is(err, serde.ErrNoSchema):
@@ -103,8 +108,9 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 func (s *schemaSource) recall(key schemaKey, registryID [16]byte) (*schema.Schema, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.bytes > s.maxBytes || time.Since(s.mu.clearedAt) > schemaLifetime || registryID != s.mu.registryID {
+	if s.mu.bytes > s.maxBytes || time.Since(s.mu.clearedAt) > min(lifetimeFactor*s.mu.fetchTime, maxLifetime) || registryID != s.mu.registryID {
 		s.mu.known, s.mu.bytes, s.mu.clearedAt, s.mu.registryID = map[schemaKey]*schema.Schema{}, 0, time.Now(), registryID
+		s.mu.fetchTime = 0
 	}
 	if found := s.mu.known[key]; found != nil || time.Since(s.mu.failedAt) > registryRest {
 		return found, nil

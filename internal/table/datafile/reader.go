@@ -238,7 +238,9 @@ func Merge(out io.Writer, s *columns.Schema, files []File, groupBytes int) (Info
 			if err := w.Write(joined); err != nil {
 				return Info{}, err
 			}
-			joined = b
+			if joined = b; len(files) > 1 && w.footerBytes > maxFooterBytes/2 { // The last group and the schema need room, too.
+				return Info{}, &InputError{i, fmt.Errorf("the footer has no room for its row groups: %w", columns.ErrTooLarge)}
+			}
 		}
 	}
 	if err := w.Write(joined); err != nil {

@@ -28,6 +28,10 @@ const (
 	schemaKey = "iceberg.schema"
 	// maxGroups is the most row groups that Parquet can number.
 	maxGroups = math.MaxInt16
+	// fullFooterBytes is where a file should end. Its footer takes several times as much memory while it is encoded.
+	fullFooterBytes = 4 << 20
+	// chunkFooterBytes is more than the numbers of a chunk take in the footer.
+	chunkFooterBytes = 80
 )
 
 // Info describes a file for a manifest.
@@ -55,6 +59,8 @@ type Writer struct {
 	info   Info
 	groups []group
 	totals []total // For each leaf.
+	// footerBytes is at least what the groups take in the footer. Each repeats the paths of all columns.
+	footerBytes int
 }
 
 type group struct {
@@ -86,6 +92,9 @@ func (w *Writer) Size() int64 { return w.info.Bytes }
 
 // Groups returns the number of row groups. A file can have 32,767.
 func (w *Writer) Groups() int { return len(w.groups) }
+
+// HasFullFooter reports whether the next rows should go into another file. Rows that shrink to nearly nothing never fill one.
+func (w *Writer) HasFullFooter() bool { return w.footerBytes >= fullFooterBytes }
 
 func (w *Writer) write(b []byte) {
 	if w.info.Bytes == 0 {
@@ -156,6 +165,10 @@ func (w *Writer) writeChunk(page []byte, leaf columns.Leaf, c *columns.Column, c
 		t.include(leaf.Kind, b)
 	}
 	t.bytes, t.nulls = t.bytes+ch.bytes, t.nulls+ch.nulls
+	w.footerBytes += chunkFooterBytes + len(ch.lower) + len(ch.upper)
+	for _, name := range leaf.Path {
+		w.footerBytes += 2 + len(name)
+	}
 	return page
 }
 

@@ -127,6 +127,19 @@ func TestMirroredRecordsNeedTheSchemasOfTheirSource(t *testing.T) {
 	})
 }
 
+func TestRunningTableNoticesANewContext(t *testing.T) {
+	run(t, 1, "moldau.registry.listener=127.0.0.1:8081", func(c *cluster) {
+		c.register("t-value", "int")
+		c.createTopic("t", 1, "moldau.table=schema")
+		c.produce("t", 0, framed(1, 0))
+		c.wantRows("t", "0:0")
+		c.register(":.staging:t-value", "string")
+		c.produce("t", 0, framed(1, 0))
+		c.awaitTrouble("t", "registry")
+		c.wantRows("t", "0:0")
+	})
+}
+
 func TestAnotherContextDoesNotTakeTheIDsOver(t *testing.T) {
 	run(t, 1, "moldau.registry.listener=127.0.0.1:8081", func(c *cluster) {
 		c.register("by-record-name", "int")

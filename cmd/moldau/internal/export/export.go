@@ -401,7 +401,7 @@ func (e *exporter) writeIfFull(ctx context.Context) error {
 	if int64(e.batch.Used()) < min(maxGroupBytes, e.FileBytes) {
 		return nil
 	}
-	if err := e.writeGroup(); err != nil || e.writer.Size() < e.FileBytes && e.writer.Groups() < maxGroups {
+	if err := e.writeGroup(); err != nil || e.writer.Size() < e.FileBytes && e.writer.Groups() < maxGroups && !e.writer.HasFullFooter() {
 		return err
 	}
 	return e.commitFile(ctx, false)

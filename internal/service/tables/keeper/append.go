@@ -376,7 +376,7 @@ func (a *appending) writeGroup() error {
 	if b.Clear(); b.Size() > 2*a.GroupBytes { // Each group may be large in another column.
 		b.Reset()
 	}
-	if err == nil && a.writer.Groups() == maxGroups {
+	if err == nil && (a.writer.Groups() == maxGroups || a.writer.HasFullFooter()) {
 		return a.endWriter()
 	}
 	return err
