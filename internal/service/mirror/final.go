@@ -180,6 +180,25 @@ func (c *command) checkSizes(ctx context.Context, topics []string) error {
 	return nil
 }
 
+// warnOfSizes is for all topics with retention.bytes. Empty batches and converted messages make a mirror larger than its source.
+// It does not refuse, because a full topic is above its limit at the source, too.
+func (c *command) warnOfSizes(ctx context.Context, topics []string) {
+	tooLarge, err := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
+	w, isLarge := c.world(), map[string]bool{}
+	for p := range tooLarge {
+		isLarge[p.Topic] = true
+	}
+	var names []string
+	for _, name := range topics {
+		if limit := w.Local[name].SizeOnDiskLimit(); isLarge[name] || limit == 0 || limit > 0 && err != nil {
+			names = append(names, name)
+		}
+	}
+	if len(names) > 0 {
+		c.note("WARNING: %s may be larger than their retention.bytes, which then deletes old records that the source keeps; raise it at the source first", plan.Abridge(names))
+	}
+}
+
 // findLarger returns the partitions of which a replica has more bytes on disk than a limit. A negative one is none.
 func (c *command) findLarger(ctx context.Context, topics []string, limit func(plan.LocalTopic) int64) (map[client.TopicPartition]bool, error) {
 	var set kadm.TopicsSet

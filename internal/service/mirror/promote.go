@@ -292,6 +292,7 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 // describeOutcome notes what a person must know of a planned promotion, also in its preview.
 func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
 	c.warnOfUnreadRecords(ctx, round, topics)
+	c.warnOfSizes(ctx, topics)
 	c.warnOfTombstones(c.askLeaders(ctx, nil, false), topics)
 	c.noteMovedGroups(round.GroupsOf(topics))
 	if orphans := c.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {

@@ -79,6 +79,18 @@ func TestDisasterWarnsOfRetentionBySize(t *testing.T) {
 	})
 }
 
+func TestPlannedPromotionWarnsOfRetentionBySize(t *testing.T) {
+	for limit, warns := range map[int]bool{200: true, 2000: false} {
+		withMirror(t, 1, fmt.Sprint("retention.bytes=", limit), func(a, b *cluster) {
+			a.produce("t", "k=1 k=2 k=3 k=4")
+			b.awaitSame(a, "t")
+			if notes := fmt.Sprint(b.do(mirrorstate.Promote, "a").Notes); strings.Contains(notes, "t may be larger") != warns {
+				t.Errorf("with the limit %d, the notes are %s", limit, notes)
+			}
+		})
+	}
+}
+
 // produceBatch sends one record of the producer 7.
 func (c *cluster) produceBatch(sequence int32, timestampMs int64) (offset int64, _ error) {
 	builder := batch.NewBuilder(batch.HeaderFields{ProducerID: 7, BaseSequence: sequence})
