@@ -203,7 +203,8 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 			return logstore.AppendResult{}, err
 		}
 		// In a mirror of this topic, the two producers would have one id, and the marker of one would end both transactions.
-		if _, isOpen := p.log.OpenTransaction(b.ProducerID() + batch.MirrorProducerStep); isOpen && b.IsTransactional() {
+		e, isOpen := p.log.OpenTransaction(b.ProducerID() + batch.MirrorProducerStep)
+		if isOpen && b.IsTransactional() && !p.awaitsOwnTxn(e) {
 			return logstore.AppendResult{}, ErrEarlierTxnOpen
 		}
 	}

@@ -399,7 +399,7 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 		return err
 	}
 	for _, e := range open() {
-		if p.log.AwaitsRepairFrom(e.TxnFirst) { // A repair may bring its commit marker back.
+		if p.log.AwaitsRepairFrom(e.TxnFirst) || p.awaitsOwnTxn(e) { // A repair may bring its commit marker back.
 			p.hasMirroredTxns.Store(true)
 			continue
 		}
@@ -418,6 +418,13 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 		p.flushInBackground()
 	}
 	return nil
+}
+
+// awaitsOwnTxn reports whether the abort of a mirrored transaction must wait for the end of a local one. In a mirror of this topic,
+// both producers have one id. An earlier leader has let the local one begin if its log started behind the other.
+func (p *Partition) awaitsOwnTxn(mirrored producer.SnapshotEntry) bool {
+	_, isOpen := p.log.OpenTransaction(mirrored.ProducerID - batch.MirrorProducerStep)
+	return isOpen && mirrored.LastOffset < p.LogStartOffset()
 }
 
 func newAbortMarker(e producer.SnapshotEntry, now time.Time) batch.Batch {

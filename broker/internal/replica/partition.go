@@ -63,7 +63,7 @@ type Partition struct {
 	repairing    atomic.Bool // A goroutine is in Repair or Compare, and owns repairFailed.
 	repairFailed *time.Time  // When an attempt last ended with an error, or nil.
 
-	hasMirroredTxns  atomic.Bool // abortMirroredTxnsLocked has failed, or waits for a repair. It is changed only while p.owner is held.
+	hasMirroredTxns  atomic.Bool // abortMirroredTxnsLocked has failed, or waits. It is changed only while p.owner is held.
 	mirrorCleanLimit atomic.Pointer[cleanLimit]
 	restart          atomic.Pointer[logreport.Restart] // As of the last image, or nil.
 	checkedRestart   atomic.Int64                      // The last restart of which the first batch is known to show no deleted records.

@@ -158,6 +158,32 @@ func TestProducerWaitsForItsMirroredNamesake(t *testing.T) {
 	})
 }
 
+// The earlier leader has not known the transaction of the source, which lies below the log start.
+func TestLateAbortWaitsForItsLocalNamesake(t *testing.T) {
+	h := newSingleBroker(t)
+	h.c.createTopic()
+	p := h.partition()
+	produce := func(id int64, sequence int32) {
+		t.Helper()
+		if _, err := p.Append(time.Now(), txnBatch(id, sequence, "v"), AppendOptions{Acks: AcksLeader, Guard: producer.Trusted}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	produce(7+batch.MirrorProducerStep, 0)
+	produce(7, 0)
+	if err := p.log.AdvanceStartOffset(1); err != nil {
+		t.Fatal(err)
+	}
+	p.hasMirroredTxns.Store(true)
+	if produce(7, 1); p.LogEndOffset() != 3 {
+		t.Error("the abort has come within the local transaction")
+	}
+	endTxn(t, p, 7, true)
+	if mustProduce(t, p, "next"); len(p.log.OpenTransactions()) > 0 {
+		t.Error("the transaction of the source stays open")
+	}
+}
+
 func damageHeaderAt(t *testing.T, h *testBroker, position int) {
 	t.Helper()
 	log := h.partition().log

@@ -257,7 +257,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 		p.mu.pausedUntil = time.Time{}
 		p.lane.Load().notify(p)
 	}
-	if start := s.LimitStart(log, hint.Start); start > log.Start {
+	if start := s.LimitStart(now, log, p.log.Partition.LastStableOffset(), hint.Start); start > log.Start {
 		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint. A failed log reports itself.
 	}
 	log = p.localLog()

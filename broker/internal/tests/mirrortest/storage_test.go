@@ -171,6 +171,20 @@ func TestLossAtACompactedSourceIsNoGap(t *testing.T) {
 	})
 }
 
+func TestLogStartWaitsAtAnOpenTransaction(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		end := a.begin("x", "t", "k=open")
+		a.produce("t", "k=2 k=3")
+		b.awaitSame(a, "t")
+		a.must(a.tryDeleteRecords("t", 0, 3))
+		sleep(time.Minute)
+		b.awaitRecords("t", uncommitted, "1:k=open 2:k=2 3:k=3")
+		end(false)
+		b.awaitRecords("t", uncommitted, "3:k=3")
+	})
+}
+
 func TestRestoredTopicIsNoMirror(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)

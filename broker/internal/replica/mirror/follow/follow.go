@@ -32,6 +32,8 @@ const (
 	historyLifetime = time.Minute
 	// maxBlindTime is less than a source needs to delete a topic, make it again and fill it up to our end.
 	maxBlindTime = 5 * time.Second
+	// maxStartHold is four times the default of transaction.max.timeout.ms. A transaction that hangs must not fill the disk.
+	maxStartHold = time.Hour
 )
 
 // Log describes the local log.
@@ -90,6 +92,7 @@ type Partition struct {
 	confirmed              mark  // The last answer that continued the log.
 	pending                mark  // An earlier one, whose records are not all committed yet.
 	synced                 mark  // The last one whose records are.
+	heldStart              mark  // Since when an open transaction holds the log start at this offset.
 
 	history      *mirrorstate.History
 	historyAt    time.Time
@@ -268,15 +271,26 @@ func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	}
 }
 
-// LimitStart returns how far the log start may rise if the coordinator allows an offset.
-func (p *Partition) LimitStart(log Log, allowed int64) int64 {
-	switch {
-	case !p.continues(log):
+// LimitStart returns how far the log start may rise if the coordinator allows an offset. stable is the last stable offset.
+//
+// The start waits at an open transaction. A replica that begins behind that would not know it, and not abort it at a promotion.
+func (p *Partition) LimitStart(now time.Time, log Log, stable, allowed int64) int64 {
+	if !p.continues(log) {
 		return log.Start
-	case p.sourceStart < 0:
+	}
+	if p.sourceStart >= 0 {
+		allowed = min(allowed, p.sourceStart)
+	}
+	if stable >= allowed {
 		return allowed
 	}
-	return min(allowed, p.sourceStart)
+	if p.heldStart.at.IsZero() || p.heldStart.end != stable {
+		p.heldStart = mark{at: now, end: stable}
+	}
+	if now.Sub(p.heldStart.at) > maxStartHold {
+		return allowed
+	}
+	return stable
 }
 
 // Describe fills in what the partition knows.

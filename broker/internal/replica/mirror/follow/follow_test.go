@@ -135,3 +135,13 @@ func TestWhichReasonADoubtReports(t *testing.T) {
 		}
 	}
 }
+
+func TestHangingTransactionHoldsTheStartOnlyForAWhile(t *testing.T) {
+	now, p, log := time.Unix(1, 0), New(false), Log{End: 2, HighWatermark: 2}
+	p.OnResponse(now, Log{}, Response{Sent: now, LogStart: -1, HighWatermark: 2, Records: slices.Concat(newBatch(0), newBatch(1))})
+	for i, want := range []int64{1, 1, 2} {
+		if got := p.LimitStart(now.Add(time.Duration(i)*maxStartHold), log, 1, 2); got != want {
+			t.Errorf("after %d hours the start may rise to %d, want %d", i, got, want)
+		}
+	}
+}
