@@ -76,8 +76,16 @@ func tableSettings() []*SettingDefinition {
 			Doc:   "The age of its newest row at which a file leaves the topic's table; -1 is never. It holds only while moldau.table is on.",
 		},
 		{
-			Name: TableContext, Type: String, Class: Works,
+			Name: TableContext, Type: String, Class: Works, check: valueValidator{text: CheckSchemaContext},
 			Doc: "The context of the schema registry to which the ids of the topic's records belong, such as .staging, or . for the default. Without it, a table waits if an id may belong to another context than the default.",
 		},
 	}
+}
+
+// CheckSchemaContext returns why a text is no value for TableContext, or "". With a colon, it would name another context.
+func CheckSchemaContext(name string) (why string) {
+	if strings.Contains(name, ":") {
+		return "Write the context without colons, such as .staging"
+	}
+	return ""
 }

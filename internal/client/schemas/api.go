@@ -97,6 +97,24 @@ func (c *Client) Version(ctx context.Context, subject string, version int) (Vers
 	return request[Version](ctx, c, http.MethodGet, versionPath(subject, version)+"?deleted="+strconv.FormatBool(version != Latest), nil)
 }
 
+// Referenced returns the version that a reference means. If its subject has become an alias since, [Client.Version] gives that of
+// another subject, and only the list of all schemas still has the right one.
+func (c *Client) Referenced(ctx context.Context, r schema.Reference) (Version, error) {
+	subject := strings.TrimPrefix(r.Subject, ":.:")
+	v, err := c.Version(ctx, r.Subject, r.Version)
+	if StatusOf(err) != http.StatusNotFound && (err != nil || v.Subject == "" || v.Subject == subject) {
+		return v, err
+	}
+	all, listErr := request[[]Version](ctx, c, http.MethodGet, "/schemas?deleted=true&subjectPrefix="+url.QueryEscape(subject), nil)
+	if i := slices.IndexFunc(all, func(o Version) bool { return o.Subject == subject && o.Version == r.Version }); i >= 0 {
+		return all[i], nil
+	}
+	if status := StatusOf(listErr); listErr != nil && (status/100 != 4 || status == http.StatusTooManyRequests) {
+		return Version{}, listErr
+	}
+	return v, err
+}
+
 // ByID returns the schema that the id of a record names. subject may be empty; it only chooses the context.
 func (c *Client) ByID(ctx context.Context, id schemaid.ID, subject string) (Version, error) {
 	if id.IsGUID {
@@ -137,7 +155,7 @@ func (c *Client) byGUID(ctx context.Context, id schemaid.ID, subject string) (Ve
 // Parse parses a schema of this registry, and fetches the schemas that it refers to.
 func (c *Client) Parse(ctx context.Context, v Version) (*schema.Schema, error) {
 	return schema.ParseStored(v.Source(), func(r schema.Reference) (schema.Source, error) {
-		found, err := c.Version(ctx, r.Subject, r.Version)
+		found, err := c.Referenced(ctx, r)
 		return found.Source(), err
 	})
 }

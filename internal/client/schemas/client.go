@@ -22,6 +22,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/moldau-broker/moldau/internal/roots"
 )
@@ -45,6 +46,8 @@ type Options struct {
 	Token string
 	// TLS configures https. Nil trusts the system's authorities.
 	TLS *tls.Config
+	// Timeout, if not 0, limits each request. The error then wraps context.DeadlineExceeded.
+	Timeout time.Duration
 }
 
 // Client sends requests to a registry. Their time limit is that of their context. Any goroutine may use it.
@@ -104,12 +107,20 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) (err 
 			return err
 		}
 	}
+	if c.opts.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.opts.Timeout)
+		defer cancel()
+	}
 	for _, node := range c.nodes {
 		err = c.send(ctx, *node, method, path, body, out)
 		// A second DELETE of "latest" would delete another version.
 		if status := StatusOf(err); err == nil || status > 0 && status < 500 || ctx.Err() != nil || method == http.MethodDelete {
 			break
 		}
+	}
+	if StatusOf(err) >= 500 && c.opts.Timeout > 0 { // A handler in this process still answers.
+		return cmp.Or(ctx.Err(), err)
 	}
 	return err
 }

@@ -43,6 +43,9 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 		subject = ":" + name + ":" + subject
 	}
 	v, err := registry.ByID(ctx, id, subject)
+	if prefix := ":" + name + ":"; name != "." && !id.IsGUID && (err == nil && v.Context() != prefix || hasCode(err, schemaNotFound)) {
+		v, err = registry.ByID(ctx, id, prefix) // The subject may be an alias in another context.
+	}
 	if len(v.Contexts) > 1 && in != "" && !slices.Contains(v.Contexts, name) { // No setting could decide that.
 		return nil, fmt.Errorf("%w: the context %s does not have the guid %s, and several others do, each with its own references", ErrNoSchema, name, id)
 	}
@@ -72,7 +75,7 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 	}
 	var fetchErr error
 	parsed, err := schema.ParseStored(v.Source(), func(r schema.Reference) (schema.Source, error) {
-		found, err := registry.Version(ctx, r.Subject, r.Version)
+		found, err := registry.Referenced(ctx, r)
 		if err != nil && !hasCode(err, subjectNotFound) && !hasCode(err, versionNotFound) {
 			fetchErr = err
 		}

@@ -35,7 +35,7 @@ func TestTrap19RegistryIsDown(t *testing.T) {
 	} {
 		registry, _ := schemas.New(schemas.Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			a := tc.byID
-			if strings.HasPrefix(r.URL.Path, "/subjects/") {
+			if !strings.HasPrefix(r.URL.Path, "/schemas/ids/") {
 				a = tc.reference
 			}
 			w.WriteHeader(a.status)

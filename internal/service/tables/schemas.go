@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	registryTimeout = 5 * time.Second
+	// registryTimeout is for one request, and schemaTimeout for all of one schema. Each reference needs one.
+	registryTimeout, schemaTimeout = 5 * time.Second, 30 * time.Second
 	// registryRest is how long jobs fail at once after the registry has not answered in time. Each would else hold a
 	// thread for registryTimeout, also against tables that need no registry.
 	registryRest = 15 * time.Second
@@ -62,7 +63,7 @@ type schemaKey struct {
 }
 
 func newSchemaSource(node broker.TablesAccess, maxBytes int) (*schemaSource, error) {
-	o := schemas.Options{URL: node.Settings(config.TablesRegistry)}
+	o := schemas.Options{URL: node.Settings(config.TablesRegistry), Timeout: registryTimeout}
 	s := &schemaSource{node: node, isOwn: o.URL == "", maxBytes: maxBytes}
 	if s.isOwn {
 		o.Handler = node.OwnRegistry
@@ -83,7 +84,7 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	if found, err := s.recall(key, r.id); found != nil || err != nil {
 		return found, err
 	}
-	asking, cancel := context.WithTimeout(ctx, registryTimeout)
+	asking, cancel := context.WithTimeout(ctx, schemaTimeout)
 	defer cancel()
 	began := time.Now()
 	found, err := serde.FetchSchema(asking, s.client, id, by.Context, by.Topic+"-value")
@@ -98,8 +99,8 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 		err = fmt.Errorf("%w; give the topic the setting %s, which is . for the default", err, config.TableContext)
 	case errors.Is(err, serde.ErrNoSchema):
 		err = cmp.Or(s.awaitLocked(id, by, r), err)
-	case err != nil && asking.Err() != nil && ctx.Err() == nil:
-		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", registryTimeout)
+	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", time.Since(began).Round(time.Second))
 		err = s.mu.failure
 	}
 	return found, err

@@ -3,6 +3,7 @@ package tablestest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -124,6 +125,39 @@ func TestMirroredRecordsNeedTheSchemasOfTheirSource(t *testing.T) {
 		wantWait("(diverged)")
 		report(mirrorstate.Partition{Proven: true})
 		c.wantRows("t", "0:0")
+	})
+}
+
+// Each record is the int 1. As a string, it is a row with an error.
+func TestAliasChangesNoRow(t *testing.T) {
+	run(t, 1, "moldau.registry.listener=127.0.0.1:8081", func(c *cluster) {
+		send := func(method, path, body string) {
+			if code, answer := c.call("", method, c.RegistryURLs()[0]+path, body); code != http.StatusOK {
+				t.Fatal(answer)
+			}
+		}
+		registerRecord := func(subject, name, fieldType, more string) {
+			text := `{"type":"record","name":"` + name + `","fields":[{"name":"f","type":"` + fieldType + `"}]}`
+			send(http.MethodPost, "/subjects/"+subject+"/versions", fmt.Sprintf(`{"schema":%q%s}`, text, more))
+		}
+		c.register(":.prod:b-value", "int")
+		c.register(":.test:x", "string")
+		registerRecord("shared", "In", "int", "")
+		registerRecord("a-value", "Out", "In", `,"references":[{"name":"In","subject":"shared","version":1}]`)
+		registerRecord("other", "In", "string", "")
+		c.createTopic("a", 1, "moldau.table=schema")
+		c.createTopic("b", 1, "moldau.table=schema moldau.table.schema.context=.prod")
+		for i, aliases := range [][2]string{{"other", ":.test:x"}, {"missing", ":.missing:x"}} {
+			send(http.MethodPut, "/config/shared", `{"alias":"`+aliases[0]+`"}`)
+			send(http.MethodPut, "/config/:.prod:b-value", `{"alias":"`+aliases[1]+`"}`)
+			c.produce("a", 0, framed(2, 2))
+			c.produce("b", 0, framed(1, 2))
+			c.wantRows("a", offsets(0, 0, i+1))
+			c.wantRows("b", offsets(0, 0, i+1))
+		}
+		if set(c.ctx(), c.admin, "b", config.TableContext+"=:.prod:") == nil {
+			t.Error("a context with colons is accepted, and means the default")
+		}
 	})
 }
 

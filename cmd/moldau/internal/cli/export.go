@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 type exportFlags struct {
@@ -73,6 +74,9 @@ func parseExportMoment(flag, text string, now time.Time) (export.Moment, error) 
 
 func (f exportFlags) parse(cmd *cobra.Command, topic string) (o export.Options, err error) {
 	o = export.Options{Topic: topic, SchemaContext: f.context, AllowGaps: f.allowGaps, AllowDenied: f.allowDenied, KeepUndecoded: cmd.Flags().Changed("mode")}
+	if why := config.CheckSchemaContext(f.context); why != "" {
+		return o, usageErrorf("--schema-context %s: %s", f.context, why)
+	}
 	now := time.Now()
 	if o.From, err = parseExportMoment("from", f.from, now); err != nil {
 		return o, err
