@@ -43,6 +43,11 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if complete && was == nil && l.MayBeCompacted() {
 		known.listed = list
 	}
+	if !clean {
+		if found, err = l.finishInterruptedRetention(now, found, p.start); err != nil {
+			return err
+		}
+	}
 	if found, err = l.setForeignSegmentsAside(now, found, known); err != nil {
 		return err
 	}
