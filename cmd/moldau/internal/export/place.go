@@ -3,7 +3,6 @@ package export
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -71,19 +70,19 @@ func (p *place) read(ctx context.Context, key string) (*State, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	s := new(State)
-	if json.Unmarshal(text, s) != nil || !s.isValid() || s.Finished.IsZero() != (key != successKey) {
+	s, ok := decodeState(text)
+	if !ok || s.Finished.IsZero() != (key != successKey) {
 		return nil, fmt.Errorf("the place has a file %s that is damaged, or that another program or a later release has written; choose an empty place", key)
 	}
 	return s, nil
 }
 
 func (p *place) write(ctx context.Context, key string, s *State) error {
-	text, err := json.Marshal(s)
+	text, err := encodeState(s)
 	if err != nil {
 		return err
 	}
-	return p.try(ctx, func() error { return objectstore.PutBytes(ctx, p.store, key, append(text, '\n')) })
+	return p.try(ctx, func() error { return objectstore.PutBytes(ctx, p.store, key, text) })
 }
 
 // open returns the export that the place holds, or nil if it is empty. The last note that has a state counts.
