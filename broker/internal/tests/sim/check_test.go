@@ -413,7 +413,7 @@ func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
 	}
 	var offset int64
 	if k < dataParts {
-		offset = w.bucket.deleted[k]
+		offset = min(w.bucket.deleted[k], r.LogStartOffset()) // A deletion may have been refused.
 	}
 	for offset < history.end {
 		res := readReplica(r, replica.ReadRequest{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})

@@ -132,7 +132,8 @@ func (w *simulation) checkScrubFindsNothing() {
 	for _, n := range w.nodes {
 		for k := range partCount {
 			if n.running.scrub(k); n.running.replica(k) != nil && n.running.replica(k).NeedsRepair() {
-				failInvariant("sound files", "a scrub finds a fault in %s on node %d", parts[k], n.id)
+				log := n.running.replica(k).Log()
+				failInvariant("sound files", "a scrub finds a fault in %s on node %d, whose local records begin at %d: %v", parts[k], n.id, log.LocalStartOffset(), log.Damage())
 			}
 		}
 	}
