@@ -12,7 +12,7 @@
 // The leader then takes the metadata, has the brokers upload the batches up to the noted offsets, and stores a cut.
 // Produce and fetch go on all the time. Only the markers wait, for a few round trips and at most holdLimit.
 //
-// A cut is whole if no leader has changed during the round, and all holds have lasted. Then:
+// A cut is whole if all holds have lasted, no leader has changed during the round, and no topic was deleted, purged or promoted. Then:
 //
 //   - Each transaction has all its records and all its markers in the cut, or no marker. A restore aborts the second kind.
 //   - No offset of a group is ahead of its partition, of the output that was acknowledged before its commit, or behind

@@ -49,7 +49,8 @@ func liveBrokers(im *controller.Image) (ids []int32) {
 func (l *Leader) observe(ctx context.Context, unshared string) moment {
 	m := moment{at: time.Now(), wall: l.cfg.WallClock(), notes: map[catalog.ID]*catalog.Note{}}
 	var nodes []int32
-	for b := range l.cfg.Cluster.Image().Brokers() {
+	before := l.cfg.Cluster.Image()
+	for b := range before.Brokers() {
 		switch {
 		case b.Fenced:
 		case l.sharesStore(b.ID, b.Epoch):
@@ -90,8 +91,28 @@ func (l *Leader) observe(ctx context.Context, unshared string) moment {
 			m.expected = append(m.expected, catalog.Expected{ID: catalog.ID{Topic: t.ID, Index: p.ID}, Topic: t.Name, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch})
 		}
 	}
-	m.trouble = cmp.Or(m.trouble, catalog.Missing(m.expected, m.notes))
+	m.trouble = cmp.Or(m.trouble, catalog.Missing(m.expected, m.notes), findLateChange(before, m.image))
 	return m
+}
+
+// finalSettings are the topic settings whose change can delete records, or ends their copy. People change them when the readers are done.
+var finalSettings = []string{config.RetentionMs, config.RetentionBytes, config.CleanupPolicy, config.Mirror, config.Table}
+
+// findLateChange returns why the metadata after a round may not fit its notes, or "". A cut that has the deletion of a topic must
+// also have the last work of its groups and its table, because they cannot repeat it.
+func findLateChange(before, after *controller.Image) string {
+	for t := range before.Topics() {
+		if _, ok := after.TopicByID(t.ID); !ok {
+			return fmt.Sprintf("the topic %s was deleted during the round", t.Name)
+		}
+		old, now := before.ResourceConfig(controller.KindTopic, t.Name), after.ResourceConfig(controller.KindTopic, t.Name)
+		for _, key := range finalSettings {
+			if old[key] != now[key] {
+				return fmt.Sprintf("the setting %s of %s has changed during the round", key, t.Name)
+			}
+		}
+	}
+	return ""
 }
 
 // leaveOut empties the notes of a topic that the settings exclude. A tiered topic stays in the backup: a restored cluster

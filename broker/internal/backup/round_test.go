@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,19 +24,26 @@ type fakeBroker struct {
 	Cluster
 	Transactions
 
+	images       *controller.ImageBuilder
 	image        *controller.Image
 	noController bool
 	answer       reply
+	onCall       func()
 }
 
 func newFakeBroker(t *testing.T) (*fakeBroker, Config) {
-	images := controller.NewImageBuilder("cluster", nil)
-	if err := images.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: metadata.EncodeRecord(&metadata.RegisterBrokerRecord{BrokerID: 1}, 0)}); err != nil {
-		t.Fatal(err)
-	}
-	b := new(fakeBroker)
-	b.image, _ = images.Image(10, -1, 0)
+	b := &fakeBroker{images: controller.NewImageBuilder("cluster", nil), onCall: func() {}}
+	b.apply(t, &metadata.RegisterBrokerRecord{BrokerID: 1})
 	return b, Config{NodeID: 1, Cluster: b, Transactions: b, Random: func() uint64 { return 1 }, WallClock: time.Now}
+}
+
+func (b *fakeBroker) apply(t *testing.T, records ...metadata.Record) {
+	for _, r := range records {
+		if err := b.images.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: metadata.EncodeRecord(r, 0)}); err != nil {
+			t.Error(err)
+		}
+	}
+	b.image, _ = b.images.Image(10, -1, 0)
 }
 
 func (b *fakeBroker) Image() *controller.Image   { return b.image }
@@ -45,6 +53,7 @@ func (*fakeBroker) HoldMarkers(time.Time)        {}
 func (*fakeBroker) HoldState() marker.HoldState  { return marker.Quiet }
 
 func (b *fakeBroker) Call(context.Context, int32, []byte) ([]byte, error) {
+	b.onCall()
 	return encode(b.answer), nil
 }
 
@@ -109,5 +118,32 @@ func TestLastStepOfARound(t *testing.T) {
 func TestTablesAreNotedBeforeTheRecords(t *testing.T) {
 	if got := stepOf("__moldau_tables"); got != stepGroups {
 		t.Errorf("the journal of the tables is noted in the step %s", got)
+	}
+}
+
+// The groups and the tables are noted before the metadata. So a cut could have a deletion, but not the work that came before it.
+func TestRoundDuringADeletionIsLoose(t *testing.T) {
+	set := func(name, value string) metadata.Record {
+		return &metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: "t", Name: name, Value: &value}
+	}
+	remove := &metadata.RemoveTopicRecord{TopicID: [16]byte{1}}
+	for name, c := range map[string]struct {
+		changes []metadata.Record
+		want    string
+	}{
+		"deleted":         {[]metadata.Record{remove}, "t was deleted"},
+		"made again":      {[]metadata.Record{remove, &metadata.TopicRecord{Name: "t", TopicID: [16]byte{2}}}, "t was deleted"},
+		"purged":          {[]metadata.Record{set("retention.ms", "1")}, "retention.ms of t"},
+		"promoted":        {[]metadata.Record{set("moldau.mirror", "")}, "moldau.mirror of t"},
+		"another setting": {[]metadata.Record{set("flush.ms", "1")}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, cfg := newFakeBroker(t)
+			b.apply(t, &metadata.TopicRecord{Name: "t", TopicID: remove.TopicID}, set("moldau.mirror", "source=east"))
+			b.onCall = sync.OnceFunc(func() { b.apply(t, c.changes...) })
+			l := NewLeader(cfg)
+			expectTrouble(t, l.observe(t.Context(), "").trouble, c.want)
+			expectTrouble(t, l.observe(t.Context(), "").trouble, "")
+		})
 	}
 }
