@@ -2,9 +2,11 @@ package export
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
+	"io"
 )
 
 // checksumField is the last field of a stored state. It covers all bytes before it, because one wrong digit of an offset
@@ -21,11 +23,36 @@ func encodeState(s *State) ([]byte, error) {
 	return append(text, endOfState(text)...), err
 }
 
-// decodeState also takes the state of an earlier build, which has no checksum.
 func decodeState(text []byte) (s *State, ok bool) {
-	if i := bytes.LastIndex(text, []byte(checksumField)); i >= 0 && !bytes.Equal(text[i:], endOfState(text[:i])) {
+	if i := bytes.LastIndex(text, []byte(checksumField)); i < 0 || !bytes.Equal(text[i:], endOfState(text[:i])) {
 		return nil, false
 	}
 	s = new(State)
 	return s, json.Unmarshal(text, s) == nil && s.isValid()
+}
+
+// checksumOf reads in large pieces, because each can be a request to a bucket.
+func checksumOf(file io.ReaderAt, size int64) (uint32, error) {
+	sum := crc32.NewIEEE()
+	_, err := io.CopyBuffer(sum, io.NewSectionReader(file, 0, size), make([]byte, min(max(size, 1), 4<<20)))
+	return sum.Sum32(), err
+}
+
+// checkFiles reads the files of earlier runs. Their sizes must have been checked.
+func (e *exporter) checkFiles(ctx context.Context) error {
+	if len(e.state.Files) > 1 {
+		e.Warn(fmt.Sprintf("reading the %d files that are there, to compare their checksums", len(e.state.Files)))
+	}
+	for _, f := range e.state.Files {
+		if sum, err := checksumOf(e.place.file(ctx, f), f.Bytes); err != nil {
+			return fmt.Errorf("checking %s: %w", f.Name, err)
+		} else if sum != f.CRC32 {
+			return errChangedFile(f)
+		}
+	}
+	return nil
+}
+
+func errChangedFile(f File) error {
+	return fmt.Errorf("the export's file %s is missing or has changed; empty the place, and export again", f.Name)
 }

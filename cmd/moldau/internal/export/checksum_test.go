@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 func TestFlippedBitChangesNoState(t *testing.T) {
@@ -15,10 +16,23 @@ func TestFlippedBitChangesNoState(t *testing.T) {
 	for bit := range 8 * len(text) {
 		damaged := bytes.Clone(text)
 		damaged[bit/8] ^= 1 << (bit % 8)
-		if s, ok := decodeState(damaged); ok {
-			if again, _ := encodeState(s); !bytes.Equal(again, text) {
-				t.Fatalf("this is accepted: %s", damaged)
-			}
+		if _, ok := decodeState(damaged); ok {
+			t.Fatalf("this is accepted: %s", damaged)
 		}
+	}
+}
+
+// A file keeps its size if a disk or a copy has zeroed a part of it.
+func TestDamagedFileEndsTheNextRun(t *testing.T) {
+	for _, isFinished := range []bool{true, false} {
+		withRig(t, 1, func(r *rig) {
+			r.add(0, 1, 1)
+			f := r.gives("0/0").Files[0]
+			r.must(objectstore.PutBytes(r.t.Context(), r.store, f.Name, make([]byte, f.Bytes)))
+			if !isFinished {
+				r.must(r.store.Delete(r.t.Context(), successKey))
+			}
+			r.fails(f.Name + " is missing or has changed")
+		})
 	}
 }

@@ -196,7 +196,13 @@ func (e *exporter) begin(ctx context.Context) error {
 	if err := e.place.commit(ctx, e.state, ""); err != nil {
 		return err
 	}
-	return e.place.tidy(ctx, e.state)
+	if err := e.place.tidy(ctx, e.state); err != nil {
+		return err
+	}
+	if err := e.checkFiles(ctx); err != nil {
+		return cmp.Or(e.place.checkClaim(ctx), err) // A later run may have replaced the file.
+	}
+	return nil
 }
 
 // open sets the state to that of the place, which is nil if that is empty. It refuses another export.
@@ -225,7 +231,10 @@ func (e *exporter) checkFinished(ctx context.Context) error {
 			err = errors.Join(err, e.place.delete(ctx, key))
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return e.checkFiles(ctx)
 }
 
 // readPrevious returns the export after which the wanted one begins, or nil. It notes that in wanted.

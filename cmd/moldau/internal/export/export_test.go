@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -787,7 +786,7 @@ func TestAfterWithOldMetadata(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		s := r.gives()
 		s.Partitions = append(s.Partitions, Partition{Partition: 1})
-		text, _ := json.Marshal(s)
+		text, _ := encodeState(s)
 		r.must(objectstore.PutBytes(r.t.Context(), r.store, successKey, text))
 		r.options.After = r.store
 		r.moveTo(objectstore.NewMem())

@@ -113,7 +113,11 @@ func errForeignFile(key string) error {
 
 // upload stores a file under a new name. It counts only after a commit.
 func (p *place) upload(ctx context.Context, s *State, number int, body io.ReaderAt, info datafile.Info, schema *columns.Schema) (File, error) {
-	f := File{fmt.Sprintf("part-%05d-%s-%s.parquet", number, s.ID, randomName()), info.Rows, info.Bytes, schema.ID}
+	sum, err := checksumOf(body, info.Bytes)
+	if err != nil {
+		return File{}, err
+	}
+	f := File{fmt.Sprintf("part-%05d-%s-%s.parquet", number, s.ID, randomName()), info.Rows, info.Bytes, schema.ID, sum}
 	if err := p.checkClaim(ctx); err != nil {
 		return f, err
 	}
@@ -139,7 +143,7 @@ func (p *place) findLeftovers(ctx context.Context, s *State) (left []string, _ e
 	}
 	for _, f := range s.Files {
 		if sizes[f.Name] != f.Bytes {
-			return nil, fmt.Errorf("the export's file %s is missing or has changed; empty the place, and export again", f.Name)
+			return nil, errChangedFile(f)
 		}
 		delete(sizes, f.Name)
 	}

@@ -89,6 +89,7 @@ type File struct {
 	Rows     int64  `json:"rows"`
 	Bytes    int64  `json:"bytes"`
 	SchemaID int32  `json:"schema_id"` // Of the export's own schemas, not of the registry's.
+	CRC32    uint32 `json:"crc32"`     // IEEE, of all bytes.
 }
 
 // isValid checks a stored state as far as a run relies on it.

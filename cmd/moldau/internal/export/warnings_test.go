@@ -1,7 +1,6 @@
 package export
 
 import (
-	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -24,7 +23,7 @@ func (r *rig) expectWarning(text string, isExpected bool) {
 
 // goOnAfter makes the next run an export after the given state, to a new place.
 func (r *rig) goOnAfter(s *State) {
-	text, err := json.Marshal(s)
+	text, err := encodeState(s)
 	r.must(errors.Join(err, objectstore.PutBytes(r.t.Context(), r.store, successKey, text)))
 	r.options.After = r.store
 	r.moveTo(objectstore.NewMem())
