@@ -99,7 +99,7 @@ func (p *Partition) checkEpochsAreKnown(lastEpoch int32, offset int64, byEpochs 
 		if offset <= h.From {
 			break
 		}
-		if next := repair.NextIntact(p.log, holes[i:], p.LogEndOffset()); p.log.EpochForOffset(next-1) <= lastEpoch && lastEpoch < p.log.EpochForOffset(next) {
+		if repair.MayHideEndOfEpoch(p.log, holes[i:], p.LogEndOffset(), lastEpoch) {
 			return &logstore.DamagedError{Dir: p.log.Dir(), From: h.From, To: h.To}
 		}
 	}

@@ -11,8 +11,18 @@ import (
 // A start after a crash reads the newest leader epochs from the batches. It gives a hole the epoch before it, although later
 // ones may have begun in it. Only the next intact batch bounds them, and further holes or a gap of compaction may come first.
 
-// NextIntact returns the offset of the first intact batch after holes[0], or end if there is none. holes are ascending.
-func NextIntact(log Log, holes []Range, end int64) int64 {
+// MayHideEndOfEpoch reports whether a leader epoch may end in holes[0]. holes are ascending, and end is that of the log.
+func MayHideEndOfEpoch(log Log, holes []Range, end int64, epoch int32) bool {
+	next, err := nextIntact(log, holes, end)
+	latest := next
+	if err != nil {
+		latest = end
+	}
+	return log.EpochForOffset(next-1) <= epoch && epoch < log.EpochForOffset(latest)
+}
+
+// nextIntact returns the offset of the first intact batch after holes[0], or end if there is none. With an error, that batch may be later.
+func nextIntact(log Log, holes []Range, end int64) (int64, error) {
 	for i, h := range holes {
 		to := end
 		if i+1 < len(holes) {
@@ -23,15 +33,15 @@ func NextIntact(log Log, holes []Range, end int64) int64 {
 		}
 		for b, err := range log.Batches(h.To, to) {
 			if err != nil {
-				return h.To // The next attempt knows of this hole, too.
+				return h.To, err
 			}
-			return b.BaseOffset()
+			return b.BaseOffset(), nil
 		}
 	}
-	return end
+	return end, nil
 }
 
-// intactAfter is NextIntact for the hole with an offset. It returns false if the offset is in no hole.
+// intactAfter is nextIntact for the hole with an offset. It returns false if the offset is in no hole.
 func (a *attempt) intactAfter(offset int64) (next int64, ok bool) {
 	for i, h := range a.Holes {
 		if offset < h.From || h.To <= offset {
@@ -41,7 +51,9 @@ func (a *attempt) intactAfter(offset int64) (next int64, ok bool) {
 			a.intact = make([]int64, len(a.Holes))
 		}
 		if a.intact[i] == 0 {
-			a.intact[i] = NextIntact(a.Log, a.Holes[i:], a.End)
+			var err error
+			a.intact[i], err = nextIntact(a.Log, a.Holes[i:], a.End)
+			a.noteFailedRead(Range{a.intact[i], a.intact[i] + 1}, err) // After other errors, the next attempt knows of another hole.
 		}
 		return a.intact[i], true
 	}

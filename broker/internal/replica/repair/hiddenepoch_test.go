@@ -41,14 +41,7 @@ func TestHiddenEpochWithoutAnIntactNeighbor(t *testing.T) {
 		after   func(own testReplica) // What our log has after the hole at offset 1.
 	}{
 		"the end of a leader's log": {false, func(own testReplica) { own.AssignEpoch(3) }},
-		"a gap of compaction": {true, func(own testReplica) {
-			b := batch.NewBuilder(batch.DefaultHeaderFields(5, 3))
-			b.Append(time.Now().UnixMilli(), []byte("c"), []byte("3"))
-			p, err := own.BeginPatch() // It seals the segment, so that the hole ends before the gap.
-			must(own.t, err)
-			p.Close()
-			must(own.t, own.AppendAsFollower(time.Now(), b.Build()))
-		}},
+		"a gap of compaction":       {true, testReplica.addAfterGap},
 	} {
 		for _, isKnownCommitted := range []bool{false, true} {
 			all := newReplicas(t, 2, tc.compact)
@@ -134,4 +127,14 @@ func (r testReplica) afterKill() testReplica {
 	}))
 	r.Log = s.Logs()[0]
 	return r
+}
+
+// addAfterGap appends offset 5 in leader epoch 3.
+func (r testReplica) addAfterGap() {
+	b := batch.NewBuilder(batch.DefaultHeaderFields(5, 3))
+	b.Append(time.Now().UnixMilli(), []byte("c"), []byte("3"))
+	p, err := r.BeginPatch() // It seals the segment, so that the hole ends before the gap.
+	must(r.t, err)
+	p.Close()
+	must(r.t, r.AppendAsFollower(time.Now(), b.Build()))
 }

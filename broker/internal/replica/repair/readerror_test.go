@@ -26,7 +26,6 @@ func (l *failingLog) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 	return func(yield func(batch.Batch, error) bool) { yield(nil, &fs.PathError{Op: "read", Err: syscall.EIO}) }
 }
 
-// Each read of the damaged log fails in turn. The attempt must fail, or decide as without that error.
 func TestReadErrorChangesNoRepair(t *testing.T) {
 	for seed := range uint64(100) {
 		synctest.Test(t, func(t *testing.T) {
@@ -36,26 +35,53 @@ func TestReadErrorChangesNoRepair(t *testing.T) {
 			if all[0].harm(harmed); !ok || all[0].Damage() == nil {
 				return
 			}
-			p, err := all[0].BeginPatch()
-			must(t, err)
-			defer p.Close()
-			attempt := func(log Log) (replaced []replacement, _ Result, _ error) {
-				job := all[0].newJob(p, 0, all[1:])
-				job.Log, job.Replace = log, func(from, to int64, b batch.Batch) error {
-					replaced = append(replaced, newReplacement(from, to, b))
-					return nil
-				}
-				result, err := Run(job)
-				return replaced, result, err
-			}
-			sound := &failingLog{Log: all[0]}
-			want, wantResult, err := attempt(sound)
-			must(t, err)
-			for n := 1; n <= sound.reads; n++ {
-				if got, result, err := attempt(&failingLog{Log: all[0], failing: n}); err == nil && (!slices.Equal(got, want) || result != wantResult) {
-					t.Errorf("seed %d, read %d: %+v with %v, want %+v with %v", seed, n, result, got, wantResult, want)
-				}
+			if failEachRead(t, all); t.Failed() {
+				t.Log("seed", seed)
 			}
 		})
+	}
+}
+
+// A gap of compaction follows the hole, so only a read tells that epoch 2 may have begun in it.
+func TestReadErrorHidesNoEpoch(t *testing.T) {
+	all := newReplicas(t, 2, true)
+	own, intact := all[0], all[1]
+	for _, r := range all {
+		r.add(1, false, "a=1")
+		r.SetHighWatermark(1)
+	}
+	own.add(1, false, "b=damaged")
+	own.harm(Range{1, 2})
+	own.addAfterGap()
+	intact.add(2, false, "b=committed")
+	failEachRead(t, all)
+	for failing := range 2 {
+		if !MayHideEndOfEpoch(&failingLog{Log: own, failing: failing}, []Range{{1, 2}}, own.EndOffset(), 2) {
+			t.Errorf("read %d: a follower with epoch 2 would cut off its committed batch", failing)
+		}
+	}
+}
+
+// failEachRead repairs all[0], whose reads fail in turn. Each attempt must fail, or decide as without that error.
+func failEachRead(t *testing.T, all []testReplica) {
+	p, err := all[0].BeginPatch()
+	must(t, err)
+	defer p.Close()
+	attempt := func(log Log) (replaced []replacement, _ Result, _ error) {
+		job := all[0].newJob(p, 0, all[1:])
+		job.Log, job.Replace = log, func(from, to int64, b batch.Batch) error {
+			replaced = append(replaced, newReplacement(from, to, b))
+			return nil
+		}
+		result, err := Run(job)
+		return replaced, result, err
+	}
+	sound := &failingLog{Log: all[0]}
+	want, wantResult, err := attempt(sound)
+	must(t, err)
+	for n := 1; n <= sound.reads; n++ {
+		if got, result, err := attempt(&failingLog{Log: all[0], failing: n}); err == nil && (!slices.Equal(got, want) || result != wantResult) {
+			t.Errorf("read %d: %+v with %v, want %+v with %v", n, result, got, wantResult, want)
+		}
 	}
 }
