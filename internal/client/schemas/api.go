@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -105,14 +106,32 @@ func (c *Client) Referenced(ctx context.Context, r schema.Reference) (Version, e
 	if StatusOf(err) != http.StatusNotFound && (err != nil || v.Subject == "" || v.Subject == subject) {
 		return v, err
 	}
-	all, listErr := request[[]Version](ctx, c, http.MethodGet, "/schemas?deleted=true&subjectPrefix="+url.QueryEscape(subject), nil)
-	if i := slices.IndexFunc(all, func(o Version) bool { return o.Subject == subject && o.Version == r.Version }); i >= 0 {
-		return all[i], nil
+	own, listErr := OwnVersions(ctx, c.Do, subject, true)
+	if i := slices.IndexFunc(own, func(o Version) bool { return o.Version == r.Version }); i >= 0 {
+		return own[i], nil
 	}
-	if status := StatusOf(listErr); listErr != nil && (status/100 != 4 || status == http.StatusTooManyRequests) {
-		return Version{}, listErr
+	status := StatusOf(listErr)
+	isDenied := status == http.StatusUnauthorized || status == http.StatusForbidden
+	if listErr != nil && (status/100 != 4 || status == http.StatusTooManyRequests || isDenied && err == nil) {
+		return Version{}, fmt.Errorf("listing the schemas of %s, which may be an alias: %w", subject, listErr)
 	}
 	return v, err
+}
+
+// OwnVersions returns the versions that a subject has itself, also if it has become an alias. do is [Client.Do], and gets each page.
+func OwnVersions(ctx context.Context, do func(ctx context.Context, method, path string, in, out any) error, subject string, deleted bool) (own []Version, _ error) {
+	const limit = 50 // So many of the largest schemas fit into an answer.
+	for offset := 0; ; offset += limit {
+		var page []Version
+		path := fmt.Sprintf("/schemas?subjectPrefix=%s&deleted=%t&offset=%d&limit=%d", url.QueryEscape(subject), deleted, offset, limit)
+		if err := do(ctx, http.MethodGet, path, nil, &page); err != nil {
+			return nil, err
+		}
+		own = append(own, slices.DeleteFunc(page, func(v Version) bool { return v.Subject != subject })...)
+		if len(page) != limit {
+			return own, nil
+		}
+	}
 }
 
 // ByID returns the schema that the id of a record names. subject may be empty; it only chooses the context.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
@@ -80,6 +81,27 @@ func TestAReferenceIsInTheContextOfItsSchema(t *testing.T) {
 		s, err := FetchSchema(t.Context(), registry, tc.id, tc.in, "t-value")
 		if tc.want == "" && !errors.Is(err, map[bool]error{true: ErrWhichContext, false: ErrNoSchema}[tc.in == ""]) || tc.want != "" && (err != nil || !strings.Contains(s.Format("resolved"), tc.want)) {
 			t.Errorf("%s: the schema lacks %q: %v", name, tc.want, err)
+		}
+	}
+}
+
+// The subject a has become an alias of b. Its own version is on the second page of a list, which a login may be denied.
+func TestAReferenceNeverGetsTheVersionOfAnAliasUnchecked(t *testing.T) {
+	for _, status := range []int{http.StatusOK, http.StatusForbidden} {
+		registry, _ := schemas.New(schemas.Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Path != "/schemas":
+				io.WriteString(w, `{"subject":"b","version":51}`)
+			case r.URL.Query().Get("offset") == "50":
+				io.WriteString(w, `[{"subject":"a","version":51}]`)
+			default:
+				w.WriteHeader(status)
+				io.WriteString(w, "["+strings.Repeat(`{"subject":"a"},`, 49)+"{}]")
+			}
+		})})
+		v, err := registry.Referenced(t.Context(), schema.Reference{Subject: "a", Version: 51})
+		if v.Subject == "b" || (err == nil) != (status == http.StatusOK) {
+			t.Errorf("the list has the status %d: got %+v, %v", status, v, err)
 		}
 	}
 }

@@ -132,21 +132,18 @@ func (c *schemaCopy) readOwnVersions(ctx context.Context, cl *schemas.Client, su
 	if config.Alias == "" {
 		return readSubject(ctx, cl, subject, c.timeout)
 	}
+	do := func(ctx context.Context, method, path string, in, out any) error {
+		return c.do(ctx, cl, method, path, in, out)
+	}
 	byNumber := map[int]schemas.Version{}
 	for _, deleted := range []bool{true, false} { // Older registries do not send the field deleted.
-		const limit = 50 // So many of the largest schemas fit into an answer.
-		for offset, more := 0, true; more; offset += limit {
-			var page []schemas.Version
-			path := fmt.Sprintf("/schemas?subjectPrefix=%s&deleted=%t&offset=%d&limit=%d", url.QueryEscape(subject), deleted, offset, limit)
-			if err := c.do(ctx, cl, http.MethodGet, path, nil, &page); err != nil {
-				return nil, err
-			}
-			for _, v := range page {
-				if v.Deleted = deleted; v.Subject == subject {
-					byNumber[v.Version] = v
-				}
-			}
-			more = len(page) == limit
+		own, err := schemas.OwnVersions(ctx, do, subject, deleted)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range own {
+			v.Deleted = deleted
+			byNumber[v.Version] = v
 		}
 	}
 	if len(byNumber) == 0 {
