@@ -163,7 +163,14 @@ func (p *Partition) LogEndOffset() int64 { return p.log.EndOffset() }
 func (p *Partition) HighWatermark() int64 { return p.log.HighWatermark() }
 
 // LastStableOffset returns the last stable offset. No record below it belongs to an open transaction.
-func (p *Partition) LastStableOffset() int64 { return p.log.LastStableOffset() }
+func (p *Partition) LastStableOffset() int64 {
+	stable := p.log.LastStableOffset()
+	// That of the log ends at the disk. But an unclean election may have opened a transaction again that began in the bucket.
+	if start := p.LogStartOffset(); start < stable && stable <= p.LocalStartOffset() {
+		return min(stable, max(start, p.log.FirstUnstableOffset()))
+	}
+	return stable
+}
 
 // SizeBytes returns the size of the log's batches.
 func (p *Partition) SizeBytes() int64 { return p.log.Size() }

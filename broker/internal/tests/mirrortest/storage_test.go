@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker/restore"
@@ -489,6 +491,32 @@ func TestDisasterWhileTheBucketHangs(t *testing.T) {
 		a.kill()
 		if reply := b.promoteAfterLoss("a"); reply.Sources[0].Partitions[0].IsComplete || !strings.Contains(fmt.Sprint(reply.Notes), "bucket") {
 			t.Errorf("the reply is %+v", reply)
+		}
+	})
+}
+
+// Only the leader syncs a marker before it uploads the transaction. The guide saves the source's records from Stable on.
+func TestDisasterNamesATransactionThatBeganInTheBucket(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "segment.bytes=200")
+		b := w.start("b", 3, withBucket).mirror("a")
+		w.must(b.alter("t", allTiered+" local.retention.bytes=1"))
+		a.produce("t", "k=0")
+		a.begin("x", "t", "k=1 k=2 k=3 k=4 k=5 k=6")(true)
+		b.awaitTiered("t", 4)
+		sleep(5 * time.Second)
+		a.setCut(true)
+		leader := b.leader("t")
+		b.cutPower()
+		b.nodes = slices.Delete(b.nodes, leader-1, leader)
+		b.start()
+		sleep(30 * time.Second)
+		_, err := b.cl.ElectLeaders(w.ctx(), kadm.ElectLiveReplica, nil)
+		w.must(err)
+		b.awaitTiered("t", 4)
+		if p := b.promoteAfterLoss("a").Sources[0].Partitions[0]; p.End > 7 || p.Stable != 1 {
+			t.Errorf("the copy ends at %d, and is stable below %d; want it to lack the marker of the transaction from offset 1", p.End, p.Stable)
 		}
 	})
 }
