@@ -98,6 +98,9 @@ func (m MirrorLog) checkMayAppendLocked(now time.Time, end int64, sizeBytes int)
 	if len(p.openTxns()) > 0 {
 		return errOwnTxnOpen
 	}
+	if sizeBytes == 0 { // A restart makes room.
+		return nil
+	}
 	return p.admitLocked(now, sizeBytes)
 }
 
@@ -191,7 +194,8 @@ func (m MirrorLog) ReplicasStart() int64 {
 
 // CheckNoOwnTxn returns an error while a producer of this cluster has an open transaction from before the mirror.
 func (m MirrorLog) CheckNoOwnTxn() error {
-	if p := m.Partition; p.LastStableOffset() < p.LogEndOffset() && len(p.openTxns()) > 0 {
+	// The stable offset does not show a transaction whose records are deleted, but its marker still comes.
+	if p := m.Partition; p.log.FirstUnstableOffset() < p.LogEndOffset() && len(p.openTxns()) > 0 {
 		return errOwnTxnOpen
 	}
 	return nil

@@ -259,7 +259,8 @@ func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 				if p.Committed < p.End && w.HasStopped(name, i) {
 					return fmt.Errorf("no consumer can read %s-%d from offset %d on, because it has too few in-sync replicas", name, i, p.Committed)
 				}
-				if slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable}, p.Reason) {
+				isMisled := p.Reason == mirrorstate.OtherCluster && w.Local[name].Link.Cluster == c.spec.Cluster // Only its leader has a wrong address.
+				if isMisled || slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable, mirrorstate.Denied}, p.Reason) {
 					return fmt.Errorf("%s-%d is %s", name, i, plan.Explain(p))
 				}
 			}

@@ -244,7 +244,8 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 		if settings, isRead := r.settings[p.Topic]; p.NeedsHistory && isFresh && isRead {
 			hint.History = r.topicOf(w, p.Topic).History(now, t.Link, settings, p)
 		}
-		if start := r.rounds.Start(now, t, client.TopicPartition{Topic: p.Topic, Partition: p.Index}, needs); start > p.Start && p.Reason == "" {
+		mayDelete := p.Reason == "" || p.Reason == mirrorstate.Waiting // It may wait for room. Its leader checks the source first.
+		if start := r.rounds.Start(now, t, client.TopicPartition{Topic: p.Topic, Partition: p.Index}, needs); start > p.Start && mayDelete {
 			hint.Start = start
 		}
 		if hint.History != nil || hint.Start > 0 {

@@ -193,7 +193,7 @@ func (c *command) readFinalEnds(w plan.World, reports plan.Reports, links map[st
 				return fmt.Errorf("%s-%d has no leader", name, i)
 			case p.Committed < p.End:
 				return fmt.Errorf("%s-%d has records that its replicas have not copied", name, i)
-			case p.Stable < p.End:
+			case p.Stable < p.End, p.HasOwnTxn:
 				return fmt.Errorf("%s-%d has a transaction that is open since offset %d", name, i, p.Stable)
 			default:
 				ends[name] = append(ends[name], p.End)

@@ -47,7 +47,10 @@ type partition struct {
 		isListening bool
 		pausedUntil time.Time
 		isBlocked   bool // The last write has failed.
-		failures    int  // Of routes in a row.
+		// wantedStart is the hint of a blocked partition, or 0. It lets one fetch pass, because only an anchor allows a deletion,
+		// and only a deletion empties a full disk.
+		wantedStart int64
+		failures    int // Of routes in a row.
 		logged      mirrorstate.Reason
 
 		mustCommit int64 // The followers must reach this offset before laterBytes, which follow it, pass the limit.
@@ -123,7 +126,7 @@ func (p *partition) assign(to route, choose func() *lane) {
 func (p *partition) leaveLaneLocked() {
 	p.catchUpLocked()
 	p.mu.ticket++
-	p.mu.isListening = false
+	p.mu.isListening, p.mu.wantedStart = false, 0
 	p.lane.Swap(nil).notify(p)
 }
 
@@ -174,7 +177,7 @@ func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle
 	if p.mu.state.AwaitsRestart(log) {
 		p.mu.pausedUntil = now.Add(restartPause)
 	}
-	if now.Before(p.mu.pausedUntil) {
+	if now.Before(p.mu.pausedUntil) && p.mu.wantedStart == 0 {
 		p.catchUpLocked()
 		p.mu.isListening = false
 		return at, false, p.mu.pausedUntil, false
@@ -193,6 +196,8 @@ func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow
 	}
 	p.catchUpLocked()
 	p.mu.isListening, p.mu.failures, p.mu.answeredIn = false, 0, at.leaderEpoch
+	wantedStart := p.mu.wantedStart
+	log.IsBlocked, p.mu.wantedStart = p.mu.isBlocked, 0
 	var err error
 	if at.isAnchor {
 		log.Last, err = p.log.LastBatch()
@@ -201,6 +206,9 @@ func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow
 		eff := decide(now, log)
 		p.mu.pausedUntil = now.Add(eff.Pause)
 		err = p.writeLocked(now, log.End, eff)
+	}
+	if err == nil {
+		p.advanceStartLocked(now, wantedStart)
 	}
 	p.noteWriteLocked(now, err)
 	p.mu.isListening = s.IsIdle(p.localLog())
@@ -218,6 +226,17 @@ func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) er
 	p.f.copied.Add(int64(len(eff.Append)))
 	p.mu.laterBytes += len(eff.Append)
 	return p.log.Append(now, end, eff.Append)
+}
+
+// advanceStartLocked deletes records below an offset that the coordinator has allowed, or none for 0.
+func (p *partition) advanceStartLocked(now time.Time, allowed int64) {
+	if allowed == 0 {
+		return
+	}
+	log := p.localLog()
+	if start := p.mu.state.LimitStart(now, log, p.log.Partition.LastStableOffset(), allowed); start > log.Start {
+		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint. A failed log reports itself.
+	}
 }
 
 func (p *partition) noteWriteLocked(now time.Time, err error) {
@@ -257,8 +276,10 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 		p.mu.pausedUntil = time.Time{}
 		p.lane.Load().notify(p)
 	}
-	if start := s.LimitStart(now, log, p.log.Partition.LastStableOffset(), hint.Start); start > log.Start {
-		_ = p.log.AdvanceStart(now, start) // The coordinator repeats its hint. A failed log reports itself.
+	if p.mu.isBlocked && hint.Start > log.Start {
+		p.mu.wantedStart = hint.Start
+	} else if reason, _ := s.Reason(); reason == "" {
+		p.advanceStartLocked(now, hint.Start)
 	}
 	log = p.localLog()
 	r := mirrorstate.Partition{

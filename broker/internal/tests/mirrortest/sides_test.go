@@ -397,3 +397,34 @@ func TestRecopyKeepsTheNumberOfReplicas(t *testing.T) {
 		}
 	})
 }
+
+// Its marker would take an offset at which the new side has a record.
+func TestHandoverSeesATransactionWhoseRecordsAreDeleted(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.begin("x", "t", "k=1")
+		w.must(a.tryDeleteRecords("t", 0, 1))
+		b := w.start("b", 1).mirror("a")
+		b.awaitNoLag("a")
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"}, "t-0 has a transaction that is open")
+	})
+}
+
+// The status of such a partition does not say whether it has records that must be saved.
+func TestRecopyNeedsEachLeaderToReachTheSource(t *testing.T) {
+	for sources, reason := range map[string]mirrorstate.Reason{"c:": mirrorstate.Denied, "a:": mirrorstate.OtherCluster} {
+		inWorld(t, func(w *world) {
+			w.start("c", 1)
+			w.start("a", 1).createTopic("t", 3)
+			b := w.start("b", 3, "leader.imbalance.check.interval.seconds=1").mirror("a")
+			b.awaitNoLag("a")
+			other := b.leader("__moldau_mirrors")%3 + 1
+			b.stop(other)
+			b.nodes[other-1].Settings["moldau.mirror.sources"] = sources + w.dir + "/c"
+			b.start()
+			sleep(30 * time.Second)
+			b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "a", Topics: []string{"t"}}, " is "+string(reason))
+		})
+	}
+}

@@ -281,11 +281,12 @@ type cluster struct {
 type node struct {
 	broker.Config
 
-	host   string
-	disk   *vfs.MemFS
-	broker *broker.Broker // Nil while the node is down.
-	cancel context.CancelCauseFunc
-	ended  chan struct{}
+	host      string
+	disk      *vfs.MemFS
+	diskBytes int64          // 0 for a disk that is never full.
+	broker    *broker.Broker // Nil while the node is down.
+	cancel    context.CancelCauseFunc
+	ended     chan struct{}
 }
 
 // bootedFS has a boot id, so that a node can tell a kill from a power cut.
@@ -363,6 +364,9 @@ func (c *cluster) start() *cluster {
 			continue
 		}
 		n.FS = bootedFS{n.disk}
+		if n.diskBytes > 0 {
+			n.FS = smallFS{bootedFS{n.disk}, n.diskBytes}
+		}
 		b, err := broker.New(n.Config)
 		c.must(err)
 		ctx, cancel := context.WithCancelCause(context.Background())

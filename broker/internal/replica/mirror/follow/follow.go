@@ -42,6 +42,8 @@ type Log struct {
 	HighWatermark int64
 	// Last is the last batch. It is nil if the log has none, and needed only if Partition.NeedsLastBatch is true.
 	Last batch.Batch
+	// IsBlocked is true if the log takes no records now. An answer then only shows whether its start may follow the source's.
+	IsBlocked bool
 }
 
 func (l Log) isEmpty() bool { return l.Start == l.End }
@@ -215,7 +217,9 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 			return eff
 		}
 	}
-	p.confirm(log, r.Sent)
+	if p.confirm(log, r.Sent); log.IsBlocked {
+		return Effects{}
+	}
 	return p.copyBatches(now, log, r)
 }
 

@@ -1,0 +1,53 @@
+package mirrortest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// smallFS reports a size, but refuses no write.
+type smallFS struct {
+	bootedFS
+
+	sizeBytes int64
+}
+
+func (fs smallFS) Usage(dir string) (total, usable int64, err error) {
+	total, usable, err = fs.bootedFS.Usage(dir)
+	return fs.sizeBytes, max(fs.sizeBytes-(total-usable), 0), err
+}
+
+// A mirror has no retention of its own, so only the source's log start can make room.
+func TestFullMirrorFollowsTheLogStart(t *testing.T) {
+	const records = 60
+	for _, nodes := range []int{1, 3} {
+		for name, beyondEnd := range map[string]int64{"within the copy": -2, "at its end": 0, "beyond it": 2} {
+			t.Run(fmt.Sprint(nodes, " ", name), func(t *testing.T) {
+				inWorld(t, func(w *world) {
+					a := w.start("a", 1)
+					a.createTopic("t", 1, "segment.bytes=200000")
+					a.produceWith(a.client(kgo.ProducerBatchCompression(kgo.NoCompression())), "t", strings.Repeat(" k="+strings.Repeat("x", 100_000), records))
+					b := w.newCluster("b", nodes, "log.segment.delete.delay.ms=0")
+					for _, n := range b.nodes {
+						n.diskBytes = 4 << 20
+					}
+					b.start().mirror("a")
+					sleep(20 * time.Second)
+					end := b.awaitReason("a", "t", mirrorstate.Waiting, "").End
+					w.must(a.tryDeleteRecords("t", 0, end+beyondEnd))
+					sleep(20 * time.Second)
+					if p := b.status("a").Partitions[0]; p.End < records {
+						w.t.Fatalf("the mirror has [%d, %d): %s", p.Start, p.End, p.Detail)
+					}
+					b.awaitSame(a, "t")
+				})
+			})
+		}
+	}
+}
