@@ -44,6 +44,7 @@ type Record struct {
 	Timestamp  int64 // In milliseconds. It becomes null if it is negative, or after the year 9999.
 	Key, Value []byte
 	Headers    []Header
+	Err        error // Why the record could not be read whole, or nil. Its row then has that error, and the value as raw bytes.
 }
 
 // Need says what the caller must do before it appends the same record again.
@@ -129,9 +130,9 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 	var id []byte
 	v := &c.values
 	defer v.Reset()
-	t, err := c.valueType, error(nil)
+	t, err := c.valueType, r.Err
 	switch {
-	case r.Value == nil:
+	case r.Value == nil, err != nil:
 		t = nil
 	case t != nil && t.Kind == String && !utf8.Valid(r.Value):
 		err = errNotText
@@ -176,14 +177,6 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 func (c *Converter) UnknownID(r *Record) (_ schemaid.ID, isNeeded bool) {
 	data, err := findSchemaID(r)
 	return data.ID, c.valueType == nil && r.Value != nil && err == nil && c.known[data.ID] == nil
-}
-
-// AppendError adds a row that has the reason as its error, and the record's value as its raw bytes. It is for a record
-// that the caller itself could not read whole.
-func (c *Converter) AppendError(b *Batch, r *Record, reason string) {
-	addNoValue(b)
-	addKafka(b, r, nil, errors.New(reason), r.Value)
-	b.rows++
 }
 
 // read decodes a value into c.values.

@@ -2,6 +2,7 @@ package datafile_test
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -209,7 +210,7 @@ func TestModes(t *testing.T) {
 			tb.add(columns.Record{Value: value})
 		}
 	}
-	tb.converter.AppendError(tb.batch, &columns.Record{Value: []byte("x")}, "too large")
+	tb.converter.Append(tb.batch, &columns.Record{Value: []byte("x"), Err: errors.New("too large")})
 	tb.check(t, "value: binary, value_2: string", "value=''", "", `value='\xff'`, "value_2=''", "", "ERROR not UTF-8", "ERROR too large")
 }
 

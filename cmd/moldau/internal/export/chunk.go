@@ -110,6 +110,9 @@ func (c *chunk) splitsWrongOffsets(offset int64) bool {
 	})
 }
 
+// recordLimits keep a row group small enough to be read again, as a later schema needs it.
+var recordLimits = columns.RecordLimits{Bytes: 100 << 20, Headers: 1_000_000}
+
 // records returns the records that are not aborted, or an error as the last thing. Each is valid until the next.
 func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 	return func(yield func(*columns.Record, error) bool) {
@@ -119,17 +122,13 @@ func (c *chunk) records() iter.Seq2[*columns.Record, error] {
 				yield(nil, fmt.Errorf("partition %d: %w", c.partition, err))
 				return false
 			}
-			it := b.Records(0)
+			it := recordLimits.Records(b.Batch)
 			defer it.Close()
 			for correct := b.NewOffsetCorrector(); it.Next(); {
 				if r.Offset = correct(it.Offset()); r.Offset < c.from || r.Offset >= c.next {
 					continue
 				}
-				in := it.Record()
-				r.Timestamp, r.Key, r.Value, r.Headers = it.Timestamp(), in.Key, in.Value, r.Headers[:0]
-				for _, h := range in.Headers {
-					r.Headers = append(r.Headers, columns.Header{Key: string(h.Key), Value: h.Value})
-				}
+				recordLimits.Read(it, r)
 				if !yield(r, nil) {
 					return false
 				}

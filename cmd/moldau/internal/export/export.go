@@ -334,7 +334,7 @@ func (e *exporter) addRow(ctx, saveCtx context.Context, r *columns.Record) (stop
 	} else if !from.IsZero() && r.Timestamp < from.UnixMilli() {
 		e.state.RowsOutOfTime++
 	}
-	if e.isProbing && r.Value != nil {
+	if e.isProbing && (r.Value != nil || r.Err != nil) {
 		e.values++
 		e.noteFirstError()
 		e.isProbing = e.batch.Errors() == e.values

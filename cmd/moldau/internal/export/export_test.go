@@ -1175,3 +1175,16 @@ func TestAnUploadThatMayStillArriveWarns(t *testing.T) {
 		}
 	})
 }
+
+// A few kB of a producer could make a file that the export cannot read again.
+func TestAHugeCompressedRecordIsARowWithAnError(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		cl := r.newClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(200<<20), kgo.BrokerMaxWriteBytes(200<<20)).Raw
+		r.must(cl.ProduceSync(r.t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 101<<20)}).FirstErr())
+		r.add(0, 1, 1)
+		r.options.Mode = columns.ModeRaw
+		if s := r.gives("0/0", "0/1"); s.ErrorRows != 1 {
+			r.t.Errorf("%d rows have an error", s.ErrorRows)
+		}
+	})
+}

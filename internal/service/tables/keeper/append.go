@@ -330,7 +330,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 func (a *appending) readBatch(ctx context.Context, c *cursor, b client.FetchedBatch) error {
 	from, isIndivisible := c.To.Offset, b.HasWrongOffsets()
 	if isIndivisible {
-		if err := eachRecord(b, c.Partition, from, func(r *record) error { return a.rows.prepare(ctx, r) }); err != nil {
+		if err := eachRecord(b, c.Partition, from, func(r *columns.Record) error { return a.rows.prepare(ctx, r) }); err != nil {
 			return err
 		}
 	}
@@ -340,7 +340,7 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, b client.FetchedBa
 		}
 		return a.checkTurn()
 	}
-	err := eachRecord(b, c.Partition, from, func(r *record) error {
+	err := eachRecord(b, c.Partition, from, func(r *columns.Record) error {
 		if !a.hasRows && b.BaseOffset() < c.To.Offset { // To pass the records that the table has may take a whole turn.
 			a.began = a.Now()
 		}

@@ -35,7 +35,7 @@ func (k *Keeper) Preview(ctx context.Context, s *Source, h *plan.Head) (p Previe
 			if err != nil {
 				return Blame(CauseLog, err)
 			}
-			_, err = k.scan(ctx, s, l.Partition, max(f.Stable-int64(previewRecords-p.Rows), f.Start), f.Stable, func(r *record) error {
+			_, err = k.scan(ctx, s, l.Partition, max(f.Stable-int64(previewRecords-p.Rows), f.Start), f.Stable, func(r *columns.Record) error {
 				err := m.add(ctx, r)
 				for row := range m.batch.Rows() {
 					p.FirstError = cmp.Or(p.FirstError, row.Error)

@@ -4,49 +4,35 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
-// maxRecordBytes bounds the memory for a record of a compressed batch. A larger one is a row with an error.
-const maxRecordBytes = 16 << 20
+var recordLimits = columns.RecordLimits{Bytes: 16 << 20, Headers: 10_000}
 
-// maxHeaders bounds the memory for the headers of a record, which is 50 times their bytes. A record with more is a row
-// with an error.
-const maxHeaders = 10_000
-
-// A record is what a consumer with read_committed gets. It is valid until the next one.
-type record struct {
-	columns.Record
-	isTooLarge bool // It has no key, value or headers then.
-}
-
-// eachRecord calls use for the committed records of a batch from an offset on, in their order, until it fails.
-func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*record) error) error {
+// eachRecord calls use for the committed records of a batch from an offset on, in their order, until it fails. Each is valid until the next.
+func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*columns.Record) error) error {
 	if err := b.CheckCRC(); err != nil { // Also for a batch without rows, because the CRC covers its flags and its end.
 		return blamef(CauseLog, "the batch at offset %d of partition %d is damaged: %w; run: moldau cluster scrub", b.BaseOffset(), partition, err)
 	}
 	if b.IsControl() || b.IsAborted {
 		return nil
 	}
-	r := &record{Record: columns.Record{Partition: partition}}
-	it := b.Records(maxRecordBytes)
+	r := &columns.Record{Partition: partition}
+	it := recordLimits.Records(b.Batch)
 	defer it.Close()
-	it.PassOversizedRecords()
-	it.LimitHeaders(maxHeaders + 1)
 	tooMany := b.CheckRoomForRecords()
 	for correct := b.NewOffsetCorrector(); tooMany == nil && it.Next(); {
 		if r.Offset = correct(it.Offset()); r.Offset < from {
 			continue
 		}
 		from = r.Offset + 1
-		if err := use(r.set(it)); err != nil {
+		recordLimits.Read(it, r)
+		if err := use(r); err != nil {
 			return err
 		}
 	}
@@ -55,16 +41,6 @@ func eachRecord(b client.FetchedBatch, partition int32, from int64, use func(*re
 			"To go on with a gap, delete the records before offset %d; the topic then loses all earlier records, too", b.BaseOffset(), partition, err, config.ProduceValidation, b.NextOffset())
 	}
 	return nil
-}
-
-// set takes all but the offset.
-func (r *record) set(it *batch.RecordIterator) *record {
-	in := it.Record()
-	r.Timestamp, r.Key, r.Value, r.Headers, r.isTooLarge = it.Timestamp(), in.Key, in.Value, r.Headers[:0], it.IsOversized()
-	for _, h := range in.Headers {
-		r.Headers = append(r.Headers, columns.Header{Key: string(h.Key), Value: h.Value})
-	}
-	return r
 }
 
 // rowMaker turns records into the rows of a batch.
@@ -85,17 +61,9 @@ func (k *Keeper) newRowMaker(of *Source, mode columns.Mode, s *columns.Schema) *
 }
 
 // add adds exactly one row, or returns an error and adds none.
-func (m *rowMaker) add(ctx context.Context, r *record) error {
-	if r.isTooLarge {
-		m.converter.AppendError(m.batch, &r.Record, fmt.Sprintf("the record has more than %d bytes, so the table has none of them", maxRecordBytes))
-		return nil
-	}
-	if len(r.Headers) > maxHeaders {
-		m.converter.AppendError(m.batch, &r.Record, fmt.Sprintf("the record has more than %d headers, so the table has only the first ones", maxHeaders))
-		return nil
-	}
+func (m *rowMaker) add(ctx context.Context, r *columns.Record) error {
 	for m.hasWaited = false; ; m.hasWaited = true {
-		need := m.converter.Append(m.batch, &r.Record)
+		need := m.converter.Append(m.batch, r)
 		if need == nil {
 			return nil
 		}
@@ -112,8 +80,8 @@ func (m *rowMaker) add(ctx context.Context, r *record) error {
 }
 
 // prepare fetches the schema that add would need.
-func (m *rowMaker) prepare(ctx context.Context, r *record) error {
-	if id, isNeeded := m.converter.UnknownID(&r.Record); isNeeded && len(r.Headers) <= maxHeaders {
+func (m *rowMaker) prepare(ctx context.Context, r *columns.Record) error {
+	if id, isNeeded := m.converter.UnknownID(r); isNeeded && r.Err == nil {
 		return m.learn(ctx, id, r.Offset)
 	}
 	return nil

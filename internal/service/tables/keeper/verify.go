@@ -193,7 +193,7 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 				}
 			}
 		}
-		return eachRecord(b, partition, first, func(r *record) error {
+		return eachRecord(b, partition, first, func(r *columns.Record) error {
 			row, ok := rows[r.Offset]
 			if delete(rows, r.Offset); !ok {
 				return nil
@@ -221,7 +221,7 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 	return nil
 }
 
-func (v *verifier) compareRow(ctx context.Context, r *record, row columns.Row) error {
+func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row columns.Row) error {
 	isUndecoded := false
 	for _, m := range v.makers {
 		m.batch.Clear()
@@ -288,13 +288,13 @@ const maxLackingKeys = 1 << 20
 func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
 	lacking := map[[sha256.Size]byte]int64{} // Offsets by key.
 	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }
-	replace := func(r *record) error {
+	replace := func(r *columns.Record) error {
 		if len(lacking) > 0 && r.Key != nil {
 			delete(lacking, sha256.Sum256(r.Key))
 		}
 		return nil
 	}
-	_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *record) error {
+	_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *columns.Record) error {
 		_ = replace(r)
 		mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && r.Timestamp <= v.Head.Totals.ExpiredUpTo
 		switch {
@@ -326,13 +326,13 @@ func (s *Source) leaderOf(partition int32) (Leader, error) {
 }
 
 // scan calls use for the committed records of a partition from an offset up to an end. It returns the log start offset.
-func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end int64, use func(*record) error) (start int64, _ error) {
+func (k *Keeper) scan(ctx context.Context, s *Source, partition int32, from, end int64, use func(*columns.Record) error) (start int64, _ error) {
 	l, err := s.leaderOf(partition)
 	if err != nil {
 		return 0, err
 	}
 	return k.scanBatches(ctx, s, l, from, end, func(b client.FetchedBatch, first int64) error {
-		return eachRecord(b, partition, first, func(r *record) error {
+		return eachRecord(b, partition, first, func(r *columns.Record) error {
 			if r.Offset >= end {
 				return nil
 			}
