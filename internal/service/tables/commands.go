@@ -127,6 +127,9 @@ func (s *service) flush(ctx context.Context, name string) {
 	if f.flushed == nil {
 		f.flushed = make(chan struct{})
 	}
+	if f.isRunning {
+		f.hurry()
+	}
 	flushed := f.flushed
 	s.mu.Unlock()
 	s.wakeUp()

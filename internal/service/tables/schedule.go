@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
@@ -117,6 +118,8 @@ type feed struct {
 	lag      keeper.Lag
 	// flushed is closed after the next run. It is nil unless somebody waits.
 	flushed chan struct{}
+	// hurry lets the running job overtake those of other tables.
+	hurry func()
 }
 
 // chore is the state of the upkeep of one table.
@@ -226,7 +229,11 @@ func (s *service) startDueJobs() {
 		if f.isDue(now) {
 			t, flushed, publish := f.topic, f.flushed, f.isUnpublished
 			f.isRunning, f.startedAt, f.lookedAt, f.flushed = true, now, now, nil
-			s.running.Go(func() { s.runFeed(f, t, publish, flushed) })
+			urgent := make(chan struct{})
+			if f.hurry = sync.OnceFunc(func() { close(urgent) }); flushed != nil {
+				f.hurry()
+			}
+			s.running.Go(func() { s.runFeed(f, t, publish, urgent, flushed) })
 		} else if t := f.topic; f.isRunning && !f.isLooking && now.Sub(f.lookedAt) >= t.interval {
 			f.isLooking, f.lookedAt = true, now
 			s.running.Go(func() { s.lookForForks(f, t) })
@@ -271,7 +278,7 @@ func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 }
 
 func (s *service) policyLocked(h *plan.Head, reach time.Duration) plan.Policy {
-	p := plan.Policy{Generation: s.node.Generation, Retention: -1, BackupReach: reach.Milliseconds()}
+	p := plan.Policy{Generation: s.node.Generation, HasBackup: s.node.Backup != "", Retention: -1, BackupReach: reach.Milliseconds()}
 	p.KeepsFiles = !s.isAlone() && s.keeper.CheckAdoption(h) == nil
 	if f := s.mu.feeds[h.Topic]; f != nil {
 		p.Retention = f.topic.RetentionOf(h)
@@ -371,7 +378,7 @@ func (s *service) findStarts(ctx context.Context, source keeper.Source) map[int3
 	return starts
 }
 
-func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}) {
+func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan struct{}) {
 	ctx, name := s.life, plan.NameOf(t.Topic)
 	source := s.sourceOf(ctx, f, t)
 	if s.journal.known() == nil || flushed != nil {
@@ -391,7 +398,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, flushed chan struct{}
 	var result keeper.Appended
 	var took time.Duration
 	if publish = publish && h != nil; lag.HasWork || publish || f.version < 0 {
-		err = s.appends.run(ctx, func() (err error) {
+		err = s.appends.runOrOvertake(ctx, urgent, func() (err error) {
 			began := time.Now()
 			if err := s.checkMayWrite(); err != nil {
 				return err

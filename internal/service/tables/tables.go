@@ -108,7 +108,7 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	}
 	s := &service{
 		node: node, log: node.Logger, wake: make(chan struct{}, 1),
-		appends: make(semaphore, maxAppends), upkeeps: make(semaphore, maxUpkeeps), looks: make(semaphore, maxLooks), threads: make(semaphore, threads),
+		appends: newSemaphore(maxAppends), upkeeps: newSemaphore(maxUpkeeps), looks: newSemaphore(maxLooks), threads: newSemaphore(threads),
 		commands: slots.NewPool(maxCommands), previews: slots.NewPool(2), loads: slots.NewPool(maxLoads),
 	}
 	var err error
@@ -238,17 +238,4 @@ func (s *service) backupReach() time.Duration {
 		return 0
 	}
 	return max(s.node.BackupRetention, time.Since(time.UnixMilli(oldest)), time.Millisecond)
-}
-
-// A semaphore serves its callers in the order of their arrival.
-type semaphore chan struct{}
-
-func (s semaphore) run(ctx context.Context, work func() error) error {
-	select {
-	case s <- struct{}{}:
-		defer func() { <-s }()
-		return work()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

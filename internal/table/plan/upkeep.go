@@ -34,6 +34,8 @@ func DefaultRules() Rules {
 // Policy is what the settings say about a table's upkeep. Times are milliseconds.
 type Policy struct {
 	Generation int32
+	// HasBackup is true if a commit would set Head.Backup.
+	HasBackup bool
 	// Retention is moldau.table.retention.ms. It is negative for none.
 	Retention int64
 	// BackupReach is how far back a restore can go; 0 without a backup.
@@ -74,6 +76,7 @@ func (h *Head) Due(now int64, p Policy, r Rules) (chores []Chore) {
 			chores = append(chores, c)
 		}
 	}
+	add(AdoptChore, p.HasBackup && h.Backup == "") // Otherwise a restore would take an idle table for that of a copy.
 	_, isRipe := h.RipeMark(now, p, r)
 	add(SweepChore, isRipe && !p.KeepsFiles)
 	// A head has few marks, however long the backup reaches.

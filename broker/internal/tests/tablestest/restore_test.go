@@ -522,3 +522,27 @@ func TestOnlyAnAnswerOfTheBackupAllowsAHint(t *testing.T) {
 		restored.wantRows("t", "0:0 0:1 0:2")
 	})
 }
+
+func TestTableThatIsIdleSinceBeforeTheBackupGoesOnAfterARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, backup := objectstore.NewMem(), objectstore.NewMem()
+		old, restored := newBackedUp(t, lake, backup), newBackedUp(t, lake, backup)
+		delete(old.config.Settings, "moldau.remote.url")
+		delete(old.config.Settings, "moldau.backup.enable")
+		old.config.Harness.Remote = nil
+		old.start()
+		_, err := old.admin.CreateTopic(old.ctx(), 1, 1, map[string]*string{"moldau.table": new("raw")}, "t")
+		old.must(err)
+		old.fill(1)
+		pass(15 * time.Minute)
+		old.stop()
+		old.config.Settings, old.config.Harness = restored.config.Settings, restored.config.Harness
+		old.start()
+		pass(2 * time.Minute)
+		old.stop()
+		restored.restore(restore.Options{TakeOver: true})
+		restored.fill(1)
+		pass(time.Minute)
+		restored.wantRows("t", "0:0 0:1")
+	})
+}

@@ -1,0 +1,41 @@
+package tables
+
+import "context"
+
+// A semaphore serves its callers in the order of their arrival, but gives each second turn to an urgent one.
+type semaphore struct {
+	slots    chan struct{}
+	handover chan struct{} // Passes a slot to an urgent caller.
+}
+
+func newSemaphore(slots int64) semaphore {
+	return semaphore{make(chan struct{}, slots), make(chan struct{})}
+}
+
+func (s semaphore) run(ctx context.Context, work func() error) error {
+	return s.runOrOvertake(ctx, nil, work)
+}
+
+// runOrOvertake is run for a caller that is urgent once the channel is closed.
+func (s semaphore) runOrOvertake(ctx context.Context, urgent <-chan struct{}, work func() error) error {
+	for handover := (chan struct{})(nil); ; {
+		select {
+		case <-urgent:
+			urgent, handover = nil, s.handover
+		case <-handover:
+			err := work()
+			<-s.slots // Not to the next urgent caller, or they could starve all others.
+			return err
+		case s.slots <- struct{}{}:
+			err := work()
+			select {
+			case s.handover <- struct{}{}:
+			default:
+				<-s.slots
+			}
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
