@@ -185,14 +185,8 @@ func (q catalogRequest) mayRead(h *plan.Head, logDenial bool) bool {
 	return may(kmsg.ACLOperationRead, h.Topic) && q.appliesTo(h, may)
 }
 
-// heads returns older heads while the journal has no leader. Their files stay for an hour at least.
-func (q catalogRequest) heads() (plan.Heads, error) {
-	heads, err := q.readHeads(q.http.Context())
-	if heads == nil {
-		return nil, err
-	}
-	return heads, nil
-}
+// heads never returns older heads, because a query would then lack flushed rows without an error.
+func (q catalogRequest) heads() (plan.Heads, error) { return q.journal.Read(q.http.Context()) }
 
 func (q catalogRequest) listNamespaces() (any, error) {
 	switch q.http.URL.Query().Get("parent") {

@@ -23,7 +23,7 @@ const (
 	// commandTimeout is below the ten seconds that clients wait for a response.
 	commandTimeout = 8 * time.Second
 	flushWait      = 4 * time.Second
-	// journalPatience is how long a reader waits for the newest heads, before it gets those that this broker knows.
+	// journalPatience is how long the status waits for the newest heads, before it gets those that this broker knows.
 	journalPatience = 2 * time.Second
 	// slowJob is how long a job may take before the status says so.
 	slowJob = 2 * time.Minute

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 const (
@@ -112,10 +113,11 @@ type feed struct {
 	isLooking bool      // lookForForks runs.
 	lookedAt  time.Time // When that or a job has begun.
 
-	took     time.Duration
-	hasMore  bool
-	refusals int // Of the last runs in a row.
-	lag      keeper.Lag
+	took         time.Duration
+	hasMore      bool
+	refusals     int // Of the last runs in a row.
+	lag          keeper.Lag
+	agelessSince map[tablestate.End]time.Time // When a look has first found each of lag.Ageless.
 	// flushed is closed after the next run. It is nil unless somebody waits.
 	flushed chan struct{}
 	// hurry lets the running job overtake those of other tables.
@@ -126,11 +128,18 @@ type feed struct {
 type chore struct{ job }
 
 // setLag keeps the age of the last look while the records of this one are still on their way from the bucket.
+// Records without a time are at least as old as the first look that found them.
 func (f *feed) setLag(lag keeper.Lag) {
 	if was := f.lag.Oldest; lag.IsUndated && !was.IsZero() && (lag.Oldest.IsZero() || was.Before(lag.Oldest)) {
 		lag.Oldest = was
 	}
-	f.lag = lag
+	since := map[tablestate.End]time.Time{}
+	for _, end := range lag.Ageless {
+		if since[end] = cmp.Or(f.agelessSince[end], time.Now()); lag.Oldest.IsZero() || since[end].Before(lag.Oldest) {
+			lag.Oldest = since[end]
+		}
+	}
+	f.lag, f.agelessSince = lag, since
 }
 
 func (f *feed) isDue(now time.Time) bool {

@@ -38,6 +38,8 @@ type Lag struct {
 	Oldest time.Time
 	// IsUndated means that a partition lags whose next batch could not be read at once, so Oldest may be too late.
 	IsUndated bool
+	// Ageless has the table's ends in the partitions whose next batch tells no time, or is in an open transaction.
+	Ageless []tablestate.End
 	// HasWork is false if Append would do nothing.
 	HasWork bool
 	// Forked has the partitions with a fork that the head lacks. See Diverge.
@@ -67,6 +69,8 @@ func (k *Keeper) Look(ctx context.Context, s *Source, h *plan.Head) (lag Lag, er
 			if at := time.UnixMilli(f.Batches[0].MaxTimestamp()); lag.Oldest.IsZero() || at.Before(lag.Oldest) {
 				lag.Oldest = at
 			}
+		} else if f.HighWatermark > max(c.To.Offset, f.Start) {
+			lag.Ageless = append(lag.Ageless, tablestate.End{Partition: l.Partition, Offset: c.To.Offset})
 		}
 	}
 	return lag, err

@@ -1,0 +1,60 @@
+package tablestest
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// The table's own job waits behind those of many others, and the command has only so much patience.
+func TestFlushOvertakesOtherTables(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		const others = 100
+		c.createTopic("t", 1)
+		c.head("t")
+		c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Delay: time.Second} })
+		for i := range others {
+			c.createTopic(fmt.Sprint("other", i), 1)
+			c.produce(fmt.Sprint("other", i), 0, "a")
+		}
+		pass(time.Second)
+		c.produce("t", 0, "a")
+		pass(2 * time.Second)
+		for began := time.Now(); !c.isFlushed(1); {
+			if time.Since(began) > 30*time.Second {
+				c.t.Fatal("the flush waits for the other tables")
+			}
+		}
+	})
+}
+
+func TestRecordsBehindAnOpenTransactionCountForRetention(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "retention.ms=500000")
+		x := c.begin("x")
+		c.produce("t", 0, "a")
+		pass(5 * time.Minute)
+		c.wantMetric(`moldau_table_retention_used_ratio{topic="t"} 0.6`)
+		c.must(x.EndTransaction(c.ctx(), true))
+		c.wantMetric(`moldau_table_lag_seconds{topic="t"} 0` + "\n")
+	})
+}
+
+// Another broker may have committed rows since.
+func TestCatalogServesNoSnapshotThatMayBeOld(t *testing.T) {
+	run(t, 1, "moldau.tables.listener=127.0.0.1:8181", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.head("t")
+		for _, want := range []int{http.StatusOK, http.StatusServiceUnavailable} {
+			if code, body := c.call("", http.MethodGet, catalog+"namespaces/kafka/tables/t", ""); code != want {
+				c.t.Errorf("got %d, want %d: %s", code, want, body)
+			}
+			c.intercept.Store(new(func(int32, kmsg.Request, func() (kmsg.Response, error)) (kmsg.Response, error) { return nil, errDown }))
+		}
+	})
+}
