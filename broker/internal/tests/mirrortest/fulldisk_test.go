@@ -1,8 +1,10 @@
 package mirrortest
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,12 +17,36 @@ import (
 type smallFS struct {
 	bootedFS
 
-	sizeBytes int64
+	sizeBytes *atomic.Int64
 }
 
 func (fs smallFS) Usage(dir string) (total, usable int64, err error) {
 	total, usable, err = fs.bootedFS.Usage(dir)
-	return fs.sizeBytes, max(fs.sizeBytes-(total-usable), 0), err
+	size := cmp.Or(fs.sizeBytes.Load(), total)
+	return size, max(size-(total-usable), 0), err
+}
+
+// fillDisks lets the source work and delete while some or all nodes of the mirror have no room.
+func (s *sim) fillDisks() {
+	full := s.target.nodes[s.rng.IntN(len(s.target.nodes)):]
+	s.note("disks of the mirror fill", len(full))
+	for _, n := range full {
+		n.diskBytes.Store(1000)
+	}
+	for range 3 {
+		sleep(s.upTo(3 * time.Second))
+		s.feed()
+		s.stepPipeline()
+		s.purge()
+	}
+	sleep(s.upTo(5 * time.Second))
+	if reply, _ := s.target.try(mirrorstate.Command{Action: mirrorstate.Status}); strings.Contains(fmt.Sprint(reply.Sources), "the disk is full") {
+		s.note("a partition waits for room")
+	}
+	s.audit()
+	for _, n := range full {
+		n.diskBytes.Store(0)
+	}
 }
 
 // A mirror has no retention of its own, so only the source's log start can make room.
@@ -35,7 +61,7 @@ func TestFullMirrorFollowsTheLogStart(t *testing.T) {
 					a.produceWith(a.client(kgo.ProducerBatchCompression(kgo.NoCompression())), "t", strings.Repeat(" k="+strings.Repeat("x", 100_000), records))
 					b := w.newCluster("b", nodes, "log.segment.delete.delay.ms=0")
 					for _, n := range b.nodes {
-						n.diskBytes = 4 << 20
+						n.diskBytes.Store(4 << 20)
 					}
 					b.start().mirror("a")
 					sleep(20 * time.Second)

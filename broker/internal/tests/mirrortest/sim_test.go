@@ -52,7 +52,7 @@ func TestSeeds(t *testing.T) {
 		}
 		for _, name := range []string{
 			"stopped as stale", "stopped as diverged", "a promotion is refused", "a disaster leaves a transaction open", "a disaster repeats work",
-			"the mirror is restored", "the source is restored", "a trial is deleted", "a trial ends at the source", "a leader dies at a restart",
+			"the mirror is restored", "the source is restored", "a trial is deleted", "a trial ends at the source", "a leader dies at a restart", "a partition waits for room",
 		} {
 			if *seeds >= 200 && counts[name] == 0 && !t.Failed() {
 				t.Errorf("no seed has reached this: %s", name)
@@ -159,6 +159,7 @@ func (s *sim) step() {
 		{3, s.pauseTopic},
 		{1, s.holdRequests},
 		{1, s.outage},
+		{1, s.fillDisks},
 		{5, s.mendOne},
 	}
 	if s.hasBuckets {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -283,7 +284,7 @@ type node struct {
 
 	host      string
 	disk      *vfs.MemFS
-	diskBytes int64          // 0 for a disk that is never full.
+	diskBytes atomic.Int64   // 0 for a disk that is never full.
 	broker    *broker.Broker // Nil while the node is down.
 	cancel    context.CancelCauseFunc
 	ended     chan struct{}
@@ -363,10 +364,7 @@ func (c *cluster) start() *cluster {
 		if n.broker != nil {
 			continue
 		}
-		n.FS = bootedFS{n.disk}
-		if n.diskBytes > 0 {
-			n.FS = smallFS{bootedFS{n.disk}, n.diskBytes}
-		}
+		n.FS = smallFS{bootedFS{n.disk}, &n.diskBytes}
 		b, err := broker.New(n.Config)
 		c.must(err)
 		ctx, cancel := context.WithCancelCause(context.Background())
