@@ -58,7 +58,8 @@ type comparison struct {
 	// undecided has, by producer id, the records with a key in lacking whose transaction has not ended so far.
 	undecided map[int64][]keyAt
 	// open has the producers of which a replica has records, and no marker after them so far.
-	open map[writer]bool
+	open       map[writer]bool
+	mirrorTxns openTxns
 }
 
 type keyHash [16]byte
@@ -69,7 +70,10 @@ type keyAt struct {
 }
 
 func newComparison(compacted bool) *comparison {
-	return &comparison{compacted: compacted, lacking: map[keyHash][]Finding{}, undecided: map[int64][]keyAt{}, open: map[writer]bool{}}
+	return &comparison{
+		compacted: compacted, lacking: map[keyHash][]Finding{}, undecided: map[int64][]keyAt{}, open: map[writer]bool{},
+		mirrorTxns: openTxns{first: map[int64]int64{}},
+	}
 }
 
 // report adds a finding, or lengthens one that it continues.

@@ -108,7 +108,9 @@ func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding 
 			c.report(Finding{From: source.start, To: mirror.start, Text: "the mirror begins later than the source"})
 		}
 		source.next, mirror.next = start, start
-		err = compareCursors(ctx, c, end, source, mirror)
+		if err = compareCursors(ctx, c, end, source, mirror); err == nil && mirror.end > source.end {
+			c.reportOpenTxns(end)
+		}
 	}
 	if err == nil && len(c.lacking) > 0 {
 		err = readLaterRecords(ctx, c, source, mirror)
@@ -198,7 +200,15 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 		if cursors[0].IsPolicyUnknown && len(versions) == 2 {
 			reportThinner(c, versions[atSource].batch, versions[atMirror].batch)
 		}
-		c.compare(versions)
+		before := len(c.findings)
+		if c.compare(versions); len(c.findings) > before {
+			c.reportOpenTxns(at)
+		}
+		for _, v := range versions {
+			if v.broker == atMirror && v.batch != nil {
+				c.mirrorTxns.step(v.batch)
+			}
+		}
 	}
 }
 

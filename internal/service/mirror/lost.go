@@ -23,6 +23,7 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	c.warnOfMirror(ctx, topics)
 	c.warnOfTombstones(reports, topics)
 	c.noteMovedGroups(c.groups.Moved())
+	defer c.ageReply(time.Now())
 	if all := c.warnOfPartitions(ctx, w, topics, groups); groups.hasOffsets {
 		c.warnOfFirstCopies(w, all)
 	}
@@ -41,6 +42,18 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	}
 	slices.Sort(c.reply.Notes)
 	return c.removeLinks(ctx, w, reports, topics)
+}
+
+// ageReply adds the time of a slow promotion to the ages in its reply. The client subtracts them from its clock, and a time
+// that is too late would promise records that are not here.
+func (c *command) ageReply(since time.Time) {
+	for _, s := range c.reply.Sources {
+		for i := range s.Partitions {
+			if p := &s.Partitions[i]; p.SyncedAgo >= 0 {
+				p.SyncedAgo += time.Since(since)
+			}
+		}
+	}
 }
 
 const maxWarningBytes = 64 << 10

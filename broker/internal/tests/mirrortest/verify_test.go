@@ -31,14 +31,17 @@ func newTextBatch(offset int64, text string) batch.Batch {
 // The mirror copies from one replica of the source, and is compared with another that has been compacted differently.
 func TestVerifyCountsTombstonesAndMarkers(t *testing.T) {
 	for name, c := range map[string]struct{ copied, compared, finding string }{
-		"a tombstone was missed":      {"k=0,,x=0", "k=0,k,x=0", "the mirror lacks this tombstone"},
-		"with its value":              {",,x=0", "k=0,k,x=0", ""},
-		"or the key has come again":   {"k=0,,k=1", "k=0,k,k=1", ""},
-		"the source has dropped one":  {"k=0,k,x=0", ",,x=0", ""},
-		"a marker was missed":         {"txn:k=0,,txn:j=0,commit", "txn:k=0,abort,txn:j=0,commit", "the mirror lacks this marker"},
-		"both have it emptied":        {"txn:k=0,emptied,txn:j=0,commit", ",emptied,txn:j=0,commit", "the mirror lacks this marker"},
-		"with its records":            {",,txn:j=0,commit", "txn:k=0,abort,txn:j=0,commit", ""},
-		"an aborted tombstone counts": {"k=0,txn:k,,txn:j=0,commit", "k=0,,,txn:j=0,commit", "the source lacks this tombstone"},
+		"a tombstone was missed":       {"k=0,,x=0", "k=0,k,x=0", "the mirror lacks this tombstone"},
+		"with its value":               {",,x=0", "k=0,k,x=0", ""},
+		"or the key has come again":    {"k=0,,k=1", "k=0,k,k=1", ""},
+		"the source has dropped one":   {"k=0,k,x=0", ",,x=0", ""},
+		"a marker was missed":          {"txn:k=0,,txn:j=0,commit", "txn:k=0,abort,txn:j=0,commit", "the mirror lacks this marker"},
+		"both have it emptied":         {"txn:k=0,emptied,txn:j=0,commit", ",emptied,txn:j=0,commit", "the mirror lacks this marker"},
+		"another outcome":              {"x=0,txn:k=0,j=0,commit", "x=0,txn:k=0,j=0,abort", " 1 3 a transaction is open"},
+		"the source has lost a marker": {"txn:k=0,commit,x=0", "txn:k=0,,x=0", " 0 1 a transaction is open"},
+		"or ends before it":            {"txn:k=0,commit", "txn:k=0", " 0 1 a transaction is open"},
+		"with its records":             {",,txn:j=0,commit", "txn:k=0,abort,txn:j=0,commit", ""},
+		"an aborted tombstone counts":  {"k=0,txn:k,,txn:j=0,commit", "k=0,,,txn:j=0,commit", "the source lacks this tombstone"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -380,3 +380,18 @@ func TestPlannedPromotionNamesExpiredRecordsThatAGroupNeeds(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowPromotionPromisesNoLaterRecords(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=1")
+		b.awaitSame(a, "t")
+		a.setCut(true)
+		lostAt := time.Now()
+		b.hold()
+		time.AfterFunc(4*time.Second, b.release)
+		age := b.promoteAfterLoss("a").Sources[0].Partitions[0].SyncedAgo
+		if took := time.Since(lostAt); took < 4*time.Second || age < took {
+			t.Errorf("the copy was complete %v ago, and the source was lost %v ago", age, took)
+		}
+	})
+}

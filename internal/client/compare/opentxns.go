@@ -1,0 +1,31 @@
+package compare
+
+import "github.com/moldau-broker/moldau/protocol/batch"
+
+// openTxns follows the transactions of a mirror. Equal records can be committed on only one side if their marker lies at or after a
+// difference. An operator saves the records from the first finding on, so one must begin with them.
+type openTxns struct {
+	first      map[int64]int64 // By producer id.
+	isReported bool
+}
+
+// step takes the next batch of the mirror.
+func (o *openTxns) step(b batch.Batch) {
+	if _, isOpen := o.first[b.ProducerID()]; b.IsControl() {
+		delete(o.first, b.ProducerID())
+	} else if b.IsTransactional() && b.RecordCount() > 0 && !isOpen {
+		o.first[b.ProducerID()] = b.BaseOffset()
+	}
+}
+
+// reportOpenTxns is for a difference at an offset. Only the first one counts, because no later one reaches further back.
+func (c *comparison) reportOpenTxns(at int64) {
+	from := at
+	for _, first := range c.mirrorTxns.first {
+		from = min(from, first)
+	}
+	if from < at && !c.mirrorTxns.isReported {
+		c.report(Finding{From: from, To: at, Text: "a transaction is open from here to a difference, so only one side may have committed it"})
+	}
+	c.mirrorTxns.isReported = true
+}
