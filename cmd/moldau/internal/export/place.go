@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
+	"github.com/moldau-broker/moldau/internal/table/scratch"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
@@ -207,8 +208,9 @@ func (f readerAt) ReadAt(b []byte, offset int64) (int, error) { return f(b, offs
 
 // tempFile holds a file until it is uploaded.
 type tempFile struct {
-	*os.File
+	*scratch.File
 
+	name      string
 	isRemoved bool
 }
 
@@ -217,12 +219,12 @@ func newTempFile() (*tempFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; set TMPDIR to a directory with room for one file of the export", err)
 	}
-	return &tempFile{f, os.Remove(f.Name()) == nil}, nil // So kill -9 leaves nothing behind. Windows refuses.
+	return &tempFile{scratch.New(f), f.Name(), os.Remove(f.Name()) == nil}, nil // So kill -9 leaves nothing behind. Windows refuses.
 }
 
 func (f *tempFile) close() {
 	_ = f.Close() // Its bytes are uploaded, or not needed.
 	if !f.isRemoved {
-		_ = os.Remove(f.Name())
+		_ = os.Remove(f.name)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/table/scratch"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
@@ -24,17 +25,13 @@ const (
 )
 
 // File is a temporary file.
-type File interface {
-	io.ReaderAt
-	io.WriterAt
-	io.Closer
-}
+type File = scratch.Disk
 
 // A spool holds files, one behind the other, in memory or in a temporary file.
 type spool struct {
 	newFile func() (File, error)
 	memory  []byte
-	file    File
+	file    *scratch.File
 	size    int64
 
 	start int64 // Of the file that is being written.
@@ -53,8 +50,10 @@ func (k *Keeper) newSpool() *spool { return &spool{newFile: k.NewFile, hash: sha
 func (s *spool) Write(p []byte) (n int, err error) {
 	s.hash.Write(p)
 	if s.file == nil && len(s.memory)+len(p) > spoolMemoryBytes {
-		if s.file, err = s.newFile(); err == nil {
-			_, err = s.file.WriteAt(s.memory, 0)
+		var disk File
+		if disk, err = s.newFile(); err == nil {
+			s.file = scratch.New(disk)
+			_, err = s.file.Write(s.memory)
 		}
 		s.memory = nil
 	}
@@ -63,7 +62,7 @@ func (s *spool) Write(p []byte) (n int, err error) {
 	case s.file == nil:
 		s.memory = append(s.memory, p...)
 	default:
-		_, err = s.file.WriteAt(p, s.size)
+		_, err = s.file.Write(p)
 	}
 	if err != nil {
 		return 0, blamef(CauseDisk, "writing a temporary file: %w", err)
@@ -77,7 +76,8 @@ func (s *spool) ReadAt(p []byte, offset int64) (int, error) {
 	if s.file == nil {
 		return copy(p, s.memory[offset:]), nil
 	}
-	return s.file.ReadAt(p, offset)
+	n, err := s.file.ReadAt(p, offset)
+	return n, Blame(CauseDisk, err)
 }
 
 // cut ends a file, and begins the next.
