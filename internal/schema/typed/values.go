@@ -3,6 +3,7 @@ package typed
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"math"
 	"math/bits"
 	"time"
@@ -189,6 +190,10 @@ func (v *Values) EndMap(at int, keyKind Kind) {
 	keyAt := func(i int) key {
 		if keyKind == String || keyKind == Binary || keyKind == Decimal {
 			return key{text: string(v.BytesOf(v.Items[i]))}
+		}
+		// No compiler of Protobuf allows such keys, but a registry does. DuckDB takes both zeros as equal, and all NaNs.
+		if f := math.Float64frombits(uint64(v.Items[i].Number)); (keyKind == Float || keyKind == Double) && (f == 0 || math.IsNaN(f)) {
+			return key{text: fmt.Sprint(math.Abs(f))}
 		}
 		return key{number: v.Items[i].Number}
 	}

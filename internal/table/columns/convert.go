@@ -27,7 +27,7 @@ const (
 
 var (
 	errNotText  = errors.New("the value is not UTF-8")
-	errTooWide  = fmt.Errorf("with its schema the table would have more than %d columns", typed.MaxColumns)
+	errTooWide  = fmt.Errorf("with its schema the table would have more than %d columns, or a schema of more than %d bytes", typed.MaxColumns, maxSchemaBytes)
 	errTooLarge = errors.New("the value has too many elements for the columns of the table")
 )
 
@@ -223,7 +223,7 @@ func (c *Converter) findPlan(s *Schema, t *typed.Type) (_ *plan, wider *Schema) 
 		c.plans[t] = &p
 		return &p, nil
 	}
-	if wider = unite(s, t); !wider.isTooWide() {
+	if wider = unite(s, t); !wider.isTooWide() && !wider.isTooLong() {
 		if _, helps := planFields(wider.valueFields(), topFields(t)); helps { // Otherwise the caller would widen again and again.
 			return nil, wider
 		}

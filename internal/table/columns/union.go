@@ -2,6 +2,7 @@ package columns
 
 import (
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,6 +17,7 @@ const (
 	maxNameRunes   = 128
 	maxSourceBytes = 200
 	maxSources     = 32
+	maxSchemaBytes = 1 << 20 // Each commit writes the schema four times.
 )
 
 // reservedNames cannot be the names of top columns. Spark refuses a table that uses a name of Iceberg's hidden columns,
@@ -44,6 +46,21 @@ func unite(s *Schema, t *typed.Type) *Schema {
 }
 
 func (s *Schema) isTooWide() bool { return len(s.leaves)-kafkaLeaves > typed.MaxColumns }
+
+// isTooLong is true if a few nested types with long names have made too much text.
+func (s *Schema) isTooLong() bool { return textBytes(s.Fields) > maxSchemaBytes }
+
+// textBytes is about the length of the fields in metadata.json.
+func textBytes(fields []*Field) (n int) {
+	const otherBytes = 70
+	for _, f := range fields {
+		names, _ := json.Marshal(append([]string{f.Name}, f.Sources...)) // Strings cannot fail.
+		if n += otherBytes + len(names) + textBytes(f.Fields); n > maxSchemaBytes {
+			break
+		}
+	}
+	return n
+}
 
 func cloneFields(fields []*Field) (clones []*Field) {
 	for _, f := range fields {

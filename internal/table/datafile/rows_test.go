@@ -270,3 +270,25 @@ func TestAValueHasAMillionElementsAtMost(t *testing.T) {
 		t.Errorf("%d rows have errors", tb.batch.Errors())
 	}
 }
+
+func TestASchemaWithTooMuchTextIsAnErrorRow(t *testing.T) {
+	long := `{"type":"record","name":"L","fields":[{"name":"f","type":"null","aliases":["` + strings.Repeat("<", 199) + `"]}]}`
+	fields := []string{"f " + long}
+	for i := range 1000 {
+		fields = append(fields, fmt.Sprintf("f%d L", i))
+	}
+	play(avro(`"int"`, "1"), avro(avroRecord("R", fields...), "!")).check(t, "value: int", "value=1", "ERROR a schema of more than")
+}
+
+func TestARoundedIntegerKeepsItsRecord(t *testing.T) {
+	play(jsonSchema(`{"type":"number"}`, "!9007199254740992", "!9007199254740993", "!1e23")).check(t, "value: double",
+		"value=9.007199254740992e+15", "value=9.007199254740992e+15 RAW", "value=1e+23")
+}
+
+func TestBothZerosAreOneKey(t *testing.T) {
+	entry := func(sign, value string) string {
+		return "\x0a\x0b\x09" + strings.Repeat("\x00", 7) + sign + "\x10" + value
+	}
+	tb := play(protobuf(`syntax = "proto3"; message M { map<double, int32> m = 1; }`, "!\x00"+entry("\x80", "\x01")+entry("\x00", "\x02")))
+	tb.check(t, tb.columnTypes(), "m=[0:2]")
+}

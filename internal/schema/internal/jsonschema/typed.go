@@ -1,8 +1,10 @@
 package jsonschema
 
 import (
+	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
@@ -224,6 +226,8 @@ func (r typedReader) read(value *jsontree.Value, t *typed.Type) error {
 	case kind == jsontree.Number && t.Kind == typed.Double:
 		if f, err := strconv.ParseFloat(value.Text, 64); err == nil {
 			r.AddFloat(f)
+			isRounded := math.Abs(f) >= 1<<53 && !strings.ContainsAny(value.Text, ".eE") && strconv.FormatFloat(f, 'f', 0, 64) != value.Text
+			r.IsPartial = r.IsPartial || isRounded // Such an integer is likely an id.
 		} else {
 			r.AddUnfit()
 		}
