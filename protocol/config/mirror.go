@@ -24,7 +24,7 @@ const MirrorsTopic = "__moldau_mirrors"
 // MirroredSettings are the topic settings about content. A mirror takes them from its source.
 var MirroredSettings = []string{
 	CleanupPolicy, CompressionType, DeleteRetentionMs, MaxCompactionLagMs, MaxMessageBytes, MessageTimestampAfterMs, MessageTimestampBeforeMs,
-	MessageTimestampType, MinCleanableDirtyRatio, MinCompactionLagMs, RetentionBytes, RetentionMs, SegmentBytes, SegmentMs,
+	MessageTimestampType, MinCleanableDirtyRatio, MinCompactionLagMs, RetentionBytes, RetentionMs, SegmentBytes, SegmentMs, DeadLetterOptIn,
 }
 
 // MirrorLink is the value of the topic setting Mirror, such as "source=old cluster=ID topic=ID since=1767225600000 paused".

@@ -14,6 +14,7 @@ const (
 	CompressionGzipLevel     = "compression.gzip.level"
 	CompressionLZ4Level      = "compression.lz4.level"
 	CompressionZstdLevel     = "compression.zstd.level"
+	DeadLetterOptIn          = "errors.deadletterqueue.group.enable"
 	DeleteRetentionMs        = "delete.retention.ms"
 	FileDeleteDelayMs        = "file.delete.delay.ms"
 	FlushMessages            = "flush.messages"
@@ -197,7 +198,7 @@ func topicSettings() []*SettingDefinition {
 			Doc:      "After how long a record is forced to disk.", check: minValidator(0),
 		},
 		{
-			Name: "errors.deadletterqueue.group.enable", Type: Boolean, Default: "false", Class: Works,
+			Name: DeadLetterOptIn, Type: Boolean, Default: "false", Class: Works,
 			Doc: "Whether share groups may use the topic as their dead-letter topic.",
 		},
 		{

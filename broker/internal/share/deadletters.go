@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const (
@@ -26,9 +27,6 @@ const (
 	maxDeadLetterWrites = 8
 	// deadLetterBatchBytes is the size at which a batch for the dead-letter topic is full.
 	deadLetterBatchBytes = 1 << 20
-	// deadLetterOptInSetting is the topic setting that allows share groups to use the topic as their
-	// dead-letter topic.
-	deadLetterOptInSetting = "errors.deadletterqueue.group.enable"
 )
 
 // writePendingDeadLetters writes a dead letter (KIP-1191) for each record in the state Archiving,
@@ -67,10 +65,11 @@ func (p *sharePartition) writePendingDeadLetters() {
 }
 
 // isNonRetriableKafkaError reports whether err is a non-retriable Kafka error other than
-// UNKNOWN_SERVER_ERROR. Such an error is taken to mean that the dead-letter topic is misconfigured.
+// UNKNOWN_SERVER_ERROR and a mirror's POLICY_VIOLATION, which ends with its promotion.
+// Such an error is taken to mean that the dead-letter topic is misconfigured.
 func isNonRetriableKafkaError(err error) bool {
 	refusal, ok := errors.AsType[*kerr.Error](err)
-	return ok && !refusal.Retriable && refusal.Code != kerr.UnknownServerError.Code
+	return ok && !refusal.Retriable && refusal.Code != kerr.UnknownServerError.Code && refusal.Code != kerr.PolicyViolation.Code
 }
 
 // takePendingDeadLetters returns the records that wait to be written to the dead-letter topic. If there
@@ -123,7 +122,7 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *
 		}
 		err := m.cfg.CreateTopic(m.lifetime, kmsg.CreateTopicsRequestTopic{
 			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
-			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: deadLetterOptInSetting, Value: new("true")}, {Name: "message.timestamp.type", Value: new("CreateTime")}},
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: config.DeadLetterOptIn, Value: new("true")}, {Name: "message.timestamp.type", Value: new("CreateTime")}},
 		})
 		if err != nil {
 			return nil, nil, err
@@ -135,8 +134,8 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *
 		return nil, nil, fmt.Errorf("this broker does not know the new topic %s yet", name)
 	}
 	layers.Topic = im.ResourceConfig(controller.KindTopic, name)
-	if !layers.TopicSettingGetter().Bool(deadLetterOptInSetting) {
-		return nil, nil, fmt.Errorf("the topic %s needs %s=true: %w", name, deadLetterOptInSetting, kerr.InvalidConfig)
+	if !layers.TopicSettingGetter().Bool(config.DeadLetterOptIn) {
+		return nil, nil, fmt.Errorf("the topic %s needs %s=true: %w", name, config.DeadLetterOptIn, kerr.InvalidConfig)
 	}
 	cfg := replica.NewTopicConfig(layers.TopicSettingGetter())
 	cfg.Rules.MaxBytes = int(min(int64(cfg.Rules.MaxBytes), cfg.Log.SegmentBytes)) // A log refuses a batch that is larger than a segment.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -80,6 +81,31 @@ func TestShareGroupWhoseStartCannotBeSetHoldsAPromotion(t *testing.T) {
 		a.kill()
 		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); !strings.Contains(notes, "the groups queue have members here") {
 			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
+
+func TestDeadLettersWaitForThePromotionOfTheirTopic(t *testing.T) {
+	withQueue(t, func(a, b *cluster) {
+		a.createTopic("dlq.t", 1, "errors.deadletterqueue.group.enable=true")
+		b.awaitSame(a, "dlq.t")
+		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "queue",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "errors.deadletterqueue.topic.name", Value: new("dlq.t")}},
+		}}
+		resp, err := req.RequestWith(b.ctx(), b.cl.Raw)
+		b.must(err)
+		b.must(client.ErrorFromCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
+		b.do(mirrorstate.Promote, "a", "t")
+		member := b.client(kgo.ShareGroup("queue"), kgo.ConsumeTopics("t")).Raw
+		member.PollFetches(b.ctx()).EachRecord(func(r *kgo.Record) { r.Ack(kgo.AckReject) })
+		b.must(member.FlushAcks(b.ctx()))
+		sleep(10 * time.Second)
+		b.do(mirrorstate.Promote, "a")
+		sleep(10 * time.Second)
+		if letters := b.readPartition("dlq.t", 0, committed).end; letters != 3 {
+			b.t.Errorf("there are %d dead letters, want 3", letters)
 		}
 	})
 }
