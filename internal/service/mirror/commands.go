@@ -197,7 +197,7 @@ func (c *command) recopy(ctx context.Context) error {
 	}
 	c.rounds = plan.Rounds{} // They have marks for the old topics.
 	if err := c.createTopics(ctx, w, chosen, false); err != nil {
-		return err
+		return fmt.Errorf("not all topics were replaced, but some may be; moldau mirror status shows which: %w", err)
 	}
 	now := c.localTopics()
 	if i := slices.IndexFunc(chosen, func(name string) bool { return now[name].ID == w.Local[name].ID }); i >= 0 {
