@@ -31,6 +31,8 @@ type BatchInfo struct {
 	// Aborted is true if the batch holds records of an aborted transaction. It is set only if the
 	// isolation level is Committed.
 	Aborted bool
+	// IsFiller is true if the batch only stands for a gap in the offsets.
+	IsFiller bool
 
 	txnProducerID int64 // batch.NoProducerID unless the batch has transactional data.
 }
@@ -64,6 +66,8 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 			return false
 		}
 		b := BatchInfo{Base: h.BaseOffset(), End: h.NextOffset(), Position: size, SizeBytes: h.Size(), txnProducerID: batch.NoProducerID}
+		// The caller passes over a filler, so no client would notice a damaged one.
+		b.IsFiller = h.IsFiller() && h.Size() == batch.HeaderLen && h[:batch.HeaderLen].CheckCRC() == nil
 		if h.IsTransactional() && !h.IsControl() {
 			b.txnProducerID = h.ProducerID()
 		}

@@ -3,6 +3,7 @@ package share
 import (
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -213,6 +214,11 @@ func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireR
 	if len(headers) == 0 {
 		return nil, logstore.BatchSpan{}, err
 	}
+	// librdkafka does not acknowledge an answer without records, so each offset of a filler would become a dead letter.
+	gap := inflight.OffsetRange{First: wanted.First, End: headers[len(headers)-1].End}
+	if headers = slices.DeleteFunc(headers, func(h replica.BatchInfo) bool { return h.IsFiller }); len(headers) > 0 {
+		gap.End = headers[0].Base
+	}
 	batches := make([]inflight.LogBatch, len(headers))
 	for i, h := range headers {
 		batches[i] = inflight.LogBatch{OffsetRange: inflight.OffsetRange{First: h.Base, End: h.End}, Aborted: h.Aborted}
@@ -221,8 +227,9 @@ func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireR
 	var deliveries []inflight.AcquiredRange
 	p.group.mu.Lock()
 	if p.evictUnlessLeaderLocked(); p.window != nil && f.session.fetch == f {
-		p.window.ArchiveCompactedOffsets(inflight.OffsetRange{First: wanted.First, End: batches[0].First})
-		deliveries = p.window.Acquire(p.group.manager.now(), settings.DeliveryPolicy, demand, batches)
+		if p.window.ArchiveCompactedOffsets(gap); len(batches) > 0 {
+			deliveries = p.window.Acquire(p.group.manager.now(), settings.DeliveryPolicy, demand, batches)
+		}
 		p.scheduleLockExpiryLocked()
 	}
 	p.group.mu.Unlock()

@@ -109,3 +109,26 @@ func TestDeadLettersWaitForThePromotionOfTheirTopic(t *testing.T) {
 		}
 	})
 }
+
+func TestShareGroupGetsNoOffsetsOfAFiller(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const gap = 2500
+		w.startOldSource().change("t", func(t *oldTopic) {
+			t.compacted, t.batches, t.last, t.hw, t.end = true, nil, []int64{gap}, gap+1, gap+1
+			t.batches = append(t.batches, newTextBatch(gap, "k=1"))
+		})
+		b := w.start("b", 1).mirror("a")
+		b.awaitNoLag("a")
+		w.must(b.cl.AlterShareOffsets(w.ctx(), "queue", map[client.TopicPartition]int64{{Topic: "t"}: 0}))
+		leader, id, err := b.leaderOf("t", 0)
+		w.must(err)
+		req := kmsg.NewPtrShareFetchRequest()
+		req.GroupID, req.MemberID, req.MaxWaitMillis, req.MinBytes, req.MaxRecords, req.BatchSize = new("queue"), new("m"), 5000, 1, 100, 100
+		req.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: id, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}}
+		resp, err := client.SendToBroker[*kmsg.ShareFetchResponse](w.ctx(), b.cl, leader, req)
+		w.must(err)
+		if got := resp.Topics[0].Partitions[0].AcquiredRecords; len(got) != 1 || got[0].FirstOffset != gap {
+			t.Errorf("the member gets %+v", got)
+		}
+	})
+}
