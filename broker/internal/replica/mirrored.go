@@ -176,20 +176,20 @@ func (m MirrorLog) AdvanceStart(now time.Time, start int64) error {
 	return m.change(func() error { return p.advanceLeaderStartLocked(now, min(start, p.HighWatermark())) })
 }
 
-// ReplicasStart returns the lowest log start of the replicas that may be elected, or 0 if that is unknown.
-func (m MirrorLog) ReplicasStart() int64 {
+// ReplicaStarts returns the lowest log start of the replicas that may be elected, and the highest one of any follower. 0 is unknown.
+func (m MirrorLog) ReplicaStarts() (lowest, highest int64) {
 	p := m.Partition
-	start := p.LogStartOffset()
-	if start == 0 || !p.lockOwnerOrGiveUp() {
-		return 0
+	if !p.lockOwnerOrGiveUp() {
+		return 0, 0
 	}
 	defer p.owner.Unlock()
+	lowest = p.LogStartOffset()
 	for _, f := range p.owner.state.FollowerProgress() {
-		if slices.Contains(p.view.Load().ISR, f.ID) || p.owner.state.IsEligible(f.ID) {
-			start = min(start, max(f.LogStart, 0))
+		if highest = max(highest, f.LogStart); slices.Contains(p.view.Load().ISR, f.ID) || p.owner.state.IsEligible(f.ID) {
+			lowest = min(lowest, max(f.LogStart, 0))
 		}
 	}
-	return start
+	return lowest, highest
 }
 
 // CheckNoOwnTxn returns an error while a producer of this cluster has an open transaction from before the mirror.

@@ -106,6 +106,8 @@ type Partition struct {
 	Stable    int64 `json:"stable"`
 	// ReplicasStart is the lowest log start of the replicas that may be elected, or 0.
 	ReplicasStart int64 `json:"replicas_start,omitempty"`
+	// FollowerStart is the highest log start of a follower, or 0. When that one leads, all replicas delete what lies below it.
+	FollowerStart int64 `json:"follower_start,omitempty"`
 	// CompactedEnd is the offset up to which this replica has compacted its log, or 0.
 	CompactedEnd int64 `json:"compacted_end,omitempty"`
 	// SourceEnd is the newest high watermark that the source has told.

@@ -52,6 +52,7 @@ func (c *codec) report(p *Partition) {
 		&p.MissedFrom, &p.MissedTo, &p.LostEnd, &p.WantsGapsBelow, &p.LastTimestampMs, &p.CompactedEnd)
 	numbers(c, &p.ConfirmedAgo, &p.SyncedAgo)
 	c.flags(&p.Proven, &p.HasHole, &p.NeedsHistory, &p.HasOwnTxn, &p.MayBeShort)
+	numbers(c, &p.FollowerStart)
 }
 
 func numbers[T ~int32 | ~int64](c *codec, values ...*T) {

@@ -285,8 +285,9 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	r := mirrorstate.Partition{
 		Key: p.key(), Broker: p.f.opt.NodeID, LeaderEpoch: p.log.Epoch, SourceEpoch: p.mu.answeredIn, Start: log.Start, End: log.End,
 		Committed: log.HighWatermark, Stable: min(p.log.Partition.LastStableOffset(), log.HighWatermark), HasHole: p.log.HasHole(), LostEnd: p.log.LostEnd(),
-		ReplicasStart: p.log.ReplicasStart(), CompactedEnd: p.log.CompactedEnd(),
+		CompactedEnd: p.log.CompactedEnd(),
 	}
+	r.ReplicasStart, r.FollowerStart = p.log.ReplicaStarts()
 	r.MissedFrom, r.MissedTo = p.log.Missed()
 	s.Describe(now, log, &r)
 	r.MayBeShort = p.log.Partition.LastLoss() != nil && (r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since))

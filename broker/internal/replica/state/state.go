@@ -234,6 +234,7 @@ func (s *ReplicaStateMachine) onLogStartAdvanced(ev LogStartAdvanced) Effects {
 	}
 	s.start = ev.Start
 	eff := newEmptyEffects()
+	eff.Fetch = s.role == Follower // Otherwise the leader of an idle partition believes that we still have those records.
 	s.completeLowWatermarkWaiters(&eff)
 	return eff
 }

@@ -520,3 +520,24 @@ func TestDisasterNamesATransactionThatBeganInTheBucket(t *testing.T) {
 		}
 	})
 }
+
+// Each replica applies its retention at its own time. The latest start would spread to all, and to the old side.
+func TestPromotionNeedsTheFirstRecordsOnEachFollower(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "segment.bytes=200")
+		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+		b := w.start("b", 3, withBucket, "log.retention.check.interval.ms=3600000").mirror("a")
+		b.awaitSame(a, "t")
+		follower := b.leader("t")%3 + 1
+		b.stop(follower)
+		b.nodes[follower-1].Settings["log.retention.check.interval.ms"] = "1000"
+		w.must(b.start().alter("t", allTiered))
+		sleep(time.Minute)
+		w.must(b.alter("t", "remote.storage.enable=false remote.log.delete.on.disable=true"))
+		sleep(10 * time.Second)
+		b.expectRefusal(promoteA, "on a follower here")
+		b.do(mirrorstate.Recopy, "a")
+		b.do(mirrorstate.Promote, "a")
+	})
+}

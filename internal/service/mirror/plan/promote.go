@@ -140,6 +140,8 @@ func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []st
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d has lost records before offset %d to damage", name, i, end))
 			} else if start >= 0 && p.Start > start {
 				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d begins at offset %d here, and at %d at the source", name, i, p.Start, start))
+			} else if start >= 0 && p.FollowerStart > start {
+				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d begins at offset %d on a follower here, and at %d at the source", name, i, p.FollowerStart, start))
 			}
 		}
 	}
