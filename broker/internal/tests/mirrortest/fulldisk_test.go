@@ -3,11 +3,14 @@ package mirrortest
 import (
 	"cmp"
 	"fmt"
+	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -46,6 +49,36 @@ func (s *sim) fillDisks() {
 	s.audit()
 	for _, n := range full {
 		n.diskBytes.Store(0)
+	}
+	s.fullUntil = time.Now()
+}
+
+// findVanishedLogs returns the partitions of which a node has no record after a power cut, if disks have just been full. The
+// metadata then still has such a replica as lost, so the controller cannot tell it from one whose disk is not mounted.
+func (s *sim) findVanishedLogs() (vanished kadm.TopicsSet) {
+	if time.Since(s.fullUntil) > 5*time.Second {
+		return nil
+	}
+	for _, p := range s.partitions {
+		for _, n := range s.target.nodes {
+			files, _ := n.disk.ReadDir("/data/" + p.String())
+			if !slices.ContainsFunc(files, func(f os.DirEntry) bool {
+				info, err := f.Info()
+				return err == nil && info.Size() > 0 && strings.HasSuffix(f.Name(), ".log")
+			}) {
+				vanished.Add(p.Topic, p.Partition)
+			}
+		}
+	}
+	return vanished
+}
+
+// electWhereLogsHaveVanished does what docs/guide/cluster.md asks of an operator. It changes no partition that has a leader.
+func (s *sim) electWhereLogsHaveVanished(vanished kadm.TopicsSet) {
+	if len(vanished) > 0 {
+		sleep(5 * time.Second)
+		_, err := s.target.cl.ElectLeaders(s.ctx(), kadm.ElectLiveReplica, vanished)
+		s.note("an operator elects after full disks and a power cut", vanished, err)
 	}
 }
 

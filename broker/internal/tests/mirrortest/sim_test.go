@@ -33,6 +33,7 @@ type sim struct {
 	tookOverAt     time.Time // Since then the source has not been a mirror.
 	mirroredAt     time.Time // Since then the target has been a mirror.
 	beganAt        time.Time // Since then both clusters have had the first topics.
+	fullUntil      time.Time // Disks of the target were full until then.
 	pipeline       pipeline
 	values         int      // Counts the records, so that each has its own value.
 	purged         [2]int64 // How far the partitions of the topic in were deleted.
@@ -230,6 +231,7 @@ func (s *sim) crashTarget() {
 		if s.target.cutPower(); !s.isFlushed {
 			s.onTargetLoss()
 		}
+		defer s.electWhereLogsHaveVanished(s.findVanishedLogs())
 	}
 	sleep(s.upTo(3 * time.Second))
 	s.target.start()
