@@ -158,6 +158,7 @@ func (s *sim) loseSource() bool {
 	s.dropPipeline()
 	s.source.kill()
 	sleep(s.upTo(2 * time.Second))
+	sleep(time.Until(s.fullUntil.Add(5 * time.Second))) // Followers that were full still raise the high watermark.
 	before := s.look(s.target)
 	s.promote(mirrorstate.Command{SourceIsLost: true})
 	s.checkAfterLoss(before)
