@@ -2,6 +2,7 @@ package mirrortest
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -413,7 +414,7 @@ func TestHandoverSeesATransactionWhoseRecordsAreDeleted(t *testing.T) {
 
 // The status of such a partition does not say whether it has records that must be saved.
 func TestRecopyNeedsEachLeaderToReachTheSource(t *testing.T) {
-	for sources, reason := range map[string]mirrorstate.Reason{"c:": mirrorstate.Denied, "a:": mirrorstate.OtherCluster} {
+	for _, reason := range []mirrorstate.Reason{mirrorstate.Denied, mirrorstate.OtherCluster} {
 		inWorld(t, func(w *world) {
 			w.start("c", 1)
 			w.start("a", 1).createTopic("t", 3)
@@ -421,8 +422,10 @@ func TestRecopyNeedsEachLeaderToReachTheSource(t *testing.T) {
 			b.awaitNoLag("a")
 			other := b.leader("__moldau_mirrors")%3 + 1
 			b.stop(other)
-			b.nodes[other-1].Settings["moldau.mirror.sources"] = sources + w.dir + "/c"
-			b.start()
+			b.nodes[other-1].Settings["moldau.mirror.sources"] = "a:" + w.dir + "/c"
+			if b.start(); reason == mirrorstate.Denied {
+				w.must(os.Remove(w.dir + "/c"))
+			}
 			sleep(30 * time.Second)
 			b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "a", Topics: []string{"t"}}, " is "+string(reason))
 		})
