@@ -91,12 +91,12 @@ func TestFullMirrorFollowsTheLogStart(t *testing.T) {
 				inWorld(t, func(w *world) {
 					a := w.start("a", 1)
 					a.createTopic("t", 1, "segment.bytes=200000")
-					a.produceWith(a.client(kgo.ProducerBatchCompression(kgo.NoCompression())), "t", strings.Repeat(" k="+strings.Repeat("x", 100_000), records))
 					b := w.newCluster("b", nodes, "log.segment.delete.delay.ms=0")
 					for _, n := range b.nodes {
 						n.diskBytes.Store(4 << 20)
 					}
-					b.start().mirror("a")
+					b.start().mirror("a").awaitNoLag("a")
+					a.produceWith(a.client(kgo.ProducerBatchCompression(kgo.NoCompression())), "t", strings.Repeat(" k="+strings.Repeat("x", 100_000), records))
 					sleep(20 * time.Second)
 					end := b.awaitReason("a", "t", mirrorstate.Waiting, "").End
 					w.must(a.tryDeleteRecords("t", 0, end+beyondEnd))
