@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
@@ -235,15 +236,16 @@ func (m *Manager) TakeReplicasOffline(d *logdir.Dir) {
 	}
 }
 
-// isInternalTopic reports whether a coordinator keeps its state in the topic. Such topics may use the reserve
-// of a disk, because consumers must be able to commit and transactions to end.
+// isInternalTopic reports whether a coordinator keeps its state in the topic.
 func isInternalTopic(topic string) bool { return slices.Contains(internalTopics[:], topic) }
 
 var internalTopics = [...]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}
 
 // admitLocked returns an error that wraps logdir.ErrFull if the disk has no room for n bytes of records.
 func (p *Partition) admitLocked(now time.Time, n int) error {
-	if p.internal {
+	// These topics may use the reserve, because room comes only if consumers commit, transactions end, and mirrors and tables go on.
+	// The topic of the schemas may not: clients can write to it.
+	if p.internal || config.IsJournalTopic(p.topic) {
 		return nil
 	}
 	err := p.Dir().Admit(n)

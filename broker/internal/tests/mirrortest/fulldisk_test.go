@@ -95,8 +95,8 @@ func TestFullMirrorFollowsTheLogStart(t *testing.T) {
 					for _, n := range b.nodes {
 						n.diskBytes.Store(4 << 20)
 					}
-					b.start().mirror("a").awaitNoLag("a")
 					a.produceWith(a.client(kgo.ProducerBatchCompression(kgo.NoCompression())), "t", strings.Repeat(" k="+strings.Repeat("x", 100_000), records))
+					b.start().mirror("a") // The disks fill while the command still writes its state.
 					sleep(20 * time.Second)
 					end := b.awaitReason("a", "t", mirrorstate.Waiting, "").End
 					w.must(a.tryDeleteRecords("t", 0, end+beyondEnd))
@@ -109,4 +109,23 @@ func TestFullMirrorFollowsTheLogStart(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestCommandsWorkOnFullDisks(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		b := w.start("b", 3)
+		b.mirror("a").awaitNoLag("a")
+		for _, n := range b.nodes {
+			n.diskBytes.Store(1000)
+		}
+		sleep(10 * time.Second)
+		a.produceWith(a.client(), "t", "k=v")
+		b.awaitReason("a", "t", mirrorstate.Waiting, "")
+		for _, action := range []mirrorstate.Action{mirrorstate.Pause, mirrorstate.Resume} {
+			_, err := b.try(mirrorstate.Command{Action: action, Source: "a"})
+			w.must(err)
+		}
+	})
 }
