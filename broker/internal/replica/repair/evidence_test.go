@@ -17,6 +17,14 @@ import (
 
 const drawnSeeds = 280
 
+// sample returns n, or a tenth of it with -short, which the runs with the race detector use.
+func sample[T int | uint64](n T) T {
+	if testing.Short() {
+		return n / 10
+	}
+	return n
+}
+
 // writeHistory gives each replica the same drawn records, and compacts each at other times.
 func writeHistory(random *rand.Rand, all []testReplica, steps int, epoch func(step int) int32, compactOneIn []int) {
 	for step := range steps {
@@ -84,7 +92,7 @@ func (r testReplica) repairAll(leader int32, others ...testReplica) {
 // TestWrongOffsetCostsNoRecord moves a batch of one replica within its gap, and damages that batch or another in the first replica.
 func TestWrongOffsetCostsNoRecord(t *testing.T) {
 	tried := 0
-	for seed := range uint64(drawnSeeds) {
+	for seed := range sample[uint64](drawnSeeds) {
 		synctest.Test(t, func(t *testing.T) {
 			random, all := rand.New(rand.NewPCG(seed, 2)), newReplicas(t, 2+int(seed%2), true)
 			rates := []int{3, 3, 25}
@@ -114,7 +122,7 @@ func TestWrongOffsetCostsNoRecord(t *testing.T) {
 			}
 		})
 	}
-	if tried < 100 {
+	if tried < sample(100) {
 		t.Errorf("only %d replicas were damaged", tried)
 	}
 }
@@ -122,7 +130,7 @@ func TestWrongOffsetCostsNoRecord(t *testing.T) {
 // TestOverruledReplicaCostsNoRecord repairs a log beside a replica that has compacted it for records which an unclean
 // election has lost.
 func TestOverruledReplicaCostsNoRecord(t *testing.T) {
-	for seed := range uint64(drawnSeeds) {
+	for seed := range sample[uint64](drawnSeeds) {
 		synctest.Test(t, func(t *testing.T) {
 			random, all := rand.New(rand.NewPCG(seed, 3)), newReplicas(t, 3, true)
 			own, intact, overruled := all[0], all[1], all[2]
@@ -175,7 +183,7 @@ func TestGapOfOneReplicaDoesNotOutvoteTwoCopies(t *testing.T) {
 // TestComparisonCostsNoRecord lets an overtaken replica compare its log with one that has a wrong offset, or is overruled.
 func TestComparisonCostsNoRecord(t *testing.T) {
 	compared := 0
-	for seed := range uint64(drawnSeeds / 2) {
+	for seed := range sample[uint64](drawnSeeds / 2) {
 		synctest.Test(t, func(t *testing.T) {
 			random, all := rand.New(rand.NewPCG(seed, 4)), newReplicas(t, 2, true)
 			own, other, leads := all[0], all[1], seed%3 > 0
@@ -198,7 +206,7 @@ func TestComparisonCostsNoRecord(t *testing.T) {
 			}
 		})
 	}
-	if compared < 20 {
+	if compared < sample(20) {
 		t.Errorf("only %d comparisons have ended", compared)
 	}
 }

@@ -60,7 +60,7 @@ func (r testReplica) compareAs(leads bool, other testReplica, meanwhile func()) 
 // also while it compares.
 func TestComparisonRevivesNothing(t *testing.T) {
 	wrongBefore := 0
-	for seed := range uint64(120) {
+	for seed := range sample[uint64](120) {
 		synctest.Test(t, func(t *testing.T) {
 			random, all := rand.New(rand.NewPCG(seed, 1)), newReplicas(t, 3, true)
 			follower, leaders := all[2], all[:2]
@@ -115,7 +115,7 @@ func TestComparisonRevivesNothing(t *testing.T) {
 			}
 		})
 	}
-	if wrongBefore < 30 {
+	if wrongBefore < sample(30) {
 		t.Errorf("only %d followers were wrong before their comparison", wrongBefore)
 	}
 }

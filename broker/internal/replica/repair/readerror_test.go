@@ -27,7 +27,7 @@ func (l *failingLog) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 }
 
 func TestReadErrorChangesNoRepair(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range sample[uint64](100) {
 		synctest.Test(t, func(t *testing.T) {
 			random, all := rand.New(rand.NewPCG(seed, 3)), newReplicas(t, 2, true)
 			writeHistory(random, all, 50, func(step int) int32 { return int32(step / 20) }, []int{3, 3})

@@ -205,7 +205,7 @@ func (r testReplica) table() map[string]string {
 // TestReplicasRepairEachOther damages all three replicas in different places. In half of the runs, each has been
 // compacted at other times, so that some have removed tombstones and markers whose records the others still have.
 func TestReplicasRepairEachOther(t *testing.T) {
-	for seed := range map[bool]uint64{false: 150, true: 20}[testing.Short()] {
+	for seed := range sample[uint64](150) {
 		synctest.Test(t, func(t *testing.T) {
 			random, compact := rand.New(rand.NewPCG(seed, 0)), seed%5 > 0
 			all := newReplicas(t, 3, compact)
