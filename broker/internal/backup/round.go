@@ -98,9 +98,33 @@ func (l *Leader) observe(ctx context.Context, unshared string) moment {
 // finalSettings are the topic settings whose change can delete records, or ends their copy. People change them when the readers are done.
 var finalSettings = []string{config.RetentionMs, config.RetentionBytes, config.CleanupPolicy, config.Mirror, config.Table}
 
+// findNewDefault returns a default of finalSettings that a broker, or all of them, has in a and not in b. It is "" if there is none.
+func findNewDefault(a, b *controller.Image) string {
+	for r := range a.ConfigResources() {
+		if r.Kind != controller.KindBroker {
+			continue
+		}
+		for _, key := range finalSettings {
+			setting, _ := config.LookupTopicSetting(key)
+			for _, s := range setting.Synonyms {
+				if a.ResourceConfig(r.Kind, r.Name)[s.Name] != b.ResourceConfig(r.Kind, r.Name)[s.Name] {
+					return s.Name
+				}
+			}
+		}
+	}
+	return ""
+}
+
 // findLateChange returns why the metadata after a round may not fit its notes, or "". A cut that has the deletion of a topic must
 // also have the last work of its groups and its table, because they cannot repeat it.
 func findLateChange(before, after *controller.Image) string {
+	if before == after {
+		return ""
+	}
+	if key := cmp.Or(findNewDefault(before, after), findNewDefault(after, before)); key != "" {
+		return fmt.Sprintf("the brokers' setting %s has changed during the round", key)
+	}
 	for t := range before.Topics() {
 		if _, ok := after.TopicByID(t.ID); !ok {
 			return fmt.Sprintf("the topic %s was deleted during the round", t.Name)

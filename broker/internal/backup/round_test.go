@@ -135,6 +135,7 @@ func TestRoundDuringADeletionIsLoose(t *testing.T) {
 		"made again":      {[]metadata.Record{remove, &metadata.TopicRecord{Name: "t", TopicID: [16]byte{2}}}, "t was deleted"},
 		"purged":          {[]metadata.Record{set("retention.ms", "1")}, "retention.ms of t"},
 		"promoted":        {[]metadata.Record{set("moldau.mirror", "")}, "moldau.mirror of t"},
+		"a new default":   {[]metadata.Record{&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), Name: "log.retention.ms", Value: new("1")}}, "log.retention.ms"},
 		"another setting": {[]metadata.Record{set("flush.ms", "1")}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
