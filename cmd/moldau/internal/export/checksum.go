@@ -54,5 +54,5 @@ func (e *exporter) checkFiles(ctx context.Context) error {
 }
 
 func errChangedFile(f File) error {
-	return fmt.Errorf("the export's file %s is missing or has changed; empty the place, and export again", f.Name)
+	return fmt.Errorf("the export's file %s is missing or has changed; put it back, or export to another place, and keep this one if the topic no longer has all its records", f.Name)
 }
