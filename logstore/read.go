@@ -269,3 +269,17 @@ func (v View) ForEachBatchHeaderInSpan(s BatchSpan, visit func(batch.Batch) bool
 	}
 	return v.log.staleOr(v.st, nil)
 }
+
+// CheckSpan checks the batches of a span that this view has read, as ReadRequest.Check does. If it finds new damage, the error is
+// ErrStale, and the next read meets that damage.
+func (v View) CheckSpan(s BatchSpan) error {
+	if s.r == nil || s.r.seg == nil {
+		return nil
+	}
+	at := s.r.at
+	err := v.log.checkSegment(v.st, v.st.segmentIndexOf(at.Segment), at.Offset, at.Position+s.r.n)
+	if errors.Is(err, errNewHole) {
+		return ErrStale
+	}
+	return v.log.staleOr(v.st, err)
+}

@@ -38,7 +38,7 @@ type BatchInfo struct {
 }
 
 // ReadBatches finds the batches that q selects. It returns their byte range in one segment file (a
-// BatchSpan) and a description of each batch. It reads only the batch headers. The caller must
+// BatchSpan) and a description of each batch. It reads only the batch headers, unless their offsets have gaps. The caller must
 // release the BatchSpan. ReadBatches returns the same errors as Read, and ErrLoading.
 func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []BatchInfo, error) {
 	if err := p.checkReadable(-1, false); err != nil {
@@ -60,8 +60,9 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 		return logstore.BatchSpan{}, nil, p.handleLogError(err)
 	}
 	var batches []BatchInfo
-	size, end := 0, int64(0)
+	size, end, isDense := 0, int64(0), true
 	err = log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
+		isDense = isDense && (size == 0 && h.BaseOffset() <= q.Offset || h.BaseOffset() == end)
 		if size+h.Size() > q.MaxBytes && (size > 0 || !q.MinOne) || h.BaseOffset() < end || h.NextOffset() > log.Offset(upTo) {
 			return false
 		}
@@ -76,6 +77,9 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	})
 	if len(batches) > 0 {
 		span.ShrinkToByteRange(0, size)
+	}
+	if err == nil && !isDense {
+		err = log.CheckSpan(span) // A share group never returns to a gap, and a flipped bit in an offset makes one.
 	}
 	if err == nil && q.Isolation == Committed {
 		err = markAbortedBatches(log, span, batches, aborted)

@@ -3,6 +3,7 @@ package mirrortest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -131,4 +133,43 @@ func TestShareGroupGetsNoOffsetsOfAFiller(t *testing.T) {
 			t.Errorf("the member gets %+v", got)
 		}
 	})
+}
+
+// No checksum covers the offset of a batch, and a share group never returns to a gap.
+func TestWrongOffsetHidesNoOtherRecordFromAShareGroup(t *testing.T) {
+	const gapEnd, end = 10, 30
+	size := len(newTextBatch(0, "k=1"))
+	offsets := []int64{0}
+	for offset := int64(gapEnd); offset < end; offset++ {
+		offsets = append(offsets, offset)
+	}
+	for damaged, position := range map[int64]int{0: 0, 1: size, gapEnd: size + batch.HeaderLen} { // 1 is a filler.
+		for bit := range 5 {
+			inWorld(t, func(w *world) {
+				w.startOldSource().change("t", func(t *oldTopic) {
+					t.compacted, t.batches, t.last, t.hw, t.end = true, nil, offsets, end, end
+					for _, offset := range offsets {
+						t.batches = append(t.batches, newTextBatch(offset, "k=1"))
+					}
+				})
+				b := w.start("b", 1).mirror("a")
+				b.awaitNoLag("a")
+				b.harmAt(func([]byte) int { return position + 7 }, string([]byte{byte(damaged) ^ 1<<bit}))
+				w.must(b.cl.AlterShareOffsets(w.ctx(), "queue", map[client.TopicPartition]int64{{Topic: "t"}: 0}))
+				member := b.client(kgo.ShareGroup("queue"), kgo.ConsumeTopics("t"))
+				ctx, cancel := context.WithTimeout(w.ctx(), time.Minute)
+				defer cancel()
+				var got []int64
+				for ctx.Err() == nil && !slices.Contains(got, end-1) {
+					member.Raw.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, r.Offset) })
+				}
+				if want := slices.DeleteFunc(slices.Clone(offsets), func(o int64) bool { return o == damaged }); !slices.Equal(got, want) {
+					t.Errorf("bit %d of offset %d: the group gets %v", bit, damaged, got)
+				}
+				if !strings.Contains(w.logged(), "check the disk") {
+					t.Errorf("bit %d of offset %d: the log names no damage", bit, damaged)
+				}
+			})
+		}
+	}
 }
