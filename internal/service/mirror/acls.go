@@ -61,3 +61,16 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	}
 	return err
 }
+
+// adoptACLs runs on the old side; see plan.AdoptACLs.
+func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []string) error {
+	if !c.Choice.ACLs || len(handedOver) == 0 {
+		return nil
+	}
+	local, err := c.local.ListACLs(ctx)
+	if err != nil {
+		return fmt.Errorf("its ACLs cannot be read: %w", err)
+	}
+	c.acls = plan.AdoptACLs(w, handedOver, c.Choice, local, c.acls)
+	return c.store(map[string]any{c.key(aclsKind, ""): c.acls})
+}

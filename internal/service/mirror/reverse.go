@@ -254,6 +254,9 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	}
 	// Groups may have committed here since the handover. The promotion has taken those offsets along.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
+	if err := c.adoptACLs(ctx, w, changed); err != nil {
+		return err
+	}
 	for _, name := range changed {
 		c.topics[name].IsHandedOver, c.topics[name].OwnSinceMs = false, time.Now().UnixMilli()
 		c.groups.Forget(name)

@@ -206,3 +206,40 @@ func TestDisasterNamesAPromotedTopicThatTheSourceHides(t *testing.T) {
 		}
 	})
 }
+
+func TestRevokedRightDoesNotReturnWithAChangeOfSides(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.startSecured("a"), w.startSecured("b")
+		for _, c := range []*cluster{a, b} {
+			w.must(c.cl.AddACLs(w.ctx(), []client.ACL{
+				acl("reader", mayAll, onTopic, "*"), acl("reader", mayAll, onGroup, "*"), acl("reader", mayAll, onCluster, "kafka-cluster"),
+			}))
+		}
+		a.createTopic("orders", 1)
+		a.createTopic("own", 1)
+		revoked := []client.ACL{acl("eve", mayRead, onTopic, "orders"), acl("eve", mayRead, onTopic, "orders+"), acl("eve", mayRead, onGroup, "g")}
+		kept := []client.ACL{acl("joe", mayRead, onTopic, "orders"), acl("joe", mayRead, onTopic, "own"), acl("ann", mayRead, onTopic, "o+"), acl("joe", mayRead, onGroup, "own")}
+		denied := denial(acl("bob", mayRead, onTopic, "orders"))
+		w.must(a.cl.AddACLs(w.ctx(), append(slices.Concat(revoked, kept), denied)))
+		b.choose("a", mirrorstate.Choice{Topics: "orders.*", Groups: "g", ACLs: true})
+		b.awaitNoLag("a")
+		_, err := b.try(reverseA)
+		w.must(errors.Join(err, b.cl.RemoveACLs(w.ctx(), append(revoked, denied))))
+		a.expectVerified("b")
+		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b", Reverse: "a"})
+		w.must(err)
+		sleep(2 * time.Minute)
+		expect := func(c *cluster, want bool, acls ...client.ACL) {
+			has, err := c.cl.ListACLs(w.ctx())
+			w.must(err)
+			for _, right := range acls {
+				if slices.Contains(has, right) != want {
+					t.Errorf("%s has %v: %t", c.name, right, !want)
+				}
+			}
+		}
+		expect(a, false, revoked...)
+		expect(b, false, revoked...)
+		expect(a, true, append(kept, denied)...)
+	})
+}

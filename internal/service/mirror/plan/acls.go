@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // WantedACLs returns the source's ACLs on the mirrors and on the given groups, sorted.
@@ -127,4 +128,31 @@ func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep
 	}
 	slices.SortFunc(keep, client.ACL.Compare)
 	return create, remove, keep
+}
+
+// AdoptACLs adds to made the rights that the new side has copied before a change of sides, so that the old side deletes them when
+// the new one does. Otherwise the next change of sides would bring them back. topics are those that were handed over, and choice is the new
+// side's. A denial is never adopted, nor is a right that also covers a topic which stays.
+func AdoptACLs(w World, topics []string, choice mirrorstate.Choice, local, made []client.ACL) []client.ACL {
+	w.Spec.Choice = choice
+	copied, _ := WantedACLs(w, nil, local)
+	staying := maps.Clone(w.Local)
+	for _, name := range topics {
+		delete(staying, name)
+	}
+	coversOthers := func(a client.ACL) bool {
+		if _, stays := staying[a.Name]; stays || !a.Prefix {
+			return stays
+		}
+		return slices.ContainsFunc(slices.Collect(maps.Keys(staying)), func(name string) bool { return covers(a, name) })
+	}
+	made = slices.Clone(made)
+	for _, a := range local {
+		_, isCopied := slices.BinarySearchFunc(copied, a, client.ACL.Compare)
+		if isCopied && !a.Deny && (a.Resource != kmsg.ACLResourceTypeTopic || !coversOthers(a)) {
+			made = append(made, a)
+		}
+	}
+	slices.SortFunc(made, client.ACL.Compare)
+	return slices.Compact(made)
 }
