@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/shards"
 	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -74,6 +75,7 @@ func (b *brokerRole) epoch() int64 {
 func (b *brokerRole) newBrokers() *peer.Brokers { return b.newBrokersWith(b.node.peers) }
 
 func (b *brokerRole) newBrokersWith(options peer.Options) *peer.Brokers {
+	options.ClientID = protocol.NodeClientPrefix + options.ClientID
 	brokers := peer.NewBrokers(options, b.node.Settings.InterBrokerListener, b.node.images.Newest)
 	b.peers.Lock()
 	defer b.peers.Unlock()

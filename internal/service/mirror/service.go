@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
@@ -77,9 +78,9 @@ func (s *service) Login(name string) (_ broker.MirrorLogin, err error) {
 	return broker.MirrorLogin{Bootstrap: login.Bootstrap, Dial: login.Dial, SASL: login.SASL}, nil
 }
 
-func newClient(login broker.MirrorLogin) (*client.Client, error) {
+func newClient(login broker.MirrorLogin, id string) (*client.Client, error) {
 	opts := []kgo.Opt{
-		kgo.SeedBrokers(login.Bootstrap...), kgo.Dialer(login.Dial), kgo.ClientID("moldau-mirror"), kgo.DisableClientMetrics(), kgo.RequestRetries(3),
+		kgo.SeedBrokers(login.Bootstrap...), kgo.Dialer(login.Dial), kgo.ClientID(id), kgo.DisableClientMetrics(), kgo.RequestRetries(3),
 		kgo.MetadataMinAge(100 * time.Millisecond), kgo.BrokerMaxReadBytes(maxResponseBytes), kgo.FetchMaxBytes(1 << 20),
 	}
 	if login.SASL != nil {
@@ -96,7 +97,7 @@ func (s *service) connectToSource(name string) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newClient(login)
+	return newClient(login, "moldau-mirror")
 }
 
 func (s *service) connectToOwnCluster() (*client.Client, error) {
@@ -104,7 +105,7 @@ func (s *service) connectToOwnCluster() (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newClient(broker.MirrorLogin{Bootstrap: []string{login.Address}, Dial: login.Dial, SASL: login.SASL})
+	return newClient(broker.MirrorLogin{Bootstrap: []string{login.Address}, Dial: login.Dial, SASL: login.SASL}, protocol.NodeClientPrefix+"mirror")
 }
 
 // Run implements broker.Mirrors.

@@ -13,8 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
@@ -264,5 +266,42 @@ func TestNoTopicTakesThePlaceOfTheJournal(t *testing.T) {
 		}
 		c.createTopic("t", 1)
 		c.wantRows("t", "")
+	})
+}
+
+func (c *cluster) throttleAllClients() {
+	_, err := c.admin.AlterClientQuotas(c.ctx(), []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: "user"}},
+		Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1}, {Key: "producer_byte_rate", Value: 1}},
+	}})
+	c.must(err)
+	pass(time.Second)
+}
+
+func TestQuotasOfClientsStopNoTable(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		c.createTopic("t", 3)
+		for p := range int32(3) {
+			c.produce("t", p, "a")
+		}
+		c.throttleAllClients()
+		c.set("t", "moldau.table=raw")
+		c.awaitRowCount(3)
+	})
+}
+
+func TestOnlyNodesHaveNoQuota(t *testing.T) {
+	runWithUsers(t, "admin", func(c *cluster) {
+		c.createTopic("open", 1)
+		c.produce("open", 0, "a")
+		c.throttleAllClients()
+		for user, want := range map[string]bool{"admin": false, "reader": true} {
+			req := kmsg.NewPtrFetchRequest()
+			req.Topics = []kmsg.FetchRequestTopic{{Topic: "open", Partitions: []kmsg.FetchRequestTopicPartition{{CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, PartitionMaxBytes: 1000}}}}
+			resp, err := req.RequestWith(c.ctx(), c.clientOf(user, kgo.ClientID(protocol.NodeClientPrefix+"1"), kgo.MaxVersions(kversion.V2_8_0())).Raw)
+			if c.must(err); resp.ThrottleMillis > 0 != want {
+				t.Errorf("%s must wait for %d ms", user, resp.ThrottleMillis)
+			}
+		}
 	})
 }
