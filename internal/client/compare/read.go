@@ -39,6 +39,12 @@ type Partition struct {
 	sizeBytes int64 // Of all replicas; 0 if unknown.
 }
 
+// Whole returns the partition for a comparison in which each replica must have each record.
+func (p Partition) Whole() Partition {
+	p.compacted = false
+	return p
+}
+
 // ListPartitions returns the partitions of the topics, or of all, that have more than one replica.
 func ListPartitions(ctx context.Context, cl *client.Client, topics ...string) (list []Partition, err error) {
 	details, err := cl.ListTopicsWithInternal(ctx, topics...)

@@ -180,6 +180,15 @@ func (r *runner) compareReplicas(ctx context.Context, topics []string, all []com
 		}
 		partitions, err = compare.ListPartitions(ctx, r.local, topics...)
 	}
+	isCompacted := map[string]bool{}
+	for _, p := range all {
+		isCompacted[p.Topic] = !p.IsWhole && !p.IsPolicyUnknown
+	}
+	for i, p := range partitions {
+		if !isCompacted[p.Topic] { // A broker here may still tell the old policy.
+			partitions[i] = p.Whole()
+		}
+	}
 	if err == nil {
 		findings, err = compare.Replicas(ctx, r.local, partitions, func(compare.Progress) {})
 	}
