@@ -77,9 +77,8 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 	for _, name := range topics {
 		limits = append(limits, r.rounds.CleanLimits(time.Now(), r.interval, w, name, r.settings[name], lowest)...)
 		addChanges(changes, name, w.DueSettings(name, r.wantedSettings(name)))
-		if changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name]) {
-			r.topicOf(w, name).Doubt(time.Now()) // The cleaner here may have been faster than the source's.
-			r.topics[name].WasCompacted = true
+		endsHere := changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name])
+		if settings, isTold := r.settings[name]; isTold && r.topicOf(w, name).NoteCompaction(time.Now(), settings, endsHere) {
 			changed = append(changed, name)
 		}
 	}

@@ -322,3 +322,28 @@ func TestComparisonFindsAFollowerThatHasCompactedBeforeItsSource(t *testing.T) {
 		}
 	})
 }
+
+func TestSourceHasCompactedWhileTheMirrorCouldNot(t *testing.T) {
+	for _, isPaused := range []bool{false, true} {
+		inWorld(t, func(w *world) {
+			a := w.start("a", 1)
+			a.createTopic("t", 1, "segment.bytes=200")
+			a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+			b := w.start("b", 1, withBucket).mirror("a")
+			if b.awaitSame(a, "t"); isPaused {
+				b.do(mirrorstate.Pause, "a")
+			} else {
+				w.must(b.alter("t", allTiered))
+			}
+			w.must(a.alter("t", "cleanup.policy=compact"))
+			sleep(2 * time.Minute)
+			b.kill()
+			w.must(a.alter("t", "cleanup.policy=delete"))
+			b.start().do(mirrorstate.Resume, "a")
+			b.expectRefusal(promoteA, "run: moldau mirror verify")
+			if len(b.verify("a")) == 0 {
+				t.Error("the source has all records")
+			}
+		})
+	}
+}

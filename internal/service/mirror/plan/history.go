@@ -32,6 +32,8 @@ type Topic struct {
 	IsPassedOver bool `json:"is_passed_over,omitempty"`
 	// IsChained is true if the source's topic was itself a mirror at the last look.
 	IsChained bool `json:"is_chained,omitempty"`
+	// SourceCompacts is true if the source has compacted the topic at the last look. A paused or tiered mirror does not take that setting.
+	SourceCompacts bool `json:"source_compacts,omitempty"`
 	// WasCompacted is true if the source has ended to compact the topic, until a comparison has passed. Each replica here may have removed other records before that.
 	WasCompacted bool `json:"was_compacted,omitempty"`
 	// LowestRetention is the lowest delete.retention.ms that the mirror has had while it was compacted, or nil.

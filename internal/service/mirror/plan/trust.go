@@ -85,3 +85,14 @@ func (w World) BeforeGap(reports Reports, topics []string) string {
 	}
 	return ""
 }
+
+// NoteCompaction takes the source's settings, which are nil if it hides them, and whether the mirror now ends to compact. Once a cleaner
+// stops, the records that only one side has removed stay different. It reports whether the topic must be stored.
+func (t *Topic) NoteCompaction(now time.Time, source map[string]string, endsHere bool) bool {
+	was := t.SourceCompacts
+	if t.SourceCompacts = Compacts(source); endsHere || was && !t.SourceCompacts {
+		t.Doubt(now)
+	}
+	t.WasCompacted = t.WasCompacted || endsHere
+	return endsHere || was != t.SourceCompacts
+}
