@@ -382,6 +382,9 @@ func (c *command) noteMovedGroups(groups []string) {
 	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
 		c.note("these groups already work in this cluster, and keep their own offsets: %s", plan.Abridge(moved))
 	}
+	if tried := slices.DeleteFunc(c.groups.Tried(), func(name string) bool { return !slices.Contains(moved, name) }); len(tried) > 0 {
+		c.note("WARNING: the groups %s have gone on at the source after they began here; if they were only tried here, they skip records, so give them the source's offsets", plan.Abridge(tried))
+	}
 }
 
 // describeProblems returns a warning for each problem of the status that matters after a promotion.

@@ -233,3 +233,51 @@ func TestPowerCutTakesCopiedOffsets(t *testing.T) {
 		b.awaitOffset("g", "t", 3)
 	})
 }
+
+func TestTrialDoesNotEndTheHoldOnTheLogStart(t *testing.T) {
+	for _, tried := range []int64{1, 3} {
+		inWorld(t, func(w *world) {
+			a := w.start("a", 1)
+			a.createTopic("in", 1)
+			a.createTopic("out", 1)
+			a.produce("in", "k=0 k=1 k=2 k=3")
+			a.commit("g", "in", 1)
+			b := w.start("b", 1).mirror("a")
+			b.awaitOffset("g", "in", 1)
+			b.commit("g", "in", tried)
+			sleep(20 * time.Second)
+			b.do(mirrorstate.Pause, "a", "out")
+			a.produce("out", "k=1 k=2 k=3")
+			a.commit("g", "in", 4)
+			w.must(a.tryDeleteRecords("in", 0, 4))
+			sleep(30 * time.Second)
+			if p := b.awaitReason("a", "in", "", ""); p.Start > 1 {
+				t.Errorf("after a trial up to %d, the input begins at %d, and its results are not here", tried, p.Start)
+			}
+			b.do(mirrorstate.Resume, "a", "out")
+			b.awaitSame(a, "in", "out")
+		})
+	}
+}
+
+func TestRepeatedCommitOfATrialEndsNoDispute(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1 k=2 k=3 k=4 k=5")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		member, _ := b.join("g", "t")
+		commit := func(offset int64) {
+			b.must(member.Raw.CommitRecords(b.ctx(), &kgo.Record{Topic: "t", Offset: offset - 1, LeaderEpoch: -1}))
+			sleep(20 * time.Second)
+		}
+		commit(5)
+		a.commit("g", "t", 3)
+		sleep(20 * time.Second)
+		commit(5)
+		b.expectRefusal(promoteA, "let them work on here")
+		commit(6)
+		if notes := fmt.Sprint(b.do(mirrorstate.Promote, "a").Notes); !strings.Contains(notes, "only tried here") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}

@@ -37,6 +37,16 @@ func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 	})
 }
 
+// Tried lists the groups that have worked on both sides in turn, and are further here, sorted.
+func (g *Groups) Tried() (names []string) {
+	g.each(func(name string, _ client.TopicPartition, at *Position) {
+		if at.Moved && at.MayBeTrial && at.Here > at.Seen {
+			names = append(names, name)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
 // OnDiscarded is for a deletion of records that were written here. A group that is further here than at the source may have
 // written them, also since the last look. No later commit brings them back.
 func (g *Groups) OnDiscarded() {

@@ -4,13 +4,14 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
-// A Need says from where on the groups with copied offsets need the records of a partition.
+// A Need says from where on the chosen groups need the records of a partition.
 type Need struct {
-	Offset     int64 // The lowest that the mirror has given to a group, if HasOffset is true.
+	Offset     int64 // The lowest that a group has here, if HasOffset is true.
 	HasOffset  bool
 	IsUnplaced bool // A group waits for its first offset.
 
-	groups int
+	groups    int
+	mayGoBack bool // A group has an offset of its own, and has gone on at the source.
 }
 
 // With adds a group that has an offset, or NoOffset.
@@ -25,7 +26,7 @@ func (n Need) With(offset int64) Need {
 
 // From returns the first offset that a group may read.
 func (n Need) From() int64 {
-	if n.IsUnplaced {
+	if n.IsUnplaced || n.mayGoBack {
 		return 0
 	}
 	return n.Offset
@@ -41,13 +42,14 @@ func (g *Groups) Needs() map[client.TopicPartition]Need {
 	needs := map[client.TopicPartition]Need{}
 	for _, group := range g.ByName {
 		for topic, t := range group {
-			isRead := false
 			for index, at := range t.Partitions {
-				if p := (client.TopicPartition{Topic: topic, Partition: index}); !at.Moved {
-					needs[p], isRead = needs[p].With(at.Here), true
-				}
+				// A moved group counts, too. Its work here may be a trial, while the source deletes what it processes there.
+				p := client.TopicPartition{Topic: topic, Partition: index}
+				need := needs[p].With(at.Here)
+				need.mayGoBack = need.mayGoBack || at.Moved && (at.IsDisputed || at.MayBeTrial || at.Seen > at.Source)
+				needs[p] = need
 			}
-			if isRead {
+			if len(t.Partitions) > 0 {
 				needs[anyPartitionOf(topic)] = needs[anyPartitionOf(topic)].With(NoOffset)
 			}
 		}
