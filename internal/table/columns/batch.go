@@ -2,7 +2,6 @@ package columns
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"iter"
@@ -208,96 +207,6 @@ func (b *Batch) Join(other *Batch) {
 		c.Data = append(c.room(len(from.Data)), from.Data...)
 	}
 	b.rows += other.rows
-}
-
-// maxWidenedBytes bounds the levels that Widen makes. A new field in a list needs an entry for each element.
-const maxWidenedBytes = 256 << 20
-
-// ErrTooLarge says that the rows would take too much memory in the wider schema. Write them out in their own.
-var ErrTooLarge = errors.New("the rows would take too much memory with the new columns")
-
-// Widen gives the batch a later schema of its table. The rows stay as they are, with nulls in the new columns.
-// After an error the batch is unchanged.
-func (b *Batch) Widen(s *Schema) error {
-	if s == b.schema {
-		return nil
-	}
-	w := widener{old: b.columns, columns: make([]Column, len(s.leaves))}
-	var nulls Column
-	nulls.AddLevels(0, 0, b.rows)
-	if err := w.widenFields(b.schema.Fields, s.Fields, func() Column { return nulls }); err != nil {
-		return fmt.Errorf("rows of the schema %d do not fit the schema %d: %w", b.schema.ID, s.ID, err)
-	}
-	b.schema, b.columns = s, w.columns
-	return nil
-}
-
-type widener struct {
-	old, columns []Column
-	bytes        int
-}
-
-// widenFields fills the columns of the parts of one field. nulls returns the entries of a part that is always null.
-func (w *widener) widenFields(old, fields []*Field, nulls func() Column) error {
-	left := map[int32]*Field{}
-	for _, f := range old {
-		left[f.ID] = f
-	}
-	var empty Column
-	for _, f := range fields {
-		if from := left[f.ID]; from != nil {
-			if err := w.widen(from, f); err != nil {
-				return err
-			}
-			delete(left, f.ID)
-			continue
-		}
-		if empty.Levels == nil {
-			empty = nulls()
-		}
-		for i := f.first; i < f.end; i++ {
-			if w.bytes += runBytes * len(empty.Levels); w.bytes > maxWidenedBytes {
-				return ErrTooLarge
-			}
-			w.columns[i] = Column{Levels: slices.Clone(empty.Levels), Entries: empty.Entries}
-		}
-	}
-	if i := slices.IndexFunc(old, func(f *Field) bool { return left[f.ID] != nil }); i >= 0 {
-		return fmt.Errorf("it lacks the field %q", old[i].Name)
-	}
-	return nil
-}
-
-func (w *widener) widen(from, to *Field) error {
-	isSame := from.Kind == to.Kind && from.Precision == to.Precision
-	if from.Name != to.Name || from.Scale != to.Scale || !isSame && !isNarrower(from, to.Kind, to.Precision) {
-		return fmt.Errorf("the field with the id %d is %q of the type %s, and was %q of the type %s", to.ID, to.Name, to.Kind, from.Name, from.Kind)
-	}
-	c := w.old[from.first]
-	if to.Kind >= Struct {
-		// Any leaf in a struct shows where the struct is, and whether it is null.
-		return w.widenFields(from.Fields, to.Fields, func() (nulls Column) {
-			for _, run := range c.Levels {
-				if run.Repetition <= from.repetition {
-					nulls.AddLevels(run.Repetition, min(run.Definition, from.definition), int(run.Count))
-				}
-			}
-			return nulls
-		})
-	}
-	if from.Kind != to.Kind {
-		wide := make([]byte, 0, 2*len(c.Data))
-		for v := range c.Values(from.Kind) {
-			if n := binary.LittleEndian.Uint32(v); to.Kind == Long {
-				wide = binary.LittleEndian.AppendUint64(wide, uint64(int32(n)))
-			} else {
-				wide = binary.LittleEndian.AppendUint64(wide, math.Float64bits(float64(math.Float32frombits(n))))
-			}
-		}
-		c.Data = wide
-	}
-	w.columns[to.first] = c
-	return nil
 }
 
 // Row is enough of a row to compare a table with its topic.

@@ -221,3 +221,39 @@ func FuzzSchema(f *testing.F) {
 		tb.write(t)
 	})
 }
+
+func TestGroupThatGrowsMuchComesInParts(t *testing.T) {
+	listOf := func(fields int) string {
+		list := `{"name":"s","type":"string"}`
+		for i := range fields {
+			list += fmt.Sprintf(`,{"name":"f%d","type":"int","default":0}`, i)
+		}
+		return arrayOf(`["null",{"type":"record","name":"E","fields":[` + list + `]}]`)
+	}
+	tb := newTable(columns.ModeSchema)
+	narrow, wide := tb.register(schema.Avro, listOf(0)), tb.register(schema.Avro, listOf(900))
+	fill := func() {
+		for i := range 4001 {
+			pairs := i % 7 / 2
+			list := strings.Repeat("\x04\x00\x02\x08"+fmt.Sprintf("%04d", i), pairs) // A block with a null and a record.
+			tb.add(columns.Record{Value: withID(narrow, list+"\x00")})
+		}
+	}
+	fill()
+	file, info := tb.write(t)
+	tb.batch.Reset()
+	tb.add(columns.Record{Value: withID(wide, "\x00")})
+	tb.batch.Reset()
+	tb.offset = 0
+	fill()
+	for b, err := range datafile.Read(fileOf(file), tb.batch.Schema()) {
+		if err != nil || b.Used() > 17<<20 || info.ErrorRows > 0 {
+			t.Fatalf("a part has %d bytes, and %d rows have errors: %v", b.Used(), info.ErrorRows, err)
+		}
+	}
+	var out bytes.Buffer
+	must(datafile.Merge(&out, tb.batch.Schema(), []datafile.File{fileOf(file)}, 32<<20))
+	if !slices.Equal(slices.Collect(tb.batch.Rows()), readRows(t, out.Bytes(), tb.batch.Schema())) {
+		t.Error("the parts have other rows than the records give")
+	}
+}

@@ -190,7 +190,7 @@ func cutChunk(b []byte, leaf columns.Leaf, memory *budget) (c columns.Column, re
 }
 
 // Read returns the row groups of a file in their order, widened to s. That is the file's schema or a later one of its
-// table. An error is the last thing that it returns. It reads the file twice for the footer, and once for each group.
+// table. A group that grows much comes in parts. An error is the last thing that it returns. It reads the file twice for the footer, and once for each group.
 func Read(f File, s *columns.Schema) iter.Seq2[*columns.Batch, error] {
 	return func(yield func(*columns.Batch, error) bool) {
 		meta, own, err := f.readFooter()
@@ -199,15 +199,21 @@ func Read(f File, s *columns.Schema) iter.Seq2[*columns.Batch, error] {
 			return
 		}
 		for _, g := range meta.Groups {
-			b, err := f.readGroup(g, own, s)
-			if !yield(b, err) || err != nil {
+			b, err := f.readGroup(g, own)
+			if err != nil {
+				yield(nil, err)
 				return
+			}
+			for part, err := range b.Widened(s) {
+				if !yield(part, err) || err != nil {
+					return
+				}
 			}
 		}
 	}
 }
 
-func (f File) readGroup(g groupEntry, own, s *columns.Schema) (*columns.Batch, error) {
+func (f File) readGroup(g groupEntry, own *columns.Schema) (*columns.Batch, error) {
 	bytes, err := f.read(g.Offset, g.Bytes)
 	if err != nil {
 		return nil, err
@@ -216,45 +222,5 @@ func (f File) readGroup(g groupEntry, own, s *columns.Schema) (*columns.Batch, e
 	if err != nil {
 		return nil, damaged(err)
 	}
-	if err := b.Widen(s); err != nil {
-		return nil, err
-	}
 	return b, nil
 }
-
-// Merge writes the rows of the files, in their order, as one file with the schema s. It joins row groups up to
-// groupBytes of memory, and holds one more group besides.
-func Merge(out io.Writer, s *columns.Schema, files []File, groupBytes int) (Info, error) {
-	w, joined := NewWriter(out, s), columns.NewBatch(s)
-	for i, f := range files {
-		for b, err := range Read(f, s) {
-			if err != nil {
-				return Info{}, &InputError{i, err}
-			}
-			if joined.Len() > 0 && joined.Size()+b.Size() <= groupBytes {
-				joined.Join(b)
-				continue
-			}
-			if err := w.Write(joined); err != nil {
-				return Info{}, err
-			}
-			if joined = b; len(files) > 1 && w.footerBytes > maxFooterBytes/2 { // The last group and the schema need room, too.
-				return Info{}, &InputError{i, fmt.Errorf("the footer has no room for its row groups: %w", columns.ErrTooLarge)}
-			}
-		}
-	}
-	if err := w.Write(joined); err != nil {
-		return Info{}, err
-	}
-	return w.Close()
-}
-
-// An InputError says that Merge could not read the file with this index.
-type InputError struct {
-	Index int
-	Err   error
-}
-
-func (e *InputError) Error() string { return fmt.Sprintf("file %d of the merge: %v", e.Index+1, e.Err) }
-
-func (e *InputError) Unwrap() error { return e.Err }

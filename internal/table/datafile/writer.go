@@ -34,6 +34,8 @@ const (
 	chunkFooterBytes = 80
 )
 
+var errFullFooter = fmt.Errorf("the footer has no room for its row groups: %w", columns.ErrTooLarge)
+
 // Info describes a file for a manifest.
 type Info struct {
 	Rows, ErrorRows, Bytes int64
@@ -177,6 +179,9 @@ func (w *Writer) Close() (Info, error) {
 	footer, err := w.encodeFooter()
 	if err != nil {
 		return Info{}, err
+	}
+	if len(footer) > maxFooterBytes { // Read would refuse it.
+		return Info{}, errFullFooter
 	}
 	if w.write(append(binary.LittleEndian.AppendUint32(footer, uint32(len(footer))), magic...)); w.err != nil {
 		return Info{}, w.err

@@ -425,6 +425,12 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 	if err := a.endWriter(); err != nil { // A file has one schema.
 		return err
 	}
+	if err := a.rows.batch.Widen(wider); !errors.Is(err, columns.ErrTooLarge) {
+		return err
+	}
+	if err := a.closeFile(); err != nil {
+		return err
+	}
 	return a.rows.batch.Widen(wider)
 }
 

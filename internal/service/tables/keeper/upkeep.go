@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"strings"
 	"time"
 
@@ -163,14 +164,10 @@ func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg
 		}
 		files = append(files, got.File)
 	}
-	var info datafile.Info
-	err = k.Work(ctx, func() (err error) {
-		info, err = datafile.Merge(interruptible{ctx, out}, s, files, k.GroupBytes)
-		if input, ok := errors.AsType[*datafile.InputError](err); ok && errors.Is(err, columns.ErrTooLarge) {
-			k.leftOut.Store(inputs[input.Index].Path, leftOut{at: k.Now()})
-		}
-		return Blame(CauseDisk, err)
-	})
+	info, err := k.copyInTurns(ctx, t.ID, datafile.NewWriter(interruptible{ctx, out}, s), files)
+	if input, ok := errors.AsType[*datafile.InputError](err); ok && errors.Is(err, columns.ErrTooLarge) {
+		k.leftOut.Store(inputs[input.Index].Path, leftOut{at: k.Now()})
+	}
 	if err != nil {
 		return merged, err
 	}
@@ -179,6 +176,28 @@ func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg
 		return merged, err
 	}
 	return k.upload(ctx, h, out.cut(info), origin)
+}
+
+// copyInTurns lets other tables have the processor now and then. Small files can have rows that take minutes.
+func (k *Keeper) copyInTurns(ctx context.Context, id string, w *datafile.Writer, files []datafile.File) (info datafile.Info, err error) {
+	step, stop := iter.Pull(w.Copy(files, k.GroupBytes))
+	defer stop()
+	for hasMore := true; hasMore && err == nil; {
+		err = k.Work(ctx, func() (err error) {
+			for began := k.Now(); ; {
+				if err, hasMore = step(); !hasMore {
+					info, err = w.Close()
+				}
+				if err != nil || !hasMore || k.Now().Sub(began) > maxTurn {
+					return Blame(CauseDisk, err)
+				}
+			}
+		})
+		if hasMore && err == nil {
+			_, err = k.head(ctx, id) // A drop ends the merge.
+		}
+	}
+	return info, err
 }
 
 // interruptible lets a broker stop in the middle of a merge.
