@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net/url"
@@ -128,21 +127,6 @@ func openExportPlace(flag, to string) (objectstore.Store, error) {
 	return objectstore.NewDir(vfs.OS, to), nil
 }
 
-// checkUnlisted refuses the files that the export itself cannot see, because no key has such a name. A reader of *.parquet would take them.
-func checkUnlisted(ctx context.Context, place objectstore.Store) (err error) {
-	var name string
-	switch s := place.(type) {
-	case *objectstore.Dir:
-		name, err = s.FindUnlisted()
-	case *objectstore.S3:
-		name, err = s.FindUnlisted(ctx)
-	}
-	if name != "" {
-		return fmt.Errorf("the place has the file %q, which is no part of this export; choose an empty place", name)
-	}
-	return err
-}
-
 func (a *app) export(cmd *cobra.Command, topic string, f exportFlags) error {
 	o, err := f.parse(cmd, topic)
 	if err != nil {
@@ -168,9 +152,6 @@ func (a *app) export(cmd *cobra.Command, topic string, f exportFlags) error {
 		return err
 	}
 	defer objectstore.CloseIdle(o.Store)
-	if err := checkUnlisted(cmd.Context(), o.Store); err != nil {
-		return err
-	}
 
 	bar, hasBegun := newProgressBar(cmd.ErrOrStderr()), false
 	o.Warn = func(text string) { bar.printLine("warning: " + string(appendForTerminal(nil, []byte(text)))) }

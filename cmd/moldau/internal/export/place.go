@@ -88,6 +88,9 @@ func (p *place) write(ctx context.Context, key string, s *State) error {
 
 // open returns the export that the place holds, or nil if it is empty. The last note that has a state counts.
 func (p *place) open(ctx context.Context) (*State, error) {
+	if err := p.checkUnlisted(ctx); err != nil {
+		return nil, err
+	}
 	notes, err := p.listNotes(ctx)
 	if err != nil {
 		return nil, err
@@ -106,6 +109,24 @@ func (p *place) open(ctx context.Context) (*State, error) {
 		return nil, errForeignFile(objects[i].Key)
 	}
 	return nil, err
+}
+
+// checkUnlisted refuses the files that a list leaves out, because no key has such a name. A reader of *.parquet would take them.
+func (p *place) checkUnlisted(ctx context.Context) error {
+	var name string
+	err := p.try(ctx, func() (err error) {
+		switch s := p.store.(type) {
+		case *objectstore.Dir:
+			name, err = s.FindUnlisted()
+		case *objectstore.S3:
+			name, err = s.FindUnlisted(ctx)
+		}
+		return err
+	})
+	if name != "" {
+		return errForeignFile(name)
+	}
+	return err
 }
 
 func errForeignFile(key string) error {
