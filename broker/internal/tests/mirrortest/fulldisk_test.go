@@ -50,17 +50,20 @@ func (s *sim) fillDisks() {
 	for _, n := range full {
 		n.diskBytes.Store(0)
 	}
-	s.fullUntil = time.Now()
+	if time.Since(s.fullUntil) > 5*time.Second {
+		s.fullNodes = nil
+	}
+	s.fullUntil, s.fullNodes = time.Now(), append(s.fullNodes, full...)
 }
 
-// findVanishedLogs returns the partitions of which a node has no record after a power cut, if disks have just been full. The
+// findVanishedLogs returns the partitions of which a node has no record after a power cut, if its disk has just been full. The
 // metadata then still has such a replica as lost, so the controller cannot tell it from one whose disk is not mounted.
 func (s *sim) findVanishedLogs() (vanished kadm.TopicsSet) {
 	if time.Since(s.fullUntil) > 5*time.Second {
 		return nil
 	}
 	for _, p := range s.partitions {
-		for _, n := range s.target.nodes {
+		for _, n := range s.fullNodes {
 			files, _ := n.disk.ReadDir("/data/" + p.String())
 			if !slices.ContainsFunc(files, func(f os.DirEntry) bool {
 				info, err := f.Info()

@@ -34,6 +34,7 @@ type sim struct {
 	mirroredAt     time.Time // Since then the target has been a mirror.
 	beganAt        time.Time // Since then both clusters have had the first topics.
 	fullUntil      time.Time // Disks of the target were full until then.
+	fullNodes      []*node
 	pipeline       pipeline
 	values         int      // Counts the records, so that each has its own value.
 	purged         [2]int64 // How far the partitions of the topic in were deleted.
