@@ -70,7 +70,17 @@ func (v View) checkRead(q ReadRequest, seg *segment.Segment, p segment.BatchPosi
 			return err
 		}
 	}
-	return l.checkSegment(st, found, q.From, p.Position+n)
+	return l.checkLocated(st, found, q.From, p.Position, n)
+}
+
+// checkLocated is checkSegment for the n bytes that a reader has found at a position. A hole among them is new to this reader,
+// also if another one has been the first to record it.
+func (l *Log) checkLocated(st *logState, i int, from, position, n int64) error {
+	err := l.checkSegment(st, i, from, position+n)
+	if err == nil && st.segments[i].HasHoleIn(position, position+n) {
+		return errNewHole
+	}
+	return err
 }
 
 // endsBeforeNext is for a batch of the i-th segment that follows a gap. A flipped bit in its offset may have made that, and a

@@ -938,3 +938,35 @@ func TestTxnIndexChangesAroundATruncation(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckMeetsAHoleThatAnotherReaderHasRecorded(t *testing.T) {
+	for damaged := range 2 {
+		disk := vfs.NewMemFS()
+		_, l := openLog(t, disk, holesConfig)
+		for sequence := range int32(3) {
+			if _, err := l.Append(t0, producerBatch(1, 0, sequence, 1, false, t0), 1, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		v := l.View()
+		span, err := v.Read(ReadRequest{UpTo: ToEnd, MaxBytes: 1000})
+		if err != nil {
+			t.Fatal(err)
+		}
+		file, err := disk.OpenFile(l.Dir()+"/"+logfiles.FileName(0, logfiles.LogSuffix), os.O_RDWR, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = file.WriteAt([]byte{byte(damaged) ^ 8}, int64(damaged*span.Len()/3+7))
+		if err = errors.Join(err, file.Close()); err != nil {
+			t.Fatal(err)
+		}
+		for reader := range 2 {
+			if err := v.CheckSpan(span); !errors.Is(err, ErrStale) {
+				t.Errorf("batch %d is damaged, and reader %d gets %v", damaged, reader, err)
+			}
+		}
+		span.Release()
+		v.Release()
+	}
+}

@@ -277,7 +277,7 @@ func (v View) CheckSpan(s BatchSpan) error {
 		return nil
 	}
 	at := s.r.at
-	err := v.log.checkSegment(v.st, v.st.segmentIndexOf(at.Segment), at.Offset, at.Position+s.r.n)
+	err := v.log.checkLocated(v.st, v.st.segmentIndexOf(at.Segment), at.Offset, at.Position, s.r.n)
 	if errors.Is(err, errNewHole) {
 		return ErrStale
 	}

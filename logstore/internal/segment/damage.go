@@ -153,6 +153,11 @@ func (s *Segment) endOfHoleAt(pos int64) int64 {
 	return pos
 }
 
+// HasHoleIn reports whether a read of the file range [from, to) would now meet a hole.
+func (s *Segment) HasHoleIn(from, to int64) bool {
+	return s.endOfHoleAt(from) != from || s.NextHolePosition(from, to) < to
+}
+
 // NextHolePosition returns the file position of the first hole after pos. It returns limit if no hole
 // begins before limit.
 func (s *Segment) NextHolePosition(pos, limit int64) int64 {
