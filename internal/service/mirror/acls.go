@@ -14,17 +14,25 @@ import (
 // aclChanges is what a look at the ACLs of both clusters calls for.
 type aclChanges struct{ create, remove, keep, left []client.ACL }
 
-func (r *runner) planACLs(ctx context.Context, w plan.World, groups []string) (c aclChanges, _ error) {
-	source, err := r.source.ListACLs(ctx)
+func (r *runner) listACLs(ctx context.Context) (source, local []client.ACL, err error) {
+	source, err = r.source.ListACLs(ctx)
 	if errors.Is(err, client.ErrACLsOff) {
-		return c, errors.New("the source has no ACLs; start the mirror without --acls")
+		return nil, nil, errors.New("the source has no ACLs; start the mirror without --acls")
 	}
 	if err != nil {
-		return c, fmt.Errorf("the ACLs of the source cannot be read, which needs Describe on its cluster: %w", err)
+		return nil, nil, fmt.Errorf("the ACLs of the source cannot be read, which needs Describe on its cluster: %w", err)
 	}
-	local, err := r.local.ListACLs(ctx)
+	local, err = r.local.ListACLs(ctx)
 	if err != nil {
-		return c, fmt.Errorf("the ACLs of this cluster cannot be read: %w", err)
+		return nil, nil, fmt.Errorf("the ACLs of this cluster cannot be read: %w", err)
+	}
+	return source, local, nil
+}
+
+func (r *runner) planACLs(ctx context.Context, w plan.World, groups []string) (c aclChanges, _ error) {
+	source, local, err := r.listACLs(ctx)
+	if err != nil {
+		return c, err
 	}
 	var wanted []client.ACL
 	wanted, c.left = plan.WantedACLs(w, groups, source)
@@ -67,10 +75,15 @@ func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []stri
 	if !c.Choice.ACLs || len(handedOver) == 0 {
 		return nil
 	}
-	local, err := c.local.ListACLs(ctx)
-	if err != nil {
-		return fmt.Errorf("its ACLs cannot be read: %w", err)
+	var source, local []client.ACL
+	err := c.connect()
+	if err == nil {
+		source, local, err = c.listACLs(ctx)
 	}
-	c.acls = plan.AdoptACLs(w, handedOver, c.Choice, local, c.acls)
+	if err != nil { // The copy must begin anyway.
+		c.note("WARNING: the old side keeps the rights that you revoke here, so revoke them on both sides; it says: %v", err)
+		return nil
+	}
+	c.acls = plan.AdoptACLs(w, handedOver, source, local, c.acls)
 	return c.store(map[string]any{c.key(aclsKind, ""): c.acls})
 }

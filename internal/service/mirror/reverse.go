@@ -68,9 +68,11 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // Otherwise the old side must still learn to copy new topics.
 		return nil
 	}
-	if _, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice}); err != nil {
+	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice})
+	if err != nil {
 		return fmt.Errorf("the topics are promoted, but the old side does not follow them yet; run the command again: %w", err)
 	}
+	c.reply.Notes = append(c.reply.Notes, reply.Notes...)
 	if len(topics) > 0 {
 		c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics))
 	}
@@ -254,6 +256,7 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	}
 	// Groups may have committed here since the handover. The promotion has taken those offsets along.
 	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
+	w.Spec.Choice = spec.Choice
 	if err := c.adoptACLs(ctx, w, changed); err != nil {
 		return err
 	}

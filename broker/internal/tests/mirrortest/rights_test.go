@@ -217,13 +217,16 @@ func TestRevokedRightDoesNotReturnWithAChangeOfSides(t *testing.T) {
 		}
 		a.createTopic("orders", 1)
 		a.createTopic("own", 1)
-		revoked := []client.ACL{acl("eve", mayRead, onTopic, "orders"), acl("eve", mayRead, onTopic, "orders+"), acl("eve", mayRead, onGroup, "g")}
-		kept := []client.ACL{acl("joe", mayRead, onTopic, "orders"), acl("joe", mayRead, onTopic, "own"), acl("ann", mayRead, onTopic, "o+"), acl("joe", mayRead, onGroup, "own")}
+		revoked := []client.ACL{acl("eve", mayRead, onTopic, "orders"), acl("eve", mayRead, onTopic, "orders+")}
+		kept := []client.ACL{acl("joe", mayRead, onTopic, "orders"), acl("joe", mayRead, onTopic, "own"), acl("ann", mayRead, onTopic, "o+"), acl("joe", mayRead, onGroup, "g")}
 		denied := denial(acl("bob", mayRead, onTopic, "orders"))
 		w.must(a.cl.AddACLs(w.ctx(), append(slices.Concat(revoked, kept), denied)))
+		a.createTopic("orders2", 1)
 		b.choose("a", mirrorstate.Choice{Topics: "orders.*", Groups: "g", ACLs: true})
 		b.awaitNoLag("a")
-		_, err := b.try(reverseA)
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"orders2"}, Reverse: "b"})
+		w.must(err)
+		_, err = b.try(reverseA)
 		w.must(errors.Join(err, b.cl.RemoveACLs(w.ctx(), append(revoked, denied))))
 		a.expectVerified("b")
 		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b", Reverse: "a"})

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // WantedACLs returns the source's ACLs on the mirrors and on the given groups, sorted.
@@ -130,26 +129,15 @@ func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep
 	return create, remove, keep
 }
 
-// AdoptACLs adds to made the rights that the new side has copied before a change of sides, so that the old side deletes them when
-// the new one does. Otherwise the next change of sides would bring them back. topics are those that were handed over, and choice is the new
-// side's. A denial is never adopted, nor is a right that also covers a topic which stays.
-func AdoptACLs(w World, topics []string, choice mirrorstate.Choice, local, made []client.ACL) []client.ACL {
-	w.Spec.Choice = choice
-	copied, _ := WantedACLs(w, nil, local)
-	staying := maps.Clone(w.Local)
-	for _, name := range topics {
-		delete(staying, name)
-	}
-	coversOthers := func(a client.ACL) bool {
-		if _, stays := staying[a.Name]; stays || !a.Prefix {
-			return stays
-		}
-		return slices.ContainsFunc(slices.Collect(maps.Keys(staying)), func(name string) bool { return covers(a, name) })
-	}
+// AdoptACLs adds to made the rights on the handed-over topics that both sides have at a change of sides, so that the old side deletes
+// them when the new one does. Otherwise the next change of sides would bring them back. It adopts no denial, and no right on a group,
+// which may go on to work at the old side.
+func AdoptACLs(w World, handedOver []string, source, local, made []client.ACL) []client.ACL {
+	wanted, _ := WantedACLs(w, nil, source)
 	made = slices.Clone(made)
 	for _, a := range local {
-		_, isCopied := slices.BinarySearchFunc(copied, a, client.ACL.Compare)
-		if isCopied && !a.Deny && (a.Resource != kmsg.ACLResourceTypeTopic || !coversOthers(a)) {
+		if _, isWanted := slices.BinarySearchFunc(wanted, a, client.ACL.Compare); isWanted && !a.Deny && a.Resource == kmsg.ACLResourceTypeTopic &&
+			slices.ContainsFunc(handedOver, func(name string) bool { return covers(a, name) }) {
 			made = append(made, a)
 		}
 	}
