@@ -178,7 +178,7 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics); len(ahead) > 0 {
 		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", plan.Abridge(ahead))
 	}
-	g.needs, g.hasOffsets = c.groups.Needs(), unlisted != nil || len(unread) > 0
+	g.needs, g.hasOffsets = c.groups.FinalNeeds(local), unlisted != nil || len(unread) > 0
 	g.round, g.due = c.groups.Unplaced(w, local, reports, topics)
 	for _, commits := range g.due {
 		for _, placed := range commits {

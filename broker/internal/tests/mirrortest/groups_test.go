@@ -1,6 +1,7 @@
 package mirrortest
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -251,6 +252,8 @@ func TestTrialDoesNotEndTheHoldOnTheLogStart(t *testing.T) {
 			a.commit("g", "in", 4)
 			w.must(a.tryDeleteRecords("in", 0, 4))
 			sleep(30 * time.Second)
+			b.commit("g", "in", tried)
+			sleep(30 * time.Second)
 			if p := b.awaitReason("a", "in", "", ""); p.Start > 1 {
 				t.Errorf("after a trial up to %d, the input begins at %d, and its results are not here", tried, p.Start)
 			}
@@ -279,5 +282,23 @@ func TestRepeatedCommitOfATrialEndsNoDispute(t *testing.T) {
 		if notes := fmt.Sprint(b.do(mirrorstate.Promote, "a").Notes); !strings.Contains(notes, "only tried here") {
 			t.Errorf("the notes are %s", notes)
 		}
+	})
+}
+
+func TestTrialIsDisputedInThePartitionThatTheSourceHasNotRead(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("two", 2)
+		for p := range int32(2) {
+			a.must(errors.Join(a.tryProduce("two", p, "x"), a.tryProduce("two", p, "y"), a.tryCommit("g", "two", p, kadm.Offset{At: 1, LeaderEpoch: -1})))
+		}
+		b.awaitOffset("g", "two", 1)
+		member, _ := b.join("g", "two")
+		for range 2 {
+			b.must(member.Raw.CommitRecords(b.ctx(), &kgo.Record{Topic: "two", Offset: 1, LeaderEpoch: -1}, &kgo.Record{Topic: "two", Partition: 1, Offset: 1, LeaderEpoch: -1}))
+			sleep(20 * time.Second)
+			a.commit("g", "two", 2)
+			sleep(20 * time.Second)
+		}
+		b.expectRefusal(promoteA, "let them work on here")
 	})
 }

@@ -90,7 +90,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				g.ByName[name][p.Topic].IsShare, at.MayLackResults = round.Share[name], round.FollowsDiscard
 			}
 			if at.Moved && hasGoneOn[p.Topic] { // A group reads all partitions of a topic in one cluster, so its work here was a trial.
-				at.Source = NoOffset
+				at.Source, at.MayBeTrial = NoOffset, true
 			}
 			at.isSet = at.isSet && !hasGoneOn[p.Topic]
 			if at.observe(round, p.Topic, here, source.At, hasChanged, round.Share[name]) {

@@ -38,15 +38,22 @@ func anyPartitionOf(topic string) client.TopicPartition {
 }
 
 // Needs lacks the partitions that no such group reads.
-func (g *Groups) Needs() map[client.TopicPartition]Need {
+func (g *Groups) Needs() map[client.TopicPartition]Need { return g.FinalNeeds(nil) }
+
+// FinalNeeds is Needs when no round can come, so that moved groups stay at their offsets in local.
+func (g *Groups) FinalNeeds(local Offsets) map[client.TopicPartition]Need {
 	needs := map[client.TopicPartition]Need{}
-	for _, group := range g.ByName {
+	for name, group := range g.ByName {
 		for topic, t := range group {
 			for index, at := range t.Partitions {
 				// A moved group counts, too. Its work here may be a trial, while the source deletes what it processes there.
 				p := client.TopicPartition{Topic: topic, Partition: index}
+				if own, has := local[name][p]; has && at.Moved {
+					needs[p] = needs[p].With(own.At)
+					continue
+				}
 				need := needs[p].With(at.Here)
-				need.mayGoBack = need.mayGoBack || at.Moved && (at.IsDisputed || at.MayBeTrial || at.Seen > at.Source)
+				need.mayGoBack = need.mayGoBack || at.Moved && (at.IsDisputed || at.MayBeTrial)
 				needs[p] = need
 			}
 			if len(t.Partitions) > 0 {
