@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"net"
+	"net/http"
 	"sync"
 	"time"
 
@@ -20,9 +23,11 @@ import (
 const (
 	// registryTimeout is for one request, and schemaTimeout for all of one schema. Each reference needs one.
 	registryTimeout, schemaTimeout = 5 * time.Second, 30 * time.Second
-	// registryRest is how long jobs fail at once after the registry has not answered in time. Each would else hold a
-	// thread for registryTimeout, also against tables that need no registry.
-	registryRest = 15 * time.Second
+	// registryRest is how long jobs fail at once after the registry has taken longer than slowFailure to fail. Each would else hold a
+	// thread for that time, also against tables that need no registry.
+	registryRest, slowFailure = 15 * time.Second, 500 * time.Millisecond
+	// schemaRest is the same for one schema that has reached schemaTimeout. The registry itself works then.
+	schemaRest = 2 * time.Minute
 	// An id can get another meaning: by a new context, an import, or another registry. So the known schemas are forgotten after
 	// lifetimeFactor times as long as it took to fetch them. Each job then asks again, unless that would hold the tables back.
 	lifetimeFactor = 10
@@ -31,6 +36,8 @@ const (
 
 var errNoRegistry = errors.New("there is no schema registry; set " + config.RegistryListener + " or " + config.TablesRegistry +
 	", or choose " + config.Table + "=raw or text")
+
+var errSlowSchema = errors.New("the schema registry needs over " + schemaTimeout.String() + " for a schema of this topic with its references")
 
 // schemaSource fetches schemas, and remembers them. Any goroutine may use it.
 type schemaSource struct {
@@ -48,6 +55,7 @@ type schemaSource struct {
 		fetchTime time.Duration // Of all known schemas.
 		failedAt  time.Time
 		failure   error
+		tooSlowAt map[schemaKey]time.Time
 		// registryID is that of the topic from which the known schemas are.
 		registryID [16]byte
 
@@ -65,6 +73,7 @@ type schemaKey struct {
 func newSchemaSource(node broker.TablesAccess, maxBytes int) (*schemaSource, error) {
 	o := schemas.Options{URL: node.Settings(config.TablesRegistry), Timeout: registryTimeout}
 	s := &schemaSource{node: node, isOwn: o.URL == "", maxBytes: maxBytes}
+	s.mu.tooSlowAt = map[schemaKey]time.Time{}
 	if s.isOwn {
 		o.Handler = node.OwnRegistry
 	}
@@ -99,11 +108,23 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 		err = fmt.Errorf("%w; give the topic the setting %s, which is . for the default", err, config.TableContext)
 	case errors.Is(err, serde.ErrNoSchema):
 		err = cmp.Or(s.awaitLocked(id, by, r), err)
-	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+	case err == nil || ctx.Err() != nil:
+	case asking.Err() != nil:
+		s.mu.tooSlowAt[key], err = time.Now(), errSlowSchema
+	case errors.Is(err, context.DeadlineExceeded):
 		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", time.Since(began).Round(time.Second))
 		err = s.mu.failure
+	case time.Since(began) > slowFailure && isOutage(err):
+		// err may name a subject of this topic, and the readers of other tables see the failure.
+		s.mu.failedAt, s.mu.failure = time.Now(), errors.New("the schema registry has just failed for another request")
 	}
 	return found, err
+}
+
+// isOutage reports whether other requests would probably fail, too.
+func isOutage(err error) bool {
+	_, isOfNetwork := errors.AsType[*net.OpError](err)
+	return isOfNetwork || schemas.StatusOf(err) >= http.StatusBadGateway
 }
 
 func (s *schemaSource) recall(key schemaKey, registryID [16]byte) (*schema.Schema, error) {
@@ -113,8 +134,14 @@ func (s *schemaSource) recall(key schemaKey, registryID [16]byte) (*schema.Schem
 		s.mu.known, s.mu.bytes, s.mu.clearedAt, s.mu.registryID = map[schemaKey]*schema.Schema{}, 0, time.Now(), registryID
 		s.mu.fetchTime = 0
 	}
-	if found := s.mu.known[key]; found != nil || time.Since(s.mu.failedAt) > registryRest {
+	maps.DeleteFunc(s.mu.tooSlowAt, func(_ schemaKey, at time.Time) bool { return time.Since(at) > schemaRest })
+	switch found := s.mu.known[key]; {
+	case found != nil:
 		return found, nil
+	case !s.mu.tooSlowAt[key].IsZero():
+		return nil, errSlowSchema
+	case time.Since(s.mu.failedAt) <= registryRest:
+		return nil, s.mu.failure
 	}
-	return nil, s.mu.failure
+	return nil, nil
 }
