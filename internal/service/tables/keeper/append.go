@@ -164,6 +164,8 @@ type appending struct {
 	writer  *datafile.Writer // Nil until the file has a row group.
 	files   []spooled
 	schema  *columns.Schema // Of the last file. It descends from those of the others.
+	// hasPassedOld is true once the turn has begun again. Otherwise each partition whose next row fails would get a turn.
+	hasPassedOld bool
 	// emptyFetches counts the waits in a row that have brought no batch, in whichever partition.
 	emptyFetches int
 	// stalled is why a cursor has stopped. The rows before it are good.
@@ -345,8 +347,8 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, b client.FetchedBa
 		return a.checkTurn()
 	}
 	err := eachRecord(b, c.Partition, from, func(r *columns.Record) error {
-		if !a.hasRows && b.BaseOffset() < c.To.Offset { // To pass the records that the table has may take a whole turn.
-			a.began = a.Now()
+		if !a.hasRows && !a.hasPassedOld && b.BaseOffset() < c.To.Offset { // To pass the records that the table has may take a whole turn.
+			a.began, a.hasPassedOld = a.Now(), true
 		}
 		if err := a.rows.add(ctx, r); err != nil {
 			return err
