@@ -86,6 +86,8 @@ type HandlerEnv struct {
 	ScrubMetadata func()
 	// Report returns the troubles of this node, and of those of the given voters that answer. It may be nil.
 	Report func(ctx context.Context, voters []int32) nodestate.Reports
+
+	isOwn bool // See ServeOwnRequest.
 }
 
 // Metadata is what this node knows about the cluster.

@@ -332,6 +332,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		Isolation:  f.isolation,
 		AnyReplica: !f.isFromFollower() && f.req.Version >= 11,
 		Repair:     f.isRepair(),
+		IsOwn:      f.env.isOwn,
 	}
 	if f.isFromFollower() {
 		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, HighWatermark: r.ask.HighWatermark, Again: again}

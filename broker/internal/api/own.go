@@ -14,6 +14,7 @@ import (
 // The request must have its version, must get a response, and must not be one that only the controller serves.
 func (e *HandlerEnv) ServeOwnRequest(ctx context.Context, listener string, req kmsg.Request) (kmsg.Response, error) {
 	trusted := *e
+	trusted.isOwn = true
 	trusted.Authorizer, trusted.Quotas, trusted.Requests = nil, nil, nil
 	loopback := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}
 	call := &rpc.Request{Key: req.Key(), Version: req.GetVersion(), Body: req.AppendTo(nil), Conn: &rpc.Conn{

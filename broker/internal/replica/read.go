@@ -30,6 +30,8 @@ type ReadRequest struct {
 	Follower *FollowerFetchInfo
 	// Repair is set if another replica asks for the records of its hole. Isolation then does not count.
 	Repair bool
+	// IsOwn is set if a service of this node reads. It serves all directories, so the result must not need a disk that may hang.
+	IsOwn bool
 }
 
 // RepairReplicaID is the replica id in the Fetch requests of a repair. Apache Kafka uses it for the copy between two

@@ -18,7 +18,7 @@ func (p *Partition) readOrGiveUp(now time.Time, q ReadRequest) (ReadResult, erro
 	var err error
 	read := func() {
 		// A follower gets all disks' records over one connection, which would hang with a read by the kernel.
-		if r, err = p.read(now, q); err == nil && q.Follower != nil {
+		if r, err = p.read(now, q); err == nil && (q.Follower != nil || q.IsOwn) {
 			if err = r.Span.Load(); err != nil {
 				r.Span.Release()
 				r = ReadResult{}
