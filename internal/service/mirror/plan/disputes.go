@@ -62,7 +62,7 @@ func (g *Groups) OnDiscarded() {
 func (g *Groups) Unconfirmed(last *Round, topics []string) (names []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		ended, has := last.offset(name, p)
-		if _, found := slices.BinarySearch(topics, p.Topic); found && at.Moved && at.IsDisputed && at.Here == at.Seen && (!has || ended.At < at.Here) {
+		if _, found := slices.BinarySearch(topics, p.Topic); found && at.Moved && (at.IsDisputed || at.MayBeTrial) && at.Here == at.Seen && (!has || ended.At < at.Here) {
 			names = append(names, name)
 		}
 	})

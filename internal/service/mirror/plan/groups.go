@@ -56,6 +56,18 @@ func (g Group) IsShare() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(g)), func(t *GroupTopic) bool { return t.IsShare })
 }
 
+// mayBeTrial returns the next Position.MayBeTrial of all its positions. It lasts until the group has no offset of its own.
+func (g Group) mayBeTrial(hasChangedAtSource bool) bool {
+	for _, t := range g {
+		for _, at := range t.Partitions {
+			if isRelinked := at.Here == NoOffset; at.Moved && (at.MayBeTrial || hasChangedAtSource && !isRelinked) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Groups has the copied groups of one source. The owner only, one at a time.
 type Groups struct {
 	ByName map[string]Group
@@ -82,6 +94,7 @@ func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) 
 func (g *Groups) Observe(round *Round, local Offsets) {
 	for name, offsets := range round.Offsets {
 		hasGoneOn, hasChanged := g.changesAtSource(round, name)
+		mayBeTrial := g.ByName[name].mayBeTrial(hasChanged)
 		for p, source := range offsets {
 			here, sinceMs := local.of(name, p), round.Topics[p.Topic].SinceMs
 			at := g.position(name, p, sinceMs)
@@ -90,9 +103,9 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 				g.ByName[name][p.Topic].IsShare, at.MayLackResults = round.Share[name], round.FollowsDiscard
 			}
 			if at.Moved && hasGoneOn[p.Topic] { // A group reads all partitions of a topic in one cluster, so its work here was a trial.
-				at.Source, at.MayBeTrial = NoOffset, true
+				at.Source = NoOffset
 			}
-			at.isSet = at.isSet && !hasGoneOn[p.Topic]
+			at.isSet, at.MayBeTrial = at.isSet && !hasGoneOn[p.Topic], mayBeTrial
 			if at.observe(round, p.Topic, here, source.At, hasChanged, round.Share[name]) {
 				g.Changed[name] = true
 			}

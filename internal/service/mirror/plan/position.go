@@ -23,7 +23,8 @@ type Position struct {
 	// IsDisputed is true if nothing shows that the group's own offset is newer than Seen. A later commit here does.
 	IsDisputed bool  `json:"is_disputed,omitempty"`
 	CommitMs   int64 `json:"commit_ms,omitempty"` // Of the group's own offset.
-	// MayBeTrial is true if the group has gone on in this topic at the source after a look had seen its own offset.
+	// MayBeTrial is true if the group has changed any offset at the source after a look had seen any of its own here.
+	// It counts only with Moved.
 	MayBeTrial bool `json:"may_be_trial,omitempty"`
 	// GivenUpMs is the time up to which the own offsets were replaced or deleted. A power cut can bring one back.
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
@@ -90,7 +91,6 @@ func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool
 	hasChangedThere := hasGroupChanged || source != at.Seen
 	// A power cut brings an earlier commit back, and Relink forgets Here.
 	hasCommitted := here.CommitMs > at.CommitMs || here.CommitMs == at.CommitMs && here.At > at.Here && at.Here != NoOffset
-	at.MayBeTrial = at.Moved && (at.MayBeTrial || source > at.Seen)
 	isIdle := at.MayBeTrial && here.At == at.Here // Java's consumer repeats its commit every five seconds.
 	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
 	// The order of two commits between the same two looks is unknown.
