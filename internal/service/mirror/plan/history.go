@@ -43,7 +43,7 @@ type Topic struct {
 
 	// These are not stored, because no comparison outlives its coordinator.
 	doubtedAt time.Time           // Of the last call of Doubt.
-	failedAt  map[int32]time.Time // When a comparison of a partition has last failed.
+	failedAt  map[int32]time.Time // See voidComparisons.
 }
 
 // Progress is what is stored of a partition. Most of it makes a mirrorstate.History.
@@ -239,6 +239,9 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt t
 	}
 	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, also if it returns with our last batch.
 		next.IsTrusted = false
+	}
+	if next.Stop != was.Stop && next.Stop != "" || p.Reason == mirrorstate.OtherCluster || p.WantsGapsBelow > 0 {
+		t.voidComparisons(p.Index, askedAt)
 	}
 	cleanup, retention := cleanupOf(source)
 	if cleanup == mirrorstate.Compacted && (was.Retention == 0 || retention < was.Retention || p.Reason == "" && p.Lag() == 0) {

@@ -31,6 +31,14 @@ func (t *Topic) Doubt(now time.Time) {
 	}
 }
 
+// voidComparisons is for news against a partition. A comparison that has begun earlier may have read it before that.
+func (t *Topic) voidComparisons(index int32, at time.Time) {
+	if t.failedAt == nil {
+		t.failedAt = map[int32]time.Time{}
+	}
+	t.failedAt[index] = at
+}
+
 // OnCompared takes the result of a comparison of one partition, and the report that its leader gave after the comparison
 // began, but before its first read. It reports whether the topic must be stored. t may be nil.
 func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPassed bool) bool {
@@ -39,10 +47,8 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 	}
 	switch was := t.progress(p.Index); {
 	case !hasPassed:
-		if t.failedAt == nil {
-			t.failedAt = map[int32]time.Time{}
-		}
-		t.change(p.Index).IsTrusted, t.failedAt[p.Index] = false, now
+		t.voidComparisons(p.Index, now)
+		t.change(p.Index).IsTrusted = false
 		return was.IsTrusted
 	case was.isComplete() || began.Before(t.doubtedAt) || began.Before(t.failedAt[p.Index]) || p.Committed < max(was.GapsBelow, p.ThinnedEnd):
 		return false
