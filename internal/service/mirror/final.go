@@ -321,7 +321,8 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 // groups still have their offsets.
 func (c *command) secure(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
-		if hints := round.StartHints(c.askLeaders(ctx, nil, false), topics); len(hints) > 0 {
+		before := c.askLeaders(ctx, nil, false) // A follower syncs only what it has by then.
+		if hints := round.StartHints(before, topics); len(hints) > 0 {
 			c.askLeaders(ctx, hints, false)
 			return errStartsBehind
 		}
@@ -330,7 +331,8 @@ func (c *command) secure(ctx context.Context, round *plan.Round, topics []string
 		}
 		reports, err = c.flush(ctx, storageTime)
 		w := c.world()
-		if why := cmp.Or(plan.Unreported(w, reports, topics), round.Unequal(reports, topics), plan.Stopped(w, reports, topics)); why != "" {
+		if why := cmp.Or(plan.Unreported(w, reports, topics), round.Unequal(reports, topics), plan.Stopped(w, reports, topics),
+			round.Uncommitted(before, topics), round.Uncommitted(reports, topics)); why != "" {
 			return errors.New(why)
 		}
 		if len(round.StartHints(reports, topics)) > 0 {

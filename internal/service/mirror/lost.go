@@ -16,6 +16,9 @@ import (
 // promoteAfterLoss does not contact the source. What a planned promotion refuses is a warning here.
 func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []string) error {
 	reports := c.askLeaders(ctx, nil, false)
+	if err := c.noteReports(w, reports); err != nil { // A look that hangs at the lost source has kept them from being stored.
+		return err
+	}
 	if err := c.commitLastOffsets(ctx, reports, topics); err != nil {
 		return err
 	}

@@ -110,6 +110,18 @@ func Unreported(w World, reports Reports, topics []string) string {
 	return ""
 }
 
+// Uncommitted names a partition of the topics whose followers lack records of a round, as after a power cut. Otherwise it returns "".
+func (r *Round) Uncommitted(reports Reports, topics []string) string {
+	for _, name := range topics {
+		for i, mark := range r.Topics[name].Marks {
+			if reports.Of(name, int32(i), r.Topics[name].SinceMs).Committed < mark {
+				return fmt.Sprintf("%s-%d has records that its replicas have not copied", name, i)
+			}
+		}
+	}
+	return ""
+}
+
 // Unequal returns "" if the partitions of the topics end exactly at the marks of a round. Otherwise it names one that does not.
 func (r *Round) Unequal(reports Reports, topics []string) string {
 	for _, name := range topics {
