@@ -70,7 +70,7 @@ func (v View) checkRead(q ReadRequest, seg *segment.Segment, p segment.BatchPosi
 			return err
 		}
 	}
-	return l.checkLocated(st, found, q.From, p.Position, n)
+	return l.orDamageIn(l.checkLocated(st, found, q.From, p.Position, n), st, q.From, p.Base)
 }
 
 // checkLocated is checkSegment for the n bytes that a reader has found at a position. A hole among them is new to this reader,
@@ -104,7 +104,15 @@ func (l *Log) checkGap(st *logState, from, to int64) error {
 		return d
 	}
 	// Gaps are normal in a compacted log. If damage has made this one, the reader has passed bytes that now need a check.
-	return l.checkOffsets(st, from, to, !l.config.Load().Compact)
+	return l.orDamageIn(l.checkOffsets(st, from, to, !l.config.Load().Compact), st, from, to)
+}
+
+// orDamageIn takes the result of a check of the offsets [from, to). That is nil for a hole which another reader has recorded meanwhile.
+func (l *Log) orDamageIn(err error, st *logState, from, to int64) error {
+	if d := l.damageIn(st, from, to); err == nil && d != nil {
+		return d
+	}
+	return err
 }
 
 // checkOffsets checks the batches from one offset up to the one at another. Unless again is true, it leaves out the

@@ -953,14 +953,7 @@ func TestCheckMeetsAHoleThatAnotherReaderHasRecorded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		file, err := disk.OpenFile(l.Dir()+"/"+logfiles.FileName(0, logfiles.LogSuffix), os.O_RDWR, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, err = file.WriteAt([]byte{byte(damaged) ^ 8}, int64(damaged*span.Len()/3+7))
-		if err = errors.Join(err, file.Close()); err != nil {
-			t.Fatal(err)
-		}
+		setByte(t, disk, l.Dir()+"/"+logfiles.FileName(0, logfiles.LogSuffix), damaged*span.Len()/3+7, byte(damaged)^8)
 		for reader := range 2 {
 			if err := v.CheckSpan(span); !errors.Is(err, ErrStale) {
 				t.Errorf("batch %d is damaged, and reader %d gets %v", damaged, reader, err)
@@ -968,5 +961,61 @@ func TestCheckMeetsAHoleThatAnotherReaderHasRecorded(t *testing.T) {
 		}
 		span.Release()
 		v.Release()
+	}
+}
+
+// A second reader finds the damage at each read of the file by the first one in turn.
+func TestReaderThatIsOvertakenMeetsTheHole(t *testing.T) {
+	read := func(l *Log) error {
+		v := l.View()
+		defer v.Release()
+		span, err := v.Read(ReadRequest{From: 1, UpTo: ToEnd, MaxBytes: 1000, Check: true})
+		span.Release()
+		return err
+	}
+	search := func(l *Log) error {
+		_, _, err := l.OffsetByTime(t0.UnixMilli() + 1)
+		return err
+	}
+	for name, first := range map[string]func(*Log) error{"a read": read, "a search": search} {
+		for field, position := range map[string]int{"offset": 7, "magic": 16} {
+			for turn, reads := 1, 1; turn <= reads; turn++ {
+				mem := vfs.NewMemFS()
+				s, l := openLog(t, mem, holesConfig)
+				for i := range int32(4) {
+					if _, err := l.Append(t0, producerBatch(1, 0, i, 1, false, t0.Add(time.Duration(i)*time.Millisecond)), 1, 0); err != nil {
+						t.Fatal(err)
+					}
+				}
+				closeStore(t, s)
+				disk, path := vfs.NewFaultFS(mem), l.Dir()+"/"+logfiles.FileName(0, logfiles.LogSuffix)
+				_, l = openLog(t, disk, holesConfig)
+				setByte(t, mem, path, len(producerBatch(1, 0, 0, 1, false, t0))+position, 9)
+				reads = 0
+				disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
+					if c.Op == vfs.OpRead && c.Path == path {
+						if reads++; reads == turn {
+							_ = read(l)
+						}
+					}
+				})
+				if _, ok := errors.AsType[*DamagedError](first(l)); !ok || reads == 0 {
+					t.Errorf("%s passes a wrong %s if it is overtaken at its read %d", name, field, turn)
+				}
+			}
+		}
+	}
+}
+
+// setByte changes a byte of a file that may be open.
+func setByte(t *testing.T, disk vfs.FS, path string, position int, value byte) {
+	t.Helper()
+	file, err := disk.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = file.WriteAt([]byte{value}, int64(position))
+	if err = errors.Join(err, file.Close()); err != nil {
+		t.Fatal(err)
 	}
 }

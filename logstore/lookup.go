@@ -13,7 +13,7 @@ type TimestampAndOffset = segment.TimestampAndOffset
 // such record. If it finds new damage that may hide an earlier one, the error is a *DamagedError. The search also works if the timestamps in the log are out of order. The result is
 // exact, even inside a compressed batch.
 func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error) {
-	err = l.withView(func(st *logState) error {
+	err = l.search(func(st *logState) error {
 		switch f, ok, err = l.offsetByTime(st, tsMs); {
 		case err != nil:
 			return err
@@ -23,6 +23,16 @@ func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error
 		return l.checkBefore(st, st.end.Offset)
 	})
 	return f, ok, err
+}
+
+// search is withView for a search by time. Its checks pass once damage is known, and another reader may find that meanwhile.
+func (l *Log) search(find func(*logState) error) error {
+	wasSound := l.Damage() == nil
+	err := l.withView(find)
+	if hole := l.Damage(); err == nil && wasSound && hole != nil {
+		return hole
+	}
+	return err
 }
 
 func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, error) {
@@ -87,7 +97,7 @@ func (l *Log) checkBefore(st *logState, offset int64) error {
 // OffsetOfMaxTimestamp finds the record with the highest timestamp in the log. If several records
 // have that timestamp, it returns the first one. ok is false if the log is empty.
 func (l *Log) OffsetOfMaxTimestamp() (f TimestampAndOffset, ok bool, err error) {
-	err = l.withView(func(st *logState) error {
+	err = l.search(func(st *logState) error {
 		f, ok, err = l.offsetOfMaxTimestamp(st)
 		return err
 	})

@@ -188,7 +188,7 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 			}
 			if end := min(to, st.end.Offset); err == nil && damage == nil {
 				if damage = l.checkGap(st, next, end); damage == nil {
-					damage = l.checkOffsets(st, next, end, true)
+					damage = l.orDamageIn(l.checkOffsets(st, next, end, true), st, next, end)
 				}
 			}
 			err = l.staleOr(st, errors.Join(err, damage))
