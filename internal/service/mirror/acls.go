@@ -82,7 +82,7 @@ func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []stri
 	}
 	if err != nil { // The copy must begin anyway.
 		c.note("WARNING: the old side keeps the rights that you revoke here, so revoke them on both sides; it says: %v", err)
-		return nil
+		return ctx.Err() // Nobody gets the warning then, and the next run tries again.
 	}
 	c.acls = plan.AdoptACLs(w, handedOver, source, local, c.acls)
 	return c.store(map[string]any{c.key(aclsKind, ""): c.acls})

@@ -80,15 +80,18 @@ func covers(a client.ACL, name string) bool {
 	return a.Name == "*" || a.Name == name
 }
 
-// coversPrefix reports whether a pattern such as orders.* matches all names with a prefix. It knows only that form.
-func coversPrefix(pattern, prefix string) bool {
-	head, isOpen := strings.CutSuffix(pattern, ".*")
-	re, err := regexp.Compile(head)
-	if !isOpen || err != nil {
-		return false
+// coversPrefix reports whether a pattern such as orders.* or a|orders.* matches all names with a prefix. It knows only these forms.
+func coversPrefix(pattern, prefix string) (isCovered bool) {
+	for part := range strings.SplitSeq(pattern, "|") {
+		head, isOpen := strings.CutSuffix(part, ".*")
+		re, err := regexp.Compile(head)
+		if err != nil || strings.Contains(part, `\Q`) { // The bar may be in brackets, or quoted.
+			return false
+		}
+		literal, isWhole := re.LiteralPrefix()
+		isCovered = isCovered || isOpen && isWhole && strings.HasPrefix(prefix, literal)
 	}
-	literal, isWhole := re.LiteralPrefix()
-	return isWhole && strings.HasPrefix(prefix, literal)
+	return isCovered
 }
 
 // ChangeACLs compares the wanted ACLs with those of this cluster. made has those that the mirror has created; it deletes
