@@ -75,11 +75,12 @@ type Groups struct {
 	Changed map[string]bool
 
 	retention time.Duration
+	looked    map[string]RoundTopic // The topics of the last look that has read all groups.
 }
 
 // NewGroups returns Groups without any. retention is this cluster's offsets.retention.minutes.
 func NewGroups(retention time.Duration) *Groups {
-	return &Groups{map[string]Group{}, map[string]bool{}, retention}
+	return &Groups{ByName: map[string]Group{}, Changed: map[string]bool{}, retention: retention}
 }
 
 func (g *Groups) position(group string, p client.TopicPartition, sinceMs int64) *Position {
@@ -114,6 +115,7 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 	if round.Incomplete != nil {
 		return
 	}
+	g.looked = round.Topics
 	// The source's offsets of a moved group expire. Its commits and its deletion here must still end a dispute.
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		if _, has := round.offset(name, p); at.Moved && !has && local[name] != nil {
@@ -129,6 +131,9 @@ func (g *Groups) changesAtSource(round *Round, name string) (risen map[string]bo
 	for p, source := range round.Offsets[name] {
 		t := g.ByName[name][p.Topic]
 		if t == nil || len(t.Partitions) == 0 || t.SinceMs != round.Topics[p.Topic].SinceMs {
+			// This is its first commit in the topic, unless the last look has not asked for that.
+			before, wasAsked := g.looked[p.Topic]
+			hasChanged = hasChanged || t == nil && len(g.ByName[name]) > 0 && wasAsked && before.SinceMs == round.Topics[p.Topic].SinceMs
 			continue
 		}
 		at := t.Partitions[p.Partition]

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"maps"
 	"testing"
 	"time"
@@ -22,19 +23,24 @@ const (
 // TestEveryTrialIsNamed plays all short histories of a group that works on both sides while no round ends.
 func TestEveryTrialIsNamed(t *testing.T) {
 	for history := range trialSteps * trialSteps * trialSteps * trialSteps {
-		if problem := playTrial(history); problem != "" {
+		if problem := cmp.Or(playTrial(history, true), playTrial(history, false)); problem != "" {
 			t.Fatalf("after the steps %04d, read from the right: %s", history, problem)
 		}
 	}
 }
 
-func playTrial(history int) (problem string) {
+func playTrial(history int, hasReadB bool) (problem string) {
 	const copied = 5
-	a, b := trialPartitions[0], trialPartitions[2] // The source has no offset in the third yet.
+	a, b := trialPartitions[0], trialPartitions[2] // The source has no offset in a-1 yet.
 	there := map[client.TopicPartition]Offset{a: {At: copied}, b: {At: copied}}
 	here := map[client.TopicPartition]Offset{a: {At: copied, IsCopy: true}, b: {At: copied, IsCopy: true}}
+	if !hasReadB {
+		delete(there, b)
+		delete(here, b)
+	}
+	topics := map[string]RoundTopic{"a": {}, "b": {}}
 	groups, hasBegun, isTrial, isIdle := NewGroups(time.Hour), false, false, false
-	groups.Observe(&Round{Offsets: Offsets{"g": maps.Clone(there)}}, Offsets{"g": here})
+	groups.Observe(&Round{Topics: topics, Offsets: Offsets{"g": maps.Clone(there)}}, Offsets{"g": here})
 	for now := 1; now <= 4; now, history = now+1, history/trialSteps {
 		switch step, p := history%trialSteps/3, trialPartitions[history%trialSteps%3]; step {
 		case workThere, resetThere:
@@ -50,7 +56,7 @@ func playTrial(history int) (problem string) {
 				here[p] = Offset{At: o.At, CommitMs: int64(now)}
 			}
 		}
-		groups.Observe(&Round{Number: now, Offsets: Offsets{"g": maps.Clone(there)}}, Offsets{"g": here})
+		groups.Observe(&Round{Number: now, Topics: topics, Offsets: Offsets{"g": maps.Clone(there)}}, Offsets{"g": here})
 		for p, source := range there {
 			switch own := here[p]; {
 			case !isTrial || own.CommitMs == 0:
