@@ -209,7 +209,7 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 			if !isRead {
 				settings = w.Local[p.Topic].Settings
 			}
-			if r.topicOf(w, p.Topic).Note(link, settings, reports.AskedAt, p) {
+			if r.topicOf(w, p.Topic).Note(link, settings, reports.AskedAt, time.Now(), p) {
 				changed = append(changed, p.Topic)
 			}
 		}

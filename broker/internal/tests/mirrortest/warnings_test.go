@@ -395,3 +395,18 @@ func TestSlowPromotionPromisesNoLaterRecords(t *testing.T) {
 		}
 	})
 }
+
+func TestDisasterNotesWhatOnlyALeaderKnows(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0")
+		b := w.start("b", 1, "moldau.mirror.interval.ms=600000").mirror("a") // As if a look hung.
+		b.awaitSame(a, "t")
+		sleep(time.Minute)
+		a.deleteTopic("t")
+		a.createTopic("t", 1)
+		b.awaitReason("a", "t", mirrorstate.Diverged, "")
+		b.expectWarningAfterLoss(a, "the comparison that they need was not made")
+	})
+}

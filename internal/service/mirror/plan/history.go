@@ -220,7 +220,7 @@ func Compacts(settings map[string]string) bool {
 }
 
 // Note takes the report of a leader, and reports whether the topic must be stored. source has the copied settings, or is nil.
-func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt time.Time, p mirrorstate.Partition) bool {
+func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt, now time.Time, p mirrorstate.Partition) bool {
 	was := t.progress(p.Index)
 	next := was
 	next.LostEnd, next.GapsBelow = max(was.LostEnd, p.LostEnd), max(was.GapsBelow, p.WantsGapsBelow)
@@ -241,7 +241,7 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt t
 		next.IsTrusted = false
 	}
 	if next.Stop != was.Stop && next.Stop != "" || p.Reason == mirrorstate.OtherCluster || p.WantsGapsBelow > 0 {
-		t.voidComparisons(p.Index, askedAt)
+		t.voidComparisons(p.Index, now)
 	}
 	cleanup, retention := cleanupOf(source)
 	if cleanup == mirrorstate.Compacted && (was.Retention == 0 || retention < was.Retention || p.Reason == "" && p.Lag() == 0) {
