@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/http"
+	"net/url"
 	"sync"
 	"time"
 
@@ -123,8 +123,8 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 
 // isOutage reports whether other requests would probably fail, too.
 func isOutage(err error) bool {
-	_, isOfNetwork := errors.AsType[*net.OpError](err)
-	return isOfNetwork || schemas.StatusOf(err) >= http.StatusBadGateway
+	_, isOfNetwork := errors.AsType[*url.Error](err)
+	return isOfNetwork || schemas.StatusOf(err) >= http.StatusInternalServerError
 }
 
 func (s *schemaSource) recall(key schemaKey, registryID [16]byte) (*schema.Schema, error) {

@@ -38,7 +38,7 @@ func fetchFrom(t *testing.T, registry http.HandlerFunc) func(id int32) (time.Dur
 }
 
 func TestRegistryThatFailsSlowlyGetsARest(t *testing.T) {
-	for status, want := range map[int]time.Duration{http.StatusServiceUnavailable: 0, http.StatusForbidden: time.Second} {
+	for status, want := range map[int]time.Duration{http.StatusInternalServerError: 0, http.StatusForbidden: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			fetch := fetchFrom(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })
 			_, first := fetch(1)
