@@ -93,7 +93,9 @@ func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
 			view.Release()
 			span.Release()
 		}
-		p.checked[k] = verifyCursor{log, min(log.EndOffset(), p.w.history.parts[k].end, max(f.to, log.HighWatermark()))}
+		// The high watermark may cover batches that an unclean election has dropped. They must not pass for the later ones.
+		l := &p.w.history.parts[k]
+		p.checked[k] = verifyCursor{log, min(log.EndOffset(), l.end, max(f.to, min(log.HighWatermark(), l.validEnd(log))))}
 	}
 }
 
