@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -56,32 +57,44 @@ func (s *sim) fillDisks() {
 	s.fullUntil, s.fullNodes = time.Now(), append(s.fullNodes, full...)
 }
 
-// findVanishedLogs returns the partitions of which a node has no record after a power cut, if its disk has just been full. The
-// metadata then still has such a replica as lost, so the controller cannot tell it from one whose disk is not mounted.
-func (s *sim) findVanishedLogs() (vanished kadm.TopicsSet) {
+// recentlyFull returns the nodes whose disks have just been full. The metadata may still have their replicas as lost.
+func (s *sim) recentlyFull() []*node {
 	if time.Since(s.fullUntil) > 5*time.Second {
 		return nil
 	}
-	for _, p := range s.partitions {
-		for _, n := range s.fullNodes {
-			files, _ := n.disk.ReadDir("/data/" + p.String())
-			if !slices.ContainsFunc(files, func(f os.DirEntry) bool {
-				info, err := f.Info()
-				return err == nil && info.Size() > 0 && strings.HasSuffix(f.Name(), ".log")
-			}) {
+	return s.fullNodes
+}
+
+func (n *node) hasRecords(p client.TopicPartition) bool {
+	files, _ := n.disk.ReadDir("/data/" + p.String())
+	return slices.ContainsFunc(files, func(f os.DirEntry) bool {
+		info, err := f.Info()
+		return err == nil && info.Size() > 0 && strings.HasSuffix(f.Name(), ".log")
+	})
+}
+
+// findVanishedLogs looks for replicas on recently full disks that have no record after a power cut. The controller cannot tell
+// them from those whose disk is not mounted. After the start, elect does what docs/guide/cluster.md asks of an operator then.
+func (s *sim) findVanishedLogs() (elect func()) {
+	var vanished kadm.TopicsSet
+	full, logged := s.recentlyFull(), len(s.logged())
+	find := func(isEmpty func(*node, client.TopicPartition) bool) {
+		for _, p := range s.partitions {
+			if slices.ContainsFunc(full, func(n *node) bool { return isEmpty(n, p) }) {
 				vanished.Add(p.Topic, p.Partition)
 			}
 		}
 	}
-	return vanished
-}
-
-// electWhereLogsHaveVanished does what docs/guide/cluster.md asks of an operator. It changes no partition that has a leader.
-func (s *sim) electWhereLogsHaveVanished(vanished kadm.TopicsSet) {
-	if len(vanished) > 0 {
-		sleep(5 * time.Second)
-		_, err := s.target.cl.ElectLeaders(s.ctx(), kadm.ElectLiveReplica, vanished)
-		s.note("an operator elects after full disks and a power cut", vanished, err)
+	find(func(n *node, p client.TopicPartition) bool { return !n.hasRecords(p) })
+	return func() {
+		find(func(n *node, p client.TopicPartition) bool { // Its files had only records below the log start.
+			return strings.Contains(s.logged()[logged:], fmt.Sprintf(`starting with an empty log" at=%s dir=/data/%s `, n.host, p))
+		})
+		if len(vanished) > 0 {
+			sleep(5 * time.Second)
+			_, err := s.target.cl.ElectLeaders(s.ctx(), kadm.ElectLiveReplica, vanished) // It changes no partition that has a leader.
+			s.note("an operator elects after full disks and a power cut", vanished, err)
+		}
 	}
 }
 

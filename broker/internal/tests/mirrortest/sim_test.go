@@ -232,7 +232,8 @@ func (s *sim) crashTarget() {
 		if s.target.cutPower(); !s.isFlushed {
 			s.onTargetLoss()
 		}
-		defer s.electWhereLogsHaveVanished(s.findVanishedLogs())
+		elect := s.findVanishedLogs()
+		defer elect()
 	}
 	sleep(s.upTo(3 * time.Second))
 	s.target.start()
