@@ -10,7 +10,8 @@ import (
 )
 
 // NodeClientPrefix begins the client ids with which a broker reads and writes at another one as a client does, for example the state of the
-// tables. With the right ClusterAction, they have no quota. Otherwise busy clients that share a default quota could stop that work.
+// tables. With the right ClusterAction, they have no quota on the listener between brokers.
+// Otherwise busy clients that share a default quota could stop that work.
 const NodeClientPrefix = "__moldau-"
 
 // AnonymousPrincipal is the principal of a client that has not authenticated.

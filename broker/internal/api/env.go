@@ -30,6 +30,8 @@ import (
 type HandlerEnv struct {
 	NodeID    int32
 	ClusterID string
+	// InterBrokerListener is the name of the listener that the brokers use among themselves.
+	InterBrokerListener string
 	// Logger is for messages that an operator may have to act on. It is never used to log
 	// every request.
 	Logger *slog.Logger

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/protocol"
@@ -232,4 +233,16 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("%s v%d: %d bytes of frame hold %d decoded", kmsg.NameForKey(key), version, len(body), held)
 		}
 	})
+}
+
+func TestOnlyTheListenerOfBrokersHasNoQuota(t *testing.T) {
+	env := newEnv()
+	env.InterBrokerListener, env.Quotas = "INTERNAL", quota.NewManager(quota.SamplingWindow{}, quota.SamplingWindow{})
+	for listener, want := range map[string]bool{"INTERNAL": false, "EXTERNAL": true} {
+		call := rawRequestOf(kmsg.NewPtrFetchRequest())
+		call.Conn.Listener, call.ClientID = listener, new(protocol.NodeClientPrefix+"1")
+		if env.startQuotaMeter(t.Context(), call, route{}); call.Meter != nil != want {
+			t.Errorf("a request on %s counts: %t", listener, !want)
+		}
+	}
 }

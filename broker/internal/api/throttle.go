@@ -15,7 +15,8 @@ import (
 // startQuotaMeter starts measuring a request's usage of the client's quotas, and returns the
 // context for the handler. It skips requests between cluster nodes, which are never throttled.
 func (e *HandlerEnv) startQuotaMeter(ctx context.Context, call *rpc.Request, r route) context.Context {
-	betweenBrokers := r.need == clusterAction || call.Conn.Controller && !call.Forwarded || strings.HasPrefix(call.ClientIDOrEmpty(), protocol.NodeClientPrefix) ||
+	betweenBrokers := r.need == clusterAction || call.Conn.Controller && !call.Forwarded ||
+		call.Conn.Listener == e.InterBrokerListener && strings.HasPrefix(call.ClientIDOrEmpty(), protocol.NodeClientPrefix) ||
 		call.Key == int16(kmsg.OffsetForLeaderEpoch) || call.Key == int16(kmsg.AddPartitionsToTxn) && call.Version >= 4
 	if r.early || betweenBrokers && e.hasClusterActionPermission(call.Conn) {
 		return ctx

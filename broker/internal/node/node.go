@@ -327,7 +327,7 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 	s := n.Settings
 	env := &api.HandlerEnv{
 		NodeID: s.NodeID, ClusterID: n.dir.Meta.ClusterID, Logger: n.Logger, LogLevel: n.LogLevel, Buffers: new(protocol.BufferPool),
-		TokenSecret: s.Controller.Tokens.Secret, FetchMaxBytes: s.Requests.FetchMaxBytes, AutoCreateTopics: s.Requests.AutoCreate,
+		InterBrokerListener: s.InterBrokerListener, TokenSecret: s.Controller.Tokens.Secret, FetchMaxBytes: s.Requests.FetchMaxBytes, AutoCreateTopics: s.Requests.AutoCreate,
 		NoConsumerProtocol: !s.Requests.ConsumerProtocol, NoStreamsProtocol: !s.Requests.StreamsProtocol, ReadFromRack: s.Requests.ReadFromRack,
 
 		Metadata: n.control, Quorum: n.control, Controller: n.control.Controller, Topics: n.control.Controller,
