@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -146,6 +148,13 @@ func (c *Client) ByID(ctx context.Context, id schemaid.ID, subject string) (Vers
 	v, err := request[Version](ctx, c, http.MethodGet, path, nil)
 	v.ID, v.Subject = id.Number, cmp.Or(v.Subject, subject)
 	return v, err
+}
+
+// Works reports whether a registry answers a request for a schema, and not a proxy or another service.
+func (c *Client) Works(ctx context.Context) bool {
+	v, err := c.ByID(ctx, schemaid.ID{Number: math.MaxInt32}, "")
+	refusal, ok := errors.AsType[*Error](err)
+	return ok && refusal.Code == 40403 || err == nil && v.Source().Text != ""
 }
 
 // byGUID also finds the context of the references. A guid covers only their names, so several contexts can have it, each

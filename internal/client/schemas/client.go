@@ -22,6 +22,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/roots"
@@ -46,7 +47,7 @@ type Options struct {
 	Token string
 	// TLS configures https. Nil trusts the system's authorities.
 	TLS *tls.Config
-	// Timeout, if not 0, limits each request. The error then wraps context.DeadlineExceeded.
+	// Timeout, if not 0, limits each request to a node. The error then wraps context.DeadlineExceeded.
 	Timeout time.Duration
 }
 
@@ -54,6 +55,7 @@ type Options struct {
 type Client struct {
 	opts  Options
 	nodes []*url.URL
+	first atomic.Int32 // The index of the node to ask first.
 	http  *http.Client
 }
 
@@ -84,6 +86,7 @@ type Error struct {
 	Status  int    `json:"-"`          // The HTTP status.
 	Code    int    `json:"error_code"` // Such as 40401; the status if the answer has no code.
 	Message string `json:"message"`
+	HasCode bool   `json:"-"` // Otherwise the answer may be that of a proxy.
 }
 
 func (e *Error) Error() string {
@@ -107,19 +110,33 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) (err 
 			return err
 		}
 	}
-	if c.opts.Timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.opts.Timeout)
-		defer cancel()
-	}
-	for _, node := range c.nodes {
-		err = c.send(ctx, *node, method, path, body, out)
-		// A second DELETE of "latest" would delete another version.
-		if status := StatusOf(err); err == nil || status > 0 && status < 500 || ctx.Err() != nil || method == http.MethodDelete {
+	first := int(c.first.Load())
+	for i := range c.nodes {
+		at, timeout := (first+i)%len(c.nodes), c.opts.Timeout
+		if deadline, ok := ctx.Deadline(); ok && timeout == 0 && i+1 < len(c.nodes) && method == http.MethodGet {
+			timeout = time.Until(deadline) / 2 // A node that hangs must leave time for the others.
+		}
+		err = within(ctx, timeout, func(ctx context.Context) error { return c.send(ctx, *c.nodes[at], method, path, body, out) })
+		if status := StatusOf(err); err == nil || status > 0 && status < 500 {
+			break
+		}
+		c.first.Store(int32((at + 1) % len(c.nodes)))
+		if ctx.Err() != nil || method == http.MethodDelete { // A second DELETE of "latest" would delete another version.
 			break
 		}
 	}
-	if StatusOf(err) >= 500 && c.opts.Timeout > 0 { // A handler in this process still answers.
+	return err
+}
+
+// within limits the time of a request, if timeout is above 0.
+func within(ctx context.Context, timeout time.Duration, send func(context.Context) error) error {
+	if timeout <= 0 {
+		return send(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := send(ctx)
+	if StatusOf(err) >= 500 { // A handler in this process still answers.
 		return cmp.Or(ctx.Err(), err)
 	}
 	return err
@@ -157,6 +174,7 @@ func (c *Client) send(ctx context.Context, node url.URL, method, path string, bo
 	if resp.StatusCode >= 300 {
 		e := &Error{Status: resp.StatusCode}
 		_ = json.Unmarshal(answer, e) // A proxy answers with HTML.
+		e.HasCode = e.Code != 0
 		e.Code, e.Message = cmp.Or(e.Code, e.Status), cmp.Or(e.Message, http.StatusText(e.Status))
 		return e
 	}

@@ -34,7 +34,7 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 	const subjectNotFound, versionNotFound, schemaNotFound = 40401, 40402, 40403
 	hasCode := func(err error, code int) bool {
 		e, ok := errors.AsType[*schemas.Error](err)
-		return ok && e.Status == http.StatusNotFound && e.Code == code
+		return ok && e.Status == http.StatusNotFound && e.HasCode && e.Code == code
 	}
 	name := "." + strings.TrimPrefix(in, ".")
 	if in == "." { // Even the subject :.:name is looked for in all contexts.
@@ -43,6 +43,10 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 		subject = ":" + name + ":" + subject
 	}
 	v, err := registry.ByID(ctx, id, subject)
+	// Each value of 17 bytes or more that begins with 1 looks like a guid, and older registries have no path for those.
+	if id.IsGUID && hasCode(err, http.StatusNotFound) && v.Source().Text == "" && registry.Works(ctx) {
+		return nil, fmt.Errorf("%w: the registry has no guids, such as %s", ErrNoSchema, id)
+	}
 	if prefix := ":" + name + ":"; name != "." && !id.IsGUID && (err == nil && v.Context() != prefix || hasCode(err, schemaNotFound)) {
 		v, err = registry.ByID(ctx, id, prefix) // The subject may be an alias in another context.
 	}

@@ -105,3 +105,17 @@ func TestAReferenceNeverGetsTheVersionOfAnAliasUnchecked(t *testing.T) {
 		}
 	}
 }
+
+func TestRegistryWithoutGUIDs(t *testing.T) {
+	const noSchema, noPath = `{"error_code":40403}`, `{"error_code":404}`
+	type answers struct{ byID, byGUID string }
+	for a, isFinal := range map[answers]bool{{noSchema, noPath}: true, {noSchema, "<html>"}: false, {noPath, noPath}: false} {
+		registry, _ := schemas.New(schemas.Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.WriteHeader(http.StatusNotFound)
+			io.WriteString(w, map[bool]string{true: a.byID, false: a.byGUID}[strings.HasPrefix(r.URL.Path, "/schemas/ids/")])
+		})})
+		if _, err := FetchSchema(t.Context(), registry, schemaid.ID{IsGUID: true}, "", ""); err == nil || errors.Is(err, ErrNoSchema) != isFinal {
+			t.Errorf("%s: %v", a, err)
+		}
+	}
+}
