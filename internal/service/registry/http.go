@@ -81,6 +81,11 @@ func (r *registry) serveRequest(w http.ResponseWriter, req *http.Request, isOwn 
 	defer cancel()
 	q := &request{registry: r, ctx: ctx, http: req.WithContext(ctx), query: req.URL.Query(), context: state.DefaultContext, isOwn: isOwn}
 	serve, err := q.admit()
+	if err == nil && isOwn { // Clients must not hold up the tables, whose threads bound these requests.
+		answer, err := serve(q)
+		r.respond(w, answer, err)
+		return
+	}
 	if err == nil {
 		err = q.serveWithinLimits(w, serve)
 	}

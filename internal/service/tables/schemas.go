@@ -55,13 +55,19 @@ type schemaSource struct {
 		fetchTime time.Duration // Of all known schemas.
 		failedAt  time.Time
 		failure   error
-		tooSlowAt map[schemaKey]time.Time
+		rests     map[schemaKey]rest
 		// registryID is that of the topic from which the known schemas are.
 		registryID [16]byte
 
 		mirror mirrorSight
 		waits  map[partitionKey]wait
 	}
+}
+
+// A rest is a time in which the fetch of one schema fails at once.
+type rest struct {
+	until time.Time
+	err   error
 }
 
 // schemaKey has the topic, because its subject chooses the context of an id.
@@ -73,7 +79,7 @@ type schemaKey struct {
 func newSchemaSource(node broker.TablesAccess, maxBytes int) (*schemaSource, error) {
 	o := schemas.Options{URL: node.Settings(config.TablesRegistry), Timeout: registryTimeout}
 	s := &schemaSource{node: node, isOwn: o.URL == "", maxBytes: maxBytes}
-	s.mu.tooSlowAt = map[schemaKey]time.Time{}
+	s.mu.rests = map[schemaKey]rest{}
 	if s.isOwn {
 		o.Handler = node.OwnRegistry
 	}
@@ -97,34 +103,45 @@ func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use)
 	defer cancel()
 	began := time.Now()
 	found, err := serde.FetchSchema(asking, s.client, id, by.Context, by.Topic+"-value")
+	took := time.Since(began)
+	hasFailedSlowly := asking.Err() == nil && took > slowFailure && isOutage(err)
+	isOnlyThisSchema := hasFailedSlowly && s.works(ctx)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case err == nil && r.id == s.mu.registryID:
 		s.mu.known[key], s.mu.bytes = found, s.mu.bytes+found.Size()
-		s.mu.fetchTime += time.Since(began)
+		s.mu.fetchTime += took
 	case errors.Is(err, serde.ErrWhichContext):
 		err = fmt.Errorf("%w; give the topic the setting %s, which is . for the default", err, config.TableContext)
 	case errors.Is(err, serde.ErrNoSchema):
 		err = cmp.Or(s.awaitLocked(id, by, r), err)
 	case err == nil || ctx.Err() != nil:
 	case asking.Err() != nil:
-		s.mu.tooSlowAt[key], err = time.Now(), errSlowSchema
+		s.mu.rests[key], err = rest{time.Now().Add(schemaRest), errSlowSchema}, errSlowSchema
+	case isOnlyThisSchema && len(s.mu.rests) < 2: // More of them show that the registry fails at another kind of request.
+		s.mu.rests[key] = rest{time.Now().Add(max(registryRest, schemaRest/schemaTimeout*took)), err}
 	case errors.Is(err, context.DeadlineExceeded):
-		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", time.Since(began).Round(time.Second))
+		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", took.Round(time.Second))
 		err = s.mu.failure
-	case time.Since(began) > slowFailure && isOutage(err):
+	case hasFailedSlowly:
 		// err may name a subject of this topic, and the readers of other tables see the failure.
 		s.mu.failedAt, s.mu.failure = time.Now(), errors.New("the schema registry has just failed for another request")
 	}
 	return found, err
 }
 
-// isOutage reports whether other requests would probably fail, too.
+func (s *schemaSource) works(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, registryTimeout/4)
+	defer cancel()
+	return s.client.Works(ctx)
+}
+
+// isOutage reports whether other requests may fail, too.
 func isOutage(err error) bool {
 	_, isOfNetwork := errors.AsType[*url.Error](err)
-	return isOfNetwork || schemas.StatusOf(err) >= http.StatusInternalServerError
+	return isOfNetwork || errors.Is(err, context.DeadlineExceeded) || schemas.StatusOf(err) >= http.StatusInternalServerError
 }
 
 func (s *schemaSource) recall(key schemaKey, registryID [16]byte) (*schema.Schema, error) {
@@ -134,12 +151,12 @@ func (s *schemaSource) recall(key schemaKey, registryID [16]byte) (*schema.Schem
 		s.mu.known, s.mu.bytes, s.mu.clearedAt, s.mu.registryID = map[schemaKey]*schema.Schema{}, 0, time.Now(), registryID
 		s.mu.fetchTime = 0
 	}
-	maps.DeleteFunc(s.mu.tooSlowAt, func(_ schemaKey, at time.Time) bool { return time.Since(at) > schemaRest })
+	maps.DeleteFunc(s.mu.rests, func(_ schemaKey, r rest) bool { return time.Now().After(r.until) })
 	switch found := s.mu.known[key]; {
 	case found != nil:
 		return found, nil
-	case !s.mu.tooSlowAt[key].IsZero():
-		return nil, errSlowSchema
+	case s.mu.rests[key].err != nil:
+		return nil, s.mu.rests[key].err
 	case time.Since(s.mu.failedAt) <= registryRest:
 		return nil, s.mu.failure
 	}

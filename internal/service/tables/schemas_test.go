@@ -77,3 +77,21 @@ func TestSlowSchemaHoldsNoOtherTable(t *testing.T) {
 		}
 	})
 }
+
+func TestSchemaThatFailsSlowlyRestsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetch := fetchFrom(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/schemas/ids/1" {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
+			fmt.Fprint(w, `{"schema":"\"int\""}`)
+		})
+		_, first := fetch(1)
+		if _, err := fetch(2); first == nil || err != nil {
+			t.Errorf("after %v, another table gets %v", first, err)
+		}
+		if took, err := fetch(1); took > 0 || err == nil {
+			t.Errorf("the schema takes %v again: %v", took, err)
+		}
+	})
+}

@@ -1,6 +1,10 @@
 package tables
 
-import "context"
+import (
+	"cmp"
+	"context"
+	"sync"
+)
 
 // A semaphore serves its callers in the order of their arrival, but gives each second turn to an urgent one.
 type semaphore struct {
@@ -38,4 +42,15 @@ func (s semaphore) runOrOvertake(ctx context.Context, urgent <-chan struct{}, wo
 			return ctx.Err()
 		}
 	}
+}
+
+// atOnce is keeper.Keeper.AtOnce.
+func atOnce(n int, do func(int) error) error {
+	var running sync.WaitGroup
+	errs := make([]error, n)
+	for i := range n {
+		running.Go(func() { errs[i] = do(i) })
+	}
+	running.Wait()
+	return cmp.Or(errs...)
 }

@@ -122,7 +122,7 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	s.keeper = &keeper.Keeper{
 		Store: node.Store, Place: node.Place, Generation: node.Generation, Backup: node.Backup, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
 		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, MayPublish: s.checkGeneration, Confirm: s.confirm,
-		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run,
+		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, AtOnce: atOnce,
 		NewFile: func() (keeper.File, error) { return node.NewFile() },
 		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,
 	}

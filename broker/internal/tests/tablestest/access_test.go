@@ -2,9 +2,11 @@ package tablestest
 
 import (
 	"cmp"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -302,6 +304,26 @@ func TestOnlyNodesHaveNoQuota(t *testing.T) {
 			if c.must(err); resp.ThrottleMillis > 0 != want {
 				t.Errorf("%s must wait for %d ms", user, resp.ThrottleMillis)
 			}
+		}
+	})
+}
+
+func TestStalledClientsOfTheRegistryStopNoTable(t *testing.T) {
+	runWithUsers(t, "admin", func(c *cluster) {
+		url := c.RegistryURLs()[0]
+		c.call("admin", http.MethodPost, url+"/subjects/t-value/versions", fmt.Sprintf(`{"schema":%q}`, `{"type":"int","x":"`+strings.Repeat("x", 400_000)+`"}`))
+		for _, user := range slices.Repeat([]string{"admin", "wide"}, 100) {
+			conn, err := c.Dial(c.ctx(), "tcp", strings.TrimPrefix(url, "http://"))
+			c.must(err)
+			c.t.Cleanup(func() { conn.Close() })
+			fmt.Fprintf(conn, "GET /schemas/ids/1 HTTP/1.1\r\nHost: a\r\nAuthorization: Basic %s\r\n\r\n", base64.StdEncoding.EncodeToString([]byte(user+":"+user)))
+		}
+		pass(time.Second)
+		began := time.Now()
+		c.createTopic("t", 1, "moldau.table=schema")
+		c.produce("t", 0, framed(1, 2))
+		if c.wantRows("t", "0:0"); time.Since(began) > 10*time.Second {
+			t.Errorf("the row has taken %v", time.Since(began))
 		}
 	})
 }

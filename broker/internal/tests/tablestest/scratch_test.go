@@ -3,8 +3,10 @@ package tablestest
 import (
 	"math/rand/v2"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -22,30 +24,64 @@ func (f flippingFile) ReadAt(p []byte, offset int64) (int, error) {
 	return n, err
 }
 
+// smallFile has room for 500,000 bytes.
+type smallFile struct{ node.TemporaryFile }
+
+func (f smallFile) WriteAt(p []byte, offset int64) (int, error) {
+	if offset+int64(len(p)) > 500_000 {
+		return 0, syscall.ENOSPC
+	}
+	return f.TemporaryFile.WriteAt(p, offset)
+}
+
+// startWithFiles starts a node whose temporary files pass through wrap. Its table t lacks that many records of 200,000 bytes.
+func startWithFiles(t *testing.T, records int, wrap func(node.TemporaryFile) node.TemporaryFile) *backedUp {
+	n := newBackedUp(t, objectstore.NewMem(), objectstore.NewMem())
+	start := n.config.Tables
+	n.config.Tables = func(access broker.TablesAccess) (broker.Tables, error) {
+		newFile := access.NewFile
+		access.NewFile = func() (node.TemporaryFile, error) {
+			f, err := newFile()
+			return wrap(f), err
+		}
+		return start(access)
+	}
+	n.start()
+	_, err := n.admin.CreateTopic(n.ctx(), 1, 1, nil, "t")
+	n.must(err)
+	random := rand.NewChaCha8([32]byte{})
+	for range records {
+		large := make([]byte, 200_000)
+		random.Read(large)
+		n.must(n.admin.Raw.ProduceSync(n.ctx(), &kgo.Record{Topic: "t", Value: large}).FirstErr())
+	}
+	n.set("t", "moldau.table=raw moldau.table.interval.ms=1000")
+	return n
+}
+
 func TestDamagedTemporaryFileIsNotCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var isMended atomic.Bool
-		n := newBackedUp(t, objectstore.NewMem(), objectstore.NewMem())
-		start := n.config.Tables
-		n.config.Tables = func(access broker.TablesAccess) (broker.Tables, error) {
-			newFile := access.NewFile
-			access.NewFile = func() (node.TemporaryFile, error) {
-				f, err := newFile()
-				if !isMended.Load() {
-					f = flippingFile{f}
-				}
-				return f, err
+		n := startWithFiles(t, 1, func(f node.TemporaryFile) node.TemporaryFile {
+			if isMended.Load() {
+				return f
 			}
-			return start(access)
-		}
-		n.start()
-		_, err := n.admin.CreateTopic(n.ctx(), 1, 1, map[string]*string{"moldau.table": new("raw"), "moldau.table.interval.ms": new("1000")}, "t")
-		n.must(err)
-		large := make([]byte, 200_000)
-		rand.NewChaCha8([32]byte{}).Read(large)
-		n.must(n.admin.Raw.ProduceSync(n.ctx(), &kgo.Record{Topic: "t", Value: large}).FirstErr())
+			return flippingFile{f}
+		})
 		n.awaitTrouble("t", "disk")
 		isMended.Store(true)
 		n.wantRows("t", "0:0")
+	})
+}
+
+func TestTableCatchesUpWithLittleRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startWithFiles(t, 10, func(f node.TemporaryFile) node.TemporaryFile { return smallFile{f} })
+		pass(time.Minute)
+		n.wantRows("t", offsets(0, 0, 10))
+		n.awaitTrouble("t", "disk") // The merges have no room.
+		if h := n.head("t"); h.Unmerged >= quickRules().Appends {
+			t.Errorf("%d manifests are not joined", h.Unmerged)
+		}
 	})
 }

@@ -144,6 +144,12 @@ func (a *actor) newKeeper(g *generation, broker int32) *keeper.Keeper {
 	w := world{a, g}
 	return &keeper.Keeper{
 		Store: w, Journal: w, Log: w, FetchSchema: w.fetchSchema, Place: place, Generation: g.number, Rules: simRules(), GroupBytes: 3000,
+		AtOnce: func(n int, do func(int) error) (err error) {
+			for i := range n {
+				err = cmp.Or(err, do(n-1-i)) // Nothing may depend on the order.
+			}
+			return err
+		},
 		MayDelete: func(context.Context) error {
 			return map[bool]error{true: errors.New("a restore has replaced the cluster")}[g != a.live]
 		},

@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
@@ -243,5 +245,21 @@ func TestJobsThatAreAlwaysThrownAwayAreATrouble(t *testing.T) {
 		}
 		c.isStale.Store(false)
 		c.wantRows("t", "")
+	})
+}
+
+func TestVerifyTakesNoUpkeepForDamage(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.fill("t", 3)
+		v := keeper.Verification{Head: c.head("t"), Newest: func(context.Context) (*plan.Head, error) { return c.head("t"), nil }}
+		v.Progress = func(int64, int64) {
+			c.fill("t", 4)
+			pass(4 * time.Minute)
+		}
+		r, err := (&keeper.Keeper{Store: c.store, Sleep: retry.Sleep}).Verify(c.ctx(), v)
+		if r.ProblemCount > 0 || err == nil || !strings.Contains(err.Error(), "no damage") {
+			t.Errorf("the report is %+v: %v", r, err)
+		}
 	})
 }

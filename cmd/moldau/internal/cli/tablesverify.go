@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
+	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -90,6 +91,12 @@ func (a *app) verifyTable(ctx context.Context, cmd *cobra.Command, cl *client.Cl
 	defer bar.close()
 	v.Progress = func(files, bytes int64) {
 		bar.draw(operator.Progress{Done: int(files), Moves: int(t.Files), Copied: bytes, Bytes: t.Bytes}, "files")
+	}
+	v.Newest = func(ctx context.Context) (*plan.Head, error) {
+		ctx, cancel := context.WithTimeout(ctx, a.timeout)
+		defer cancel()
+		now, err := readTable(ctx, cl, topic)
+		return now.head, err
 	}
 	report, err = k.Verify(cmd.Context(), v)
 	switch keeper.CauseOf(err) {

@@ -132,12 +132,23 @@ type Appended struct {
 // Append moves the records that the table lacks into it, as many as fit into one file. It creates the table if there
 // is none. If a partition or a schema fails, it commits the rest and returns the error.
 func (k *Keeper) Append(ctx context.Context, s *Source) (Appended, error) {
-	a := &appending{Keeper: k, source: s, spool: k.newSpool()}
+	result, err := k.appendUpTo(ctx, s, k.Rules.FileBytes)
+	// Otherwise a table that is behind would never catch up on a disk with less room than a whole file takes.
+	for first, part := err, int64(8); errors.Is(err, errSpool) && part <= 64; part *= 8 {
+		if result, err = k.appendUpTo(ctx, s, k.Rules.FileBytes/part); err == nil && result.HasMore {
+			return result, first // The status names the disk.
+		}
+	}
+	return result, err
+}
+
+func (k *Keeper) appendUpTo(ctx context.Context, s *Source, maxBytes int64) (Appended, error) {
+	a := &appending{Keeper: k, source: s, maxBytes: maxBytes, spool: k.newSpool()}
 	err := a.run(ctx)
 	if len(a.sound) > 0 {
 		rest := *s
 		rest.Leaders = a.sound
-		result, restErr := k.Append(ctx, &rest)
+		result, restErr := k.appendUpTo(ctx, &rest, maxBytes)
 		return result, cmp.Or(restErr, err)
 	}
 	if isRefusal(err) {
@@ -149,13 +160,14 @@ func (k *Keeper) Append(ctx context.Context, s *Source) (Appended, error) {
 	return a.result, err
 }
 
-// appending is one call of Append.
+// appending is one try of Append.
 type appending struct {
 	*Keeper
-	source  *Source
-	id      string
-	cursors []*cursor
-	result  Appended
+	source   *Source
+	maxBytes int64 // The job ends with the row group that passes this size.
+	id       string
+	cursors  []*cursor
+	result   Appended
 
 	began   time.Time // When its turn began.
 	hasRows bool
@@ -268,7 +280,7 @@ func (a *appending) read(ctx context.Context) error {
 var errTurnIsOver = errors.New("the job has had its turn")
 
 func (a *appending) checkTurn() error {
-	if a.spool.size >= a.Rules.FileBytes || a.Now().Sub(a.began) > maxTurn {
+	if a.spool.size >= a.maxBytes || a.Now().Sub(a.began) > maxTurn {
 		return errTurnIsOver
 	}
 	return nil
@@ -355,7 +367,7 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, b client.FetchedBa
 		}
 		a.hasRows = true
 		c.advance(r.Offset+1, b.LeaderEpoch())
-		if a.rows.batch.Used() >= a.GroupBytes {
+		if a.rows.batch.Used() >= min(a.GroupBytes, int(a.maxBytes)) {
 			return cmp.Or(ctx.Err(), a.writeGroup(), checkTurn())
 		}
 		// One batch may name a million unknown schemas, or have as many records that are slow to decode.

@@ -9,7 +9,6 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
@@ -17,8 +16,7 @@ import (
 func TestTurnBeginsAgainOnlyOnce(t *testing.T) {
 	now := time.Unix(0, 0)
 	k := &Keeper{
-		Rules: plan.Rules{FileBytes: 1 << 20},
-		Now:   func() time.Time { return now },
+		Now: func() time.Time { return now },
 		FetchSchema: func(context.Context, schemaid.ID, Use) (*schema.Schema, error) {
 			now = now.Add(maxTurn * 2 / 3)
 			return nil, errors.New("the registry fails")
@@ -29,7 +27,7 @@ func TestTurnBeginsAgainOnlyOnce(t *testing.T) {
 		b.Append(0, nil, []byte{0, 0, 0, 0, 1, 0})
 	}
 	fetched := client.FetchedBatch{Batch: b.Build()}
-	a := &appending{Keeper: k, source: &Source{}, spool: k.newSpool(), began: now}
+	a := &appending{Keeper: k, source: &Source{}, maxBytes: 1 << 20, spool: k.newSpool(), began: now}
 	a.rows = k.newRowMaker(a.source, columns.ModeSchema, columns.NewSchema(columns.ModeSchema))
 	for p := range int32(2) {
 		c := newCursor(nil, Leader{Partition: p})

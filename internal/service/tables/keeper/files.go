@@ -45,6 +45,8 @@ type spooled struct {
 	info datafile.Info
 }
 
+var errSpool = errors.New("writing a temporary file")
+
 func (k *Keeper) newSpool() *spool { return &spool{newFile: k.NewFile, hash: sha256.New()} }
 
 func (s *spool) Write(p []byte) (n int, err error) {
@@ -65,7 +67,7 @@ func (s *spool) Write(p []byte) (n int, err error) {
 		_, err = s.file.Write(p)
 	}
 	if err != nil {
-		return 0, blamef(CauseDisk, "writing a temporary file: %w", err)
+		return 0, blamef(CauseDisk, "%w: %w", errSpool, err)
 	}
 	s.size += int64(len(p))
 	return len(p), nil

@@ -48,6 +48,8 @@ type Keeper struct {
 	GroupBytes int
 	// Work waits until the caller may use a processor and the memory for rows, and calls the function then.
 	Work func(context.Context, func() error) error
+	// AtOnce calls do for 0 to n-1, at the same time if it can, and returns one of the errors.
+	AtOnce func(n int, do func(i int) error) error
 	// NewFile returns an empty temporary file, which goes when it is closed.
 	NewFile func() (File, error)
 

@@ -16,7 +16,11 @@ import (
 
 // This file has all deletions of a table's files, and the check for deletions by others.
 
-const listLimit = 1000
+const (
+	listLimit = 1000
+	// maxDeletions run at once. Each commit leaves five files, and many brokers commit to one table.
+	maxDeletions = 16
+)
 
 // sweep deletes what a ripe mark does not name. It deletes nothing unless it has read all that the mark names.
 func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result *Tidied) error {
@@ -145,14 +149,14 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 		if err := k.MayDelete(ctx); err != nil {
 			return Blame(CauseRestore, err)
 		}
-		for _, key := range keys {
-			if !isGarbage(key) {
-				continue
-			}
-			if err := k.retry(ctx, func() error { return k.Store.Delete(ctx, key) }); err != nil {
+		for some := range slices.Chunk(slices.DeleteFunc(keys, func(key string) bool { return !isGarbage(key) }), maxDeletions) {
+			err := k.AtOnce(len(some), func(i int) error {
+				return k.retry(ctx, func() error { return k.Store.Delete(ctx, some[i]) })
+			})
+			if err != nil {
 				return err
 			}
-			result.DeletedFiles++
+			result.DeletedFiles += int64(len(some))
 		}
 		return nil
 	})

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,8 @@ func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result T
 		if err != nil || next == plan.NoChore {
 			return result, errors.Join(append(failures, Blame(CauseJournal, err))...)
 		}
-		if err := k.do(ctx, next, h, p, &result); err != nil && !isRefusal(err) && !errors.Is(err, errConflict) {
+		// A merge has lost many races by then, and much work.
+		if err := k.do(ctx, next, h, p, &result); err != nil && !isRefusal(err) && (!errors.Is(err, errConflict) || next == plan.MergeChore) {
 			failures = append(failures, err)
 		}
 	}
@@ -121,13 +123,18 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 		x.Add(m.Path, entries)
 	}
 	var merged []iceberg.DataFile
+	var unmerged error
 	inputs, origin := plan.ChooseMerge(x.Entries, k.isLeftOut, k.now(), p, k.Rules)
 	if len(inputs) > 0 {
 		file, err := k.mergeFiles(ctx, t, inputs, origin)
-		if err != nil {
-			return fmt.Errorf("merging %d files: %w", len(inputs), err)
+		if err == nil {
+			merged, result.MergedBytes = append(merged, file), result.MergedBytes+file.Bytes
+		} else {
+			inputs, unmerged = nil, fmt.Errorf("merging %d files: %w", len(inputs), err)
 		}
-		merged, result.MergedBytes = append(merged, file), result.MergedBytes+file.Bytes
+	}
+	if unmerged != nil && h.Unmerged < k.Rules.Appends { // Otherwise join the manifests anyway, because each commit lists them all.
+		return unmerged
 	}
 	schema, err := columnsOf(t.Content)
 	if err != nil {
@@ -139,7 +146,7 @@ func (k *Keeper) merge(ctx context.Context, h *plan.Head, p plan.Policy, result 
 		}
 		return t.Merge(x, inputs, merged, k.isLeftOut, p, m)
 	})
-	return err
+	return cmp.Or(unmerged, err)
 }
 
 func (k *Keeper) mergeFiles(ctx context.Context, t *plan.Table, inputs []iceberg.DataFile, origin plan.Origin) (merged iceberg.DataFile, err error) {
@@ -194,7 +201,9 @@ func (k *Keeper) copyInTurns(ctx context.Context, id string, w *datafile.Writer,
 			}
 		})
 		if hasMore && err == nil {
-			_, err = k.head(ctx, id) // A drop ends the merge.
+			if _, gone := k.head(ctx, id); errors.Is(gone, plan.ErrDropped) {
+				return info, gone
+			}
 		}
 	}
 	return info, err

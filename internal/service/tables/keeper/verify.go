@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 // maxProblems is how many problems a Report describes.
@@ -40,6 +41,8 @@ type Verification struct {
 	// Source has all partitions. It is nil if the topic is gone; then only the files are checked.
 	Source      *Source
 	IsCompacted bool
+	// Newest, if not nil, returns the present head. Upkeep may delete files of Head while a large table is read.
+	Newest func(context.Context) (*plan.Head, error)
 	// Progress, if not nil, is called after each file, with the files and the bytes so far.
 	Progress func(files, bytes int64)
 }
@@ -115,30 +118,50 @@ func (v *verifier) checkFiles(ctx context.Context) error {
 		m.widen = func(context.Context, *columns.Schema) error { return errNoColumn }
 		v.makers = append(v.makers, m)
 	}
-	var bytes int64
-	for _, m := range t.Manifests {
+	var files []iceberg.DataFile
+	for _, m := range t.Manifests { // All first, because upkeep soon deletes some.
 		entries, err := v.readManifest(ctx, v.Head, m)
 		if err != nil {
 			return err
 		}
 		for _, e := range entries {
-			if e.Status == iceberg.Deleted {
-				continue
+			if e.Status != iceberg.Deleted {
+				files = append(files, iceberg.DataFile{Path: e.File.Path, Bytes: e.File.Bytes})
 			}
-			if err := v.checkFile(ctx, e.File); isDamage(err) {
-				v.problemf("%v", err)
-			} else if err != nil {
-				return err
-			}
-			if v.report.Files, bytes = v.report.Files+1, bytes+e.File.Bytes; v.Progress != nil {
-				v.Progress(v.report.Files, bytes)
-			}
+		}
+	}
+	slices.SortStableFunc(files, func(a, b iceberg.DataFile) int { return cmp.Compare(a.Bytes, b.Bytes) }) // Merges replace the small ones.
+	var bytes int64
+	for _, f := range files {
+		err := v.checkFile(ctx, f)
+		if errors.Is(err, objectstore.ErrNotFound) && v.Newest != nil && v.report.ProblemCount == 0 {
+			err = cmp.Or(v.checkStillNamed(ctx, f.Path), err)
+		}
+		if isDamage(err) {
+			v.problemf("%v", err)
+		} else if err != nil {
+			return err
+		}
+		if v.report.Files, bytes = v.report.Files+1, bytes+f.Bytes; v.Progress != nil {
+			v.Progress(v.report.Files, bytes)
 		}
 	}
 	if v.report.Rows != v.Head.Totals.Rows {
 		v.problemf("the files have %d rows, and the table counts %d", v.report.Rows, v.Head.Totals.Rows)
 	}
 	return nil
+}
+
+func (v *verifier) checkStillNamed(ctx context.Context, url string) error {
+	h, err := v.Newest(ctx)
+	if err != nil {
+		return err
+	}
+	named, err := v.namedBy(ctx, h, h.Metadata, 1)
+	if err == nil && !named[v.Head.Key(url)] {
+		return fmt.Errorf("upkeep has removed %s since this check began, which is no damage; run it again, closer to the bucket", url)
+	}
+	return err
 }
 
 func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
