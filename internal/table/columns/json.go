@@ -32,6 +32,7 @@ type jsonField struct {
 	Required bool      `json:"required"`
 	Type     *jsonType `json:"type"`
 	Sources  []string  `json:"moldau-sources,omitempty"` // Readers of Iceberg ignore a key that they do not know.
+	IsJSON   bool      `json:"moldau-json,omitempty"`    // Of the innermost field, because a type without parts has no keys.
 }
 
 // jsonObject is a jsonType without its methods.
@@ -65,7 +66,7 @@ func toJSON(f *Field) *jsonType {
 	switch f.Kind {
 	case Struct:
 		for _, part := range f.Fields {
-			t.Fields = append(t.Fields, jsonField{ID: part.ID, Name: part.Name, Type: toJSON(part), Sources: part.Sources})
+			t.Fields = append(t.Fields, jsonField{ID: part.ID, Name: part.Name, Type: toJSON(part), Sources: part.Sources, IsJSON: part.innermost().IsJSON})
 		}
 	case List:
 		t.ElementID, t.Element, t.ElementRequired = f.Fields[0].ID, toJSON(f.Fields[0]), new(false)
@@ -163,6 +164,8 @@ func fromJSON(t *jsonType, id int32, name string, ids map[int32]bool, depth int)
 		if p.Name == "" || names[foldCase(p.Name)] {
 			return nil, fmt.Errorf("the field with the id %d has no name of its own", p.ID)
 		}
+		inner := part.innermost()
+		inner.IsJSON = p.IsJSON && inner.Kind == String
 		names[foldCase(p.Name)], part.Sources, f.Fields = true, p.Sources, append(f.Fields, part)
 	}
 	isBadDecimal := f.Kind == Decimal && (f.Precision < 1 || f.Precision > typed.MaxPrecision || f.Scale < 0 || f.Scale > f.Precision)

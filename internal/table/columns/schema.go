@@ -66,6 +66,7 @@ type Field struct {
 	Name             string
 	Kind             Kind
 	Precision, Scale int      // Of a Decimal.
+	IsJSON           bool     // Of a String. Plain strings get another column, because a query could not tell them from JSON.
 	Fields           []*Field // Those of a Struct; "element" of a List; "key" and "value" of a Map.
 	Sources          []string // The keys and aliases of the fields of schemas whose values go here, the newest last.
 
@@ -92,6 +93,14 @@ func (f *Field) TypeName() string {
 		}
 	}
 	return f.Kind.String() + "<" + strings.Join(parts, ", ") + ">"
+}
+
+// innermost returns the field itself, or the values of its lists and maps.
+func (f *Field) innermost() *Field {
+	for f.Kind == List || f.Kind == Map {
+		f = f.Fields[len(f.Fields)-1]
+	}
+	return f
 }
 
 // Leaf is a field without parts. Parquet calls it a column.

@@ -98,7 +98,7 @@ func (u *uniter) uniteFields(columns []*Field, fields []typed.Field, reserved []
 // newField returns a field of the type's kind. A struct has no fields until widen adds them.
 func (u *uniter) newField(name string, t *typed.Type) *Field {
 	u.lastID++
-	f := &Field{ID: u.lastID, Name: name, Kind: t.Kind, Precision: t.Precision, Scale: t.Scale}
+	f := &Field{ID: u.lastID, Name: name, Kind: t.Kind, Precision: t.Precision, Scale: t.Scale, IsJSON: t.IsJSON}
 	switch t.Kind {
 	case List:
 		f.Fields = []*Field{u.newField("element", t.Fields[0].Type)}
@@ -137,7 +137,7 @@ func fits(c *Field, t *typed.Type) bool {
 	case Map: // Iceberg cannot change the keys of a map.
 		return t.Kind == Map && c.Fields[0].Kind == t.Fields[0].Type.Kind && fits(c.Fields[1], t.Fields[1].Type)
 	}
-	return c.Kind == t.Kind && c.Scale == t.Scale
+	return c.Kind == t.Kind && c.Scale == t.Scale && c.IsJSON == t.IsJSON
 }
 
 // fieldMatch is the column of a field, and the sources that the column must learn for it.

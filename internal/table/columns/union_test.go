@@ -17,3 +17,16 @@ func TestNameThatLooksLikeAShortenedOneGetsItsOwnColumn(t *testing.T) {
 		t.Error("the wider schema has no column for one of the fields")
 	}
 }
+
+func TestPlainStringsAndJSONShareNoColumn(t *testing.T) {
+	s, plain := NewSchema(ModeSchema), &typed.Type{Kind: String}
+	for _, of := range []*typed.Type{plain, typed.JSON(), plain, typed.JSON()} {
+		text, _ := unite(unite(s, of), typed.ListOf(typed.MapOf(String, of))).MarshalJSON()
+		if err := s.UnmarshalJSON(text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(s.valueFields()) != 4 {
+		t.Errorf("there are %d columns", len(s.valueFields()))
+	}
+}
