@@ -92,6 +92,7 @@ func Run(ctx context.Context, o Options) (*State, error) {
 	if err := e.begin(ctx); err != nil || !e.state.Finished.IsZero() {
 		return e.state, err
 	}
+	e.warnOfForeignIDs(ctx)
 	defer e.closeFile()
 	defer e.warnOfLateUploads()
 	e.batch, e.isProbing = columns.NewBatch(e.state.Schema), !o.KeepUndecoded && len(e.state.Files) == 0
@@ -253,7 +254,9 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 	case len(previous.Partitions) > len(wanted.Partitions): // The export after this one would take the others for new.
 		return nil, fmt.Errorf("--after: that export has %d partitions, and the broker knows only %d; its metadata may be old, so try again", len(previous.Partitions), len(wanted.Partitions))
 	}
-	wanted.After = previous.ID
+	if wanted.After = previous.ID; previous.Mode == wanted.Mode { // A name must mean the same column in all exports of a series.
+		wanted.Schema = previous.Schema
+	}
 	return previous, nil
 }
 

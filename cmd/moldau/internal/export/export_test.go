@@ -26,6 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
@@ -378,6 +379,33 @@ func TestALateRecordInAQuietPartition(t *testing.T) {
 		r.fails("another --after")
 		r.options.After = objectstore.NewMem()
 		r.fails("has no _SUCCESS")
+	})
+}
+
+func TestASeriesKeepsItsColumns(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 2, 1)
+		r.gives("0/0")
+		r.add(0, 1, 1)
+		r.options.After = r.store
+		r.moveTo(objectstore.NewMem())
+		if kind := r.gives("0/1").Schema.Fields[0].Kind; kind != columns.Long {
+			r.t.Errorf("the column has become %v", kind)
+		}
+	})
+}
+
+func TestAMirrorHasTheIDsOfItsSource(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		link := config.MirrorLink{Source: "east", Cluster: "c", SinceMs: 1}
+		r.On(kmsg.DescribeConfigs).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			resp := req.Body.ResponseKind().(*kmsg.DescribeConfigsResponse)
+			resp.Resources = []kmsg.DescribeConfigsResponseResource{{Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Name: config.Mirror, Value: new(link.String())}}}}
+			return resp, nil
+		})
+		if r.gives(); !strings.Contains(r.warnings, "a mirror of the source east") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
 	})
 }
 

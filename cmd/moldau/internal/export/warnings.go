@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// This file has the warnings at the end of a run, about what has happened since the ranges were fixed.
+// This file has the warnings of a run. Most come at its end, and are about what has happened since the ranges were fixed.
 
 // warnOfLateUploads is for a run that has not finished. The next one does not know these names, and may replace their rows.
 func (e *exporter) warnOfLateUploads() {
@@ -64,5 +66,16 @@ func (e *exporter) warnOfMovedEnds(ctx context.Context) {
 		return end < p.End || end > p.End && !p.IsOpenEnded
 	}) {
 		e.Warn("--until may now stand for another offset than at the start, so an export with it as --from can repeat or miss records; go on with --after")
+	}
+}
+
+// warnOfForeignIDs is for a mirror. Nothing tells to which cluster a registry belongs, so this cannot refuse.
+func (e *exporter) warnOfForeignIDs(ctx context.Context) {
+	if e.Mode != columns.ModeSchema {
+		return
+	}
+	if link := config.ParseMirrorLink(topicSetting(ctx, e.Cluster, e.Topic, config.Mirror)); link.IsSet() {
+		e.Warn("the topic is a mirror of the source " + link.Source + ", so its records have the schema ids of that cluster; " +
+			"the values are right only if the registry is that of the source, or a mirror of it that has caught up")
 	}
 }
