@@ -11,6 +11,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -55,6 +56,9 @@ type comparison struct {
 	findings  []Finding
 	// lacking has, by the hash of the key, the records that some replicas lack and that nothing has replaced so far.
 	lacking map[keyHash][]Finding
+	keys    keyRange // Those that lacking may have.
+	// oldEnd is the end of the last message of the formats 0 and 1. Compaction changes the first and the last offset of those.
+	oldEnd int64
 	// undecided has, by producer id, the records with a key in lacking whose transaction has not ended so far.
 	undecided map[int64][]keyAt
 	// open has the producers of which a replica has records, and no marker after them so far.
@@ -72,7 +76,7 @@ type keyAt struct {
 func newComparison(compacted bool) *comparison {
 	return &comparison{
 		compacted: compacted, lacking: map[keyHash][]Finding{}, undecided: map[int64][]keyAt{}, open: map[writer]bool{},
-		mirrorTxns: openTxns{first: map[int64]int64{}},
+		keys: allKeys(math.MaxInt), mirrorTxns: openTxns{first: map[int64]int64{}},
 	}
 }
 
@@ -108,7 +112,7 @@ func (c *comparison) compare(versions []version) {
 	odd := minority(intact, func(a, b version) bool { return bytes.Equal(a.batch, b.batch) })
 	if c.compacted {
 		if c.checkMarkers(intact, without); len(odd) > 0 {
-			odd = minority(intact, func(a, b version) bool { return haveSameOrigin(a.batch, b.batch) })
+			odd = minority(intact, func(a, b version) bool { return c.haveSameOrigin(a.batch, b.batch) })
 		}
 		if len(odd) == 0 {
 			c.compareRecords(intact, without)
@@ -140,8 +144,8 @@ func minority[V interface{ brokerID() int32 }](versions []V, same func(a, b V) b
 func (v version) brokerID() int32 { return v.broker }
 
 // haveSameOrigin compares the fields of a batch that compaction keeps.
-func haveSameOrigin(a, b batch.Batch) bool {
-	return a.LastOffset() == b.LastOffset() && a.LeaderEpoch() == b.LeaderEpoch() && a.ProducerID() == b.ProducerID() &&
+func (c *comparison) haveSameOrigin(a, b batch.Batch) bool {
+	return (a.LastOffset() == b.LastOffset() || a.BaseOffset() < c.oldEnd) && a.LeaderEpoch() == b.LeaderEpoch() && a.ProducerID() == b.ProducerID() &&
 		a.ProducerEpoch() == b.ProducerEpoch() && a.BaseSequence() == b.BaseSequence() &&
 		a.IsTransactional() == b.IsTransactional() && a.IsControl() == b.IsControl()
 }
@@ -174,7 +178,7 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 		if odd := minority(copies, func(a, b record) bool { return a.content == b.content }); len(odd) > 0 {
 			c.report(Finding{Brokers: odd, From: offset, To: offset + 1, Text: textDiffers})
 		}
-		if isCommit = r.isCommit; b.IsControl() {
+		if isCommit = r.isCommit; b.IsControl() || !c.keys.has(r.key) {
 			continue
 		}
 		if !b.IsTransactional() { // Otherwise it replaces earlier records only when it is committed.
@@ -195,7 +199,7 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 			c.undecided[b.ProducerID()] = append(c.undecided[b.ProducerID()], keyAt{r.key, offset})
 		}
 	}
-	if b.IsControl() {
+	if c.narrowKeys(); b.IsControl() {
 		c.endTransaction(b.ProducerID(), func(lacking, written int64) bool {
 			return isCommit && lacking < written || !isCommit && lacking == written
 		})

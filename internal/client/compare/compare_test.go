@@ -108,3 +108,24 @@ func TestBatchAroundTheLogStartIsCompared(t *testing.T) {
 		t.Errorf("it finds nothing: %v", err)
 	}
 }
+
+// One side has compacted the first values of 200 keys, and each tenth key has no second value.
+func TestManyKeysTakeSeveralPasses(t *testing.T) {
+	found := inPasses(true, 30, func(c *comparison) []Finding {
+		for offset := range int64(400) {
+			switch b := build(offset, fmt.Sprint(offset%200, "=v")); {
+			case offset < 200:
+				c.compare([]version{{1, b}, {2, nil}})
+			case offset%10 > 0:
+				c.compare([]version{{1, b}, {2, b}})
+			}
+			if len(c.lacking) > 30 {
+				t.Fatalf("%d keys are in memory", len(c.lacking))
+			}
+		}
+		return c.finish(400)
+	})
+	if len(found) != 20 || found[0].From != 0 || found[19].From != 190 {
+		t.Errorf("it finds %v", found)
+	}
+}

@@ -58,7 +58,9 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 		running.Go(func() {
 			defer func() { <-slots }()
 			onRead := func(bytes int) { advance(0, bytes) }
-			found[i] = compareMirror(ctx, &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: onRead}, &leaderCursor{cl: mirror, side: atMirror, Mirrored: p, onRead: onRead})
+			found[i] = inPasses(!p.IsWhole, maxLackingKeys, func(c *comparison) []Finding {
+				return compareMirror(ctx, c, &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: onRead}, &leaderCursor{cl: mirror, side: atMirror, Mirrored: p, onRead: onRead})
+			})
 			advance(1, 0)
 		})
 	}
@@ -78,7 +80,7 @@ func CheckSource(ctx context.Context, source *client.Client, partitions []Mirror
 		}
 		running.Go(func() {
 			defer func() { <-slots }()
-			cur := &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: func(int) {}}
+			cur := &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: func(int) {}, halvings: maxHalvings}
 			err := cur.retry(ctx, cur.readBounds)
 			if err == nil {
 				err = cur.reread(ctx, cur.start)(min(cur.start+1, cur.end), func(batch.Batch) {})
@@ -92,8 +94,7 @@ func CheckSource(ctx context.Context, source *client.Client, partitions []Mirror
 	return context.Cause(ctx)
 }
 
-func compareMirror(ctx context.Context, source, mirror *leaderCursor) []Finding {
-	c := newComparison(!source.IsWhole)
+func compareMirror(ctx context.Context, c *comparison, source, mirror *leaderCursor) []Finding {
 	// The mirror first, because both of its bounds follow the source's.
 	err := mirror.retry(ctx, mirror.readBounds)
 	if err == nil {
@@ -186,8 +187,9 @@ func compareCursors(ctx context.Context, c *comparison, end int64, cursors ...*l
 			return nil
 		}
 		var versions []version
+		c.oldEnd = cursors[0].oldEnd
 		for _, cur := range cursors {
-			if len(cur.ready) > 0 && cur.ready[0].BaseOffset() == at {
+			if len(cur.ready) > 0 && (cur.ready[0].BaseOffset() == at || c.compacted && cur.ready[0].BaseOffset() < min(next, c.oldEnd)) {
 				versions, cur.ready = append(versions, version{cur.side, cur.ready[0]}), cur.ready[1:]
 			} else if next > cur.start {
 				versions = append(versions, version{cur.side, nil})
@@ -245,8 +247,10 @@ type leaderCursor struct {
 	leader           int32
 	topicID          [16]byte
 	start, end, next int64
+	oldEnd           int64 // See comparison.
 	ready            []batch.Batch
 	emptyFetches     int
+	halvings         int // Of fetchBytes.
 }
 
 func (cur *leaderCursor) reread(ctx context.Context, from int64) readFunc {
@@ -325,21 +329,28 @@ func (cur *leaderCursor) readBounds(ctx context.Context) error {
 	return nil
 }
 
+const maxHalvings = 6
+
 // emptyFetchesForGap gives a broker some seconds to load tiered records.
 const emptyFetchesForGap = 10
 
 func (cur *leaderCursor) fetch(ctx context.Context) error {
 	req, asked := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = cur.Partition, cur.next, fetchBytes
-	req.MaxBytes, req.MinBytes, req.MaxWaitMillis = fetchBytes, 1, 500
+	asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = cur.Partition, cur.next, fetchBytes>>cur.halvings
+	req.MaxBytes, req.MinBytes, req.MaxWaitMillis = asked.PartitionMaxBytes, 1, 500
 	req.UnknownTags.Set(tagged.CheckedRead, nil) // Other brokers ignore it.
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: cur.Topic, TopicID: cur.topicID, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
 	var answer kmsg.Request = req
 	if cur.topicID == [16]byte{} {
 		answer = fetchByName{req}
 	}
+	began := time.Now()
 	resp, err := client.SendToBroker[*kmsg.FetchResponse](ctx, cur.cl, cur.leader, answer)
+	if err == nil && time.Since(began) < time.Second {
+		cur.halvings = max(cur.halvings-1, 0)
+	}
 	if err != nil {
+		cur.halvings = min(cur.halvings+2, maxHalvings) // A thin link may not carry so much before the timeout.
 		return err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // A quota has held the records back.
@@ -388,7 +399,10 @@ func (cur *leaderCursor) add(records []byte, highWatermark int64) error {
 				break
 			}
 		}
-		if cur.next = b.NextOffset(); b.CheckCRC() != nil {
+		if batch.IsOldMessage(records) {
+			cur.oldEnd = b.NextOffset()
+		}
+		if records, cur.next = rest, b.NextOffset(); b.CheckCRC() != nil {
 			cur.ready = append(cur.ready, b)
 		} else if !b.IsFiller() {
 			b.UnmarkMirrored()

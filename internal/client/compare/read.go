@@ -114,7 +114,7 @@ func Replicas(ctx context.Context, cl *client.Client, partitions []Partition, pr
 			defer func() { <-slots }()
 			var read int64
 			r := reader{cl: cl, Partition: p, silent: &silent, onRead: func(bytes int) { read += int64(bytes); advance(0, int64(bytes), 0) }}
-			found[i] = r.compare(ctx)
+			found[i] = inPasses(r.compacted, maxLackingKeys, func(c *comparison) []Finding { return r.compare(ctx, c) })
 			advance(1, 0, read-p.sizeBytes)
 		})
 	}
@@ -140,8 +140,7 @@ type cursor struct {
 	failed bool
 }
 
-func (r *reader) compare(ctx context.Context) []Finding {
-	c := newComparison(r.compacted)
+func (r *reader) compare(ctx context.Context, c *comparison) []Finding {
 	var cursors []*cursor
 	end, err := r.highWatermark(ctx)
 	if err != nil {

@@ -676,3 +676,20 @@ func TestLateRecopyLeavesAPromotedTopicAlone(t *testing.T) {
 		b.awaitRecords("t", committed, "0:k=0 1:k=1")
 	})
 }
+
+func TestCompactionChangesTheBoundsOfOldMessages(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.startOldSource()
+		a.change("t", func(t *oldTopic) { t.compacted = true })
+		a.add("t", 3, newOldWrapper(0, "a", "b", "c", "d"))
+		a.add("t", 5, newOldWrapper(4, "a", "d"))
+		b := w.start("b", 1).mirror("a")
+		b.awaitNoLag("a")
+		a.change("t", func(t *oldTopic) { t.batches[0], t.last[0] = newOldWrapper(1, "b", "c"), 2 })
+		b.expectVerified("a")
+		a.change("t", func(t *oldTopic) { t.batches[0] = newOldWrapper(2, "c") })
+		if findings := b.verify("a"); len(findings) != 1 {
+			t.Errorf("without the key b, verify finds %+v", findings)
+		}
+	})
+}

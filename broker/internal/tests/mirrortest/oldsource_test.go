@@ -1,12 +1,14 @@
 package mirrortest
 
 import (
+	"compress/gzip"
 	"encoding/binary"
 	"hash/crc32"
 	"io"
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,6 +24,8 @@ type oldSource struct {
 	sync.Mutex
 
 	topics map[string]*oldTopic
+	// isBusy makes each fetch take a second, and bring one batch. Like a session, it leaves out the topics that wait for their turn.
+	isBusy bool
 	// reply may replace the bytes of a response. Nil bytes send nothing.
 	reply func(kmsg.Request, []byte) []byte
 }
@@ -33,6 +37,7 @@ type oldTopic struct {
 	hw, end   int64
 	epoch     int32
 	compacted bool
+	servedAt  time.Time
 }
 
 func (w *world) startOldSource() *oldSource {
@@ -77,11 +82,26 @@ func newBatch(base int64, values ...string) batch.Batch {
 
 // newOldMessage returns a message of the format 0 or 1.
 func newOldMessage(magic byte, offset int64, value string) []byte {
-	body := []byte{magic, 0}
+	return encodeOldMessage(magic, 0, offset, "k"+value, value)
+}
+
+// newOldWrapper returns a compressed message of the format 0.
+func newOldWrapper(base int64, values ...string) []byte {
+	var inner strings.Builder
+	w := gzip.NewWriter(&inner)
+	for i, v := range values {
+		w.Write(newOldMessage(0, base+int64(i), v))
+	}
+	w.Close()
+	return encodeOldMessage(0, 1, base+int64(len(values))-1, "", inner.String())
+}
+
+func encodeOldMessage(magic, codec byte, offset int64, key, value string) []byte {
+	body := []byte{magic, codec}
 	if magic == 1 {
 		body = binary.BigEndian.AppendUint64(body, 1000)
 	}
-	for _, field := range []string{"k" + value, value} {
+	for _, field := range []string{key, value} {
 		body = append(binary.BigEndian.AppendUint32(body, uint32(len(field))), field...)
 	}
 	head := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, uint64(offset)), uint32(4+len(body)))
@@ -112,7 +132,10 @@ func (s *oldSource) serve(c net.Conn) {
 		if binary.BigEndian.PutUint32(out, uint32(len(out)-4)); s.reply != nil {
 			out = s.reply(req, out)
 		}
-		s.Unlock()
+		isSlow := s.isBusy && req.Key() == kmsg.Fetch.Int16()
+		if s.Unlock(); isSlow {
+			sleep(time.Second)
+		}
 		if _, err := c.Write(out); err != nil {
 			return
 		}
@@ -134,8 +157,16 @@ func (s *oldSource) answer(request kmsg.Request) kmsg.Response {
 		return s.answerMetadata(req)
 	case *kmsg.FetchRequest:
 		resp := &kmsg.FetchResponse{Version: req.Version}
+		if s.isBusy {
+			resp.Topics = s.fetchOne(req)
+			return resp
+		}
 		for _, asked := range req.Topics {
-			resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: asked.Topic, Partitions: []kmsg.FetchResponseTopicPartition{s.topics[asked.Topic].fetch(asked.Partitions[0])}})
+			p := s.topics[asked.Topic].fetch(asked.Partitions[0])
+			if limit := int(min(req.MaxBytes, asked.Partitions[0].PartitionMaxBytes)); len(p.RecordBatches) > max(limit, batch.HeaderLen) {
+				p.RecordBatches = p.RecordBatches[:min(max(limit, batch.Batch(p.RecordBatches).Size()), len(p.RecordBatches))]
+			}
+			resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: asked.Topic, Partitions: []kmsg.FetchResponseTopicPartition{p}})
 		}
 		return resp
 	case *kmsg.ListOffsetsRequest:
@@ -159,6 +190,18 @@ func (s *oldSource) answer(request kmsg.Request) kmsg.Response {
 		return resp
 	}
 	return request.ResponseKind()
+}
+
+func (s *oldSource) fetchOne(req *kmsg.FetchRequest) []kmsg.FetchResponseTopic {
+	asked := slices.MinFunc(req.Topics, func(a, b kmsg.FetchRequestTopic) int {
+		return s.topics[a.Topic].servedAt.Compare(s.topics[b.Topic].servedAt)
+	})
+	t := s.topics[asked.Topic]
+	p := t.fetch(asked.Partitions[0])
+	if t.servedAt = time.Now(); len(p.RecordBatches) > 0 {
+		p.RecordBatches = p.RecordBatches[:batch.Batch(p.RecordBatches).Size()]
+	}
+	return []kmsg.FetchResponseTopic{{Topic: asked.Topic, Partitions: []kmsg.FetchResponseTopicPartition{p}}}
 }
 
 func (s *oldSource) answerMetadata(req *kmsg.MetadataRequest) kmsg.Response {

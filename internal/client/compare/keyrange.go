@@ -1,0 +1,51 @@
+package compare
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+)
+
+// maxLackingKeys bounds the memory of a comparison, which may run in a broker. If only one side has compacted, each key waits in memory
+// for its next record.
+const maxLackingKeys = 400_000
+
+const keySpace = 1 << 32
+
+// keyRange has the keys of one pass over a partition: those whose hashes begin with a number in [from, from+width).
+type keyRange struct {
+	from, width uint64
+	maxKeys     int // In memory at a time.
+}
+
+func allKeys(maxKeys int) keyRange { return keyRange{0, keySpace, maxKeys} }
+
+func (r keyRange) has(key keyHash) bool {
+	return uint64(binary.BigEndian.Uint32(key[:]))-r.from < r.width
+}
+
+// narrowKeys leaves half of the keys to later passes, if there are too many.
+func (c *comparison) narrowKeys() {
+	for len(c.lacking) > c.keys.maxKeys && c.keys.width > 1 {
+		c.keys.width /= 2
+		maps.DeleteFunc(c.lacking, func(key keyHash, _ []Finding) bool { return !c.keys.has(key) })
+	}
+}
+
+// inPasses calls pass until each key has had one.
+func inPasses(compacted bool, maxKeys int, pass func(*comparison) []Finding) (all []Finding) {
+	for keys := allKeys(maxKeys); keys.from < keySpace; keys.from += keys.width {
+		c := newComparison(compacted)
+		c.keys = keys
+		for _, f := range pass(c) {
+			if !slices.ContainsFunc(all, func(known Finding) bool {
+				return known.From == f.From && known.Text == f.Text && slices.Equal(known.Brokers, f.Brokers)
+			}) {
+				all = append(all, f)
+			}
+		}
+		keys = c.keys
+	}
+	slices.SortStableFunc(all, byOffset)
+	return all
+}
