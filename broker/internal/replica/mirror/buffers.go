@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -20,6 +21,7 @@ type buffers struct {
 	large      chan struct{} // Holds a value for each buffer in use.
 	huge       chan struct{} // The same for the one response that may be larger, because a batch is.
 	free       sync.Pool
+	isLinkSlow atomic.Bool // A large fetch has timed out, so a new lane begins with small ones.
 }
 
 func newBuffers(maxResponseBytes int) *buffers {

@@ -22,7 +22,7 @@ import (
 const (
 	// maxWait is also how long a new partition waits. To cancel a fetch would close the connection, and all would anchor again.
 	maxWait = 250 * time.Millisecond
-	// fetchTimeout must cover the largest fetch on a slow link.
+	// fetchTimeout must cover the largest batch on a slow link.
 	fetchTimeout = time.Minute
 	// anchorBytes keeps the fetches of a stopped partition small.
 	anchorBytes = 1<<20 + 1<<10
@@ -59,6 +59,10 @@ type lane struct {
 	hungry  map[*member]struct{}                  // Those of them that expect an answer.
 	paused  map[*partition]time.Time
 	fetches uint64
+	size    fetchSize
+	// watchedSince is when the fetches of the session last began to follow each other within follow.MaxBlindTime.
+	watchedSince time.Time
+	joined       []*member // Those that have entered the session since its last fetch.
 }
 
 type member struct {
@@ -66,12 +70,13 @@ type member struct {
 	fetchPosition
 
 	sessionKey fetchsession.PartitionKey
-	fedIn      uint64 // The last fetch that had records for it, or only asked for it.
+	fedIn      uint64    // The last fetch that had records for it, or only asked for it.
+	askedSince time.Time // The first fetch of the session since it has entered that, or zero.
 }
 
 func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
 	l := &lane{
-		laneKind: kind, router: r, stop: stop, wake: make(chan struct{}, 1), memory: lease{from: r.buffers},
+		laneKind: kind, router: r, stop: stop, wake: make(chan struct{}, 1), memory: lease{from: r.buffers}, size: newFetchSize(r.buffers, kind.byID),
 		members: map[*partition]*member{}, asked: map[fetchsession.PartitionKey]*member{}, hungry: map[*member]struct{}{}, paused: map[*partition]time.Time{},
 	}
 	l.mu.news = map[*partition]struct{}{}
@@ -105,7 +110,7 @@ func (l *lane) disconnect() {
 	if l.memory.release(); l.client != nil {
 		l.client.Close()
 	}
-	l.client, l.session = nil, nil
+	l.client, l.session, l.joined = nil, nil, nil
 	clear(l.asked)
 	clear(l.hungry)
 }
@@ -125,12 +130,20 @@ func (l *lane) work(ctx context.Context) error {
 		waitUntil(ctx, l.wake, time.Now().Add(pause))
 		return nil
 	}
-	wait, maxBytes := maxWait, min(allowed, l.router.buffers.fetchBytes)
+	wait, maxBytes := maxWait, min(allowed, l.size.bytes)
+	if !l.byID && l.size.isBlind && l.hasAnchor() {
+		maxBytes = min(allowed, anchorBytes)
+	}
 	if !resume.IsZero() {
 		wait = min(wait, max(time.Until(resume), time.Millisecond))
 	}
 	next, sent := l.session.NextRequest(), time.Now()
+	for _, m := range l.joined {
+		m.askedSince = sent
+	}
+	l.joined = nil
 	resp, err := l.fetch(ctx, next, wait, maxBytes)
+	took := time.Since(sent)
 	switch {
 	case errors.Is(err, kerr.FetchSessionIDNotFound), errors.Is(err, kerr.InvalidFetchSessionEpoch):
 		if l.session.OnFetchFailed(); next.Epoch != 0 {
@@ -138,10 +151,12 @@ func (l *lane) work(ctx context.Context) error {
 		}
 		return err
 	case err != nil:
+		l.size.onFailed(took)
 		return err
 	}
 	l.session.OnFetchSucceeded(resp.SessionID)
 	sizeBytes, err := l.deliver(ctx, resp, sent, false)
+	l.size.onAnswered(took, sizeBytes)
 	if resp.ThrottleMillis > 0 { // A quota may have emptied the answer.
 		waitUntil(ctx, nil, sent.Add(min(time.Duration(resp.ThrottleMillis)*time.Millisecond, fetchTimeout)))
 		return err
@@ -221,7 +236,8 @@ func (l *lane) update(p *partition) {
 	}
 	delete(l.paused, p)
 	delete(l.hungry, m)
-	if l.asked[m.sessionKey] == m {
+	wasAsked := l.asked[m.sessionKey] == m
+	if wasAsked {
 		delete(l.asked, m.sessionKey)
 		defer func(old fetchsession.PartitionKey) {
 			if l.asked[old] == nil {
@@ -240,7 +256,9 @@ func (l *lane) update(p *partition) {
 		if l.version > lastFetchVersionWithNames {
 			m.sessionKey.Topic, m.sessionKey.TopicID = "", at.topicID
 		}
-		l.asked[m.sessionKey] = m
+		if l.asked[m.sessionKey] = m; !wasAsked {
+			m.askedSince, l.joined = time.Time{}, append(l.joined, m)
+		}
 		if l.session.SetPartition(m.sessionKey, l.paramsOf(m)); !isIdle {
 			l.hungry[m] = struct{}{}
 		}
@@ -270,11 +288,8 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 	for _, key := range next.Forgotten {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: key.Topic, TopicID: key.TopicID, Partitions: []int32{key.Partition}})
 	}
-	for m := range l.hungry {
-		if m.isAnchor { // Only then, because it costs the source a check of each batch.
-			req.UnknownTags.Set(tagged.CheckedRead, nil)
-			break
-		}
+	if l.hasAnchor() { // Only then, because it costs the source a check of each batch.
+		req.UnknownTags.Set(tagged.CheckedRead, nil)
 	}
 	l.fetches++
 	answer, err := l.ask(ctx, fetchRequest{req}, minFetchVersion)
@@ -285,10 +300,22 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 	return resp, kerr.ErrorForCode(resp.ErrorCode)
 }
 
+func (l *lane) hasAnchor() bool {
+	for m := range l.hungry {
+		if m.isAnchor {
+			return true
+		}
+	}
+	return false
+}
+
 // deliver passes each part of an answer to its partition, and returns the size of the records.
 func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time, alone bool) (sizeBytes int, _ error) {
 	var outOfRange []*member
 	answered := map[*member]bool{}
+	if last := l.quietAt.Load(); last == nil || sent.Sub(*last) > follow.MaxBlindTime {
+		l.watchedSince = sent
+	}
 	_ = resp.forEachPartition(func(part fetchedPartition) { // ReadFrom has checked the bytes.
 		m := l.asked[part.PartitionKey]
 		if m == nil || answered[m] {
@@ -300,6 +327,9 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 		switch part.errorCode {
 		case 0:
 			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
+			if r.WatchedSince = m.askedSince; !m.askedSince.IsZero() && l.watchedSince.After(m.askedSince) {
+				r.WatchedSince = l.watchedSince
+			}
 			r.IsOffsetLost = part.hasLost(m.offset)
 			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects { return m.mu.state.OnResponse(now, log, r) })
 		case kerr.OffsetOutOfRange.Code:
@@ -332,7 +362,7 @@ func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
 		if m.fedIn = l.fetches; err == nil {
 			_, err = l.deliver(ctx, resp, sent, true)
 		}
-		if err != nil {
+		if err != nil || time.Since(*l.quietAt.Load()) > l.size.slow {
 			return err
 		}
 	}

@@ -124,7 +124,8 @@ func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
 // records, which need not be ours. So this counts as a gap: the coordinator must first store that it needs a comparison.
 func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	ok, eff := p.checkNoDoubt(log)
-	if ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) { // Beyond our end, so that no running comparison covers it.
+	// Beyond our end, so that no running comparison covers it.
+	if p.history == nil && p.doubt.reason == "" || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
 		p.isAtGap = true
 		return false, p.waitForHistory()
 	}

@@ -13,6 +13,7 @@
 package follow
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -30,8 +31,8 @@ const (
 	historyPause = 5 * time.Second
 	// historyLifetime bounds how long the source's settings count as known.
 	historyLifetime = time.Minute
-	// maxBlindTime is less than a source needs to delete a topic, make it again and fill it up to our end.
-	maxBlindTime = 5 * time.Second
+	// MaxBlindTime is less than a source needs to delete a topic, make it again and fill it up to our end.
+	MaxBlindTime = 5 * time.Second
 	// maxStartHold is four times the default of transaction.max.timeout.ms. A transaction that hangs must not fill the disk.
 	maxStartHold = time.Hour
 )
@@ -55,6 +56,9 @@ type Response struct {
 	Records                 []byte    // OnResponse changes them.
 	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back.
 	Alone bool
+	// WatchedSince, if not zero, is a time since which the source was asked for the partition at least once in each MaxBlindTime.
+	// A session leaves out a partition that waits for its turn, but not one that is deleted.
+	WatchedSince time.Time
 	// IsOffsetLost is true if the source has given up the requested offset as damaged. Only a Moldau tells that.
 	IsOffsetLost bool
 }
@@ -209,7 +213,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 		p.beginAnchor()
 		p.probesEnd = !wasProbe
 		return p.wait(fmt.Sprintf("the source's high watermark is %d, and the mirror has copied up to %d", r.HighWatermark, log.End))
-	case wasProbe, p.continues(log) && !p.isIdentified && r.Sent.Sub(p.confirmed.at) > maxBlindTime:
+	case wasProbe, p.continues(log) && !p.isIdentified && cmp.Or(r.WatchedSince, r.Sent).Sub(p.confirmed.at) > MaxBlindTime:
 		p.beginAnchor()
 		return eff
 	case !p.continues(log):
@@ -226,7 +230,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 // OnOutOfRange takes the source's first and last offset, after it has refused a fetch as out of range.
 func (p *Partition) OnOutOfRange(log Log, sent time.Time, start, end int64) (eff Effects) {
 	p.noteRestart(log)
-	wasCopying := p.continues(log) && (p.isIdentified || sent.Sub(p.confirmed.at) <= maxBlindTime)
+	wasCopying := p.continues(log) && (p.isIdentified || sent.Sub(p.confirmed.at) <= MaxBlindTime)
 	p.beginAnchor()
 	p.sourceStart, p.sourceEnd = start, end
 	switch {
@@ -309,6 +313,10 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	}
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
+	// The next turn of a partition that lags may come only after the lifetime, and then again after each new history.
+	if h := p.history; h != nil && log.End < min(h.GapsBelow, p.sourceEnd) && !p.stop.reason.NeedsOperator() && now.Sub(p.historyAt) > historyLifetime/2 {
+		into.NeedsHistory = true
+	}
 	// An outage may follow before the coordinator has heard of the doubt, and the next leader would not know it.
 	isAnchoring := p.needsHistory && p.stop.reason == mirrorstate.Waiting
 	isLasting := slices.Contains([]mirrorstate.Reason{mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Deleted}, p.stop.reason)

@@ -145,3 +145,27 @@ func TestHangingTransactionHoldsTheStartOnlyForAWhile(t *testing.T) {
 		}
 	}
 }
+
+// Each answer comes only after a history has expired, because other partitions fill the link.
+func TestHistoryIsRenewedWhileAPartitionWaitsForItsTurn(t *testing.T) {
+	for name, log := range map[string]Log{"a gap in the first copy": {}, "the anchor is compacted": {End: 1, HighWatermark: 1, Last: newBatch(0)}} {
+		now, p := time.Unix(1, 0), New(false)
+		history := mirrorstate.History{Cleanup: mirrorstate.Compacted, DeleteRetention: time.Hour}
+		answer := func() Effects {
+			return p.OnResponse(now, log, Response{Sent: now, HighWatermark: 3, Records: newBatch(2)})
+		}
+		p.Connect(true)
+		answer()
+		for range 30 {
+			var report mirrorstate.Partition
+			now = now.Add(5 * time.Second)
+			if p.Describe(now, log, &report); report.NeedsHistory {
+				history.GapsBelow = max(history.GapsBelow, report.WantsGapsBelow)
+				p.SetHistory(now, log, history)
+			}
+		}
+		if answer().Append == nil {
+			t.Errorf("%s: it drops the second answer, too: %v", name, p.stop)
+		}
+	}
+}
