@@ -49,9 +49,13 @@ func (cl *Client) Mirror(ctx context.Context, c mirrorstate.Command) (mirrorstat
 }
 
 // patientRequest lets franz-go wait longer for the answer.
-type patientRequest struct{ *kmsg.DescribeClusterRequest }
+type patientRequest struct {
+	*kmsg.DescribeClusterRequest
 
-func (patientRequest) Timeout() int32 { return int32(mirrorstate.MaxCommandTime.Milliseconds()) }
+	patience time.Duration
+}
+
+func (r patientRequest) Timeout() int32 { return int32(r.patience.Milliseconds()) }
 
 // AskMirrorLeader sends a question of the coordinator of mirrors to a broker. It waits as long as SendToBroker does, or for
 // patience if that is not 0. The error is a *MirrorError if the broker has answered with one.
@@ -60,7 +64,7 @@ func (cl *Client) AskMirrorLeader(ctx context.Context, id int32, ask mirrorstate
 	defer cancel()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	mirrorstate.AskField.Put(&req.UnknownTags, ask)
-	answer, err := cl.Raw.Broker(int(id)).RetriableRequest(ctx, patientRequest{req})
+	answer, err := cl.Raw.Broker(int(id)).RetriableRequest(ctx, patientRequest{req, mirrorstate.MaxCommandTime})
 	if err != nil {
 		return nil, fmt.Errorf("broker %d: %w", id, err)
 	}
@@ -86,7 +90,7 @@ func (cl *Client) askMirrorCoordinator(ctx context.Context, to int32, c mirrorst
 		if c.Action == mirrorstate.Status || c.Action == mirrorstate.Verify {
 			answer, err = cl.Raw.Broker(int(to)).Request(ctx, req)
 		} else {
-			answer, err = cl.Raw.Broker(int(to)).Request(ctx, patientRequest{req})
+			answer, err = cl.Raw.Broker(int(to)).Request(ctx, patientRequest{req, c.MaxTime()})
 		}
 		resp, _ = answer.(*kmsg.DescribeClusterResponse)
 	}

@@ -2,17 +2,20 @@ package mirror
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 )
 
 // aclChanges is what a look at the ACLs of both clusters calls for.
-type aclChanges struct{ create, remove, keep, left []client.ACL }
+type aclChanges struct{ create, remove, keep, adopted, left []client.ACL }
 
 func (r *runner) listACLs(ctx context.Context) (source, local []client.ACL, err error) {
 	source, err = r.source.ListACLs(ctx)
@@ -34,9 +37,10 @@ func (r *runner) planACLs(ctx context.Context, w plan.World, groups []string) (c
 	if err != nil {
 		return c, err
 	}
-	var wanted []client.ACL
+	var wanted, revoked []client.ACL
 	wanted, c.left = plan.WantedACLs(w, groups, source)
-	c.create, c.remove, c.keep = plan.ChangeACLs(w, wanted, local, r.acls)
+	revoked, c.adopted = plan.SplitAdopted(r.adopted, source, local)
+	c.create, c.remove, c.keep = plan.ChangeACLs(w, wanted, local, slices.Concat(r.acls, revoked))
 	return c, nil
 }
 
@@ -47,8 +51,11 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	// A group that has moved needs its rights, also when the source has forgotten it.
 	groups := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(r.listed)), maps.Keys(r.groups.ByName)))))
 	c, err := r.planACLs(ctx, r.world(), groups)
-	if err == nil && !slices.Equal(c.keep, r.acls) {
-		r.acls, err = c.keep, r.store(map[string]any{r.key(aclsKind, ""): c.keep})
+	if err == nil {
+		err = r.storeACLs(aclsKind, &r.acls, c.keep)
+	}
+	if err == nil { // Only now, because keep has the revoked ones.
+		err = r.storeACLs(adoptedKind, &r.adopted, c.adopted)
 	}
 	// In this order, no moment between two requests allows more than the source has allowed.
 	isDeny, isAllow := func(a client.ACL) bool { return a.Deny }, func(a client.ACL) bool { return !a.Deny }
@@ -84,6 +91,35 @@ func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []stri
 		c.note("WARNING: the old side keeps the rights that you revoke here, so revoke them on both sides; it says: %v", err)
 		return ctx.Err() // Nobody gets the warning then, and the next run tries again.
 	}
-	c.acls = plan.AdoptACLs(w, handedOver, source, local, c.acls)
-	return c.store(map[string]any{c.key(aclsKind, ""): c.acls})
+	return c.storeACLs(adoptedKind, &c.adopted, plan.AdoptACLs(w, handedOver, source, local, c.adopted))
+}
+
+// aclRecords is how many records have a list of ACLs. An ACL on all names becomes one for each name, and 120,000 fill a record.
+const aclRecords = 256
+
+func splitACLs(acls []client.ACL) (parts [aclRecords][]client.ACL) {
+	for _, a := range acls {
+		i := crc32.ChecksumIEEE([]byte(a.Name)) % aclRecords
+		parts[i] = append(parts[i], a)
+	}
+	return parts
+}
+
+// storeACLs replaces a list, and writes the records that change.
+func (r *runner) storeACLs(kind string, list *[]client.ACL, next []client.ACL) error {
+	before, values := splitACLs(*list), map[string]any{}
+	for i, part := range splitACLs(next) {
+		if !slices.Equal(part, before[i]) {
+			values[r.key(kind, strconv.Itoa(i))] = part
+		}
+	}
+	*list = next
+	return r.store(values)
+}
+
+func loadACLs(list *[]client.ACL, record []byte) error {
+	var part []client.ACL
+	err := json.Unmarshal(record, &part)
+	*list = append(*list, part...)
+	return err
 }

@@ -26,11 +26,20 @@ type command struct {
 }
 
 func (r *runner) serve(ctx context.Context, asked mirrorstate.Command, reply *mirrorstate.Reply) error {
-	release, err := r.takeTurn(ctx)
+	take := r.takeTurn
+	if asked.SourceIsLost {
+		take = r.takeTurnAfterLoss
+	}
+	release, err := take(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if asked.MaxTime() > mirrorstate.MaxCommandTime {
+		r.endCommand.Store(&cancel)
+	}
 	if err := r.noteMirrors(r.world()); err != nil {
 		return err
 	}
@@ -45,6 +54,9 @@ func (r *runner) serve(ctx context.Context, asked mirrorstate.Command, reply *mi
 	}
 	if err = do(ctx); c.Apply && len(reply.Changes) > 0 {
 		r.log.Info("a command has changed a mirror", slog.String("action", string(c.Action)), slog.Int("changes", len(reply.Changes)), slog.Any("err", err))
+	}
+	if err != nil && errors.Is(context.Cause(ctx), errGaveWay) {
+		return errGaveWay
 	}
 	return err
 }
@@ -173,6 +185,9 @@ func (c *command) recopy(ctx context.Context) error {
 	}
 	if err := c.checkSourceGivesRecords(ctx, w, chosen); err != nil {
 		return fmt.Errorf("nothing was deleted, because this may be the only copy: %w", err)
+	}
+	if err := c.createTopics(ctx, w, chosen, true); err != nil {
+		return fmt.Errorf("nothing was deleted, because the new topics cannot be made; they keep the settings that you have given them here: %w", err)
 	}
 	if err := c.awaitVerdicts(ctx, chosen); err != nil {
 		return fmt.Errorf("nothing was deleted: %w; save its records if it stops as diverged, and run the command again; to give them up, delete the topic here", err)

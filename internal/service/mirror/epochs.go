@@ -25,26 +25,32 @@ func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *
 	for name := range round.Topics {
 		current[name] = leaderEpochs(m.partitions[name])
 	}
-	past := map[int32]map[client.TopicPartition]int64{} // The ends by epoch, because a request names a partition only once.
+	past := map[client.TopicPartition]map[int32]int64{} // The ends by epoch.
+	var requests []map[client.TopicPartition]int32      // A request names a partition only once.
 	for _, offsets := range round.Offsets {
 		for p, o := range offsets {
-			if now := current[p.Topic]; o.Epoch > 0 && int(p.Partition) < len(now) && o.Epoch < now[p.Partition] {
-				if past[o.Epoch] == nil {
-					past[o.Epoch] = map[client.TopicPartition]int64{}
+			_, isAsked := past[p][o.Epoch]
+			if now := current[p.Topic]; !isAsked && o.Epoch > 0 && int(p.Partition) < len(now) && o.Epoch < now[p.Partition] {
+				n := len(past[p])
+				if n == 0 {
+					past[p] = map[int32]int64{}
 				}
-				past[o.Epoch][p] = -1
+				if n == len(requests) {
+					requests = append(requests, map[client.TopicPartition]int32{})
+				}
+				past[p][o.Epoch], requests[n][p] = -1, o.Epoch
 			}
 		}
 	}
-	for epoch, ends := range past {
-		if err := r.askEpochEnds(ctx, epoch, ends); err != nil {
+	for _, epochs := range requests {
+		if err := r.askEpochEnds(ctx, epochs, past); err != nil {
 			return fmt.Errorf("the source does not tell where the leader epochs of its groups end: %w", err)
 		}
 	}
 	var found []plan.Doubt
 	for group, offsets := range round.Offsets {
 		for p, o := range offsets {
-			if end, isPast := past[o.Epoch][p]; isPast && 0 <= end && end < o.At {
+			if end, isPast := past[p][o.Epoch]; isPast && 0 <= end && end < o.At {
 				found = append(found, plan.Doubt{Kind: plan.BeyondEpoch, Name: group, Topic: p.Topic, Index: p.Partition, From: end})
 			}
 		}
@@ -54,11 +60,12 @@ func (r *runner) findBeyondEpoch(ctx context.Context, m *sourceMetadata, round *
 }
 
 // askEpochEnds fills ends in. It leaves an end that the source never tells, as before Kafka 2.3 without ClusterAction.
-func (r *runner) askEpochEnds(ctx context.Context, epoch int32, ends map[client.TopicPartition]int64) error {
+func (r *runner) askEpochEnds(ctx context.Context, epochs map[client.TopicPartition]int32, ends map[client.TopicPartition]map[int32]int64) error {
 	req := &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1}
-	for topic, indexes := range client.GroupByTopic(slices.Collect(maps.Keys(ends))) {
+	for topic, indexes := range client.GroupByTopic(slices.Collect(maps.Keys(epochs))) {
 		t := kmsg.OffsetForLeaderEpochRequestTopic{Topic: topic}
 		for _, i := range indexes {
+			epoch := epochs[client.TopicPartition{Topic: topic, Partition: i}]
 			t.Partitions = append(t.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: i, CurrentLeaderEpoch: -1, LeaderEpoch: epoch})
 		}
 		req.Topics = append(req.Topics, t)
@@ -72,8 +79,9 @@ func (r *runner) askEpochEnds(ctx context.Context, epoch int32, ends map[client.
 		}
 		for _, t := range shard.Resp.(*kmsg.OffsetForLeaderEpochResponse).Topics {
 			for _, p := range t.Partitions {
-				if err := kerr.ErrorForCode(p.ErrorCode); err == nil {
-					ends[client.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.EndOffset
+				at := client.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+				if err := kerr.ErrorForCode(p.ErrorCode); err == nil && epochs[at] > 0 {
+					ends[at][epochs[at]] = p.EndOffset
 				} else if !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 					failed = cmp.Or(failed, err)
 				}

@@ -49,6 +49,18 @@ func listGroups(ctx context.Context, cl *client.Client, chosen plan.Pattern) (st
 	return states, share, err
 }
 
+// listGroupsAgain brings states up to date. A new group is an error.
+func listGroupsAgain(ctx context.Context, cl *client.Client, chosen plan.Pattern, states map[string]string) error {
+	now, _, err := listGroups(ctx, cl, chosen)
+	for name, state := range now {
+		if _, wasListed := states[name]; !wasListed {
+			err = cmp.Or(err, fmt.Errorf("the group %s has just appeared at the source, so run the command again", name))
+		}
+		states[name] = state
+	}
+	return err
+}
+
 type readKind int
 
 const (
@@ -101,8 +113,12 @@ func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, gr
 	if partitions == 0 {
 		return nil
 	}
+	var err error
 	for some := range slices.Chunk(groups, min(max(partitionsPerFetch/partitions, 1), chunk)) {
-		answers, err := fetchOffsets(ctx, cl, some, topics, onlyStable)
+		var answers map[string]kmsg.OffsetFetchResponseGroup
+		if !errors.Is(err, context.DeadlineExceeded) { // Otherwise each request might wait as long.
+			answers, err = fetchOffsets(ctx, cl, some, topics, onlyStable)
+		}
 		for _, name := range some {
 			g, answered := answers[name]
 			if refusal := kerr.ErrorForCode(g.ErrorCode); !answered || refusal != nil && !errors.Is(refusal, kerr.GroupIDNotFound) {
@@ -202,25 +218,44 @@ func (r *runner) groupsWithMembers(ctx context.Context, groups []string) (active
 // groupsThatRead returns the chosen groups that have a member with a partition of the topics at the source. A group has no offsets
 // before its first commit, and would begin anew here.
 func (r *runner) groupsThatRead(ctx context.Context, topics []string) (active []string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(r.listed)), func(name string) bool { return r.listed[name] == "Empty" })
 	reads := func(m client.GroupMember) bool {
 		return slices.ContainsFunc(slices.Concat(m.Assigned, m.Target), func(p client.TopicPartition) bool { return slices.Contains(topics, p.Topic) })
 	}
 	for some := range slices.Chunk(names, chunk) {
-		groups, _ := r.source.DescribeClassicOrConsumerGroups(ctx, some...) // One group of another type makes it fail.
-		for i, name := range some {
-			g, err := client.Group{}, error(nil)
-			if len(groups) == len(some) && groups[i].State != "Dead" {
-				g = groups[i]
-			} else if g, err = r.source.DescribeGroupOfAnyType(ctx, name); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-				return nil, fmt.Errorf("the source does not tell the members of the group %s: %w", name, err)
-			}
+		groups, err := describeGroups(ctx, r.source, some)
+		if err != nil {
+			return nil, fmt.Errorf("the source does not tell the members of groups: %w", err)
+		}
+		for _, g := range groups {
 			if slices.ContainsFunc(g.Members, reads) {
-				active = append(active, name)
+				active = append(active, g.Name)
 			}
 		}
 	}
 	return active, nil
+}
+
+// describeGroups takes groups of any type, and leaves out those that are gone. One share or streams group fails a request for
+// several groups, so it then asks for each half.
+func describeGroups(ctx context.Context, cl *client.Client, names []string) ([]client.Group, error) {
+	asking, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if len(names) == 1 {
+		g, err := cl.DescribeGroupOfAnyType(asking, names[0])
+		if errors.Is(err, kerr.GroupIDNotFound) {
+			return nil, asking.Err() // It also says so after a timeout.
+		}
+		g.Name = names[0]
+		return []client.Group{g}, err
+	}
+	groups, err := cl.DescribeClassicOrConsumerGroups(asking, names...)
+	if !errors.Is(err, kerr.GroupIDNotFound) && !slices.ContainsFunc(groups, func(g client.Group) bool { return g.State == "Dead" }) {
+		return groups, err
+	}
+	if groups, err = describeGroups(ctx, cl, names[:len(names)/2]); err != nil {
+		return nil, err
+	}
+	rest, err := describeGroups(ctx, cl, names[len(names)/2:])
+	return append(groups, rest...), err
 }

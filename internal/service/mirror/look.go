@@ -212,6 +212,11 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 			}
 		}
 	}
+	var pending map[string]error
+	if stable { // First, so that the next reads have what was committed in between.
+		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] }))
+		unlisted = cmp.Or(unlisted, listGroupsAgain(ctx, r.source, chosen, states)) // That may have taken minutes.
+	}
 	local, unread := readOffsets(ctx, r.local, names, share, withOrigins)
 	if err := firstOf(unread); err != nil && len(unread) == len(names) {
 		return nil, fmt.Errorf("the offsets in this cluster cannot be read: %w", err)
@@ -221,10 +226,6 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		if local[name] == nil {
 			local[name] = map[client.TopicPartition]plan.Offset{}
 		}
-	}
-	var pending map[string]error
-	if stable { // First, so that the next read has what was committed in between.
-		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] }))
 	}
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
 	unasked := r.refreshSettings(ctx, w.MayBeEchoes(offsets, local)) // It fills w.Echoes.

@@ -177,7 +177,9 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
 		c.note("WARNING: some groups here cannot be read, and may be beyond the end of their partitions: %v", err)
 	}
-	c.groups.Recall(local, unread)
+	if unseen := c.groups.Recall(w, local, unread); len(unseen) > 0 {
+		c.note("WARNING: the groups %s have begun to work here since the last look, and keep their own offsets; if they were only tried here, they skip records, so reset their offsets", plan.Abridge(unseen))
+	}
 	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics); len(ahead) > 0 {
 		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", plan.Abridge(ahead))
 	}

@@ -50,6 +50,9 @@ func (c *command) promote(ctx context.Context) error {
 	default:
 		err = c.promoteAsPlanned(ctx, named)
 	}
+	if err == nil && (c.Apply || len(c.reply.Changes) == 0) { // Nobody applies a preview without changes.
+		c.awaitLeaders(ctx)
+	}
 	if err == nil && (c.SourceIsLost || len(c.reply.Changes) == 0) {
 		c.repeatOutcome(w, c.Topics)
 	}
@@ -382,9 +385,15 @@ func (c *command) noteMovedGroups(groups []string) {
 	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
 		c.note("these groups already work in this cluster, and keep their own offsets: %s", plan.Abridge(moved))
 	}
-	if tried := slices.DeleteFunc(c.groups.Tried(), func(name string) bool { return !slices.Contains(moved, name) }); len(tried) > 0 {
-		c.note("WARNING: the groups %s have gone on at the source after they began here; if they were only tried here, they skip records, so give them the source's offsets", plan.Abridge(tried))
+	if tried := c.groups.Tried(); len(tried) > 0 { // Any group may write to the topics.
+		c.note("WARNING: %s", describeTried(tried))
 	}
+}
+
+func describeTried(groups []string) string {
+	return "nothing shows that the groups " + plan.Abridge(groups) + " have begun here where they have ended at the source; " +
+		"if they were only tried here, or have started before their offsets were copied, they skip records; " +
+		"before a promotion, stop them, delete them here and wait for the copy; after it, give them the source's offsets"
 }
 
 // describeProblems returns a warning for each problem of the status that matters after a promotion.
@@ -445,13 +454,16 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 		}
 		c.change("promote", "topic", name, "it takes producers")
 	}
-	if !c.Apply {
-		return nil
-	}
-	// A producer gives up after POLICY_VIOLATION, so the leaders must know before the command ends.
+	return nil
+}
+
+// awaitLeaders waits until the leaders know of all promotions, because a producer gives up after POLICY_VIOLATION.
+// An earlier run may have removed the links just before it was killed.
+func (c *command) awaitLeaders(ctx context.Context) {
+	w := c.world()
 	if err := await(ctx, catchUpTime, func() error {
 		for key := range c.askLeaders(ctx, nil, false).Partitions {
-			if _, isPromoted := links[key.Topic]; isPromoted {
+			if c.topics[key.Topic].IsPromoted() && !w.IsMirror(key.Topic) {
 				return fmt.Errorf("the leader of %s-%d does not know of the promotion yet", key.Topic, key.Index)
 			}
 		}
@@ -459,5 +471,4 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 	}); err != nil {
 		c.note("%v", err)
 	}
-	return nil
 }

@@ -21,10 +21,12 @@ const (
 	// confirmTime lets an idle leader finish one fetch and begin another.
 	confirmTime = 600 * time.Millisecond
 	lookTimeout = time.Minute
+	// lossPatience is how long a promotion after a disaster waits for a planned one, or for a recopy.
+	lossPatience = 15 * time.Second
 )
 
 // The kinds of stored records.
-const specKind, topicKind, groupKind, aclsKind, ownIDsKind, doubtsKind = "source", "topic", "group", "acls", "own-ids", "doubts"
+const specKind, topicKind, groupKind, aclsKind, adoptedKind, ownIDsKind, doubtsKind = "source", "topic", "group", "made-acls", "adopted-acls", "own-ids", "doubts"
 
 // runner coordinates the mirror of one source.
 type runner struct {
@@ -37,8 +39,10 @@ type runner struct {
 	marked atomic.Pointer[map[string]plan.RoundTopic]
 	// endLook cancels the periodic work, so that a command does not wait for a source that is gone.
 	endLook atomic.Pointer[context.CancelFunc]
-	waiting atomic.Int32  // Commands.
-	turn    chan struct{} // Holds a value while a command or the periodic work runs. It guards the fields below.
+	// endCommand cancels the last of the commands that may take many minutes.
+	endCommand atomic.Pointer[context.CancelCauseFunc]
+	waiting    atomic.Int32  // Commands.
+	turn       chan struct{} // Holds a value while a command or the periodic work runs. It guards the fields below.
 
 	// These are stored.
 	spec      plan.Spec
@@ -46,8 +50,9 @@ type runner struct {
 	topics    map[string]*plan.Topic
 	groups    *plan.Groups
 	doubts    plan.Doubts
-	acls      []client.ACL
-	ownIDs    []string // Those that this cluster has had. Each restore gives it another.
+	acls      []client.ACL // Those that the mirror has made.
+	adopted   []client.ACL // See plan.AdoptACLs.
+	ownIDs    []string     // Those that this cluster has had. Each restore gives it another.
 
 	source        *client.Client // Nil after an error.
 	seen          map[string]plan.SourceTopic
@@ -110,7 +115,9 @@ func (r *runner) load(kind, name string, value []byte) error {
 		r.doubts = plan.LoadDoubts(r.storedDoubts)
 		return err
 	case aclsKind:
-		return json.Unmarshal(value, &r.acls)
+		return loadACLs(&r.acls, value)
+	case adoptedKind:
+		return loadACLs(&r.adopted, value)
 	case ownIDsKind:
 		return json.Unmarshal(value, &r.ownIDs)
 	}
@@ -245,5 +252,21 @@ func (r *runner) takeTurn(ctx context.Context) (release func(), _ error) {
 		return func() { r.publish(); <-r.turn }, nil
 	case <-ctx.Done():
 		return nil, errors.New("another command is still running")
+	}
+}
+
+var errGaveWay = errors.New("this command was stopped, because promote --source-is-lost has waited for it; see: moldau mirror status")
+
+// takeTurnAfterLoss stops a long command that is in the way. That may well wait for the lost source, and can be killed at any point.
+func (r *runner) takeTurnAfterLoss(ctx context.Context) (release func(), err error) {
+	for {
+		waiting, stop := context.WithTimeout(ctx, lossPatience)
+		release, err = r.takeTurn(waiting)
+		if stop(); err == nil || ctx.Err() != nil {
+			return release, err
+		}
+		if cancel := r.endCommand.Load(); cancel != nil {
+			(*cancel)(errGaveWay)
+		}
 	}
 }

@@ -130,7 +130,7 @@ func (s *service) Run(ctx context.Context) {
 
 // Serve implements broker.Mirrors.
 func (s *service) Serve(ctx context.Context, c mirrorstate.Command) (reply mirrorstate.Reply) {
-	ctx, cancel := context.WithTimeout(ctx, mirrorstate.MaxCommandTime)
+	ctx, cancel := context.WithTimeout(ctx, c.MaxTime())
 	defer cancel()
 	err := s.serve(ctx, c, &reply)
 	if errors.Is(err, errTermEnded) {

@@ -97,6 +97,9 @@ func (r *runner) publish() {
 	if disputed := r.groups.Disputed(nil); len(disputed) > 0 {
 		s.Notes = append(s.Notes, describeDisputed(disputed))
 	}
+	if tried := r.groups.Tried(); len(tried) > 0 {
+		s.Notes = append(s.Notes, describeTried(tried))
+	}
 	if text := r.describeBeyondEpoch(w.Mirrors(), plan.Here); text != "" {
 		s.Notes = append(s.Notes, text)
 	}

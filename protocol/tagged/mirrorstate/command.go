@@ -13,8 +13,17 @@ const (
 	ReplyField   tagged.Field[Reply]   = tagged.MirrorCommand
 )
 
-// MaxCommandTime is how long the coordinator works on a command at most.
+// MaxCommandTime is how long the coordinator works on most commands at most.
 const MaxCommandTime = 2 * time.Minute
+
+// MaxTime is how long the coordinator works on the command at most. A planned promotion asks the source about each pair of a group
+// and a partition, and a recopy reads from each partition.
+func (c Command) MaxTime() time.Duration {
+	if c.Action == Promote && !c.SourceIsLost || c.Action == Recopy {
+		return 20 * time.Minute
+	}
+	return MaxCommandTime
+}
 
 // Action is what a Command does.
 type Action string

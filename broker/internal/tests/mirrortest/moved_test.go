@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -526,5 +527,87 @@ func TestDisasterNamesTheGroupsThatKeepTheirOwnOffsets(t *testing.T) {
 		b.awaitOffset("g", "t", 1)
 		b.commit("g", "t", 2)
 		b.expectWarningAfterLoss(a, "keep their own offsets: g")
+	})
+}
+
+// Each history ends with the offset 5 here. The copy is 1 at first.
+func TestOnlyAMoveFromTheLastOffsetGetsNoWarning(t *testing.T) {
+	commit := func(c *cluster, offset int64) {
+		c.commit("g", "t", offset)
+		sleep(10 * time.Second)
+	}
+	remove := func(c *cluster) {
+		_, err := c.cl.DeleteGroup(c.ctx(), "g")
+		c.must(err)
+		sleep(10 * time.Second)
+	}
+	for name, c := range map[string]struct {
+		play  func(a, b *cluster)
+		warns bool
+	}{
+		"it moves":                       {func(a, _ *cluster) { commit(a, 3) }, false},
+		"it moves after a deleted trial": {func(a, b *cluster) { commit(b, 5); commit(a, 3); remove(b) }, false},
+		"a trial outlives a copy":        {func(a, b *cluster) { commit(b, 5); commit(a, 3) }, true},
+		"the source has deleted it":      {func(a, b *cluster) { commit(b, 5); commit(a, 3); commit(b, 5); remove(a) }, true},
+		"one look sees both sides": {func(a, b *cluster) {
+			b.do(mirrorstate.Pause, "a")
+			commit(b, 5)
+			commit(a, 3)
+			b.do(mirrorstate.Resume, "a")
+			sleep(10 * time.Second)
+		}, true},
+		"it starts without a copy": {func(_, b *cluster) {
+			b.do(mirrorstate.Pause, "a")
+			remove(b)
+			member, _ := b.join("g", "t")
+			b.do(mirrorstate.Resume, "a")
+			sleep(10 * time.Second)
+			b.must(member.Raw.CommitRecords(b.ctx(), &kgo.Record{Topic: "t", Offset: 4, LeaderEpoch: -1}))
+			member.Close()
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				a.produce("t", "k=0 k=1 k=2 k=3 k=4")
+				commit(a, 1)
+				c.play(a, b)
+				commit(b, 5)
+				b.kill()
+				if notes := fmt.Sprint(b.start().do(mirrorstate.Promote, "a").Notes); strings.Contains(notes, "only tried here") != c.warns {
+					t.Errorf("the notes are %s", notes)
+				}
+			})
+		})
+	}
+}
+
+func TestDisasterNamesATrialDuringAPause(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0 k=1")
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		b.do(mirrorstate.Pause, "a")
+		b.commit("g", "t", 2)
+		b.expectWarningAfterLoss(a, "only tried here")
+	})
+}
+
+func TestRefusedCopyEndsWithTheOffsetOfTheSource(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.createTopic("other", 1)
+		a.produce("t", "k=0 k=1")
+		a.produce("other", "k=0 k=1")
+		a.commit("g", "other", 1)
+		a.commit("g", "t", 1)
+		b.awaitOffset("g", "t", 1)
+		member, _ := b.join("g", "other")
+		b.must(member.Raw.CommitRecords(b.ctx(), &kgo.Record{Topic: "other", LeaderEpoch: -1}))
+		a.commit("g", "t", 2)
+		b.awaitText("a", "cannot get their newer offsets of the source: g")
+		_, err := a.cl.DeleteGroup(a.ctx(), "g")
+		a.must(err)
+		sleep(10 * time.Second)
+		member.Close()
+		b.do(mirrorstate.Promote, "a")
 	})
 }

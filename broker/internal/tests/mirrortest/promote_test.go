@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -591,5 +594,60 @@ func TestDisasterWarnsAlsoIfTheLastMirrorWasDeleted(t *testing.T) {
 		b.setCut(true)
 		b.deleteTopic("t")
 		b.expectWarningAfterLoss(a, "WARNING")
+	})
+}
+
+// lateConn delays what it reads.
+type lateConn struct {
+	net.Conn
+
+	isLate *atomic.Bool
+}
+
+func (c lateConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.isLate.Load() {
+		sleep(200 * time.Millisecond)
+	}
+	return n, err
+}
+
+func TestSecondPromotionWaitsForTheLeaders(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.start("a", 1).createTopic("t", 3)
+		b := w.newCluster("b", 3)
+		var hasLateMetadata [3]atomic.Bool
+		for i, n := range b.nodes {
+			n.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+				c, err := w.dialer(n.host)(ctx, network, address)
+				if err == nil && strings.HasSuffix(address, ":9093") {
+					c = lateConn{c, &hasLateMetadata[i]}
+				}
+				return c, err
+			}
+		}
+		b.start().mirror("a").awaitNoLag("a")
+		quorum, _, err := b.cl.DescribeMetadataQuorum(b.ctx())
+		w.must(err)
+		coordinator := b.leader(config.MirrorsTopic)
+		late := slices.IndexFunc([]int{1, 2, 3}, func(id int) bool { return id != coordinator && id != int(quorum.LeaderID) })
+		produce := func() error {
+			return errors.Join(b.tryProduce("t", 0, "v"), b.tryProduce("t", 1, "v"), b.tryProduce("t", 2, "v"))
+		}
+
+		b.hold()
+		first := b.client()
+		go first.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Apply: true})
+		sleep(3 * time.Second)
+		first.Close()
+		sleep(3 * time.Second)
+		hasLateMetadata[late].Store(true)
+		b.release()
+		sleep(10 * time.Millisecond)
+		if err := produce(); !errors.Is(err, kerr.PolicyViolation) {
+			t.Fatalf("no leader is late: %v", err)
+		}
+		b.do(mirrorstate.Promote, "a")
+		w.must(produce())
 	})
 }

@@ -219,6 +219,7 @@ func TestRevokedRightDoesNotReturnWithAChangeOfSides(t *testing.T) {
 		a.createTopic("own", 1)
 		revoked := []client.ACL{acl("eve", mayRead, onTopic, "orders"), acl("eve", mayRead, onTopic, "orders+")}
 		kept := []client.ACL{acl("joe", mayRead, onTopic, "orders"), acl("joe", mayRead, onTopic, "own"), acl("ann", mayRead, onTopic, "o+"), acl("joe", mayRead, onGroup, "g")}
+		kept = append(kept, acl("kim", mayRead, onTopic, "orders+"))
 		denied := denial(acl("bob", mayRead, onTopic, "orders"))
 		w.must(a.cl.AddACLs(w.ctx(), append(slices.Concat(revoked, kept), denied)))
 		a.createTopic("orders2", 1)
@@ -228,6 +229,7 @@ func TestRevokedRightDoesNotReturnWithAChangeOfSides(t *testing.T) {
 		w.must(err)
 		_, err = b.try(reverseA)
 		w.must(errors.Join(err, b.cl.RemoveACLs(w.ctx(), append(revoked, denied))))
+		a.createTopic("orders-of-a", 1) // The mirror would not copy the right of kim now.
 		a.expectVerified("b")
 		_, err = a.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b", Reverse: "a"})
 		w.must(err)
@@ -244,5 +246,30 @@ func TestRevokedRightDoesNotReturnWithAChangeOfSides(t *testing.T) {
 		expect(a, false, revoked...)
 		expect(b, false, revoked...)
 		expect(a, true, append(kept, denied)...)
+	})
+}
+
+// The 1,300 copies take 20 MB, which is more than one record of the state can have.
+func TestACLsThatExceedARecord(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.startSecured("a"), w.startSecured("b")
+		var wide []client.ACL
+		for i := range 36 {
+			a.createTopic(fmt.Sprint("t", i), 1)
+			wide = append(wide, acl(fmt.Sprint(i, strings.Repeat("<", 2600)), mayRead, onTopic, "*")) // JSON takes six bytes for each.
+		}
+		w.must(a.cl.AddACLs(w.ctx(), append(wide, acl("reader", mayRead, onTopic, "*"), acl("reader", mayDescribe, onCluster, "kafka-cluster"))))
+		b.choose("a", mirrorstate.Choice{Topics: ".*", ACLs: true})
+		expect := func(want int) {
+			sleep(30 * time.Second)
+			if has, err := b.cl.ListACLs(w.ctx()); len(has) != want {
+				w.t.Fatalf("the mirror has %d ACLs, want %d: %v", len(has), want, err)
+			}
+		}
+		expect(37 * 36)
+		b.kill()
+		w.must(a.cl.RemoveACLs(w.ctx(), wide))
+		b.start()
+		expect(36)
 	})
 }

@@ -347,3 +347,16 @@ func TestSourceHasCompactedWhileTheMirrorCouldNot(t *testing.T) {
 		})
 	}
 }
+
+func TestRecopyChecksAllNewTopicsFirst(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.createTopic("other", 1)
+		b := w.start("b", 1, withBucket).mirror("a")
+		w.must(b.alter("t", "remote.storage.enable=true"))
+		w.must(a.alter("t", "cleanup.policy=compact"))
+		sleep(time.Minute)
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Recopy, Source: "a", Topics: []string{"other", "t"}}, "nothing was deleted, because the new topics")
+	})
+}

@@ -32,7 +32,7 @@ func mirrorCommand(a *app) *cobra.Command {
 func (a *app) withMirrors(cmd *cobra.Command, do func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error) error {
 	return a.runWithClient(cmd, func(_ context.Context, cl *client.Client) error {
 		return do(func(c mirrorstate.Command) (mirrorstate.Reply, error) {
-			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout+mirrorstate.MaxCommandTime)
+			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout+c.MaxTime())
 			defer cancel()
 			reply, err := cl.Mirror(ctx, c)
 			if refusal, ok := errors.AsType[*client.MirrorError](err); ok {

@@ -97,14 +97,7 @@ func coversPrefix(pattern, prefix string) (isCovered bool) {
 // ChangeACLs compares the wanted ACLs with those of this cluster. made has those that the mirror has created; it deletes
 // no others. A promoted topic keeps its rights. The caller must store keep before it creates any.
 func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep []client.ACL) {
-	set := func(acls []client.ACL) map[client.ACL]bool {
-		has := map[client.ACL]bool{}
-		for _, a := range acls {
-			has[a] = true
-		}
-		return has
-	}
-	isWanted, isLocal, isMade := set(wanted), set(local), set(made)
+	isWanted, isLocal, isMade := aclSet(wanted), aclSet(local), aclSet(made)
 	for _, a := range wanted {
 		if !isLocal[a] {
 			create = append(create, a)
@@ -129,21 +122,44 @@ func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep
 		}
 	}
 	slices.SortFunc(keep, client.ACL.Compare)
-	return create, remove, keep
+	return create, remove, slices.Compact(keep)
 }
 
-// AdoptACLs adds to made the rights on the handed-over topics that both sides have at a change of sides, so that the old side deletes
+// AdoptACLs adds to adopted the rights on the handed-over topics that both sides have at a change of sides, so that the old side deletes
 // them when the new one does. Otherwise the next change of sides would bring them back. It adopts no denial, and no right on a group,
 // which may go on to work at the old side.
-func AdoptACLs(w World, handedOver []string, source, local, made []client.ACL) []client.ACL {
+func AdoptACLs(w World, handedOver []string, source, local, adopted []client.ACL) []client.ACL {
 	wanted, _ := WantedACLs(w, nil, source)
-	made = slices.Clone(made)
+	isWanted, isAtSource := aclSet(wanted), aclSet(source)
+	adopted = slices.Clone(adopted)
 	for _, a := range local {
-		if _, isWanted := slices.BinarySearchFunc(wanted, a, client.ACL.Compare); isWanted && !a.Deny && a.Resource == kmsg.ACLResourceTypeTopic &&
+		if isWanted[a] && isAtSource[a] && !a.Deny && a.Resource == kmsg.ACLResourceTypeTopic &&
 			slices.ContainsFunc(handedOver, func(name string) bool { return covers(a, name) }) {
-			made = append(made, a)
+			adopted = append(adopted, a)
 		}
 	}
-	slices.SortFunc(made, client.ACL.Compare)
-	return slices.Compact(made)
+	slices.SortFunc(adopted, client.ACL.Compare)
+	return slices.Compact(adopted)
+}
+
+// SplitAdopted returns the adopted ACLs that the source has revoked, and those that both sides still have. Only the first count
+// as made by the mirror. A person has made the others, so they stay also if the mirror would not copy them any more.
+func SplitAdopted(adopted, source, local []client.ACL) (revoked, rest []client.ACL) {
+	isAtSource, isLocal := aclSet(source), aclSet(local)
+	for _, a := range adopted {
+		if !isAtSource[a] {
+			revoked = append(revoked, a)
+		} else if isLocal[a] {
+			rest = append(rest, a)
+		}
+	}
+	return revoked, rest
+}
+
+func aclSet(acls []client.ACL) map[client.ACL]bool {
+	has := map[client.ACL]bool{}
+	for _, a := range acls {
+		has[a] = true
+	}
+	return has
 }

@@ -110,7 +110,7 @@ func (w World) linksOf(topics []string) *Round {
 func (g *Groups) OnCommitted(group string, c Commit) {
 	at := c.position
 	if at.Moved {
-		g.Changed[group] = true
+		at.IsUnproven, g.Changed[group] = true, true
 	}
 	at.GivenUpMs, at.isSet = max(at.GivenUpMs, at.CommitMs), true
 	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began

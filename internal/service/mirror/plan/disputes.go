@@ -37,10 +37,10 @@ func (g *Groups) DisputedWriters(newest *Round, topics []string) []string {
 	})
 }
 
-// Tried lists the groups that have worked on both sides in turn, and are further here, sorted.
+// Tried lists the groups that are further here, and may not have begun where they have ended at the source, sorted.
 func (g *Groups) Tried() (names []string) {
 	g.each(func(name string, _ client.TopicPartition, at *Position) {
-		if at.Moved && at.MayBeTrial && at.Here > at.Seen {
+		if at.Moved && (at.MayBeTrial || at.IsUnproven) && at.Here > at.Seen {
 			names = append(names, name)
 		}
 	})

@@ -118,10 +118,12 @@ func (g *Groups) Observe(round *Round, local Offsets) {
 	g.looked = round.Topics
 	// The source's offsets of a moved group expire. Its commits and its deletion here must still end a dispute.
 	g.each(func(name string, p client.TopicPartition, at *Position) {
-		if _, has := round.offset(name, p); at.Moved && !has && local[name] != nil {
-			if at.observe(round, p.Topic, local.of(name, p), at.Seen, false, round.Share[name]) {
-				g.Changed[name] = true
-			}
+		if _, has := round.offset(name, p); has {
+			return
+		}
+		at.refusals = 0 // No commit follows that could end them.
+		if at.Moved && local[name] != nil && at.observe(round, p.Topic, local.of(name, p), at.Seen, false, round.Share[name]) {
+			g.Changed[name] = true
 		}
 	})
 }
@@ -162,8 +164,8 @@ func (g *Groups) add(name string, p client.TopicPartition, sinceMs, here int64) 
 }
 
 // Recall takes the offsets that some groups really have here, when no round can come. A power cut may have taken the last
-// commits.
-func (g *Groups) Recall(local Offsets, unread map[string]error) {
+// commits. It returns the groups that have begun to work on mirrors since the last look, and so may be trials.
+func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen []string) {
 	g.each(func(name string, p client.TopicPartition, at *Position) {
 		switch here, has := local[name][p]; {
 		case unread[name] != nil:
@@ -171,8 +173,11 @@ func (g *Groups) Recall(local Offsets, unread map[string]error) {
 			at.Here, at.Moved = NoOffset, false
 		case here.IsCopy || slices.Contains(at.Sent, here.At): // A crash may have followed the commit that ended a trial.
 			at.Here, at.Moved = here.At, false
+		case !at.Moved && here.At > at.Here && w.IsMirror(p.Topic):
+			unseen = append(unseen, name)
 		} // Any other offset is the group's own. The old value of Here makes each commit fail.
 	})
+	return slices.Compact(slices.Sorted(slices.Values(unseen)))
 }
 
 // Relink keeps the groups that have moved here when a mirror gets a new link, because its source was restored.

@@ -107,7 +107,7 @@ func TestEndOfATrial(t *testing.T) {
 	}
 
 	g, _ = begin() // A crash has come before that.
-	if g.Recall(offsets(Offset{At: 7, IsCopy: true}, Offset{At: 10, IsCopy: true}), nil); len(g.Moved()) > 0 {
+	if g.Recall(World{}, offsets(Offset{At: 7, IsCopy: true}, Offset{At: 10, IsCopy: true}), nil); len(g.Moved()) > 0 {
 		t.Error("a group with copies counts as moved")
 	}
 	g, _ = begin()

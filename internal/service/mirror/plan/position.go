@@ -26,6 +26,9 @@ type Position struct {
 	// MayBeTrial is true if the group has changed any offset at the source after a look had seen any of its own here.
 	// It counts only with Moved.
 	MayBeTrial bool `json:"may_be_trial,omitempty"`
+	// IsUnproven is true if nothing shows that the group's own offset has begun at the source's last one: the group had no present copy
+	// then, or a copy has replaced earlier work of a consumer that may still run. It lasts until the offset is deleted here.
+	IsUnproven bool `json:"is_unproven,omitempty"`
 	// GivenUpMs is the time up to which the own offsets were replaced or deleted. A power cut can bring one back.
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
 	// Lowered is the highest offset that was lowered or deleted, for a share group. A power cut can bring it back, or a lower one.
@@ -65,7 +68,11 @@ func (at *Position) observe(round *Round, topic string, here Offset, source int6
 	if at.MayLackResults && (here.IsCopy || at.Here <= at.Seen) {
 		changed, at.MayLackResults = true, false
 	}
-	return changed || at.Lowered != was.Lowered
+	if at.Moved != was.Moved && (was.Moved || was.Here != source || at.IsDisputed) {
+		at.IsUnproven = true
+	}
+	at.IsUnproven = at.IsUnproven && here.At != NoOffset
+	return changed || at.Lowered != was.Lowered || at.IsUnproven != was.IsUnproven
 }
 
 // mayHaveHad reports whether an offset that looks like new work may be an old one, which a power cut has brought back.
