@@ -115,6 +115,25 @@ func (l *Log) orDamageIn(err error, st *logState, from, to int64) error {
 	return err
 }
 
+// allHoles also returns the holes that are skipped.
+func (l *Log) allHoles(st *logState) (holes []segment.Hole) {
+	if l.dir.HasSeenHoles() {
+		for _, seg := range st.segments {
+			holes = append(holes, seg.Holes()...)
+		}
+	}
+	return holes
+}
+
+// checkOffsetsSince is checkOffsets for a walk that has begun with the known holes. Any other hole is new to it, whoever has found it.
+func (l *Log) checkOffsetsSince(known []segment.Hole, st *logState, from, to int64) error {
+	err := l.checkOffsets(st, from, to, true)
+	if err == nil && !slices.Equal(known, l.allHoles(st)) {
+		return errNewHole
+	}
+	return err
+}
+
 // checkOffsets checks the batches from one offset up to the one at another. Unless again is true, it leaves out the
 // segments that this process has written or checked. The results are those of checkSegment.
 func (l *Log) checkOffsets(st *logState, from, to int64, again bool) error {

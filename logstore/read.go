@@ -157,6 +157,7 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 		next := from
 		for {
 			st, checkedTo := l.state.Load(), next
+			known := l.allHoles(st)
 			if next < lowest(st) || next > st.end.Offset {
 				yield(nil, &OffsetOutOfRangeError{next, st.start, st.end.Offset})
 				return
@@ -171,7 +172,7 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 				// There may be a gap after each batch, so a check reaches as far ahead as the walk has come.
 				if reach := max(b.NextOffset(), next+1); b.BaseOffset() != next && reach > checkedTo {
 					checkedTo = min(reach+(next-from), to, st.endOfSegment(st.segmentIndexOf(reach-1)))
-					damage = l.checkOffsets(st, next, checkedTo, true)
+					damage = l.checkOffsetsSince(known, st, next, checkedTo)
 				}
 				if d := l.damageIn(st, next, max(next, b.BaseOffset())); damage == nil && d != nil {
 					damage = d
@@ -188,7 +189,7 @@ func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[ba
 			}
 			if end := min(to, st.end.Offset); err == nil && damage == nil {
 				if damage = l.checkGap(st, next, end); damage == nil {
-					damage = l.orDamageIn(l.checkOffsets(st, next, end, true), st, next, end)
+					damage = l.checkOffsetsSince(known, st, next, end)
 				}
 			}
 			err = l.staleOr(st, errors.Join(err, damage))
