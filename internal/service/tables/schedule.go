@@ -404,6 +404,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		}
 	}
 
+	source.IsCold = lag.IsUndated
 	var result keeper.Appended
 	var took time.Duration
 	if publish = publish && h != nil; lag.HasWork || publish || f.version < 0 {

@@ -208,6 +208,9 @@ func (a *appending) run(ctx context.Context) error {
 		first := a.Random() % n
 		a.cursors = slices.Concat(a.cursors[first:], a.cursors[:first])
 	}
+	if a.source.IsCold {
+		a.awaitRecords(ctx)
+	}
 	err = a.Work(ctx, func() error {
 		a.rows = a.newRowMaker(a.source, a.source.Mode, s)
 		a.rows.widen = a.widen
@@ -224,6 +227,27 @@ func (a *appending) run(ctx context.Context) error {
 		return err
 	}
 	return cmp.Or(a.commitFiles(ctx), a.stalled)
+}
+
+// awaitRecords waits for tiered storage before the job has a processor, which the other tables need. It ends the cursors that
+// get no records. It stops at the first one for which a wait has helped, because the bucket works then.
+func (a *appending) awaitRecords(ctx context.Context) {
+	isEmpty := func(c *cursor, maxBytes int32) bool {
+		f, err := a.Log.Fetch(ctx, a.source, c.Leader, c.To, maxBytes)
+		return err == nil && f.Fork == nil && len(f.Batches) == 0 && f.Start <= c.To.Offset && c.To.Offset < f.Stable
+	}
+	waits := 0
+	for _, c := range a.cursors {
+		if !isEmpty(c, 1) {
+			continue
+		}
+		for ; waits < maxEmptyFetches; waits++ {
+			if !isEmpty(c, fetchBytes) {
+				return
+			}
+		}
+		a.stalled, c.isDone = cmp.Or(a.stalled, c.explain(errNoRecords)), true
+	}
 }
 
 // checkNewEnds fails if a cursor is unsound, or if a leader denies an end to which its own batches have led, as with a damaged

@@ -94,6 +94,8 @@ type Source struct {
 	Retention int64
 	// IsMirror means that the log gets back from its source what it loses.
 	IsMirror bool
+	// IsCold means that the next records of some partitions may have to come from tiered storage.
+	IsCold bool
 	// Leaders has the partitions to read, and Others those that other brokers lead.
 	Leaders, Others []Leader
 	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.
