@@ -23,7 +23,7 @@ func (b *Batch) Widen(s *Schema) error {
 	}
 	w := widener{old: b.columns, columns: make([]Column, len(s.leaves)), freeBytes: maxWidenedBytes}
 	if b.rows == 1 {
-		w.freeBytes = maxWidenedRowBytes
+		w.freeBytes = maxWidenedRowBytes - b.Used() // Each merge may widen the row again, and a reader must still accept it.
 	}
 	var nulls Column
 	nulls.AddLevels(0, 0, b.rows)
