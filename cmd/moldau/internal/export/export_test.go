@@ -382,6 +382,16 @@ func TestALateRecordInAQuietPartition(t *testing.T) {
 	})
 }
 
+func TestASeriesBeginsInAQuietPartition(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.options.From = Moment{"soon", time.Now().Add(time.Second)}
+		if r.gives(); !strings.Contains(r.warnings, "no record is as new as --from") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
+	})
+}
+
 func TestASeriesKeepsItsColumns(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 2, 1)

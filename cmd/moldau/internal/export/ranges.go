@@ -49,7 +49,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		return fmt.Errorf("finding the ends of the committed records: %w", err)
 	}
 
-	var shortened, open, quiet, wild []int32
+	var shortened, open, quiet, unbegun, wild []int32
 	for i, high := range highs {
 		p, first := Partition{Partition: int32(i), Start: firsts[i], End: high, Epoch: -1}, firsts[i]
 		switch {
@@ -66,6 +66,9 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		case froms != nil:
 			if p.Start = max(froms[i].offset, first); min(p.Start, froms[i].searchedFrom) <= max(first, oldest[i]) && first > 0 {
 				shortened = append(shortened, p.Partition)
+			}
+			if froms[i].offset == high {
+				unbegun = append(unbegun, p.Partition)
 			}
 		}
 		if untils != nil {
@@ -105,6 +108,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	}{
 		{open, "a transaction is open, and the export ends before it"},
 		{quiet, "no record is as new as --until, so an export with this time as --from would miss records that still come late; begin the next export with --after"},
+		{unbegun, "no record is as new as --from, so an export after this one would have older records that still come, and so would one with this time as --until"},
 		{shortened, "the oldest record is not older than --from, so retention may have deleted the beginning of the range"},
 		{wild, "the range begins or ends at a record whose timestamp lies in the future; check the clocks of the producers"},
 	} {
