@@ -60,9 +60,7 @@ type lane struct {
 	paused  map[*partition]time.Time
 	fetches uint64
 	size    fetchSize
-	// watchedSince is when the fetches of the session last began to follow each other within follow.MaxBlindTime.
-	watchedSince time.Time
-	joined       []*member // Those that have entered the session since its last fetch.
+	looks   looks
 }
 
 type member struct {
@@ -71,12 +69,13 @@ type member struct {
 
 	sessionKey fetchsession.PartitionKey
 	fedIn      uint64    // The last fetch that had records for it, or only asked for it.
-	askedSince time.Time // The first fetch of the session since it has entered that, or zero.
+	seenAt     time.Time // When the last fetch was sent that had an answer for it.
+	isWatched  bool      // The session has had it since then.
 }
 
 func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
 	l := &lane{
-		laneKind: kind, router: r, stop: stop, wake: make(chan struct{}, 1), memory: lease{from: r.buffers}, size: newFetchSize(r.buffers, kind.byID),
+		laneKind: kind, router: r, stop: stop, wake: make(chan struct{}, 1), memory: lease{from: r.buffers}, size: newFetchSize(r.buffers),
 		members: map[*partition]*member{}, asked: map[fetchsession.PartitionKey]*member{}, hungry: map[*member]struct{}{}, paused: map[*partition]time.Time{},
 	}
 	l.mu.news = map[*partition]struct{}{}
@@ -110,7 +109,7 @@ func (l *lane) disconnect() {
 	if l.memory.release(); l.client != nil {
 		l.client.Close()
 	}
-	l.client, l.session, l.joined = nil, nil, nil
+	l.client, l.session, l.looks = nil, nil, looks{}
 	clear(l.asked)
 	clear(l.hungry)
 }
@@ -131,17 +130,10 @@ func (l *lane) work(ctx context.Context) error {
 		return nil
 	}
 	wait, maxBytes := maxWait, min(allowed, l.size.bytes)
-	if !l.byID && l.size.isBlind && l.hasAnchor() {
-		maxBytes = min(allowed, anchorBytes)
-	}
 	if !resume.IsZero() {
 		wait = min(wait, max(time.Until(resume), time.Millisecond))
 	}
 	next, sent := l.session.NextRequest(), time.Now()
-	for _, m := range l.joined {
-		m.askedSince = sent
-	}
-	l.joined = nil
 	resp, err := l.fetch(ctx, next, wait, maxBytes)
 	took := time.Since(sent)
 	switch {
@@ -164,6 +156,7 @@ func (l *lane) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	l.noteLook(sent, sent.Add(took))            // First, because quietAt confirms the idle partitions.
 	if l.quietAt.Store(&sent); sizeBytes == 0 { // A source that answers at once must not keep a core busy.
 		waitUntil(ctx, nil, sent.Add(min(wait, 5*time.Millisecond)))
 	}
@@ -256,9 +249,7 @@ func (l *lane) update(p *partition) {
 		if l.version > lastFetchVersionWithNames {
 			m.sessionKey.Topic, m.sessionKey.TopicID = "", at.topicID
 		}
-		if l.asked[m.sessionKey] = m; !wasAsked {
-			m.askedSince, l.joined = time.Time{}, append(l.joined, m)
-		}
+		l.asked[m.sessionKey], m.isWatched = m, m.isWatched && wasAsked
 		if l.session.SetPartition(m.sessionKey, l.paramsOf(m)); !isIdle {
 			l.hungry[m] = struct{}{}
 		}
@@ -288,10 +279,9 @@ func (l *lane) fetch(ctx context.Context, next fetchsession.FetchRequest, wait t
 	for _, key := range next.Forgotten {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: key.Topic, TopicID: key.TopicID, Partitions: []int32{key.Partition}})
 	}
-	if l.hasAnchor() { // Only then, because it costs the source a check of each batch.
-		req.UnknownTags.Set(tagged.CheckedRead, nil)
+	if l.fetches++; l.hasAnchor() {
+		req.UnknownTags.Set(tagged.CheckedRead, nil) // Only then, because it costs the source a check of each batch.
 	}
-	l.fetches++
 	answer, err := l.ask(ctx, fetchRequest{req}, minFetchVersion)
 	if err != nil {
 		return nil, err
@@ -313,9 +303,7 @@ func (l *lane) hasAnchor() bool {
 func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time, alone bool) (sizeBytes int, _ error) {
 	var outOfRange []*member
 	answered := map[*member]bool{}
-	if last := l.quietAt.Load(); last == nil || sent.Sub(*last) > follow.MaxBlindTime {
-		l.watchedSince = sent
-	}
+	now := time.Now()
 	_ = resp.forEachPartition(func(part fetchedPartition) { // ReadFrom has checked the bytes.
 		m := l.asked[part.PartitionKey]
 		if m == nil || answered[m] {
@@ -327,11 +315,16 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 		switch part.errorCode {
 		case 0:
 			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
-			if r.WatchedSince = m.askedSince; !m.askedSince.IsZero() && l.watchedSince.After(m.askedSince) {
-				r.WatchedSince = l.watchedSince
-			}
+			r.Blind = l.blindTime(m, now)
+			m.seenAt, m.isWatched = sent, true
 			r.IsOffsetLost = part.hasLost(m.offset)
-			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects { return m.mu.state.OnResponse(now, log, r) })
+			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
+				eff := m.mu.state.OnResponse(now, log, r)
+				if r.Blind > 0 && eff.Pause == 0 { // Without topic ids, the anchors can be most of the traffic.
+					m.f.limiter.Charge(now, max(len(r.Records)-len(eff.Append), 0))
+				}
+				return eff
+			})
 		case kerr.OffsetOutOfRange.Code:
 			outOfRange = append(outOfRange, m)
 			return
@@ -362,7 +355,7 @@ func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
 		if m.fedIn = l.fetches; err == nil {
 			_, err = l.deliver(ctx, resp, sent, true)
 		}
-		if err != nil || time.Since(*l.quietAt.Load()) > l.size.slow {
+		if err != nil || time.Since(*l.quietAt.Load()) > slowFetch {
 			return err
 		}
 	}
@@ -384,8 +377,8 @@ func (l *lane) askBounds(ctx context.Context, members []*member) error {
 	for _, m := range members {
 		start, hasStart := starts[m]
 		if end, hasEnd := ends[m]; hasStart && hasEnd {
-			m.step(m.fetchPosition, func(_ time.Time, log follow.Log) follow.Effects {
-				return m.mu.state.OnOutOfRange(log, sent, start, end)
+			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
+				return m.mu.state.OnOutOfRange(log, sent, l.blindTime(m, now), start, end)
 			})
 		} else {
 			m.interrupt(l, failure{mirrorstate.Waiting, "the source's leader does not tell its offsets yet"})

@@ -153,6 +153,16 @@ func (p *partition) catchUpLocked() {
 	}
 }
 
+// recheck is follow.Partition.Recheck.
+func (p *partition) recheck(by *lane, blind time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.catchUpLocked()
+	isDue := p.lane.Load() == by && p.mu.state.Recheck(p.localLog(), blind)
+	p.mu.isListening = p.mu.isListening && !isDue
+	return isDue
+}
+
 // nextFetch returns false if the lane must not fetch the partition. If retry is not zero, it must ask again then.
 func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle bool, retry time.Time, ok bool) {
 	p.mu.Lock()

@@ -58,19 +58,19 @@ func TestCopyOverAThinLink(t *testing.T) {
 	})
 }
 
-func TestBatchThatTakesLongerThanTheBlindTime(t *testing.T) {
+func TestThinLinkToASourceWithoutIDs(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.startOldSource()
 		for offset := range int64(20) {
 			a.addRecords("t", offset, strings.Repeat("v", 120_000))
 		}
 		b := w.startBehindThinLink().mirror("a")
-		sleep(5 * time.Minute)
+		sleep(7 * time.Minute) // Each batch is larger than a fetch, so it comes three times.
 		b.awaitNoLag("a")
 	})
 }
 
-// The turn of each partition comes only after more than follow.MaxBlindTime.
+// The turn of each partition comes only after 20 s, and each anchor comes alone.
 func TestPartitionsWithoutIDsWaitLongForTheirTurns(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.startOldSource()
@@ -79,7 +79,7 @@ func TestPartitionsWithoutIDsWaitLongForTheirTurns(t *testing.T) {
 		}
 		a.change("t0", func(*oldTopic) { a.isBusy = true })
 		b := w.start("b", 1, "moldau.mirror.interval.ms=10000").mirror("a")
-		sleep(2 * time.Minute)
+		sleep(3 * time.Minute)
 		b.awaitNoLag("a")
 		a.change("t0", func(*oldTopic) { a.isBusy = false })
 		sleep(2 * time.Second)
@@ -135,4 +135,44 @@ func TestDisasterStopsASlowPromotion(t *testing.T) {
 		}
 		sleep(9 * time.Second)
 	})
+}
+
+// No fetch finds the topic missing or shorter.
+func TestTopicWithoutAnIDIsMadeAgainBetweenTwoFetches(t *testing.T) {
+	for name, c := range map[string]struct {
+		stall         time.Duration
+		first, atLast int64 // The records of the new topic.
+	}{
+		"at once":                          {0, 3, 3},
+		"while a request is late":          {20 * time.Second, 3, 3},
+		"with the same end":                {2 * time.Second, 2, 2},
+		"with the same end, and then more": {0, 2, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.startOldSource()
+				a.addRecords("t", 0, "0")
+				a.addRecords("t", 1, "1")
+				b := w.start("b", 1).mirror("a")
+				sleep(5 * time.Second)
+				var once atomic.Bool
+				w.rewire(func() {
+					w.mu.breaks = func(p []byte) bool {
+						if kmsg.Key(p[5]) == kmsg.Fetch && !once.Swap(true) {
+							sleep(c.stall)
+							a.change("t", func(t *oldTopic) {
+								t.batches, t.last = [][]byte{newBatch(0, "a"), newBatch(1, "b"), newBatch(2, "c")}, []int64{0, 1, 2}
+								t.hw, t.end = c.first, c.first
+							})
+						}
+						return false
+					}
+				})
+				sleep(c.stall + 5*time.Second)
+				a.change("t", func(t *oldTopic) { t.hw, t.end = c.atLast, c.atLast })
+				b.awaitReason("a", "t", mirrorstate.Diverged, "another record")
+				b.awaitRecords("t", committed, "0:k0=0 1:k1=1")
+			})
+		})
+	}
 }

@@ -125,7 +125,7 @@ func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
 func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
 	ok, eff := p.checkNoDoubt(log)
 	// Beyond our end, so that no running comparison covers it.
-	if p.history == nil && p.doubt.reason == "" || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
+	if p.history == nil && p.doubt.reason == "" && log.End < p.sourceEnd || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
 		p.isAtGap = true
 		return false, p.waitForHistory()
 	}

@@ -33,6 +33,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 	}
 	out := output{records: r.Records}
 	for rest := r.Records; len(rest) > 0; {
+		p.noteNext(rest)
 		b, after, err := parseBatch(rest)
 		if errors.Is(err, io.ErrUnexpectedEOF) { // A broker may cut the last batch short.
 			break

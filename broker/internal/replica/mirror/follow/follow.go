@@ -3,6 +3,7 @@
 // A partition is either anchoring or copying. It anchors whenever the source may have changed unseen: it fetches its own
 // last batch again, and goes on only if both agree (anchor.go). It then copies, and fills each gap in the offsets with
 // an empty batch (copy.go). If the logs alone do not show that it may go on, it asks the coordinator for its history.
+// blind.go has the rules for a source that takes no topic ids.
 //
 // The invariants (docs/internals/adr/0037-mirrors.md):
 //   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
@@ -13,7 +14,6 @@
 package follow
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -31,8 +31,6 @@ const (
 	historyPause = 5 * time.Second
 	// historyLifetime bounds how long the source's settings count as known.
 	historyLifetime = time.Minute
-	// MaxBlindTime is less than a source needs to delete a topic, make it again and fill it up to our end.
-	MaxBlindTime = 5 * time.Second
 	// maxStartHold is four times the default of transaction.max.timeout.ms. A transaction that hangs must not fill the disk.
 	maxStartHold = time.Hour
 )
@@ -56,9 +54,9 @@ type Response struct {
 	Records                 []byte    // OnResponse changes them.
 	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back.
 	Alone bool
-	// WatchedSince, if not zero, is a time since which the source was asked for the partition at least once in each MaxBlindTime.
-	// A session leaves out a partition that waits for its turn, but not one that is deleted.
-	WatchedSince time.Time
+	// Blind is the longest time since the last answer in which the source could replace the log unseen. It is 0 if the source
+	// would then refuse the fetch.
+	Blind time.Duration
 	// IsOffsetLost is true if the source has given up the requested offset as damaged. Only a Moldau tells that.
 	IsOffsetLost bool
 }
@@ -77,7 +75,7 @@ type Effects struct {
 // Partition is the state of one leader of a mirror partition. The owner only, one at a time.
 type Partition struct {
 	isAdopted bool
-	// isIdentified is true if the source would refuse a fetch after a change of the topic's id or of the leader.
+	// isIdentified is true if the source tells the id of the topic and the epoch of its leader.
 	isIdentified bool
 
 	isCopying bool
@@ -91,7 +89,9 @@ type Partition struct {
 	// mustCompare is true if the source may have other records before an anchor that agrees. A producer that repeats its
 	// last batch after a loss at the source can bring the same bytes to the same offset.
 	mustCompare bool
-	last        sourceBatch // The last one that this leader has copied or compared.
+	last        sourceBatch   // The last one that this leader has copied or compared.
+	blind       time.Duration // The longest Response.Blind since the last anchor or records.
+	next        batchHead     // Of a batch that has come with the last records, or before the last anchor.
 
 	sourceStart, sourceEnd int64
 	thinnedEnd             int64 // See mirrorstate.Partition. It is math.MaxInt64 at first, because earlier leaders may have passed gaps.
@@ -206,6 +206,9 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 		}
 	}
 	wasProbe := p.probesEnd
+	if p.blind = max(p.blind, r.Blind); p.hasStartFallen(log, r.LogStart) {
+		return p.diverge(fmt.Sprintf("the source's log begins at offset %d, and began at %d, so the topic was made again", r.LogStart, p.sourceStart))
+	}
 	p.sourceStart, p.sourceEnd, p.probesEnd = r.LogStart, r.HighWatermark, false
 	switch {
 	case r.HighWatermark < log.End:
@@ -213,13 +216,16 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 		p.beginAnchor()
 		p.probesEnd = !wasProbe
 		return p.wait(fmt.Sprintf("the source's high watermark is %d, and the mirror has copied up to %d", r.HighWatermark, log.End))
-	case wasProbe, p.continues(log) && !p.isIdentified && cmp.Or(r.WatchedSince, r.Sent).Sub(p.confirmed.at) > MaxBlindTime:
+	case wasProbe:
 		p.beginAnchor()
 		return eff
 	case !p.continues(log):
 		if r.Records, eff = p.anchor(log, r); !p.continues(log) {
 			return eff
 		}
+		p.blind = 0
+	case !p.acceptRecords(log, r.Records):
+		return eff
 	}
 	if p.confirm(log, r.Sent); log.IsBlocked {
 		return Effects{}
@@ -228,9 +234,10 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 }
 
 // OnOutOfRange takes the source's first and last offset, after it has refused a fetch as out of range.
-func (p *Partition) OnOutOfRange(log Log, sent time.Time, start, end int64) (eff Effects) {
+// blind is as in Response.
+func (p *Partition) OnOutOfRange(log Log, sent time.Time, blind time.Duration, start, end int64) (eff Effects) {
 	p.noteRestart(log)
-	wasCopying := p.continues(log) && (p.isIdentified || sent.Sub(p.confirmed.at) <= MaxBlindTime)
+	wasCopying := p.continues(log) && max(p.blind, blind) <= timeToReplace(log)
 	p.beginAnchor()
 	p.sourceStart, p.sourceEnd = start, end
 	switch {
@@ -243,6 +250,7 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, start, end int64) (eff
 			return eff
 		}
 	}
+	p.blind = 0
 	if p.isCopying, p.end, p.stop, p.doubt = true, start, (stop{}), (stop{}); start > log.End {
 		p.restart = mark{at: sent, end: start}
 		return Effects{RestartAt: start}

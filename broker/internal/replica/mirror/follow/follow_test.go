@@ -27,7 +27,7 @@ func TestRepeatedBatchIsNoProof(t *testing.T) {
 	}{
 		"nothing is lost":          {func(p *Partition) { p.Connect(true) }, 0, false},
 		"the epoch shows it":       {func(p *Partition) { p.Connect(true) }, 1, true},
-		"the log was shorter":      {func(p *Partition) { p.OnOutOfRange(log, now, 0, 0) }, 0, true},
+		"the log was shorter":      {func(p *Partition) { p.OnOutOfRange(log, now, 0, 0, 0) }, 0, true},
 		"it was another cluster":   {func(p *Partition) { p.Interrupt(mirrorstate.OtherCluster, "") }, 0, true},
 		"the source was only away": {func(p *Partition) { p.Interrupt(mirrorstate.Unreachable, "") }, 0, false},
 	} {
@@ -107,7 +107,7 @@ func FuzzAnswer(f *testing.F) {
 
 func TestWhichReasonADoubtReports(t *testing.T) {
 	now, log := time.Unix(1, 0), Log{End: 1, HighWatermark: 1}
-	diverge := func(p *Partition) { p.OnOutOfRange(log, now, 0, 0) }
+	diverge := func(p *Partition) { p.OnOutOfRange(log, now, 0, 0, 0) }
 	outage := func(p *Partition) { p.Interrupt(mirrorstate.Unreachable, "") }
 	deleted := func(p *Partition) { p.Interrupt(mirrorstate.Deleted, "") }
 	madeAgain := func(p *Partition) { p.Interrupt(mirrorstate.Diverged, "") }
