@@ -102,6 +102,9 @@ func (c *command) handOver(ctx context.Context) error {
 		return err
 	}
 	w.Source, w.Spec.Cluster = m.topics, m.cluster
+	if err := c.checkSidesHaveNotChanged(ctx, w); err != nil {
+		return err
+	}
 	links := map[string]config.MirrorLink{}
 	for _, name := range c.Topics {
 		here, exists := w.Local[name]
@@ -147,6 +150,18 @@ func (c *command) handOver(ctx context.Context) error {
 		reports, err := c.flush(ctx, catchUpTime) // The markers of the last transactions have come after the new link.
 		return cmp.Or(err, c.readFinalEnds(w, reports, links))
 	})
+}
+
+// checkSidesHaveNotChanged refuses a request that arrives after a second run has finished. Nothing would end its pause.
+func (c *command) checkSidesHaveNotChanged(ctx context.Context, w plan.World) error {
+	following := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { return !w.IsMirror(name) || w.Local[name].Link.Paused })
+	if err := c.refreshSettings(ctx, following); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(following, func(name string) bool { return !c.echoes[name] && !c.chained[name] }); i >= 0 {
+		return fmt.Errorf("its topic %s already follows %s, where it does not see a mirror", following[i], c.name)
+	}
+	return nil
 }
 
 // checkJoinedChoice is for an old side that mirrors the new one, too. It has one choice for all its mirrors, so follow

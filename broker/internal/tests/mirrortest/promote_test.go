@@ -651,3 +651,16 @@ func TestSecondPromotionWaitsForTheLeaders(t *testing.T) {
 		w.must(produce())
 	})
 }
+
+func TestLateHandOverLeavesTheOldSideRunning(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		_, err := b.try(reverseA)
+		b.must(err)
+		m, err := b.cl.BrokerMetadata(b.ctx())
+		b.must(err)
+		late := mirrorstate.Command{Action: mirrorstate.HandOver, Source: "b", Cluster: m.Cluster, Topics: []string{"t"}, Choice: mirrorstate.Choice{Topics: ".*", Groups: ".*"}}
+		a.expectRefusal(late, "already follows")
+		b.produce("t", "k=0")
+		a.awaitSame(b, "t")
+	})
+}
