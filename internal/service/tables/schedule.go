@@ -397,6 +397,7 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 	lag, err := s.look(ctx, t, h)
 	s.mu.Lock()
 	f.setLag(lag) // The job may wait for long.
+	isBehind := f.hasMore || lag.IsUndated
 	s.mu.Unlock()
 	if len(lag.Forked) > 0 && h != nil { // It must not wait behind appends that wait for the store.
 		if stop := s.diverge(ctx, source, h, lag.Forked); keeper.CauseOf(stop) == keeper.CauseDiverged && keeper.CauseOf(err) != keeper.CauseCopy {
@@ -404,11 +405,13 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		}
 	}
 
-	source.IsCold = lag.IsUndated
+	if source.IsCold = lag.IsUndated; isBehind {
+		source.Queue = s.behindThreads.run
+	}
 	var result keeper.Appended
 	var took time.Duration
 	if publish = publish && h != nil; lag.HasWork || publish || f.version < 0 {
-		err = s.appends.runOrOvertake(ctx, urgent, func() (err error) {
+		err = s.runAppend(ctx, isBehind, urgent, func() (err error) {
 			began := time.Now()
 			if err := s.checkMayWrite(); err != nil {
 				return err
@@ -453,6 +456,13 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 	if flushed != nil {
 		close(flushed)
 	}
+}
+
+func (s *service) runAppend(ctx context.Context, isBehind bool, urgent <-chan struct{}, job func() error) error {
+	if !isBehind {
+		return s.appends.runOrOvertake(ctx, urgent, job)
+	}
+	return s.behindAppends.runOrOvertake(ctx, urgent, func() error { return s.appends.runOrOvertake(ctx, urgent, job) })
 }
 
 // checkVersion looks for the files of a later version if the table may have gone back: at a feed's first append, and if

@@ -60,7 +60,9 @@ type service struct {
 	wake    chan struct{}
 
 	appends, upkeeps, looks, threads semaphore
-	commands, previews, loads        *slots.Pool
+	// A table that is behind passes these first. Otherwise each of them would take a whole turn before a table that is up to date.
+	behindAppends, behindThreads semaphore
+	commands, previews, loads    *slots.Pool
 
 	mu struct {
 		sync.Mutex
@@ -109,6 +111,7 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	s := &service{
 		node: node, log: node.Logger, wake: make(chan struct{}, 1),
 		appends: newSemaphore(maxAppends), upkeeps: newSemaphore(maxUpkeeps), looks: newSemaphore(maxLooks), threads: newSemaphore(threads),
+		behindAppends: newSemaphore(maxAppends * 3 / 4), behindThreads: newSemaphore(threads),
 		commands: slots.NewPool(maxCommands), previews: slots.NewPool(2), loads: slots.NewPool(maxLoads),
 	}
 	var err error

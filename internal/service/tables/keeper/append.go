@@ -211,7 +211,7 @@ func (a *appending) run(ctx context.Context) error {
 	if a.source.IsCold {
 		a.awaitRecords(ctx)
 	}
-	err = a.Work(ctx, func() error {
+	err = a.work(ctx, func() error {
 		a.rows = a.newRowMaker(a.source, a.source.Mode, s)
 		a.rows.widen = a.widen
 		defer func() { a.rows, a.writer = nil, nil }() // Their memory belongs to the next job.
@@ -227,6 +227,13 @@ func (a *appending) run(ctx context.Context) error {
 		return err
 	}
 	return cmp.Or(a.commitFiles(ctx), a.stalled)
+}
+
+func (a *appending) work(ctx context.Context, do func() error) error {
+	if a.source.Queue == nil {
+		return a.Work(ctx, do)
+	}
+	return a.source.Queue(ctx, func() error { return a.Work(ctx, do) })
 }
 
 // awaitRecords waits for tiered storage before the job has a processor, which the other tables need. It ends the cursors that

@@ -96,6 +96,8 @@ type Source struct {
 	IsMirror bool
 	// IsCold means that the next records of some partitions may have to come from tiered storage.
 	IsCold bool
+	// Queue, if not nil, is passed before Keeper.Work.
+	Queue func(context.Context, func() error) error
 	// Leaders has the partitions to read, and Others those that other brokers lead.
 	Leaders, Others []Leader
 	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.
