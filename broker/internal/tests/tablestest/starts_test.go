@@ -1,7 +1,6 @@
 package tablestest
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -113,12 +112,17 @@ func TestSearchForStartsWaitsForNoOtherTable(t *testing.T) {
 		}
 		pass(time.Second)
 		c.createTopic("t", 1)
-		if pass(2 * time.Second); len(waits) < 2 {
+		if pass(2100 * time.Millisecond); len(waits) < 2 { // Between two ticks, or a job could read the record before its deletion.
 			t.Fatal("no table waits")
 		}
 		c.produce("t", 0, "missed", "a")
 		c.deleteRecords("t", 0, 1)
-		c.await(func() error { return map[bool]error{true: errors.New("there is no gap")}[len(c.head("t").Gaps) == 0] })
+		c.await(func() error {
+			if h := c.head("t"); len(h.Gaps) == 0 {
+				return fmt.Errorf("there is no gap, and %d rows", h.Totals.Rows)
+			}
+			return nil
+		})
 		c.wantGap("t", 0, 1)
 		pass(time.Minute) // For the fetches that sleep.
 	})
