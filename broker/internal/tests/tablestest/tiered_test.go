@@ -13,7 +13,9 @@ import (
 
 func TestTablesThatWaitForTieredRecordsHoldUpNoOther(t *testing.T) {
 	t.Run("the bucket is down", func(t *testing.T) { catchUpFromBucket(t, objectstore.Fault{Err: errDown}, 3*time.Second) })
-	t.Run("it is slow", func(t *testing.T) { catchUpFromBucket(t, objectstore.Fault{Delay: 300 * time.Millisecond}, 15*time.Second) })
+	t.Run("it is slow", func(t *testing.T) {
+		catchUpFromBucket(t, objectstore.Fault{Delay: 300 * time.Millisecond}, 15*time.Second)
+	})
 }
 
 func catchUpFromBucket(t *testing.T, fault objectstore.Fault, longestWait time.Duration) {
