@@ -209,7 +209,8 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 			if !isRead {
 				settings = w.Local[p.Topic].Settings
 			}
-			if r.topicOf(w, p.Topic).Note(link, settings, reports.AskedAt, time.Now(), p) {
+			t := r.topicOf(w, p.Topic)
+			if isNew := t.Note(link, settings, time.Now(), p); t.NoteSynced(link, settings, &r.rounds, reports.AskedAt, p) || isNew {
 				changed = append(changed, p.Topic)
 			}
 		}

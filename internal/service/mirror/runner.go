@@ -35,8 +35,8 @@ type runner struct {
 	name    string
 	log     *slog.Logger
 	summary atomic.Pointer[mirrorstate.Source] // Without partitions.
-	// marked has the topics of the newest round. A leader that waits for its rate limit knows only an older end.
-	marked atomic.Pointer[map[string]plan.RoundTopic]
+	// marked has the time and the topics of the newest round.
+	marked atomic.Pointer[plan.Round]
 	// endLook cancels the periodic work, so that a command does not wait for a source that is gone.
 	endLook atomic.Pointer[context.CancelFunc]
 	// endCommand cancels the last of the commands that may take many minutes.
@@ -87,7 +87,7 @@ func newRunner(t *term, name string) *runner {
 		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{}, wasShare: map[string]bool{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
-	r.marked.Store(new(map[string]plan.RoundTopic))
+	r.marked.Store(new(plan.Round))
 	return r
 }
 

@@ -112,9 +112,9 @@ func (r *runner) publish() {
 	if behind := r.groups.Behind(nil, refusalsForProblem); len(behind) > 0 {
 		s.Problems = append(s.Problems, describeBehind(behind))
 	}
-	var marked map[string]plan.RoundTopic
+	var marked plan.Round
 	if newest := r.rounds.Newest; newest != nil {
-		marked = maps.Clone(newest.Topics)
+		marked.Began, marked.Topics = newest.Began, maps.Clone(newest.Topics)
 	}
 	r.marked.Store(&marked)
 	r.summary.Store(s)
@@ -182,7 +182,7 @@ func describeUnreadSettings(topics []string) string {
 }
 
 // status may be called without the runner's turn.
-func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source {
+func (r *runner) status(ctx context.Context, isAfterLoss bool) mirrorstate.Source {
 	s, w := *r.summary.Load(), plan.World{Name: r.name, Local: r.localTopics()}
 	s.Partitions = []mirrorstate.Partition{}
 	if len(w.Mirrors()) == 0 {
@@ -191,13 +191,14 @@ func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source
 	if s.Cluster == "" {
 		s.Problems = append(slices.Clone(s.Problems), "the cluster has mirrors of this source, but does not know what else to copy; run moldau mirror start")
 	}
-	reports := r.askLeaders(ctx, nil, timestamps)
+	reports, grace := r.askLeaders(ctx, nil, isAfterLoss), 3*r.interval
+	if isAfterLoss { // COMPLETE UNTIL is a promise.
+		grace = 0
+	}
 	for _, name := range w.Mirrors() {
 		for i := range w.Local[name].Partitions {
 			p := reports.Of(name, i, w.Local[name].Link.SinceMs)
-			if t := (*r.marked.Load())[name]; t.SinceMs == p.SinceMs && int(i) < len(t.Marks) && p.Reason == "" && p.SourceEnd >= 0 && p.SourceEpoch == t.Epochs[i] {
-				p.SourceEnd = max(p.SourceEnd, t.Marks[i])
-			}
+			r.marked.Load().CorrectLag(time.Now(), grace, &p)
 			s.Partitions = append(s.Partitions, p)
 		}
 	}

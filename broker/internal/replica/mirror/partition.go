@@ -117,7 +117,7 @@ func (p *partition) assign(to route, choose func() *lane) {
 	}
 	p.leaveLaneLocked()
 	p.mu.route, p.mu.pausedUntil = to, time.Time{}
-	p.mu.state.Connect(to.byID && to.leaderEpoch >= 0)
+	p.mu.state.Connect(to.byID, to.leaderEpoch)
 	l := choose()
 	p.lane.Store(l)
 	l.notify(p)

@@ -166,3 +166,49 @@ func TestRoundDoesNotBelieveALeaderThatIsCutOff(t *testing.T) {
 func TestRoundDoesNotBelieveTheTopicsOfOneBroker(t *testing.T) {
 	withOldMetadata(t, 3, "a1", map[string][]int32{"__consumer_offsets": {2, 3}, "in": {1}}, "new")
 }
+
+// The mirror reaches only the old leader, while the new one takes a tombstone and removes it.
+func TestLeaderThatIsCutOffDoesNotPreventStale(t *testing.T) {
+	for name, c := range map[string]struct {
+		pause             time.Duration
+		restarts, isStale bool
+	}{
+		"briefly":                  {2 * time.Second, false, false},
+		"for long":                 {70 * time.Second, false, true},
+		"the time has been stored": {70 * time.Second, true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.start("a", 3, "broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=1000 moldau.compaction.hold.ms=1000")
+				a.createTopic("t", 1, compacted)
+				a.produce("t", "k=deleted")
+				b := w.start("b", 1)
+				b.choose("a", mirrorstate.Choice{Topics: "t"})
+				b.awaitSame(a, "t")
+				sleep(2 * time.Minute)
+				old := a.leader("t")
+				w.rewire(func() { w.mu.alone, w.mu.takesMirror = fmt.Sprint("a", old), true })
+				sleep(15 * time.Second)
+				a.cl = a.client(kgo.SeedBrokers(fmt.Sprintf("a%d:9092", old%3+1)))
+				a.produce("t", "k")
+				if a.compactAway("t", c.pause); strings.Contains(a.readPartition("t", 0, uncommitted).String(), "deleted") {
+					t.Fatal("the source has not been compacted")
+				}
+				if p := b.awaitReason("a", "t", "", ""); p.SyncedAgo < 15*time.Second {
+					t.Errorf("the status tells a lag of %v", p.SyncedAgo)
+				}
+				if c.restarts {
+					b.kill()
+				}
+				w.rewire(func() { w.mu.alone, w.mu.takesMirror = "", false })
+				if b.start(); c.isStale {
+					b.awaitReason("a", "t", mirrorstate.Stale, "delete.retention.ms")
+				} else {
+					sleep(20 * time.Second)
+					b.awaitNoLag("a")
+					b.expectVerified("a")
+				}
+			})
+		})
+	}
+}

@@ -42,15 +42,16 @@ type world struct {
 	mu struct {
 		sync.Mutex
 
-		log       bytes.Buffer
-		conns     map[*conn]bool
-		down      map[string]bool // Hosts that reach nobody.
-		cut       bool            // No cluster reaches another.
-		alone     string          // Hosts that do not reach the others of their cluster. Other clusters get their metadata only from them.
-		held      chan struct{}   // Not nil while the requests of mirrors are held back.
-		noOffsets string          // Hosts whose requests for the offsets of their leaders fail, so that they cannot follow a new start.
-		aliases   map[string]string
-		breaks    func(request []byte) bool // Closes the connection of a request to another cluster.
+		log         bytes.Buffer
+		conns       map[*conn]bool
+		down        map[string]bool // Hosts that reach nobody.
+		cut         bool            // No cluster reaches another.
+		alone       string          // Hosts that do not reach the others of their cluster. Other clusters get their metadata only from them.
+		takesMirror bool            // The other cluster reaches only the nodes in alone.
+		held        chan struct{}   // Not nil while the requests of mirrors are held back.
+		noOffsets   string          // Hosts whose requests for the offsets of their leaders fail, so that they cannot follow a new start.
+		aliases     map[string]string
+		breaks      func(request []byte) bool // Closes the connection of a request to another cluster.
 	}
 }
 
@@ -198,6 +199,7 @@ func (c *conn) Close() error {
 
 func (w *world) isBrokenLocked(from, to string) bool {
 	return w.mu.down[from] || w.mu.down[to] || w.mu.cut && from != "test" && from[0] != to[0] ||
+		w.mu.takesMirror && from != "test" && from[0] != to[0] && !strings.Contains(w.mu.alone, to) ||
 		from[0] == to[0] && strings.Contains(w.mu.alone, from) != strings.Contains(w.mu.alone, to)
 }
 

@@ -41,6 +41,9 @@ type Topic struct {
 	// LacksSettings is true if the mirror has not taken all copied settings at the last look.
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 
+	// synced is newer than what the Partitions have, and not stored. See NoteSynced.
+	synced map[int32]syncPoint
+
 	// These are not stored, because no comparison outlives its coordinator.
 	doubtedAt time.Time           // Of the last call of Doubt.
 	failedAt  map[int32]time.Time // See voidComparisons.
@@ -220,7 +223,7 @@ func Compacts(settings map[string]string) bool {
 }
 
 // Note takes the report of a leader, and reports whether the topic must be stored. source has the copied settings, or is nil.
-func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt, now time.Time, p mirrorstate.Partition) bool {
+func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.Time, p mirrorstate.Partition) bool {
 	was := t.progress(p.Index)
 	next := was
 	next.LostEnd, next.GapsBelow = max(was.LostEnd, p.LostEnd), max(was.GapsBelow, p.WantsGapsBelow)
@@ -246,13 +249,6 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, askedAt, 
 	cleanup, retention := cleanupOf(source)
 	if cleanup == mirrorstate.Compacted && (was.Retention == 0 || retention < was.Retention || p.Reason == "" && p.Lag() == 0) {
 		next.Retention = max(retention, time.Nanosecond)
-	}
-	// An eighth costs few writes, and leaves most of the time for an outage.
-	if at := askedAt.Add(-p.SyncedAgo); cleanup != mirrorstate.NotCompacted && p.SyncedAgo >= 0 &&
-		at.Sub(time.UnixMilli(max(was.SyncedAt.UnixMilli(), link.SinceMs))) > retention/8 {
-		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
-	} else if link.Adopted && was.SyncedAt.IsZero() && p.SyncedAgo >= 0 {
-		next.SyncedAt, next.SyncedEnd = at, p.SyncedEnd
 	}
 	if next == was {
 		return false
@@ -280,7 +276,9 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 	if h.Cleanup, h.DeleteRetention = cleanupOf(source); was.Retention > 0 {
 		h.DeleteRetention = min(h.DeleteRetention, was.Retention)
 	}
-	switch {
+	switch newest := t.synced[p.Index]; {
+	case newest.at.After(was.SyncedAt) && newest.end <= p.End:
+		h.SyncedAgo, h.SyncedEnd = max(now.Sub(newest.at), 0), newest.end
 	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(was.SyncedAt), 0), was.SyncedEnd
 	case !link.Adopted: // It was empty then, or had all that the source had.

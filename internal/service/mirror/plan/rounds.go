@@ -35,6 +35,8 @@ type RoundTopic struct {
 	Problem    string
 	IsAbsent   bool
 	Partitions int32 // Of the mirror.
+
+	lastMarked map[int32]time.Time // For the unknown marks; see markedAt.
 }
 
 // Reports has what the leaders have said, each later than the time AskedAt.
@@ -142,6 +144,7 @@ const maxPending = 8
 
 // Add takes a new round. If there are too many, it drops the one whose neighbours are closest to each other.
 func (r *Rounds) Add(round *Round) {
+	round.noteUnconfirmed(r.Newest)
 	r.pending = slices.DeleteFunc(r.pending, round.hasLessThan)
 	if r.pending, r.Newest = append(r.pending, round), round; len(r.pending) <= maxPending {
 		return

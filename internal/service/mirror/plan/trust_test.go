@@ -14,8 +14,8 @@ func TestComparisonCoversNoLaterDoubt(t *testing.T) {
 		for began, want := range map[int64]bool{1: false, 4: true} {
 			topic := NewTopic(config.MirrorLink{})
 			topic.TrustEmpty(0, 1)
-			topic.Note(config.MirrorLink{}, nil, time.Unix(0, 0), time.Unix(2, 0), news)
-			topic.Note(config.MirrorLink{}, nil, time.Unix(3, 0), time.Unix(3, 0), sound)
+			topic.Note(config.MirrorLink{}, nil, time.Unix(2, 0), news)
+			topic.Note(config.MirrorLink{}, nil, time.Unix(3, 0), sound)
 			if topic.OnCompared(time.Unix(began, 0), time.Unix(5, 0), sound, true); topic.progress(0).isComplete() != want {
 				t.Errorf("%s at second 2: a comparison from second %d counts: %t", news.Reason, began, !want)
 			}

@@ -77,6 +77,9 @@ type Partition struct {
 	isAdopted bool
 	// isIdentified is true if the source tells the id of the topic and the epoch of its leader.
 	isIdentified bool
+	// leader rises whenever another broker of the source may answer. leaderEpoch is that of the last one, or -1.
+	leader      int
+	leaderEpoch int32
 
 	isCopying bool
 	end       int64 // While isCopying, the end that the log must have.
@@ -98,6 +101,7 @@ type Partition struct {
 	confirmed              mark  // The last answer that continued the log.
 	pending                mark  // An earlier one, whose records are not all committed yet.
 	synced                 mark  // The last one whose records are.
+	vouched                mark  // The last one from the coordinator, for which the source's other replicas have confirmed the leader.
 	heldStart              mark  // Since when an open transaction holds the log start at this offset.
 
 	history      *mirrorstate.History
@@ -111,8 +115,9 @@ type Partition struct {
 
 // A mark says that the source's high watermark was at least end at a time. It is zero if there is none.
 type mark struct {
-	at  time.Time
-	end int64
+	at     time.Time
+	end    int64
+	leader int // The Partition.leader that has told it.
 	// isVacuous is true if the log was only empty then, so that it could miss no tombstone. It may have been far behind.
 	isVacuous bool
 }
@@ -133,9 +138,12 @@ func New(isAdopted bool) *Partition {
 	return &Partition{isAdopted: isAdopted, sourceStart: -1, sourceEnd: mirrorstate.Unknown, thinnedEnd: math.MaxInt64, stop: stop{reason: mirrorstate.Starting}}
 }
 
-// Connect says that the next fetch goes to another leader, or over another connection.
-func (p *Partition) Connect(isIdentified bool) {
-	p.isIdentified, p.history = isIdentified, nil // The source's settings may have changed since the last contact.
+// Connect says that the next fetch goes to another leader, or over another connection. leaderEpoch is -1 if the source does not tell.
+func (p *Partition) Connect(hasTopicID bool, leaderEpoch int32) {
+	if leaderEpoch < 0 || leaderEpoch != p.leaderEpoch {
+		p.leader, p.leaderEpoch = p.leader+1, leaderEpoch
+	}
+	p.isIdentified, p.history = hasTopicID && leaderEpoch >= 0, nil // The source's settings may have changed since the last contact.
 	p.beginAnchor()
 }
 
@@ -282,8 +290,10 @@ func (p *Partition) OnLogDamaged(why string) Effects {
 func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
 	// After an unclean election or a power cut here, the log may lack records that it once had.
-	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.synced.at) {
-		p.synced = mark{at, h.SyncedEnd, h.SyncedEnd == 0}
+	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.vouched.at) {
+		if p.vouched = (mark{at: at, end: h.SyncedEnd, isVacuous: h.SyncedEnd == 0}); at.After(p.synced.at) {
+			p.synced = p.vouched
+		}
 	}
 }
 
@@ -354,11 +364,11 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	p.doubt = stop{} // An empty log goes on without an anchor.
 	p.settle(log)
 	p.thinnedEnd = min(p.thinnedEnd, p.sourceEnd)
-	if p.confirmed = (mark{at: sent, end: p.sourceEnd}); p.pending.at.IsZero() {
+	if p.confirmed = (mark{at: sent, end: p.sourceEnd, leader: p.leader}); p.pending.at.IsZero() {
 		p.pending = p.confirmed
 	}
 	if log.isEmpty() { // It has no record whose deletion it could miss.
-		p.synced = mark{sent, log.End, p.sourceEnd > log.End}
+		p.synced = mark{sent, log.End, p.leader, p.sourceEnd > log.End}
 	}
 }
 

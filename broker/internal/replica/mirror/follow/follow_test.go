@@ -25,14 +25,14 @@ func TestRepeatedBatchIsNoProof(t *testing.T) {
 		epoch     int32
 		waits     bool
 	}{
-		"nothing is lost":          {func(p *Partition) { p.Connect(true) }, 0, false},
-		"the epoch shows it":       {func(p *Partition) { p.Connect(true) }, 1, true},
+		"nothing is lost":          {func(p *Partition) { p.Connect(true, 0) }, 0, false},
+		"the epoch shows it":       {func(p *Partition) { p.Connect(true, 0) }, 1, true},
 		"the log was shorter":      {func(p *Partition) { p.OnOutOfRange(log, now, 0, 0, 0) }, 0, true},
 		"it was another cluster":   {func(p *Partition) { p.Interrupt(mirrorstate.OtherCluster, "") }, 0, true},
 		"the source was only away": {func(p *Partition) { p.Interrupt(mirrorstate.Unreachable, "") }, 0, false},
 	} {
 		p := New(false)
-		p.Connect(true)
+		p.Connect(true, 0)
 		p.OnResponse(now, Log{}, Response{Sent: now, HighWatermark: 2, Records: slices.Concat(newBatch(0), newBatch(1))})
 		p.SetHistory(now, log, mirrorstate.History{GapsBelow: 9}) // A comparison has passed since.
 		c.meanwhile(p)
@@ -58,7 +58,7 @@ func TestGapInTheFirstAnswerNeedsAComparisonAndIsNotStale(t *testing.T) {
 	answer := func() Effects {
 		return p.OnResponse(now, Log{}, Response{Sent: now, HighWatermark: 3, Records: slices.Concat(newBatch(0), newBatch(2))})
 	}
-	if p.Connect(true); answer().Append != nil {
+	if p.Connect(true, 0); answer().Append != nil {
 		t.Fatal("it copies before the coordinator knows of the gap")
 	}
 	now = now.Add(5 * time.Second)
@@ -71,7 +71,7 @@ func TestGapInTheFirstAnswerNeedsAComparisonAndIsNotStale(t *testing.T) {
 func TestEmptyAnswersAreAGapOnlyByNewSettings(t *testing.T) {
 	now, p, log := time.Unix(1, 0), New(false), Log{End: 1, HighWatermark: 1}
 	history := mirrorstate.History{Cleanup: mirrorstate.Compacted, DeleteRetention: time.Hour, GapsBelow: 9}
-	p.Connect(true)
+	p.Connect(true, 0)
 	p.OnResponse(now, Log{}, Response{Sent: now, HighWatermark: 9, Records: newBatch(0)})
 	for _, want := range []bool{false, true} {
 		p.SetHistory(now, log, history)
@@ -92,7 +92,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Add(int64(9), []byte(slices.Concat(newBatch(1), newBatch(1))))
 	f.Fuzz(func(t *testing.T, highWatermark int64, records []byte) {
 		now, p, log := time.Unix(1, 0), New(false), Log{End: 1, HighWatermark: 1, Last: newBatch(0)}
-		p.Connect(true)
+		p.Connect(true, 0)
 		p.SetHistory(now, log, mirrorstate.History{Cleanup: mirrorstate.Compacted, DeleteRetention: time.Hour, GapsBelow: maxOffset})
 		rest := p.OnResponse(now, log, Response{Sent: now, HighWatermark: highWatermark, Records: slices.Concat(newBatch(0), records)}).Append
 		for next := log.End; len(rest) > 0; {
@@ -122,7 +122,7 @@ func TestWhichReasonADoubtReports(t *testing.T) {
 		"an outage hides no divergence":    {[]func(*Partition){diverge, outage}, mirrorstate.Diverged},
 		"nor one at a gap":                 {[]func(*Partition){atGap, diverge, outage}, mirrorstate.Diverged},
 		"nor a topic that was made again":  {[]func(*Partition){madeAgain, outage}, mirrorstate.Diverged},
-		"the rounds pass a deleted topic":  {[]func(*Partition){diverge, func(p *Partition) { p.Connect(true) }, deleted}, mirrorstate.Deleted},
+		"the rounds pass a deleted topic":  {[]func(*Partition){diverge, func(p *Partition) { p.Connect(true, 0) }, deleted}, mirrorstate.Deleted},
 		"a broker has not known the topic": {[]func(*Partition){deleted, firstCopy}, ""},
 	} {
 		p := New(false)
@@ -154,7 +154,7 @@ func TestHistoryIsRenewedWhileAPartitionWaitsForItsTurn(t *testing.T) {
 		answer := func() Effects {
 			return p.OnResponse(now, log, Response{Sent: now, HighWatermark: 3, Records: newBatch(2)})
 		}
-		p.Connect(true)
+		p.Connect(true, 0)
 		answer()
 		for range 30 {
 			var report mirrorstate.Partition
