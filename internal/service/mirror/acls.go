@@ -68,13 +68,23 @@ func (r *runner) syncACLs(ctx context.Context) error {
 		{slices.DeleteFunc(c.create, isDeny), r.local.AddACLs},
 		{slices.DeleteFunc(c.remove, isAllow), r.local.RemoveACLs},
 	} {
-		for some := range slices.Chunk(step.acls, chunk) {
+		for some := range slices.Chunk(step.acls, aclsPerRequest(step.acls)) {
 			if err == nil {
 				err = step.change(ctx, some)
 			}
 		}
 	}
 	return err
+}
+
+// aclsPerRequest keeps a request small enough for the controller, also with long principals.
+func aclsPerRequest(acls []client.ACL) int {
+	const maxBytes = 256 << 10
+	longest := 1
+	for _, a := range acls {
+		longest = max(longest, len(a.Name)+len(a.Principal)+len(a.Host))
+	}
+	return min(chunk, max(maxBytes/longest, 1))
 }
 
 // adoptACLs runs on the old side; see plan.AdoptACLs.

@@ -249,14 +249,14 @@ func TestRevokedRightDoesNotReturnWithAChangeOfSides(t *testing.T) {
 	})
 }
 
-// The 1,300 copies take 20 MB, which is more than one record of the state can have.
+// The 1,300 copies take 26 MB, which is more than one record of the state can have.
 func TestACLsThatExceedARecord(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a, b := w.startSecured("a"), w.startSecured("b")
 		var wide []client.ACL
 		for i := range 36 {
 			a.createTopic(fmt.Sprint("t", i), 1)
-			wide = append(wide, acl(fmt.Sprint(i, strings.Repeat("<", 2600)), mayRead, onTopic, "*")) // JSON takes six bytes for each.
+			wide = append(wide, acl(fmt.Sprint(i, strings.Repeat("<", 3300)), mayRead, onTopic, "*")) // JSON takes six bytes for each.
 		}
 		w.must(a.cl.AddACLs(w.ctx(), append(wide, acl("reader", mayRead, onTopic, "*"), acl("reader", mayDescribe, onCluster, "kafka-cluster"))))
 		b.choose("a", mirrorstate.Choice{Topics: ".*", ACLs: true})
