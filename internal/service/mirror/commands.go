@@ -28,7 +28,7 @@ type command struct {
 func (r *runner) serve(ctx context.Context, asked mirrorstate.Command, reply *mirrorstate.Reply) error {
 	take := r.takeTurn
 	if asked.SourceIsLost {
-		take = r.takeTurnAfterLoss
+		take = func(ctx context.Context) (func(), error) { return r.takeTurnAfterLoss(ctx, asked.Apply) }
 	}
 	release, err := take(ctx)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,6 +79,39 @@ func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 		}
 		return nil
 	})
+}
+
+// checkLastBatches is for topics without an id. Only the records show that the source has made one again with the same ends.
+func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
+	w := c.world()
+	if topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return w.Local[name].Link.Topic != "" }); len(topics) == 0 {
+		return nil
+	}
+	reports, _ := c.askBrokers(ctx, nil, mirrorstate.Ask{Anchor: topics}, 0)
+	if why := plan.Unreported(w, reports, topics); why != "" {
+		return errors.New(why)
+	}
+	// A thin link needs long for many partitions, and a second run would begin anew. So only a standstill ends the wait.
+	for asked, left := time.Now(), math.MaxInt; left > 0; {
+		if err := await(ctx, catchUpTime, func() error {
+			reports, err := c.serveLeaders(ctx)
+			if err != nil {
+				return finalError{err}
+			}
+			if stopped := plan.Stopped(w, reports, topics); stopped != "" {
+				return finalError{fmt.Errorf("%s; %s", stopped, stoppedAdvice)}
+			}
+			unheard := plan.UnheardSince(asked, w, reports, topics)
+			if len(unheard) >= left {
+				return fmt.Errorf("the source has not confirmed the last records of %s", unheard[0])
+			}
+			left = len(unheard)
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkEarlierPromotions looks at those of the named topics, or of all. The source may have gone on with a topic that was cut off.

@@ -93,6 +93,9 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err := c.checkBuckets(ctx, topics); err != nil {
 		return refusePromotion("%w", err)
 	}
+	if err := c.checkLastBatches(ctx, topics); err != nil {
+		return refusePromotion("%w", err)
+	}
 	if c.Reverse == "" {
 		return c.promoteAtRest(ctx, round, topics, named)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -258,12 +259,15 @@ func (r *runner) takeTurn(ctx context.Context) (release func(), _ error) {
 var errGaveWay = errors.New("this command was stopped, because promote --source-is-lost has waited for it; see: moldau mirror status")
 
 // takeTurnAfterLoss stops a long command that is in the way. That may well wait for the lost source, and can be killed at any point.
-func (r *runner) takeTurnAfterLoss(ctx context.Context) (release func(), err error) {
+func (r *runner) takeTurnAfterLoss(ctx context.Context, applies bool) (release func(), err error) {
 	for {
 		waiting, stop := context.WithTimeout(ctx, lossPatience)
 		release, err = r.takeTurn(waiting)
 		if stop(); err == nil || ctx.Err() != nil {
 			return release, err
+		}
+		if !applies {
+			return nil, fmt.Errorf("%w; wait for it, or add --apply, which stops a planned promotion or a recopy", err)
 		}
 		if cancel := r.endCommand.Load(); cancel != nil {
 			(*cancel)(errGaveWay)

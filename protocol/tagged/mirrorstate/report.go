@@ -30,6 +30,8 @@ type Ask struct {
 	Flush bool `json:"flush,omitempty"`
 	// CheckBucket makes the broker list the objects of the partitions that it leads in these sorted topics.
 	CheckBucket []string `json:"check_bucket,omitempty"`
+	// Anchor makes the leaders of these sorted topics compare their last batches with the source's again.
+	Anchor []string `json:"anchor,omitempty"`
 	// CleanLimits are for all replicas. Without one, a replica of a mirror is not compacted.
 	CleanLimits []CleanLimit `json:"clean_limits,omitempty"`
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -121,6 +122,9 @@ func (f *Fetchers) Report(ask mirrorstate.Ask) []mirrorstate.Partition {
 	}
 	reports := make([]mirrorstate.Partition, len(partitions))
 	for i, p := range partitions {
+		if _, isAsked := slices.BinarySearch(ask.Anchor, p.key().Topic); isAsked {
+			p.recheckAtRest()
+		}
 		if reports[i] = p.report(hints[p.key()]); ask.Timestamps {
 			if last, _ := p.log.LastBatch(); last != nil { // Without it, the time is unknown.
 				reports[i].LastTimestampMs = max(last.MaxTimestamp(), 0)

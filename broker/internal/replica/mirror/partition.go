@@ -163,6 +163,16 @@ func (p *partition) recheck(by *lane, blind time.Duration) bool {
 	return isDue
 }
 
+// recheckAtRest is follow.Partition.RecheckAtRest.
+func (p *partition) recheckAtRest() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.catchUpLocked(); p.mu.state.RecheckAtRest(p.localLog()) {
+		p.mu.isListening = false
+		p.lane.Load().notify(p)
+	}
+}
+
 // nextFetch returns false if the lane must not fetch the partition. If retry is not zero, it must ask again then.
 func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle bool, retry time.Time, ok bool) {
 	p.mu.Lock()

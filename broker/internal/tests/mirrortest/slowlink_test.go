@@ -124,14 +124,16 @@ func TestDisasterStopsASlowPromotion(t *testing.T) {
 		b.awaitOffset("g", "t", 1)
 		a.onScan(func() { sleep(9 * time.Second) })
 		planned, cl := make(chan error), b.client()
-		go func() {
-			_, err := cl.Mirror(b.ctx(), promoteA)
-			planned <- err
-		}()
-		sleep(time.Second)
-		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", SourceIsLost: true})
-		if stopped := <-planned; err != nil || !strings.Contains(fmt.Sprint(stopped), "was stopped") {
-			t.Errorf("the planned promotion gives %v, and the other %v", stopped, err)
+		for _, applies := range []bool{false, true} { // A preview stops nothing.
+			go func() {
+				_, err := cl.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Apply: applies})
+				planned <- err
+			}()
+			sleep(time.Second)
+			_, err := b.cl.Mirror(b.ctx(), mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", SourceIsLost: true, Apply: applies})
+			if stopped := <-planned; (err == nil) != applies || strings.Contains(fmt.Sprint(stopped), "was stopped") != applies {
+				t.Errorf("with Apply %t the planned promotion gives %v, and the other %v", applies, stopped, err)
+			}
 		}
 		sleep(9 * time.Second)
 	})
@@ -172,6 +174,33 @@ func TestTopicWithoutAnIDIsMadeAgainBetweenTwoFetches(t *testing.T) {
 				a.change("t", func(t *oldTopic) { t.hw, t.end = c.atLast, c.atLast })
 				b.awaitReason("a", "t", mirrorstate.Diverged, "another record")
 				b.awaitRecords("t", committed, "0:k0=0 1:k1=1")
+			})
+		})
+	}
+}
+
+func TestPromotionComparesTheLastBatchOfATopicWithoutAnID(t *testing.T) {
+	for name, c := range map[string]struct {
+		change  func(*oldTopic)
+		refusal string
+	}{
+		"it is the same":   {func(*oldTopic) {}, ""},
+		"it is compacted":  {func(t *oldTopic) { t.batches, t.last = t.batches[:1], t.last[:1] }, ""},
+		"it is made again": {func(t *oldTopic) { t.batches = [][]byte{newBatch(0, "a"), newBatch(1, "b")} }, "another record"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.startOldSource()
+				a.addRecords("t", 0, "0")
+				a.addRecords("t", 1, "1")
+				a.change("t", func(t *oldTopic) { t.compacted = true })
+				b := w.start("b", 1).mirror("a")
+				sleep(5 * time.Second)
+				if a.change("t", c.change); c.refusal == "" {
+					b.do(mirrorstate.Promote, "a")
+				} else {
+					b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Apply: true}, c.refusal)
+				}
 			})
 		})
 	}

@@ -292,3 +292,15 @@ func (r *Round) LooseLimit(reports Reports, topics []string) func(client.TopicPa
 		return max(report.Stable, report.Start) // A lower offset is out of range, and a consumer may then go to the end.
 	}
 }
+
+// UnheardSince lists the partitions of the topics that no fetch has confirmed since a time, each with its reason.
+func UnheardSince(since time.Time, w World, reports Reports, topics []string) (unheard []string) {
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); !isConfirmedAfter(since, reports.AskedAt, p) {
+				unheard = append(unheard, fmt.Sprintf("%s-%d: %s", name, i, cmp.Or(Explain(p), "no answer has come")))
+			}
+		}
+	}
+	return unheard
+}

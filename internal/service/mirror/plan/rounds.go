@@ -101,9 +101,13 @@ func indexes(n int32) (all []int32) {
 	return all
 }
 
+func isConfirmedAfter(since, askedAt time.Time, p mirrorstate.Partition) bool {
+	return p.ConfirmedAgo >= 0 && askedAt.Add(-p.ConfirmedAgo).After(since)
+}
+
 func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, epoch int32) string {
 	// The offsets alone prove nothing. The source may have lost records, and written others at their offsets.
-	isConfirmed := p.ConfirmedAgo >= 0 && askedAt.Add(-p.ConfirmedAgo).After(r.MarkedAt)
+	isConfirmed := isConfirmedAfter(r.MarkedAt, askedAt, p)
 	if mark == mirrorstate.Unknown {
 		return "the source does not tell its end, or one of its replicas does not confirm its leader"
 	}

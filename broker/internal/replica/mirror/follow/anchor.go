@@ -51,7 +51,7 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		}
 	}
 	if ok {
-		p.isCopying, p.end = true, log.End
+		p.isCopying, p.isAtRest, p.end = true, false, log.End
 	}
 	return rest, eff
 }
@@ -123,12 +123,16 @@ func (p *Partition) mayGoOnWithoutAnchor(log Log) (bool, Effects) {
 // mayGoOnUnproven decides if the logs have nothing to compare at the end of ours. The source may still have earlier
 // records, which need not be ours. So this counts as a gap: the coordinator must first store that it needs a comparison.
 func (p *Partition) mayGoOnUnproven(log Log) (bool, Effects) {
+	if p.isAtRest && log.End == p.sourceEnd {
+		return true, Effects{}
+	}
 	ok, eff := p.checkNoDoubt(log)
 	// Beyond our end, so that no running comparison covers it.
 	if p.history == nil && p.doubt.reason == "" && log.End < p.sourceEnd || ok && p.history.GapsBelow < min(log.End+1, p.sourceEnd) {
 		p.isAtGap = true
 		return false, p.waitForHistory()
 	}
+	p.mustCompare = p.mustCompare && !ok
 	return ok, eff
 }
 

@@ -50,3 +50,14 @@ func (p *Partition) Recheck(log Log, blind time.Duration) bool {
 	}
 	return isDue
 }
+
+// RecheckAtRest makes an idle partition anchor before a planned promotion. If compaction has left nothing to compare, it goes on.
+// Otherwise each run of the command would ask for another comparison.
+func (p *Partition) RecheckAtRest(log Log) bool {
+	if !p.IsIdle(log) || log.isEmpty() {
+		return false
+	}
+	p.beginAnchor()
+	p.isAtRest = true
+	return true
+}

@@ -85,6 +85,7 @@ type Partition struct {
 	end       int64 // While isCopying, the end that the log must have.
 	restart   mark  // Effects.RestartAt, until the log has reached it or the partition anchors.
 	probesEnd bool  // The next fetch finds out whether the source's log is shorter, or only its high watermark lower.
+	isAtRest  bool  // RecheckAtRest has begun the last anchor.
 	// emptyFetches counts the answers in a row that had no records although the source's end is higher.
 	emptyFetches int
 	isProven     bool // An anchor has agreed, and none has disagreed since.
@@ -166,7 +167,7 @@ func (p *Partition) Interrupt(reason mirrorstate.Reason, detail string) {
 func (p *Partition) askForComparison() { p.mustCompare, p.history = true, nil }
 
 func (p *Partition) beginAnchor() {
-	p.isCopying, p.probesEnd, p.emptyFetches, p.restart = false, false, 0, mark{}
+	p.isCopying, p.probesEnd, p.isAtRest, p.emptyFetches, p.restart = false, false, false, 0, mark{}
 }
 
 // NextOffset returns the offset of the next fetch.
