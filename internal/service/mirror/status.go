@@ -182,7 +182,7 @@ func describeUnreadSettings(topics []string) string {
 }
 
 // status may be called without the runner's turn.
-func (r *runner) status(ctx context.Context, isAfterLoss bool) mirrorstate.Source {
+func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source {
 	s, w := *r.summary.Load(), plan.World{Name: r.name, Local: r.localTopics()}
 	s.Partitions = []mirrorstate.Partition{}
 	if len(w.Mirrors()) == 0 {
@@ -191,14 +191,11 @@ func (r *runner) status(ctx context.Context, isAfterLoss bool) mirrorstate.Sourc
 	if s.Cluster == "" {
 		s.Problems = append(slices.Clone(s.Problems), "the cluster has mirrors of this source, but does not know what else to copy; run moldau mirror start")
 	}
-	reports, grace := r.askLeaders(ctx, nil, isAfterLoss), 3*r.interval
-	if isAfterLoss { // COMPLETE UNTIL is a promise.
-		grace = 0
-	}
+	reports := r.askLeaders(ctx, nil, timestamps)
 	for _, name := range w.Mirrors() {
 		for i := range w.Local[name].Partitions {
 			p := reports.Of(name, i, w.Local[name].Link.SinceMs)
-			r.marked.Load().CorrectLag(time.Now(), grace, &p)
+			r.marked.Load().CorrectLag(time.Now(), 3*r.interval, &p)
 			s.Partitions = append(s.Partitions, p)
 		}
 	}

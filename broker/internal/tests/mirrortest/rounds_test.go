@@ -202,7 +202,10 @@ func TestLeaderThatIsCutOffDoesNotPreventStale(t *testing.T) {
 				}
 				w.rewire(func() { w.mu.alone, w.mu.takesMirror = "", false })
 				if b.start(); c.isStale {
-					b.awaitReason("a", "t", mirrorstate.Stale, "delete.retention.ms")
+					sleep(5 * time.Second)
+					if p := b.awaitReason("a", "t", mirrorstate.Stale, "delete.retention.ms"); p.SyncedAgo < 2*c.pause {
+						t.Errorf("the stale partition tells a lag of %v", p.SyncedAgo)
+					}
 				} else {
 					sleep(20 * time.Second)
 					b.awaitNoLag("a")

@@ -55,6 +55,14 @@ func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, rou
 	return isDue
 }
 
+// SureLag returns the lag in time that a promotion after a disaster may promise. t may be nil.
+func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
+	if t == nil || p.SyncedAgo < 0 || t.synced[p.Index].at.IsZero() {
+		return p.SyncedAgo
+	}
+	return max(p.SyncedAgo, now.Sub(t.synced[p.Index].at))
+}
+
 // noteUnconfirmed fills in RoundTopic.lastMarked. earlier may be nil.
 func (r *Round) noteUnconfirmed(earlier *Round) {
 	for name, t := range r.Topics {

@@ -118,9 +118,8 @@ func (p *Partition) isGapAtEnd() bool {
 //
 // isFirstAnswer is true for the first records of a log. The source has read them all at once, so they cannot be stale.
 func (p *Partition) mayPassGap(now time.Time, offset int64, isFirstAnswer bool) (bool, Effects) {
-	synced := p.synced
-	if synced.leader != p.leader { // That leader may have been cut off, while this one took the tombstones.
-		synced = p.vouched
+	if p.synced.leader != p.leader { // That leader may have been cut off, while this one took the tombstones.
+		p.synced = p.vouched
 	}
 	switch h := p.history; {
 	case offset-p.end > maxGap:
@@ -131,7 +130,7 @@ func (p *Partition) mayPassGap(now time.Time, offset int64, isFirstAnswer bool) 
 	case isFirstAnswer:
 	case h.Stop == mirrorstate.Stale: // A longer retention brings no tombstone back.
 		return false, p.stopWith(stop{h.Stop, h.Detail})
-	case synced.at.IsZero() || now.Sub(synced.at) >= h.DeleteRetention: // The gap itself shows that the source has compacted, whatever its policy is now.
+	case p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention: // The gap itself shows that the source has compacted, whatever its policy is now.
 		detail := fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
 			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)
 		if p.synced.isVacuous {

@@ -1,0 +1,24 @@
+package plan
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// The leader of the source is cut off in the second round. The third has the end of its successor, which is not copied yet.
+func TestLagCountsFromTheLastConfirmedMark(t *testing.T) {
+	var rounds Rounds
+	topic, p := NewTopic(config.MirrorLink{}), mirrorstate.Partition{Key: mirrorstate.Key{Topic: "t"}, End: 5, Committed: 5}
+	for i, mark := range []int64{5, mirrorstate.Unknown, 9} {
+		want := time.Duration(i) * time.Minute
+		now := time.Unix(1, 0).Add(want)
+		rounds.Add(&Round{Began: now, Topics: map[string]RoundTopic{"t": {Marks: []int64{mark}, Epochs: []int32{0}}}})
+		topic.NoteSynced(config.MirrorLink{}, nil, &rounds, now, p)
+		if told, history := topic.SureLag(now, p), topic.History(now, config.MirrorLink{}, nil, p); told != want || history.SyncedAgo != want {
+			t.Errorf("after %v a promotion tells %v, and the history %v", want, told, history.SyncedAgo)
+		}
+	}
+}
