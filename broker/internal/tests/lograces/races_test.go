@@ -76,7 +76,11 @@ func TestPlantedRaces(t *testing.T) {
 	fails := regexp.MustCompile(`seed \d+ fails: .*`)
 	for name := range races {
 		t.Run(name, func(t *testing.T) {
-			out, _ := program.Run(t.Context(), name, "-test.run=^TestInterleavings$", "-interleave.seeds=20000")
+			// The rarest race was last found by this seed, after minutes. A change of the log store can move it.
+			out, _ := program.Run(t.Context(), name, "-test.run=^TestInterleavings$", "-interleave.first=14520", "-interleave.seeds=1")
+			if !fails.Match(out) {
+				out, _ = program.Run(t.Context(), name, "-test.run=^TestInterleavings$", "-interleave.seeds=20000")
+			}
 			if !fails.Match(out) {
 				t.Fatalf("not found:\n%s", out)
 			}
