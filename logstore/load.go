@@ -95,6 +95,9 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 			return cmp.Or(known.lossAfter(segs, i), checkSegmentAfterCleanShutdown(segs[i], i+1 == len(segs), found.files, known))
 		})
 	}
+	if _, isTiered := found.files[tieredName]; isTiered && err == nil {
+		err = l.catchUpTiered(segs, p.start)
+	}
 	if err != nil {
 		return err
 	}

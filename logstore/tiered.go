@@ -23,6 +23,7 @@ import (
 
 // tieredName is the file with the log start offset and the leader epochs of a tiered log. Its first line has a
 // version, the log start offset, and the CRC-32C of that offset and the rest. The rest is like leader-epoch-checkpoint.
+// Version 2 has an epochGap after the log start offset. It is only for a log with a gap, so that release 0.2.0 can read all others.
 const tieredName = ".moldau_tiered"
 
 // tieredState is what a log knows of its records in the bucket. It is immutable.
@@ -31,6 +32,7 @@ type tieredState struct {
 	// isGuess is true if the file was missing. start is 0 then, until the ledger or the leader tells more.
 	isGuess bool
 	epochs  checkpoint.LeaderEpochList // They count only below the epochs on disk.
+	gap     epochGap
 }
 
 // tieredFile holds the tiered part of a Log.
@@ -79,7 +81,7 @@ func (l *Log) changeTiered(change func(*tieredState)) {
 	}
 	next := *old
 	change(&next)
-	if next.start != old.start || next.isGuess != old.isGuess || !slices.Equal(next.epochs, old.epochs) {
+	if next.start != old.start || next.isGuess != old.isGuess || next.gap != old.gap || !slices.Equal(next.epochs, old.epochs) {
 		l.tiered.state.Store(&next)
 		l.requestFlushCheck()
 	}
@@ -90,6 +92,9 @@ func (l *Log) raiseTieredStart(offset int64) {
 	l.changeTiered(func(t *tieredState) {
 		if offset > t.start {
 			t.start, t.isGuess = offset, false
+		}
+		if offset >= t.gap.end {
+			t.gap = epochGap{}
 		}
 	})
 }
@@ -106,6 +111,9 @@ func (l *Log) AdoptLedger(start int64, epochs []EpochEntry) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	l.changeTiered(func(t *tieredState) {
+		if t.gap.end > 0 {
+			t.fillGap(epochs)
+		}
 		// A follower that has lost the file stores only the epochs that it had on disk.
 		lacksOldest := len(t.epochs) == 0 || len(epochs) > 0 && max(epochs[0].Start, t.start) < t.epochs[0].Start
 		if t.isGuess || lacksOldest && start < l.LocalStartOffset() {
@@ -174,21 +182,33 @@ func (l *Log) readTiered(exists bool) error {
 	}
 	l.tiered.saved = t
 	l.tiered.state.Store(t)
-	l.changeTiered(func(t *tieredState) { t.start = min(t.start, l.LocalStartOffset()) }) // A crash may have undone more than the file says.
+	l.changeTiered(func(t *tieredState) { // A crash may have undone more than the file says.
+		t.start, t.gap.end = min(t.start, l.LocalStartOffset()), min(t.gap.end, l.LocalStartOffset())
+		if t.gap.end <= t.gap.from {
+			t.gap = epochGap{}
+		}
+	})
 	l.applyTieredConfig(c)
 	return nil
 }
 
 func encodeTiered(t *tieredState) []byte {
 	epochs := checkpoint.EncodeLeaderEpochs(t.epochs)
-	sum := crc32.Checksum(fmt.Appendf(nil, "%d%s", t.start, epochs), castagnoli)
-	return fmt.Appendf(nil, "1 %d %08x\n%s", t.start, sum, epochs)
+	version, offsets := 1, fmt.Appendf(nil, "%d", t.start)
+	if t.gap.end > 0 {
+		version, offsets = 2, fmt.Appendf(offsets, " %d %d", t.gap.from, t.gap.end)
+	}
+	sum := crc32.Checksum(slices.Concat(offsets, epochs), castagnoli)
+	return fmt.Appendf(nil, "%d %s %08x\n%s", version, offsets, sum, epochs)
 }
 
 func decodeTiered(data []byte) (t *tieredState, ok bool) {
 	t = new(tieredState)
 	head, rest, _ := bytes.Cut(data, []byte("\n"))
 	_, err := fmt.Sscanf(string(head), "1 %d", &t.start)
+	if err != nil {
+		_, err = fmt.Sscanf(string(head), "2 %d %d %d", &t.start, &t.gap.from, &t.gap.end)
+	}
 	if err == nil {
 		t.epochs, err = checkpoint.DecodeLeaderEpochs(rest)
 	}
@@ -250,7 +270,8 @@ func (l *Log) joinEpochsLocked(t *tieredState, from int64) checkpoint.LeaderEpoc
 	return all
 }
 
-// Epochs returns the leader epochs from the log start offset on, as far as the replica knows them.
+// Epochs returns the leader epochs from the log start offset on, as far as the replica knows them. The epoch before a gap seems
+// to cover it; see KnownEpochs.
 func (l *Log) Epochs() []EpochEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()

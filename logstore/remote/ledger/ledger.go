@@ -141,7 +141,7 @@ func (l *Ledger) DivergesAt(epochs []Epoch, logEnd int64) int64 {
 	slices.SortFunc(starts, func(a, b Epoch) int { return cmp.Compare(b.Start, a.Start) })
 	for _, e := range starts {
 		switch ours, theirs := EpochAt(l.Epochs, e.Start), EpochAt(epochs, e.Start); {
-		case e.Start >= at, ours < 0, theirs < 0:
+		case e.Start >= at, ours < 0, theirs < 0 && ours <= epochAfterGap(epochs, e.Start):
 		case ours == theirs:
 			// Then all earlier records are the same. The epochs may not be: a replica has never seen those of records that were given up.
 			return at
@@ -150,6 +150,15 @@ func (l *Ledger) DivergesAt(epochs []Epoch, logEnd int64) int64 {
 		}
 	}
 	return at
+}
+
+// epochAfterGap returns the epoch that follows the entry with the epoch -1 which covers offset, or math.MaxInt32. The log has no
+// higher epoch at that offset, because epochs never fall.
+func epochAfterGap(epochs []Epoch, offset int64) int32 {
+	if i := slices.IndexFunc(epochs, func(e Epoch) bool { return e.Start > offset }); i > 0 {
+		return epochs[i].Epoch
+	}
+	return math.MaxInt32
 }
 
 // firstLaterOffset returns the offset from which on a log with these epochs was written after the ledger, or math.MaxInt64.

@@ -89,7 +89,7 @@ type Facts struct {
 	Start, LocalStart, End int64
 	// StartIsGuess is true if the replica does not know the log start offset, and Start is only a lower bound.
 	StartIsGuess bool
-	// Epochs are the leader epochs of the log, as far as the replica knows them.
+	// Epochs are the leader epochs of the log, as far as the replica knows them. The epoch -1 marks a gap in that knowledge.
 	Epochs []Epoch
 	// Aborted lists the aborted transactions that begin below Writer.End, and whose markers do not. IsTxnOpen says
 	// that the list may still grow. Both count only while Writer.AwaitsTxns.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -81,10 +82,12 @@ func (p *Partition) usesBucket() bool {
 // the epochs of the bucket. Each older epoch would seem to reach up to the disk, and a client would miss a fork.
 func (p *Partition) RequireEpoch(epoch int32) error {
 	start, local := p.log.StartOffsets()
-	if start == local || p.log.EpochForOffset(start) >= 0 || p.bucket() == nil {
+	if start == local || p.log.EpochForOffset(start) >= 0 && !p.log.HasEpochGap() || p.bucket() == nil {
 		return nil
 	}
-	if known := p.log.Epochs(); len(known) > 0 && known[0].Epoch <= epoch {
+	known := p.log.KnownEpochs()
+	gap := slices.IndexFunc(known, func(e logstore.EpochEntry) bool { return e.Epoch < 0 })
+	if known = known[gap+1:]; len(known) > 0 && known[0].Epoch <= epoch {
 		return nil
 	}
 	return p.requireConfirmedLedger()
@@ -211,7 +214,7 @@ func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 	f := ledger.Facts{
 		// During an import, an empty bucket is no reason to raise the log start. Apache Kafka would delete its remote records.
 		StartIsGuess: p.log.IsTieredStartGuess() && !p.service.opt.Importing(),
-		End:          p.log.EndOffset(), Epochs: remote.EpochsForLedger(p.log.Epochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
+		End:          p.log.EndOffset(), Epochs: remote.EpochsForLedger(p.log.KnownEpochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
 		DeleteDelayMs: max(c.FileDeleteDelay, p.service.opt.MinDeleteDelay()).Milliseconds(),
 		Purge:         !c.Tiered && c.DeleteTiered,
 	}

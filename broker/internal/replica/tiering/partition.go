@@ -102,7 +102,7 @@ func (p *Partition) bucket() *partitionBucket {
 	}
 	b := &partitionBucket{folder: remote.FolderOf(s.store, p.replica.TopicID(), p.Index())}
 	b.folder.Generation, b.folder.History = s.readableGeneration, p.drillHistory
-	b.folder.Epochs = func() []ledger.Epoch { return remote.EpochsForLedger(p.log.Epochs()) }
+	b.folder.Epochs = func() []ledger.Epoch { return remote.EpochsForLedger(p.log.KnownEpochs()) }
 	b.reader = remote.NewReader(b.folder, s.cache, p.replica.WakeReaders)
 	b.mu.wanted = -1
 	p.used.CompareAndSwap(nil, b)
@@ -115,7 +115,7 @@ func (p *Partition) drillHistory() (h remote.History, ok bool) {
 		return h, false
 	}
 	h.Start, h.End = p.log.StartOffsets()
-	h.Epoch, h.MaxEpoch = ledger.EpochAt(remote.EpochsForLedger(p.log.Epochs()), h.End-1), math.MaxInt32
+	h.Epoch, h.MaxEpoch = ledger.EpochAt(remote.EpochsForLedger(p.log.KnownEpochs()), h.End-1), math.MaxInt32
 	return h, h.Start < h.End
 }
 

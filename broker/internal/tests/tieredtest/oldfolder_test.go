@@ -1,0 +1,71 @@
+package tieredtest
+
+import (
+	"testing"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// copyFolder copies the partition's folder while node 1 is stopped. putBack stops the node, and replaces the folder by the copy.
+func (c *cluster) copyFolder() (putBack func()) {
+	c.must(c.Stop(1))
+	fs, dir, err := c.DataDir(1)
+	c.must(err)
+	dir += "/t-0"
+	entries, err := fs.ReadDir(dir)
+	c.must(err)
+	files := map[string][]byte{}
+	for _, e := range entries {
+		files[e.Name()], err = vfs.ReadFile(fs, dir+"/"+e.Name())
+		c.must(err)
+	}
+	c.must(c.Restart(1))
+	return func() {
+		c.must(c.Stop(1))
+		fs, _, err := c.DataDir(1)
+		c.must(err)
+		c.must(fs.RemoveAll(dir))
+		c.must(fs.MkdirAll(dir, 0o755))
+		for name, data := range files {
+			c.must(vfs.WriteFileAtomic(fs, dir+"/"+name, data))
+		}
+	}
+}
+
+func TestOlderCopyOfAFolderHidesNothingInTheBucket(t *testing.T) {
+	for name, hasLaterRecords := range map[string]bool{"the copy ends below the disk's start": false, "the copy reaches the disk's start": true} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, "", "", func(c *cluster) {
+				c.produce(6)
+				c.awaitEmptyDisks("t", 1)
+				if hasLaterRecords {
+					c.takeStoreDown()
+					c.restart(1)
+					c.produce(6)
+				}
+				putBack := c.copyFolder()
+				if c.store.SetFaults(nil); !hasLaterRecords {
+					c.produce(6)
+				}
+				c.awaitEmptyDisks("t", 1)
+				putBack()
+
+				c.takeStoreDown()
+				c.must(c.Restart(1))
+				c.produce(1)
+				c.restart(1) // The segments no longer show that the folder was old.
+				c.leader("t")
+				req := fetchRequest("t", 16)
+				req.Topics[0].Partitions[0].LastFetchedEpoch = 0
+				if p := c.fetch(1, req); p.ErrorCode == 0 && p.DivergingEpoch.EndOffset != 12 {
+					t.Errorf("the leader confirms an epoch that has ended at offset 12: %+v", p)
+				}
+				c.store.SetFaults(nil)
+				c.awaitEmptyDisks("t", 1)
+				c.expectRecords(1, 0)
+				c.await("the end of the first epoch", func() bool { return c.fetch(1, req).DivergingEpoch.EndOffset == 12 })
+				c.expectLog("this bucket lacks them", 0)
+			})
+		})
+	}
+}
