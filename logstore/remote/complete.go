@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"sync"
 
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
-// CheckComplete returns nil if the newest ledger has the offsets [from, end), and the store lists their objects with the
-// right sizes. It reads no records. If the log start passes "from" meanwhile, the error may name a deleted object.
-func (f Folder) CheckComplete(ctx context.Context, from, end int64) error {
+// CheckComplete returns nil if the newest ledger has the offsets [from, end), the store lists their segments with the
+// right sizes, and each has an intact Aux. It reads no records. If the log start passes "from" meanwhile,
+// the error may name a deleted object. It waits for the store.
+func (r *Reader) CheckComplete(ctx context.Context, from, end int64) error {
+	f := r.folder
 	l, err := f.NewestLedger(ctx)
 	if err != nil {
 		return err
@@ -23,6 +27,7 @@ func (f Folder) CheckComplete(ctx context.Context, from, end int64) error {
 	for _, o := range objects {
 		sizes[o.Key] = o.Size
 	}
+	var entries []ledger.Entry
 	for e, err := range f.Entries(ctx, l, from) {
 		if err != nil {
 			return err
@@ -38,12 +43,58 @@ func (f Folder) CheckComplete(ctx context.Context, from, end int64) error {
 				return fmt.Errorf("%s%s has %d bytes instead of %d", f.Prefix, key, size, e.SizeBytes)
 			}
 		}
-		from = e.End
+		from, entries = e.End, append(entries, e)
 	}
 	if from < end {
 		return fmt.Errorf("%s%s lacks the offsets %d to %d", f.Prefix, l.Version.Key(), from, end-1)
 	}
-	return nil
+	return r.checkAuxes(ctx, entries, sizes)
+}
+
+// auxReads is how many requests checkAuxes has under way: 160 segments a second if each takes 50 ms.
+const auxReads = 8
+
+// checkAuxes reads the Aux of each entry, because no ledger has their sizes. It skips those that were intact with the
+// size that the store lists now. So a check that has run out of time gets further at the next call.
+func (r *Reader) checkAuxes(ctx context.Context, entries []ledger.Entry, sizes map[string]int64) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	r.mu.Lock()
+	maps.DeleteFunc(r.mu.intact, func(a listedAux, _ bool) bool { return len(entries) == 0 || a.base < entries[0].Base })
+	r.mu.Unlock()
+	var reads sync.WaitGroup
+	slots := make(chan struct{}, auxReads)
+	for _, e := range entries {
+		listed := listedAux{e.ID, e.Base, sizes[r.folder.Prefix+e.AuxKey()]}
+		r.mu.Lock()
+		wasIntact := r.mu.intact[listed]
+		r.mu.Unlock()
+		if wasIntact || ctx.Err() != nil {
+			continue
+		}
+		slots <- struct{}{}
+		reads.Go(func() {
+			defer func() { <-slots }()
+			if _, err := r.folder.Aux(ctx, e); err != nil {
+				fail(err)
+				return
+			}
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if r.mu.intact == nil {
+				r.mu.intact = map[listedAux]bool{}
+			}
+			r.mu.intact[listed] = true
+		})
+	}
+	reads.Wait()
+	return context.Cause(ctx)
+}
+
+// listedAux is an Aux as a listing shows it.
+type listedAux struct {
+	id              ledger.ObjectID
+	base, sizeBytes int64
 }
 
 // noteDamage returns the error of a load from the segment e.

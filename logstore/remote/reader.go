@@ -36,6 +36,7 @@ type Reader struct {
 		// loads counts the ledgers that were loaded. It is part of the key of the next load.
 		loads    int64
 		loadedAt time.Time
+		intact   map[listedAux]bool // What checkAuxes has read, from the log start on.
 	}
 }
 

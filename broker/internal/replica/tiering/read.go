@@ -156,7 +156,7 @@ func (p *Partition) CheckBucket(ctx context.Context) error {
 		if b == nil {
 			return errNoStore
 		}
-		if err := cmp.Or(b.folder.CheckComplete(ctx, start, end), b.reader.CheckMetDamage(ctx, start)); err == nil || p.log.StartOffset() == start {
+		if err := cmp.Or(b.reader.CheckComplete(ctx, start, end), b.reader.CheckMetDamage(ctx, start)); err == nil || p.log.StartOffset() == start {
 			return err
 		}
 	}

@@ -28,6 +28,7 @@ func TestPromotionNeedsTheBucket(t *testing.T) {
 		"a segment is missing":   {".log", "", ".log is missing"},
 		"a segment is cut short": {".log", "short", ".log has 5 bytes"},
 		"an index is missing":    {".aux", "", ".aux is missing"},
+		"an index is cut short":  {".aux", "short", ".aux: "},
 		"the ledger is missing":  {"/ledger/", "", "no ledger"},
 	} {
 		t.Run(name, func(t *testing.T) {
