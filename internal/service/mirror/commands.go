@@ -189,7 +189,9 @@ func (c *command) recopy(ctx context.Context) error {
 	if err := c.createTopics(ctx, w, chosen, true); err != nil {
 		return fmt.Errorf("nothing was deleted, because the new topics cannot be made; they keep the settings that you have given them here: %w", err)
 	}
-	if err := c.awaitVerdicts(ctx, chosen); err != nil {
+	if err := c.awaitVerdicts(ctx, chosen); errors.Is(err, errWaitsForBucket) {
+		return fmt.Errorf("nothing was deleted: %w", err)
+	} else if err != nil {
 		return fmt.Errorf("nothing was deleted: %w; save its records if it stops as diverged, and run the command again; to give them up, delete the topic here", err)
 	}
 	if len(c.groups.ByName) > 0 {
@@ -273,6 +275,9 @@ func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 				}
 				if p.Committed < p.End && w.HasStopped(name, i) {
 					return fmt.Errorf("no consumer can read %s-%d from offset %d on, because it has too few in-sync replicas", name, i, p.Committed)
+				}
+				if p.WaitsForBucket() {
+					return fmt.Errorf("%s; %s-%d %w", p.Detail, name, i, errWaitsForBucket)
 				}
 				isMisled := p.Reason == mirrorstate.OtherCluster && w.Local[name].Link.Cluster == c.spec.Cluster // Only its leader has a wrong address.
 				if isMisled || slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable, mirrorstate.Denied}, p.Reason) {

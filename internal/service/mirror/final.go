@@ -26,12 +26,21 @@ import (
 // storageTime is how long a broker may take to list its objects, or to sync its logs.
 const storageTime = 45 * time.Second
 
+// errWaitsForBucket leaves the decision to the operator, because the mirror may have the only copy of its other records.
+var errWaitsForBucket = errors.New("cannot be compared with the source without its last batch; mend the bucket, " +
+	"or save the records that the source may lack and delete the topic here, which is then copied again")
+
 // checkBuckets lets each leader look for its tiered records. The source has the only other copy of them.
 func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 	return await(ctx, catchUpTime, func() error {
 		w := c.world()
 		reports, err := c.askBuckets(ctx, topics, storageTime)
 		if err != nil {
+			for _, p := range c.askLeaders(ctx, nil, false).Partitions {
+				if p.WaitsForBucket() && slices.Contains(topics, p.Topic) { // A recopy would refuse.
+					return finalError{fmt.Errorf("%w; %s-%d %w", err, p.Topic, p.Index, errWaitsForBucket)}
+				}
+			}
 			return finalError{fmt.Errorf("%w; mend the bucket, or copy the topic again with moldau mirror recopy %s TOPIC", err, c.name)}
 		}
 		if why := plan.Unreported(w, reports, topics); why != "" {
