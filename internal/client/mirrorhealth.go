@@ -54,7 +54,7 @@ func summarizeMirror(s mirrorstate.Source) MirrorSummary {
 	case !s.IsAtRisk():
 	case slices.Index(mirrorstate.Reasons, worst.Reason) >= slices.Index(mirrorstate.Reasons, mirrorstate.NoLeader):
 		m.Trouble = fmt.Sprintf("the topic %s has the state %s (%s)", worst.Name, worst.Reason, cmp.Or(worst.Detail, "no detail"))
-	case slices.ContainsFunc(s.Partitions, func(p mirrorstate.Partition) bool { return p.WaitsForBucket() }):
+	case slices.ContainsFunc(s.Partitions, func(p mirrorstate.Partition) bool { return p.WaitsForBucket }):
 		m.Trouble = "a partition cannot read its last batch from the bucket"
 	case len(s.Problems) > 0:
 		m.Trouble = s.Problems[0]

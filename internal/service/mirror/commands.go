@@ -276,7 +276,7 @@ func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
 				if p.Committed < p.End && w.HasStopped(name, i) {
 					return fmt.Errorf("no consumer can read %s-%d from offset %d on, because it has too few in-sync replicas", name, i, p.Committed)
 				}
-				if p.WaitsForBucket() {
+				if p.WaitsForBucket {
 					return fmt.Errorf("%s; %s-%d %w", p.Detail, name, i, errWaitsForBucket)
 				}
 				isMisled := p.Reason == mirrorstate.OtherCluster && w.Local[name].Link.Cluster == c.spec.Cluster // Only its leader has a wrong address.

@@ -37,7 +37,7 @@ func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 		reports, err := c.askBuckets(ctx, topics, storageTime)
 		if err != nil {
 			for _, p := range c.askLeaders(ctx, nil, false).Partitions {
-				if p.WaitsForBucket() && slices.Contains(topics, p.Topic) { // A recopy would refuse.
+				if p.WaitsForBucket && slices.Contains(topics, p.Topic) { // A recopy would refuse.
 					return finalError{fmt.Errorf("%w; %s-%d %w", err, p.Topic, p.Index, errWaitsForBucket)}
 				}
 			}

@@ -130,6 +130,8 @@ type Partition struct {
 
 	Reason Reason `json:"reason,omitempty"`
 	Detail string `json:"detail,omitempty"` // For a person.
+	// WaitsForBucket is true if the leader has long failed to read its last batch, which it must compare with the source's.
+	WaitsForBucket bool `json:"waits_for_bucket,omitempty"`
 	// The source has deleted the offsets from MissedFrom up to MissedTo before they were copied.
 	MissedFrom      int64 `json:"missed_from,omitempty"`
 	MissedTo        int64 `json:"missed_to,omitempty"`

@@ -3,7 +3,6 @@ package mirrorstate
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -53,16 +52,10 @@ func (p *Partition) Describe() string {
 	return fmt.Sprintf("the source has deleted the offsets %d to %d before they were copied", p.MissedFrom, p.MissedTo-1)
 }
 
-// WaitsForBucket reports whether the leader has long failed to read its last batch from the bucket. It must compare that batch with
-// the source's before it copies more. The text is that of remote.UnavailableError.
-func (p *Partition) WaitsForBucket() bool {
-	return p.Reason == Waiting && strings.HasPrefix(p.Detail, "the bucket cannot be read")
-}
-
 // IsAtRisk reports whether a disaster would now lose more than the usual lag, and nobody has asked for that.
 func (s Source) IsAtRisk() bool {
 	return len(s.Problems) > 0 || s.HeldBy != "" && s.Choice.Groups != "" && !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Reason == Paused }) ||
 		slices.ContainsFunc(s.Partitions, func(p Partition) bool {
-			return p.Reason.NeedsOperator() || p.Reason == Unreachable || p.Reason == NoLeader || p.WaitsForBucket()
+			return p.Reason.NeedsOperator() || p.Reason == Unreachable || p.Reason == NoLeader || p.WaitsForBucket
 		})
 }

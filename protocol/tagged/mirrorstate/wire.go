@@ -53,6 +53,7 @@ func (c *codec) report(p *Partition) {
 	numbers(c, &p.ConfirmedAgo, &p.SyncedAgo)
 	c.flags(&p.Proven, &p.HasHole, &p.NeedsHistory, &p.HasOwnTxn, &p.MayBeShort)
 	numbers(c, &p.FollowerStart)
+	c.flags(&p.WaitsForBucket)
 }
 
 func numbers[T ~int32 | ~int64](c *codec, values ...*T) {

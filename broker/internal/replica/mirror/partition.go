@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/mirror/follow"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
@@ -47,6 +48,7 @@ type partition struct {
 		isListening bool
 		pausedUntil time.Time
 		isBlocked   bool // The last write has failed.
+		lacksBucket bool // The last answer could not be compared, because the bucket is unavailable.
 		// wantedStart is the hint of a blocked partition, or 0. It lets one fetch pass, because only an anchor allows a deletion,
 		// and only a deletion empties a full disk.
 		wantedStart int64
@@ -222,7 +224,7 @@ func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow
 	if at.isAnchor {
 		log.Last, err = p.log.LastBatch()
 	}
-	if err == nil {
+	if _, p.mu.lacksBucket = errors.AsType[*remote.UnavailableError](err); err == nil {
 		eff := decide(now, log)
 		p.mu.pausedUntil = now.Add(eff.Pause)
 		err = p.writeLocked(now, log.End, eff)
@@ -310,6 +312,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	r.ReplicasStart, r.FollowerStart = p.log.ReplicaStarts()
 	r.MissedFrom, r.MissedTo = p.log.Missed()
 	s.Describe(now, log, &r)
+	r.WaitsForBucket = p.mu.lacksBucket && r.Reason == mirrorstate.Waiting
 	r.MayBeShort = p.log.Partition.LastLoss() != nil && (r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since))
 	if err := p.log.CheckNoOwnTxn(); err != nil {
 		// An operator saves the records of a diverged partition, and a consumer would stop at the transaction.
