@@ -210,7 +210,7 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 				settings = w.Local[p.Topic].Settings
 			}
 			t := r.topicOf(w, p.Topic)
-			if isNew := t.Note(link, settings, time.Now(), p); t.NoteSynced(link, settings, &r.rounds, reports.AskedAt, p) || isNew {
+			if isNew := t.Note(link, settings, time.Now(), p); t.NoteSynced(link, settings, r.rounds.Newest, reports.AskedAt, p) || isNew {
 				changed = append(changed, p.Topic)
 			}
 		}

@@ -42,7 +42,7 @@ type Topic struct {
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 
 	// synced is newer than what the Partitions have, and not stored. See NoteSynced.
-	synced map[int32]syncPoint
+	synced map[int32]syncState
 
 	// These are not stored, because no comparison outlives its coordinator.
 	doubtedAt time.Time           // Of the last call of Doubt.

@@ -17,32 +17,44 @@ type syncPoint struct {
 	end int64
 }
 
-// lastReached returns the newest mark that a partition has, or zero.
-func (r *Rounds) lastReached(p mirrorstate.Partition) (last syncPoint) {
-	for _, round := range slices.Concat(r.pending, []*Round{r.Newest, r.Last}) {
-		if round == nil || round.Began.Before(last.at) {
-			continue
-		}
-		if t := round.Topics[p.Topic]; t.SinceMs == p.SinceMs && int(p.Index) < len(t.Marks) && 0 <= t.Marks[p.Index] && t.Marks[p.Index] <= p.Committed {
-			last = syncPoint{round.Began, t.Marks[p.Index]}
+// syncState has the last mark that a partition has reached, and the one that it must reach next. One that lags never has the newest.
+type syncState struct {
+	syncPoint
+
+	pending syncPoint
+}
+
+// advance takes the newest round, which may be nil, and a report.
+func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partition) syncState {
+	var newest syncPoint
+	if round != nil {
+		if t := round.Topics[p.Topic]; t.SinceMs == p.SinceMs && int(p.Index) < len(t.Marks) && t.Marks[p.Index] >= 0 {
+			newest = syncPoint{round.Began, t.Marks[p.Index]}
 		}
 	}
-	return last
+	for _, next := range []syncPoint{s.pending, newest} {
+		if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) { // Only the leader here knows that the records are the same.
+			next.at = own
+		}
+		if p.SyncedAgo >= 0 && next.end <= p.Committed && next.at.After(s.at) {
+			s.syncPoint = next
+		}
+	}
+	if !newest.at.IsZero() && (s.pending.end <= p.Committed || newest.end <= s.pending.end) {
+		s.pending = newest
+	}
+	return s
 }
 
 // NoteSynced takes the time from which stale counts, and reports whether the topic must be stored. source is as for Note.
-func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, rounds *Rounds, askedAt time.Time, p mirrorstate.Partition) bool {
-	next := rounds.lastReached(p)
-	if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) { // Only the leader here knows that the records are the same.
-		next.at = own
+func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, newest *Round, askedAt time.Time, p mirrorstate.Partition) bool {
+	if t.synced == nil {
+		t.synced = map[int32]syncState{}
 	}
-	if p.SyncedAgo < 0 || !next.at.After(t.synced[p.Index].at) {
+	next := t.synced[p.Index].advance(newest, askedAt, p)
+	if t.synced[p.Index] = next; next.at.IsZero() {
 		return false
 	}
-	if t.synced == nil {
-		t.synced = map[int32]syncPoint{}
-	}
-	t.synced[p.Index] = next
 	stored := t.progress(p.Index).SyncedAt
 	cleanup, retention := cleanupOf(source)
 	// An eighth costs few writes, and leaves most of the time for an outage.

@@ -102,7 +102,7 @@ type Partition struct {
 	confirmed              mark  // The last answer that continued the log.
 	pending                mark  // An earlier one, whose records are not all committed yet.
 	synced                 mark  // The last one whose records are.
-	vouched                mark  // The last one from the coordinator, for which the source's other replicas have confirmed the leader.
+	vouched                mark  // The last one that counts for any leader: the log was empty, or a round has confirmed it.
 	heldStart              mark  // Since when an open transaction holds the log start at this offset.
 
 	history      *mirrorstate.History
@@ -370,6 +370,7 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	}
 	if log.isEmpty() { // It has no record whose deletion it could miss.
 		p.synced = mark{sent, log.End, p.leader, p.sourceEnd > log.End}
+		p.vouched = p.synced
 	}
 }
 

@@ -169,3 +169,14 @@ func TestHistoryIsRenewedWhileAPartitionWaitsForItsTurn(t *testing.T) {
 		}
 	}
 }
+
+func TestLateFirstCopyOutlivesALeaderOfTheSource(t *testing.T) {
+	now, p, log := time.Unix(1, 0), New(false), Log{End: 1, HighWatermark: 1, Last: newBatch(0)}
+	p.Connect(true, 0)
+	p.OnResponse(now, Log{}, Response{Sent: now, HighWatermark: 3, Records: newBatch(0)})
+	p.Connect(true, 1)
+	p.SetHistory(now, log, mirrorstate.History{SyncedAgo: 2 * time.Hour, DeleteRetention: time.Hour, GapsBelow: 3})
+	if p.OnResponse(now, log, Response{Sent: now, HighWatermark: 3, Records: slices.Concat(newBatch(0), newBatch(2))}); p.end != 3 {
+		t.Errorf("it stops: %v", p.stop)
+	}
+}
