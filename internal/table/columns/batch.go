@@ -143,6 +143,26 @@ func (b *Batch) Columns() []Column { return b.columns }
 // Len returns the number of rows.
 func (b *Batch) Len() int { return b.rows }
 
+// Partials returns the number of rows without an error whose columns lack a part of the record.
+func (b *Batch) Partials() (n int) {
+	const set = 2 // The definition level of a field of _kafka.
+	hasError := make([]bool, 0, b.rows)
+	for _, run := range b.kafka()[errorLeaf].Levels {
+		for range run.Count {
+			hasError = append(hasError, run.Definition == set)
+		}
+	}
+	for _, run := range b.kafka()[rawLeaf].Levels {
+		for _, isError := range hasError[:run.Count] {
+			if run.Definition == set && !isError {
+				n++
+			}
+		}
+		hasError = hasError[run.Count:]
+	}
+	return n
+}
+
 // Errors returns the number of rows whose record could not be decoded.
 func (b *Batch) Errors() (n int) {
 	for range b.kafka()[errorLeaf].Values(String) {

@@ -38,9 +38,9 @@ var errFullFooter = fmt.Errorf("the footer has no room for its row groups: %w", 
 
 // Info describes a file for a manifest.
 type Info struct {
-	Rows, ErrorRows, Bytes int64
-	SplitOffsets           []int64  // Where the row groups begin.
-	Columns                []Column // The leaves that lie in no list and no map.
+	Rows, ErrorRows, PartialRows, Bytes int64
+	SplitOffsets                        []int64  // Where the row groups begin.
+	Columns                             []Column // The leaves that lie in no list and no map.
 }
 
 // Column describes a leaf of a file.
@@ -131,6 +131,7 @@ func (w *Writer) Write(b *columns.Batch) error {
 	w.info.SplitOffsets = append(w.info.SplitOffsets, g.chunks[0].offset)
 	w.info.Rows += g.rows
 	w.info.ErrorRows += int64(b.Errors())
+	w.info.PartialRows += int64(b.Partials())
 	return w.err
 }
 

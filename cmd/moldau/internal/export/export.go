@@ -461,8 +461,7 @@ func (e *exporter) commitFile(ctx context.Context, evenEmpty bool) error {
 	if err != nil {
 		return err
 	}
-	raw := info.Columns[slices.IndexFunc(info.Columns, func(c datafile.Column) bool { return c.ID == columns.RawID })]
-	s.Rows, s.ErrorRows, s.PartialRows = s.Rows+info.Rows, s.ErrorRows+info.ErrorRows, s.PartialRows+raw.Values-raw.Nulls-info.ErrorRows
+	s.Rows, s.ErrorRows, s.PartialRows = s.Rows+info.Rows, s.ErrorRows+info.ErrorRows, s.PartialRows+info.PartialRows
 	s.Files, s.FirstError = append(s.Files, f), cmp.Or(s.FirstError, e.firstError)
 	return e.store(ctx, f.Name)
 }

@@ -64,6 +64,8 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case req.URL.Path == "/schemas/ids/2":
 		io.WriteString(w, `{"schema":"\"long\""}`)
+	case req.URL.Path == "/schemas/ids/77":
+		io.WriteString(w, `{"schemaType":"PROTOBUF","schema":"syntax='proto3'; message M { int32 a = 1; }"}`)
 	case req.URL.Path == "/schemas/ids/4":
 		w.WriteHeader(http.StatusForbidden)
 		io.WriteString(w, `{"error_code":40301}`)
@@ -1219,10 +1221,19 @@ func TestAHugeCompressedRecordIsARowWithAnError(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		cl := r.newClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(200<<20), kgo.BrokerMaxWriteBytes(200<<20)).Raw
 		r.must(cl.ProduceSync(r.t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 101<<20)}).FirstErr())
-		r.add(0, 1, 1)
-		r.options.Mode = columns.ModeRaw
-		if s := r.gives("0/0", "0/1"); s.ErrorRows != 1 {
-			r.t.Errorf("%d rows have an error", s.ErrorRows)
+		r.Produce("t", brokertest.Record{Value: []byte{0, 0, 0, 0, 77, 0, 2 << 3, 1}}) // It has an unknown field.
+		r.add(0, 3, 1)                                                                 // This error has its bytes.
+		if s := r.gives("0/0", "0/1", "0/2"); s.ErrorRows != 2 || s.PartialRows != 1 || !strings.Contains(s.FirstError, "has none of them") {
+			r.t.Errorf("%d rows have an error, and %d are partial; the first error is %q", s.ErrorRows, s.PartialRows, s.FirstError)
 		}
+	})
+}
+
+func TestAPartitionHasNoLeaderAtTheStart(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		refusals := r.On(kmsg.ListOffsets).Client("kgo").Times(25).Fail(kerr.LeaderNotAvailable.Code)
+		r.gives("0/0")
+		r.WaitForRequests(refusals, 25)
 	})
 }

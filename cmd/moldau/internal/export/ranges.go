@@ -3,14 +3,17 @@ package export
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
 )
 
 // findRanges fixes the offsets of the export. previous is the export at whose ends it begins, or nil.
@@ -42,10 +45,11 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 			oldest = found
 		}
 	}
-	limited, cancel := context.WithTimeout(ctx, cl.Timeout)
-	defer cancel()
-	stables, err := cl.ListCommittedOffsets(limited, s.Topic)
-	if err = cmp.Or(err, stables.Error()); err != nil {
+	var stables kadm.ListedOffsets
+	if err := awaitLeaders(ctx, cl, func(ctx context.Context) (err error) {
+		stables, err = cl.ListCommittedOffsets(ctx, s.Topic)
+		return cmp.Or(err, stables.Error())
+	}); err != nil {
 		return fmt.Errorf("finding the ends of the committed records: %w", err)
 	}
 
@@ -163,18 +167,31 @@ func (s *State) listOffsets(ctx context.Context, cl *client.Client, timestamp in
 	for i := range partitions {
 		partitions[i] = client.TopicPartition{Topic: s.Topic, Partition: int32(i)}
 	}
-	answers, err := cl.OffsetsForTimestamp(ctx, partitions, timestamp)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range partitions {
-		found, ok := answers[p]
-		if !ok || found.Err != nil {
-			return nil, fmt.Errorf("finding the offsets of partition %d: %w", p.Partition, cmp.Or[error](found.Err, kerr.UnknownTopicOrPartition))
+	offsets = make([]int64, len(partitions))
+	return offsets, awaitLeaders(ctx, cl, func(ctx context.Context) error {
+		answers, err := cl.OffsetsForTimestamp(ctx, partitions, timestamp)
+		if err != nil {
+			return err
 		}
-		offsets = append(offsets, found.At)
+		for i, p := range partitions {
+			found, ok := answers[p]
+			if !ok || found.Err != nil {
+				return fmt.Errorf("finding the offsets of partition %d: %w", p.Partition, cmp.Or[error](found.Err, kerr.UnknownTopicOrPartition))
+			}
+			offsets[i] = found.At
+		}
+		return nil
+	})
+}
+
+// awaitLeaders asks again while a partition has no leader, up to the client's timeout.
+func awaitLeaders(ctx context.Context, cl *client.Client, ask func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	isFinal := func(err error) bool {
+		return !errors.Is(err, kerr.LeaderNotAvailable) && !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.OffsetNotAvailable)
 	}
-	return offsets, nil
+	return retry.Policy{Pause: retry.Every(time.Second / 2), IsFinal: isFinal}.Do(ctx, func() error { return ask(ctx) })
 }
 
 // boundary is the offset for which a time stands in a partition.
