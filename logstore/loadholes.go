@@ -144,6 +144,12 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	if start >= found.bases[0] {
 		return found, nil
 	}
+	// The log may start within a batch, which a repair must bring back whole. Only the checkpoint then hides the earlier offsets.
+	if lower := slices.DeleteFunc(slices.Clone(known.bases), func(base int64) bool {
+		return base > start || found.bases[0]-base > maxRelative
+	}); start == known.start && len(lower) > 0 {
+		start = slices.Max(lower)
+	}
 	empty := segment.New(l.dir, start, "", 0, now)
 	if err := empty.CreateDataFileInNewDir(0); err != nil { // The old indexes must stay until it is there.
 		return found, err

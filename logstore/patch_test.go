@@ -38,7 +38,7 @@ func (s stoppedLog) mend(l *Log) error {
 	defer p.Close()
 	for _, h := range p.Holes() {
 		for _, f := range s.batches {
-			if b := batch.Batch(f.bytes); h.From <= f.base && f.base < h.To {
+			if b := batch.Batch(f.bytes); h.From < b.NextOffset() && f.base < h.To {
 				if err := p.Replace(f.base, b.NextOffset(), b); err != nil {
 					return err
 				}
@@ -287,5 +287,33 @@ func TestHighWatermarkInDamagedEndOfSegment(t *testing.T) {
 	_, l = openLog(t, disk, cfg)
 	if scrubAll(t, l); l.Damage() == nil || l.EndOffset() != 10 {
 		t.Errorf("the log ends at %d, and its damage is %v", l.EndOffset(), l.Damage())
+	}
+}
+
+func TestLostFirstSegmentOfALogThatStartsWithinABatch(t *testing.T) {
+	const start = 3
+	stopped := newStoppedLog(t, true)
+	s, l := openLog(t, stopped.disk, holesConfig)
+	l.SetHighWatermark(math.MaxInt64)
+	if err := l.AdvanceStartOffset(start); err != nil {
+		t.Fatal(err)
+	}
+	closeStore(t, s)
+	if err := stopped.disk.Remove(stopped.dir + "/" + logfiles.FileName(0, logfiles.LogSuffix)); err != nil {
+		t.Fatal(err)
+	}
+	s, l = openLog(t, stopped.disk, holesConfig)
+	if l.Damage() == nil {
+		t.Fatal("the log has no hole")
+	}
+	if err := stopped.mend(l); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() || l.StartOffset() != start {
+			t.Fatalf("the log starts at %d, has the damage %v, and needs a rewrite: %t", l.StartOffset(), l.Damage(), l.NeedsRewrite())
+		}
+		closeStore(t, s)
+		s, l = openLog(t, stopped.disk, holesConfig)
 	}
 }
