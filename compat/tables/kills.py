@@ -74,6 +74,8 @@ def query(to):
     return db.execute(f"SELECT _kafka.partition, _kafka.offset, value FROM '{to.partition('?')[0]}/*.parquet' ORDER BY ALL").fetchall()
 
 
+# A shell starts background jobs with SIGINT ignored. An export would inherit that, and miss a signal that comes early.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 produce()
 want = consume()
 with tempfile.TemporaryDirectory() as folder:
