@@ -708,3 +708,40 @@ func TestTxnIndexChangesAroundATruncation(t *testing.T) {
 		}
 	}
 }
+
+// A hole without bytes looks like the work of compaction.
+func TestCompactedLogKeepsItsHoleThroughKills(t *testing.T) {
+	config := holesConfig
+	config.Compact = true
+	for _, lost := range []int{0, 1} {
+		for _, also := range []string{"nothing", "a later start", "a lost list", "a truncation"} {
+			t.Run(fmt.Sprintf("segment %d and %s", lost, also), func(t *testing.T) {
+				disk := fixedBootIDFS{vfs.NewMemFS()}
+				s, l := openLog(t, disk, config)
+				var err error
+				for ; err == nil && len(l.state.Load().segments) < 6; l.SetHighWatermark(math.MaxInt64) {
+					b := batch.NewBuilder(batch.DefaultHeaderFields(l.EndOffset(), 1))
+					b.Append(t0.UnixMilli(), []byte("k"), []byte("v"))
+					err = l.AppendAsFollower(t0, b.Build())
+				}
+				segs := l.state.Load().segments
+				if also == "a later start" {
+					err = errors.Join(err, l.AdvanceStartOffset(1))
+				}
+				if closeStore(t, s); also == "a lost list" {
+					err = errors.Join(err, disk.Remove(l.filePath(segmentListName)))
+				}
+				err = errors.Join(err, disk.Remove(segs[lost].DataFilePath()))
+				for kills := range 3 {
+					if _, l = openLog(t, disk, config); err != nil || l.Damage() == nil {
+						t.Fatalf("after %d kills the log has no hole: %v", kills, err)
+					}
+					if also == "a truncation" {
+						err = l.Truncate(segs[4].BaseOffset() + 1)
+					}
+					disk = fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+				}
+			})
+		}
+	}
+}

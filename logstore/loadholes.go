@@ -86,6 +86,8 @@ func (e *earlierState) lossAfter(segs []*segment.Segment, i int) error {
 		return nil
 	case i == 0 && e.firstLost:
 		return errors.New("the file was missing")
+	case slices.Contains(e.sums, lackingEnd(segs[i].BaseOffset(), segs[i].Size())):
+		return errors.New("its end was missing before the broker stopped")
 	}
 	seg := segs[i]
 	for _, s := range e.listed {
@@ -149,6 +151,11 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 		return base > start || found.bases[0]-base > maxRelative
 	}); start == known.start && len(lower) > 0 {
 		start = slices.Max(lower)
+	}
+	if l.MayBeCompacted() { // First, because the new file hides the loss from the next start.
+		if err := l.addToSegmentList(fmt.Appendf(nil, segmentLineFormat, start, lacksEnd, 0)); err != nil {
+			return found, err
+		}
 	}
 	empty := segment.New(l.dir, start, "", 0, now)
 	if err := empty.CreateDataFileInNewDir(0); err != nil { // The old indexes must stay until it is there.

@@ -31,6 +31,26 @@ const segmentLineFormat = "%d %d %08x\n"
 
 const stillOpen = -1
 
+// lacksEnd in place of a size says that a compacted log has a hole without bytes after the segment. The line has the size in place
+// of a checksum. Whatever has shown that hole may be gone at the next start, which would take it for the work of compaction.
+const lacksEnd = -2
+
+func lackingEnd(base, sizeBytes int64) listedSegment {
+	return listedSegment{base, lacksEnd, uint32(sizeBytes)}
+}
+
+func (l *Log) listLackingEnds(segs []*segment.Segment) (list []listedSegment) {
+	if !l.MayBeCompacted() {
+		return nil
+	}
+	for i, seg := range segs[:len(segs)-1] {
+		if slices.ContainsFunc(l.holesOf(segs[i:i+1], l.LocalStartOffset()), func(h Hole) bool { return h.Position == seg.Size() }) {
+			list = append(list, lackingEnd(seg.BaseOffset(), seg.Size()))
+		}
+	}
+	return list
+}
+
 // segmentListFile is the state of a log's list of segments.
 type segmentListFile struct {
 	sync.Mutex // Held while the file is written or removed.
@@ -58,8 +78,8 @@ func (l *Log) writeSegmentList(withActive bool) { l.replaceSegmentList(withActiv
 func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 	l.list.Lock()
 	defer l.list.Unlock()
-	var list []listedSegment
 	segs := l.state.Load().segments
+	list := l.listLackingEnds(segs)
 	for i, seg := range segs {
 		sum, hasAborts, err := seg.TxnIndexChecksum()
 		closed := i+1 < len(segs)
@@ -119,7 +139,7 @@ func keepEvidence(list, old []listedSegment, segs []*segment.Segment) []listedSe
 	for _, was := range old {
 		if seg := segmentAt(segs, was.base); was.sizeBytes == stillOpen {
 			open = append(open, was)
-		} else if seg == nil || seg.Size() < was.sizeBytes {
+		} else if seg == nil || seg.Size() < was.sizeBytes || was == lackingEnd(was.base, seg.Size()) && len(seg.Holes()) > 0 && !slices.Contains(list, was) {
 			list = append(list, was)
 		} else if sum, _, _ := seg.TxnIndexChecksum(); was == (listedSegment{was.base, seg.Size(), sum}) && !slices.Contains(list, was) {
 			list = append(list, was) // That of the active segment, from a clean stop.
