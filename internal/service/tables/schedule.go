@@ -495,7 +495,8 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 		}
 		reach := s.backupReach()
 		s.mu.Lock()
-		s.refreshLocked() // The job may have waited for long, and the retention may be longer now.
+		c.isUnpublished = publish // A flush waits for the check of the files, but must not wait for a merge.
+		s.refreshLocked()         // The job may have waited for long, and the retention may be longer now.
 		p := s.policyLocked(h, reach)
 		s.mu.Unlock()
 		result, err := s.keeper.Upkeep(ctx, h.ID, p)

@@ -1,7 +1,9 @@
 package tablestest
 
 import (
+	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,6 +69,38 @@ func TestStatusNamesAPartitionWithoutALeader(t *testing.T) {
 		c.must(c.Stop(c.leader("t", 0)))
 		if trouble := c.awaitTrouble("t", "log"); !strings.Contains(trouble, "partition 0 has no leader") {
 			t.Errorf("the trouble is %q", trouble)
+		}
+	})
+}
+
+// The first check of the files after a restart fails. The second passes, and a slow merge follows it.
+func TestFlushDoesNotWaitForAMerge(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		var isReadable, isMerging atomic.Bool
+		c.lake.SetFaults(func(call objectstore.Call) (f objectstore.Fault) {
+			switch {
+			case !strings.HasSuffix(call.Key, ".parquet"):
+			case call.Op != objectstore.OpPut && !isReadable.Load():
+				f.Err = errors.New("down")
+			case call.Op == objectstore.OpPut && isReadable.Load():
+				isMerging.Store(true)
+				f.Delay = 5 * time.Minute
+			}
+			return f
+		})
+		c.createTopic("t", 1)
+		for range 40 {
+			c.produce("t", 0, "a")
+			time.Sleep(time.Minute)
+		}
+		c.must(c.Restart())
+		c.awaitTrouble("t", "store")
+		isReadable.Store(true)
+		for i := 0; i < 600 && !isMerging.Load(); i++ {
+			time.Sleep(time.Second)
+		}
+		if isFlushed := c.isFlushed(40); !isFlushed || !isMerging.Load() {
+			t.Errorf("the flush passes: %t; a merge has begun: %t", isFlushed, isMerging.Load())
 		}
 	})
 }
