@@ -152,6 +152,7 @@ func (s *sim) loseSource() bool {
 	}
 	if s.seed%3 == 1 {
 		s.loseLeaderAtRestart()
+		sleep(2 * time.Second) // The followers that it has held back still raise the high watermark.
 	}
 	s.rememberSource()
 	s.setCut(true)
