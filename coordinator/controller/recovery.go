@@ -193,7 +193,7 @@ func (c *partitionChange) chooseByLogs() int32 {
 // haveLogsVanished reports whether committed records may be only on disks that have gone from their nodes. Such a disk
 // may only be unmounted. At least minISR replicas got each record, but a power cut may have taken it from the others.
 func (c *partitionChange) haveLogsVanished(logs []reportedLog) bool {
-	if !slices.ContainsFunc(logs, func(l reportedLog) bool { return l.Lacking && l.LastEpoch() < 0 }) {
+	if !slices.ContainsFunc(logs, func(l reportedLog) bool { return l.Lacking && l.LastEpoch() < 0 && !l.Purged }) {
 		return false
 	}
 	doubtful := 0

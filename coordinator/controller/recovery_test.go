@@ -467,3 +467,15 @@ func TestCommonEnd(t *testing.T) {
 		}
 	}
 }
+
+// The disk of broker 3 was full before a power cut of all nodes. Its records are all below the log start.
+func TestPurgedLogHasNotVanished(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	c.stop(1, 2, 3)
+	c.restart(1, 2, 3)
+	c.assignDirectory(3, LostDirID())
+	c.report(1, logOf(9, 0, 6))
+	c.report(2, logOf(8, 0, 6))
+	c.report(3, logOf(6), lacking, func(r *logreport.Report) { r.Purged = true })
+	c.expectLeader(1, "after all reports")
+}

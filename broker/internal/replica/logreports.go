@@ -74,6 +74,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	r.Log = logreport.Log{
 		End: p.LogEndOffset(), HighWatermark: p.HighWatermark(),
 		Damaged: p.owner.state.Damaged() || p.log.IsOvertaken(), Lacking: p.owner.state.LacksRecords(),
+		Purged: p.LogStartOffset() == p.LogEndOffset() && p.log.Size() > 0,
 	}
 	holes := append(p.log.Holes(), p.log.Lost()...)
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.

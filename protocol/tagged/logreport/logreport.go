@@ -35,6 +35,8 @@ type Log struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// Lacking says that the replica is known to have lost records, for example with its disk.
 	Lacking bool `json:"lacking,omitempty"`
+	// Purged says that the files have records, but only below the log start offset. So the log has not vanished with its disk.
+	Purged bool `json:"purged,omitempty"`
 }
 
 // Epoch is a leader epoch and the offset of its first record.

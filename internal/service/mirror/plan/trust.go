@@ -85,7 +85,11 @@ func (w World) BeforeGap(reports Reports, topics []string) string {
 	for _, name := range topics {
 		for i := range w.Local[name].Partitions {
 			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason != "" || p.Committed < max(w.progress(name, i).GapsBelow, p.ThinnedEnd) {
-				return client.TopicPartition{Topic: name, Partition: i}.String()
+				at := client.TopicPartition{Topic: name, Partition: i}.String()
+				if p.Reason != "" {
+					at += ", which has the state " + Explain(p) + ","
+				}
+				return at
 			}
 		}
 	}
