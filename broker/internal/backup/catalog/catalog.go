@@ -182,7 +182,10 @@ func (t *track) observe(n *Note) {
 	if diverged {
 		t.rebase, t.mergeFrom = nil, 0
 	}
-	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil {
+	// Deleted records can return to a disk, and may never have been uploaded. If the cut called them tiered, a restore would
+	// take an upload from after the cut, whose transactions may have ended in another way.
+	isDeletionUndone := n.Tiered && n.Start < t.LogStart
+	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone {
 		t.begin(n)
 	} else {
 		// A new leader may have an older start. The backup does not fetch again what it has dropped.

@@ -174,3 +174,20 @@ func TestSweepKeepsTheLastWholeCut(t *testing.T) {
 		}
 	}
 }
+
+func TestCutCallsOnlyUploadedRecordsTiered(t *testing.T) {
+	type starts struct{ log, local int64 }
+	for name, tc := range map[string]struct{ before, now, want starts }{
+		"a new leader has more on its disk":           {starts{5, 10}, starts{5, 5}, starts{5, 10}},
+		"deleted records return in the bucket":        {starts{5, 10}, starts{0, 5}, starts{0, 10}},
+		"deleted records return on the disk":          {starts{10, 10}, starts{0, 0}, starts{0, 0}},
+		"they return between two parts of the bucket": {starts{5, 10}, starts{0, 4}, starts{0, 4}},
+	} {
+		c := New(nil)
+		round(c, noon, Note{Tiered: true, LogStart: tc.before.log, Start: tc.before.local, End: 20}, Cleaning{})
+		_, cut := round(c, noon, Note{LeaderEpoch: 1, Tiered: true, LogStart: tc.now.log, Start: tc.now.local, End: 20}, Cleaning{})
+		if p := cut.Partitions[partition]; (starts{p.LogStart, p.Start}) != tc.want || cut.Trouble != "" {
+			t.Errorf("%s: the cut is %+v", name, cut)
+		}
+	}
+}
