@@ -192,14 +192,20 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 	if t.start == t.end {
 		return log.TruncateFully(p.Start)
 	}
+	// The cut decides how these transactions end, and it may lack their markers. Other producers are fenced or begin a new sequence.
+	open, err := t.folder.OpenTxnsAt(ctx, t.ledger, t.end, w.Retry)
+	if harmOf(err) != "" { // One tiered object must not keep the cluster from coming back.
+		w.progress.printf("WARNING: the restore cannot tell which transactions of %s-%d are open at offset %d: %v\n", p.topic.Name, p.index, t.end, err)
+	} else if err != nil {
+		return err
+	}
 	if !w.ReadOnly { // Otherwise the leader would adopt the newest ledger, which may be that of another restore.
 		t.ledger.Version = ledger.Handover(w.generation)
 		if err := w.Retry(ctx, func() error { return t.folder.PutLedger(ctx, t.ledger) }); err != nil {
 			return err
 		}
 	}
-	// No transaction is open in the tiered records, and old producers are fenced or begin a new sequence.
-	return log.ContinueFromBucket(t.start, p.Start, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(nil))
+	return log.ContinueFromBucket(t.start, p.Start, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(open))
 }
 
 // claim stops the old cluster's uploads and deletions of a tiered partition.

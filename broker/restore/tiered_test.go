@@ -272,3 +272,29 @@ func TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords(t *testing.T)
 		expectText(t, second.restore(o), "as generation 2")
 	})
 }
+
+func TestRestoreWarnsIfItCannotReadTheOpenTransactions(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := startWithTieredTopic(t, store)
+		tier(old, "k=0")
+		old.stop(nil)
+		deleteAuxes(t, store)
+		expectText(t, newTieringNode(t, store).restore(restore.Options{}), "cannot tell which transactions of t-0 are open at offset 1")
+	})
+}
+
+// deleteAuxes returns a function that brings them back.
+func deleteAuxes(t *testing.T, store *objectstore.Mem) (undo func()) {
+	saved := map[string][]byte{}
+	for _, key := range store.Keys() {
+		if strings.HasSuffix(key, ".aux") {
+			saved[key], _ = objectstore.GetAll(t.Context(), store, key)
+			must(t, store.Delete(t.Context(), key))
+		}
+	}
+	return func() {
+		for key, data := range saved {
+			must(t, objectstore.PutBytes(t.Context(), store, key, data))
+		}
+	}
+}
