@@ -199,6 +199,7 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 	} else if err != nil {
 		return err
 	}
+	open = t.reopenLateAborts(open)
 	if !w.ReadOnly { // Otherwise the leader would adopt the newest ledger, which may be that of another restore.
 		t.ledger.Version = ledger.Handover(w.generation)
 		if err := w.Retry(ctx, func() error { return t.folder.PutLedger(ctx, t.ledger) }); err != nil {
@@ -206,6 +207,19 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 		}
 	}
 	return log.ContinueFromBucket(t.start, p.Start, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(open))
+}
+
+// reopenLateAborts moves the transactions whose abort may be from after the cut out of the ledger, and adds them to the open
+// ones. If the restored log aborts one, its leader lists it again. So the log must know it, also if no Aux does.
+func (t tieredPart) reopenLateAborts(open []producer.SnapshotEntry) []producer.SnapshotEntry {
+	for _, a := range t.ledger.TakeLateAbortsFrom(t.end) {
+		if i := slices.IndexFunc(open, func(p producer.SnapshotEntry) bool { return p.ProducerID == a.ProducerID }); i >= 0 {
+			open[i].TxnFirst = min(open[i].TxnFirst, a.First)
+		} else if a.First < t.end {
+			open = append(open, producer.SnapshotEntry{ProducerID: a.ProducerID, TxnFirst: a.First, LastSequence: -1, LastOffset: -1, CoordinatorEpoch: -1})
+		}
+	}
+	return open
 }
 
 // claim stops the old cluster's uploads and deletions of a tiered partition.

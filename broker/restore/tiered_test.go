@@ -1,7 +1,9 @@
 package restore_test
 
 import (
+	"errors"
 	"io"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
@@ -297,4 +300,53 @@ func deleteAuxes(t *testing.T, store *objectstore.Mem) (undo func()) {
 			must(t, objectstore.PutBytes(t.Context(), store, key, data))
 		}
 	}
+}
+
+// loseTieredMarker returns a stopped node that has tiered a transaction as committed, and has then lost its marker and its coordinator's log.
+func loseTieredMarker(t *testing.T, store *objectstore.Mem) *cluster {
+	c := newTieringNode(t, store).start()
+	c.createTopic("t", 1, "remote.storage.enable=true", "local.retention.bytes=1", "internal.segment.bytes=100")
+	producer := c.client(kgo.TransactionalID("tx"))
+	must(t, producer.BeginTransaction())
+	c.produce(producer, "t", "k=0")
+	must(t, producer.EndTransaction(t.Context(), true))
+	waitForCut()
+	c.stop(nil)
+	for _, name := range []string{"t-0/00000000000000000001.log", "__transaction_state-0/00000000000000000000.log", "__transaction_state-1/00000000000000000000.log"} {
+		if file, err := c.nodes[0].FS.OpenFile("/data/"+name, os.O_RDWR, 0); !errors.Is(err, os.ErrNotExist) {
+			must(t, err)
+			must(t, errors.Join(file.Truncate(0), file.Close()))
+		}
+	}
+	return c
+}
+
+func TestEachCutHasItsOwnEndOfATieredTransaction(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := loseTieredMarker(t, store)
+		committed := restore.Choice{At: time.Now()}
+		waitForCut()
+		old.start()
+		letPass(20 * time.Minute)
+		old.expect("t", "")
+		old.stop(nil)
+		aborted := restore.Choice{At: time.Now()}
+		waitForCut()
+		expectCopy(t, store, committed, "0")
+		expectCopy(t, store, aborted, "")
+		for at, want := range map[restore.Choice]string{committed: "0:k=0", aborted: ""} {
+			for _, lacksAuxes := range []bool{false, true} {
+				c, undo := newTieringNode(t, store.Clone()), func() {}
+				if lacksAuxes {
+					undo = deleteAuxes(t, c.store)
+				}
+				c.restore(restore.Options{Choice: at})
+				undo()
+				c.start().expect("t", want)
+				tier(c, "k=new")
+				c.expect("t", strings.TrimSpace(want+" 2:k=new"))
+				c.stop(nil)
+			}
+		}
+	})
 }

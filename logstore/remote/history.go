@@ -34,7 +34,8 @@ func (h History) startIn(l *ledger.Ledger) int64 {
 // LedgerOf returns the ledger that has the most of a history's records, and the first offset that it has. That is the
 // newest ledger of Folder.Generation, or one that was set aside. The error is ErrNoLedger if none has any.
 //
-// The ledger begins at that offset: it lacks the deletions that were decided later, and have not happened yet.
+// The ledger begins at that offset: it lacks the deletions that were decided later, and have not happened yet. It may have
+// later aborts; see Ledger.TakeLateAbortsFrom.
 func (f Folder) LedgerOf(ctx context.Context, h History) (best *ledger.Ledger, start int64, err error) {
 	start = h.End
 	consider := func(l *ledger.Ledger) {

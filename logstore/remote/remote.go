@@ -87,6 +87,9 @@ func (f Folder) NewestLedger(ctx context.Context) (*ledger.Ledger, error) {
 	if f.History != nil {
 		if h, ok := f.History(); ok {
 			l, _, err := f.LedgerOf(ctx, h)
+			if err == nil {
+				l.TakeLateAbortsFrom(h.End) // A read takes those of the cut from the disk.
+			}
 			return l, err
 		}
 	}

@@ -52,6 +52,21 @@ func (l *Ledger) LateAbortsIn(from, to int64) (txns []producer.AbortedTxn) {
 	return txns
 }
 
+// TakeLateAbortsFrom removes and returns the late aborts that reach up to the offset at which a restored disk begins. Their
+// markers come after that offset, perhaps only after the cut. So the restored log must tell how these transactions end.
+func (l *Ledger) TakeLateAbortsFrom(offset int64) (taken []LateAbort) {
+	var kept []LateAbort
+	for _, a := range l.LateAborts {
+		if a.End < offset {
+			kept = append(kept, a)
+		} else {
+			taken = append(taken, a)
+		}
+	}
+	l.LateAborts = kept
+	return taken
+}
+
 // keepLateAborts keeps them for the offsets [from, end).
 func (l *Ledger) keepLateAborts(from, end int64) {
 	for i := range l.LateAborts {

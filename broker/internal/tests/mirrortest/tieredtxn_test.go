@@ -4,11 +4,13 @@ import (
 	"errors"
 	"io"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // withTieredTxn plays with a mirror whose only record is in the bucket. The marker of its transaction is on the disk.
@@ -59,4 +61,58 @@ func TestRestoreKeepsATieredTransactionOpen(t *testing.T) {
 		b.produce("t", "k=new")
 		b.awaitRecords("t", committed, "2:k=new")
 	})
+}
+
+func TestRestoreTakesNoAbortFromAfterItsCut(t *testing.T) {
+	for name, c := range map[string]struct {
+		cut     string
+		isDrill bool
+		want    string
+	}{
+		"a restore has the commit":         {"committed", false, "0:k=0"},
+		"a drill has the commit":           {"committed", true, "0:k=0"},
+		"a restore copies the commit":      {"open", false, "0:k=0"},
+		"a drill waits for the marker":     {"open", true, ""},
+		"a restore keeps an earlier abort": {"aborted", false, ""},
+		"a drill keeps an earlier abort":   {"aborted", true, ""},
+		"a restore keeps a tiered abort":   {"tiered", false, "2:k=new"},
+		"a drill keeps a tiered abort":     {"tiered", true, "2:k=new"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withTieredTxn(t, true, func(a, b *cluster) {
+				cuts := map[string]time.Time{}
+				note := func(state string) {
+					sleep(10 * time.Second)
+					cuts[state] = time.Now().Add(-2 * time.Second)
+				}
+				note("committed")
+				a.stop()
+				b.loseMarker()
+				note("open")
+				b.promoteAfterLoss("a")
+				note("aborted")
+				b.produce("t", "k=new")
+				b.awaitTiered("t", 2)
+				note("tiered")
+
+				b.restoreAt(cuts[c.cut], c.isDrill)
+				if c.cut == "open" && c.isDrill {
+					if l, err := b.tryRead("t", 0, committed); err == nil || !strings.Contains(err.Error(), "no records at offset 0") {
+						b.t.Errorf("a reader passes the open transaction: %v, %v", l, err)
+					}
+					return
+				}
+				if c.cut == "open" {
+					a.start()
+					b.do(mirrorstate.Resume, "a")
+				}
+				b.awaitRecords("t", committed, c.want)
+				if c.cut == "aborted" && !c.isDrill { // The abort must outlast its marker on the disk.
+					b.produce("t", "k=other")
+					b.awaitTiered("t", 2)
+					b.awaitRecords("t", committed, "2:k=other")
+				}
+			})
+		})
+	}
 }
