@@ -17,21 +17,28 @@ type LateAbort struct{ ProducerID, First, End int64 }
 // AwaitsTxns reports whether Next looks at Facts.Aborted and Facts.IsTxnOpen.
 func (w *Writer) AwaitsTxns() bool { return w.confirmed && !w.hasLateAborts }
 
-// beginLateAborts begins a ledger with the late aborts that the confirmed one lacks, and reports whether it did.
-func (w *Writer) beginLateAborts(nowMs int64, f Facts) bool {
+// beginLateAborts begins a ledger with the late aborts that the confirmed one lacks, or returns a task that must come
+// first. ok is false if it does neither.
+func (w *Writer) beginLateAborts(nowMs int64, f Facts) (_ Task, ok bool) {
 	l := w.current
 	if w.hasLateAborts || f.IsTxnOpen {
-		return false
+		return Task{}, false
 	}
-	uploadedIn := EpochAt(l.Epochs, l.End-1)
-	if n := len(l.Entries); n > 0 {
+	uploadedIn, n := EpochAt(l.Epochs, l.End-1), len(l.Entries)
+	if n > 0 {
 		uploadedIn = max(uploadedIn, l.Entries[n-1].ID.Epoch)
 	}
 	next := l.Clone()
 	for _, t := range f.Aborted {
 		a := LateAbort{t.ProducerID, t.First, l.End}
 		if t.First < l.End && l.End <= t.Last && l.Deleted < l.End && EpochAt(f.Epochs, t.Last) > uploadedIn && !slices.Contains(l.LateAborts, a) {
+			if n > 0 && !w.hasTriedLastAux {
+				return Task{Kind: Get, Key: l.Entries[n-1].AuxKey()}, true
+			}
 			next.LateAborts = append(next.LateAborts, a)
+			if slices.ContainsFunc(w.uploadedAborts, func(u producer.AbortedTxn) bool { return u.ProducerID == t.ProducerID && u.First == t.First }) {
+				continue // The lost marker was an abort, too, so readers lose nothing.
+			}
 			w.notices = append(w.notices, fmt.Errorf("the transaction at offset %d had ended when it was uploaded, but a leader was elected without "+
 				"its marker and has aborted it; readers of committed records no longer get it from the bucket either", t.First))
 		}
@@ -39,7 +46,15 @@ func (w *Writer) beginLateAborts(nowMs int64, f Facts) bool {
 	if w.hasLateAborts = len(next.LateAborts) == len(l.LateAborts); !w.hasLateAborts {
 		w.store(nowMs, next)
 	}
-	return !w.hasLateAborts
+	return Task{}, !w.hasLateAborts
+}
+
+// onLastAux takes the Aux of the newest entry. It only spares a notice, so a failure must not delay the late aborts.
+func (w *Writer) onLastAux(r Result) {
+	w.hasTriedLastAux = true
+	if aux, err := DecodeAux(w.current.Entries[len(w.current.Entries)-1], r.Data); r.Err == nil && err == nil {
+		w.uploadedAborts = aux.Aborted
+	}
 }
 
 // LateAbortsIn returns the late aborts that overlap the offsets [from, to). Their Last is not above their marker.

@@ -45,6 +45,9 @@ type Writer struct {
 	notices   []error
 	// hasLateAborts says that the confirmed ledger has all that concern the uploads of earlier terms.
 	hasLateAborts bool
+	// uploadedAborts are those in the Aux of the newest entry. The writer tries once to read it, before its first late abort.
+	uploadedAborts  []producer.AbortedTxn
+	hasTriedLastAux bool
 
 	running     Task
 	lanes       [laneCount]lane
@@ -251,8 +254,8 @@ func (w *Writer) decide(nowMs int64, f Facts) Task {
 	if !w.confirmed {
 		return w.beginFirstLedger(nowMs, f)
 	}
-	if w.beginLateAborts(nowMs, f) || w.beginChange(nowMs, f) {
-		return Task{}
+	if load, ok := w.beginLateAborts(nowMs, f); ok || w.beginChange(nowMs, f) {
+		return load
 	}
 	upload := Task{Kind: Upload, From: max(w.current.End, w.current.Start, f.LocalStart), To: f.Ready, lane: uploadLane}
 	if upload.From >= upload.To || f.Purge || !w.hasLateAborts {
@@ -449,6 +452,10 @@ func (w *Writer) store(nowMs int64, l *Ledger) {
 func (w *Writer) Done(nowMs int64, r Result) {
 	t := w.running
 	w.running = Task{}
+	if t.Kind == Get && strings.HasSuffix(t.Key, auxSuffix) {
+		w.onLastAux(r)
+		return
+	}
 	if t.Kind == Get && strings.HasPrefix(t.Key, CutFolder) && errors.Is(r.Err, ErrDamaged) { // An encrypted store notices that itself.
 		r = Result{}
 	}

@@ -116,3 +116,22 @@ func TestRestoreTakesNoAbortFromAfterItsCut(t *testing.T) {
 		})
 	}
 }
+
+func TestAbortThatIsCopiedAgainIsNoLoss(t *testing.T) {
+	for _, commit := range []bool{false, true} {
+		withTieredTxn(t, commit, func(a, b *cluster) {
+			if commit {
+				a.stop()
+			}
+			if b.loseMarker(); commit {
+				b.promoteAfterLoss("a")
+			} else {
+				b.awaitSame(a, "t")
+			}
+			sleep(10 * time.Second)
+			if isReported := strings.Contains(b.logged(), "records in the bucket are lost"); isReported != commit {
+				b.t.Errorf("the bucket has it as committed: %v; a loss is reported: %v", commit, isReported)
+			}
+		})
+	}
+}
