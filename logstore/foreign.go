@@ -19,7 +19,7 @@ const foreignPrefix = "foreign-"
 func (l *Log) setForeignSegmentsAside(now time.Time, found logDirListing, known *earlierState) (logDirListing, error) {
 	sizes := map[int64]int64{}
 	for _, s := range known.listed {
-		if s.sizeBytes != stillOpen {
+		if s.sizeBytes >= 0 {
 			sizes[s.base] = s.sizeBytes
 		}
 	}

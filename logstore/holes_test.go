@@ -714,7 +714,7 @@ func TestCompactedLogKeepsItsHoleThroughKills(t *testing.T) {
 	config := holesConfig
 	config.Compact = true
 	for _, lost := range []int{0, 1} {
-		for _, also := range []string{"nothing", "a later start", "a lost list", "a truncation"} {
+		for _, also := range []string{"nothing", "a later start", "a lost list", "a truncation", "a kill during one"} {
 			t.Run(fmt.Sprintf("segment %d and %s", lost, also), func(t *testing.T) {
 				disk := fixedBootIDFS{vfs.NewMemFS()}
 				s, l := openLog(t, disk, config)
@@ -738,6 +738,8 @@ func TestCompactedLogKeepsItsHoleThroughKills(t *testing.T) {
 					}
 					if also == "a truncation" {
 						err = l.Truncate(segs[4].BaseOffset() + 1)
+					} else if also == "a kill during one" {
+						err = l.changeClosedSegments(func() error { return nil })
 					}
 					disk = fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 				}

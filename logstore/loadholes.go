@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -146,15 +147,19 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	if start >= found.bases[0] {
 		return found, nil
 	}
-	// The log may start within a batch, which a repair must bring back whole. Only the checkpoint then hides the earlier offsets.
-	if lower := slices.DeleteFunc(slices.Clone(known.bases), func(base int64) bool {
-		return base > start || found.bases[0]-base > maxRelative
-	}); start == known.start && len(lower) > 0 {
-		start = slices.Max(lower)
+	if start == known.start { // Only the checkpoint can hide earlier offsets.
+		start = known.lostBase(found.bases[0])
 	}
-	if l.MayBeCompacted() { // First, because the new file hides the loss from the next start.
-		if err := l.addToSegmentList(fmt.Appendf(nil, segmentLineFormat, start, lacksEnd, 0)); err != nil {
+	if l.MayBeCompacted() { // First, because the new file hides the loss from the next start. On a full disk, the load tries again.
+		if err := l.addToSegmentList(fmt.Appendf(nil, segmentLineFormat, start, lacksEnd, 0)); err != nil && !vfs.IsNoSpace(err) {
 			return found, err
+		}
+	}
+	for _, offset := range found.snapshots {
+		if start <= offset && offset < known.start { // No repair brings back the markers between it and the log start.
+			if err := l.dir.Delete(logfiles.FileName(offset, logfiles.SnapshotSuffix)); err != nil {
+				return found, err
+			}
 		}
 	}
 	empty := segment.New(l.dir, start, "", 0, now)
@@ -172,6 +177,19 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	}
 	known.firstLost = true
 	return l.listDirectory()
+}
+
+// lostBase returns the base offset of the lost segment that had the log start, or that start if no file tells it. The log may start
+// within a batch, which a repair must bring back whole. next is the base offset of the first segment that is left.
+func (e *earlierState) lostBase(next int64) int64 {
+	bases := slices.Clone(e.bases)
+	if e.manifest != nil {
+		bases = append(bases, e.manifest.segmentBases()...)
+	}
+	if bases = slices.DeleteFunc(bases, func(base int64) bool { return base > e.start || next-base > maxRelative }); len(bases) == 0 {
+		return e.start
+	}
+	return slices.Max(bases)
 }
 
 // scanSegment rebuilds the indexes of segs[i], passes its batches to visit, and applies them to

@@ -405,7 +405,7 @@ const maxLostMarkers = 1024
 
 // keepHole carries the offsets [from, to) of a hole over to the copy.
 func (c *segmentCopy) keepHole(h Hole, from, to int64) error {
-	if from >= to {
+	if from >= to || c.old.Size() == 0 && to <= c.patch.st.start { // The lost file had begun with deleted records.
 		return nil
 	}
 	if err := c.flush(); err != nil {

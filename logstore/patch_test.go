@@ -310,8 +310,8 @@ func TestLostFirstSegmentOfALogThatStartsWithinABatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() || l.StartOffset() != start {
-			t.Fatalf("the log starts at %d, has the damage %v, and needs a rewrite: %t", l.StartOffset(), l.Damage(), l.NeedsRewrite())
+		if scrubAll(t, l); len(l.state.Load().segments[0].Holes()) > 0 || l.NeedsRewrite() || l.StartOffset() != start {
+			t.Fatalf("the log starts at %d, has the holes %v, and needs a rewrite: %t", l.StartOffset(), l.state.Load().segments[0].Holes(), l.NeedsRewrite())
 		}
 		closeStore(t, s)
 		s, l = openLog(t, stopped.disk, holesConfig)

@@ -101,11 +101,7 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 		cleaned, old = parseSegmentList(text)
 		list = keepEvidence(list, old, segs)
 	}
-	lines := []byte(cleaned + "\n")
-	for _, s := range list {
-		lines = fmt.Appendf(lines, segmentLineFormat, s.base, s.sizeBytes, s.sum)
-	}
-	text := string(append(lines, l.list.unindexedLinesLocked(segs)...))
+	text := string(append(encodeSegmentList(cleaned, list), l.list.unindexedLinesLocked(segs)...))
 	if len(list)+len(l.list.unindexed) == 0 && !l.list.exists || text == l.list.written || l.list.changing > 0 {
 		return
 	}
@@ -119,6 +115,14 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 		return
 	}
 	l.list.isDue, l.list.written = false, text
+}
+
+func encodeSegmentList(cleaned string, list []listedSegment) []byte {
+	lines := []byte(cleaned + "\n")
+	for _, s := range list {
+		lines = fmt.Appendf(lines, segmentLineFormat, s.base, s.sizeBytes, s.sum)
+	}
+	return lines
 }
 
 // retrySegmentList writes the list if the last try has failed, as on a full disk.
@@ -149,14 +153,18 @@ func keepEvidence(list, old []listedSegment, segs []*segment.Segment) []listedSe
 }
 
 // changeClosedSegments runs change, which may remove or shorten closed segments. The list does not exist
-// meanwhile, because after a crash it would make the change look like damage.
+// meanwhile, because after a crash it would make the change look like damage. Only its known holes stay, if the disk has room.
 func (l *Log) changeClosedSegments(change func() error) error {
 	l.list.Lock()
 	var err error
-	if l.list.exists {
+	cleaned := strconv.FormatInt(l.confirmed.Load(), 10)
+	if holes := l.listLackingEnds(l.state.Load().segments); len(holes) > 0 && l.dir.ReplaceFile(segmentListName, encodeSegmentList(cleaned, holes)) == nil {
+		l.list.exists = true
+	} else if l.list.exists {
 		err = l.dir.DeleteDurably(segmentListName)
+		l.list.exists = err != nil
 	}
-	l.list.exists, l.list.written = l.list.exists && err != nil, ""
+	l.list.written = ""
 	l.list.changing++
 	l.list.Unlock()
 	if err == nil {
