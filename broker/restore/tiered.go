@@ -194,10 +194,10 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 	}
 	// The cut decides how these transactions end, and it may lack their markers. Other producers are fenced or begin a new sequence.
 	open, err := t.folder.OpenTxnsAt(ctx, t.ledger, t.end, w.Retry)
-	if harmOf(err) != "" { // One tiered object must not keep the cluster from coming back.
+	if harmOf(err) != "" || err != nil && w.SkipDamaged && ctx.Err() == nil { // One tiered object must not keep the cluster from coming back.
 		w.progress.printf("WARNING: the restore cannot tell which transactions of %s-%d are open at offset %d: %v\n", p.topic.Name, p.index, t.end, err)
 	} else if err != nil {
-		return err
+		return fmt.Errorf("finding the open transactions of %s-%d: %w; if that object cannot be read any more, add --skip-damaged", p.topic.Name, p.index, err)
 	}
 	open = t.reopenLateAborts(open)
 	if !w.ReadOnly { // Otherwise the leader would adopt the newest ledger, which may be that of another restore.

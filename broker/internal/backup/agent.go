@@ -240,12 +240,11 @@ func (a *Agent) begin(ctx context.Context) error {
 // soon as it has committed them.
 func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	log := p.Log()
-	n := &catalog.Note{ID: catalog.ID{Topic: p.TopicID(), Index: p.Index()}, LeaderEpoch: epoch, LogStart: p.LogStartOffset(), End: -1}
+	n := &catalog.Note{ID: catalog.ID{Topic: p.TopicID(), Index: p.Index()}, LeaderEpoch: epoch, End: -1}
 	for _, e := range log.LocalEpochs() { // Before the start, so that they reach back to it.
 		n.Epochs = append(n.Epochs, catalog.EpochStart{Epoch: e.Epoch, Start: e.Start})
 	}
-	n.Start = log.LocalStartOffset()
-	n.LogStart = min(n.LogStart, n.Start)
+	n.LogStart, n.Start = log.StartOffsets() // Together, or a deletion in between would look like tiered records.
 	n.Tiered = log.Config().Tiered || n.LogStart < n.Start
 	if n.LogStart < n.Start && (len(n.Epochs) == 0 || n.Epochs[0].Start >= n.Start) {
 		before := catalog.EpochStart{Epoch: ledger.EpochAt(remote.EpochsForLedger(log.KnownEpochs()), n.Start-1), Start: n.Start - 1}
