@@ -2,6 +2,7 @@ package export
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -31,10 +32,10 @@ func decodeState(text []byte) (s *State, ok bool) {
 	return s, json.Unmarshal(text, s) == nil && s.isValid()
 }
 
-// checksumOf reads in large pieces, because each can be a request to a bucket.
-func checksumOf(file io.ReaderAt, size int64) (uint32, error) {
+// checksumOf reads in large pieces, because each can be a request to a bucket. It also writes them to the copies.
+func checksumOf(file io.ReaderAt, size int64, copies ...io.Writer) (uint32, error) {
 	sum := crc32.NewIEEE()
-	_, err := io.CopyBuffer(sum, io.NewSectionReader(file, 0, size), make([]byte, min(max(size, 1), 4<<20)))
+	_, err := io.CopyBuffer(io.MultiWriter(append(copies, sum)...), io.NewSectionReader(file, 0, size), make([]byte, min(max(size, 1), 4<<20)))
 	return sum.Sum32(), err
 }
 
@@ -51,6 +52,19 @@ func (e *exporter) checkFiles(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// download returns a copy of a file if that still has its checksum. The caller must close it.
+func (e *exporter) download(ctx context.Context, f File) (*tempFile, error) {
+	file, err := newTempFile()
+	if err != nil {
+		return nil, err
+	}
+	if sum, err := checksumOf(e.place.file(ctx, f), f.Bytes, file); err != nil || sum != f.CRC32 {
+		file.close()
+		return nil, cmp.Or(err, errChangedFile(f))
+	}
+	return file, nil
 }
 
 func errChangedFile(f File) error {

@@ -500,7 +500,12 @@ func (e *exporter) rewrite(ctx context.Context, i int) error {
 	}
 	defer file.close()
 	s, old := e.state, e.state.Files[i]
-	info, err := datafile.Merge(file, s.Schema, []datafile.File{e.place.file(ctx, old)}, 0)
+	checked, err := e.download(ctx, old) // The new checksum would hide a change in the store.
+	if err != nil {
+		return err
+	}
+	defer checked.close()
+	info, err := datafile.Merge(file, s.Schema, []datafile.File{{ReaderAt: checked, Size: old.Bytes}}, 0)
 	if err != nil {
 		return err
 	}

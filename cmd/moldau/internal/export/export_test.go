@@ -1237,3 +1237,20 @@ func TestAPartitionHasNoLeaderAtTheStart(t *testing.T) {
 		r.WaitForRequests(refusals, 25)
 	})
 }
+
+func TestAFileThatHasChangedIsNotWrittenAgain(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.add(0, 2, 1)
+		r.options.Warn = func(text string) {
+			for _, key := range r.store.Keys() {
+				if strings.Contains(text, "written again") && strings.HasSuffix(key, ".parquet") {
+					file, _ := objectstore.GetAll(r.t.Context(), r.store, key)
+					r.must(objectstore.PutBytes(r.t.Context(), r.store, key, slices.Concat([]byte("X"), file[1:]))) // No checksum of a page covers it.
+				}
+			}
+		}
+		r.options.FileBytes = 1
+		r.fails("has changed")
+	})
+}

@@ -238,7 +238,7 @@ type tempFile struct {
 func newTempFile() (*tempFile, error) {
 	f, err := os.CreateTemp("", "moldau-export-")
 	if err != nil {
-		return nil, fmt.Errorf("%w; set TMPDIR to a directory with room for one file of the export", err)
+		return nil, fmt.Errorf("%w; set TMPDIR to a directory with room for two files of the export", err)
 	}
 	return &tempFile{scratch.New(f), f.Name(), os.Remove(f.Name()) == nil}, nil // So kill -9 leaves nothing behind. Windows refuses.
 }
