@@ -183,7 +183,8 @@ func (l *Log) readTiered(exists bool) error {
 	l.tiered.saved = t
 	l.tiered.state.Store(t)
 	l.changeTiered(func(t *tieredState) { // A crash may have undone more than the file says.
-		t.start, t.gap.end = min(t.start, l.LocalStartOffset()), min(t.gap.end, l.LocalStartOffset())
+		t.start = min(t.start, l.LocalStartOffset())
+		t.gap.end = min(t.gap.end, l.LocalStartOffset())
 		if t.gap.end <= t.gap.from {
 			t.gap = epochGap{}
 		}

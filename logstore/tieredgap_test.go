@@ -14,12 +14,12 @@ import (
 // diskWithOlderFolder has a log with the offsets 6 to 8 on disk, and a checkpoint which says that the disk begins at 20.
 func diskWithOlderFolder(t *testing.T) *vfs.MemFS {
 	disk := vfs.NewMemFS()
-	s, l := newTieredLog(t, disk)
+	s, _ := newTieredLog(t, disk)
 	if err := s.ApplyRetention(time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s) // Only now are the files of the removed segments gone.
-	s, l = openLog(t, disk, tieredConfig)
+	s, l := openLog(t, disk, tieredConfig)
 	closeWithoutFlush(t, s)
 	if err := vfs.WriteFileAtomic(disk, filepath.Join(filepath.Dir(l.Dir()), checkpoint.LogStarts), []byte("0\n1\n"+l.topic+" 0 20\n")); err != nil {
 		t.Fatal(err)

@@ -91,13 +91,13 @@ func TestFlushDoesNotWaitForAMerge(t *testing.T) {
 		c.createTopic("t", 1)
 		for range 40 {
 			c.produce("t", 0, "a")
-			time.Sleep(time.Minute)
+			pass(time.Minute)
 		}
 		c.must(c.Restart())
 		c.awaitTrouble("t", "store")
 		isReadable.Store(true)
 		for i := 0; i < 600 && !isMerging.Load(); i++ {
-			time.Sleep(time.Second)
+			pass(time.Second)
 		}
 		if isFlushed := c.isFlushed(40); !isFlushed || !isMerging.Load() {
 			t.Errorf("the flush passes: %t; a merge has begun: %t", isFlushed, isMerging.Load())
