@@ -102,6 +102,7 @@ func runIn(t *testing.T, dir string, nodes int, brokerSettings, topicSettings st
 			}
 		}()
 		c.createTopic("t", 1, tieredTopic, topicSettings)
+		synctest.Wait() // Otherwise a fault of the test may or may not hit the calls with which the nodes start.
 		play(c)
 	})
 }
