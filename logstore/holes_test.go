@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -714,7 +715,7 @@ func TestCompactedLogKeepsItsHoleThroughKills(t *testing.T) {
 	config := holesConfig
 	config.Compact = true
 	for _, lost := range []int{0, 1} {
-		for _, also := range []string{"nothing", "a later start", "a lost list", "a truncation", "a kill during one"} {
+		for _, also := range []string{"nothing", "a later start", "a lost list", "a truncation", "a kill during one", "one on a full disk"} {
 			t.Run(fmt.Sprintf("segment %d and %s", lost, also), func(t *testing.T) {
 				disk := fixedBootIDFS{vfs.NewMemFS()}
 				s, l := openLog(t, disk, config)
@@ -733,13 +734,20 @@ func TestCompactedLogKeepsItsHoleThroughKills(t *testing.T) {
 				}
 				err = errors.Join(err, disk.Remove(segs[lost].DataFilePath()))
 				for kills := range 3 {
-					if _, l = openLog(t, disk, config); err != nil || l.Damage() == nil {
+					faulty := vfs.NewFaultFS(disk)
+					if _, l = openLog(t, faulty, config); err != nil || l.Damage() == nil {
 						t.Fatalf("after %d kills the log has no hole: %v", kills, err)
 					}
-					if also == "a truncation" {
+					switch also {
+					case "a truncation":
 						err = l.Truncate(segs[4].BaseOffset() + 1)
-					} else if also == "a kill during one" {
+					case "a kill during one":
 						err = l.changeClosedSegments(func() error { return nil })
+					case "one on a full disk":
+						faulty.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: segmentListName + "*", Times: -1, Err: syscall.ENOSPC})
+						if err := l.Truncate(segs[4].BaseOffset() + 1); !vfs.IsNoSpace(err) || l.Err() != nil {
+							t.Errorf("the truncation gives %v, and leaves %v", err, l.Err())
+						}
 					}
 					disk = fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 				}

@@ -153,13 +153,15 @@ func keepEvidence(list, old []listedSegment, segs []*segment.Segment) []listedSe
 }
 
 // changeClosedSegments runs change, which may remove or shorten closed segments. The list does not exist
-// meanwhile, because after a crash it would make the change look like damage. Only its known holes stay, if the disk has room.
+// meanwhile, because after a crash it would make the change look like damage. Only its known holes stay. If they cannot be stored,
+// nothing changes.
 func (l *Log) changeClosedSegments(change func() error) error {
 	l.list.Lock()
 	var err error
 	cleaned := strconv.FormatInt(l.confirmed.Load(), 10)
-	if holes := l.listLackingEnds(l.state.Load().segments); len(holes) > 0 && l.dir.ReplaceFile(segmentListName, encodeSegmentList(cleaned, holes)) == nil {
-		l.list.exists = true
+	if holes := l.listLackingEnds(l.state.Load().segments); len(holes) > 0 {
+		err = l.dir.ReplaceFile(segmentListName, encodeSegmentList(cleaned, holes))
+		l.list.exists = l.list.exists || err == nil
 	} else if l.list.exists {
 		err = l.dir.DeleteDurably(segmentListName)
 		l.list.exists = err != nil

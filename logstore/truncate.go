@@ -56,7 +56,11 @@ func (l *Log) truncateToLocked(to int64) error {
 	if err := l.allowWideGapBefore(st, i); err != nil {
 		return l.wrapIOError("truncate", err)
 	}
-	truncate := func() error { return l.truncateLocked(now, st, i, to) }
+	hasBegun := false
+	truncate := func() error {
+		hasBegun = true
+		return l.truncateLocked(now, st, i, to)
+	}
 	var err error
 	if i+1 < len(st.segments) {
 		if err = l.changeClosedSegments(truncate); err == nil {
@@ -64,6 +68,9 @@ func (l *Log) truncateToLocked(to int64) error {
 		}
 	} else {
 		err = truncate()
+	}
+	if !hasBegun {
+		return l.wrapIOError("truncate", err)
 	}
 	if err != nil {
 		return l.markFailed(err) // The state in memory no longer matches the files.
