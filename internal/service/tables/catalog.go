@@ -146,10 +146,15 @@ func (s *service) serveRoute(w http.ResponseWriter, req *http.Request, r route) 
 		respond(w, nil, errNoNamespace)
 	default:
 		if !s.loads.Run(ctx, client, func() {
-			answer, err := r.serve(catalogRequest{s, req.WithContext(ctx), principal})
-			respond(w, answer, err)
+			var answer any
+			if answer, err = r.serve(catalogRequest{s, req.WithContext(ctx), principal}); err == nil {
+				respond(w, answer, nil)
+			}
 		}) {
-			respond(w, nil, errors.New("the catalog is busy"))
+			err = errors.New("the catalog is busy")
+		}
+		if err != nil { // Without the slot, which a user without rights could else hold by not taking a long refusal.
+			respond(w, nil, err)
 		}
 	}
 }

@@ -327,3 +327,20 @@ func TestStalledClientsOfTheRegistryStopNoTable(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusedClientsDelayNoOthers(t *testing.T) {
+	runWithUsers(t, "admin", func(c *cluster) {
+		for _, user := range slices.Repeat([]string{"reader", "manager"}, 16) {
+			conn, err := c.web.Dial(c.ctx(), "tcp", "127.0.0.1:8181")
+			c.must(err)
+			c.t.Cleanup(func() { conn.Close() })
+			fmt.Fprintf(conn, "GET /v1/namespaces/kafka/tables/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nAuthorization: Basic %s\r\n\r\n",
+				strings.Repeat("x", 5000), base64.StdEncoding.EncodeToString([]byte(user+":"+user)))
+			pass(10 * time.Millisecond)
+		}
+		began := time.Now()
+		if c.call("admin", http.MethodGet, catalog+"namespaces", ""); time.Since(began) > time.Second {
+			t.Errorf("the answer has taken %v", time.Since(began))
+		}
+	})
+}
