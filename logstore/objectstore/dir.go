@@ -2,7 +2,6 @@ package objectstore
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -70,8 +69,7 @@ func (d *Dir) put(ctx context.Context, key string, body io.ReaderAt, size int64)
 	if err := d.fs.MkdirAll(filepath.Dir(name), 0o750); err != nil {
 		return err
 	}
-	// The dot hides the file from List.
-	tmp := filepath.Join(filepath.Dir(name), "."+rand.Text()+".tmp")
+	tmp := filepath.Join(filepath.Dir(name), newUnfinishedName())
 	err := d.write(tmp, body, size)
 	if err == nil {
 		err = d.fs.Rename(tmp, name)

@@ -145,7 +145,7 @@ func (k *Keeper) eachPageOf(ctx context.Context, prefix string, use func(keys []
 }
 
 func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key string) bool, result *Tidied) error {
-	return k.eachPage(ctx, h, func(keys []string) error {
+	err := k.eachPage(ctx, h, func(keys []string) error {
 		if err := k.MayDelete(ctx); err != nil {
 			return Blame(CauseRestore, err)
 		}
@@ -159,6 +159,23 @@ func (k *Keeper) deleteIf(ctx context.Context, h *plan.Head, isGarbage func(key 
 			result.DeletedFiles += int64(len(some))
 		}
 		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return k.deleteUnfinished(ctx, h)
+}
+
+// deleteUnfinished may trust this broker's clock, because no table names such a file. At worst an upload is repeated.
+func (k *Keeper) deleteUnfinished(ctx context.Context, h *plan.Head) error {
+	before := k.Now()
+	if h.Dropped == nil {
+		before = before.Add(-time.Duration(k.Rules.Grace) * time.Millisecond)
+	}
+	return k.retry(ctx, func() error {
+		return errors.Join(
+			objectstore.DeleteUnfinished(ctx, k.Store, h.Folder()+"/data", before),
+			objectstore.DeleteUnfinished(ctx, k.Store, h.Folder()+"/metadata", before))
 	})
 }
 
