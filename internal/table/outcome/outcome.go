@@ -7,6 +7,8 @@
 //
 // A leader may have forgotten an abort by then. So the reader also keeps the committed transactions that are open at its
 // offset, and looks for their markers if the log has lost offsets behind it.
+//
+// What compaction has removed depends on later offsets in the same way; see [Thinning].
 package outcome
 
 import (

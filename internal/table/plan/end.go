@@ -23,6 +23,9 @@ type End struct {
 	TxnSpan int64 `json:"txn_span,omitzero"`
 	// Open has the outcomes of the transactions whose markers lie behind the end. The epochs do not cover those markers.
 	Open outcome.Open `json:"open,omitzero"`
+	// Thinned has the offsets that compaction had emptied before they were read. The newest thinning stays apart from all
+	// earlier ones, so that a fork seldom goes back to the table's first day.
+	Thinned []outcome.Thinning `json:"thinned,omitempty"`
 	// FollowsGap means that the log began at Offset or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitzero"`
 	// OldEnd is the offset behind the newest batch without an epoch that was read, or 0. Messages of the formats 0 and 1 have none.
@@ -91,7 +94,7 @@ func (e End) moveTo(offset int64, epoch int32) End {
 // Skip returns the end at the start of a log that has deleted the offsets between.
 func (e End) Skip(start int64) End {
 	e = e.moveTo(start, -1)
-	e.Open, e.FollowsGap = e.Open.Skip(start), true
+	e.Open, e.FollowsGap, e.Thinned = e.Open.Skip(start), true, nil
 	return e
 }
 
@@ -110,6 +113,18 @@ func (e End) GapEnd() int64 {
 // Rewind returns the newest end up to an offset whose epoch is known, so that a leader can confirm it. If there is
 // none, the end is not above the table's first offset. The result knows no outcomes.
 func (e End) Rewind(offset int64) End {
+	e = e.rewindRuns(offset)
+	var thinned []outcome.Thinning
+	for _, t := range e.Thinned {
+		if t.First < e.Offset {
+			thinned = append(thinned, t)
+		}
+	}
+	e.Thinned = thinned
+	return e
+}
+
+func (e End) rewindRuns(offset int64) End {
 	e.Offset, e.Sums = min(e.Offset, offset), nil
 	for i, r := range slices.Backward(e.Runs) {
 		if r.Start < e.Offset && r.Epoch >= 0 {
@@ -131,6 +146,25 @@ func (e End) Before(lastEpoch int32, lastEnd int64) End {
 	return e.Rewind(lastEnd)
 }
 
+// WithThinning returns the end with a thinning behind those that it has.
+func (e End) WithThinning(t outcome.Thinning) End {
+	n := len(e.Thinned)
+	if n > 0 && t.First < e.Thinned[n-1].HighWatermark { // So only the last one can reach beyond the end.
+		n--
+		t = e.Thinned[n].Join(t)
+	}
+	e.Thinned = append(e.Thinned[:n:n], t)
+	return e
+}
+
+// BeforeRevived rewinds the end of a fork to where the log may have records again that compaction had removed.
+func (e End) BeforeRevived() End {
+	if i := slices.IndexFunc(e.Thinned, func(t outcome.Thinning) bool { return e.Offset < t.HighWatermark }); i >= 0 {
+		return e.Rewind(e.Thinned[i].First)
+	}
+	return e
+}
+
 // shrink fits an end into the head of a table with so many partitions. It joins the oldest runs, so a fork in them goes
 // back to their start.
 func (e End) shrink(partitions int) End {
@@ -140,6 +174,9 @@ func (e End) shrink(partitions int) End {
 	}
 	if extra := len(e.Sums) - max(maxRunsOfHead/partitions, 2); extra > 0 {
 		e.Sums = slices.Concat(e.Sums[:1], e.Sums[extra+1:])
+	}
+	for len(e.Thinned) > min(max(maxRunsOfHead/partitions/2, 1), 2) {
+		e.Thinned = append([]outcome.Thinning{e.Thinned[0].Join(e.Thinned[1])}, e.Thinned[2:]...)
 	}
 	return e
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/units"
@@ -24,7 +23,7 @@ func disksCommand(a *app) *cobra.Command {
 			"not answer. See\n" + DocsURL + "docs/guide/disks.md",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
-				cluster, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, cl.Raw)
+				cluster, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{})
 				if err != nil {
 					return err
 				}

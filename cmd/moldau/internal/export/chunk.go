@@ -26,6 +26,8 @@ type chunk struct {
 	aborted    []outcome.Txn         // As the leader lists them.
 	guesses    []int64               // See outcome.Open.Compare.
 	open       outcome.Open          // At from.
+	thinned    outcome.Thinning      // At from.
+	thinning   *outcome.Thinning     // That of its own offsets, or nil.
 	seen       outcome.Seen
 	gap        error // ErrGap, ErrLost or ErrUnsent, if the records up to gapEnd are missing.
 	gapEnd     int64
@@ -92,15 +94,22 @@ func (c *chunk) stateAt(offset int64) (epoch int32, _ outcome.Open) {
 }
 
 // isThinned reports whether an offset of the chunk has no record, and lies in no gap.
-func (c *chunk) isThinned() bool {
-	next := max(c.from, c.gapEnd)
-	for _, b := range c.batches {
-		if b.BaseOffset() > next || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
-			return true
-		}
-		next = b.NextOffset()
+func (c *chunk) isThinned() bool { return c.findThinned() < c.next }
+
+func (c *chunk) findThinned() int64 {
+	return outcome.FindThinned(c.from, c.next, c.batches, func(next int64) int64 { return max(next, c.gapEnd) })
+}
+
+// thinnedAt returns [Partition.Thinned] for an offset of the chunk behind from.
+func (c *chunk) thinnedAt(offset int64) outcome.Thinning {
+	t := c.thinned
+	if c.thinning != nil && c.thinning.First < offset {
+		t = t.Join(*c.thinning)
 	}
-	return false
+	if offset >= t.HighWatermark { // The epoch at the offset covers it.
+		return outcome.Thinning{}
+	}
+	return t
 }
 
 // splitsWrongOffsets reports whether an offset that the chunk has reached lies within a batch whose records claim wrong offsets.

@@ -313,7 +313,7 @@ func (e *exporter) notePosition() {
 	if c := e.reading; c != nil && e.state.Partitions[c.partition].Next > c.from {
 		p := &e.state.Partitions[c.partition]
 		p.Epoch, p.Open = c.stateAt(p.Next)
-		p.FollowsGap, p.Batch = errors.Is(c.gap, ErrGap), c.batchBefore(p.Next)
+		p.FollowsGap, p.Batch, p.Thinned = errors.Is(c.gap, ErrGap), c.batchBefore(p.Next), c.thinnedAt(p.Next)
 	}
 }
 

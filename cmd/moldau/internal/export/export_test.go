@@ -33,18 +33,19 @@ import (
 // rig has a cluster with the topic t, a registry with the ids 1 and 2, and a store. It lives in a synctest bubble.
 type rig struct {
 	*brokertest.Cluster
-	t            *testing.T
-	store        *objectstore.Mem
-	options      Options
-	warnings     string
-	registryDown bool
-	losses       []byte // For serveLog.
-	start        int64  // For serveLog.
+	t             *testing.T
+	store         *objectstore.Mem
+	options       Options
+	warnings      string
+	registryDown  bool
+	losses        []byte // For serveLog.
+	start         int64  // For serveLog.
+	highWatermark int64  // For serveLog.
 }
 
 func withRig(t *testing.T, partitions int, test func(*rig), opts ...brokertest.Option) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{Cluster: brokertest.Start(t, append(opts, brokertest.Topic("t", partitions))...), t: t, store: objectstore.NewMem()}
+		r := &rig{Cluster: brokertest.Start(t, append(opts, brokertest.Topic("t", partitions))...), t: t, store: objectstore.NewMem(), highWatermark: 100}
 		registry, _ := schemas.New(schemas.Options{Handler: r})
 		r.options = Options{
 			Topic: "t", Mode: columns.ModeSchema, FileBytes: 1 << 20, Cluster: r.newClient(), Registry: registry, Store: r.store,
@@ -445,16 +446,7 @@ func TestMarkersAreNoBoundaries(t *testing.T) {
 // TestTwoHistoriesAreNeverJoined resumes one export, and continues another, after an unclean election.
 func TestTwoHistoriesAreNeverJoined(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
-		r.DeleteTopic("t")
-		req := kmsg.NewPtrCreateTopicsRequest()
-		req.Topics = []kmsg.CreateTopicsRequestTopic{{
-			Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
-			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2}}},
-			Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: "unclean.leader.election.enable", Value: new("true")}, {Name: "min.insync.replicas", Value: new("1")}},
-		}}
-		_, err := r.Do(r.t.Context(), req)
-		r.must(err)
-		r.WaitForTopic("t")
+		r.makeUnclean("")
 		r.add(0, 1, 1)
 		r.Stop(2)
 		r.add(0, 1, 2)
@@ -550,7 +542,7 @@ func (r *rig) serveLog(batches *[]batch.Batch, aborted *[]kmsg.FetchResponseTopi
 		if req.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset < r.start {
 			p.RecordBatches, p.ErrorCode = nil, kerr.OffsetOutOfRange.Code
 		}
-		p.AbortedTransactions, p.HighWatermark, p.LogStartOffset = *aborted, 100, r.start
+		p.AbortedTransactions, p.HighWatermark, p.LogStartOffset = *aborted, r.highWatermark, r.start
 		p.UnknownTags.Set(tagged.Losses, r.losses)
 		resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
 		resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}
@@ -812,6 +804,7 @@ func TestALeaderThatIsCompactedLessIsNoOtherHistory(t *testing.T) {
 		r.add(0, 1, 2)
 		later := newBatch(2, -1, 1)
 		later.SetLeaderEpoch(2)
+		r.highWatermark = 3
 		batches := []batch.Batch{newBatch(0, -1, 1), later}
 		r.serveLog(&batches, new([]kmsg.FetchResponseTopicPartitionAbortedTransaction))
 		r.gives("0/0")
@@ -1253,4 +1246,16 @@ func TestAFileThatHasChangedIsNotWrittenAgain(t *testing.T) {
 		r.options.FileBytes = 1
 		r.fails("has changed")
 	})
+}
+
+func TestABootstrapBrokerThatHangs(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.Pause(1)
+		for range 20 { // The client draws its first broker.
+			began := time.Now()
+			if _, _, err := findTopic(r.t.Context(), r.newClient(), "t"); err != nil || time.Since(began) > 5*time.Second {
+				r.t.Fatalf("after %v: %v", time.Since(began), err)
+			}
+		}
+	}, brokertest.Nodes(3))
 }

@@ -40,7 +40,8 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		f := newFetcher(cl, s)
 		for _, p := range s.Partitions {
 			f.left = append(f.left, &cursor{
-				partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, batch: p.Batch, open: p.Open, followsGap: p.FollowsGap, maxBytes: partitionBytes,
+				partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, batch: p.Batch, open: p.Open, followsGap: p.FollowsGap,
+				thinned: p.Thinned, makesRows: true, maxBytes: partitionBytes,
 			})
 		}
 		f.use = func(_ *cursor, c chunk) error {
@@ -89,15 +90,18 @@ func newFetcher(cl *client.Client, s *State) *fetcher {
 type cursor struct {
 	partition   int32
 	next, end   int64
-	epoch       int32        // See [Partition.Epoch].
-	batch       Batch        // See [Partition.Batch].
-	open        outcome.Open // See [Partition.Open].
-	followsGap  bool         // See [Partition.FollowsGap].
-	reader      *cursor      // The one that has read the offsets below end before, or nil.
-	connects    int64        // That of the client when batch was last compared.
+	epoch       int32            // See [Partition.Epoch].
+	batch       Batch            // See [Partition.Batch].
+	open        outcome.Open     // See [Partition.Open].
+	followsGap  bool             // See [Partition.FollowsGap].
+	thinned     outcome.Thinning // See [Partition.Thinned].
+	makesRows   bool             // Otherwise it only searches or compares.
+	reader      *cursor          // The one that has read the offsets below end before, or nil.
+	connects    int64            // That of the client when batch was last compared.
 	maxBytes    int32
 	leader      int32
 	leaderEpoch int32     // By the metadata, which may be old.
+	namesEpoch  bool      // Its fetches fail if leaderEpoch is old.
 	emptySince  time.Time // Since when the leader sends no records without a reason, or zero.
 	hasMoved    bool      // In this round.
 }
@@ -167,9 +171,7 @@ func (f *fetcher) fetchRound(ctx context.Context, findLeaders, oneByOne bool) (t
 
 // findTopic returns the id of the cluster and the topic's metadata, which is never from a cache.
 func findTopic(ctx context.Context, cl *client.Client, name string) (cluster string, _ *kmsg.MetadataResponseTopic, _ error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-	resp, err := req.RequestWith(ctx, cl.Raw)
+	resp, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{name})
 	switch {
 	case err != nil:
 		return "", nil, err
@@ -222,6 +224,9 @@ func (f *fetcher) fetchFrom(ctx context.Context, cursors []*cursor) (trouble err
 	for _, c := range cursors {
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.LastFetchedEpoch, p.PartitionMaxBytes = c.partition, c.next, c.epoch, c.maxBytes
+		if c.namesEpoch {
+			p.CurrentLeaderEpoch = c.leaderEpoch
+		}
 		req.Topics[0].Partitions, asked[p.Partition] = append(req.Topics[0].Partitions, p), c
 	}
 	limited, cancel := context.WithTimeout(ctx, f.cl.Timeout)
@@ -323,11 +328,14 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	if out.next = min(out.next, c.end); out.next <= c.next {
 		return nil
 	}
+	if isReady, err := f.followThinning(ctx, c, &out); !isReady {
+		return err
+	}
 	if err := f.use(c, out); err != nil {
 		return err
 	}
 	c.epoch, c.open = out.stateAt(out.next)
-	c.next, c.batch, c.maxBytes = out.next, out.batchBefore(out.next), partitionBytes
+	c.next, c.batch, c.thinned, c.maxBytes = out.next, out.batchBefore(out.next), out.thinnedAt(out.next), partitionBytes
 	c.followsGap, c.hasMoved, c.emptySince, f.movedAt = errors.Is(out.gap, ErrGap), true, time.Time{}, time.Now()
 	return nil
 }

@@ -210,10 +210,7 @@ func (f *fetcher) checkMarkers(ctx context.Context, c *cursor, got *chunk) error
 		return nil
 	}
 	// Without a loss an abort is that of a later transaction, and compaction has removed the marker that committed ours.
-	limited, cancel := context.WithTimeout(ctx, f.cl.Timeout)
-	defer cancel()
-	leader := &client.TieredOffsets{TopicPartition: client.TopicPartition{Topic: f.topic, Partition: c.partition}, Leader: c.leader, LeaderEpoch: c.leaderEpoch}
-	if epoch, end, err := f.cl.EpochEnd(limited, leader, seen.Epoch); err != nil || seen.IsKept(epoch, end) {
+	if epoch, end, err := f.askEpochEnd(ctx, c, seen.Epoch); err != nil || seen.IsKept(epoch, end) {
 		return err
 	}
 	ahead := &fetcher{cl: f.cl, topic: f.topic, topicID: f.topicID, isUncommitted: true}
@@ -230,4 +227,44 @@ func (f *fetcher) checkMarkers(ctx context.Context, c *cursor, got *chunk) error
 		return nil
 	}
 	return ahead.run(ctx)
+}
+
+// askEpochEnd is an outcome.EpochEnd.
+func (f *fetcher) askEpochEnd(ctx context.Context, c *cursor, epoch int32) (int32, int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, f.cl.Timeout)
+	defer cancel()
+	leader := &client.TieredOffsets{TopicPartition: client.TopicPartition{Topic: f.topic, Partition: c.partition}, Leader: c.leader, LeaderEpoch: c.leaderEpoch}
+	return f.cl.EpochEnd(ctx, leader, epoch)
+}
+
+// followThinning gives a chunk its thinnings. It fails if the log has lost records beyond the cursor, for which compaction
+// may have removed some before it. If the chunk is not ready, it must be fetched again.
+func (f *fetcher) followThinning(ctx context.Context, c *cursor, got *chunk) (isReady bool, _ error) {
+	old, first := c.thinned, got.findThinned()
+	if !c.makesRows || got.isUnchecked || errors.Is(got.gap, ErrGap) || old == (outcome.Thinning{}) && first == got.next {
+		return true, nil
+	}
+	if !c.namesEpoch { // A high watermark with an old epoch would look like a loss later.
+		c.namesEpoch, c.hasMoved = true, true
+		return false, nil
+	}
+	ask := func(epoch int32) (int32, int64, error) { return f.askEpochEnd(ctx, c, epoch) }
+	if old.NeedsCheck(c.next, c.leaderEpoch) {
+		if epoch, end, err := ask(old.Epoch); err != nil {
+			return false, err
+		} else if epoch != old.Epoch || end < old.HighWatermark {
+			return false, explainRevival(old)
+		}
+	}
+	if got.thinned = old; first == got.next {
+		return true, nil
+	}
+	found, err := outcome.NewThinning(first, outcome.Seen{Epoch: c.leaderEpoch, HighWatermark: got.seen.HighWatermark}, ask)
+	got.thinning = &found
+	return err == nil, err
+}
+
+func explainRevival(t outcome.Thinning) error {
+	return finalError{fmt.Errorf("its leader has lost records below offset %d, as after an unclean election or a power cut; compaction had removed "+
+		"older values from offset %d on, which may count again and have no rows, so %w", t.HighWatermark, t.First, errForked)}
 }

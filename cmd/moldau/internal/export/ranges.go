@@ -59,11 +59,13 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		switch {
 		case previous != nil && i < len(previous.Partitions):
 			before := previous.Partitions[i]
-			p.Batch = before.Batch
+			p.Batch, p.Thinned = before.Batch, before.Thinned
 			if p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap; p.FollowsGap && first < p.Start {
 				return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records, so %w", i, first, p.Start, errForked)
 			} else if p.Start > high {
 				return fmt.Errorf("partition %d ends at offset %d, and the export of --after at %d; the cluster may have lost records, so %w", i, high, p.Start, errForked)
+			} else if p.Thinned.HighWatermark > high {
+				return fmt.Errorf("partition %d: %w", i, explainRevival(p.Thinned))
 			}
 		case previous != nil: // The partition is new. What retention has taken from it is a gap.
 			p.Start = 0

@@ -62,6 +62,8 @@ type Partition struct {
 	Batch Batch `json:"last_batch,omitzero"`
 	// Open has the outcomes of the transactions whose markers lie at or behind Next. It is compared only with an Epoch.
 	Open outcome.Open `json:"open_transactions,omitzero"`
+	// Thinned is set while a record beyond Next may have replaced one that compaction has kept from the export.
+	Thinned outcome.Thinning `json:"thinned,omitzero"`
 	// FollowsGap says that the log began at Next or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitempty"`
 	// IsOpenEnded says that no record at or after Until was there. A later export may so find another offset for that time.

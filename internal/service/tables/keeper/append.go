@@ -340,12 +340,19 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	case c.target < 0:
 		c.target = f.Stable
 	}
+	thinning, err := a.findThinning(ctx, a.source, c.Leader, c.To.Offset, &f)
+	if err != nil {
+		return c.explain(err)
+	}
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
 	a.rows.converter.ForgetRejected() // The wait for a missing schema has covered only the records of one partition, up to that time.
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	c.To.TxnSpan = max(c.To.TxnSpan, outcome.Span(c.To.Open, c.To.GapEnd(), f.Batches))
 	defer func(from plan.End) { // The job may stop at any record.
 		c.To.Open = f.advance(c.To.Open, from.Offset, c.To.Offset, c.Leader)
+		if thinning.First < c.To.Offset {
+			c.To = c.To.WithThinning(thinning)
+		}
 		if a.source.IsMirror && c.To.Offset > from.Offset {
 			c.To = withSums(c.To, from, f.Batches)
 		}

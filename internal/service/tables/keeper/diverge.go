@@ -48,7 +48,7 @@ func (k *Keeper) storeForks(ctx context.Context, s *Source, id string, cursors [
 		}
 		common, err := k.findCommon(ctx, s, c.Leader, *c.From, c.fork)
 		if err == nil {
-			common, err = k.recallOutcomes(ctx, s, c.Leader, *c.From, common)
+			common, err = k.recallOutcomes(ctx, s, c.Leader, *c.From, common.BeforeRevived())
 		}
 		trouble = cmp.Or(trouble, c.explain(err))
 		if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) { // The next leader decides.

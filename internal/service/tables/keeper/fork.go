@@ -38,10 +38,15 @@ func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, 
 		return Fetched{}, err
 	case isOther: // Nothing tells how far the old messages are the same.
 		return Fetched{Fork: &Fork{-1, 0}}, nil
-	case from.Epoch < 0 || len(f.Batches) == 0:
+	case f.Start > from.Offset:
 		return f, nil
 	}
-	first, err := k.findOtherOutcome(ctx, s, l, from, &f)
+	first, err := k.findRevived(ctx, s, l, from)
+	if err == nil && from.Epoch >= 0 && len(f.Batches) > 0 {
+		revived := first
+		first, err = k.findOtherOutcome(ctx, s, l, from, &f)
+		first = min(first, revived)
+	}
 	if err != nil || first < from.Offset {
 		return Fetched{Fork: &Fork{-1, first}}, err
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -105,6 +106,38 @@ func TestForkAtMessagesWithoutAnEpoch(t *testing.T) {
 			if common, err := k.findCommon(t.Context(), &Source{}, Leader{}, c.end, f.Fork); err != nil || common.Offset != 0 {
 				t.Errorf("%s: the table goes on at %d: %v", name, common.Offset, err)
 			}
+		}
+	}
+}
+
+// The table ends at 3, and lacks the offset 1. The leader of the epoch 2 had 5 offsets then.
+func TestLossBeyondTheEndOfAThinnedTable(t *testing.T) {
+	end := plan.End{Epoch: -1}.Advance(3, 1).WithThinning(outcome.Thinning{First: 1, HighWatermark: 5, Epoch: 2})
+	for name, c := range map[string]struct {
+		log               epochLog
+		isUnclean, isFork bool
+	}{
+		"nothing is lost":                  {epochLog{1, 1, 1, 2, 2, 3}, true, false},
+		"another history is as long":       {epochLog{1, 1, 1, 1, 1, 3}, true, true},
+		"compaction has emptied the epoch": {epochLog{1, 1, 1, 1, 1, 1, 3}, false, false},
+		"an overruled replica is back":     {epochLog{1, 1, 1, 1, 1, 1, 3}, true, true},
+		"one offset is lost":               {epochLog{1, 1, 1, 2, 3, 3}, false, true},
+		"the log ends with the table":      {epochLog{1, 1, 1}, false, true},
+	} {
+		f, err := (&Keeper{Log: c.log}).fetch(t.Context(), &Source{IsUnclean: c.isUnclean}, Leader{Epoch: 3}, end, oneBatch)
+		if err != nil || f.Fork != nil != c.isFork || c.isFork && f.Fork.End != 1 {
+			t.Errorf("%s: the fork is %v: %v", name, f.Fork, err)
+		}
+	}
+}
+
+func TestThinningHasTheEpochOfItsLastOffset(t *testing.T) {
+	k := &Keeper{Log: epochLog{1, 1, 3, 3, 4}}
+	f, _ := k.Log.Fetch(t.Context(), nil, Leader{}, plan.End{Epoch: -1}, oneBatch)
+	for hw, want := range map[int64]int32{2: 1, 3: 3, 4: 3, 5: 4} {
+		f.HighWatermark = hw
+		if got, err := k.findThinning(t.Context(), nil, Leader{Epoch: 7}, 0, &f); err != nil || got.Epoch != want {
+			t.Errorf("got %+v, want the epoch %d: %v", got, want, err)
 		}
 	}
 }

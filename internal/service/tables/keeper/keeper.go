@@ -152,7 +152,11 @@ type Fetched struct {
 
 // advance is outcome.Advance for this answer of a leader.
 func (f *Fetched) advance(o outcome.Open, from, to int64, l Leader) outcome.Open {
-	return outcome.Advance(o, from, to, f.Batches, f.Aborted, outcome.Seen{Epoch: l.Epoch, HighWatermark: f.HighWatermark})
+	return outcome.Advance(o, from, to, f.Batches, f.Aborted, f.seenBy(l))
+}
+
+func (f *Fetched) seenBy(l Leader) outcome.Seen {
+	return outcome.Seen{Epoch: l.Epoch, HighWatermark: f.HighWatermark}
 }
 
 // Fork is the newest epoch of a log that is not above the requested one, and its end. If Epoch is -1, the two

@@ -280,7 +280,7 @@ func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64,
 	c := newCursor(v.Head, l)
 	f, err := v.fetch(ctx, v.Source, l, c.To, oneBatch)
 	if err == nil && f.Fork != nil {
-		v.problemf("partition %d: the topic has lost records below the table's end %d, or the marker of a transaction among them", partition, c.To.Offset)
+		v.problemf("partition %d: the topic has lost records below the table's end %d, or the marker of a transaction among them, or a record for which compaction had removed one", partition, c.To.Offset)
 	}
 	return f.Stable, c.explain(err)
 }

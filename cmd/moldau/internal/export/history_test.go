@@ -1,0 +1,68 @@
+package export
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// makeUnclean makes t again, on the nodes 1 and 2, with unclean elections and some blank-separated settings.
+func (r *rig) makeUnclean(settings string) {
+	r.DeleteTopic("t")
+	topic := kmsg.CreateTopicsRequestTopic{
+		Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2}}},
+	}
+	for pair := range strings.FieldsSeq("unclean.leader.election.enable=true min.insync.replicas=1 " + settings) {
+		name, value, _ := strings.Cut(pair, "=")
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = append(req.Topics, topic)
+	_, err := r.Do(r.t.Context(), req)
+	r.must(err)
+	r.WaitForTopic("t")
+}
+
+// Compaction removes the offset 0 for the offset 2, which lies beyond the first export.
+func TestALossBeyondTheEndRevivesACompactedRecord(t *testing.T) {
+	for _, c := range []struct {
+		isLost bool
+		later  string
+	}{{false, ""}, {true, ""}, {true, "cde"}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			withRig(t, 1, func(r *rig) {
+				r.makeUnclean("cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0")
+				put := func(keys string) {
+					for _, key := range []byte(keys) {
+						r.Produce("t", brokertest.Record{Key: []byte{key}, Value: value(1)})
+						time.Sleep(time.Minute)
+					}
+				}
+				if put("ka"); c.isLost {
+					r.Stop(2)
+				}
+				r.options.Until = Moment{"then", time.Now().Add(-time.Second)}
+				put("kb")
+				r.gives("0/1")
+				if r.Stop(1); c.isLost {
+					r.Restart(2)
+				}
+				time.Sleep(time.Minute)
+				put(c.later)
+				r.options.Until, r.options.After = Moment{}, r.store
+				if r.moveTo(objectstore.NewMem()); c.isLost {
+					r.fails("older values from offset 0 on")
+				} else {
+					r.gives("0/2", "0/3")
+				}
+			}, brokertest.Nodes(5))
+		})
+	}
+}

@@ -1,0 +1,54 @@
+package keeper
+
+import (
+	"context"
+	"math"
+
+	"github.com/moldau-broker/moldau/internal/table/outcome"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+)
+
+// This file notices that a loss may bring back records which compaction had kept from a table. See outcome.Thinning.
+
+// findThinning returns the thinning in the answer for an offset. It begins at math.MaxInt64 if there is none.
+func (k *Keeper) findThinning(ctx context.Context, s *Source, l Leader, from int64, f *Fetched) (outcome.Thinning, error) {
+	first := outcome.FindThinned(from, math.MaxInt64, f.Batches, f.lostBefore)
+	if first == math.MaxInt64 {
+		return outcome.Thinning{First: first}, nil
+	}
+	return outcome.NewThinning(first, f.seenBy(l), func(epoch int32) (int32, int64, error) {
+		at, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: f.HighWatermark, Epoch: epoch}, 1)
+		if at.Fork == nil {
+			return epoch, f.HighWatermark, err
+		}
+		return at.Fork.Epoch, at.Fork.End, err
+	})
+}
+
+// lostBefore returns the end of the loss that begins at an offset, or that offset.
+func (f *Fetched) lostBefore(offset int64) int64 {
+	for _, g := range f.Lost {
+		if g.Start == offset {
+			return g.End
+		}
+	}
+	return offset
+}
+
+// findRevived returns the first offset whose record compaction may have removed for one that the log has lost beyond the
+// table's end, or else that end.
+func (k *Keeper) findRevived(ctx context.Context, s *Source, l Leader, end plan.End) (int64, error) {
+	for _, t := range end.Thinned {
+		if !t.NeedsCheck(end.Offset, l.Epoch) {
+			continue
+		}
+		at, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: t.HighWatermark, Epoch: t.Epoch}, 1)
+		if err != nil {
+			return end.Offset, err
+		}
+		if at.Fork != nil && (at.Fork.End < t.HighWatermark || s.IsUnclean) { // See fetchOverHoles.
+			return t.First, nil
+		}
+	}
+	return end.Offset, nil
+}
