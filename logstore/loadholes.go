@@ -62,12 +62,19 @@ func (e *earlierState) hadNoAborts(seg *segment.Segment) bool {
 // denseFrom returns the offset from which on compaction has left no gap between segments.
 func (l *Log) denseFrom(known *earlierState) int64 {
 	if l.config.Load().Compact {
+		if !l.everCompacted.Load() && l.store.hasRunBefore && !known.wasListedAsCompacted() { // The setting is newer than the files.
+			return max(known.start, known.gapEnd)
+		}
 		return known.uncompactedFrom()
 	}
 	if l.everCompacted.Load() {
 		return min(max(known.start, known.cleaned, known.flushed), known.uncompactedFrom())
 	}
 	return known.start
+}
+
+func (e *earlierState) wasListedAsCompacted() bool {
+	return slices.ContainsFunc(e.sums, func(s listedSegment) bool { return s.sizeBytes == stillOpen })
 }
 
 // uncompactedFrom returns the offset from which on a compacted log has no gap by its own cleaner, and has copied none.

@@ -121,6 +121,11 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 		if list[i].newest.IsZero() {
 			list[i].newest = list[i+1].newest
 		}
+		if lost, err := newestLostTime(st.segments[i], st.segments[i+1], list[i+1].newest); err != nil {
+			return nil, err
+		} else if lost.After(list[i].newest) {
+			list[i].newest = lost
+		}
 		if list[i].newest.IsZero() {
 			var err error
 			if list[i].newest, err = st.segments[i].ModTime(); err != nil {
@@ -129,6 +134,23 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 		}
 	}
 	return list, nil
+}
+
+// newestLostTime dates a hole at the end of a segment, or returns the zero time. The hole may stand for whole files, which
+// were written after that segment and before the next one.
+func newestLostTime(seg, next *segment.Segment, newestOfNext time.Time) (time.Time, error) {
+	holes := seg.Holes()
+	if len(holes) == 0 || holes[len(holes)-1].To < next.BaseOffset() {
+		return time.Time{}, nil
+	}
+	if holes[len(holes)-1].Skipped && !newestOfNext.IsZero() {
+		return newestOfNext, nil
+	}
+	written, err := next.ModTime() // Timestamps need not be in order.
+	if newestOfNext.After(written) {
+		written = newestOfNext
+	}
+	return written, err
 }
 
 // countSegmentsWithTrueTimes checks segments up to the first one that is newer than its time index says.

@@ -118,7 +118,10 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 }
 
 func encodeSegmentList(cleaned string, list []listedSegment) []byte {
-	lines := []byte(cleaned + "\n")
+	return appendSegmentLines([]byte(cleaned+"\n"), list)
+}
+
+func appendSegmentLines(lines []byte, list []listedSegment) []byte {
 	for _, s := range list {
 		lines = fmt.Appendf(lines, segmentLineFormat, s.base, s.sizeBytes, s.sum)
 	}
@@ -250,7 +253,7 @@ func (l *Log) checkIsListed(seg *segment.Segment, list []listedSegment) error {
 	return nil
 }
 
-// addToSegmentList durably adds lines to the list, during a start.
+// addToSegmentList durably adds lines to the list.
 func (l *Log) addToSegmentList(lines []byte) error {
 	l.list.Lock()
 	defer l.list.Unlock()

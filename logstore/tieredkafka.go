@@ -90,10 +90,13 @@ func (l *Log) epochsForFileLocked() checkpoint.LeaderEpochList {
 // epochsReachIntoBucket reports whether an epoch file whose first entry begins at the offset "first" also describes
 // records in the bucket. Such a file is no sign of a lost segment. It reads tieredName, because the log is not loaded yet.
 func (l *Log) epochsReachIntoBucket(first int64) (bool, error) {
-	if !l.config.Load().Tiered || l.keepsKafkaFiles() {
-		return l.keepsKafkaFiles(), nil
+	if !l.config.Load().Tiered {
+		return false, nil
 	}
 	data, err := l.readIfExists(tieredName)
 	t, ok := decodeTiered(data)
+	if l.keepsKafkaFiles() { // Only Apache Kafka lets a segment leave the disk before this file has its epochs.
+		return !l.store.hasRunBefore || len(t.epochs) > 0 || len(data) > 0 && !ok, err
+	}
 	return ok && len(t.epochs) > 0 && first <= t.epochs[0].Start, err
 }

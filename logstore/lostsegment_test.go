@@ -1,0 +1,129 @@
+package logstore
+
+import (
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// These tests lose all files of a segment. A log that does not notice, or forgets it, makes the other replicas lose the records too.
+
+// newKilledLog returns a log of six segments, and their base offsets. The n-th was written n hours after t0.
+func newKilledLog(t *testing.T, config Config, beforeKill func(*Log)) (_ stoppedLog, bases []int64) {
+	t.Helper()
+	disk, now := fixedBootIDFS{vfs.NewMemFS()}, t0
+	disk.SetClock(func() time.Time { return now })
+	config.SegmentBytes = 250
+	s, l := openLog(t, disk, config)
+	for offset := range int64(18) {
+		now = t0.Add(time.Duration(offset/3) * time.Hour)
+		b := batch.NewBuilder(batch.DefaultHeaderFields(offset, 1))
+		b.Append(now.UnixMilli(), fmt.Append(nil, offset), []byte("v"))
+		mustSucceed(t, l.AppendAsFollower(now, b.Build()))
+	}
+	l.SetHighWatermark(math.MaxInt64)
+	mustSucceed(t, l.Flush())
+	if mustSucceed(t, s.writeOffsetCheckpoints()); beforeKill != nil {
+		beforeKill(l)
+	}
+	for _, seg := range l.state.Load().segments {
+		bases = append(bases, seg.BaseOffset())
+	}
+	return stoppedLog{disk: fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}, dir: l.Dir(), batches: readValidBatches(t, l)}, bases
+}
+
+func (s stoppedLog) loseSegment(t *testing.T, base int64) {
+	t.Helper()
+	mustSucceed(t, s.disk.Remove(s.dir+"/"+logfiles.FileName(base, logfiles.LogSuffix)))
+	for _, suffix := range []string{logfiles.IndexSuffix, logfiles.TimeIndexSuffix, logfiles.SnapshotSuffix} {
+		_ = s.disk.Remove(s.dir + "/" + logfiles.FileName(base, suffix)) // Not each segment has them.
+	}
+}
+
+func markCompacted(t *testing.T) func(*Log) {
+	return func(l *Log) {
+		l.cleaned.Store(15)
+		l.confirmed.Store(15)
+		mustSucceed(t, l.allowGaps())
+		l.writeSegmentList(false)
+	}
+}
+
+func TestLostSegmentDoesNotExpireWithTheOneBefore(t *testing.T) {
+	config := Config{Delete: true, RetentionAge: 10 * time.Hour, RetentionBytes: -1}
+	for _, isGivenUp := range []bool{false, true} { // A mirror may still have it then.
+		stopped, bases := newKilledLog(t, config, nil)
+		stopped.loseSegment(t, bases[1])
+		_, l := openLog(t, stopped.disk, config)
+		if l.SetHighWatermark(math.MaxInt64); isGivenUp {
+			mustSucceed(t, l.SkipDamage(0, l.EndOffset()))
+		}
+		for i, want := range []int64{0, 0, bases[3]} {
+			if _, err := l.ApplyRetention(t0.Add(time.Duration(10+i)*time.Hour + time.Minute)); err != nil || l.StartOffset() != want {
+				t.Errorf("given up: %t; when segment %d expires, the log begins at %d: %v", isGivenUp, i, l.StartOffset(), err)
+			}
+		}
+	}
+}
+
+func TestLostSegmentIsFoundWithAnySettings(t *testing.T) {
+	paused := tieredConfig
+	paused.CopyDisabled = true
+	configs := map[string]Config{"plain": {}, "compacted": {Compact: true}, "tiered": tieredConfig, "paused": paused}
+	for was, before := range configs {
+		for is, after := range configs {
+			for _, lost := range []int{0, 2} {
+				t.Run(fmt.Sprintf("segment %d of a %s log that is now %s", lost, was, is), func(t *testing.T) {
+					stopped, bases := newKilledLog(t, before, nil)
+					stopped.loseSegment(t, bases[lost])
+					for kills := range 2 {
+						if _, l := openLog(t, stopped.disk, after); l.Damage() == nil {
+							t.Fatalf("after %d more kills the log has no hole", kills)
+						}
+						stopped.disk = fixedBootIDFS{stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+					}
+				})
+			}
+		}
+	}
+}
+
+// Either file shows that the cleaner has run.
+func TestGapOfTheCleanerIsNoLostSegment(t *testing.T) {
+	for _, file := range []string{segmentListName, "../" + checkpoint.Cleaned} {
+		stopped, bases := newKilledLog(t, Config{Compact: true}, markCompacted(t))
+		stopped.loseSegment(t, bases[2])
+		mustSucceed(t, stopped.disk.Remove(stopped.dir+"/"+file))
+		if _, l := openLog(t, stopped.disk, Config{Compact: true}); l.Damage() != nil {
+			t.Errorf("without %s: %v", file, l.Damage())
+		}
+	}
+}
+
+func TestCrashDuringARepairHidesNoLostSegment(t *testing.T) {
+	config := Config{Compact: true, SegmentBytes: 320} // So the repair makes a longer file and a new one.
+	for _, wasCompacted := range []bool{true, false} {
+		stopped, bases := newKilledLog(t, Config{Compact: wasCompacted}, map[bool]func(*Log){true: markCompacted(t)}[wasCompacted])
+		stopped.loseSegment(t, bases[1])
+		stopped.loseSegment(t, bases[2])
+		faults := vfs.NewFaultFS(stopped.disk)
+		_, l := openLog(t, faults, Config{Compact: wasCompacted})
+		l.SetConfig(config)
+		for i, after := range crashAtEachChange(stopped.disk.MemFS, faults, func() { mustSucceed(t, stopped.mend(l)) }) {
+			s, l := openLog(t, after, config)
+			if l.Damage() != nil {
+				mustSucceed(t, stopped.mend(l))
+			}
+			if got := readValidBatches(t, l); len(got) != len(stopped.batches) {
+				t.Fatalf("was compacted: %t; after crash %d the log has %d of %d batches", wasCompacted, i, len(got), len(stopped.batches))
+			}
+			closeWithoutFlush(t, s)
+		}
+	}
+}
