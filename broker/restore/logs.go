@@ -243,7 +243,11 @@ func appendBatches(log *logstore.Log, data []byte) error {
 // replicas stay equal.
 func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 	if log.EndOffset() < p.End() { // The last offsets have no batch, but groups may have committed them.
-		fields := batch.DefaultHeaderFields(p.End()-1, max(p.Extents[len(p.Extents)-1].Epoch, log.LastEpoch()))
+		epoch := p.TieredEpoch
+		if n := len(p.Extents); n > 0 {
+			epoch = p.Extents[n-1].Epoch
+		}
+		fields := batch.DefaultHeaderFields(p.End()-1, max(epoch, log.LastEpoch()))
 		if err := log.AppendAsFollower(time.Now(), batch.NewEmptyBatch(fields, 0, batch.NoTimestamp)); err != nil {
 			return err
 		}
@@ -262,8 +266,8 @@ func (w *logWriter) endLog(log *logstore.Log, p replica) error {
 		w.aborted.Add(1)
 	}
 	log.SetHighWatermark(log.EndOffset())
-	if log.LocalStartOffset() < p.Start { // A restore was killed before the start offset was on disk.
-		return log.AdvanceStartOffset(p.Start)
+	if log.LocalStartOffset() < p.LogStart { // A restore was killed before the start offset was on disk.
+		return log.AdvanceStartOffset(p.LogStart)
 	}
 	return nil
 }

@@ -177,7 +177,7 @@ func batchesBelow(data []byte, end int64) []byte {
 	}
 }
 
-// beginLog makes a log empty at the first offset of the backup.
+// beginLog makes a log end at the first offset of the backup.
 func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) error {
 	if p.Start == 0 {
 		return nil
@@ -189,12 +189,72 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 	if loss := describeLoss(p.topic.Name, p.index, p.LogStart, t.start); t.start > p.LogStart && !slices.Contains(w.previewed, loss) {
 		w.progress.printf("%s\n", loss) // The old cluster has deleted more since the preview.
 	}
+	from, err := t.diskStart(ctx, p.LeaderEpoch)
+	if err == nil && from < t.end {
+		if err = w.copyTiered(ctx, log, p, t, from); err == nil {
+			return nil
+		}
+	}
+	if log.Err() == nil && w.maySkip(ctx, err) {
+		w.progress.printf("WARNING: the tiered records of %s-%d may have aborts from after the cut: %v\n", p.topic.Name, p.index, err)
+	} else if err != nil {
+		return fmt.Errorf("copying the last tiered records: %w; if an object cannot be read any more, add --skip-damaged", err)
+	}
+	return w.beginAfter(ctx, log, p, t)
+}
+
+// maySkip reports whether the restore goes on after an error. One tiered object must not keep the cluster from coming back.
+func (w *logWriter) maySkip(ctx context.Context, err error) bool {
+	return harmOf(err) != "" || err != nil && w.SkipDamaged && ctx.Err() == nil
+}
+
+// diskStart returns the offset at which a restored disk begins. That is t.end, unless a leader from after the cut has uploaded
+// the last segment. That leader may have ended transactions in another way, so the disk gets their segments, and uploads them again.
+func (t tieredPart) diskStart(ctx context.Context, cutEpoch int32) (int64, error) {
+	if t.ledger == nil {
+		return t.end, nil
+	}
+	first := t.end - 1
+	entries, err := t.entries(ctx, first)
+	if err != nil || len(entries) == 0 || entries[0].ID.Epoch <= cutEpoch {
+		return t.end, err
+	}
+	open, err := t.folder.OpenTxnsAt(ctx, t.ledger, t.end, t.Retry)
+	if err != nil {
+		return t.end, err
+	}
+	for _, p := range open {
+		first = min(first, p.TxnFirst)
+	}
+	if entries, err = t.entries(ctx, first); err != nil || len(entries) == 0 {
+		return t.end, err
+	}
+	return max(entries[0].Base, t.start), nil
+}
+
+// copyTiered begins a log at an offset, and appends the tiered records from there on.
+func (w *logWriter) copyTiered(ctx context.Context, log *logstore.Log, p replica, t tieredPart, from int64) error {
+	below := t
+	below.end, below.ledger = from, t.ledger.Clone()
+	err := w.beginAfter(ctx, log, p, below)
+	if err != nil {
+		return err
+	}
+	readErr := t.forEachBlock(ctx, from, func(data []byte) bool {
+		err = appendBatches(log, data)
+		return err == nil
+	})
+	return errors.Join(err, readErr)
+}
+
+// beginAfter makes a log empty at the end of a tiered part.
+func (w *logWriter) beginAfter(ctx context.Context, log *logstore.Log, p replica, t tieredPart) error {
 	if t.start == t.end {
-		return log.TruncateFully(p.Start)
+		return log.TruncateFully(t.end)
 	}
 	// The cut decides how these transactions end, and it may lack their markers. Other producers are fenced or begin a new sequence.
 	open, err := t.folder.OpenTxnsAt(ctx, t.ledger, t.end, w.Retry)
-	if harmOf(err) != "" || err != nil && w.SkipDamaged && ctx.Err() == nil { // One tiered object must not keep the cluster from coming back.
+	if w.maySkip(ctx, err) {
 		w.progress.printf("WARNING: the restore cannot tell which transactions of %s-%d are open at offset %d: %v\n", p.topic.Name, p.index, t.end, err)
 	} else if err != nil {
 		return fmt.Errorf("finding the open transactions of %s-%d: %w; if that object cannot be read any more, add --skip-damaged", p.topic.Name, p.index, err)
@@ -206,7 +266,7 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 			return err
 		}
 	}
-	return log.ContinueFromBucket(t.start, p.Start, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(open))
+	return log.ContinueFromBucket(t.start, t.end, remote.EpochsForLog(t.ledger.Epochs), producer.EncodeSnapshot(open))
 }
 
 // reopenLateAborts moves the transactions whose abort may be from after the cut out of the ledger, and adds them to the open

@@ -1,7 +1,9 @@
 package restore_test
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path"
@@ -303,16 +305,23 @@ func deleteAuxes(t *testing.T, store *objectstore.Mem) (undo func()) {
 }
 
 // loseTieredMarker returns a stopped node that has tiered a transaction as committed, and has then lost its marker and its coordinator's log.
-func loseTieredMarker(t *testing.T, store *objectstore.Mem) *cluster {
+// Each record has its own segment. The plain ones come before the transaction.
+func loseTieredMarker(t *testing.T, store *objectstore.Mem, plain []string, records ...string) *cluster {
 	c := newTieringNode(t, store).start()
 	c.createTopic("t", 1, "remote.storage.enable=true", "local.retention.bytes=1", "internal.segment.bytes=100")
 	producer := c.client(kgo.TransactionalID("tx"))
+	for _, r := range plain {
+		c.produce(c.kafka, "t", r)
+	}
 	must(t, producer.BeginTransaction())
-	c.produce(producer, "t", "k=0")
+	for _, r := range records {
+		c.produce(producer, "t", r)
+	}
 	must(t, producer.EndTransaction(t.Context(), true))
 	waitForCut()
 	c.stop(nil)
-	for _, name := range []string{"t-0/00000000000000000001.log", "__transaction_state-0/00000000000000000000.log", "__transaction_state-1/00000000000000000000.log"} {
+	marker := fmt.Sprintf("t-0/%020d.log", len(plain)+len(records))
+	for _, name := range []string{marker, "__transaction_state-0/00000000000000000000.log", "__transaction_state-1/00000000000000000000.log"} {
 		if file, err := c.nodes[0].FS.OpenFile("/data/"+name, os.O_RDWR, 0); !errors.Is(err, os.ErrNotExist) {
 			must(t, err)
 			must(t, errors.Join(file.Truncate(0), file.Close()))
@@ -323,7 +332,7 @@ func loseTieredMarker(t *testing.T, store *objectstore.Mem) *cluster {
 
 func TestEachCutHasItsOwnEndOfATieredTransaction(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
-		old := loseTieredMarker(t, store)
+		old := loseTieredMarker(t, store, nil, "k=0")
 		committed := restore.Choice{At: time.Now()}
 		waitForCut()
 		old.start()
@@ -349,4 +358,104 @@ func TestEachCutHasItsOwnEndOfATieredTransaction(t *testing.T) {
 			}
 		}
 	})
+}
+
+// segmentKey returns the key of the only tiered segment that begins at an offset.
+func segmentKey(t *testing.T, store *objectstore.Mem, base int) string {
+	t.Helper()
+	keys := slices.DeleteFunc(store.Keys(), func(key string) bool {
+		return !strings.HasSuffix(key, ".log") || !strings.HasPrefix(path.Base(key), fmt.Sprintf("%020d", base))
+	})
+	if len(keys) != 1 {
+		t.Fatalf("the segments at offset %d are %q", base, keys)
+	}
+	return keys[0]
+}
+
+// uploadAgain gives a stopped node its segments up to the offset last back, as another replica may have them. The store loses the last.
+func uploadAgain(c *cluster, last int) {
+	for base := range last + 1 {
+		data, err := objectstore.GetAll(c.t.Context(), c.store, segmentKey(c.t, c.store, base))
+		must(c.t, err)
+		file, err := c.nodes[0].FS.OpenFile(fmt.Sprintf("/data/t-0/%020d.log", base), os.O_RDWR|os.O_CREATE, 0o600)
+		must(c.t, err)
+		_, err = file.WriteAt(data, 0)
+		must(c.t, errors.Join(err, file.Close()))
+	}
+	must(c.t, c.nodes[0].FS.Remove("/data/log-start-offset-checkpoint"))
+	must(c.t, c.store.Delete(c.t.Context(), segmentKey(c.t, c.store, last)))
+	c.start()
+	waitForCut()
+	c.stop(nil)
+	segmentKey(c.t, c.store, last)
+}
+
+// interruptAt begins a restore, and ends it when it asks for an object.
+func interruptAt(c *cluster, at restore.Choice, key string) {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	defer cancel()
+	o := restore.Options{Choice: at}
+	o.Cut, o.Apply = c.preview(o), true
+	c.store.SetFaults(func(call objectstore.Call) objectstore.Fault {
+		if call.Key != key || ctx.Err() != nil {
+			return objectstore.Fault{}
+		}
+		cancel()
+		return objectstore.Fault{Err: ctx.Err()}
+	})
+	_, err := c.restoreNode(ctx, 1, o)
+	expectText(c.t, err, "context canceled")
+}
+
+func TestCutDecidesATransactionThatWasUploadedAgain(t *testing.T) {
+	for name, tc := range map[string]struct {
+		plain              []string
+		committed, aborted string
+	}{
+		"at the log start":    {nil, "0:k=a 1:k=b", ""},
+		"after other records": {[]string{"k=p"}, "0:k=p 1:k=a 2:k=b", "0:k=p"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+				old, last := loseTieredMarker(t, store, tc.plain, "k=a", "k=b"), len(tc.plain)+1
+				committed := restore.Choice{At: time.Now()}
+				waitForCut()
+				old.start()
+				letPass(20 * time.Minute)
+				old.stop(nil)
+				aborted := restore.Choice{At: time.Now()}
+				waitForCut()
+				uploadAgain(old, last)
+				for at, want := range map[restore.Choice]string{committed: tc.committed, aborted: tc.aborted} {
+					drill, c := newTieringNode(t, store.Clone()), newTieringNode(t, store.Clone())
+					drill.restore(restore.Options{Choice: at, ReadOnly: true})
+					drill.start().expect("t", want)
+					drill.stop(nil)
+
+					interruptAt(c, at, segmentKey(t, store, last))
+					c.restore(restore.Options{Choice: at})
+					c.start().expect("t", want)
+					tier(c, "k=new")
+					want = strings.TrimSpace(fmt.Sprintf("%s %d:k=new", want, last+2))
+					c.expect("t", want)
+					c.stop(nil)
+
+					next := newTieringNode(t, c.store)
+					next.restore(restore.Options{StartOver: true})
+					next.start().expect("t", want)
+					next.stop(nil)
+					expectCopy(t, c.store, committed, strings.Repeat("p ", len(tc.plain))+"a b")
+				}
+
+				// A restore goes on without a segment, and believes the bucket.
+				key, c := segmentKey(t, store, last), newTieringNode(t, store)
+				data, err := objectstore.GetAll(t.Context(), store, key)
+				must(t, errors.Join(err, store.Delete(t.Context(), key)))
+				expectText(t, c.restore(restore.Options{Choice: aborted}), "may have aborts from after the cut")
+				must(t, objectstore.PutBytes(t.Context(), store, key, data))
+				tier(c.start(), "k=new")
+				c.expect("t", strings.TrimSpace(fmt.Sprintf("%s %d:k=new", tc.aborted, last+2)))
+			})
+		})
+	}
 }
