@@ -532,6 +532,26 @@ func (l *Log) ContinueFromBucket(start, end int64, epochs []EpochEntry, producer
 	return nil
 }
 
+// ReopenTxns durably replaces the producers of a log that has lost them. open are the transactions that the bucket has as open
+// at the offset end. It does nothing and returns false unless the disk is empty at that offset.
+func (l *Log) ReopenTxns(now time.Time, end int64, open []producer.SnapshotEntry) (bool, error) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil || l.LocalStartOffset() != end || l.writer.tail.Load() != end {
+		return false, err
+	}
+	if err := l.dir.ReplaceFile(logfiles.FileName(end, logfiles.SnapshotSuffix), producer.EncodeSnapshot(open)); err != nil {
+		return false, l.wrapIOError("write", err)
+	}
+	if !slices.Contains(l.writer.snapshots, end) {
+		l.writer.snapshots = append(l.writer.snapshots, end)
+	}
+	if err := l.reloadProducerState(now, end); err != nil {
+		return false, l.markFailed(err)
+	}
+	return true, nil
+}
+
 // storeFirstSnapshot durably writes the producer snapshot of an empty log. It must come before the segment's file.
 // Otherwise a crash could leave a log that knows no producers, and accepts their batches twice.
 func (l *Log) storeFirstSnapshot(offset int64, snapshot []byte) error {

@@ -266,6 +266,7 @@ func (m *Manager) FlushMirrors() error {
 }
 
 // CheckMirrorBuckets returns nil if the bucket has the tiered records of those partitions of the sorted topics that this broker leads.
+// It also opens the transactions again that only the bucket knows.
 func (m *Manager) CheckMirrorBuckets(ctx context.Context, topics []string) error {
 	var leaders []*Partition
 	for p := range m.Partitions() {
@@ -274,7 +275,28 @@ func (m *Manager) CheckMirrorBuckets(ctx context.Context, topics []string) error
 			leaders = append(leaders, p)
 		}
 	}
-	return inParallel(leaders, func(p *Partition) error { return p.tiered.CheckBucket(ctx) })
+	return inParallel(leaders, func(p *Partition) error {
+		txnErr := p.reopenForgottenTxns(ctx) // First, because the listing of all objects may take too long.
+		return cmp.Or(p.tiered.CheckBucket(ctx), txnErr)
+	})
+}
+
+// reopenForgottenTxns lets a promotion abort the source's transactions that the log has lost with its producer snapshots.
+// Otherwise their tiered part would count as committed.
+func (p *Partition) reopenForgottenTxns(ctx context.Context) error {
+	m, _ := p.AsMirror()
+	open, local, err := p.tiered.ForgottenTxns(ctx)
+	open = slices.DeleteFunc(open, func(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) })
+	if err != nil || len(open) == 0 {
+		return err
+	}
+	defer p.tiered.OnTxnsReopened()
+	return m.change(func() error {
+		if ok, err := p.log.ReopenTxns(time.Now(), local, open); ok || err != nil {
+			return err
+		}
+		return fmt.Errorf("the end of the transaction at offset %d is lost, and its records before offset %d may count as committed", open[0].TxnFirst, local)
+	})
 }
 
 // inParallel returns one of the errors, with the name of its partition.

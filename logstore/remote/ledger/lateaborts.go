@@ -17,6 +17,9 @@ type LateAbort struct{ ProducerID, First, End int64 }
 // AwaitsTxns reports whether Next looks at Facts.Aborted and Facts.IsTxnOpen.
 func (w *Writer) AwaitsTxns() bool { return w.confirmed && !w.hasLateAborts }
 
+// AwaitTxnsAgain says that the log has only now learned of an open transaction that begins in the bucket.
+func (w *Writer) AwaitTxnsAgain() { w.hasLateAborts = false }
+
 // beginLateAborts begins a ledger with the late aborts that the confirmed one lacks, or returns a task that must come
 // first. ok is false if it does neither.
 func (w *Writer) beginLateAborts(nowMs int64, f Facts) (_ Task, ok bool) {

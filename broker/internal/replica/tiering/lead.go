@@ -24,6 +24,8 @@ type leadership struct {
 	known  *ledger.Ledger // The confirmed ledger that the log and the reader have got.
 	ended  chan struct{}  // Closed when the epoch ends, so that a long upload stops.
 	hold   backupHold
+
+	reopenings int64 // Counts the calls of OnTxnsReopened, which make earlier facts void.
 }
 
 // Status says how far the uploads of a partition are. A follower has at most a stall.
@@ -132,10 +134,10 @@ func (p *Partition) NextTask(now time.Time) *Task {
 	b := p.bucket()
 	b.mu.Lock()
 	lead := p.updateLeadershipLocked(now, b)
-	var from int64
+	var from, reopenings int64
 	var awaitsTxns bool
 	if lead != nil {
-		from, awaitsTxns = lead.writer.End(), lead.writer.AwaitsTxns()
+		from, awaitsTxns, reopenings = lead.writer.End(), lead.writer.AwaitsTxns(), lead.reopenings
 	}
 	b.mu.Unlock()
 	if lead == nil {
@@ -160,6 +162,7 @@ func (p *Partition) NextTask(now time.Time) *Task {
 		b.mu.Unlock()
 		return nil
 	}
+	facts.IsTxnOpen = facts.IsTxnOpen || lead.reopenings != reopenings
 	facts.Hold = p.updateHold(lead, facts)
 	// The writer may only delete what this replica no longer serves, so it gets the new start in the next round.
 	start := lead.writer.Start(now.UnixMilli(), facts)

@@ -1,0 +1,71 @@
+package mirrortest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// restartWithout restarts the only node without the files of t-0 whose names have one of the endings.
+func (c *cluster) restartWithout(endings ...string) {
+	c.t.Helper()
+	c.stop()
+	disk := c.nodes[0].disk
+	files, err := disk.ReadDir("/data/t-0")
+	c.must(err)
+	for _, f := range files {
+		for _, ending := range endings {
+			if strings.HasSuffix(f.Name(), ending) {
+				c.must(disk.Remove("/data/t-0/" + f.Name()))
+			}
+		}
+	}
+	c.start()
+}
+
+func TestPromotionAbortsATransactionThatOnlyTheBucketKnows(t *testing.T) {
+	for _, pause := range []time.Duration{0, 10 * time.Second} { // The leader has confirmed its ledger after the pause.
+		t.Run(pause.String(), func(t *testing.T) {
+			withTieredTxn(t, true, func(a, b *cluster) {
+				a.stop()
+				b.restartWithout(".log", ".snapshot")
+				sleep(pause)
+				b.promoteAfterLoss("a")
+				b.produce("t", "k=new")
+				b.awaitRecords("t", committed, "2:k=new")
+				b.awaitTiered("t", 2) // The abort must outlast its marker on the disk.
+				b.awaitRecords("t", committed, "2:k=new")
+			})
+		})
+	}
+}
+
+func TestLostSnapshotAloneDoesNotHinderAPromotion(t *testing.T) {
+	withTieredTxn(t, true, func(_, b *cluster) {
+		b.restartWithout(".snapshot")
+		sleep(10 * time.Second)
+		b.do(mirrorstate.Promote, "a")
+		b.awaitRecords("t", committed, "0:k=0")
+	})
+}
+
+func TestPromotionNamesATransactionThatItCannotAbort(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1, withBucket)
+		a.createTopic("t", 1)
+		b.mirror("a").awaitSame(a, "t")
+		w.must(b.alter("t", "remote.storage.enable=true local.retention.bytes=100 internal.segment.bytes=100"))
+		end := a.begin("x", "t", "k=0")
+		a.produce("t", "k=1")
+		end(true)
+		b.awaitTiered("t", 1)
+		a.stop()
+		b.restartWithout("2.log", ".snapshot")
+		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); !strings.Contains(notes, "transaction at offset 0") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
