@@ -104,7 +104,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	for below < len(list) && list[below].Base < keys.NextOffsetToScan() {
 		below++
 	}
-	if err := c.log.allowGaps(); err != nil {
+	if err := c.log.allowCompaction(); err != nil {
 		return compact.Stats{}, 0, err
 	}
 	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.ProducerStates(), c.st.hw.Offset)
@@ -117,6 +117,14 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 		from = to
 	}
 	return filter.Stats(), keys.NextOffsetToScan(), nil
+}
+
+// allowCompaction is allowGaps for a log whose closed segments are synced.
+func (l *Log) allowCompaction() error {
+	if !l.everCompacted.Load() { // From now on only the list shows a lost file, and the setting may be newer than the last roll.
+		l.writeSegmentList(false)
+	}
+	return l.allowGaps()
 }
 
 // allowGaps stores what keeps the next start from taking gaps between the synced segments for lost records.

@@ -92,7 +92,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 		segs, scanned, err = l.recoverSegments(now, segs, known)
 	} else {
 		err = l.repairIndexes(now, segs, len(segs), known, func(i int) error {
-			return cmp.Or(known.lossAfter(segs, i), checkSegmentAfterCleanShutdown(segs[i], i+1 == len(segs), found.files, known))
+			return l.checkAfterCleanStop(segs, i, found.files, known)
 		})
 	}
 	if _, isTiered := found.files[tieredName]; isTiered && err == nil {
@@ -236,6 +236,29 @@ func (f *logDirListing) openSegments(l *Log, now time.Time) []*segment.Segment {
 	return segs
 }
 
+// checkAfterCleanStop returns the reason why segs[i] must be scanned, or nil.
+func (l *Log) checkAfterCleanStop(segs []*segment.Segment, i int, files fileStatsByName, known *earlierState) error {
+	reason := cmp.Or(known.lossAfter(segs, i), checkSegmentAfterCleanShutdown(segs[i], i+1 == len(segs), files, known))
+	// Apache Kafka notes none of the gaps that it copies, so in its folders only indexes without a segment are a sign.
+	if reason != nil || known.manifest != nil || l.MayBeCompacted() || !l.store.hasRunBefore && len(known.orphans) == 0 {
+		return reason
+	}
+	return l.checkNextIsThere(segs, i, known)
+}
+
+// checkNextIsThere returns an error if a file is lost after segs[i]. A start must find that: the file may have had the abort markers
+// of earlier records, and retention would take it for as old as they are.
+func (l *Log) checkNextIsThere(segs []*segment.Segment, i int, known *earlierState) error {
+	isNext := func(base int64) bool {
+		return i+1 < len(segs) && segs[i].BaseOffset() < base && base < segs[i+1].BaseOffset()
+	}
+	if slices.ContainsFunc(known.orphans, isNext) && !l.MayBeCompacted() {
+		return errors.New("the next segment has left only its indexes")
+	}
+	reason, err := l.checkOffsetGapAfterSegment(segs, i, l.denseFrom(known))
+	return cmp.Or(reason, err)
+}
+
 // checkSegmentAfterCleanShutdown returns an error if the segment must be scanned although the last
 // shutdown was clean. The error gives the reason.
 //
@@ -341,12 +364,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 		if err := cmp.Or(p.lossAfter(segs, i), segs[i].SanityCheckIndexes(true)); err != nil {
 			return err
 		}
-		// A lost segment must be found now. It may have had the abort markers of earlier records.
-		if slices.ContainsFunc(p.orphans, func(base int64) bool { return segs[i].BaseOffset() < base && base < segs[i+1].BaseOffset() }) && !l.MayBeCompacted() {
-			return errors.New("the next segment has left only its indexes")
-		}
-		reason, err := l.checkOffsetGapAfterSegment(segs, i, l.denseFrom(p))
-		return cmp.Or(reason, err)
+		return l.checkNextIsThere(segs, i, p)
 	})
 	if err != nil {
 		return nil, nil, err

@@ -29,13 +29,14 @@ func newKilledLog(t *testing.T, config Config, beforeKill func(*Log)) (_ stopped
 	}
 	l.SetHighWatermark(math.MaxInt64)
 	mustSucceed(t, l.Flush())
+	batches := readValidBatches(t, l)
 	if mustSucceed(t, s.writeOffsetCheckpoints()); beforeKill != nil {
 		beforeKill(l)
 	}
 	for _, seg := range l.state.Load().segments {
 		bases = append(bases, seg.BaseOffset())
 	}
-	return stoppedLog{disk: fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}, dir: l.Dir(), batches: readValidBatches(t, l)}, bases
+	return stoppedLog{disk: fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}, dir: l.Dir(), batches: batches}, bases
 }
 
 func (s stoppedLog) loseSegment(t *testing.T, base int64) {
@@ -125,5 +126,54 @@ func TestCrashDuringARepairHidesNoLostSegment(t *testing.T) {
 			}
 			closeWithoutFlush(t, s)
 		}
+	}
+}
+
+func TestLostSegmentIsFoundWithoutTheUsualEvidence(t *testing.T) {
+	compacted := Config{Compact: true, SegmentBytes: 250}
+	for name, c := range map[string]struct {
+		before, after Config
+		do            func(*Log)
+	}{
+		"a clean stop has no manifest": {do: func(l *Log) {
+			closeStore(t, l.Store())
+			mustSucceed(t, l.store.fs.Remove(l.Store().pathInDataDir(manifestName)))
+		}},
+		"the first round of the cleaner has only begun": {after: compacted, do: func(l *Log) {
+			l.SetConfig(compacted)
+			mustSucceed(t, l.allowCompaction())
+		}},
+		"only Apache Kafka has compacted it": {compacted, compacted, func(l *Log) {
+			markCompacted(t)(l)
+			l.confirmed.Store(0)
+			l.writeSegmentList(false)
+		}},
+	} {
+		stopped, bases := newKilledLog(t, c.before, c.do)
+		stopped.loseSegment(t, bases[2])
+		if _, l := openLog(t, stopped.disk, c.after); l.Damage() == nil {
+			t.Errorf("%s: the log has no hole", name)
+		}
+	}
+}
+
+// The repair fills a hole in the first segment, whose size changes by that. No replica has brought the second one yet.
+func TestCrashDuringAPartialRepairHidesNoLostSegment(t *testing.T) {
+	config := Config{Compact: true, SegmentBytes: 250}
+	stopped, bases := newKilledLog(t, config, markCompacted(t))
+	stopped.loseSegment(t, bases[1])
+	damageFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte {
+		b[batch.HeaderLen]++
+		return append(make([]byte, 100), b...)
+	})
+	stopped.batches = stopped.batches[:1]
+	faults := vfs.NewFaultFS(stopped.disk)
+	_, l := openLog(t, faults, config)
+	for i, after := range crashAtEachChange(stopped.disk.MemFS, faults, func() { mustSucceed(t, stopped.mend(l)) }) {
+		s, l := openLog(t, after, config)
+		if holes := l.Holes(); len(holes) == 0 || holes[len(holes)-1].To != bases[2] {
+			t.Fatalf("after crash %d the holes are %v", i, holes)
+		}
+		closeWithoutFlush(t, s)
 	}
 }

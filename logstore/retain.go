@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -140,10 +141,11 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 // were written after that segment and before the next one.
 func newestLostTime(seg, next *segment.Segment, newestOfNext time.Time) (time.Time, error) {
 	holes := seg.Holes()
-	if len(holes) == 0 || holes[len(holes)-1].To < next.BaseOffset() {
+	i := slices.IndexFunc(holes, func(h Hole) bool { return h.From < h.To && h.To >= next.BaseOffset() })
+	if i < 0 {
 		return time.Time{}, nil
 	}
-	if holes[len(holes)-1].Skipped && !newestOfNext.IsZero() {
+	if holes[i].Skipped && !newestOfNext.IsZero() {
 		return newestOfNext, nil
 	}
 	written, err := next.ModTime() // Timestamps need not be in order.

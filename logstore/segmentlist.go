@@ -91,7 +91,7 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 	if len(list) > 0 && l.MayBeCompacted() {
 		list = append(list, listedSegment{segs[len(segs)-1].BaseOffset(), stillOpen, 0})
 	}
-	cleaned := strconv.FormatInt(l.confirmed.Load(), 10)
+	cleaned := l.cleanedOffsets()
 	if (isDamaged || l.Damage() != nil) && l.list.exists {
 		text, err := l.dir.ReadFile(segmentListName)
 		if err != nil {
@@ -117,8 +117,21 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 	l.list.isDue, l.list.written = false, text
 }
 
-func encodeSegmentList(cleaned string, list []listedSegment) []byte {
-	return appendSegmentLines([]byte(cleaned+"\n"), list)
+// cleanedOffsets has Log.confirmed and Log.cleaned as of a list, in decimal. The second has its own line only if they differ.
+type cleanedOffsets struct{ confirmed, checkpoint string }
+
+const checkpointLinePrefix = "checkpoint "
+
+func (l *Log) cleanedOffsets() cleanedOffsets {
+	return cleanedOffsets{strconv.FormatInt(l.confirmed.Load(), 10), strconv.FormatInt(l.cleaned.Load(), 10)}
+}
+
+func encodeSegmentList(cleaned cleanedOffsets, list []listedSegment) []byte {
+	head := cleaned.confirmed + "\n"
+	if cleaned.checkpoint != cleaned.confirmed {
+		head += checkpointLinePrefix + cleaned.checkpoint + "\n"
+	}
+	return appendSegmentLines([]byte(head), list)
 }
 
 func appendSegmentLines(lines []byte, list []listedSegment) []byte {
@@ -161,7 +174,7 @@ func keepEvidence(list, old []listedSegment, segs []*segment.Segment) []listedSe
 func (l *Log) changeClosedSegments(change func() error) error {
 	l.list.Lock()
 	var err error
-	cleaned := strconv.FormatInt(l.confirmed.Load(), 10)
+	cleaned := l.cleanedOffsets()
 	if holes := l.listLackingEnds(l.state.Load().segments); len(holes) > 0 {
 		err = l.dir.ReplaceFile(segmentListName, encodeSegmentList(cleaned, holes))
 		l.list.exists = l.list.exists || err == nil
@@ -200,19 +213,22 @@ func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, comp
 	}
 	cleaned, list := parseSegmentList(text)
 	l.list.unindexed = parseUnindexedLines(text)
-	if offset, err := strconv.ParseInt(cleaned, 10, 64); err == nil {
+	if offset, err := strconv.ParseInt(cleaned.confirmed, 10, 64); err == nil {
 		l.confirmed.Store(max(min(offset, l.cleaned.Load()), 0))
 	}
-	return list, cleaned == strconv.FormatInt(l.cleaned.Load(), 10), nil
+	return list, cleaned.checkpoint == l.cleanedOffsets().checkpoint, nil
 }
 
-// parseSegmentList returns the first line of a list, and those further lines that can be read.
-func parseSegmentList(text []byte) (cleaned string, list []listedSegment) {
-	cleaned, lines, _ := strings.Cut(string(text), "\n")
+// parseSegmentList returns those lines of a list that can be read.
+func parseSegmentList(text []byte) (cleaned cleanedOffsets, list []listedSegment) {
+	first, lines, _ := strings.Cut(string(text), "\n")
+	cleaned = cleanedOffsets{first, first}
 	for line := range strings.Lines(lines) {
 		var s listedSegment
 		if _, err := fmt.Sscanf(line, segmentLineFormat, &s.base, &s.sizeBytes, &s.sum); err == nil {
 			list = append(list, s)
+		} else if offset, ok := strings.CutPrefix(line, checkpointLinePrefix); ok {
+			cleaned.checkpoint = strings.TrimSpace(offset)
 		}
 	}
 	return cleaned, list

@@ -56,11 +56,7 @@ func (l *Log) truncateToLocked(to int64) error {
 	if err := l.allowWideGapBefore(st, i); err != nil {
 		return l.wrapIOError("truncate", err)
 	}
-	hasBegun := false
-	truncate := func() error {
-		hasBegun = true
-		return l.truncateLocked(now, st, i, to)
-	}
+	truncate := func() error { return l.truncateLocked(now, st, i, to) }
 	var err error
 	if i+1 < len(st.segments) {
 		if err = l.changeClosedSegments(truncate); err == nil {
@@ -68,9 +64,6 @@ func (l *Log) truncateToLocked(to int64) error {
 		}
 	} else {
 		err = truncate()
-	}
-	if !hasBegun {
-		return l.wrapIOError("truncate", err)
 	}
 	if err != nil {
 		return l.markFailed(err) // The state in memory no longer matches the files.

@@ -338,7 +338,12 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	}
 	if err != nil {
 		_ = p.handleLogErrorLocked(err)
-		if t.Kind != state.ToBucket || p.Err() != nil { // If it has changed nothing, the follower must try again.
+		if p.Err() != nil {
+			return
+		}
+		if t.Kind != state.ToBucket { // Only that one is sure to be asked for again.
+			p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not be truncated, and waits for a new leader; check the disk, and restart this broker",
+				p.logAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)
 			return
 		}
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.logAttrs(slog.Any("err", err), runbook.DiskFailed.Attr())...)

@@ -335,7 +335,7 @@ func TestRefusedClientsDelayNoOthers(t *testing.T) {
 			c.must(err)
 			c.t.Cleanup(func() { conn.Close() })
 			fmt.Fprintf(conn, "GET /v1/namespaces/kafka/tables/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nAuthorization: Basic %s\r\n\r\n",
-				strings.Repeat("x", 5000), base64.StdEncoding.EncodeToString([]byte(user+":"+user)))
+				strings.Repeat("%F3%A0%80%81", 250), base64.StdEncoding.EncodeToString([]byte(user+":"+user)))
 			pass(10 * time.Millisecond)
 		}
 		began := time.Now()

@@ -1,7 +1,9 @@
 package tieredtest
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -68,4 +70,25 @@ func TestOlderCopyOfAFolderHidesNothingInTheBucket(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Without that file, the records in the bucket first look like lost segments.
+func TestPausedLogLosesItsTieredFileInAKill(t *testing.T) {
+	run(t, 1, "", "", func(c *cluster) {
+		c.produce(9)
+		c.awaitEmptyDisks("t", 1)
+		c.must(c.alter("t", "remote.log.copy.disable=true local.retention.bytes=-2"))
+		c.must(c.Restart())
+		c.produce(4)
+		c.wait(2 * time.Minute)
+		c.must(c.Kill())
+		disk, dir, err := c.DataDir(1)
+		c.must(err)
+		c.must(disk.Remove(dir + "/t-0/.moldau_tiered"))
+		c.must(c.Restart())
+		c.wait(time.Minute)
+		if c.expectRecords(1, 0); !strings.Contains(c.log.String(), "the file was missing") {
+			t.Error("the start has not seen a hole")
+		}
+	})
 }
