@@ -196,7 +196,7 @@ func (r *runner) noteOwnID(w plan.World) error {
 	return r.store(map[string]any{r.key(ownIDsKind, ""): r.ownIDs})
 }
 
-// noteReports stores what the next leaders must know.
+// noteReports stores what the next leaders must know, and corrects the reports by what earlier leaders have found.
 func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 	if err := r.noteMirrors(w); err != nil {
 		return err
@@ -210,6 +210,7 @@ func (r *runner) noteReports(w plan.World, reports plan.Reports) error {
 				settings = w.Local[p.Topic].Settings
 			}
 			t := r.topicOf(w, p.Topic)
+			reports.Partitions[p.Key] = t.CorrectReport(p)
 			if isNew := t.Note(link, settings, time.Now(), p); t.NoteSynced(link, settings, r.rounds.Newest, reports.AskedAt, p) || isNew {
 				changed = append(changed, p.Topic)
 			}

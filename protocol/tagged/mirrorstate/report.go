@@ -72,6 +72,8 @@ type History struct {
 	Detail string `json:"detail,omitempty"`
 	// Proven is true if a leader has seen that the log agrees with the source's.
 	Proven bool `json:"proven,omitempty"`
+	// LacksReplacements is true if a leader has reported it.
+	LacksReplacements bool `json:"lacks_replacements,omitempty"`
 	// SyncedAgo and SyncedEnd are as in Partition.
 	SyncedAgo time.Duration `json:"synced_ago"`
 	SyncedEnd int64         `json:"synced_end"`
@@ -120,6 +122,8 @@ type Partition struct {
 	SourceEpoch int32 `json:"source_epoch"`
 	// ThinnedEnd is an offset below which the source has the records that have replaced those in the gaps of the log.
 	ThinnedEnd int64 `json:"thinned_end,omitempty"`
+	// LacksReplacements is true if the source has lost records below ThinnedEnd that were not copied. Only a new copy ends that.
+	LacksReplacements bool `json:"lacks_replacements,omitempty"`
 	// SyncedAgo is the lag in time: all that the source had then is committed here, below the offset SyncedEnd.
 	SyncedAgo time.Duration `json:"synced_ago"`
 	SyncedEnd int64         `json:"synced_end"`

@@ -53,7 +53,7 @@ func (c *codec) report(p *Partition) {
 	numbers(c, &p.ConfirmedAgo, &p.SyncedAgo)
 	c.flags(&p.Proven, &p.HasHole, &p.NeedsHistory, &p.HasOwnTxn, &p.MayBeShort)
 	numbers(c, &p.FollowerStart)
-	c.flags(&p.WaitsForBucket)
+	c.flags(&p.WaitsForBucket, &p.LacksReplacements)
 }
 
 func numbers[T ~int32 | ~int64](c *codec, values ...*T) {

@@ -302,6 +302,7 @@ func (l *lane) hasAnchor() bool {
 // deliver passes each part of an answer to its partition, and returns the size of the records.
 func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time, alone bool) (sizeBytes int, _ error) {
 	var outOfRange []*member
+	var checks []epochCheck
 	answered := map[*member]bool{}
 	now := time.Now()
 	_ = resp.forEachPartition(func(part fetchedPartition) { // ReadFrom has checked the bytes.
@@ -323,6 +324,9 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 				if r.Blind > 0 && eff.Pause == 0 { // Without topic ids, the anchors can be most of the traffic.
 					m.f.limiter.Charge(now, max(len(r.Records)-len(eff.Append), 0))
 				}
+				if epoch, isDue := m.mu.state.EpochToCheck(log); isDue {
+					checks = append(checks, epochCheck{m.partition, m.fetchPosition, epoch})
+				}
 				return eff
 			})
 		case kerr.OffsetOutOfRange.Code:
@@ -333,8 +337,9 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 		}
 		l.update(m.partition)
 	})
-	if l.memory.release(); len(outOfRange) == 0 {
-		return sizeBytes, nil
+	l.memory.release()
+	if err := l.askEpochEnds(ctx, checks); err != nil || len(outOfRange) == 0 {
+		return sizeBytes, err
 	}
 	return sizeBytes, l.askBounds(ctx, outOfRange)
 }

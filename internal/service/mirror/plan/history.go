@@ -63,6 +63,8 @@ type Progress struct {
 	Retention time.Duration `json:"retention,omitempty"`
 	// GapsBelow is not 0 if leaders may have passed gaps or have gone on without a sure anchor below this offset, and no comparison has covered them.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
+	// LacksReplacements is true if a leader has reported it. The partition then stays stopped.
+	LacksReplacements bool `json:"lacks_replacements,omitempty"`
 	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
 	LostEnd int64 `json:"lost_end,omitempty"`
 	// CompactedEnd is the highest that a leader has reported. A restore and a new replica forget it.
@@ -240,6 +242,7 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 	case p.Proven:
 		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
 	}
+	next.noteReplacements(p)
 	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, also if it returns with our last batch.
 		next.IsTrusted = false
 	}
@@ -255,6 +258,20 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 	}
 	*t.change(p.Index) = next
 	return true
+}
+
+func (p *Progress) noteReplacements(report mirrorstate.Partition) {
+	if p.LacksReplacements = p.LacksReplacements || report.LacksReplacements; p.LacksReplacements && p.Stop == "" {
+		p.Stop, p.Detail = mirrorstate.Stale, "the source has lost records for which compaction had removed older values"
+	}
+}
+
+// CorrectReport is for a new leader that does not know LacksReplacements. It must get the history, and no round may count on it.
+func (t *Topic) CorrectReport(p mirrorstate.Partition) mirrorstate.Partition {
+	if t.progress(p.Index).LacksReplacements && !p.LacksReplacements {
+		p.NeedsHistory, p.ConfirmedAgo = true, mirrorstate.Unknown
+	}
+	return p
 }
 
 func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention time.Duration) {
@@ -273,6 +290,7 @@ func cleanupOf(source map[string]string) (_ mirrorstate.Cleanup, deleteRetention
 func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string]string, p mirrorstate.Partition) *mirrorstate.History {
 	was := t.progress(p.Index)
 	h := &mirrorstate.History{Stop: was.Stop, Detail: was.Detail, Proven: was.Proven, SyncedAgo: mirrorstate.Unknown, GapsBelow: was.GapsBelow}
+	h.LacksReplacements = was.LacksReplacements
 	if h.Cleanup, h.DeleteRetention = cleanupOf(source); was.Retention > 0 {
 		h.DeleteRetention = min(h.DeleteRetention, was.Retention)
 	}

@@ -51,6 +51,9 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 		}
 	}
 	if ok {
+		ok, eff = p.checkThinning(log)
+	}
+	if ok {
 		p.isCopying, p.isAtRest, p.end = true, false, log.End
 	}
 	return rest, eff

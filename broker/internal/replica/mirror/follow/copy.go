@@ -142,6 +142,7 @@ func (p *Partition) mayPassGap(now time.Time, offset int64, isFirstAnswer bool) 
 		return false, p.waitForHistory()
 	}
 	p.thinnedEnd = p.sourceEnd
+	p.thinning = thinning{max(p.thinning.end, p.sourceEnd), p.leaderEpoch}
 	return true, Effects{}
 }
 

@@ -3,7 +3,7 @@
 // A partition is either anchoring or copying. It anchors whenever the source may have changed unseen: it fetches its own
 // last batch again, and goes on only if both agree (anchor.go). It then copies, and fills each gap in the offsets with
 // an empty batch (copy.go). If the logs alone do not show that it may go on, it asks the coordinator for its history.
-// blind.go has the rules for a source that takes no topic ids.
+// blind.go has the rules for a source that takes no topic ids, and thinning.go those for a loss at the source after a gap.
 //
 // The invariants (docs/internals/adr/0037-mirrors.md):
 //   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
@@ -104,6 +104,9 @@ type Partition struct {
 	synced                 mark  // The last one whose records are.
 	vouched                mark  // The last one that counts for any leader: the log was empty, or a round has confirmed it.
 	heldStart              mark  // Since when an open transaction holds the log start at this offset.
+
+	thinning          thinning
+	lacksReplacements bool // See mirrorstate.Partition.
 
 	history      *mirrorstate.History
 	historyAt    time.Time
@@ -254,12 +257,14 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, blind time.Duration, s
 		return p.diverge(fmt.Sprintf("the source's log ends at offset %d, and the mirror's at %d", end, log.End))
 	case start < log.End || start > end || end > maxOffset:
 		return p.wait("the source's leader is changing")
+	case p.lacksReplacements:
+		return p.stopWith(replacementsLost)
 	case !wasCopying && log.End > 0:
 		if ok, eff := p.checkNoDoubt(log); !ok {
 			return eff
 		}
 	}
-	p.blind = 0
+	p.blind, p.thinning = 0, thinning{} // The source has deleted the offsets of all gaps.
 	if p.isCopying, p.end, p.stop, p.doubt = true, start, (stop{}), (stop{}); start > log.End {
 		p.restart = mark{at: sent, end: start}
 		return Effects{RestartAt: start}
@@ -290,6 +295,9 @@ func (p *Partition) OnLogDamaged(why string) Effects {
 // SetHistory takes what the coordinator knows.
 func (p *Partition) SetHistory(now time.Time, log Log, h mirrorstate.History) {
 	p.history, p.historyAt, p.needsHistory, p.isAtGap = &h, now, false, false
+	if h.LacksReplacements {
+		p.loseReplacements()
+	}
 	// After an unclean election or a power cut here, the log may lack records that it once had.
 	if at := now.Add(-h.SyncedAgo); h.SyncedAgo >= 0 && h.SyncedEnd <= log.End && at.After(p.vouched.at) {
 		if p.vouched = (mark{at: at, end: h.SyncedEnd, isVacuous: h.SyncedEnd == 0}); at.After(p.synced.at) {
@@ -332,6 +340,7 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	}
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
+	into.LacksReplacements = p.lacksReplacements
 	// The next turn of a partition that lags may come only after the lifetime, and then again after each new history.
 	if h := p.history; h != nil && log.End < min(h.GapsBelow, p.sourceEnd) && !p.stop.reason.NeedsOperator() && now.Sub(p.historyAt) > historyLifetime/2 {
 		into.NeedsHistory = true
@@ -364,7 +373,7 @@ func (p *Partition) Reason() (reason mirrorstate.Reason, detail string) {
 func (p *Partition) confirm(log Log, sent time.Time) {
 	p.doubt = stop{} // An empty log goes on without an anchor.
 	p.settle(log)
-	p.thinnedEnd = min(p.thinnedEnd, p.sourceEnd)
+	p.thinnedEnd = min(max(p.thinnedEnd, p.thinning.end), p.sourceEnd)
 	if p.confirmed = (mark{at: sent, end: p.sourceEnd, leader: p.leader}); p.pending.at.IsZero() {
 		p.pending = p.confirmed
 	}

@@ -1,0 +1,87 @@
+package mirrortest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the cases in which compaction has removed a record, and the record that replaces it gets lost.
+
+func (c *cluster) limitCopy(bytesPerSecond string) {
+	changes := client.SettingChanges{}
+	changes.Add(client.Resource{Type: kmsg.ConfigResourceTypeBroker}, "moldau.mirror.bytes.per.second", &bytesPerSecond)
+	c.must(c.cl.ChangeSettings(c.ctx(), changes))
+}
+
+func (c *cluster) produceOtherKeys(n int) {
+	for i := range n {
+		c.produce("t", fmt.Sprintf("%d=%s", i, strings.Repeat("x", 100)))
+	}
+}
+
+// lagAfterGap leaves the mirror with k=1, after the gap of k=2, and far before k=3. It returns the source's disk from before k=3.
+func lagAfterGap(a, b *cluster) (earlier *vfs.MemFS) {
+	a.produce("t", "k=1 y=1")
+	b.awaitSame(a, "t")
+	sleep(3 * time.Second)
+	b.do(mirrorstate.Pause, "a")
+	a.produce("t", "k=2")
+	a.produceOtherKeys(40)
+	earlier = a.nodes[0].disk.SimulateCrash(nil, vfs.CrashKeepAll)
+	a.produce("t", "k=3")
+	a.compactAway("t", time.Second)
+	b.limitCopy("200")
+	b.do(mirrorstate.Resume, "a")
+	b.await(func() error {
+		if l := b.readPartition("t", 0, committed).String(); !strings.Contains(l, "xxx") || strings.Contains(l, "k=2") || strings.Contains(l, "k=3") {
+			return fmt.Errorf("the mirror has %.100s", l)
+		}
+		return nil
+	})
+	return earlier
+}
+
+func TestSourceLosesWhatHasReplacedAGap(t *testing.T) {
+	for name, later := range map[string]int{"and stays shorter": 0, "and fills up again": 30} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, compacted, func(a, b *cluster) {
+				earlier := lagAfterGap(a, b)
+				a.setCut(true)
+				a.kill()
+				a.nodes[0].disk = earlier
+				a.start().produceOtherKeys(later)
+				a.commit("g", "t", 3)
+				b.limitCopy("1000000")
+				a.setCut(false)
+				for range 2 { // The second leader knows it only from the coordinator.
+					b.expectOffsetStays("g", "t", -1)
+					b.awaitReason("a", "t", mirrorstate.Stale, "older values")
+					b.kill()
+					b.start()
+				}
+				b.do(mirrorstate.Recopy, "a", "t")
+				b.awaitOffset("g", "t", 3)
+				b.expectVerified("a")
+			})
+		})
+	}
+}
+
+func TestNewLeaderHasWhatHasReplacedAGap(t *testing.T) {
+	withMirror(t, 1, compacted, func(a, b *cluster) {
+		lagAfterGap(a, b)
+		a.kill()
+		a.start().commit("g", "t", 3)
+		b.limitCopy("1000000")
+		b.awaitOffset("g", "t", 3)
+		b.expectVerified("a")
+	})
+}
