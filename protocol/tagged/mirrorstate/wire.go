@@ -54,6 +54,7 @@ func (c *codec) report(p *Partition) {
 	c.flags(&p.Proven, &p.HasHole, &p.NeedsHistory, &p.HasOwnTxn, &p.MayBeShort)
 	numbers(c, &p.FollowerStart)
 	c.flags(&p.WaitsForBucket, &p.LacksReplacements)
+	numbers(c, &p.LossEpoch)
 }
 
 func numbers[T ~int32 | ~int64](c *codec, values ...*T) {

@@ -85,3 +85,32 @@ func TestNewLeaderHasWhatHasReplacedAGap(t *testing.T) {
 		b.expectVerified("a")
 	})
 }
+
+func TestMirrorLosesWhatAComparisonHasReliedOn(t *testing.T) {
+	withMirror(t, 1, compacted, func(a, b *cluster) {
+		lagAfterGap(a, b)
+		b.stop() // It syncs the gap.
+		b.start().limitCopy("1000000")
+		b.awaitNoLag("a")
+		b.expectVerified("a")
+		a.kill()
+		b.cutPower()
+		reply := b.start().promoteAfterLoss("a")
+		if reply.Sources[0].Partitions[0].IsComplete || !strings.Contains(fmt.Sprint(reply.Notes), "may lack tombstones") {
+			t.Errorf("the reply is %+v", reply)
+		}
+	})
+}
+
+func TestCompactedMirrorMustBeVerifiedAfterALoss(t *testing.T) {
+	withMirror(t, 1, compacted, func(a, b *cluster) {
+		a.produce("t", "k=1")
+		b.awaitSame(a, "t")
+		b.stop()
+		b.start().cutPower()
+		b.start().awaitNoLag("a")
+		b.expectRefusal(promoteA, mustVerify)
+		b.expectVerified("a")
+		b.do(mirrorstate.Promote, "a")
+	})
+}

@@ -65,6 +65,10 @@ type Progress struct {
 	GapsBelow int64 `json:"gaps_below,omitempty"`
 	// LacksReplacements is true if a leader has reported it. The partition then stays stopped.
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
+	// ComparedEnd is not 0 if a comparison has covered gaps. It has relied on the records below this offset.
+	ComparedEnd int64 `json:"compared_end,omitempty"`
+	// LossEpoch is the highest that a leader has reported.
+	LossEpoch int32 `json:"loss_epoch,omitempty"`
 	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
 	LostEnd int64 `json:"lost_end,omitempty"`
 	// CompactedEnd is the highest that a leader has reported. A restore and a new replica forget it.
@@ -243,6 +247,7 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
 	}
 	next.noteReplacements(p)
+	t.noteLoss(&next, source, now, p)
 	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, also if it returns with our last batch.
 		next.IsTrusted = false
 	}

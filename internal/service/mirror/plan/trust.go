@@ -56,8 +56,25 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 		return false
 	}
 	next := t.change(p.Index)
+	if next.GapsBelow > 0 {
+		next.ComparedEnd = max(next.ComparedEnd, next.GapsBelow, p.ThinnedEnd)
+	}
 	next.IsTrusted, next.GapsBelow = true, 0
 	return true
+}
+
+// noteLoss asks for a new comparison after a loss in this cluster. A shorter log may lack the records that have replaced
+// those in its gaps. A replica that wins an unclean election may have missed a tombstone, wherever its log ends.
+func (t *Topic) noteLoss(next *Progress, source map[string]string, now time.Time, p mirrorstate.Partition) {
+	isShorter := p.End < next.ComparedEnd
+	isNew := p.LossEpoch > next.LossEpoch && (Compacts(source) || next.CompactedEnd > 0 || next.ComparedEnd > 0)
+	if next.LossEpoch = max(next.LossEpoch, p.LossEpoch); isShorter {
+		next.GapsBelow, next.ComparedEnd = max(next.GapsBelow, next.ComparedEnd), 0
+	}
+	if isShorter || isNew && p.End > 0 {
+		next.IsTrusted = false
+		t.voidComparisons(p.Index, now)
+	}
 }
 
 func (p Progress) isComplete() bool { return p.IsTrusted && p.GapsBelow == 0 }

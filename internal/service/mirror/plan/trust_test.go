@@ -22,3 +22,16 @@ func TestComparisonCoversNoLaterDoubt(t *testing.T) {
 		}
 	}
 }
+
+// The leader that reports the shorter log has restarted again, so it knows of no loss.
+func TestComparisonOfGapsCountsOnlyWithItsRecords(t *testing.T) {
+	for end, want := range map[int64]bool{100: false, 501: true} {
+		topic := NewTopic(config.MirrorLink{})
+		topic.Note(config.MirrorLink{}, nil, time.Unix(1, 0), mirrorstate.Partition{Reason: mirrorstate.Waiting, WantsGapsBelow: 50})
+		topic.OnCompared(time.Unix(2, 0), time.Unix(3, 0), mirrorstate.Partition{End: 600, Committed: 600, ThinnedEnd: 501}, true)
+		topic.Note(config.MirrorLink{}, nil, time.Unix(4, 0), mirrorstate.Partition{Reason: mirrorstate.Unreachable, End: end})
+		if topic.progress(0).isComplete() != want {
+			t.Errorf("a log that ends at %d is complete: %t", end, !want)
+		}
+	}
+}
