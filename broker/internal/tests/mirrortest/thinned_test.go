@@ -114,3 +114,13 @@ func TestCompactedMirrorMustBeVerifiedAfterALoss(t *testing.T) {
 		b.do(mirrorstate.Promote, "a")
 	})
 }
+
+func TestNoTimeIsPromisedBeforeAGapIsReplaced(t *testing.T) {
+	withMirror(t, 1, compacted, func(a, b *cluster) {
+		lagAfterGap(a, b)
+		a.kill()
+		if p := b.promoteAfterLoss("a").Sources[0].Partitions[0]; p.SyncedAgo != mirrorstate.Unknown {
+			t.Errorf("the reply is %+v", p)
+		}
+	})
+}
