@@ -108,6 +108,8 @@ type Drop struct {
 	MetadataOffset int64 `json:"metadata_offset"`
 	// StoreAt is a time of the store after the drop, or 0. Only a cluster with a backup notes it.
 	StoreAt int64 `json:"store_at,omitzero"`
+	// Generation is that of the cluster which has noted StoreAt.
+	Generation int32 `json:"generation,omitzero"`
 	// EmptiedAt is when the files were deleted, or 0. A second pass follows, for uploads that were under way.
 	EmptiedAt int64 `json:"emptied_at,omitzero"`
 	// IsDisowned means that the files belonged to another cluster at EmptiedAt, and were not deleted. They then stay.

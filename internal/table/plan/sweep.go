@@ -86,7 +86,7 @@ func (d *Drop) chore(now int64, p Policy, r Rules) Chore {
 		return NoChore
 	case d.EmptiedAt != 0 || p.BackupReach == 0:
 		return EmptyChore
-	case d.StoreAt == 0:
+	case d.StoreAt == 0 || d.Generation != p.Generation:
 		return TimeDropChore
 	case now < d.At+p.Hold(r):
 		return NoChore
@@ -94,11 +94,15 @@ func (d *Drop) chore(now int64, p Policy, r Rules) Chore {
 	return EmptyChore
 }
 
-// TimeDrop notes the store's time for a dropped table.
-func (h *Head) TimeDrop(storeNow int64) *Head {
+// TimeDrop notes the store's time for a dropped table. The wait begins anew in a restored cluster, because one that
+// was restored from before the drop may have used the table until then, and its cuts need the files.
+func (h *Head) TimeDrop(now, storeNow int64, generation int32) *Head {
 	n := h.next()
 	n.Dropped = new(*h.Dropped)
-	n.Dropped.StoreAt = storeNow
+	if generation != h.Dropped.Generation {
+		n.Dropped.At = now
+	}
+	n.Dropped.StoreAt, n.Dropped.Generation = storeNow, generation
 	return n
 }
 

@@ -76,7 +76,7 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 	case plan.TimeDropChore:
 		var storeNow int64
 		if storeNow, err = k.storeTime(ctx, h); err == nil {
-			err = k.replace(ctx, h, h.TimeDrop(storeNow))
+			err = k.replace(ctx, h, h.TimeDrop(k.now(), storeNow, p.Generation))
 		}
 	case plan.EmptyChore:
 		err = k.empty(ctx, h, p, result)
