@@ -90,6 +90,9 @@ func (r *rig) newClient(opts ...kgo.Opt) *client.Client {
 	return cl
 }
 
+// pass lets the time of the bubble pass.
+func pass(d time.Duration) { time.Sleep(d) }
+
 func value(id byte) []byte { return []byte{0, 0, 0, 0, id, 2} }
 
 func (r *rig) add(partition int32, id byte, count int) {
@@ -1253,7 +1256,7 @@ func TestABootstrapBrokerThatHangs(t *testing.T) {
 		r.Pause(1)
 		for range 20 { // The client draws its first broker.
 			began := time.Now()
-			if _, _, err := findTopic(r.t.Context(), r.newClient(), "t"); err != nil || time.Since(began) > 5*time.Second {
+			if _, _, err := findTopic(r.t.Context(), r.newClient(), client.AnyBroker, "t"); err != nil || time.Since(began) > 5*time.Second {
 				r.t.Fatalf("after %v: %v", time.Since(began), err)
 			}
 		}

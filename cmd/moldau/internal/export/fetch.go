@@ -29,6 +29,8 @@ const (
 	peekBytes = 128 << 10
 	// firstCheckingVersion is the first version of Fetch with LastFetchedEpoch (KIP-595).
 	firstCheckingVersion = 12
+	// firstIDVersion is the first version of Fetch that names a topic by its id (KIP-516).
+	firstIDVersion = 13
 )
 
 // fetch returns the chunks of all partitions from their next offsets to their ends, or an error as the last thing. It
@@ -170,8 +172,8 @@ func (f *fetcher) fetchRound(ctx context.Context, findLeaders, oneByOne bool) (t
 }
 
 // findTopic returns the id of the cluster and the topic's metadata, which is never from a cache.
-func findTopic(ctx context.Context, cl *client.Client, name string) (cluster string, _ *kmsg.MetadataResponseTopic, _ error) {
-	resp, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{name})
+func findTopic(ctx context.Context, cl *client.Client, broker int32, name string) (cluster string, _ *kmsg.MetadataResponseTopic, _ error) {
+	resp, err := cl.ReadMetadata(ctx, broker, []string{name})
 	switch {
 	case err != nil:
 		return "", nil, err
@@ -183,15 +185,17 @@ func findTopic(ctx context.Context, cl *client.Client, name string) (cluster str
 	return cluster, &resp.Topics[0], kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
+var errMadeAgain = finalError{errors.New("the topic was deleted and made again")}
+
 func (f *fetcher) findLeaders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, f.cl.Timeout)
 	defer cancel()
-	_, topic, err := findTopic(ctx, f.cl, f.topic)
+	_, topic, err := findTopic(ctx, f.cl, client.AnyBroker, f.topic)
 	if err != nil {
 		return err
 	}
 	if f.id = topic.TopicID; kadm.TopicID(f.id).String() != f.topicID {
-		return finalError{errors.New("the topic was deleted and made again")}
+		return errMadeAgain
 	}
 	partitions := map[int32]kmsg.MetadataResponseTopicPartition{}
 	for _, p := range topic.Partitions {
@@ -266,6 +270,19 @@ func (f *fetcher) checkAnswer(ctx context.Context, resp *kmsg.FetchResponse, ask
 				served = append(served, c)
 			}
 		}
+	}
+	if resp.Version >= firstIDVersion || len(served) == 0 {
+		return f.checkAfterConnect(ctx, served)
+	}
+	// A new topic of that name begins with the same epoch, and the connection stays.
+	if f.id == [16]byte{} {
+		return f.checkLastBatches(ctx, served)
+	}
+	switch _, topic, err := findTopic(ctx, f.cl, served[0].leader, f.topic); {
+	case err != nil:
+		return err
+	case topic.TopicID != f.id:
+		return errMadeAgain
 	}
 	return f.checkAfterConnect(ctx, served)
 }

@@ -1,7 +1,9 @@
 package export
 
 import (
+	"context"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -42,7 +44,7 @@ func TestALossBeyondTheEndRevivesACompactedRecord(t *testing.T) {
 				put := func(keys string) {
 					for _, key := range []byte(keys) {
 						r.Produce("t", brokertest.Record{Key: []byte{key}, Value: value(1)})
-						time.Sleep(time.Minute)
+						pass(time.Minute)
 					}
 				}
 				if put("ka"); c.isLost {
@@ -54,7 +56,7 @@ func TestALossBeyondTheEndRevivesACompactedRecord(t *testing.T) {
 				if r.Stop(1); c.isLost {
 					r.Restart(2)
 				}
-				time.Sleep(time.Minute)
+				pass(time.Minute)
 				put(c.later)
 				r.options.Until, r.options.After = Moment{}, r.store
 				if r.moveTo(objectstore.NewMem()); c.isLost {
@@ -64,5 +66,30 @@ func TestALossBeyondTheEndRevivesACompactedRecord(t *testing.T) {
 				}
 			}, brokertest.Nodes(5))
 		})
+	}
+}
+
+// Kafka 2.8 has topic ids only in its metadata, and 2.7 has none.
+func TestATopicIsMadeAgainBetweenTwoFetchesByName(t *testing.T) {
+	for metadataVersion, want := range map[int16]string{11: "made again", 9: "another history"} {
+		withRig(t, 1, func(r *rig) {
+			r.add(0, 1, 1)
+			r.add(0, 1, 1)
+			r.On(kmsg.Fetch).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
+				p := &req.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0]
+				if p.PartitionMaxBytes = 1; p.FetchOffset == 1 {
+					r.DeleteTopic("t")
+					r.CreateTopic("t", 1)
+					r.add(0, 2, 2)
+				}
+				return req.Serve(ctx)
+			})
+			r.fails(want)
+		}, brokertest.MaxVersions(func(key int16) (int16, bool) {
+			if highest, ok := map[kmsg.Key]int16{kmsg.Fetch: 12, kmsg.Metadata: metadataVersion}[kmsg.Key(key)]; ok {
+				return highest, true
+			}
+			return math.MaxInt16, true
+		}))
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/outcome"
 )
@@ -146,7 +147,7 @@ func (s *State) differsFrom(wanted *State) string {
 func describe(ctx context.Context, o Options) (*State, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Cluster.Timeout)
 	defer cancel()
-	cluster, topic, err := findTopic(ctx, o.Cluster, o.Topic)
+	cluster, topic, err := findTopic(ctx, o.Cluster, client.AnyBroker, o.Topic)
 	if err != nil {
 		return nil, err
 	}
