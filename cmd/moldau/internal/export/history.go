@@ -252,7 +252,7 @@ func (f *fetcher) followThinning(ctx context.Context, c *cursor, got *chunk) (is
 	if old.NeedsCheck(c.next, c.leaderEpoch) {
 		if epoch, end, err := ask(old.Epoch); err != nil {
 			return false, err
-		} else if epoch != old.Epoch || end < old.HighWatermark {
+		} else if end >= 0 && (epoch != old.Epoch || end < old.HighWatermark) { // A log of old messages knows no end.
 			return false, explainRevival(old)
 		}
 	}

@@ -128,6 +128,9 @@ func TestLossBeyondTheEndOfAThinnedTable(t *testing.T) {
 		if err != nil || f.Fork != nil != c.isFork || c.isFork && f.Fork.End != 1 {
 			t.Errorf("%s: the fork is %v: %v", name, f.Fork, err)
 		}
+		if f, err := (&Keeper{Log: c.log}).fetch(t.Context(), &Source{IsMirror: true}, Leader{Epoch: 3}, end, oneBatch); err != nil || f.Fork != nil {
+			t.Errorf("%s: the fork of a mirror is %v: %v", name, f.Fork, err)
+		}
 	}
 }
 

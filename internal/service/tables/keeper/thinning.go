@@ -39,7 +39,7 @@ func (f *Fetched) lostBefore(offset int64) int64 {
 // table's end, or else that end.
 func (k *Keeper) findRevived(ctx context.Context, s *Source, l Leader, end plan.End) (int64, error) {
 	for _, t := range end.Thinned {
-		if !t.NeedsCheck(end.Offset, l.Epoch) {
+		if s.IsMirror || !t.NeedsCheck(end.Offset, l.Epoch) { // A mirror copies again what it has lost.
 			continue
 		}
 		at, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: t.HighWatermark, Epoch: t.Epoch}, 1)
