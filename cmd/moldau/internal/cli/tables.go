@@ -465,7 +465,8 @@ func resumeTableCommand(a *app) *cobra.Command {
 				done := change{Action: "resume", Kind: "table", Name: "kafka." + t.Name}
 				switch {
 				case t.Cause == string(keeper.CauseCopy):
-					done.What = "this cluster takes its files over; if the cluster of the backup still runs, the two destroy the table"
+					done.What = "this cluster takes its files over; if the cluster of the backup still runs, the two destroy the table; " +
+						"the cuts in the former store can soon no longer bring this table back, so make a new backup"
 				case t.head.Diverged != nil:
 					done.What = describeResume(t.head)
 				default:
