@@ -175,6 +175,12 @@ func TestAbsentReplicaRevivesNothing(t *testing.T) {
 // TestUncleanElectionBringsOlderValuesBack elects a replica that has only the old value of a key. The other one has removed
 // that value for a newer one, which it must now cut off.
 func TestUncleanElectionBringsOlderValuesBack(t *testing.T) {
+	t.Run("before the last shared record", func(t *testing.T) { electOlderValue(t, "map[key:older other:x]", "key=older", "other=x") })
+	t.Run("as the last one", func(t *testing.T) { electOlderValue(t, "map[key:older other:x]", "other=x", "key=older") })
+	t.Run("as the only one", func(t *testing.T) { electOlderValue(t, "map[key:older]", "key=older") })
+}
+
+func electOlderValue(t *testing.T, want string, shared ...string) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCompactingCluster(t, time.Hour)
 		admin := kadm.NewClient(c.kafka)
@@ -183,8 +189,9 @@ func TestUncleanElectionBringsOlderValuesBack(t *testing.T) {
 		}, "table")
 		_, failed := admin.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"table": {0: {1, 3}}})
 		mustSucceed(t, err, failed)
-		c.write(c.kafka, "key=older")
-		c.write(c.kafka, "other=x")
+		for _, record := range shared {
+			c.write(c.kafka, record)
+		}
 		c.stopNode(3)
 		c.write(c.kafka, "key=newer")
 		if c.keepBusy(15); c.stores(1, "table", "older") {
@@ -197,7 +204,7 @@ func TestUncleanElectionBringsOlderValuesBack(t *testing.T) {
 			time.Sleep(20 * time.Second)
 		}
 		c.elect(1, "table")
-		if got, want := c.table(), "map[key:older other:x]"; got != want {
+		if got := c.table(); got != want {
 			t.Errorf("node 1 serves %s, want %s", got, want)
 		}
 	})
