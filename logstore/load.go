@@ -243,6 +243,9 @@ func (l *Log) checkAfterCleanStop(segs []*segment.Segment, i int, files fileStat
 	if reason != nil || known.manifest != nil || l.MayBeCompacted() || !l.store.hasRunBefore && len(known.orphans) == 0 {
 		return reason
 	}
+	if i+1 == len(segs) || segs[i+1].Size() == 0 && segs[i+1].BaseOffset() > known.end(true) { // See doubtEmptyEnd.
+		return nil
+	}
 	return l.checkNextIsThere(segs, i, known)
 }
 
@@ -250,7 +253,7 @@ func (l *Log) checkAfterCleanStop(segs []*segment.Segment, i int, files fileStat
 // of earlier records, and retention would take it for as old as they are.
 func (l *Log) checkNextIsThere(segs []*segment.Segment, i int, known *earlierState) error {
 	isNext := func(base int64) bool {
-		return i+1 < len(segs) && segs[i].BaseOffset() < base && base < segs[i+1].BaseOffset()
+		return segs[i].BaseOffset() < base && base < segs[i+1].BaseOffset()
 	}
 	if slices.ContainsFunc(known.orphans, isNext) && !l.MayBeCompacted() {
 		return errors.New("the next segment has left only its indexes")
