@@ -12,11 +12,7 @@ func (l *Log) storeGapEnd(x batchSummary) error {
 	if !x.hasGap && x.first <= l.writer.tail.Load() || l.topic == metadataTopic {
 		return nil
 	}
-	return l.writeGapEnd(x.last + 1)
-}
-
-func (l *Log) writeGapEnd(end int64) error {
-	return l.dir.ReplaceFile(gapEndName, []byte(strconv.FormatInt(end, 10)))
+	return l.dir.ReplaceFile(gapEndName, []byte(strconv.FormatInt(x.last+1, 10)))
 }
 
 // readGapEnd returns 0 if the file is missing or damaged.

@@ -54,6 +54,14 @@ func (l *Log) SetOvertaken(overtaken bool) error {
 	return nil
 }
 
+// TrimEndGap lowers the end of the log to its last batch, as a restart does. A truncation can end in a gap of compaction.
+func (l *Log) TrimEndGap() error {
+	if to := max(l.writer.tail.Load(), l.LocalStartOffset()); to < l.EndOffset() {
+		return l.Truncate(to)
+	}
+	return nil
+}
+
 // SetCleanerHold makes the cleaner ask hold before it plans a round. It calls hold without a lock.
 func (l *Log) SetCleanerHold(hold func(now time.Time) compact.Hold) { l.deletions.hold.Store(&hold) }
 

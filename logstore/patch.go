@@ -89,13 +89,6 @@ func (l *Log) sealActiveSegmentLocked() error {
 	if holes := active.Holes(); len(holes) > 0 {
 		base = max(base, min(holes[len(holes)-1].To, st.end.Offset))
 	}
-	// A truncation has ended in a gap. The leader may have records there, so the patch must cover it.
-	if end := st.end.Offset; l.IsOvertaken() && max(base, st.start) < end && end-active.BaseOffset() <= maxRelative {
-		if err := l.writeGapEnd(end); err != nil {
-			return err
-		}
-		base = end
-	}
 	if base <= active.BaseOffset() {
 		return nil
 	}

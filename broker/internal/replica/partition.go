@@ -335,6 +335,9 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		if err = p.noteTruncationOfCompactedLocked(now, t); err == nil {
 			err = truncate(t.Offset)
 		}
+		if err == nil && p.log.IsOvertaken() { // The leader may have records there, and a comparison ends at the last batch.
+			err = p.log.TrimEndGap()
+		}
 	}
 	if err != nil {
 		_ = p.handleLogErrorLocked(err)
