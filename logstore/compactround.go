@@ -104,7 +104,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	for below < len(list) && list[below].Base < keys.NextOffsetToScan() {
 		below++
 	}
-	if err := c.log.allowCompaction(); err != nil {
+	if err := c.log.allowGaps(); err != nil {
 		return compact.Stats{}, 0, err
 	}
 	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.ProducerStates(), c.st.hw.Offset)
@@ -119,16 +119,16 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	return filter.Stats(), keys.NextOffsetToScan(), nil
 }
 
-// allowCompaction is allowGaps for a log whose closed segments are synced.
-func (l *Log) allowCompaction() error {
-	if !l.everCompacted.Load() { // From now on only the list shows a lost file, and the setting may be newer than the last roll.
-		l.writeSegmentList(false)
-	}
-	return l.allowGaps()
-}
-
 // allowGaps stores what keeps the next start from taking gaps between the synced segments for lost records.
 func (l *Log) allowGaps() error {
+	if !l.everCompacted.Load() { // From now on only the list shows a lost file, and the setting may be newer than the last roll.
+		if err := l.flushSealedSegments(); err != nil {
+			return err
+		}
+		if err := l.replaceSegmentList(false, false); err != nil {
+			return err
+		}
+	}
 	// If a gap were above the stored recovery point and compaction were later turned off, crash
 	// recovery would mistake the gap for lost records (see checkOffsetGapAfterSegment).
 	if err := l.Store().writeOffsetCheckpoints(); err != nil {

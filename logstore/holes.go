@@ -329,7 +329,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 			}
 		}
 	}
-	l.replaceSegmentList(false, true) // The metadata does not know of the loss yet.
+	_ = l.replaceSegmentList(false, true) // The metadata does not know of the loss yet.
 	return nil
 }
 

@@ -1,8 +1,10 @@
 package logstore
 
 import (
+	"errors"
 	"fmt"
 	"math"
+	"syscall"
 	"testing"
 	"time"
 
@@ -141,7 +143,11 @@ func TestLostSegmentIsFoundWithoutTheUsualEvidence(t *testing.T) {
 		}},
 		"the first round of the cleaner has only begun": {after: compacted, do: func(l *Log) {
 			l.SetConfig(compacted)
-			mustSucceed(t, l.allowCompaction())
+			mustSucceed(t, l.allowGaps())
+		}},
+		"a comparison is due before that round": {after: compacted, do: func(l *Log) {
+			l.SetConfig(compacted)
+			mustSucceed(t, l.SetOvertaken(true))
 		}},
 		"only Apache Kafka has compacted it": {compacted, compacted, func(l *Log) {
 			markCompacted(t)(l)
@@ -176,4 +182,17 @@ func TestCrashDuringAPartialRepairHidesNoLostSegment(t *testing.T) {
 		}
 		closeWithoutFlush(t, s)
 	}
+}
+
+func TestNoGapsWithoutTheListOfSegments(t *testing.T) {
+	stopped, _ := newKilledLog(t, Config{}, nil)
+	faults := vfs.NewFaultFS(stopped.disk)
+	_, l := openLog(t, faults, Config{})
+	faults.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: segmentListName + "*", Times: -1, Err: syscall.ENOSPC})
+	l.SetConfig(Config{Compact: true})
+	if err := l.allowGaps(); !errors.Is(err, syscall.ENOSPC) || l.everCompacted.Load() {
+		t.Errorf("gaps are allowed: %t; the error is %v", l.everCompacted.Load(), err)
+	}
+	faults.ClearRules()
+	mustSucceed(t, l.allowGaps())
 }

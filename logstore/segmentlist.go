@@ -71,11 +71,11 @@ func (f *segmentListFile) wasWritten() bool {
 }
 
 // writeSegmentList stores the list of the closed segments, which must be synced. If withActive is true, the
-// active segment is closed, too.
-func (l *Log) writeSegmentList(withActive bool) { l.replaceSegmentList(withActive, false) }
+// active segment is closed, too. A failed write is logged, and repeated later.
+func (l *Log) writeSegmentList(withActive bool) { _ = l.replaceSegmentList(withActive, false) }
 
 // replaceSegmentList is writeSegmentList. With isDamaged, it keeps the evidence also of the holes that are given up.
-func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
+func (l *Log) replaceSegmentList(withActive, isDamaged bool) error {
 	l.list.Lock()
 	defer l.list.Unlock()
 	segs := l.state.Load().segments
@@ -95,7 +95,7 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 	if (isDamaged || l.Damage() != nil) && l.list.exists {
 		text, err := l.dir.ReadFile(segmentListName)
 		if err != nil {
-			return
+			return err
 		}
 		var old []listedSegment
 		cleaned, old = parseSegmentList(text)
@@ -103,7 +103,7 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 	}
 	text := string(append(encodeSegmentList(cleaned, list), l.list.unindexedLinesLocked(segs)...))
 	if len(list)+len(l.list.unindexed) == 0 && !l.list.exists || text == l.list.written || l.list.changing > 0 {
-		return
+		return nil
 	}
 	l.list.exists = true
 	if err := l.dir.ReplaceFile(segmentListName, []byte(text)); err != nil {
@@ -112,9 +112,10 @@ func (l *Log) replaceSegmentList(withActive, isDamaged bool) {
 		}
 		l.list.isDue, l.list.written = true, ""
 		l.requestFlushCheck()
-		return
+		return err
 	}
 	l.list.isDue, l.list.written = false, text
+	return nil
 }
 
 // cleanedOffsets has Log.confirmed and Log.cleaned as of a list, in decimal. The second has its own line only if they differ.
