@@ -32,8 +32,9 @@ type chunk struct {
 	gap        error // ErrGap, ErrLost or ErrUnsent, if the records up to gapEnd are missing.
 	gapEnd     int64
 
-	isUnchecked bool // The leader is too old to check epochs.
-	isUnproven  bool // The log begins at from, in another epoch than that of the rows before.
+	isUnchecked   bool // The leader is too old to check epochs.
+	isUnproven    bool // The log begins at from, in another epoch than that of the rows before.
+	lacksEpochEnd bool // The leader cannot tell whether it has all that thinned relies on.
 }
 
 // fill takes the sound batches at the start of an answer, up to an end. It fails if the first is damaged.

@@ -88,7 +88,7 @@ type Options struct {
 // Run exports the topic, or goes on with the same export, and returns the content of _SUCCESS. If ctx ends or the
 // cluster fails, it first saves the rows that it has read.
 func Run(ctx context.Context, o Options) (*State, error) {
-	e := &exporter{Options: o, place: &place{store: o.Store, patience: o.Cluster.Timeout}, converter: columns.NewConverter(o.Mode)}
+	e := &exporter{Options: o, place: &place{store: o.Store, patience: o.Cluster.Timeout}, converter: columns.NewConverter(o.Mode), warned: map[string]bool{}}
 	if err := e.begin(ctx); err != nil || !e.state.Finished.IsZero() {
 		return e.state, err
 	}
@@ -141,6 +141,7 @@ type exporter struct {
 
 	// readSince is the oldest time at which a tombstone of the range may have been written for a key that has a row.
 	readSince time.Time
+	warned    map[string]bool
 
 	isProbing  bool // No value was decoded yet.
 	values     int  // Counted while isProbing.
@@ -263,19 +264,12 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 // copyRecords turns the records into rows. stopped says why it did not reach the ends, although its rows are sound.
 func (e *exporter) copyRecords(ctx, saveCtx context.Context) (stopped, _ error) {
 	e.Progress(e.state.progress())
-	hasWarned := false
 	for c, err := range fetch(ctx, e.Cluster, e.state) {
 		if err != nil {
 			return err, nil
 		}
 		p := &e.state.Partitions[c.partition]
-		if c.isUnchecked && !hasWarned {
-			hasWarned = true
-			e.Warn("the brokers are older than Kafka 2.7, so the export cannot notice if they lose records that it has read")
-		}
-		if c.isUnproven {
-			e.Warn(fmt.Sprintf("partition %d has deleted all below offset %d, and has had a new leader; so the export cannot tell whether it had lost and replaced records there", c.partition, c.from))
-		}
+		e.warnOfUnknownHistory(&c)
 		if c.gap != nil {
 			gap := Gap{c.partition, p.Next, min(c.gapEnd, c.next), errors.Is(c.gap, ErrUnsent)}
 			if !e.AllowGaps {

@@ -250,9 +250,12 @@ func (f *fetcher) followThinning(ctx context.Context, c *cursor, got *chunk) (is
 	}
 	ask := func(epoch int32) (int32, int64, error) { return f.askEpochEnd(ctx, c, epoch) }
 	if old.NeedsCheck(c.next, c.leaderEpoch) {
-		if epoch, end, err := ask(old.Epoch); err != nil {
+		switch epoch, end, err := ask(old.Epoch); {
+		case err != nil:
 			return false, err
-		} else if end >= 0 && (epoch != old.Epoch || end < old.HighWatermark) { // A log of old messages knows no end.
+		case end < 0: // As a log of old messages.
+			got.lacksEpochEnd = true
+		case epoch != old.Epoch || end < old.HighWatermark:
 			return false, explainRevival(old)
 		}
 	}

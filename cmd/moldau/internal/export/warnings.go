@@ -3,6 +3,7 @@ package export
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,25 @@ import (
 )
 
 // This file has the warnings of a run. Most come at its end, and are about what has happened since the ranges were fixed.
+
+// warnOfUnknownHistory says, once for each reason, that a leader cannot confirm the rows before a chunk.
+func (e *exporter) warnOfUnknownHistory(c *chunk) {
+	warn := func(format string, args ...any) {
+		if text := fmt.Sprintf(format, args...); !e.warned[text] {
+			e.warned[text] = true
+			e.Warn(text)
+		}
+	}
+	if c.isUnchecked {
+		warn("the brokers are older than Kafka 2.7, so the export cannot notice if they lose records that it has read")
+	}
+	if c.isUnproven {
+		warn("partition %d has deleted all below offset %d, and has had a new leader; so the export cannot tell whether it had lost and replaced records there", c.partition, c.from)
+	}
+	if c.lacksEpochEnd {
+		warn("the new leader of partition %d does not say where the old one's records end; if it has lost some, values that compaction had removed may count again, and have no rows", c.partition)
+	}
+}
 
 // warnOfLateUploads is for a run that has not finished. The next one does not know these names, and may replace their rows.
 func (e *exporter) warnOfLateUploads() {

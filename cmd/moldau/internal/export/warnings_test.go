@@ -1,6 +1,7 @@
 package export
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -106,5 +107,23 @@ func TestASeriesThatIsHeldBackWarnsOfTombstones(t *testing.T) {
 		r.add(0, 1, 2)
 		r.gives("0/2")
 		r.expectWarning("removed tombstones", true)
+	})
+}
+
+func TestALeaderThatKnowsNoEndOfAnEpochWarns(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		s := r.gives("0/0")
+		s.Partitions[0].Thinned.HighWatermark = 2
+		r.goOnAfter(s)
+		r.add(0, 1, 1)
+		r.Restart(1)
+		r.On(kmsg.OffsetForLeaderEpoch).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			resp := req.Body.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
+			resp.Topics = []kmsg.OffsetForLeaderEpochResponseTopic{{Topic: "t", Partitions: []kmsg.OffsetForLeaderEpochResponseTopicPartition{{LeaderEpoch: -1, EndOffset: -1}}}}
+			return resp, nil
+		})
+		r.gives("0/1")
+		r.expectWarning("does not say where", true)
 	})
 }
