@@ -68,8 +68,8 @@ func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) 
 	t, ok := m.Topic(name)
 	source := keeper.Source{Topic: name, TopicID: t.ID, Mode: mode, MetadataOffset: m.Offset()}
 	if ok {
-		source.Context, source.IsUnclean = t.Settings(config.TableContext), t.Settings.Bool(config.UncleanLeaderElection)
-		source.Retention, source.IsMirror = max(t.Settings.Int(config.TableRetention), -1), config.ParseMirrorLink(t.Settings(config.Mirror)).IsSet()
+		source.Configure(t.Settings)
+		source.Retention = max(t.Settings.Int(config.TableRetention), -1)
 	}
 	for i, l := range t.Partitions {
 		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch}); {

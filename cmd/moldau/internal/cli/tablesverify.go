@@ -128,8 +128,8 @@ func describeVerification(ctx context.Context, cl *client.Client, t topicTable) 
 		return v, err
 	}
 	resource := client.TopicResource(t.Topic)
-	settings, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{resource}, config.CleanupPolicy, config.TableContext)
-	v.Source.Context = settings[resource][config.TableContext].Value
+	settings, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{resource}, append([]string{config.CleanupPolicy}, keeper.SourceSettings()...)...)
+	v.Source.Configure(func(key string) string { return settings[resource][key].Value })
 	v.IsCompacted = strings.Contains(settings[resource][config.CleanupPolicy].Value, "compact")
 	return v, err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
@@ -106,6 +107,17 @@ type Source struct {
 	Starts map[int32]plan.End
 	// MetadataOffset is that of the cluster's metadata from which all this comes.
 	MetadataOffset int64
+}
+
+// SourceSettings returns the keys that Source.Configure reads.
+func SourceSettings() []string {
+	return []string{config.TableContext, config.UncleanLeaderElection, config.Mirror}
+}
+
+// Configure sets how the log is read. An append and a verification must agree on that, or only one sees a fork.
+func (s *Source) Configure(settings config.SettingValueGetter) {
+	s.Context, s.IsUnclean = settings(config.TableContext), settings.Bool(config.UncleanLeaderElection)
+	s.IsMirror = config.ParseMirrorLink(settings(config.Mirror)).IsSet()
 }
 
 // RetentionOf is -1 for a table that is off, because its topic may be gone or another one. s may be nil.
