@@ -45,6 +45,7 @@ func simRules() plan.Rules {
 // sim is one run. Only one of its coroutines runs at a time.
 type sim struct {
 	onlyAppends bool // Only Append finds forks, as if each came just after a look.
+	isCompacted bool
 
 	random *rand.Rand
 	now    int64
@@ -180,6 +181,7 @@ func (s *sim) startBroker(g *generation, broker int32) {
 		for {
 			a.sleep(500 + a.random.Int64N(6000))
 			source := g.source(broker)
+			source.IsUnclean = s.isCompacted // Otherwise an overruled replica looks like one that lacks a compacted epoch.
 			if a.sometimes(20, "an old mode") {
 				source.Mode = columns.ModeRaw
 			}
@@ -310,7 +312,7 @@ func (s *sim) restore() {
 
 func runSeed(seed uint64) (seen map[string]int, found *violation) {
 	s := &sim{random: rand.New(rand.NewPCG(seed, 0)), now: 1e12, seen: map[string]int{}, hasFaults: true, objects: map[string]object{}}
-	s.onlyAppends = seed%5 == 3
+	s.onlyAppends, s.isCompacted = seed%5 == 3, seed%7 < 2
 	defer func() {
 		r := recover()
 		for _, a := range s.actors {
@@ -336,8 +338,9 @@ func runSeed(seed uint64) (seen map[string]int, found *violation) {
 	s.spawn(s.operate)
 	s.spawn(func(a *actor) {
 		for s.hasFaults {
-			s.produce(s.live)
-			a.sleep(s.random.Int64N(3000))
+			if s.produce(s.live); !s.isCompacted || s.random.IntN(3) == 0 { // Only a burst is compacted before the table reads it.
+				a.sleep(s.random.Int64N(3000))
+			}
 		}
 	})
 	s.runFor(faultyTime)
@@ -370,7 +373,7 @@ func TestSeeds(t *testing.T) {
 	for _, what := range []string{
 		"an append", "a merge", "an expiry of rows", "a deletion", "a wider schema", "a gap", "a divergence", "a restore", "a drop", "a sealed manifest",
 		"a conflict", "a late commit", "a lost answer", "an answer of a replaced leader", "a return of an overruled replica", "another outcome of a transaction",
-		"a failed confirmation", "an old mode", "an old retention", "a fork of a table that has stopped",
+		"a failed confirmation", "an old mode", "an old retention", "a fork of a table that has stopped", "a removed record that counts again",
 	} {
 		if all[what] == 0 && *seedCount >= 100 {
 			t.Errorf("no seed had %s", what)

@@ -41,6 +41,8 @@ type model struct {
 	last [partitions]*simBatch
 	// read has the records that have given rows, without those behind a fork.
 	read [partitions][]readRecord
+	// passed is read for the records that compaction has kept from the table.
+	passed [partitions][]readRecord
 }
 
 type readRecord struct {
@@ -163,7 +165,7 @@ func (s *sim) checkCommit(old, next *plan.Head) {
 		if s.seen["a divergence"]++; old.Diverged != nil {
 			s.seen["a fork of a table that has stopped"]++
 		}
-		if len(s.lineages[p]) == 1 || s.wasNeverLost(p, before.last[p]) {
+		if len(s.lineages[p]) == 1 || s.wasNeverLost(p, before.last[p]) && !s.mayHaveRevived(p, before) {
 			s.failf("T7", "partition %d stops, although its log up to %d has all of the table", p, s.live.logs[p].end())
 		}
 		s.checkCommon(next, p, before)
@@ -191,6 +193,7 @@ func (s *sim) checkCommon(h *plan.Head, p int32, m *model) {
 		s.failf("T7", "partition %d would go on at %d, which no leader can confirm", p, common.Offset)
 	}
 	l := s.leaders[leadership{int(p), common.ReadEpoch}]
+	s.checkPassed(p, m, l, common)
 	for _, r := range m.read[p] {
 		if r.offset < common.Offset && r.offset >= l.start && !slices.Contains(l.batches(), r.batch) {
 			s.failf("T7", "partition %d would go on at %d, although its log has lost the record %d", p, common.Offset, r.offset)
@@ -242,7 +245,9 @@ func (s *sim) checkEnds(old, next *plan.Head, before, m *model) {
 	}
 	for p, end := range old.Ends {
 		if _, hadDiverged := old.Diverged[p]; hadDiverged && next.Diverged == nil {
-			m.last[p], m.read[p] = nil, slices.DeleteFunc(slices.Clone(m.read[p]), func(r readRecord) bool { return r.offset >= ends[p] })
+			isBehind := func(r readRecord) bool { return r.offset >= ends[p] }
+			m.last[p], m.read[p] = nil, slices.DeleteFunc(slices.Clone(m.read[p]), isBehind)
+			m.passed[p] = slices.DeleteFunc(slices.Clone(m.passed[p]), isBehind)
 			if n := len(m.read[p]); n > 0 && m.read[p][n-1].batch.NextOffset() >= ends[p] {
 				m.last[p] = m.read[p][n-1].batch
 			}
@@ -320,7 +325,7 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 	for _, l := range s.lineages[p] {
 		var found []*columns.Record
 		var last *simBatch
-		var read []readRecord
+		var read, passed []readRecord
 		var isShort, hasSilentGap bool
 		for _, b := range l.batches {
 			if b.BaseOffset() < to.Offset && to.Offset <= b.NextOffset() {
@@ -331,6 +336,8 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 				case r.Offset < from || r.Offset >= to.Offset:
 				case rows[d.rowOf(r)] > 0:
 					found, read = append(found, r), append(read, readRecord{r.Offset, b})
+				case len(b.lackedAt) > 0 && isReplaced(b, l.batches):
+					passed = append(passed, readRecord{r.Offset, b})
 				case r.Offset >= l.start:
 					isShort = true
 				case !isInGap(r.Offset):
@@ -345,7 +352,7 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 		case m.last[p] != nil && !hasGap && !slices.Contains(l.batches, m.last[p]):
 			rule = "T7"
 		default:
-			m.read[p] = slices.Concat(m.read[p], read)
+			m.read[p], m.passed[p] = slices.Concat(m.read[p], read), slices.Concat(m.passed[p], passed)
 			if m.records, m.last[p] = append(m.records, found...), last; to.Epoch < 0 {
 				m.last[p] = nil
 			}
@@ -402,6 +409,7 @@ func (s *sim) checkCaughtUp() {
 		if end := h.Ends[int32(p)].Offset; end != l.end() {
 			s.failf("T5", "partition %d ends at %d, and its table at %d", p, l.end(), end)
 		}
+		s.checkPassed(int32(p), s.models[h], l, h.Ends[int32(p)])
 		if last := s.models[h].last[p]; last != nil && last.NextOffset() >= l.start && !slices.Contains(l.batches(), last) {
 			s.failf("T7", "partition %d has lost the table's last batch, and the table does not know", p)
 		}

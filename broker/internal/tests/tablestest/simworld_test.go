@@ -51,6 +51,9 @@ type simBatch struct {
 	records []*columns.Record
 	aborted []*columns.Record // They count if the transaction loses its marker, and is then committed.
 	other   *simBatch         // With the other outcome. The checks compare addresses, so each outcome has only one.
+
+	replaces *simBatch   // See simcompact_test.go.
+	lackedAt []*simBatch // The last batch of each log that has answered without this one.
 }
 
 // A lineage is all batches that a partition has had between two losses, also those that it has deleted.
@@ -63,6 +66,7 @@ type lineage struct {
 type simLog struct {
 	lineage *lineage
 	count   int // Of the lineage's batches.
+	cleaned int // So many have removed the batches that they replace.
 	start   int64
 	epoch   int32
 }
@@ -96,6 +100,9 @@ func (s *sim) elect(g *generation, p int, broker int32, lost int) {
 		s.branch(p, &l)
 		s.replaceLostMarker(&l)
 	}
+	if s.isCompacted {
+		l.cleaned = s.random.IntN(l.count + 1)
+	}
 	s.leaders[leadership{p, l.epoch}] = &l
 	for b := range g.leads {
 		if old := g.leads[b][p]; old == g.logs[p] && s.random.IntN(2) == 0 {
@@ -123,7 +130,7 @@ func (s *sim) replaceLostMarker(l *simLog) {
 	}
 	if s.sometimes(2, "another outcome of a transaction") {
 		if b.other == nil {
-			b.other = &simBatch{client.FetchedBatch{Batch: b.Batch, IsAborted: !b.IsAborted}, b.aborted, b.records, b}
+			b.other = &simBatch{FetchedBatch: client.FetchedBatch{Batch: b.Batch, IsAborted: !b.IsAborted}, records: b.aborted, aborted: b.records, other: b}
 		}
 		b = b.other
 		l.lineage.batches[l.count-1] = b
@@ -191,8 +198,14 @@ func (s *sim) produce(g *generation) {
 	if b.Batch, b.IsAborted = builder.Build(), kind == 0; b.IsAborted {
 		b.records, b.aborted = nil, b.records
 	}
+	if !fields.Transactional {
+		b.replaces = s.drawReplaced(l)
+	}
 	if l.add(b); fields.Transactional {
 		s.addMarker(l, b)
+	}
+	if s.isCompacted && s.random.IntN(4) > 0 {
+		l.cleaned = l.count
 	}
 }
 
@@ -231,22 +244,22 @@ func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, 
 	if fork.Epoch < from.Epoch || fork.End < from.Offset {
 		return keeper.Fetched{Fork: &fork}, nil
 	}
+	stable := l.count
 	if f.Start, f.Stable, f.HighWatermark = l.start, l.end(), l.end(); l.count > 1 && l.batches()[l.count-1].IsControl() && w.sometimes(2, "an end before a marker") {
-		l = new(*l) // As if another transaction were open there.
-		l.count--
-		f.Stable = l.end()
+		stable, f.Stable = stable-1, f.Stable-1 // As if another transaction were open there.
 	}
-	for most, i := 1+w.random.IntN(4), 0; i < l.count && len(f.Batches) < most; i++ {
+	for most, i := 1+w.random.IntN(4), 0; i < stable && len(f.Batches) < most; i++ {
 		b := l.batches()[i]
 		if b.IsAborted && b.NextOffset() >= from.Offset { // Its marker is at NextOffset.
 			f.Aborted = append(f.Aborted, outcome.Txn{Producer: b.ProducerID(), First: b.BaseOffset()})
 		}
-		if b.NextOffset() > from.Offset {
+		if b.NextOffset() > from.Offset && !l.hasRemoved(b) {
 			if f.Batches = append(f.Batches, b.FetchedBatch); b.IsAborted || f.AbortedSpan > 0 {
 				f.AbortedSpan += b.NextOffset() - b.BaseOffset()
 			}
 		}
 	}
+	w.loseBehindGap(leader, l, from.Offset, f.Batches)
 	return f, nil
 }
 
