@@ -110,8 +110,8 @@ func (r *nodeRestore) restoredRecords(l *layout) (records []metadata.Record, err
 // pauseMirror keeps a mirror from repeating the deletion at its source that may be the reason for the restore.
 func pauseMirror(c *metadata.ConfigRecord) {
 	if controller.ConfigResourceType(c.ResourceType) == controller.KindTopic && c.Name == config.Mirror && c.Value != nil {
-		if link := config.ParseMirrorLink(*c.Value); link.IsSet() && !link.Paused {
-			link.Paused = true
+		if link := config.ParseMirrorLink(*c.Value); link.IsSet() {
+			link.Paused, link.Restored = true, true
 			c.Value = new(link.String())
 		}
 	}

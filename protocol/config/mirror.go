@@ -38,6 +38,8 @@ type MirrorLink struct {
 	// Adopted is true if the topic existed before, and nobody knows whether its records are those of the source.
 	Adopted bool
 	Paused  bool
+	// Restored is true from a restore of this cluster until moldau mirror resume. No other command ends that pause.
+	Restored bool
 }
 
 // IsSet reports whether the topic is a mirror.
@@ -54,6 +56,9 @@ func (l MirrorLink) String() string {
 	}
 	if l.Paused {
 		text += " paused"
+	}
+	if l.Restored {
+		text += " restored"
 	}
 	return text
 }
@@ -75,6 +80,8 @@ func ParseMirrorLink(text string) (l MirrorLink) {
 			l.Adopted = true
 		case "paused":
 			l.Paused = true
+		case "restored":
+			l.Restored = true
 		}
 	}
 	if l.String() != text {

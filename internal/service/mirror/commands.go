@@ -114,7 +114,7 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
 		if link := w.Local[name].Link; link.Paused != paused {
-			link.Paused = paused
+			link.Paused, link.Restored = paused, false
 			links[name] = link
 			c.change(string(c.Action), "topic", name, "")
 		}

@@ -176,19 +176,13 @@ func (r *runner) relink(name string, link config.MirrorLink) {
 func (r *runner) noteOwnID(w plan.World) error {
 	id := r.node.ClusterID()
 	if slices.Contains(r.ownIDs, id) {
-		if spec := r.spec; spec.IsPausedByRestore && len(w.Paused()) == 0 {
-			spec.IsPausedByRestore = false
-			return r.storeSpec(spec)
-		}
 		return nil
 	}
 	if len(r.ownIDs) > 0 {
 		for _, name := range w.Mirrors() {
 			r.topicOf(w, name).Doubt(time.Now())
 		}
-		spec := r.spec
-		spec.IsPausedByRestore = !spec.Paused
-		if err := errors.Join(r.storeTopics(w.Mirrors()), r.storeSpec(spec)); err != nil {
+		if err := r.storeTopics(w.Mirrors()); err != nil {
 			return err
 		}
 	}

@@ -117,7 +117,7 @@ func (c *command) handOver(ctx context.Context) error {
 			here.Link = w.NewLink(name, time.Now())
 		}
 		// Until follow, the other side may be promoted without the last records of this one.
-		here.Link.Paused, here.Link.Adopted = true, true
+		here.Link.Paused, here.Link.Adopted, here.Link.Restored = true, true, w.Local[name].Link.Restored
 		links[name] = here.Link
 	}
 	if err := c.setLinks(ctx, w, links, true); err != nil || !c.Apply {
@@ -234,7 +234,7 @@ func (c *command) follow(ctx context.Context) error {
 
 func (c *command) resumeHandedOver(ctx context.Context) error {
 	w, links := c.world(), map[string]config.MirrorLink{}
-	var quoted []string
+	var quoted, restored []string
 	for _, name := range c.Topics {
 		if here, exists := w.Local[name]; exists && !here.Link.IsSet() && !c.topics[name].IsPromoted() { // A restore has undone the handover.
 			return fmt.Errorf("its topic %s is no mirror, so both sides take producers; stop them there, and run there: moldau mirror start %s --existing", name, c.name)
@@ -243,10 +243,18 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 			return fmt.Errorf("its topic %s was handed over to a cluster with another id; after a restore, run there: moldau mirror start %s --existing", name, c.name)
 		}
 		if link := w.Local[name].Link; w.IsMirror(name) {
-			link.Paused, link.Adopted = false, link.Adopted && !link.Paused // One that runs was converted since the handover.
+			if link.Restored { // The new side may have deleted the records for which this one was restored.
+				restored = append(restored, name)
+			} else {
+				link.Paused, link.Adopted = false, link.Adopted && !link.Paused // One that runs was converted since the handover.
+				c.change("resume", "topic", name, "")
+			}
 			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
-			c.change("resume", "topic", name, "")
 		}
+	}
+	if len(restored) > 0 {
+		c.note("WARNING: the old side was restored, so %s stay paused there; save the records that this side has deleted, and then run there: moldau mirror resume %s",
+			plan.Abridge(restored), c.name)
 	}
 	spec := plan.Spec{Cluster: c.Cluster, Choice: c.Choice}
 	if spec.Choice.Topics == "" { // Only some topics change sides.

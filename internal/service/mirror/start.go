@@ -38,7 +38,7 @@ func (c *command) start(ctx context.Context) error {
 	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // The promoted topics stay so.
 		w.Spec.Warnings = c.spec.Warnings
 	}
-	w.Spec.IsPausedByRestore, w.Echoes = c.spec.IsPausedByRestore, nil
+	w.Echoes = nil
 	missing, existing := w.Unmirrored()
 	if err := c.refreshSettings(ctx, slices.Concat(missing, existing)); err != nil {
 		return err
@@ -210,8 +210,8 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 		}
 		link := w.NewLink(name, time.Now())
 		link.Adopted, link.Paused = true, w.Spec.Paused
-		if here.Link.Paused && !slices.Contains(handedOver, name) { // A restore or a person has paused it.
-			link.Paused, paused = true, append(paused, name)
+		if here.Link.Restored || here.Link.Paused && !slices.Contains(handedOver, name) { // A restore or a person has paused it.
+			link.Paused, link.Restored, paused = true, here.Link.Restored, append(paused, name)
 		}
 		links[name] = link
 		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them; the others lose what the source deletes")

@@ -70,7 +70,7 @@ func (r *runner) publish() {
 	if topics := w.HandedOver(w.Mirrors()); len(topics) > 0 {
 		s.Problems = append(s.Problems, describeHandedOver(topics))
 	}
-	if paused := w.Paused(); r.spec.IsPausedByRestore && !r.spec.Paused && len(paused) > 0 {
+	if paused := w.PausedByRestore(); !r.spec.Paused && len(paused) > 0 {
 		s.Problems = append(s.Problems, fmt.Sprintf("a restore has paused %s, so neither their records nor the offsets of groups are copied; "+
 			"go on with moldau mirror resume %s, or keep it so with moldau mirror pause %[2]s", plan.Abridge(paused), r.name))
 	}

@@ -251,3 +251,43 @@ func TestClustersThatMirrorEachOtherGoOnAfterARestore(t *testing.T) {
 		a.awaitSame(b, "of-a", "of-b")
 	})
 }
+
+func TestOnlyResumeEndsThePauseOfARestore(t *testing.T) {
+	for name, steps := range map[string]struct{ before, after []mirrorstate.Action }{
+		"the old side had not followed yet": {nil, []mirrorstate.Action{mirrorstate.Follow, mirrorstate.Follow}},
+		"its answer was lost":               {[]mirrorstate.Action{mirrorstate.Follow}, []mirrorstate.Action{mirrorstate.Follow}},
+		"it is converted":                   {nil, []mirrorstate.Action{mirrorstate.Start, mirrorstate.Follow}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.start("a", 1, withBackup)
+				a.createTopic("t", 1)
+				a.produce("t", "k=0 k=1")
+				b := w.start("b", 1).mirror("a")
+				b.awaitSame(a, "t")
+				id, err := b.cl.BrokerMetadata(b.ctx())
+				w.must(err)
+				do := func(actions ...mirrorstate.Action) (reply mirrorstate.Reply) {
+					for _, action := range actions {
+						reply, err = a.try(mirrorstate.Command{Action: action, Source: "b", Topics: []string{"t"}, Cluster: id.Cluster, Choice: everything, Existing: true})
+						w.must(err)
+					}
+					return reply
+				}
+				do(mirrorstate.HandOver)
+				b.promoteAfterLoss("a")
+				do(steps.before...)
+				a.loseAndRestore()
+				if notes := do(steps.after...).Notes; !strings.Contains(fmt.Sprint(notes), "stay paused") {
+					t.Errorf("the notes are %q", notes)
+				}
+				w.must(b.tryDeleteRecords("t", 0, 1))
+				sleep(10 * time.Second)
+				a.awaitRecords("t", committed, "0:k=0 1:k=1")
+				a.awaitText("b", "a restore has paused t")
+				a.do(mirrorstate.Resume, "b")
+				a.awaitRecords("t", committed, "1:k=1")
+			})
+		})
+	}
+}

@@ -28,8 +28,6 @@ type Spec struct {
 	IsRecopying bool `json:"is_recopying,omitempty"`
 	// HasDiscarded is true from a deletion of records that were written here, up to the end of the next round with groups.
 	HasDiscarded bool `json:"has_discarded,omitempty"`
-	// IsPausedByRestore is true from a restore of this cluster until a person has resumed its mirrors, or has paused the source.
-	IsPausedByRestore bool `json:"is_paused_by_restore,omitempty"`
 	// IsHandingOver is true while a handover may have set links whose records are not stored yet.
 	IsHandingOver bool `json:"is_handing_over,omitempty"`
 	// Taken has the chosen topics of which this cluster has had another one of that name, until their mirrors are made. Spaces part them.
@@ -105,9 +103,9 @@ func (w World) Mirrors() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(topic string) bool { return !w.IsMirror(topic) })
 }
 
-// Paused lists the paused mirrors, sorted. It leaves out those that wait for the end of a change of sides.
-func (w World) Paused() []string {
-	paused := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Paused })
+// PausedByRestore lists the mirrors that a restore has paused, sorted. It leaves out those that wait for the end of a change of sides.
+func (w World) PausedByRestore() []string {
+	paused := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Restored })
 	handedOver := w.HandedOver(paused)
 	return slices.DeleteFunc(paused, func(name string) bool { return slices.Contains(handedOver, name) })
 }
