@@ -77,6 +77,9 @@ type History struct {
 	// SyncedAgo and SyncedEnd are as in Partition.
 	SyncedAgo time.Duration `json:"synced_ago"`
 	SyncedEnd int64         `json:"synced_end"`
+	// ReachedAgo and ReachedEnd are the newest such pair, also if the log has lost those records since. ReachedEnd is 0 if there is none.
+	ReachedAgo time.Duration `json:"reached_ago,omitempty"`
+	ReachedEnd int64         `json:"reached_end,omitempty"`
 
 	Cleanup         Cleanup       `json:"cleanup,omitempty"`
 	DeleteRetention time.Duration `json:"delete_retention"` // The lowest since the partition last had all records.

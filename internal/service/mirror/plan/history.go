@@ -299,7 +299,13 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 	if h.Cleanup, h.DeleteRetention = cleanupOf(source); was.Retention > 0 {
 		h.DeleteRetention = min(h.DeleteRetention, was.Retention)
 	}
-	switch newest := t.synced[p.Index]; {
+	newest := t.synced[p.Index]
+	if newest.at.After(was.SyncedAt) {
+		h.ReachedAgo, h.ReachedEnd = max(now.Sub(newest.at), 0), newest.end
+	} else if !was.SyncedAt.IsZero() {
+		h.ReachedAgo, h.ReachedEnd = max(now.Sub(was.SyncedAt), 0), was.SyncedEnd
+	}
+	switch {
 	case newest.at.After(was.SyncedAt) && newest.end <= p.End:
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(newest.at), 0), newest.end
 	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:

@@ -25,7 +25,7 @@ const (
 func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects) {
 	p.stop = stop{}
 	if len(r.Records) == 0 && r.HighWatermark > log.End && p.isGapAtEnd() {
-		if ok, eff := p.mayPassGap(now, r.HighWatermark, false); !ok {
+		if ok, eff := p.mayPassGap(now, log, r.HighWatermark, false); !ok {
 			return eff
 		}
 		p.end = r.HighWatermark
@@ -57,7 +57,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		}
 		if b.BaseOffset() > p.end || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
 			ok := false
-			if ok, eff = p.mayPassGap(now, b.BaseOffset(), log.isEmpty()); !ok && log.isEmpty() && p.needsHistory {
+			if ok, eff = p.mayPassGap(now, log, b.BaseOffset(), log.isEmpty()); !ok && log.isEmpty() && p.needsHistory {
 				p.end = log.End // The log stays empty, so that the wait cannot make it stale.
 				return eff
 			} else if !ok {
@@ -116,8 +116,9 @@ func (p *Partition) isGapAtEnd() bool {
 // mayPassGap is called if the source lacks records at or before an offset. A tombstone or a marker stays there for
 // delete.retention.ms, so none is missing that was written since the log last had all records.
 //
-// isFirstAnswer is true for the first records of a log. The source has read them all at once, so they cannot be stale.
-func (p *Partition) mayPassGap(now time.Time, offset int64, isFirstAnswer bool) (bool, Effects) {
+// isFirstAnswer is true for the first records of a log. The source has read them all at once, so they agree with each other.
+// But if the log has lost its records, a mirror of this one still has them, and continues them with the new copy.
+func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnswer bool) (bool, Effects) {
 	if p.synced.leader != p.leader { // That leader may have been cut off, while this one took the tombstones.
 		p.synced = p.vouched
 	}
@@ -127,9 +128,12 @@ func (p *Partition) mayPassGap(now time.Time, offset int64, isFirstAnswer bool) 
 	case h == nil || isFirstAnswer && p.end >= h.GapsBelow:
 		p.isAtGap = true
 		return false, p.waitForHistory()
-	case isFirstAnswer:
 	case h.Stop == mirrorstate.Stale: // A longer retention brings no tombstone back.
 		return false, p.stopWith(stop{h.Stop, h.Detail})
+	case (isFirstAnswer || p.synced.isVacuous) && h.ReachedEnd > log.Start && now.Sub(p.historyAt)+h.ReachedAgo >= h.DeleteRetention:
+		return false, p.stopWith(stop{mirrorstate.Stale, fmt.Sprintf("the mirror has lost its records, and has been behind for more than delete.retention.ms (%v), "+
+			"so its readers and its own mirrors may miss tombstones or markers", h.DeleteRetention)})
+	case isFirstAnswer:
 	case p.synced.at.IsZero() || now.Sub(p.synced.at) >= h.DeleteRetention: // The gap itself shows that the source has compacted, whatever its policy is now.
 		detail := fmt.Sprintf("the mirror has been behind for more than delete.retention.ms (%v), "+
 			"and the source has removed records after offset %d, which may have been tombstones or markers", h.DeleteRetention, p.end-1)

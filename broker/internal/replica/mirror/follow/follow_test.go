@@ -180,3 +180,27 @@ func TestLateFirstCopyOutlivesALeaderOfTheSource(t *testing.T) {
 		t.Errorf("it stops: %v", p.stop)
 	}
 }
+
+func TestEmptyLogKeepsItsHistory(t *testing.T) {
+	for name, c := range map[string]struct {
+		history mirrorstate.History
+		want    mirrorstate.Reason
+	}{
+		"it was stale":                {mirrorstate.History{Stop: mirrorstate.Stale}, mirrorstate.Stale},
+		"it had records long ago":     {mirrorstate.History{ReachedAgo: time.Hour, ReachedEnd: 2}, mirrorstate.Stale},
+		"it had records in time":      {mirrorstate.History{ReachedAgo: time.Hour - 1, ReachedEnd: 2}, ""},
+		"the source has deleted them": {mirrorstate.History{ReachedAgo: time.Hour, ReachedEnd: 1}, ""},
+	} {
+		for _, end := range []int64{1, 2} { // The gap is in the first answer, or in the second.
+			now, p, log := time.Unix(1, 0), New(false), Log{Start: 1, End: 1, HighWatermark: 1}
+			c.history.SyncedAgo, c.history.DeleteRetention, c.history.GapsBelow = mirrorstate.Unknown, time.Hour, 4
+			if p.SetHistory(now, log, c.history); end > log.End {
+				p.OnResponse(now, log, Response{Sent: now, LogStart: 1, HighWatermark: 4, Records: newBatch(1)})
+				log.End = end
+			}
+			if p.OnResponse(now, log, Response{Sent: now, LogStart: 1, HighWatermark: 4, Records: newBatch(3)}); p.stop.reason != c.want {
+				t.Errorf("%s: the reason at offset %d is %q", name, end, p.stop.reason)
+			}
+		}
+	}
+}

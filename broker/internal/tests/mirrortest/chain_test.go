@@ -1,0 +1,55 @@
+package mirrortest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+)
+
+// This file has the chains a, b, c in which b loses records that c has copied.
+
+func TestLostLogDoesNotHideAMissedTombstone(t *testing.T) {
+	for name, test := range map[string]struct {
+		pause             time.Duration
+		wasStale, isStale bool
+	}{
+		"the middle was stale":             {70 * time.Second, true, true},
+		"the middle had not met the gap":   {70 * time.Second, false, true},
+		"the middle was not away for long": {2 * time.Second, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, compacted, func(a, b *cluster) {
+				c := a.world.start("c", 1).mirror("b")
+				a.produce("t", "k=deleted j=kept")
+				c.awaitSame(a, "t")
+				sleep(3 * time.Second)
+				b.do(mirrorstate.Pause, "a")
+				a.produce("t", "k")
+				a.compactAway("t", test.pause)
+				if test.wasStale {
+					b.do(mirrorstate.Resume, "a")
+					b.awaitReason("a", "t", mirrorstate.Stale, "")
+					sleep(3 * time.Second)
+				}
+				b.loseLog()
+				if b.do(mirrorstate.Resume, "a"); test.isStale {
+					sleep(time.Minute)
+					c.awaitRecords("t", committed, "0:k=deleted 1:j=kept")
+					b.awaitReason("a", "t", mirrorstate.Stale, "delete.retention.ms")
+					b.do(mirrorstate.Recopy, "a")
+				}
+				b.awaitNoLag("a")
+				b.expectVerified("a")
+			})
+		})
+	}
+}
+
+// loseLog restarts the only node without its replica of the topic t.
+func (c *cluster) loseLog() {
+	c.t.Helper()
+	c.kill()
+	c.must(c.nodes[0].disk.RemoveAll("/data/t-0"))
+	c.start()
+}
