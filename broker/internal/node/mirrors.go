@@ -43,6 +43,7 @@ type MirrorAccess struct {
 
 	// These functions read the newest metadata.
 	ClusterID   func() string
+	IsDrill     func() bool // The cluster comes from moldau restore --read-only.
 	Coordinator func() MirrorCoordinator
 	Brokers     func() []int32 // Those that are not fenced.
 	Topics      func() iter.Seq[TopicView]
@@ -92,6 +93,7 @@ func (r *mirrorRole) create(context.Context) error {
 		ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Replicas: offsets.ReplicationFactor, FewerReplicas: offsets.FewerReplicas,
 		Dial: n.Dial, NodeLogin: n.nodeLogin, Coordinator: r.coordinator, Topics: r.topics,
 		ClusterID: func() string { return n.images.Newest().ClusterID },
+		IsDrill:   func() bool { return n.images.Newest().Restored().ReadOnly },
 		Brokers:   func() []int32 { return Metadata{im: n.images.Newest()}.Brokers() },
 	})
 	if err != nil {

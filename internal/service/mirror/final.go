@@ -184,9 +184,14 @@ func (c *command) doubt(problem, advice string) error {
 	return nil
 }
 
+const drillProblem = "this cluster is a drill (moldau restore --read-only), so it has no backup, and the real cluster can delete its tiered records"
+
 // refuseDoubts must follow a look. It names all doubts at once.
 func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 	var doubts []error
+	if c.node.IsDrill() {
+		doubts = append(doubts, c.doubt(drillProblem, "; promote the real mirror, or add --loose to practise"))
+	}
 	if behind := c.groups.Behind(nil, 1); len(behind) > 0 { // Any group may write to the topics.
 		doubts = append(doubts, c.doubt(describeBehind(behind), ", or add --loose"))
 	}
