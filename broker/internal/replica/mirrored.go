@@ -201,6 +201,11 @@ func (m MirrorLog) CheckNoOwnTxn() error {
 	return nil
 }
 
+// OpenTransactions returns the state of each producer with an open transaction.
+func (m MirrorLog) OpenTransactions() []producer.SnapshotEntry {
+	return m.Partition.log.OpenTransactions()
+}
+
 // CompactedEnd returns the offset up to which the log is compacted, or 0.
 func (m MirrorLog) CompactedEnd() int64 { return m.Partition.log.CompactedOffset() }
 

@@ -191,13 +191,21 @@ func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source
 	if s.Cluster == "" {
 		s.Problems = append(slices.Clone(s.Problems), "the cluster has mirrors of this source, but does not know what else to copy; run moldau mirror start")
 	}
+	var stalled []string
 	reports := r.askLeaders(ctx, nil, timestamps)
 	for _, name := range w.Mirrors() {
 		for i := range w.Local[name].Partitions {
 			p := reports.Of(name, i, w.Local[name].Link.SinceMs)
 			r.marked.Load().CorrectLag(time.Now(), 3*r.interval, &p)
 			s.Partitions = append(s.Partitions, p)
+			if p.Reason == "" && p.Lag() == 0 && p.Stable < min(p.Committed, r.marked.Load().Start(name, i)) {
+				stalled = append(stalled, fmt.Sprintf("%s-%d", name, i))
+			}
 		}
+	}
+	if len(stalled) > 0 {
+		s.Notes = append(slices.Clone(s.Notes), "read_committed readers of "+plan.Abridge(stalled)+" wait at an open transaction whose first records the source has deleted; "+
+			"if that outlasts the transaction's timeout, the source may have forgotten it, so use moldau mirror recopy")
 	}
 	return s
 }

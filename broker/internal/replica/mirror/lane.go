@@ -320,6 +320,9 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 			m.seenAt, m.isWatched = sent, true
 			r.IsOffsetLost = part.hasLost(m.offset)
 			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
+				if r.LogStart > log.Start {
+					log.OpenTxns = m.openTxns()
+				}
 				eff := m.mu.state.OnResponse(now, log, r)
 				if r.Blind > 0 && eff.Pause == 0 { // Without topic ids, the anchors can be most of the traffic.
 					m.f.limiter.Charge(now, max(len(r.Records)-len(eff.Append), 0))

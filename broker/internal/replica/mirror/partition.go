@@ -110,6 +110,14 @@ func (p *partition) localLog() follow.Log {
 	}
 }
 
+func (p *partition) openTxns() map[int64]follow.OpenTxn {
+	open := map[int64]follow.OpenTxn{}
+	for _, e := range p.log.OpenTransactions() {
+		open[e.ProducerID] = follow.OpenTxn{Epoch: e.Epoch, LastSequence: e.LastSequence, LastOffset: e.LastOffset}
+	}
+	return open
+}
+
 // assign gives the partition to the lane that choose returns, unless it has that route already.
 func (p *partition) assign(to route, choose func() *lane) {
 	p.mu.Lock()

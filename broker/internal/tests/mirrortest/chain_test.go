@@ -53,3 +53,44 @@ func (c *cluster) loseLog() {
 	c.must(c.nodes[0].disk.RemoveAll("/data/t-0"))
 	c.start()
 }
+
+// forgetTransaction leaves c with an open transaction at offset 0, behind which b has begun again.
+func forgetTransaction(a, b *cluster) (c *cluster, end func(commit bool)) {
+	c, end = a.world.start("c", 1).mirror("b"), a.begin("x", "t", "k=open")
+	a.produce("t", "k=1 k=2")
+	c.awaitSame(a, "t")
+	a.must(a.tryDeleteRecords("t", 0, 2))
+	b.loseLog()
+	b.awaitRecords("t", committed, "2:k=2")
+	return c, end
+}
+
+func TestNewProducerDoesNotCommitAForgottenTransaction(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		c, _ := forgetTransaction(a, b)
+		a.kill()
+		b.promoteAfterLoss("a")
+		b.begin("y", "t", "k=new")(true)
+		for range 2 {
+			c.awaitReason("b", "t", mirrorstate.Stale, "has no marker")
+			c.awaitRecords("t", committed, "")
+			c.kill()
+			c.start()
+		}
+		c.do(mirrorstate.Recopy, "b", "t")
+		c.awaitSame(b, "t")
+	})
+}
+
+func TestForgottenTransactionIsNamedUntilItsMarkerComes(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		c, end := forgetTransaction(a, b)
+		c.awaitText("b", "readers of t-0 wait")
+		c.do(mirrorstate.Pause, "b") // The marker and the next producer then come in one answer.
+		end(false)
+		a.begin("x", "t", "k=new")(true)
+		b.awaitSame(a, "t")
+		c.do(mirrorstate.Resume, "b")
+		c.awaitSame(a, "t")
+	})
+}

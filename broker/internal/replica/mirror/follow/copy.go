@@ -64,8 +64,13 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 				break
 			}
 		}
-		p.last = sourceBatch{b.NextOffset(), b.LeaderEpoch()}
-		switch b.MarkMirrored(); {
+		last := sourceBatch{b.NextOffset(), b.LeaderEpoch()}
+		b.MarkMirrored()
+		if why, ok := p.checkSameProducer(log, b); !ok {
+			eff = p.stopWith(why)
+			break
+		}
+		switch p.last = last; {
 		case b.IsFiller():
 			out.addCopy(appendFillers(nil, p.end, b.NextOffset()))
 		case b.BaseOffset() > p.end || batch.IsOldMessage(rest):

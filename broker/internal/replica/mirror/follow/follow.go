@@ -4,6 +4,7 @@
 // last batch again, and goes on only if both agree (anchor.go). It then copies, and fills each gap in the offsets with
 // an empty batch (copy.go). If the logs alone do not show that it may go on, it asks the coordinator for its history.
 // blind.go has the rules for a source that takes no topic ids, and thinning.go those for a loss at the source after a gap.
+// forgotten.go has those for a transaction that the source no longer knows.
 //
 // The invariants (docs/internals/adr/0037-mirrors.md):
 //   - Each batch that it returns continues the log that the source has. It never removes records from the end (M1, M2).
@@ -43,6 +44,8 @@ type Log struct {
 	Last batch.Batch
 	// IsBlocked is true if the log takes no records now. An answer then only shows whether its start may follow the source's.
 	IsBlocked bool
+	// OpenTxns has the open transactions by producer id. It is needed only if the source's log begins later. OnResponse changes it.
+	OpenTxns map[int64]OpenTxn
 }
 
 func (l Log) isEmpty() bool { return l.Start == l.End }
