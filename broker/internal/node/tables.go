@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -64,10 +66,10 @@ type TablesAccess struct {
 	Backup string
 	// BackupRetention is the longest retention of the backup, or 0 if that is off.
 	BackupRetention time.Duration
-	// OldestCut returns the time of the oldest cut in the store of the backup, or zero if there is none. Cuts stay
-	// when the backup is off. NewestUndone returns the highest generation that was undone, or 0. Both are nil without
-	// moldau.remote.url.
-	OldestCut    func(context.Context) (time.Time, error)
+	// OldestCut returns when the oldest cut of the backup was taken, and when its store says that it was written, in Unix
+	// milliseconds, or 0 if there is none. Cuts stay when the backup is off.
+	// NewestUndone returns the highest generation that was undone, or 0. Both are nil without moldau.remote.url.
+	OldestCut    func(context.Context) (at, storedAt int64, _ error)
 	NewestUndone func(context.Context) (int32, error)
 }
 
@@ -222,14 +224,13 @@ func (h *tablesHost) checkGeneration(ctx context.Context) error {
 }
 
 // oldestCut asks the store, because cuts age only while the cluster runs, and the newest consistent one always stays.
-func (h *tablesHost) oldestCut(ctx context.Context) (oldest time.Time, _ error) {
+func (h *tablesHost) oldestCut(ctx context.Context) (at, storedAt int64, _ error) {
 	l, err := backup.Reader{Store: h.node.remote, Tries: 1}.List(ctx, "")
-	for _, at := range l.Times(time.Now()) {
-		if oldest.IsZero() || at.Before(oldest) {
-			oldest = at
-		}
+	for name, t := range l.Times(time.Now()) {
+		at = min(cmp.Or(at, math.MaxInt64), t.UnixMilli())
+		storedAt = min(cmp.Or(storedAt, math.MaxInt64), l.Stored[name].UnixMilli())
 	}
-	return oldest, err
+	return at, storedAt, err
 }
 
 func (h *tablesHost) newestUndone(ctx context.Context) (newest int32, _ error) {

@@ -230,7 +230,7 @@ func (s *service) forgetMadeTablesLocked() {
 }
 
 func (s *service) startDueJobs() {
-	now, heads, reach := time.Now(), s.journal.known(), s.backupReach()
+	now, heads := time.Now(), s.journal.known()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.refreshLocked()
@@ -255,7 +255,7 @@ func (s *service) startDueJobs() {
 		}
 	}
 	for id, h := range heads {
-		c, p := s.mu.chores[id], s.policyLocked(h, reach)
+		c, p := s.mu.chores[id], s.policyLocked(h)
 		if c != nil && (c.isRunning || now.Before(c.retryAt)) || h.Dropped == nil && s.keeper.CheckAdoption(h) != nil {
 			continue
 		}
@@ -286,8 +286,9 @@ func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 	return !c.isRunning
 }
 
-func (s *service) policyLocked(h *plan.Head, reach time.Duration) plan.Policy {
-	p := plan.Policy{Generation: s.node.Generation, HasBackup: s.node.Backup != "", Retention: -1, BackupReach: reach.Milliseconds()}
+func (s *service) policyLocked(h *plan.Head) plan.Policy {
+	p := plan.Policy{Generation: s.node.Generation, HasBackup: s.node.Backup != "", Retention: -1}
+	p.BackupReach, p.OldestCut = s.backupReach()
 	p.KeepsFiles = !s.isAlone() && s.keeper.CheckAdoption(h) == nil
 	if f := s.mu.feeds[h.Topic]; f != nil {
 		p.Retention = f.topic.RetentionOf(h)
@@ -493,11 +494,10 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 			unpublished = cmp.Or(s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
 			publish = unpublished != nil
 		}
-		reach := s.backupReach()
 		s.mu.Lock()
 		c.isUnpublished = publish // A flush waits for the check of the files, but must not wait for a merge.
 		s.refreshLocked()         // The job may have waited for long, and the retention may be longer now.
-		p := s.policyLocked(h, reach)
+		p := s.policyLocked(h)
 		s.mu.Unlock()
 		result, err := s.keeper.Upkeep(ctx, h.ID, p)
 		s.metrics.countUpkeep(result)

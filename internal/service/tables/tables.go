@@ -87,8 +87,8 @@ type service struct {
 	twins twinWatch
 
 	inContactAt atomic.Pointer[time.Time] // See watchContact.
-	// oldestCut is in Unix milliseconds. It is 0 until the store of the backup has answered, so nothing is deleted.
-	oldestCut atomic.Int64
+	// oldestCut is nil until the store of the backup has answered. It is zero if that has no cut, and gets none.
+	oldestCut atomic.Pointer[plan.Cut]
 	// undone is the newest later generation that was undone, or 0.
 	undone atomic.Int32
 	// foreignHints rises whenever another generation or a twin may have left its version-hint.text, or deleted files.
@@ -219,26 +219,22 @@ func (s *service) watchBackup() {
 		if time.Since(cutsSeenAt) < every {
 			continue
 		}
-		at, err := s.node.OldestCut(s.life)
+		at, storedAt, err := s.node.OldestCut(s.life)
 		if err != nil { // The backup reports the troubles of its store.
 			continue
 		}
-		if cutsSeenAt = time.Now(); at.IsZero() && s.node.BackupRetention == 0 {
-			s.oldestCut.Store(noCut)
-		} else {
-			s.oldestCut.Store(cmp.Or(at, cutsSeenAt).UnixMilli())
+		if cutsSeenAt = time.Now(); at == 0 && s.node.BackupRetention != 0 {
+			at = cutsSeenAt.UnixMilli()
 		}
+		s.oldestCut.Store(&plan.Cut{At: at, StoreAt: storedAt})
 	}
 }
 
-// noCut means that the store has no cut, and gets none.
-const noCut = -1
-
-// backupReach returns how far back a restore can go.
-func (s *service) backupReach() time.Duration {
-	oldest := s.oldestCut.Load()
-	if s.node.OldestCut == nil || oldest == noCut {
-		return 0
+// backupReach returns how far back a restore can go, in milliseconds, and to which cut.
+func (s *service) backupReach() (int64, plan.Cut) {
+	oldest := cmp.Or(s.oldestCut.Load(), &plan.Cut{At: 1}) // Without an answer, nothing is deleted.
+	if s.node.OldestCut == nil || oldest.At == 0 {
+		return 0, plan.Cut{}
 	}
-	return max(s.node.BackupRetention, time.Since(time.UnixMilli(oldest)), time.Millisecond)
+	return max(s.node.BackupRetention.Milliseconds(), time.Now().UnixMilli()-oldest.At, 1), *oldest
 }

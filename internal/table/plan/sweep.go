@@ -34,13 +34,23 @@ func (h *Head) Mark(now, storeNow int64, p Policy, r Rules) *Head {
 // Hold returns how long a mark waits for its sweep: no query and no restore may need an earlier state then.
 func (p Policy) Hold(r Rules) int64 { return r.Grace + p.BackupReach }
 
+// Cut is when a cut of the backup was taken, by the brokers' clocks and by that of its store. A time is 0 if there is none.
+type Cut struct{ At, StoreAt int64 }
+
+// follows reports whether the cut has the state of a moment, or a later one, by both clocks.
+func (c Cut) follows(at, storeAt int64, r Rules) bool {
+	return (c.At == 0 || at+r.Grace <= c.At) && (c.StoreAt == 0 || storeAt+r.Grace <= c.StoreAt)
+}
+
 // RipeMark returns the newest mark that has waited long enough.
 func (h *Head) RipeMark(now int64, p Policy, r Rules) (ripe Mark, ok bool) {
 	for _, m := range h.Marks {
 		if now < m.At+p.Hold(r) {
 			break
 		}
-		ripe, ok = m, true
+		if p.OldestCut.follows(m.At, m.StoreAt, r) {
+			ripe, ok = m, true
+		}
 	}
 	return ripe, ok
 }
@@ -88,7 +98,7 @@ func (d *Drop) chore(now int64, p Policy, r Rules) Chore {
 		return EmptyChore
 	case d.StoreAt == 0 || d.Generation != p.Generation:
 		return TimeDropChore
-	case now < d.At+p.Hold(r):
+	case now < d.At+p.Hold(r) || !p.OldestCut.follows(d.At, d.StoreAt, r):
 		return NoChore
 	}
 	return EmptyChore

@@ -40,6 +40,8 @@ type Policy struct {
 	Retention int64
 	// BackupReach is how far back a restore can go; 0 without a backup.
 	BackupReach int64
+	// OldestCut also holds files back. BackupReach alone gets too short during a long job, and is so by a slow clock.
+	OldestCut Cut
 	// KeepsFiles means that no file may be deleted for now.
 	KeepsFiles bool
 }
