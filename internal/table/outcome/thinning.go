@@ -1,5 +1,7 @@
 package outcome
 
+import "errors"
+
 // Thinning says that a reader has passed offsets whose records compaction had removed. The records that replace them lie
 // below HighWatermark. If the log loses one of those, a replica that has not compacted brings the older value back, and the reader
 // has never got it. The zero value is no thinning.
@@ -13,14 +15,21 @@ type Thinning struct {
 // EpochEnd asks a leader for its newest epoch that is not above the given one, and for the end of that (KIP-279).
 type EpochEnd func(epoch int32) (found int32, end int64, _ error)
 
+var errLowWatermark = errors.New("compaction has removed records, and the high watermark of the new leader is too low to tell for which; " +
+	"the partition needs min.insync.replicas")
+
 // NewThinning returns the thinning that begins at an offset. It goes back from the leader's epoch to the one that has
 // written up to the high watermark, because the other replicas never learn of an epoch without records.
+// After an error the reader must not pass the offset.
 func NewThinning(first int64, seen Seen, ask EpochEnd) (Thinning, error) {
 	t := Thinning{first, seen.HighWatermark, seen.Epoch}
 	for t.Epoch > 0 {
 		epoch, end, err := ask(t.Epoch - 1)
 		if err != nil || epoch < 0 || epoch >= t.Epoch || end < t.HighWatermark {
 			return t, err
+		}
+		if end > t.HighWatermark { // It may have been higher when the cleaner ran (KIP-207).
+			return t, errLowWatermark
 		}
 		t.Epoch = epoch
 	}

@@ -94,7 +94,7 @@ func (e End) moveTo(offset int64, epoch int32) End {
 // Skip returns the end at the start of a log that has deleted the offsets between.
 func (e End) Skip(start int64) End {
 	e = e.moveTo(start, -1)
-	e.Open, e.FollowsGap, e.Thinned = e.Open.Skip(start), true, nil
+	e.Open, e.FollowsGap = e.Open.Skip(start), true // Thinned stays, because another replica may not have deleted them.
 	return e
 }
 

@@ -8,35 +8,65 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
+const quickCleaner = "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0"
+
+func (c *cluster) createCompactedTopic() (leader, follower int) {
+	leader, follower = c.createUncleanTopic("cleanup.policy=compact,delete segment.ms=1000 min.cleanable.dirty.ratio=0")
+	c.createTopic("other", 1, "") // Its table makes the journal, which needs all nodes.
+	c.head("other")
+	return leader, follower
+}
+
+// put writes a record to t for each letter, and lets the cleaner run after each.
+func (c *cluster) put(keys string) {
+	for _, key := range []byte(keys) {
+		c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Key: []byte{key}, Value: []byte("v")}}))
+		pass(30 * time.Second)
+	}
+}
+
 // Compaction removes the offset 1 for the offset 3 before the table reads it. The next leader has only the offset 1.
 func TestForkRevivesACompactedRecord(t *testing.T) {
 	for isLost, fork := range map[bool]int64{true: 1, false: 5} { // Otherwise only a record from after that read is lost.
 		t.Run(fmt.Sprint("the newer value is lost: ", isLost), func(t *testing.T) {
-			run(t, 3, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
-				first, second := c.createUncleanTopic("cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0")
-				put := func(keys string) {
-					for _, key := range []byte(keys) {
-						c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Key: []byte{key}, Value: []byte("v")}}))
-						pass(30 * time.Second)
-					}
-				}
-				c.createTopic("other", 1, "") // Its table makes the journal, which needs all nodes.
-				c.head("other")
-				if put("akb"); isLost {
+			run(t, 3, quickCleaner, func(c *cluster) {
+				first, second := c.createCompactedTopic()
+				if c.put("akb"); isLost {
 					c.must(c.Stop(second))
 				}
-				put("kc")
+				c.put("kc")
 				c.set("t", "moldau.table=raw")
 				if c.wantRows("t", "0:0 0:2 0:3 0:4"); !isLost {
 					c.must(c.Stop(second))
 				}
-				put("d")
+				c.put("d")
 				c.handOver(first, second)
 				c.must(c.Restart(first))
-				put("e")
+				c.put("e")
 				c.resumeAt(fork)
 				c.wantRows("t", map[bool]string{true: "0:0 0:1 0:2 0:2 0:3 0:3 0:4 0:5", false: "0:0 0:2 0:3 0:4 0:5 0:5"}[isLost])
 			})
 		})
 	}
+}
+
+// The table passes the removed offset 1, and later a gap. The next leader has neither compacted nor deleted.
+func TestGapDoesNotHideARevivedRecord(t *testing.T) {
+	run(t, 3, quickCleaner, func(c *cluster) {
+		first, second := c.createCompactedTopic()
+		c.put("akb")
+		c.must(c.Stop(second))
+		c.put("kc")
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:0 0:2 0:3 0:4")
+		c.set("t", "moldau.table=off")
+		pass(time.Minute)
+		c.put("de")
+		c.deleteRecords("t", 0, 6)
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:0 0:2 0:3 0:4 0:6")
+		c.handOver(first, second)
+		c.must(c.Restart(first))
+		c.resumeAt(1)
+	})
 }

@@ -254,7 +254,7 @@ func (s *sim) disturb(a *actor) {
 		case s.sometimes(12, "a deletion of records"):
 			l := g.logs[p]
 			l.start += s.random.Int64N(l.end() - l.start + 1)
-			l.lineage.start = max(l.lineage.start, l.start)
+			l.lineage.start, l.lowUntil = max(l.lineage.start, l.start), 0
 		case s.sometimes(15, "a wrong clock"):
 			g.skew[broker] = s.random.Int64N(8*grace) - 4*grace
 		case s.sometimes(10, "a right clock"):

@@ -22,6 +22,14 @@ func (s *sim) drawReplaced(l *simLog) *simBatch {
 	return nil
 }
 
+// drawProgress draws how far a new leader has compacted, and its high watermark.
+func (s *sim) drawProgress(l *simLog) {
+	l.cleaned, l.lowCount, l.lowUntil = s.random.IntN(l.count+1), l.count-1-s.random.IntN(3), 0
+	if l.lowCount > 0 && l.batches()[l.lowCount].BaseOffset() >= l.start && !l.batches()[l.lowCount].IsControl() && s.sometimes(2, "a low high watermark") {
+		l.cleaned, l.lowUntil = l.count, s.now+s.random.Int64N(grace)
+	}
+}
+
 func isReplaced(b *simBatch, in []*simBatch) bool {
 	return slices.ContainsFunc(in, func(later *simBatch) bool { return later.replaces == b })
 }

@@ -69,6 +69,10 @@ type simLog struct {
 	cleaned int // So many have removed the batches that they replace.
 	start   int64
 	epoch   int32
+
+	// The high watermark is behind lowCount batches until lowUntil, as after a restart with too few replicas.
+	lowCount int
+	lowUntil int64
 }
 
 func (l *simLog) batches() []*simBatch { return l.lineage.batches[:l.count] }
@@ -94,14 +98,16 @@ func (s *sim) elect(g *generation, p int, broker int32, lost int) {
 			l.lineage, l.count, l.start = old.lineage, old.count, old.start
 		} else {
 			l.count = max(l.count-lost, 0)
-			l.start = min(l.start, l.end())
+			if l.start = min(l.start, l.end()); s.isCompacted && s.sometimes(2, "a replica that has missed a deletion") {
+				l.start = s.random.Int64N(l.start + 1)
+			}
 		}
 		g.overruled[p] = g.logs[p]
 		s.branch(p, &l)
 		s.replaceLostMarker(&l)
 	}
 	if s.isCompacted {
-		l.cleaned = s.random.IntN(l.count + 1)
+		s.drawProgress(&l)
 	}
 	s.leaders[leadership{p, l.epoch}] = &l
 	for b := range g.leads {
@@ -204,7 +210,7 @@ func (s *sim) produce(g *generation) {
 	if l.add(b); fields.Transactional {
 		s.addMarker(l, b)
 	}
-	if s.isCompacted && s.random.IntN(4) > 0 {
+	if s.isCompacted && s.now >= l.lowUntil && s.random.IntN(4) > 0 {
 		l.cleaned = l.count
 	}
 }
@@ -247,6 +253,11 @@ func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, 
 	stable := l.count
 	if f.Start, f.Stable, f.HighWatermark = l.start, l.end(), l.end(); l.count > 1 && l.batches()[l.count-1].IsControl() && w.sometimes(2, "an end before a marker") {
 		stable, f.Stable = stable-1, f.Stable-1 // As if another transaction were open there.
+	}
+	if w.now < l.lowUntil {
+		stable = l.lowCount
+		f.Stable = l.batches()[stable].BaseOffset()
+		f.HighWatermark = f.Stable
 	}
 	for most, i := 1+w.random.IntN(4), 0; i < stable && len(f.Batches) < most; i++ {
 		b := l.batches()[i]

@@ -241,6 +241,7 @@ func (f *fetcher) askEpochEnd(ctx context.Context, c *cursor, epoch int32) (int3
 // may have removed some before it. If the chunk is not ready, it must be fetched again.
 func (f *fetcher) followThinning(ctx context.Context, c *cursor, got *chunk) (isReady bool, _ error) {
 	old, first := c.thinned, got.findThinned()
+	got.thinned = old // Also across a gap, which another replica may not have.
 	if !c.makesRows || got.isUnchecked || errors.Is(got.gap, ErrGap) || old == (outcome.Thinning{}) && first == got.next {
 		return true, nil
 	}
@@ -259,7 +260,7 @@ func (f *fetcher) followThinning(ctx context.Context, c *cursor, got *chunk) (is
 			return false, explainRevival(old)
 		}
 	}
-	if got.thinned = old; first == got.next {
+	if first == got.next {
 		return true, nil
 	}
 	found, err := outcome.NewThinning(first, outcome.Seen{Epoch: c.leaderEpoch, HighWatermark: got.seen.HighWatermark}, ask)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
@@ -92,4 +93,25 @@ func TestATopicIsMadeAgainBetweenTwoFetchesByName(t *testing.T) {
 			return math.MaxInt16, true
 		}))
 	}
+}
+
+func TestAGapDoesNotEndAThinning(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		s := r.gives("0/0")
+		s.Partitions[0].Thinned.HighWatermark = 4
+		r.goOnAfter(s)
+		r.add(0, 1, 2)
+		pass(time.Minute)
+		r.options.Until = Moment{"then", time.Now().Add(-time.Second)}
+		r.add(0, 1, 1)
+		var first kadm.Offsets
+		first.AddOffset("t", 0, 2, -1)
+		_, err := r.options.Cluster.DeleteRecords(r.t.Context(), first)
+		r.must(err)
+		r.options.AllowGaps = true
+		if got := r.gives("0/2").Partitions[0].Thinned; got != s.Partitions[0].Thinned {
+			r.t.Errorf("the thinning is %+v", got)
+		}
+	})
 }

@@ -278,6 +278,9 @@ func (k *Keeper) findCommon(ctx context.Context, s *Source, l Leader, from plan.
 		if removed, err = k.findRemoved(ctx, s, l, max(end-from.TxnSpan, 0), end); err != nil {
 			return shared, err
 		}
+		for _, t := range from.Open.Committed { // Their markers are lost too, and the span leaves out those from before a gap.
+			removed = min(removed, t.First)
+		}
 	}
 	open := map[int64]int64{} // The first offsets, by producer.
 	start, err := k.scanBatches(ctx, s, l, max(end-max(span, f.AbortedSpan), 0), end, func(b client.FetchedBatch, _ int64) error {

@@ -53,6 +53,16 @@ func TestForkInATransactionAcrossAGap(t *testing.T) {
 	}
 }
 
+// As before, but the table has not reached the marker, and the log shows nothing of the transaction any more.
+func TestForkBeforeTheMarkerOfATransactionAcrossAGap(t *testing.T) {
+	end := plan.End{Epoch: -1}.Advance(2, 1).Skip(5).Advance(7, 1)
+	end.Open.Committed = []outcome.Txn{{Producer: 1, First: 1}}
+	k := &Keeper{Log: epochLog{1, 1, 1, 1, 1, 1, 2}}
+	if common, err := k.findCommon(t.Context(), &Source{}, Leader{}, end, &Fork{1, 6}); err != nil || common.Offset != 1 {
+		t.Errorf("the table goes on at %d: %v", common.Offset, err)
+	}
+}
+
 // The table has the epoch 1 up to offset 3, then a gap, and the epoch 3 from offset 5 to 8. The replica that leads now
 // has lost the offset 7, and still has the offsets of the gap.
 func TestForkBeforeAGap(t *testing.T) {
@@ -135,9 +145,13 @@ func TestLossBeyondTheEndOfAThinnedTable(t *testing.T) {
 }
 
 func TestThinningHasTheEpochOfItsLastOffset(t *testing.T) {
-	k := &Keeper{Log: epochLog{1, 1, 3, 3, 4}}
-	f, _ := k.Log.Fetch(t.Context(), nil, Leader{}, plan.End{Epoch: -1}, oneBatch)
 	for hw, want := range map[int64]int32{2: 1, 3: 3, 4: 3, 5: 4} {
+		k := &Keeper{Log: epochLog{1, 1, 3, 3, 4}[:hw]}
+		f, _ := k.Log.Fetch(t.Context(), nil, Leader{}, plan.End{Epoch: -1}, oneBatch)
+		f.HighWatermark = hw - 1
+		if got, err := k.findThinning(t.Context(), nil, Leader{Epoch: 7}, 0, &f); err == nil {
+			t.Errorf("a high watermark below the leader's epoch gives %+v", got)
+		}
 		f.HighWatermark = hw
 		if got, err := k.findThinning(t.Context(), nil, Leader{Epoch: 7}, 0, &f); err != nil || got.Epoch != want {
 			t.Errorf("got %+v, want the epoch %d: %v", got, want, err)

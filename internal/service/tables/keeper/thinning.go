@@ -17,9 +17,9 @@ func (k *Keeper) findThinning(ctx context.Context, s *Source, l Leader, from int
 		return outcome.Thinning{First: first}, nil
 	}
 	return outcome.NewThinning(first, f.seenBy(l), func(epoch int32) (int32, int64, error) {
-		at, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: f.HighWatermark, Epoch: epoch}, 1)
-		if at.Fork == nil {
-			return epoch, f.HighWatermark, err
+		at, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: f.HighWatermark + 1, Epoch: epoch}, 1)
+		if at.Fork == nil { // The epoch reaches at least so far.
+			return epoch, f.HighWatermark + 1, err
 		}
 		return at.Fork.Epoch, at.Fork.End, err
 	})
