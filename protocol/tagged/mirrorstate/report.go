@@ -77,7 +77,8 @@ type History struct {
 	// SyncedAgo and SyncedEnd are as in Partition.
 	SyncedAgo time.Duration `json:"synced_ago"`
 	SyncedEnd int64         `json:"synced_end"`
-	// ReachedAgo and ReachedEnd are the newest such pair, also if the log has lost those records since. ReachedEnd is 0 if there is none.
+	// ReachedAgo and ReachedEnd are the newest such pair, also if the log has lost those records since.
+	// Without such a pair, they tell when the log first had records. ReachedEnd is 0 if it never had any.
 	ReachedAgo time.Duration `json:"reached_ago,omitempty"`
 	ReachedEnd int64         `json:"reached_end,omitempty"`
 

@@ -11,19 +11,21 @@ import (
 
 func TestLostLogDoesNotHideAMissedTombstone(t *testing.T) {
 	for name, test := range map[string]struct {
-		pause             time.Duration
+		forRounds, pause  time.Duration
 		wasStale, isStale bool
 	}{
-		"the middle was stale":             {70 * time.Second, true, true},
-		"the middle had not met the gap":   {70 * time.Second, false, true},
-		"the middle was not away for long": {2 * time.Second, false, false},
+		"the middle was stale":             {3 * time.Second, 70 * time.Second, true, true},
+		"the middle had not met the gap":   {3 * time.Second, 70 * time.Second, false, true},
+		"no round had seen the records":    {0, 70 * time.Second, false, true},
+		"the middle was not away for long": {3 * time.Second, 2 * time.Second, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMirror(t, 1, compacted, func(a, b *cluster) {
 				c := a.world.start("c", 1).mirror("b")
+				sleep(3 * time.Second)
 				a.produce("t", "k=deleted j=kept")
 				c.awaitSame(a, "t")
-				sleep(3 * time.Second)
+				sleep(test.forRounds)
 				b.do(mirrorstate.Pause, "a")
 				a.produce("t", "k")
 				a.compactAway("t", test.pause)

@@ -59,6 +59,10 @@ type Progress struct {
 	Proven    bool               `json:"proven,omitempty"`
 	SyncedAt  time.Time          `json:"synced_at,omitzero"`
 	SyncedEnd int64              `json:"synced_end,omitempty"`
+	// HeldAt and HeldEnd are of the first report with records that the log still has, unless the source is known not to compact.
+	// They show a lost log also if it has never reached the mark of a round.
+	HeldAt  time.Time `json:"held_at,omitzero"`
+	HeldEnd int64     `json:"held_end,omitempty"`
 	// Retention is the lowest delete.retention.ms that was seen since the partition last had all records, or 0.
 	Retention time.Duration `json:"retention,omitempty"`
 	// GapsBelow is not 0 if leaders may have passed gaps or have gone on without a sure anchor below this offset, and no comparison has covered them.
@@ -258,6 +262,9 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 	if cleanup == mirrorstate.Compacted && (was.Retention == 0 || retention < was.Retention || p.Reason == "" && p.Lag() == 0) {
 		next.Retention = max(retention, time.Nanosecond)
 	}
+	if cleanup != mirrorstate.NotCompacted && was.HeldEnd <= p.Start && p.Start < p.End {
+		next.HeldAt, next.HeldEnd = now, p.End
+	}
 	if next == was {
 		return false
 	}
@@ -300,10 +307,11 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 		h.DeleteRetention = min(h.DeleteRetention, was.Retention)
 	}
 	newest := t.synced[p.Index]
-	if newest.at.After(was.SyncedAt) {
-		h.ReachedAgo, h.ReachedEnd = max(now.Sub(newest.at), 0), newest.end
-	} else if !was.SyncedAt.IsZero() {
-		h.ReachedAgo, h.ReachedEnd = max(now.Sub(was.SyncedAt), 0), was.SyncedEnd
+	for _, reached := range []syncPoint{newest.syncPoint, {was.SyncedAt, was.SyncedEnd}, {was.HeldAt, was.HeldEnd}} {
+		if reached.end > p.Start {
+			h.ReachedAgo, h.ReachedEnd = max(now.Sub(reached.at), 0), reached.end
+			break
+		}
 	}
 	switch {
 	case newest.at.After(was.SyncedAt) && newest.end <= p.End:

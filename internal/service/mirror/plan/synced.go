@@ -60,9 +60,7 @@ func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, new
 	// An eighth costs few writes, and leaves most of the time for an outage.
 	isDue := link.Adopted && stored.IsZero() ||
 		cleanup != mirrorstate.NotCompacted && next.at.Sub(time.UnixMilli(max(stored.UnixMilli(), link.SinceMs))) > retention/8
-	// If the log is lost, only this shows that it has had records.
-	hasFirstRecords := cleanup != mirrorstate.NotCompacted && t.progress(p.Index).SyncedEnd == 0 && next.end > 0
-	if isDue = isDue || hasFirstRecords; isDue {
+	if isDue {
 		progress := t.change(p.Index)
 		progress.SyncedAt, progress.SyncedEnd = next.at, next.end
 	}
