@@ -111,7 +111,7 @@ type Catalog struct {
 
 // track follows one partition.
 type track struct {
-	Partition // Without Extents and Unfinished, which are in main.
+	Partition // Without Extents, Unfinished and NeedsLater, which are in main.
 
 	main   chain
 	rebase *chain // Nil unless a smaller copy of a compacted log is being uploaded.
@@ -125,6 +125,7 @@ type track struct {
 type chain struct {
 	extents    []Extent // Cuts share the array, so never change an element, and clip before an append.
 	unfinished bool
+	needsLater bool // See Partition.NeedsLater.
 	// leaderEpoch and cleaning describe the replica when the chain was begun, or last reached its high watermark.
 	leaderEpoch int32
 	cleaning    Cleaning
@@ -135,7 +136,7 @@ func New(from *Cut) *Catalog {
 	c := &Catalog{tracks: map[ID]*track{}}
 	if from != nil {
 		for id, p := range from.Partitions {
-			c.tracks[id] = &track{Partition: p, main: chain{extents: p.Extents, unfinished: p.Unfinished, leaderEpoch: -1}}
+			c.tracks[id] = &track{Partition: p, main: chain{extents: p.Extents, unfinished: p.Unfinished, needsLater: p.NeedsLater, leaderEpoch: -1}}
 		}
 	}
 	return c
@@ -169,6 +170,11 @@ func (c *Catalog) Observe(noted time.Time, expected []Expected, notes map[ID]*No
 }
 
 func (t *track) observe(n *Note) {
+	// A new leader may lack the records for which the old one has removed values. These values then count again.
+	mayUndoCleaning := n.Compaction != nil && n.LeaderEpoch != t.LeaderEpoch
+	if mayUndoCleaning && t.rebase != nil && t.rebase.needsLater {
+		t.rebase = nil
+	}
 	t.note, t.LeaderEpoch, t.HighWatermark = n, n.LeaderEpoch, n.End
 	// After an unclean election or a power cut, the log may have other records at offsets that the backup has.
 	extents := t.main.extents
@@ -185,7 +191,7 @@ func (t *track) observe(n *Note) {
 	// Deleted records can return to a disk, and may never have been uploaded. If the cut called them tiered, a restore would
 	// take an upload from after the cut, whose transactions may have ended in another way.
 	isDeletionUndone := n.Tiered && n.Start < t.LogStart
-	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone {
+	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone || mayUndoCleaning && t.main.needsLater {
 		t.begin(n)
 	} else {
 		// A new leader may have an older start. The backup does not fetch again what it has dropped.
@@ -196,7 +202,7 @@ func (t *track) observe(n *Note) {
 		t.LogStart = t.Start
 	}
 	t.noteTieredEpoch(n)
-	t.noteProgress()
+	t.noteProgress(false)
 }
 
 // begin drops the copy, so that the next job reads the log from its start.
@@ -225,9 +231,10 @@ func (c *chain) noteReplica(n *Note) {
 
 func (t *track) end() int64 { return endOf(t.main.extents, t.Start) }
 
-func (t *track) noteProgress() {
+func (t *track) noteProgress(hasCleanerPassed bool) {
 	if t.end() == t.HighWatermark {
 		t.main.unfinished = false
+		t.main.needsLater = t.main.needsLater && hasCleanerPassed
 		t.main.noteReplica(t.note)
 	}
 }
@@ -297,17 +304,22 @@ func (t *track) applyAppend(r Result) (trouble string) {
 		t.note = nil
 		return "compaction has passed the backup, or the log has other batches, so it is copied again"
 	}
-	t.noteProgress()
+	t.noteProgress(r.hasCleanerPassed(n))
 	if r.Failure != "" {
 		t.note = nil
 		return r.Failure
 	}
-	// The cleaner may have removed a record because of a newer one that is beyond the cut, or whose commit is. The next
-	// cut has that one. The topic may have become compacted since the note.
-	if isUnchanged := n.Compaction != nil && r.Cleaning.isAsAt(n.Compaction.Cleaning); !isUnchanged && r.Cleaning.Below > n.Stable {
+	if r.hasCleanerPassed(n) {
 		return "compaction has passed the cut"
 	}
 	return ""
+}
+
+// hasCleanerPassed reports whether the cleaner may have removed a record because of a newer one that is beyond the cut, or
+// whose commit is. The next cut has that one. The topic may have become compacted since the note.
+func (r Result) hasCleanerPassed(n *Note) bool {
+	isUnchanged := n.Compaction != nil && r.Cleaning.isAsAt(n.Compaction.Cleaning)
+	return !isUnchanged && r.Cleaning.Below > n.Stable
 }
 
 // extend appends the extents of a result. It refuses them if the cleaner may have removed a tombstone or a
@@ -325,6 +337,7 @@ func (c *chain) extend(n *Note, r Result) bool {
 		if c.leaderEpoch != n.LeaderEpoch || !noneRemoved && r.Cleaning.RemovedBelow > r.Job.From {
 			return false
 		}
+		c.needsLater = true
 	}
 	c.extents = slices.Concat(c.extents, r.Extents)
 	return true
@@ -335,7 +348,7 @@ func (c *Catalog) Cut() *Cut {
 	cut := &Cut{Time: c.noted, Trouble: c.trouble, Partitions: make(map[ID]Partition, len(c.tracks))}
 	for id, t := range c.tracks {
 		p := t.Partition
-		p.Extents, p.Unfinished = t.main.extents, t.main.unfinished
+		p.Extents, p.Unfinished, p.NeedsLater = t.main.extents, t.main.unfinished, t.main.needsLater
 		if cut.Partitions[id] = p; !p.isValid() {
 			panic(fmt.Sprintf("BUG: the backup of %s-%d is %+v", t.at.Topic, id.Index, p))
 		}

@@ -191,3 +191,54 @@ func TestCutCallsOnlyUploadedRecordsTiered(t *testing.T) {
 		}
 	}
 }
+
+// The copy ends at 10. The cleaner may have removed values from it for later records, which the next leader lacks.
+func TestCopyWithGapsDoesNotOutliveTheRecordsBehindIt(t *testing.T) {
+	note := func(epoch int32, end int64) Note {
+		return Note{ID: partition, LeaderEpoch: epoch, Stable: end, End: end, Compaction: &Compaction{}}
+	}
+	upTo10 := func(job Job, gaps bool) Result {
+		return Result{Job: job, Extents: []Extent{{End: 10, Pack: "q", Size: 1}}, Cleaning: Cleaning{Count: 1, Below: 20}, HasGaps: gaps}
+	}
+	stopEarly := func(c *Catalog, gaps bool) {
+		c.Observe(noon, []Expected{{ID: partition, Leader: 1}}, map[ID]*Note{partition: new(note(0, 20))}, "")
+		c.Apply(upTo10(c.Jobs()[1][0], gaps))
+	}
+	rebase := func(c *Catalog, end int64) {
+		round(c, noon, note(0, end), Cleaning{})
+		c.Apply(upTo10(c.Upkeep(Limits{PackBytes: 1})[1][0], true))
+	}
+	for name, tc := range map[string]struct {
+		before func(*Catalog)
+		epoch  int32
+		from   int64
+	}{
+		"the upload has stopped early":    {func(c *Catalog) { stopEarly(c, true) }, 1, 0},
+		"it has met no gap":               {func(c *Catalog) { stopEarly(c, false) }, 1, 10},
+		"the leader stays":                {func(c *Catalog) { stopEarly(c, true) }, 0, 10},
+		"the cleaner has passed the cut":  {func(c *Catalog) { round(c, noon, note(0, 10), Cleaning{Count: 1, Below: 11}) }, 1, 0},
+		"the cleaner has stayed below it": {func(c *Catalog) { round(c, noon, note(0, 10), Cleaning{Count: 1, Below: 10}) }, 1, 10},
+		"the cleaner has passed a rebase": {func(c *Catalog) { rebase(c, 10) }, 1, 0},
+		"a later round has caught up":     {func(c *Catalog) { rebase(c, 10); round(c, noon, note(0, 20), Cleaning{}) }, 1, 20},
+		"a later round has found no more": {func(c *Catalog) { rebase(c, 10); round(c, noon, note(0, 10), Cleaning{}) }, 1, 10},
+		"the store has lost the later pack": {func(c *Catalog) {
+			rebase(c, 10)
+			round(c, noon, note(0, 20), Cleaning{})
+			c.DropLost(Inventory{Sizes: map[string]int64{"q": 1}, Stored: c.Packs()})
+		}, 1, 0},
+	} {
+		c := New(nil)
+		tc.before(c)
+		for i, c := range []*Catalog{c, New(c.Cut())} {
+			if job, _ := round(c, noon, note(tc.epoch, 30), Cleaning{}); job.From != tc.from {
+				t.Errorf("%s: after %d restarts, the upload goes on at %d, want %d", name, i, job.From, tc.from)
+			}
+		}
+	}
+	c := New(nil)
+	rebase(c, 15)
+	round(c, noon, note(1, 30), Cleaning{})
+	if job := c.Upkeep(Limits{PackBytes: 1})[1][0]; job.From != 0 {
+		t.Errorf("a rebase goes on at %d with another leader", job.From)
+	}
+}

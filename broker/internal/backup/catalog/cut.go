@@ -91,6 +91,8 @@ type Partition struct {
 	LeaderEpoch   int32 `json:"leader_epoch"`
 	// Unfinished is true until the extents have reached the high watermark for the first time.
 	Unfinished bool `json:"unfinished,omitzero"`
+	// NeedsLater is true if compaction may have removed values from the extents because of records after their end.
+	NeedsLater bool `json:"needs_later,omitzero"`
 	// Tiered is true if the partition has, or may soon have, records below Start. TieredEpoch then is the leader epoch of
 	// the offset Start-1, or -1. It tells these records from others that an unclean election has put at their offsets.
 	Tiered      bool  `json:"tiered,omitzero"`
@@ -113,7 +115,7 @@ func endOf(extents []Extent, start int64) int64 {
 func (p Partition) equal(o Partition) bool {
 	return p.Start == o.Start && p.LogStart == o.LogStart && p.HighWatermark == o.HighWatermark && p.LeaderEpoch == o.LeaderEpoch &&
 		p.Unfinished == o.Unfinished && p.Tiered == o.Tiered && p.TieredEpoch == o.TieredEpoch && p.LeftOut == o.LeftOut &&
-		slices.Equal(p.Extents, o.Extents)
+		p.NeedsLater == o.NeedsLater && slices.Equal(p.Extents, o.Extents)
 }
 
 // Metadata is a snapshot of the metadata log.

@@ -61,6 +61,7 @@ func (t *track) applyRebase(r Result) {
 	if endOf(t.rebase.extents, t.Start) == t.end() {
 		t.rebase.extents = slices.DeleteFunc(t.rebase.extents, func(e Extent) bool { return e.End <= t.Start })
 		t.rebase.unfinished = false
+		t.rebase.needsLater = t.rebase.needsLater && r.hasCleanerPassed(t.note)
 		t.main, t.rebase = *t.rebase, nil
 	}
 }
@@ -136,7 +137,7 @@ func (c *Catalog) DropLost(inv Inventory) []string {
 		}
 		if i := slices.IndexFunc(t.main.extents, isLost); i >= 0 {
 			lost[t.main.extents[i].Pack] = true
-			t.main, t.rebase, t.note = chain{extents: t.main.extents[:i], unfinished: true, leaderEpoch: -1}, nil, nil
+			t.main, t.rebase, t.note = chain{extents: t.main.extents[:i], unfinished: true, needsLater: true, leaderEpoch: -1}, nil, nil
 		}
 	}
 	return slices.Sorted(maps.Keys(lost))
