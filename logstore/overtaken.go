@@ -28,7 +28,7 @@ type deletionState struct {
 // because an aborted record would replace the committed value of its key.
 func (l *Log) IsOvertaken() bool { return l.deletions.overtaken.Load() }
 
-// SetOvertaken changes the result of IsOvertaken durably. The log must have had records.
+// SetOvertaken changes the result of IsOvertaken durably. The log must have its files; see CreateFiles.
 func (l *Log) SetOvertaken(overtaken bool) error {
 	if l.IsOvertaken() == overtaken {
 		return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/compact"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // This file does what state/overtaken.go decides.
@@ -34,7 +35,10 @@ func (p *Partition) checkNotOvertaken() error {
 // noteCompactedRecordsLocked must succeed before a follower appends fetched records.
 func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) error {
 	end := repair.CompactedEnd(records, p.LogEndOffset())
-	if end == 0 || p.LogEndOffset() == p.log.LocalStartOffset() {
+	// An empty log has missed no deletion. But it must also get the records for which values were removed, or no truncation
+	// shows their loss. If it gets them at once, it needs no mark, which costs several syncs for each small partition.
+	isEmpty := p.LogEndOffset() == p.log.LocalStartOffset()
+	if end == 0 || isEmpty && reachesOffset(records, p.leaderHighWatermark.Load()) {
 		return nil
 	}
 	// The leader's cleaner has not seen what is not committed. In a mirror, the source's cleaner has thinned it.
@@ -49,11 +53,26 @@ func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) er
 		p.opt.Logger.LogAttrs(context.Background(), slog.LevelInfo, "compaction has overtaken a replica; it compares its log with the leader's before it joins the ISR",
 			p.logAttrs(slog.Int64("log_end", p.LogEndOffset()))...)
 	}
+	if isEmpty {
+		if err := p.log.CreateFiles(); err != nil {
+			return err
+		}
+	}
 	if err := p.log.SetOvertaken(true); err != nil {
 		return err
 	}
 	p.stepStateMachineLocked(now, state.Overtaken{End: end})
 	return nil
+}
+
+// reachesOffset reports whether some fetched batches end at an offset, or after it.
+func reachesOffset(records []byte, offset int64) bool {
+	for b, rest, err := batch.ParseStoredHeader(records); err == nil; b, rest, err = batch.ParseStoredHeader(rest) {
+		if b.NextOffset() >= offset {
+			return true
+		}
+	}
+	return false
 }
 
 // noteTruncationOfCompactedLocked must succeed before a follower truncates its log. After an unclean election, it may cut off
