@@ -76,8 +76,8 @@ var (
 	errInBucket = errors.New("the other replica has these offsets only in its bucket")
 )
 
-// Compare removes the records that another replica has removed, and takes the deletions that the log lacks. A follower
-// also takes the values that it lacks.
+// Compare removes the records that another replica has removed, and takes the deletions that the log lacks. It also
+// takes the values that the log lacks, unless the other replica may have missed their deletion.
 func Compare(c Comparison) (Compared, error) {
 	p := &pass{Comparison: c, epoch: -1, result: Compared{HighWatermark: NotSettled}}
 	probe := c.Range.To
@@ -95,6 +95,10 @@ func Compare(c Comparison) (Compared, error) {
 			if overruled, known := isOverruled(c.Log, c.Ask, id, -1, at); overruled || !known {
 				continue
 			}
+			// Its log is ours in the whole range. Its high watermark may be an old one, and cannot rise before we serve fetches.
+			if at == probe && a.HighWatermark != NotSettled {
+				a.HighWatermark = max(a.HighWatermark, probe)
+			}
 		}
 		switch {
 		case a.Status == Differs && !c.Leads:
@@ -108,6 +112,13 @@ func Compare(c Comparison) (Compared, error) {
 		return Compared{}, nil
 	case c.Leads: // What a follower has not committed may have diverged.
 		p.Range.To = min(c.Range.To, hw)
+		if hw < c.Range.To {
+			var err error
+			// From the source's last offset on, because a gap there can hide that its records are of another history.
+			if p.refusesValues, err = hasGaps(c.Log, Range{hw - 1, c.Range.To}); err != nil {
+				return Compared{}, err
+			}
+		}
 	case c.CatchUp && hw > c.End:
 		p.result.Outcome = Behind
 		return p.result, nil
@@ -123,6 +134,18 @@ func Compare(c Comparison) (Compared, error) {
 	}
 }
 
+// hasGaps reports whether an offset of a range has no record.
+func hasGaps(log Log, r Range) (bool, error) {
+	next := r.From
+	for b, err := range log.Batches(r.From, r.To) {
+		if err != nil || b.BaseOffset() > next || !isWhole(b) {
+			return true, err
+		}
+		next = b.NextOffset()
+	}
+	return next < r.To, nil
+}
+
 // pass is the state of Compare.
 type pass struct {
 	Comparison
@@ -132,6 +155,8 @@ type pass struct {
 	theirs []batch.Batch // Fetched, and not compared yet.
 	passed batch.Batch   // The source's batch before those.
 	next   int64         // The offset of the next request.
+	// refusesValues is true if our log has a gap after the range. A deletion that the source lacks may have been there.
+	refusesValues bool
 }
 
 func (p *pass) run() error {
@@ -265,8 +290,7 @@ func (p *pass) adopt(own, theirs batch.Batch) error {
 		delete(others, offset)
 		return common
 	})
-	// A leader takes no value back: the source may not have the deletion yet for which our cleaner has removed it.
-	needsTheirs := hasDeletion(others) || len(others) > 0 && !p.Leads
+	needsTheirs := hasDeletion(others) || len(others) > 0 && !p.refusesValues
 	if len(ours) == 0 && theirs != nil && !needsTheirs {
 		return nil
 	}

@@ -204,3 +204,44 @@ func TestComparisonRemovesNothingThatIsInTheBucket(t *testing.T) {
 		}
 	})
 }
+
+// The leader has cut off the record for which its cleaner had removed a value, and is elected before its comparison.
+func TestElectedReplicaTakesOlderValuesBack(t *testing.T) {
+	filler := "=" + strings.Repeat("x", 500)
+	records := []string{"key=older", "deleted=value", "a=1", "deleted", "b=1", "c=1", "key=newer", "d" + filler}
+	for name, tc := range map[string]struct {
+		end, hw int64 // Of the source. The leader ends at 6.
+		want    string
+	}{
+		"the source has the same records":          {6, 6, "older"},
+		"it has an old high watermark":             {6, 2, "older"},
+		"it is shorter, and ends behind every gap": {5, 5, "older"},
+		"it lacks a tombstone that has expired":    {3, 3, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				all := newReplicas(t, 2, true)
+				own, other := all[0], all[1]
+				for i, record := range records {
+					if own.add(1, false, record); int64(i) < tc.end {
+						other.add(1, false, record)
+					}
+				}
+				other.staleHighWatermark = tc.hw
+				own.compact()
+				time.Sleep(time.Hour)
+				own.add(1, false, "e"+filler)
+				own.compact()
+				must(t, errors.Join(own.SetOvertaken(true), own.Truncate(6)))
+				if left := own.offsetsOfBatches(); len(left) != 3 {
+					t.Fatalf("the cleaner has left %v", left)
+				}
+				own.compareAs(true, other, func() {})
+				outcome := own.compareAs(true, other, func() {})
+				if got := own.table(); outcome != Same || got["key"] != tc.want || got["deleted"] != "" {
+					t.Errorf("the outcome is %d, and the leader has %v", outcome, got)
+				}
+			})
+		})
+	}
+}
