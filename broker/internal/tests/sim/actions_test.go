@@ -88,7 +88,7 @@ func (w *simulation) runOperation(op operation) {
 		if w.theme == kills && op.Action == "kill" {
 			w.expectQuickFailover(p)
 		}
-		for _, table := range []map[coveragePoint]func(action){actions, diskActions, tieredActions, backupActions} {
+		for _, table := range []map[coveragePoint]func(action){actions, diskActions, tieredActions, backupActions, staleActions} {
 			if do, ok := table[op.Action]; ok {
 				do(action{op, p, dice})
 				return

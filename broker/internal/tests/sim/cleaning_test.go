@@ -84,7 +84,7 @@ func (p *process) runCleaner() {
 	for k := range partCount {
 		p.w.checkReplica(p, k) // A high watermark may have risen in this step. The history must learn that before the cleaner uses it.
 	}
-	if p.w.rand.IntN(int(p.id)) == 0 {
+	if p.w.rand.IntN(int(p.id)) == 0 && p.id != p.w.idleCleaner {
 		p.compactLogs()
 	}
 	for k := range partCount {

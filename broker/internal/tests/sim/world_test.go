@@ -41,9 +41,11 @@ type simulation struct {
 	voters  voterHistory
 	load    workload
 	lowered [partCount]bool // The operator has set min.insync.replicas to 1 at some time.
-	bucket  bucket
-	cuts    *backupWorld                                 // Nil unless the plan has a backup.
-	onJoin  func(k partitionIndex, leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
+
+	idleCleaner int32 // The node whose cleaner does not run, or 0.
+	bucket      bucket
+	cuts        *backupWorld                                 // Nil unless the plan has a backup.
+	onJoin      func(k partitionIndex, leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
 
 	trace  func(format string, args ...any) // Nil if tracing is off.
 	digest hash.Hash64
