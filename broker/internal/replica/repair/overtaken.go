@@ -3,6 +3,7 @@ package repair
 import (
 	"errors"
 	"maps"
+	"slices"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -157,6 +158,7 @@ type pass struct {
 	next   int64         // The offset of the next request.
 	// refusesValues is true if our log has a gap after the range. A deletion that the source lacks may have been there.
 	refusesValues bool
+	lastMarkers   map[int64]int64 // The offset of each producer's last marker in the source's range, if refusesValues is true.
 }
 
 func (p *pass) run() error {
@@ -167,6 +169,11 @@ func (p *pass) run() error {
 	if p.Leads { // A follower takes the leader's copy instead.
 		var err error
 		if misplaced, err = findMisplaced(Job{Log: p.Log, End: p.End, Others: []int32{p.result.Source}, Leader: -1, Ask: p.Ask}, p.Range); err != nil {
+			return err
+		}
+	}
+	if p.refusesValues {
+		if err := p.findLastMarkers(); err != nil {
 			return err
 		}
 	}
@@ -194,6 +201,23 @@ func (p *pass) run() error {
 	}
 	_, err := p.advanceTo(p.Range.To)
 	return err
+}
+
+// findLastMarkers reads the source's range once ahead of the pass.
+func (p *pass) findLastMarkers() error {
+	p.lastMarkers = map[int64]int64{}
+	for p.next < p.Range.To {
+		if err := p.fetch(); err != nil {
+			return err
+		}
+		for _, b := range p.theirs {
+			if b.IsControl() && p.contains(b) {
+				p.lastMarkers[b.ProducerID()] = b.BaseOffset()
+			}
+		}
+	}
+	p.next, p.theirs = p.Range.From, nil
+	return nil
 }
 
 // haveSameOrigin reports whether two equal batches stem from one leader. No checksum covers their leader epochs, and a flipped bit
@@ -280,6 +304,12 @@ func (p *pass) adopt(own, theirs batch.Batch) error {
 	if isWhole(own) && isWhole(theirs) {
 		return nil
 	}
+	if p.refusesValues && own == nil && theirs.IsTransactional() && !theirs.IsControl() {
+		// Its marker may have been in our gap. The producer's next marker would then decide on it.
+		if p.lastMarkers[theirs.ProducerID()] <= theirs.BaseOffset() {
+			return nil
+		}
+	}
 	ours, err := recordsOf(own)
 	others, failed := recordsOf(theirs)
 	if err := errors.Join(err, failed); err != nil {
@@ -300,7 +330,22 @@ func (p *pass) adopt(own, theirs batch.Batch) error {
 	if theirs == nil {
 		return p.Replace(own.BaseOffset(), own.NextOffset(), nil)
 	}
+	if p.refusesValues {
+		if theirs, err = withoutRecords(theirs, others); err != nil {
+			return err
+		}
+	}
 	return p.Replace(theirs.BaseOffset(), theirs.NextOffset(), theirs)
+}
+
+// withoutRecords returns b without the offsets for which drop is true.
+func withoutRecords(b batch.Batch, drop map[int64]bool) (batch.Batch, error) {
+	var keep []bool
+	err := forEachRecord(b, func(offset int64, _ bool) { keep = append(keep, !drop[offset]) })
+	if err != nil || !slices.Contains(keep, false) {
+		return b, err
+	}
+	return b.FilterRecords(func(index int32) bool { return keep[index] }, batch.NoTimestamp)
 }
 
 // recordsOf returns, by offset, whether each record of b is a value.

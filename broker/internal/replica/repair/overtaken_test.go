@@ -245,3 +245,88 @@ func TestElectedReplicaTakesOlderValuesBack(t *testing.T) {
 		})
 	}
 }
+
+// The leader has cut off a drawn part of its compacted log. Its source is as long or shorter, and compacts at other times.
+func TestElectedReplicaRevivesNothing(t *testing.T) {
+	for seed := range sample[uint64](150) {
+		synctest.Test(t, func(t *testing.T) {
+			random, all := rand.New(rand.NewPCG(seed, 2)), newReplicas(t, 3, true)
+			own, whole, source := all[0], all[1], all[2]
+			cutStep, cut, isOpen := 5+random.IntN(20), int64(0), false
+			sourceStep := cutStep - random.IntN(5)
+			for step := range 35 {
+				var records []string
+				for range 1 + random.IntN(2) {
+					records = append(records, fmt.Sprint(random.IntN(20), []string{"", fmt.Sprint("=", step)}[random.IntN(2)]))
+				}
+				inTxn, commit := random.IntN(3) == 0, random.IntN(3) == 0
+				for _, r := range all {
+					if inTxn && isOpen {
+						r.endTxn(1, commit)
+					} else {
+						r.add(1, inTxn, records...)
+					}
+					if r.SetHighWatermark(math.MaxInt64); r.Log == own.Log && random.IntN(6) == 0 || r.Log == source.Log && random.IntN(12) == 0 {
+						r.compact()
+					}
+				}
+				if isOpen = isOpen != inTxn; step == sourceStep {
+					all = all[:2]
+				}
+				if step == cutStep {
+					cut = own.EndOffset()
+				}
+				time.Sleep(20 * time.Second)
+			}
+			must(t, errors.Join(own.SetOvertaken(true), own.Truncate(cut), own.TrimEndGap(), whole.Truncate(own.EndOffset())))
+			for range 3 {
+				own.compareAs(true, source, func() {})
+			}
+			must(t, own.SetOvertaken(false))
+			for _, stage := range []string{"comparison", "abort", "cleaner"} {
+				got, want := own.table(), whole.table()
+				for key, value := range got {
+					if value != want[key] && (stage != "comparison" || whole.LastStableOffset() == whole.EndOffset()) {
+						t.Errorf("seed %d, after the %s: the key %s has %q, want %q", seed, stage, key, value, want[key])
+						return
+					}
+				}
+				for _, r := range all {
+					r.endTxn(1, false)
+					r.SetHighWatermark(math.MaxInt64)
+				}
+				if stage == "abort" {
+					own.compact()
+				}
+			}
+		})
+	}
+}
+
+// The source ends within an aborted transaction, of which the leader's cleaner has removed the records and the marker.
+func TestElectedReplicaTakesNoAbortedTombstone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newReplicas(t, 2, true)
+		own, source := all[0], all[1]
+		for _, r := range all {
+			r.add(1, false, "stays=1")
+			r.add(1, true, "stays", "aborted=1")
+			r.SetHighWatermark(math.MaxInt64)
+		}
+		own.endTxn(1, false)
+		own.add(1, true, "committed=1")
+		own.endTxn(1, true)
+		for range 4 {
+			own.add(1, false, "filler="+strings.Repeat("x", 500))
+			own.compact()
+			time.Sleep(time.Hour)
+		}
+		want := own.table()
+		must(t, own.SetOvertaken(true))
+		own.compareAs(true, source, func() {})
+		outcome := own.compareAs(true, source, func() {})
+		if got := own.table(); outcome != Same || !maps.Equal(got, want) {
+			t.Errorf("the outcome is %d, and the leader has %.9v", outcome, got)
+		}
+	})
+}
