@@ -136,6 +136,29 @@ func (w *simulation) loseEnd(p *process, k partitionIndex, from int64) {
 	w.noteLossBesideBackup()
 	l.losses = append(l.losses, lost)
 	w.forgetCommits(k, from, oldest)
+	if l.isCleaned {
+		w.history.forgetCompactedProducers(k, p.replica(k).Log())
+	}
+}
+
+// forgetCompactedProducers allows any next sequence of a producer that has lost a batch, if the new leader has none of its
+// earlier ones. A cleaner keeps only a producer's last batch, and a truncation rebuilds the producers from what is left.
+// Apache Kafka does both, too.
+func (h *commitHistory) forgetCompactedProducers(k partitionIndex, leader *logstore.Log) {
+	l, hasBatch := &h.parts[k], map[int64]bool{}
+	for b, err := range leader.Batches(leader.LocalStartOffset(), l.end) {
+		if err != nil {
+			return // Other checks judge failed disks.
+		}
+		hasBatch[b.ProducerID()] = true
+	}
+	for _, lost := range l.losses {
+		for _, b := range lost.batches {
+			if b.ProducerID() >= 0 && !b.IsControl() && !hasBatch[b.ProducerID()] {
+				h.sequences[sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}] = anySequence
+			}
+		}
+	}
 }
 
 // lossBesideBackup is the panic value that ends a run after an allowed loss, if a disaster is still to come. The checks of
