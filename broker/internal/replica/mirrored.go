@@ -160,7 +160,10 @@ func (m MirrorLog) checkMarkersLocked(batches []byte) error {
 		}
 		e, isOpen := p.log.OpenTransaction(b.ProducerID())
 		if isOpen && lostEnd < 0 {
-			lostEnd = m.LostEnd()
+			lostEnd = 0
+			for _, l := range p.knownLosses() { // Under any link, because a transaction stays open when the source is restored.
+				lostEnd = max(lostEnd, l.To)
+			}
 		}
 		if isOpen && (e.TxnFirst < lostEnd || p.log.DamageFrom(e.TxnFirst) != nil) {
 			return fmt.Errorf("%w from offset %d; unless another replica repairs them, run: moldau mirror recopy %s %s",

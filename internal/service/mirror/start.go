@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // start begins a mirror, or changes what it copies. Mirrors that the new choice leaves out stay mirrors.
@@ -92,6 +93,10 @@ func (c *command) start(ctx context.Context) error {
 	if err := errors.Join(c.describeNewTopics(ctx, w, m, missing), c.describeGroupsAndACLs(ctx, w, groups, slices.Concat(missing, existing))); err != nil {
 		return err
 	}
+	unreplaced, err := c.findUnreplaced(ctx, links)
+	if err != nil {
+		return err
+	}
 	c.describeOwnOffsets(ctx, w, groups, links)
 	c.describeDiscarded(ctx, missing, existing)
 	c.describeOtherName(w)
@@ -107,7 +112,47 @@ func (c *command) start(ctx context.Context) error {
 	if err := errors.Join(c.createUnlessPaused(ctx, w, missing, true), c.setLinks(ctx, w, links, true)); err != nil || !c.Apply {
 		return err
 	}
+	if err := c.storeUnreplaced(w, unreplaced); err != nil {
+		return err
+	}
 	return c.begin(ctx, w, missing, links)
+}
+
+// findUnreplaced returns the partitions that cannot follow a restored source. Its cut may have the records that are missing
+// in their gaps, and lack those that had replaced them. The anchor agrees then.
+func (c *command) findUnreplaced(ctx context.Context, links map[string]config.MirrorLink) (found []mirrorstate.Partition, _ error) {
+	w := c.world()
+	relinked := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
+		return !links[name].IsSet() || links[name].Cluster == w.Local[name].Link.Cluster
+	})
+	if len(relinked) == 0 {
+		return nil, nil
+	}
+	var names []string
+	reports := c.askLeaders(ctx, nil, false)
+	for _, name := range relinked {
+		for _, p := range w.Unreplaced(reports, name) {
+			at := client.TopicPartition{Topic: name, Partition: p.Index}
+			if p.Reason == mirrorstate.NoLeader {
+				return nil, fmt.Errorf("%v has gaps, and no leader here tells where it ends; run the command again when it has one", at)
+			}
+			found, names = append(found, p), append(names, at.String())
+		}
+	}
+	if len(names) > 0 {
+		c.note("WARNING: %s stop as stale until moldau mirror recopy, because the source may have lost records for which compaction had removed older values", plan.Abridge(names))
+	}
+	return found, nil
+}
+
+// storeUnreplaced must come before the new links, under which the leaders forget their gaps and copy on.
+func (c *command) storeUnreplaced(w plan.World, partitions []mirrorstate.Partition) error {
+	var changed []string
+	for _, p := range partitions {
+		c.topicOf(w, p.Topic).LoseReplacements(p.Index)
+		changed = append(changed, p.Topic)
+	}
+	return c.storeTopics(changed)
 }
 
 func (c *command) checkCluster(w plan.World, cluster string) error {

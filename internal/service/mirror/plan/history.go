@@ -67,7 +67,7 @@ type Progress struct {
 	Retention time.Duration `json:"retention,omitempty"`
 	// GapsBelow is not 0 if leaders may have passed gaps or have gone on without a sure anchor below this offset, and no comparison has covered them.
 	GapsBelow int64 `json:"gaps_below,omitempty"`
-	// LacksReplacements is true if a leader has reported it. The partition then stays stopped.
+	// LacksReplacements is true if a leader has reported it, or if the source was restored before they were copied. The partition then stays stopped.
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
 	// ComparedEnd is not 0 if a comparison has covered gaps. It has relied on the records below this offset.
 	ComparedEnd int64 `json:"compared_end,omitempty"`
@@ -219,12 +219,36 @@ func (t *Topic) IsRelinked(link config.MirrorLink) bool {
 	return link.Adopted && link.SinceMs != t.SinceMs && link.Cluster != t.Cluster
 }
 
-// Relink returns the record for such a link.
+// Relink returns the record for such a link. It keeps what the log lacks, and forgets how the log has compared with the old source.
 func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	next := NewTopic(link)
 	next.OwnSinceMs, next.WasMirror, next.WasCompacted = cmp.Or(t.OwnSinceMs, t.SinceMs), !t.MayHaveOwnRecords(), t.WasCompacted
+	for i, p := range t.Partitions {
+		*next.change(i) = Progress{
+			GapsBelow: p.GapsBelow, LacksReplacements: p.LacksReplacements, ComparedEnd: p.ComparedEnd, LostEnd: p.LostEnd, CompactedEnd: p.CompactedEnd,
+		}
+	}
 	return next
 }
+
+// Unreplaced returns the reports of those partitions of a mirror that may lack the records which have replaced those in
+// their gaps. That includes each partition with gaps and without a leader.
+func (w World) Unreplaced(reports Reports, name string) (found []mirrorstate.Partition) {
+	for i := range w.Local[name].Partitions {
+		was, p := w.progress(name, i), reports.Of(name, i, w.Local[name].Link.SinceMs)
+		needed := was.ComparedEnd
+		if was.GapsBelow > 0 {
+			needed = max(needed, was.GapsBelow, p.ThinnedEnd)
+		}
+		if was.LacksReplacements || p.LacksReplacements || needed > 0 && (p.Reason == mirrorstate.NoLeader || p.Start < p.End && p.Committed < needed) {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+// LoseReplacements stops a partition as stale until it is copied again.
+func (t *Topic) LoseReplacements(index int32) { t.change(index).LacksReplacements = true }
 
 // Compacts reports whether settings are known, and ask for compaction.
 func Compacts(settings map[string]string) bool {
