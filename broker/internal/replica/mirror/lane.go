@@ -71,6 +71,7 @@ type member struct {
 	fedIn      uint64    // The last fetch that had records for it, or only asked for it.
 	seenAt     time.Time // When the last fetch was sent that had an answer for it.
 	isWatched  bool      // The session has had it since then.
+	endToldIn  uint64    // The ticket under which the leader has told its end to ListOffsets, or 0.
 }
 
 func newLane(r *router, kind laneKind, stop context.CancelFunc) *lane {
@@ -301,7 +302,7 @@ func (l *lane) hasAnchor() bool {
 
 // deliver passes each part of an answer to its partition, and returns the size of the records.
 func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time, alone bool) (sizeBytes int, _ error) {
-	var outOfRange []*member
+	var outOfRange, unconfirmed []*member
 	var checks []epochCheck
 	answered := map[*member]bool{}
 	now := time.Now()
@@ -318,7 +319,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
 			r.Blind = l.blindTime(m, now)
 			m.seenAt, m.isWatched = sent, true
-			r.IsOffsetLost = part.hasLost(m.offset)
+			r.IsOffsetLost, r.IsEndUnconfirmed = part.hasLost(m.offset), m.endToldIn != m.ticket
 			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
 				if r.LogStart > log.Start {
 					log.OpenTxns = m.openTxns()
@@ -329,6 +330,9 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 				}
 				if epoch, isDue := m.mu.state.EpochToCheck(log); isDue {
 					checks = append(checks, epochCheck{m.partition, m.fetchPosition, epoch})
+				}
+				if m.mu.state.NeedsEndConfirmed() {
+					unconfirmed = append(unconfirmed, m)
 				}
 				return eff
 			})
@@ -341,6 +345,9 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 		l.update(m.partition)
 	})
 	l.memory.release()
+	if err := l.confirmEnds(ctx, unconfirmed); err != nil {
+		return sizeBytes, err
+	}
 	if err := l.askEpochEnds(ctx, checks); err != nil || len(outOfRange) == 0 {
 		return sizeBytes, err
 	}
@@ -370,9 +377,23 @@ func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
 	return nil
 }
 
+// The timestamps with which ListOffsets asks for the bounds of a log.
+const earliest, latest = -2, -1
+
+// confirmEnds is for follow.Response.IsEndUnconfirmed. A partition that gets an error asks again after its next fetch.
+func (l *lane) confirmEnds(ctx context.Context, members []*member) error {
+	if len(members) == 0 {
+		return nil
+	}
+	ends, err := l.listOffsets(ctx, members, latest)
+	for m := range ends {
+		m.endToldIn = m.ticket
+	}
+	return err
+}
+
 // askBounds asks where the logs of some partitions begin and end.
 func (l *lane) askBounds(ctx context.Context, members []*member) error {
-	const earliest, latest = -2, -1
 	sent := time.Now()
 	starts, err := l.listOffsets(ctx, members, earliest)
 	if err != nil {

@@ -124,3 +124,33 @@ func TestNoTimeIsPromisedBeforeAGapIsReplaced(t *testing.T) {
 		}
 	})
 }
+
+func TestGapWaitsForTheHighWatermarkOfANewLeader(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 3, "replica.high.watermark.checkpoint.interval.ms=3600000")
+		a.createTopic("t", 1, compacted, "min.insync.replicas=3 unclean.leader.election.enable=true delete.retention.ms=3600000")
+		a.produce("t", "k=1 y=1")
+		b := w.start("b", 1).mirror("a")
+		b.awaitSame(a, "t")
+		b.do(mirrorstate.Pause, "a")
+		a.produce("t", "k=2")
+		a.produceOtherKeys(3)
+		sleep(time.Second)
+		a.stop() // It stores the high watermark.
+		a.start()
+		sleep(10 * time.Second)
+		a.produce("t", "k=3")
+		a.compactAway("t", time.Second)
+		a.kill()
+		all := a.nodes
+		a.nodes = all[:2]
+		a.start().nodes = all
+		b.do(mirrorstate.Resume, "a")
+		sleep(time.Minute)
+		b.awaitRecords("t", committed, "0:k=1 1:y=1")
+		b.awaitReason("a", "t", mirrorstate.Waiting, "confirm its high watermark")
+		a.start().commit("g", "t", 3)
+		b.awaitOffset("g", "t", 3)
+		b.expectVerified("a")
+	})
+}

@@ -57,7 +57,7 @@ func (p *Partition) copyBatches(now time.Time, log Log, r Response) (eff Effects
 		}
 		if b.BaseOffset() > p.end || int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
 			ok := false
-			if ok, eff = p.mayPassGap(now, log, b.BaseOffset(), log.isEmpty()); !ok && log.isEmpty() && p.needsHistory {
+			if ok, eff = p.mayPassGap(now, log, b.BaseOffset(), log.isEmpty()); !ok && log.isEmpty() && (p.needsHistory || p.NeedsEndConfirmed()) {
 				p.end = log.End // The log stays empty, so that the wait cannot make it stale.
 				return eff
 			} else if !ok {
@@ -149,6 +149,9 @@ func (p *Partition) mayPassGap(now time.Time, log Log, offset int64, isFirstAnsw
 	case p.end >= h.GapsBelow:
 		p.isAtGap = true
 		return false, p.waitForHistory()
+	}
+	if p.isEndUnconfirmed { // The records that have replaced those in the gap may lie above it.
+		return false, p.wait("the source's leader must confirm its high watermark, and may lack in-sync replicas")
 	}
 	p.thinnedEnd = p.sourceEnd
 	p.thinning = thinning{max(p.thinning.end, p.sourceEnd), p.leaderEpoch}

@@ -62,6 +62,9 @@ type Response struct {
 	Blind time.Duration
 	// IsOffsetLost is true if the source has given up the requested offset as damaged. Only a Moldau tells that.
 	IsOffsetLost bool
+	// IsEndUnconfirmed is true unless this leader had told its end to ListOffsets before the fetch. A new leader refuses that
+	// while its high watermark may be lower than an earlier one, and so lower than what it has compacted.
+	IsEndUnconfirmed bool
 }
 
 // Effects says what the caller must do, in the order of the fields. It must report a failed write to OnWriteFailed.
@@ -101,6 +104,7 @@ type Partition struct {
 	next        batchHead     // Of a batch that has come with the last records, or before the last anchor.
 
 	sourceStart, sourceEnd int64
+	isEndUnconfirmed       bool  // See Response.
 	thinnedEnd             int64 // See mirrorstate.Partition. It is math.MaxInt64 at first, because earlier leaders may have passed gaps.
 	confirmed              mark  // The last answer that continued the log.
 	pending                mark  // An earlier one, whose records are not all committed yet.
@@ -224,7 +228,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	if p.blind = max(p.blind, r.Blind); p.hasStartFallen(log, r.LogStart) {
 		return p.diverge(fmt.Sprintf("the source's log begins at offset %d, and began at %d, so the topic was made again", r.LogStart, p.sourceStart))
 	}
-	p.sourceStart, p.sourceEnd, p.probesEnd = r.LogStart, r.HighWatermark, false
+	p.sourceStart, p.sourceEnd, p.isEndUnconfirmed, p.probesEnd = r.LogStart, r.HighWatermark, r.IsEndUnconfirmed, false
 	switch {
 	case r.HighWatermark < log.End:
 		// A new leader learns the high watermark only from its followers. If it lacks records, it refuses the probe.

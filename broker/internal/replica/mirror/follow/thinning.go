@@ -12,6 +12,12 @@ type thinning struct {
 var replacementsLost = stop{mirrorstate.Stale, "the source has lost records that were not copied yet, " +
 	"so it may again have older values or tombstones that compaction has kept from the mirror"}
 
+// NeedsEndConfirmed reports whether the caller must try to end Response.IsEndUnconfirmed. Each wait counts, because the first
+// gap under a leader waits for the history anyway, and so costs no further fetch.
+func (p *Partition) NeedsEndConfirmed() bool {
+	return p.isEndUnconfirmed && (p.needsHistory || p.stop.reason == mirrorstate.Waiting)
+}
+
 // EpochToCheck returns an epoch whose end the source's leader must tell to OnEpochEnd before the partition goes on.
 // The high watermark cannot show a loss, because it may be lower for a moment, and the log may have grown again.
 func (p *Partition) EpochToCheck(log Log) (epoch int32, isDue bool) {
