@@ -40,6 +40,8 @@ type MirrorAccess struct {
 	// Dial opens a plain connection to a source.
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
 	NodeLogin func() (Login, error)
+	// CheckGeneration is that of TablesAccess.
+	CheckGeneration func(context.Context) error
 
 	// These functions read the newest metadata.
 	ClusterID   func() string
@@ -91,7 +93,7 @@ func (r *mirrorRole) create(context.Context) error {
 	offsets := n.Settings.Groups.Topic
 	service, err := n.Mirrors(MirrorAccess{
 		ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Replicas: offsets.ReplicationFactor, FewerReplicas: offsets.FewerReplicas,
-		Dial: n.Dial, NodeLogin: n.nodeLogin, Coordinator: r.coordinator, Topics: r.topics,
+		Dial: n.Dial, NodeLogin: n.nodeLogin, Coordinator: r.coordinator, Topics: r.topics, CheckGeneration: n.tables.checkGeneration,
 		ClusterID: func() string { return n.images.Newest().ClusterID },
 		IsDrill:   func() bool { return n.images.Newest().Restored().ReadOnly },
 		Brokers:   func() []int32 { return Metadata{im: n.images.Newest()}.Brokers() },

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -184,13 +185,32 @@ func (c *command) doubt(problem, advice string) error {
 	return nil
 }
 
-const drillProblem = "this cluster is a drill (moldau restore --read-only), so it has no backup, and the real cluster can delete its tiered records"
+// generationTime is short, because a bucket that hangs must not hold up a promotion after a disaster.
+const generationTime = 5 * time.Second
+
+// checkOwnsBucket returns why another cluster may own the bucket, or "". It asks the bucket, because an idle writer does not notice a restore.
+func (c *command) checkOwnsBucket(ctx context.Context, topics []string) (problem, advice string) {
+	if c.node.IsDrill() {
+		return "this cluster is a drill (moldau restore --read-only), so it has no backup, and the real cluster can delete its tiered records",
+			"; promote the real mirror, or add --loose to practise"
+	}
+	ctx, cancel := context.WithTimeout(ctx, generationTime)
+	defer cancel()
+	switch local, err := c.localTopics(), c.node.CheckGeneration(ctx); {
+	case errors.Is(err, broker.ErrReplaced):
+		return "another generation of this cluster has taken over its bucket, so this one has no backup, and the other can delete its tiered records",
+			"; promote the other one, undo its restore with moldau restore undo, or add --loose"
+	case err != nil && slices.ContainsFunc(topics, func(name string) bool { return config.IsTiered(local[name].Settings) }):
+		return err.Error(), "; mend the bucket, or add --loose"
+	}
+	return "", ""
+}
 
 // refuseDoubts must follow a look. It names all doubts at once.
 func (c *command) refuseDoubts(ctx context.Context, topics []string) error {
 	var doubts []error
-	if c.node.IsDrill() {
-		doubts = append(doubts, c.doubt(drillProblem, "; promote the real mirror, or add --loose to practise"))
+	if problem, advice := c.checkOwnsBucket(ctx, topics); problem != "" {
+		doubts = append(doubts, c.doubt(problem, advice))
 	}
 	if behind := c.groups.Behind(nil, 1); len(behind) > 0 { // Any group may write to the topics.
 		doubts = append(doubts, c.doubt(describeBehind(behind), ", or add --loose"))

@@ -211,8 +211,8 @@ func (c *command) placeGroups(ctx context.Context, g recalledGroups, topics []st
 
 // warnOfMirror notes the doubts that are not about single partitions.
 func (c *command) warnOfMirror(ctx context.Context, topics []string) {
-	if c.node.IsDrill() {
-		c.note("WARNING: %s", drillProblem)
+	if problem, _ := c.checkOwnsBucket(ctx, topics); problem != "" {
+		c.note("WARNING: %s", problem)
 	}
 	if c.spec.IsRecopying && (len(c.groups.ByName) > 0 || c.problems["groups"] != "" || c.rounds.Newest == nil && c.spec.Choice.Groups != "") {
 		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written, or lack offsets; reset the offsets of those that use such a topic")

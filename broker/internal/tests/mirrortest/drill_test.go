@@ -24,3 +24,21 @@ func TestDrillIsNotPromotedAsPlanned(t *testing.T) {
 		b.expectWarningAfterLoss(a, "is a drill")
 	})
 }
+
+func TestReplacedClusterIsNotPromotedAsPlanned(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1")
+		b := w.start("b", 1, withBackup).mirror("a")
+		w.must(b.alter("t", "remote.storage.enable=true local.retention.ms=1000 file.delete.delay.ms=0"))
+		b.awaitTiered("t", 2)
+		c := w.newCluster("c", 1, withBackup)
+		c.nodes[0].Harness.Remote = b.store
+		c.restore()
+		b.expectRefusal(promoteA, "has taken over")
+		b.expectRefusal(reverseA, "has taken over")
+		w.must(a.tryProduce("t", 0, "x"))
+		b.expectWarningAfterLoss(a, "has taken over")
+	})
+}
