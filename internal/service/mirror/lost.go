@@ -35,9 +35,11 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 			return err
 		}
 		c.placeGroups(ctx, groups, topics)
-		if _, err := c.flush(ctx, 0); err != nil {
+		synced, err := c.flush(ctx, 0)
+		if err != nil {
 			c.note("WARNING: %v", err)
 		}
+		c.correctEnds(reports, synced)
 	}
 	behind := slices.Concat(c.groups.Behind(nil, 1), plan.Refused(groups.due))
 	if behind = slices.Compact(slices.Sorted(slices.Values(behind))); len(behind) > 0 {
@@ -45,6 +47,28 @@ func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []s
 	}
 	slices.Sort(c.reply.Notes)
 	return c.removeLinks(ctx, w, reports, topics)
+}
+
+// correctEnds lowers the earlier reports and the reply to what the sync has found. Until then, a power cut can take records.
+func (c *command) correctEnds(earlier, synced plan.Reports) {
+	var unsure []string
+	for i := range c.reply.Sources[0].Partitions {
+		told := &c.reply.Sources[0].Partitions[i]
+		p, isReported := synced.Partitions[told.Key]
+		if isReported && p.End < earlier.Partitions[told.Key].End {
+			earlier.Partitions[told.Key] = p
+		}
+		if told.Reason == mirrorstate.NoLeader || isReported && p.End >= told.End && p.LossEpoch <= told.LossEpoch {
+			continue
+		}
+		if told.IsComplete, told.SyncedAgo = false, mirrorstate.Unknown; isReported {
+			told.End, told.Committed, told.Stable, told.LastTimestampMs = p.End, p.Committed, p.Stable, p.LastTimestampMs
+		}
+		unsure = append(unsure, client.TopicPartition{Topic: told.Topic, Partition: told.Index}.String())
+	}
+	if len(unsure) > 0 {
+		c.note("WARNING: %s may have lost records during the promotion; check the offsets of the groups that use them, and on the way back, save all their records", plan.Abridge(unsure))
+	}
 }
 
 // ageReply adds the time of a slow promotion to the ages in its reply. The client subtracts them from its clock, and a time
