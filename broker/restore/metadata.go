@@ -2,6 +2,7 @@ package restore
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -121,7 +122,7 @@ func pauseMirror(c *metadata.ConfigRecord) {
 func (r *nodeRestore) describeMirrors() {
 	sources := map[string]bool{}
 	for t := range r.old.Topics() {
-		if link := config.ParseMirrorLink(r.old.ResourceConfig(controller.KindTopic, t.Name)[config.Mirror]); link.IsSet() {
+		if link := mirrorLinkOf(r.old, t.Name); link.IsSet() {
 			sources[link.Source] = true
 		}
 	}
@@ -129,6 +130,33 @@ func (r *nodeRestore) describeMirrors() {
 		fmt.Fprintf(r.out, "The mirrors of the source %s are paused, so they keep the records of the cut. "+
 			"After moldau mirror resume %[1]s they go on, and delete what the source has deleted.\n", name)
 	}
+}
+
+// warnOfLaterMirrors names the topics that became mirrors after the cut, as in a change of sides. Both sides then take producers.
+func (r *nodeRestore) warnOfLaterMirrors(ctx context.Context) {
+	newest, _ := r.listing.Newest(func(catalog.Name) bool { return true })
+	if newest == r.cut.Name {
+		return
+	}
+	_, later, err := r.load(ctx, newest)
+	if err != nil {
+		fmt.Fprintf(r.out, "The newest cut cannot be read, so it is unknown whether topics have become mirrors since: %v\n", err)
+		return
+	}
+	bySource := map[string][]string{}
+	for t := range r.old.Topics() {
+		if link := mirrorLinkOf(later, t.Name); link.IsSet() && !mirrorLinkOf(r.old, t.Name).IsSet() {
+			bySource[link.Source] = append(bySource[link.Source], t.Name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(bySource)) {
+		fmt.Fprintf(r.out, "WARNING: the topics %q became mirrors of the source %s after the cut, and take producers again. "+
+			"If the clients work there, run moldau mirror start %[2]s with --existing before any of them reaches this cluster.\n", bySource[name], name)
+	}
+}
+
+func mirrorLinkOf(im *controller.Image, topic string) config.MirrorLink {
+	return config.ParseMirrorLink(im.ResourceConfig(controller.KindTopic, topic)[config.Mirror])
 }
 
 // restorePartition leaves a partition without a leader. It keeps the directories of the replicas: a broker that starts

@@ -244,6 +244,7 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	r.describeBrokers(p)
 	r.describeUsers()
 	r.describeMirrors()
+	r.warnOfLaterMirrors(ctx)
 	fmt.Fprintf(r.out, "The restored cluster has the new id %s, so its nodes and the old ones refuse each other.\n\n", r.newID)
 	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.times[r.cut.Name]))
 	r.listKnownLosses(ctx)

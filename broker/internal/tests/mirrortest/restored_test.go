@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
@@ -290,4 +292,26 @@ func TestOnlyResumeEndsThePauseOfARestore(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestoreWarnsOfAnUndoneChangeOfSides(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		b := w.start("b", 1).mirror("a")
+		sleep(5 * time.Second)
+		before := time.Now()
+		sleep(5 * time.Second)
+		_, err := b.try(reverseA)
+		w.must(err)
+		sleep(5 * time.Second)
+		for at, warns := range map[time.Time]bool{before: true, {}: false} {
+			var preview strings.Builder
+			o := restore.Options{Node: a.nodes[0].Config, Choice: restore.Choice{At: at}}
+			o.Node.FS = vfs.NewMemFS()
+			if w.must(restore.Node(w.ctx(), o, &preview)); strings.Contains(preview.String(), "became mirrors of the source b") != warns {
+				t.Errorf("the preview for %v is %s", at, &preview)
+			}
+		}
+	})
 }
