@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -185,9 +186,11 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// isOwnID reports whether this cluster has an id, or had it before a restore.
+// isOwnID reports whether this cluster has an id, or had it before a restore. A cut lacks the ids of the generations
+// that came after it, so each earlier generation counts. A drill is another cluster.
 func (r *runner) isOwnID(cluster string) bool {
-	return cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, cluster)
+	return cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, cluster) ||
+		lineage.Succeeds(r.node.ClusterID(), cluster) && !lineage.Of(cluster).Drill
 }
 
 // topicErrors sums up the errors of many topics. It is nil if there are none.

@@ -431,3 +431,24 @@ func TestRecopyNeedsEachLeaderToReachTheSource(t *testing.T) {
 		})
 	}
 }
+
+func TestSecondRestoreKnowsTheIDOfTheFirst(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1, withBackup)
+		b.createTopic("own", 1)
+		b.mirror("a")
+		sleep(5 * time.Second)
+		cut := time.Now()
+		sleep(2 * time.Second)
+		b.produce("own", "k=0") // For another cut.
+		sleep(5 * time.Second)
+		b.restoreAt(time.Time{}, false)
+		a.mirror("b").awaitSame(b, "own")
+		b.restoreAt(cut, false)
+		b.deleteTopic("own")
+		if sleep(30 * time.Second); b.has(client.TopicPartition{Topic: "own"}) {
+			w.t.Fatal("the deleted topic is back")
+		}
+		b.awaitText("a", "the source's topic own is a mirror of this cluster")
+	})
+}
