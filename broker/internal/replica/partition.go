@@ -332,10 +332,11 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	case state.ToBucket:
 		err = p.owner.bucketStart.ResetLog()
 	default:
+		splitsBatch := p.isWithinBatch(t.Offset)
 		if err = p.noteTruncationOfCompactedLocked(now, t); err == nil {
 			err = truncate(t.Offset)
 		}
-		if err == nil && p.log.IsOvertaken() { // The leader may have records there, and a comparison ends at the last batch.
+		if err == nil && (splitsBatch || p.log.IsOvertaken()) { // A leader may have records there, and a comparison ends at the last batch.
 			err = p.log.TrimEndGap()
 		}
 	}
@@ -355,6 +356,18 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	if damaged := p.log.Damage() != nil; damaged != p.damaged.Load() {
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: damaged})
 	}
+}
+
+// isWithinBatch reports whether a batch begins before an offset and contains it. A leader of another history can name such
+// an offset, if its log starts there.
+func (p *Partition) isWithinBatch(offset int64) bool {
+	if offset <= p.LocalStartOffset() || offset >= p.LogEndOffset() {
+		return false
+	}
+	for b, err := range p.log.Batches(offset, offset+1) {
+		return err == nil && b.BaseOffset() < offset
+	}
+	return false
 }
 
 // flush syncs the log and reports the synced offset to the replication state. Concurrent

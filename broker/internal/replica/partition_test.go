@@ -436,3 +436,23 @@ func TestTransactions(t *testing.T) {
 		t.Errorf("at the end: aborted %#v, %v", r.Aborted, err)
 	}
 }
+
+// A leader of another history cuts a batch. The first leader then returns, and sends that batch again.
+func TestFollowerCopiesABatchThatATruncationHasSplit(t *testing.T) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+		leader, follower := c.homes[0], c.homes[1]
+		mustProduce(t, leader.partition(), "a")
+		mustProduce(t, leader.partition(), "b", "c")
+		replicateOnce(t, leader, follower)
+		p := follower.partition()
+		ask, _, _ := p.NextFetchRequest(time.Now())
+		p.OnFetchResponse(time.Now(), state.FetchResponseReceived{Request: ask, Diverging: &state.EpochEndOffset{End: 2}}, nil)
+		if ask.Offset != 3 || p.LogEndOffset() == 3 {
+			t.Fatalf("the log has ended at %d, and ends at %d", ask.Offset, p.LogEndOffset())
+		}
+		replicateOnce(t, leader, follower)
+		if got, want := storedValues(t, p), storedValues(t, leader.partition()); got != want {
+			t.Errorf("the follower has %q, and the leader %q", got, want)
+		}
+	})
+}
