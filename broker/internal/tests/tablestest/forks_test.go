@@ -385,10 +385,13 @@ func TestEpochThatCompactionHasEmptiedIsNoFork(t *testing.T) {
 		c.wantRows("t", "0:0 0:1")
 		c.set("t", "moldau.table=off")
 		newEpoch()
-		for range 3 {
+		for range 2 {
 			pass(20 * time.Second)
 			c.produce("t", 0, "a")
 		}
+		pass(20 * time.Second)
+		// It replaces nothing, because the new replica may compact up to its end before the table reads.
+		c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Key: []byte("last"), Value: []byte("a")}}))
 		pass(time.Minute)
 		_, err = c.admin.Reassign(c.ctx(), map[client.TopicPartition][]int32{{Topic: "t"}: {int32(old%3 + 1)}}, true)
 		c.must(err)
