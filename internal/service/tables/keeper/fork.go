@@ -38,9 +38,8 @@ func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, 
 		return Fetched{}, err
 	case isOther: // Nothing tells how far the old messages are the same.
 		return Fetched{Fork: &Fork{-1, 0}}, nil
-	case f.Start > from.Offset:
-		return f, nil
 	}
+	// Also before a gap. A job that met this fork only behind the gap would blame the leader, and never get further.
 	first, err := k.findRevived(ctx, s, l, from)
 	if err == nil && from.Epoch >= 0 && len(f.Batches) > 0 {
 		revived := first

@@ -158,3 +158,11 @@ func TestThinningHasTheEpochOfItsLastOffset(t *testing.T) {
 		}
 	}
 }
+
+func TestLossBehindAThinningIsFoundBeforeAGap(t *testing.T) {
+	end := plan.End{Epoch: -1}.Advance(2, 1).WithThinning(outcome.Thinning{First: 1, HighWatermark: 6, Epoch: 1})
+	k := &Keeper{Log: openLog{epochLog{1, 1, 1, 1, 1, 2}, 4}}
+	if f, err := k.fetch(t.Context(), &Source{}, Leader{Epoch: 2}, end, oneBatch); err != nil || f.Fork == nil || f.Fork.End != 1 {
+		t.Errorf("the fork is %+v: %v", f.Fork, err)
+	}
+}
