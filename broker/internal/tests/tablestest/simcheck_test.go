@@ -336,11 +336,12 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 				case r.Offset < from || r.Offset >= to.Offset:
 				case rows[d.rowOf(r)] > 0:
 					found, read = append(found, r), append(read, readRecord{r.Offset, b})
+				case r.Offset < l.start && isInGap(r.Offset): // The table has named it as deleted, whatever compaction did.
 				case len(b.lackedAt) > 0 && isReplaced(b, l.batches):
 					passed = append(passed, readRecord{r.Offset, b})
 				case r.Offset >= l.start:
 					isShort = true
-				case !isInGap(r.Offset):
+				default:
 					hasSilentGap = true
 				}
 			}
