@@ -48,6 +48,8 @@ type model struct {
 type readRecord struct {
 	offset int64
 	batch  *simBatch
+	// isInGap says that the table has named the record as deleted.
+	isInGap bool
 }
 
 // A digester gives the rows of records and of files under one schema.
@@ -335,13 +337,12 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 				switch {
 				case r.Offset < from || r.Offset >= to.Offset:
 				case rows[d.rowOf(r)] > 0:
-					found, read = append(found, r), append(read, readRecord{r.Offset, b})
-				case r.Offset < l.start && isInGap(r.Offset): // The table has named it as deleted, whatever compaction did.
+					found, read = append(found, r), append(read, readRecord{offset: r.Offset, batch: b})
 				case len(b.lackedAt) > 0 && isReplaced(b, l.batches):
-					passed = append(passed, readRecord{r.Offset, b})
+					passed = append(passed, readRecord{r.Offset, b, r.Offset < l.start && isInGap(r.Offset)})
 				case r.Offset >= l.start:
 					isShort = true
-				default:
+				case !isInGap(r.Offset):
 					hasSilentGap = true
 				}
 			}

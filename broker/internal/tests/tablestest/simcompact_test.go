@@ -66,10 +66,10 @@ func (s *sim) mayHaveRevived(p int32, m *model) bool {
 	})
 }
 
-// checkPassed requires that each record below an end which has no row is still replaced in a log.
+// checkPassed requires that each record below an end which has no row is still replaced in a log, or lies in a named gap.
 func (s *sim) checkPassed(p int32, m *model, l *simLog, end plan.End) {
 	for _, r := range m.passed[p] {
-		if r.offset < l.start || !slices.Contains(l.batches(), r.batch) || isReplaced(r.batch, l.batches()) {
+		if r.isInGap || r.offset < l.start || !slices.Contains(l.batches(), r.batch) || isReplaced(r.batch, l.batches()) {
 			continue
 		}
 		if s.seen["a removed record that counts again"]++; r.offset < end.Offset {
