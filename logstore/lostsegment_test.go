@@ -196,3 +196,19 @@ func TestNoGapsWithoutTheListOfSegments(t *testing.T) {
 	faults.ClearRules()
 	mustSucceed(t, l.allowGaps())
 }
+
+// Maintenance comes between the two steps of DeleteSegmentsBelowStart.
+func TestFlushNeedsNoMetadataSegmentBelowTheStart(t *testing.T) {
+	for start, mustFail := range map[int64]bool{1: true, 2: false} {
+		disk := vfs.NewMemFS()
+		l := createLog(t, openStore(t, disk, Config{}), metadataTopic, 0, [16]byte{1}, Config{})
+		appendCopies(t, l, 2, plainBatch(1, t0, "v"))
+		l.SetHighWatermark(2)
+		mustSucceed(t, errors.Join(l.Flush(), l.AdvanceStartOffset(start), l.rollUnlessEmpty(t0)))
+		l.closeIdleFiles()
+		mustSucceed(t, disk.Remove(l.filePath(logfiles.FileName(0, logfiles.LogSuffix))))
+		if err := l.flushSealedSegments(); (err != nil) != mustFail {
+			t.Errorf("with the start offset %d, the flush gives %v", start, err)
+		}
+	}
+}

@@ -75,6 +75,13 @@ func (l *Log) DeleteSegmentsBelowStart(now time.Time) error {
 	return l.deleteFilesOfRemovedSegments(l.Store(), now, false)
 }
 
+// isReplacedBySnapshot reports whether this is the metadata log, and a segment ends at or below its start offset. A flush can meet
+// a damaged or missing one in the middle of DeleteSegmentsBelowStart, and must not make the log fail for it.
+func (l *Log) isReplacedBySnapshot(seg *segment.Segment) bool {
+	st := l.state.Load()
+	return l.topic == metadataTopic && (st.start == st.end.Offset || seg.BaseOffset() < st.segments[st.segmentIndexOf(st.start)].BaseOffset())
+}
+
 func (l *Log) rollUnlessEmpty(now time.Time) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
