@@ -332,11 +332,11 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	case state.ToBucket:
 		err = p.owner.bucketStart.ResetLog()
 	default:
-		splitsBatch := p.isWithinBatch(t.Offset)
+		t.Offset = p.startOfBatch(t.Offset)
 		if err = p.noteTruncationOfCompactedLocked(now, t); err == nil {
 			err = truncate(t.Offset)
 		}
-		if err == nil && (splitsBatch || p.log.IsOvertaken()) { // A leader may have records there, and a comparison ends at the last batch.
+		if err == nil && p.log.IsOvertaken() { // A leader may have records there, and a comparison ends at the last batch.
 			err = p.log.TrimEndGap()
 		}
 	}
@@ -358,16 +358,19 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	}
 }
 
-// isWithinBatch reports whether a batch begins before an offset and contains it. A leader of another history can name such
-// an offset, if its log starts there.
-func (p *Partition) isWithinBatch(offset int64) bool {
-	if offset <= p.LocalStartOffset() || offset >= p.LogEndOffset() {
-		return false
+// startOfBatch returns the first offset of the batch that contains an offset, or else that offset. A leader of another history can name
+// an offset within a batch, if its log starts there. The whole batch is cut off then, so its first offsets must be fetched again.
+func (p *Partition) startOfBatch(offset int64) int64 {
+	start := p.LocalStartOffset()
+	if offset <= start || offset >= p.LogEndOffset() {
+		return offset
 	}
 	for b, err := range p.log.Batches(offset, offset+1) {
-		return err == nil && b.BaseOffset() < offset
+		if err == nil {
+			return max(min(b.BaseOffset(), offset), start)
+		}
 	}
-	return false
+	return offset
 }
 
 // flush syncs the log and reports the synced offset to the replication state. Concurrent
