@@ -43,7 +43,7 @@ func fetch(ctx context.Context, cl *client.Client, s *State) iter.Seq2[chunk, er
 		for _, p := range s.Partitions {
 			f.left = append(f.left, &cursor{
 				partition: p.Partition, next: p.Next, end: p.End, epoch: p.Epoch, batch: p.Batch, open: p.Open, followsGap: p.FollowsGap,
-				thinned: p.Thinned, makesRows: true, maxBytes: partitionBytes,
+				thinned: p.Thinned, notesThinning: true, maxBytes: partitionBytes,
 			})
 		}
 		f.use = func(_ *cursor, c chunk) error {
@@ -97,7 +97,6 @@ type cursor struct {
 	open        outcome.Open     // See [Partition.Open].
 	followsGap  bool             // See [Partition.FollowsGap].
 	thinned     outcome.Thinning // See [Partition.Thinned].
-	makesRows   bool             // Otherwise it only searches or compares.
 	reader      *cursor          // The one that has read the offsets below end before, or nil.
 	connects    int64            // That of the client when batch was last compared.
 	maxBytes    int32
@@ -106,6 +105,9 @@ type cursor struct {
 	namesEpoch  bool      // Its fetches fail if leaderEpoch is old.
 	emptySince  time.Time // Since when the leader sends no records without a reason, or zero.
 	hasMoved    bool      // In this round.
+
+	notesThinning  bool // Records that compaction has removed would have got rows.
+	skipsCompacted bool // Such records may lie before the cursor, too.
 }
 
 // finalError is an error after which another try is of no use.

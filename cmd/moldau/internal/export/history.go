@@ -62,18 +62,26 @@ func (b Batch) contradicts(other Batch) bool {
 
 // anchorRanges finds the epoch and the batch before each range that has none. A later run or export could else not see
 // that the log has been cut below the start, and has grown again.
-func (s *State) anchorRanges(ctx context.Context, cl *client.Client) error {
+//
+// A range that begins at a time may lack records before its start, which compaction has removed. Nothing tells their times, so
+// that is a thinning. isCompacted is false if the settings are hidden. Only the offset before the start can show it then.
+func (s *State) anchorRanges(ctx context.Context, cl *client.Client, beginsAtTime, isCompacted bool) error {
 	f := newFetcher(cl, s)
 	for _, p := range s.Partitions {
 		if p.Epoch < 0 && !p.FollowsGap && !p.Batch.IsOld {
-			f.left = append(f.left, newCursorBefore(p.Partition, p.Start))
+			c := newCursorBefore(p.Partition, p.Start)
+			c.notesThinning, c.skipsCompacted = beginsAtTime, isCompacted
+			f.left = append(f.left, c)
 		}
 	}
 	f.isUncommitted = true
 	f.use = func(_ *cursor, got chunk) error {
 		p := &s.Partitions[got.partition]
 		p.Epoch, _ = got.stateAt(p.Start)
-		p.Batch = got.batchBefore(p.Start)
+		if p.Batch = got.batchBefore(p.Start); got.thinning != nil {
+			got.thinning.First = 0
+			p.Thinned = got.thinnedAt(p.Start)
+		}
 		return nil
 	}
 	return f.run(ctx)
@@ -241,8 +249,11 @@ func (f *fetcher) askEpochEnd(ctx context.Context, c *cursor, epoch int32) (int3
 // may have removed some before it. If the chunk is not ready, it must be fetched again.
 func (f *fetcher) followThinning(ctx context.Context, c *cursor, got *chunk) (isReady bool, _ error) {
 	old, first := c.thinned, got.findThinned()
+	if c.skipsCompacted {
+		first = got.from
+	}
 	got.thinned = old // Also across a gap, which another replica may not have.
-	if !c.makesRows || got.isUnchecked || errors.Is(got.gap, ErrGap) || old == (outcome.Thinning{}) && first == got.next {
+	if !c.notesThinning || got.isUnchecked || errors.Is(got.gap, ErrGap) || old == (outcome.Thinning{}) && first == got.next {
 		return true, nil
 	}
 	if !c.namesEpoch { // A high watermark with an old epoch would look like a loss later.

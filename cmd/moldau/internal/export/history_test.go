@@ -36,9 +36,9 @@ func (r *rig) makeUnclean(settings string) {
 // Compaction removes the offset 0 for the offset 2, which lies beyond the first export.
 func TestALossBeyondTheEndRevivesACompactedRecord(t *testing.T) {
 	for _, c := range []struct {
-		isLost bool
-		later  string
-	}{{false, ""}, {true, ""}, {true, "cde"}} {
+		isLost, hasFrom bool
+		later           string
+	}{{false, false, ""}, {false, true, ""}, {true, false, ""}, {true, false, "cde"}, {true, true, "cde"}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			withRig(t, 1, func(r *rig) {
 				r.makeUnclean("cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0")
@@ -47,6 +47,9 @@ func TestALossBeyondTheEndRevivesACompactedRecord(t *testing.T) {
 						r.Produce("t", brokertest.Record{Key: []byte{key}, Value: value(1)})
 						pass(time.Minute)
 					}
+				}
+				if c.hasFrom { // The range then begins at the offset 1.
+					r.options.From = Moment{"first", time.Now().Add(-time.Second)}
 				}
 				if put("ka"); c.isLost {
 					r.Stop(2)
@@ -59,7 +62,7 @@ func TestALossBeyondTheEndRevivesACompactedRecord(t *testing.T) {
 				}
 				pass(time.Minute)
 				put(c.later)
-				r.options.Until, r.options.After = Moment{}, r.store
+				r.options.From, r.options.Until, r.options.After = Moment{}, Moment{}, r.store
 				if r.moveTo(objectstore.NewMem()); c.isLost {
 					r.fails("older values from offset 0 on")
 				} else {

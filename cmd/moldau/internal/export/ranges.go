@@ -105,7 +105,8 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	if len(open) > 0 && isPast { // The next range would not have these records.
 		return fmt.Errorf("a transaction in the range is still open, in the partitions %v; try again when it has ended", open)
 	}
-	if err := s.anchorRanges(ctx, cl); err != nil {
+	searchesCompacted := (froms != nil || untils != nil && previous == nil) && isCompacted(ctx, cl, s.Topic)
+	if err := s.anchorRanges(ctx, cl, froms != nil, searchesCompacted); err != nil {
 		return err
 	}
 	for _, w := range []struct {
@@ -125,7 +126,7 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 	if !s.Until.Time.IsZero() && !isPast {
 		warn("--until lies in the future, and the export has only the records that are there now")
 	}
-	if (froms != nil || untils != nil && previous == nil) && isCompacted(ctx, cl, s.Topic) {
+	if searchesCompacted {
 		warn("compaction may have removed the record at which another export has begun or ended, so the two may skip late records, or both have them; a series with --after does not")
 	}
 	return nil
