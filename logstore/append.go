@@ -128,7 +128,9 @@ func (l *Log) checkBatchAgainstProducerState(b batch.Batch, m *producer.TxnMarke
 // The leader's log start offset may be in the middle of a batch. A follower that starts fetching at
 // that offset receives the whole batch. The follower's data then begins at the batch's base offset,
 // but its log start offset does not change.
-func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
+//
+// epochs is the leader's result of EpochsAfter, if it has sent one. The log takes those that begin in the gaps.
+func (l *Log) AppendAsFollower(now time.Time, batches []byte, epochs ...EpochEntry) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
@@ -146,6 +148,9 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		}
 		err = l.resetToEmptyAt(now, x.first)
 	}
+	if x.gapEpochs = l.findGapEpochs(batches, epochs); x.gapEpochs != nil {
+		defer l.markEpochsDirty()
+	}
 	if err == nil {
 		err = l.writeBatches(now, batches, x)
 	}
@@ -161,6 +166,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		if err != nil {
 			marker = nil // Keep the batch anyway, because the leader accepted it.
 		}
+		x.gapEpochs = l.assignGapEpochs(x.gapEpochs, b.BaseOffset())
 		l.updateStateAfterAppend(now, b, marker)
 		rest = after
 	}
@@ -196,7 +202,8 @@ type batchSummary struct {
 	first, last int64 // Offsets of the first and the last record.
 	newest      int64 // Newest timestamp.
 	sizeBytes   int64
-	hasGap      bool // Offsets are missing between two of the batches.
+	hasGap      bool         // Offsets are missing between two of the batches.
+	gapEpochs   []EpochEntry // See findGapEpochs.
 }
 
 func summarizeBatch(b batch.Batch) batchSummary {
@@ -262,6 +269,9 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 		return l.wrapIOError("append", err)
 	}
 	if err := l.storeGapEnd(x); err != nil {
+		return l.wrapIOError("append", err)
+	}
+	if err := l.storeGapEpochs(x.gapEpochs); err != nil {
 		return l.wrapIOError("append", err)
 	}
 	before := l.state.Load()

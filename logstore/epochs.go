@@ -223,24 +223,31 @@ func latestEpoch(e checkpoint.LeaderEpochList) int32 {
 // writeEpochs writes the leader epoch file if it is out of date. Writing takes two syncs, so
 // it is delayed until the recovery point is about to advance. That is safe because crash
 // recovery reads the epochs above the recovery point from the batches.
-func (l *Log) writeEpochs() error {
+// The file also gets the epochs of coming, which the log does not have yet; see storeGapEpochs.
+func (l *Log) writeEpochs(coming ...EpochEntry) error {
 	l.sync.epochs.Lock()
 	defer l.sync.epochs.Unlock()
 	l.mu.Lock()
 	dirty, list := l.mu.epochsDirty, l.epochsForFileLocked()
 	l.mu.epochsDirty = false
 	l.mu.Unlock()
-	if !dirty {
+	if !dirty && len(coming) == 0 {
 		return nil
+	}
+	for _, e := range coming {
+		list.Assign(e.Epoch, e.Start)
 	}
 	err := l.sync.names.syncAndMarkDurable(func() error {
 		return l.dir.ReplaceFile(checkpoint.LeaderEpochs, checkpoint.EncodeCheckedLeaderEpochs(list))
 	})
 	if err != nil {
-		l.mu.Lock()
-		l.mu.epochsDirty = true
-		l.mu.Unlock()
-		return err
+		l.markEpochsDirty()
 	}
-	return nil
+	return err
+}
+
+func (l *Log) markEpochsDirty() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.epochsDirty = true
 }

@@ -369,7 +369,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		return
 	}
 	r.out.highWatermark, r.out.stable, r.out.logStart = res.HighWatermark, res.Stable, res.LogStart
-	r.out.aborted, r.out.preferred = res.Aborted, preferred
+	r.out.aborted, r.out.epochs, r.out.preferred = res.Aborted, res.Epochs, preferred
 	if f.mustCheck {
 		r.out.losses, r.out.guessedAborts = r.partition.Losses()
 	}

@@ -39,7 +39,8 @@ type fetchPartitionResult struct {
 	preferred     int32
 	diverging     *epochEndOffset // Nil if the logs do not diverge.
 	currentLeader leaderHint
-	losses        []logstore.Hole // See tagged.Losses.
+	epochs        []logstore.EpochEntry // See tagged.LeaderEpochs.
+	losses        []logstore.Hole       // See tagged.Losses.
 	guessedAborts []logstore.Hole
 	records       rpc.FileRange // Nil if there are no records.
 }
@@ -171,7 +172,7 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.currentLeader != noLeader {
 		n++
 	}
-	n += min(len(p.losses), 1) + min(len(p.guessedAborts), 1)
+	n += min(len(p.epochs), 1) + min(len(p.losses), 1) + min(len(p.guessedAborts), 1)
 	w.writeUvarint(n)
 	if p.diverging != nil {
 		w.beginTaggedField(0, 4+8+1)
@@ -181,6 +182,13 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	}
 	if p.currentLeader != noLeader {
 		w.writeCurrentLeader(1, p.currentLeader)
+	}
+	if len(p.epochs) > 0 {
+		w.beginTaggedField(tagged.LeaderEpochs, 12*len(p.epochs))
+	}
+	for _, e := range p.epochs {
+		w.writeInt32(e.Epoch)
+		w.writeInt64(e.Start)
 	}
 	w.writeTaggedRanges(tagged.Losses, p.losses)
 	w.writeTaggedRanges(tagged.GuessedAborts, p.guessedAborts)

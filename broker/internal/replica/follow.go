@@ -35,18 +35,18 @@ func (p *Partition) HasFiles() bool { return p.log.HasFiles() }
 
 // OnFetchResponse handles the leader's response to a fetch, and appends its records. It returns true
 // if the fetch offset was out of range. The caller must then ask the leader for its earliest and
-// latest offsets, and pass them to OnLeaderOffsetsReceived.
-func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
+// latest offsets, and pass them to OnLeaderOffsetsReceived. epochs is the leader's ReadResult.Epochs.
+func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte, epochs ...logstore.EpochEntry) (askBounds bool) {
 	if f.Failure == state.MovedToBucket {
 		defer p.tiered.NoteMovedToBucket(f.Request)
 	}
 	if p.Dir().MayStall() {
-		return p.handleFetchResponseOrGiveUp(now, f, records)
+		return p.handleFetchResponseOrGiveUp(now, f, records, epochs)
 	}
-	return p.handleFetchResponse(now, f, records)
+	return p.handleFetchResponse(now, f, records, epochs)
 }
 
-func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
+func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte, epochs []logstore.EpochEntry) (askBounds bool) {
 	records = dropBatchesAfterEpoch(records, f.Request.CurrentEpoch)
 	f.Records = len(records) > 0
 	p.owner.Lock()
@@ -65,7 +65,7 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 	flush := eff.Flush
 	if eff.Append {
 		p.addToTrafficCounter(ReplicationBytesIn, len(records))
-		flush = p.appendAsFollowerLocked(now, records)
+		flush = p.appendAsFollowerLocked(now, records, epochs)
 	}
 	p.owner.Unlock()
 	if flush && p.config.Load().commitRequiresFlush() {
@@ -85,10 +85,10 @@ func (p *Partition) OnLeaderOffsetsReceived(now time.Time, b state.LeaderOffsets
 }
 
 // appendAsFollowerLocked appends the leader's records to the follower's log.
-func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte) (flush bool) {
+func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte, epochs []logstore.EpochEntry) (flush bool) {
 	err := p.noteCompactedRecordsLocked(now, records)
 	if err == nil {
-		err = p.log.AppendAsFollower(now, records)
+		err = p.log.AppendAsFollower(now, records, epochs...)
 	}
 	end := p.LogEndOffset()
 	if err == nil {

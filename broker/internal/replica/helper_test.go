@@ -319,7 +319,7 @@ func replicateOnce(t testing.TB, l, f *testBroker) {
 		return
 	}
 	got.Diverging, got.HighWatermark, got.LogStart = r.Diverging, r.HighWatermark, r.LogStart
-	follower.OnFetchResponse(now, got, takeRecordBytes(t, r))
+	follower.OnFetchResponse(now, got, takeRecordBytes(t, r), r.Epochs...)
 }
 
 // okFetchResponse returns the event for a successful fetch response that contains records. hw is the

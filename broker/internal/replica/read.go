@@ -63,6 +63,8 @@ type ReadResult struct {
 	// Diverging is set if the reader's log has diverged from this log, and gives the epoch and
 	// offset of the divergence. The result then has no records.
 	Diverging *state.EpochEndOffset
+	// Epochs is logstore.Log.EpochsAfter for a follower that gets records.
+	Epochs []logstore.EpochEntry
 	// HasReadableRecords is set if the log has readable records at the fetch offset, even if the size limit kept
 	// them out of the result.
 	HasReadableRecords bool
@@ -174,7 +176,9 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	if err != nil && !r.FromBucket {
 		return ReadResult{}, p.handleLogError(err)
 	}
-	r.Span = span
+	if r.Span = span; q.Follower != nil && span.Len() > 0 {
+		r.Epochs = p.log.EpochsAfter(q.LastFetchedEpoch, q.Offset)
+	}
 	r.HasReadableRecords = q.Offset < log.Offset(upTo)
 	if r.FromBucket {
 		if q.Isolation == Committed {

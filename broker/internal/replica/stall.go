@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore"
 )
 
 // On a node with several directories, fetch requests and fetchers reach a partition through this file. They
@@ -34,11 +35,11 @@ func (p *Partition) readOrGiveUp(now time.Time, q ReadRequest) (ReadResult, erro
 // fetchedRecords holds copies of fetch responses, because a fetcher reuses its memory for the next one.
 var fetchedRecords = sync.Pool{New: func() any { return new([]byte) }}
 
-func (p *Partition) handleFetchResponseOrGiveUp(now time.Time, f state.FetchResponseReceived, records []byte) bool {
+func (p *Partition) handleFetchResponseOrGiveUp(now time.Time, f state.FetchResponseReceived, records []byte, epochs []logstore.EpochEntry) bool {
 	own := fetchedRecords.Get().(*[]byte)
 	*own = append((*own)[:0], records...)
 	var askBounds bool
-	if p.Dir().Await(func() { askBounds = p.handleFetchResponse(now, f, *own) }, func() {}) != nil {
+	if p.Dir().Await(func() { askBounds = p.handleFetchResponse(now, f, *own, epochs) }, func() {}) != nil {
 		return false
 	}
 	fetchedRecords.Put(own)

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"log/slog"
 	"sync"
@@ -15,6 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // errNews is the cancellation cause for an in-flight fetch that is out of date: a partition was added
@@ -424,7 +427,7 @@ func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.Fe
 				f.removeFromSession(p)
 				continue
 			}
-			if p.OnFetchResponse(now, toFetchResponseEvent(part.asked, rp), rp.RecordBatches) {
+			if p.OnFetchResponse(now, toFetchResponseEvent(part.asked, rp), rp.RecordBatches, leaderEpochs(rp)...) {
 				outside = append(outside, p)
 			}
 			if rp.ErrorCode == 0 && rp.DivergingEpoch.Epoch >= 0 && p.LacksRecords() {
@@ -448,6 +451,15 @@ func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicP
 		out.Diverging = &state.EpochEndOffset{Epoch: d.Epoch, End: d.EndOffset}
 	}
 	return out
+}
+
+// leaderEpochs returns the entries of tagged.LeaderEpochs. Apache Kafka and release 0.2.0 send none.
+func leaderEpochs(rp *kmsg.FetchResponseTopicPartition) (epochs []logstore.EpochEntry) {
+	value, _ := tagged.Find(&rp.UnknownTags, tagged.LeaderEpochs)
+	for ; len(value) >= 12; value = value[12:] {
+		epochs = append(epochs, logstore.EpochEntry{Epoch: int32(binary.BigEndian.Uint32(value)), Start: int64(binary.BigEndian.Uint64(value[4:]))})
+	}
+	return epochs
 }
 
 func classifyFetchError(code int16) state.FetchErrorKind {

@@ -86,7 +86,7 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 	}
 	needsBounds := r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
 		Request: f, Failure: fetchErrorKindOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
-	}, res.records)
+	}, res.records, res.Epochs...)
 	synctest.Wait() // A sync in the background would race with the rest of this event.
 	if needsBounds {
 		// The fetch offset is out of range only if records were deleted. The leader reports any other

@@ -370,7 +370,8 @@ func TestForkBeforeTheFirstRow(t *testing.T) {
 }
 
 func TestEpochThatCompactionHasEmptiedIsNoFork(t *testing.T) {
-	run(t, 3, "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0", func(c *cluster) {
+	dir := t.TempDir()
+	runWith(t, testcluster.Config{Nodes: 3, Dir: dir, Settings: parse(quickCleaner)}, func(c *cluster) {
 		_, err := c.CreateTopic(c.ctx(), broker.Topic{Name: "t", Partitions: 1, Replicas: 1, Configs: parse(
 			"moldau.table=raw moldau.table.interval.ms=1000 cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0")})
 		c.must(err)
@@ -390,12 +391,15 @@ func TestEpochThatCompactionHasEmptiedIsNoFork(t *testing.T) {
 			c.produce("t", 0, "a")
 		}
 		pass(20 * time.Second)
-		// It replaces nothing, because the new replica may compact up to its end before the table reads.
+		// It replaces nothing, because the replica may compact up to its end before the table reads.
 		c.must(c.Produce(c.ctx(), "t", []testcluster.Record{{Key: []byte("last"), Value: []byte("a")}}))
 		pass(time.Minute)
-		_, err = c.admin.Reassign(c.ctx(), map[client.TopicPartition][]int32{{Topic: "t"}: {int32(old%3 + 1)}}, true)
-		c.must(err)
-		c.awaitLeader("t", old%3+1)
+		c.must(c.Stop(old))
+		for _, name := range []string{"t-0/leader-epoch-checkpoint", ".moldau_manifest"} { // The start then has only the batches, as a restore.
+			files, _ := filepath.Glob(filepath.Join(dir, fmt.Sprint("*", old), name))
+			c.must(os.Remove(files[0]))
+		}
+		newEpoch()
 		c.set("t", "moldau.table=raw")
 		c.wantRows("t", "0:0 0:1 0:3 0:4")
 	})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 const quickCleaner = "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0"
@@ -67,6 +68,28 @@ func TestGapDoesNotHideARevivedRecord(t *testing.T) {
 		c.wantRows("t", "0:0 0:2 0:3 0:4 0:6")
 		c.handOver(first, second)
 		c.must(c.Restart(first))
+		c.resumeAt(1)
+	})
+}
+
+// Compaction removes all that the second leader has written at the table's offsets. Then a new replica copies the log.
+func TestCompactionAndAMoveHideNoFork(t *testing.T) {
+	run(t, 3, quickCleaner, func(c *cluster) {
+		first, second := c.createCompactedTopic()
+		third := 6 - first - second
+		c.put("akb")
+		c.must(c.Stop(second))
+		c.put("kc")
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:0 0:2 0:3 0:4")
+		c.set("t", "moldau.table=off")
+		pass(time.Minute)
+		c.handOver(first, second)
+		c.must(c.Restart(first))
+		c.put("xxxyz")
+		_, err := c.admin.Reassign(c.ctx(), map[client.TopicPartition][]int32{{Topic: "t"}: {int32(third)}}, true)
+		c.must(err)
+		c.awaitLeader("t", third)
 		c.resumeAt(1)
 	})
 }

@@ -191,8 +191,8 @@ func (k *Keeper) findLaterAbort(ctx context.Context, s *Source, l Leader, end pl
 	return first, err
 }
 
-// fetchOverHoles is Log.Fetch, but without the forks that are only holes. A replica learns the epochs from the batches
-// that it copies, so it lacks those that compaction had emptied before. A replica that an unclean election has overruled
+// fetchOverHoles is Log.Fetch, but without the forks that are only holes. A replica may have its epochs only from the batches,
+// as after a restore. It then lacks those that compaction had emptied before. A replica that an unclean election has overruled
 // looks the same once it has compacted its own records, so where that can happen, each hole counts as a fork.
 func (k *Keeper) fetchOverHoles(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
 	f, err := k.Log.Fetch(ctx, s, l, from, maxBytes)

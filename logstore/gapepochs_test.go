@@ -1,0 +1,86 @@
+package logstore
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// epochList takes pairs of an epoch and an offset.
+func epochList(pairs ...int64) (list []EpochEntry) {
+	for ; len(pairs) > 0; pairs = pairs[2:] {
+		list = append(list, EpochEntry{Epoch: int32(pairs[0]), Start: pairs[1]})
+	}
+	return list
+}
+
+// batchesInEpochs returns a batch with one record for each pair of an epoch and an offset.
+func batchesInEpochs(pairs ...int64) (batches []byte) {
+	for _, e := range epochList(pairs...) {
+		b := plainBatch(1, t0, "v")
+		b.SetBaseOffset(e.Start)
+		b.SetLeaderEpoch(e.Epoch)
+		batches = append(batches, b...)
+	}
+	return batches
+}
+
+func TestFollowerTakesTheEpochsInGaps(t *testing.T) {
+	for name, c := range map[string]struct {
+		sent []EpochEntry
+		want string
+	}{
+		"none are sent":         {nil, "[{1 0} {4 10} {6 20}]"},
+		"begun and emptied":     {epochList(2, 1, 4, 5, 5, 12, 6, 20, 7, 21), "[{1 0} {2 1} {4 5} {5 12} {6 20}]"},
+		"older than our last":   {epochList(0, 3), "[{1 0} {4 10} {6 20}]"},
+		"newer than next batch": {epochList(5, 3), "[{1 0} {4 10} {6 20}]"},
+		"before our last batch": {epochList(2, 0), "[{1 0} {2 1} {4 10} {6 20}]"},
+	} {
+		_, l := openLog(t, vfs.NewMemFS(), Config{Compact: true})
+		mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(1, 0)))
+		mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(4, 10, 6, 20), c.sent...))
+		if got := fmt.Sprint(l.Epochs()); got != c.want {
+			t.Errorf("%s: the epochs are %s, want %s", name, got, c.want)
+		}
+		if got := fmt.Sprint(l.EpochsAfter(-1, 20), l.EpochsAfter(6, 20)); got != "[{6 20}] []" {
+			t.Errorf("%s: it would send %s", name, got)
+		}
+	}
+}
+
+func TestCrashKeepsTheEpochsInGaps(t *testing.T) {
+	disk, config := vfs.NewMemFS(), Config{Compact: true}
+	faults := vfs.NewFaultFS(disk)
+	_, l := openLog(t, faults, config)
+	sent, withBatches := epochList(1, 0, 2, 1, 4, 5, 5, 12, 6, 20), 0
+	for i, after := range crashAtEachChange(disk, faults, func() { mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(4, 10, 6, 20), sent...)) }) {
+		s, l := openLog(t, after, config)
+		want := checkpoint.LeaderEpochList(sent)
+		if want.TruncateFromEnd(l.EndOffset()); fmt.Sprint(l.Epochs()) != fmt.Sprint(want) || l.Damage() != nil {
+			t.Errorf("after crash %d the log ends at %d with the epochs %v: %v", i, l.EndOffset(), l.Epochs(), l.Damage())
+		}
+		withBatches += min(len(want), 1)
+		closeWithoutFlush(t, s)
+	}
+	if withBatches == 0 {
+		t.Error("no crash has left a batch")
+	}
+}
+
+func TestFailedAppendLeavesNoEpochsOfItsGap(t *testing.T) {
+	faults := vfs.NewFaultFS(vfs.NewMemFS())
+	s, l := openLog(t, faults, Config{Compact: true})
+	mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(1, 0)))
+	faults.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Times: 1, Err: syscall.ENOSPC})
+	if l.AppendAsFollower(t0, batchesInEpochs(4, 10), epochList(2, 1)...) == nil {
+		t.Fatal("the append has not failed")
+	}
+	mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(1, 1, 1, 2)))
+	closeStore(t, s)
+	if got := fmt.Sprint(ReadLeaderEpochs(faults, l.Dir())); got != "[{1 0}]" {
+		t.Errorf("the file has the epochs %s", got)
+	}
+}
