@@ -46,6 +46,9 @@ func (b Batch) originalProducerID() int64 {
 // IsFiller reports whether a batch only takes up offsets: it has neither records nor a producer.
 func (b Batch) IsFiller() bool { return b.RecordCount() == 0 && b.ProducerID() < 0 }
 
+// IsMirrorFiller is IsFiller without the batches that compaction has emptied, which keep their timestamp.
+func (b Batch) IsMirrorFiller() bool { return b.IsFiller() && b.MaxTimestamp() == NoTimestamp }
+
 // HaveSameWriter reports whether two batches, which may be in different clusters, agree in their producer and their kind.
 func HaveSameWriter(a, b Batch) bool {
 	const kind = attrTransactional | attrControl

@@ -323,6 +323,8 @@ func (f *fetchOperation) findAndAuthorizePartition(a fetchsession.PartitionToRea
 // each partition instead. While files are scarce, it does that only for its first partition.
 const maxCopiedBytes = 4 << 20
 
+func (f *fetchOperation) roomForCopies() int { return max(maxCopiedBytes-f.copied, 0) }
+
 // readPartitionRecords reads records from one partition, up to the number of bytes that still fit
 // in the response. If minOne is true, it reads the first batch even if that batch is larger.
 func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, minOne, again bool) {
@@ -334,6 +336,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		Repair:     f.isRepair(),
 		IsOwn:      f.env.isOwn,
 	}
+	q.FindFillers = !f.isFromFollower() && f.req.Version <= lastVersionWithoutFillers
 	if f.isFromFollower() {
 		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, HighWatermark: r.ask.HighWatermark, Again: again}
 		if r.slowed = r.partition.SlowsFollower(time.Now(), f.replicaID, q.Offset); r.slowed {
@@ -342,7 +345,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	}
 	mustCopy := !minOne && r.partition.AreFilesScarce()
 	if mustCopy {
-		q.MaxBytes = min(q.MaxBytes, maxCopiedBytes-f.copied)
+		q.MaxBytes = min(q.MaxBytes, f.roomForCopies())
 	}
 	preferred, redirected := f.preferredReadReplica(r)
 	if redirected { // The read only checks the leader epoch and gets the offsets.
@@ -357,8 +360,14 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		res, err = r.partition.Read(time.Now(), q)
 	}
 	var copied []byte
-	if err == nil && mustCopy && res.Span.Len() > 0 {
-		copied, err = res.Span.CopyAndRelease()
+	if err == nil && (res.HasFillers || mustCopy && res.Span.Len() > 0) {
+		if res.HasFillers {
+			res.Span.Release()
+			q.MaxBytes = min(q.MaxBytes, f.roomForCopies())
+			res, copied, err = readWithoutFillers(r.partition, q)
+		} else {
+			copied, err = res.Span.CopyAndRelease()
+		}
 		res.Span, f.copied = logstore.NewMemorySpan(copied, q.Offset), f.copied+len(copied)
 	}
 	if err != nil {

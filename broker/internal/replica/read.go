@@ -8,6 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // ReadRequest asks for the records of one partition.
@@ -22,6 +23,8 @@ type ReadRequest struct {
 	MinOne   bool
 	// Check is logstore.ReadRequest.Check, for a consumer that keeps what it reads for good.
 	Check bool
+	// FindFillers asks for ReadResult.HasFillers. In a compacted log, that reads the header of each batch.
+	FindFillers bool
 
 	Isolation IsolationLevel
 	// AnyReplica lets a follower serve the read (Fetch version 11 and later).
@@ -65,6 +68,8 @@ type ReadResult struct {
 	Diverging *state.EpochEndOffset
 	// Epochs is logstore.Log.EpochsAfter for a follower that gets records.
 	Epochs []logstore.EpochEntry
+	// HasFillers is set if the log is compacted, and the span has a batch that fills a gap of a mirror.
+	HasFillers bool
 	// HasReadableRecords is set if the log has readable records at the fetch offset, even if the size limit kept
 	// them out of the result.
 	HasReadableRecords bool
@@ -186,6 +191,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		}
 		return r, nil
 	}
+	r.HasFillers = q.FindFillers && p.log.MayBeCompacted() && hasFillers(log, span)
 	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.HasReadableRecords // If the first batch does not fit, Kafka lists no aborted transactions.
 	if q.Isolation == Committed && !tooLong {
 		if r.Aborted, err = p.abortedTxns(log, q.Offset, span, upTo); err != nil {
@@ -202,6 +208,15 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	}
 	r.IsRecorded = r.OutOfSync && p.hasRecordedFetch(&q)
 	return r, nil
+}
+
+// hasFillers also returns true if it cannot tell.
+func hasFillers(log logstore.View, span logstore.BatchSpan) (found bool) {
+	err := log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
+		found = h.IsMirrorFiller()
+		return !found
+	})
+	return found || err != nil
 }
 
 func (p *Partition) hasRecordedFetch(q *ReadRequest) bool {
