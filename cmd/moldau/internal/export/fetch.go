@@ -299,6 +299,7 @@ func (f *fetcher) askLeader(ctx context.Context, c *cursor, which int64) (int64,
 // take passes the answer for one partition on. isComplete says that the leader had no reason to hold records back.
 func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopicPartition, version int16, isComplete bool) error {
 	out := chunk{partition: p.Partition, from: c.next, next: c.next, open: c.open, isUnchecked: version < firstCheckingVersion}
+	out.seen = outcome.Seen{Epoch: c.leaderEpoch, HighWatermark: p.HighWatermark}
 	readable := p.LastStableOffset
 	if f.isUncommitted {
 		readable = p.HighWatermark
@@ -327,7 +328,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		if err := out.fill(p, c.end); err != nil {
 			return finalError{err}
 		}
-		if out.seen = (outcome.Seen{Epoch: c.leaderEpoch, HighWatermark: p.HighWatermark}); len(out.batches) > 0 {
+		if len(out.batches) > 0 {
 			out.seen.Epoch = max(c.leaderEpoch, out.batches[len(out.batches)-1].LeaderEpoch())
 			out.isUnproven = c.epoch >= 0 && p.LogStartOffset == c.next && out.batches[0].LeaderEpoch() != c.epoch
 		}
@@ -338,9 +339,9 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		return cmp.Or(f.checkEnd(ctx, c), fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable))
 	case isComplete && !f.mayBeTiered(ctx, c):
 		// Compaction may have removed the last records. No answer proves that, so it is a gap that the user must allow.
-		if f.movedAt = time.Now(); c.emptySince.IsZero() {
-			c.emptySince = f.movedAt
-		} else if time.Since(c.emptySince) > f.cl.Timeout {
+		if c.emptySince = cmp.Or(c.emptySince, time.Now()); time.Since(c.emptySince) <= f.cl.Timeout {
+			f.movedAt = time.Now()
+		} else {
 			out.next, out.gapEnd, out.gap = c.end, c.end, ErrUnsent
 		}
 	}

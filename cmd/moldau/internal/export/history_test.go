@@ -118,3 +118,25 @@ func TestAGapDoesNotEndAThinning(t *testing.T) {
 		}
 	})
 }
+
+// The offset before the range has no batch either, so only the empty answer tells the high watermark of its thinning.
+func TestARangeBeginsAmongUnsentRecords(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.makeUnclean("cleanup.policy=compact")
+		for i := range 3 {
+			if r.Produce("t", brokertest.Record{Key: []byte("k"), Value: value(1)}); i == 0 {
+				r.Stop(1)
+			}
+			pass(time.Minute)
+		}
+		r.On(kmsg.Fetch).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			resp, err := req.Serve(ctx)
+			if err == nil && req.Body.(*kmsg.FetchRequest).MaxBytes == fetchBytes {
+				resp.(*kmsg.FetchResponse).Topics[0].Partitions[0].RecordBatches = nil
+			}
+			return resp, err
+		})
+		r.options.From = Moment{"now", time.Now()}
+		r.fails("most likely because compaction has removed them")
+	}, brokertest.Nodes(3))
+}
