@@ -148,10 +148,8 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte, epochs ...EpochEnt
 		}
 		err = l.resetToEmptyAt(now, x.first)
 	}
-	if x.gapEpochs = l.findGapEpochs(batches, epochs); x.gapEpochs != nil {
-		defer l.markEpochsDirty()
-	}
 	if err == nil {
+		x.gapEpochs = l.findGapEpochs(batches, epochs)
 		err = l.writeBatches(now, batches, x)
 	}
 	if err != nil {
@@ -248,6 +246,9 @@ func (l *Log) validateReplicaBatches(batches []byte) (batchSummary, error) {
 // logs one message when writes start to fail, and another when they succeed again.
 func (l *Log) writeBatches(now time.Time, batches []byte, x batchSummary) error {
 	err := l.tryWriteBatches(now, batches, x)
+	if err != nil && x.gapEpochs != nil && l.onDisk.Load() {
+		l.markEpochsDirty()
+	}
 	switch refused := err != nil; {
 	case refused == l.writer.refused:
 	case refused:
@@ -268,10 +269,7 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 	if err := l.lowerCheckpointsLocked(); err != nil {
 		return l.wrapIOError("append", err)
 	}
-	if err := l.storeGapEnd(x); err != nil {
-		return l.wrapIOError("append", err)
-	}
-	if err := l.storeGapEpochs(x.gapEpochs); err != nil {
+	if err := l.storeGap(x); err != nil {
 		return l.wrapIOError("append", err)
 	}
 	before := l.state.Load()

@@ -231,7 +231,7 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 		return 0, err
 	}
 	for _, s := range waiting {
-		if err := s.Sync(true); err != nil && !errors.Is(err, logfiles.ErrRemoved) && !l.isReplacedBySnapshot(s.Segment) {
+		if err := s.Sync(true); err != nil && !errors.Is(err, logfiles.ErrRemoved) && (!errors.Is(err, fs.ErrNotExist) || !l.isReplacedBySnapshot(s.Segment)) {
 			return 0, err
 		}
 	}

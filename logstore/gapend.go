@@ -7,10 +7,13 @@ import "strconv"
 // before its next checkpoint would cut the batch off; see CheckEnd.
 const gapEndName = ".moldau_gap_end"
 
-// storeGapEnd must be called before batches are appended. It syncs only if they have a gap, or follow one.
-func (l *Log) storeGapEnd(x batchSummary) error {
+// storeGap must be called before batches are appended. It syncs only if they have a gap, or follow one.
+func (l *Log) storeGap(x batchSummary) error {
 	if !x.hasGap && x.first <= l.writer.tail.Load() || l.topic == metadataTopic {
 		return nil
+	}
+	if err := l.storeGapEpochs(x.gapEpochs); err != nil {
+		return err
 	}
 	return l.dir.ReplaceFile(gapEndName, []byte(strconv.FormatInt(x.last+1, 10)))
 }

@@ -7,18 +7,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Compaction can remove the first batches of a leader epoch, or all of them. A follower that learned its epochs only from the
+// Compaction or damage can remove the first batches of a leader epoch, or all of them. A follower that learned its epochs only from the
 // batches would take the epoch before for longer than it was. As a leader it would then confirm a reader of another history.
 // So the leader sends its epochs with the batches.
 //
 // An empty batch for each epoch would be simpler. But kafka-go fails at two empty batches in a row.
 
 // EpochsAfter returns the leader epochs that a follower lacks whose log ends at an offset, in a leader epoch or -1.
-// It returns none if the batches show them, because the log was never compacted.
 func (l *Log) EpochsAfter(epoch int32, offset int64) []EpochEntry {
-	if !l.MayBeCompacted() {
-		return nil
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list := l.mu.epochs
@@ -51,12 +47,12 @@ func (l *Log) findGapEpochs(batches []byte, ofLeader []EpochEntry) (found []Epoc
 	return found
 }
 
-// storeGapEpochs must be called before the batches are written, because a start after a crash cannot read these epochs from them.
-// The file is then ahead of the log. So the caller must call markEpochsDirty at its end, also if the write fails.
+// storeGapEpochs must be called before batches with a gap are written. A start after a crash believes the file about a gap, so the file
+// must have the epochs that begin there, and none that a truncation has removed. If the batches do not follow, the caller must call markEpochsDirty.
 func (l *Log) storeGapEpochs(epochs []EpochEntry) error {
-	if len(epochs) == 0 {
-		return nil
-	}
+	l.mu.Lock()
+	l.mu.epochsDirty, l.mu.epochWaits = l.mu.epochsDirty || l.mu.epochWaits, false // See assignGapEpochs.
+	l.mu.Unlock()
 	return l.writeEpochs(epochs...)
 }
 

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"fmt"
 	"syscall"
 	"testing"
@@ -82,5 +83,27 @@ func TestFailedAppendLeavesNoEpochsOfItsGap(t *testing.T) {
 	closeStore(t, s)
 	if got := fmt.Sprint(ReadLeaderEpochs(faults, l.Dir())); got != "[{1 0}]" {
 		t.Errorf("the file has the epochs %s", got)
+	}
+}
+
+func TestCrashBringsNoTruncatedEpochIntoAGap(t *testing.T) {
+	disk, config := vfs.NewMemFS(), Config{Compact: true}
+	_, l := openLog(t, disk, config)
+	mustSucceed(t, errors.Join(l.AppendAsFollower(t0, batchesInEpochs(1, 0, 2, 1)), l.Flush(), l.Truncate(1)))
+	mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(3, 10), epochList(3, 10)...))
+	if _, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), config); fmt.Sprint(l.Epochs()) != "[{1 0} {3 10}]" {
+		t.Errorf("the epochs are %v", l.Epochs())
+	}
+}
+
+func TestPatchKeepsTheEpochsInLaterGaps(t *testing.T) {
+	_, l := openLog(t, vfs.NewMemFS(), Config{Compact: true})
+	mustSucceed(t, errors.Join(l.AppendAsFollower(t0, batchesInEpochs(1, 0, 2, 10, 4, 30), epochList(3, 20, 4, 25)...), l.SetOvertaken(true)))
+	p, err := l.BeginPatch()
+	mustSucceed(t, err)
+	defer p.Close()
+	mustSucceed(t, errors.Join(p.Replace(7, 8, batchesInEpochs(2, 7)), p.Prepare()))
+	if _, err = p.Install(); err != nil || fmt.Sprint(l.Epochs()) != "[{1 0} {2 7} {3 20} {4 25}]" {
+		t.Errorf("the epochs are %v: %v", l.Epochs(), err)
 	}
 }

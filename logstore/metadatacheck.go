@@ -76,7 +76,7 @@ func (l *Log) DeleteSegmentsBelowStart(now time.Time) error {
 }
 
 // isReplacedBySnapshot reports whether this is the metadata log, and a segment ends at or below its start offset. A flush can meet
-// a damaged or missing one in the middle of DeleteSegmentsBelowStart, and must not make the log fail for it.
+// a missing one in the middle of DeleteSegmentsBelowStart, and must not make the log fail for it.
 func (l *Log) isReplacedBySnapshot(seg *segment.Segment) bool {
 	st := l.state.Load()
 	return l.topic == metadataTopic && (st.start == st.end.Offset || seg.BaseOffset() < st.segments[st.segmentIndexOf(st.start)].BaseOffset())

@@ -429,16 +429,28 @@ func (c *segmentCopy) write(b batch.Batch) error {
 	if b.BaseOffset() < c.written {
 		return &batch.CorruptError{Offset: b.BaseOffset(), Reason: "the batch overlaps the one before it"}
 	}
-	epoch := b.LeaderEpoch()
-	if n := len(c.epochs); epoch >= 0 && b.BaseOffset() >= c.patch.st.start &&
-		(n > 0 && c.epochs[n-1].Epoch != epoch || n == 0 && c.patch.log.EpochForOffset(b.BaseOffset()) != epoch) {
-		c.epochs = append(c.epochs, checkpoint.EpochEntry{Epoch: epoch, Start: b.BaseOffset()})
-	}
+	c.noteEpoch(b)
 	c.buf, c.written, c.next = append(c.buf, b...), b.NextOffset(), max(c.next, b.NextOffset())
 	if len(c.buf) >= cleanBufferBytes {
 		return c.flush()
 	}
 	return nil
+}
+
+// noteEpoch collects the leader epochs from the first batch on that contradicts the log's list.
+func (c *segmentCopy) noteEpoch(b batch.Batch) {
+	epoch, log := b.LeaderEpoch(), c.patch.log
+	switch n := len(c.epochs); {
+	case epoch < 0 || b.BaseOffset() < c.patch.st.start, n == 0 && log.EpochForOffset(b.BaseOffset()) == epoch, n > 0 && c.epochs[n-1].Epoch == epoch:
+		return
+	case n > 0: // Only the list knows those that begin in the gap before the batch.
+		for _, e := range log.EpochsAfter(c.epochs[n-1].Epoch, c.written) {
+			if c.written <= e.Start && e.Start < b.BaseOffset() && e.Epoch <= epoch {
+				c.epochs = append(c.epochs, e)
+			}
+		}
+	}
+	c.epochs = append(c.epochs, checkpoint.EpochEntry{Epoch: epoch, Start: b.BaseOffset()})
 }
 
 func (c *segmentCopy) flush() error {
