@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -39,4 +40,34 @@ func (cl *Client) CheckLeaderEpochs(ctx context.Context, topic string, epochs ma
 		}
 	}
 	return nil
+}
+
+// ConfirmedOffset returns the offset of a partition for Earliest or Latest, from a leader that passes CheckLeaderEpochs and has at
+// least the leader epoch known, which may be -1. Ask it before you blame a log for a loss.
+func (cl *Client) ConfirmedOffset(ctx context.Context, at TopicPartition, which int64, known int32) (offset int64, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	m, err := cl.ReadMetadata(ctx, AnyBroker, []string{at.Topic})
+	if err != nil {
+		return 0, err
+	}
+	asked, epochs := &TieredOffsets{TopicPartition: at, Leader: -1}, map[int32]int32{}
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			if epochs[p.Partition] = -1; p.Partition == at.Partition {
+				asked.Leader, asked.LeaderEpoch, epochs[p.Partition] = p.Leader, p.LeaderEpoch, p.LeaderEpoch
+			}
+		}
+	}
+	switch {
+	case asked.Leader < 0:
+		return 0, fmt.Errorf("%v: %w", at, kerr.LeaderNotAvailable)
+	case 0 <= asked.LeaderEpoch && asked.LeaderEpoch < known:
+		return 0, fmt.Errorf("%v has had a newer leader: %w", at, ErrOldLeader)
+	}
+	q := offsetQuestion{asked: map[int32][]*TieredOffsets{asked.Leader: {asked}}, replica: -1, timestamp: which, set: func(_ *TieredOffsets, found int64) { offset = found }}
+	if err := cl.askOffsets(ctx, asked.Leader, q); err != nil {
+		return 0, err
+	}
+	return offset, cl.CheckLeaderEpochs(ctx, at.Topic, epochs)
 }

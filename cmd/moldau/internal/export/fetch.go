@@ -289,10 +289,13 @@ func (f *fetcher) checkAnswer(ctx context.Context, resp *kmsg.FetchResponse, ask
 	return f.checkAfterConnect(ctx, served)
 }
 
-// askLeader returns the offset that the leader has now for client.Earliest or client.Latest.
-func (f *fetcher) askLeader(ctx context.Context, c *cursor, which int64) (int64, error) {
-	partition := client.TopicPartition{Topic: f.topic, Partition: c.partition}
-	found, err := f.cl.OffsetsForTimestamp(ctx, []client.TopicPartition{partition}, which)
+func (f *fetcher) nameOf(c *cursor) client.TopicPartition {
+	return client.TopicPartition{Topic: f.topic, Partition: c.partition}
+}
+
+func (f *fetcher) askLogStart(ctx context.Context, c *cursor) (int64, error) {
+	partition := f.nameOf(c)
+	found, err := f.cl.OffsetsForTimestamp(ctx, []client.TopicPartition{partition}, client.Earliest)
 	return found[partition].At, cmp.Or(err, found[partition].Err)
 }
 
@@ -306,7 +309,7 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 	}
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		start, err := f.askLeader(ctx, c, client.Earliest)
+		start, err := f.askLogStart(ctx, c)
 		if err != nil {
 			return err
 		}

@@ -134,10 +134,10 @@ func (f *fetcher) checkAfterConnect(ctx context.Context, cursors []*cursor) erro
 
 // checkEnd is for an answer that lacks offsets. A follower may only lag, but the leader has then lost records.
 func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
-	if c.reader == nil || c.leaderEpoch < max(c.reader.epoch, c.reader.leaderEpoch) { // Old metadata leads to a replaced leader.
+	if c.reader == nil {
 		return nil
 	}
-	end, err := f.askLeader(ctx, c, client.Latest)
+	end, err := f.cl.ConfirmedOffset(ctx, f.nameOf(c), client.Latest, max(c.reader.epoch, c.reader.leaderEpoch))
 	if err == nil && end >= 0 && end < c.end {
 		return explainFork(end)
 	}
@@ -146,7 +146,7 @@ func (f *fetcher) checkEnd(ctx context.Context, c *cursor) error {
 
 // explainLowerStart is for an answer whose log has offsets again that were deleted, and maybe with other records.
 func (f *fetcher) explainLowerStart(ctx context.Context, c *cursor) error {
-	switch start, err := f.askLeader(ctx, c, client.Earliest); {
+	switch start, err := f.cl.ConfirmedOffset(ctx, f.nameOf(c), client.Earliest, c.leaderEpoch); {
 	case err != nil:
 		return err
 	case start >= c.next: // A replaced leader also answers, and learns of a deletion a moment later.
@@ -241,7 +241,7 @@ func (f *fetcher) checkMarkers(ctx context.Context, c *cursor, got *chunk) error
 func (f *fetcher) askEpochEnd(ctx context.Context, c *cursor, epoch int32) (int32, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.cl.Timeout)
 	defer cancel()
-	leader := &client.TieredOffsets{TopicPartition: client.TopicPartition{Topic: f.topic, Partition: c.partition}, Leader: c.leader, LeaderEpoch: c.leaderEpoch}
+	leader := &client.TieredOffsets{TopicPartition: f.nameOf(c), Leader: c.leader, LeaderEpoch: c.leaderEpoch}
 	return f.cl.EpochEnd(ctx, leader, epoch)
 }
 

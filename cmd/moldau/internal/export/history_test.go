@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -139,4 +140,20 @@ func TestARangeBeginsAmongUnsentRecords(t *testing.T) {
 		r.options.From = Moment{"now", time.Now()}
 		r.fails("most likely because compaction has removed them")
 	}, brokertest.Nodes(3))
+}
+
+func TestTheOldEndOfAReplacedLeaderIsNoFork(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 2)
+		r.goOnAfter(r.gives("0/0", "0/1"))
+		r.add(0, 1, 1)
+		var once sync.Once
+		r.On(kmsg.ListOffsets).Handle(func(ctx context.Context, req *brokertest.Request) (kmsg.Response, error) {
+			resp, err := req.Serve(ctx)
+			once.Do(func() { resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset = 1 })
+			return resp, err
+		})
+		r.fails("try again")
+		r.gives("0/2")
+	})
 }

@@ -60,12 +60,9 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		case previous != nil && i < len(previous.Partitions):
 			before := previous.Partitions[i]
 			p.Batch, p.Thinned = before.Batch, before.Thinned
-			if p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap; p.FollowsGap && first < p.Start {
-				return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records, so %w", i, first, p.Start, errForked)
-			} else if p.Start > high {
-				return fmt.Errorf("partition %d ends at offset %d, and the export of --after at %d; the cluster may have lost records, so %w", i, high, p.Start, errForked)
-			} else if p.Thinned.HighWatermark > high {
-				return fmt.Errorf("partition %d: %w", i, explainRevival(p.Thinned))
+			p.Start, p.Epoch, p.Open, p.FollowsGap = before.End, before.Epoch, before.Open, before.FollowsGap
+			if p.explainBounds(first, high) != nil {
+				return s.confirmBounds(ctx, cl, p)
 			}
 		case previous != nil: // The partition is new. What retention has taken from it is a gap.
 			p.Start = 0
@@ -130,6 +127,30 @@ func (s *State) findRanges(ctx context.Context, cl *client.Client, previous *Sta
 		warn("compaction may have removed the record at which another export has begun or ended, so the two may skip late records, or both have them; a series with --after does not")
 	}
 	return nil
+}
+
+// explainBounds returns an error with errForked if a log with the offsets [first, high) cannot continue the export of --after.
+func (p Partition) explainBounds(first, high int64) error {
+	switch {
+	case p.FollowsGap && first < p.Start:
+		return fmt.Errorf("partition %d begins at offset %d, and had deleted all below %d for the export of --after; the cluster may have lost records, so %w", p.Partition, first, p.Start, errForked)
+	case p.Start > high:
+		return fmt.Errorf("partition %d ends at offset %d, and the export of --after at %d; the cluster may have lost records, so %w", p.Partition, high, p.Start, errForked)
+	case p.Thinned.HighWatermark > high:
+		return fmt.Errorf("partition %d: %w", p.Partition, explainRevival(p.Thinned))
+	}
+	return nil
+}
+
+// confirmBounds asks again after explainBounds has failed, because a replaced leader has old bounds. It never returns nil.
+func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partition) error {
+	at := client.TopicPartition{Topic: s.Topic, Partition: p.Partition}
+	first, firstErr := cl.ConfirmedOffset(ctx, at, client.Earliest, p.Epoch)
+	high, highErr := cl.ConfirmedOffset(ctx, at, client.Latest, p.Epoch)
+	if err := cmp.Or(firstErr, highErr); err != nil {
+		return fmt.Errorf("partition %d does not continue the export of --after; the cluster may have lost records, but its leader cannot confirm that, so try again: %w", p.Partition, err)
+	}
+	return cmp.Or(p.explainBounds(first, high), fmt.Errorf("a replaced leader has answered for partition %d; try again", p.Partition))
 }
 
 // findLacksSince does not go by Until, because one record with a wrong time can hold the ends back.
