@@ -199,6 +199,9 @@ func (c *command) recopy(ctx context.Context) error {
 	}
 	if c.describeDiscarded(ctx, chosen, chosen); !c.mayHaveOwnRecords(chosen) && c.spec.Choice.Groups != "" {
 		c.warnOfPromotedInput(chosen) // The source may have lost results for which it had given those offsets.
+		if moved := c.groups.Moved(); len(moved) > 0 {
+			c.note("WARNING: the groups %s keep their own offsets; if the source no longer has what they have written to these topics, delete them here", plan.Abridge(moved))
+		}
 	}
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil

@@ -96,7 +96,7 @@ func (r *runner) describeBeyondEpoch(topics []string, view plan.DoubtView) strin
 	var found []string
 	for _, d := range r.doubts.Of(plan.BeyondEpoch, view) {
 		at := client.TopicPartition{Topic: d.Topic, Partition: d.Index}
-		if _, isChosen := slices.BinarySearch(topics, d.Topic); isChosen && !r.groups.HasMoved(d.Name, at) {
+		if _, isChosen := slices.BinarySearch(topics, d.Topic); isChosen && !r.groups.HasLeftCopy(d.Name, at) {
 			found = append(found, fmt.Sprintf("%s (%v from offset %d on)", d.Name, at, d.From))
 		}
 	}

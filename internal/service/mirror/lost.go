@@ -110,7 +110,7 @@ func (c *command) repeatOutcome(w plan.World, topics []string) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
-		if !c.topics[name].IsPromoted() || w.IsMirror(name) || len(topics) > 0 && !slices.Contains(topics, name) {
+		if !c.topics[name].IsPromoted() || w.IsMirror(name) || w.HasLostPromoted(name) || len(topics) > 0 && !slices.Contains(topics, name) {
 			continue
 		}
 		for _, end := range c.topics[name].Promotion.Told {
@@ -122,6 +122,16 @@ func (c *command) repeatOutcome(w plan.World, topics []string) {
 				SourceEnd: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown,
 			})
 		}
+	}
+}
+
+// warnOfDeleted names the topics that were deleted here after their promotion, unless the source is known to lack them, too.
+func (c *command) warnOfDeleted(w plan.World) {
+	deleted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
+		return w.IsMirror(name) || !w.HasLostPromoted(name) || c.topics[name].Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0
+	})
+	if len(deleted) > 0 {
+		c.note("WARNING: %s were deleted here after their promotion; only the source has their records, and the groups that wrote to them are ahead", plan.Abridge(deleted))
 	}
 }
 

@@ -53,6 +53,9 @@ func (c *command) promote(ctx context.Context) error {
 	if err == nil && (c.Apply || len(c.reply.Changes) == 0) { // Nobody applies a preview without changes.
 		c.awaitLeaders(ctx)
 	}
+	if err == nil {
+		c.warnOfDeleted(w)
+	}
 	if err == nil && (c.SourceIsLost || len(c.reply.Changes) == 0) {
 		c.repeatOutcome(w, c.Topics)
 	}

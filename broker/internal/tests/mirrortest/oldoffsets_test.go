@@ -48,6 +48,10 @@ func TestOffsetBeyondItsEpochHoldsAPromotion(t *testing.T) {
 		b := w.start("b", 1).mirror("a")
 		b.awaitText("a", "g (t-0 from offset 2 on), queue (t-0 from offset 2 on)")
 		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a"}, "they would skip the records")
+		b.commit("g", "t", 4) // As a consumer that waits.
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a"}, "g (t-0 from offset 2 on)")
+		_, err = b.cl.DeleteGroup(b.ctx(), "g")
+		w.must(err)
 		a.commit("g", "t", 2)
 		w.must(a.cl.AlterShareOffsets(a.ctx(), "queue", map[client.TopicPartition]int64{at: 4}))
 		b.do(mirrorstate.Promote, "a")

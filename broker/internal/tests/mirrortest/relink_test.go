@@ -76,3 +76,22 @@ func TestLossOutlivesARestoreOfTheSource(t *testing.T) {
 		b.expectWarningAfterLoss(a, "have lost records to damage")
 	})
 }
+
+func TestRestoreOfTheSourceHidesNoTrial(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0 k=1 k=2")
+		a.commit("g", "t", 1)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "t", 1)
+		b.commit("g", "t", 3)
+		a.loseAndRestore()
+		a.commit("g", "t", 2)
+		b.convert("a")
+		sleep(10 * time.Second)
+		b.commit("g", "t", 3)
+		b.expectVerified("a")
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a"}, "those of the source: g;")
+	})
+}

@@ -410,3 +410,38 @@ func TestDisasterNotesWhatOnlyALeaderKnows(t *testing.T) {
 		b.expectWarningAfterLoss(a, "the comparison that they need was not made")
 	})
 }
+
+func TestRecopyNamesTheGroupsThatKeepTheirOffsets(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("in", 1)
+		a.createTopic("out", 1)
+		a.produce("in", "k=0")
+		a.commit("g", "in", 1)
+		b := w.start("b", 1).mirror("a")
+		b.awaitOffset("g", "in", 1)
+		b.commit("g", "in", 1)
+		sleep(10 * time.Second)
+		if notes := fmt.Sprint(b.do(mirrorstate.Recopy, "a", "out").Notes); !strings.Contains(notes, "WARNING: the groups g keep") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
+
+func TestPromotionNamesATopicThatWasDeletedAfterItsOwn(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("in", 1)
+		a.createTopic("out", 1)
+		a.produce("out", "k=0")
+		b := w.start("b", 1).mirror("a")
+		b.awaitSame(a, "out")
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"out"}, SourceIsLost: true})
+		w.must(err)
+		b.deleteTopic("out")
+		b.expectWarningAfterLoss(a, "out were deleted here")
+		if told := b.promoteAfterLoss("a").Sources[0].Partitions; len(told) != 1 {
+			t.Errorf("the promotion tells the ends %+v", told)
+		}
+	})
+}

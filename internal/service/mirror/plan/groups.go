@@ -60,7 +60,7 @@ func (g Group) IsShare() bool {
 func (g Group) mayBeTrial(hasChangedAtSource bool) bool {
 	for _, t := range g {
 		for _, at := range t.Partitions {
-			if isRelinked := at.Here == NoOffset; at.Moved && (at.MayBeTrial || hasChangedAtSource && !isRelinked) {
+			if at.Moved && (at.MayBeTrial || hasChangedAtSource) {
 				return true
 			}
 		}
@@ -273,6 +273,15 @@ func (g *Groups) Moved() (names []string) {
 func (g *Groups) HasMoved(group string, p client.TopicPartition) bool {
 	t := g.ByName[group][p.Topic]
 	return t != nil && t.Partitions[p.Partition] != nil && t.Partitions[p.Partition].Moved
+}
+
+// HasLeftCopy is HasMoved, but not for a group that has only committed the source's offset again.
+func (g *Groups) HasLeftCopy(group string, p client.TopicPartition) bool {
+	if !g.HasMoved(group, p) {
+		return false
+	}
+	at := g.ByName[group][p.Topic].Partitions[p.Partition]
+	return at.Here != at.Seen
 }
 
 func (g *Groups) each(visit func(group string, p client.TopicPartition, at *Position)) {
