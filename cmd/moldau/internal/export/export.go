@@ -255,6 +255,7 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 	case len(previous.Partitions) > len(wanted.Partitions): // The export after this one would take the others for new.
 		return nil, fmt.Errorf("--after: that export has %d partitions, and the broker knows only %d; its metadata may be old, so try again", len(previous.Partitions), len(wanted.Partitions))
 	}
+	wanted.Context = cmp.Or(wanted.Context, previous.Context)
 	if wanted.After = previous.ID; previous.Mode == wanted.Mode { // A name must mean the same column in all exports of a series.
 		wanted.Schema = previous.Schema
 	}
@@ -369,7 +370,7 @@ func (e *exporter) learn(ctx context.Context, id schemaid.ID) error {
 	}
 	var cause error
 	err := retry.Policy{Pause: pause, IsFinal: isFinal}.Do(ctx, func() error {
-		s, err := serde.FetchSchema(ctx, e.Registry, id, e.SchemaContext, serde.Value.Subject(e.Topic))
+		s, err := serde.FetchSchema(ctx, e.Registry, id, e.state.Context, serde.Value.Subject(e.Topic))
 		if err == nil {
 			e.converter.Learn(id, s)
 		} else if cause == nil || ctx.Err() == nil {
@@ -388,6 +389,7 @@ func (e *exporter) learn(ctx context.Context, id schemaid.ID) error {
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrRegistry, cause)
 	}
+	e.state.HasUsedContext = true
 	return nil
 }
 

@@ -642,6 +642,20 @@ func TestAnExportKeepsItsContext(t *testing.T) {
 		r.gives("0/0")
 		r.options.SchemaContext = ".b"
 		r.fails(`another export (with --schema-context ".a")`)
+		r.options.SchemaContext, r.options.After = "", r.store
+		if r.moveTo(objectstore.NewMem()); r.gives().Context != ".a" {
+			r.t.Error("the next export of the series has another context")
+		}
+	})
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		r.add(0, 2, 1)
+		r.registryDown = true
+		r.fails("registry")
+		r.registryDown, r.options.SchemaContext = false, ".a"
+		r.fails("has used schemas of the default context")
+		r.options.SchemaContext = "."
+		r.gives("0/0", "0/1")
 	})
 }
 

@@ -41,6 +41,8 @@ type State struct {
 	LacksSince time.Time `json:"lacks_since,omitzero"`
 	// IsThinned says that offsets without a record were met, which compaction leaves.
 	IsThinned bool `json:"thinned,omitempty"`
+	// HasUsedContext says that a row may depend on Context.
+	HasUsedContext bool `json:"context_used,omitempty"`
 	// Fork is why the export can never go on, or empty.
 	Fork       string `json:"fork,omitempty"`
 	FirstError string `json:"first_error,omitempty"`
@@ -135,8 +137,10 @@ func (s *State) differsFrom(wanted *State) string {
 		return "with another --after"
 	case s.Mode != wanted.Mode:
 		return fmt.Sprintf("with --mode %q", s.Mode)
-	case s.Context != "" && s.Context != wanted.Context: // Without one, a run stops at an id that several contexts have.
+	case s.Context != "" && s.Context != wanted.Context:
 		return fmt.Sprintf("with --schema-context %q", s.Context)
+	case s.HasUsedContext && cmp.Or(s.Context, ".") != cmp.Or(wanted.Context, "."):
+		return "which has used schemas of the default context"
 	case !isSame(s.From, wanted.From) || !isSame(s.Until, wanted.Until):
 		return fmt.Sprintf("from %q until %q", cmp.Or(s.From.Text, "the beginning"), cmp.Or(s.Until.Text, "the end"))
 	}
