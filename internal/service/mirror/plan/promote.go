@@ -71,6 +71,9 @@ func (p *Promotion) Watch(ends []int64) (news bool) {
 			if p.Ends[i], news = end, true; i < len(p.Stable) {
 				p.Stable[i] = min(p.Stable[i], end)
 			}
+			if k := slices.IndexFunc(p.Told, func(e CopyEnd) bool { return e.Partition == int32(i) }); k >= 0 {
+				p.Told[k].Stable = min(p.Told[k].Stable, end)
+			}
 			if !slices.Contains(p.Shortened, int32(i)) {
 				p.Shortened = append(p.Shortened, int32(i))
 			}
