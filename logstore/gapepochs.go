@@ -56,12 +56,13 @@ func (l *Log) storeGapEpochs(epochs []EpochEntry) error {
 	return l.writeEpochs(epochs...)
 }
 
-// assignGapEpochs records the stored epochs that begin up to the offset of a batch, and returns the others. It does not mark the
-// list as changed, because a flush would then store only a part of them.
+// assignGapEpochs records the stored epochs that begin up to the offset of a batch, and returns the others. It marks the list as changed
+// only with the last of them, because a flush would else store only a part.
 func (l *Log) assignGapEpochs(epochs []EpochEntry, offset int64) []EpochEntry {
 	for ; len(epochs) > 0 && epochs[0].Start <= offset; epochs = epochs[1:] {
 		l.mu.Lock()
 		l.mu.epochs.Assign(epochs[0].Epoch, epochs[0].Start)
+		l.mu.epochsDirty = l.mu.epochsDirty || len(epochs) == 1
 		l.mu.Unlock()
 	}
 	return epochs
