@@ -62,8 +62,8 @@ func (cl *Client) ConfirmedOffset(ctx context.Context, at TopicPartition, which 
 	switch {
 	case asked.Leader < 0:
 		return 0, fmt.Errorf("%v: %w", at, kerr.LeaderNotAvailable)
-	case 0 <= asked.LeaderEpoch && asked.LeaderEpoch < known:
-		return 0, fmt.Errorf("%v has had a newer leader: %w", at, ErrOldLeader)
+	case 0 <= asked.LeaderEpoch && asked.LeaderEpoch < known && len(m.Brokers) > 1: // The only broker has a disk from a snapshot.
+		return 0, fmt.Errorf("%v has had a newer leader: %w; or the disks of the cluster come from snapshots, and have lost records", at, ErrOldLeader)
 	}
 	q := offsetQuestion{asked: map[int32][]*TieredOffsets{asked.Leader: {asked}}, replica: -1, timestamp: which, set: func(_ *TieredOffsets, found int64) { offset = found }}
 	if err := cl.askOffsets(ctx, asked.Leader, q); err != nil {

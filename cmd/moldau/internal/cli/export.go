@@ -211,7 +211,7 @@ func (a *app) explainExportError(cmd *cobra.Command, err error, topic string, ha
 	case errors.Is(err, export.ErrUndecoded):
 		return fmt.Errorf("%s; check --registry, or choose --mode text or --mode raw; with --mode schema, they become rows with errors", text)
 	case errors.Is(err, serde.ErrWhichContext):
-		return fmt.Errorf("%s; add --schema-context, which is . for the default%s", text, again)
+		return fmt.Errorf("%s; add --schema-context, which is . for the default (another one needs an empty place if rows have schemas of the default)%s", text, again)
 	case errors.Is(err, export.ErrDenied):
 		return fmt.Errorf("%s; get the right, or add --allow-denied-schemas to make such records rows with errors%s", text, again)
 	case errors.Is(err, export.ErrRegistry):

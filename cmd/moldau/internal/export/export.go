@@ -256,6 +256,9 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 		return nil, fmt.Errorf("--after: that export has %d partitions, and the broker knows only %d; its metadata may be old, so try again", len(previous.Partitions), len(wanted.Partitions))
 	}
 	wanted.Context = cmp.Or(wanted.Context, previous.Context)
+	if used := cmp.Or(previous.Context, "."); previous.HasUsedContext && used != cmp.Or(wanted.Context, ".") {
+		e.Warn(fmt.Sprintf("the export of --after has used the schema context %q; if that was wrong, its rows have wrong values", used))
+	}
 	if wanted.After = previous.ID; previous.Mode == wanted.Mode { // A name must mean the same column in all exports of a series.
 		wanted.Schema = previous.Schema
 	}

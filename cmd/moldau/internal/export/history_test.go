@@ -157,3 +157,14 @@ func TestTheOldEndOfAReplacedLeaderIsNoFork(t *testing.T) {
 		r.gives("0/2")
 	})
 }
+
+func TestTheOnlyBrokerWithAnOldEpochHasLostRecords(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.add(0, 1, 1)
+		s := r.gives("0/0")
+		s.Partitions[0].Next, s.Partitions[0].End, s.Partitions[0].Epoch = 5, 5, 3
+		r.goOnAfter(s)
+		r.fails("ends at offset 1")
+		r.fails("has stopped for good")
+	})
+}

@@ -145,8 +145,9 @@ func (p Partition) explainBounds(first, high int64) error {
 // confirmBounds asks again after explainBounds has failed, because a replaced leader has old bounds. It never returns nil.
 func (s *State) confirmBounds(ctx context.Context, cl *client.Client, p Partition) error {
 	at := client.TopicPartition{Topic: s.Topic, Partition: p.Partition}
-	first, firstErr := cl.ConfirmedOffset(ctx, at, client.Earliest, p.Epoch)
-	high, highErr := cl.ConfirmedOffset(ctx, at, client.Latest, p.Epoch)
+	known := max(p.Epoch, p.Thinned.Epoch)
+	high, highErr := cl.ConfirmedOffset(ctx, at, client.Latest, known)
+	first, firstErr := cl.ConfirmedOffset(ctx, at, client.Earliest, known)
 	if err := cmp.Or(firstErr, highErr); err != nil {
 		return fmt.Errorf("partition %d does not continue the export of --after; the cluster may have lost records, but its leader cannot confirm that, so try again: %w", p.Partition, err)
 	}
