@@ -117,8 +117,12 @@ func (c *command) repeatOutcome(w plan.World, topics []string) {
 			if len(c.reply.Sources) == 0 {
 				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, IsRoundOutdated: c.spec.IsRoundOutdated(), Groups: len(c.groups.ByName)}}
 			}
+			committed := end.End
+			if slices.Contains(c.topics[name].Promotion.Shortened, end.Partition) { // No open transaction has lowered Stable.
+				committed = end.Stable
+			}
 			c.reply.Sources[0].Partitions = append(c.reply.Sources[0].Partitions, mirrorstate.Partition{
-				Key: mirrorstate.Key{Topic: name, Index: end.Partition}, End: end.End, Committed: end.End, Stable: end.Stable, IsComplete: end.IsComplete,
+				Key: mirrorstate.Key{Topic: name, Index: end.Partition}, End: end.End, Committed: committed, Stable: end.Stable, IsComplete: end.IsComplete,
 				SourceEnd: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown,
 			})
 		}

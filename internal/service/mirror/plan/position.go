@@ -98,7 +98,7 @@ func (at *Position) observeOwner(here Offset, source int64, hasGroupChanged bool
 	hasChangedThere := hasGroupChanged || source != at.Seen
 	// A power cut brings an earlier commit back, and Relink forgets Here.
 	hasCommitted := here.CommitMs > at.CommitMs || here.CommitMs == at.CommitMs && here.At > at.Here && at.Here != NoOffset
-	isIdle := at.MayBeTrial && here.At == at.Here // Java's consumer repeats its commit every five seconds.
+	isIdle := at.MayBeTrial && (here.At == at.Here || at.Here == NoOffset) // Java's consumer repeats its commit every five seconds.
 	at.isSeen, at.metadata, at.Seen, at.CommitMs = true, here.Metadata, source, here.CommitMs
 	// The order of two commits between the same two looks is unknown.
 	isDisputed := hasChangedThere || at.IsDisputed && (!hasCommitted || isIdle)
