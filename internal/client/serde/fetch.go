@@ -56,8 +56,10 @@ func FetchSchema(ctx context.Context, registry *schemas.Client, id schemaid.ID, 
 	if len(v.Contexts) > 1 && in == "" {
 		return nil, fmt.Errorf("%w, and several contexts have the guid %s, each with its own references", ErrWhichContext, id)
 	}
-	if err == nil && in == "" && subject != "" && !id.IsGUID {
+	if isUnknown := hasCode(err, schemaNotFound); (err == nil || isUnknown) && in == "" && subject != "" && !id.IsGUID {
 		switch plain, plainErr := registry.ByID(ctx, id, ""); {
+		case isUnknown && schemas.StatusOf(plainErr) != http.StatusForbidden: // The subject may be an alias in another context.
+			v, err = plain, plainErr
 		case hasCode(plainErr, schemaNotFound), plainErr == nil && !reflect.DeepEqual(plain.Source(), v.Source()):
 			return nil, fmt.Errorf("%w, and another one than the default has the subject %s with the id %s", ErrWhichContext, subject, id)
 		case schemas.StatusOf(plainErr) != http.StatusForbidden: // Some registries authorize only by the subject.
@@ -107,16 +109,17 @@ func checkNamesakes(ctx context.Context, registry *schemas.Client, id schemaid.I
 	}
 	all, err := list("/subjects", url.Values{"subjectPrefix": {":*:" + subject}})
 	for _, other := range all {
-		if in := (schemas.Version{Subject: other}).Context(); in == "" || other != in+subject {
+		in := (schemas.Version{Subject: other}).Context() // The questions name only that, because the subject may be an alias.
+		if in == "" || other != in+subject {
 			continue
 		}
-		owners, err := list("/schemas/ids/"+id.String()+"/subjects", url.Values{"subject": {other}})
+		owners, err := list("/schemas/ids/"+id.String()+"/subjects", url.Values{"subject": {in}})
 		if err != nil {
 			return err
 		} else if !slices.Contains(owners, other) {
 			continue
 		}
-		if theirs, err := registry.ByID(ctx, id, other); err != nil {
+		if theirs, err := registry.ByID(ctx, id, in); err != nil {
 			return err
 		} else if !reflect.DeepEqual(theirs.Source(), v.Source()) {
 			return fmt.Errorf("%w, and another one than the default has the subject %s with the id %s, too", ErrWhichContext, subject, id)

@@ -150,6 +150,7 @@ func TestAliasChangesNoRow(t *testing.T) {
 		for i, aliases := range [][2]string{{"other", ":.test:x"}, {"missing", ":.missing:x"}} {
 			send(http.MethodPut, "/config/shared", `{"alias":"`+aliases[0]+`"}`)
 			send(http.MethodPut, "/config/:.prod:b-value", `{"alias":"`+aliases[1]+`"}`)
+			send(http.MethodPut, "/config/a-value", `{"alias":"`+aliases[1]+`"}`)
 			c.produce("a", 0, framed(2, 2))
 			c.produce("b", 0, framed(1, 2))
 			c.wantRows("a", offsets(0, 0, i+1))
@@ -168,6 +169,9 @@ func TestRunningTableNoticesANewContext(t *testing.T) {
 		c.produce("t", 0, framed(1, 0))
 		c.wantRows("t", "0:0")
 		c.register(":.staging:t-value", "string")
+		if code, answer := c.call("", http.MethodPut, c.RegistryURLs()[0]+"/config/:.staging:t-value", `{"alias":":.:t-value"}`); code != http.StatusOK {
+			t.Fatal(answer)
+		}
 		c.produce("t", 0, framed(1, 0))
 		c.awaitTrouble("t", "registry")
 		c.wantRows("t", "0:0")
