@@ -348,9 +348,9 @@ func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics 
 	flush := func(topic string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 		defer cancel()
-		if has, err := hasTable(ctx, cl, topic); err != nil {
+		if setting, err := readTableSetting(ctx, cl, topic); err != nil {
 			return fmt.Errorf("no topic was deleted, because the cluster does not tell whether %s has a table: %w", topic, err)
-		} else if !has {
+		} else if !config.AsksForTable(setting.Value) {
 			return nil
 		}
 		if _, err := a.flushTable(ctx, cmd, cl, topic); err != nil {
@@ -367,17 +367,17 @@ func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics 
 	return nil
 }
 
-// hasTable is false for a user without the right DescribeConfigs, because a deletion does not need that right.
-func hasTable(ctx context.Context, cl *client.Client, topic string) (bool, error) {
+// readTableSetting returns moldau.table. It is empty for a user without the right DescribeConfigs, because a deletion does not need that right.
+func readTableSetting(ctx context.Context, cl *client.Client, topic string) (client.Setting, error) {
 	r := client.TopicResource(topic)
 	found, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{r}, config.Table)
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.InvalidTopicException):
-		return false, nil
+		return client.Setting{}, nil
 	case err == nil && found[r] == nil:
-		return false, errors.New("the broker's answer lacks the topic")
+		return client.Setting{}, errors.New("the broker's answer lacks the topic")
 	}
-	return config.AsksForTable(found[r][config.Table].Value), err
+	return found[r][config.Table], err
 }
 
 // tableFlush is one run of `moldau tables flush`.

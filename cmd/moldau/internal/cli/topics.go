@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 func topicsCommand(a *app) *cobra.Command {
@@ -322,10 +323,12 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 		if internal.Has(t.Topic) {
 			what += "; it is internal, so the cluster or its schema registry needs it"
 		}
-		if has, tableErr := hasTable(ctx, adm, t.Topic); tableErr != nil {
+		if table, tableErr := readTableSetting(ctx, adm, t.Topic); tableErr != nil {
 			err = errors.Join(err, tableErr)
-		} else if has {
+		} else if config.AsksForTable(table.Value) {
 			what += "; its table is flushed first, and stays"
+		} else if table.IsOwn {
+			what += "; its table is off, and never gets the records that it lacks"
 		}
 		changes = append(changes, change{"delete", "topic", t.Topic, what})
 	}
