@@ -206,8 +206,12 @@ func TestVerifyFindsAnErrorRowWhoseSchemaHasCome(t *testing.T) {
 	run(t, 1, "moldau.registry.listener=127.0.0.1:8081", func(c *cluster) {
 		c.register("first", "int")
 		c.createTopic("t", 1, "moldau.table=schema")
-		c.produce("t", 0, framed(2, 2, 2), framed(9, 2))
+		c.produce("t", 0, framed(2, 0xff, 1, 2), framed(9, 2))
 		c.wantRows("t", "0:0! 0:1!")
+		c.set("t", "moldau.table=text") // The first record is no text, which must not excuse its row.
+		pass(time.Minute)
+		c.produce("t", 0, "text")
+		c.wantRows("t", "0:0! 0:1! 0:2")
 		if r := c.verifyT(); r.ProblemCount != 1 || !strings.Contains(r.Problems[0], "offset 0: the record can be decoded now") {
 			t.Errorf("the report is %+v", r)
 		}

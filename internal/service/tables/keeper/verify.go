@@ -246,7 +246,7 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 
 func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row columns.Row) error {
 	isUndecoded := false
-	for _, m := range v.makers {
+	for i, m := range v.makers {
 		m.batch.Clear()
 		if err := m.add(ctx, r); err != nil && !errors.Is(err, errNoColumn) {
 			return err
@@ -256,7 +256,7 @@ func (v *verifier) compareRow(ctx context.Context, r *columns.Record, row column
 				v.report.Equal++
 				return nil
 			}
-			isUndecoded = isUndecoded || made.Error != ""
+			isUndecoded = isUndecoded || made.Error != "" && v.Head.Modes[i] == columns.ModeSchema // No other mode needs the registry.
 		}
 	}
 	switch {
