@@ -48,8 +48,9 @@ type partitionKey struct {
 
 // A wait says that the records below an offset were there at a time, so their schemas were registered by then.
 type wait struct {
-	below int64
-	at    time.Time
+	below       int64
+	leaderEpoch int32 // Another leader may have other records there.
+	at          time.Time
 }
 
 // checkRegistry returns an error unless an id means in the registry what it means in the records of a topic.
@@ -123,8 +124,8 @@ func (s *schemaSource) awaitLocked(id schemaid.ID, by keeper.Use, r registryStat
 		s.mu.waits = map[partitionKey]wait{}
 	}
 	key := partitionKey{by.TopicID, by.Partition}
-	if by.Offset >= s.mu.waits[key].below {
-		s.mu.waits[key] = wait{by.Stable, time.Now()}
+	if w := s.mu.waits[key]; by.Offset >= w.below || by.LeaderEpoch != w.leaderEpoch {
+		s.mu.waits[key] = wait{by.Stable, by.LeaderEpoch, time.Now()}
 	}
 	switch {
 	case r.completeAt.After(s.mu.waits[key].at):

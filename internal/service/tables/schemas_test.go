@@ -95,3 +95,16 @@ func TestSchemaThatFailsSlowlyRestsAlone(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitForASchemaCoversOnlyOneLeaderEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s schemaSource
+		for i, epoch := range []int32{0, 0, 1, 1} {
+			err := s.awaitLocked(schemaid.ID{}, keeper.Use{Stable: 5, LeaderEpoch: epoch}, registryState{completeAt: time.Now()})
+			if mustWait := i%2 == 0; (err != nil) != mustWait {
+				t.Errorf("call %d gives %v", i, err)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}

@@ -345,6 +345,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		return c.explain(err)
 	}
 	a.rows.use.Partition, a.rows.use.Stable = c.Partition, f.Stable
+	a.rows.use.LeaderEpoch = c.Leader.Epoch
 	a.rows.converter.ForgetRejected() // The wait for a missing schema has covered only the records of one partition, up to that time.
 	c.To.AbortedSpan = max(c.To.AbortedSpan, f.AbortedSpan)
 	c.To.TxnSpan = max(c.To.TxnSpan, outcome.Span(c.To.Open, c.To.GapEnd(), f.Batches))

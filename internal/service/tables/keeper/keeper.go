@@ -73,6 +73,7 @@ type Use struct {
 	// Stable is 0 unless the row goes into a table. All offsets below it were there before the call.
 	TopicID        [16]byte
 	Partition      int32
+	LeaderEpoch    int32
 	Offset, Stable int64
 }
 
