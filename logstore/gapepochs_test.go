@@ -107,3 +107,16 @@ func TestPatchKeepsTheEpochsInLaterGaps(t *testing.T) {
 		t.Errorf("the epochs are %v: %v", l.Epochs(), err)
 	}
 }
+
+func TestCrashAfterAGapBringsNoRecordsWithoutAnEpochBack(t *testing.T) {
+	disk, config := vfs.NewMemFS(), Config{Compact: true, SegmentBytes: 100}
+	s, l := openLog(t, disk, config)
+	appendCopies(t, l, 3, plainBatch(1, t0, "v"))
+	l.SetHighWatermark(3)
+	closeStore(t, s)
+	_, l = openLog(t, disk, config)
+	mustSucceed(t, errors.Join(l.AdvanceStartOffset(2), l.AppendAsFollower(t0, batchesInEpochs(9, 10))))
+	if _, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), config); l.EpochForOffset(l.LocalStartOffset()) < 0 {
+		t.Errorf("the log starts at %d, and has the epochs %v", l.LocalStartOffset(), l.Epochs())
+	}
+}
