@@ -43,7 +43,7 @@ func playTableStopped(p *player) {
 	p.run("moldau tables enable orders --mode text -b $B --apply; moldau tables flush orders -b $B")
 	p.withoutBucket(func() {
 		p.run("echo 101 | moldau produce orders -b $B; ! moldau tables flush orders -b $B --timeout 1s")
-		p.wantOutput(p.run("! moldau topics delete orders -b $B --apply --timeout 1s 2>&1"), "no topic was deleted.*moldau.table=off")
+		p.wantOutput(p.run("! moldau topics delete orders -b $B --apply --timeout 1s 2>&1"), "no topic was deleted.*--no-flush")
 		p.awaitStep("tables status", `(?s)waiting.*orders \(store\).*`+p.link())
 	})
 	p.wantOutput(p.runStep("tables flush"), "101 rows")
@@ -58,6 +58,12 @@ func playTableStopped(p *player) {
 	p.wantOutput(p.runStep("tables flush"), "101 rows")
 	p.runStep("tables verify")
 
-	p.run("echo 102 | moldau produce orders -b $B; moldau topics delete orders -b $B --apply")
+	p.run("moldau topics alter orders --unset moldau.table -b $B; echo 102 | moldau produce orders -b $B")
+	p.wantOutput(p.run("! moldau topics delete orders -b $B --apply 2>&1"), "no topic was deleted.*it is off")
+	p.wantOutput(p.run("! echo 'topics: [{name: other}]' | moldau apply -f - --delete topics -b $B 2>&1"), "nothing was changed.*it is off")
+	p.run("moldau tables enable orders --mode text -b $B --apply; moldau topics delete orders -b $B --apply")
 	p.awaitStep("tables status", `(?s)ended +102 .*the topic was deleted`)
+
+	p.run("moldau topics create orders -b $B; moldau topics alter orders --set moldau.table=text -b $B")
+	p.run("moldau topics delete orders -b $B --apply --no-flush")
 }

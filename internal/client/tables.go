@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -33,13 +34,17 @@ func (cl *Client) AskTables(ctx context.Context, broker int32, q tablestate.Requ
 	if err != nil {
 		return tablestate.Reply{}, fmt.Errorf("broker %d: %w", broker, err)
 	}
+	return readTablesReply(resp, fmt.Sprint("broker ", broker))
+}
+
+func readTablesReply(resp *kmsg.DescribeClusterResponse, sender string) (tablestate.Reply, error) {
 	switch r, ok := tablestate.ReplyField.Get(&resp.UnknownTags); {
 	case !ok:
-		return r, fmt.Errorf("broker %d: %w", broker, ErrNoTables)
+		return r, fmt.Errorf("%s: %w", sender, ErrNoTables)
 	case r.Error == "":
 		return r, nil
 	case r.IsTemporary:
-		return r, fmt.Errorf("broker %d: %s", broker, r.Error)
+		return r, fmt.Errorf("%s: %s", sender, r.Error)
 	default:
 		return r, &TablesRefusal{r.Error}
 	}
@@ -112,4 +117,45 @@ func joinTables(a, b tablestate.Table) tablestate.Table {
 	joined.Cause, joined.Trouble = cmp.Or(a.Cause, b.Cause), cmp.Or(a.Trouble, b.Trouble)
 	joined.IsTopicDeleted = b.IsTopicDeleted && (a.IsTopicDeleted || a.Topic == "") // A broker may not know a new topic yet.
 	return joined
+}
+
+// TableMode tells whether the deletion of a topic would end a table. It returns the topic's moldau.table if that is on,
+// config.TableOff if a table is paused, and else "". Missing rights are no error, because a deletion needs none of them.
+func (cl *Client) TableMode(ctx context.Context, topic string) (string, error) {
+	r := TopicResource(topic)
+	switch found, err := cl.ReadSettings(ctx, AnyBroker, []Resource{r}, config.Table); {
+	case errors.Is(err, kerr.InvalidTopicException):
+		return "", nil
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+	case err != nil:
+		return "", err
+	case found[r] == nil:
+		return "", errors.New("the broker's answer lacks the topic")
+	case config.AsksForTable(found[r][config.Table].Value):
+		return found[r][config.Table].Value, nil
+	}
+	return cl.tableModeByStatus(ctx, topic)
+}
+
+func (cl *Client) tableModeByStatus(ctx context.Context, topic string) (string, error) {
+	versions, err := SendToBroker[*kmsg.ApiVersionsResponse](ctx, cl, AnyBroker, newVersionsRequest())
+	if err != nil || !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == kmsg.DescribeCluster.Int16() }) {
+		return "", err // Before Kafka 2.8.
+	}
+	req := kmsg.NewPtrDescribeClusterRequest()
+	tablestate.RequestField.Put(&req.UnknownTags, tablestate.Request{Action: tablestate.Status, Topic: topic})
+	resp, err := SendToBroker[*kmsg.DescribeClusterResponse](ctx, cl, AnyBroker, req)
+	if err != nil {
+		return "", err
+	}
+	reply, err := readTablesReply(resp, "a broker")
+	if _, isRefusal := errors.AsType[*TablesRefusal](err); isRefusal || errors.Is(err, ErrNoTables) {
+		return "", nil
+	}
+	for _, t := range reply.Tables {
+		if !t.IsTopicDeleted {
+			return t.Mode, nil
+		}
+	}
+	return "", err
 }

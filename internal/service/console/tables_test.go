@@ -1,6 +1,7 @@
 package console
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -18,4 +19,5 @@ func TestTablesPage(t *testing.T) {
 		retry.Sleep(t.Context(), 20*time.Millisecond)
 	}
 	b.get("tables").expectText("a.b kafka.a_b waiting 0", "These tables wait or have stopped: a.b: broker 1:")
+	b.post("actions/delete-topic", "topic=a.b&confirmation=a.b").expect(http.StatusConflict)
 }

@@ -94,6 +94,11 @@ func deleteTopic(v *userRequest) (string, error) {
 	if err := v.requireQuorum(); err != nil {
 		return "", err
 	}
+	if mode, err := v.kafka.TableMode(v.ctx, v.formValue("topic")); err != nil {
+		return "", err
+	} else if mode != "" { // A flush can take longer than a page may.
+		return "", newHTTPError(http.StatusConflict, "Nothing was deleted, because this topic's table may lack records. The command moldau topics delete flushes it first.")
+	}
 	result, err := v.kafka.DeleteTopic(v.ctx, v.formValue("topic"))
 	return topicsURL, wrapWithBrokerMessage(err, result.ErrMessage)
 }

@@ -121,7 +121,9 @@ func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.Fi
 	case dryRun:
 		fmt.Fprintln(w, "This is a preview. Leave out --dry-run to do it.")
 	default:
-		if err = plan.Apply(ctx, cl); err != nil {
+		if err = a.flushBeforeDeletion(cmd, cl, plan.DeletedTopics()); err != nil {
+			err = fmt.Errorf("nothing was changed: %w", err)
+		} else if err = plan.Apply(ctx, cl); err != nil {
 			err = errors.New(a.addErrorHint(err).Error() + "; other changes may be made already, and the same command goes on from here")
 		} else {
 			fmt.Fprintln(w, "done")

@@ -343,19 +343,22 @@ func (f *tableFlush) readWanted(ctx context.Context) error {
 	return f.cl.CheckLeaderEpochs(ctx, f.topic, epochs)
 }
 
-// flushBeforeDeletion flushes the tables of those topics that have one.
+// flushBeforeDeletion flushes the tables of those topics that have one. It fails for a table that is off.
 func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics []string) error {
 	flush := func(topic string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 		defer cancel()
-		if setting, err := readTableSetting(ctx, cl, topic); err != nil {
-			return fmt.Errorf("no topic was deleted, because the cluster does not tell whether %s has a table: %w", topic, err)
-		} else if !config.AsksForTable(setting.Value) {
-			return nil
+		mode, err := cl.TableMode(ctx, topic)
+		switch {
+		case err != nil:
+			err = fmt.Errorf("the cluster does not tell whether there is one: %w", err)
+		case mode == config.TableOff:
+			err = fmt.Errorf("it is off; turn it on with `moldau tables enable %s`, or drop it", topic)
+		case mode != "":
+			_, err = a.flushTable(ctx, cmd, cl, topic)
 		}
-		if _, err := a.flushTable(ctx, cmd, cl, topic); err != nil {
-			return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; to give those up, first run: moldau topics alter %[1]s --set %[3]s=off",
-				topic, err, config.Table)
+		if err != nil {
+			return fmt.Errorf("no topic was deleted, because a table of %s may lack records: %w; to give those up, run: moldau topics delete %[1]s --no-flush", topic, err)
 		}
 		return nil
 	}
@@ -365,19 +368,6 @@ func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics 
 		}
 	}
 	return nil
-}
-
-// readTableSetting returns moldau.table. It is empty for a user without the right DescribeConfigs, because a deletion does not need that right.
-func readTableSetting(ctx context.Context, cl *client.Client, topic string) (client.Setting, error) {
-	r := client.TopicResource(topic)
-	found, err := cl.ReadSettings(ctx, client.AnyBroker, []client.Resource{r}, config.Table)
-	switch {
-	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.InvalidTopicException):
-		return client.Setting{}, nil
-	case err == nil && found[r] == nil:
-		return client.Setting{}, errors.New("the broker's answer lacks the topic")
-	}
-	return found[r][config.Table], err
 }
 
 // tableFlush is one run of `moldau tables flush`.

@@ -258,18 +258,20 @@ func parseConfigChanges(set, unset []string) ([]kadm.AlterConfig, error) {
 }
 
 func topicsDeleteCommand(a *app) *cobra.Command {
-	var ifExists bool
+	var ifExists, noFlush bool
 	var ok consent
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				if !ok.isGiven() {
-					changes, err := describeTopicDeletions(ctx, adm, names, ifExists)
+					changes, err := describeTopicDeletions(ctx, adm, names, ifExists, noFlush)
 					return cmp.Or(err, a.preview(cmd, ok, a.bootstrap, changes...))
 				}
-				if err := a.flushBeforeDeletion(cmd, adm, names); err != nil {
-					return err
+				if !noFlush {
+					if err := a.flushBeforeDeletion(cmd, adm, names); err != nil {
+						return err
+					}
 				}
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // A flush may take longer.
 				defer cancel()
@@ -295,11 +297,12 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if the topic does not exist")
+	c.Flags().BoolVar(&noFlush, "no-flush", false, "delete a topic although its table may lack records")
 	ok.registerFlags(c)
 	return a.addFormatFlag(c)
 }
 
-func describeTopicDeletions(ctx context.Context, adm *client.Client, names []string, ifExists bool) (changes []change, _ error) {
+func describeTopicDeletions(ctx context.Context, adm *client.Client, names []string, ifExists, noFlush bool) (changes []change, _ error) {
 	topics, err := adm.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
 		return nil, err
@@ -323,12 +326,16 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 		if internal.Has(t.Topic) {
 			what += "; it is internal, so the cluster or its schema registry needs it"
 		}
-		if table, tableErr := readTableSetting(ctx, adm, t.Topic); tableErr != nil {
+		switch mode, tableErr := adm.TableMode(ctx, t.Topic); {
+		case tableErr == nil && mode == "":
+		case noFlush:
+			what += "; a table of it never gets the records that it lacks"
+		case tableErr != nil:
 			err = errors.Join(err, tableErr)
-		} else if config.AsksForTable(table.Value) {
+		case mode == config.TableOff:
+			what += "; its table is off, so turn it on first, drop it, or add --no-flush"
+		default:
 			what += "; its table is flushed first, and stays"
-		} else if table.IsOwn {
-			what += "; its table is off, and never gets the records that it lacks"
 		}
 		changes = append(changes, change{"delete", "topic", t.Topic, what})
 	}

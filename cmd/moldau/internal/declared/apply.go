@@ -46,6 +46,16 @@ func (p *Plan) changesOf(s step) []Change {
 	return slices.DeleteFunc(slices.Clone(p.Changes), func(c Change) bool { return !s.takes(c) })
 }
 
+// DeletedTopics returns the names of the topics that Apply deletes.
+func (p *Plan) DeletedTopics() (names []string) {
+	for _, c := range p.Changes {
+		if c.Kind == Topics && c.Action == Delete {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
 // Check asks the cluster whether it would make the changes, and adds its refusals to the plan.
 func (p *Plan) Check(ctx context.Context, cl *client.Client) error {
 	for _, s := range p.steps() {
