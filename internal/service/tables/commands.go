@@ -153,6 +153,9 @@ func (s *service) change(ctx context.Context, q tablestate.Request, may rights) 
 	if h == nil || h.Topic != q.Topic || !s.appliesTo(h, may) {
 		return refusef("the topic %s has no such table", q.Topic)
 	}
+	if now := heads.Named(h.Name); h.Dropped != nil && (q.Action == tablestate.Resume || now != nil && now.TopicID == h.TopicID) {
+		return refusef("that table of %s is dropped already, so a broker has an old view; see: moldau tables status %[1]s", q.Topic)
+	}
 	if q.Action == tablestate.Resume && s.checkAdoption(h) != nil && !may(kmsg.ACLOperationAlter, "") {
 		return refusef("to take a table from another cluster needs the right ALTER on the cluster")
 	}
@@ -305,7 +308,7 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 				e.err = nil // The look is newer.
 			}
 			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err, e.topic.leaderless)
-			if asked != "" && !e.mayLackFiles {
+			if asked != "" && !e.mayLackFiles && journalErr == nil { // An old head may be that of a dropped table.
 				t.Confirmed = lag.Confirmed
 			}
 		}

@@ -1,14 +1,18 @@
 package tablestest
 
 import (
+	"bytes"
 	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
@@ -101,6 +105,24 @@ func TestFlushDoesNotWaitForAMerge(t *testing.T) {
 		}
 		if isFlushed := c.isFlushed(40); !isFlushed || !isMerging.Load() {
 			t.Errorf("the flush passes: %t; a merge has begun: %t", isFlushed, isMerging.Load())
+		}
+	})
+}
+
+// The table that the broker knows may have been dropped since.
+func TestFlushNeedsTheJournal(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "a")
+		c.wantRows("t", "0:0")
+		c.intercept.Store(new(func(_ int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error) {
+			if bytes.Contains(req.AppendTo(nil), []byte(config.TablesTopic)) {
+				return nil, errFault
+			}
+			return send()
+		}))
+		if c.awaitTrouble("t", "journal"); c.isFlushed(1) {
+			t.Error("the flush passes")
 		}
 	})
 }

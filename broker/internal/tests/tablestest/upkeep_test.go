@@ -263,3 +263,27 @@ func TestVerifyTakesNoUpkeepForDamage(t *testing.T) {
 		}
 	})
 }
+
+// The command would turn the new table off, and report that it is dropped.
+func TestDropOfAReplacedTableIsRefused(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.fill("t", 1)
+		old := c.head("t")
+		c.lake.SetFaults(func(call objectstore.Call) (f objectstore.Fault) {
+			if call.Op == objectstore.OpDelete { // So the old head stays.
+				f.Err = errFault
+			}
+			return f
+		})
+		c.set("t", "moldau.table=off")
+		c.ask(tablestate.Drop, old)
+		c.ask(tablestate.Drop, old)
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:0")
+		_, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Drop, Topic: "t", TableID: old.ID, OnlyCheck: true})
+		if err == nil || !strings.Contains(err.Error(), "dropped already") {
+			t.Errorf("the answer is %v", err)
+		}
+	})
+}
