@@ -97,12 +97,16 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 // committed them may have died, or may still wait for the store.
 func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
 	h := s.journal.known()[t.ID]
-	if h == nil || len(t.Confirmed) == 0 || h.Generation != s.node.Generation || s.checkAdoption(h) != nil || s.checkMayWrite() != nil {
+	if h == nil || len(t.Confirmed) == 0 || !s.mayPublish(h) || s.keeper.IsPublished(ctx, h) {
 		return
 	}
-	if err := s.keeper.PublishIfBehind(ctx, h); err != nil {
+	if err := s.keeper.Publish(ctx, h.ID); err != nil {
 		t.Confirmed, t.Cause, t.Trouble = nil, cmp.Or(t.Cause, string(keeper.CauseStore)), cmp.Or(t.Trouble, err.Error())
 	}
+}
+
+func (s *service) mayPublish(h *plan.Head) bool {
+	return h.Generation == s.node.Generation && s.checkAdoption(h) == nil && s.checkMayWrite() == nil
 }
 
 // readHeads returns the newest heads. If the journal does not answer, it returns the known ones, if any, with the error.

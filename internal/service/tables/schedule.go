@@ -82,6 +82,13 @@ func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) 
 	return source, ok
 }
 
+// leadsMoreThan reports whether this broker leads a partition that it has not led before.
+func (t *topic) leadsMoreThan(before *topic) bool {
+	return !slices.Equal(t.Leaders, before.Leaders) && slices.ContainsFunc(t.Leaders, func(l keeper.Leader) bool {
+		return !slices.ContainsFunc(before.Leaders, func(old keeper.Leader) bool { return old.Partition == l.Partition })
+	})
+}
+
 // job is what appends and upkeep have in common. The lock of the service guards it.
 type job struct {
 	isRunning bool
@@ -109,6 +116,9 @@ type feed struct {
 	// version is the highest that the table had in a job, 0 before the first append, and -1 after checkVersion has failed.
 	// Only the running job uses it.
 	version int64
+
+	// hasInherited means that this broker has got a partition whose last leader may have died between a commit and its hint.
+	hasInherited bool
 
 	isLooking bool      // lookForForks runs.
 	lookedAt  time.Time // When that or a job has begun.
@@ -199,6 +209,7 @@ func (s *service) refreshLocked() broker.Metadata {
 		if f == nil || f.topic.TopicID != t.TopicID || len(t.Leaders) == 0 { // What another broker leads is its trouble.
 			f = &feed{isNew: before != nil && len(t.Leaders) > 0 && (f == nil || f.topic.TopicID != t.TopicID)}
 		}
+		f.hasInherited = f.hasInherited || f.topic != nil && t.leadsMoreThan(f.topic)
 		f.topic, s.mu.feeds[name] = t, f
 	}
 	for name, f := range before {
@@ -391,7 +402,11 @@ func (s *service) findStarts(ctx context.Context, source keeper.Source) map[int3
 func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan struct{}) {
 	ctx, name := s.life, plan.NameOf(t.Topic)
 	source := s.sourceOf(ctx, f, t)
-	if s.journal.known() == nil || flushed != nil {
+	s.mu.Lock()
+	checkHint := f.hasInherited
+	f.hasInherited = false
+	s.mu.Unlock()
+	if s.journal.known() == nil || flushed != nil || checkHint {
 		_, _ = s.journal.Read(ctx) // Append reports the error.
 	}
 	h := s.journal.known().Named(name)
@@ -406,6 +421,9 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		}
 	}
 
+	if checkHint && h != nil && s.mayPublish(h) && !s.keeper.IsPublished(ctx, h) {
+		publish = true
+	}
 	if source.IsCold = lag.IsUndated; isBehind {
 		source.Queue = s.behindThreads.run
 	}

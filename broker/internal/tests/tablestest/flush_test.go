@@ -126,3 +126,19 @@ func TestFlushNeedsTheJournal(t *testing.T) {
 		}
 	})
 }
+
+func TestNewLeaderStoresTheHintOfADeadOne(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		c.createTopic("t", 3)
+		c.produce("t", 1, "a")
+		c.wantRows("t", "1:0")
+		pass(10 * time.Minute)
+		h := c.head("t")
+		c.must(c.lake.Delete(c.ctx(), h.HintKey()))
+		c.must(c.Stop(c.leader("t", 1)))
+		pass(time.Minute)
+		if rows, err := c.currentRows(c.byPath(h.Location())); len(rows) != 1 {
+			t.Errorf("a reader gets %d rows: %v", len(rows), err)
+		}
+	})
+}

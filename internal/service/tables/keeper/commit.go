@@ -183,13 +183,11 @@ func (k *Keeper) Publish(ctx context.Context, id string) error {
 	return err
 }
 
-// PublishIfBehind returns nil only if readers without a catalog get this head or a later one.
-func (k *Keeper) PublishIfBehind(ctx context.Context, h *plan.Head) error {
+// IsPublished reports whether readers without a catalog are known to get this head.
+func (k *Keeper) IsPublished(ctx context.Context, h *plan.Head) bool {
 	hint, _ := objectstore.GetAll(ctx, k.Store, h.HintKey()) // Publish reports a store that is down.
-	if version, err := strconv.ParseInt(string(hint), 10, 64); err == nil && version == h.Version {
-		return nil
-	}
-	return k.Publish(ctx, h.ID)
+	version, err := strconv.ParseInt(string(hint), 10, 64)
+	return err == nil && version == h.Version
 }
 
 // OvertakeCopies commits a version above those that follow the head's in the store. Usually there is none, or another broker has just committed it.
