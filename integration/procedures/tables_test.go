@@ -59,11 +59,13 @@ func playTableStopped(p *player) {
 	p.runStep("tables verify")
 
 	p.run("moldau topics alter orders --unset moldau.table -b $B; echo 102 | moldau produce orders -b $B")
+	p.wantOutput(p.runStep("tables verify"), "has not read 1 later offsets")
 	p.wantOutput(p.run("! moldau topics delete orders -b $B --apply 2>&1"), "no topic was deleted.*it is off")
 	p.wantOutput(p.run("! echo 'topics: [{name: other}]' | moldau apply -f - --delete topics -b $B 2>&1"), "nothing was changed.*it is off")
 	p.run("moldau tables enable orders --mode text -b $B --apply; moldau topics delete orders -b $B --apply")
 	p.awaitStep("tables status", `(?s)ended +102 .*the topic was deleted`)
 
 	p.run("moldau topics create orders -b $B; moldau topics alter orders --set moldau.table=text -b $B")
+	p.wantOutput(p.runStep("tables verify"), "Only the files were checked")
 	p.run("moldau topics delete orders -b $B --apply --no-flush")
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -27,9 +28,9 @@ func verifyTableCommand(a *app) *cobra.Command {
 	var url string
 	c := a.addFormatFlag(&cobra.Command{
 		Use: "verify TOPIC", Short: "Compare a table with its topic, row by row", Args: requireArgs("TOPIC"),
-		Long: "Read all files of a table and all records of its topic on this machine, and check that each committed record has\n" +
-			"exactly one row with its values. It needs credentials for the bucket in the AWS_ variables, and the registry\n" +
-			"for values with a schema. The exit code is 4 if they differ, or if a file is damaged.",
+		Long: "Read all files of a table and all records of its topic on this machine, and check that each committed record below\n" +
+			"the table's end has exactly one row with its values. It needs credentials for the bucket in the AWS_ variables,\n" +
+			"and the registry for values with a schema. The exit code is 4 if they differ, or if a file is damaged.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				report, err := a.verifyTable(ctx, cmd, cl, args[0], url)
@@ -39,11 +40,7 @@ func verifyTableCommand(a *app) *cobra.Command {
 				if w := cmd.OutOrStdout(); a.format == "json" {
 					err = writeJSON(w, report)
 				} else {
-					fmt.Fprintf(w, "%d rows in %d files: %d equal their records, %d cannot be decoded, and the records of %d are gone.\n",
-						report.Rows, report.Files, report.Equal, report.Undecoded, report.Outlived)
-					for _, p := range report.Problems {
-						fmt.Fprintln(w, escaped(p))
-					}
+					printVerification(w, args[0], report)
 				}
 				if report.ProblemCount > 0 {
 					return atRiskError{fmt.Errorf("the table has %d problems; drop it and enable it again to build it from the topic, which loses the rows of records that the topic no longer has", report.ProblemCount)}
@@ -55,6 +52,22 @@ func verifyTableCommand(a *app) *cobra.Command {
 	c.Flags().StringVar(&url, "remote", "", "the `URL` of the tables as this machine reaches them (default: "+config.TablesURL+" of the brokers)")
 	a.registry.registerFlags(c.Flags())
 	return c
+}
+
+func printVerification(w io.Writer, topic string, r keeper.Report) {
+	fmt.Fprintf(w, "%d rows in %d files: %d equal their records, %d cannot be decoded, and the records of %d are gone.\n", r.Rows, r.Files, r.Equal, r.Undecoded, r.Outlived)
+	if r.IsTopicDeleted {
+		fmt.Fprintln(w, "Only the files were checked, because the table's topic was deleted. A new topic of that name has no rows in it.")
+	}
+	if r.UnreadOffsets > 0 {
+		fmt.Fprintf(w, "The table has not read %d later offsets yet; see: moldau tables status %s\n", r.UnreadOffsets, topic)
+	}
+	if r.GapOffsets > 0 {
+		fmt.Fprintf(w, "The table has gaps of %d offsets; see: moldau tables status %s\n", r.GapOffsets, topic)
+	}
+	for _, p := range r.Problems {
+		fmt.Fprintln(w, escaped(p))
+	}
 }
 
 func (a *app) verifyTable(ctx context.Context, cmd *cobra.Command, cl *client.Client, topic, url string) (report keeper.Report, _ error) {

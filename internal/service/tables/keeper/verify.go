@@ -30,6 +30,11 @@ type Report struct {
 	Undecoded int64 `json:"undecoded"`
 	// Outlived rows have no record any more, because of the topic's retention or compaction, or of a fork.
 	Outlived int64 `json:"outlived"`
+	// UnreadOffsets lie between the ends of the table and the last stable offsets. GapOffsets never get a row.
+	UnreadOffsets int64 `json:"unread_offsets"`
+	GapOffsets    int64 `json:"gap_offsets"`
+	// IsTopicDeleted means that only the files were checked.
+	IsTopicDeleted bool `json:"is_topic_deleted"`
 
 	ProblemCount int64    `json:"problem_count"`
 	Problems     []string `json:"problems"` // The first few.
@@ -51,6 +56,7 @@ type Verification struct {
 // FetchSchema, NewFile and Sleep, and one bit of memory for each offset. An error means that it could not finish.
 func (k *Keeper) Verify(ctx context.Context, of Verification) (Report, error) {
 	v := &verifier{Keeper: k, Verification: of, seen: map[offsetBlock]*[blockOffsets / 64]uint64{}, report: Report{Problems: []string{}}}
+	v.report.GapOffsets, v.report.IsTopicDeleted = v.Head.Totals.GapOffsets, v.Source == nil
 	err := v.checkFiles(ctx)
 	if isDamage(err) {
 		v.problemf("%v", err)
@@ -179,12 +185,14 @@ func (v *verifier) checkFile(ctx context.Context, f iceberg.DataFile) error {
 		for row := range b.Rows() {
 			v.report.Rows++
 			switch again := v.see(row.Partition, row.Offset); {
-			case v.Source == nil || v.isInFork(row.Partition, row.Offset):
+			case v.isInFork(row.Partition, row.Offset):
 				v.report.Outlived++
 			case again:
 				v.problemf("partition %d, offset %d: there is more than one row", row.Partition, row.Offset)
 			case row.Offset >= v.Head.Ends[row.Partition].Offset:
 				v.problemf("partition %d, offset %d: the row is beyond the end of the table", row.Partition, row.Offset)
+			case v.Source == nil:
+				v.report.Outlived++
 			case rows[row.Partition] == nil:
 				rows[row.Partition] = map[int64]columns.Row{row.Offset: row}
 			default:
@@ -286,7 +294,12 @@ func (v *verifier) checkEnd(ctx context.Context, partition int32) (stable int64,
 }
 
 func (v *verifier) findMissingRows(ctx context.Context) error {
-	for _, partition := range slices.Sorted(maps.Keys(v.Head.Ends)) {
+	partitions := slices.Collect(maps.Keys(v.Head.Ends))
+	for _, l := range v.Source.Leaders { // Some may have been added while the table was off.
+		partitions = append(partitions, l.Partition)
+	}
+	slices.Sort(partitions)
+	for _, partition := range slices.Compact(partitions) {
 		var stable int64
 		var err error
 		end := v.Head.Ends[partition].Offset
@@ -296,6 +309,7 @@ func (v *verifier) findMissingRows(ctx context.Context) error {
 		} else if stable, err = v.checkEnd(ctx, partition); err != nil {
 			return err
 		}
+		v.report.UnreadOffsets += max(stable-end, 0)
 		if err := v.findMissingRowsIn(ctx, partition, end, max(end, stable)); err != nil {
 			return err
 		}
