@@ -45,6 +45,7 @@ func playTableStopped(p *player) {
 		p.run("echo 101 | moldau produce orders -b $B; ! moldau tables flush orders -b $B --timeout 1s")
 		p.wantOutput(p.run("! moldau topics delete orders -b $B --apply --timeout 1s 2>&1"), "no topic was deleted.*--no-flush")
 		p.awaitStep("tables status", `(?s)waiting.*orders \(store\).*`+p.link())
+		p.wantOutput(p.run("moldau tables drop orders -b $B 2>&1 || true"), "the files may stay")
 	})
 	p.wantOutput(p.runStep("tables flush"), "101 rows")
 	p.wantOutput(p.runStep("tables verify"), "101 equal")

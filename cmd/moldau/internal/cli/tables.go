@@ -110,8 +110,12 @@ func readTable(ctx context.Context, cl *client.Client, topic string) (t topicTab
 	if err != nil {
 		return t, err
 	}
-	if len(all.Tables) == 0 || all.Tables[0].ID == "" { // A table sorts before a topic that waits.
+	if len(all.Tables) == 0 {
 		return t, newNoTableError(topic)
+	}
+	if all.Tables[0].ID == "" { // A table sorts before a topic that waits.
+		return t, &NotFoundError{fmt.Sprintf("the topic %s has no table yet, but gets one as soon as it can; see `moldau tables status %[1]s`, or prevent it with: moldau topics alter %[1]s --unset %s",
+			topic, config.Table)}
 	}
 	t.Table, t.url = all.Tables[0], all.URL
 	t.head, err = plan.DecodeHead(t.Head)
@@ -438,6 +442,7 @@ func (f *tableFlush) try(ctx context.Context) (t tablestate.Table, lacking int64
 }
 
 func resumeTableCommand(a *app) *cobra.Command {
+	var fromStart bool
 	var f consent
 	c := a.addFormatFlag(&cobra.Command{
 		Use: "resume TOPIC", Short: "Let a table go on whose topic has lost records", Args: requireArgs("TOPIC"),
@@ -458,6 +463,9 @@ func resumeTableCommand(a *app) *cobra.Command {
 					done.What = "this cluster takes its files over; if the cluster of the backup still runs, the two destroy the table; " +
 						"the cuts in the former store can soon no longer bring this table back, so make a new backup"
 				case t.head.Diverged != nil:
+					if f.isGiven() && !fromStart && hasUnplacedFork(t.head) {
+						return fmt.Errorf("nothing was changed, because all records of a partition may get a second row: %s; add --from-start if you accept that", describeResume(t.head))
+					}
 					done.What = describeResume(t.head)
 				default:
 					fmt.Fprintf(cmd.ErrOrStderr(), "the table %s has not diverged\n", t.Name)
@@ -470,12 +478,26 @@ func resumeTableCommand(a *app) *cobra.Command {
 				if err := askAnyBroker(ctx, cl, q); err != nil {
 					return err
 				}
-				return a.printChanges(cmd, true, done)
+				return errors.Join(a.printChanges(cmd, true, done), checkResumed(ctx, cl, t.Topic))
 			})
 		},
 	})
+	c.Flags().BoolVar(&fromStart, "from-start", false, "go on although the fork of a partition is not found yet, so that it is read from its start")
 	f.registerFlags(c)
 	return c
+}
+
+func hasUnplacedFork(h *plan.Head) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(h.Diverged)), func(at plan.End) bool { return at.Denied != nil })
+}
+
+// checkResumed fails if a table has a second reason to stop, or if the brokers disagree about the first.
+func checkResumed(ctx context.Context, cl *client.Client, topic string) error {
+	t, err := readTable(ctx, cl, topic)
+	if err == nil && t.State() == tablestate.Stopped {
+		return atRiskError{fmt.Errorf("the table is still stopped (%s): %s", t.Cause, escaped(t.Trouble))}
+	}
+	return nil // The change is made, whether or not the status answers.
 }
 
 func describeResume(h *plan.Head) string {
@@ -503,6 +525,9 @@ func dropTableCommand(a *app) *cobra.Command {
 					return err
 				}
 				done := change{Action: "delete", Kind: "table", Name: "kafka." + t.Name, What: fmt.Sprintf("%d rows, %s in %s", t.Rows, units.FormatBytes(t.Bytes), t.Location)}
+				if t.Cause == string(keeper.CauseCopy) || t.Cause == string(keeper.CauseStore) {
+					done.What += "; the files may stay, because: " + escaped(t.Trouble)
+				}
 				if !f.isGiven() {
 					return a.preview(cmd, f, a.bootstrap, done)
 				}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 // The cluster has no tables, so each flush fails.
@@ -59,6 +63,44 @@ func TestNoTopicIsDeletedThatMayHaveATable(t *testing.T) {
 					t.Errorf("after %d questions the command returns %v, and the topics are %v", hook.Count(), err, c.Topics())
 				}
 			})
+		})
+	}
+}
+
+// The broker always answers with the same stopped table.
+func TestTableCommandsClaimNoFalseSuccess(t *testing.T) {
+	stoppedAt := func(fork plan.End) tablestate.Table {
+		h := plan.Head{Format: 1, Identity: plan.Identity{ID: strings.Repeat("0", 36), Name: "a", Topic: "a"}, Ends: map[int32]plan.End{}, Diverged: map[int32]plan.End{0: fork}}
+		return tablestate.Table{ID: h.ID, Topic: "a", Cause: "diverged", Head: h.Encode()}
+	}
+	for _, tc := range []struct {
+		line, want string
+		table      tablestate.Table
+		isSent     bool
+	}{
+		{"resume a --apply", "still stopped", stoppedAt(plan.End{Offset: 3}), true},
+		{"resume a --apply", "add --from-start", stoppedAt(plan.End{Denied: new(plan.End)}), false},
+		{"resume a --apply --from-start", "still stopped", stoppedAt(plan.End{Denied: new(plan.End)}), true},
+		{"drop a --apply", "--unset moldau.table", tablestate.Table{Topic: "a", Mode: "raw"}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := brokertest.Start(t, brokertest.Topic("a", 1))
+			var isSent atomic.Bool
+			c.On(kmsg.DescribeCluster).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
+				if q, _ := tablestate.RequestField.Get(&req.Body.(*kmsg.DescribeClusterRequest).UnknownTags); q.TableID != "" {
+					isSent.Store(true)
+				}
+				resp := req.Body.ResponseKind().(*kmsg.DescribeClusterResponse)
+				tablestate.ReplyField.Put(&resp.UnknownTags, tablestate.Reply{Tables: []tablestate.Table{tc.table}})
+				return resp, nil
+			})
+			cmd := tablesCommand(&app{bootstrap: c.Addr(), timeout: 3 * time.Second, dial: c.Dial})
+			cmd.SetArgs(strings.Fields(tc.line))
+			cmd.SetOut(io.Discard)
+			cmd.SetErr(io.Discard)
+			if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), tc.want) || isSent.Load() != tc.isSent {
+				t.Errorf("%s returns %v; it has sent the change: %t", tc.line, err, isSent.Load())
+			}
 		})
 	}
 }
