@@ -58,8 +58,9 @@ func (l *Log) EpochForOffset(offset int64) int32 {
 // loadEpochs reads the leader epoch file. "was" is the log's state as saved at the last shutdown, or
 // nil. If the epoch file has changed since then but the .log files have not, loadEpochs uses the
 // saved epochs. Otherwise, if the file is damaged or contradicts the batches, it rebuilds the epochs
-// from the batches.
-func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *shutdownManifestEntry) error {
+// from the batches. The recovery scan does that for the segments from the index scannedFrom on.
+func (l *Log) loadEpochs(all []*segment.Segment, scannedFrom int, files fileStatsByName, start int64, was *shutdownManifestEntry) error {
+	segs := all[:scannedFrom]
 	list, err := checkpoint.ReadLeaderEpochs(l.store.fs, l.filePath(checkpoint.LeaderEpochs))
 	reason := errIfCheckpointCorrupt(err)
 	if reason == nil && err != nil {
@@ -70,6 +71,11 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 	} else if reason == nil {
 		if files[checkpoint.LeaderEpochs].sizeBytes == 0 {
 			start = 0 // The file is lost, so any batch with an epoch contradicts it.
+		}
+		if was == nil {
+			if list, l.mu.epochsDirty, err = extendEpochsTo(start, list, all); err != nil {
+				return err
+			}
 		}
 		if reason, err = checkEpochsMatchSegment(list, segs, start); err != nil {
 			return err
@@ -88,6 +94,32 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 		l.store.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)), slog.Any("reason", reason))
 	}
 	return nil
+}
+
+// extendEpochsTo adds the epochs of the batches between the log start and the first entry of a stored list. The list is cut at
+// the log start, and a crash can bring an earlier start back. A rebuild of the whole list would lose the epochs in gaps.
+func extendEpochsTo(start int64, list checkpoint.LeaderEpochList, segs []*segment.Segment) (_ checkpoint.LeaderEpochList, changed bool, _ error) {
+	if len(list) == 0 || list[0].Start <= start {
+		return list, false, nil
+	}
+	var longer checkpoint.LeaderEpochList
+	for i := 0; i < len(segs) && segs[i].BaseOffset() < list[0].Start; i++ {
+		err := segs[i].ForEachBatchHeader(func(h batch.Batch) bool {
+			isBefore := h.BaseOffset() < list[0].Start && h.LeaderEpoch() >= 0 // Whole segments of old formats have no epochs.
+			if isBefore && h.LeaderEpoch() <= list[0].Epoch {
+				longer.Assign(h.LeaderEpoch(), h.BaseOffset())
+			}
+			return isBefore
+		})
+		if err != nil {
+			return nil, false, err
+		}
+	}
+	changed = len(longer) > 0
+	for _, e := range list {
+		longer.Assign(e.Epoch, e.Start)
+	}
+	return longer, changed, nil
 }
 
 // CorrectEpochsAt compares the list of leader epochs with the batches around an offset, and reports whether it has rebuilt

@@ -52,16 +52,7 @@ func (l *Log) findGapEpochs(batches []byte, ofLeader []EpochEntry) (found []Epoc
 func (l *Log) storeGapEpochs(epochs []EpochEntry) error {
 	l.mu.Lock()
 	l.mu.epochsDirty, l.mu.epochWaits = l.mu.epochsDirty || l.mu.epochWaits, false // See assignGapEpochs.
-	mustWrite := l.mu.epochsDirty || len(epochs) > 0
 	l.mu.Unlock()
-	if s := l.Store(); mustWrite && l.LocalStartOffset() > 0 { // The list is cut at the log start, so a crash must not bring an earlier start back.
-		s.pointsFile.Lock()
-		err := s.writeStartOffsetsLocked()
-		s.pointsFile.Unlock()
-		if err != nil {
-			return err
-		}
-	}
 	return l.writeEpochs(epochs...)
 }
 

@@ -108,15 +108,19 @@ func TestPatchKeepsTheEpochsInLaterGaps(t *testing.T) {
 	}
 }
 
-func TestCrashAfterAGapBringsNoRecordsWithoutAnEpochBack(t *testing.T) {
-	disk, config := vfs.NewMemFS(), Config{Compact: true, SegmentBytes: 100}
-	s, l := openLog(t, disk, config)
-	appendCopies(t, l, 3, plainBatch(1, t0, "v"))
-	l.SetHighWatermark(3)
-	closeStore(t, s)
-	_, l = openLog(t, disk, config)
-	mustSucceed(t, errors.Join(l.AdvanceStartOffset(2), l.AppendAsFollower(t0, batchesInEpochs(9, 10))))
-	if _, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), config); l.EpochForOffset(l.LocalStartOffset()) < 0 {
-		t.Errorf("the log starts at %d, and has the epochs %v", l.LocalStartOffset(), l.Epochs())
+func TestRecordsThatACrashBringsBackHaveTheirEpochs(t *testing.T) {
+	for _, config := range []Config{{Compact: true}, {Compact: true, SegmentBytes: 100}} {
+		disk := vfs.NewMemFS()
+		s, l := openLog(t, disk, config)
+		for i := range int64(4) {
+			mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(min(i, 2), i)))
+		}
+		l.SetHighWatermark(4)
+		closeStore(t, s)
+		_, l = openLog(t, disk, config)
+		mustSucceed(t, errors.Join(l.AdvanceStartOffset(3), l.AppendAsFollower(t0, batchesInEpochs(9, 10), epochList(5, 6)...)))
+		if _, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), config); fmt.Sprint(l.Epochs()) != "[{0 0} {1 1} {2 2} {5 6} {9 10}]" {
+			t.Errorf("the log starts at %d, and has the epochs %v", l.LocalStartOffset(), l.Epochs())
+		}
 	}
 }

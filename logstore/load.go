@@ -81,9 +81,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if !clean {
 		scannedFrom = (&logState{segments: segs}).segmentIndexOf(p.flushed)
 	}
-	// Load the leader epochs only for the segments before scannedFrom. The recovery scan finds
-	// the epochs of the later segments.
-	if err := l.loadEpochs(segs[:scannedFrom], found.files, p.start, was); err != nil {
+	if err := l.loadEpochs(segs, scannedFrom, found.files, p.start, was); err != nil {
 		return err
 	}
 	var scanned *producer.StateManager
