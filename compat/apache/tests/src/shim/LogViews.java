@@ -73,7 +73,9 @@ public class LogViews {
     }
 
     private PartitionRegistration registration(TopicPartition p) {
-        TopicImage t = node.metadata.image().topics().getTopic(p.topic());
+        MetadataImage image =
+                node.broker || node.imageAtStop == null ? node.metadata.image() : node.imageAtStop;
+        TopicImage t = image.topics().getTopic(p.topic());
         return t == null ? null : t.partitions().get(p.partition());
     }
 

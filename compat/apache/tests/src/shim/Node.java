@@ -29,6 +29,9 @@ public class Node {
     final int id;
     volatile String metadataDir;
     volatile int adminPort;
+    // Kafka's broker never learns of its own fencing after an uncontrolled stop. Ours can, because
+    // that takes milliseconds. A test would then take the stopped leader for a follower.
+    volatile org.apache.kafka.image.MetadataImage imageAtStop;
     private final boolean combined;
     private final Path log, ready;
     private Process process;
@@ -98,6 +101,9 @@ public class Node {
     /** A combined process cannot stop only its broker, so it starts again as a controller. */
     public synchronized void stopBroker(boolean kill) {
         boolean teardown = Thread.currentThread().getName().startsWith("kafka-cluster-test-kit-");
+        if (broker)
+            imageAtStop =
+                    shared.brokerConfig().controlledShutdownEnable() ? null : metadata.image();
         broker = false;
         if (combined && teardown || !hasBrokerRole) return;
         stop(kill);
