@@ -332,8 +332,10 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	case state.ToBucket:
 		err = p.owner.bucketStart.ResetLog()
 	default:
-		t.Offset = p.startOfBatch(t.Offset)
-		if err = p.noteTruncationOfCompactedLocked(now, t); err == nil {
+		if t.Offset, err = p.startOfBatch(t.Offset); err == nil {
+			err = p.noteTruncationOfCompactedLocked(now, t)
+		}
+		if err == nil {
 			err = truncate(t.Offset)
 		}
 		if err == nil && p.log.IsOvertaken() { // A leader may have records there, and a comparison ends at the last batch.
@@ -360,17 +362,20 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 
 // startOfBatch returns the first offset of the batch that contains an offset, or else that offset. A leader of another history can name
 // an offset within a batch, if its log starts there. The whole batch is cut off then, so its first offsets must be fetched again.
-func (p *Partition) startOfBatch(offset int64) int64 {
+func (p *Partition) startOfBatch(offset int64) (int64, error) {
 	start := p.LocalStartOffset()
 	if offset <= start || offset >= p.LogEndOffset() {
-		return offset
+		return offset, nil
 	}
-	for b, err := range p.log.Batches(offset, offset+1) {
+	for b, err := range p.log.Batches(offset, offset+1) { // It checks the base offset of a batch that begins elsewhere.
 		if err == nil {
-			return max(min(b.BaseOffset(), offset), start)
+			return max(min(b.BaseOffset(), offset), start), nil
+		}
+		if isErrorOfType[*logstore.StorageError](err) { // A hole stays, and its repair brings the first offsets.
+			return 0, err
 		}
 	}
-	return offset
+	return offset, nil
 }
 
 // flush syncs the log and reports the synced offset to the replication state. Concurrent

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -453,6 +455,23 @@ func TestFollowerCopiesABatchThatATruncationHasSplit(t *testing.T) {
 		replicateOnce(t, leader, follower)
 		if got, want := storedValues(t, p), storedValues(t, leader.partition()); got != want {
 			t.Errorf("the follower has %q, and the leader %q", got, want)
+		}
+	})
+}
+
+// A cut at the offset itself would leave a gap in the place of the batch's first record.
+func TestReadErrorDoesNotSplitABatch(t *testing.T) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+		leader, follower := c.homes[0], c.homes[1]
+		mustProduce(t, leader.partition(), "a")
+		mustProduce(t, leader.partition(), "b", "c")
+		replicateOnce(t, leader, follower)
+		p := follower.partition()
+		ask, _, _ := p.NextFetchRequest(time.Now())
+		follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpRead, Path: "*.log", Err: syscall.ENOMEM, Times: 1})
+		p.OnFetchResponse(time.Now(), state.FetchResponseReceived{Request: ask, Diverging: &state.EpochEndOffset{End: 2}}, nil)
+		if p.LogEndOffset() != 3 {
+			t.Errorf("the log ends at %d", p.LogEndOffset())
 		}
 	})
 }
