@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -178,6 +179,7 @@ func (c *command) recopy(ctx context.Context) error {
 	}
 	if len(chosen) == 0 {
 		c.note("no topic is diverged or stale; name the topics to copy again")
+		c.repeatWarnings()
 		return nil
 	}
 	if handedOver := w.HandedOver(chosen); len(handedOver) > 0 {
@@ -200,13 +202,14 @@ func (c *command) recopy(ctx context.Context) error {
 	if c.describeDiscarded(ctx, chosen, chosen); !c.mayHaveOwnRecords(chosen) && c.spec.Choice.Groups != "" {
 		c.warnOfPromotedInput(chosen) // The source may have lost results for which it had given those offsets.
 		if moved := c.groups.Moved(); len(moved) > 0 {
-			c.note("WARNING: the groups %s keep their own offsets; if the source no longer has what they have written to these topics, delete them here", plan.Abridge(moved))
+			c.note("WARNING: the groups %s keep their own offsets in other topics; if the source no longer has what they have written to these topics, delete them here", plan.Abridge(moved))
 		}
 	}
+	c.warnOfOwnOffsets(ctx, chosen)
 	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
 		return nil
 	}
-	if err := c.noteDiscarded(chosen); err != nil {
+	if err := cmp.Or(c.storeWarnings(), c.noteDiscarded(chosen)); err != nil {
 		return err
 	}
 	spec := c.spec
@@ -224,6 +227,21 @@ func (c *command) recopy(ctx context.Context) error {
 		return fmt.Errorf("%s was not replaced, because the source does not tell its settings now; run the command again", chosen[i])
 	}
 	return nil
+}
+
+// warnOfOwnOffsets names the groups whose work here is forgotten when the topics are replaced.
+func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
+	local, share, err := c.readLocalGroups(ctx, allGroups())
+	moved := c.groups.Moved()
+	own := local.GroupsIn(topics, func(group string, o plan.Offset) bool {
+		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group)) // A start has no origin.
+	})
+	if len(own) > 0 {
+		c.note("WARNING: the groups %s lose their own offsets in the topics that are copied again, and get those of the source or none; so they can repeat or skip records", plan.Abridge(own))
+	}
+	if err != nil {
+		c.note("some groups here cannot be read, and may lose offsets of their own: %v", err)
+	}
 }
 
 // describeDiscarded is for topics that are copied again. The same command makes mirrors of the converted ones.

@@ -83,12 +83,19 @@ func (c *command) ageReply(since time.Time) {
 	}
 }
 
-const maxWarningBytes = 64 << 10
+const (
+	maxWarningBytes = 64 << 10
+	// recopyWarning begins the stored warnings of recopy. In the answer to a promotion, their advice would seem to be about its topics.
+	recopyWarning = "WARNING of the recopy at "
+)
 
 // storeWarnings adds those of the reply to the stored ones. The oldest ones make room.
 func (c *command) storeWarnings() error {
 	spec := c.spec
 	for _, note := range c.reply.Notes {
+		if c.Action == mirrorstate.Recopy {
+			note = strings.Replace(note, "WARNING", recopyWarning+time.Now().UTC().Format(time.RFC3339), 1)
+		}
 		if line := inOneLine(note) + "\n"; strings.HasPrefix(note, "WARNING") && !strings.Contains(spec.Warnings, line) {
 			spec.Warnings += line
 		}
@@ -102,13 +109,20 @@ func (c *command) storeWarnings() error {
 	return c.storeSpec(spec)
 }
 
-// repeatOutcome adds what the earlier promotions have answered, for the topics or for all, if the reply lacks it.
-func (c *command) repeatOutcome(w plan.World, topics []string) {
+// repeatWarnings adds the stored ones that the reply lacks. The answer of their command may have been lost.
+func (c *command) repeatWarnings() {
 	for line := range strings.Lines(c.spec.Warnings) {
+		if strings.HasPrefix(line, recopyWarning) != (c.Action == mirrorstate.Recopy) {
+			continue
+		}
 		if line = strings.TrimSuffix(line, "\n"); !slices.ContainsFunc(c.reply.Notes, func(note string) bool { return inOneLine(note) == line }) {
 			c.note("%s", strings.Replace(line, "WARNING:", "WARNING of an earlier promotion:", 1))
 		}
 	}
+}
+
+// repeatEnds adds the ends that the earlier promotions have answered, for the topics or for all.
+func (c *command) repeatEnds(w plan.World, topics []string) {
 	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
 		if !c.topics[name].IsPromoted() || w.IsMirror(name) || w.HasLostPromoted(name) || len(topics) > 0 && !slices.Contains(topics, name) {
 			continue
@@ -217,6 +231,10 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	}
 	if unseen := c.groups.Recall(w, local, unread); len(unseen) > 0 {
 		c.note("WARNING: the groups %s have begun to work here since the last look, and keep their own offsets; if they were only tried here, they skip records, so reset their offsets", plan.Abridge(unseen))
+	}
+	chosen, _ := plan.NewPattern(c.spec.Choice.Groups)
+	if left := local.GroupsIn(topics, func(group string, o plan.Offset) bool { return o.IsCopy && !chosen.Matches(group) }); len(left) > 0 {
+		c.note("WARNING: the groups %s keep old offsets, because --groups leaves them out; they repeat records, or skip some if the log now begins later", plan.Abridge(left))
 	}
 	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics); len(ahead) > 0 {
 		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", plan.Abridge(ahead))

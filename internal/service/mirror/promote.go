@@ -55,9 +55,10 @@ func (c *command) promote(ctx context.Context) error {
 	}
 	if err == nil {
 		c.warnOfDeleted(w)
+		c.repeatWarnings()
 	}
 	if err == nil && (c.SourceIsLost || len(c.reply.Changes) == 0) {
-		c.repeatOutcome(w, c.Topics)
+		c.repeatEnds(w, c.Topics)
 	}
 	if err == nil && c.SourceIsLost {
 		err = c.giveUpFollowing()
@@ -99,6 +100,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 	if err := c.checkLastBatches(ctx, topics); err != nil {
 		return refusePromotion("%w", err)
 	}
+	c.warnOfUnchosenGroups(ctx, topics) // Before the last look at the source, because it may take seconds.
 	if c.Reverse == "" {
 		return c.promoteAtRest(ctx, round, topics, named)
 	}
@@ -305,13 +307,28 @@ func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics
 	c.warnOfTombstones(c.askLeaders(ctx, nil, false), topics)
 	c.noteMovedGroups(round.GroupsOf(topics))
 	if orphans := c.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
-		c.note("%s", describeOrphans(orphans))
+		c.note("WARNING: %s", describeOrphans(orphans))
 	}
 	if hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil }); len(hidden) > 0 {
 		c.note("WARNING: %s. Nor does anything show whether they are mirrors at the source, which may lack records", describeUnreadSettings(hidden))
 	}
 	if len(round.Share) > 0 {
 		c.note("%s", describeShareGroups(round.Share))
+	}
+}
+
+// warnOfUnchosenGroups finds a mistake in --groups. Such groups are outside the promise, so an error refuses nothing.
+func (c *command) warnOfUnchosenGroups(ctx context.Context, topics []string) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	chosen, _ := plan.NewPattern(c.spec.Choice.Groups)
+	listed, share, unlisted := listGroups(ctx, c.source, allGroups())
+	offsets, unread := readOffsets(ctx, c.source, slices.DeleteFunc(slices.Collect(maps.Keys(listed)), chosen.Matches), share, asCommitted)
+	if left := offsets.GroupsIn(topics, func(string, plan.Offset) bool { return true }); len(left) > 0 {
+		c.note("WARNING: the source's groups %s do not get their offsets here, because --groups leaves them out; if they move, they skip or repeat records", plan.Abridge(left))
+	}
+	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+		c.note("it is not known whether groups that --groups leaves out read these topics: %v", err)
 	}
 }
 

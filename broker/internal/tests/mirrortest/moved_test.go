@@ -611,3 +611,30 @@ func TestRefusedCopyEndsWithTheOffsetOfTheSource(t *testing.T) {
 		b.do(mirrorstate.Promote, "a")
 	})
 }
+
+func TestDisasterNamesCopiesThatNoLongerFollow(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.commit("g", "t", 0)
+		b.awaitOffset("g", "t", 0)
+		b.choose("a", mirrorstate.Choice{Topics: ".*"})
+		sleep(time.Minute)
+		if notes := b.promoteAfterLoss("a").Notes; !strings.Contains(fmt.Sprint(notes), "WARNING: the groups g keep old offsets") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}
+
+// The second promotion must repeat the warning, because the answer to the first may have been lost.
+func TestPromotionNamesGroupsThatWereNeverChosen(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		b.choose("a", mirrorstate.Choice{Topics: ".*", Groups: "app-*"})
+		a.createTopic("u", 1)
+		a.commit("app-1", "t", 0)
+		sleep(time.Minute)
+		for _, topic := range []string{"t", "u"} {
+			if notes := b.do(mirrorstate.Promote, "a", topic).Notes; !strings.Contains(fmt.Sprint(notes), "groups app-1 do not get their offsets") {
+				t.Errorf("the notes for %s are %q", topic, notes)
+			}
+		}
+	})
+}

@@ -422,8 +422,16 @@ func TestRecopyNamesTheGroupsThatKeepTheirOffsets(t *testing.T) {
 		b.awaitOffset("g", "in", 1)
 		b.commit("g", "in", 1)
 		sleep(10 * time.Second)
-		if notes := fmt.Sprint(b.do(mirrorstate.Recopy, "a", "out").Notes); !strings.Contains(notes, "WARNING: the groups g keep") {
+		if notes := fmt.Sprint(b.do(mirrorstate.Recopy, "a", "out").Notes); !strings.Contains(notes, "WARNING: the groups g keep") || strings.Contains(notes, "g lose") {
 			t.Errorf("the notes are %s", notes)
+		}
+		for _, topics := range [][]string{{"in"}, nil} { // The second run finds nothing to do, as after a lost answer.
+			if notes := fmt.Sprint(b.do(mirrorstate.Recopy, "a", topics...).Notes); !strings.Contains(notes, "the groups g lose their own offsets") {
+				t.Errorf("the notes for %v are %s", topics, notes)
+			}
+		}
+		if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); strings.Contains(notes, "g lose") {
+			t.Errorf("the promotion has the notes %s", notes)
 		}
 	})
 }

@@ -63,6 +63,11 @@ func (a *app) newMirrorChange(c *mirrorstate.Command, short string) *cobra.Comma
 			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
 				reply, err := send(*c)
 				if err != nil && (len(reply.Changes) == 0 || c.Action != mirrorstate.Promote || !c.Apply) {
+					for _, note := range reply.Notes {
+						if c.Apply && strings.HasPrefix(note, "WARNING") { // A part of the change may be made.
+							fmt.Fprintln(cmd.ErrOrStderr(), "note:", forTerminal(note))
+						}
+					}
 					return err
 				}
 				if err = cmp.Or(a.printMirrorReply(cmd, reply, c.Apply), err); err != nil || c.Apply || len(reply.Changes) == 0 {

@@ -33,6 +33,20 @@ func (o Offsets) of(group string, p client.TopicPartition) Offset {
 	return Offset{At: NoOffset}
 }
 
+// GroupsIn lists the groups that have an offset in one of the topics for which counts is true. Both lists are sorted.
+func (o Offsets) GroupsIn(topics []string, counts func(group string, at Offset) bool) (groups []string) {
+	for group, partitions := range o {
+		for p, at := range partitions {
+			if _, found := slices.BinarySearch(topics, p.Topic); found && counts(group, at) {
+				groups = append(groups, group)
+				break
+			}
+		}
+	}
+	slices.Sort(groups)
+	return groups
+}
+
 // Keep removes the offsets of the other partitions, and the groups that are left without any.
 func (o Offsets) Keep(keep func(topic string, index int32) bool) {
 	maps.DeleteFunc(o, func(_ string, offsets map[client.TopicPartition]Offset) bool {

@@ -32,7 +32,7 @@ type Spec struct {
 	IsHandingOver bool `json:"is_handing_over,omitempty"`
 	// Taken has the chosen topics of which this cluster has had another one of that name, until their mirrors are made. Spaces part them.
 	Taken string `json:"taken,omitempty"`
-	// Warnings has those of the promotions, one in a line. The answer with them may have been lost.
+	// Warnings has those of the promotions and of recopy, one in a line. The answer with them may have been lost.
 	Warnings string `json:"warnings,omitempty"`
 }
 
