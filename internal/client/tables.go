@@ -119,43 +119,68 @@ func joinTables(a, b tablestate.Table) tablestate.Table {
 	return joined
 }
 
-// TableMode tells whether the deletion of a topic would end a table. It returns the topic's moldau.table if that is on,
-// config.TableOff if a table is paused, and else "". Missing rights are no error, because a deletion needs none of them.
-func (cl *Client) TableMode(ctx context.Context, topic string) (string, error) {
-	r := TopicResource(topic)
-	switch found, err := cl.ReadSettings(ctx, AnyBroker, []Resource{r}, config.Table); {
-	case errors.Is(err, kerr.InvalidTopicException):
-		return "", nil
-	case errors.Is(err, kerr.TopicAuthorizationFailed):
-	case err != nil:
-		return "", err
-	case found[r] == nil:
-		return "", errors.New("the broker's answer lacks the topic")
-	case config.AsksForTable(found[r][config.Table].Value):
-		return found[r][config.Table].Value, nil
+// TableModes tells which tables the deletion of some topics would end. It returns moldau.table by topic, and config.TableOff for a
+// table that is paused. Missing rights are no error, because a deletion needs none of them. Each request has the client's timeout.
+func (cl *Client) TableModes(ctx context.Context, topics ...string) (map[string]string, error) {
+	modes := map[string]string{}
+	if len(topics) == 0 {
+		return modes, nil
 	}
-	return cl.tableModeByStatus(ctx, topic)
+	tables, err := cl.listTables(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range tables {
+		if !t.IsTopicDeleted && slices.Contains(topics, t.Topic) {
+			modes[t.Topic] = t.Mode
+		}
+	}
+	for _, topic := range topics {
+		switch setting, err := cl.readTableSetting(ctx, topic); {
+		case err != nil:
+			return nil, fmt.Errorf("topic %s: %w", topic, err)
+		case config.AsksForTable(setting.Value):
+			modes[topic] = setting.Value
+		case setting.IsOwn && modes[topic] == "":
+			if _, err := cl.listTables(ctx, topic); err != nil { // Without the right Read, the list has left its table out.
+				modes[topic] = config.TableOff
+			}
+		}
+	}
+	return modes, nil
 }
 
-func (cl *Client) tableModeByStatus(ctx context.Context, topic string) (string, error) {
+func (cl *Client) readTableSetting(ctx context.Context, topic string) (Setting, error) {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	r := TopicResource(topic)
+	found, err := cl.ReadSettings(ctx, AnyBroker, []Resource{r}, config.Table)
+	switch {
+	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.InvalidTopicException):
+		return Setting{}, nil
+	case err == nil && found[r] == nil:
+		return Setting{}, errors.New("the broker's answer lacks it")
+	}
+	return found[r][config.Table], err
+}
+
+// listTables asks any broker for the tables of a topic, or with "" for all. A cluster without the service has none.
+func (cl *Client) listTables(ctx context.Context, topic string) ([]tablestate.Table, error) {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
 	versions, err := SendToBroker[*kmsg.ApiVersionsResponse](ctx, cl, AnyBroker, newVersionsRequest())
 	if err != nil || !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == kmsg.DescribeCluster.Int16() }) {
-		return "", err // Before Kafka 2.8.
+		return nil, err // Kafka has that request since 2.8.
 	}
 	req := kmsg.NewPtrDescribeClusterRequest()
 	tablestate.RequestField.Put(&req.UnknownTags, tablestate.Request{Action: tablestate.Status, Topic: topic})
 	resp, err := SendToBroker[*kmsg.DescribeClusterResponse](ctx, cl, AnyBroker, req)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	reply, err := readTablesReply(resp, "a broker")
-	if _, isRefusal := errors.AsType[*TablesRefusal](err); isRefusal || errors.Is(err, ErrNoTables) {
-		return "", nil
+	if errors.Is(err, ErrNoTables) {
+		return nil, nil
 	}
-	for _, t := range reply.Tables {
-		if !t.IsTopicDeleted {
-			return t.Mode, nil
-		}
-	}
-	return "", err
+	return reply.Tables, err
 }

@@ -94,9 +94,9 @@ func deleteTopic(v *userRequest) (string, error) {
 	if err := v.requireQuorum(); err != nil {
 		return "", err
 	}
-	if mode, err := v.kafka.TableMode(v.ctx, v.formValue("topic")); err != nil {
+	if modes, err := v.kafka.TableModes(v.ctx, v.formValue("topic")); err != nil {
 		return "", err
-	} else if mode != "" { // A flush can take longer than a page may.
+	} else if len(modes) > 0 { // A flush can take longer than a page may.
 		return "", newHTTPError(http.StatusConflict, "Nothing was deleted, because this topic's table may lack records. The command moldau topics delete flushes it first.")
 	}
 	result, err := v.kafka.DeleteTopic(v.ctx, v.formValue("topic"))

@@ -349,26 +349,20 @@ func (f *tableFlush) readWanted(ctx context.Context) error {
 
 // flushBeforeDeletion flushes the tables of those topics that have one. It fails for a table that is off.
 func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics []string) error {
-	flush := func(topic string) error {
-		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-		defer cancel()
-		mode, err := cl.TableMode(ctx, topic)
-		switch {
-		case err != nil:
-			err = fmt.Errorf("the cluster does not tell whether there is one: %w", err)
-		case mode == config.TableOff:
+	modes, err := cl.TableModes(cmd.Context(), topics...)
+	if err != nil {
+		return fmt.Errorf("no topic was deleted, because the cluster does not tell which have a table: %w; `moldau topics delete --no-flush` does not ask", err)
+	}
+	for _, topic := range slices.Sorted(maps.Keys(modes)) {
+		if modes[topic] == config.TableOff {
 			err = fmt.Errorf("it is off; turn it on with `moldau tables enable %s`, or drop it", topic)
-		case mode != "":
+		} else {
+			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 			_, err = a.flushTable(ctx, cmd, cl, topic)
+			cancel()
 		}
 		if err != nil {
-			return fmt.Errorf("no topic was deleted, because a table of %s may lack records: %w; to give those up, run: moldau topics delete %[1]s --no-flush", topic, err)
-		}
-		return nil
-	}
-	for _, topic := range topics {
-		if err := flush(topic); err != nil {
-			return err
+			return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; to give those up, run: moldau topics delete %[1]s --no-flush", topic, err)
 		}
 	}
 	return nil

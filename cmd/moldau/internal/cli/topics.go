@@ -307,6 +307,10 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 	if err != nil {
 		return nil, err
 	}
+	modes, tableErr := adm.TableModes(ctx, names...)
+	if !noFlush {
+		err = tableErr
+	}
 	internal := adm.InternalTopics(ctx)
 	for _, t := range topics.Sorted() {
 		if t.Err != nil {
@@ -326,12 +330,10 @@ func describeTopicDeletions(ctx context.Context, adm *client.Client, names []str
 		if internal.Has(t.Topic) {
 			what += "; it is internal, so the cluster or its schema registry needs it"
 		}
-		switch mode, tableErr := adm.TableMode(ctx, t.Topic); {
-		case tableErr == nil && mode == "":
+		switch mode := modes[t.Topic]; {
+		case mode == "":
 		case noFlush:
-			what += "; a table of it never gets the records that it lacks"
-		case tableErr != nil:
-			err = errors.Join(err, tableErr)
+			what += "; its table never gets the records that it lacks"
 		case mode == config.TableOff:
 			what += "; its table is off, so turn it on first, drop it, or add --no-flush"
 		default:
