@@ -421,8 +421,8 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 		}
 	}
 
-	if checkHint && h != nil && s.mayPublish(h) && !s.keeper.IsPublished(ctx, h) {
-		publish = true
+	if checkHint && !publish && h != nil && s.mayPublish(h) { // On a thread, because a thousand tables may come at once.
+		_ = s.runAppend(ctx, false, urgent, func() error { publish = !s.keeper.IsPublished(ctx, h); return nil })
 	}
 	if source.IsCold = lag.IsUndated; isBehind {
 		source.Queue = s.behindThreads.run
