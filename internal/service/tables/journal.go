@@ -112,6 +112,10 @@ func (r *replayer) Apply(offset, _ int64, in *batch.Record) {
 				slog.String("table", h.Name), slog.String("folder", old.Location()), runbook.TableStopped.Attr())
 			delete(r.heads, old.ID)
 		}
+		for _, folder := range h.Forgotten {
+			r.log.Warn("a table may lack rows of an earlier table of its topic, which this cluster does not know",
+				slog.String("table", h.Name), slog.String("folder", h.URL(folder)), runbook.TableStopped.Attr())
+		}
 	}
 	r.heads[id] = h
 }

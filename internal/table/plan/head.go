@@ -44,6 +44,8 @@ type Head struct {
 	// transaction that may have another outcome now is open there. It is nil unless the table has stopped.
 	Diverged map[int32]End `json:"shared_ends,omitempty"`
 	Dropped  *Drop         `json:"dropped,omitempty"`
+	// Forgotten has the folders of other tables of this topic that the journal lacked when this one was made.
+	Forgotten []string `json:"forgotten,omitempty"`
 
 	Unmerged     int   `json:"unmerged,omitzero"`      // The manifests of appends that upkeep has not seen.
 	MergeIsDue   bool  `json:"merge_is_due,omitzero"`  // Upkeep has left a merge for its next step.
@@ -149,8 +151,11 @@ func NameOf(topic string) string {
 
 // Folder returns the folder of all files in the store. It has a part of the id, so that a table of the same name never
 // meets the files of an earlier one, or those of another cluster.
-func (id Identity) Folder() string {
-	return id.Name[:min(len(id.Name), 200)] + "-" + id.ID[:8] // File systems allow 255 bytes.
+func (id Identity) Folder() string { return id.FolderPrefix() + id.ID[:8] }
+
+// FolderPrefix begins the folder of each table of this name.
+func (id Identity) FolderPrefix() string {
+	return id.Name[:min(len(id.Name), 200)] + "-" // File systems allow 255 bytes.
 }
 
 // Location returns the URL of the folder.
@@ -216,8 +221,9 @@ var folderPattern = regexp.MustCompile(`^\w+-[0-9a-f]{8}$`)
 // EndsProperty has the ends as JSON, such as {"0":120,"1":98}. It is a property of the table, and a note in each
 // snapshot's manifest list. GapsProperty has Head.Gaps.
 const (
-	EndsProperty = "moldau.ends"
-	GapsProperty = "moldau.gaps"
+	EndsProperty    = "moldau.ends"
+	GapsProperty    = "moldau.gaps"
+	TopicIDProperty = "moldau.topic.id"
 )
 
 func (h *Head) endsText() string {
@@ -230,7 +236,7 @@ func (h *Head) endsText() string {
 
 func (h *Head) properties() map[string]string {
 	p := map[string]string{
-		"moldau.topic": h.Topic, "moldau.topic.id": h.TopicID, EndsProperty: h.endsText(),
+		"moldau.topic": h.Topic, TopicIDProperty: h.TopicID, EndsProperty: h.endsText(),
 		"gc.enabled": "false", // Spark's procedures then refuse to delete files.
 	}
 	if len(h.Gaps) > 0 {

@@ -95,8 +95,12 @@ func (h *Head) newObject(kind string, data []byte) Object {
 
 // Copies returns the files for readers without a catalog, in the order in which they must be stored.
 func (h *Head) Copies(metadata []byte) []Object {
-	version := strconv.FormatInt(h.Version, 10)
-	return []Object{{h.CopyPrefix() + version + kindMetadata, metadata}, {h.HintKey(), []byte(version)}}
+	return []Object{{h.CopyKey(h.Version), metadata}, {h.HintKey(), strconv.AppendInt(nil, h.Version, 10)}}
+}
+
+// CopyKey returns the key of a vN.metadata.json.
+func (h *Head) CopyKey(version int64) string {
+	return h.CopyPrefix() + strconv.FormatInt(version, 10) + kindMetadata
 }
 
 // CopyPrefix begins the key of each vN.metadata.json.
@@ -114,6 +118,16 @@ func (h *Head) NewestCopy(keys []string) (newest int64) {
 
 // HintKey returns the key of the file that has the newest version.
 func (h *Head) HintKey() string { return h.Folder() + "/metadata/version-hint.text" }
+
+// NamesakeWithHint returns a head that knows only its folder, if a key is the HintKey of a table with this name.
+func (id Identity) NamesakeWithHint(key string) (_ *Head, ok bool) {
+	folder, _, _ := strings.Cut(key, "/")
+	if !folderPattern.MatchString(folder) {
+		return nil, false
+	}
+	h := &Head{Identity: Identity{Name: id.Name, ID: folder[len(folder)-8:]}}
+	return h, h.HintKey() == key
+}
 
 // OwnerKey returns the key of the file that has Head.Backup, once an operator has let that change.
 func (h *Head) OwnerKey() string { return h.Folder() + "/metadata/moldau-owner.text" }

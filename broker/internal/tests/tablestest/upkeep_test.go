@@ -285,5 +285,41 @@ func TestDropOfAReplacedTableIsRefused(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "dropped already") {
 			t.Errorf("the answer is %v", err)
 		}
+		if got := c.head("t").Forgotten; got != nil {
+			t.Errorf("the new table takes %q for forgotten", got)
+		}
+	})
+}
+
+// The files of a dropped table come back, which looks as if the journal had lost it.
+func TestNewTableNamesAForgottenOne(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.fill("t", 1)
+		old, files := c.head("t"), map[string][]byte{"t-00000000/metadata/version-hint.text": []byte("junk")}
+		for _, key := range c.lake.Keys() {
+			files[key], _ = objectstore.GetAll(c.ctx(), c.lake, key)
+		}
+		drop := func() {
+			c.set("t", "moldau.table=off")
+			c.ask(tablestate.Drop, c.head("t"))
+			pass(5 * time.Minute)
+		}
+		drop()
+		for key, content := range files {
+			c.must(objectstore.PutBytes(c.ctx(), c.lake, key, content))
+		}
+		c.set("t", "moldau.table=raw")
+		if got := c.head("t").Forgotten; len(got) != 1 || got[0] != old.Folder() {
+			t.Errorf("the new table names %q, want %s", got, old.Folder())
+		}
+		c.wantLog("may lack rows of an earlier table")
+
+		drop()
+		_, err := c.admin.DeleteTopic(c.ctx(), "t")
+		c.must(err)
+		if c.createTopic("t", 1); c.head("t").Forgotten != nil {
+			t.Errorf("the table of another topic names %q", c.head("t").Forgotten)
+		}
 	})
 }

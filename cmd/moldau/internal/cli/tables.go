@@ -239,9 +239,10 @@ func tableStatusCommand(a *app) *cobra.Command {
 // tableStatus is a table in the JSON of `moldau tables status`.
 type tableStatus struct {
 	tablestate.Table
-	State string          `json:"state"`
-	Ends  map[int32]int64 `json:"ends,omitempty"`
-	Gaps  []plan.Gap      `json:"gaps,omitempty"`
+	State     string          `json:"state"`
+	Ends      map[int32]int64 `json:"ends,omitempty"`
+	Gaps      []plan.Gap      `json:"gaps,omitempty"`
+	Forgotten []string        `json:"forgotten,omitempty"`
 }
 
 func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
@@ -258,6 +259,7 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 		}
 		if h, err := plan.DecodeHead(s.Head); err == nil {
 			s.Head, s.Ends, s.Gaps, notes = nil, map[int32]int64{}, h.Gaps, append(notes, "location: "+s.Location)
+			s.Forgotten, notes = h.Forgotten, append(notes, describeForgotten(h.Forgotten)...)
 			for p, end := range h.Ends {
 				s.Ends[p] = end.Offset
 			}
@@ -291,6 +293,13 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 		return atRiskError{fmt.Errorf("%d of %d tables wait or have stopped; see %s", troubled, len(all.Tables), runbook.TableStopped.URL())}
 	}
 	return nil
+}
+
+func describeForgotten(folders []string) (notes []string) {
+	for _, folder := range folders {
+		notes = append(notes, "the folder "+escaped(folder)+" had an earlier table of this topic, which this cluster does not know; it may have rows that this table lacks")
+	}
+	return notes
 }
 
 // atRiskError gives an error the code ExitAtRisk.

@@ -65,7 +65,7 @@ func printVerification(w io.Writer, topic string, r keeper.Report) {
 	if r.GapOffsets > 0 {
 		fmt.Fprintf(w, "The table has gaps of %d offsets; see: moldau tables status %s\n", r.GapOffsets, topic)
 	}
-	for _, p := range r.Problems {
+	for _, p := range append(describeForgotten(r.Forgotten), r.Problems...) {
 		fmt.Fprintln(w, escaped(p))
 	}
 }

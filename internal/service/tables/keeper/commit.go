@@ -302,13 +302,18 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 	if err := check(heads); err != nil {
 		return nil, err
 	}
+	forgotten, err := k.findForgotten(ctx, id, heads)
+	if err != nil {
+		return nil, err
+	}
 	first := columns.NewSchema(s.Mode)
 	c := plan.Create(id, k.Generation, s.Starts, toIceberg(first), first.LastColumnID(), k.moment())
+	c.Head.Forgotten = forgotten
 	if err := k.put(ctx, c.Objects); err != nil {
 		return nil, err
 	}
 	var isLost bool
-	err := k.Journal.Write(ctx, id.ID, c.Head, func(heads plan.Heads) error {
+	err = k.Journal.Write(ctx, id.ID, c.Head, func(heads plan.Heads) error {
 		other := heads.Named(id.Name)
 		isLost = other != nil && heads[id.ID] == nil
 		return check(heads)

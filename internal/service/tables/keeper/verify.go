@@ -35,6 +35,8 @@ type Report struct {
 	GapOffsets    int64 `json:"gap_offsets"`
 	// IsTopicDeleted means that only the files were checked.
 	IsTopicDeleted bool `json:"is_topic_deleted"`
+	// Forgotten is that of the head.
+	Forgotten []string `json:"forgotten,omitempty"`
 
 	ProblemCount int64    `json:"problem_count"`
 	Problems     []string `json:"problems"` // The first few.
@@ -56,7 +58,7 @@ type Verification struct {
 // FetchSchema, NewFile and Sleep, and one bit of memory for each offset. An error means that it could not finish.
 func (k *Keeper) Verify(ctx context.Context, of Verification) (Report, error) {
 	v := &verifier{Keeper: k, Verification: of, seen: map[offsetBlock]*[blockOffsets / 64]uint64{}, report: Report{Problems: []string{}}}
-	v.report.GapOffsets, v.report.IsTopicDeleted = v.Head.Totals.GapOffsets, v.Source == nil
+	v.report.GapOffsets, v.report.Forgotten, v.report.IsTopicDeleted = v.Head.Totals.GapOffsets, v.Head.Forgotten, v.Source == nil
 	err := v.checkFiles(ctx)
 	if isDamage(err) {
 		v.problemf("%v", err)
