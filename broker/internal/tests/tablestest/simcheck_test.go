@@ -311,9 +311,10 @@ func (s *sim) checkRows(old, next *plan.Head, before, m *model) {
 // checkRange finds a lineage whose committed records are the new rows of a partition, and takes them out of rows.
 func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, rows map[columns.Row]int) {
 	from, to := old.Ends[p].Offset, next.Ends[p]
-	isInGap := func(offset int64) bool {
-		return slices.ContainsFunc(next.Gaps, func(g plan.Gap) bool { return !g.IsFork && g.Partition == p && offset >= g.Start && offset < g.End })
+	namesGap := func(h *plan.Head, offset int64) bool {
+		return slices.ContainsFunc(h.Gaps, func(g plan.Gap) bool { return !g.IsFork && g.Partition == p && offset >= g.Start && offset < g.End })
 	}
+	isInGap := func(offset int64) bool { return namesGap(next, offset) }
 	hasGap, count := next.Totals.GapOffsets > old.Totals.GapOffsets && isInGap(from), 0
 	if hasGap {
 		s.seen["a gap"]++
@@ -338,6 +339,8 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 				case r.Offset < from || r.Offset >= to.Offset:
 				case rows[d.rowOf(r)] > 0:
 					found, read = append(found, r), append(read, readRecord{offset: r.Offset, batch: b})
+				case r.Offset >= l.start && isInGap(r.Offset) && !namesGap(old, r.Offset): // Only a deletion explains a new gap.
+					isShort = true
 				case len(b.lackedAt) > 0 && isReplaced(b, l.batches):
 					passed = append(passed, readRecord{r.Offset, b, r.Offset < l.start && isInGap(r.Offset)})
 				case r.Offset >= l.start:
