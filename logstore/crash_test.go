@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/logstoretest"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -622,4 +625,39 @@ func TestTornBatchAfterGapIsNoDamage(t *testing.T) {
 		t.Errorf("the log ends at %d, and counts as damaged: %v; want 2 and false", l.EndOffset(), l.LostEnd())
 	}
 	closeStore(t, s)
+}
+
+// A synced segment has a transaction index, but no aborts. So a start rebuilds all its indexes, and deletes that one.
+func TestPowerCutKeepsTheReasonOfAScan(t *testing.T) {
+	disk, config := vfs.NewMemFS(), Config{SegmentBytes: 900, IndexIntervalBytes: 100}
+	s, l := openLog(t, disk, config)
+	for i := range 16 {
+		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(i)*time.Second), "v"))
+	}
+	closeStore(t, s)
+	s, l = openLog(t, disk, config)
+	closeWithoutFlush(t, s)
+	mustSucceed(t, l.dir.ReplaceFile(logfiles.FileName(0, logfiles.TxnIndexSuffix), segment.EncodeTxnIndex([]producer.AbortedTxn{{ProducerID: 1}})))
+	mustSucceed(t, l.dir.ReplaceFile(segmentListName, []byte("0\n")))
+	timeIndex := l.filePath(logfiles.FileName(0, logfiles.TimeIndexSuffix))
+	want, err := vfs.ReadFile(disk, timeIndex)
+	mustSucceed(t, err)
+	faults, rng, cuts := vfs.NewFaultFS(disk), rand.New(rand.NewPCG(1, 1)), []*vfs.MemFS{}
+	faults.SetBeforeSyncHook(func(vfs.FileSystemCall) {
+		for _, mode := range slices.Repeat(vfs.CrashModes(), 20) {
+			cuts = append(cuts, disk.SimulateCrash(rng, mode))
+		}
+	})
+	openLog(t, faults, config)
+	faults.SetBeforeSyncHook(nil)
+	for _, after := range cuts {
+		s, _ := openLog(t, after, config)
+		closeStore(t, s)
+		if got, err := vfs.ReadFile(after, timeIndex); !bytes.Equal(got, want) {
+			t.Fatalf("the time index is %x, want %x: %v", got, want, err)
+		}
+	}
+	if len(cuts) == 0 {
+		t.Error("the power was never cut")
+	}
 }

@@ -114,6 +114,12 @@ func (l *Log) storeTxnIndex(r *segmentReplay, known *earlierState) error {
 	if isListed(seg, known.sums) {
 		lines, known.hasNewIndexes = fmt.Appendf(lines, segmentLineFormat, seg.BaseOffset(), seg.Size(), content.Checksum()), true
 	} else if !hasHoles && !r.hasBadSector { // Usual after a power cut, so it must be cheap. The next scan would find the same.
+		// A stale index may be the only reason to scan a synced segment. Without it, the next start would believe the other indexes.
+		if len(r.rebuilt) == 0 && seg.BaseOffset() < known.flushed {
+			if err := seg.Sync(true); err != nil {
+				return err
+			}
+		}
 		return seg.OverwriteTxnIndex(content)
 	}
 	// With the new checksum, the next start may not scan this segment, so its other indexes must be complete.
