@@ -173,7 +173,8 @@ func (c *cluster) options(more ...kgo.Opt) []kgo.Opt {
 	for _, n := range slices.Backward(c.nodes) {
 		seeds = append(seeds, "n"+n.Settings["node.id"]+":9092")
 	}
-	more = slices.Concat(c.login, more)
+	// The first node that a client asks may still name an old leader. By default it would ask again only after the end of a read.
+	more = slices.Concat([]kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond)}, c.login, more)
 	return append([]kgo.Opt{kgo.SeedBrokers(seeds...), kgo.Dialer(c.net.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableClientMetrics()}, more...)
 }
 
