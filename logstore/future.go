@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path/filepath"
@@ -59,7 +60,7 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 	_, isOvertaken := files[overtakenName]
 	_, isTiered := files[tieredName]
 	l.deletions.overtaken.Store(isOvertaken)
-	if err := l.loadTiered(isTiered); err != nil {
+	if err := cmp.Or(l.loadTiered(isTiered), l.readLossNotes(files)); err != nil {
 		return err
 	}
 	if _, exists := files[lostEndName]; exists {

@@ -192,13 +192,17 @@ func (l *Log) noteGuessedAbort(from, to int64) {
 // GuessedAborts returns the offsets of the transactions that count as aborted only because their markers may have been in one
 // of Lost, or in a hole that SkipDamage has refused. They may have been committed.
 func (l *Log) GuessedAborts() []Hole {
-	guesses := l.guessed.Load()
-	if guesses == nil {
-		return nil
-	}
 	lost := l.Lost()
 	if h := l.RefusedHole(); h != nil { // Readers get the records before it.
 		lost = append(lost, *h)
+	}
+	return l.guessesAt(lost)
+}
+
+func (l *Log) guessesAt(lost []Hole) []Hole {
+	guesses := l.guessed.Load()
+	if guesses == nil {
+		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(*guesses), func(g Hole) bool {
 		return !slices.ContainsFunc(lost, func(h Hole) bool { return h.From < g.To && g.To <= h.To })

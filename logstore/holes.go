@@ -311,6 +311,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 				snapshots, err = l.readProducerSnapshots(h.To)
 			}
 			if err == nil {
+				l.noteHole(h)
 				l.writer.touched, l.writer.patched = true, false
 				l.publishLocked(func(s *logState) { s.edits = s.edits.afterOverwrite() })
 				err = seg.SkipHole(h, l.withEmptyEnd(markers, st, seg, h))

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 var holesConfig = Config{SegmentBytes: 700, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
@@ -574,6 +575,9 @@ func TestMoreOpenTxnsThanLostOffsets(t *testing.T) {
 				}
 				if start == 0 && len(l.GuessedAborts()) != 3 {
 					t.Errorf("producer %d, %d lost offsets: the guesses are %v", aborter, lostOffsets, l.GuessedAborts())
+				}
+				if lostOffsets == 3 && !(logreport.Loss{To: 6, IsGuessedAbort: true}).IsCoveredBy(l.NotedLosses()) {
+					t.Errorf("producer %d, start %d: the noted losses are %v", aborter, start, l.NotedLosses())
 				}
 				if fits := lostOffsets == 3; errors.Is(skipErr, ErrNoRoomForMarkers) == fits || (copyErr == nil) != fits {
 					t.Errorf("producer %d, %d lost offsets, start %d: skipping gives %v, copying %v", aborter, lostOffsets, start, skipErr, copyErr)

@@ -62,6 +62,7 @@ type segmentListFile struct {
 	changed  int64  // The number of those operations that have ended.
 
 	unindexed []int64 // Base offsets; see unindexed.go.
+	notes     lossNotes
 }
 
 func (f *segmentListFile) wasWritten() bool {

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -210,7 +211,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		err = l.load(s.now(), s.clean, s.points[key], nil)
 	}
 	if _, exists := files[tieredName]; err == nil {
-		err = l.loadTiered(exists)
+		err = cmp.Or(l.loadTiered(exists), l.readLossNotes(files))
 	}
 	if _, exists := files[lostEndName]; exists && err == nil {
 		l.resumeLostEnd()

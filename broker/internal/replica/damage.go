@@ -33,6 +33,7 @@ func checkEnd(log *logstore.Log, p *controller.Partition) error {
 
 // reportDamageOfStart tells a new replica what the start has found in its log.
 func (p *Partition) reportDamageOfStart(now time.Time) {
+	p.reportEarlierLosses()
 	if p.log.LostEnd() {
 		p.MarkRecordsLost(now)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
-// A log remembers what it has given up only while it is open, and a replica that has copied it knows nothing of that. This
+// Only the log that has given up records knows of them, and not a replica that has copied it. This
 // file lets the metadata remember it for all replicas, so that tables, exports and mirrors can name it.
 
 // lossBook is what a broker knows of given-up records, apart from its logs.
@@ -63,6 +63,17 @@ func (p *Partition) partitionID() logreport.PartitionID {
 // reportLosses is for a log that has given up records.
 func (p *Partition) reportLosses() { p.report(p.ownLosses()...) }
 
+// reportEarlierLosses is for a new replica. An earlier run may have ended before it told the controller.
+func (p *Partition) reportEarlierLosses() {
+	p.log.ForgetLosses(p.opt.losses.of(p.partitionID()))
+	for _, l := range p.log.NotedLosses() {
+		if l.MirrorSinceMs == logstore.UnknownMirror {
+			l.MirrorSinceMs = p.config.Load().Mirror.SinceMs
+		}
+		p.report(l)
+	}
+}
+
 // hasLossAfter reports whether records were given up behind an offset.
 func (p *Partition) hasLossAfter(offset int64) bool {
 	return slices.ContainsFunc(p.knownLosses(), func(l logreport.Loss) bool { return !l.IsGuessedAbort && l.To > offset })
@@ -77,6 +88,7 @@ func (p *Partition) reportGuessedAbort(first int64) {
 }
 
 func (p *Partition) report(own ...logreport.Loss) {
+	p.log.NoteLosses(own...)
 	b, id := p.opt.losses, p.partitionID()
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,0 +1,41 @@
+package replica
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+)
+
+func TestLossOutlastsABrokerThatHasNotToldIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newScrubbedBroker(t)
+		h.runFor(time.Minute, ScrubOptions{})
+		f, err := h.mem.OpenFile("/data/t-0/00000000000000000003.log", os.O_RDWR, 0)
+		if err == nil {
+			_, err = f.WriteAt([]byte("y"), 1000)
+			err = errors.Join(err, f.Sync(), f.Close())
+		}
+		h.m.StartScrub("t", -1)
+		h.runFor(10*time.Second, ScrubOptions{})
+		cfg := h.cfg["t"]
+		cfg.Mirror.SinceMs = 1 // A later link has lost nothing.
+		h.cfg["t"] = cfg
+		for run := range 3 {
+			if got := h.m.UnstoredLosses(); err != nil || len(got) != 1 || got[0].Loss != (logreport.Loss{From: 3, To: 4}) {
+				t.Fatalf("run %d tells the controller of %v: %v", run, got, err)
+			}
+			h.mem = h.mem.SimulateCrash(nil, vfs.CrashLoseAll)
+			h.fault, err = vfs.NewFaultFS(h.mem), h.m.Close(1)
+			h.start()
+		}
+		h.partition().log.ForgetLosses([]logreport.Loss{{From: 2, To: 4}})
+		if _, err := h.mem.Stat("/data/t-0/.moldau_losses"); err == nil {
+			t.Error("the note of a stored loss stays")
+		}
+	})
+}

@@ -1,0 +1,91 @@
+package logstore
+
+import (
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+)
+
+// lossNotesName is the file that keeps the losses of a log until the metadata has them. To give a hole up can remove all
+// that has shown it, so after a restart it would pass for the work of compaction.
+const lossNotesName = ".moldau_losses"
+
+// UnknownMirror is the MirrorSinceMs of a loss that SkipDamage has noted, until the owner of the log notes it, too.
+const UnknownMirror = -1
+
+// lossNotes is the state of that file. Log.list guards it.
+type lossNotes struct {
+	losses []logreport.Loss
+	isDue  bool // The file lacks a change.
+}
+
+// NoteLosses adds to NotedLosses, and syncs if one is new. A failure is only logged, because readers must go on with a full disk.
+func (l *Log) NoteLosses(losses ...logreport.Loss) {
+	l.list.Lock()
+	defer l.list.Unlock()
+	n := &l.list.notes
+	wasDue := n.isDue
+	for _, loss := range losses {
+		i := slices.IndexFunc(n.losses, func(known logreport.Loss) bool { known.MirrorSinceMs = loss.MirrorSinceMs; return known == loss })
+		if i < 0 {
+			n.losses, n.isDue = append(n.losses, loss), true
+		} else if n.losses[i] != loss && n.losses[i].MirrorSinceMs == UnknownMirror {
+			n.losses[i], n.isDue = loss, true
+		}
+	}
+	if !n.isDue || l.closed.Load() {
+		return
+	}
+	text, _ := json.Marshal(n.losses) // It has only numbers.
+	err := l.dir.ReplaceFile(lossNotesName, text)
+	if err != nil && !wasDue {
+		l.store.logger.Warn("lost records not noted; after a restart, a table may name no gap for them", slog.String("dir", l.Dir()), slog.Any("err", err))
+	}
+	n.isDue = err != nil
+}
+
+// NotedLosses returns what this log has given up, or was about to, also in earlier runs.
+func (l *Log) NotedLosses() []logreport.Loss {
+	l.list.Lock()
+	defer l.list.Unlock()
+	return slices.Clone(l.list.notes.losses)
+}
+
+// ForgetLosses empties NotedLosses if the stored losses cover them all.
+func (l *Log) ForgetLosses(stored []logreport.Loss) {
+	l.list.Lock()
+	defer l.list.Unlock()
+	if len(l.list.notes.losses) > 0 && !slices.ContainsFunc(l.list.notes.losses, func(loss logreport.Loss) bool { return !loss.IsCoveredBy(stored) }) {
+		l.list.notes = lossNotes{}
+		_ = l.dir.Delete(lossNotesName) // Otherwise the next start does it.
+	}
+}
+
+// noteHole comes before a hole is given up. The note stays if that fails, because the bytes may have changed by then.
+func (l *Log) noteHole(h Hole) {
+	losses := []logreport.Loss{{From: h.From, To: h.To, MirrorSinceMs: UnknownMirror}}
+	for _, g := range l.guessesAt([]Hole{h}) {
+		losses = append(losses, logreport.Loss{From: g.From, To: g.To, IsGuessedAbort: true, MirrorSinceMs: UnknownMirror})
+	}
+	l.NoteLosses(losses...)
+}
+
+func (l *Log) readLossNotes(files fileStatsByName) error {
+	if _, exists := files[lossNotesName]; !exists {
+		return nil
+	}
+	text, err := l.readIfExists(lossNotesName)
+	if err != nil {
+		return err
+	}
+	var losses []logreport.Loss
+	if err := json.Unmarshal(text, &losses); err != nil {
+		l.store.logger.Warn("a damaged list of lost records is removed; a table may name no gap for them",
+			slog.String("path", l.filePath(lossNotesName)), slog.Any("err", errors.Join(err, l.dir.Delete(lossNotesName))))
+	}
+	l.list.notes.losses = slices.DeleteFunc(losses, func(loss logreport.Loss) bool { return loss.From < 0 || loss.To <= loss.From }) // No controller stores those.
+	return nil
+}
