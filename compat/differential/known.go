@@ -189,6 +189,15 @@ var known = []KnownDifference{
 		},
 	},
 	{
+		Name:      "Kafka never completes a transaction whose marker is rejected",
+		Reference: deviations + "retired-producer-ids",
+		is: func(d *ResponseDifference) bool {
+			isStuck := d.There == "CONCURRENT_TRANSACTIONS" || strings.Contains(d.near[1].String(), `State:"Prepare`)
+			return isStuck && d.followsRejectedMarker()
+		},
+		ends: true,
+	},
+	{
 		Name:      "DescribeTopicPartitions of a topic with an empty name",
 		Reference: "Kafka throws IllegalArgumentException for a resource without a name, and all topics fail",
 		is: func(d *ResponseDifference) bool {
@@ -287,6 +296,31 @@ func hadJoinedWithoutInstanceID(d *ResponseDifference) bool {
 		joins := strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || strings.HasPrefix(l.Request, "JoinGroup")
 		return i < d.line && joins && m != nil && m[1] == who[1] && !strings.Contains(l.Request, "InstanceID:")
 	})
+}
+
+// producerOf extracts a producer ID and its epoch from a formatted request. The epoch 0 is not printed.
+var producerOf = regexp.MustCompile(`\bProducerID:(producer-\d+)(?: ProducerEpoch:(-?\d+))?`)
+
+// endedTxnOf extracts the transactional ID from a formatted EndTxn request.
+var endedTxnOf = regexp.MustCompile(`^EndTxn v\d+ \{TransactionalID:("[^"]*")`)
+
+// followsRejectedMarker reports whether d concerns a transactional ID that has ended a transaction with a lower epoch than
+// that of a batch which its producer had written.
+func (d *ResponseDifference) followsRejectedMarker() bool {
+	about, written := d.Lines[d.line].Request+d.near[1].String(), map[string]int{}
+	for _, l := range d.Lines[:d.line] {
+		producer := producerOf.FindStringSubmatch(l.Request)
+		if producer == nil || strings.Contains(l.Answer, "ErrorCode:") {
+			continue
+		}
+		epoch, _ := strconv.Atoi(producer[2])
+		if strings.HasPrefix(l.Request, "Produce ") {
+			written[producer[1]] = max(written[producer[1]], epoch)
+		} else if id := endedTxnOf.FindStringSubmatch(l.Request); id != nil && epoch < written[producer[1]] && strings.Contains(about, id[1]) {
+			return true
+		}
+	}
+	return false
 }
 
 // countAssignedPartitions counts the partitions in the current or target assignments of a response.

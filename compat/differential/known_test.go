@@ -363,3 +363,25 @@ func TestLaterAbortedTransaction(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyARejectedMarkerExplainsAStuckTransaction(t *testing.T) {
+	const stuck, ahead, refused = "CONCURRENT_TRANSACTIONS", "producer-1 ProducerEpoch:1", "{ErrorCode:INVALID_PRODUCER_EPOCH}"
+	for name, c := range map[string]struct{ writer, produced, ended, id, there string }{
+		"known":             {ahead, "{}", "{}", "x1", stuck},
+		"the same epoch":    {"producer-1", "{}", "{}", "x1", stuck},
+		"another producer":  {"producer-2 ProducerEpoch:1", "{}", "{}", "x1", stuck},
+		"no batch":          {ahead, refused, "{}", "x1", stuck},
+		"no marker":         {ahead, "{}", refused, "x1", stuck},
+		"another id":        {ahead, "{}", "{}", "x0", stuck},
+		"Kafka has gone on": {ahead, "{}", "{}", "x1", "INVALID_TXN_STATE"},
+	} {
+		d := &ResponseDifference{API: kmsg.EndTxn, Path: ".ErrorCode", Here: "PRODUCER_FENCED", There: c.there, line: 2, Lines: []TranscriptEntry{
+			{Request: `Produce v5 {Records:[{ProducerID:` + c.writer + ` NumRecords:1}]}`, Answer: c.produced},
+			{Request: `EndTxn v4 {TransactionalID:"x1" ProducerID:producer-1}`, Answer: c.ended},
+			{Request: `EndTxn v5 {TransactionalID:"` + c.id + `"}`},
+		}}
+		if isKnown := findKnownDifference(d) != nil; isKnown != (name == "known") {
+			t.Errorf("%s: known is %t", name, isKnown)
+		}
+	}
+}
