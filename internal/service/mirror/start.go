@@ -100,9 +100,7 @@ func (c *command) start(ctx context.Context) error {
 	c.describeOwnOffsets(ctx, w, groups, links)
 	c.describeDiscarded(ctx, missing, existing)
 	c.describeOtherName(w)
-	if _, has := m.topics[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
-		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
-	}
+	c.describeLeftOutTopics(w, chosen)
 	if !c.isStarted || w.Spec.Choice != c.spec.Choice || w.Spec.Cluster != c.spec.Cluster || c.spec.Ended {
 		c.change("start", "mirror", c.name, "of the cluster %s, with the topics %q and the groups %q", m.cluster, c.Choice.Topics, c.Choice.Groups)
 	}
@@ -116,6 +114,19 @@ func (c *command) start(ctx context.Context) error {
 		return err
 	}
 	return c.begin(ctx, w, missing, links)
+}
+
+// describeLeftOutTopics names the topics that the operator may expect to be copied.
+func (c *command) describeLeftOutTopics(w plan.World, chosen plan.Pattern) {
+	if _, has := w.Source[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
+		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
+	}
+	if reserved := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Source)), func(name string) bool {
+		isOfBrokers := client.IsCoordinatorTopic(name) || config.IsJournalTopic(name) || name == config.ApacheTieringTopic
+		return isOfBrokers || !chosen.Matches(name) || chosen.MatchesTopic(name)
+	}); len(reserved) > 0 {
+		c.note("topics that begin with two underscores are never copied: %s", plan.Abridge(reserved))
+	}
 }
 
 // findUnreplaced returns the partitions that cannot follow a restored source. Its cut may have the records that are missing

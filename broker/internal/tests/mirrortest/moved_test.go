@@ -261,6 +261,19 @@ func TestOffsetFromBeforeTheMirrorIsNamed(t *testing.T) {
 	})
 }
 
+func TestStartNamesTopicsThatAreNeverCopied(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1), w.start("b", 1)
+		a.createTopic("t", 1)
+		a.createTopic("__heartbeat", 1)
+		a.commit("g", "t", 0)
+		reply, err := b.try(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything})
+		if w.must(err); !slices.Contains(reply.Notes, "topics that begin with two underscores are never copied: __heartbeat") {
+			t.Errorf("the notes are %q", reply.Notes)
+		}
+	})
+}
+
 func TestGroupMovesWhileTheSourceIsRestored(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		a.produce("t", "k=0 k=1")
