@@ -79,13 +79,18 @@ func (p *Plan) Err() error {
 	return errors.New("nothing was changed, because:\n  " + strings.Join(p.Refused, "\n  "))
 }
 
-// Apply makes the changes. It stops at the first step that fails.
-func (p *Plan) Apply(ctx context.Context, cl *client.Client) error {
+// Apply makes the changes. It stops at the first step that fails. It calls beforeDeletion directly before it deletes topics.
+func (p *Plan) Apply(ctx context.Context, cl *client.Client, beforeDeletion func() error) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
 	for _, s := range p.steps() {
 		if changes := p.changesOf(s); len(changes) > 0 {
+			if changes[0].Kind == Topics && changes[0].Action == Delete {
+				if err := beforeDeletion(); err != nil {
+					return err
+				}
+			}
 			if err := s.run(ctx, cl, changes, false); err != nil {
 				return err
 			}

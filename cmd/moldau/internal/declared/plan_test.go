@@ -57,7 +57,7 @@ func TestPlanRefuses(t *testing.T) {
 	} {
 		f, err := Parse([]byte(tc.file), testSecrets)
 		if err == nil {
-			err = NewPlan(f, s, tc.o).Apply(t.Context(), nil) // A request would panic.
+			err = NewPlan(f, s, tc.o).Apply(t.Context(), nil, nil) // A request would panic.
 		}
 		if err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: got %v, want %q", tc.file, err, tc.want)
