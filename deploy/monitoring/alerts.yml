@@ -248,7 +248,7 @@ groups:
           description: When the topic deletes them, the table gets a gap. Raise retention.ms.
           runbook_url: https://github.com/moldau-broker/moldau/blob/main/docs/guide/runbook.md#a-table-waits-or-has-stopped
       - alert: MoldauTableGap
-        expr: max by (topic) (moldau_table_gap_offsets) > max by (topic) (moldau_table_gap_offsets offset 1h)
+        expr: max by (topic) (moldau_table_gap_offsets) > 0 unless max by (topic) (moldau_table_gap_offsets) <= max by (topic) (last_over_time(moldau_table_gap_offsets[1d] offset 1h))
         labels: {severity: warning}
         annotations:
           summary: "The topic {{ $labels.topic }} has deleted records before its table read them."
