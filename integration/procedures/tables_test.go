@@ -63,7 +63,7 @@ func playTableStopped(p *player) {
 	p.wantOutput(p.runStep("tables verify"), "has not read 1 later offsets")
 	p.wantOutput(p.run("! moldau topics delete orders -b $B --apply 2>&1"), "no topic was deleted.*it is off")
 	p.wantOutput(p.run("! echo 'topics: [{name: other}]' | moldau apply -f - --delete topics -b $B 2>&1"), "nothing was changed.*it is off")
-	p.run("moldau tables enable orders --mode text -b $B --apply; moldau topics delete orders -b $B --apply")
+	p.wantOutput(p.run("moldau tables enable orders -b $B --apply; moldau topics delete orders -b $B --apply"), "moldau.table=text")
 	p.awaitStep("tables status", `(?s)ended +102 .*the topic was deleted`)
 
 	p.run("moldau topics create orders -b $B; moldau topics alter orders --set moldau.table=text -b $B")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/plan"
@@ -178,19 +179,19 @@ func (s *service) change(ctx context.Context, q tablestate.Request, may rights) 
 }
 
 func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestate.Sample, error) {
-	mode, err := columns.ParseMode(q.Mode)
-	if err != nil {
-		return nil, refusal{err}
-	}
-	source, ok := s.readSource(s.node.Metadata(), q.Topic, mode)
-	if !ok {
-		return nil, fmt.Errorf("there is no topic %s", q.Topic)
-	}
 	heads, err := s.journal.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	name := plan.NameOf(q.Topic)
+	m, name := s.node.Metadata(), plan.NameOf(q.Topic)
+	mode, err := columns.ParseMode(cmp.Or(q.Mode, presentMode(m, q.Topic, heads.Named(name)), string(columns.ModeSchema)))
+	if err != nil {
+		return nil, refusal{err}
+	}
+	source, ok := s.readSource(m, q.Topic, mode)
+	if !ok {
+		return nil, fmt.Errorf("there is no topic %s", q.Topic)
+	}
 	if err := keeper.CheckOwner(heads.Named(name), &source); err != nil {
 		return nil, refusal{err}
 	}
@@ -203,11 +204,19 @@ func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestat
 	} else if err != nil {
 		return nil, err
 	}
-	sample := &tablestate.Sample{Name: name, Rows: p.Rows, ErrorRows: p.ErrorRows, FirstError: p.FirstError}
+	sample := &tablestate.Sample{Name: name, Mode: string(mode), Rows: p.Rows, ErrorRows: p.ErrorRows, FirstError: p.FirstError}
 	for _, f := range p.Schema.Fields {
 		sample.Columns = append(sample.Columns, tablestate.Column{Name: f.Name, Type: f.TypeName()})
 	}
 	return sample, nil
+}
+
+// presentMode returns the mode of a topic's table, also if that is paused, or "". h may be nil.
+func presentMode(m broker.Metadata, topic string, h *plan.Head) string {
+	if t, ok := m.Topic(topic); ok && config.AsksForTable(t.Settings(config.Table)) {
+		return t.Settings(config.Table)
+	}
+	return keeper.LastMode(h)
 }
 
 // An entry is a table with the topic that feeds it. Either may be nil.

@@ -100,6 +100,7 @@ func (t Table) Reaches(want End) bool {
 // Sample is what some records would make of a table.
 type Sample struct {
 	Name       string   `json:"name"`
+	Mode       string   `json:"mode"` // If the request has none: the table's own, or else "schema".
 	Columns    []Column `json:"columns"`
 	Rows       int      `json:"rows"`
 	ErrorRows  int      `json:"error_rows"`

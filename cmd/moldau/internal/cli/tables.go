@@ -131,7 +131,7 @@ func enableTableCommand(a *app) *cobra.Command {
 			"at the topic's first record. Whoever can read the bucket can read the table. It needs the rights READ and\n" +
 			"ALTER_CONFIGS on the topic. To pause a table, set " + config.Table + "=off. See\n" + tablesGuide,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !slices.Contains([]string{"schema", "raw", "text"}, mode) {
+			if !slices.Contains([]string{"", "schema", "raw", "text"}, mode) {
 				return usageErrorf("--mode %s: use schema, raw or text", mode)
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
@@ -139,7 +139,8 @@ func enableTableCommand(a *app) *cobra.Command {
 			})
 		},
 	})
-	c.Flags().StringVar(&mode, "mode", "schema", "what the values are: `schema` for those with a schema id, raw for bytes, text for UTF-8 such as JSON")
+	c.Flags().StringVar(&mode, "mode", "",
+		"what the values are: `schema` for those with a schema id, raw for bytes, text for UTF-8 such as JSON (default: as the table was, or else schema)")
 	f.registerFlags(c)
 	return c
 }
@@ -175,6 +176,7 @@ func (a *app) enableTable(ctx context.Context, cmd *cobra.Command, cl *client.Cl
 	if err != nil {
 		return err
 	}
+	mode = sample.Mode
 	if sample.Rows > 0 && sample.ErrorRows == sample.Rows {
 		return fmt.Errorf("none of the newest %d records can be decoded: %s; choose --mode text or --mode raw, or set %s=%s with `moldau configs alter` if you want rows with errors",
 			sample.Rows, appendForTerminal(nil, []byte(sample.FirstError)), config.Table, mode)
@@ -371,7 +373,7 @@ func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics 
 			cancel()
 		}
 		if err != nil {
-			return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; to give those up, run: moldau topics delete %[1]s --no-flush", topic, err)
+			return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; try again when that is mended, or give them up with: moldau topics delete %[1]s --no-flush", topic, err)
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -131,6 +132,14 @@ func (s *Source) RetentionOf(h *plan.Head) int64 {
 
 // settings returns plan.Head.Settings.
 func (s *Source) settings() string { return fmt.Sprint(s.Mode, " ", s.Context) }
+
+// LastMode returns the mode with which a table has last read its topic. It is "" if there is no table, or that has read nothing.
+func LastMode(h *plan.Head) (mode string) {
+	if h != nil {
+		mode, _, _ = strings.Cut(h.Settings, " ")
+	}
+	return mode
+}
 
 // Leader names a partition and its leader.
 type Leader struct{ Partition, Broker, Epoch int32 }
