@@ -19,5 +19,6 @@ func TestClusterCommandsNoticeHiddenTopics(t *testing.T) {
 	ann.expect("", "cluster drain 1", 1, "cannot see topic alone")
 	ann.expect("", "cluster status", 0, "this login cannot see 1 topic")
 	mb.Stop(2)
+	mb.Settle()
 	ann.expect("", "cluster status", 1, "1 partition that this login cannot see")
 }

@@ -279,6 +279,8 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	if c.acknowledgement == 0 { // The share consumer of franz-go tells no hook what it has parsed.
 		opts = append(opts, unparsed.Options()...)
 	}
+	// As Java's retry.backoff.ms. With the default of 5 s, a short --timeout-ms would end before the client has found a new leader.
+	opts = append(opts, kgo.MetadataMinAge(100*time.Millisecond))
 	cl, err := c.e.newClientAndCheckLogin(ctx, seeds, c.settings, opts)
 	if err != nil {
 		return err
