@@ -73,6 +73,7 @@ type fetchOperation struct {
 	// because the broker did not know the topic yet.
 	hadRefusal bool
 	woken      bool // The fetch has waited at least once.
+	overQuota  bool // The client's quota has allowed the last read no records.
 	onlyLoads  bool // The last read has found no records, and has started to load some from the bucket.
 	throttle   leaderThrottle
 	copied     int // The bytes of records that the last read has copied; see maxCopiedBytes.
@@ -245,7 +246,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 	allowed := f.call.Meter.RemainingFetchBytes()
 	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
 	readable := of - len(f.reads) // The session's unchanged partitions also count as readable.
-	f.throttle, f.onlyLoads, f.copied = leaderThrottle{}, false, 0
+	f.throttle, f.overQuota, f.onlyLoads, f.copied = leaderThrottle{}, allowed == 0, false, 0
 	for i := range f.reads {
 		r := &f.reads[i]
 		if r.refused {
@@ -449,6 +450,9 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) rpc.Re
 	}
 	f.env.Requests.CountError(f.call.Key, errorCode)
 	throttle := f.call.Meter.ChargeFetch(bytes)
+	if f.overQuota { // The quota may have recovered since. Only this time tells the answer from a gap at the end of the log.
+		throttle = max(throttle, time.Millisecond)
+	}
 	resp.throttleMs = int32(throttle.Milliseconds())
 	if !f.isFromFollower() { // Followers have the addresses in their metadata.
 		resp.nodes = f.nodes

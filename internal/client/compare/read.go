@@ -275,6 +275,8 @@ func (r *reader) fetch(ctx context.Context, cur *cursor, end int64) error {
 		return cur.add(p.RecordBatches)
 	case p.HighWatermark < end:
 		return errBehind
+	case resp.ThrottleMillis > 0: // A quota has held the records back. The client waits before its next request.
+		return nil
 	}
 	cur.next = end // The replica has no batch up to there.
 	return nil

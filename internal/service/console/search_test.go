@@ -63,6 +63,15 @@ func TestSearchRunsThroughTheWholeTopic(t *testing.T) {
 			return r.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset > 3500
 		}).Times(1).Fail(kerr.NotLeaderForPartition.Code)
 		b.get("topics/orders?value=needle&from=0").expectText("oldest needle", "!newest needle", "ended early").click("Newer").expectText("newest needle")
+
+		c.On(kmsg.Fetch).Client(broker.ConsoleClientID).Handle(func(ctx context.Context, r *brokertest.Request) (kmsg.Response, error) {
+			resp, err := r.Serve(ctx)
+			if held, ok := resp.(*kmsg.FetchResponse); ok && r.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset > 3500 {
+				held.ThrottleMillis, held.Topics[0].Partitions[0].RecordBatches = 1, []byte{} // As by a quota.
+			}
+			return resp, err
+		})
+		b.get("topics/orders?value=needle&from=0").expectText("oldest needle", "ended early")
 	}, ordersTopic)
 }
 

@@ -73,6 +73,9 @@ func (r *topicReader) checkPartitionForUnreadRecords(ctx context.Context, leader
 		end = got.LastStableOffset
 	}
 	if len(got.RecordBatches) == 0 {
+		if resp.ThrottleMillis > 0 && offset < end { // A quota has held the records back.
+			return offset, true, nil
+		}
 		if client.MayBeTiered(ctx, leader, r.topic, partition, offset) {
 			return offset, false, nil
 		}
