@@ -21,6 +21,11 @@ var (
 	errAllFound  = errors.New("the scan has found all that it looks for")
 )
 
+// holdsBack reports whether the answer for an offset has no batch, although the log has that offset.
+func (f Fetched) holdsBack(offset int64) bool {
+	return len(f.Batches) == 0 && f.Start <= offset && offset < f.Stable
+}
+
 // fetch is Log.Fetch from a table's end, with the forks that epochs do not show.
 func (k *Keeper) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
 	f, err := k.fetchOverHoles(ctx, s, l, from, maxBytes)
@@ -94,6 +99,8 @@ func (k *Keeper) fetchOverCopy(ctx context.Context, s *Source, l Leader, from pl
 	switch {
 	case err != nil:
 		return Fetched{}, err
+	case last.holdsBack(from.Offset - 1):
+		return Fetched{}, errNoRecords
 	case len(last.Batches) == 0 && last.Start < from.Offset && s.IsMirror:
 		return Fetched{}, errors.New("the mirror has lost records that the table has, and has not copied them again; see: moldau mirror status")
 	case len(last.Batches) == 0:

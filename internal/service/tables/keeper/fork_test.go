@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/client"
@@ -164,5 +165,24 @@ func TestLossBehindAThinningIsFoundBeforeAGap(t *testing.T) {
 	k := &Keeper{Log: openLog{epochLog{1, 1, 1, 1, 1, 2}, 4}}
 	if f, err := k.fetch(t.Context(), &Source{}, Leader{Epoch: 2}, end, oneBatch); err != nil || f.Fork == nil || f.Fork.End != 1 {
 		t.Errorf("the fork is %+v: %v", f.Fork, err)
+	}
+}
+
+// loadingLog is still loading its records from a bucket.
+type loadingLog struct{ epochLog }
+
+func (log loadingLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
+	f, err := log.epochLog.Fetch(ctx, s, l, from, maxBytes)
+	f.Batches = nil
+	return f, err
+}
+
+// The topic has copied its last batch again while it was a mirror.
+func TestSlowBucketIsNoFork(t *testing.T) {
+	end := plan.End{Epoch: -1}.Advance(2, 1)
+	end.Sums = []plan.Sum{{Offset: 0}, {Offset: 2}}
+	k := &Keeper{Log: loadingLog{epochLog{1, 2}}}
+	if f, err := k.fetch(t.Context(), &Source{}, Leader{}, end, oneBatch); !errors.Is(err, errNoRecords) {
+		t.Errorf("the fork is %v: %v", f.Fork, err)
 	}
 }

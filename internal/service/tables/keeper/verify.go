@@ -240,8 +240,8 @@ func (v *verifier) compare(ctx context.Context, partition int32, rows map[int64]
 	left, isInGap := slices.Sorted(maps.Keys(rows)), false
 	if n := len(left); n > 0 && left[n-1] >= start && !v.IsCompacted { // Damage, or compaction under an earlier setting, has taken the records.
 		f, err := v.Log.Fetch(ctx, v.Source, l, plan.End{Offset: left[n-1], Epoch: -1}, oneBatch)
-		if isInGap = len(f.Batches) > 0; err != nil {
-			return err
+		if isInGap = len(f.Batches) > 0; err != nil || f.holdsBack(left[n-1]) {
+			return cmp.Or(err, errNoRecords)
 		}
 	}
 	for _, offset := range left {
