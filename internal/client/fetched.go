@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"errors"
 	"iter"
 	"math"
 	"slices"
@@ -12,6 +13,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 	"github.com/moldau-broker/moldau/protocol/tagged"
 )
+
+// ErrRedirected stands for a Fetch response that names a preferred read replica (KIP-392). It has no records, so it looks like a gap.
+// A selector of Apache Kafka may also choose a follower for a client without a rack.
+var ErrRedirected = errors.New("the leader sends this client to a follower; let its replica.selector.class choose the leader for a client without a rack")
 
 // FetchedBatch is a batch of a Fetch response.
 type FetchedBatch struct {

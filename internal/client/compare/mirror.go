@@ -366,6 +366,8 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 		return nil
 	case err != nil:
 		return err
+	case p.PreferredReadReplica >= 0:
+		return client.ErrRedirected
 	case len(p.RecordBatches) == 0 && p.HighWatermark <= cur.next:
 		return errBehind
 	case len(p.RecordBatches) == 0 && resp.ThrottleMillis > 0: // That is no gap. The client waits before its next request.
@@ -374,7 +376,8 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 		if cur.emptyFetches++; cur.emptyFetches < emptyFetchesForGap {
 			return nil
 		}
-		if cur.emptyFetches = 0; cur.IsWhole || cur.side == atMirror { // A mirror has empty batches in its gaps.
+		mayBeLoading := cur.IsPolicyUnknown && client.MayBeTiered(ctx, cur.cl.Raw.Broker(int(cur.leader)), cur.Topic, cur.Partition, cur.next)
+		if cur.emptyFetches = 0; cur.IsWhole || mayBeLoading || cur.side == atMirror { // A mirror has empty batches in its gaps.
 			return fmt.Errorf("it gives no records at offset %d", cur.next)
 		}
 		cur.next = p.HighWatermark

@@ -273,13 +273,20 @@ func (r *reader) fetch(ctx context.Context, cur *cursor, end int64) error {
 	case len(p.RecordBatches) > 0:
 		r.onRead(len(p.RecordBatches))
 		return cur.add(p.RecordBatches)
+	case p.PreferredReadReplica >= 0:
+		return client.ErrRedirected
 	case p.HighWatermark < end:
 		return errBehind
 	case resp.ThrottleMillis > 0: // A quota has held the records back. The client waits before its next request.
 		return nil
 	}
-	cur.next = end // The replica has no batch up to there.
-	return nil
+	start, err := r.firstOffsetOnDisk(ctx, cur.broker)
+	if err == nil && start > cur.next { // The records have gone to the bucket meanwhile, and are being loaded.
+		cur.start, cur.next = start, start
+	} else if err == nil {
+		cur.next = end // The replica has no batch up to there.
+	}
+	return err
 }
 
 // firstOffsetOnDisk leaves out what a tiered topic has only in its bucket, because all replicas read the same objects.

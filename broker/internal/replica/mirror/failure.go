@@ -19,6 +19,8 @@ type failure struct {
 
 func (f failure) Error() string { return f.detail }
 
+var errRedirected = failure{mirrorstate.Unreachable, "the source sends the mirror to a follower; let its replica.selector.class choose the leader for a client without a rack"}
+
 // retryPause is short for a few seconds, because a failover at the source ends within them.
 func (f failure) retryPause(failures int) time.Duration {
 	if failures > 30 || f.reason.NeedsOperator() && failures > 3 {

@@ -316,6 +316,10 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 		}
 		switch part.errorCode {
 		case 0:
+			if part.isRedirected {
+				m.interrupt(l, errRedirected)
+				break
+			}
 			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
 			r.Blind = l.blindTime(m, now)
 			m.seenAt, m.isWatched = sent, true

@@ -31,6 +31,7 @@ type fetchedPartition struct {
 	fetchsession.PartitionKey // It has either the name or the id.
 
 	errorCode               int16
+	isRedirected            bool // It names a preferred read replica in place of records.
 	highWatermark, logStart int64
 	records                 []byte
 	losses                  []byte // See tagged.Losses.
@@ -90,7 +91,7 @@ func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
 				readTags()
 			}
 			if r.Version >= 11 {
-				in.Int32() // The preferred replica. A fetch without a rack gets none.
+				p.isRedirected = in.Int32() >= 0
 			}
 			p.records = bytes()
 			if p.losses = readTags(); in.Ok() {

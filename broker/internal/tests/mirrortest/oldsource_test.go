@@ -26,6 +26,8 @@ type oldSource struct {
 	topics map[string]*oldTopic
 	// isBusy makes each fetch take a second, and bring one batch. Like a session, it leaves out the topics that wait for their turn.
 	isBusy bool
+	// hasSelector adds version 11 of Fetch, in which it sends the consumers of some topics to a follower (KIP-392).
+	hasSelector bool
 	// reply may replace the bytes of a response. Nil bytes send nothing.
 	reply func(kmsg.Request, []byte) []byte
 }
@@ -37,6 +39,7 @@ type oldTopic struct {
 	hw, end   int64
 	epoch     int32
 	compacted bool
+	redirects bool
 	servedAt  time.Time
 }
 
@@ -150,6 +153,9 @@ func (s *oldSource) answer(request kmsg.Request) kmsg.Response {
 			return &kmsg.ApiVersionsResponse{ErrorCode: kerr.UnsupportedVersion.Code}
 		}
 		for key, version := range map[kmsg.Key]int16{kmsg.Fetch: 10, kmsg.ListOffsets: 4, kmsg.Metadata: 7, kmsg.ListGroups: 2, kmsg.ApiVersions: 2, kmsg.DescribeConfigs: 2} {
+			if key == kmsg.Fetch && s.hasSelector {
+				version++
+			}
 			resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key.Int16(), MaxVersion: version})
 		}
 		return resp
@@ -224,13 +230,15 @@ func (s *oldSource) answerMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 }
 
 func (t *oldTopic) fetch(asked kmsg.FetchRequestTopicPartition) (p kmsg.FetchResponseTopicPartition) {
-	switch {
+	switch p.PreferredReadReplica = -1; {
 	case t == nil:
 		p.ErrorCode = kerr.UnknownTopicOrPartition.Code
 	case asked.CurrentLeaderEpoch >= 0 && asked.CurrentLeaderEpoch != t.epoch:
 		p.ErrorCode = kerr.FencedLeaderEpoch.Code
 	case asked.FetchOffset > t.end:
 		p.ErrorCode = kerr.OffsetOutOfRange.Code
+	case t.redirects:
+		p.HighWatermark, p.LastStableOffset, p.PreferredReadReplica = t.hw, t.hw, 0
 	default:
 		p.HighWatermark, p.LastStableOffset = t.hw, t.hw
 		for i, b := range t.batches {

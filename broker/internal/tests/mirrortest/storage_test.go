@@ -226,6 +226,26 @@ func TestVerifyTakesNoEmptyAnswerForAGap(t *testing.T) {
 	})
 }
 
+func TestRedirectToAFollowerIsNoGap(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.startOldSource()
+		redirect := func(on bool) {
+			a.change("t", func(t *oldTopic) { a.hasSelector, t.compacted, t.redirects = true, true, on })
+		}
+		redirect(true)
+		a.addRecords("t", 0, "a", "b")
+		b := w.start("b", 1).mirror("a")
+		sleep(time.Minute)
+		b.awaitReason("a", "t", mirrorstate.Unreachable, "replica.selector.class")
+		redirect(false)
+		b.awaitRecords("t", committed, "0:ka=a 1:kb=b")
+		redirect(true)
+		if found := fmt.Sprint(b.verify("a")); !strings.Contains(found, "replica.selector.class") {
+			t.Errorf("verify finds %s", found)
+		}
+	})
+}
+
 func TestRestoredMirrorRepeatsNoDeletion(t *testing.T) {
 	for name, remove := range map[string]func(a *cluster){
 		"of records":        func(a *cluster) { a.must(a.tryDeleteRecords("t", 0, 6)) },

@@ -76,7 +76,7 @@ func (r *topicReader) checkPartitionForUnreadRecords(ctx context.Context, leader
 		if resp.ThrottleMillis > 0 && offset < end { // A quota has held the records back.
 			return offset, true, nil
 		}
-		if client.MayBeTiered(ctx, leader, r.topic, partition, offset) {
+		if got.PreferredReadReplica >= 0 || client.MayBeTiered(ctx, leader, r.topic, partition, offset) {
 			return offset, false, nil
 		}
 		return max(offset, end), false, nil // No records from here to the end.

@@ -501,17 +501,19 @@ func TestLeadersThatFail(t *testing.T) {
 func TestEmptyAnswers(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.add(0, 1, 2)
-		throttle, stable := int32(1), int64(2)
+		throttle, stable, follower := int32(1), int64(2), int32(-1)
 		r.On(kmsg.Fetch).Handle(func(_ context.Context, req *brokertest.Request) (kmsg.Response, error) {
 			resp := req.Body.ResponseKind().(*kmsg.FetchResponse)
 			resp.ThrottleMillis = throttle
-			resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{{LastStableOffset: stable}}}}
+			resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{{LastStableOffset: stable, PreferredReadReplica: follower}}}}
 			return resp, nil
 		})
 		r.fails("stays at offset 0 of 2")
 		throttle, stable = 0, 1
 		r.fails("may have lost records")
-		stable = 2
+		stable, follower = 2, 0
+		r.fails("replica.selector.class")
+		follower = -1
 		r.fails("most likely because compaction has removed them: offsets 0 to 1")
 		r.options.AllowGaps = true
 		if s := r.gives(); !slices.Equal(s.Gaps, []Gap{{0, 0, 2, true}}) {

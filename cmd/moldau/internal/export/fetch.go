@@ -338,6 +338,8 @@ func (f *fetcher) take(ctx context.Context, c *cursor, p *kmsg.FetchResponseTopi
 		if err := f.checkOutcomes(ctx, c, &out); err != nil {
 			return err
 		}
+	case p.PreferredReadReplica >= 0:
+		return client.ErrRedirected
 	case readable < c.end:
 		return cmp.Or(f.checkEnd(ctx, c), fmt.Errorf("its leader has records only up to offset %d; the cluster may have lost records", readable))
 	case isComplete && !f.mayBeTiered(ctx, c):

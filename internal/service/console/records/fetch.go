@@ -77,6 +77,9 @@ func sendFetch(ctx context.Context, leader *kgo.Broker, req *kmsg.FetchRequest) 
 		return nil, kerr.ErrorForCode(cmp.Or(resp.ErrorCode, kerr.ThrottlingQuotaExceeded.Code))
 	}
 	got := &resp.Topics[0].Partitions[0]
+	if got.ErrorCode == 0 && got.PreferredReadReplica >= 0 {
+		return nil, client.ErrRedirected
+	}
 	end := map[int8]int64{0: got.HighWatermark, 1: got.LastStableOffset}[req.IsolationLevel]
 	if got.ErrorCode == 0 && resp.ThrottleMillis > 0 && len(got.RecordBatches) == 0 && req.Topics[0].Partitions[0].FetchOffset < end {
 		return nil, kerr.ThrottlingQuotaExceeded // Moldau names the partition, and leaves only its records out.
