@@ -82,6 +82,14 @@ func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) 
 	return source, ok
 }
 
+// source returns nil for nil.
+func (t *topic) source() *keeper.Source {
+	if t == nil {
+		return nil
+	}
+	return &t.Source
+}
+
 // leadsMoreThan reports whether this broker leads a partition that it has not led before.
 func (t *topic) leadsMoreThan(before *topic) bool {
 	return !slices.Equal(t.Leaders, before.Leaders) && slices.ContainsFunc(t.Leaders, func(l keeper.Leader) bool {
@@ -379,6 +387,13 @@ func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Sourc
 		f.starts = s.findStarts(ctx, source) // It must wait for no other job, because retention goes on.
 	}
 	f.isNew, source.Starts = false, f.starts
+	newest := &t.Source
+	source.Newest = func() *keeper.Source {
+		if m := s.node.Metadata(); newest != nil && m.Offset() != newest.MetadataOffset {
+			newest = s.readTopic(m, t.Topic).source()
+		}
+		return newest
+	}
 	return &source
 }
 
@@ -411,6 +426,9 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 	}
 	h := s.journal.known().Named(name)
 	lag, err := s.look(ctx, t, h)
+	if keeper.CheckOwner(h, source) != nil { // An error with its files would tell their place to a user without the right.
+		h = nil
+	}
 	s.mu.Lock()
 	f.setLag(lag) // The job may wait for long.
 	isBehind := f.hasMore || lag.IsUndated

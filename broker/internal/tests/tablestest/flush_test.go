@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -141,4 +142,31 @@ func TestNewLeaderStoresTheHintOfADeadOne(t *testing.T) {
 			t.Errorf("a reader gets %d rows: %v", len(rows), err)
 		}
 	})
+}
+
+func TestJobThatHasWaitedReadsNothingByOldSettings(t *testing.T) {
+	for _, mode := range []string{"off", "text"} {
+		run(t, 1, "", func(c *cluster) {
+			c.createTopic("t", 1)
+			c.fill("t", 1)
+			folder, waits := c.head("t").Folder(), make(chan struct{})
+			pass(time.Hour) // Upkeep has ended.
+			var once sync.Once
+			c.lake.SetFaults(func(call objectstore.Call) (f objectstore.Fault) {
+				if strings.HasPrefix(call.Key, folder) {
+					once.Do(func() { f.Delay = 10 * time.Second; close(waits) })
+				}
+				return f
+			})
+			c.produce("t", 0, "before")
+			<-waits
+			c.set("t", "moldau.table="+mode)
+			pass(time.Second)
+			c.produce("t", 0, "after")
+			pass(time.Minute)
+			if h := c.head("t"); (h.Totals.Rows == 3) != (mode == "text") || (len(h.Modes) == 2) != (mode == "text") {
+				t.Errorf("%s: the table has %d rows of the modes %v", mode, h.Totals.Rows, h.Modes)
+			}
+		})
+	}
 }

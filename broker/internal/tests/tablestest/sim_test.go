@@ -161,7 +161,7 @@ func (a *actor) newKeeper(g *generation, broker int32) *keeper.Keeper {
 				return nil, errFault
 			}
 			s := g.source(broker)
-			s.Retention = a.policy.Retention
+			s.Retention, s.IsUnclean = a.policy.Retention, a.isCompacted
 			return s, nil
 		},
 		Work:   func(_ context.Context, work func() error) error { return work() },

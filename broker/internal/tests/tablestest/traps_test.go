@@ -185,6 +185,15 @@ func TestTrap13TwoTopicsForOneName(t *testing.T) {
 			t.Errorf("the preview gives %v", err)
 		}
 		c.wantRows("a.b", "0:0")
+
+		// A new partition makes the broker check the hint of the table. An error would name its folder.
+		c.lake.SetFaults(func(call objectstore.Call) objectstore.Fault {
+			return objectstore.Fault{Err: map[bool]error{true: errDown}[strings.HasSuffix(call.Key, "version-hint.text")]}
+		})
+		_, err = c.admin.CreatePartitions(c.ctx(), 1, "A-b")
+		c.must(err)
+		pass(time.Minute)
+		c.awaitTrouble("A-b", "name")
 	})
 }
 

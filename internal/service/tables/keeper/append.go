@@ -333,6 +333,8 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 	case f.Fork != nil:
 		c.fork, c.isDone = f.Fork, true
 		return nil
+	case a.source.Newest != nil && !a.source.makesSameRows(a.source.Newest()): // After the fetch, whose records may be newer than the change.
+		return errTurnIsOver
 	case f.Start > c.To.Offset:
 		c.Gaps = append(c.Gaps, plan.Gap{Partition: c.Partition, Start: c.To.Offset, End: f.Start})
 		c.To = c.To.Skip(f.Start)

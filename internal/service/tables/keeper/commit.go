@@ -269,10 +269,7 @@ func (k *Keeper) open(ctx context.Context, s *Source) (*plan.Head, error) {
 	}
 	h := heads.Named(plan.NameOf(s.Topic))
 	if h == nil || h.Settings != s.settings() { // Either the table or this broker is behind.
-		err := k.confirm(ctx, s.Topic, func(now *Source) bool {
-			return now != nil && now.TopicID == s.TopicID && now.settings() == s.settings()
-		})
-		if err != nil {
+		if err := k.confirm(ctx, s.Topic, s.makesSameRows); err != nil {
 			return nil, err
 		}
 	}

@@ -101,6 +101,8 @@ type Source struct {
 	IsCold bool
 	// Queue, if not nil, is passed before Keeper.Work.
 	Queue func(context.Context, func() error) error
+	// Newest, if not nil, returns the topic as this broker sees it now, or nil if it asks for no table. A job may have waited for long.
+	Newest func() *Source
 	// Leaders has the partitions to read, and Others those that other brokers lead.
 	Leaders, Others []Leader
 	// IsUnclean means that unclean elections are on, so a replica with an older history may lead again.
@@ -132,6 +134,11 @@ func (s *Source) RetentionOf(h *plan.Head) int64 {
 
 // settings returns plan.Head.Settings.
 func (s *Source) settings() string { return fmt.Sprint(s.Mode, " ", s.Context) }
+
+// makesSameRows reports whether a newer view, which may be nil, is of the same topic with the same settings.
+func (s *Source) makesSameRows(now *Source) bool {
+	return now != nil && now.TopicID == s.TopicID && now.settings() == s.settings() && now.IsMirror == s.IsMirror && now.IsUnclean == s.IsUnclean
+}
 
 // LastMode returns the mode with which a table has last read its topic. It is "" if there is no table, or that has read nothing.
 func LastMode(h *plan.Head) (mode string) {
