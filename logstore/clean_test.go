@@ -421,10 +421,17 @@ func TestStartInOpenSegment(t *testing.T) {
 // that the round stops and leaves no temporary files.
 func TestCompactionStops(t *testing.T) {
 	for name, act := range map[string]func(*Store, *Log) error{
-		"truncated":   func(_ *Store, l *Log) error { return l.Truncate(25) },
-		"emptied":     func(_ *Store, l *Log) error { return l.TruncateFully(100) },
-		"deleted":     func(s *Store, l *Log) error { return s.DeleteLog(l) },
-		"not compact": func(_ *Store, l *Log) error { l.SetConfig(Config{SegmentBytes: 600}); return nil },
+		"longer lag": func(_ *Store, l *Log) error {
+			c := l.Config()
+			c.MinCompactionLag = 1 << 62
+			l.SetConfig(c)
+			return nil
+		},
+		"longer tombstones": func(_ *Store, l *Log) error { c := l.Config(); c.DeleteRetention *= 2; l.SetConfig(c); return nil },
+		"truncated":         func(_ *Store, l *Log) error { return l.Truncate(25) },
+		"emptied":           func(_ *Store, l *Log) error { return l.TruncateFully(100) },
+		"deleted":           func(s *Store, l *Log) error { return s.DeleteLog(l) },
+		"not compact":       func(_ *Store, l *Log) error { l.SetConfig(Config{SegmentBytes: 600}); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfs.NewMemFS()

@@ -146,7 +146,9 @@ func (l *Log) allowGaps() error {
 
 // errIfStopped returns an error if the compaction round must end early.
 func (c *compactionRound) errIfStopped() error {
-	if !c.log.mayCompact() || c.log.isStale(edit{kind: compactionEdit, from: c.st}) {
+	now := c.log.config.Load()
+	keepsMore := now.MinCompactionLag > c.cfg.MinCompactionLag || now.DeleteRetention > c.cfg.DeleteRetention
+	if keepsMore || !c.log.mayCompact() || c.log.isStale(edit{kind: compactionEdit, from: c.st}) {
 		return ErrStale
 	}
 	return c.ctx.Err()
