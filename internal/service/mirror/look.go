@@ -132,6 +132,10 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	if r.spec.Choice.Groups != "" && round.Incomplete == nil && m.lacksGroupCoordinator() {
 		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader on which its brokers agree")
 	}
+	// Apache Kafka then tells no error, but that a group has no start.
+	if len(round.Share) > 0 && round.Incomplete == nil && slices.Contains(leaderIDs(m.partitions["__share_group_state"]), -1) {
+		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __share_group_state has no leader")
+	}
 	describeTopics(w, m, round, starts, marks)
 	r.doubts.NoteNames(round, plan.Strayed, round.Strayed)
 	r.doubts.NoteUncopied(w)

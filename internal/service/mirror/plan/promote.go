@@ -225,6 +225,13 @@ func (r *Round) Changed(later *Round, topics []string) string {
 			}
 		}
 	}
+	for _, group := range slices.Sorted(maps.Keys(r.Offsets)) {
+		for p := range r.Offsets[group] {
+			if _, has := later.Offsets[group][p]; isPromoted[p.Topic] && !has && later.Incomplete == nil {
+				return fmt.Sprintf("the source no longer tells an offset of the group %s in %s; check the source, and run the command again", group, p.Topic)
+			}
+		}
+	}
 	return ""
 }
 
