@@ -358,6 +358,27 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 	return sizeBytes, l.askBounds(ctx, outOfRange)
 }
 
+func (l *lane) fetchAlone(ctx context.Context, m *member, params fetchsession.PartitionFetchParams, maxBytes int) (*fetchResponse, error) {
+	const noSession = -1
+	return l.fetch(ctx, fetchsession.FetchRequest{Epoch: noSession, Parts: []fetchsession.RequestedPartition{{PartitionKey: m.sessionKey, PartitionFetchParams: params}}}, 0, maxBytes)
+}
+
+// isEndEmptyToo reports whether a result of fetchAlone is empty, and the source has no batch at its last offset either.
+// Otherwise it holds records back for a reason that we may not know. Confluent, for one, also tiers compacted topics.
+func (l *lane) isEndEmptyToo(ctx context.Context, m *member, resp *fetchResponse) (bool, error) {
+	end, isEmpty := resp.emptyUpTo()
+	if !isEmpty || end-1 <= m.offset {
+		return isEmpty, nil
+	}
+	resp.topics = slices.Clone(resp.topics) // The next answer takes its memory.
+	last, err := l.fetchAlone(ctx, m, fetchsession.PartitionFetchParams{Offset: end - 1, MaxBytes: 1, CurrentEpoch: m.leaderEpoch}, 1)
+	if err != nil {
+		return false, err
+	}
+	_, isEmpty = last.emptyUpTo()
+	return isEmpty, nil
+}
+
 // feedHungry sends a fetch of its own for each partition that has got nothing although there was room. A session leaves a
 // partition out if its answer is the same as before, and a broker loads only one tiered partition for a fetch.
 func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
@@ -365,14 +386,16 @@ func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
 	hungry := slices.DeleteFunc(slices.Collect(maps.Keys(l.hungry)), func(m *member) bool { return m.fedIn == current })
 	slices.SortFunc(hungry, func(a, b *member) int { return int(a.fedIn - b.fedIn) })
 	for _, m := range hungry[:min(len(hungry), maxFetchesAlone)] {
-		const noSession = -1
-		one, sent := fetchsession.FetchRequest{Epoch: noSession, Parts: []fetchsession.RequestedPartition{{PartitionKey: m.sessionKey, PartitionFetchParams: l.paramsOf(m)}}}, time.Now()
+		sent, mayBeGap := time.Now(), true
 		if allowed, _ := l.router.f.limiter.Allowance(sent); allowed == 0 {
 			break
 		}
-		resp, err := l.fetch(ctx, one, 0, maxBytes)
+		resp, err := l.fetchAlone(ctx, m, l.paramsOf(m), maxBytes)
+		if err == nil && m.log.IsCompacted() {
+			mayBeGap, err = l.isEndEmptyToo(ctx, m, resp)
+		}
 		if m.fedIn = l.fetches; err == nil {
-			_, err = l.deliver(ctx, resp, sent, true)
+			_, err = l.deliver(ctx, resp, sent, mayBeGap)
 		}
 		if err != nil || time.Since(*l.quietAt.Load()) > slowFetch {
 			return err

@@ -59,6 +59,14 @@ func (r *fetchResponse) ReadFrom(body []byte) error {
 	return r.forEachPartition(func(fetchedPartition) {})
 }
 
+// emptyUpTo returns the high watermark of the only partition, and whether that has neither records nor a reason to lack them.
+func (r *fetchResponse) emptyUpTo() (end int64, isEmpty bool) {
+	_ = r.forEachPartition(func(p fetchedPartition) {
+		end, isEmpty = p.highWatermark, len(p.records) == 0 && p.errorCode == 0 && !p.isRedirected && r.ThrottleMillis == 0
+	})
+	return end, isEmpty
+}
+
 // forEachPartition fails only in ReadFrom.
 func (r *fetchResponse) forEachPartition(visit func(fetchedPartition)) error {
 	in, flexible := kbin.Reader{Src: r.topics}, r.IsFlexible()

@@ -40,6 +40,7 @@ type oldTopic struct {
 	epoch     int32
 	compacted bool
 	redirects bool
+	coldEnd   int64 // A fetch below this offset gets no records, as while they are loaded from a bucket.
 	servedAt  time.Time
 }
 
@@ -242,7 +243,7 @@ func (t *oldTopic) fetch(asked kmsg.FetchRequestTopicPartition) (p kmsg.FetchRes
 	default:
 		p.HighWatermark, p.LastStableOffset = t.hw, t.hw
 		for i, b := range t.batches {
-			if t.last[i] >= asked.FetchOffset && t.last[i] < t.hw {
+			if t.last[i] >= asked.FetchOffset && t.last[i] < t.hw && asked.FetchOffset >= t.coldEnd {
 				p.RecordBatches = append(p.RecordBatches, b...)
 			}
 		}

@@ -246,6 +246,20 @@ func TestRedirectToAFollowerIsNoGap(t *testing.T) {
 	})
 }
 
+func TestSlowBucketOfACompactedSourceIsNoGap(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.startOldSource()
+		holdBack := func(end int64) { a.change("t", func(t *oldTopic) { t.compacted, t.coldEnd = true, end }) }
+		holdBack(1)
+		a.addRecords("t", 0, "a")
+		a.addRecords("t", 1, "b")
+		b := w.start("b", 1).mirror("a")
+		sleep(time.Minute)
+		holdBack(0)
+		b.awaitRecords("t", committed, "0:ka=a 1:kb=b")
+	})
+}
+
 func TestRestoredMirrorRepeatsNoDeletion(t *testing.T) {
 	for name, remove := range map[string]func(a *cluster){
 		"of records":        func(a *cluster) { a.must(a.tryDeleteRecords("t", 0, 6)) },

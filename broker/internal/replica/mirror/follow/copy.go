@@ -109,7 +109,7 @@ func (p *Partition) refuseBatch(offset int64, why error) Effects {
 }
 
 // isGapAtEnd reports whether compaction has left no batch up to the source's high watermark. An empty answer alone does
-// not show that: a broker also gives it while it loads tiered records. But a compacted topic is never tiered.
+// not show that: a broker also gives it while it loads tiered records. But Apache Kafka tiers no compacted topic.
 func (p *Partition) isGapAtEnd() bool {
 	if p.emptyFetches < emptyFetchesForGap {
 		return false

@@ -55,7 +55,7 @@ type Response struct {
 	Sent                    time.Time // When the fetch was sent. The source has read its log after that.
 	HighWatermark, LogStart int64     // LogStart is -1 if the source does not tell it.
 	Records                 []byte    // OnResponse changes them.
-	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back.
+	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back, and nothing shows another reason.
 	Alone bool
 	// Blind is the longest time since the last answer in which the source could replace the log unseen. It is 0 if the source
 	// would then refuse the fetch.
