@@ -297,16 +297,24 @@ func (m *Manager) CheckMirrorBuckets(ctx context.Context, topics []string) error
 func (p *Partition) reopenForgottenTxns(ctx context.Context) error {
 	m, _ := p.AsMirror()
 	open, local, err := p.tiered.ForgottenTxns(ctx)
-	open = slices.DeleteFunc(open, func(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) })
-	if err != nil || len(open) == 0 {
-		return err
+	describe := func(e producer.SnapshotEntry) error {
+		return fmt.Errorf("the end of the transaction at offset %d is lost, and its records before offset %d may count as committed", e.TxnFirst, local)
+	}
+	// One of this cluster is from before a change of sides. A copy of its marker has another producer id, so nothing ends it.
+	var own error
+	isOwn := func(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) }
+	if i := slices.IndexFunc(open, isOwn); i >= 0 {
+		own = describe(open[i])
+	}
+	if open = slices.DeleteFunc(open, isOwn); err != nil || len(open) == 0 {
+		return cmp.Or(err, own)
 	}
 	defer p.tiered.OnTxnsReopened()
 	return m.change(func() error {
 		if ok, err := p.log.ReopenTxns(time.Now(), local, open); ok || err != nil {
-			return err
+			return cmp.Or(err, own)
 		}
-		return fmt.Errorf("the end of the transaction at offset %d is lost, and its records before offset %d may count as committed", open[0].TxnFirst, local)
+		return describe(open[0])
 	})
 }
 

@@ -112,6 +112,9 @@ func compareMirror(ctx context.Context, c *comparison, source, mirror *leaderCur
 		if err = compareCursors(ctx, c, end, source, mirror); err == nil && mirror.end > source.end {
 			c.reportOpenTxns(end)
 		}
+		if mirror.split.found != nil {
+			c.report(*mirror.split.found)
+		}
 	}
 	if err == nil && len(c.lacking) > 0 {
 		err = readLaterRecords(ctx, c, source, mirror)
@@ -250,6 +253,7 @@ type leaderCursor struct {
 	oldEnd           int64 // See comparison.
 	ready            []batch.Batch
 	emptyFetches     int
+	split            splitTxns
 	halvings         int // Of fetchBytes.
 }
 
@@ -408,6 +412,7 @@ func (cur *leaderCursor) add(records []byte, highWatermark int64) error {
 		if records, cur.next = rest, b.NextOffset(); b.CheckCRC() != nil {
 			cur.ready = append(cur.ready, b)
 		} else if !b.IsFiller() {
+			cur.split.step(b)
 			b.UnmarkMirrored()
 			cur.ready = append(cur.ready, b)
 		}

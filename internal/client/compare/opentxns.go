@@ -29,3 +29,22 @@ func (c *comparison) reportOpenTxns(at int64) {
 	}
 	c.mirrorTxns.isReported = true
 }
+
+// splitTxns finds a transaction that a topic has begun itself, and whose end it has lost and copied from its former mirror.
+// The batches are equal but for the mark in their producer id. The first part stays open, so a later marker decides about it.
+type splitTxns struct {
+	openTxns
+
+	found *Finding // The first.
+}
+
+// step takes the next batch of a mirror as it is stored.
+func (s *splitTxns) step(b batch.Batch) {
+	if s.first == nil {
+		s.first = map[int64]int64{}
+	}
+	if first, isOpen := s.first[b.ProducerID()-batch.MirrorProducerStep]; isOpen && b.IsControl() && s.found == nil {
+		s.found = &Finding{From: first, To: b.NextOffset(), Text: "in the mirror, this transaction ends with another producer id than it begins with, so it can get another outcome"}
+	}
+	s.openTxns.step(b)
+}

@@ -69,3 +69,27 @@ func TestPromotionNamesATransactionThatItCannotAbort(t *testing.T) {
 		}
 	})
 }
+
+// The old side copies the marker again, with another producer id than that of its own record in the bucket.
+func TestOldSideWithASplitTransactionIsNotPromoted(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b := w.start("a", 1, withBucket), w.start("b", 1)
+		a.createTopic("t", 1, "remote.storage.enable=true local.retention.bytes=1 internal.segment.bytes=100")
+		a.begin("x", "t", "k=0")(true)
+		a.awaitTiered("t", 1)
+		b.mirror("a").awaitSame(a, "t")
+		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"})
+		w.must(err)
+		a.expectVerified("b")
+		a.restartWithout(".log", ".snapshot")
+		sleep(time.Minute)
+		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b"}, "mirror verify")
+		if found := fmt.Sprint(a.verify("b")); !strings.Contains(found, "another producer id") {
+			t.Errorf("verify finds %s", found)
+		}
+		b.stop()
+		if notes := fmt.Sprint(a.promoteAfterLoss("b").Notes); !strings.Contains(notes, "transaction at offset 0") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}

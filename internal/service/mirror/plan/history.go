@@ -275,7 +275,7 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
 	}
 	next.noteReplacements(p)
-	t.noteLoss(&next, source, now, p)
+	t.noteLoss(&next, Compacts(source) || link.Adopted || t.OwnSinceMs > 0, now, p)
 	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, also if it returns with our last batch.
 		next.IsTrusted = false
 	}

@@ -65,9 +65,10 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 
 // noteLoss asks for a new comparison after a loss in this cluster. A shorter log may lack the records that have replaced
 // those in its gaps. A replica that wins an unclean election may have missed a tombstone, wherever its log ends.
-func (t *Topic) noteLoss(next *Progress, source map[string]string, now time.Time, p mirrorstate.Partition) {
+// A topic that had records of its own may copy the rest of their transaction again, with another producer id.
+func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time, p mirrorstate.Partition) {
 	isShorter := p.End < next.ComparedEnd
-	isNew := p.LossEpoch > next.LossEpoch && (Compacts(source) || next.CompactedEnd > 0 || next.ComparedEnd > 0)
+	isNew := p.LossEpoch > next.LossEpoch && (mayDifferAfterLoss || next.CompactedEnd > 0 || next.ComparedEnd > 0)
 	if next.LossEpoch = max(next.LossEpoch, p.LossEpoch); isShorter {
 		next.GapsBelow, next.ComparedEnd = max(next.GapsBelow, next.ComparedEnd), 0
 	}
