@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/declared"
@@ -122,9 +121,11 @@ func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.Fi
 	case dryRun:
 		fmt.Fprintln(w, "This is a preview. Leave out --dry-run to do it.")
 	default:
-		if err = a.flushBeforeDeletion(cmd, cl, plan.DeletedTopics()); err != nil {
+		// The first flush refuses before anything has changed. The second takes the records that have come during the other changes.
+		flush := func() error { return a.flushBeforeDeletion(cmd, cl, plan.DeletedTopics()) }
+		if err = flush(); err != nil {
 			err = fmt.Errorf("nothing was changed: %w", err)
-		} else if err = plan.Apply(ctx, cl, func() error { return a.flushAgain(cmd, cl, plan.DeletedTopics()) }); err != nil {
+		} else if err = plan.Apply(ctx, cl, flush); err != nil {
 			err = errors.New(a.addErrorHint(err).Error() + "; other changes may be made already, and the same command goes on from here")
 		} else {
 			fmt.Fprintln(w, "done")
@@ -136,16 +137,6 @@ func (a *app) applyFile(cmd *cobra.Command, cl *client.Client, file *declared.Fi
 
 			Applied bool `json:"applied"`
 		}{plan, err == nil && !dryRun}))
-	}
-	return err
-}
-
-// flushAgain gives the tables the records that have come during the other changes. Those may have taken the right to do so.
-func (a *app) flushAgain(cmd *cobra.Command, cl *client.Client, topics []string) error {
-	err := a.flushBeforeDeletion(cmd, cl, topics)
-	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "WARNING: this user may no longer read the topics, so their tables may lack the records that came during this command")
-		return nil
 	}
 	return err
 }

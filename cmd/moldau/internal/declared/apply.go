@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -79,14 +80,16 @@ func (p *Plan) Err() error {
 	return errors.New("nothing was changed, because:\n  " + strings.Join(p.Refused, "\n  "))
 }
 
-// Apply makes the changes. It stops at the first step that fails. It calls beforeDeletion directly before it deletes topics.
+// Apply makes the changes. It stops at the first step that fails. It calls beforeDeletion once before it deletes topics,
+// or the ACLs that the call may need.
 func (p *Plan) Apply(ctx context.Context, cl *client.Client, beforeDeletion func() error) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
+	beforeDeletion = sync.OnceValue(beforeDeletion)
 	for _, s := range p.steps() {
 		if changes := p.changesOf(s); len(changes) > 0 {
-			if changes[0].Kind == Topics && changes[0].Action == Delete {
+			if c := changes[0]; c.Action == Delete && (c.Kind == Topics || c.Kind == ACLs) {
 				if err := beforeDeletion(); err != nil {
 					return err
 				}
