@@ -526,8 +526,8 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 			return err
 		}
 		var unpublished error
-		if publish { // Whoever has changed the hint may also have deleted files.
-			unpublished = cmp.Or(s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
+		if publish { // Whoever has changed the hint may also have deleted files, or left later versions.
+			unpublished = cmp.Or(s.keeper.OvertakeCopies(ctx, h), s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
 			publish = unpublished != nil
 		}
 		s.mu.Lock()

@@ -406,8 +406,13 @@ func TestACopyOfTheDisksDeletesNothing(t *testing.T) {
 		original.wantRows("t", offsets(0, 0, 3))
 		original.awaitTrouble("t", "copy")
 		twin.stop()
+		left := original.head("t").Version + 20 // As if the copy had appended. Some readers count up to the last version.
+		original.must(objectstore.PutBytes(t.Context(), lake, h.CopyKey(left), []byte("{}")))
 		original.fill(1)
 		original.wantRows("t", offsets(0, 0, 4))
+		if pass(10 * time.Minute); original.head("t").Version <= left {
+			t.Error("the table stays below a version of the copy")
+		}
 	})
 }
 
