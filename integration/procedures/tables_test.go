@@ -54,6 +54,8 @@ func playTableStopped(p *player) {
 	p.run(`f=$(find bucket -name '*.parquet' | head -1); printf x | dd of="$f" bs=1 seek=10 conv=notrunc`)
 	out, _ := p.try(p.step("tables verify"))
 	p.wantOutput(out, `parquet: it does not have the bytes that were stored`)
+	p.run(`truncate -s 1 "$(find bucket -name '*.parquet' | head -1)"`)
+	p.wantOutput(p.run("! moldau topics delete orders -b $B --apply 2>&1"), "no topic was deleted.*another size")
 	p.runStep("tables drop")
 	p.run("moldau tables enable orders --mode text -b $B --apply")
 	p.wantOutput(p.runStep("tables flush"), "101 rows")

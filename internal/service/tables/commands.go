@@ -52,7 +52,7 @@ func (s *service) Serve(ctx context.Context, q tablestate.Request, principal str
 func (s *service) serve(ctx context.Context, q tablestate.Request, principal string, may rights) (r tablestate.Reply, err error) {
 	needed := []kmsg.ACLOperation{kmsg.ACLOperationRead}
 	switch q.Action {
-	case tablestate.Status, tablestate.Flush:
+	case tablestate.Status, tablestate.Flush, tablestate.Check:
 	case tablestate.Resume, tablestate.Preview: // A preview shows schemas, as the table would that this user can turn on.
 		needed = append(needed, kmsg.ACLOperationAlterConfigs)
 	case tablestate.Drop:
@@ -76,6 +76,10 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 		err = errors.New("the broker is busy with other previews")
 		s.previews.Run(ctx, principal, func() { r.Preview, err = s.preview(ctx, q) })
 		return r, err
+	case tablestate.Check:
+		if err := s.checkFiles(ctx, q.Topic); err != nil {
+			return r, err
+		}
 	case tablestate.Flush:
 		s.flush(ctx, q.Topic)
 	case tablestate.Resume, tablestate.Drop:
@@ -92,6 +96,19 @@ func (s *service) serve(ctx context.Context, q tablestate.Request, principal str
 		}
 	}
 	return r, err
+}
+
+// checkFiles asks the store, because only one broker knows what its jobs have met, and only until it restarts.
+func (s *service) checkFiles(ctx context.Context, topic string) error {
+	heads, err := s.readHeads(ctx)
+	h := heads.Named(plan.NameOf(topic))
+	if err != nil || h == nil || h.Topic != topic || !s.hasTopic(h) {
+		return cmp.Or(err, fmt.Errorf("the topic %s has no table", topic))
+	}
+	if err = s.keeper.CheckFiles(ctx, h.ID); keeper.LacksFiles(err) {
+		return refusal{err}
+	}
+	return err
 }
 
 // confirmHint takes back the confirmed ends of a flush until readers without a catalog have them, too. The broker that has

@@ -23,6 +23,7 @@ type Action string
 const (
 	Status  Action = "status"  // Without a topic: all tables that the client may read.
 	Flush   Action = "flush"   // Commits now, and waits a few seconds for that.
+	Check   Action = "check"   // Fails unless the store has all files of the current snapshot. It reads no data file.
 	Preview Action = "preview" // Converts the newest records that this broker leads, and stores nothing.
 	Resume  Action = "resume"  // Also needs AlterConfigs.
 	Drop    Action = "drop"    // Also needs Delete. The topic must not ask for the table.

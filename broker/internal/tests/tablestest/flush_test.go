@@ -170,3 +170,31 @@ func TestJobThatHasWaitedReadsNothingByOldSettings(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckFindsWhatNoJobHasMet(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.fill("t", 1)
+		check := func() error {
+			_, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Check, Topic: "t"})
+			return err
+		}
+		harmed := 0
+		for _, key := range c.lake.Keys() {
+			if !strings.HasSuffix(key, ".parquet") && !strings.HasSuffix(key, ".avro") {
+				continue
+			}
+			content, err := objectstore.GetAll(c.ctx(), c.lake, key)
+			c.must(errors.Join(err, check(), objectstore.PutBytes(c.ctx(), c.lake, key, content[1:])))
+			short := check()
+			c.must(c.lake.Delete(c.ctx(), key))
+			if harmed++; short == nil || check() == nil {
+				t.Errorf("the check passes although %s is short or missing", key)
+			}
+			c.must(objectstore.PutBytes(c.ctx(), c.lake, key, content))
+		}
+		if harmed != 3 {
+			t.Errorf("the table has %d files", harmed)
+		}
+	})
+}

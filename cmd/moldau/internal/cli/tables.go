@@ -358,7 +358,7 @@ func (f *tableFlush) readWanted(ctx context.Context) error {
 	return f.cl.CheckLeaderEpochs(ctx, f.topic, epochs)
 }
 
-// flushBeforeDeletion flushes the tables of those topics that have one. It fails for a table that is off.
+// flushBeforeDeletion flushes the tables of those topics that have one, and checks their files. It fails for a table that is off.
 func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics []string) error {
 	modes, err := cl.TableModes(cmd.Context(), topics...)
 	if err != nil {
@@ -368,15 +368,24 @@ func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics 
 		if modes[topic] == config.TableOff {
 			err = fmt.Errorf("it is off; turn it on with `moldau tables enable %s`, or drop it", topic)
 		} else {
-			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-			_, err = a.flushTable(ctx, cmd, cl, topic)
-			cancel()
+			err = a.flushAndCheck(cmd, cl, topic)
 		}
 		if err != nil {
 			return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; try again when that is mended, or give them up with: moldau topics delete %[1]s --no-flush", topic, err)
 		}
 	}
 	return nil
+}
+
+func (a *app) flushAndCheck(cmd *cobra.Command, cl *client.Client, topic string) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	defer cancel()
+	if _, err := a.flushTable(ctx, cmd, cl, topic); err != nil {
+		return err
+	}
+	ctx, cancel = context.WithTimeout(cmd.Context(), a.timeout)
+	defer cancel()
+	return askAnyBroker(ctx, cl, tablestate.Request{Action: tablestate.Check, Topic: topic})
 }
 
 // tableFlush is one run of `moldau tables flush`.

@@ -43,7 +43,8 @@ func verifyTableCommand(a *app) *cobra.Command {
 					printVerification(w, args[0], report)
 				}
 				if report.ProblemCount > 0 {
-					return atRiskError{fmt.Errorf("the table has %d problems; drop it and enable it again to build it from the topic, which loses the rows of records that the topic no longer has", report.ProblemCount)}
+					return atRiskError{fmt.Errorf("the table has %d problems; drop it and enable it again to build it from the topic, which loses the rows of records that the topic no longer has; "+
+						"but rows from before a change of %s may differ and be right", report.ProblemCount, config.TableContext)}
 				}
 				return err
 			})

@@ -31,7 +31,7 @@ func (k *Keeper) sweep(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	if err := k.checkHoldIsOver(ctx, h, mark.StoreAt, p); err != nil {
 		return err
 	}
-	named, err := k.namedBy(ctx, h, mark.Metadata, math.MaxInt)
+	named, err := k.namedBy(ctx, h, mark.Metadata, math.MaxInt, nil)
 	if err == nil {
 		err = k.deleteIf(ctx, h, func(key string) bool { return h.IsGarbage(key, mark, named) }, result)
 	}
@@ -78,8 +78,9 @@ func (k *Keeper) storeTime(ctx context.Context, h *plan.Head) (millis int64, err
 	return millis, err
 }
 
-// namedBy returns the keys of a metadata.json, and of all files that its newest snapshots need.
-func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, snapshots int) (map[string]bool, error) {
+// namedBy returns the keys of a metadata.json, and of all files that its newest snapshots need. Unless dataBytes is nil,
+// it gets the sizes of the data files by key. The other files are read.
+func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, snapshots int, dataBytes map[string]int64) (map[string]bool, error) {
 	content, err := k.readMetadata(ctx, metadata)
 	if err != nil {
 		return nil, err
@@ -102,7 +103,9 @@ func (k *Keeper) namedBy(ctx context.Context, h *plan.Head, metadata plan.Ref, s
 			}
 			for _, e := range entries {
 				if e.Status != iceberg.Deleted {
-					named[h.Key(e.File.Path)] = true
+					if named[h.Key(e.File.Path)] = true; dataBytes != nil {
+						dataBytes[h.Key(e.File.Path)] = e.File.Bytes
+					}
 				}
 			}
 		}
@@ -119,6 +122,16 @@ func (k *Keeper) eachPage(ctx context.Context, h *plan.Head, use func(keys []str
 }
 
 func (k *Keeper) eachPageOf(ctx context.Context, prefix string, use func(keys []string) error) error {
+	return k.listPages(ctx, prefix, func(page []objectstore.Object) error {
+		var keys []string
+		for _, o := range page {
+			keys = append(keys, o.Key)
+		}
+		return use(keys)
+	})
+}
+
+func (k *Keeper) listPages(ctx context.Context, prefix string, use func([]objectstore.Object) error) error {
 	for after := ""; ; {
 		var page []objectstore.Object
 		err := k.retry(ctx, func() (err error) {
@@ -128,14 +141,13 @@ func (k *Keeper) eachPageOf(ctx context.Context, prefix string, use func(keys []
 		if err != nil {
 			return err
 		}
-		var keys []string
 		for _, o := range page {
 			if o.Key <= after {
 				return blamef(CauseStore, "the store lists %s out of order", prefix)
 			}
-			keys, after = append(keys, o.Key), o.Key
+			after = o.Key
 		}
-		if err := use(keys); err != nil {
+		if err := use(page); err != nil {
 			return err
 		}
 		if len(page) < listLimit {
@@ -179,11 +191,11 @@ func (k *Keeper) deleteUnfinished(ctx context.Context, h *plan.Head) error {
 	})
 }
 
-var errFilesMissing = errors.New("files of the table are missing")
+var errFilesMissing = errors.New("files of the table are missing or have another size")
 
-// LacksFiles reports whether the error of a job shows that the store has lost a file of its table.
+// LacksFiles reports whether the error of a job shows that the store has lost or damaged a file of its table.
 func LacksFiles(err error) bool {
-	return errors.Is(err, errFilesMissing) || errors.Is(err, objectstore.ErrNotFound)
+	return errors.Is(err, errFilesMissing) || isDamage(err)
 }
 
 // CheckFiles returns an error unless the store has all files of a table's current snapshot. It reads no data file.
@@ -194,17 +206,19 @@ func (k *Keeper) CheckFiles(ctx context.Context, id string) error {
 	} else if err != nil {
 		return err
 	}
-	missing, err := k.namedBy(ctx, h, h.Metadata, 1)
-	if err == nil {
-		err = k.eachPage(ctx, h, func(keys []string) error {
-			for _, key := range keys {
-				delete(missing, key)
+	missing := map[string]int64{}
+	if _, err = k.namedBy(ctx, h, h.Metadata, 1, missing); err == nil {
+		err = k.listPages(ctx, h.Folder()+"/data/", func(page []objectstore.Object) error {
+			for _, o := range page {
+				if missing[o.Key] == o.Size {
+					delete(missing, o.Key)
+				}
 			}
 			return nil
 		})
 	}
 	if err == nil && len(missing) > 0 {
-		err = blamef(CauseStore, "%d %w, such as %s; a copy of this cluster or another program has deleted them; run: moldau tables verify %s",
+		err = blamef(CauseStore, "%d %w, such as %s; a copy of this cluster or another program has deleted or changed them; run: moldau tables verify %s",
 			len(missing), errFilesMissing, h.URL(slices.Min(slices.Collect(maps.Keys(missing)))), h.Topic)
 	}
 	return err

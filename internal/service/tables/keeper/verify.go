@@ -165,7 +165,7 @@ func (v *verifier) checkStillNamed(ctx context.Context, url string) error {
 	if err != nil {
 		return err
 	}
-	named, err := v.namedBy(ctx, h, h.Metadata, 1)
+	named, err := v.namedBy(ctx, h, h.Metadata, 1, nil)
 	if err == nil && !named[v.Head.Key(url)] {
 		return fmt.Errorf("upkeep has removed %s since this check began, which is no damage; run it again, closer to the bucket", url)
 	}
