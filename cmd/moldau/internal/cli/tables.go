@@ -364,28 +364,26 @@ func (a *app) flushBeforeDeletion(cmd *cobra.Command, cl *client.Client, topics 
 	if err != nil {
 		return fmt.Errorf("no topic was deleted, because the cluster does not tell which have a table: %w; `moldau topics delete --no-flush` does not ask", err)
 	}
-	for _, topic := range slices.Sorted(maps.Keys(modes)) {
+	flush := func(ctx context.Context, topic string) error {
 		if modes[topic] == config.TableOff {
-			err = fmt.Errorf("it is off; turn it on with `moldau tables enable %s`, or drop it", topic)
-		} else {
-			err = a.flushAndCheck(cmd, cl, topic)
+			return fmt.Errorf("it is off; turn it on with `moldau tables enable %s`, or drop it", topic)
 		}
-		if err != nil {
-			return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; try again when that is mended, or give them up with: moldau topics delete %[1]s --no-flush", topic, err)
+		_, err := a.flushTable(ctx, cmd, cl, topic)
+		return err
+	}
+	check := func(ctx context.Context, topic string) error {
+		return askAnyBroker(ctx, cl, tablestate.Request{Action: tablestate.Check, Topic: topic})
+	}
+	for _, step := range []func(context.Context, string) error{flush, check, flush} { // Records may come during the checks.
+		for _, topic := range slices.Sorted(maps.Keys(modes)) {
+			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+			err := step(ctx, topic)
+			if cancel(); err != nil {
+				return fmt.Errorf("no topic was deleted, because the table of %s may lack records: %w; try again when that is mended, or give them up with: moldau topics delete %[1]s --no-flush", topic, err)
+			}
 		}
 	}
 	return nil
-}
-
-func (a *app) flushAndCheck(cmd *cobra.Command, cl *client.Client, topic string) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-	defer cancel()
-	if _, err := a.flushTable(ctx, cmd, cl, topic); err != nil {
-		return err
-	}
-	ctx, cancel = context.WithTimeout(cmd.Context(), a.timeout)
-	defer cancel()
-	return askAnyBroker(ctx, cl, tablestate.Request{Action: tablestate.Check, Topic: topic})
 }
 
 // tableFlush is one run of `moldau tables flush`.
