@@ -209,9 +209,6 @@ func (m MirrorLog) OpenTransactions() []producer.SnapshotEntry {
 	return m.Partition.log.OpenTransactions()
 }
 
-// IsCompacted reports whether the topic's cleanup.policy has compact.
-func (m MirrorLog) IsCompacted() bool { return m.Partition.config.Load().Log.Compact }
-
 // CompactedEnd returns the offset up to which the log is compacted, or 0.
 func (m MirrorLog) CompactedEnd() int64 { return m.Partition.log.CompactedOffset() }
 

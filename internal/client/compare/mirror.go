@@ -367,6 +367,7 @@ func (cur *leaderCursor) fetch(ctx context.Context) error {
 			return cmp.Or(err, errBehind)
 		}
 		cur.next = cur.start
+		clear(cur.split.first) // Their markers may be gone.
 		return nil
 	case err != nil:
 		return err

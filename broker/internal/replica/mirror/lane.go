@@ -321,7 +321,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 				break
 			}
 			r := follow.Response{Sent: sent, HighWatermark: part.highWatermark, LogStart: part.logStart, Records: part.records, Alone: alone && resp.ThrottleMillis == 0}
-			r.Blind = l.blindTime(m, now)
+			r.Blind, r.IsHeldBack = l.blindTime(m, now), resp.isHeldBack
 			m.seenAt, m.isWatched = sent, true
 			r.IsOffsetLost, r.IsEndUnconfirmed = part.hasLost(m.offset), m.endToldIn != m.ticket
 			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
@@ -363,20 +363,22 @@ func (l *lane) fetchAlone(ctx context.Context, m *member, params fetchsession.Pa
 	return l.fetch(ctx, fetchsession.FetchRequest{Epoch: noSession, Parts: []fetchsession.RequestedPartition{{PartitionKey: m.sessionKey, PartitionFetchParams: params}}}, 0, maxBytes)
 }
 
-// isEndEmptyToo reports whether a result of fetchAlone is empty, and the source has no batch at its last offset either.
-// Otherwise it holds records back for a reason that we may not know. Confluent, for one, also tiers compacted topics.
-func (l *lane) isEndEmptyToo(ctx context.Context, m *member, resp *fetchResponse) (bool, error) {
+// probeLastOffset sets isHeldBack in an empty result of fetchAlone, unless the source has no batch at its last offset either.
+// It may hold records back for a reason that we do not know. Confluent, for one, also tiers compacted topics.
+func (l *lane) probeLastOffset(ctx context.Context, m *member, resp *fetchResponse) error {
 	end, isEmpty := resp.emptyUpTo()
 	if !isEmpty || end-1 <= m.offset {
-		return isEmpty, nil
+		return nil
 	}
 	resp.topics = slices.Clone(resp.topics) // The next answer takes its memory.
 	last, err := l.fetchAlone(ctx, m, fetchsession.PartitionFetchParams{Offset: end - 1, MaxBytes: 1, CurrentEpoch: m.leaderEpoch}, 1)
 	if err != nil {
-		return false, err
+		return err
 	}
+	m.f.limiter.Charge(time.Now(), len(last.topics))
 	_, isEmpty = last.emptyUpTo()
-	return isEmpty, nil
+	resp.isHeldBack = !isEmpty
+	return nil
 }
 
 // feedHungry sends a fetch of its own for each partition that has got nothing although there was room. A session leaves a
@@ -386,16 +388,16 @@ func (l *lane) feedHungry(ctx context.Context, maxBytes int) error {
 	hungry := slices.DeleteFunc(slices.Collect(maps.Keys(l.hungry)), func(m *member) bool { return m.fedIn == current })
 	slices.SortFunc(hungry, func(a, b *member) int { return int(a.fedIn - b.fedIn) })
 	for _, m := range hungry[:min(len(hungry), maxFetchesAlone)] {
-		sent, mayBeGap := time.Now(), true
+		sent := time.Now()
 		if allowed, _ := l.router.f.limiter.Allowance(sent); allowed == 0 {
 			break
 		}
 		resp, err := l.fetchAlone(ctx, m, l.paramsOf(m), maxBytes)
-		if err == nil && m.log.IsCompacted() {
-			mayBeGap, err = l.isEndEmptyToo(ctx, m, resp)
+		if err == nil && m.suspectsGap() {
+			err = l.probeLastOffset(ctx, m, resp)
 		}
 		if m.fedIn = l.fetches; err == nil {
-			_, err = l.deliver(ctx, resp, sent, mayBeGap)
+			_, err = l.deliver(ctx, resp, sent, true)
 		}
 		if err != nil || time.Since(*l.quietAt.Load()) > slowFetch {
 			return err

@@ -332,3 +332,9 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	}
 	return r
 }
+
+func (p *partition) suspectsGap() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.state.SuspectsGap()
+}

@@ -23,7 +23,8 @@ func (fetchRequest) ResponseKind() kmsg.Response { return new(fetchResponse) }
 type fetchResponse struct {
 	kmsg.FetchResponse // Without Topics.
 
-	topics []byte
+	topics     []byte
+	isHeldBack bool // See follow.Response.
 }
 
 // fetchedPartition is one partition of a fetchResponse.

@@ -108,6 +108,9 @@ func (p *Partition) refuseBatch(offset int64, why error) Effects {
 	return p.stopWith(stop{mirrorstate.Damage, fmt.Sprintf("the source's batch at offset %d is not valid: %v", offset, why)})
 }
 
+// SuspectsGap reports whether one more empty answer may count as a gap. The caller must then find out Response.IsHeldBack.
+func (p *Partition) SuspectsGap() bool { return p.emptyFetches+1 >= emptyFetchesForGap }
+
 // isGapAtEnd reports whether compaction has left no batch up to the source's high watermark. An empty answer alone does
 // not show that: a broker also gives it while it loads tiered records. But Apache Kafka tiers no compacted topic.
 func (p *Partition) isGapAtEnd() bool {

@@ -55,8 +55,10 @@ type Response struct {
 	Sent                    time.Time // When the fetch was sent. The source has read its log after that.
 	HighWatermark, LogStart int64     // LogStart is -1 if the source does not tell it.
 	Records                 []byte    // OnResponse changes them.
-	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back, and nothing shows another reason.
+	// Alone is true if the fetch had no other partition, so that no limit of size has kept records back.
 	Alone bool
+	// IsHeldBack is true if the answer is empty, but one for the source's last offset was not. See Partition.SuspectsGap.
+	IsHeldBack bool
 	// Blind is the longest time since the last answer in which the source could replace the log unseen. It is 0 if the source
 	// would then refuse the fetch.
 	Blind time.Duration
@@ -217,7 +219,7 @@ func (p *Partition) OnResponse(now time.Time, log Log, r Response) (eff Effects)
 	if now.Sub(p.historyAt) > historyLifetime {
 		p.history = nil
 	}
-	if len(r.Records) > 0 || r.HighWatermark != p.sourceEnd {
+	if len(r.Records) > 0 || r.IsHeldBack || r.HighWatermark != p.sourceEnd {
 		p.emptyFetches = 0
 	} else if r.Alone {
 		if p.emptyFetches++; p.emptyFetches == emptyFetchesForGap { // Only newer settings show that the records are not in a bucket.
