@@ -76,3 +76,26 @@ func TestSearchForARepeatedBatchIsLimited(t *testing.T) {
 	}
 	wantOutOfOrder(t, l, first) // A second search would find it.
 }
+
+func TestSequencesOfAnAbortedBatchAreNoDuplicate(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, Config{})
+	send := func(sequence int32) (AppendResult, error) {
+		return l.appendAsLeader(t0, producerBatch(1, 0, sequence, 1, true, t0), 1, producer.Client, producer.Trusted, 0)
+	}
+	_, err := send(0)
+	_, abortErr := l.AppendMarker(t0, markerBatch(1, 0, false, t0), 1, 0)
+	mustSucceed(t, errors.Join(err, abortErr))
+	for run := range 2 { // In the second, the next transaction is open.
+		_, err := send(0)
+		if _, isRefused := errors.AsType[*producer.OutOfOrderSequenceError](err); !isRefused {
+			t.Errorf("run %d: the old sequence gives %v", run, err)
+		}
+		if got, err := send(1); err != nil || got.Duplicate != (run == 1) {
+			t.Errorf("run %d: the next sequence gives %+v, %v", run, got, err)
+		}
+		closeStore(t, s)
+		s, l = openLog(t, disk, Config{})
+	}
+	closeStore(t, s)
+}

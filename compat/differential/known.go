@@ -198,6 +198,14 @@ var known = []KnownDifference{
 		ends: true,
 	},
 	{
+		Name:      "Kafka takes a batch for a duplicate of one whose transaction has ended",
+		Reference: deviations + "duplicate-after-marker",
+		is: func(d *ResponseDifference) bool {
+			return d.API == kmsg.Produce && d.Here == "OUT_OF_ORDER_SEQUENCE_NUMBER" && !strings.Contains(d.ThereAnswer, "ErrorCode:") && d.repeatsEndedBatch()
+		},
+		ends: true,
+	},
+	{
 		Name:      "DescribeTopicPartitions of a topic with an empty name",
 		Reference: "Kafka throws IllegalArgumentException for a resource without a name, and all topics fail",
 		is: func(d *ResponseDifference) bool {
@@ -319,6 +327,24 @@ func (d *ResponseDifference) followsRejectedMarker() bool {
 		} else if id := endedTxnOf.FindStringSubmatch(l.Request); id != nil && epoch < written[producer[1]] && strings.Contains(about, id[1]) {
 			return true
 		}
+	}
+	return false
+}
+
+// sequencesOf extracts the producer, its epoch and the sequences from a formatted batch.
+var sequencesOf = regexp.MustCompile(`ProducerID:producer-\d+[^{}]*? NumRecords:\d+\b`)
+
+// repeatsEndedBatch reports whether the producer has written a batch with the same sequences, and has then ended a transaction.
+func (d *ResponseDifference) repeatsEndedBatch() bool {
+	sent, isWritten := d.Lines[d.line].Request, false
+	for _, l := range d.Lines[:d.line] {
+		if strings.Contains(l.Answer, "ErrorCode:") || producerOf.FindString(l.Request) != producerOf.FindString(sent) {
+			continue
+		}
+		if isWritten && endedTxnOf.MatchString(l.Request) {
+			return true
+		}
+		isWritten = isWritten || sequencesOf.FindString(l.Request) == sequencesOf.FindString(sent)
 	}
 	return false
 }

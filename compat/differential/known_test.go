@@ -385,3 +385,18 @@ func TestOnlyARejectedMarkerExplainsAStuckTransaction(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnEndedTransactionExplainsARefusedDuplicate(t *testing.T) {
+	const batch, end = `Produce v5 {ProducerID:producer-1 NumRecords:2}`, `EndTxn v4 {TransactionalID:"x1" ProducerID:producer-1}`
+	for name, earlier := range map[string][2]string{
+		"known":            {batch, end},
+		"still open":       {end, batch},
+		"other sequences":  {`Produce v5 {ProducerID:producer-1 FirstSequence:2 NumRecords:2}`, end},
+		"another producer": {batch, `EndTxn v4 {TransactionalID:"x0" ProducerID:producer-2}`},
+	} {
+		d := &ResponseDifference{API: kmsg.Produce, Here: "OUT_OF_ORDER_SEQUENCE_NUMBER", line: 2, Lines: []TranscriptEntry{{Request: earlier[0]}, {Request: earlier[1]}, {Request: batch}}}
+		if isKnown := findKnownDifference(d) != nil; isKnown != (name == "known") {
+			t.Errorf("%s: known is %t", name, isKnown)
+		}
+	}
+}

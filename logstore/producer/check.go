@@ -110,7 +110,7 @@ func (s *StateManager) CheckDataBatch(h batch.Batch, o AppendOrigin, g Verificat
 	e, ok := s.producers.get(h.ProducerID())
 	// Look for a duplicate first: its sequence is old, so the checks below would refuse it.
 	if ok && o == Client {
-		if a, ok := e.findDuplicateBatch(h); ok {
+		if a, ok := e.findDuplicateBatch(h); ok && (!h.IsTransactional() || !e.hasEndedTxnOf(a)) {
 			return BatchCheckResult{Duplicate: true, Base: a.firstOffset(), Last: a.lastOffset, TimestampMs: a.timestampMs}, nil
 		}
 	}
@@ -145,6 +145,13 @@ func (e *producerEntry) findDuplicateBatch(h batch.Batch) (batchMetadata, bool) 
 		}
 	}
 	return batchMetadata{}, false
+}
+
+// hasEndedTxnOf reports whether the producer has a marker, and a batch is not in its open transaction.
+// No client still waits for that batch. But librdkafka gives its sequences
+// to new records if it has aborted before a retry, and would commit those without their being written. Apache Kafka loses them.
+func (e *producerEntry) hasEndedTxnOf(a batchMetadata) bool {
+	return e.coordinatorEpoch >= 0 && (e.txnFirst < 0 || e.txnFirst > a.lastOffset)
 }
 
 func (e *producerEntry) checkDataBatch(h batch.Batch, o AppendOrigin) error {

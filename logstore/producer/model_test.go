@@ -135,7 +135,9 @@ func (h *stateModel) expectedBatchResult(e modelBatch) string {
 	}
 	window := h.recentBatches(e.pid)
 	for _, w := range window {
-		if w.epoch == e.epoch && w.seq == e.seq && w.lastSeq() == e.lastSeq() {
+		first := h.openTxnFirstOffset(e.pid)
+		hasEnded := e.txn && h.coordinatorEpoch(e.pid) >= 0 && (first < 0 || w.offset < first)
+		if w.epoch == e.epoch && w.seq == e.seq && w.lastSeq() == e.lastSeq() && !hasEnded {
 			return "duplicate"
 		}
 	}

@@ -137,7 +137,7 @@ func TestCheckData(t *testing.T) {
 		"outside the open transaction":          {[]testHeader{txnData(0, 0)}, data(1, 1), Client, BatchCheckResult{}, &InvalidTxnStateError{ProducerID: 7, TxnFirst: 0}},
 		"duplicate inside a transaction":        {[]testHeader{txnData(0, 0)}, txnData(1, 0), Client, BatchCheckResult{Duplicate: true}, nil},
 		"goes on in the transaction":            {[]testHeader{txnData(0, 0)}, txnData(1, 1), Client, BatchCheckResult{}, nil},
-		"marker of the same epoch keeps window": {[]testHeader{txnData(0, 0), marker(1, 4)}, txnData(2, 0), Client, BatchCheckResult{Duplicate: true}, nil},
+		"marker of the same epoch ends retries": {[]testHeader{txnData(0, 0), marker(1, 4)}, txnData(2, 0), Client, BatchCheckResult{}, seqErr(4, 0, 1)},
 		"and the sequence goes on":              {[]testHeader{txnData(0, 0), marker(1, 4)}, txnData(2, 1), Client, BatchCheckResult{}, nil},
 		"marker of a new epoch clears window":   {[]testHeader{txnData(0, 0), marker(1, 5)}, testHeader{pid: 7, epoch: 5, seq: 1, txn: true}, Client, BatchCheckResult{}, seqErr(5, 1, 0)},
 		"and the sequence starts at 0":          {[]testHeader{txnData(0, 0), marker(1, 5)}, testHeader{pid: 7, epoch: 5, seq: 0, txn: true}, Client, BatchCheckResult{}, nil},
