@@ -496,7 +496,7 @@ func TestFilesThatWentDuringASilenceAreMissed(t *testing.T) {
 				c.must(c.Restart())
 			}
 			pass(10 * time.Minute)
-			if trouble := c.awaitTrouble("t", "store"); !strings.Contains(trouble, "missing, such as "+place+"/"+key) {
+			if trouble := c.awaitTrouble("t", "store"); !strings.Contains(trouble, "missing or have another size, such as "+place+"/"+key) {
 				t.Errorf("the trouble is %q", trouble)
 			}
 			c.must(objectstore.PutBytes(c.ctx(), c.store, key, data))
