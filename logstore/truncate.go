@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
 // Truncate removes every batch that contains the given offset or a higher one. The given offset
@@ -108,7 +109,10 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 		end.Position = at.Position
 	}
 	l.invalidateCachesAboveOffset(to)
+	reopened := firstAbortedAcross(st, to)
 	err = l.applyLocked(edit{kind: truncationEdit, drop: st.segments[i+1:], adjust: func(s *logState) {
+		// Readers get this state long before the producers are loaded again, and the index no longer has those aborts.
+		l.mu.producers.KeepUnstable(reopened, to)
 		s.end = end
 		s.start = min(s.start, to)
 		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The high watermark can also be in a removed segment if it is in an offset gap.
@@ -142,6 +146,21 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 		return err
 	}
 	return l.syncDirectories() // Snapshots of the truncated batches must not reappear after a crash.
+}
+
+// firstAbortedAcross returns where the oldest transaction begins that is aborted at or above an offset, but at most that offset.
+// If an index cannot be read, it returns 0.
+func firstAbortedAcross(st *logState, offset int64) int64 {
+	first := offset
+	for _, seg := range st.segments[st.segmentIndexOf(offset):] {
+		more, err := seg.ForEachAbortedTxn(offset, offset, func(a producer.AbortedTxn) { first = min(first, a.First) })
+		if err != nil {
+			return 0
+		} else if !more {
+			break
+		}
+	}
+	return first
 }
 
 // invalidateCachesAboveOffset drops the cached batch positions and leader epochs that become invalid when

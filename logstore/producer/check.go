@@ -148,8 +148,8 @@ func (e *producerEntry) findDuplicateBatch(h batch.Batch) (batchMetadata, bool) 
 }
 
 // hasEndedTxnOf reports whether the producer has a marker, and a batch is not in its open transaction.
-// No client still waits for that batch. But librdkafka gives its sequences
-// to new records if it has aborted before a retry, and would commit those without their being written. Apache Kafka loses them.
+// librdkafka gives the sequences of such a batch to new records if it has aborted before a retry,
+// and would commit those without their being written. Apache Kafka loses them.
 func (e *producerEntry) hasEndedTxnOf(a batchMetadata) bool {
 	return e.coordinatorEpoch >= 0 && (e.txnFirst < 0 || e.txnFirst > a.lastOffset)
 }

@@ -285,6 +285,14 @@ func (s *StateManager) FirstUnstableOffset() (int64, bool) {
 	return min(s.txns.ongoing[0].first, s.txns.unreplicated[0].first), true
 }
 
+// KeepUnstable holds FirstUnstableOffset at or below first, until the high watermark passes last.
+func (s *StateManager) KeepUnstable(first, last int64) {
+	lists, t := s.readTxns(), txnOffsetRange{producerID: -1, first: first, last: last}
+	i, _ := slices.BinarySearchFunc(lists.unreplicated, t, compareTxnsByFirstOffset)
+	lists.unreplicated = slices.Insert(lists.unreplicated, i, t)
+	s.txns = &lists
+}
+
 // RemoveTxnsBelowHighWatermark removes ended transactions whose markers are below the high watermark.
 func (s *StateManager) RemoveTxnsBelowHighWatermark(hw int64) {
 	if s.txns != nil {

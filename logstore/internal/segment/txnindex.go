@@ -77,10 +77,10 @@ func (x *txnIndex) forEachAbortedTxn(i int64, visit func(producer.AbortedTxn) bo
 	defer putBuffer(buf)
 	for i < n {
 		chunk := buf[:min(n-i, int64(len(buf))/txnEntryBytes)*txnEntryBytes]
-		if _, err := f.ReadAt(chunk, i*txnEntryBytes); err != nil {
-			if errors.Is(err, io.EOF) {
-				return nil // The index was truncated meanwhile.
-			}
+		if got, err := f.ReadAt(chunk, i*txnEntryBytes); errors.Is(err, io.EOF) {
+			// The index was truncated meanwhile. The entries before the cut still count.
+			chunk, n = chunk[:got-got%txnEntryBytes], i+int64(got/txnEntryBytes)
+		} else if err != nil {
 			return err
 		}
 		for ; len(chunk) > 0; chunk = chunk[txnEntryBytes:] {
