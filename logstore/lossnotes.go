@@ -1,8 +1,10 @@
 package logstore
 
 import (
+	"bytes"
 	"encoding/json"
-	"errors"
+	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"slices"
 
@@ -24,6 +26,7 @@ type lossNotes struct {
 
 // NoteLosses adds to NotedLosses, and syncs if one is new. A failure is only logged, because readers must go on with a full disk.
 func (l *Log) NoteLosses(losses ...logreport.Loss) {
+	id := l.TopicID()
 	l.list.Lock()
 	defer l.list.Unlock()
 	n := &l.list.notes
@@ -40,7 +43,7 @@ func (l *Log) NoteLosses(losses ...logreport.Loss) {
 		return
 	}
 	text, _ := json.Marshal(n.losses) // It has only numbers.
-	err := l.dir.ReplaceFile(lossNotesName, text)
+	err := l.dir.ReplaceFile(lossNotesName, l.sealLossNotes(id, text))
 	if err != nil && !wasDue {
 		l.store.logger.Warn("lost records not noted; after a restart, a table may name no gap for them", slog.String("dir", l.Dir()), slog.Any("err", err))
 	}
@@ -82,10 +85,21 @@ func (l *Log) readLossNotes(files fileStatsByName) error {
 		return err
 	}
 	var losses []logreport.Loss
-	if err := json.Unmarshal(text, &losses); err != nil {
-		l.store.logger.Warn("a damaged list of lost records is removed; a table may name no gap for them",
-			slog.String("path", l.filePath(lossNotesName)), slog.Any("err", errors.Join(err, l.dir.Delete(lossNotesName))))
+	list, _, _ := bytes.Cut(text, []byte("\n"))
+	if !bytes.Equal(text, l.sealLossNotes(l.TopicID(), list)) || json.Unmarshal(list, &losses) != nil {
+		const aside = lossNotesName + ".damaged"
+		if err = l.dir.ReplaceFile(aside, text); err == nil {
+			err = l.dir.Delete(lossNotesName)
+		}
+		l.store.logger.Warn("a list of lost records is damaged or of another partition, and is set aside; a table may name no gap for them",
+			slog.String("path", l.filePath(aside)), slog.Any("err", err))
+		return nil
 	}
 	l.list.notes.losses = slices.DeleteFunc(losses, func(loss logreport.Loss) bool { return loss.From < 0 || loss.To <= loss.From }) // No controller stores those.
 	return nil
+}
+
+// sealLossNotes adds a checksum that also covers the partition. The metadata would keep a wrong loss for good.
+func (l *Log) sealLossNotes(topicID [16]byte, list []byte) []byte {
+	return fmt.Appendf(nil, "%s\n%08x\n", list, crc32.Checksum(fmt.Appendf(nil, "%x %d %s", topicID, l.Partition(), list), castagnoli))
 }
