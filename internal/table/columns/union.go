@@ -86,7 +86,7 @@ func (u *uniter) uniteFields(columns []*Field, fields []typed.Field, reserved []
 		c := m.column
 		if c == nil {
 			c = u.newField(chooseName(fields[i].Name, taken), fields[i].Type)
-			c.Sources, columns = append(formerNames(fields[i]), shortenSource(fields[i].Key)), append(columns, c)
+			c.Sources, columns = append(m.before, shortenSource(fields[i].Key)), append(columns, c)
 		} else {
 			c.Sources = slices.Concat(m.before, c.Sources, m.after)
 		}
@@ -189,18 +189,24 @@ func match(columns []*Field, fields []typed.Field) []fieldMatch {
 		}
 	}
 	// Numbers mean nothing between two Protobuf messages, or between Protobuf and Avro. So the name counts there.
-	for i, f := range fields {
-		if f.Scope != "" {
+	for _, onlyFirstName := range []bool{true, false} { // A renamed column has several names, but readers see the first.
+		for i, f := range fields {
 			isInScope := func(source string) bool {
 				return strings.HasPrefix(source, f.Scope[:min(len(f.Scope), maxSourceBytes/2)])
 			}
-			try(i, f.Name, func(c *Field) bool { return !slices.ContainsFunc(c.Sources, isInScope) })
+			if f.Scope != "" {
+				try(i, f.Name, func(c *Field) bool {
+					return (!onlyFirstName || c.Name == f.Name) && !slices.ContainsFunc(c.Sources, isInScope)
+				})
+			}
 		}
 	}
 	for i, f := range fields {
 		if m := &matches[i]; m.column != nil {
 			unknown := slices.DeleteFunc(formerNames(f), func(source string) bool { return isKnown(source, f.Type) })
 			m.before = unknown[:min(len(unknown), max(maxSources-len(m.column.Sources)-len(m.after), 0))]
+		} else { // With the alias of another column, it would get a later field of that name.
+			m.before = slices.DeleteFunc(formerNames(f), func(source string) bool { return f.Scope == "" && isKnown(source, f.Type) })
 		}
 	}
 	return matches

@@ -30,3 +30,26 @@ func TestPlainStringsAndJSONShareNoColumn(t *testing.T) {
 		t.Errorf("there are %d columns", len(s.valueFields()))
 	}
 }
+
+func TestNoValueGetsTheColumnOfAnotherName(t *testing.T) {
+	text := &typed.Type{Kind: String}
+	avro := func(name string, aliases ...string) typed.Field {
+		return typed.Field{Name: name, Key: name, Aliases: aliases, Type: text}
+	}
+	proto := func(message, name, number string) typed.Field {
+		return typed.Field{Name: name, Scope: message, Key: message + number, Type: text}
+	}
+	for want, versions := range map[string][][]typed.Field{
+		"price price_2": {{avro("price")}, {avro("price"), avro("net", "price")}, {avro("gross", "price")}, {avro("gross", "price"), avro("price")}},
+		"total amount":  {{proto("Order#", "amount", "1")}, {proto("Order#", "total", "1")}, {proto("Refund#", "total", "1"), proto("Refund#", "amount", "2")}},
+	} {
+		s := NewSchema(ModeSchema)
+		for _, fields := range versions {
+			s = unite(s, &typed.Type{Kind: Struct, Fields: fields})
+		}
+		m := match(s.valueFields(), versions[len(versions)-1])
+		if got := m[0].column.Name + " " + m[1].column.Name; got != want {
+			t.Errorf("the last fields get the columns %s, want %s", got, want)
+		}
+	}
+}
