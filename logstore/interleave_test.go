@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
-	"math"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -13,9 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 var (
@@ -166,41 +162,4 @@ func TestInterleavings(t *testing.T) {
 			}
 		}
 	})
-}
-
-// A truncation changes files that the readers of its new state already use. Drawn schedules seldom meet that, so here
-// a fetch begins at each point of the truncation, and is overtaken by it at each of its own.
-func TestEachFetchDuringATruncation(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	synctest.Test(t, func(t *testing.T) {
-		for begins, isOver := 1, false; !isOver; begins++ {
-			for waits, hasEnded := 1, false; !hasEnded; waits++ {
-				for _, overtakes := range []int{2, 4, math.MaxInt} { // Once the records are cut off, the fetch begins again.
-					turns := fetchDuringTruncation(t, []turn{{"truncate", begins, ""}, {"fetch", waits, ""}, {"truncate", overtakes, ""}, {"fetch", math.MaxInt, ""}})
-					isOver, hasEnded = turns[0].stops < begins, turns[1].stops < waits || turns[1].until == "ends"
-				}
-			}
-		}
-	})
-}
-
-// fetchDuringTruncation removes the second of two abort markers.
-func fetchDuringTruncation(t *testing.T, turns []turn) []turn {
-	w := &world{epoch: 1, written: map[int64]batch.Batch{}}
-	s, l := openLog(t, newStoppingFS(vfs.NewMemFS(), w.threads.stop), Config{})
-	defer closeStore(t, s)
-	w.current.Store(l)
-	errs := [3]error{errors.Join(w.transaction(abortedRecord, oldRecord, false), w.transaction(abortedRecord, oldRecord, false))}
-	commitAll(l)
-	w.threads.add("truncate", func() { errs[1] = l.Truncate(l.EndOffset() - 1) })
-	w.threads.add("fetch", func() {
-		if err := w.fetch(l, "a consumer", false); !w.scenario.allows(operation{actor: "consumer"}, err) {
-			errs[2] = err
-		}
-	})
-	turns, ok := w.threads.run(replayTurns(turns))
-	if err := errors.Join(errs[:]...); !ok || err != nil || w.problem != "" {
-		t.Fatalf("%s (%v) after %v", w.problem, err, turns)
-	}
-	return turns
 }

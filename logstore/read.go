@@ -4,6 +4,7 @@ import (
 	"errors"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -29,7 +30,11 @@ type ReadRequest struct {
 // records there are damaged, it is a *DamagedError.
 func (v View) Read(q ReadRequest) (BatchSpan, error) {
 	for {
+		holes := v.log.allHoles(v.st)
 		span, err := v.readBatchSpan(q)
+		if err == nil && !slices.Equal(holes, v.log.allHoles(v.st)) { // SkipDamage may have written markers where the search had passed.
+			err = errNewHole
+		}
 		if err = v.log.staleOr(v.st, err); err == nil {
 			return span, nil
 		}

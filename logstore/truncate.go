@@ -108,11 +108,12 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 	} else if ok {
 		end.Position = at.Position
 	}
-	l.invalidateCachesAboveOffset(to)
 	reopened := firstAbortedAcross(st, to)
+	l.mu.Lock()
+	l.mu.producers.KeepUnstable(reopened, to) // Readers lose those aborts long before the producers are loaded again.
+	l.mu.Unlock()
+	l.invalidateCachesAboveOffset(to)
 	err = l.applyLocked(edit{kind: truncationEdit, drop: st.segments[i+1:], adjust: func(s *logState) {
-		// Readers get this state long before the producers are loaded again, and the index no longer has those aborts.
-		l.mu.producers.KeepUnstable(reopened, to)
 		s.end = end
 		s.start = min(s.start, to)
 		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The high watermark can also be in a removed segment if it is in an offset gap.

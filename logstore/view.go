@@ -39,6 +39,9 @@ func (v View) Release() {
 	}
 }
 
+// CheckCurrent returns ErrStale if the methods that read would.
+func (v View) CheckCurrent() error { return v.log.staleOr(v.st, nil) }
+
 // ReadLimit says where a read stops.
 type ReadLimit int64
 

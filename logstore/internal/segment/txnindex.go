@@ -186,18 +186,17 @@ func (s *Segment) AddAbortedTxn(a producer.AbortedTxn) error {
 func (s *Segment) ForEachAbortedTxn(from, upTo int64, visit func(producer.AbortedTxn)) (more bool, err error) {
 	more = true
 	i, err := s.txns.searchByMarkerOffset(from)
+	if err == nil {
+		err = s.txns.forEachAbortedTxn(i, func(a producer.AbortedTxn) bool {
+			if a.First < upTo {
+				visit(a)
+			}
+			more = a.LastStable < upTo
+			return more
+		})
+	}
 	if errors.Is(err, logfiles.ErrRemoved) && !s.HasAbortedTxns() { // Truncated meanwhile. A dropped segment keeps its aborts.
 		return true, nil
 	}
-	if err != nil {
-		return false, err
-	}
-	err = s.txns.forEachAbortedTxn(i, func(a producer.AbortedTxn) bool {
-		if a.First < upTo {
-			visit(a)
-		}
-		more = a.LastStable < upTo
-		return more
-	})
 	return more, err
 }

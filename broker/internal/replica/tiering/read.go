@@ -53,6 +53,9 @@ func (p *Partition) Read(log logstore.View, q logstore.ReadRequest) (span logsto
 	}
 	if err == nil && q.UpTo == logstore.ToLastStable {
 		err = p.addLateAborts(&got, end)
+		if p.log.FirstUnstableOffset() < upTo || log.CheckCurrent() != nil { // A truncation may have taken an abort meanwhile.
+			err = logstore.ErrStale
+		}
 	}
 	if err != nil {
 		return span, nil, err
