@@ -47,6 +47,9 @@ type Record struct {
 	Err        error // Why the record could not be read whole, or nil. Its row then has that error, and the value as raw bytes.
 }
 
+// HasTime reports whether the timestamp of the record's row is not null.
+func (r *Record) HasTime() bool { return r.Timestamp >= 0 && r.Timestamp <= lastMillisecond }
+
 // Need says what the caller must do before it appends the same record again.
 type Need struct {
 	// Wider, if it is not nil, is a schema with the columns for the record. The caller makes it the table's schema,
@@ -282,7 +285,7 @@ func addKafka(b *Batch, r *Record, id []byte, err error, raw []byte) {
 	k[partitionLeaf].Data = binary.LittleEndian.AppendUint32(k[partitionLeaf].room(4), uint32(r.Partition))
 	k[offsetLeaf].AddLevels(0, set, 1)
 	k[offsetLeaf].Data = binary.LittleEndian.AppendUint64(k[offsetLeaf].room(8), uint64(r.Offset))
-	if c := &k[timestampLeaf]; r.Timestamp < 0 || r.Timestamp > lastMillisecond {
+	if c := &k[timestampLeaf]; !r.HasTime() {
 		c.AddLevels(0, set-1, 1)
 	} else {
 		c.AddLevels(0, set, 1)

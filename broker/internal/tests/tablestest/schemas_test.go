@@ -287,17 +287,21 @@ func TestTableNeverEndsWithinABatchWithWrongOffsets(t *testing.T) {
 			b.Skip(-1)
 		}
 		b.Skip(3)
-		topics, err := c.admin.ListTopics(c.ctx(), "t")
-		c.must(err)
-		req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 5000, Topics: []kmsg.ProduceRequestTopic{
-			{Topic: "t", TopicID: topics["t"].ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}}},
-		}}
-		_, err = c.admin.Raw.Broker(1).Request(c.ctx(), req)
-		c.must(err)
+		c.produceBatch("t", b.Build())
 		c.produce("t", 1, "garbage")
 		c.awaitTrouble("t", "registry")
 		c.wantRows("t", "1:0!")
 		c.register("t-value", "int")
 		c.wantRows("t", "0:0! 0:1 0:2 1:0!")
 	})
+}
+
+func (c *cluster) produceBatch(topic string, b batch.Batch) {
+	topics, err := c.admin.ListTopics(c.ctx(), topic)
+	c.must(err)
+	req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 5000, Topics: []kmsg.ProduceRequestTopic{
+		{Topic: topic, TopicID: topics[topic].ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b}}},
+	}}
+	_, err = c.admin.Raw.Broker(1).Request(c.ctx(), req)
+	c.must(err)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
@@ -320,6 +321,22 @@ func TestNewTableNamesAForgottenOne(t *testing.T) {
 		c.must(err)
 		if c.createTopic("t", 1); c.head("t").Forgotten != nil {
 			t.Errorf("the table of another topic names %q", c.head("t").Forgotten)
+		}
+	})
+}
+
+// Such a row has no time, and expires by its commit.
+func TestVerifyAcceptsAnExpiredRowOfAfterTheYear9999(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1, "moldau.table.retention.ms=3600000", "message.timestamp.after.max.ms=9223372036854775807")
+		b := batch.NewBuilder(batch.DefaultHeaderFields(0, 0))
+		b.Append(time.Now().UnixMicro(), nil, []byte("a"))
+		c.produceBatch("t", b.Build())
+		c.wantRows("t", "0:0")
+		pass(140 * time.Minute)
+		c.wantRows("t", "")
+		if r := c.verifyAgainst("t", false); r.ProblemCount > 0 {
+			t.Errorf("the report is %+v", r)
 		}
 	})
 }

@@ -335,7 +335,7 @@ func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, 
 	}
 	_, err := v.scan(ctx, v.Source, partition, 0, end, func(r *columns.Record) error {
 		_ = replace(r)
-		mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && r.Timestamp <= v.Head.Totals.ExpiredUpTo
+		mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && (!r.HasTime() || r.Timestamp <= v.Head.Totals.ExpiredUpTo)
 		switch {
 		case v.see(partition, r.Offset), mayHaveExpired:
 		case !v.IsCompacted || r.Key == nil || len(lacking) == maxLackingKeys:
