@@ -204,6 +204,24 @@ func (m MirrorLog) CheckNoOwnTxn() error {
 	return nil
 }
 
+// MayHaveForgottenOwnTxn reports whether CheckNoForgottenOwnTxn is needed. Other leaders must not wait for the bucket.
+func (m MirrorLog) MayHaveForgottenOwnTxn() bool {
+	start, local := m.Partition.log.StartOffsets()
+	return start < local && (local == m.Partition.LogEndOffset() || m.Partition.LastLoss() != nil)
+}
+
+// CheckNoForgottenOwnTxn returns ErrTxnAtDamage if the log has lost the end of a transaction from before the mirror.
+// A copy of that end has another producer id, so the tiered part would never get a marker. It may wait for the bucket.
+func (m MirrorLog) CheckNoForgottenOwnTxn(ctx context.Context) error {
+	open, _, err := m.Partition.tiered.ForgottenTxns(ctx)
+	if i := slices.IndexFunc(open, isOwnTxn); i >= 0 {
+		return fmt.Errorf("%w from offset %d; run: moldau mirror recopy %s %s", ErrTxnAtDamage, open[i].TxnFirst, m.Link.Source, m.Partition.topic)
+	}
+	return err
+}
+
+func isOwnTxn(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) }
+
 // OpenTransactions returns the state of each producer with an open transaction.
 func (m MirrorLog) OpenTransactions() []producer.SnapshotEntry {
 	return m.Partition.log.OpenTransactions()
@@ -299,11 +317,10 @@ func (p *Partition) reopenForgottenTxns(ctx context.Context) error {
 	}
 	// One of this cluster is from before a change of sides. A copy of its marker has another producer id, so nothing ends it.
 	var own error
-	isOwn := func(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) }
-	if i := slices.IndexFunc(open, isOwn); i >= 0 {
+	if i := slices.IndexFunc(open, isOwnTxn); i >= 0 {
 		own = describe(open[i])
 	}
-	if open = slices.DeleteFunc(open, isOwn); err != nil || len(open) == 0 {
+	if open = slices.DeleteFunc(open, isOwnTxn); err != nil || len(open) == 0 {
 		return cmp.Or(err, own)
 	}
 	defer p.tiered.OnTxnsReopened()
@@ -428,7 +445,7 @@ func (p *Partition) abortMirroredTxnsLocked(now time.Time) error {
 		return nil
 	}
 	open := func() []producer.SnapshotEntry {
-		return slices.DeleteFunc(p.log.OpenTransactions(), func(e producer.SnapshotEntry) bool { return !batch.IsMirroredProducer(e.ProducerID) })
+		return slices.DeleteFunc(p.log.OpenTransactions(), isOwnTxn)
 	}
 	if len(open()) == 0 {
 		p.owner.hadLostEnd = p.owner.hadLostEnd && p.log.Damage() != nil // A repair may bring one back.

@@ -324,7 +324,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 			r.Blind, r.IsHeldBack = l.blindTime(m, now), resp.isHeldBack
 			m.seenAt, m.isWatched = sent, true
 			r.IsOffsetLost, r.IsEndUnconfirmed = part.hasLost(m.offset), m.endToldIn != m.ticket
-			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
+			m.step(ctx, m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
 				if r.LogStart > log.Start {
 					log.OpenTxns = m.openTxns()
 				}
@@ -435,7 +435,7 @@ func (l *lane) askBounds(ctx context.Context, members []*member) error {
 	for _, m := range members {
 		start, hasStart := starts[m]
 		if end, hasEnd := ends[m]; hasStart && hasEnd {
-			m.step(m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
+			m.step(ctx, m.fetchPosition, func(now time.Time, log follow.Log) follow.Effects {
 				return m.mu.state.OnOutOfRange(log, sent, l.blindTime(m, now), start, end)
 			})
 		} else {

@@ -54,6 +54,7 @@ type partition struct {
 		wantedStart int64
 		failures    int // Of routes in a row.
 		logged      mirrorstate.Reason
+		ownTxn      ownTxnCheck
 
 		mustCommit int64 // The followers must reach this offset before laterBytes, which follow it, pass the limit.
 		laterBytes int
@@ -217,7 +218,7 @@ func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle
 }
 
 // step passes an answer to the state, and does what that returns.
-func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow.Log) follow.Effects) {
+func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now time.Time, log follow.Log) follow.Effects) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, log, s := time.Now(), p.localLog(), p.mu.state
@@ -233,6 +234,10 @@ func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow
 		log.Last, err = p.log.LastBatch()
 	}
 	if _, p.mu.lacksBucket = errors.AsType[*remote.UnavailableError](err); err == nil {
+		if p.awaitsOwnTxnCheckLocked(ctx) {
+			p.mu.pausedUntil = now.Add(restartPause)
+			return
+		}
 		eff := decide(now, log)
 		p.mu.pausedUntil = now.Add(eff.Pause)
 		err = p.writeLocked(now, log.End, eff)
@@ -248,6 +253,10 @@ func (p *partition) step(at fetchPosition, decide func(now time.Time, log follow
 func (p *partition) writeLocked(now time.Time, end int64, eff follow.Effects) error {
 	if eff.RestartAt > 0 {
 		return p.log.RequestRestart(now, end, eff.RestartAt)
+	}
+	// Also after an anchor without records, so that the stop lasts. Another reason comes first, because recopy deletes records.
+	if reason, _ := p.mu.state.Reason(); p.mu.ownTxn.err != nil && (reason == "" || len(eff.Append) > 0) {
+		return p.mu.ownTxn.err
 	}
 	if len(eff.Append) == 0 {
 		return nil

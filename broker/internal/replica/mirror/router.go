@@ -41,6 +41,9 @@ type router struct {
 	source  string
 	buffers *buffers
 	wake    chan struct{}
+	// bucketSlots has an element for each partition that asks the bucket.
+	bucketSlots chan struct{}
+	running     sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
@@ -55,7 +58,6 @@ type router struct {
 	tries        int
 	lanes        map[laneKind][]*lane
 	assigned     map[laneKind]int
-	running      sync.WaitGroup
 	failingSince time.Time
 	warned       bool
 }
@@ -70,7 +72,7 @@ type laneKind struct {
 func newRouter(f *Fetchers, source string) *router {
 	r := &router{
 		f: f, source: source, buffers: newBuffers(f.opt.MaxResponseBytes), wake: make(chan struct{}, 1),
-		lanes: map[laneKind][]*lane{}, assigned: map[laneKind]int{},
+		lanes: map[laneKind][]*lane{}, assigned: map[laneKind]int{}, bucketSlots: make(chan struct{}, maxBucketChecks),
 	}
 	r.mu.due = map[*partition]time.Time{}
 	return r

@@ -70,26 +70,69 @@ func TestPromotionNamesATransactionThatItCannotAbort(t *testing.T) {
 	})
 }
 
-// The old side copies the marker again, with another producer id than that of its own record in the bucket.
-func TestOldSideWithASplitTransactionIsNotPromoted(t *testing.T) {
+// withOldSide runs a test after a change of sides. The old side a has the first record of a transaction only in its bucket.
+func withOldSide(t *testing.T, localBytes string, test func(a, b *cluster)) {
+	t.Helper()
 	inWorld(t, func(w *world) {
 		a, b := w.start("a", 1, withBucket), w.start("b", 1)
-		a.createTopic("t", 1, "remote.storage.enable=true local.retention.bytes=1 internal.segment.bytes=100")
-		a.begin("x", "t", "k=0")(true)
+		a.createTopic("t", 1, "remote.storage.enable=true internal.segment.bytes=100 local.retention.bytes="+localBytes)
+		end := a.begin("x", "t", "k=0")
+		a.produce("t", "k=1")
+		end(true)
 		a.awaitTiered("t", 1)
 		b.mirror("a").awaitSame(a, "t")
 		_, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: "b"})
 		w.must(err)
 		a.expectVerified("b")
+		test(a, b)
+	})
+}
+
+// A copy of the marker would have another producer id than the old side's own record in the bucket.
+func TestOldSideDoesNotSplitItsTransaction(t *testing.T) {
+	for localBytes, lost := range map[string]string{"1": ".log", "100": "2.log"} {
+		withOldSide(t, localBytes, func(a, b *cluster) {
+			a.restartWithout(lost, ".snapshot")
+			if p := a.awaitReason("b", "t", mirrorstate.Damage, "moldau mirror recopy b t"); p.End != 2 {
+				t.Errorf("the mirror has copied up to offset %d", p.End)
+			}
+			a.do(mirrorstate.Recopy, "b", "t")
+			a.awaitSame(b, "t")
+			a.expectVerified("b")
+		})
+	}
+}
+
+func TestOldSideGoesOnIfItHasTheMarker(t *testing.T) {
+	withOldSide(t, "1", func(a, b *cluster) {
+		a.restartWithout(".snapshot")
+		b.produce("t", "k=3")
+		a.awaitSame(b, "t")
+	})
+}
+
+func TestDisasterNamesTheTornTransactionOfAnOldSide(t *testing.T) {
+	withOldSide(t, "1", func(a, b *cluster) {
+		b.stop()
 		a.restartWithout(".log", ".snapshot")
+		if notes := fmt.Sprint(a.promoteAfterLoss("b").Notes); !strings.Contains(notes, "transaction at offset 0") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}
+
+// After a second restart, the leader knows of no loss, and copies the marker.
+func TestVerifyFindsASplitTransaction(t *testing.T) {
+	withOldSide(t, "100", func(a, b *cluster) {
+		b.stop()
+		a.restartWithout("2.log", ".snapshot")
+		sleep(10 * time.Second)
+		a.restartWithout()
+		b.start()
 		sleep(time.Minute)
 		a.expectRefusal(mirrorstate.Command{Action: mirrorstate.Promote, Source: "b"}, "mirror verify")
 		if found := fmt.Sprint(a.verify("b")); !strings.Contains(found, "another producer id") {
 			t.Errorf("verify finds %s", found)
-		}
-		b.stop()
-		if notes := fmt.Sprint(a.promoteAfterLoss("b").Notes); !strings.Contains(notes, "transaction at offset 0") {
-			t.Errorf("the notes are %s", notes)
 		}
 	})
 }
