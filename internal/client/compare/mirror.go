@@ -69,21 +69,26 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 }
 
 // CheckSource returns nil if the source gives the first records of each partition. Their links must name the topics that it has now.
-func CheckSource(ctx context.Context, source *client.Client, partitions []Mirrored) error {
+// It names those that begin with a gap although they are not compacted.
+func CheckSource(ctx context.Context, source *client.Client, partitions []Mirrored) (withGap []string, _ error) {
+	withGap = make([]string, len(partitions))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var running sync.WaitGroup
 	slots := make(chan struct{}, 4*parallel) // Each reads only once.
-	for _, p := range partitions {
+	for i, p := range partitions {
 		if slots <- struct{}{}; ctx.Err() != nil {
 			break
 		}
 		running.Go(func() {
 			defer func() { <-slots }()
 			cur := &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: func(int) {}, halvings: maxHalvings}
-			err := cur.retry(ctx, cur.readBounds)
+			hasFirst, err := false, cur.retry(ctx, cur.readBounds)
 			if err == nil {
-				err = cur.reread(ctx, cur.start)(min(cur.start+1, cur.end), func(batch.Batch) {})
+				err = cur.reread(ctx, cur.start)(min(cur.start+1, cur.end), func(b batch.Batch) { hasFirst = hasFirst || b.BaseOffset() <= cur.start && !b.IsFiller() })
+			}
+			if p.IsWhole && !p.IsPolicyUnknown && !hasFirst && cur.start < cur.end {
+				withGap[i] = fmt.Sprint(p.TopicPartition)
 			}
 			if err != nil {
 				cancel(fmt.Errorf("%v: %w", p.TopicPartition, err))
@@ -91,7 +96,7 @@ func CheckSource(ctx context.Context, source *client.Client, partitions []Mirror
 		})
 	}
 	running.Wait()
-	return context.Cause(ctx)
+	return slices.DeleteFunc(withGap, func(name string) bool { return name == "" }), context.Cause(ctx)
 }
 
 func compareMirror(ctx context.Context, c *comparison, source, mirror *leaderCursor) []Finding {

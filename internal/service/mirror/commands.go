@@ -319,9 +319,14 @@ func (c *command) checkSourceGivesRecords(ctx context.Context, w plan.World, top
 	for _, name := range topics {
 		for i := range w.Source[name].Partitions {
 			partitions = append(partitions, compare.Mirrored{
-				TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.NewLink(name, time.Now()), IsWhole: !plan.Compacts(c.settings[name]),
+				TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.NewLink(name, time.Now()),
+				IsWhole: !plan.Compacts(c.settings[name]), IsPolicyUnknown: c.settings[name] == nil,
 			})
 		}
 	}
-	return compare.CheckSource(ctx, c.source, partitions)
+	withGap, err := compare.CheckSource(ctx, c.source, partitions)
+	if err == nil && len(withGap) > 0 {
+		c.note("WARNING: the source lacks the first records of %s, by damage or an earlier compaction; the mirror may be their only copy, which moldau mirror verify shows", plan.Abridge(withGap))
+	}
+	return err
 }
