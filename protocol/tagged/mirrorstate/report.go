@@ -128,6 +128,12 @@ type Partition struct {
 	SourceEpoch int32 `json:"source_epoch"`
 	// ThinnedEnd is an offset below which the source has the records that have replaced those in the gaps of the log.
 	ThinnedEnd int64 `json:"thinned_end,omitempty"`
+	// ResumedEnd is the first SourceEnd over the present connection. Before that, the source may have had other records in the same epoch.
+	ResumedEnd int64 `json:"resumed_end,omitempty"`
+	// UnanchoredEnd is the last offset from which this leader has gone on because the source had deleted all earlier records, or 0.
+	UnanchoredEnd int64 `json:"unanchored_end,omitempty"`
+	// SourceStart is the log start that the source has last told, or -1. It counts only if Reason is empty.
+	SourceStart int64 `json:"source_start,omitempty"`
 	// LacksReplacements is true if the source has lost records below ThinnedEnd that were not copied. Only a new copy ends that.
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
 	// SyncedAgo is the lag in time: all that the source had then is committed here, below the offset SyncedEnd.

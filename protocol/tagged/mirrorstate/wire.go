@@ -55,6 +55,7 @@ func (c *codec) report(p *Partition) {
 	numbers(c, &p.FollowerStart)
 	c.flags(&p.WaitsForBucket, &p.LacksReplacements)
 	numbers(c, &p.LossEpoch)
+	numbers(c, &p.ResumedEnd, &p.UnanchoredEnd, &p.SourceStart)
 }
 
 func numbers[T ~int32 | ~int64](c *codec, values ...*T) {

@@ -191,3 +191,57 @@ func TestDisasterSaysWhetherEarlierRecordsMustBeSaved(t *testing.T) {
 		})
 	}
 }
+
+// undoDeletions kills the only node, as if that had come before it stored its log starts.
+func (c *cluster) undoDeletions() {
+	c.kill()
+	c.must(c.nodes[0].disk.RemoveAll("/data/log-start-offset-checkpoint"))
+	c.start()
+}
+
+func TestDeletedRecordsThatReturnMustBeCompared(t *testing.T) {
+	const keepsSegments = "log.retention.check.interval.ms=3600000"
+	for _, deleted := range []string{"old", "new", "old and new"} {
+		t.Run(deleted, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				a := w.start("a", 1)
+				a.createTopic("t", 1)
+				a.produce("t", "k=0 k=old")
+				b := w.start("b", 1, keepsSegments).mirror("a")
+				sleep(time.Minute)
+				if b.awaitSame(a, "t"); deleted != "new" {
+					w.must(a.tryDeleteRecords("t", 0, 2))
+					b.awaitRecords("t", committed, "")
+				}
+				a.setCut(true)
+				a.loseLog()
+				if a.produce("t", "k=0 k=new k=2"); deleted != "old" {
+					w.must(a.tryDeleteRecords("t", 0, 2))
+				}
+				a.setCut(false)
+				b.awaitRecords("t", committed, "2:k=2")
+				sleep(10 * time.Second)
+				a.undoDeletions()
+				b.undoDeletions()
+				a.awaitRecords("t", committed, "0:k=0 1:k=new 2:k=2")
+				b.awaitRecords("t", committed, "0:k=0 1:k=old 2:k=2")
+				if b.expectRefusal(promoteA, mustVerify); len(b.verify("a")) == 0 {
+					t.Error("verify finds nothing")
+				}
+			})
+		})
+	}
+}
+
+func TestRecopyWarnsOfASourceThatLacksItsFirstRecords(t *testing.T) {
+	withMirror(t, 1, "segment.bytes=200", func(a, b *cluster) {
+		a.produce("t", "k=harmed k=1 k=2 k=3")
+		b.awaitSame(a, "t")
+		a.stop()
+		a.harm()
+		a.start().awaitRecords("t", committed, "1:k=1 2:k=2 3:k=3")
+		if notes := fmt.Sprint(b.do(mirrorstate.Recopy, "a", "t").Notes); !strings.Contains(notes, "lacks the first records of t-0") {
+			t.Errorf("the notes are %s", notes)
+		}
+	})
+}

@@ -71,6 +71,9 @@ type Progress struct {
 	LacksReplacements bool `json:"lacks_replacements,omitempty"`
 	// ComparedEnd is not 0 if a comparison has covered gaps. It has relied on the records below this offset.
 	ComparedEnd int64 `json:"compared_end,omitempty"`
+	// UnanchoredEnd is the highest that a leader has reported. HasReturned is true while the source's log begins below it.
+	UnanchoredEnd int64 `json:"unanchored_end,omitempty"`
+	HasReturned   bool  `json:"has_returned,omitempty"`
 	// LossEpoch is the highest that a leader has reported.
 	LossEpoch int32 `json:"loss_epoch,omitempty"`
 	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
@@ -275,6 +278,7 @@ func (t *Topic) Note(link config.MirrorLink, source map[string]string, now time.
 		next.Stop, next.Detail, next.Proven = "", "", link.Adopted
 	}
 	next.noteReplacements(p)
+	t.noteReturn(&next, now, p)
 	t.noteLoss(&next, Compacts(source) || link.Adopted || t.OwnSinceMs > 0, now, p)
 	if next.Stop != "" || p.Reason == mirrorstate.OtherCluster { // The source may have other records, also if it returns with our last batch.
 		next.IsTrusted = false

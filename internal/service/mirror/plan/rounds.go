@@ -111,6 +111,8 @@ func (r *Round) lacks(askedAt time.Time, p mirrorstate.Partition, mark int64, ep
 	if mark == mirrorstate.Unknown {
 		return "the source does not tell its end, or one of its replicas does not confirm its leader"
 	}
+	// A source that is back at a snapshot of its disk uses its epochs again, and a group repeats its work at other offsets.
+	mark = max(mark, p.ResumedEnd)
 	// Compaction may have replaced what a group had written by a record after the mark.
 	switch mark = max(mark, p.ThinnedEnd); {
 	case isConfirmed && epoch >= 0 && p.SourceEpoch >= 0 && p.SourceEpoch != epoch: // It may have lost records that were not copied yet.
@@ -163,11 +165,11 @@ func (r *Rounds) Add(round *Round) {
 	r.pending = slices.Delete(r.pending, drop, drop+1)
 }
 
-// hasLessThan reports whether the source has lost records since an earlier round. It is for sources without leader epochs.
+// hasLessThan reports whether the source has lost records since an earlier round. It is for a loss that brings no higher leader epoch.
 func (r *Round) hasLessThan(earlier *Round) bool {
 	for name, t := range earlier.Topics {
 		for i, was := range t.Marks {
-			if now := r.Topics[name].Marks; t.Epochs[i] < 0 && i < len(now) && now[i] >= 0 && now[i] < was {
+			if now := r.Topics[name].Marks; i < len(now) && now[i] >= 0 && now[i] < was && (t.Epochs[i] < 0 || t.Epochs[i] >= r.Topics[name].Epochs[i]) {
 				return true
 			}
 		}

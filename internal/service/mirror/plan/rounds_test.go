@@ -81,3 +81,19 @@ func TestSpellingOfASettingHidesNoLimit(t *testing.T) {
 		}
 	}
 }
+
+// A source that is back at a snapshot of its disk has the same leader epoch again.
+func TestRoundWaitsForAllThatASourceHasAtItsReturn(t *testing.T) {
+	at := time.Unix(1000, 0)
+	roundTo := func(mark int64) *Round {
+		return &Round{MarkedAt: at, Topics: map[string]RoundTopic{"t": {Marks: []int64{mark}, Epochs: []int32{0}}}}
+	}
+	for resumedEnd, waits := range map[int64]bool{10: false, 11: true} {
+		if why := roundTo(10).lacks(at.Add(time.Second), mirrorstate.Partition{Committed: 10, Stable: 10, ResumedEnd: resumedEnd}, 10, 0); (why != "") != waits {
+			t.Errorf("with a return at offset %d, the round waits for %q", resumedEnd, why)
+		}
+	}
+	if !roundTo(9).hasLessThan(roundTo(10)) {
+		t.Error("a lower mark in the same epoch is no loss")
+	}
+}

@@ -78,6 +78,19 @@ func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time,
 	}
 }
 
+// noteReturn asks for a comparison if a crash of the source has undone a deletion that had left nothing to anchor on.
+// The mirror may have other records at those offsets, or get them back by a crash of its own.
+func (t *Topic) noteReturn(next *Progress, now time.Time, p mirrorstate.Partition) {
+	if next.UnanchoredEnd = max(next.UnanchoredEnd, p.UnanchoredEnd); p.Reason != "" || p.SourceStart < 0 {
+		return
+	}
+	hadReturned := next.HasReturned
+	if next.HasReturned = p.SourceStart < next.UnanchoredEnd; next.HasReturned && !hadReturned {
+		next.IsTrusted = false
+		t.voidComparisons(p.Index, now)
+	}
+}
+
 func (p Progress) isComplete() bool { return p.IsTrusted && p.GapsBelow == 0 }
 
 // IsComplete reports whether a partition is known to lack none of the source's records between its start and its end.

@@ -19,9 +19,10 @@ func (p *Partition) anchor(log Log, r Response) (rest []byte, eff Effects) {
 	switch theirs, after, err := parseBatch(r.Records); {
 	case log.isEmpty() && (log.End == 0 || r.LogStart >= log.Start):
 		ok, rest, p.isProven = true, r.Records, true
+		p.unanchoredEnd = log.End
 	case log.isEmpty(): // The source has older records, as a topic does that was made again.
 		rest = r.Records
-		ok, eff = p.checkNoDoubt(log)
+		ok, eff = p.mayGoOnUnproven(log) // A crash can bring our deleted records back, in the place of those.
 	case errors.Is(err, io.ErrUnexpectedEOF) && !p.isGapAtEnd(): // A limit of size has kept the batch back.
 	case r.IsOffsetLost && hasRecords(log.Last) && (err != nil || theirs.BaseOffset() >= log.End || !hasRecords(theirs)):
 		// It looks like compaction, but may have taken the marker of a transaction that only this log still has.

@@ -105,14 +105,16 @@ type Partition struct {
 	blind       time.Duration // The longest Response.Blind since the last anchor or records.
 	next        batchHead     // Of a batch that has come with the last records, or before the last anchor.
 
-	sourceStart, sourceEnd int64
-	isEndUnconfirmed       bool  // See Response.
-	thinnedEnd             int64 // See mirrorstate.Partition. It is math.MaxInt64 at first, because earlier leaders may have passed gaps.
-	confirmed              mark  // The last answer that continued the log.
-	pending                mark  // An earlier one, whose records are not all committed yet.
-	synced                 mark  // The last one whose records are.
-	vouched                mark  // The last one that counts for any leader: the log was empty, or a round has confirmed it.
-	heldStart              mark  // Since when an open transaction holds the log start at this offset.
+	sourceStart, sourceEnd    int64
+	isEndUnconfirmed          bool  // See Response.
+	thinnedEnd                int64 // See mirrorstate.Partition. It is math.MaxInt64 at first, because earlier leaders may have passed gaps.
+	resumedEnd, unanchoredEnd int64 // See mirrorstate.Partition.
+	hasResumed                bool  // An answer over the present connection has continued the log.
+	confirmed                 mark  // The last answer that continued the log.
+	pending                   mark  // An earlier one, whose records are not all committed yet.
+	synced                    mark  // The last one whose records are.
+	vouched                   mark  // The last one that counts for any leader: the log was empty, or a round has confirmed it.
+	heldStart                 mark  // Since when an open transaction holds the log start at this offset.
 
 	thinning          thinning
 	lacksReplacements bool // See mirrorstate.Partition.
@@ -157,6 +159,7 @@ func (p *Partition) Connect(hasTopicID bool, leaderEpoch int32) {
 		p.leader, p.leaderEpoch = p.leader+1, leaderEpoch
 	}
 	p.isIdentified, p.history = hasTopicID && leaderEpoch >= 0, nil // The source's settings may have changed since the last contact.
+	p.hasResumed = false
 	p.beginAnchor()
 }
 
@@ -278,6 +281,7 @@ func (p *Partition) OnOutOfRange(log Log, sent time.Time, blind time.Duration, s
 		p.restart = mark{at: sent, end: start}
 		return Effects{RestartAt: start}
 	}
+	p.unanchoredEnd = log.End
 	p.confirm(log, sent)
 	return eff
 }
@@ -350,6 +354,7 @@ func (p *Partition) Describe(now time.Time, log Log, into *mirrorstate.Partition
 	into.SourceEnd, into.ConfirmedAgo, into.SyncedAgo, into.SyncedEnd = p.sourceEnd, age(p.confirmed), age(p.synced), p.synced.end
 	into.Reason, into.Detail, into.Proven, into.NeedsHistory = p.stop.reason, p.stop.detail, p.isProven, p.needsHistory
 	into.LacksReplacements = p.lacksReplacements
+	into.ResumedEnd, into.UnanchoredEnd, into.SourceStart = p.resumedEnd, p.unanchoredEnd, p.sourceStart
 	// The next turn of a partition that lags may come only after the lifetime, and then again after each new history.
 	if h := p.history; h != nil && log.End < min(h.GapsBelow, p.sourceEnd) && !p.stop.reason.NeedsOperator() && now.Sub(p.historyAt) > historyLifetime/2 {
 		into.NeedsHistory = true
@@ -383,6 +388,9 @@ func (p *Partition) confirm(log Log, sent time.Time) {
 	p.doubt = stop{} // An empty log goes on without an anchor.
 	p.settle(log)
 	p.thinnedEnd = min(max(p.thinnedEnd, p.thinning.end), p.sourceEnd)
+	if !p.hasResumed || p.sourceEnd < p.resumedEnd {
+		p.hasResumed, p.resumedEnd = true, p.sourceEnd
+	}
 	if p.confirmed = (mark{at: sent, end: p.sourceEnd, leader: p.leader}); p.pending.at.IsZero() {
 		p.pending = p.confirmed
 	}
