@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 // KnownDifference describes an expected difference between the two brokers: either an intended deviation
@@ -193,7 +195,8 @@ var known = []KnownDifference{
 		Reference: deviations + "retired-producer-ids",
 		is: func(d *ResponseDifference) bool {
 			isStuck := d.There == "CONCURRENT_TRANSACTIONS" || strings.Contains(d.near[1].String(), `State:"Prepare`)
-			return isStuck && d.followsRejectedMarker()
+			goesOn := d.There == "CONCURRENT_TRANSACTIONS" && d.API != kmsg.InitProducerID && !strings.Contains(d.HereAnswer, "ErrorCode:")
+			return isStuck && !goesOn && d.followsRejectedMarker() // Here, that producer is fenced.
 		},
 		ends: true,
 	},
@@ -322,6 +325,9 @@ func (d *ResponseDifference) followsRejectedMarker() bool {
 			continue
 		}
 		epoch, _ := strconv.Atoi(producer[2])
+		if strings.HasPrefix(l.Request, "EndTxn v5 ") { // Its markers have the next epoch (KIP-890).
+			epoch++
+		}
 		if strings.HasPrefix(l.Request, "Produce ") {
 			written[producer[1]] = max(written[producer[1]], epoch)
 		} else if id := endedTxnOf.FindStringSubmatch(l.Request); id != nil && epoch < written[producer[1]] && strings.Contains(about, id[1]) {
@@ -334,7 +340,21 @@ func (d *ResponseDifference) followsRejectedMarker() bool {
 // sequencesOf extracts the producer, its epoch and the sequences from a formatted batch.
 var sequencesOf = regexp.MustCompile(`ProducerID:producer-\d+[^{}]*? NumRecords:\d+\b`)
 
-// repeatsEndedBatch reports whether the producer has written a batch with the same sequences, and has then ended a transaction.
+// firstBatchOf extracts from a formatted Produce request how it names the topic, that name, the partition and the attributes.
+var firstBatchOf = regexp.MustCompile(`\{(Topic|TopicID):(\S+) Partitions:\[\{(Partition:\d+ )?Records:\[\{[^{}]*?\bAttributes:(\d+)`)
+
+// areSameTxnBatch cannot compare the topics if one request has a name, and the other an id.
+func areSameTxnBatch(x, y string) bool {
+	isTransactional := func(m []string) bool {
+		attributes, _ := strconv.Atoi(m[4])
+		return attributes&scenario.AttrTransactional != 0
+	}
+	a, b := firstBatchOf.FindStringSubmatch(x), firstBatchOf.FindStringSubmatch(y)
+	return a != nil && b != nil && isTransactional(a) && isTransactional(b) && (a[1] != b[1] || a[2] == b[2]) && a[3] == b[3] &&
+		sequencesOf.FindString(x) == sequencesOf.FindString(y)
+}
+
+// repeatsEndedBatch reports whether the producer has written the same sequences to that partition in a transaction, and has then ended a transaction.
 func (d *ResponseDifference) repeatsEndedBatch() bool {
 	sent, isWritten := d.Lines[d.line].Request, false
 	for _, l := range d.Lines[:d.line] {
@@ -344,7 +364,7 @@ func (d *ResponseDifference) repeatsEndedBatch() bool {
 		if isWritten && endedTxnOf.MatchString(l.Request) {
 			return true
 		}
-		isWritten = isWritten || sequencesOf.FindString(l.Request) == sequencesOf.FindString(sent)
+		isWritten = isWritten || areSameTxnBatch(l.Request, sent)
 	}
 	return false
 }

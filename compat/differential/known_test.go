@@ -372,14 +372,22 @@ func TestOnlyARejectedMarkerExplainsAStuckTransaction(t *testing.T) {
 		"another producer":  {"producer-2 ProducerEpoch:1", "{}", "{}", "x1", stuck},
 		"no batch":          {ahead, refused, "{}", "x1", stuck},
 		"no marker":         {ahead, "{}", refused, "x1", stuck},
+		"a newer marker":    {ahead, "{}", "{}", "x1", stuck},
+		"not fenced here":   {ahead, "{}", "{}", "x1", stuck},
 		"another id":        {ahead, "{}", "{}", "x0", stuck},
 		"Kafka has gone on": {ahead, "{}", "{}", "x1", "INVALID_TXN_STATE"},
 	} {
-		d := &ResponseDifference{API: kmsg.EndTxn, Path: ".ErrorCode", Here: "PRODUCER_FENCED", There: c.there, line: 2, Lines: []TranscriptEntry{
+		d := &ResponseDifference{API: kmsg.EndTxn, Path: ".ErrorCode", HereAnswer: "{ErrorCode:PRODUCER_FENCED}", There: c.there, line: 2, Lines: []TranscriptEntry{
 			{Request: `Produce v5 {Records:[{ProducerID:` + c.writer + ` NumRecords:1}]}`, Answer: c.produced},
 			{Request: `EndTxn v4 {TransactionalID:"x1" ProducerID:producer-1}`, Answer: c.ended},
 			{Request: `EndTxn v5 {TransactionalID:"` + c.id + `"}`},
 		}}
+		switch name {
+		case "a newer marker":
+			d.Lines[1].Request = strings.Replace(d.Lines[1].Request, "v4", "v5", 1)
+		case "not fenced here":
+			d.HereAnswer = "{}"
+		}
 		if isKnown := findKnownDifference(d) != nil; isKnown != (name == "known") {
 			t.Errorf("%s: known is %t", name, isKnown)
 		}
@@ -387,12 +395,16 @@ func TestOnlyARejectedMarkerExplainsAStuckTransaction(t *testing.T) {
 }
 
 func TestOnlyAnEndedTransactionExplainsARefusedDuplicate(t *testing.T) {
-	const batch, end = `Produce v5 {ProducerID:producer-1 NumRecords:2}`, `EndTxn v4 {TransactionalID:"x1" ProducerID:producer-1}`
+	const batch = `Produce v5 {Topics:[{Topic:"t0" Partitions:[{Partition:1 Records:[{Magic:2 Attributes:16 ProducerID:producer-1 NumRecords:2}]}]}]}`
+	const end = `EndTxn v4 {TransactionalID:"x1" ProducerID:producer-1}`
 	for name, earlier := range map[string][2]string{
-		"known":            {batch, end},
-		"still open":       {end, batch},
-		"other sequences":  {`Produce v5 {ProducerID:producer-1 FirstSequence:2 NumRecords:2}`, end},
-		"another producer": {batch, `EndTxn v4 {TransactionalID:"x0" ProducerID:producer-2}`},
+		"known":             {batch, end},
+		"still open":        {end, batch},
+		"other sequences":   {strings.Replace(batch, "NumRecords", "FirstSequence:2 NumRecords", 1), end},
+		"another partition": {strings.Replace(batch, "Partition:1 ", "", 1), end},
+		"another topic":     {strings.Replace(batch, "t0", "t1", 1), end},
+		"no transaction":    {strings.Replace(batch, "Attributes:16", "Attributes:1", 1), end},
+		"another producer":  {batch, `EndTxn v4 {TransactionalID:"x0" ProducerID:producer-2}`},
 	} {
 		d := &ResponseDifference{API: kmsg.Produce, Here: "OUT_OF_ORDER_SEQUENCE_NUMBER", line: 2, Lines: []TranscriptEntry{{Request: earlier[0]}, {Request: earlier[1]}, {Request: batch}}}
 		if isKnown := findKnownDifference(d) != nil; isKnown != (name == "known") {
