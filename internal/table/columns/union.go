@@ -86,7 +86,7 @@ func (u *uniter) uniteFields(columns []*Field, fields []typed.Field, reserved []
 		c := m.column
 		if c == nil {
 			c = u.newField(chooseName(fields[i].Name, taken), fields[i].Type)
-			c.Sources, columns = append(m.before, shortenSource(fields[i].Key)), append(columns, c)
+			c.Sources, columns = slices.Concat(m.before, []string{shortenSource(fields[i].Key)}), append(columns, c)
 		} else {
 			c.Sources = slices.Concat(m.before, c.Sources, m.after)
 		}
