@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -519,6 +520,26 @@ func (s *service) checkVersion(ctx context.Context, f *feed, h *plan.Head) error
 	return nil
 }
 
+// checkPartitions stops a table whose topic has lost partitions. It runs after each start, also for a table that is off.
+func (s *service) checkPartitions(ctx context.Context, h *plan.Head) error {
+	count := func(m broker.Metadata) int {
+		if t, ok := m.Topic(h.Topic); ok && keeper.CheckOwner(h, &keeper.Source{Topic: h.Topic, TopicID: t.ID}) == nil {
+			return len(t.Partitions)
+		}
+		return math.MaxInt32
+	}
+	if stopped, _ := h.DivergeBeyond(count(s.node.Metadata())); stopped == nil || h.Dropped != nil {
+		return nil
+	}
+	return s.keeper.DivergeBeyond(ctx, h.ID, func() (int, error) {
+		m, err := s.node.ConfirmedMetadata(ctx)
+		if err != nil {
+			return 0, err
+		}
+		return count(m), nil
+	})
+}
+
 func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 	ctx := s.life
 	err := s.upkeeps.run(ctx, func() error {
@@ -527,7 +548,7 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 		}
 		var unpublished error
 		if publish { // Whoever has changed the hint may also have deleted files, or left later versions.
-			unpublished = cmp.Or(s.keeper.OvertakeCopies(ctx, h), s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
+			unpublished = cmp.Or(s.checkPartitions(ctx, h), s.keeper.OvertakeCopies(ctx, h), s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
 			publish = unpublished != nil
 		}
 		s.mu.Lock()

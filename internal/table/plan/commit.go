@@ -253,6 +253,24 @@ func (h *Head) Diverge(forks []Fork) (*Head, error) {
 	return n, nil
 }
 
+// DivergeBeyond stops a table that has read partitions which its topic no longer has, as after a loss of metadata. A partition
+// that is added again uses the same offsets and leader epochs, so nothing would show the fork. The error is ErrTaken if there is none.
+func (h *Head) DivergeBeyond(partitions int) (*Head, error) {
+	forks, isNew := map[int32]End{}, false
+	maps.Copy(forks, h.Diverged)
+	for p := range h.Ends {
+		if end, _ := h.Shared(p); int(p) >= partitions && (end.Offset > 0 || end.ReadEpoch > 0) {
+			forks[p], isNew = End{Epoch: -1}, true
+		}
+	}
+	if !isNew {
+		return nil, ErrTaken
+	}
+	n := h.next()
+	n.Diverged = forks
+	return n, nil
+}
+
 // Resume lets a table that has diverged go on from what it shares with its topic. It keeps all rows. Only here an end falls.
 func (t *Table) Resume(m Moment) (*Commit, error) {
 	if t.Diverged == nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
@@ -795,5 +796,44 @@ func TestForkIsStoredBeforeTheLogCanTellWhereItBegins(t *testing.T) {
 		c.intercept.Store(nil)
 		pass(5 * time.Second)
 		c.resumeAt(1)
+	})
+}
+
+// The disk with the metadata and the second partition goes back to a snapshot. That partition then has the same epoch again.
+func TestPartitionThatTheMetadataHasLostIsAFork(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.head("t")
+		disk, dir, err := c.DataDir(1)
+		c.must(err)
+		snapshot := map[string][]byte{}
+		for _, path := range []string{dir + "/__cluster_metadata-0/00000000000000000000.log", dir + "/.moldau_metadata_end"} {
+			snapshot[path], err = vfs.ReadFile(disk, path)
+			c.must(err)
+		}
+		addPartition := func(values ...string) {
+			c.await(func() error { _, err := c.admin.UpdatePartitions(c.ctx(), 2, "t"); return err })
+			pass(time.Second)
+			c.produce("t", 1, values...)
+		}
+		addPartition("old")
+		c.wantRows("t", "1:0")
+		c.must(c.Kill(1))
+		disk, _, err = c.DataDir(1)
+		c.must(err)
+		for path, data := range snapshot {
+			f, err := disk.OpenFile(path, os.O_WRONLY|os.O_TRUNC, 0)
+			c.must(err)
+			_, err = f.WriteAt(data, 0)
+			c.must(errors.Join(err, f.Close()))
+		}
+		c.must(errors.Join(disk.RemoveAll(dir+"/t-1"), c.Restart(1)))
+		c.set("t", "moldau.table=off")
+		pass(10 * time.Second)
+		addPartition("new", "newer")
+		c.set("t", "moldau.table=raw")
+		c.awaitTrouble("t", "diverged")
+		c.ask(tablestate.Resume, c.head("t"))
+		c.wantRows("t", "1:0 1:0 1:1")
 	})
 }

@@ -34,6 +34,21 @@ func (k *Keeper) Diverge(ctx context.Context, s *Source, id string, forked []Lea
 	return err
 }
 
+// DivergeBeyond is plan.Head.DivergeBeyond. count must ask the controller, because a broker may not know a new partition yet.
+func (k *Keeper) DivergeBeyond(ctx context.Context, id string, count func() (int, error)) error {
+	err := k.changeHead(ctx, id, func(h *plan.Head) (*plan.Head, error) {
+		partitions, err := count() // After the head was read.
+		if err != nil {
+			return nil, Blame(CauseJournal, err)
+		}
+		return h.DivergeBeyond(partitions)
+	})
+	if isRefusal(err) {
+		return nil
+	}
+	return err
+}
+
 // ExplainDivergence returns the error of a table that has diverged.
 func ExplainDivergence(topic string) error {
 	return blamef(CauseDiverged, "%w, after an unclean election, a power cut or damage; see: moldau tables resume %s", plan.ErrDiverged, topic)
