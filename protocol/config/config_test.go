@@ -45,6 +45,7 @@ func TestNormalize(t *testing.T) {
 		"list with a stranger": {"cleanup.policy", "compact,keep", "", "Invalid value keep for configuration cleanup.policy: String must be one of: compact, delete"},
 		"list with a double":   {"cleanup.policy", "compact,delete,compact", "compact,delete", ""},
 		"list with a gap":      {"cleanup.policy", "compact,,delete", "", "Configuration 'cleanup.policy' values must not be empty."},
+		"largest long":         {config.TableRetention, "9223372036854775807", "9223372036854775807", ""},
 		"gzip level between":   {"compression.gzip.level", "0", "", "Invalid value 0 for configuration compression.gzip.level: Value must be between 1 and 9 or equal to -1"},
 		"ratio":                {"min.cleanable.dirty.ratio", "0.25", "0.25", ""},
 		"ratio above one":      {"min.cleanable.dirty.ratio", "1.5", "", "Invalid value 1.5 for configuration min.cleanable.dirty.ratio: Value must be no more than 1"},

@@ -302,7 +302,8 @@ func rangeValidator(least, most int64) valueValidator {
 // settings whose valid values are not a single range, such as compression levels.
 func integerValidator(why string, ok func(int64) bool) valueValidator {
 	return valueValidator{number: func(f float64) string {
-		if f != math.Trunc(f) || !ok(int64(f)) {
+		// The largest long rounds up to a float that no int64 holds.
+		if f != math.Trunc(f) || !ok(int64(min(f, math.Nextafter(math.MaxInt64, 0)))) {
 			return why
 		}
 		return ""
