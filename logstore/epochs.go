@@ -80,10 +80,12 @@ func (l *Log) loadEpochs(all []*segment.Segment, scannedFrom int, files fileStat
 		if reason, err = checkEpochsMatchSegment(list, segs, start); err != nil {
 			return err
 		}
-		if reason != nil {
+		// A truncation to the log start empties the list, and a crash can bring an earlier start back.
+		if reason != nil || was == nil && len(list) == 0 {
 			if list, err = epochsFromBatches(segs); err != nil {
 				return err
 			}
+			l.mu.epochsDirty = len(list) > 0
 		}
 	} else if list, err = epochsFromBatches(segs); err != nil {
 		return err

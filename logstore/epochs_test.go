@@ -197,3 +197,20 @@ func TestTwoFlippedEpochsCostNoIntactBatch(t *testing.T) {
 		t.Errorf("the batches %v are delivered, and the last epoch is %d", deliverAsConsumer(t, l), l.LastEpoch())
 	}
 }
+
+func TestRecordsThatReturnBelowAnEmptiedListHaveEpochs(t *testing.T) {
+	disk, config := vfs.NewMemFS(), Config{Compact: true}
+	s, l := openLog(t, disk, config)
+	mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(1, 0, 1, 1, 2, 2)))
+	mustRoll(t, l)
+	mustSucceed(t, l.AppendAsFollower(t0, batchesInEpochs(2, 3)))
+	l.SetHighWatermark(3)
+	mustSucceed(t, errors.Join(l.AdvanceStartOffset(1), l.Flush(), s.writeOffsetCheckpoints()))
+	mustSucceed(t, errors.Join(l.AdvanceStartOffset(3), l.Truncate(3), l.writeEpochs()))
+	closeWithoutFlush(t, s)
+	s, l = openLog(t, disk, config)
+	defer closeStore(t, s)
+	if got := l.Epochs(); !slices.Equal(got, epochList(1, 1, 2, 2)) {
+		t.Errorf("the log starts at %d, with the epochs %v", l.StartOffset(), got)
+	}
+}
