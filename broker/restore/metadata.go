@@ -170,7 +170,7 @@ func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
 	// A loose cut may have records of a leader that its metadata does not know yet.
 	p.LeaderEpoch = max(p.LeaderEpoch, r.cut.Partitions[catalog.ID{Topic: p.TopicID, Index: p.PartitionID}].LeaderEpoch) + r.gaps()*epochGap
 	p.PartitionEpoch += r.gaps() * epochGap
-	p.Leader, p.LeaderRecoveryState = metadata.NoLeader, metadata.Recovered
+	p.Leader, p.LeaderRecoveryState, p.CleanEpochs = metadata.NoLeader, metadata.Recovered, 0
 	p.ISR, p.ELR, p.LastKnownELR = p.Replicas[:1], nil, nil
 	if r.old.IsELREnabled() {
 		p.ISR, p.ELR, p.LastKnownELR = []int32{}, slices.Sorted(slices.Values(p.Replicas)), p.Replicas[:1]

@@ -148,6 +148,19 @@ func TestUncleanElection(t *testing.T) {
 	if got := c.proposeISR(2, []int32{2}); got.ErrorCode != 0 || got.LeaderRecoveryState != 0 || c.partition("t", 0).Recovering {
 		t.Errorf("it has recovered: %+v", got)
 	}
+
+	c.heartbeat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	c.heartbeat(2)
+	restarted := newMetadataReplayer(c.shard().supported)
+	for r := range SnapshotRecords(c.image()) {
+		if err := restarted.replay(0, r.Value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, _ := (&Image{state: restarted.clusterState}).Partition("t", 0)
+	if got.LastUncleanEpoch() != p.LeaderEpoch || got.LeaderEpoch <= p.LeaderEpoch {
+		t.Errorf("after a clean election, a snapshot gives %+v, want the unclean epoch %d", got, p.LeaderEpoch)
+	}
 }
 
 func TestElectLeaders(t *testing.T) {

@@ -88,17 +88,35 @@ func (s *Shard) addPartitions(st *handlerContext, req *kmsg.CreatePartitionsRequ
 	}
 	var recs []metadata.Record
 	var parts []*Partition
+	epoch := firstLeaderEpoch(t)
 	for i, replicas := range placed {
 		p := s.newPartition(int32(have+i), replicas)
 		if p == nil {
 			return nil, allBrokersFencedError(int32(have + i))
 		}
+		p.LeaderEpoch, p.uncleanEpoch = epoch, epoch
 		recs, parts = append(recs, s.partitionRecord(t.ID, p)), append(parts, p)
 	}
 	if refusal := s.reserveReplicas(st, t.Name, replicasOf(parts)); refusal != nil {
 		return nil, refusal
 	}
 	return recs, nil
+}
+
+// MinEpochGap is how many leader epochs a repair of the metadata or a restore skips at least.
+const MinEpochGap = 10_000
+
+// firstLeaderEpoch returns the leader epoch of a partition that is added to a topic. In Apache Kafka it is always 0. But the
+// topic may have had that partition before a repair or a restore, and only a higher epoch shows its readers that it is another log.
+func firstLeaderEpoch(t *Topic) int32 {
+	var highest int32
+	for _, p := range t.Partitions {
+		if p.LeaderEpoch < MinEpochGap {
+			return 0
+		}
+		highest = max(highest, p.LeaderEpoch)
+	}
+	return highest
 }
 
 // checkReplicaAssignment validates a manual list of replicas. factor is the required number of

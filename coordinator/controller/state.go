@@ -37,12 +37,12 @@ type Partition struct {
 	Recovering     bool // An unclean election chose the leader, which has not recovered yet.
 
 	departures []departure // Of the replicas that are neither in sync nor eligible, as far as they are known.
-	// uncleanEpoch is in no record, so it can differ between nodes; see LastUncleanEpoch.
+	// uncleanEpoch can differ between nodes; see LastUncleanEpoch.
 	uncleanEpoch int32
 }
 
-// LastUncleanEpoch returns the newest leader epoch whose leader may have lacked committed records, or 0. A snapshot does not
-// tell that, so the leader epoch that it has counts as such.
+// LastUncleanEpoch returns the newest leader epoch whose leader may have lacked committed records, or 0. A snapshot of
+// Apache Kafka or of release 0.2.0 does not tell that, so the leader epoch that it has counts as such.
 func (p *Partition) LastUncleanEpoch() int32 { return p.uncleanEpoch }
 
 // Endpoint is the address of one listener of a node.

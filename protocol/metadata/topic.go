@@ -1,6 +1,9 @@
 package metadata
 
-import "github.com/moldau-broker/moldau/protocol/wire"
+import (
+	"github.com/moldau-broker/moldau/protocol/tagged"
+	"github.com/moldau-broker/moldau/protocol/wire"
+)
 
 // TopicRecord creates a topic. It is followed by one PartitionRecord per partition.
 type TopicRecord struct {
@@ -60,6 +63,9 @@ type PartitionRecord struct {
 	Directories         [][16]byte // The directory of each replica, in the order of Replicas.
 	ELR                 []int32    // Eligible leader replicas; nil if unset.
 	LastKnownELR        []int32    // nil if unset.
+	// CleanEpochs is how many of the newest leader epochs are known to have begun without an unclean election. The field
+	// is Moldau's own. Apache Kafka and release 0.2.0 skip it, and leave it out of their snapshots.
+	CleanEpochs int32 `json:",omitzero"`
 }
 
 // RecordType implements Record.
@@ -80,6 +86,7 @@ func (r *PartitionRecord) fields(c *wire.Codec) {
 		wire.Tag(0, r.LeaderRecoveryState != Recovered, func() { c.Int8(&r.LeaderRecoveryState) }),
 		wire.Tag(1, r.ELR != nil, func() { c.NullableInt32s(&r.ELR) }).Since(2),
 		wire.Tag(2, r.LastKnownELR != nil, func() { c.NullableInt32s(&r.LastKnownELR) }).Since(2),
+		wire.Tag(tagged.CleanEpochs, r.CleanEpochs != 0, func() { c.Int32(&r.CleanEpochs) }),
 	)
 }
 

@@ -32,5 +32,6 @@ const (
 	LeaderEpochs     = 0x4d45 // A partition in the Fetch response to a follower; pairs of a leader epoch (int32) and its first offset (int64).
 	LossReport       = 0x4d47 // AssignReplicasToDirs; package logreport.
 	RestartRequest   = 0x4d52 // AssignReplicasToDirs; package logreport.
+	CleanEpochs      = 0x4d43 // PartitionRecord of the metadata log.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

@@ -20,7 +20,7 @@ const (
 	maxMissingDirs = 10_000
 	// epochGap is how many leader epochs a repair skips. Clients and share groups may know a higher
 	// epoch than the partition's records show.
-	epochGap = 10_000
+	epochGap = controller.MinEpochGap
 	// producerIDGap is how many producer ids a repair skips. A producer that has not written yet may have
 	// a higher id than any id in the logs. If its id were reused, batches would be dropped as duplicates.
 	producerIDGap = 1_000_000
@@ -151,9 +151,9 @@ func (f *topicFinder) addDirectory(dir foundDir, served bool) (reason string) {
 
 // restoreTopic applies the records for one topic. It describes the change, or returns "" if only the epochs change.
 func (f *topicFinder) restoreTopic(name string, internal []settings.InternalTopic) (change string) {
-	found, partitions := f.topics[name], int32(1)
-	for n := range found.epochs {
-		partitions = max(partitions, n+1)
+	found, partitions, highestEpoch := f.topics[name], int32(1), int32(0)
+	for n, epoch := range found.epochs {
+		partitions, highestEpoch = max(partitions, n+1), max(highestEpoch, epoch)
 	}
 	var have []*controller.Partition
 	if known, ok := f.im.Topic(name); ok && known.ID == found.id {
@@ -175,8 +175,11 @@ func (f *topicFinder) restoreTopic(name string, internal []settings.InternalTopi
 		}
 		if int(n) < len(have) {
 			r = f.im.PartitionRecord(found.id, have[n])
+		} else if _, ok := found.epochs[n]; !ok { // Only the other partitions show the gaps of earlier repairs and restores.
+			r.LeaderEpoch = highestEpoch
 		}
 		r.LeaderEpoch, r.PartitionEpoch = max(r.LeaderEpoch, found.epochs[n])+epochGap, r.PartitionEpoch+epochGap
+		r.CleanEpochs = 0 // The lost records may have had an unclean election.
 		f.metadata.apply(r)
 	}
 	switch {

@@ -3,6 +3,7 @@ package tablestest
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -835,5 +836,28 @@ func TestPartitionThatTheMetadataHasLostIsAFork(t *testing.T) {
 		c.awaitTrouble("t", "diverged")
 		c.ask(tablestate.Resume, c.head("t"))
 		c.wantRows("t", "1:0 1:0 1:1")
+	})
+}
+
+// The partition is back before the table can miss it.
+func TestPartitionThatIsAddedAgainAfterARepairIsAFork(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 2)
+		c.produce("t", 0, "kept")
+		c.produce("t", 1, "old")
+		c.wantRows("t", "0:0 1:0")
+		c.must(c.Stop(1))
+		disk, dir, err := c.DataDir(1)
+		c.must(err)
+		c.must(errors.Join(disk.RemoveAll(dir+"/t-1"), disk.Remove(dir+"/__cluster_metadata-0/00000000000000000000.log")))
+		c.must(broker.RepairMetadata(broker.Config{Dir: dir, FS: disk}, true, io.Discard))
+		c.must(c.Restart(1))
+		c.await(func() error { _, err := c.admin.UpdatePartitions(c.ctx(), 2, "t"); return err })
+		c.produce("t", 1, "new", "newer")
+		c.set("__moldau_tables", "cleanup.policy=compact")
+		c.set("t", "moldau.table=raw")
+		c.awaitTrouble("t", "diverged")
+		c.ask(tablestate.Resume, c.head("t"))
+		c.wantRows("t", "0:0 1:0 1:0 1:1")
 	})
 }
