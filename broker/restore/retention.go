@@ -13,16 +13,19 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// warnOfRetention names the topics with a partition whose records are all older than their retention by now.
+// warnOfRetention names the topics with a partition whose records are all older than their retention by now, and the tables with a retention.
 func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 	const listed = 20
 	live := settings.Live{Settings: r.settings}
 	configOf := live.TopicConfigs(p.image)
-	var topics []string
+	var topics, tables []string
 	for t := range r.old.Topics() {
 		c, own := configOf(t.Name).Log, live.Layers(p.image)
 		if own.Topic = p.image.ResourceConfig(controller.KindTopic, t.Name); own.Topic[config.Mirror] != "" { // Its retention begins with the promotion.
 			c.RetentionAge = own.TopicSettingGetter().DurationFromMillis(config.RetentionMs)
+		}
+		if config.AsksForTable(own.Topic[config.Table]) && own.TopicSettingGetter().Int(config.TableRetention) >= 0 {
+			tables = append(tables, t.Name)
 		}
 		for _, at := range t.Partitions {
 			if c.Delete && c.RetentionAge >= 0 && r.isAllBefore(ctx, idOf(t, at), time.Now().Add(-c.RetentionAge).UnixMilli()) {
@@ -34,6 +37,10 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 	if len(topics) > 0 {
 		fmt.Fprintf(r.out, "WARNING: %d topics have partitions with no record within the retention, so the restored cluster will delete their records: %s. "+
 			"moldau restore topic keeps them.\n", len(topics), strings.Join(topics[:min(len(topics), listed)], ", "))
+	}
+	if len(tables) > 0 {
+		fmt.Fprintf(r.out, "WARNING: %d tables get the %s of the cut, and remove older rows at the start: %s. If you have raised it since, "+
+			"start without moldau.tables.url, and set it again first.\n", len(tables), config.TableRetention, strings.Join(tables[:min(len(tables), listed)], ", "))
 	}
 }
 

@@ -551,3 +551,50 @@ func TestTableThatIsIdleSinceBeforeTheBackupGoesOnAfterARestore(t *testing.T) {
 		restored.wantRows("t", "0:0 0:1")
 	})
 }
+
+// stopWithRetention returns a stopped node whose table has three rows, which are older than its retention by now.
+func stopWithRetention(t *testing.T) *backedUp {
+	n := newBackedUp(t, objectstore.NewMem(), objectstore.NewMem())
+	n.start()
+	_, err := n.admin.CreateTopic(n.ctx(), 1, 1, nil, "t")
+	n.must(err)
+	n.set("t", "moldau.table=raw moldau.table.interval.ms=1000 moldau.table.retention.ms=3600000")
+	n.fill(3)
+	pass(time.Minute)
+	n.stop()
+	pass(3 * time.Hour)
+	return n
+}
+
+func TestRestoreTellsHowToKeepExpiredRows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, preview := stopWithRetention(t), new(strings.Builder)
+		n.config.FS = vfs.NewMemFS()
+		n.must(restore.Node(n.ctx(), restore.Options{Node: n.config, Apply: true}, preview))
+		if !strings.Contains(preview.String(), "remove older rows at the start: t.") {
+			t.Errorf("the preview is:\n%s", preview)
+		}
+		delete(n.config.Settings, "moldau.tables.url")
+		n.start()
+		n.set("t", "moldau.table.retention.ms=-1")
+		n.stop()
+		n.config.Settings["moldau.tables.url"] = place
+		n.start()
+		pass(5 * time.Minute)
+		n.wantRows("t", "0:0 0:1 0:2")
+	})
+}
+
+// The lost records may have raised the retention.
+func TestRepairOfTheMetadataRemovesNoRows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, file := stopWithRetention(t), "/data/__cluster_metadata-0/00000000000000000000.log"
+		whole, err := vfs.ReadFile(n.config.FS, file)
+		n.must(err)
+		n.must(vfs.WriteFileAtomic(n.config.FS, file, whole[:len(whole)-1]))
+		n.must(broker.RepairMetadata(n.config, true, io.Discard))
+		n.start()
+		pass(5 * time.Minute)
+		n.wantRows("t", "0:0 0:1 0:2")
+	})
+}
