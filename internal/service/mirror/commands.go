@@ -172,8 +172,8 @@ func (c *command) recopy(ctx context.Context) error {
 		case exists && (isStopped || len(c.Topics) > 0):
 			chosen = append(chosen, name)
 			c.change("replace", "topic", name, "its %d offsets and the offsets of its groups are deleted here, and it is copied again", offsets)
-			if config.AsksForTable(t.Settings[config.Table]) {
-				c.note("the table of %s keeps its rows and stops; to build it from the new copy, run afterwards: moldau tables drop %[1]s", name)
+			if t.Settings[config.Table] != "" { // Also a table that is off.
+				c.note("the table of %s keeps its rows and stops, so flush it first; for a new one, with only the records that the source still has, run afterwards: moldau tables drop %[1]s", name)
 			}
 		}
 	}

@@ -103,6 +103,7 @@ func TestRecordsThatAnUncleanElectionCutsOffAreReadBack(t *testing.T) {
 		}
 		mb.CreateTopic("small", 1, "max.message.bytes=1000", "compression.type=uncompressed")
 		want(`(?s)wrote 3 records.*--from 4`, "aside", "copy", id, "--to", "small")
+		want(`gets them twice`, "aside", "copy", id, "--to", "orders", "--from", "8")
 
 		mb.DeleteTopic("orders")
 		mb.CreateTopic("orders", 1)

@@ -33,6 +33,9 @@ func asideCopyCommand(a *app) *cobra.Command {
 				if err := w.checkTarget(cmd.Context(), cl); err != nil {
 					return err
 				}
+				if w.topic == t.Topic {
+					fmt.Fprintf(cmd.ErrOrStderr(), "warning: a consumer, a table or an export of %s that has read these records before they were cut off gets them twice\n", t.Topic)
+				}
 				producer, err := a.newClient(cmd.Context(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ManualFlushing(),
 					kgo.ProducerBatchMaxBytes(largestBatch), kgo.ProducerBatchCompression(kgo.ZstdCompression(), kgo.GzipCompression()))
 				if err != nil {
