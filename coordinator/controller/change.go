@@ -77,6 +77,7 @@ func (c *partitionChange) toRecord() *metadata.PartitionChangeRecord {
 	// The order matters: the ELR depends on the final ISR, and the election on both.
 	c.completeReassignment()
 	c.updateEligibleLeaders()
+	r.Lossless = c.p.Recovering && c.p.isLossless // Only an unclean election changes that.
 	c.electLeader(r)
 	if r.Leader == metadata.LeaderAsBefore && !containsAll(c.replicas, c.p.Replicas) {
 		// Setting the leader again bumps the leader epoch. This fences the removed replicas, which must
@@ -156,6 +157,7 @@ func (c *partitionChange) electLeader(r *metadata.PartitionChangeRecord) {
 		// After an unclean election, only the new leader is in sync. The other replicas must first
 		// truncate their logs to match it.
 		r.ISR = []int32{leader}
+		r.Lossless = c.isLossless(leader)
 		c.adoptReportedDir(leader)
 		if !c.p.Recovering {
 			r.LeaderRecoveryState = metadata.Recovering

@@ -51,7 +51,7 @@ func (p *Partition) lastInSync(l reportedLog) (_ lineage, isKnown bool) {
 }
 
 // bestLog returns the log that has the most committed records. logs must not be empty. Among equal logs it prefers that of the
-// last leader, because only that broker can know that nothing is lost. Another one would fence the transactional producers.
+// last leader, because that broker knows by itself whether anything is lost; see isLossless.
 func (p *Partition) bestLog(logs []reportedLog, lastLeader int32) reportedLog {
 	logs = slices.Clone(logs)
 	slices.SortStableFunc(logs, func(a, b reportedLog) int { return p.lineageOf(b).compare(p.lineageOf(a)) })

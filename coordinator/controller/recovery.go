@@ -230,6 +230,20 @@ func (c *partitionChange) hasKeptItsWrites(l reportedLog) bool {
 	return !l.Lacking && (c.p.isComplete(l.broker) || ok && (d.brokerEpoch == b.Epoch || d.brokerEpoch == b.previousEpoch && l.Kept))
 }
 
+// isLossless reports whether the log of a replica contains one that has all committed records. The replica cannot know that
+// if it has left the ISR first, as the leader often does when all nodes start again. It would then abort committed transactions.
+func (c *partitionChange) isLossless(id int32) bool {
+	_, report := c.replicaLog(id)
+	if report == nil || c.elr && c.p.Recovering && !c.p.isLossless { // The last leader may not have dealt with its own loss.
+		return false
+	}
+	logs, _ := c.reportedLogs()
+	return slices.ContainsFunc(logs, func(l reportedLog) bool {
+		wasComplete := l.broker == c.lastLeader() || c.hasKeptAllRecords(l)
+		return wasComplete && l.Whole && !l.Lacking && c.p.covers(reportedLog{report, id}, l)
+	})
+}
+
 // chooseUncleanly returns the best of the replicas that run, or -1 if there is none or its report is on the way.
 func (c *partitionChange) chooseUncleanly() int32 {
 	logs, count := c.reportedLogs()

@@ -479,3 +479,28 @@ func TestPurgedLogHasNotVanished(t *testing.T) {
 	c.report(3, logOf(6), lacking, func(r *logreport.Report) { r.Purged = true })
 	c.expectLeader(1, "after all reports")
 }
+
+// Broker 3 is the last leader, but only because it has started last.
+func TestWinnerIsToldThatNothingIsLost(t *testing.T) {
+	for name, tc := range map[string]struct {
+		lastEnd       int64
+		isWhole, want bool
+	}{
+		"the winner has a longer log":       {4, true, true},
+		"the last leader had a power cut":   {4, false, false},
+		"an operator chooses a shorter log": {6, true, false},
+	} {
+		c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+		c.restart(1, 2, 3)
+		c.report(1, logOf(5, 0, 0), func(r *logreport.Report) { r.Whole = true })
+		c.report(3, logOf(tc.lastEnd, 0, 0), func(r *logreport.Report) { r.Whole = tc.isWhole })
+		c.electUncleanly(1)
+		if c.expectLeader(1, name); c.partition("t", 0).IsLossless() != tc.want {
+			t.Errorf("if %s, the partition is %+v", name, c.partition("t", 0))
+		}
+		c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+		if c.heartbeat(1); c.partition("t", 0).IsLossless() != tc.want {
+			t.Errorf("if %s, and is elected again, the partition is %+v", name, c.partition("t", 0))
+		}
+	}
+}

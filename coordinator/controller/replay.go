@@ -265,6 +265,9 @@ func (p *Partition) copyAndApplyChange(r *metadata.PartitionChangeRecord) (*Part
 	if r.LeaderRecoveryState != metadata.RecoveryAsBefore {
 		n.Recovering = r.LeaderRecoveryState == metadata.Recovering
 	}
+	if r.Leader >= 0 {
+		n.isLossless = r.Lossless
+	}
 	if n.Recovering {
 		n.uncleanEpoch = n.LeaderEpoch
 	}

@@ -36,10 +36,15 @@ type Partition struct {
 	PartitionEpoch int32
 	Recovering     bool // An unclean election chose the leader, which has not recovered yet.
 
+	isLossless bool
 	departures []departure // Of the replicas that are neither in sync nor eligible, as far as they are known.
 	// uncleanEpoch can differ between nodes; see LastUncleanEpoch.
 	uncleanEpoch int32
 }
+
+// IsLossless reports whether the last election was unclean only by its form, because the controller has seen that the
+// winner has all committed records. A snapshot forgets that.
+func (p *Partition) IsLossless() bool { return p.isLossless }
 
 // LastUncleanEpoch returns the newest leader epoch whose leader may have lacked committed records, or 0. A snapshot of
 // Apache Kafka or of release 0.2.0 does not tell that, so the leader epoch that it has counts as such.

@@ -107,6 +107,8 @@ type PartitionChangeRecord struct {
 	ELR                 []int32
 	LastKnownELR        []int32
 	Directories         [][16]byte
+	// Lossless says that the new Leader, if any, has all committed records, although it is recovering. The field is Moldau's own.
+	Lossless bool `json:",omitzero"`
 }
 
 // NewPartitionChangeRecord returns a record without any change yet.
@@ -142,6 +144,7 @@ func (r *PartitionChangeRecord) fields(c *wire.Codec) {
 		wire.Tag(6, r.ELR != nil, func() { c.NullableInt32s(&r.ELR) }).Since(2),
 		wire.Tag(7, r.LastKnownELR != nil, func() { c.NullableInt32s(&r.LastKnownELR) }).Since(2),
 		wire.Tag(8, r.Directories != nil, func() { c.NullableUUIDs(&r.Directories) }).Since(1),
+		wire.Tag(tagged.Lossless, r.Lossless, func() { c.Bool(&r.Lossless) }),
 	)
 }
 

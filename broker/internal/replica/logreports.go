@@ -70,7 +70,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 	if p.owner.closed || p.id != r.TopicID || p.view.Load().LeaderEpoch != r.LeaderEpoch {
 		return false
 	}
-	r.Dir, r.Kept = p.Dir().ID, p.keptAtStart
+	r.Dir, r.Kept, r.Whole = p.Dir().ID, p.keptAtStart, !p.mayBeShort.Load() && !p.leadsAfterLoss.Load()
 	r.Log = logreport.Log{
 		End: p.LogEndOffset(), HighWatermark: p.HighWatermark(),
 		Damaged: p.owner.state.Damaged() || p.log.IsOvertaken(), Lacking: p.owner.state.LacksRecords(),

@@ -29,7 +29,7 @@ func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 	switch {
 	case next.Leader == node && (was == nil || was.Leader != node || was.LeaderEpoch != next.LeaderEpoch):
 		wasComplete := was != nil && slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node) && !mayHaveMissedCommits(node, was, next)
-		if p.mayBeShort.Load() && !joinsAsLeader(node, was, next) || next.Recovering && !wasComplete {
+		if p.mayBeShort.Load() && !joinsAsLeader(node, was, next) || next.Recovering && !wasComplete && !next.IsLossless() {
 			p.leadsAfterLoss.Store(true)
 		}
 		p.mayBeShort.Store(false)
