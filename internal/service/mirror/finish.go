@@ -356,7 +356,7 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 		t.Partitions = append(t.Partitions, p)
 	}
 	resp, err := client.SendRequest[*kmsg.OffsetCommitResponse](ctx, r.local, req)
-	return func(p client.TopicPartition) error {
+	outcome := func(p client.TopicPartition) error {
 		if err != nil {
 			return err
 		}
@@ -368,5 +368,19 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 			}
 		}
 		return errors.New("the answer does not have the partition")
+	}
+	isTooLarge := func(c plan.Commit) bool { return errors.Is(outcome(c.TopicPartition), kerr.InvalidCommitOffsetSize) }
+	if len(commits) == 1 || !slices.ContainsFunc(commits, isTooLarge) {
+		return outcome
+	}
+	// A commit must fit into one batch. At the source, each member has committed only its own partitions.
+	half := len(commits) / 2
+	middle := commits[half].TopicPartition
+	lower, upper := r.commitGroup(ctx, w, group, false, commits[:half]), r.commitGroup(ctx, w, group, false, commits[half:])
+	return func(p client.TopicPartition) error {
+		if p.Compare(middle) < 0 {
+			return lower(p)
+		}
+		return upper(p)
 	}
 }

@@ -302,3 +302,19 @@ func TestTrialIsDisputedInThePartitionThatTheSourceHasNotRead(t *testing.T) {
 		b.expectRefusal(promoteA, "let them work on here")
 	})
 }
+
+func TestGroupWhoseOffsetsExceedABatch(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const partitions, small = 12, "message.max.bytes=20000"
+		a := w.start("a", 1, small)
+		a.createTopic("t", partitions)
+		for i := range int32(partitions) {
+			a.await(func() error {
+				return a.tryCommit("g", "t", i, kadm.Offset{LeaderEpoch: -1, Metadata: strings.Repeat("m", 4000)})
+			})
+		}
+		b := w.start("b", 1, small).mirror("a")
+		b.awaitOffset("g", "t", 0)
+		b.do(mirrorstate.Promote, "a")
+	})
+}

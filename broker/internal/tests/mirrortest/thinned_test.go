@@ -154,3 +154,33 @@ func TestGapWaitsForTheHighWatermarkOfANewLeader(t *testing.T) {
 		b.expectVerified("a")
 	})
 }
+
+func TestOldHighWatermarkDoesNotHideALostEnd(t *testing.T) {
+	for returning, wantsWarning := range map[int]bool{2: true, 3: false} {
+		inWorld(t, func(w *world) {
+			a := w.start("a", 3, "replica.high.watermark.checkpoint.interval.ms=3600000")
+			a.createTopic("t", 1, "min.insync.replicas=3 unclean.leader.election.enable=true")
+			a.produce("t", "k=1")
+			sleep(time.Second)
+			b := w.start("b", 1).mirror("a")
+			b.awaitSame(a, "t")
+			a.stop() // It stores the high watermark.
+			b.stop() // It syncs.
+			a.start()
+			b.start()
+			sleep(10 * time.Second)
+			a.produce("t", "k=lost")
+			b.awaitSame(a, "t")
+			a.kill()
+			b.cutPower()
+			a.nodes = a.nodes[:returning]
+			a.start()
+			b.start()
+			sleep(time.Minute)
+			a.kill()
+			if notes := fmt.Sprint(b.promoteAfterLoss("a").Notes); strings.Contains(notes, "newest copied records") != wantsWarning {
+				t.Errorf("with %d brokers at the source, the notes are %s", returning, notes)
+			}
+		})
+	}
+}

@@ -69,6 +69,9 @@ func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, new
 
 // SureLag returns the lag in time that a promotion after a disaster may promise. t may be nil.
 func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
+	if p.MayBeShort {
+		return mirrorstate.Unknown
+	}
 	if t != nil { // Compaction may have removed a record from before that time, for a later one that is not here.
 		if gaps := t.progress(p.Index).GapsBelow; gaps > 0 && p.Stable < max(gaps, p.ThinnedEnd) {
 			return mirrorstate.Unknown
