@@ -185,14 +185,17 @@ func (s *service) change(ctx context.Context, q tablestate.Request, may rights) 
 		return nil
 	}
 	if q.Action == tablestate.Resume {
-		return s.keeper.Resume(ctx, h.ID, q.OnlyTakeOver)
+		if err = s.keeper.Resume(ctx, q); keeper.LacksFiles(err) {
+			return refusal{err}
+		}
+		return err
 	}
 	m := s.node.Metadata()
 	if t := s.readTopic(m, q.Topic); t != nil && keeper.CheckOwner(h, &t.Source) == nil {
 		return fmt.Errorf("the topic %s still has %s=%s, so its table would be made again", q.Topic, config.Table, t.Mode)
 	}
 	defer s.wakeUp()
-	return s.keeper.Drop(ctx, h.ID, m.Offset())
+	return s.keeper.Drop(ctx, q, m.Offset())
 }
 
 func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestate.Sample, error) {
@@ -254,7 +257,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 	s.refreshLocked()
 	fed := map[string]bool{}
 	note := func(e *entry, j *job) {
-		if e.mayLackFiles = e.mayLackFiles || keeper.LacksFiles(j.err); e.err == nil && j.err != nil {
+		if e.mayLackFiles = e.mayLackFiles || keeper.LacksFiles(j.err); e.err == nil && j.err != nil || errors.Is(j.err, keeper.ErrNewerVersion) {
 			e.err, e.failingSince = j.err, j.failingSince
 		}
 	}

@@ -271,6 +271,11 @@ func (h *Head) DivergeBeyond(partitions int) (*Head, error) {
 	return n, nil
 }
 
+// HasUnplacedFork reports whether Resume would read a partition from its start, because its fork is not found yet.
+func (h *Head) HasUnplacedFork() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(h.Diverged)), func(at End) bool { return at.Denied != nil })
+}
+
 // Resume lets a table that has diverged go on from what it shares with its topic. It keeps all rows. Only here an end falls.
 func (t *Table) Resume(m Moment) (*Commit, error) {
 	if t.Diverged == nil {

@@ -114,7 +114,7 @@ type Drop struct {
 	Generation int32 `json:"generation,omitzero"`
 	// EmptiedAt is when the files were deleted, or 0. A second pass follows, for uploads that were under way.
 	EmptiedAt int64 `json:"emptied_at,omitzero"`
-	// IsDisowned means that the files belonged to another cluster at EmptiedAt, and were not deleted. They then stay.
+	// IsDisowned means that the files may belong to another cluster, or to a newer head that is lost. They then stay.
 	IsDisowned bool `json:"is_disowned,omitzero"`
 }
 

@@ -40,6 +40,10 @@ type Request struct {
 	OnlyCheck bool `json:"only_check,omitzero"`
 	// OnlyTakeOver keeps Resume from passing a fork. The user has only agreed to take the table from another cluster.
 	OnlyTakeOver bool `json:"only_take_over,omitzero"`
+	// FromStart lets Resume pass a fork whose start is not found yet.
+	FromStart bool `json:"from_start,omitzero"`
+	// KeepsFiles is for Drop. A broker has told the user that no file is deleted, and the others may see no reason for that.
+	KeepsFiles bool `json:"keeps_files,omitzero"`
 }
 
 // Reply is the answer of one broker.

@@ -212,6 +212,6 @@ func (d *drawing) resumeIfDiverged(ctx context.Context) (isDiverged bool, _ erro
 	if err != nil || t.Cause != "diverged" {
 		return false, err
 	}
-	_, err = d.admin.AskTables(ctx, int32(1+d.random.IntN(3)), tablestate.Request{Action: tablestate.Resume, Topic: "t", TableID: h.ID})
+	_, err = d.admin.AskTables(ctx, int32(1+d.random.IntN(3)), tablestate.Request{Action: tablestate.Resume, FromStart: true, Topic: "t", TableID: h.ID})
 	return true, err
 }

@@ -794,6 +794,7 @@ func TestForkIsStoredBeforeTheLogCanTellWhereItBegins(t *testing.T) {
 		if at, ok := c.head("t").Diverged[0]; !ok || at.Denied == nil || at.Offset != 0 {
 			t.Errorf("the fork is %+v", c.head("t").Diverged)
 		}
+		c.wantNoResume("not found yet")
 		c.intercept.Store(nil)
 		pass(5 * time.Second)
 		c.resumeAt(1)

@@ -559,6 +559,7 @@ func stopWithRetention(t *testing.T) *backedUp {
 	_, err := n.admin.CreateTopic(n.ctx(), 1, 1, nil, "t")
 	n.must(err)
 	n.set("t", "moldau.table=raw moldau.table.interval.ms=1000 moldau.table.retention.ms=3600000")
+	n.set("t", "retention.ms=-1") // The last record of the metadata.
 	n.fill(3)
 	pass(time.Minute)
 	n.stop()
@@ -596,5 +597,80 @@ func TestRepairOfTheMetadataRemovesNoRows(t *testing.T) {
 		n.start()
 		pass(5 * time.Minute)
 		n.wantRows("t", "0:0 0:1 0:2")
+	})
+}
+
+func (c *cluster) wantNoResume(because string) {
+	c.t.Helper()
+	_, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Resume, Topic: "t", TableID: c.head("t").ID})
+	if err == nil || !strings.Contains(err.Error(), because) {
+		c.t.Errorf("resume gives %v, want %q", err, because)
+	}
+}
+
+// Only the broker that has told the status may have a wrong moldau.remote.url.
+func TestDropKeepsTheFilesIfThatWasPromised(t *testing.T) {
+	run(t, 1, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "a")
+		c.wantRows("t", "0:0")
+		c.set("t", "moldau.table=off")
+		pass(time.Second)
+		h := c.head("t")
+		_, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Drop, Topic: "t", TableID: h.ID, KeepsFiles: true})
+		c.must(err)
+		c.wantRowsToStay(h, 1)
+	})
+}
+
+func (c *cluster) wantRowsToStay(h *plan.Head, want int) {
+	c.t.Helper()
+	pass(20 * time.Minute)
+	if rows, err := c.currentRows(c.byPath(h.Location())); len(rows) != want {
+		c.t.Errorf("by its path the table has %d rows, want %d: %v", len(rows), want, err)
+	}
+}
+
+func TestDropAfterAnOldDiskSnapshotKeepsTheNewerTable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := startWithHistory(t, objectstore.NewMem(), objectstore.NewMem(), time.Second)
+		n.stop()
+		snapshot := n.config.FS.(*vfs.MemFS).SimulateCrash(nil, vfs.CrashKeepAll)
+		n.start()
+		n.fill(20)
+		pass(30 * time.Minute)
+		n.stop()
+		n.config.FS = snapshot
+		n.start()
+		n.fill(1)
+		n.awaitTrouble("t", "store")
+		if got, _, _ := status(t.Context(), n.admin, "t"); !strings.Contains(got.Trouble, "has a newer version") {
+			t.Errorf("the status says: %s", got.Trouble)
+		}
+		h := n.head("t")
+		n.set("t", "moldau.table=off")
+		n.ask(tablestate.Drop, h)
+		n.wantRowsToStay(h, 43)
+	})
+}
+
+func TestTableIsNotTakenBackWithoutItsFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake, backup := objectstore.NewMem(), objectstore.NewMem()
+		old, then := startWithHistory(t, lake, backup, time.Second)
+		old.stop()
+		clone := newBackedUp(t, lake, backup.Clone())
+		clone.config.Settings["moldau.remote.url"] = "s3://copy"
+		clone.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
+		clone.ask(tablestate.Resume, clone.head("t"))
+		for _, key := range lake.Keys() { // As the sweep after a merge does.
+			if strings.HasSuffix(key, ".parquet") {
+				old.must(lake.Delete(t.Context(), key))
+			}
+		}
+		old.start()
+		old.fill(1)
+		old.awaitTrouble("t", "copy")
+		old.wantNoResume("deleted or changed them")
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 // The simulation runs package keeper on three brokers, against models of the log, the journal, the store and the
@@ -269,7 +270,9 @@ func (s *sim) disturb(a *actor) {
 			s.restore()
 		case g.heads.Named("t") != nil && s.sometimes(150, "a drop"):
 			id := g.heads.Named("t").ID
-			s.spawn(func(a *actor) { a.checkError(a.newKeeper(g, broker).Drop(context.Background(), id, 0)) })
+			s.spawn(func(a *actor) {
+				a.checkError(a.newKeeper(g, broker).Drop(context.Background(), tablestate.Request{TableID: id}, 0))
+			})
 		}
 	}
 }
@@ -279,7 +282,7 @@ func (s *sim) operate(a *actor) {
 	for {
 		a.sleep(grace / 4)
 		if h := s.live.heads.Named("t"); h != nil && h.Diverged != nil {
-			a.checkError(a.newKeeper(s.live, 0).Resume(context.Background(), h.ID, false))
+			a.checkError(a.newKeeper(s.live, 0).Resume(context.Background(), tablestate.Request{TableID: h.ID, FromStart: true}))
 		}
 	}
 }

@@ -475,7 +475,7 @@ func resumeTableCommand(a *app) *cobra.Command {
 					done.What = "this cluster takes its files over; if the cluster of the backup still runs, the two destroy the table; " +
 						"the cuts in the former store can soon no longer bring this table back, so make a new backup"
 				case t.head.Diverged != nil:
-					if f.isGiven() && !fromStart && hasUnplacedFork(t.head) {
+					if f.isGiven() && !fromStart && t.head.HasUnplacedFork() {
 						return fmt.Errorf("nothing was changed, because all records of a partition may get a second row: %s; add --from-start if you accept that", describeResume(t.head))
 					}
 					done.What = describeResume(t.head)
@@ -486,7 +486,7 @@ func resumeTableCommand(a *app) *cobra.Command {
 				if !f.isGiven() {
 					return a.preview(cmd, f, a.bootstrap, done)
 				}
-				q := tablestate.Request{Action: tablestate.Resume, Topic: t.Topic, TableID: t.ID, OnlyTakeOver: t.Cause == string(keeper.CauseCopy)}
+				q := tablestate.Request{Action: tablestate.Resume, Topic: t.Topic, TableID: t.ID, OnlyTakeOver: t.Cause == string(keeper.CauseCopy), FromStart: fromStart}
 				if err := askAnyBroker(ctx, cl, q); err != nil {
 					return err
 				}
@@ -497,10 +497,6 @@ func resumeTableCommand(a *app) *cobra.Command {
 	c.Flags().BoolVar(&fromStart, "from-start", false, "go on although the fork of a partition is not found yet, so that it is read from its start")
 	f.registerFlags(c)
 	return c
-}
-
-func hasUnplacedFork(h *plan.Head) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(h.Diverged)), func(at plan.End) bool { return at.Denied != nil })
 }
 
 // checkResumed fails if a table has a second reason to stop, or if the brokers disagree about the first.
@@ -555,7 +551,7 @@ func dropTableCommand(a *app) *cobra.Command {
 }
 
 func dropTable(ctx context.Context, cl *client.Client, t topicTable) error {
-	q := tablestate.Request{Action: tablestate.Drop, Topic: t.Topic, TableID: t.ID}
+	q := tablestate.Request{Action: tablestate.Drop, Topic: t.Topic, TableID: t.ID, KeepsFiles: t.Cause == string(keeper.CauseCopy)}
 	if t.Mode != config.TableOff {
 		// A user who may not drop the table must not leave it turned off.
 		if err := askAnyBroker(ctx, cl, tablestate.Request{Action: q.Action, Topic: q.Topic, TableID: q.TableID, OnlyCheck: true}); err != nil {

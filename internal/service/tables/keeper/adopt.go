@@ -46,6 +46,11 @@ func (k *Keeper) claim(ctx context.Context, h *plan.Head) error {
 	if _, err := k.load(ctx, h); err != nil { // The owner may have deleted this version, and must then go on.
 		return err
 	}
+	if h.Backup == claimedElsewhere { // The owner leaves our newer metadata alone, but not the older files that it names.
+		if err := k.CheckFiles(ctx, h.ID); err != nil {
+			return err
+		}
+	}
 	if err := k.put(ctx, []plan.Object{{Key: h.OwnerKey(), Data: []byte(ownerText(k.Backup))}}); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 const (
@@ -190,16 +191,12 @@ func (k *Keeper) IsPublished(ctx context.Context, h *plan.Head) bool {
 	return err == nil && version == h.Version
 }
 
+// ErrNewerVersion means that a head has gone back so far that its files are swept.
+var ErrNewerVersion = errors.New("has a newer version than this cluster knows")
+
 // OvertakeCopies commits a version above those that follow the head's in the store. Usually there is none, or another broker has just committed it.
 func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
-	if h.Generation != k.Generation { // The adoption comes next, and goes far ahead.
-		return nil
-	}
-	last := h.Version
-	err := k.eachPageOf(ctx, h.CopyPrefix(), func(keys []string) error { // A copy may be missing, so it does not count upwards.
-		last = max(last, h.NewestCopy(keys))
-		return nil
-	})
+	last, err := k.newestVersion(ctx, h)
 	if err != nil || last == h.Version {
 		return err
 	}
@@ -209,8 +206,23 @@ func (k *Keeper) OvertakeCopies(ctx context.Context, h *plan.Head) error {
 	_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) { return t.Overtake(last, m) })
 	if isRefusal(err) {
 		return nil
+	} else if errors.Is(err, objectstore.ErrNotFound) {
+		return fmt.Errorf("%w; %s %w, which can be read by that path, and which a drop does not delete", err, h.Location(), ErrNewerVersion)
 	}
 	return err
+}
+
+// newestVersion returns the version of a head, or a later one that the store has a copy of.
+func (k *Keeper) newestVersion(ctx context.Context, h *plan.Head) (int64, error) {
+	last := h.Version
+	if h.Generation != k.Generation { // The adoption comes next, and goes far ahead.
+		return last, nil
+	}
+	err := k.eachPageOf(ctx, h.CopyPrefix(), func(keys []string) error { // A copy may be missing, so it does not count upwards.
+		last = max(last, h.NewestCopy(keys))
+		return nil
+	})
+	return last, err
 }
 
 // publish takes the metadata.json of the head, or nil.
@@ -227,6 +239,9 @@ func (k *Keeper) publish(ctx context.Context, h *plan.Head, metadata []byte) (er
 		}
 		// The winner of a later commit may have been faster, and then we have just set its hint back.
 		newest, err := k.head(ctx, h.ID)
+		if err != nil && !isRefusal(err) {
+			return fmt.Errorf("%w: %w", ErrNotPublished, err)
+		}
 		if err != nil || newest.Version <= h.Version {
 			return nil
 		}
@@ -360,17 +375,22 @@ func toIceberg(s *columns.Schema) iceberg.Schema {
 	return iceberg.Schema{ID: s.ID, JSON: text}
 }
 
-// Resume lets a table go on that CheckAdoption refuses, or else one that has diverged; see plan.Table.Resume. With onlyTakeOver
+// Resume lets a table go on that CheckAdoption refuses, or else one that has diverged; see plan.Table.Resume. With OnlyTakeOver
 // it never does the second, so that a request can be repeated.
-func (k *Keeper) Resume(ctx context.Context, id string, onlyTakeOver bool) error {
-	h, err := k.head(ctx, id)
+func (k *Keeper) Resume(ctx context.Context, q tablestate.Request) error {
+	h, err := k.head(ctx, q.TableID)
 	switch {
 	case err != nil:
 	case k.CheckAdoption(h) != nil:
 		err = k.claim(ctx, h)
-	case !onlyTakeOver:
+	case !q.OnlyTakeOver:
 		if err = k.checkUnclaimed(ctx, h); err == nil {
-			_, err = k.commit(ctx, id, (*plan.Table).Resume)
+			_, err = k.commit(ctx, h.ID, func(t *plan.Table, m plan.Moment) (*plan.Commit, error) {
+				if t.HasUnplacedFork() && !q.FromStart {
+					return nil, blamef(CauseDiverged, "the fork of a partition is not found yet; see: moldau tables resume %s", h.Topic)
+				}
+				return t.Resume(m)
+			})
 		}
 	}
 	if isRefusal(err) {
@@ -381,11 +401,13 @@ func (k *Keeper) Resume(ctx context.Context, id string, onlyTakeOver bool) error
 
 // Drop takes a table away from its readers, and lets upkeep delete it. It needs no store. In the cluster's metadata
 // up to the offset, the topic must not ask for this table.
-func (k *Keeper) Drop(ctx context.Context, id string, metadataOffset int64) error {
+func (k *Keeper) Drop(ctx context.Context, q tablestate.Request, metadataOffset int64) error {
 	for {
 		heads, err := k.Journal.Read(ctx)
-		if h := heads[id]; err == nil && h != nil && h.Dropped == nil {
-			err = k.replace(ctx, h, h.Drop(k.now(), metadataOffset))
+		if h := heads[q.TableID]; err == nil && h != nil && h.Dropped == nil {
+			next := h.Drop(k.now(), metadataOffset)
+			next.Dropped.IsDisowned = q.KeepsFiles
+			err = k.replace(ctx, h, next)
 		}
 		if !errors.Is(err, errConflict) {
 			return Blame(CauseJournal, err)

@@ -236,3 +236,12 @@ func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result 
 	}
 	return k.replace(ctx, h, h.Emptied(k.now()))
 }
+
+// disown takes the place of empty if the files must stay. Only the head goes.
+func (k *Keeper) disown(ctx context.Context, h *plan.Head) error {
+	next := h.Emptied(k.now())
+	if next != nil {
+		next.Dropped.IsDisowned = true // The second pass does not wait for the backup.
+	}
+	return k.replace(ctx, h, next)
+}

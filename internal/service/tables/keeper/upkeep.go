@@ -44,15 +44,18 @@ func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result T
 }
 
 func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Policy, result *Tidied) (err error) {
-	if h.Dropped != nil && (h.Dropped.IsDisowned || k.CheckAdoption(h) != nil) { // The files belong to another cluster, so only the head goes.
-		next := h.Emptied(k.now())
-		if next != nil {
-			next.Dropped.IsDisowned = true // The second pass does not wait for the backup.
-		}
-		return k.replace(ctx, h, next)
+	if h.Dropped != nil && (h.Dropped.IsDisowned || k.CheckAdoption(h) != nil) {
+		return k.disown(ctx, h)
 	}
 	if err := k.checkUnclaimed(ctx, h); err != nil {
 		return err
+	}
+	if h.Dropped != nil { // Before any chore, because storeTime would set the hint back.
+		if last, err := k.newestVersion(ctx, h); err != nil {
+			return err
+		} else if last > h.Version { // The heads have gone back, so the user has not seen these rows, and the topic may lack them.
+			return k.disown(ctx, h)
+		}
 	}
 	switch c {
 	case plan.AdoptChore:
