@@ -261,6 +261,8 @@ func (e *exporter) readPrevious(ctx context.Context, wanted *State) (*State, err
 	}
 	if wanted.After = previous.ID; previous.Mode == wanted.Mode { // A name must mean the same column in all exports of a series.
 		wanted.Schema = previous.Schema
+	} else {
+		e.Warn("the export of --after has another --mode, so a name can mean another column from here on; do not query both parts of the series together")
 	}
 	return previous, nil
 }

@@ -408,6 +408,11 @@ func TestASeriesKeepsItsColumns(t *testing.T) {
 		if kind := r.gives("0/1").Schema.Fields[0].Kind; kind != columns.Long {
 			r.t.Errorf("the column has become %v", kind)
 		}
+		r.options.After, r.options.Mode = r.store, columns.ModeRaw
+		r.moveTo(objectstore.NewMem())
+		if r.gives(); !strings.Contains(r.warnings, "another --mode") {
+			r.t.Errorf("the warnings are %q", r.warnings)
+		}
 	})
 }
 
