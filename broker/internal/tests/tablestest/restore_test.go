@@ -559,9 +559,9 @@ func stopWithRetention(t *testing.T) *backedUp {
 	_, err := n.admin.CreateTopic(n.ctx(), 1, 1, nil, "t")
 	n.must(err)
 	n.set("t", "moldau.table=raw moldau.table.interval.ms=1000 moldau.table.retention.ms=3600000")
-	n.set("t", "retention.ms=-1") // The last record of the metadata.
 	n.fill(3)
 	pass(time.Minute)
+	n.set("t", "retention.ms=-1") // The last record of the metadata.
 	n.stop()
 	pass(3 * time.Hour)
 	return n

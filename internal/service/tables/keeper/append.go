@@ -474,7 +474,7 @@ func (a *appending) widen(ctx context.Context, wider *columns.Schema) error {
 			err = blamef(CauseJournal, "the table has gone back to the schema %d", wider.ID)
 		}
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrNotPublished) { // The commit of the rows tries that again.
 		return err
 	}
 	if err := a.endWriter(); err != nil { // A file has one schema.
