@@ -191,6 +191,12 @@ func themedPlan(seed uint64, r *rand.Rand) (p faultPlan, ok bool) {
 	return p, true
 }
 
+// losesNothing reports whether a plan has faults, and none that takes a byte from a disk.
+func (p faultPlan) losesNothing() bool {
+	isOther := func(op operation) bool { return op.Action != "kill" && op.Action != "kill all" }
+	return p.Theme != "" || len(p.Operations) > 0 && !slices.ContainsFunc(p.Operations, isOther)
+}
+
 // isLikeKafka reports whether a node sends heartbeats as rarely as Apache Kafka does, in proportion.
 func (w *simulation) isLikeKafka(n *node) bool { return w.theme == busyDisks && n.id == nodeCount }
 

@@ -102,7 +102,7 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 	cryptotest.SetGlobalRandom(t, p.Seed) // For topic ids and the names of deleted directories.
 	synctest.Test(t, func(*testing.T) {
 		w := &simulation{
-			seed: p.Seed, theme: p.Theme, sharesEpochs: p.SharedEpochs, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount) + 1,
+			seed: p.Seed, theme: p.Theme, losesNothing: p.losesNothing(), sharesEpochs: p.SharedEpochs, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount) + 1,
 			trace: trace, digest: fnv.New64a(), counts: map[coveragePoint]int{}, bucket: bucket{Mem: objectstore.NewMem()},
 			history: commitHistory{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewImageBuilder(clusterID, nil)},
 		}

@@ -23,6 +23,7 @@ import (
 type simulation struct {
 	seed         uint64
 	theme        theme
+	losesNothing bool
 	sharesEpochs bool // See txnProducer.
 	rand         *rand.Rand
 	began        time.Time
