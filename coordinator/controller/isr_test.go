@@ -151,16 +151,22 @@ func TestUncleanElection(t *testing.T) {
 
 	c.heartbeat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
 	c.heartbeat(2)
-	restarted := newMetadataReplayer(c.shard().supported)
-	for r := range SnapshotRecords(c.image()) {
-		if err := restarted.replay(0, r.Value); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, _ := (&Image{state: restarted.clusterState}).Partition("t", 0)
+	got := c.partitionInSnapshot()
 	if got.LastUncleanEpoch() != p.LeaderEpoch || got.LeaderEpoch <= p.LeaderEpoch {
 		t.Errorf("after a clean election, a snapshot gives %+v, want the unclean epoch %d", got, p.LeaderEpoch)
 	}
+}
+
+// partitionInSnapshot returns t-0 as a node knows it that starts from a snapshot.
+func (c *cluster) partitionInSnapshot() *Partition {
+	restarted := newMetadataReplayer(c.shard().supported)
+	for r := range SnapshotRecords(c.image()) {
+		if err := restarted.replay(0, r.Value); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	p, _ := (&Image{state: restarted.clusterState}).Partition("t", 0)
+	return p
 }
 
 func TestElectLeaders(t *testing.T) {

@@ -499,7 +499,7 @@ func TestWinnerIsToldThatNothingIsLost(t *testing.T) {
 			t.Errorf("if %s, the partition is %+v", name, c.partition("t", 0))
 		}
 		c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
-		if c.heartbeat(1); c.partition("t", 0).IsLossless() != tc.want {
+		if c.heartbeat(1); c.partitionInSnapshot().IsLossless() != tc.want {
 			t.Errorf("if %s, and is elected again, the partition is %+v", name, c.partition("t", 0))
 		}
 	}

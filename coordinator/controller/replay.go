@@ -198,7 +198,7 @@ func (mr *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) er
 		ID: r.PartitionID, Replicas: r.Replicas, ISR: r.ISR, Adding: r.AddingReplicas, Removing: r.RemovingReplicas,
 		Directories: dirs, ELR: nilIfEmpty(r.ELR), LastKnownELR: nilIfEmpty(r.LastKnownELR),
 		Leader: r.Leader, LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch,
-		Recovering: r.LeaderRecoveryState == metadata.Recovering, uncleanEpoch: r.LeaderEpoch - r.CleanEpochs,
+		Recovering: r.LeaderRecoveryState == metadata.Recovering, isLossless: r.Lossless, uncleanEpoch: r.LeaderEpoch - r.CleanEpochs,
 	}
 	p.shareLists(t)
 	mr.setPartition(t, p)

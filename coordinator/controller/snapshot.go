@@ -124,7 +124,7 @@ func (s *clusterState) partitionRecord(topic [16]byte, p *Partition) *metadata.P
 		Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, CleanEpochs: p.LeaderEpoch - p.uncleanEpoch,
 	}
 	if p.Recovering {
-		r.LeaderRecoveryState = metadata.Recovering
+		r.LeaderRecoveryState, r.Lossless = metadata.Recovering, p.isLossless
 	}
 	if s.level.SupportsReplicaLogDirs() {
 		r.Directories = p.Directories

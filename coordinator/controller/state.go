@@ -43,7 +43,7 @@ type Partition struct {
 }
 
 // IsLossless reports whether the last election was unclean only by its form, because the controller has seen that the
-// winner has all committed records. A snapshot forgets that.
+// winner has all committed records. It counts only while the partition is recovering.
 func (p *Partition) IsLossless() bool { return p.isLossless }
 
 // LastUncleanEpoch returns the newest leader epoch whose leader may have lacked committed records, or 0. A snapshot of

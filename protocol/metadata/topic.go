@@ -66,6 +66,7 @@ type PartitionRecord struct {
 	// CleanEpochs is how many of the newest leader epochs are known to have begun without an unclean election. The field
 	// is Moldau's own. Apache Kafka and release 0.2.0 skip it, and leave it out of their snapshots.
 	CleanEpochs int32 `json:",omitzero"`
+	Lossless    bool  `json:",omitzero"` // As in PartitionChangeRecord.
 }
 
 // RecordType implements Record.
@@ -87,6 +88,7 @@ func (r *PartitionRecord) fields(c *wire.Codec) {
 		wire.Tag(1, r.ELR != nil, func() { c.NullableInt32s(&r.ELR) }).Since(2),
 		wire.Tag(2, r.LastKnownELR != nil, func() { c.NullableInt32s(&r.LastKnownELR) }).Since(2),
 		wire.Tag(tagged.CleanEpochs, r.CleanEpochs != 0, func() { c.Int32(&r.CleanEpochs) }),
+		wire.Tag(tagged.Lossless, r.Lossless, func() { c.Bool(&r.Lossless) }),
 	)
 }
 

@@ -33,6 +33,6 @@ const (
 	LossReport       = 0x4d47 // AssignReplicasToDirs; package logreport.
 	RestartRequest   = 0x4d52 // AssignReplicasToDirs; package logreport.
 	CleanEpochs      = 0x4d43 // PartitionRecord of the metadata log.
-	Lossless         = 0x4d4c // PartitionChangeRecord of the metadata log.
+	Lossless         = 0x4d4c // PartitionRecord and PartitionChangeRecord of the metadata log.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

@@ -195,7 +195,7 @@ func (f *topicFinder) restoreTopic(name string, internal []settings.InternalTopi
 			r.LeaderEpoch = highestEpoch
 		}
 		r.LeaderEpoch, r.PartitionEpoch = max(r.LeaderEpoch, found.epochs[n])+epochGap, r.PartitionEpoch+epochGap
-		r.CleanEpochs = 0 // The lost records may have had an unclean election.
+		r.CleanEpochs, r.Lossless = 0, false // The lost records may have had an unclean election.
 		f.metadata.apply(r)
 	}
 	switch {
