@@ -61,7 +61,6 @@ func (d *directory) repair(apply bool, out io.Writer) error {
 	d.restoreClusterSettings(strconv.Itoa(d.Settings.Controller.MinInsyncReplicas))
 	if len(lost) > 0 {
 		d.restoreTopics(d.Settings.InternalTopics(), out)
-		d.keepRowsOfTables(out)
 	}
 	if !apply {
 		fmt.Fprintln(out, "Nothing was changed. To repair the log, run this command again with --apply.")

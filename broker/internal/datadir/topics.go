@@ -78,18 +78,19 @@ func (d *directory) restoreTopics(internal []settings.InternalTopic, out io.Writ
 	if len(leftOut) > 0 {
 		fmt.Fprintf(out, "Not used; the next start renames these directories to *-stray:\n  %s\n\n", strings.Join(leftOut, "\n  "))
 	}
+	f.keepRowsOfTables(out)
 }
 
 // keepRowsOfTables removes the retention of tables. The lost records may have raised it, and a table applies it at the start.
-func (d *directory) keepRowsOfTables(out io.Writer) {
-	im := d.metadata.image()
+func (f *topicFinder) keepRowsOfTables(out io.Writer) {
+	im := f.metadata.image()
 	if _, ok := im.Topic(config.TablesTopic); !ok {
 		return
 	}
 	fmt.Fprintln(out, "A table whose setting is lost is off. After the start, run: moldau tables status")
 	for t := range im.Topics() {
 		if ms := im.ResourceConfig(controller.KindTopic, t.Name)[config.TableRetention]; ms != "" && ms != "-1" {
-			d.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: t.Name, Name: config.TableRetention})
+			f.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: t.Name, Name: config.TableRetention})
 			fmt.Fprintf(out, "The table of %s keeps all rows until you set %s again. The last readable value is %s.\n", t.Name, config.TableRetention, ms)
 		}
 	}
