@@ -22,11 +22,6 @@ const TableOff = "off"
 // TablesTopic is the journal with the state of all tables.
 const TablesTopic = journalPrefix + "tables"
 
-const journalPrefix = "__moldau_"
-
-// IsJournalTopic reports whether a topic has the state of one of Moldau's services. Only nodes may read or change it.
-func IsJournalTopic(topic string) bool { return strings.HasPrefix(topic, journalPrefix) }
-
 // AsksForTable reports whether a topic's own value of the setting Table, which may be empty, turns a table on.
 func AsksForTable(value string) bool {
 	value = strings.TrimSpace(value)

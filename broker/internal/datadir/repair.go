@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/lineage"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -60,6 +61,7 @@ func (d *directory) repair(apply bool, out io.Writer) error {
 	d.describeSalvage(out, lost)
 	d.restoreClusterSettings(strconv.Itoa(d.Settings.Controller.MinInsyncReplicas))
 	if len(lost) > 0 {
+		d.metadata.restoreGeneration(d.Meta.ClusterID)
 		d.restoreTopics(d.Settings.InternalTopics(), out)
 	}
 	if !apply {
@@ -152,6 +154,17 @@ func (d *directory) restoreClusterSettings(minInsyncReplicas string) {
 	}
 	if im := d.metadata.image(); im.IsELREnabled() && im.ResourceConfig(controller.KindBroker, "")[config.MinInsyncReplicas] == "" {
 		d.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(controller.KindBroker), Name: config.MinInsyncReplicas, Value: &minInsyncReplicas})
+	}
+}
+
+// restoreGeneration takes from the cluster id what a restore has stored. Without it, the cluster would take itself for the
+// replaced one, and a drill would write to the store of production.
+func (m *salvagedMetadata) restoreGeneration(clusterID string) {
+	if origin := lineage.Of(clusterID); origin.Generation > 0 || origin.Drill {
+		restored := controller.Restored{Generation: origin.Generation, ReadOnly: origin.Drill, ClusterID: clusterID}
+		for _, r := range restored.Records() {
+			m.apply(r)
+		}
 	}
 }
 

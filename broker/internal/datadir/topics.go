@@ -223,6 +223,12 @@ func (f *topicFinder) restoreTopicConfigs(name string, internal []settings.Inter
 			return t.NumPartitions
 		}
 	}
+	if config.IsJournalTopic(name) {
+		for _, c := range config.JournalSettings(name, 1) {
+			set(c[0], c[1])
+		}
+		return 1
+	}
 	set(config.RetentionMs, "-1")
 	set(config.RetentionBytes, "-1")
 	return 0

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const (
@@ -269,7 +270,7 @@ func (r *reader[S]) apply(b batch.Batch) {
 		return
 	}
 	if !b.IsControl() {
-		it := b.Records(maxBatchBytes)
+		it := b.Records(config.JournalBatchBytes)
 		defer it.Close()
 		for it.Next() {
 			if it.Offset() >= r.end {

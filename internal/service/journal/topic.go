@@ -24,8 +24,6 @@ const (
 	// transferTimeout is for a request that carries records or waits for a commit.
 	transferTimeout = 10 * time.Second
 	fetchBytes      = 1 << 20
-	// maxBatchBytes is enough for the tombstones of a subject with 100,000 versions.
-	maxBatchBytes = 16 << 20
 )
 
 // Topic sends the Kafka requests about the topic of a journal. It tries each request once, and has no state. Any
@@ -34,8 +32,6 @@ type Topic struct {
 	Name string
 	// Node needs the fields Request, Replicas, FewerReplicas and Logger.
 	Node broker.NodeAccess
-	// Settings are further settings for a new topic.
-	Settings map[string]string
 	// Reword may be nil. It puts a refusal into the words of the journal's owner.
 	Reword func(Refusal) error
 }
@@ -239,18 +235,8 @@ func (t *Topic) create(ctx context.Context, validateOnly bool) error {
 		replicas = int16(min(int(replicas), len(resp.Brokers)))
 	}
 	wanted := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: 1, ReplicationFactor: replicas}
-	// Others have acted on each committed record, so none may be lost, and these settings do not follow the broker's.
-	for _, c := range [][2]string{
-		{config.CleanupPolicy, "compact"},
-		{config.FlushMessages, "1"},
-		{config.MinInsyncReplicas, strconv.Itoa(int(min(max(replicas-1, 1), 2)))},
-		{config.UncleanLeaderElection, "false"},
-		{config.MaxMessageBytes, strconv.Itoa(maxBatchBytes)},
-	} {
+	for _, c := range config.JournalSettings(t.Name, int(replicas)) {
 		wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c[0], Value: &c[1]})
-	}
-	for name, value := range t.Settings {
-		wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	req := &kmsg.CreateTopicsRequest{
 		Version: 7, Topics: []kmsg.CreateTopicsRequestTopic{wanted}, TimeoutMillis: int32(AskTimeout.Milliseconds()), ValidateOnly: validateOnly,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const (
@@ -263,7 +264,7 @@ func (w *Writer[S]) isAt(ctx context.Context, p Partition, offset int64, records
 	if b.BaseOffset() != offset || int(b.RecordCount()) != len(records) {
 		return false, nil
 	}
-	it := b.Records(maxBatchBytes)
+	it := b.Records(config.JournalBatchBytes)
 	defer it.Close()
 	for _, r := range records {
 		if !it.Next() || !bytes.Equal(it.Record().Key, r.Key) || !bytes.Equal(it.Record().Value, r.Value) {

@@ -15,12 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-const (
-	// journalTimeout is longer than the election of a new leader.
-	journalTimeout = 20 * time.Second
-	// journalSegmentBytes bounds what compaction cannot remove, and what each start must read.
-	journalSegmentBytes = "16777216"
-)
+// journalTimeout is longer than the election of a new leader.
+const journalTimeout = 20 * time.Second
 
 // journalState is what the journal says. The key of a record is the id of a table, and its value is a plan.Head.
 type journalState struct {
@@ -36,7 +32,7 @@ type headJournal struct {
 }
 
 func newHeadJournal(life context.Context, node broker.NodeAccess) *headJournal {
-	topic := &journal.Topic{Name: config.TablesTopic, Node: node, Settings: map[string]string{config.SegmentBytes: journalSegmentBytes}}
+	topic := &journal.Topic{Name: config.TablesTopic, Node: node}
 	f := journal.NewFollower[journalState](life, topic, &replayer{log: node.Logger, heads: plan.Heads{}, unreadable: map[string]error{}})
 	return &headJournal{f, journal.NewWriter(f, journal.WriterOptions{})}
 }

@@ -600,6 +600,32 @@ func TestRepairOfTheMetadataRemovesNoRows(t *testing.T) {
 	})
 }
 
+func TestRepairedNodeKeepsItsGenerationAndItsJournal(t *testing.T) {
+	for _, isDrill := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			lake, backup := objectstore.NewMem(), objectstore.NewMem()
+			old, then := startWithHistory(t, lake, backup, time.Minute)
+			old.stop()
+			n := newBackedUp(t, lake, backup)
+			n.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: !isDrill, ReadOnly: isDrill})
+			pass(5 * time.Minute)
+			n.stop()
+			n.must(n.config.FS.RemoveAll("/data/__cluster_metadata-0"))
+			n.must(broker.RepairMetadata(n.config, true, io.Discard))
+			before := lake.Count(objectstore.OpPut) + backup.Count(objectstore.OpPut)
+			n.start()
+			n.set("t", "moldau.table=raw")
+			n.fill(1)
+			pass(5 * time.Minute)
+			if !isDrill {
+				n.wantRows("t", "0:0 0:1 0:2 0:3")
+			} else if puts := lake.Count(objectstore.OpPut) + backup.Count(objectstore.OpPut) - before; puts > 0 {
+				t.Errorf("the drill has stored %d objects", puts)
+			}
+		})
+	}
+}
+
 func (c *cluster) wantNoResume(because string) {
 	c.t.Helper()
 	_, err := c.admin.AskTables(c.ctx(), 1, tablestate.Request{Action: tablestate.Resume, Topic: "t", TableID: c.head("t").ID})
