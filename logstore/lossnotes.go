@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
-// lossNotesName is the file that keeps the losses of a log until the metadata has them. To give a hole up can remove all
+// lossNotesName is the file that keeps the losses of a log, in case the metadata lacks them. To give a hole up can remove all
 // that has shown it, so after a restart it would pass for the work of compaction.
 const lossNotesName = ".moldau_losses"
 
@@ -57,11 +57,14 @@ func (l *Log) NotedLosses() []logreport.Loss {
 	return slices.Clone(l.list.notes.losses)
 }
 
-// ForgetLosses empties NotedLosses if the stored losses cover them all.
+// ForgetLosses empties NotedLosses if the stored losses cover them all, and the log starts behind them. Until then
+// they are needed, because a repair of the metadata can take the stored ones.
 func (l *Log) ForgetLosses(stored []logreport.Loss) {
+	start := l.StartOffset()
+	isNeeded := func(loss logreport.Loss) bool { return loss.To > start || !loss.IsCoveredBy(stored) }
 	l.list.Lock()
 	defer l.list.Unlock()
-	if len(l.list.notes.losses) > 0 && !slices.ContainsFunc(l.list.notes.losses, func(loss logreport.Loss) bool { return !loss.IsCoveredBy(stored) }) {
+	if len(l.list.notes.losses) > 0 && !slices.ContainsFunc(l.list.notes.losses, isNeeded) {
 		l.list.notes = lossNotes{}
 		_ = l.dir.Delete(lossNotesName) // Otherwise the next start does it.
 	}

@@ -33,9 +33,14 @@ func TestLossOutlastsABrokerThatHasNotToldIt(t *testing.T) {
 			h.fault, err = vfs.NewFaultFS(h.mem), h.m.Close(1)
 			h.start()
 		}
-		h.partition().log.ForgetLosses([]logreport.Loss{{From: 2, To: 4}})
-		if _, err := h.mem.Stat("/data/t-0/.moldau_losses"); err == nil {
-			t.Error("the note of a stored loss stays")
+		for _, start := range []int64{3, 4} { // A repair of the metadata can take a stored loss.
+			if err := h.partition().log.AdvanceStartOffset(start); err != nil {
+				t.Fatal(err)
+			}
+			h.partition().log.ForgetLosses([]logreport.Loss{{From: 2, To: 4}})
+			if _, err := h.mem.Stat("/data/t-0/.moldau_losses"); (err == nil) != (start == 3) {
+				t.Errorf("with the log start at %d, the note of a stored loss gives: %v", start, err)
+			}
 		}
 	})
 }
