@@ -24,7 +24,7 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 		if own.Topic = p.image.ResourceConfig(controller.KindTopic, t.Name); own.Topic[config.Mirror] != "" { // Its retention begins with the promotion.
 			c.RetentionAge = own.TopicSettingGetter().DurationFromMillis(config.RetentionMs)
 		}
-		if config.AsksForTable(own.Topic[config.Table]) && own.TopicSettingGetter().Int(config.TableRetention) >= 0 {
+		if own.TopicSettingGetter().Int(config.TableRetention) >= 0 { // A table that is off does so when it is turned on.
 			tables = append(tables, t.Name)
 		}
 		for _, at := range t.Partitions {
@@ -39,7 +39,7 @@ func (r *nodeRestore) warnOfRetention(ctx context.Context, p *plan) {
 			"moldau restore topic keeps them.\n", len(topics), strings.Join(topics[:min(len(topics), listed)], ", "))
 	}
 	if len(tables) > 0 {
-		fmt.Fprintf(r.out, "WARNING: %d tables get the %s of the cut, and remove older rows at the start: %s. If you have raised it since, "+
+		fmt.Fprintf(r.out, "WARNING: %d tables get the %s of the cut, and remove older rows as soon as they run: %s. If you have raised it since, "+
 			"start without moldau.tables.url, and set it again first.\n", len(tables), config.TableRetention, strings.Join(tables[:min(len(tables), listed)], ", "))
 	}
 }

@@ -572,7 +572,7 @@ func TestRestoreTellsHowToKeepExpiredRows(t *testing.T) {
 		n, preview := stopWithRetention(t), new(strings.Builder)
 		n.config.FS = vfs.NewMemFS()
 		n.must(restore.Node(n.ctx(), restore.Options{Node: n.config, Apply: true}, preview))
-		if !strings.Contains(preview.String(), "remove older rows at the start: t.") {
+		if !strings.Contains(preview.String(), "remove older rows as soon as they run: t.") {
 			t.Errorf("the preview is:\n%s", preview)
 		}
 		delete(n.config.Settings, "moldau.tables.url")

@@ -372,7 +372,7 @@ func (r *topicRestore) restoreSettings(ctx context.Context, timeout time.Duratio
 	var changes []kadm.AlterConfig
 	for name := range names {
 		switch value, ok := r.Settings[name]; {
-		case name == config.RetentionMs, name == config.RetentionBytes, strings.HasSuffix(name, ".throttled.replicas"):
+		case name == config.RetentionMs, name == config.RetentionBytes, name == config.TableRetention, strings.HasSuffix(name, ".throttled.replicas"):
 		case strings.HasPrefix(name, "remote."), strings.HasPrefix(name, "local."), name == config.Table: // The cluster may refuse them.
 		case ok:
 			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &value})
