@@ -558,6 +558,10 @@ func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
 		s.mu.Unlock()
 		result, err := s.keeper.Upkeep(ctx, h.ID, p)
 		s.metrics.countUpkeep(result)
+		if result.WhyFilesStay != "" {
+			s.log.Warn("the files of a dropped table stay; delete its folder if nobody needs them",
+				slog.String("topic", h.Topic), slog.String("path", h.Location()), slog.String("reason", result.WhyFilesStay))
+		}
 		return cmp.Or(unpublished, err)
 	})
 	s.mu.Lock()

@@ -655,6 +655,7 @@ func (c *cluster) wantRowsToStay(h *plan.Head, want int) {
 	if rows, err := c.currentRows(c.byPath(h.Location())); len(rows) != want {
 		c.t.Errorf("by its path the table has %d rows, want %d: %v", len(rows), want, err)
 	}
+	c.wantLog("the files of a dropped table stay")
 }
 
 func TestDropAfterAnOldDiskSnapshotKeepsTheNewerTable(t *testing.T) {

@@ -238,10 +238,11 @@ func (k *Keeper) empty(ctx context.Context, h *plan.Head, p plan.Policy, result 
 }
 
 // disown takes the place of empty if the files must stay. Only the head goes.
-func (k *Keeper) disown(ctx context.Context, h *plan.Head) error {
+func (k *Keeper) disown(ctx context.Context, h *plan.Head, why string, result *Tidied) error {
 	next := h.Emptied(k.now())
 	if next != nil {
 		next.Dropped.IsDisowned = true // The second pass does not wait for the backup.
+		result.WhyFilesStay = why
 	}
 	return k.replace(ctx, h, next)
 }

@@ -16,7 +16,11 @@ import (
 )
 
 // Tidied is the result of Upkeep.
-type Tidied struct{ MergedBytes, DeletedFiles int64 }
+type Tidied struct {
+	MergedBytes, DeletedFiles int64
+	// WhyFilesStay is set at the first pass over a dropped table, if its folder is not deleted.
+	WhyFilesStay string
+}
 
 // Upkeep does each chore that is due for a table once. A chore that fails does not keep the others from their turn.
 // Any number of brokers may call it at once; that only wastes work.
@@ -45,7 +49,7 @@ func (k *Keeper) Upkeep(ctx context.Context, id string, p plan.Policy) (result T
 
 func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Policy, result *Tidied) (err error) {
 	if h.Dropped != nil && (h.Dropped.IsDisowned || k.CheckAdoption(h) != nil) {
-		return k.disown(ctx, h)
+		return k.disown(ctx, h, "another cluster may use them", result)
 	}
 	if err := k.checkUnclaimed(ctx, h); err != nil {
 		return err
@@ -54,7 +58,7 @@ func (k *Keeper) do(ctx context.Context, c plan.Chore, h *plan.Head, p plan.Poli
 		if last, err := k.newestVersion(ctx, h); err != nil {
 			return err
 		} else if last > h.Version { // The heads have gone back, so the user has not seen these rows, and the topic may lack them.
-			return k.disown(ctx, h)
+			return k.disown(ctx, h, fmt.Sprintf("the folder has version %d of the table, and this cluster knows only version %d", last, h.Version), result)
 		}
 	}
 	switch c {
