@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -336,7 +335,7 @@ func (l *lane) deliver(ctx context.Context, resp *fetchResponse, sent time.Time,
 				if epoch, isDue := m.mu.state.EpochToCheck(log); isDue {
 					checks = append(checks, epochCheck{m.partition, m.fetchPosition, epoch})
 				}
-				if m.mu.state.NeedsEndConfirmed() || m.mu.toldEnd == nil && m.log.Partition.LastLoss() != nil {
+				if m.mu.state.NeedsEndConfirmed() {
 					unconfirmed = append(unconfirmed, m)
 				}
 				return eff
@@ -416,10 +415,8 @@ func (l *lane) confirmEnds(ctx context.Context, members []*member) error {
 		return nil
 	}
 	ends, err := l.listOffsets(ctx, members, latest)
-	for m, end := range ends {
-		m.mu.Lock()
-		m.endToldIn, m.mu.toldEnd = m.ticket, cmp.Or(m.mu.toldEnd, &end)
-		m.mu.Unlock()
+	for m := range ends {
+		m.endToldIn = m.ticket
 	}
 	return err
 }

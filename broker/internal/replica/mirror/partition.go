@@ -55,8 +55,6 @@ type partition struct {
 		failures    int // Of routes in a row.
 		logged      mirrorstate.Reason
 		ownTxn      ownTxnCheck
-		// toldEnd is the first end that the source has told to ListOffsets, or nil. A fetch can get an old one from a new leader.
-		toldEnd *int64
 
 		mustCommit int64 // The followers must reach this offset before laterBytes, which follow it, pass the limit.
 		laterBytes int
@@ -333,8 +331,7 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	s.Describe(now, log, &r)
 	r.WaitsForBucket = p.mu.lacksBucket && r.Reason == mirrorstate.Waiting
 	if loss := p.log.Partition.LastLoss(); loss != nil {
-		hasToldEnd := p.mu.toldEnd != nil && log.HighWatermark >= *p.mu.toldEnd
-		r.LossEpoch, r.MayBeShort = loss.Epoch+1, !hasToldEnd || r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since)
+		r.LossEpoch, r.MayBeShort = loss.Epoch+1, r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since)
 	}
 	if err := p.log.CheckNoOwnTxn(); err != nil {
 		// An operator saves the records of a diverged partition, and a consumer would stop at the transaction.

@@ -453,3 +453,16 @@ func TestPromotionNamesATopicThatWasDeletedAfterItsOwn(t *testing.T) {
 		}
 	})
 }
+
+func TestLostEndIsNamedAfterAnotherRestart(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=lost")
+		b.awaitSame(a, "t")
+		a.kill()
+		b.cutPower()
+		b.start()
+		sleep(10 * time.Minute) // The broker forgets the power cut.
+		b.stop()
+		b.start().expectWarningAfterLoss(a, "newest copied records")
+	})
+}

@@ -74,8 +74,9 @@ type Progress struct {
 	// UnanchoredEnd is the highest that a leader has reported. HasReturned is true while the source's log begins below it.
 	UnanchoredEnd int64 `json:"unanchored_end,omitempty"`
 	HasReturned   bool  `json:"has_returned,omitempty"`
-	// LossEpoch is the highest that a leader has reported.
-	LossEpoch int32 `json:"loss_epoch,omitempty"`
+	// LossEpoch is the highest that a leader has reported, and LossSeenAt is the time of its first report.
+	LossEpoch  int32     `json:"loss_epoch,omitempty"`
+	LossSeenAt time.Time `json:"loss_seen_at,omitzero"`
 	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
 	LostEnd int64 `json:"lost_end,omitempty"`
 	// CompactedEnd is the highest that a leader has reported. A restore and a new replica forget it.
@@ -229,6 +230,7 @@ func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	for i, p := range t.Partitions {
 		*next.change(i) = Progress{
 			GapsBelow: p.GapsBelow, LacksReplacements: p.LacksReplacements, ComparedEnd: p.ComparedEnd, LostEnd: p.LostEnd, CompactedEnd: p.CompactedEnd,
+			LossSeenAt: p.LossSeenAt,
 		}
 	}
 	return next

@@ -69,13 +69,26 @@ func (t *Topic) OnCompared(began, now time.Time, p mirrorstate.Partition, hasPas
 func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time, p mirrorstate.Partition) {
 	isShorter := p.End < next.ComparedEnd
 	isNew := p.LossEpoch > next.LossEpoch && (mayDifferAfterLoss || next.CompactedEnd > 0 || next.ComparedEnd > 0)
-	if next.LossEpoch = max(next.LossEpoch, p.LossEpoch); isShorter {
+	if p.LossEpoch > next.LossEpoch {
+		next.LossEpoch, next.LossSeenAt = p.LossEpoch, now
+	}
+	if isShorter {
 		next.GapsBelow, next.ComparedEnd = max(next.GapsBelow, next.ComparedEnd), 0
 	}
 	if isShorter || isNew && p.End > 0 {
 		next.IsTrusted = false
 		t.voidComparisons(p.Index, now)
 	}
+}
+
+// MayBeShort reports whether a partition may have lost records for which a round has vouched. Only a later round rules that
+// out. Its leader cannot, because it forgets the loss, and one broker of the source can tell an old end. t may be nil.
+func (t *Topic) MayBeShort(p mirrorstate.Partition, lastRound time.Time) bool {
+	var seen Progress
+	if t != nil {
+		seen = t.progress(p.Index)
+	}
+	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.LossSeenAt.After(lastRound)
 }
 
 // noteReturn asks for a comparison if a crash of the source has undone a deletion that had left nothing to anchor on.
