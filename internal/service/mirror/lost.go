@@ -236,6 +236,9 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	if left := local.GroupsIn(topics, func(group string, o plan.Offset) bool { return o.IsCopy && !chosen.Matches(group) }); len(left) > 0 {
 		c.note("WARNING: the groups %s keep old offsets, because --groups leaves them out; they repeat records, or skip some if the log now begins later", plan.Abridge(left))
 	}
+	if readers := local.GroupsIn(w.MirrorsBeside(topics), func(_ string, o plan.Offset) bool { return o.IsCopy }); len(readers) > 0 {
+		c.note("WARNING: the groups %s read topics that stay mirrors; if they start here before those are promoted, they may skip records there", plan.Abridge(readers))
+	}
 	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics); len(ahead) > 0 {
 		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", plan.Abridge(ahead))
 	}

@@ -228,6 +228,7 @@ func (c *command) lookAgain(ctx context.Context, topics, named []string) (*plan.
 
 // promoteAtRest promotes the topics if the source is as in the round when all of it is here.
 func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, named []string) error {
+	c.noteWorkingGroups(ctx, round, topics)
 	var reports plan.Reports
 	caughtUp := await(ctx, catchUpTime, func() error {
 		var err error
@@ -298,6 +299,18 @@ func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, 
 		}
 	}
 	return c.removeLinks(ctx, c.world(), reports, topics)
+}
+
+// noteWorkingGroups names the groups that still read the other mirrors at the source. One of them may have written to the
+// topics, and commit only later. That is no reason to refuse, because most are other applications.
+func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topics []string) {
+	groups := round.GroupsOf(c.world().MirrorsBeside(topics))
+	if active, err := c.groupsWithMembers(ctx, groups); err == nil {
+		groups = active
+	}
+	if len(groups) > 0 {
+		c.note("the groups %s may still work at the source; if one writes to these topics, stop it and wait for a later round before you start it here, or it repeats records", plan.Abridge(groups))
+	}
 }
 
 // describeOutcome notes what a person must know of a planned promotion, also in its preview.

@@ -466,3 +466,20 @@ func TestLostEndIsNamedAfterAnotherRestart(t *testing.T) {
 		b.start().expectWarningAfterLoss(a, "newest copied records")
 	})
 }
+
+func TestPromotionOfAnOutputNamesTheReadersOfOtherMirrors(t *testing.T) {
+	for isLost, want := range map[bool]string{false: "g may still work at the source", true: "g read topics that stay mirrors"} {
+		withMirror(t, 1, "", func(a, b *cluster) {
+			a.createTopic("out", 1)
+			a.produce("t", "k=v")
+			a.commit("g", "t", 0)
+			a.join("g", "t")
+			b.awaitSame(a, "out")
+			b.awaitOffset("g", "t", 0)
+			reply, err := b.try(mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Topics: []string{"out"}, SourceIsLost: isLost})
+			if !strings.Contains(fmt.Sprint(reply.Notes), want) {
+				t.Errorf("the notes lack %q: %s, %v", want, reply.Notes, err)
+			}
+		})
+	}
+}

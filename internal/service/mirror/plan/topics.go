@@ -103,6 +103,11 @@ func (w World) Mirrors() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(topic string) bool { return !w.IsMirror(topic) })
 }
 
+// MirrorsBeside lists the mirrors that are not among the sorted topics, sorted.
+func (w World) MirrorsBeside(topics []string) []string {
+	return slices.DeleteFunc(w.Mirrors(), func(name string) bool { _, found := slices.BinarySearch(topics, name); return found })
+}
+
 // PausedByRestore lists the mirrors that a restore has paused, sorted. It leaves out those that wait for the end of a change of sides.
 func (w World) PausedByRestore() []string {
 	paused := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Restored })
