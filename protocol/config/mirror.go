@@ -38,7 +38,7 @@ type MirrorLink struct {
 	// Adopted is true if the topic existed before, and nobody knows whether its records are those of the source.
 	Adopted bool
 	Paused  bool
-	// Restored is true from a restore of this cluster until moldau mirror resume. No other command ends that pause.
+	// Restored is true from a restore of this cluster, or a repair of its metadata, until moldau mirror resume. No other command ends that pause.
 	Restored bool
 }
 

@@ -79,6 +79,26 @@ func (d *directory) restoreTopics(internal []settings.InternalTopic, out io.Writ
 		fmt.Fprintf(out, "Not used; the next start renames these directories to *-stray:\n  %s\n\n", strings.Join(leftOut, "\n  "))
 	}
 	f.keepRowsOfTables(out)
+	f.pauseMirrors(out)
+}
+
+// pauseMirrors does what a restore does. The lost records may have paused or promoted a mirror, and it would then repeat the
+// deletions of its old source.
+func (f *topicFinder) pauseMirrors(out io.Writer) {
+	im, sources := f.metadata.image(), map[string]bool{}
+	for t := range im.Topics() {
+		if link := config.ParseMirrorLink(im.ResourceConfig(controller.KindTopic, t.Name)[config.Mirror]); link.IsSet() {
+			link.Paused, link.Restored, sources[link.Source] = true, true, true
+			f.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: t.Name, Name: config.Mirror, Value: new(link.String())})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(sources)) {
+		fmt.Fprintf(out, "The mirrors of the source %s are paused. If you had promoted some, promote those again, by name and with --source-is-lost.\n"+
+			"After moldau mirror resume %[1]s the others go on, and delete what the source has deleted.\n\n", name)
+	}
+	if _, ok := im.Topic(config.MirrorsTopic); ok {
+		fmt.Fprint(out, "A mirror whose setting is lost takes producers. After the start, run: moldau mirror status\n\n")
+	}
 }
 
 // keepRowsOfTables removes the retention of tables. The lost records may have raised it, and a table applies it at the start.

@@ -452,6 +452,11 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
 			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)
 		}
+		if was := w.UndonePromotion(name); was != nil { // The later records are our own.
+			for i := range min(len(p.Ends), len(was.Ends), len(was.Stable)) {
+				p.Ends[i], p.Stable[i] = min(p.Ends[i], was.Ends[i]), min(p.Stable[i], was.Stable[i])
+			}
+		}
 		if links[name] = (config.MirrorLink{}); c.Apply {
 			c.topicOf(w, name).Promotion = p
 		}

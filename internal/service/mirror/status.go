@@ -71,7 +71,7 @@ func (r *runner) publish() {
 		s.Problems = append(s.Problems, describeHandedOver(topics))
 	}
 	if paused := w.PausedByRestore(); !r.spec.Paused && len(paused) > 0 {
-		s.Problems = append(s.Problems, fmt.Sprintf("a restore has paused %s, so neither their records nor the offsets of groups are copied; "+
+		s.Problems = append(s.Problems, fmt.Sprintf("a repair of the metadata or a restore has paused %s, so neither their records nor the offsets of groups are copied; "+
 			"go on with moldau mirror resume %s, or keep it so with moldau mirror pause %[2]s", plan.Abridge(paused), r.name))
 	}
 	if _, taken := w.Unmirrored(); len(taken) > 0 {

@@ -3,6 +3,7 @@ package mirrortest
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
@@ -482,4 +485,29 @@ func TestPromotionOfAnOutputNamesTheReadersOfOtherMirrors(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRepairThatUndoesAPromotionDeletesNothing(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const file = "/data/__cluster_metadata-0/00000000000000000000.log"
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		a.produce("t", "k=v")
+		b := w.start("b", 1).mirror("a")
+		b.awaitSame(a, "t")
+		before, err := vfs.ReadFile(b.nodes[0].disk, file)
+		w.must(err)
+		b.do(mirrorstate.Promote, "a")
+		b.stop()
+		w.must(a.tryDeleteRecords("t", 0, 1))
+		w.must(vfs.WriteFileAtomic(b.nodes[0].disk, file, before))
+		w.must(broker.RepairMetadata(b.nodes[0].Config, true, io.Discard))
+		b.start()
+		sleep(5 * time.Minute)
+		if p := b.promoteAfterLoss("a").Sources[0].Partitions[0]; p.IsComplete {
+			t.Errorf("the topic may have records of its own, and all count as the source's: %+v", p)
+		}
+		b.produce("t", "k=new")
+		b.awaitRecords("t", committed, "0:k=v 1:k=new")
+	})
 }

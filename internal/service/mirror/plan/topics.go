@@ -103,6 +103,14 @@ func (w World) Mirrors() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(topic string) bool { return !w.IsMirror(topic) })
 }
 
+// UndonePromotion returns the finished promotion of a topic that has its old link again, as after a repair of the metadata, or nil.
+func (w World) UndonePromotion(name string) *Promotion {
+	if t := w.Topics[name]; t.IsPromoted() && !t.Promotion.IsPending && w.IsMirror(name) && w.Local[name].Link.SinceMs == t.SinceMs {
+		return t.Promotion
+	}
+	return nil
+}
+
 // MirrorsBeside lists the mirrors that are not among the sorted topics, sorted.
 func (w World) MirrorsBeside(topics []string) []string {
 	return slices.DeleteFunc(w.Mirrors(), func(name string) bool { _, found := slices.BinarySearch(topics, name); return found })

@@ -108,7 +108,7 @@ func (p Progress) isComplete() bool { return p.IsTrusted && p.GapsBelow == 0 }
 
 // IsComplete reports whether a partition is known to lack none of the source's records between its start and its end.
 func (w World) IsComplete(p mirrorstate.Partition) bool {
-	return w.progress(p.Topic, p.Index).isComplete() && !w.IsDamaged(p) && !w.HasStopped(p.Topic, p.Index) &&
+	return w.progress(p.Topic, p.Index).isComplete() && !w.IsDamaged(p) && !w.HasStopped(p.Topic, p.Index) && w.UndonePromotion(p.Topic) == nil &&
 		!slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.OtherCluster, mirrorstate.Diverged, mirrorstate.Stale}, p.Reason)
 }
 
