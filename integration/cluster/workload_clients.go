@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/moldau-broker/moldau/integration"
 	"github.com/moldau-broker/moldau/integration/history"
@@ -32,6 +33,9 @@ type Workload struct {
 	Values    atomic.Int64
 	seeds     atomic.Pointer[[]string]
 	pauses    pauseMeter
+
+	// SharesEpochs gives each writer one epoch for all its transactions, as librdkafka has. Set it before the clients start.
+	SharesEpochs bool
 
 	// operations is the context of single operations. It outlives the contexts of the client loops,
 	// so that an operation can finish after its loop was stopped.
@@ -195,6 +199,10 @@ func toHistoryRecord(rec *kgo.Record) history.Record {
 // transaction in five.
 func (r *Workload) writeTransactions(ctx context.Context, n int) {
 	random, id := r.newRand(0, n), fmt.Sprint("writer-", n)
+	opts := []kgo.Opt{kgo.TransactionalID(id), kgo.TransactionTimeout(r.transactionTimeout())}
+	if r.SharesEpochs {
+		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0()))
+	}
 	r.repeatWithNewClient(ctx, func(cl *kgo.Client, process int) {
 		for r.sleepBetweenOperations(ctx) {
 			op := history.ClientOperation{Process: process, Begin: r.elapsed(), Outcome: history.Aborted}
@@ -205,7 +213,7 @@ func (r *Workload) writeTransactions(ctx context.Context, n int) {
 				return
 			}
 		}
-	}, kgo.TransactionalID(id), kgo.TransactionTimeout(r.transactionTimeout()))
+	}, opts...)
 }
 
 // WriteTransaction writes one transaction and stores its result in op. It completes the transaction even if

@@ -32,6 +32,7 @@ var (
 	faultsDynamic  = flag.Bool("faults.dynamic", false, "use controller.quorum.bootstrap.servers, so that the operator also changes the voters")
 	faultsJoin     = flag.Bool("faults.join", false, "begin with static voters and raise kraft.version; controllers then join by themselves")
 	faultsSecure   = flag.Bool("faults.secure", false, "use SASL_SSL on every listener, and ACLs")
+	faultsShared   = flag.Bool("faults.shared", false, "give each writer one epoch for all transactions; only with faults that delay no request")
 	faultsInterval = flag.Duration("faults.interval", 100*time.Millisecond, "the pause between two operations of a client of TestFaults")
 )
 
@@ -156,6 +157,7 @@ func newFaultRun(t *testing.T) *faultRun {
 	r.Start(t)
 	r.AwaitFullISR(t)
 	r.load = r.NewWorkload(t, *faultsSeed, *faultsInterval)
+	r.load.SharesEpochs = *faultsShared
 	if *faultsStore {
 		r.tierTopics()
 	}
