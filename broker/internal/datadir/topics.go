@@ -65,56 +65,20 @@ func (d *directory) restoreTopics(internal []settings.InternalTopic, out io.Writ
 	for r := range f.im.ConfigResources() { // A new topic must not inherit the settings of a lost one.
 		if r.Kind == controller.KindTopic && f.topics[r.Name] == nil {
 			for key := range f.im.ResourceConfig(r.Kind, r.Name) {
-				d.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(r.Kind), ResourceName: r.Name, Name: key})
+				d.metadata.setTopicConfig(r.Name, key, nil)
 			}
 		}
 	}
 	d.metadata.apply(&metadata.ProducerIDsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: max(f.producerID, f.im.NextProducerID()) + producerIDGap})
 	if len(restored) > 0 {
 		fmt.Fprintf(out, "Restored from the directories of partitions:\n  %s\n"+
-			"A restored topic keeps all records until you set its retention again. An empty partition has no\n"+
+			"A restored topic keeps all records until you set its retention and cleanup.policy again. An empty partition has no\n"+
 			"directory, so a count may be too low. If a count is too high, move the copy out of the data directory.\n\n", strings.Join(restored, "\n  "))
 	}
 	if len(leftOut) > 0 {
 		fmt.Fprintf(out, "Not used; the next start renames these directories to *-stray:\n  %s\n\n", strings.Join(leftOut, "\n  "))
 	}
-	f.keepRowsOfTables(out)
-	f.pauseMirrors(out)
-}
-
-// pauseMirrors does what a restore does. The lost records may have paused or promoted a mirror, and it would then repeat the
-// deletions of its old source.
-func (f *topicFinder) pauseMirrors(out io.Writer) {
-	im, sources := f.metadata.image(), map[string]bool{}
-	for t := range im.Topics() {
-		if link := config.ParseMirrorLink(im.ResourceConfig(controller.KindTopic, t.Name)[config.Mirror]); link.IsSet() {
-			link.Paused, link.Restored, sources[link.Source] = true, true, true
-			f.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: t.Name, Name: config.Mirror, Value: new(link.String())})
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(sources)) {
-		fmt.Fprintf(out, "The mirrors of the source %s are paused. If you had promoted some, promote those again, by name and with --source-is-lost.\n"+
-			"After moldau mirror resume %[1]s the others go on, and delete what the source has deleted.\n\n", name)
-	}
-	if _, ok := im.Topic(config.MirrorsTopic); ok {
-		fmt.Fprint(out, "A mirror whose setting is lost takes producers. After the start, run: moldau mirror status\n\n")
-	}
-}
-
-// keepRowsOfTables removes the retention of tables. The lost records may have raised it, and a table applies it at the start.
-func (f *topicFinder) keepRowsOfTables(out io.Writer) {
-	im := f.metadata.image()
-	if _, ok := im.Topic(config.TablesTopic); !ok {
-		return
-	}
-	fmt.Fprintln(out, "A table whose setting is lost is off. After the start, run: moldau tables status")
-	for t := range im.Topics() {
-		if ms := im.ResourceConfig(controller.KindTopic, t.Name)[config.TableRetention]; ms != "" && ms != "-1" {
-			f.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: t.Name, Name: config.TableRetention})
-			fmt.Fprintf(out, "The table of %s keeps all rows until you set %s again. The last readable value is %s.\n", t.Name, config.TableRetention, ms)
-		}
-	}
-	fmt.Fprintln(out)
+	d.metadata.stopDeletions(out)
 }
 
 // findTopics fills f.topics. It returns a description of each directory that it leaves out.
@@ -232,9 +196,7 @@ func (f *topicFinder) restoreTopic(name string, internal []settings.InternalTopi
 // known settings and returns the configured partition count. For any other topic, it disables
 // retention, so that no records are deleted by mistake, and returns 0.
 func (f *topicFinder) restoreTopicConfigs(name string, internal []settings.InternalTopic) (partitions int32) {
-	set := func(key, value string) {
-		f.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: name, Name: key, Value: &value})
-	}
+	set := func(key, value string) { f.metadata.setTopicConfig(name, key, &value) }
 	for _, t := range internal {
 		if t.Topic == name {
 			for _, c := range t.Configs {
@@ -248,6 +210,9 @@ func (f *topicFinder) restoreTopicConfigs(name string, internal []settings.Inter
 			set(c[0], c[1])
 		}
 		return 1
+	}
+	if f.im.ResourceConfig(controller.KindTopic, name)[config.CleanupPolicy] == "" { // The broker's default may be to compact.
+		set(config.CleanupPolicy, "delete")
 	}
 	set(config.RetentionMs, "-1")
 	set(config.RetentionBytes, "-1")

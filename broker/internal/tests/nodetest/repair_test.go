@@ -241,6 +241,36 @@ func TestRepairMetadata(t *testing.T) {
 	}
 }
 
+func TestRepairLeavesNoSettingThatDeletes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const purge = "remote.log.delete.on.disable"
+		disk := vfs.NewMemFS()
+		w := startBroker(t, disk, nil)
+		cl := w.client()
+		_, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, map[string]*string{purge: new("true")}, "known")
+		mustSucceed(t, err)
+		older, err := vfs.ReadFile(disk, firstSegment)
+		mustSucceed(t, err)
+		produce(t, cl, "lost", 0, 1)
+		cl.Close()
+		w.shutdown()
+		mustSucceed(t, vfs.WriteFileAtomic(disk, firstSegment, older))
+		_, err = repairMetadata(disk, true)
+		mustSucceed(t, err)
+
+		w = startBroker(t, disk, map[string]string{"log.cleanup.policy": "compact"})
+		defer w.shutdown()
+		cl = w.client()
+		defer cl.Close()
+		for topic, want := range map[string]string{"known": purge + "=false", "lost": "cleanup.policy=delete"} {
+			got, err := kadm.NewClient(cl).DescribeTopicConfigs(t.Context(), topic)
+			if mustSucceed(t, err); !slices.ContainsFunc(got[0].Configs, func(c kadm.Config) bool { return c.Key+"="+c.MaybeValue() == want }) {
+				t.Errorf("%s lacks %s", topic, want)
+			}
+		}
+	})
+}
+
 // TestUnsyncedEndIsNoDamage appends what a power failure can leave after the synced end of the log.
 func TestUnsyncedEndIsNoDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
