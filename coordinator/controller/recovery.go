@@ -216,10 +216,15 @@ func (c *partitionChange) maySilentLogBeBetter(logs []reportedLog) bool {
 	return slices.ContainsFunc(c.eligible, isSilent) || !hasLastLeader && slices.ContainsFunc(c.replicas, isSilent)
 }
 
+// wasCompleteAtLast reports whether a replica was complete when the partition lost its leader.
+func (c *partitionChange) wasCompleteAtLast(id int32) bool {
+	d, ok := c.p.departureOf(id)
+	return ok && d.leaderEpoch == c.p.LeaderEpoch
+}
+
 // hasKeptAllRecords reports whether a replica was complete when the partition lost its leader, and has lost nothing since.
 func (c *partitionChange) hasKeptAllRecords(l reportedLog) bool {
-	d, ok := c.p.departureOf(l.broker)
-	return ok && d.leaderEpoch == c.p.LeaderEpoch && c.hasKeptItsWrites(l)
+	return c.wasCompleteAtLast(l.broker) && c.hasKeptItsWrites(l)
 }
 
 // hasKeptItsWrites reports whether a replica has lost at most its process since it was last complete. After a second
@@ -239,7 +244,7 @@ func (c *partitionChange) isLossless(id int32) bool {
 	}
 	logs, _ := c.reportedLogs()
 	return slices.ContainsFunc(logs, func(l reportedLog) bool {
-		wasComplete := l.broker == c.lastLeader() || c.hasKeptAllRecords(l)
+		wasComplete := l.broker == c.lastLeader() || c.wasCompleteAtLast(l.broker) // Whole holds across any number of restarts.
 		return wasComplete && l.Whole && !l.Lacking && c.p.covers(reportedLog{report, id}, l)
 	})
 }

@@ -504,3 +504,17 @@ func TestWinnerIsToldThatNothingIsLost(t *testing.T) {
 		}
 	}
 }
+
+// Broker 3 has appended a record that was never committed. Broker 2 had a power cut, but the topic is flushed.
+func TestEligibleWinnerIsToldThatNothingIsLost(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	c.stop(1, 2, 3)
+	c.restart(1, 3, 2)
+	whole := func(r *logreport.Report) { r.Whole = true }
+	c.report(1, logOf(5, 0, 0), whole)
+	c.report(3, logOf(5, 2, 4, 0, 0), whole)
+	c.report(2, logOf(5, 0, 0), whole)
+	if c.expectLeader(2, "after all reports"); !c.partition("t", 0).IsLossless() {
+		t.Errorf("the partition is %+v", c.partition("t", 0))
+	}
+}
