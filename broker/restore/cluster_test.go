@@ -174,7 +174,8 @@ func (c *cluster) options(more ...kgo.Opt) []kgo.Opt {
 		seeds = append(seeds, "n"+n.Settings["node.id"]+":9092")
 	}
 	// The first node that a client asks may still name an old leader. By default it would ask again only after the end of a read.
-	more = slices.Concat([]kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond)}, c.login, more)
+	// The same holds for its first fetch, which may name only the empty partitions.
+	more = slices.Concat([]kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond), kgo.FetchMaxWait(time.Second)}, c.login, more)
 	return append([]kgo.Opt{kgo.SeedBrokers(seeds...), kgo.Dialer(c.net.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableClientMetrics()}, more...)
 }
 
