@@ -72,6 +72,10 @@ func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to in
 		*c = verifyCursor{log: log}
 	}
 	l.reviveGivenUpBatches()
+	for added != nil && l.end < min(l.skipGaps(l.end), to) { // These offsets were given up before any record was committed at them.
+		l.batches[l.end] = batch.NewEmptyBatch(batch.DefaultHeaderFields(l.end, log.EpochForOffset(l.end)), 0, batch.NoTimestamp)
+		l.end++
+	}
 	c.end = max(c.end, min(log.LocalStartOffset(), l.end)) // checkBucket has the records before that.
 	c.end = max(c.end, min(l.skipGaps(c.end), log.EndOffset()))
 	if gap := l.nextGap(c.end, to); gap < to && log.EndOffset() >= to {
@@ -276,7 +280,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 		}
 	}
 	if !l.verifyAndExtend(c, log, min(log.HighWatermark(), l.validEnd(log)), func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
-		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
+		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed; the commits end at %d", p.id, parts[k], c.end, l.end)
 	}
 	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.verifyAndExtend(c, log, l.end, nil) {
 		return
