@@ -31,7 +31,7 @@ type Dir struct {
 	room    atomic.Int64 // Bytes that producers may write until the next measurement.
 	refused atomic.Int64 // The size of the first write for which that room did not suffice, or 0.
 
-	powerCut atomic.Bool // See HadPowerCut.
+	powerCut atomic.Pointer[FlushRule] // See HadPowerCut and MayHaveLostCommits.
 
 	mu struct {
 		sync.Mutex

@@ -225,3 +225,33 @@ func BenchmarkWrite(b *testing.B) {
 		}
 	}
 }
+
+func TestPowerCutsCountWithTheRulesOfTheirTime(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s := openSet(t, disk, nil)
+	for _, run := range []struct {
+		rule    FlushRule
+		forgets bool
+		harmed  string
+	}{
+		{FlushRule{true, []string{"a"}}, false, "a"},
+		{FlushRule{false, []string{"a", "b"}}, false, "ac"},
+		{FlushRule{ByDefault: true}, false, "ac"},
+		{FlushRule{ByDefault: true}, true, ""},
+		{FlushRule{}, false, "abc"},
+	} {
+		if run.forgets {
+			s.Dirs[0].ForgetPowerCut()
+			_ = disk.SyncDir("/disk")
+		}
+		s.RecordFlushRule(run.rule)
+		disk = disk.SimulateCrash(nil, vfs.CrashLoseAll)
+		s = openSet(t, disk, nil)
+		s.Dirs[0].NotePowerCut()
+		for _, topic := range []string{"a", "b", "c"} {
+			if got := s.Dirs[0].MayHaveLostCommits(topic); got != strings.Contains(run.harmed, topic) {
+				t.Errorf("after %+v, MayHaveLostCommits(%s) is %v", run, topic, got)
+			}
+		}
+	}
+}

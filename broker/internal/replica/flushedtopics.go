@@ -2,7 +2,9 @@ package replica
 
 import (
 	"log/slog"
+	"slices"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -42,7 +44,40 @@ func (a *metadataImageApplier) noteFlushedTopics(d *controller.MetadataDelta) (c
 	if now != before {
 		a.m.logger.Info("the logs of the coordinators follow the topics with flush.messages=1", slog.Bool("synced", now))
 	}
+	a.recordFlushRule(d)
 	return now != before
+}
+
+// recordFlushRule tells the next start which topics a power cut cannot have harmed.
+func (a *metadataImageApplier) recordFlushRule(d *controller.MetadataDelta) {
+	if d != nil && len(d.Configs) == 0 {
+		return
+	}
+	old, rule := a.m.apply.flushRule, logdir.FlushRule{ByDefault: a.topicConfig("").commitRequiresFlush()} // No topic has that name.
+	resources := a.im.ConfigResources()
+	if d != nil && rule.ByDefault == old.ByDefault {
+		resources, rule.Except = slices.Values(d.Configs), slices.Clone(old.Except)
+	}
+	note := func(topic string) {
+		differs := (a.hasOwnFlushSetting(topic) || a.inheritsFlush(topic)) && a.topicConfig(topic).commitRequiresFlush() != rule.ByDefault
+		if i, isListed := slices.BinarySearch(rule.Except, topic); differs && !isListed {
+			rule.Except = slices.Insert(rule.Except, i, topic)
+		} else if isListed && !differs {
+			rule.Except = slices.Delete(rule.Except, i, i+1)
+		}
+	}
+	for r := range resources {
+		if r.Kind == controller.KindTopic {
+			note(r.Name)
+		}
+	}
+	for _, topic := range internalTopics {
+		note(topic)
+	}
+	if a.m.apply.offset < 0 || rule.ByDefault != old.ByDefault || !slices.Equal(rule.Except, old.Except) {
+		a.m.apply.flushRule = rule
+		a.m.dirs.RecordFlushRule(rule)
+	}
 }
 
 // inheritsFlush reports whether a topic gets flush.messages=1 from other topics. Its own setting goes first.

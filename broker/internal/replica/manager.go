@@ -143,6 +143,7 @@ type Manager struct {
 		flushed atomic.Pointer[chan struct{}]
 		// flushedTopics has the topics of the whole cluster whose own setting is flush.messages=1.
 		flushedTopics map[string]struct{}
+		flushRule     logdir.FlushRule // What the directories have.
 	}
 }
 
