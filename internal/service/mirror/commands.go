@@ -114,6 +114,10 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	}
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
+		if !paused && w.UndonePromotion(name) != nil {
+			return fmt.Errorf("the topic %s was promoted, and a repair of the metadata has undone that; as a mirror it would repeat the deletions of its old source, "+
+				"so promote it again, by name and with --source-is-lost", name)
+		}
 		if link := w.Local[name].Link; link.Paused != paused {
 			link.Paused, link.Restored = paused, false
 			links[name] = link

@@ -273,8 +273,8 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	}
 	var vouched []string
 	for name, seen := range round.Topics {
-		if t := r.topics[name]; t != nil && !seen.IsAbsent && t.SinceMs == seen.SinceMs && t.VouchedMs != t.SinceMs {
-			t.VouchedMs, vouched = t.SinceMs, append(vouched, name)
+		if t := r.topics[name]; t != nil && !seen.IsAbsent && t.SinceMs == seen.SinceMs && t.Vouch(round.Began) {
+			vouched = append(vouched, name)
 		}
 	}
 	if round == r.rounds.Newest { // Its commits have mended what its look has found.

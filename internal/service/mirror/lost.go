@@ -343,7 +343,7 @@ func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []s
 		if !isChecked && bucketErr == nil && p.Reason != mirrorstate.NoLeader {
 			unchecked = append(unchecked, at.String())
 		}
-		p.MayBeShort = c.topics[p.Topic].MayBeShort(p, c.spec.LastRound)
+		p.MayBeShort = c.topics[p.Topic].MayBeShort(p)
 		s.Partitions[i].SyncedAgo = c.topics[p.Topic].SureLag(time.Now(), p)
 		// Only then is it enough to save the source's records after the end of the copy.
 		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil && isChecked; !s.Partitions[i].IsComplete {

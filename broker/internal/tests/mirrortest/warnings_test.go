@@ -504,10 +504,22 @@ func TestRepairThatUndoesAPromotionDeletesNothing(t *testing.T) {
 		w.must(broker.RepairMetadata(b.nodes[0].Config, true, io.Discard))
 		b.start()
 		sleep(5 * time.Minute)
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Resume, Source: "a"}, "promote it again")
 		if p := b.promoteAfterLoss("a").Sources[0].Partitions[0]; p.IsComplete {
 			t.Errorf("the topic may have records of its own, and all count as the source's: %+v", p)
 		}
 		b.produce("t", "k=new")
 		b.awaitRecords("t", committed, "0:k=v 1:k=new")
+	})
+}
+
+func TestFlushSettingCountsAsOfThePowerCut(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=lost")
+		b.awaitSame(a, "t")
+		a.kill()
+		b.cutPower()
+		b.nodes[0].Settings["log.flush.interval.messages"] = "1"
+		b.start().expectWarningAfterLoss(a, "newest copied records")
 	})
 }

@@ -44,9 +44,10 @@ type Topic struct {
 	// synced is newer than what the Partitions have, and not stored. See NoteSynced.
 	synced map[int32]syncState
 
-	// These are not stored, because no comparison outlives its coordinator.
-	doubtedAt time.Time           // Of the last call of Doubt.
-	failedAt  map[int32]time.Time // See voidComparisons.
+	// These are not stored, because no comparison or round outlives its coordinator.
+	lossSeenAt time.Time           // Of the last report that has raised a LossEpoch.
+	doubtedAt  time.Time           // Of the last call of Doubt.
+	failedAt   map[int32]time.Time // See voidComparisons.
 }
 
 // Progress is what is stored of a partition. Most of it makes a mirrorstate.History.
@@ -74,9 +75,9 @@ type Progress struct {
 	// UnanchoredEnd is the highest that a leader has reported. HasReturned is true while the source's log begins below it.
 	UnanchoredEnd int64 `json:"unanchored_end,omitempty"`
 	HasReturned   bool  `json:"has_returned,omitempty"`
-	// LossEpoch is the highest that a leader has reported, and LossSeenAt is the time of its first report.
-	LossEpoch  int32     `json:"loss_epoch,omitempty"`
-	LossSeenAt time.Time `json:"loss_seen_at,omitzero"`
+	// LossEpoch is the highest that a leader has reported. MayBeShort is true until a round has ended that began after that report.
+	LossEpoch  int32 `json:"loss_epoch,omitempty"`
+	MayBeShort bool  `json:"may_be_short,omitempty"`
 	// LostEnd is the highest that a leader has reported. The metadata misses it if the controller was away.
 	LostEnd int64 `json:"lost_end,omitempty"`
 	// CompactedEnd is the highest that a leader has reported. A restore and a new replica forget it.
@@ -230,7 +231,7 @@ func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	for i, p := range t.Partitions {
 		*next.change(i) = Progress{
 			GapsBelow: p.GapsBelow, LacksReplacements: p.LacksReplacements, ComparedEnd: p.ComparedEnd, LostEnd: p.LostEnd, CompactedEnd: p.CompactedEnd,
-			LossSeenAt: p.LossSeenAt,
+			MayBeShort: p.MayBeShort,
 		}
 	}
 	return next

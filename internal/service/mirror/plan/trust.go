@@ -70,7 +70,7 @@ func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time,
 	isShorter := p.End < next.ComparedEnd
 	isNew := p.LossEpoch > next.LossEpoch && (mayDifferAfterLoss || next.CompactedEnd > 0 || next.ComparedEnd > 0)
 	if p.LossEpoch > next.LossEpoch {
-		next.LossEpoch, next.LossSeenAt = p.LossEpoch, now
+		next.LossEpoch, next.MayBeShort, t.lossSeenAt = p.LossEpoch, true, now
 	}
 	if isShorter {
 		next.GapsBelow, next.ComparedEnd = max(next.GapsBelow, next.ComparedEnd), 0
@@ -83,12 +83,23 @@ func (t *Topic) noteLoss(next *Progress, mayDifferAfterLoss bool, now time.Time,
 
 // MayBeShort reports whether a partition may have lost records for which a round has vouched. Only a later round rules that
 // out. Its leader cannot, because it forgets the loss, and one broker of the source can tell an old end. t may be nil.
-func (t *Topic) MayBeShort(p mirrorstate.Partition, lastRound time.Time) bool {
+func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
 	var seen Progress
 	if t != nil {
 		seen = t.progress(p.Index)
 	}
-	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.LossSeenAt.After(lastRound)
+	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.MayBeShort
+}
+
+// Vouch notes that a round has ended which has waited for the topic. It reports whether the topic must be stored.
+func (t *Topic) Vouch(roundBegan time.Time) (changed bool) {
+	changed, t.VouchedMs = t.VouchedMs != t.SinceMs, t.SinceMs
+	for _, p := range t.Partitions {
+		if p.MayBeShort && roundBegan.After(t.lossSeenAt) {
+			p.MayBeShort, changed = false, true
+		}
+	}
+	return changed
 }
 
 // noteReturn asks for a comparison if a crash of the source has undone a deletion that had left nothing to anchor on.
