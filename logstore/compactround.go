@@ -418,6 +418,7 @@ func (c *compactionRound) install(sources, fresh []*segment.Segment, end int64) 
 	if l.Damage() != nil || l.state.Load().stable.Offset < end {
 		return ErrStale
 	}
+	l.markHolesCleaned(end)
 	return l.changeClosedSegments(func() error {
 		return l.applyLocked(edit{kind: compactionEdit, drop: sources, add: fresh, from: c.st, adjust: func(s *logState) {
 			s.hw, s.end = s.hw.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)

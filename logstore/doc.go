@@ -51,7 +51,7 @@
 //	Store.retentionRun
 //	Log.writer
 //	the turn to sync a log (diskSyncState.mu.running)
-//	Log.list, which is held while the file .moldau_segments or .moldau_losses is written
+//	Log.list, which is held while the file .moldau_segments, .moldau_losses or .moldau_holes is written
 //	Log.tiered
 //	Log.sync.snapshots, Log.sync.epochs
 //	Store.pointsFile, then the lock of one checkpoint file

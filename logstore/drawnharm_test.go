@@ -25,40 +25,41 @@ var (
 	harmKills = flag.Bool("harm.kills", false, "whether TestDrawnHarms kills starts")
 )
 
+type harmDraw struct {
+	seed  uint64
+	extra int
+	kills bool
+}
+
+type harmDraws []harmDraw
+
+func (d *harmDraws) add(extra int, kills bool, seeds ...uint64) {
+	for _, seed := range seeds {
+		*d = append(*d, harmDraw{seed, extra, kills})
+	}
+}
+
+// withFlags adds the seeds that the command line asks for.
+func (d *harmDraws) withFlags() harmDraws {
+	for i := range *harmSeeds {
+		d.add(*harmExtra, *harmKills, *harmFirst+i)
+	}
+	return *d
+}
+
 // TestDrawnHarms damages the only copy of a log with transactions, and compares what a consumer gets with a ledger. It must
 // get no aborted record, and each committed one that the log has not named as lost. That must hold after each restart, and
 // on a replica that copies the log.
 func TestDrawnHarms(t *testing.T) {
-	type draw struct {
-		seed  uint64
-		extra int
-		kills bool
-	}
-	var draws []draw
-	add := func(extra int, kills bool, seeds ...uint64) {
-		for _, seed := range seeds {
-			draws = append(draws, draw{seed, extra, kills})
-		}
-	}
+	var draws harmDraws
 	// Each of these has found a rare fault.
-	add(0, false, 1884, 1971, 7551, 8016, 10096, 21726)
-	add(2, false, 1753, 3302, 5174, 5190, 6263, 11832, 23608)
-	add(0, true, 810, 2769, 10296)
-	for seed := *harmFirst; seed < *harmFirst+*harmSeeds; seed++ {
-		add(*harmExtra, *harmKills, seed)
-	}
-	for _, d := range draws {
+	draws.add(0, false, 1884, 1971, 7551, 8016, 10096, 21726)
+	draws.add(2, false, 1753, 3302, 5174, 5190, 6263, 11832, 23608)
+	draws.add(0, true, 810, 2769, 10296)
+	for _, d := range draws.withFlags() {
 		seed := d.seed
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
-			if d.kills {
-				h.kills = rand.New(rand.NewPCG(seed, 1))
-			}
-			h.disk.SetClock(func() time.Time { return t0 })
-			h.config = holesConfig
-			h.config.Compact, h.config.MinCleanableRatio = h.random.IntN(2) == 0, -1
-			h.store, h.log = openLog(t, h.disk, h.config)
-			h.write()
+			h := drawLog(t, seed, d.kills)
 			if !h.config.Compact && seed%2 == 0 {
 				h.elsewhere = h.drawReplica()
 			}
@@ -83,6 +84,19 @@ func TestDrawnHarms(t *testing.T) {
 			closeWithoutFlush(t, h.store)
 		})
 	}
+}
+
+func drawLog(t *testing.T, seed uint64, kills bool) *harmedLog {
+	h := &harmedLog{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: fixedBootIDFS{vfs.NewMemFS()}}
+	if kills {
+		h.kills = rand.New(rand.NewPCG(seed, 1))
+	}
+	h.disk.SetClock(func() time.Time { return t0 })
+	h.config = holesConfig
+	h.config.Compact, h.config.MinCleanableRatio = h.random.IntN(2) == 0, -1
+	h.store, h.log = openLog(t, h.disk, h.config)
+	h.write()
+	return h
 }
 
 type harmedLog struct {

@@ -38,7 +38,11 @@ func (l *Log) setForeignSegmentsAside(now time.Time, found logDirListing, known 
 		if isKnown || i == 0 || i == len(bases) || !isUnchanged(bases[i-1]) || !isUnchanged(bases[i]) {
 			continue
 		}
-		if known.manifest == nil { // The list leaves segments out if it is from before the topic was compacted.
+		lost := slices.IndexFunc(known.holes, func(n holeNote) bool { return n.From <= base && bases[i] <= n.To })
+		if lost >= 0 && !known.holes[lost].IsCleaned { // See putback.go.
+			continue
+		}
+		if known.manifest == nil && lost < 0 { // The list leaves segments out if it is from before the topic was compacted.
 			before := segment.Open(l.dir, bases[i-1], "", 0, found.segments[bases[i-1]], now)
 			end, err := before.ScanForEndOffset()
 			if before.Files().Close(); err != nil || end <= base {

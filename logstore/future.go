@@ -60,7 +60,7 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 	_, isOvertaken := files[overtakenName]
 	_, isTiered := files[tieredName]
 	l.deletions.overtaken.Store(isOvertaken)
-	if err := cmp.Or(l.loadTiered(isTiered), l.readLossNotes(files)); err != nil {
+	if err := cmp.Or(l.loadTiered(isTiered, false), l.readLossNotes(files)); err != nil {
 		return err
 	}
 	if _, exists := files[lostEndName]; exists {

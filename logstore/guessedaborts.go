@@ -22,6 +22,8 @@ type abortJudge struct {
 	holes    []Hole                // The offsets of all holes so far in this segment.
 	base     int64                 // Of this segment.
 	isScan   bool                  // A scan may not know the holes of earlier segments. A patch has replayed them.
+	// mayBeginLate has the producers without some of whose batches the old index was made. Their entries prove no earlier commit.
+	mayBeginLate map[int64]bool
 	// guesses are those of the old index, also if that is not trusted. Their hole may be forgotten.
 	guesses []producer.AbortedTxn
 	// before returns the segments that the replay has passed.
@@ -76,7 +78,7 @@ func (j *abortJudge) apply(p *producer.StateManager, b batch.Batch) (a producer.
 	a = done.ToAbortedTxn()
 	wasGuess := slices.ContainsFunc(j.guesses, func(g producer.AbortedTxn) bool { return g.Last == a.Last })
 	switch spansHole := a.First < j.holeFrom; {
-	case spansHole && isListed && (old.First <= a.First || old.First >= j.holeFrom): // The entry is older than the hole, or a guess.
+	case spansHole && isListed && (old.First <= a.First || old.First >= j.holeFrom && !j.mayBeginLate[a.ProducerID]): // The entry is older than the hole, or a guess.
 		if old.First < a.First && (old.IsGuess() || !j.beganInHole(old)) {
 			old.First = a.First
 		}

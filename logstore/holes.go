@@ -299,6 +299,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 				return ErrNoRoomForMarkers
 			}
 			markers, err := l.markersToRewrite(st, i, h)
+			l.rememberHole(h, markers)
 			if errors.Is(err, ErrNoRoomForMarkers) {
 				l.noRoom.Store(&h)
 				l.store.logger.LogAttrs(context.Background(), slog.LevelError,

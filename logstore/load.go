@@ -28,20 +28,9 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if err != nil {
 		return err
 	}
-	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, droppedEnd: found.droppedEnd}
-	if known.gapEnd, err = l.readGapEnd(found.files); err != nil {
-		return err
-	}
-	list, complete, err := l.readSegmentList(found.files)
+	known, err := l.readEarlierState(found, clean, p, was)
 	if err != nil {
 		return err
-	}
-	known.sums, known.orphans, known.bases = list, found.orphans, slices.Concat(found.orphans, found.snapshots)
-	for _, s := range list {
-		known.bases = append(known.bases, s.base)
-	}
-	if complete && was == nil && l.MayBeCompacted() {
-		known.listed = list
 	}
 	if !clean {
 		if found, err = l.finishInterruptedRetention(now, found, p.start); err != nil {
@@ -63,7 +52,10 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.writer.touched = true // Loading may write files.
 	l.requestFlushCheck()
 
-	segs := found.openSegments(l, now)
+	if known.putBack, err = l.findPutBack(now, found); err != nil {
+		return err
+	}
+	segs, list := found.openSegments(l, now), known.sums
 	known.sums = dropReplacedSums(segs, list)
 	known.wrongSums, known.hasNewIndexes = findWrongAbortSums(segs, known.sums), len(known.sums) < len(list)
 	resumed, err := l.resumeInterruptedPatch(segs, found.files, known)
@@ -131,6 +123,8 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 			return err
 		}
 	}
+	l.forgetHolesOutside(st)
+	l.queuePutBack(known.putBack)
 	// Apache Kafka may have run the log, and notes none of the gaps that it copies. Kafka writes no list, and a crash may have come while there was none.
 	if clean && known.listed != nil || !l.list.exists || known.hasNewIndexes || len(l.listLackingEnds(st.segments)) > 0 {
 		l.writeSegmentList(clean)
@@ -321,6 +315,9 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known
 				l.store.logger.Warn("a transaction index has no checksum, and cannot be rebuilt now", slog.String("path", seg.DataFilePath()), slog.Any("err", err))
 				reason = nil
 			}
+		}
+		if slices.Contains(known.putBack, seg.BaseOffset()) {
+			reason = errPutBack
 		}
 		if reason = cmp.Or(reason, reasonToScan(i)); reason == nil {
 			continue

@@ -34,8 +34,32 @@ type earlierState struct {
 	droppedEnd int64           // See endOfDroppedSegments.
 	orphans    []int64         // See logDirListing.
 	bases      []int64         // Offsets at which other files say that a segment may begin.
+	putBack    []int64         // See findPutBack.
+	holes      holeNotes
 	// hasNewIndexes says that this start has rebuilt an index of which the list of segments may be wrong now.
 	hasNewIndexes bool
+}
+
+// readEarlierState has the parameters of load.
+func (l *Log) readEarlierState(found logDirListing, clean bool, p checkpointOffsets, was *shutdownManifestEntry) (_ *earlierState, err error) {
+	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was, droppedEnd: found.droppedEnd}
+	if known.gapEnd, err = l.readGapEnd(found.files); err != nil {
+		return nil, err
+	}
+	list, complete, err := l.readSegmentList(found.files)
+	if err != nil {
+		return nil, err
+	}
+	known.sums, known.orphans, known.bases = list, found.orphans, slices.Concat(found.orphans, found.snapshots)
+	for _, s := range list {
+		known.bases = append(known.bases, s.base)
+	}
+	if complete && was == nil && l.MayBeCompacted() {
+		known.listed = list
+	}
+	err = l.readHoleNotes(found.files)
+	known.holes = l.notedHoles()
+	return known, err
 }
 
 // end returns an offset that the log must reach.
@@ -96,6 +120,8 @@ func (e *earlierState) lossAfter(segs []*segment.Segment, i int) error {
 		return errors.New("the file was missing")
 	case slices.Contains(e.sums, lackingEnd(segs[i].BaseOffset(), segs[i].Size())):
 		return errors.New("its end was missing before the broker stopped")
+	case slices.Contains(e.putBack, segs[i].BaseOffset()) && e.holes.overlap(segs[i+1].BaseOffset()-1, segs[i+1].BaseOffset()):
+		return errors.New("the next file may still be missing")
 	}
 	seg := segs[i]
 	for _, s := range e.listed {
@@ -278,6 +304,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 func (l *Log) applyLostMarkers(at holeSite, replay *segmentReplay) error {
 	seg, h, p := at.segs[0], at.Hole, replay.state
 	l.logHole(seg, h)
+	l.rememberHole(h, nil)
 	if err := replay.checkOldIndex(at); err != nil {
 		return err
 	}

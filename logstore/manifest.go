@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -124,6 +125,9 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 		return shutdownManifestEntry{}, false
 	}
 	files.expect(l.state.Load().segments)
+	if start, local := l.StartOffsets(); start < local && !l.MayBeNewlyTiered() {
+		files[tieredName] = cmp.Or(files[tieredName], fileSizeAndModTime{sizeBytes: 1}) // Also if it is lost.
+	}
 	var holes map[int64][]damagedBytes
 	for _, seg := range l.state.Load().segments {
 		for _, h := range seg.Holes() {
@@ -220,7 +224,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	var err error
 	st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end))
 	list, _, listErr := l.readSegmentList(r.files)
-	if listErr != nil {
+	if listErr = errors.Join(listErr, l.readHoleNotes(r.files)); listErr != nil {
 		return listErr
 	}
 	isUnlisted := func(seg *segment.Segment) bool { return l.checkIsListed(seg, list) != nil }

@@ -33,7 +33,8 @@ type Patch struct {
 	txns   txnReplay
 	// replacedTo is the offset after the last range that Replace has got.
 	replacedTo int64
-	readErr    error // Of DamagedBytes.
+	readErr    error     // Of DamagedBytes.
+	putBack    holeNotes // The batches of the log in these holes count as if Replace had got them.
 }
 
 // Holes returns the holes that may cost records and are not skipped, in ascending order. None reaches below the log
@@ -287,7 +288,7 @@ type segmentCopy struct {
 	next     int64  // The offsets below this one are dealt with.
 	written  int64  // Offset after the last batch of the copy.
 	finished bool
-	filled   int64                   // The size of the batches that the caller has brought.
+	brought  [][2]int64              // The ranges of offsets of the batches that the caller has brought.
 	epochs   []checkpoint.EpochEntry // Where the written batches differ from the log's list of epochs.
 
 	hasNewIndex bool // The transaction index of old was damaged, so the replay had no evidence.
@@ -327,9 +328,20 @@ func (c *segmentCopy) replace(from, to int64, b batch.Batch) error {
 	if err := c.advance(to, false); err != nil || b == nil {
 		return err
 	}
-	c.filled += int64(len(b))
+	return c.bring(b)
+}
+
+// bring writes a batch that the log has lacked.
+func (c *segmentCopy) bring(b batch.Batch) error {
+	if n := len(c.brought); n > 0 && c.brought[n-1][1] == c.written {
+		c.brought[n-1][1] = b.NextOffset()
+	} else {
+		c.brought = append(c.brought, [2]int64{b.BaseOffset(), b.NextOffset()})
+	}
 	return c.write(b)
 }
+
+func (c *segmentCopy) isFilled() bool { return len(c.brought) > 0 }
 
 // advance deals with the batches and holes of old below an offset. It copies them if keep is true.
 func (c *segmentCopy) advance(offset int64, keep bool) error {
@@ -375,6 +387,9 @@ func (c *segmentCopy) advanceBatches(offset, limit int64, keep bool) error {
 			return false, &CorruptSegmentError{Path: c.old.DataFilePath(), Position: pos, Reason: "its offset is too low"}
 		case b.NextOffset() > c.end && keep: // No reader would check the copy.
 			return false, &CorruptSegmentError{Path: c.old.DataFilePath(), Position: pos, Reason: "its offset is too high"}
+		case keep && c.patch.putBack.isBack(b):
+			c.patch.replacedTo = max(c.patch.replacedTo, b.NextOffset())
+			return true, c.bring(b)
 		case keep:
 			return true, c.write(b)
 		}

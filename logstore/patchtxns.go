@@ -33,7 +33,7 @@ func (p *Patch) replayTxns() error {
 		if r.state == nil && c == nil {
 			continue
 		}
-		if r.state == nil && c.filled == 0 && len(c.made[0].Holes()) > 0 {
+		if r.state == nil && !c.isFilled() && len(c.made[0].Holes()) > 0 {
 			// A replay would have to guess, and the old index may be from before the damage.
 			if index, isIntact, err := p.readOldIndex(seg); err != nil || isIntact {
 				if err := errors.Join(err, addAbortedTxns(c.made[0], index)); err != nil {
@@ -160,7 +160,7 @@ func (p *Patch) replaySegmentOrCopy(seg *segment.Segment, c *segmentCopy) error 
 		if i > 0 {
 			p.txns.snapshots[made.BaseOffset()] = p.txns.state.EncodeSnapshot()
 		}
-		aborted, err := p.replaySegment(made, seg, c.filled > 0)
+		aborted, err := p.replaySegment(made, seg, c.isFilled())
 		if err != nil {
 			return err
 		}
@@ -185,6 +185,9 @@ func addAbortedTxns(seg *segment.Segment, aborted []producer.AbortedTxn) error {
 func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted []producer.AbortedTxn, err error) {
 	r := &p.txns
 	judge := abortJudge{holeFrom: r.holeFrom, base: seg.BaseOffset()}
+	if p.putBack != nil {
+		judge.mayBeginLate = r.patched
+	}
 	judge.before = func() []*segment.Segment {
 		before, _ := p.segmentsAround(seg)
 		return before
@@ -247,7 +250,8 @@ func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted 
 			}
 		}
 		if !isRebuilt {
-			if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, r.state.ListProducers()); err != nil {
+			producers := slices.DeleteFunc(r.state.ListProducers(), func(e producer.SnapshotEntry) bool { return judge.mayBeginLate[e.ProducerID] })
+			if lost.commits, err = whoCommitted(at, lost, lost.doubt == leaveOpen, producers); err != nil {
 				return nil, err
 			}
 		}

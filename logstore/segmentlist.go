@@ -63,6 +63,7 @@ type segmentListFile struct {
 
 	unindexed []int64 // Base offsets; see unindexed.go.
 	notes     lossNotes
+	holes     *holeNotes // Nil if there were never any.
 }
 
 func (f *segmentListFile) wasWritten() bool {

@@ -148,6 +148,7 @@ type Store struct {
 		failed   map[partitionKey]*logLoadFailure
 		loaded   bool                 // Load has succeeded.
 		restarts []interruptedRestart // Only during Load.
+		putBack  []putBack            // Only during Load.
 		closed   bool
 	}
 	random struct {

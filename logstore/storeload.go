@@ -62,9 +62,19 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 		return err
 	}
 	s.mu.Lock()
-	restarts := s.mu.restarts
-	s.mu.restarts = nil
+	restarts, putBack := s.mu.restarts, s.mu.putBack
+	s.mu.restarts, s.mu.putBack = nil, nil
 	s.mu.Unlock()
+	for _, b := range putBack {
+		if err := b.finish(); err != nil { // The other logs must work, because their retention may make the room for it.
+			b.log.closed.Store(true)
+			id := b.log.TopicID()
+			s.mu.Lock()
+			s.setLogLocked(partitionKey{b.log.topic, b.log.partition}, nil)
+			s.failLogLocked(b.log, id, err)
+			s.mu.Unlock()
+		}
+	}
 	for _, r := range restarts {
 		if err := r.finish(); err != nil {
 			return fmt.Errorf("open %s: %w", r.log.Dir(), err)
@@ -211,7 +221,8 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		err = l.load(s.now(), s.clean, s.points[key], nil)
 	}
 	if _, exists := files[tieredName]; err == nil {
-		err = cmp.Or(l.loadTiered(exists), l.readLossNotes(files))
+		_, wasTiered := r.files[tieredName]
+		err = cmp.Or(l.loadTiered(exists, known && !wasTiered), l.readLossNotes(files))
 	}
 	if _, exists := files[lostEndName]; exists && err == nil {
 		l.resumeLostEnd()
@@ -222,9 +233,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if isCorruptionError(err) {
-		l.closeIdleFiles()
-		s.mu.failed[key] = &logLoadFailure{id, s.points[key], err}
-		s.logger.Error("log cannot be opened, the partition is offline; correct the cause and restart", slog.String("path", path), slog.Any("err", err), runbook.DiskFailed.Attr())
+		s.failLogLocked(l, id, err)
 		return nil
 	}
 	if err == nil {
@@ -232,6 +241,14 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		s.mu.restarts = append(s.mu.restarts, l.findRestarts(files)...)
 	}
 	return err
+}
+
+// failLogLocked leaves a partition offline until the next start.
+func (s *Store) failLogLocked(l *Log, id [16]byte, err error) {
+	key := partitionKey{l.topic, l.partition}
+	l.closeIdleFiles()
+	s.mu.failed[key] = &logLoadFailure{id, s.points[key], err}
+	s.logger.Error("log cannot be opened, the partition is offline; correct the cause and restart", slog.String("path", l.Dir()), slog.Any("err", err), runbook.DiskFailed.Attr())
 }
 
 // isCorruptionError reports whether err means that a log's files are corrupt.

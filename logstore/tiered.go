@@ -31,6 +31,7 @@ type tieredState struct {
 	start int64
 	// isGuess is true if the file was missing. start is 0 then, until the ledger or the leader tells more.
 	isGuess bool
+	isNew   bool                       // See MayBeNewlyTiered.
 	epochs  checkpoint.LeaderEpochList // They count only below the epochs on disk.
 	gap     epochGap
 }
@@ -64,6 +65,12 @@ func (l *Log) StartOffsets() (start, local int64) {
 func (l *Log) IsTieredStartGuess() bool {
 	t := l.tiered.state.Load()
 	return t != nil && t.isGuess
+}
+
+// MayBeNewlyTiered reports whether the log start offset is a guess only because the log was not tiered at the last clean stop.
+func (l *Log) MayBeNewlyTiered() bool {
+	t := l.tiered.state.Load()
+	return t != nil && t.isGuess && t.isNew
 }
 
 // SetUploadedEnd lets local retention delete the segments below end. A confirmed ledger must cover them. The log
@@ -155,18 +162,18 @@ func (l *Log) applyTieredConfig(c *Config) {
 }
 
 // loadTiered reads the file after the log is loaded. Without the file, a tiered log assumes that the bucket has all
-// earlier records.
-func (l *Log) loadTiered(exists bool) error {
-	if err := l.readTiered(exists); err != nil || !l.keepsKafkaFiles() {
+// earlier records. isNew says that the log needed no file at the last clean stop.
+func (l *Log) loadTiered(exists, isNew bool) error {
+	if err := l.readTiered(exists, isNew); err != nil || !l.keepsKafkaFiles() {
 		return err
 	}
 	return l.writeEpochs() // Only now are all epochs known.
 }
 
-func (l *Log) readTiered(exists bool) error {
+func (l *Log) readTiered(exists, isNew bool) error {
 	c := l.config.Load()
 	if c.Tiered {
-		l.tiered.state.Store(&tieredState{isGuess: l.LocalStartOffset() > 0})
+		l.tiered.state.Store(&tieredState{isGuess: l.LocalStartOffset() > 0, isNew: isNew})
 	}
 	if !exists {
 		return nil
@@ -294,7 +301,7 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 		l.writer.Lock()
 		epochs := toEpochList(l.Epochs())
 		epochs.TruncateFromEnd(uploaded)
-		l.changeTiered(func(t *tieredState) { t.epochs = epochs })
+		l.changeTiered(func(t *tieredState) { t.epochs, t.isNew = epochs, false })
 		l.writer.Unlock()
 		if err := l.saveBeforeRemoval(); err != nil {
 			return 0, err

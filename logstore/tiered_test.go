@@ -277,3 +277,24 @@ func TestSecondCrashDoesNotForgetTheHoleInAnOpenTransaction(t *testing.T) {
 		t.Errorf("%d segments have left the disk, %v, and the open transactions are %v", n, err, l.OpenTransactions())
 	}
 }
+
+func TestOnlyALogThatWasNotTieredMayBeNew(t *testing.T) {
+	for _, wasTiered := range []bool{false, true} {
+		disk := vfs.NewMemFS()
+		s, l := openLog(t, disk, Config{Tiered: wasTiered})
+		if err := l.ContinueFromBucket(0, 20, nil, producer.EncodeSnapshot(nil)); err != nil {
+			t.Fatal(err)
+		}
+		if wasTiered {
+			damageFile(t, disk, l.filePath(tieredName), nil)
+		} else {
+			l.applyTieredConfig(&Config{DeleteTiered: true})
+		}
+		for range 2 {
+			closeStore(t, s)
+			if s, l = openLog(t, disk, Config{Tiered: true}); !l.IsTieredStartGuess() || l.MayBeNewlyTiered() == wasTiered {
+				t.Errorf("was tiered: %v; the state is %+v", wasTiered, l.tiered.state.Load())
+			}
+		}
+	}
+}

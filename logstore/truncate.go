@@ -69,6 +69,7 @@ func (l *Log) truncateToLocked(to int64) error {
 	if err != nil {
 		return l.markFailed(err) // The state in memory no longer matches the files.
 	}
+	l.forgetHolesOutside(l.state.Load())
 	l.checkInvariants()
 	return nil
 }
@@ -258,6 +259,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	if err != nil {
 		return l.markFailed(err)
 	}
+	l.forgetHolesOutside(l.state.Load())
 	l.checkInvariants()
 	return nil
 }

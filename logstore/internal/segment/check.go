@@ -124,6 +124,17 @@ func (s *Segment) FindHoles(size int64, truncations uint32, within Bounds) (foun
 	return s.RecordHoles(holes, truncations), nil
 }
 
+// ForEachBatchBetweenHoles calls visit for the batches that a scan would accept. It uses no index, and records no holes.
+func (s *Segment) ForEachBatchBetweenHoles(within Bounds, visit func(batch.Batch)) error {
+	f, err := s.data().Pin(false)
+	if err != nil {
+		return err
+	}
+	defer f.Unpin()
+	_, _, err = s.scanForHoles(f, s.Size(), within, func(b batch.Batch, _ int64) error { visit(b); return nil })
+	return err
+}
+
 // ReadHoles is like FindHoles, but returns all holes that the bytes have now, and records none.
 func (s *Segment) ReadHoles(size int64, within Bounds) ([]Hole, error) {
 	f, err := s.data().Pin(false)

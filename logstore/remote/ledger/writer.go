@@ -92,6 +92,8 @@ type Facts struct {
 	Start, LocalStart, End int64
 	// StartIsGuess is true if the replica does not know the log start offset, and Start is only a lower bound.
 	StartIsGuess bool
+	// MayBeNew says that the log was not tiered when its replica last ran, so an empty bucket ends the guess.
+	MayBeNew bool
 	// Epochs are the leader epochs of the log, as far as the replica knows them. The epoch -1 marks a gap in that knowledge.
 	Epochs []Epoch
 	// Aborted lists the aborted transactions that begin below Writer.End, and whose markers do not. IsTxnOpen says
@@ -308,8 +310,8 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 	clear(w.isStored)
 	hasDropped := next.End < namedEnd
 	isEmpty := next.End <= max(next.Start, f.Start) // Nothing can be read from the bucket.
-	// Without its log start offset, a replica cannot tell whether an empty bucket should have anything.
-	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !f.StartIsGuess || hasDropped) {
+	// A guessed log start is no excuse for an empty bucket. Its ledger may only be away, and a higher start would delete its objects.
+	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !f.MayBeNew || hasDropped) {
 		w.recall, w.puts, w.notices = &recall{missing: &MissingError{from, f.LocalStart}}, nil, w.notices[:notices]
 		if w.current == nil || w.current.Version.Generation != w.term.Generation || hasDropped { // No election has done that.
 			w.endRecall(nowMs, nil)

@@ -158,6 +158,19 @@ func TestLedgerCountsOnlyAsFarAsItsSegmentsAreThere(t *testing.T) {
 	}
 }
 
+func TestGuessedStartWaitsForALedgerThatIsAway(t *testing.T) {
+	w := NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1)))
+	b, f := bucket{}, Facts{StartIsGuess: true, LocalStart: 50, End: 50, RetentionBytes: -1, RetentionMs: -1}
+	b.run(w, 1000, f)
+	if _, stalls := errors.AsType[*MissingError](w.Err()); !stalls {
+		t.Errorf("the error is %v", w.Err())
+	}
+	maps.Copy(b, newBucket(5, func(*Ledger) {}))
+	if b.run(w, 2000, f); w.Err() != nil || w.current.Start != 0 || b.segments() != 5 {
+		t.Errorf("the ledger is %+v, with %d segments: %v", w.current, b.segments(), w.Err())
+	}
+}
+
 func TestBucketThatGoesBackUnderALeaderIsReported(t *testing.T) {
 	b, w := bucket{}, NewWriter(Term{}, rand.New(rand.NewPCG(1, 1)))
 	upload := func(b bucket, end int64) int {

@@ -215,8 +215,9 @@ func (b *partitionBucket) endLeadershipLocked() {
 func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
 	c := p.replica.LogConfig()
 	f := ledger.Facts{
-		// During an import, an empty bucket is no reason to raise the log start. Apache Kafka would delete its remote records.
+		// During an import, the log start must not rise. Apache Kafka would delete its remote records.
 		StartIsGuess: p.log.IsTieredStartGuess() && !p.service.opt.Importing(),
+		MayBeNew:     p.log.MayBeNewlyTiered() && !p.service.opt.Importing(),
 		End:          p.log.EndOffset(), Epochs: remote.EpochsForLedger(p.log.KnownEpochs()), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
 		DeleteDelayMs: max(c.FileDeleteDelay, p.service.opt.MinDeleteDelay()).Milliseconds(),
 		Purge:         !c.Tiered && c.DeleteTiered,
