@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -294,7 +295,7 @@ type brokenReplicas struct {
 func (b brokenReplicas) Partition(string, int32) (*replica.Partition, error) { return nil, b.err }
 
 func (b brokenReplicas) Dirs() []*logdir.Dir {
-	set := logdir.New(logdir.Options{Paths: []string{"/data"}, MetadataPath: "/data"})
+	set := logdir.New(logdir.Options{Paths: []string{"/data"}, MetadataPath: "/data", FS: vfs.NewMemFS()})
 	set.Metadata.Fail(b.err)
 	return set.Dirs
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -20,7 +21,9 @@ func newDiskPartition(b *testing.B) *Partition {
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := New(Options{Dirs: logdir.Single(s, nil), NodeID: 1})
+	dirs := logdir.Single(s, nil)
+	dirs.FS = vfs.NewMemFS()
+	m := New(Options{Dirs: dirs, NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	a := &metadataImageApplier{m: m, im: new(controller.Image), now: time.Now(), cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
 	a.reconcileTopicReplicas(&controller.Topic{Name: "t", ID: id1, Partitions: []*controller.Partition{{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}})
@@ -133,7 +136,9 @@ func BenchmarkIdlePartitions(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := New(Options{Dirs: logdir.Single(s, nil), NodeID: 1})
+	dirs := logdir.Single(s, nil)
+	dirs.FS = vfs.NewMemFS()
+	m := New(Options{Dirs: dirs, NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	var before, after runtime.MemStats
 	runtime.GC()

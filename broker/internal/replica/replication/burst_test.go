@@ -57,7 +57,9 @@ func newFollower(t *testing.T, answer func(*kmsg.FetchRequest, *kmsg.FetchRespon
 	fetchers.SetBrokerAddresses(map[int32]peer.Endpoint{2: {Host: "leader", Port: 1}})
 	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS()})
 	f.must(err)
-	f.replicas = replica.New(replica.Options{Dirs: logdir.Single(store, nil), NodeID: 1, Fetch: fetchers.OnPartitionChanged})
+	dirs := logdir.Single(store, nil)
+	dirs.FS = vfs.NewMemFS()
+	f.replicas = replica.New(replica.Options{Dirs: dirs, NodeID: 1, Fetch: fetchers.OnPartitionChanged})
 	t.Cleanup(func() {
 		fetchers.Close()
 		leader.Wait()

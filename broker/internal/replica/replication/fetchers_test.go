@@ -27,7 +27,9 @@ func TestPartitionsAreSpreadOverFetchers(t *testing.T) {
 	f := NewFetcherManager(FetcherOptions{NodeID: 1, Logger: slog.New(slog.DiscardHandler)})
 	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS(), Rand: rand.New(rand.NewPCG(1, 2))})
 	must(err)
-	replicas := replica.New(replica.Options{Dirs: logdir.Single(store, nil), NodeID: 1, Fetch: f.OnPartitionChanged})
+	dirs := logdir.Single(store, nil)
+	dirs.FS = vfs.NewMemFS()
+	replicas := replica.New(replica.Options{Dirs: dirs, NodeID: 1, Fetch: f.OnPartitionChanged})
 	defer replicas.CloseUncleanly()
 	defer f.Close()
 	images, offset, id := controller.NewImageBuilder("cluster", nil), int64(0), [16]byte{1}
