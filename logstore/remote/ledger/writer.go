@@ -310,8 +310,9 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 	clear(w.isStored)
 	hasDropped := next.End < namedEnd
 	isEmpty := next.End <= max(next.Start, f.Start) // Nothing can be read from the bucket.
-	// A guessed log start is no excuse for an empty bucket. Its ledger may only be away, and a higher start would delete its objects.
-	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !f.MayBeNew || hasDropped) {
+	// A guessed log start is no excuse for a missing ledger. That may only be away, and a higher start would delete its objects.
+	mayBeEmpty := f.MayBeNew || f.StartIsGuess && w.current != nil
+	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !mayBeEmpty || hasDropped) {
 		w.recall, w.puts, w.notices = &recall{missing: &MissingError{from, f.LocalStart}}, nil, w.notices[:notices]
 		if w.current == nil || w.current.Version.Generation != w.term.Generation || hasDropped { // No election has done that.
 			w.endRecall(nowMs, nil)
