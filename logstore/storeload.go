@@ -214,7 +214,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		}
 		if wasOvertaken && !overtaken { // Not SetOvertaken, which writes the checkpoints, although most logs are not loaded yet.
 			l.deletions.overtaken.Store(true)
-			s.logger.Warn("a lost file is made again", slog.String("path", l.filePath(overtakenName)), slog.Any("err", l.dir.ReplaceFile(overtakenName, nil)))
+			l.makeLostFileAgain(overtakenName)
 		}
 		err = l.load(s.now(), s.clean, points, &r)
 	default:
@@ -222,6 +222,9 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	}
 	if _, exists := files[tieredName]; err == nil {
 		_, wasTiered := r.files[tieredName]
+		if wasTiered && !exists { // An empty file counts as damaged. Without one, the next start would take the log for one that has nothing in a bucket.
+			exists = l.makeLostFileAgain(tieredName)
+		}
 		err = cmp.Or(l.loadTiered(exists, known && !wasTiered), l.readLossNotes(files))
 	}
 	if _, exists := files[lostEndName]; exists && err == nil {
@@ -241,6 +244,13 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		s.mu.restarts = append(s.mu.restarts, l.findRestarts(files)...)
 	}
 	return err
+}
+
+// makeLostFileAgain writes an empty file, and reports whether it could.
+func (l *Log) makeLostFileAgain(name string) bool {
+	err := l.dir.ReplaceFile(name, nil)
+	l.store.logger.Warn("a lost file is made again", slog.String("path", l.filePath(name)), slog.Any("err", err))
+	return err == nil
 }
 
 // failLogLocked leaves a partition offline until the next start.

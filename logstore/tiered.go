@@ -88,7 +88,7 @@ func (l *Log) changeTiered(change func(*tieredState)) {
 	}
 	next := *old
 	change(&next)
-	if next.start != old.start || next.isGuess != old.isGuess || next.gap != old.gap || !slices.Equal(next.epochs, old.epochs) {
+	if next.start != old.start || next.isGuess != old.isGuess || next.isNew != old.isNew || next.gap != old.gap || !slices.Equal(next.epochs, old.epochs) {
 		l.tiered.state.Store(&next)
 		l.requestFlushCheck()
 	}

@@ -90,6 +90,7 @@ func TestLogStartNeverFollowsFromTheFiles(t *testing.T) {
 		"the file has another one": {func(fsys vfs.FS, path string) error {
 			return vfs.WriteFileAtomic(fsys, path, []byte("1 5 00000000\n0\n0\n"))
 		}, tieredConfig, 0},
+		"both are lost":           {vfs.FS.Remove, lostSetting, 0},
 		"the setting is lost":     {nil, lostSetting, 2},
 		"tiering is switched off": {nil, switchedOff, 6},
 	} {
@@ -101,8 +102,11 @@ func TestLogStartNeverFollowsFromTheFiles(t *testing.T) {
 		if closeStore(t, s); c.harm != nil {
 			c.harm(disk, l.filePath(tieredName))
 		}
-		if _, l = openLog(t, disk, c.config); l.StartOffset() != c.want || l.IsTieredStartGuess() != (c.harm != nil) {
-			t.Errorf("%s: the log starts at %d, want %d", name, l.StartOffset(), c.want)
+		for run := range 2 {
+			if s, l = openLog(t, disk, c.config); l.StartOffset() != c.want || l.IsTieredStartGuess() != (c.harm != nil) || l.MayBeNewlyTiered() {
+				t.Errorf("%s, run %d: the log starts at %d, want %d; it may be newly tiered: %t", name, run, l.StartOffset(), c.want, l.MayBeNewlyTiered())
+			}
+			closeStore(t, s)
 		}
 	}
 }
