@@ -95,6 +95,18 @@ func TestStartSetsAForeignSegmentAside(t *testing.T) {
 	}
 }
 
+// The newest segment was lost, new records have got its offsets, and then somebody puts it back.
+func TestForeignSegmentHidesNoNewRecords(t *testing.T) {
+	cfg := Config{SegmentBytes: 1 << 20, SegmentIndexBytes: 1 << 20, RetentionAge: -1}
+	l := restartAfter(t, byStop, cfg, cfg, func(disk vfs.FS, l *Log) error {
+		return errors.Join(vfs.WriteFileAtomic(disk, dataFileOf(l, 7), nil), vfs.WriteFileAtomic(disk, dataFileOf(l, 9), nil))
+	})
+	_, err := l.store.fs.Stat(l.filePath(foreignPrefix + logfiles.FileName(9, logfiles.LogSuffix)))
+	if n := len(readValidBatches(t, l)); n != 8 || err != nil {
+		t.Errorf("the log has %d batches, want 8; the later file: %v", n, err)
+	}
+}
+
 func TestStartDoubtsAnyWrongOffsetOfTheLastBatch(t *testing.T) {
 	cfg := Config{SegmentBytes: 1 << 20, SegmentIndexBytes: 1 << 20, RetentionAge: -1}
 	for _, how := range []ending{byStopWithoutManifest, byKill} {

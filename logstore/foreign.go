@@ -13,9 +13,9 @@ import (
 // foreignPrefix begins the name of a data file that somebody has copied between the segments of a log. Nothing reads or deletes it.
 const foreignPrefix = "foreign-"
 
-// setForeignSegmentsAside renames the data files that lie between two segments which were neighbors, and returns the new
-// listing. Such a file is usually an old segment that compaction has merged into the first of the two. It would hide the later
-// batches of that segment, and bring deleted keys back.
+// setForeignSegmentsAside renames the data files that begin within the offsets of a known segment, and returns the new listing.
+// Such a file is an old segment that compaction has merged into that one, or a lost one whose offsets new records have got.
+// It would hide the later batches of the known segment, and bring deleted keys back.
 func (l *Log) setForeignSegmentsAside(now time.Time, found logDirListing, known *earlierState) (logDirListing, error) {
 	sizes := map[int64]int64{}
 	for _, s := range known.listed {
@@ -33,12 +33,22 @@ func (l *Log) setForeignSegmentsAside(now time.Time, found logDirListing, known 
 		return exists && files.Log == sizes[base]
 	}
 	bases, renamed := slices.Sorted(maps.Keys(sizes)), false
+	isEndForeign := false // Later files continue the foreign one, and not the log.
 	for _, base := range found.bases {
 		i, isKnown := slices.BinarySearch(bases, base)
-		if isKnown || i == 0 || i == len(bases) || !isUnchanged(bases[i-1]) || !isUnchanged(bases[i]) {
+		if isKnown || i == 0 || !isUnchanged(bases[i-1]) {
 			continue
 		}
-		lost := slices.IndexFunc(known.holes, func(n holeNote) bool { return n.From <= base && bases[i] <= n.To })
+		var next int64 // Where the segment before the file has ended.
+		switch {
+		case i < len(bases) && isUnchanged(bases[i]):
+			next = bases[i]
+		case i == len(bases) && known.manifest != nil && (base < known.manifest.end || isEndForeign):
+			next = known.manifest.end
+		default:
+			continue
+		}
+		lost := slices.IndexFunc(known.holes, func(n holeNote) bool { return n.From <= base && next <= n.To })
 		if lost >= 0 && !known.holes[lost].IsCleaned { // See putback.go.
 			continue
 		}
@@ -55,7 +65,7 @@ func (l *Log) setForeignSegmentsAside(now time.Time, found logDirListing, known 
 		if err := l.dir.RenameDurably(name, foreignPrefix+name); err != nil {
 			return found, err
 		}
-		renamed = true
+		renamed, isEndForeign = true, i == len(bases)
 	}
 	if !renamed {
 		return found, nil

@@ -215,6 +215,9 @@ func (l *Log) findPutBack(now time.Time, found logDirListing) (bases []int64, _ 
 		if slices.ContainsFunc(notes, func(n holeNote) bool { return n.IsCleaned && n.overlaps(seg.BaseOffset(), within.End) }) {
 			l.store.logger.Error("a segment was put back after its log was compacted; deleted keys and aborted records may be back, and records that were merged into it are missing",
 				slog.String("path", seg.DataFilePath()), runbook.RecordsDamaged.Attr())
+		} else if l.everCompacted.Load() {
+			l.store.logger.Warn("a segment of a compacted log was put back; if the copy is older than the last compaction, deleted keys and aborted records may be back",
+				slog.String("path", seg.DataFilePath()), runbook.RecordsDamaged.Attr())
 		}
 		if i > 0 && notes.overlap(seg.BaseOffset(), seg.BaseOffset()+1) {
 			if err := l.cutMarkersOfMissingFile(segs[i-1], seg.BaseOffset(), found); err != nil {
