@@ -98,7 +98,7 @@ func checkEmptyBatches(t testing.TB, l *Log) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b.RecordCount() > 0 || b.NextOffset() == l.HighWatermark() {
+		if b.RecordCount() > 0 || b.NextOffset() == l.LastStableOffset() {
 			continue
 		}
 		needed := slices.ContainsFunc(l.ProducerStates(), func(e producer.SnapshotEntry) bool {

@@ -585,3 +585,29 @@ func TestCompactionWaitsForAnUnreplicatedMarkerAfterARestart(t *testing.T) {
 		closeStore(t, s)
 	}
 }
+
+// Without a batch before an open transaction, a consumer with read_committed cannot tell the gap from a slow leader.
+func TestCompactionKeepsABatchAtTheLastStableOffset(t *testing.T) {
+	s, l := openLog(t, vfs.NewMemFS(), compacted)
+	defer closeStore(t, s)
+	write := func(producerID int64, sequence int32) {
+		txn := plainMeta
+		txn.ProducerID, txn.ProducerEpoch, txn.BaseSequence, txn.Transactional = producerID, 0, sequence, true
+		mustAppend(t, l, keyedBatchWithHeader(txn, t0, "v", "k"))
+	}
+	write(1, 0)
+	l.writer.Lock()
+	err := l.sealActiveSegmentLocked()
+	l.writer.Unlock()
+	write(2, 0)
+	write(1, 1)
+	_, markerErr := l.AppendMarker(t0, markerBatch(1, 0, false, t0), 0, 0)
+	if err := errors.Join(err, markerErr); err != nil {
+		t.Fatal(err)
+	}
+	commitAll(l)
+	compactNow(s)
+	if first := readValidBatches(t, l)[0].base; first != 0 || l.cleaned.Load() != 1 {
+		t.Errorf("the first batch is at offset %d, and the log is compacted up to %d", first, l.cleaned.Load())
+	}
+}

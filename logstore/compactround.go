@@ -107,7 +107,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	if err := c.log.allowGaps(); err != nil {
 		return compact.Stats{}, 0, err
 	}
-	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.ProducerStates(), c.st.hw.Offset)
+	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.ProducerStates(), c.st.stable.Offset)
 	filter.KeepDeletionsLonger(c.hold.Deletions)
 	from := 0
 	for _, to := range compact.GroupSegmentsBySize(list[:below], compact.SegmentSizeLimits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {

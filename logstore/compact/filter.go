@@ -16,7 +16,7 @@ type RecordFilter struct {
 	expiredMs int64 // Deletions whose delete horizon is at or before this time are removed.
 	removed   int64 // See RemovedDeletionsEnd.
 	producers map[int64]producer.SnapshotEntry
-	hw        int64 // High watermark.
+	stable    int64 // The last stable offset.
 	txns      TxnTracker
 	keep      []bool // Which records of the current batch stay.
 	stats     Stats
@@ -38,10 +38,10 @@ type CompactedBatch struct {
 
 // NewRecordFilter returns a filter that decides which records one compaction round keeps. The filter
 // keeps the batches needed to restore the sequence numbers of the given producers. It also keeps
-// the batch that ends at the high watermark, even if that batch becomes empty.
-func NewRecordFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, producers []producer.SnapshotEntry, highWatermark int64) *RecordFilter {
+// the batch that ends at the last stable offset, even if that batch becomes empty.
+func NewRecordFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, producers []producer.SnapshotEntry, stable int64) *RecordFilter {
 	f := &RecordFilter{
-		keys: keys, nowMs: now.UnixMilli(), expiredMs: now.UnixMilli(), retainMs: deleteRetention.Milliseconds(), hw: highWatermark,
+		keys: keys, nowMs: now.UnixMilli(), expiredMs: now.UnixMilli(), retainMs: deleteRetention.Milliseconds(), stable: stable,
 		producers: make(map[int64]producer.SnapshotEntry, len(producers)),
 	}
 	for _, e := range producers {
@@ -130,10 +130,9 @@ func (f *RecordFilter) filterBatch(b batch.Batch) (CompactedBatch, error) {
 // records. Empty batches are kept only when necessary, because librdkafka reports a "message too
 // large" error if a fetch returns only empty batches.
 func (f *RecordFilter) mustKeepEmptyBatch(b batch.Batch) bool {
-	// Keep the batch that ends at the high watermark. Consumers and followers fetch from the
-	// end of the last batch that they received, so without this batch they would never reach
-	// the high watermark.
-	return b.NextOffset() == f.hw || f.isLastBatchOfProducer(b)
+	// Consumers and followers fetch from the end of the last batch that they received, so without this batch they would never
+	// reach the end. Kafka does this only at the high watermark, but for read_committed an open transaction is the end.
+	return b.NextOffset() == f.stable || f.isLastBatchOfProducer(b)
 }
 
 // isLastBatchOfProducer reports whether b is needed to restore its producer's sequence number or
