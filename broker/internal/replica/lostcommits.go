@@ -21,7 +21,9 @@ func (p *Partition) LastLoss() *Loss { return p.loss.Load() }
 
 // mayHaveLostAtStart reports whether a log that the start has opened may be shorter than it was.
 func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
-	return found.lost || p.log.LostEnd() || p.Dir().MayHaveLostCommits(p.topic)
+	// The present setting counts too, because Apache Kafka and release 0.2.0 do not update the stored one.
+	mayBeUnsynced := p.Dir().MayHaveLostCommits(p.topic) || p.Dir().HadPowerCut() && !p.config.Load().commitRequiresFlush()
+	return found.lost || p.log.LostEnd() || mayBeUnsynced
 }
 
 // noteRole must be called before the replica gets its next role. was is nil for the first.
