@@ -237,7 +237,9 @@ func TestVerifyOfALogThatIsCompactedLess(t *testing.T) {
 		const settings = "cleanup.policy=compact min.cleanable.dirty.ratio=0 segment.ms=1000 moldau.table=off"
 		c.createTopic("t", 1, settings)
 		c.createTopic("full", 1, settings+" min.compaction.lag.ms=3600000")
+		c.createTopic("other", 1, "moldau.table=off")
 		for i, key := range []string{"k", "k", "l"} {
+			c.must(c.Produce(c.ctx(), "other", []testcluster.Record{{Key: []byte{byte(i)}, Value: []byte("v")}}))
 			for _, topic := range []string{"t", "full"} {
 				c.must(c.Produce(c.ctx(), topic, []testcluster.Record{{Key: []byte(key), Value: []byte{'a' + byte(i)}}}))
 			}
@@ -248,8 +250,11 @@ func TestVerifyOfALogThatIsCompactedLess(t *testing.T) {
 		if r := c.verifyAgainst("full", true); r.ProblemCount != 0 {
 			t.Errorf("the report is %+v", r)
 		}
-		if r := c.verifyAgainst("full", false); r.ProblemCount != 1 {
-			t.Errorf("without compaction the report is %+v", r)
+		if r := c.verifyAgainst("full", false); r.ProblemCount != 0 {
+			t.Errorf("after a change of cleanup.policy the report is %+v", r)
+		}
+		if r := c.verifyAgainst("other", false); !slices.Contains(r.Problems, "partition 0, offset 0: the record has no row") {
+			t.Errorf("for a record that nothing has replaced, the report is %+v", r)
 		}
 	})
 }

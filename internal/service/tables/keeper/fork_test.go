@@ -186,3 +186,10 @@ func TestSlowBucketIsNoFork(t *testing.T) {
 		t.Errorf("the fork is %v: %v", f.Fork, err)
 	}
 }
+
+func TestLowStableOffsetIsNotBlamedOnTheBucket(t *testing.T) {
+	k := &Keeper{Log: epochLog{}}
+	if _, err := k.scanBatches(t.Context(), &Source{}, Leader{}, 0, 5, nil); err == nil || errors.Is(err, errNoRecords) {
+		t.Errorf("the error is %v", err)
+	}
+}

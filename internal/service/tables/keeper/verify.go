@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
@@ -327,6 +328,9 @@ const maxLackingKeys = 1 << 20
 func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, stable int64) error {
 	lacking := map[[sha256.Size]byte]int64{} // Offsets by key.
 	report := func(offset int64) { v.problemf("partition %d, offset %d: the record has no row", partition, offset) }
+	mayBeReplaced := func(offset int64) bool { // The topic may have had another cleanup.policy.
+		return v.IsCompacted || slices.ContainsFunc(v.Head.Ends[partition].Thinned, func(t outcome.Thinning) bool { return t.First <= offset && offset < t.HighWatermark })
+	}
 	replace := func(r *columns.Record) error {
 		if len(lacking) > 0 && r.Key != nil {
 			delete(lacking, sha256.Sum256(r.Key))
@@ -338,7 +342,7 @@ func (v *verifier) findMissingRowsIn(ctx context.Context, partition int32, end, 
 		mayHaveExpired := v.Head.Totals.ExpiredRows > 0 && (!r.HasTime() || r.Timestamp <= v.Head.Totals.ExpiredUpTo)
 		switch {
 		case v.see(partition, r.Offset), mayHaveExpired:
-		case !v.IsCompacted || r.Key == nil || len(lacking) == maxLackingKeys:
+		case !mayBeReplaced(r.Offset) || r.Key == nil || len(lacking) == maxLackingKeys:
 			report(r.Offset)
 		case r.Value != nil:
 			lacking[sha256.Sum256(r.Key)] = r.Offset
@@ -395,10 +399,12 @@ func (k *Keeper) scanBatches(ctx context.Context, s *Source, l Leader, from, end
 			c.To.Offset = f.Start
 		case len(f.Batches) > 0:
 			c.emptyFetches = 0
-		case c.emptyFetches == 10*maxEmptyFetches:
+		case c.emptyFetches < 10*maxEmptyFetches:
+			c.emptyFetches++
+		case f.holdsBack(c.To.Offset):
 			return 0, c.explain(errNoRecords)
 		default:
-			c.emptyFetches++
+			return 0, c.explain(fmt.Errorf("its leader has committed only the offsets below %d; it may lack in-sync replicas, or wait for a transaction", f.Stable))
 		}
 		for _, b := range f.Batches {
 			if b.BaseOffset() >= end {
