@@ -103,6 +103,15 @@ func await(ctx context.Context, limit time.Duration, check func() error) error {
 
 type finalError struct{ error }
 
+// checkNotPromoted returns an error for a topic that must not go on as a mirror.
+func checkNotPromoted(w plan.World, name string) error {
+	if w.UndonePromotion(name) == nil {
+		return nil
+	}
+	return fmt.Errorf("the topic %s was promoted, and a repair of the metadata has undone that; as a mirror it would repeat the deletions of its old source, "+
+		"so promote it again, by name and with --source-is-lost", name)
+}
+
 func (c *command) pauseOrResume(ctx context.Context) error {
 	w, paused := c.world(), c.Action == mirrorstate.Pause
 	topics, err := selectMirrors(w, c.Topics)
@@ -114,9 +123,8 @@ func (c *command) pauseOrResume(ctx context.Context) error {
 	}
 	links := map[string]config.MirrorLink{}
 	for _, name := range topics {
-		if !paused && w.UndonePromotion(name) != nil {
-			return fmt.Errorf("the topic %s was promoted, and a repair of the metadata has undone that; as a mirror it would repeat the deletions of its old source, "+
-				"so promote it again, by name and with --source-is-lost", name)
+		if err := checkNotPromoted(w, name); err != nil && !paused {
+			return err
 		}
 		if link := w.Local[name].Link; link.Paused != paused {
 			link.Paused, link.Restored = paused, false
@@ -254,10 +262,12 @@ func (c *command) describeDiscarded(ctx context.Context, topics, converted []str
 		return
 	}
 	local, _, err := c.readLocalGroups(ctx, allGroups())
+	chosen, _ := plan.NewPattern(c.Choice.Groups) // A start has checked it, and a recopy has none.
 	w, unknown := c.world(), []string{}
 	for group, offsets := range local {
 		for p, o := range offsets {
-			if !o.IsCopy && c.groups.ByName[group][p.Topic] == nil && w.IsMirror(p.Topic) {
+			givesWay := !w.IsMirror(p.Topic) && slices.Contains(converted, p.Topic) && chosen.Matches(group)
+			if !o.IsCopy && c.groups.ByName[group][p.Topic] == nil && !givesWay {
 				unknown = append(unknown, group)
 			}
 		}

@@ -139,7 +139,7 @@ func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err err
 	describeTopics(w, m, round, starts, marks)
 	r.doubts.NoteNames(round, plan.Strayed, round.Strayed)
 	r.doubts.NoteUncopied(w)
-	rewound := r.groups.Rewound(round)
+	rewound := append(r.groups.Rewound(round), r.groups.Raised(local)...)
 	r.groups.Observe(round, local) // Only now does a new coordinator know the offsets here.
 	r.doubts.NoteNames(round, plan.Rewound, slices.Concat(rewound, r.groups.Rewound(round)))
 	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
@@ -232,7 +232,8 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 		}
 	}
 	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
-	unasked := r.refreshSettings(ctx, w.MayBeEchoes(offsets, local)) // It fills w.Echoes.
+	_, mayBeChained := w.StrayedInChains(offsets, local, func(string) bool { return true })
+	unasked := r.refreshSettings(ctx, union(w.MayBeEchoes(offsets, local), mayBeChained)) // It fills w.Echoes and r.chained.
 	if err := r.storeTopics(w.NoteAgreed(offsets, local)); err != nil {
 		return nil, err
 	}
@@ -266,16 +267,19 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 // findStrayed lists the groups that have gone on at the source in topics of this cluster, sorted.
 func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local plan.Offsets, share map[string]bool) ([]string, error) {
 	strayed, inEchoes := w.StrayedBelow(source, local)
-	// Only Moldau has echoes, so it tells origins. The start of a share group has none.
-	origins, untold := readOffsets(ctx, r.source, slices.DeleteFunc(inEchoes, func(name string) bool { return share[name] }), nil, withOrigins)
-	for name, offsets := range origins {
-		for p, there := range offsets {
+	isChained := func(topic string) bool { return r.chained[topic] }
+	inChains, _ := w.StrayedInChains(source, local, isChained)
+	// Only Moldau has mirrors, so it tells origins. The start of a share group has none.
+	origins, untold := readOffsets(ctx, r.source, slices.DeleteFunc(union(inEchoes, inChains), func(name string) bool { return share[name] }), nil, withOrigins)
+	inChains, _ = w.StrayedInChains(origins, local, isChained)
+	for _, name := range inEchoes {
+		for p, there := range origins[name] {
 			if w.Echoes[p.Topic] && !w.IsMirror(p.Topic) && !there.IsCopy && there.At < local[name][p].At {
 				strayed = append(strayed, name)
 			}
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(append(strayed, w.Strayed(source, local)...)))), firstOf(untold)
+	return union(strayed, inChains, w.Strayed(source, local)), firstOf(untold)
 }
 
 // dropDeletedGroups ends the dispute of a group that is no longer chosen, and that somebody has deleted here.
@@ -333,4 +337,9 @@ func firstOf(errs map[string]error) error {
 	}
 	name := slices.Min(slices.Collect(maps.Keys(errs)))
 	return fmt.Errorf("group %s: %w", name, errs[name])
+}
+
+// union returns the names of all lists, sorted, and each once.
+func union(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }

@@ -229,6 +229,9 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
 		c.note("WARNING: some groups here cannot be read, and may be beyond the end of their partitions: %v", err)
 	}
+	if raised := c.groups.Raised(local); len(raised) > 0 {
+		c.note("WARNING: the groups %s were set back, and this cluster seems to have lost that commit; they may be ahead of what they have written, so reset their offsets", plan.Abridge(raised))
+	}
 	if unseen := c.groups.Recall(w, local, unread); len(unseen) > 0 {
 		c.note("WARNING: the groups %s have begun to work here since the last look, and keep their own offsets; if they were only tried here, they skip records, so reset their offsets", plan.Abridge(unseen))
 	}

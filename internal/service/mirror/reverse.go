@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
@@ -85,6 +86,16 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	return c.storeTopics(topics)
 }
 
+// checkNotReplaced runs on the old side. A bucket that is down passes, because that may be the reason for the change of sides.
+func (c *command) checkNotReplaced(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, generationTime)
+	defer cancel()
+	if !c.node.IsDrill() && errors.Is(c.node.CheckGeneration(ctx), broker.ErrReplaced) {
+		return errors.New("another generation has taken over its bucket, as a restore does, and may have newer records; make that one the source")
+	}
+	return nil
+}
+
 // handOver runs on the old side.
 func (c *command) handOver(ctx context.Context) error {
 	m, err := c.readAnyCluster(ctx)
@@ -98,7 +109,7 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := c.checkCluster(w, m.cluster); err != nil {
 		return err
 	}
-	if err := c.checkJoinedChoice(ctx, w); err != nil {
+	if err := cmp.Or(c.checkJoinedChoice(ctx, w), c.checkNotReplaced(ctx)); err != nil {
 		return err
 	}
 	w.Source, w.Spec.Cluster = m.topics, m.cluster

@@ -245,10 +245,14 @@ func (c *command) planAdoption(ctx context.Context, w plan.World, topics []strin
 	if err != nil {
 		return nil, err
 	}
-	links, handedOver := map[string]config.MirrorLink{}, c.world().HandedOver(topics)
+	was := c.world()
+	links, handedOver := map[string]config.MirrorLink{}, was.HandedOver(topics)
 	var paused, own []string
 	hasMirrors := len(w.Mirrors()) > 0
 	for _, name := range topics {
+		if err := checkNotPromoted(was, name); err != nil {
+			return nil, err
+		}
 		here, isEcho := w.Local[name], c.isOwnID(config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster)
 		switch _, isTold := settings[name]; {
 		case !isTold:

@@ -128,7 +128,7 @@ func describeBehind(groups []string) string {
 }
 
 func describeStrayed(groups []string) string {
-	return "these groups have gone on at the source in topics that belong to this cluster: " + plan.Abridge(groups) +
+	return "these groups have gone on at the source in topics that are no mirrors of it: " + plan.Abridge(groups) +
 		"; such offsets are not copied, so set them with moldau groups reset-offsets before the groups move here"
 }
 

@@ -28,7 +28,7 @@ func TestNewCoordinatorKnowsTheDoubts(t *testing.T) {
 		"a group that goes on in a promoted topic": {func(a, b *cluster) {
 			b.do(mirrorstate.Promote, "a", "t")
 			a.commit("g", "t", 2)
-		}, "have gone on at the source in topics that belong to this cluster: g"},
+		}, "have gone on at the source in topics that are no mirrors of it: g"},
 		"a new topic during a pause": {func(a, b *cluster) {
 			b.do(mirrorstate.Pause, "a")
 			a.createTopic("new", 1)
@@ -87,9 +87,11 @@ func TestRecopyNamesAGroupThatOnlyThisSideHas(t *testing.T) {
 		b.promoteAfterLoss("a")
 		a.produce("t", "k=stranded")
 		a.must(a.cl.AlterShareOffsets(a.ctx(), "queue", map[client.TopicPartition]int64{{Topic: "t"}: 1}))
+		a.createTopic("own", 1)
+		a.commit("reader", "own", 0)
 		a.convert("b")
 		a.awaitReason("b", "t", mirrorstate.Diverged, "")
-		if notes := fmt.Sprint(a.do(mirrorstate.Recopy, "b").Notes); !strings.Contains(notes, "the groups queue have offsets here that the mirror does not follow") {
+		if notes := fmt.Sprint(a.do(mirrorstate.Recopy, "b").Notes); !strings.Contains(notes, "the groups queue, reader have offsets here that the mirror does not follow") {
 			t.Errorf("the notes are %s", notes)
 		}
 	})
@@ -349,7 +351,7 @@ func TestGroupGoesOnAtLowerOffsetsInAPromotedTopic(t *testing.T) {
 					b.kill()
 					b.start().awaitText("a", "have gone on at the source")
 					rest := mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: reverse}
-					b.expectRefusal(rest, "have gone on at the source in topics that belong to this cluster: g")
+					b.expectRefusal(rest, "have gone on at the source in topics that are no mirrors of it: g")
 					b.commit("g", "t", c.there)
 					sleep(5 * time.Second)
 					b.commit("g", "t", 3) // It has moved, and goes on here.
@@ -471,6 +473,42 @@ func TestOutputWaitsForTheReadersOfAPromotedInput(t *testing.T) {
 		b.expectRefusal(promoteOut("a", ""), "still read promoted topics at the source: g")
 		member.Close()
 		b.commit("g", "t", 2) // It has moved.
+		b.do(mirrorstate.Promote, "a")
+	})
+}
+
+// The group works in a, on a mirror of c. The cluster b gets its input from c, and its results from a.
+func TestGroupWithInputFromAThirdCluster(t *testing.T) {
+	for _, offset := range []int64{1, 3} {
+		inWorld(t, func(w *world) {
+			c := w.start("c", 1)
+			c.createTopic("t", 1)
+			c.produce("t", "k=0 k=1 k=2")
+			c.commit("g", "t", 2)
+			a, b := w.start("a", 1).mirror("c"), w.start("b", 1).mirror("c")
+			a.awaitOffset("g", "t", 2)
+			b.awaitOffset("g", "t", 2)
+			a.createTopic("out", 1)
+			a.commit("g", "t", offset)
+			b.choose("a", mirrorstate.Choice{Topics: "out", Groups: ".*"})
+			b.expectRefusal(promoteA, "in topics that are no mirrors of it: g")
+			b.do(mirrorstate.Promote, "c")
+			b.expectRefusal(promoteA, "in topics that are no mirrors of it: g")
+			b.commit("g", "t", offset)
+			b.do(mirrorstate.Promote, "a")
+		})
+	}
+}
+
+func TestTopicThatOnlyHasTheNameOfAnotherMirror(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, c := w.start("a", 1), w.start("c", 1)
+		c.createTopic("t", 1)
+		a.createTopic("t", 1)
+		a.createTopic("out", 1)
+		a.commit("g", "t", 0)
+		b := w.start("b", 1).mirror("c")
+		b.choose("a", mirrorstate.Choice{Topics: "out", Groups: ".*"})
 		b.do(mirrorstate.Promote, "a")
 	})
 }

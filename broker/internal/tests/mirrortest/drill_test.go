@@ -42,3 +42,16 @@ func TestReplacedClusterIsNotPromotedAsPlanned(t *testing.T) {
 		b.expectWarningAfterLoss(a, "has taken over")
 	})
 }
+
+func TestReplacedSourceDoesNotHandOver(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		b := w.start("b", 1).mirror("a")
+		sleep(5 * time.Second) // For a cut.
+		c := w.newCluster("c", 1, withBackup)
+		c.nodes[0].Harness.Remote = a.store
+		c.restore()
+		b.expectRefusal(reverseA, "make that one the source")
+	})
+}

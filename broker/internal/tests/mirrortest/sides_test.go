@@ -143,7 +143,7 @@ func TestMoveInTwoSteps(t *testing.T) {
 				a.produce("out", "k=1")
 				a.commit("g", "t", 2)
 				rest := mirrorstate.Command{Action: mirrorstate.Promote, Source: "a", Reverse: reverse}
-				b.expectRefusal(rest, "have gone on at the source in topics that belong to this cluster: g")
+				b.expectRefusal(rest, "have gone on at the source in topics that are no mirrors of it: g")
 				b.commit("g", "t", 2)
 				_, err = b.try(rest)
 				b.must(err)
@@ -175,7 +175,7 @@ func TestGroupThatReadsAMirrorOfThisCluster(t *testing.T) {
 		b.produce("in", "k=0")
 		a.mirror("b").awaitSame(b, "in")
 		a.commit("g", "in", 1)
-		b.expectRefusal(reverseA, "in topics that belong to this cluster: g")
+		b.expectRefusal(reverseA, "in topics that are no mirrors of it: g")
 	})
 }
 

@@ -490,7 +490,7 @@ func TestPromotionOfAnOutputNamesTheReadersOfOtherMirrors(t *testing.T) {
 func TestRepairThatUndoesAPromotionDeletesNothing(t *testing.T) {
 	inWorld(t, func(w *world) {
 		const file = "/data/__cluster_metadata-0/00000000000000000000.log"
-		a := w.start("a", 1)
+		a := w.start("a", 1, withBackup)
 		a.createTopic("t", 1)
 		a.produce("t", "k=v")
 		b := w.start("b", 1).mirror("a")
@@ -505,11 +505,28 @@ func TestRepairThatUndoesAPromotionDeletesNothing(t *testing.T) {
 		b.start()
 		sleep(5 * time.Minute)
 		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Resume, Source: "a"}, "promote it again")
+		a.loseAndRestore()
+		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Start, Source: "a", Choice: everything, Existing: true}, "promote it again")
 		if p := b.promoteAfterLoss("a").Sources[0].Partitions[0]; p.IsComplete {
 			t.Errorf("the topic may have records of its own, and all count as the source's: %+v", p)
 		}
 		b.produce("t", "k=new")
 		b.awaitRecords("t", committed, "0:k=v 1:k=new")
+	})
+}
+
+// Apache Kafka and release 0.2.0 leave the stored flush setting as it is.
+func TestOldStoredFlushSettingIsNotBelieved(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		const file = "/data/.moldau_flushed"
+		old, err := vfs.ReadFile(b.world.start("c", 1, "log.flush.interval.messages=1").nodes[0].disk, file)
+		b.must(err)
+		a.produce("t", "k=lost")
+		b.awaitSame(a, "t")
+		a.kill()
+		b.cutPower()
+		b.must(vfs.WriteFileAtomic(b.nodes[0].disk, file, old))
+		b.start().expectWarningAfterLoss(a, "newest copied records")
 	})
 }
 

@@ -63,3 +63,19 @@ func (w World) StrayedBelow(source, local Offsets) (groups, inEchoes []string) {
 	}
 	return slices.Compact(groups), slices.Compact(inEchoes)
 }
+
+// StrayedInChains lists the groups whose offsets at the source differ from those here, in a topic that both clusters have from a third one,
+// and those topics. Both lists are sorted. isChained says whether the source's topic is a mirror. An offset of the source does not count
+// if it is known to be a copy, or if the group has passed it here.
+func (w World) StrayedInChains(source, local Offsets, isChained func(topic string) bool) (groups, topics []string) {
+	for group, offsets := range source {
+		for p, there := range offsets {
+			t, here := w.Local[p.Topic], local.of(group, p)
+			isOfThird := p.Partition < t.Partitions && w.Source[p.Topic].Partitions > 0 && !w.IsMirror(p.Topic) && t.Link.Cluster != w.Spec.Cluster && !w.Topics[p.Topic].IsPromoted()
+			if isOfThird && isChained(p.Topic) && !there.IsCopy && (there.At > here.At || there.At < here.At && here.IsCopy) {
+				groups, topics = append(groups, group), append(topics, p.Topic)
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(groups))), slices.Compact(slices.Sorted(slices.Values(topics)))
+}

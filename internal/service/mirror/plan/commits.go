@@ -41,9 +41,9 @@ func (g *Groups) Due(round *Round, limit func(client.TopicPartition) int64) map[
 				isFirst := round.Share[name] && !slices.Contains(at.Sent, want.At)
 				if isFirst {
 					at.Sent, g.Changed[name] = append(at.Sent[max(len(at.Sent)+1-maxSent, 0):], want.At), true
-					if want.At < at.Here {
-						at.Lowered = max(at.Lowered, at.Here)
-					}
+				}
+				if want.At < at.Here && at.Lowered < at.Here {
+					at.Lowered, g.Changed[name] = at.Here, true
 				}
 				due[name] = append(due[name], Commit{p, want, at.Here, at, round.Began, isFirst})
 			}
@@ -111,6 +111,9 @@ func (g *Groups) OnCommitted(group string, c Commit) {
 	at := c.position
 	if at.Moved {
 		at.IsUnproven, g.Changed[group] = true, true
+	}
+	if min(at.Here, c.At) < at.Lowered && at.Lowered > 0 { // Raised needs the true Here, to tell this commit from an older and higher one.
+		g.Changed[group] = true
 	}
 	at.GivenUpMs, at.isSet = max(at.GivenUpMs, at.CommitMs), true
 	at.Here, at.metadata, at.Sent, at.Moved, at.refusals, at.committedAt = c.At, c.Metadata, nil, false, 0, c.began

@@ -185,6 +185,7 @@ func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen
 		case unread[name] != nil:
 		case !has: // Also if somebody has deleted the group here, to undo a trial.
 			at.Here, at.Moved = NoOffset, false
+		case at.isRaisedTo(here): // Here stays, so that Raised finds it for each command.
 		case here.IsCopy || slices.Contains(at.Sent, here.At): // A crash may have followed the commit that ended a trial.
 			at.Here, at.Moved = here.At, false
 		case !at.Moved && here.At > at.Here && w.IsMirror(p.Topic):
@@ -192,6 +193,17 @@ func (g *Groups) Recall(w World, local Offsets, unread map[string]error) (unseen
 		} // Any other offset is the group's own. The old value of Here makes each commit fail.
 	})
 	return slices.Compact(slices.Sorted(slices.Values(unseen)))
+}
+
+// Raised lists the groups that have a copied offset again which a lower one had replaced, sorted. This cluster has lost a commit then.
+// Observe forgets them.
+func (g *Groups) Raised(local Offsets) (names []string) {
+	g.each(func(name string, p client.TopicPartition, at *Position) {
+		if at.isRaisedTo(local.of(name, p)) {
+			names = append(names, name)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // Relink keeps the groups that have moved here when a mirror gets a new link, because its source was restored.

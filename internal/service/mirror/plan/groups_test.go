@@ -154,3 +154,31 @@ func TestStartOfAShareGroupIsAnOrphan(t *testing.T) {
 		t.Errorf("the orphans are %v", got)
 	}
 }
+
+func TestLostCommitOfAResetIsFound(t *testing.T) {
+	copied := func(at int64) Offsets { return Offsets{"g": {{Topic: "t"}: {At: at, IsCopy: true}}} }
+	for _, c := range []struct {
+		source   []int64
+		left     int64 // What a power cut has left here.
+		isRaised bool
+	}{{[]int64{50, 100}, 100, false}, {[]int64{100, 10}, 100, true}, {[]int64{50, 100, 10}, 50, true}, {[]int64{100, 10, 20}, 20, false}, {[]int64{100, 10, 120}, 100, false}} {
+		g, here, stored := NewGroups(time.Hour), Offsets{}, []byte(nil)
+		for i, at := range c.source {
+			round := &Round{Number: i + 1, Offsets: copied(at)}
+			g.Observe(round, here)
+			g.OnCommitted("g", g.Due(round, func(client.TopicPartition) int64 { return 200 })["g"][0])
+			if here = copied(at); g.Changed["g"] {
+				stored, _ = json.Marshal(g.ByName)
+			}
+			clear(g.Changed)
+		}
+		g = NewGroups(time.Hour)
+		_ = json.Unmarshal(stored, &g.ByName)
+		for range 2 { // The preview, and the promotion.
+			g.Recall(World{}, copied(c.left), nil)
+			if raised := g.Raised(copied(c.left)); len(raised) > 0 != c.isRaised {
+				t.Errorf("%+v: Raised names %v", c, raised)
+			}
+		}
+	}
+}

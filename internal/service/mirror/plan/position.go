@@ -31,7 +31,7 @@ type Position struct {
 	IsUnproven bool `json:"is_unproven,omitempty"`
 	// GivenUpMs is the time up to which the own offsets were replaced or deleted. A power cut can bring one back.
 	GivenUpMs int64 `json:"given_up_ms,omitempty"`
-	// Lowered is the highest offset that was lowered or deleted, for a share group. A power cut can bring it back, or a lower one.
+	// Lowered is the highest offset that was lowered or deleted. A power cut can bring it back, or a lower one.
 	Lowered int64 `json:"lowered,omitempty"`
 	// MayLackResults is true from a deletion of records that were written here, until a look finds the group no further than at the source.
 	MayLackResults bool `json:"may_lack_results,omitempty"`
@@ -55,7 +55,7 @@ func (at *Position) observe(round *Round, topic string, here Offset, source int6
 	if here.At == NoOffset && at.Here != NoOffset { // It may have had commits that no look has seen.
 		at.GivenUpMs = max(at.GivenUpMs, round.Began.UnixMilli())
 	}
-	if isShare && here.At < at.Here {
+	if here.At < at.Here {
 		at.Lowered = max(at.Lowered, at.Here)
 	}
 	t := round.Topics[topic]
@@ -73,6 +73,10 @@ func (at *Position) observe(round *Round, topic string, here Offset, source int6
 	}
 	at.IsUnproven = at.IsUnproven && here.At != NoOffset
 	return changed || at.Lowered != was.Lowered || at.IsUnproven != was.IsUnproven
+}
+
+func (at *Position) isRaisedTo(here Offset) bool {
+	return here.IsCopy && !at.Moved && at.Here < here.At && here.At <= at.Lowered && at.Lowered > 0
 }
 
 // mayHaveHad reports whether an offset that looks like new work may be an old one, which a power cut has brought back.
