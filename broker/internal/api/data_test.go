@@ -46,8 +46,7 @@ func newNodeWithStore(t *testing.T, brokers int, o logstore.Options) *testNode {
 		t.Fatal(err)
 	}
 	n := &testNode{t: t, images: controller.NewImageBuilder("cluster", nil), config: map[string]replica.TopicConfig{}}
-	dirs := logdir.Single(store, nil)
-	dirs.FS = vfs.NewMemFS()
+	dirs := logdir.Single(store, vfs.NewMemFS())
 	n.manager = replica.New(replica.Options{Dirs: dirs, NodeID: 1})
 	t.Cleanup(func() {
 		if err := n.manager.CloseUncleanly(); err != nil {

@@ -98,9 +98,10 @@ func New(o Options) *Set {
 	return s
 }
 
-// Single returns a Set of one open store, without a reserve. fatal is Options.Fatal.
-func Single(store *logstore.Store, fatal func(error)) *Set {
-	s := New(Options{Paths: []string{store.Dir()}, MetadataPath: store.Dir(), Fatal: fatal})
+// Single returns a Set of one open store, without a reserve. The Set keeps its own files on fsys.
+func Single(store *logstore.Store, fsys vfs.FS) *Set {
+	s := New(Options{Paths: []string{store.Dir()}, MetadataPath: store.Dir()})
+	s.FS = fsys
 	s.Metadata.Attach(store)
 	return s
 }

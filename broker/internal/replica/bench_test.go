@@ -21,8 +21,7 @@ func newDiskPartition(b *testing.B) *Partition {
 	if err != nil {
 		b.Fatal(err)
 	}
-	dirs := logdir.Single(s, nil)
-	dirs.FS = vfs.NewMemFS()
+	dirs := logdir.Single(s, vfs.NewMemFS())
 	m := New(Options{Dirs: dirs, NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	a := &metadataImageApplier{m: m, im: new(controller.Image), now: time.Now(), cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
@@ -136,8 +135,7 @@ func BenchmarkIdlePartitions(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	dirs := logdir.Single(s, nil)
-	dirs.FS = vfs.NewMemFS()
+	dirs := logdir.Single(s, vfs.NewMemFS())
 	m := New(Options{Dirs: dirs, NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	var before, after runtime.MemStats

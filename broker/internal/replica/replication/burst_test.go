@@ -57,8 +57,7 @@ func newFollower(t *testing.T, answer func(*kmsg.FetchRequest, *kmsg.FetchRespon
 	fetchers.SetBrokerAddresses(map[int32]peer.Endpoint{2: {Host: "leader", Port: 1}})
 	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS()})
 	f.must(err)
-	dirs := logdir.Single(store, nil)
-	dirs.FS = vfs.NewMemFS()
+	dirs := logdir.Single(store, vfs.NewMemFS())
 	f.replicas = replica.New(replica.Options{Dirs: dirs, NodeID: 1, Fetch: fetchers.OnPartitionChanged})
 	t.Cleanup(func() {
 		fetchers.Close()
