@@ -190,11 +190,12 @@ func (t *track) observe(n *Note) {
 	}
 	// Deleted records can return to a disk, and may never have been uploaded. If the cut called them tiered, a restore would
 	// take an upload from after the cut, whose transactions may have ended in another way.
-	isDeletionUndone := n.Tiered && n.Start < t.LogStart
+	// If it left them out, a group whose commit was undone with the deletion would skip them.
+	isDeletionUndone := n.Start < t.LogStart
 	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone || mayUndoCleaning && t.main.needsLater {
 		t.begin(n)
 	} else {
-		// A new leader may have an older start. The backup does not fetch again what it has dropped.
+		// A new leader may have more on its disk. The backup does not fetch again what is tiered.
 		t.Start = max(t.Start, n.Start)
 		t.main.extents = extents[sort.Search(len(extents), func(i int) bool { return extents[i].End > t.Start }):]
 	}

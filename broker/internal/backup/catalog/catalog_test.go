@@ -242,3 +242,13 @@ func TestCopyWithGapsDoesNotOutliveTheRecordsBehindIt(t *testing.T) {
 		t.Errorf("a rebase goes on at %d with another leader", job.From)
 	}
 }
+
+// A power cut can take a purge back, together with the commit and the results of the group that has asked for it.
+func TestCutHasRecordsWhoseDeletionWasUndone(t *testing.T) {
+	c := New(nil)
+	round(c, noon, Note{LogStart: 10, Start: 10, End: 20}, Cleaning{})
+	_, cut := round(c, noon, Note{LeaderEpoch: 1, End: 20}, Cleaning{})
+	if p := cut.Partitions[partition]; p.Start != 0 || p.End() != 20 || cut.Trouble != "" {
+		t.Errorf("the cut is %+v", cut)
+	}
+}
