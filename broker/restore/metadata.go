@@ -18,7 +18,7 @@ import (
 // new numbers above them.
 const (
 	// epochGap makes clients accept the new leaders, and lets consumers notice that their position is gone (KIP-320).
-	epochGap = 1_000_000
+	epochGap = metadata.RestoreEpochGap
 	// producerIDGap keeps a new producer from getting the id of an old one, whose batches would count as duplicates.
 	producerIDGap = 1_000_000_000
 	// offsetGap is for the metadata log, whose offsets are the epochs of brokers.

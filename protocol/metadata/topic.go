@@ -164,3 +164,6 @@ func (r *ClearELRRecord) fields(c *wire.Codec) {
 	c.String(&r.TopicName)
 	c.Tags()
 }
+
+// RestoreEpochGap is how many leader epochs a restore from a backup skips at least.
+const RestoreEpochGap = 1_000_000

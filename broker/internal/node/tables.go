@@ -120,7 +120,10 @@ type TopicState struct {
 }
 
 // PartitionLeader is the leader of a partition, or -1, and its epoch.
-type PartitionLeader struct{ Broker, Epoch int32 }
+type PartitionLeader struct {
+	Broker, Epoch int32
+	UncleanEpoch  int32 // The newest epoch whose leader may have lacked committed records, or 0.
+}
 
 // Topic returns a topic.
 func (m Metadata) Topic(name string) (state TopicState, ok bool) {
@@ -132,7 +135,7 @@ func (m Metadata) Topic(name string) (state TopicState, ok bool) {
 	layers.Topic = m.im.ResourceConfig(controller.KindTopic, name)
 	state.ID, state.Settings = t.ID, layers.TopicSettingGetter()
 	for _, p := range t.Partitions {
-		state.Partitions = append(state.Partitions, PartitionLeader{p.Leader, p.LeaderEpoch})
+		state.Partitions = append(state.Partitions, PartitionLeader{p.Leader, p.LeaderEpoch, p.LastUncleanEpoch()})
 	}
 	return state, true
 }

@@ -73,7 +73,7 @@ func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) 
 		source.Retention = max(t.Settings.Int(config.TableRetention), -1)
 	}
 	for i, l := range t.Partitions {
-		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch}); {
+		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch, UncleanEpoch: l.UncleanEpoch}); {
 		case l.Broker == s.node.NodeID:
 			source.Leaders = append(source.Leaders, leader)
 		case l.Broker >= 0:

@@ -41,10 +41,11 @@ type Seen struct {
 	HighWatermark int64 `json:"high_watermark"`
 }
 
-// IsKept reports whether a later leader still has those offsets. It takes that leader's newest epoch that is not above
-// s.Epoch, and the end of that. An epoch without records is unknown to the other replicas, so its predecessor ends there.
+// IsKept reports whether a later leader certainly has those offsets. It takes that leader's newest epoch that is not above
+// s.Epoch, and the end of that. An older epoch that ends at the high watermark proves nothing: s.Epoch may have had no records, but
+// the leader may also have as many other ones.
 func (s Seen) IsKept(epoch int32, end int64) bool {
-	return end == s.HighWatermark || end > s.HighWatermark && epoch == s.Epoch
+	return epoch == s.Epoch && end >= s.HighWatermark
 }
 
 // Begin returns the outcomes of a reader that begins at an offset. A replica that begins there knows no earlier transaction.

@@ -121,7 +121,7 @@ func TestIsKept(t *testing.T) {
 		epoch int32
 		end   int64
 		want  bool
-	}{{3, 20, true}, {3, 25, true}, {2, 20, true}, {3, 19, false}, {2, 19, false}, {2, 200, false}, {-1, -1, false}} {
+	}{{3, 20, true}, {3, 25, true}, {2, 20, false}, {3, 19, false}, {2, 19, false}, {2, 200, false}, {-1, -1, false}} {
 		if got := (Seen{3, 20}).IsKept(c.epoch, c.end); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}

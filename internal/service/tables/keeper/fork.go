@@ -203,7 +203,7 @@ func (k *Keeper) findLaterAbort(ctx context.Context, s *Source, l Leader, end pl
 // looks the same once it has compacted its own records, so where that can happen, each hole counts as a fork.
 func (k *Keeper) fetchOverHoles(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
 	f, err := k.Log.Fetch(ctx, s, l, from, maxBytes)
-	if err != nil || f.Fork == nil || f.Fork.End < from.Offset || s.IsUnclean {
+	if err != nil || f.Fork == nil || f.Fork.End < from.Offset || s.mayBeOverruled(l, from.Epoch) {
 		return f, err
 	}
 	shared, next, err := k.findShared(ctx, s, l, from, f.Fork)

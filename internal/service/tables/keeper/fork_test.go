@@ -3,12 +3,14 @@ package keeper
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/table/outcome"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // epochLog has a batch for each offset from 0 on, with that leader epoch.
@@ -191,5 +193,26 @@ func TestLowStableOffsetIsNotBlamedOnTheBucket(t *testing.T) {
 	k := &Keeper{Log: epochLog{}}
 	if _, err := k.scanBatches(t.Context(), &Source{}, Leader{}, 0, 5, nil); err == nil || errors.Is(err, errNoRecords) {
 		t.Errorf("the error is %v", err)
+	}
+}
+
+// holeLog has no batches below offset 6.
+type holeLog struct{ epochLog }
+
+func (log holeLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error) {
+	f, err := log.epochLog.Fetch(ctx, s, l, from, maxBytes)
+	f.Batches = slices.DeleteFunc(f.Batches, func(b client.FetchedBatch) bool { return b.BaseOffset() < 6 })
+	return f, err
+}
+
+// The leader lacks the epoch 2, which the table has read or relies on. Only an unclean election since then makes that a fork.
+func TestHoleAfterAnElectionByHand(t *testing.T) {
+	k, shared := &Keeper{Log: holeLog{epochLog{1, 1, 1, 1, 1, 1, 3}}}, plan.End{Epoch: -1}.Advance(3, 1)
+	for _, end := range []plan.End{shared.Advance(5, 2), shared.WithThinning(outcome.Thinning{First: 1, HighWatermark: 5, Epoch: 2})} {
+		for _, unclean := range []int32{0, 2, 3, 2 + metadata.RestoreEpochGap} {
+			if f, err := k.fetch(t.Context(), &Source{}, Leader{Epoch: 3, UncleanEpoch: unclean}, end, oneBatch); err != nil || f.Fork != nil != (unclean == 3) {
+				t.Errorf("end %d, unclean epoch %d: the fork is %v: %v", end.Offset, unclean, f.Fork, err)
+			}
+		}
 	}
 }

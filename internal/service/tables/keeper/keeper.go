@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
@@ -149,7 +150,17 @@ func LastMode(h *plan.Head) (mode string) {
 }
 
 // Leader names a partition and its leader.
-type Leader struct{ Partition, Broker, Epoch int32 }
+type Leader struct {
+	Partition, Broker, Epoch int32
+	UncleanEpoch             int32 // The newest epoch whose leader may have lacked committed records, or 0.
+}
+
+// mayBeOverruled reports whether a replica that lacks the records of an epoch may have been elected since.
+func (s *Source) mayBeOverruled(l Leader, epoch int32) bool {
+	since := l.UncleanEpoch - max(epoch, 0)
+	// A restore counts as unclean, but it gives all replicas the same history, and takes the table back with them.
+	return s.IsUnclean || 0 < since && since < metadata.RestoreEpochGap
+}
 
 // Log reads as a consumer with read_committed.
 type Log interface {

@@ -46,7 +46,7 @@ func (k *Keeper) findRevived(ctx context.Context, s *Source, l Leader, end plan.
 		if err != nil {
 			return end.Offset, err
 		}
-		if at.Fork != nil && (at.Fork.End < t.HighWatermark || s.IsUnclean) { // See fetchOverHoles.
+		if at.Fork != nil && (at.Fork.End < t.HighWatermark || s.mayBeOverruled(l, t.Epoch)) { // See fetchOverHoles.
 			return t.First, nil
 		}
 	}
