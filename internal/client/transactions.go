@@ -11,6 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // PartitionProducer is what a partition knows about a producer. CurrentTxnStartOffset is -1 if no transaction is open.
@@ -116,13 +119,13 @@ func (cl *Client) DescribeTransaction(ctx context.Context, id string) (t kadm.De
 
 // FindHangingTransactions returns the open transactions that their coordinators will not end, among those whose last
 // batch is older than idle. broker is as for PartitionProducers. If the user may not describe a transactional id, its
-// transactions seem to hang.
+// transactions seem to hang. Those of a mirror's source never count.
 func (cl *Client) FindHangingTransactions(ctx context.Context, broker int32, partitions []TopicPartition, idle time.Duration) ([]PartitionProducer, error) {
 	open, err := cl.PartitionProducers(ctx, broker, partitions)
 	open = slices.DeleteFunc(open, func(p PartitionProducer) bool {
 		return p.CurrentTxnStartOffset < 0 || time.Since(time.UnixMilli(p.LastTimestamp)) <= idle
 	})
-	if err != nil || len(open) == 0 {
+	if open = cl.leaveOutMirrored(ctx, open); err != nil || len(open) == 0 {
 		return nil, err
 	}
 	req := kmsg.NewPtrListTransactionsRequest()
@@ -174,3 +177,21 @@ func (cl *Client) FenceProducer(ctx context.Context, id string) error {
 
 // fencingTimeoutMs is the transaction timeout that the id gets, as from Kafka's admin client. No transaction uses it.
 const fencingTimeoutMs = 30_000
+
+// leaveOutMirrored removes the producers of a mirror's source, which only the coordinators there know. It keeps those in a
+// topic that is known to be promoted.
+func (cl *Client) leaveOutMirrored(ctx context.Context, open []PartitionProducer) []PartitionProducer {
+	topics := map[Resource]bool{}
+	for _, p := range open {
+		if batch.IsMirroredProducer(p.ProducerID) {
+			topics[TopicResource(p.Topic)] = true
+		}
+	}
+	if len(topics) == 0 {
+		return open
+	}
+	settings, err := cl.ReadSettings(ctx, AnyBroker, slices.Collect(maps.Keys(topics)), config.Mirror)
+	return slices.DeleteFunc(open, func(p PartitionProducer) bool {
+		return batch.IsMirroredProducer(p.ProducerID) && (err != nil || settings[TopicResource(p.Topic)][config.Mirror].Value != "")
+	})
+}

@@ -512,3 +512,15 @@ func TestTopicThatOnlyHasTheNameOfAnotherMirror(t *testing.T) {
 		b.do(mirrorstate.Promote, "a")
 	})
 }
+
+// An operator who aborted it at the source would tear a transaction that is then committed.
+func TestOpenTransactionOfTheSourceDoesNotHangHere(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.begin("tx", "t", "k=v")
+		b.awaitRecords("t", uncommitted, "0:k=v")
+		sleep(2 * time.Second)
+		if hanging, err := b.cl.FindHangingTransactions(b.ctx(), client.AnyBroker, []client.TopicPartition{{Topic: "t"}}, time.Second); err != nil || len(hanging) > 0 {
+			t.Errorf("these hang: %v, %v", hanging, err)
+		}
+	})
+}
