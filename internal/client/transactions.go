@@ -125,7 +125,10 @@ func (cl *Client) FindHangingTransactions(ctx context.Context, broker int32, par
 	open = slices.DeleteFunc(open, func(p PartitionProducer) bool {
 		return p.CurrentTxnStartOffset < 0 || time.Since(time.UnixMilli(p.LastTimestamp)) <= idle
 	})
-	if open = cl.leaveOutMirrored(ctx, open); err != nil || len(open) == 0 {
+	if err == nil {
+		open, err = cl.leaveOutMirrored(ctx, open)
+	}
+	if err != nil || len(open) == 0 {
 		return nil, err
 	}
 	req := kmsg.NewPtrListTransactionsRequest()
@@ -179,8 +182,8 @@ func (cl *Client) FenceProducer(ctx context.Context, id string) error {
 const fencingTimeoutMs = 30_000
 
 // leaveOutMirrored removes the producers of a mirror's source, which only the coordinators there know. It keeps those in a
-// topic that is known to be promoted.
-func (cl *Client) leaveOutMirrored(ctx context.Context, open []PartitionProducer) []PartitionProducer {
+// topic that is promoted.
+func (cl *Client) leaveOutMirrored(ctx context.Context, open []PartitionProducer) ([]PartitionProducer, error) {
 	topics := map[Resource]bool{}
 	for _, p := range open {
 		if batch.IsMirroredProducer(p.ProducerID) {
@@ -188,10 +191,10 @@ func (cl *Client) leaveOutMirrored(ctx context.Context, open []PartitionProducer
 		}
 	}
 	if len(topics) == 0 {
-		return open
+		return open, nil
 	}
 	settings, err := cl.ReadSettings(ctx, AnyBroker, slices.Collect(maps.Keys(topics)), config.Mirror)
 	return slices.DeleteFunc(open, func(p PartitionProducer) bool {
-		return batch.IsMirroredProducer(p.ProducerID) && (err != nil || settings[TopicResource(p.Topic)][config.Mirror].Value != "")
-	})
+		return batch.IsMirroredProducer(p.ProducerID) && settings[TopicResource(p.Topic)][config.Mirror].Value != ""
+	}), err
 }
