@@ -126,6 +126,8 @@ type chain struct {
 	extents    []Extent // Cuts share the array, so never change an element, and clip before an append.
 	unfinished bool
 	needsLater bool // See Partition.NeedsLater.
+	// tail has extents of an earlier copy of this log. They join the others as soon as the offsets before them are uploaded.
+	tail []Extent
 	// leaderEpoch and cleaning describe the replica when the chain was begun, or last reached its high watermark.
 	leaderEpoch int32
 	cleaning    Cleaning
@@ -175,6 +177,10 @@ func (t *track) observe(n *Note) {
 	if mayUndoCleaning && t.rebase != nil && t.rebase.needsLater {
 		t.rebase = nil
 	}
+	tail := t.main.tail
+	if n.LeaderEpoch != t.LeaderEpoch {
+		tail = nil
+	}
 	t.note, t.LeaderEpoch, t.HighWatermark = n, n.LeaderEpoch, n.End
 	// After an unclean election or a power cut, the log may have other records at offsets that the backup has.
 	extents := t.main.extents
@@ -192,12 +198,18 @@ func (t *track) observe(n *Note) {
 	// take an upload from after the cut, whose transactions may have ended in another way.
 	// If it left them out, a group whose commit was undone with the deletion would skip them.
 	isDeletionUndone := n.Start < t.LogStart
+	if isDeletionUndone && len(extents) > 0 && !t.main.needsLater { // A kill is enough for that, so it must not cost a whole copy.
+		tail = extents[1:] // The first one may begin within a batch.
+	}
 	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil || isDeletionUndone || mayUndoCleaning && t.main.needsLater {
 		t.begin(n)
 	} else {
 		// A new leader may have more on its disk. The backup does not fetch again what is tiered.
 		t.Start = max(t.Start, n.Start)
 		t.main.extents = extents[sort.Search(len(extents), func(i int) bool { return extents[i].End > t.Start }):]
+	}
+	if t.main.tail = nil; len(tail) > 0 && n.Compaction == nil && t.end() < tail[0].Base && endOf(tail, 0) <= n.End {
+		t.main.tail = tail
 	}
 	if t.LogStart, t.Tiered, t.LeftOut = n.LogStart, n.Tiered, n.LeftOut; !n.Tiered {
 		t.LogStart = t.Start
@@ -241,7 +253,11 @@ func (t *track) noteProgress(hasCleanerPassed bool) {
 }
 
 func (t *track) job(kind JobKind, from int64) Job {
-	return Job{ID: t.at.ID, Topic: t.at.Topic, LeaderEpoch: t.LeaderEpoch, From: from, To: t.HighWatermark, Kind: kind}
+	to := t.HighWatermark
+	if len(t.main.tail) > 0 {
+		to = t.main.tail[0].Base
+	}
+	return Job{ID: t.at.ID, Topic: t.at.Topic, LeaderEpoch: t.LeaderEpoch, From: from, To: to, Kind: kind}
 }
 
 // noting returns the tracks with a note, in the order of their ids.
@@ -341,6 +357,9 @@ func (c *chain) extend(n *Note, r Result) bool {
 		c.needsLater = true
 	}
 	c.extents = slices.Concat(c.extents, r.Extents)
+	if len(c.tail) > 0 && c.tail[0].Base == endOf(c.extents, -1) {
+		c.extents, c.tail = slices.Concat(c.extents, c.tail), nil
+	}
 	return true
 }
 
@@ -356,10 +375,12 @@ func (c *Catalog) Cut() *Cut {
 		if p.End() != p.HighWatermark {
 			cut.Trouble = cmp.Or(cut.Trouble, "the upload has not caught up yet")
 		}
+		pending := t.main.tail
 		if t.rebase != nil {
-			for _, e := range t.rebase.extents {
-				cut.Pending = append(cut.Pending, e.Pack)
-			}
+			pending = slices.Concat(pending, t.rebase.extents)
+		}
+		for _, e := range pending {
+			cut.Pending = append(cut.Pending, e.Pack)
 		}
 	}
 	slices.Sort(cut.Pending)

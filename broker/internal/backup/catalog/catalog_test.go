@@ -252,3 +252,29 @@ func TestCutHasRecordsWhoseDeletionWasUndone(t *testing.T) {
 		t.Errorf("the cut is %+v", cut)
 	}
 }
+
+func TestOnlyReturnedRecordsAreUploadedAgain(t *testing.T) {
+	for name, tc := range map[string]struct {
+		next   Note
+		wantTo int64
+	}{
+		"the same leader":          {Note{LeaderEpoch: 1, End: 30}, 20},
+		"they are deleted again":   {Note{LeaderEpoch: 1, LogStart: 10, Start: 10, End: 30}, 20},
+		"more are deleted":         {Note{LeaderEpoch: 1, LogStart: 25, Start: 25, End: 30}, 30},
+		"another leader":           {Note{LeaderEpoch: 2, End: 30}, 30},
+		"the log is compacted now": {Note{LeaderEpoch: 1, End: 30, Compaction: &Compaction{}}, 30},
+	} {
+		c := New(nil)
+		round(c, noon, Note{LogStart: 10, Start: 10, End: 20}, Cleaning{})
+		round(c, noon, Note{LogStart: 10, Start: 10, End: 30}, Cleaning{})
+		// This round uploads nothing.
+		c.Observe(noon, []Expected{{ID: partition, Leader: 1, LeaderEpoch: 1}}, map[ID]*Note{partition: {LeaderEpoch: 1, End: 30}}, "")
+		if !c.Packs()["p"] {
+			t.Errorf("%s: the pack of the later records may be deleted", name)
+		}
+		job, cut := round(c, noon, tc.next, Cleaning{})
+		if p := cut.Partitions[partition]; job.To != tc.wantTo || p.Start != tc.next.Start || p.End() != 30 || cut.Trouble != "" {
+			t.Errorf("%s: the job is %+v, and the cut %+v", name, job, cut)
+		}
+	}
+}

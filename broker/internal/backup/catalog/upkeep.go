@@ -135,6 +135,9 @@ func (c *Catalog) DropLost(inv Inventory) []string {
 		if t.rebase != nil && slices.ContainsFunc(t.rebase.extents, isLost) {
 			t.rebase = nil
 		}
+		if slices.ContainsFunc(t.main.tail, isLost) {
+			t.main.tail = nil
+		}
 		if i := slices.IndexFunc(t.main.extents, isLost); i >= 0 {
 			lost[t.main.extents[i].Pack] = true
 			t.main, t.rebase, t.note = chain{extents: t.main.extents[:i], unfinished: true, needsLater: true, leaderEpoch: -1}, nil, nil
