@@ -162,7 +162,7 @@ func (a *actor) newKeeper(g *generation, broker int32) *keeper.Keeper {
 				return nil, errFault
 			}
 			s := g.source(broker)
-			s.Retention, s.IsUnclean = a.policy.Retention, a.isCompacted
+			s.Retention = a.policy.Retention
 			return s, nil
 		},
 		Work:   func(_ context.Context, work func() error) error { return work() },
@@ -182,7 +182,6 @@ func (s *sim) startBroker(g *generation, broker int32) {
 		for {
 			a.sleep(500 + a.random.Int64N(6000))
 			source := g.source(broker)
-			source.IsUnclean = s.isCompacted // Otherwise an overruled replica looks like one that lacks a compacted epoch.
 			if a.sometimes(20, "an old mode") {
 				source.Mode = columns.ModeRaw
 			}
@@ -224,9 +223,9 @@ func (g *generation) source(broker int32) *keeper.Source {
 	for b, logs := range g.leads {
 		for p, l := range logs {
 			if l != nil && int32(b) == broker {
-				s.Leaders = append(s.Leaders, keeper.Leader{Partition: int32(p), Broker: broker, Epoch: l.epoch})
+				s.Leaders = append(s.Leaders, keeper.Leader{Partition: int32(p), Broker: broker, Epoch: l.epoch, UncleanEpoch: l.uncleanEpoch})
 			} else if l == g.logs[p] && g.leads[broker][p] == nil {
-				s.Others = append(s.Others, keeper.Leader{Partition: int32(p), Broker: int32(b), Epoch: l.epoch})
+				s.Others = append(s.Others, keeper.Leader{Partition: int32(p), Broker: int32(b), Epoch: l.epoch, UncleanEpoch: l.uncleanEpoch})
 			}
 		}
 	}

@@ -70,6 +70,8 @@ type simLog struct {
 	start   int64
 	epoch   int32
 
+	uncleanEpoch int32 // See keeper.Leader.
+
 	// The high watermark is behind lowCount batches until lowUntil, as after a restart with too few replicas.
 	lowCount int
 	lowUntil int64
@@ -102,7 +104,7 @@ func (s *sim) elect(g *generation, p int, broker int32, lost int) {
 				l.start = s.random.Int64N(l.start + 1)
 			}
 		}
-		g.overruled[p] = g.logs[p]
+		g.overruled[p], l.uncleanEpoch = g.logs[p], l.epoch
 		s.branch(p, &l)
 		s.replaceLostMarker(&l)
 	}
