@@ -190,6 +190,8 @@ func (r *runner) disconnect() {
 }
 
 func (r *runner) run() {
+	// After a power cut, only the memory of the leaders knows that records may be lost. A source that hangs must not delay that news.
+	r.work(r.finish, "cluster")
 	for r.life.Err() == nil {
 		began := time.Now()
 		r.work(func(ctx context.Context) error { return r.lookIfNeeded(ctx) }, "source")
