@@ -24,23 +24,25 @@ type sim struct {
 	*world
 	oracle
 
-	seed           uint64
-	rng            *rand.Rand
-	source, target *cluster
-	partitions     []client.TopicPartition
-	isFlushed      bool // Both clusters sync each record.
-	hasBuckets     bool
-	tookOverAt     time.Time // Since then the source has not been a mirror.
-	mirroredAt     time.Time // Since then the target has been a mirror.
-	beganAt        time.Time // Since then both clusters have had the first topics.
-	fullUntil      time.Time // Disks of the target were full until then.
-	fullNodes      []*node
-	pipeline       pipeline
-	values         int      // Counts the records, so that each has its own value.
-	purged         [2]int64 // How far the partitions of the topic in were deleted.
-	late           []func() // Each releases requests that were held back.
-	steps          []string
-	counts         map[string]int
+	seed            uint64
+	rng             *rand.Rand
+	source, target  *cluster
+	partitions      []client.TopicPartition
+	isFlushed       bool // Both clusters sync each record.
+	hasBuckets      bool
+	tookOverAt      time.Time // Since then the source has not been a mirror.
+	mirroredAt      time.Time // Since then the target has been a mirror.
+	trialEndedAt    time.Time
+	mayHaveOldTrial bool      // A restore of the target has gone back to before trialEndedAt.
+	beganAt         time.Time // Since then both clusters have had the first topics.
+	fullUntil       time.Time // Disks of the target were full until then.
+	fullNodes       []*node
+	pipeline        pipeline
+	values          int      // Counts the records, so that each has its own value.
+	purged          [2]int64 // How far the partitions of the topic in were deleted.
+	late            []func() // Each releases requests that were held back.
+	steps           []string
+	counts          map[string]int
 }
 
 const tombstoneTime = 8 * time.Second

@@ -62,7 +62,7 @@ func (s *sim) restoreTarget() {
 	s.note("the mirror is restored")
 	s.loseAndRestore(s.target)
 	clear(s.ends)
-	s.mayHaveMissed = true
+	s.mayHaveMissed, s.mayHaveOldTrial = true, s.mayHaveOldTrial || cut.Before(s.trialEndedAt)
 	if cut.Before(s.settledAt) { // The cut has all that was allowed then.
 		s.onTargetLoss()
 		s.settledAt = cut

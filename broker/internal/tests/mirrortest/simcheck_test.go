@@ -237,6 +237,7 @@ func (s *sim) settle() {
 		if err := s.recopyStopped(); err != nil {
 			return err
 		}
+		s.deleteRestoredTrial()
 		return s.compareEnds()
 	})
 	s.histories, s.settledAt = []history{s.current()}, time.Now()

@@ -294,6 +294,7 @@ func (s *sim) drain() {
 func (s *sim) tryPipelineHere() {
 	s.settle()
 	s.note("a trial")
+	s.mayHaveOldTrial = false
 	for index, offset := range s.source.offsetsIn() {
 		s.await(func() error {
 			return s.target.tryCommit(pipelineGroup, "in", int32(index), kadm.Offset{At: offset + 1 + s.rng.Int64N(3), LeaderEpoch: -1})
@@ -324,4 +325,14 @@ func (s *sim) tryPipelineHere() {
 		crash()
 	}
 	s.settle()
+	s.trialEndedAt = time.Now()
+}
+
+// deleteRestoredTrial does what the status says if a restore has brought a trial back, and the mirror has got a new link since.
+// The mirror then cannot tell the trial from a group that has moved, so it must name the dispute.
+func (s *sim) deleteRestoredTrial() {
+	if s.mayHaveOldTrial && s.mirroredAt.After(s.trialEndedAt) && strings.Contains(fmt.Sprint(s.target.status(s.source.name).Notes), "do not continue") {
+		_, err := s.target.cl.DeleteGroup(s.ctx(), pipelineGroup)
+		s.note("a restored trial is deleted", err)
+	}
 }
