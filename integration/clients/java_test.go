@@ -92,7 +92,7 @@ func startJavaProcess(t testing.TB, line func(string), class string, args ...str
 	t.Helper()
 	java := []string{
 		"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
-		"-Dlog4j2.configurationFile=../compat/apache/log4j2-tools.properties", "-cp", requireJava(t), class,
+		"-Dlog4j2.configurationFile=" + integration.RepoPath("compat/apache/log4j2-tools.properties"), "-cp", requireJava(t), class,
 	}
 	p := &javaProcess{name: class, cmd: exec.Command("java", append(java, args...)...), exited: make(chan error, 1)}
 	p.cmd.Stderr = &p.stderr

@@ -83,6 +83,10 @@ func TestJavaPatternRefused(t *testing.T) {
 	if !m.wasRejected() {
 		t.Errorf("the member was not told that its expression is none; it wrote\n%s", m.program.stderr.String())
 	}
+	// The client also logs an error. Without its settings, log4j would put that among the lines that the tests parse.
+	for _, line := range g.bad {
+		t.Errorf("the member wrote %q to its standard output", line)
+	}
 }
 
 // consumedRecord is a record that a group member has consumed.
