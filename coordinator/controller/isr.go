@@ -67,6 +67,9 @@ func (s *Shard) validateAndBuildISRChange(broker int32, t *Topic, rp *kmsg.Alter
 	r := c.toRecord()
 	after := p
 	if r != nil {
+		if epoch, _ := logreport.LossEpoch.Get(&rp.UnknownTags); p.lossEpoch < epoch && epoch <= p.LeaderEpoch {
+			r.LossEpoch = epoch
+		}
 		var err error
 		if after, err = p.copyAndApplyChange(r); err != nil {
 			panic("BUG: " + err.Error())

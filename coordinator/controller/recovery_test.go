@@ -495,12 +495,16 @@ func TestWinnerIsToldThatNothingIsLost(t *testing.T) {
 		c.report(1, logOf(5, 0, 0), func(r *logreport.Report) { r.Whole = true })
 		c.report(3, logOf(tc.lastEnd, 0, 0), func(r *logreport.Report) { r.Whole = tc.isWhole })
 		c.electUncleanly(1)
+		elected := c.partition("t", 0).LeaderEpoch
 		if c.expectLeader(1, name); c.partition("t", 0).IsLossless() != tc.want {
 			t.Errorf("if %s, the partition is %+v", name, c.partition("t", 0))
 		}
 		c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
 		if c.heartbeat(1); c.partitionInSnapshot().IsLossless() != tc.want {
 			t.Errorf("if %s, and is elected again, the partition is %+v", name, c.partition("t", 0))
+		}
+		if got := c.partitionInSnapshot().LossEpoch(); got != map[bool]int32{false: elected}[tc.want] {
+			t.Errorf("if %s in epoch %d, the epoch of the last loss is %d", name, elected, got)
 		}
 	}
 }

@@ -199,6 +199,7 @@ func (mr *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) er
 		Directories: dirs, ELR: nilIfEmpty(r.ELR), LastKnownELR: nilIfEmpty(r.LastKnownELR),
 		Leader: r.Leader, LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch,
 		Recovering: r.LeaderRecoveryState == metadata.Recovering, isLossless: r.Lossless, uncleanEpoch: r.LeaderEpoch - r.CleanEpochs,
+		lossEpoch: r.LossEpoch,
 	}
 	p.shareLists(t)
 	mr.setPartition(t, p)
@@ -270,6 +271,10 @@ func (p *Partition) copyAndApplyChange(r *metadata.PartitionChangeRecord) (*Part
 	}
 	if n.Recovering {
 		n.uncleanEpoch = n.LeaderEpoch
+	}
+	n.lossEpoch = max(n.lossEpoch, r.LossEpoch)
+	if r.Leader >= 0 && n.Recovering && !r.Lossless && !p.MayBeComplete(r.Leader) {
+		n.lossEpoch = n.LeaderEpoch
 	}
 	var err error
 	n.Directories, err = replicaDirsOrDefault(n.Directories, len(n.Replicas))

@@ -40,6 +40,7 @@ type Partition struct {
 	departures []departure // Of the replicas that are neither in sync nor eligible, as far as they are known.
 	// uncleanEpoch can differ between nodes; see LastUncleanEpoch.
 	uncleanEpoch int32
+	lossEpoch    int32
 }
 
 // IsLossless reports whether the last election was unclean only by its form, because the controller has seen that the
@@ -49,6 +50,16 @@ func (p *Partition) IsLossless() bool { return p.isLossless }
 // LastUncleanEpoch returns the newest leader epoch whose leader may have lacked committed records, or 0. A snapshot of
 // Apache Kafka or of release 0.2.0 does not tell that, so the leader epoch that it has counts as such.
 func (p *Partition) LastUncleanEpoch() int32 { return p.uncleanEpoch }
+
+// LossEpoch returns the newest leader epoch that is known to have begun after a possible loss, or 0: its leader was not known
+// to be complete, or has reported a loss itself. Unlike LastUncleanEpoch, it is never a guess. A snapshot of Apache Kafka or
+// of release 0.2.0 forgets it.
+func (p *Partition) LossEpoch() int32 { return p.lossEpoch }
+
+// MayBeComplete reports whether a replica has had all committed records when it last ran, as far as the metadata knows.
+func (p *Partition) MayBeComplete(id int32) bool {
+	return slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) || slices.Contains(p.LastKnownELR, id)
+}
 
 // Endpoint is the address of one listener of a node.
 type Endpoint struct {

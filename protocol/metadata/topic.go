@@ -67,6 +67,7 @@ type PartitionRecord struct {
 	// is Moldau's own. Apache Kafka and release 0.2.0 skip it, and leave it out of their snapshots.
 	CleanEpochs int32 `json:",omitzero"`
 	Lossless    bool  `json:",omitzero"` // As in PartitionChangeRecord.
+	LossEpoch   int32 `json:",omitzero"` // As in PartitionChangeRecord.
 }
 
 // RecordType implements Record.
@@ -88,6 +89,7 @@ func (r *PartitionRecord) fields(c *wire.Codec) {
 		wire.Tag(1, r.ELR != nil, func() { c.NullableInt32s(&r.ELR) }).Since(2),
 		wire.Tag(2, r.LastKnownELR != nil, func() { c.NullableInt32s(&r.LastKnownELR) }).Since(2),
 		wire.Tag(tagged.CleanEpochs, r.CleanEpochs != 0, func() { c.Int32(&r.CleanEpochs) }),
+		wire.Tag(tagged.LossEpoch, r.LossEpoch != 0, func() { c.Int32(&r.LossEpoch) }),
 		wire.Tag(tagged.Lossless, r.Lossless, func() { c.Bool(&r.Lossless) }),
 	)
 }
@@ -111,6 +113,8 @@ type PartitionChangeRecord struct {
 	Directories         [][16]byte
 	// Lossless says that the new Leader, if any, has all committed records, although it is recovering. The field is Moldau's own.
 	Lossless bool `json:",omitzero"`
+	// LossEpoch is a leader epoch whose leader may have lacked committed records, or 0. The field is Moldau's own.
+	LossEpoch int32 `json:",omitzero"`
 }
 
 // NewPartitionChangeRecord returns a record without any change yet.
@@ -146,6 +150,7 @@ func (r *PartitionChangeRecord) fields(c *wire.Codec) {
 		wire.Tag(6, r.ELR != nil, func() { c.NullableInt32s(&r.ELR) }).Since(2),
 		wire.Tag(7, r.LastKnownELR != nil, func() { c.NullableInt32s(&r.LastKnownELR) }).Since(2),
 		wire.Tag(8, r.Directories != nil, func() { c.NullableUUIDs(&r.Directories) }).Since(1),
+		wire.Tag(tagged.LossEpoch, r.LossEpoch != 0, func() { c.Int32(&r.LossEpoch) }),
 		wire.Tag(tagged.Lossless, r.Lossless, func() { c.Bool(&r.Lossless) }),
 	)
 }

@@ -34,5 +34,6 @@ const (
 	RestartRequest   = 0x4d52 // AssignReplicasToDirs; package logreport.
 	CleanEpochs      = 0x4d43 // PartitionRecord of the metadata log.
 	Lossless         = 0x4d4c // PartitionRecord and PartitionChangeRecord of the metadata log.
+	LossEpoch        = 0x4d45 // A partition of AlterPartition, and the same two records; package logreport.
 	TxnInquiry       = 0x4d54 // ListTransactions; a leader asks the coordinators about open transactions.
 )

@@ -19,6 +19,31 @@ type Loss struct {
 // LastLoss returns the last loss that this replica has noticed as the leader since the broker started, or nil.
 func (p *Partition) LastLoss() *Loss { return p.loss.Load() }
 
+// LossEpoch returns the last leader epoch that has begun after a possible loss, under any leader, or 0.
+func (p *Partition) LossEpoch() int32 {
+	if own := p.LastLoss(); own != nil {
+		return max(own.Epoch, p.storedLossEpoch.Load())
+	}
+	return p.storedLossEpoch.Load()
+}
+
+// endsAtOwnLoss reports whether the log has got no record since LastLoss.
+func (p *Partition) endsAtOwnLoss() bool {
+	loss := p.LastLoss()
+	return loss != nil && loss.End == p.LogEndOffset()
+}
+
+// isBeforeLoss reports whether the record at an offset is older than the last loss that the metadata knows. The leader of
+// that time may have ended before it dealt with the loss.
+func (p *Partition) isBeforeLoss(offset int64) bool {
+	loss := p.storedLossEpoch.Load()
+	if loss == 0 {
+		return false
+	}
+	epoch := p.log.EpochForOffset(offset)
+	return epoch >= 0 && epoch < loss
+}
+
 // mayHaveLostAtStart reports whether a log that the start has opened may be shorter than it was.
 func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
 	// The present setting counts too, because Apache Kafka and release 0.2.0 do not update the stored one.
@@ -28,9 +53,10 @@ func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
 
 // noteRole must be called before the replica gets its next role. was is nil for the first.
 func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
+	p.storedLossEpoch.Store(next.LossEpoch())
 	switch {
 	case next.Leader == node && (was == nil || was.Leader != node || was.LeaderEpoch != next.LeaderEpoch):
-		wasComplete := was != nil && slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node) && !mayHaveMissedCommits(node, was, next)
+		wasComplete := was != nil && was.MayBeComplete(node) && !mayHaveMissedCommits(node, was, next)
 		if p.mayBeShort.Load() && !joinsAsLeader(node, was, next) || next.Recovering && !wasComplete && !next.IsLossless() {
 			p.leadsAfterLoss.Store(true)
 		}
@@ -47,7 +73,7 @@ func joinsAsLeader(node int32, was, next *controller.Partition) bool {
 		return false
 	}
 	// An eligible replica can be elected without that, but is then alone in the ISR.
-	return len(next.ISR) > 1 || !slices.Contains(slices.Concat(was.ELR, was.LastKnownELR), node)
+	return len(next.ISR) > 1 || !was.MayBeComplete(node)
 }
 
 // mayHaveMissedCommits reports whether another leader may have committed records without this node between two images. A
@@ -69,7 +95,7 @@ func (m *Manager) forgetPowerCutIfSettled(d *logdir.Dir) {
 		return
 	}
 	for p := range m.Partitions() { // A replica may have moved to another directory.
-		if p.mayBeShort.Load() || p.leadsAfterLoss.Load() {
+		if p.mayBeShort.Load() || p.leadsAfterLoss.Load() || p.hasUnstoredDoubts() {
 			return
 		}
 	}

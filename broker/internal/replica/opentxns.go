@@ -104,11 +104,19 @@ func (p *Partition) joinTxnLeadersLocked() {
 func (p *Partition) inheritTxnsLocked(afterLoss bool) {
 	for _, t := range p.openTxns() {
 		p.joinTxnLeadersLocked()
-		if afterLoss {
+		if afterLoss || p.isBeforeLoss(t.First) {
 			p.owner.txns.Doubt(t)
 		}
 		p.opt.txnLeaders.urgent.Store(true) // There may also be doubts from an earlier epoch.
 	}
+}
+
+// hasUnstoredDoubts reports whether a transaction from before a loss is still open, and the metadata lacks that loss. It
+// gets it only with the next change of the ISR.
+func (p *Partition) hasUnstoredDoubts() bool {
+	loss := p.LastLoss()
+	return loss != nil && loss.Epoch > p.storedLossEpoch.Load() &&
+		slices.ContainsFunc(p.openTxns(), func(t state.OpenTxn) bool { return t.First < loss.End })
 }
 
 // doubtDamagedTxnsLocked runs before the holes in a range are given up. It makes the coordinators decide about the transactions

@@ -58,6 +58,8 @@ type Partition struct {
 	mayBeShort     atomic.Bool
 	leadsAfterLoss atomic.Bool
 	loss           atomic.Pointer[Loss]
+	// storedLossEpoch is controller.Partition.LossEpoch.
+	storedLossEpoch atomic.Int32
 
 	unreadable   atomic.Bool // A read has failed as if files were cut or deleted.
 	repairing    atomic.Bool // A goroutine is in Repair or Compare, and owns repairFailed.
@@ -263,7 +265,9 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	}
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
-		p.opt.Propose(p, *eff.Propose)
+		change := *eff.Propose
+		change.LossEpoch = p.LossEpoch()
+		p.opt.Propose(p, change)
 	}
 	if (p.updateSlowedLocked(now) || eff.Fetch) && p.opt.Fetch != nil {
 		p.opt.Fetch(p)

@@ -71,8 +71,8 @@ func (l *coordinatorLog) buildAndAppendBatch(now time.Time, recs []coordinator.R
 // are in sync.
 func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (base int64, err error) {
 	o.Acks, o.Origin = AcksAll, producer.Coordinator
-	if l.MayLackCommits() {
-		// Only this leader knows of the loss. The first record after it must be in the log before another replica can lead.
+	if l.p.endsAtOwnLoss() {
+		// The metadata may lack the loss. The first record after it must be in the log before another replica can lead.
 		o.Acks = AcksLeader
 	}
 	a, err := l.p.append(now, b, o, l.epoch)
@@ -89,8 +89,7 @@ func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (
 
 // MayLackCommits implements coordinator.LossReporter.
 func (l *coordinatorLog) MayLackCommits() bool {
-	loss := l.p.LastLoss()
-	return loss != nil && loss.End == l.p.LogEndOffset()
+	return l.p.endsAtOwnLoss() || l.p.isBeforeLoss(l.p.LogEndOffset()-1)
 }
 
 // toCoordinatorError converts a replica's error for package coordinator. The result wraps

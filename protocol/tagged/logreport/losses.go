@@ -10,6 +10,10 @@ import (
 // replica has any more. docs/internals/adr/0013-scrub-and-repair.md has the reasons.
 const Losses tagged.Field[[]PartitionLoss] = tagged.LossReport
 
+// LossEpoch is a field of a partition in an AlterPartition request: the last leader epoch that the leader began although it may
+// have lacked committed records. So the metadata has that epoch before another replica is in sync, and can lead.
+const LossEpoch tagged.Field[int32] = tagged.LossEpoch
+
 // Loss is the offsets [From, To) of records that were given up as damaged. It may also cover intact records.
 type Loss struct {
 	From int64 `json:"from"`

@@ -118,7 +118,7 @@ type Partition struct {
 	FollowerStart int64 `json:"follower_start,omitempty"`
 	// CompactedEnd is the offset up to which this replica has compacted its log, or 0.
 	CompactedEnd int64 `json:"compacted_end,omitempty"`
-	// LossEpoch is one more than the leader epoch in which this replica has last found that it may lack committed records, or 0.
+	// LossEpoch is one more than the leader epoch in which a leader has last found that it may lack committed records, or 0.
 	LossEpoch int32 `json:"loss_epoch,omitempty"`
 	// SourceEnd is the newest high watermark that the source has told.
 	SourceEnd int64 `json:"source_end"`

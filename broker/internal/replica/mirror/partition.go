@@ -330,8 +330,11 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	r.MissedFrom, r.MissedTo = p.log.Missed()
 	s.Describe(now, log, &r)
 	r.WaitsForBucket = p.mu.lacksBucket && r.Reason == mirrorstate.Waiting
-	if loss := p.log.Partition.LastLoss(); loss != nil {
-		r.LossEpoch, r.MayBeShort = loss.Epoch+1, r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since)
+	if p.log.Partition.LastLoss() != nil {
+		r.MayBeShort = r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since)
+	}
+	if epoch := p.log.Partition.LossEpoch(); epoch > 0 || p.log.Partition.LastLoss() != nil {
+		r.LossEpoch = epoch + 1
 	}
 	if err := p.log.CheckNoOwnTxn(); err != nil {
 		// An operator saves the records of a diverged partition, and a consumer would stop at the transaction.

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // LeaderReplica is the leader replica of a partition. *replica.Partition implements it.
@@ -182,6 +183,9 @@ func (p *ISRChangeSender) buildRequest(batch []partitionISRChange) *kmsg.AlterPa
 		}
 		rp := kmsg.NewAlterPartitionRequestTopicPartition()
 		rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = b.Index(), b.LeaderEpoch, b.PartitionEpoch
+		if b.LossEpoch > 0 {
+			logreport.LossEpoch.Put(&rp.UnknownTags, b.LossEpoch)
+		}
 		for _, m := range b.ISR {
 			member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 			member.BrokerID, member.BrokerEpoch = m.ID, m.BrokerEpoch

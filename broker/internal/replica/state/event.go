@@ -323,6 +323,7 @@ type ISRProposal struct {
 	LeaderEpoch    int32
 	PartitionEpoch int32
 	ISR            []ISRMember
+	LossEpoch      int32 // The caller sets it; see logreport.LossEpoch.
 }
 
 // ISRMember is a replica of a proposed ISR.

@@ -193,6 +193,7 @@ func (p *process) proposeISR(r *replica.Partition, change state.ISRProposal) {
 		p.w.checkISRProposal(k, change)
 	}
 	rp := kmsg.AlterPartitionRequestTopicPartition{LeaderEpoch: change.LeaderEpoch, PartitionEpoch: change.PartitionEpoch}
+	logreport.LossEpoch.Put(&rp.UnknownTags, change.LossEpoch)
 	for _, m := range change.ISR {
 		if isr := r.LeaderAndISR().ISR; p.w.onJoin != nil && isr != nil && !slices.Contains(isr, m.ID) {
 			p.w.onJoin(partitionIndexOf(r), p.id, m.ID)
