@@ -77,7 +77,10 @@ type loader struct {
 func (l *loader) loadDir(ctx context.Context, i int, d *logdir.Dir) error {
 	expected := d.Store.ExpectedLogEnds()
 	var strays sync.Map
-	notePowerCut := sync.OnceFunc(d.NotePowerCut) // A directory without logs has lost nothing.
+	notePowerCut := sync.OnceFunc(d.NotePowerCut) // A new directory has lost nothing.
+	if _, wasUsed := d.Store.LastStart(); wasUsed {
+		notePowerCut() // It may have taken the folders of all logs.
+	}
 	err := d.Store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.PartitionDirAction) {
 		notePowerCut()
 		t, ok := l.topicOf(topic, id)

@@ -14,8 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -467,6 +469,32 @@ func TestLostEndIsNamedAfterAnotherRestart(t *testing.T) {
 		sleep(10 * time.Minute) // The broker forgets the power cut.
 		b.stop()
 		b.start().expectWarningAfterLoss(a, "newest copied records")
+	})
+}
+
+// The coordinator of mirrors is away for as long as the leader runs that has lost the record. The log is so new that
+// its replicas lose the whole folder, and have no other.
+func TestLostEndIsNamedByALaterLeader(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1)
+		b := w.start("b", 3).mirror("a")
+		b.awaitSame(a, "t")
+		_, err := b.cl.Reassign(b.ctx(), map[client.TopicPartition][]int32{{Topic: "t"}: {1, 2}, {Topic: config.MirrorsTopic}: {3}}, true)
+		w.must(err)
+		sleep(10 * time.Second)
+		a.produce("t", "k=lost")
+		b.awaitSame(a, "t")
+		a.kill()
+		b.cutPower()
+		all := b.nodes
+		b.nodes = all[:2]
+		b.start()
+		sleep(10 * time.Minute) // The brokers forget the power cut.
+		b.awaitRecords("t", committed, "")
+		b.stop()
+		b.nodes = all
+		b.start().expectWarningAfterLoss(a, "t-0 may have lost their newest copied records")
 	})
 }
 
