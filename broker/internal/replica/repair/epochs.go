@@ -84,6 +84,26 @@ func (a *attempt) hasHiddenEpoch(b batch.Batch) bool {
 	return b.LeaderEpoch() > a.Log.EpochForOffset(b.BaseOffset())
 }
 
+// agreesBeforeHole reports whether the source has our records up to the hole with an offset, as far as its log, which begins at
+// start, can show that. A batch of a hidden epoch would otherwise make our earlier records pass for those of that epoch's leader.
+func (s *source) agreesBeforeHole(offset, start int64) bool {
+	for _, h := range slices.Backward(s.Holes) { // Only an intact batch has a true epoch.
+		if h.From <= offset && offset <= h.To {
+			offset = h.From
+		}
+	}
+	epoch := s.Log.EpochForOffset(offset - 1)
+	if epoch < 0 || offset < start {
+		return true
+	}
+	if s.comparedTo != offset {
+		status := s.Ask(Request{s.id, offset, epoch}).Status
+		s.result.Unanswered = s.result.Unanswered || status == Silent
+		s.agrees, s.comparedTo = status == Served || status == Damaged, offset
+	}
+	return s.agrees
+}
+
 // beginsHole reports whether the damaged bytes begin with the header of b, which proves that b is ours. If two neighbors have their
 // epochs in the wrong order, a scan may blame the intact one, and a start then believes the epoch of the other.
 func (a *attempt) beginsHole(b batch.Batch) bool {

@@ -34,6 +34,48 @@ func TestHoleThatHidesAnEpoch(t *testing.T) {
 	}
 }
 
+// The hole could hide epoch 2, but the replica that has committed epoch 2 has other records before it. With its batch in the
+// hole, our log would seem to agree with that replica up to there.
+func TestHoleIsNotFilledFromAnotherHistory(t *testing.T) {
+	for _, compact := range []bool{false, true} {
+		all := newReplicas(t, 2, compact)
+		own, leader := all[0], all[1]
+		for _, r := range all {
+			r.add(1, false, "a=1")
+		}
+		own.add(1, false, "b=diverged")
+		own.add(1, false, "c=damaged")
+		own.add(3, false, "d=diverged")
+		own.harm(Range{2, 3})
+		leader.add(2, false, "e=committed")
+		leader.add(2, false, "f=committed")
+		leader.SetHighWatermark(3)
+		if got := own.repairFrom(leader); got.Filled != 0 || !got.LeaderDiffers {
+			t.Errorf("compacted: %t: got %+v and epoch %d", compact, got, own.EpochForOffset(2))
+		}
+	}
+}
+
+// An unclean election has overruled what the first of the other replicas has committed in epoch 2.
+func TestProvenBatchGoesBeforeOneOfAHiddenEpoch(t *testing.T) {
+	all := newReplicas(t, 3, false)
+	own, overruled, leader := all[0], all[1], all[2]
+	for _, r := range all {
+		r.add(1, false, "a=1")
+	}
+	for _, r := range []testReplica{own, leader} {
+		r.add(1, false, "b=ours")
+		r.add(3, false, "c=3")
+	}
+	own.harm(Range{1, 2})
+	overruled.add(2, false, "b=overruled")
+	overruled.SetHighWatermark(2)
+	own.repairAs(2, overruled, leader)
+	if own.SetHighWatermark(3); own.table()["b"] != "ours" {
+		t.Errorf("the log has %v", own.table())
+	}
+}
+
 // Nothing intact follows the hole at once, so the epoch at its end is only the one before it.
 func TestHiddenEpochWithoutAnIntactNeighbor(t *testing.T) {
 	for name, tc := range map[string]struct {

@@ -154,8 +154,11 @@ func (a *attempt) fits(b batch.Batch, rest Range) bool {
 // takeFromAny finds a batch of a log that is not compacted. A gap at another replica means that it has given the records
 // up, and says nothing about the third.
 func (a *attempt) takeFromAny(offset int64, rest Range, epoch int32) (p piece) {
+	var guess sight
 	for i, s := range a.sources {
 		switch seen := s.look(offset, epoch, true); {
+		case seen.batch != nil && a.fits(seen.batch, rest) && s.differs && a.hasHiddenEpoch(seen.batch):
+			guess = seen // An unclean election may have overruled it, so a proven batch goes first.
 		case seen.batch != nil && a.fits(seen.batch, rest):
 			a.sources[0], a.sources[i] = s, a.sources[0] // It probably has the next batch, too.
 			return piece{seen, true}
@@ -164,6 +167,9 @@ func (a *attempt) takeFromAny(offset int64, rest Range, epoch int32) (p piece) {
 		case seen.until > 0 && (p.until == 0 || seen.until < p.until):
 			p.until = seen.until
 		}
+	}
+	if guess.batch != nil {
+		return piece{guess, true}
 	}
 	return p
 }

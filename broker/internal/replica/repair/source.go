@@ -53,6 +53,10 @@ type source struct {
 	batches []batch.Batch // Checked, and known to belong to our log.
 	until   int64         // There are no other batches below this offset.
 	silent  bool
+	differs bool // Its last answer came without the proof by our leader epoch.
+	// agrees is the result of agreesBeforeHole for the hole that begins at comparedTo.
+	agrees     bool
+	comparedTo int64
 	// After an answer without use, the source is passed over for some steps, and for twice as many after the next.
 	rest, patience int
 
@@ -116,13 +120,18 @@ func (s *source) fetch(offset int64, epoch int32) {
 		a = s.Ask(Request{s.id, offset, -1})
 	}
 	// A hole at the end of our log may hide a later epoch than the request has named.
-	mayBeOurs := func(b batch.Batch) bool { return (differs || s.hasHiddenEpoch(b)) && s.mayHaveEpochOf(b) }
+	mayBeOurs := func(b batch.Batch) bool {
+		if s.hasHiddenEpoch(b) {
+			return s.mayHaveEpochOf(b) && s.agreesBeforeHole(b.BaseOffset(), a.LogStart)
+		}
+		return differs && s.mayHaveEpochOf(b)
+	}
 	isOurs := func(b batch.Batch) bool {
 		isProven := !differs && b.LeaderEpoch() <= epoch
 		isCommitted := b.NextOffset() <= a.HighWatermark // What it has committed is ours, too.
 		return isProven || mayBeOurs(b) && (isCommitted || s.trusts(b)) || s.beginsHole(b)
 	}
-	s.batches, s.until, s.knowsPassed = nil, offset, s.knowsPassed && offset == s.until
+	s.batches, s.until, s.knowsPassed, s.differs = nil, offset, s.knowsPassed && offset == s.until, differs
 	intact := true
 	if a.Status == Served {
 		s.unsettled = s.unsettled || a.HighWatermark == NotSettled
