@@ -154,13 +154,20 @@ func (c *command) handOver(ctx context.Context) error {
 	if err := errors.Join(c.storeTopics(c.Topics), c.storeSpec(spec)); err != nil {
 		return err
 	}
-	return await(ctx, catchUpTime, func() error {
+	err = await(ctx, catchUpTime, func() error {
 		if err := c.readFinalEnds(w, c.askLeaders(ctx, nil, false), links); err != nil {
 			return err
 		}
 		reports, err := c.flush(ctx, catchUpTime) // The markers of the last transactions have come after the new link.
 		return cmp.Or(err, c.readFinalEnds(w, reports, links))
 	})
+	if err != nil {
+		return err
+	}
+	for _, name := range c.Topics {
+		c.topics[name].HandedOverEnds = c.reply.Ends[name]
+	}
+	return c.storeTopics(c.Topics)
 }
 
 // checkSidesHaveNotChanged refuses a request that arrives after a second run has finished. Nothing would end its pause.

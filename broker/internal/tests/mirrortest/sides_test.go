@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
@@ -450,5 +451,35 @@ func TestSecondRestoreKnowsTheIDOfTheFirst(t *testing.T) {
 			w.t.Fatal("the deleted topic is back")
 		}
 		b.awaitText("a", "the source's topic own is a mirror of this cluster")
+	})
+}
+
+// The old side goes back to a copy of its folder from before a deletion, and the new side has removed the tombstone.
+func TestOldSideThatLosesItsEndBecomesStale(t *testing.T) {
+	withMirror(t, 1, compacted, func(a, b *cluster) {
+		const first = "/data/t-0/00000000000000000000.log"
+		a.produce("t", "k=deleted j=kept")
+		old, err := vfs.ReadFile(a.nodes[0].disk, first)
+		a.must(err)
+		a.produce("t", "k")
+		a.compactAway("t", 70*time.Second)
+		a.compactAway("t", 70*time.Second)
+		if got := b.readPartition("t", 0, uncommitted).String(); strings.Contains(got, ":k") {
+			t.Fatalf("the mirror has not been compacted: %s", got)
+		}
+		b.expectVerified("a")
+		_, err = b.try(reverseA)
+		a.must(err)
+		a.kill()
+		disk := a.nodes[0].disk
+		files, err := disk.ReadDir("/data/t-0")
+		a.must(err)
+		for _, f := range files {
+			if f.Name() != "partition.metadata" {
+				a.must(disk.Remove("/data/t-0/" + f.Name()))
+			}
+		}
+		a.must(vfs.WriteFileAtomic(disk, first, old))
+		a.start().awaitReason("b", "t", mirrorstate.Stale, "")
 	})
 }

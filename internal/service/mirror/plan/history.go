@@ -23,6 +23,8 @@ type Topic struct {
 	WasMirror bool `json:"was_mirror,omitempty"`
 	// IsHandedOver is true on the old side while a change of sides has not ended. It may have the only copy of some records.
 	IsHandedOver bool `json:"is_handed_over,omitempty"`
+	// HandedOverEnds has the end of each partition when this side has stopped its producers for a change of sides.
+	HandedOverEnds []int64 `json:"handed_over_ends,omitempty"`
 	// OwnSinceMs is the time after which a commit here is a group's own, or 0 if that is SinceMs. It is later after a
 	// change of sides, and earlier after a restore of the source.
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
@@ -349,10 +351,18 @@ func (t *Topic) History(now time.Time, link config.MirrorLink, source map[string
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(newest.at), 0), newest.end
 	case !was.SyncedAt.IsZero() && was.SyncedEnd <= p.End:
 		h.SyncedAgo, h.SyncedEnd = max(now.Sub(was.SyncedAt), 0), was.SyncedEnd
-	case !link.Adopted: // It was empty then, or had all that the source had.
-		h.SyncedAgo = max(now.Sub(time.UnixMilli(link.SinceMs)), 0)
+	case !link.Adopted && t.endAtLink(p.Index) <= p.End: // It was empty then, or had all that the source had.
+		h.SyncedAgo, h.SyncedEnd = max(now.Sub(time.UnixMilli(link.SinceMs)), 0), t.endAtLink(p.Index)
 	}
 	return h
+}
+
+// endAtLink returns where a partition ended when it became a mirror, unless the link is adopted.
+func (t *Topic) endAtLink(index int32) int64 {
+	if int(index) < len(t.HandedOverEnds) {
+		return t.HandedOverEnds[index]
+	}
+	return 0
 }
 
 // maxSizeHold is how long stuck rounds may keep a topic above its retention.bytes, or keep it from being compacted.
