@@ -27,7 +27,9 @@ func (e *MirrorError) Error() string { return e.Text }
 // Mirror sends a command to the coordinator of mirrors. It looks for the coordinator for at most Client.Timeout, and
 // repeats the command after a failover. The reply may have changes also with a *MirrorError.
 func (cl *Client) Mirror(ctx context.Context, c mirrorstate.Command) (mirrorstate.Reply, error) {
-	to := int32(AnyBroker)
+	const maxFailovers = 3 // A coordinator that cannot store its state ends at each try.
+	to, failovers := int32(AnyBroker), 0
+	var ended error
 	for deadline := time.Now().Add(cl.Timeout); ; {
 		began := time.Now()
 		reply, err := cl.askMirrorCoordinator(ctx, to, c)
@@ -39,11 +41,14 @@ func (cl *Client) Mirror(ctx context.Context, c mirrorstate.Command) (mirrorstat
 		case err == nil && to == AnyBroker && *reply.AskBroker >= 0:
 			to = *reply.AskBroker
 			continue
-		case time.Since(began) > time.Second && err == nil: // The coordinator has worked until its term ended.
-			deadline = time.Now().Add(cl.Timeout)
+		case time.Since(began) > time.Second && err == nil && failovers < maxFailovers: // The coordinator has worked until its term ended.
+			deadline, failovers = time.Now().Add(cl.Timeout), failovers+1
+		}
+		if reply.Error != "" {
+			ended = errors.New(reply.Error)
 		}
 		if to = AnyBroker; time.Now().After(deadline) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
-			return reply, errors.Join(errors.New("the coordinator of mirrors does not answer; `moldau cluster` shows whether its topic __moldau_mirrors has a leader and enough replicas"), err)
+			return reply, errors.Join(errors.New("the coordinator of mirrors does not answer; `moldau cluster` shows whether its topic __moldau_mirrors has a leader, enough replicas and room on its disks"), ended, err)
 		}
 	}
 }

@@ -134,7 +134,7 @@ func (s *service) Serve(ctx context.Context, c mirrorstate.Command) (reply mirro
 	defer cancel()
 	err := s.serve(ctx, c, &reply)
 	if errors.Is(err, errTermEnded) {
-		return mirrorstate.Reply{AskBroker: new(int32(-1))}
+		return mirrorstate.Reply{AskBroker: new(int32(-1)), Error: err.Error()}
 	}
 	if err != nil {
 		_, reply.NotFound = errors.AsType[notFoundError](err)
