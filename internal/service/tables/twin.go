@@ -51,13 +51,17 @@ func (s *service) mayDelete(ctx context.Context) error {
 }
 
 func (s *service) watchForTwin() {
-	token, seen, doubt := rand.Uint64(), map[string]bool{}, 0
+	// A new broker has no twin itself, and must wait until the others can have told it of theirs.
+	token, seen, doubt := rand.Uint64(), map[string]bool{}, quietRounds
 	var signedAt time.Time // Or when there was no table.
 	var stored string      // The prefix of this cluster's objects, if there may be any.
 	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
 		journal, ok := s.node.Metadata().Topic(config.TablesTopic)
 		if pause = tick; ok && s.journal.known() == nil {
 			continue
+		}
+		if !ok || len(s.journal.known()) == 0 {
+			doubt = 0 // A copy from before now has none of the tables to come.
 		}
 		if !ok || !s.ownsTable() {
 			if signedAt = time.Now(); stored == "" {
@@ -95,7 +99,7 @@ func (s *service) watchForTwin() {
 			doubt = quietRounds
 			continue
 		}
-		// If the first round is quiet, no twin has ever run. Whoever deletes an object has stored its own before.
+		// Whoever deletes an object has stored its own before, so a twin leaves no round quiet.
 		if doubt = max(doubt-1, 0); doubt == 0 {
 			clear(seen)
 			if s.twins.aloneAt.Store(&began); s.twins.hasTwin.Swap(false) {

@@ -416,6 +416,42 @@ func TestACopyOfTheDisksDeletesNothing(t *testing.T) {
 	})
 }
 
+// A new broker finds no object of its own. The others need up to two rounds to tell it of their twins.
+func TestNewBrokerWaitsBeforeItDeletes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lake := objectstore.NewMem()
+		n := newBackedUp(t, lake, nil)
+		n.config.Settings = parse("log.dirs=/data listeners=PLAINTEXT://n:9092 moldau.tables.url=" + place)
+		n.config.Tables = func(node broker.TablesAccess) (broker.Tables, error) { // With rounds of a minute.
+			node.Store = lake
+			return tables.Start(node)
+		}
+		n.start()
+		_, err := n.admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"moldau.table": new("raw"), "moldau.table.interval.ms": new("1000")}, "t")
+		n.must(err)
+		n.fill(3)
+		h := n.head("t")
+		n.stop()
+		for _, key := range lake.Keys() {
+			if strings.Contains(key, "_writers/") {
+				n.must(lake.Delete(t.Context(), key))
+			}
+		}
+		hasRows := func() bool {
+			return slices.ContainsFunc(lake.Keys(), func(key string) bool { return strings.HasSuffix(key, ".parquet") })
+		}
+		n.start()
+		n.set("t", "moldau.table=off")
+		n.ask(tablestate.Drop, h)
+		if pass(110 * time.Second); !hasRows() {
+			t.Error("the files are deleted before the third round")
+		}
+		if pass(10 * time.Minute); hasRows() {
+			t.Error("the files stay")
+		}
+	})
+}
+
 // Only the first of two nodes has a twin, which the test plays.
 func TestATwinOfOneNodeStopsTheOthers(t *testing.T) {
 	run(t, 2, "", func(c *cluster) {
