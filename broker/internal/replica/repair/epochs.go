@@ -93,9 +93,23 @@ func (s *source) agreesBeforeHole(offset, start int64) bool {
 		}
 	}
 	epoch := s.Log.EpochForOffset(offset - 1)
-	if epoch < 0 || offset < start {
+	return epoch < 0 || offset < start || s.agreesUpTo(offset, epoch)
+}
+
+// isGuess reports whether a batch of the source counts as ours only because a hole may hide its epoch.
+func (s *source) isGuess(b batch.Batch) bool { return s.differs && s.hasHiddenEpoch(b) }
+
+// continuesTaken is agreesBeforeHole for the batches that this attempt has put into holes, maybe from another source.
+func (s *source) continuesTaken(b batch.Batch) bool {
+	last := s.taken
+	if last == nil || last.NextOffset() > b.BaseOffset() || !s.isGuess(b) { // A compacted log is read more than once.
 		return true
 	}
+	return last.LeaderEpoch() == b.LeaderEpoch() || s.agreesUpTo(last.NextOffset(), last.LeaderEpoch())
+}
+
+// agreesUpTo reports whether the source has a leader epoch up to an offset.
+func (s *source) agreesUpTo(offset int64, epoch int32) bool {
 	if s.comparedTo != offset {
 		status := s.Ask(Request{s.id, offset, epoch}).Status
 		s.result.Unanswered = s.result.Unanswered || status == Silent

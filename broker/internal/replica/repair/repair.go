@@ -64,7 +64,8 @@ type attempt struct {
 	// only as far as trust allows.
 	sawUnproven bool
 	trust       epochTrust
-	intact      []int64 // The results of intactAfter, by hole, or 0.
+	intact      []int64     // The results of intactAfter, by hole, or 0.
+	taken       batch.Batch // The last batch that was put into a hole.
 
 	// The rest is for a compacted log.
 	hole         Range          // The one that is being filled.
@@ -135,7 +136,7 @@ func (a *attempt) fill(h Range, take func(offset int64, rest Range, epoch int32)
 		}
 		from := offset
 		if p.batch != nil {
-			from = p.batch.BaseOffset()
+			from, a.taken = p.batch.BaseOffset(), p.batch
 		}
 		if err := replace(from, p.until, p.batch); err != nil {
 			return err
@@ -157,7 +158,7 @@ func (a *attempt) takeFromAny(offset int64, rest Range, epoch int32) (p piece) {
 	var guess sight
 	for i, s := range a.sources {
 		switch seen := s.look(offset, epoch, true); {
-		case seen.batch != nil && a.fits(seen.batch, rest) && s.differs && a.hasHiddenEpoch(seen.batch):
+		case seen.batch != nil && a.fits(seen.batch, rest) && s.isGuess(seen.batch):
 			guess = seen // An unclean election may have overruled it, so a proven batch goes first.
 		case seen.batch != nil && a.fits(seen.batch, rest):
 			a.sources[0], a.sources[i] = s, a.sources[0] // It probably has the next batch, too.

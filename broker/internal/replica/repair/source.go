@@ -54,7 +54,7 @@ type source struct {
 	until   int64         // There are no other batches below this offset.
 	silent  bool
 	differs bool // Its last answer came without the proof by our leader epoch.
-	// agrees is the result of agreesBeforeHole for the hole that begins at comparedTo.
+	// agrees is the result of agreesUpTo for the offset comparedTo.
 	agrees     bool
 	comparedTo int64
 	// After an answer without use, the source is passed over for some steps, and for twice as many after the next.
@@ -98,6 +98,8 @@ func (s *source) look(offset int64, epoch int32, insist bool) sight {
 		return sight{until: s.until}
 	case s.batches[0].BaseOffset() > offset:
 		return sight{until: s.batches[0].BaseOffset()}
+	case !s.continuesTaken(s.batches[0]):
+		return sight{}
 	}
 	return sight{s.batches[0], s.batches[0].NextOffset()}
 }
