@@ -134,7 +134,11 @@ func (s *service) Serve(ctx context.Context, c mirrorstate.Command) (reply mirro
 	defer cancel()
 	err := s.serve(ctx, c, &reply)
 	if errors.Is(err, errTermEnded) {
-		return mirrorstate.Reply{AskBroker: new(int32(-1)), Error: err.Error()}
+		reply = mirrorstate.Reply{AskBroker: new(int32(-1))}
+		if err.Error() != errTermEnded.Error() { // It has a cause.
+			reply.Error = err.Error()
+		}
+		return reply
 	}
 	if err != nil {
 		_, reply.NotFound = errors.AsType[notFoundError](err)
