@@ -61,6 +61,6 @@ func (emptyShareStore) ReadStates(context.Context, *kmsg.ReadShareGroupStateRequ
 	return &kmsg.ReadShareGroupStateResponse{Topics: []kmsg.ReadShareGroupStateResponseTopic{{Partitions: []kmsg.ReadShareGroupStateResponseTopicPartition{{}}}}}
 }
 
-func (emptyShareStore) RewindState(context.Context, sharestate.PartitionKey, int32, sharestate.LogLoss) error {
+func (emptyShareStore) RewindState(context.Context, sharestate.PartitionKey, int32, sharestate.LogLoss, func(int32) (int32, int64)) error {
 	return nil
 }

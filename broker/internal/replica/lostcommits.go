@@ -19,12 +19,16 @@ type Loss struct {
 // LastLoss returns the last loss that this replica has noticed as the leader since the broker started, or nil.
 func (p *Partition) LastLoss() *Loss { return p.loss.Load() }
 
-// LossEpoch returns the last leader epoch that has begun after a possible loss, under any leader, or 0.
-func (p *Partition) LossEpoch() int32 {
-	if own := p.LastLoss(); own != nil {
-		return max(own.Epoch, p.storedLossEpoch.Load())
+// KnownLoss is LastLoss, unless the metadata has a later loss. The replica must lead.
+func (p *Partition) KnownLoss() *Loss {
+	own, stored := p.LastLoss(), p.storedLossEpoch.Load()
+	if stored == 0 || own != nil && own.Epoch >= stored {
+		return own
 	}
-	return p.storedLossEpoch.Load()
+	if _, end := p.log.EndOffsetForEpoch(stored - 1); end >= 0 {
+		return &Loss{End: end, Epoch: stored}
+	}
+	return own
 }
 
 // endsAtOwnLoss reports whether the log has got no record since LastLoss.

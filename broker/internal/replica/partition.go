@@ -266,7 +266,9 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
 		change := *eff.Propose
-		change.LossEpoch = p.LossEpoch()
+		if loss := p.LastLoss(); loss != nil {
+			change.LossEpoch = loss.Epoch
+		}
 		p.opt.Propose(p, change)
 	}
 	if (p.updateSlowedLocked(now) || eff.Fetch) && p.opt.Fetch != nil {

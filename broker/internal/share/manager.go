@@ -41,7 +41,7 @@ import (
 type StateStore interface {
 	ReadStates(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse
 	WriteStates(context.Context, *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse
-	RewindState(ctx context.Context, key sharestate.PartitionKey, leaderEpoch int32, loss sharestate.LogLoss) error
+	RewindState(ctx context.Context, key sharestate.PartitionKey, leaderEpoch int32, loss sharestate.LogLoss, endOfEpoch func(int32) (int32, int64)) error
 }
 
 // Config holds the dependencies of a Manager. All fields except Now are required.

@@ -249,9 +249,9 @@ func (g *shareGroup) rewindStatesAfterLoss(req *kmsg.ReadShareGroupStateRequest,
 		for _, asked := range topic.Partitions {
 			r := partitions[0].replica
 			partitions = partitions[1:]
-			if loss := r.LastLoss(); loss != nil {
+			if loss := r.KnownLoss(); loss != nil {
 				key := sharestate.PartitionKey{Group: g.id, TopicID: topic.TopicID, Partition: asked.Partition}
-				err := g.manager.cfg.Store.RewindState(g.manager.lifetime, key, asked.LeaderEpoch, sharestate.LogLoss(*loss))
+				err := g.manager.cfg.Store.RewindState(g.manager.lifetime, key, asked.LeaderEpoch, sharestate.LogLoss(*loss), r.Log().EndOffsetForEpoch)
 				if err != nil {
 					return err
 				}

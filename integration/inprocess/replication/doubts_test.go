@@ -87,3 +87,25 @@ func TestOldLossCostsNoLaterTransaction(t *testing.T) {
 		c.wantCommitted("first", "tea")
 	}, plainTopic, fewShards)
 }
+
+// No member fetches while the leader runs that knows of the loss. A node that restarts soon after a power cut takes that for a second loss.
+func TestLaterLeaderMovesAShareGroupBack(t *testing.T) {
+	for _, pause := range []time.Duration{0, 10 * time.Minute} {
+		t.Run(pause.String(), func(t *testing.T) {
+			onShareClusters(t, topic, func(c cluster) {
+				restart := func() { c.Stop(); c.Restart(); c.Settle() }
+				c.write("lost")
+				c.wantShared("workers", "tea", "lost")
+				c.loseEnds(topic)
+				c.write("milk")
+				c.write("sugar")
+				if wait(pause); pause == 0 || len(c.Addrs()) > 1 { // The metadata learns of the loss only when a follower is in sync.
+					restart()
+				}
+				c.wantShared("workers", "milk", "sugar")
+				restart()
+				c.wantShared("workers") // It is moved back only once.
+			})
+		})
+	}
+}

@@ -333,8 +333,8 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	if p.log.Partition.LastLoss() != nil {
 		r.MayBeShort = r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since)
 	}
-	if epoch := p.log.Partition.LossEpoch(); epoch > 0 || p.log.Partition.LastLoss() != nil {
-		r.LossEpoch = epoch + 1
+	if loss := p.log.Partition.KnownLoss(); loss != nil {
+		r.LossEpoch = loss.Epoch + 1
 	}
 	if err := p.log.CheckNoOwnTxn(); err != nil {
 		// An operator saves the records of a diverged partition, and a consumer would stop at the transaction.

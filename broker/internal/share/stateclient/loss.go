@@ -16,14 +16,18 @@ import (
 // file makes them agree again after one of them has lost its end.
 
 // RewindState makes a stored state forget the offsets that its partition has lost, so that the group gets the records
-// that have these offsets now. The partition's leader calls it before it reads the state.
-func (c *Client) RewindState(ctx context.Context, key share.PartitionKey, leaderEpoch int32, loss share.LogLoss) error {
+// that have these offsets now. The partition's leader calls it before it reads the state, with its last loss and
+// the method EndOffsetForEpoch of its log.
+func (c *Client) RewindState(ctx context.Context, key share.PartitionKey, leaderEpoch int32, loss share.LogLoss, endOfEpoch func(int32) (int32, int64)) error {
 	send := func(op share.PartitionStateOperation, state share.PartitionState) share.PartitionStateResult {
 		return c.sendAllWithRetries(ctx, []share.PartitionStateRequest{{Operation: op, PartitionKey: key, PartitionState: state}})[0]
 	}
 	summary := send(share.ReadSummary, share.PartitionState{})
 	if summary.ErrorCode != 0 || summary.StartOffset == share.Unknown || summary.LeaderEpoch >= loss.Epoch {
 		return kerr.ErrorForCode(summary.ErrorCode)
+	}
+	if _, end := endOfEpoch(summary.LeaderEpoch); end >= 0 { // The group has not fetched since, so it may have missed earlier losses, too.
+		loss.End = min(loss.End, end)
 	}
 	// With the old leader epoch, the read changes nothing. So the next attempt still sees that the state is old.
 	stored := send(share.Read, share.PartitionState{LeaderEpoch: summary.LeaderEpoch})

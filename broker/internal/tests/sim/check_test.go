@@ -268,7 +268,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndOffset())
 	}
 	// Other checks excuse what a leader does in doubt, such as the abort of a committed transaction.
-	if r := p.replica(k); w.losesNothing && r != nil && (r.LastLoss() != nil || r.LossEpoch() > 0) {
+	if r := p.replica(k); w.losesNothing && r != nil && r.KnownLoss() != nil {
 		failInvariant("no needless doubt", "node %d assumes a loss in %s, although no fault can lose a byte", p.id, parts[k])
 	}
 	p.checkKafkaCannotElect(k, log.EndOffset())

@@ -103,7 +103,7 @@ var rareFaults = []struct {
 	},
 	{
 		"a repair refuses the batches of a hidden leader epoch", "TestHiddenEpochWithoutAnIntactNeighbor",
-		sourceEdit{"broker/internal/replica/repair/source.go", "differs || s.hasHiddenEpoch(b)", "differs || !FAULT && s.hasHiddenEpoch(b)"},
+		sourceEdit{"broker/internal/replica/repair/source.go", "s.agreesBeforeHole(b.BaseOffset(), a.LogStart)", "(differs || !FAULT) && CODE"},
 	},
 }
 
