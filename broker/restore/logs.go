@@ -215,8 +215,12 @@ func (w *logWriter) openLog(ctx context.Context, store *logstore.Store, p replic
 }
 
 // appendBatches appends the batches that the log lacks. It passes few at a time, because a log rolls only between appends.
+// It changes data.
 func appendBatches(log *logstore.Log, data []byte) error {
 	limit := int(min(log.Config().SegmentBytes/2, 1<<20))
+	for b, rest, err := batch.ParseFirstBatch(data); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
+		b.ClearDeleteHorizon() // The cut may have a value from before a compaction, and its tombstone from after it.
+	}
 	for len(data) > 0 {
 		first, rest, err := batch.ParseFirstBatch(data)
 		if err != nil {

@@ -84,6 +84,10 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	if err != nil {
 		return nil, err
 	}
+	if b.HasDeleteHorizon() { // Kafka keeps it.
+		b = slices.Clone(b)
+		b.ClearDeleteHorizon()
+	}
 	if r.AllowSkipping && b.SkipsOffsets() {
 		return validateSkipping(b, &r)
 	}

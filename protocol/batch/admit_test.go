@@ -528,3 +528,16 @@ func FuzzAdmit(f *testing.F) {
 		}
 	})
 }
+
+func TestProducerCannotSetADeleteHorizon(t *testing.T) {
+	b := NewBuilder(DefaultHeaderFields(0, NoLeaderEpoch))
+	b.Append(1000, []byte("k"), nil)
+	sent, err := b.Build().FilterRecords(func(int32) bool { return true }, 5)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := ValidateForAppend(sent, defaults)
+	if err != nil || got.HasDeleteHorizon() || got.CheckCRC() != nil || got.MaxTimestamp() != 1000 {
+		t.Errorf("got %x, %v", []byte(got), err)
+	}
+}

@@ -167,6 +167,15 @@ func (b Batch) IsControl() bool { return b.Attributes()&attrControl != 0 }
 // timestamps are still relative to BaseTimestamp.
 func (b Batch) HasDeleteHorizon() bool { return b.Attributes()&attrDeleteHorizon != 0 }
 
+// ClearDeleteHorizon removes the delete horizon from a batch that enters another log. The cleaner of that log would otherwise
+// remove a tombstone together with its value, and a reader between the two would keep the key. A damaged batch stays as it is.
+func (b Batch) ClearDeleteHorizon() {
+	if b.HasDeleteHorizon() && b.CheckCRC() == nil {
+		b.setAttributes(b.Attributes() &^ attrDeleteHorizon)
+		b.UpdateCRC()
+	}
+}
+
 // LastOffsetDelta returns the offset of the batch's last record, relative to BaseOffset. The value
 // stays the same if compaction removes that record.
 func (b Batch) LastOffsetDelta() int32 {
