@@ -65,11 +65,14 @@ func (s *Shard) validateAndBuildISRChange(broker int32, t *Topic, rp *kmsg.Alter
 	c.isr = isrFromAlterPartition(rp)
 	c.recovering = rp.LeaderRecoveryState == metadata.Recovering
 	r := c.toRecord()
+	if epoch, _ := logreport.LossEpoch.Get(&rp.UnknownTags); p.lossEpoch < epoch && epoch <= p.LeaderEpoch {
+		if r == nil {
+			r = metadata.NewPartitionChangeRecord(t.ID, p.ID)
+		}
+		r.LossEpoch = epoch
+	}
 	after := p
 	if r != nil {
-		if epoch, _ := logreport.LossEpoch.Get(&rp.UnknownTags); p.lossEpoch < epoch && epoch <= p.LeaderEpoch {
-			r.LossEpoch = epoch
-		}
 		var err error
 		if after, err = p.copyAndApplyChange(r); err != nil {
 			panic("BUG: " + err.Error())

@@ -125,7 +125,7 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 			return false
 		}
 		if p.internal { // Its coordinator never sees the skipped records.
-			p.noteLossLocked()
+			p.noteLossLocked(now)
 		}
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
 		if p.hasMirroredTxns.Load() {

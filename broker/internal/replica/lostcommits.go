@@ -2,8 +2,10 @@ package replica
 
 import (
 	"slices"
+	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -109,14 +111,18 @@ func (m *Manager) forgetPowerCutIfSettled(d *logdir.Dir) {
 }
 
 // beginLeaderEpochLocked runs before the first append of a leader epoch.
-func (p *Partition) beginLeaderEpochLocked() {
+func (p *Partition) beginLeaderEpochLocked(now time.Time) {
 	afterLoss := p.leadsAfterLoss.Swap(false)
 	if afterLoss {
-		p.noteLossLocked()
+		p.noteLossLocked(now)
 	}
 	p.inheritTxnsLocked(afterLoss)
 }
 
-func (p *Partition) noteLossLocked() {
-	p.loss.Store(&Loss{End: p.LogEndOffset(), Epoch: p.view.Load().LeaderEpoch})
+func (p *Partition) noteLossLocked(now time.Time) {
+	epoch := p.view.Load().LeaderEpoch
+	p.loss.Store(&Loss{End: p.LogEndOffset(), Epoch: epoch})
+	if epoch > p.storedLossEpoch.Load() {
+		p.stepStateMachineLocked(now, state.LossNoticed{})
+	}
 }

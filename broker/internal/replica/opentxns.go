@@ -111,8 +111,8 @@ func (p *Partition) inheritTxnsLocked(afterLoss bool) {
 	}
 }
 
-// hasUnstoredDoubts reports whether a transaction from before a loss is still open, and the metadata lacks that loss. It
-// gets it only with the next change of the ISR.
+// hasUnstoredDoubts reports whether a transaction from before a loss is still open, and the metadata lacks that loss. A
+// controller of Apache Kafka never stores it.
 func (p *Partition) hasUnstoredDoubts() bool {
 	loss := p.LastLoss()
 	return loss != nil && loss.Epoch > p.storedLossEpoch.Load() &&

@@ -257,7 +257,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	eff.Flush = p.applyDamageEffectsLocked(now, &eff) || eff.Flush
 	if eff.AssignEpoch >= 0 {
 		_ = p.restartLocked(now) // The next append and the upkeep try both again.
-		p.beginLeaderEpochLocked()
+		p.beginLeaderEpochLocked(now)
 		_ = p.abortMirroredTxnsLocked(now)
 	}
 	if what&changedRole != 0 && p.config.Load().Mirror.IsSet() {
@@ -265,11 +265,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	}
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
-		change := *eff.Propose
-		if loss := p.LastLoss(); loss != nil {
-			change.LossEpoch = loss.Epoch
-		}
-		p.opt.Propose(p, change)
+		p.opt.Propose(p, *eff.Propose)
 	}
 	if (p.updateSlowedLocked(now) || eff.Fetch) && p.opt.Fetch != nil {
 		p.opt.Fetch(p)

@@ -99,9 +99,8 @@ func TestLaterLeaderMovesAShareGroupBack(t *testing.T) {
 				c.loseEnds(topic)
 				c.write("milk")
 				c.write("sugar")
-				if wait(pause); pause == 0 || len(c.Addrs()) > 1 { // The metadata learns of the loss only when a follower is in sync.
-					restart()
-				}
+				wait(pause)
+				restart()
 				c.wantShared("workers", "milk", "sugar")
 				restart()
 				c.wantShared("workers") // It is moved back only once.

@@ -115,6 +115,10 @@ type FollowerFetchServed struct {
 // this check at intervals of replica.lag.time.max.ms / 2.
 type ISRCheckTick struct{}
 
+// LossNoticed says that the leader may lack committed records since its present epoch began. It tells the controller, so
+// that later leaders know it.
+type LossNoticed struct{}
+
 // AlterPartitionResponseReceived carries the controller's response to a proposed ISR change.
 type AlterPartitionResponseReceived struct {
 	Proposal uint64
@@ -226,6 +230,7 @@ func (LowWatermarkWaitRequested) isEvent()      {}
 func (OffsetWaitCanceled) isEvent()             {}
 func (FollowerFetchServed) isEvent()            {}
 func (ISRCheckTick) isEvent()                   {}
+func (LossNoticed) isEvent()                    {}
 func (AlterPartitionResponseReceived) isEvent() {}
 func (FetchResponseReceived) isEvent()          {}
 func (LeaderOffsetsReceived) isEvent()          {}
@@ -323,7 +328,7 @@ type ISRProposal struct {
 	LeaderEpoch    int32
 	PartitionEpoch int32
 	ISR            []ISRMember
-	LossEpoch      int32 // The caller sets it; see logreport.LossEpoch.
+	LossEpoch      int32 // See logreport.LossEpoch. It is 0 if the controller knows of the last loss.
 }
 
 // ISRMember is a replica of a proposed ISR.

@@ -8,7 +8,7 @@ import (
 // pendingISR is a proposed change of the ISR whose outcome is unknown.
 type pendingISR struct {
 	ISRProposal
-	adds int32 // The replica that joins the ISR; -1 if replicas leave it.
+	adds int32 // The replica that joins the ISR; -1 if none does.
 }
 
 // isInMaximalISR reports whether a replica is in the ISR or is being added by the pending ISR
@@ -65,8 +65,11 @@ func (s *ReplicaStateMachine) retryISRExpansion(eff *Effects) {
 // NeedsISRCheck reports whether an ISRCheckTick could change anything, now or later. Only another event can make it
 // true, so an idle partition needs no ticks.
 func (s *ReplicaStateMachine) NeedsISRCheck() bool {
-	if s.role != Leader || len(s.followers) == 0 {
+	if s.role != Leader {
 		return false
+	}
+	if s.untoldLossEpoch > 0 || len(s.followers) == 0 {
+		return s.untoldLossEpoch > 0
 	}
 	mayLeave := func(id int32) bool {
 		i := followerIndex(s.followers, id)
@@ -105,7 +108,24 @@ func (s *ReplicaStateMachine) onISRCheckTick(now time.Time) Effects {
 	} else {
 		s.retryISRExpansion(&eff)
 	}
+	s.tellLoss(&eff)
 	return eff
+}
+
+func (s *ReplicaStateMachine) onLossNoticed() Effects {
+	eff := newEmptyEffects()
+	if s.role == Leader {
+		s.untoldLossEpoch = s.known.LeaderEpoch
+		s.tellLoss(&eff)
+	}
+	return eff
+}
+
+// tellLoss proposes the ISR as it is, only to carry the loss. A leader without followers would never propose another.
+func (s *ReplicaStateMachine) tellLoss(eff *Effects) {
+	if s.untoldLossEpoch > 0 && s.pending == nil {
+		s.proposeISR(s.isr, -1, eff)
+	}
 }
 
 func (s *ReplicaStateMachine) proposeISR(isr []int32, adds int32, eff *Effects) {
@@ -114,6 +134,7 @@ func (s *ReplicaStateMachine) proposeISR(isr []int32, adds int32, eff *Effects) 
 		ID:             s.proposals,
 		LeaderEpoch:    s.known.LeaderEpoch,
 		PartitionEpoch: s.known.PartitionEpoch,
+		LossEpoch:      s.untoldLossEpoch,
 	}}
 	for _, id := range isr {
 		m := ISRMember{ID: id, BrokerEpoch: -1}
@@ -142,6 +163,9 @@ func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPa
 	case Accepted:
 		if ev.LeaderEpoch != s.known.LeaderEpoch || ev.PartitionEpoch < s.known.PartitionEpoch {
 			return newEmptyEffects()
+		}
+		if s.pending.LossEpoch == s.untoldLossEpoch {
+			s.untoldLossEpoch = 0
 		}
 		s.pending = nil
 		s.noteEligibleReplicas(ev.ISR)

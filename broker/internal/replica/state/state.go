@@ -69,6 +69,9 @@ type ReplicaStateMachine struct {
 
 	start, end, flushed, hw int64
 
+	// untoldLossEpoch is the leader epoch of the last LossNoticed until the controller has accepted a proposal with it, and then 0.
+	untoldLossEpoch int32
+
 	// The following fields are used only while this broker is the leader.
 	isr        []int32 // The ISR as committed by the controller. It is shared, so it is only replaced.
 	pending    *pendingISR
@@ -176,6 +179,8 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		return newEmptyEffects()
 	case ISRCheckTick:
 		return s.onISRCheckTick(now)
+	case LossNoticed:
+		return s.onLossNoticed()
 	case AlterPartitionResponseReceived:
 		return s.onAlterPartitionResponse(now, ev)
 	case FetchResponseReceived:

@@ -1,0 +1,32 @@
+package state
+
+import "testing"
+
+func TestLoneLeaderTellsALossUntilItIsAccepted(t *testing.T) {
+	s := newLeaderState(t, testConfig(), 1, 1)
+	answer := func(p *ISRProposal, verdict ISRProposalOutcome) {
+		t.Helper()
+		if p == nil || p.LossEpoch != 1 || len(p.ISR) != 1 {
+			t.Fatalf("the proposal is %+v", p)
+		}
+		s.Step(epoch0, AlterPartitionResponseReceived{Proposal: p.ID, Verdict: verdict, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1}})
+	}
+	if answer(s.Step(epoch0, LossNoticed{}).Propose, Reverted); !s.NeedsISRCheck() {
+		t.Fatal("nothing repeats a proposal that was refused")
+	}
+	if answer(s.Step(epoch0, ISRCheckTick{}).Propose, Accepted); s.NeedsISRCheck() {
+		t.Error("the leader goes on although the controller knows of the loss")
+	}
+}
+
+func TestAnswerToAnEarlierProposalTellsNoLoss(t *testing.T) {
+	s := newLeaderState(t, testConfig(), 2, 1)
+	earlier := s.Step(epoch0, followerFetchEvent(2, 0, 0)).Propose
+	if p := s.Step(epoch0, LossNoticed{}).Propose; earlier == nil || p != nil {
+		t.Fatalf("the proposals are %+v and %+v", earlier, p)
+	}
+	s.Step(epoch0, AlterPartitionResponseReceived{Proposal: earlier.ID, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}})
+	if p := s.Step(epoch0, ISRCheckTick{}).Propose; p == nil || p.LossEpoch != 1 || len(p.ISR) != 2 {
+		t.Errorf("the next proposal is %+v", p)
+	}
+}
