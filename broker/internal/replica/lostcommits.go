@@ -101,13 +101,23 @@ func (m *Manager) forgetPowerCutIfSettled(d *logdir.Dir) {
 		return
 	}
 	for p := range m.Partitions() { // A replica may have moved to another directory.
-		if p.mayBeShort.Load() || p.leadsAfterLoss.Load() || p.hasUnstoredDoubts() {
+		if p.mayBeShort.Load() || p.leadsAfterLoss.Load() || p.mustRememberLoss() {
 			return
 		}
 	}
 	if m.opt.caretakers[d].wasSettled.Swap(true) {
 		d.ForgetPowerCut()
 	}
+}
+
+// mustRememberLoss reports whether the next start must find the last loss again, because the metadata lacks it. A controller of
+// Apache Kafka never stores it, so after its answer only an open transaction from before the loss counts.
+func (p *Partition) mustRememberLoss() bool {
+	loss := p.LastLoss()
+	if loss == nil || loss.Epoch <= p.storedLossEpoch.Load() {
+		return false
+	}
+	return p.view.Load().IsLossUntold || slices.ContainsFunc(p.openTxns(), func(t state.OpenTxn) bool { return t.First < loss.End })
 }
 
 // beginLeaderEpochLocked runs before the first append of a leader epoch.

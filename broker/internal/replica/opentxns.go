@@ -111,14 +111,6 @@ func (p *Partition) inheritTxnsLocked(afterLoss bool) {
 	}
 }
 
-// hasUnstoredDoubts reports whether a transaction from before a loss is still open, and the metadata lacks that loss. A
-// controller of Apache Kafka never stores it.
-func (p *Partition) hasUnstoredDoubts() bool {
-	loss := p.LastLoss()
-	return loss != nil && loss.Epoch > p.storedLossEpoch.Load() &&
-		slices.ContainsFunc(p.openTxns(), func(t state.OpenTxn) bool { return t.First < loss.End })
-}
-
 // doubtDamagedTxnsLocked runs before the holes in a range are given up. It makes the coordinators decide about the transactions
 // that were open at such a hole.
 func (p *Partition) doubtDamagedTxnsLocked(skipped state.OffsetRange) {

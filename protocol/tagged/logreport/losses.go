@@ -11,7 +11,7 @@ import (
 const Losses tagged.Field[[]PartitionLoss] = tagged.LossReport
 
 // LossEpoch is a field of a partition in an AlterPartition request: the last leader epoch that the leader began although it may
-// have lacked committed records. It is sent at once, with an unchanged ISR, and with each later request until one is accepted.
+// have lacked committed records. It is sent at once, with an unchanged ISR, and with each later request.
 const LossEpoch tagged.Field[int32] = tagged.LossEpoch
 
 // Loss is the offsets [From, To) of records that were given up as damaged. It may also cover intact records.

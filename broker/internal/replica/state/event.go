@@ -328,7 +328,7 @@ type ISRProposal struct {
 	LeaderEpoch    int32
 	PartitionEpoch int32
 	ISR            []ISRMember
-	LossEpoch      int32 // See logreport.LossEpoch. It is 0 if the controller knows of the last loss.
+	LossEpoch      int32 // See logreport.LossEpoch. It is 0 if this replica has noticed no loss.
 }
 
 // ISRMember is a replica of a proposed ISR.

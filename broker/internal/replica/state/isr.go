@@ -65,11 +65,11 @@ func (s *ReplicaStateMachine) retryISRExpansion(eff *Effects) {
 // NeedsISRCheck reports whether an ISRCheckTick could change anything, now or later. Only another event can make it
 // true, so an idle partition needs no ticks.
 func (s *ReplicaStateMachine) NeedsISRCheck() bool {
-	if s.role != Leader {
-		return false
+	if s.role == Leader && s.isLossUntold {
+		return true
 	}
-	if s.untoldLossEpoch > 0 || len(s.followers) == 0 {
-		return s.untoldLossEpoch > 0
+	if s.role != Leader || len(s.followers) == 0 {
+		return false
 	}
 	mayLeave := func(id int32) bool {
 		i := followerIndex(s.followers, id)
@@ -115,7 +115,8 @@ func (s *ReplicaStateMachine) onISRCheckTick(now time.Time) Effects {
 func (s *ReplicaStateMachine) onLossNoticed() Effects {
 	eff := newEmptyEffects()
 	if s.role == Leader {
-		s.untoldLossEpoch = s.known.LeaderEpoch
+		s.lossEpoch, s.isLossUntold = s.known.LeaderEpoch, true
+		eff.View = true
 		s.tellLoss(&eff)
 	}
 	return eff
@@ -123,7 +124,7 @@ func (s *ReplicaStateMachine) onLossNoticed() Effects {
 
 // tellLoss proposes the ISR as it is, only to carry the loss. A leader without followers would never propose another.
 func (s *ReplicaStateMachine) tellLoss(eff *Effects) {
-	if s.untoldLossEpoch > 0 && s.pending == nil {
+	if s.isLossUntold && s.pending == nil {
 		s.proposeISR(s.isr, -1, eff)
 	}
 }
@@ -134,7 +135,7 @@ func (s *ReplicaStateMachine) proposeISR(isr []int32, adds int32, eff *Effects) 
 		ID:             s.proposals,
 		LeaderEpoch:    s.known.LeaderEpoch,
 		PartitionEpoch: s.known.PartitionEpoch,
-		LossEpoch:      s.untoldLossEpoch,
+		LossEpoch:      s.lossEpoch, // Also if it was told, because a controller of Apache Kafka accepts it and stores nothing.
 	}}
 	for _, id := range isr {
 		m := ISRMember{ID: id, BrokerEpoch: -1}
@@ -164,8 +165,8 @@ func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPa
 		if ev.LeaderEpoch != s.known.LeaderEpoch || ev.PartitionEpoch < s.known.PartitionEpoch {
 			return newEmptyEffects()
 		}
-		if s.pending.LossEpoch == s.untoldLossEpoch {
-			s.untoldLossEpoch = 0
+		if s.pending.LossEpoch == s.lossEpoch {
+			s.isLossUntold = false
 		}
 		s.pending = nil
 		s.noteEligibleReplicas(ev.ISR)
@@ -175,6 +176,7 @@ func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPa
 		eff := s.updateWatermarks(now)
 		eff.View = true
 		s.retryISRExpansion(&eff)
+		s.tellLoss(&eff)
 		return eff
 	case Reverted:
 		s.pending = nil

@@ -25,8 +25,18 @@ func TestAnswerToAnEarlierProposalTellsNoLoss(t *testing.T) {
 	if p := s.Step(epoch0, LossNoticed{}).Propose; earlier == nil || p != nil {
 		t.Fatalf("the proposals are %+v and %+v", earlier, p)
 	}
-	s.Step(epoch0, AlterPartitionResponseReceived{Proposal: earlier.ID, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}})
-	if p := s.Step(epoch0, ISRCheckTick{}).Propose; p == nil || p.LossEpoch != 1 || len(p.ISR) != 2 {
+	answer := AlterPartitionResponseReceived{Proposal: earlier.ID, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}
+	if p := s.Step(epoch0, answer).Propose; p == nil || p.LossEpoch != 1 || len(p.ISR) != 2 {
 		t.Errorf("the next proposal is %+v", p)
+	}
+}
+
+// The controller that has accepted the loss may have been one that does not store it.
+func TestLaterProposalsRepeatTheLoss(t *testing.T) {
+	s := newLeaderState(t, testConfig(), 2, 1)
+	told := s.Step(epoch0, LossNoticed{}).Propose
+	s.Step(epoch0, AlterPartitionResponseReceived{Proposal: told.ID, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1}})
+	if p := s.Step(epoch0, followerFetchEvent(2, 0, 0)).Propose; p == nil || p.LossEpoch != 1 {
+		t.Errorf("the proposal that adds the follower is %+v", p)
 	}
 }

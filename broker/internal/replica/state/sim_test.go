@@ -88,6 +88,9 @@ func (s *simulation) runOp(o op) error {
 	switch {
 	case o.Kind == opTime:
 		s.now = s.now.Add(time.Duration(o.N) * 100 * time.Millisecond)
+		if up && o.N%8 == 1 {
+			s.applyEvent(m, LossNoticed{})
+		}
 		for _, m := range s.members {
 			if m.state != nil {
 				s.applyEvent(m, ISRCheckTick{})

@@ -69,8 +69,9 @@ type ReplicaStateMachine struct {
 
 	start, end, flushed, hw int64
 
-	// untoldLossEpoch is the leader epoch of the last LossNoticed until the controller has accepted a proposal with it, and then 0.
-	untoldLossEpoch int32
+	// lossEpoch is the leader epoch of the last LossNoticed, or 0. isLossUntold is true until a controller has accepted a proposal with it.
+	lossEpoch    int32
+	isLossUntold bool
 
 	// The following fields are used only while this broker is the leader.
 	isr        []int32 // The ISR as committed by the controller. It is shared, so it is only replaced.

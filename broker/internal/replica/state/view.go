@@ -7,7 +7,9 @@ import "slices"
 type LeaderAndISR struct {
 	Role Role
 	// InSync is true if the newest metadata has this broker in the ISR.
-	InSync         bool
+	InSync bool
+	// IsLossUntold is true from a LossNoticed until a controller has accepted the report.
+	IsLossUntold   bool
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
 	PartitionEpoch int32
@@ -26,7 +28,7 @@ func (s *ReplicaStateMachine) LeaderAndISR() *LeaderAndISR {
 		Role: s.role, Leader: s.known.Leader,
 		LeaderEpoch: s.known.LeaderEpoch, PartitionEpoch: s.known.PartitionEpoch,
 		Replicas: s.known.Replicas, Adding: s.known.Adding,
-		ISR: s.isr, InSync: s.IsInSyncByMetadata(), EpochStart: s.epochStart,
+		ISR: s.isr, InSync: s.IsInSyncByMetadata(), IsLossUntold: s.isLossUntold, EpochStart: s.epochStart,
 	}
 }
 
