@@ -45,13 +45,13 @@ func TestPlantedFaults(t *testing.T) {
 	program := sources.BuildTestBinary("broker/internal/tests/mirrortest")
 	for _, f := range faults {
 		t.Run(f.name, func(t *testing.T) {
-			out, _ := program.Run(t.Context(), f.name, "-test.run=^TestSeeds$", "-test.failfast", "-mirror.seeds=400", "-mirror.log=0")
+			out, _ := program.Run(t.Context(), f.name, "-test.run=^TestSeeds$", "-test.cpu=1", "-test.failfast", "-mirror.seeds=400", "-mirror.log=0")
 			invariant, _, _ := strings.Cut(f.name, " ")
 			found := regexp.MustCompile(`seed (\d+) violates (\w+: .{0,80})`).FindStringSubmatch(string(out))
 			if found == nil {
 				t.Fatalf("not found:\n%.5000s", out)
 			}
-			if out, err := program.Run(t.Context(), "", "-test.run=^TestSeeds$", "-test.count=3", "-mirror.first="+found[1], "-mirror.seeds=1", "-mirror.log=0"); err != nil {
+			if out, err := program.Run(t.Context(), "", "-test.run=^TestSeeds$", "-test.cpu=1", "-test.count=3", "-mirror.first="+found[1], "-mirror.seeds=1", "-mirror.log=0"); err != nil {
 				t.Fatalf("seed %s also fails without the fault:\n%.5000s", found[1], out)
 			}
 			t.Logf("| %s | %s | %s | %s |", invariant, f.name[len(invariant)+1:], found[1], found[2])
