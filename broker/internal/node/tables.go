@@ -154,6 +154,9 @@ func (o *Options) openTablesStore() (objectstore.Store, error) {
 		return nil, errors.New(config.TablesURL + " is set, but this program was built without tables; use the command moldau")
 	}
 	store, err := objectstore.Open(o.Settings.Tables.URL, o.FS)
+	if err == nil {
+		err = o.checkTablesDir()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("setting %s: %w", config.TablesURL, err)
 	}

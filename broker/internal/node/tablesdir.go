@@ -1,0 +1,71 @@
+package node
+
+import (
+	"fmt"
+	"log/slog"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// tablesDirTimeout bounds checkTablesDir, because a dead NFS server must not keep the broker from starting.
+const tablesDirTimeout = 3 * time.Second
+
+// checkTablesDir returns an error if those who may read the directory of the tables would also get the backup or the logs.
+// Package settings compares only the texts of the URLs, which say nothing about links.
+func (o *Options) checkTablesDir() error {
+	tables, isDir := strings.CutPrefix(o.Settings.Tables.Place, "file://")
+	if !isDir {
+		return nil
+	}
+	result := make(chan error, 1)
+	go func() { result <- o.findOverlap(filepath.Clean("/" + tables)) }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(tablesDirTimeout):
+		o.Logger.Warn("a file system did not answer, so it was not checked that the tables lie apart from the backup and the logs", slog.String("path", tables))
+		return nil
+	}
+}
+
+func (o *Options) findOverlap(tables string) error {
+	for _, dir := range append([]string{o.Settings.Dir}, o.Settings.LogDirs...) {
+		if isWithin(o.FS, dir, tables) {
+			return fmt.Errorf("%s contains the data directory %s, so those who read tables could read all records; choose a directory beside that one", tables, dir)
+		}
+	}
+	remote, err := url.Parse(o.Settings.Remote.URL)
+	if err == nil && remote.Scheme == "file" && (isWithin(o.FS, remote.Path, tables) || isWithin(o.FS, tables, remote.Path)) {
+		return fmt.Errorf("through a link or a mount, %s overlaps %s of %s, so those who read tables could read all records and the secrets of a backup; "+
+			"choose a directory beside that one", tables, remote.Path, config.RemoteURL)
+	}
+	return nil
+}
+
+// isWithin reports whether the directory inner is outer or lies below it. inner need not exist yet.
+func isWithin(fsys vfs.FS, inner, outer string) bool {
+	want, err := fsys.Stat(filepath.Clean(outer))
+	if err != nil || !os.SameFile(want, want) { // SameFile is always false for a file system that is not the real one.
+		return false
+	}
+	inner = filepath.Clean(inner)
+	at, err := fsys.Stat(inner)
+	if err != nil {
+		return filepath.Dir(inner) != inner && isWithin(fsys, filepath.Dir(inner), outer)
+	}
+	for !os.SameFile(at, want) {
+		inner += "/.." // filepath.Dir would give the parent of a link, and not that of its target.
+		parent, err := fsys.Stat(inner)
+		if err != nil || os.SameFile(parent, at) {
+			return false
+		}
+		at = parent
+	}
+	return true
+}
