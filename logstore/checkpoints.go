@@ -75,7 +75,7 @@ func (f *offsetCheckpointFile) writeCollected(s *Store, collect func(empty offse
 	if f.doubtful || !slices.Equal(values, f.most) {
 		write := checkpoint.WriteOffsets
 		// One flipped bit would delete records, in the end on all replicas; or make a stale log win the recovery by logs.
-		if f.name == checkpoint.LogStarts || f.name == checkpoint.HighWatermarks {
+		if f.name == checkpoint.LogStarts || f.name == checkpoint.Deleted || f.name == checkpoint.HighWatermarks {
 			write = checkpoint.WriteCheckedOffsets
 		}
 		err = write(s.fs, s.pathInDataDir(f.name), values, &scratch.text)
@@ -162,7 +162,10 @@ func (s *Store) SaveStartOffsets() error {
 // start offset that equals the base offset of the log's first segment. Deleted segments may reappear
 // after a power failure, and the stored start offset then keeps their records hidden.
 func (s *Store) writeStartOffsetsLocked() error {
-	return s.pointsFile.starts.write(s, (*Log).startForCheckpoint, func(p checkpointOffsets) int64 { return p.start })
+	if err := s.pointsFile.starts.write(s, (*Log).startForCheckpoint, func(p checkpointOffsets) int64 { return p.start }); err != nil || !s.opt.HasBucket {
+		return err
+	}
+	return s.pointsFile.deleted.write(s, (*Log).deletedForCheckpoint, func(p checkpointOffsets) int64 { return p.deleted })
 }
 
 func (s *Store) writeRecoveryPointsLocked() error {

@@ -17,7 +17,7 @@ import (
 
 // checkpointOffsets holds one log's offsets from the checkpoint files of the data directory.
 type checkpointOffsets struct {
-	start, flushed, hw, cleaned int64 // 0 if the checkpoint has no entry for the log.
+	start, flushed, hw, cleaned, deleted int64 // 0 if the checkpoint has no entry for the log.
 }
 
 // load opens a log whose directory exists. After an unclean shutdown it scans the segments that may

@@ -65,6 +65,8 @@ type Options struct {
 	// ProducerExpiryInterval is how often expired producers are removed; see Config.ProducerIDExpiry.
 	// Default 10 min. It corresponds to Kafka's producer.id.expiration.check.interval.ms.
 	ProducerExpiryInterval time.Duration
+	// HasBucket says that a log may become tiered. The store then writes one more checkpoint; see Log.MayBeNewlyTiered.
+	HasBucket bool
 	// Aside limits the records that truncations keep aside.
 	Aside aside.Limits
 	// SkippedSince is for tests that move the clock forward. It returns how much time the test has
@@ -170,8 +172,8 @@ type Store struct {
 	// may be too high, which could cause the loss of records after a crash.
 	pointsFile struct {
 		sync.Mutex
-		recovery, starts offsetCheckpointFile
-		scratch          checkpointScratch
+		recovery, starts, deleted offsetCheckpointFile
+		scratch                   checkpointScratch
 		// watermarksOf has the logs from which the checkpoint of high watermarks was made; nil if that is not known.
 		watermarksOf []*Log
 	}
@@ -304,6 +306,7 @@ func (s *Store) readDataDirMetadata() error {
 		{&s.pointsFile.starts, checkpoint.LogStarts, func(p *checkpointOffsets) *int64 { return &p.start }},
 		{&s.highWatermarks, checkpoint.HighWatermarks, func(p *checkpointOffsets) *int64 { return &p.hw }},
 		{&s.cleaned, checkpoint.Cleaned, func(p *checkpointOffsets) *int64 { return &p.cleaned }},
+		{&s.pointsFile.deleted, checkpoint.Deleted, func(p *checkpointOffsets) *int64 { return &p.deleted }},
 	} {
 		*c.file = offsetCheckpointFile{name: c.name}
 		list, err := checkpoint.ReadOffsets(s.fs, s.pathInDataDir(c.name))

@@ -225,7 +225,9 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		if wasTiered && !exists { // An empty file counts as damaged. Without one, the next start would take the log for one that has nothing in a bucket.
 			exists = l.makeLostFileAgain(tieredName)
 		}
-		err = cmp.Or(l.loadTiered(exists, known && !wasTiered), l.readLossNotes(files))
+		// Only the exact offset counts. A higher one may be of an earlier log with this name.
+		isNew := known && !wasTiered || s.points[key].deleted == l.LocalStartOffset()
+		err = cmp.Or(l.loadTiered(exists, isNew), l.readLossNotes(files))
 	}
 	if _, exists := files[lostEndName]; exists && err == nil {
 		l.resumeLostEnd()

@@ -67,10 +67,18 @@ func (l *Log) IsTieredStartGuess() bool {
 	return t != nil && t.isGuess
 }
 
-// MayBeNewlyTiered reports whether the log start offset is a guess only because the log was not tiered at the last clean stop.
+// MayBeNewlyTiered reports whether the log start offset is a guess, although the log had no record that only a bucket has when
+// it last ran. A clean stop says so in its manifest, and checkpoint.Deleted does after a crash.
 func (l *Log) MayBeNewlyTiered() bool {
 	t := l.tiered.state.Load()
 	return t != nil && t.isGuess && t.isNew
+}
+
+// deletedForCheckpoint returns the entry of checkpoint.Deleted. A topic can become tiered while this replica is down, and
+// without the entry its deleted records would then look like uploaded ones that the bucket has lost.
+func (l *Log) deletedForCheckpoint() (end int64, needed bool) {
+	start, local := l.StartOffsets()
+	return local, local > 0 && (start == local || l.MayBeNewlyTiered())
 }
 
 // SetUploadedEnd lets local retention delete the segments below end. A confirmed ledger must cover them. The log
@@ -162,7 +170,7 @@ func (l *Log) applyTieredConfig(c *Config) {
 }
 
 // loadTiered reads the file after the log is loaded. Without the file, a tiered log assumes that the bucket has all
-// earlier records. isNew says that the log needed no file at the last clean stop.
+// earlier records. isNew says that the log needed no file when it last ran.
 func (l *Log) loadTiered(exists, isNew bool) error {
 	if err := l.readTiered(exists, isNew); err != nil || !l.keepsKafkaFiles() {
 		return err

@@ -302,3 +302,33 @@ func TestOnlyALogThatWasNotTieredMayBeNew(t *testing.T) {
 		}
 	}
 }
+
+func TestCrashedLogTellsDeletedRecordsFromUploadedOnes(t *testing.T) {
+	for name, isUploaded := range map[string]bool{"all that the disk lacks was deleted": false, "later records were uploaded": true} {
+		for _, hasNewCheckpoint := range []bool{false, true} {
+			disk := vfs.NewMemFS()
+			s, l := newTieredLog(t, disk)
+			s.opt.HasBucket = true
+			err := errors.Join(l.AdvanceStartOffset(2), l.SaveTieredStart(), s.SaveStartOffsets())
+			if isUploaded {
+				_, failure := l.ApplyRetention(time.Now())
+				err = errors.Join(err, failure, l.deleteFilesOfRemovedSegments(s, time.Now(), false))
+			}
+			if hasNewCheckpoint {
+				err = errors.Join(err, s.SaveStartOffsets())
+			}
+			if err := errors.Join(err, l.dir.DeleteDurably(tieredName)); err != nil {
+				t.Fatal(err)
+			}
+			for run := range 2 {
+				disk = disk.SimulateCrash(nil, vfs.CrashLoseAll)
+				s, l = openLog(t, disk, tieredConfig)
+				s.opt.HasBucket = true
+				takesUploadedForDeleted := l.MayBeNewlyTiered() && l.LocalStartOffset() > 2
+				if err := s.SaveStartOffsets(); err != nil || !l.IsTieredStartGuess() || takesUploadedForDeleted || !isUploaded && !l.MayBeNewlyTiered() {
+					t.Errorf("%s, run %d: the disk begins at %d, and the state is %+v; %v", name, run, l.LocalStartOffset(), l.tiered.state.Load(), err)
+				}
+			}
+		}
+	}
+}

@@ -124,7 +124,8 @@ func (s parser) parseComponents() {
 
 			ProducerExpiryInterval: v.DurationFromMillis("producer.id.expiration.check.interval.ms"),
 
-			Aside: aside.Limits{MaxBytes: cmp.Or(v.Int(config.AsideBytes), -1), Retention: v.DurationFromMillis(config.AsideRetention)},
+			HasBucket: v(config.RemoteURL) != "",
+			Aside:     aside.Limits{MaxBytes: cmp.Or(v.Int(config.AsideBytes), -1), Retention: v.DurationFromMillis(config.AsideRetention)},
 		},
 	}
 	s.Membership = Membership{

@@ -292,6 +292,28 @@ func TestSwitchingTieringOffAndOn(t *testing.T) {
 	})
 }
 
+// The replica has never run as a tiered one, and the bucket has no ledger. Its deleted records must not count as missing there.
+func TestTopicBecomesTieredWhileItsReplicaIsDown(t *testing.T) {
+	for name, crash := range map[string]func(*cluster, ...int) error{"a kill": (*cluster).Kill, "a power cut": (*cluster).Crash} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 3, "", "remote.storage.enable=false min.insync.replicas=1 flush.messages=1", func(c *cluster) {
+				c.reassign(3)
+				c.awaitReplicas(3)
+				c.produce(13)
+				c.deleteRecords(12)
+				c.wait(5 * time.Second)
+				c.must(crash(c, 3))
+				c.wait(15 * time.Second)
+				c.must(c.alter("t", "remote.storage.enable=true"))
+				c.must(c.Restart(3))
+				c.awaitEmptyDisks("t", 3)
+				c.expectOffset(earliest, 12)
+				c.expectRecords(3, 12)
+			})
+		})
+	}
+}
+
 func TestDeletedTopicIsSweptAndNoOther(t *testing.T) {
 	run(t, 3, "log.segment.delete.delay.ms=5000", "", func(c *cluster) {
 		const unknown = "topics/AAAAAAAAAAAAAAAAAAAAAg/0/00000000000000000000.0-0-0000000000000000.log"
