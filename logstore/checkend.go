@@ -15,7 +15,11 @@ import (
 // CheckEnd checks the offset and the leader epoch of the last batch, which no checksum and no later batch
 // can confirm. current is the partition's leader epoch. Call it after Load, and only if other replicas
 // exist, because it removes a batch that is only doubtful. LostEnd or Damage then report the result.
+// It also finds the wrong leader epochs again that a scrub has found before the start.
 func (l *Log) CheckEnd(current int32) error {
+	if err := l.recallWrongEpochs(); err != nil {
+		return err
+	}
 	if from := l.doubtfulEnd; from != nil {
 		l.doubtfulEnd = nil
 		l.store.logger.Warn("the end of a log follows a gap, so its offset may be wrong; a batch there is kept aside and copied again",

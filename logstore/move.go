@@ -314,7 +314,7 @@ func (m *Move) Finish() (done bool, err error) {
 	if !m.begun || !l.jobs.isAlone(moveJob) || l.staleOr(m.from, nil) != nil {
 		return false, nil
 	}
-	for _, name := range []string{checkpoint.LeaderEpochs, segmentListName, tieredName, gapEndName, lossNotesName, holeNotesName} {
+	for _, name := range []string{checkpoint.LeaderEpochs, segmentListName, tieredName, gapEndName, lossNotesName, holeNotesName, wrongEpochsName} {
 		if f := m.files[name]; f != nil {
 			f.source = fileSizeAndModTime{} // A new content may have the same size and time.
 		}

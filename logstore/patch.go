@@ -152,6 +152,11 @@ func (p *Patch) Replace(from, to int64, b batch.Batch) (err error) {
 				return &batch.CorruptError{Offset: b.BaseOffset(), Reason: "the batch of another replica reaches into the next segment"}
 			}
 		}
+		for _, h := range c.oldHoles {
+			if here != nil && c.written <= h.From && h.From <= here.BaseOffset() && here.BaseOffset() < h.To && p.blamePreviousBatch(here, h) {
+				return ErrStale
+			}
+		}
 		if err := c.replace(from, upTo, here); err != nil {
 			return err
 		}
@@ -161,24 +166,6 @@ func (p *Patch) Replace(from, to int64, b batch.Batch) (err error) {
 		from = upTo
 	}
 	return nil
-}
-
-// blameNextBatch makes a hole of the log's batch after b if it has a lower leader epoch, and reports that. No checksum covers
-// the epoch, so a scan cannot tell which of the two is damaged. It blames the first, but b is known to be right.
-func (p *Patch) blameNextBatch(b batch.Batch) bool {
-	for next, err := range p.log.Batches(b.NextOffset(), p.st.end.Offset) {
-		if err != nil || next.LeaderEpoch() < 0 || next.LeaderEpoch() >= b.LeaderEpoch() {
-			return false
-		}
-		seg := p.st.segments[p.st.segmentIndexOf(next.BaseOffset())]
-		truncations := seg.Truncations()
-		if at, ok, err := seg.FindBatchByOffset(next.BaseOffset(), seg.Size()); ok && err == nil && p.log.isCurrent(p.st, seg) {
-			reason := fmt.Sprintf("leader epoch %d follows %d", next.LeaderEpoch(), b.LeaderEpoch())
-			p.log.recordHoles(seg, []Hole{{Position: at.Position, SizeBytes: at.SizeBytes, From: next.BaseOffset(), To: next.NextOffset(), Reason: reason}}, truncations)
-		}
-		return true
-	}
-	return false
 }
 
 // copyOf returns the open copy of the i-th segment. It completes the copies of earlier segments.

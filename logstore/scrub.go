@@ -81,6 +81,9 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 	}
 	if epochs.wrong == 1 && o.Replicated {
 		l.recordHoles(seg, []Hole{epochs.first}, truncations)
+		if seg.Truncations() == truncations {
+			l.noteWrongEpoch(epochs.first.From, epochs.epoch)
+		}
 	} else if epochs.wrong > 0 { // One fault of the list is likelier than several of batches.
 		found.Faults = append(found.Faults, &CorruptSegmentError{Path: seg.DataFilePath(), Position: epochs.first.Position, Reason: epochs.first.Reason})
 	}
@@ -135,13 +138,15 @@ func (l *Log) MayBeCompacted() bool { return l.config.Load().Compact || l.everCo
 // epochCheck compares the leader epochs of batches, which no checksum covers, with the log's list of epochs.
 type epochCheck struct {
 	list  checkpoint.LeaderEpochList
-	wrong int  // How many batches differ.
-	first Hole // The first of them.
+	wrong int   // How many batches differ.
+	epoch int32 // The leader epoch of the first of them.
+	first Hole  // The first of them.
 }
 
 func (c *epochCheck) compare(b batch.Batch, pos int64) error {
 	if want := c.list.EpochForOffset(b.BaseOffset()); want >= 0 && b.LeaderEpoch() >= 0 && want != b.LeaderEpoch() {
 		if c.wrong++; c.wrong == 1 {
+			c.epoch = b.LeaderEpoch()
 			c.first = Hole{Position: pos, SizeBytes: int64(b.Size()), From: b.BaseOffset(), To: b.NextOffset(), Reason: "its leader epoch is not that of " + checkpoint.LeaderEpochs}
 		}
 	}

@@ -201,6 +201,8 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	l.cleaned.Store(s.points[key].cleaned)
 	_, overtaken := files[overtakenName]
 	_, wasOvertaken := r.files[overtakenName]
+	_, hasWrongEpochs := files[wrongEpochsName]
+	l.hasWrongEpochs.Store(hasWrongEpochs)
 	l.everCompacted.Store(s.cleaned.mayHave(key))
 	l.deletions.overtaken.Store(overtaken)
 	l.initEmpty(s.now())

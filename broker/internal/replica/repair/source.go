@@ -151,6 +151,9 @@ func (s *source) fetch(offset int64, epoch int32) {
 		if differs {
 			s.until = max(min(s.until, a.HighWatermark), offset)
 		}
+		if i > 0 { // Only the gap behind these batches needs the high watermark.
+			s.until = max(s.until, s.batches[i-1].NextOffset())
+		}
 	}
 	s.silent = a.Status == Silent
 	s.result.Unanswered = s.result.Unanswered || s.silent
