@@ -192,6 +192,7 @@ func compareTokenRequests(c *comparison) {
 	owner.compare("renew an expired token", kmsg.RenewDelegationToken, token)
 	owner.compare("expire an expired token", kmsg.ExpireDelegationToken, token)
 	owner.compare("remove an expired token", kmsg.ExpireDelegationToken, token.with(fields{"ExpiryPeriodMillis": -1}))
+	c.awaitMetadata() // The controller of Apache Kafka looks tokens up in a cache, which may get the removal after the response.
 	owner.compare("renew a removed token", kmsg.RenewDelegationToken, token)
 	c.admin.compareEach(kmsg.CreateDelegationToken, bob, map[string]fields{
 		"create in version 1":            {"Version": 1, "MaxLifetimeMillis": -1},
