@@ -2,7 +2,6 @@ package faults
 
 import (
 	"encoding/binary"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -99,7 +98,6 @@ func (r *faultRun) flipMetadata(nodes []int) {
 	batches := listStoredBatches(r.t, filepath.Join(r.Nodes[i].DataDir, "__cluster_metadata-0"))
 	// The node may not have counted its newest batches yet. Their loss would be that of a crash.
 	b, logged := batches[r.random.IntN(len(batches))/2], len(r.Nodes[i].LogOutput())
-	losesRecords := !r.hasSnapshotAfter(batches[len(batches)-1])
 	if r.random.IntN(2) == 0 {
 		r.flipBit(b, true)
 	} else {
@@ -107,16 +105,8 @@ func (r *faultRun) flipMetadata(nodes []int) {
 		r.logf("  cut %s at byte %d", filepath.Base(b.file), b.at)
 	}
 	r.StartNode(r.t, i)
-	if r.Controllers[i] != "" && losesRecords { // Any other node has acknowledged nothing, and only fetches.
+	if r.Controllers[i] != "" { // Any other node has acknowledged nothing, and only fetches.
 		r.await("the report of the damage", func() bool { return strings.Contains(r.Nodes[i].LogOutput()[logged:], "metadata log") })
 	}
 	r.injectMishap(i)
-}
-
-// hasSnapshotAfter reports whether a snapshot of the metadata ends exactly with a batch.
-func (r *faultRun) hasSnapshotAfter(b storedBatch) bool {
-	header := integration.ReadFile(r.t, b.file)[b.at:]
-	end := binary.BigEndian.Uint64(header) + uint64(binary.BigEndian.Uint32(header[batchLastDeltaAt:])) + 1
-	files, _ := filepath.Glob(filepath.Join(filepath.Dir(b.file), fmt.Sprintf("%020d-*.checkpoint", end)))
-	return len(files) > 0
 }
