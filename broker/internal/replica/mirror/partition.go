@@ -221,6 +221,8 @@ func (p *partition) nextFetch(by *lane, now time.Time) (at fetchPosition, isIdle
 func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now time.Time, log follow.Log) follow.Effects) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// An anchor before the marker of a local transaction would prove a log that then changes. Ask before the end is read.
+	err := p.log.CheckNoOwnTxn()
 	now, log, s := time.Now(), p.localLog(), p.mu.state
 	if at.ticket != p.mu.ticket || at.offset != s.NextOffset(log) || at.isAnchor != s.NeedsLastBatch(log) || p.isRetired.Load() {
 		return
@@ -229,8 +231,7 @@ func (p *partition) step(ctx context.Context, at fetchPosition, decide func(now 
 	p.mu.isListening, p.mu.failures, p.mu.answeredIn = false, 0, at.leaderEpoch
 	wantedStart := p.mu.wantedStart
 	log.IsBlocked, p.mu.wantedStart = p.mu.isBlocked, 0
-	var err error
-	if at.isAnchor {
+	if at.isAnchor && err == nil {
 		log.Last, err = p.log.LastBatch()
 	}
 	if _, p.mu.lacksBucket = errors.AsType[*remote.UnavailableError](err); err == nil {

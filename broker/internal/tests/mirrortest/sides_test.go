@@ -221,6 +221,23 @@ func TestWayBackWaitsForOwnTransactions(t *testing.T) {
 	})
 }
 
+// Before its marker, the log has only records of the source. The promotion has aborted them there.
+func TestWayBackKeepsATransactionThatCommitsLater(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		end := a.begin("x", "t", "k=only-here")
+		b.awaitSame(a, "t")
+		b.promoteAfterLoss("a")
+		a.convert("b")
+		sleep(5 * time.Second)
+		a.awaitReason("b", "t", mirrorstate.Waiting, "open transaction")
+		b.produce("t", "k=2 k=3")
+		b.must(b.tryDeleteRecords("t", 0, 3))
+		end(true)
+		a.awaitReason("b", "t", mirrorstate.Diverged, "")
+		a.awaitRecords("t", committed, "0:k=only-here")
+	})
+}
+
 func TestWayBackKeepsWhatTheNewSourceLacks(t *testing.T) {
 	for name, c := range map[string]struct {
 		settings string
