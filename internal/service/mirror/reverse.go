@@ -252,7 +252,7 @@ func (c *command) follow(ctx context.Context) error {
 
 func (c *command) resumeHandedOver(ctx context.Context) error {
 	w, links := c.world(), map[string]config.MirrorLink{}
-	var quoted, restored []string
+	var quoted, restored, paused []string
 	for _, name := range c.Topics {
 		if here, exists := w.Local[name]; exists && !here.Link.IsSet() && !c.topics[name].IsPromoted() { // A restore has undone the handover.
 			return fmt.Errorf("its topic %s is no mirror, so both sides take producers; stop them there, and run there: moldau mirror start %s --existing", name, c.name)
@@ -261,10 +261,13 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 			return fmt.Errorf("its topic %s was handed over to a cluster with another id; after a restore, run there: moldau mirror start %s --existing", name, c.name)
 		}
 		if link := w.Local[name].Link; w.IsMirror(name) {
-			if link.Restored { // The new side may have deleted the records for which this one was restored.
+			switch isPaused, hasEnds := w.PausedByHandover(name); {
+			case link.Restored: // The new side may have deleted the records for which this one was restored.
 				restored = append(restored, name)
-			} else {
-				link.Paused, link.Adopted = false, link.Adopted && !link.Paused // One that runs was converted since the handover.
+			case link.Paused && !isPaused:
+				paused = append(paused, name)
+			default: // The new side has copied up to the ends of the handover. The leaders must compare any other log.
+				link.Paused, link.Adopted = false, link.Adopted && !hasEnds
 				c.change("resume", "topic", name, "")
 			}
 			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
@@ -273,6 +276,9 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	if len(restored) > 0 {
 		c.note("WARNING: the old side was restored, so %s stay paused there; save the records that this side has deleted, and then run there: moldau mirror resume %s",
 			plan.Abridge(restored), c.name)
+	}
+	if len(paused) > 0 {
+		c.note("WARNING: %s stay paused at the old side, because this change of sides has not paused them; run there: moldau mirror resume %s", plan.Abridge(paused), c.name)
 	}
 	spec := plan.Spec{Cluster: c.Cluster, Choice: c.Choice}
 	if spec.Choice.Topics == "" { // Only some topics change sides.
@@ -303,7 +309,9 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	}
 	for _, name := range changed {
 		c.topics[name].IsHandedOver, c.topics[name].OwnSinceMs = false, time.Now().UnixMilli()
-		c.groups.Forget(name)
+		if c.groups.Forget(name); links[name].Restored { // The log may no longer have those ends.
+			c.topics[name].HandedOverEnds = nil
+		}
 	}
 	for name, t := range c.topics { // A new mirror begins. It must copy a topic that was once promoted here, and is now only there.
 		if _, exists := w.Local[name]; c.spec.Ended && !exists && t.IsPromoted() {

@@ -315,3 +315,67 @@ func TestRestoreWarnsOfAnUndoneChangeOfSides(t *testing.T) {
 		}
 	})
 }
+
+// The new side repeats its last step. A restore has undone the handover, and the old side has taken a record since.
+func TestRepeatedChangeOfSidesTakesNoConversionForItsHandover(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1, withBackup)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0")
+		b := w.start("b", 1).mirror("a")
+		b.awaitSame(a, "t")
+		a.loseAndRestore()
+		b.promoteAfterLoss("a")
+		a.produce("t", "k=only-here")
+		b.produce("t", "k=1 k=2 k=3")
+		a.choose("b", mirrorstate.Choice{Topics: "none"})
+		a.do(mirrorstate.Pause, "b")
+		a.convert("b")
+		w.must(b.tryDeleteRecords("t", 0, 3))
+		reply, err := a.try(b.stepOfOldSide(mirrorstate.Follow))
+		if w.must(err); !strings.Contains(fmt.Sprint(reply.Notes), "t stay paused") {
+			t.Errorf("the notes are %q", reply.Notes)
+		}
+		sleep(5 * time.Second)
+		a.do(mirrorstate.Resume, "b")
+		a.awaitReason("b", "t", mirrorstate.Diverged, "")
+		a.awaitRecords("t", committed, "0:k=0 1:k=only-here")
+	})
+}
+
+// The old side stores that it follows before it changes the links. Its coordinator ends between the two.
+func TestInterruptedLastStepOfAChangeOfSides(t *testing.T) {
+	withMirror(t, 1, "", func(a, b *cluster) {
+		a.produce("t", "k=0")
+		b.awaitSame(a, "t")
+		_, err := a.try(b.stepOfOldSide(mirrorstate.HandOver))
+		a.must(err)
+		b.promoteAfterLoss("a")
+		a.hold()
+		follow := b.stepOfOldSide(mirrorstate.Follow)
+		if _, err := a.try(follow); err == nil {
+			t.Fatal("the command has succeeded")
+		}
+		a.kill()
+		a.release()
+		a.start().awaitReason("b", "t", mirrorstate.Paused, "")
+		b.produce("t", "k=1 k=2")
+		b.must(b.tryDeleteRecords("t", 0, 2)) // Only a log that counts as handed over goes on without an anchor.
+		a.await(func() error { _, err := a.try(follow); return err })
+		a.awaitRecords("t", committed, "2:k=2")
+
+		a.do(mirrorstate.Pause, "b", "t")
+		_, err = a.try(follow) // The answer was lost.
+		a.must(err)
+		sleep(5 * time.Second)
+		a.awaitReason("b", "t", mirrorstate.Paused, "")
+	})
+}
+
+// stepOfOldSide returns what the new side asks of the old one in a change of sides of the topic t.
+func (c *cluster) stepOfOldSide(action mirrorstate.Action) mirrorstate.Command {
+	c.t.Helper()
+	m, err := c.cl.BrokerMetadata(c.ctx())
+	c.must(err)
+	return mirrorstate.Command{Action: action, Source: c.name, Topics: []string{"t"}, Cluster: m.Cluster, Choice: everything}
+}

@@ -196,6 +196,17 @@ func (w World) HandedOver(mirrors []string) []string {
 	})
 }
 
+// PausedByHandover reports whether a mirror still has the link that a handover has set, and whether that has told the new side its ends.
+// IsHandedOver alone cannot tell that, because it is cleared before the link changes.
+func (w World) PausedByHandover(name string) (isPaused, hasEnds bool) {
+	t, link := w.Topics[name], w.Local[name].Link
+	if t == nil || t.SinceMs != link.SinceMs || !link.Paused || !link.Adopted {
+		return false, false
+	}
+	hasEnds = len(t.HandedOverEnds) > 0
+	return t.IsHandedOver || hasEnds, hasEnds
+}
+
 // LostEnd returns the offset after the last record that this or an earlier leader has given up as damaged, or 0.
 func (w World) LostEnd(p mirrorstate.Partition) int64 {
 	return max(p.LostEnd, w.progress(p.Topic, p.Index).LostEnd)
