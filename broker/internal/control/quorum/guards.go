@@ -105,13 +105,18 @@ func CheckBeforeOpen(fsys vfs.FS, dir string, log LogScan, cfg kraft.Config, lis
 // recordLossAtStart checks whether the log lost synced records while the node was stopped. If so, it stores that in
 // the election state, and drops the records after the newest snapshot, as the state machine does for damage. The only
 // voter cannot copy them again, so it gets an error. The results describe the log and its synced end afterwards.
-func recordLossAtStart(opts Options, log kraft.LogSummary, election *kraft.ElectionState) (kraft.LogSummary, *syncedEnd, error) {
+// storedEnd is where the segments ended, before a snapshot could take their place.
+func recordLossAtStart(opts Options, storedEnd int64, log kraft.LogSummary, election *kraft.ElectionState) (kraft.LogSummary, *syncedEnd, error) {
 	dir, synced := opts.Log.Dir(), &syncedEnd{fs: opts.FS, log: opts.Log}
 	had, err := readSyncedEnd(opts.FS, dir)
 	if synced.mu.at = had; err != nil {
 		return log, nil, err
 	}
 	if log.End >= had.End && !opts.LostRecords {
+		if storedEnd < had.End {
+			opts.Logger.Warn("the metadata log lost records while the node was stopped, but a snapshot has them all; check the disk",
+				slog.String("dir", dir), slog.Int64("from_offset", storedEnd))
+		}
 		if had.Epoch >= 0 {
 			return log, synced, nil
 		}

@@ -174,6 +174,7 @@ func Open(opts Options) (*Node, error) {
 	if err := checkNoFatalErrorMarker(opts.FS, opts.Log.Dir()); err != nil {
 		return nil, err
 	}
+	storedEnd := opts.Log.EndOffset()
 	log, err := recoverLogState(opts.Log, opts.FS, opts.Logger)
 	if err != nil {
 		return nil, err
@@ -199,7 +200,7 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	log, synced, err := recordLossAtStart(opts, log, &stored)
+	log, synced, err := recordLossAtStart(opts, storedEnd, log, &stored)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -387,30 +388,36 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 		m.stop()
 
 		// Delete the log but keep the snapshot. The node must continue from the snapshot.
-		files, err := mem.ReadDir(metaDir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range files {
-			if filepath.Ext(f.Name()) != ".checkpoint" && f.Name() != stateFile {
-				if err := mem.Remove(filepath.Join(metaDir, f.Name())); err != nil {
-					t.Fatal(err)
+		deleteLog := func() {
+			files, err := mem.ReadDir(metaDir)
+			for _, f := range files {
+				if filepath.Ext(f.Name()) != ".checkpoint" && f.Name() != stateFile {
+					err = errors.Join(err, mem.Remove(filepath.Join(metaDir, f.Name())))
 				}
 			}
+			if err != nil {
+				t.Fatal(err)
+			}
 		}
+		deleteLog()
 		if _, err := tryStartNode(t, mem); err == nil {
 			t.Fatal("the only voter started although it had synced records after the snapshot")
 		}
+		deleteLog() // That start has made an empty one.
 		if err := WriteSyncedEnd(mem, metaDir, at); err != nil {
 			t.Fatal(err)
 		}
-		k := startNode(t, mem)
+		var logged strings.Builder
+		k := startNode(t, mem, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
 		l = k.waitForLeader(t)
 		if got := k.committedLevels(t); !slices.Equal(got, []int{42}) {
 			t.Errorf("read without the log %v", got)
 		}
 		if base := l.commitLevels(t, 1); base <= at {
 			t.Errorf("appended at %d; the snapshot ends at %d", base, at)
+		}
+		if k.stop(); !strings.Contains(logged.String(), "a snapshot has them all") {
+			t.Errorf("the start has not reported the loss: %s", &logged)
 		}
 	})
 }
