@@ -102,6 +102,9 @@ func (l *Log) cutHolesAtEnd() error {
 			if err != nil {
 				return err
 			}
+			if h.SizeBytes > 0 { // If only the leader epoch is wrong, the records are intact, and no other replica may have them.
+				l.keepDamagedBytes(seg, h)
+			}
 			lost.from = max(h.From, st.start)
 			lost.addEvidence(found)
 		}
@@ -112,7 +115,7 @@ func (l *Log) cutHolesAtEnd() error {
 	if lost.from == st.end.Offset {
 		return nil
 	}
-	l.store.logger.Warn("the last batches of a log are damaged; they are cut off and copied again",
+	l.store.logger.Warn("the last batches of a log are damaged; they are cut off and copied again, and their bytes are kept for a day",
 		slog.String("dir", l.Dir()), slog.Int64("from_offset", lost.from), slog.Int64("to_offset", st.end.Offset))
 	l.writer.Lock()
 	defer l.writer.Unlock()

@@ -75,6 +75,9 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 		}
 	}
 	for _, h := range found.Holes {
+		if epoch, isWrong := l.wrongEpochOf(seg, h, epochs.list); isWrong && o.Replicated && seg.Truncations() == truncations {
+			l.noteWrongEpoch(h.From, epoch)
+		}
 		if !slices.ContainsFunc(seg.Holes(), func(known Hole) bool { return h.IsWithin(known) && (known.From < known.To || known.Skipped) }) {
 			found.Faults = append(found.Faults, &CorruptSegmentError{Path: seg.DataFilePath(), Position: h.Position, Reason: h.Reason})
 		}

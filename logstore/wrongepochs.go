@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -26,13 +28,24 @@ func (l *Log) noteWrongEpoch(offset int64, epoch int32) {
 	}
 	line := fmt.Appendf(nil, wrongEpochFormat, offset, epoch)
 	text, err := l.readIfExists(wrongEpochsName)
-	if err == nil && !bytes.HasPrefix(text, line) {
+	if err == nil && !strings.Contains("\n"+string(text), "\n"+string(line)) {
 		l.hasWrongEpochs.Store(true)
 		err = l.dir.ReplaceFile(wrongEpochsName, append(line, text...))
 	}
 	if err != nil {
 		l.store.logger.Warn("a wrong leader epoch was not noted; if this node crashes before the repair, run moldau cluster verify", slog.String("dir", l.Dir()), slog.Any("err", err))
 	}
+}
+
+// wrongEpochOf returns the leader epoch of the batch that begins a hole, and whether the list has another. A scan finds an epoch
+// that is out of order, but after a crash it may lack the list or the neighbor that has shown that.
+func (l *Log) wrongEpochOf(seg *segment.Segment, h Hole, list checkpoint.LeaderEpochList) (epoch int32, isWrong bool) {
+	var header bytes.Buffer
+	if h.SizeBytes < batch.HeaderLen || h.Unreadable || l.copyHole(&header, seg, Hole{Position: h.Position, SizeBytes: batch.HeaderLen}) != nil || header.Len() < batch.HeaderLen {
+		return 0, false
+	}
+	b, want := batch.Batch(header.Bytes()), list.EpochForOffset(h.From)
+	return b.LeaderEpoch(), b.BaseOffset() == h.From && b.Size() == int(h.SizeBytes) && want >= 0 && b.LeaderEpoch() != want
 }
 
 // recallWrongEpochs makes holes of the noted batches that still have their wrong epoch.

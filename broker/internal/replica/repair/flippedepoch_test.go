@@ -1,10 +1,14 @@
 package repair
 
 import (
+	"bytes"
+	"io/fs"
+	"path"
 	"slices"
 	"testing"
 
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -55,6 +59,29 @@ func repairFlippedEpoch(t *testing.T, want, flipped []int32, at int, scrubsFirst
 	}
 	if !slices.Equal(stored, want) || !slices.Equal(listed, want) {
 		t.Errorf("%v became %v; a scrub came first: %t; the batches now have %v, and the list has %v", want, flipped, scrubsFirst, stored, listed)
+	}
+}
+
+// The start cuts that batch off, because replicas compare their last epochs. No other replica may have it.
+func TestLastBatchWithAFlippedEpochIsKept(t *testing.T) {
+	own := newReplicas(t, 1, false)[0]
+	for range 8 { // They fill a segment. A truncation removes damaged bytes only if they begin theirs.
+		own.add(0, false, "a=1")
+	}
+	own.add(0, false, "a=only-here")
+	own.changeBatches(Range{8, 9}, func(b batch.Batch) { b.SetLeaderEpoch(1) })
+	own.scrubEpochs()
+	own = own.afterKill()
+	if must(t, own.CheckEnd(3)); own.EndOffset() != 8 {
+		t.Fatalf("the log ends at %d", own.EndOffset())
+	}
+	files, err := own.disk.ReadDir(own.Dir())
+	must(t, err)
+	if !slices.ContainsFunc(files, func(f fs.DirEntry) bool {
+		content, _ := vfs.ReadFile(own.disk, path.Join(own.Dir(), f.Name()))
+		return bytes.Contains(content, []byte("only-here"))
+	}) {
+		t.Error("no file has the record")
 	}
 }
 
