@@ -50,6 +50,7 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 		progress(total)
 	}
 	var running sync.WaitGroup
+	var metadata [2]sharedMetadata
 	found, slots := make([][]Finding, len(partitions)), make(chan struct{}, parallel)
 	for i, p := range partitions {
 		if slots <- struct{}{}; ctx.Err() != nil {
@@ -59,7 +60,8 @@ func Mirrors(ctx context.Context, source, mirror *client.Client, partitions []Mi
 			defer func() { <-slots }()
 			onRead := func(bytes int) { advance(0, bytes) }
 			found[i] = inPasses(!p.IsWhole, maxLackingKeys, func(c *comparison) []Finding {
-				return compareMirror(ctx, c, &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: onRead}, &leaderCursor{cl: mirror, side: atMirror, Mirrored: p, onRead: onRead})
+				return compareMirror(ctx, c, &leaderCursor{cl: source, metadata: &metadata[atSource], side: atSource, Mirrored: p, onRead: onRead},
+					&leaderCursor{cl: mirror, metadata: &metadata[atMirror], side: atMirror, Mirrored: p, onRead: onRead})
 			})
 			advance(1, 0)
 		})
@@ -75,6 +77,7 @@ func CheckSource(ctx context.Context, source *client.Client, partitions []Mirror
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var running sync.WaitGroup
+	var metadata sharedMetadata
 	slots := make(chan struct{}, 4*parallel) // Each reads only once.
 	for i, p := range partitions {
 		if slots <- struct{}{}; ctx.Err() != nil {
@@ -82,7 +85,7 @@ func CheckSource(ctx context.Context, source *client.Client, partitions []Mirror
 		}
 		running.Go(func() {
 			defer func() { <-slots }()
-			cur := &leaderCursor{cl: source, side: atSource, Mirrored: p, onRead: func(int) {}, halvings: maxHalvings}
+			cur := &leaderCursor{cl: source, metadata: &metadata, side: atSource, Mirrored: p, onRead: func(int) {}, halvings: maxHalvings}
 			hasFirst, err := false, cur.retry(ctx, cur.readBounds)
 			if err == nil {
 				err = cur.reread(ctx, cur.start)(min(cur.start+1, cur.end), func(b batch.Batch) { hasFirst = hasFirst || b.BaseOffset() <= cur.start && !b.IsFiller() })
@@ -247,9 +250,10 @@ func reportKeyless(c *comparison, versions []version) {
 type leaderCursor struct {
 	Mirrored
 
-	cl     *client.Client
-	side   int32
-	onRead func(bytes int)
+	cl       *client.Client
+	metadata *sharedMetadata
+	side     int32
+	onRead   func(bytes int)
 
 	isLocated        bool
 	leader           int32
@@ -279,7 +283,7 @@ func (cur *leaderCursor) reread(ctx context.Context, from int64) readFunc {
 // retry finds the leader again after each error.
 func (cur *leaderCursor) retry(ctx context.Context, do func(context.Context) error) error {
 	for tries := 0; ; tries++ {
-		err := cur.locate(ctx)
+		err := cur.locate(ctx, tries > 0)
 		if err == nil {
 			err = do(ctx)
 		}
@@ -296,11 +300,11 @@ func (cur *leaderCursor) retry(ctx context.Context, do func(context.Context) err
 
 var errOtherTopic = errors.New("it is another cluster or topic than the one that was copied")
 
-func (cur *leaderCursor) locate(ctx context.Context) error {
+func (cur *leaderCursor) locate(ctx context.Context, hasFailed bool) error {
 	if cur.isLocated {
 		return nil
 	}
-	m, err := cur.cl.ReadMetadata(ctx, client.AnyBroker, []string{cur.Topic})
+	m, err := cur.metadata.read(ctx, cur.cl, cur.Topic, hasFailed)
 	if err != nil {
 		return err
 	}
