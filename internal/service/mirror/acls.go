@@ -68,7 +68,7 @@ func (r *runner) syncACLs(ctx context.Context) error {
 		{slices.DeleteFunc(c.create, isDeny), r.local.AddACLs},
 		{slices.DeleteFunc(c.remove, isAllow), r.local.RemoveACLs},
 	} {
-		for some := range slices.Chunk(step.acls, aclsPerRequest(step.acls)) {
+		for some := range chunkBySize(step.acls, aclBytes) {
 			if err == nil {
 				err = step.change(ctx, some)
 			}
@@ -77,14 +77,9 @@ func (r *runner) syncACLs(ctx context.Context) error {
 	return err
 }
 
-// aclsPerRequest keeps a request small enough for the controller, also with long principals.
-func aclsPerRequest(acls []client.ACL) int {
-	const maxBytes = 256 << 10
-	longest := 1
-	for _, a := range acls {
-		longest = max(longest, len(a.Name)+len(a.Principal)+len(a.Host))
-	}
-	return min(chunk, max(maxBytes/longest, 1))
+// aclBytes counts a short ACL as larger, so that a request has no more than the controller writes at once.
+func aclBytes(a client.ACL) int {
+	return max(len(a.Name)+len(a.Principal)+len(a.Host), maxRequestBytes/chunk)
 }
 
 // adoptACLs runs on the old side; see plan.AdoptACLs.

@@ -167,7 +167,7 @@ func (c *command) recopy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	reports, chosen := c.askLeaders(ctx, nil, false), []string{}
+	reports, chosen := c.askLeaders(ctx, false), []string{}
 	for _, name := range topics {
 		offsets, hasOwnTxn := int64(0), false
 		t, isStopped := w.Local[name], c.checkNothingLacks(w, reports, []string{name}) != nil

@@ -37,7 +37,7 @@ func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 		w := c.world()
 		reports, err := c.askBuckets(ctx, topics, storageTime)
 		if err != nil {
-			for _, p := range c.askLeaders(ctx, nil, false).Partitions {
+			for _, p := range c.askLeaders(ctx, false).Partitions {
 				if p.WaitsForBucket && slices.Contains(topics, p.Topic) { // A recopy would refuse.
 					return finalError{fmt.Errorf("%w; %s-%d %w", err, p.Topic, p.Index, errWaitsForBucket)}
 				}
@@ -53,7 +53,7 @@ func (c *command) checkBuckets(ctx context.Context, topics []string) error {
 
 // askBuckets returns an error only if a broker has answered with one. A broker whose bucket hangs has no reports.
 func (c *command) askBuckets(ctx context.Context, topics []string, patience time.Duration) (plan.Reports, error) {
-	reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{CheckBucket: topics}, patience)
+	reports, err := c.askBrokers(ctx, mirrorstate.Ask{CheckBucket: topics}, patience)
 	if _, isAnswer := errors.AsType[*client.MirrorError](err); isAnswer {
 		return reports, fmt.Errorf("tiered records are not found: %w", err)
 	}
@@ -64,10 +64,10 @@ const stoppedAdvice = "resume or recopy it, or promote it as it is with --source
 
 // serveLeaders gives the leaders the answers that they wait for. The periodic work does not run while a command has the turn.
 func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
-	w, reports := c.world(), c.askLeaders(ctx, nil, false)
+	w, reports := c.world(), c.askLeaders(ctx, false)
 	err := c.noteReports(w, reports)
 	if err == nil {
-		c.sendHints(ctx, w, reports)
+		_ = c.sendHints(ctx, w, reports) // The caller sees which leaders still wait.
 	}
 	return reports, err
 }
@@ -97,7 +97,7 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 	if topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return w.Local[name].Link.Topic != "" }); len(topics) == 0 {
 		return nil
 	}
-	reports, _ := c.askBrokers(ctx, nil, mirrorstate.Ask{Anchor: topics}, 0)
+	reports, _ := c.askBrokers(ctx, mirrorstate.Ask{Anchor: topics}, 0)
 	if why := plan.Unreported(w, reports, topics); why != "" {
 		return errors.New(why)
 	}
@@ -389,10 +389,9 @@ func (c *command) checkBrokersAgree(ctx context.Context, brokers []int32, round 
 // groups still have their offsets.
 func (c *command) secure(ctx context.Context, round *plan.Round, topics []string) (reports plan.Reports, _ error) {
 	err := await(ctx, catchUpTime, func() (err error) {
-		before := c.askLeaders(ctx, nil, false) // A follower syncs only what it has by then.
+		before := c.askLeaders(ctx, false) // A follower syncs only what it has by then.
 		if hints := round.StartHints(before, topics); len(hints) > 0 {
-			c.askLeaders(ctx, hints, false)
-			return errStartsBehind
+			return cmp.Or(c.giveHints(ctx, hints), errStartsBehind)
 		}
 		if err := c.checkOffsetsStay(ctx, round, topics); err != nil { // The sync would leave out a coordinator that is fenced.
 			return err
@@ -430,7 +429,7 @@ var errStartsBehind = errors.New("not all replicas have deleted the records that
 
 // flush returns what the leaders had before their brokers synced.
 func (c *command) flush(ctx context.Context, patience time.Duration) (plan.Reports, error) {
-	reports, err := c.askBrokers(ctx, nil, mirrorstate.Ask{Flush: true}, patience)
+	reports, err := c.askBrokers(ctx, mirrorstate.Ask{Flush: true}, patience)
 	if err != nil {
 		err = fmt.Errorf("not all replicas are synced, so a power cut could take records or offsets: %w", err)
 	}

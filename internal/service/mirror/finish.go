@@ -26,22 +26,18 @@ const (
 	parallelCommits    = 32
 )
 
-// askLeaders gives the brokers their hints. If there are none, it asks all brokers. A broker that does not answer has no reports.
-func (r *runner) askLeaders(ctx context.Context, hints map[int32][]mirrorstate.Hint, timestamps bool) plan.Reports {
-	reports, _ := r.askBrokers(ctx, hints, mirrorstate.Ask{Timestamps: timestamps}, 0)
+// askLeaders asks all brokers. A broker that does not answer has no reports.
+func (r *runner) askLeaders(ctx context.Context, timestamps bool) plan.Reports {
+	reports, _ := r.askBrokers(ctx, mirrorstate.Ask{Timestamps: timestamps}, 0)
 	return reports
 }
 
 // askBrokers returns the error of one of the brokers that have failed. A patience of 0 is that for a request without any work.
-func (r *runner) askBrokers(ctx context.Context, hints map[int32][]mirrorstate.Hint, ask mirrorstate.Ask, patience time.Duration) (plan.Reports, error) {
-	reports, brokers := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}, slices.Collect(maps.Keys(hints))
-	if hints == nil {
-		brokers = r.node.Brokers()
-	}
-	answers, failures := client.AskBrokers(brokers, func(id int32) ([]mirrorstate.Partition, error) {
-		own := ask
-		own.Source, own.Hints, own.HintsOnly = r.name, hints[id], ask.HintsOnly || hints != nil
-		return r.local.AskMirrorLeader(ctx, id, own, patience)
+func (r *runner) askBrokers(ctx context.Context, ask mirrorstate.Ask, patience time.Duration) (plan.Reports, error) {
+	reports := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}
+	ask.Source = r.name
+	answers, failures := client.AskBrokers(r.node.Brokers(), func(id int32) ([]mirrorstate.Partition, error) {
+		return r.local.AskMirrorLeader(ctx, id, ask, patience)
 	})
 	for _, partitions := range answers {
 		for _, p := range partitions {
@@ -54,6 +50,30 @@ func (r *runner) askBrokers(ctx context.Context, hints map[int32][]mirrorstate.H
 	return reports, failures[slices.Min(slices.Collect(maps.Keys(failures)))]
 }
 
+// tellBrokers sends each broker its requests, one after the other. They must have HintsOnly.
+func (r *runner) tellBrokers(ctx context.Context, asks map[int32][]mirrorstate.Ask) error {
+	_, failures := client.AskBrokers(slices.Collect(maps.Keys(asks)), func(id int32) (none struct{}, _ error) {
+		for _, ask := range asks[id] {
+			if _, err := r.local.AskMirrorLeader(ctx, id, ask, 0); err != nil {
+				return none, fmt.Errorf("broker %d does not take the log starts and the histories of its mirrors: %w", id, err)
+			}
+		}
+		return none, nil
+	})
+	if len(failures) == 0 {
+		return nil
+	}
+	return failures[slices.Min(slices.Collect(maps.Keys(failures)))]
+}
+
+// hintBytes is about the size of a hint in a request.
+func hintBytes(h mirrorstate.Hint) int {
+	if h.History == nil {
+		return len(h.Topic) + 100
+	}
+	return len(h.Topic) + len(h.History.Detail) + 400
+}
+
 // finish ends the newest round whose records are here, and answers the leaders.
 func (r *runner) finish(ctx context.Context) error {
 	w := r.world()
@@ -62,7 +82,7 @@ func (r *runner) finish(ctx context.Context) error {
 		r.groups.Drop(w, nil)
 		return errors.Join(r.storeGroups(), r.noteReports(w, plan.Reports{}))
 	}
-	reports := r.askLeaders(ctx, nil, false)
+	reports := r.askLeaders(ctx, false)
 	if err := errors.Join(ctx.Err(), r.noteReports(w, reports), r.storeGroups()); err != nil {
 		return err
 	}
@@ -75,9 +95,7 @@ func (r *runner) finish(ctx context.Context) error {
 		r.heldBy = cmp.Or(r.rounds.Newest.HeldBy(reports, nil), "the source has deleted records before they were copied")
 	}
 	r.behindCleaner = r.groups.BehindCompaction(time.Now(), w, reports, nil)
-	err = errors.Join(err, r.noteLacking(w, reports))
-	r.sendHints(ctx, w, reports)
-	return err
+	return errors.Join(err, r.noteLacking(w, reports), r.sendHints(ctx, w, reports))
 }
 
 // noteLacking forgets a lack only if both sides have told all their log starts. A source often dies broker by broker.
@@ -222,7 +240,7 @@ func (r *runner) topicOf(w plan.World, name string) *plan.Topic {
 	return r.topics[name]
 }
 
-func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Reports) {
+func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Reports) error {
 	var asking []string
 	for _, p := range reports.Partitions {
 		if p.NeedsHistory {
@@ -248,23 +266,32 @@ func (r *runner) sendHints(ctx context.Context, w plan.World, reports plan.Repor
 			hints[p.Broker] = append(hints[p.Broker], hint)
 		}
 	}
-	if len(hints) > 0 {
-		r.askLeaders(ctx, hints, false)
+	return r.giveHints(ctx, hints)
+}
+
+// giveHints takes the hints by broker.
+func (r *runner) giveHints(ctx context.Context, hints map[int32][]mirrorstate.Hint) error {
+	asks := map[int32][]mirrorstate.Ask{}
+	for id, all := range hints {
+		for some := range chunkBySize(all, hintBytes) {
+			asks[id] = append(asks[id], mirrorstate.Ask{Source: r.name, Hints: some, HintsOnly: true})
+		}
 	}
+	return r.tellBrokers(ctx, asks)
 }
 
 // endRound commits the offsets of a round whose records are here.
 func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	var changed []string
+	due := r.groups.Due(round, round.Mark)
 	for name, seen := range round.Topics {
-		if t := r.topics[name]; t != nil && t.SinceMs == seen.SinceMs && t.IsPassedOver != seen.IsAbsent {
-			t.IsPassedOver, changed = seen.IsAbsent, append(changed, name)
+		if t := r.topics[name]; t != nil && t.SinceMs == seen.SinceMs && t.NoteRound(seen, len(due) > 0) {
+			changed = append(changed, name)
 		}
 	}
-	if err := r.storeTopics(changed); err != nil { // Before the groups get ahead of such a topic.
+	if err := r.storeTopics(changed); err != nil { // Before the groups can get ahead of a topic.
 		return err
 	}
-	due := r.groups.Due(round, round.Mark)
 	if err := r.commit(ctx, round, due); err != nil {
 		return err // The round stays, and so do the records that the groups' older offsets need.
 	}
@@ -335,6 +362,26 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 	if len(commits) == 0 {
 		return nil
 	}
+	slices.SortFunc(commits, func(a, b plan.Commit) int { return a.Compare(b.TopicPartition) })
+	// A commit must fit into one request, and into one batch. At the source, each member has committed only its own partitions.
+	inHalves := func() func(client.TopicPartition) error {
+		half := len(commits) / 2
+		middle := commits[half].TopicPartition
+		lower, upper := r.commitGroup(ctx, w, group, isShare, commits[:half]), r.commitGroup(ctx, w, group, isShare, commits[half:])
+		return func(p client.TopicPartition) error {
+			if p.Compare(middle) < 0 {
+				return lower(p)
+			}
+			return upper(p)
+		}
+	}
+	sizeBytes := 0
+	for _, c := range commits {
+		sizeBytes += len(c.Topic) + len(c.Metadata) + 40
+	}
+	if sizeBytes > maxRequestBytes && len(commits) > 1 {
+		return inHalves()
+	}
 	if isShare {
 		starts, was := map[client.TopicPartition]int64{}, map[client.TopicPartition]int64{}
 		for _, c := range commits {
@@ -345,7 +392,6 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group = group
-	slices.SortFunc(commits, func(a, b plan.Commit) int { return a.Compare(b.TopicPartition) })
 	for _, c := range commits {
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != c.Topic {
 			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: c.Topic, TopicID: w.Local[c.Topic].ID})
@@ -373,14 +419,5 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 	if len(commits) == 1 || !slices.ContainsFunc(commits, isTooLarge) {
 		return outcome
 	}
-	// A commit must fit into one batch. At the source, each member has committed only its own partitions.
-	half := len(commits) / 2
-	middle := commits[half].TopicPartition
-	lower, upper := r.commitGroup(ctx, w, group, false, commits[:half]), r.commitGroup(ctx, w, group, false, commits[half:])
-	return func(p client.TopicPartition) error {
-		if p.Compare(middle) < 0 {
-			return lower(p)
-		}
-		return upper(p)
-	}
+	return inHalves()
 }

@@ -93,28 +93,25 @@ func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topic
 	return answers, err
 }
 
-// partitionsPerFetch bounds an OffsetFetch request that names partitions, unless one group needs more.
-const partitionsPerFetch = 100_000
-
 // findPendingOffsets returns an error for each group that may have an offset in a mirror that waits for the marker of its
 // transaction. An answer for all topics lacks the partitions in which that is the group's first offset, so this names each.
 func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, groups []string) map[string]error {
 	var topics []kmsg.OffsetFetchRequestGroupTopic
-	errs, partitions := map[string]error{}, 0
+	errs, bytesOfGroup := map[string]error{}, 0
 	for _, name := range w.Mirrors() {
 		if there := w.Source[name]; there.Partitions > 0 {
 			t := kmsg.OffsetFetchRequestGroupTopic{Topic: name}
 			for i := range there.Partitions {
 				t.Partitions = append(t.Partitions, i)
 			}
-			topics, partitions = append(topics, t), partitions+len(t.Partitions)
+			topics, bytesOfGroup = append(topics, t), bytesOfGroup+len(name)+20+4*len(t.Partitions)
 		}
 	}
-	if partitions == 0 {
+	if len(topics) == 0 {
 		return nil
 	}
 	var err error
-	for some := range slices.Chunk(groups, min(max(partitionsPerFetch/partitions, 1), chunk)) {
+	for some := range slices.Chunk(groups, min(max(maxRequestBytes/bytesOfGroup, 1), chunk)) {
 		var answers map[string]kmsg.OffsetFetchResponseGroup
 		if !errors.Is(err, context.DeadlineExceeded) { // Otherwise each request might wait as long.
 			answers, err = fetchOffsets(ctx, cl, some, topics, onlyStable)

@@ -15,7 +15,7 @@ import (
 
 // promoteAfterLoss does not contact the source. What a planned promotion refuses is a warning here.
 func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []string) error {
-	reports := c.askLeaders(ctx, nil, false)
+	reports := c.askLeaders(ctx, false)
 	if err := c.noteReports(w, reports); err != nil { // A look that hangs at the lost source has kept them from being stored.
 		return err
 	}
@@ -242,7 +242,7 @@ func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.R
 	if readers := local.GroupsIn(w.MirrorsBeside(topics), func(_ string, o plan.Offset) bool { return o.IsCopy }); len(readers) > 0 {
 		c.note("WARNING: the groups %s read topics that stay mirrors; if they start here before those are promoted, they may skip records there", plan.Abridge(readers))
 	}
-	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, nil, false), topics); len(ahead) > 0 {
+	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, false), topics); len(ahead) > 0 {
 		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", plan.Abridge(ahead))
 	}
 	g.needs, g.hasOffsets = c.groups.FinalNeeds(local), unlisted != nil || len(unread) > 0

@@ -137,7 +137,7 @@ func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
 
 // lookBeforePromotion begins a round, and refuses if a person must act first.
 func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
-	if err := c.noteReports(c.world(), c.askLeaders(ctx, nil, false)); err != nil { // They decide which settings the look copies.
+	if err := c.noteReports(c.world(), c.askLeaders(ctx, false)); err != nil { // They decide which settings the look copies.
 		return nil, nil, err
 	}
 	round, err := c.look(ctx, true)
@@ -160,7 +160,7 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 		}
 		return nil, nil, refusePromotion("the source's topics %s have no mirror yet: %s", plan.Abridge(missing), why)
 	}
-	reports := c.askLeaders(ctx, nil, false)
+	reports := c.askLeaders(ctx, false)
 	if stopped := plan.Stopped(w, reports, topics); stopped != "" {
 		return nil, nil, refusePromotion("%s; %s", stopped, stoppedAdvice)
 	}
@@ -317,7 +317,7 @@ func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topi
 func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
 	c.warnOfUnreadRecords(ctx, round, topics)
 	c.warnOfSizes(ctx, topics)
-	c.warnOfTombstones(c.askLeaders(ctx, nil, false), topics)
+	c.warnOfTombstones(c.askLeaders(ctx, false), topics)
 	c.noteMovedGroups(round.GroupsOf(topics))
 	if orphans := c.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
 		c.note("WARNING: %s", describeOrphans(orphans))
@@ -503,7 +503,7 @@ func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Re
 func (c *command) awaitLeaders(ctx context.Context) {
 	w := c.world()
 	if err := await(ctx, catchUpTime, func() error {
-		for key := range c.askLeaders(ctx, nil, false).Partitions {
+		for key := range c.askLeaders(ctx, false).Partitions {
 			if c.topics[key.Topic].IsPromoted() && !w.IsMirror(key.Topic) {
 				return fmt.Errorf("the leader of %s-%d does not know of the promotion yet", key.Topic, key.Index)
 			}

@@ -155,7 +155,7 @@ func (c *command) handOver(ctx context.Context) error {
 		return err
 	}
 	err = await(ctx, catchUpTime, func() error {
-		if err := c.readFinalEnds(w, c.askLeaders(ctx, nil, false), links); err != nil {
+		if err := c.readFinalEnds(w, c.askLeaders(ctx, false), links); err != nil {
 			return err
 		}
 		reports, err := c.flush(ctx, catchUpTime) // The markers of the last transactions have come after the new link.

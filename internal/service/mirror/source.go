@@ -28,9 +28,6 @@ const logEnd = math.MinInt64
 // debuggingReplica is the replica id that makes a leader tell its log end (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
 const debuggingReplica = -2
 
-// chunk bounds the names in one request.
-const chunk = 500
-
 // sourceMetadata is one answer of the source.
 type sourceMetadata struct {
 	cluster    string
@@ -163,12 +160,8 @@ func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
 // A leader that is cut off from its cluster still answers, with an old end. Its successor is one of the other replicas.
 // So an end counts only if each of those that the metadata calls alive answers, too, and knows no newer leader.
 func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, topics []string, which int64) map[string][]int64 {
-	offsets, requests := map[string][]int64{}, map[int32]*kmsg.ListOffsetsRequest{}
+	offsets, questions := map[string][]int64{}, map[int32][]offsetQuestion{}
 	leaders, unconfirmed := map[client.TopicPartition]int32{}, map[client.TopicPartition]int{}
-	replica, timestamp := int32(-1), which
-	if which == logEnd {
-		replica, timestamp = debuggingReplica, latest
-	}
 	for _, name := range topics {
 		offsets[name] = slices.Repeat([]int64{mirrorstate.Unknown}, len(m.partitions[name]))
 		for _, p := range m.partitions[name] {
@@ -183,22 +176,14 @@ func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, top
 			}
 			leaders[at], unconfirmed[at] = p.Leader, len(asked)-1
 			for _, id := range asked {
-				if requests[id] == nil {
-					requests[id] = &kmsg.ListOffsetsRequest{ReplicaID: replica, TimeoutMillis: int32(requestTimeout.Milliseconds())}
-				}
-				req := requests[id]
-				if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != name {
-					req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
-				}
-				t := &req.Topics[len(req.Topics)-1]
-				t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: p.LeaderEpoch, Timestamp: timestamp})
+				questions[id] = append(questions[id], offsetQuestion{at, p.LeaderEpoch})
 			}
 		}
 	}
 	found := map[client.TopicPartition]int64{}
-	for some := range slices.Chunk(slices.Collect(maps.Keys(requests)), 16) {
+	for some := range slices.Chunk(slices.Collect(maps.Keys(questions)), 16) {
 		answers, _ := client.AskBrokers(some, func(id int32) (*kmsg.ListOffsetsResponse, error) {
-			return client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, id, requests[id])
+			return askOffsets(ctx, cl, id, questions[id], which)
 		})
 		for id, resp := range answers {
 			for _, t := range resp.Topics {
@@ -222,4 +207,35 @@ func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, top
 		}
 	}
 	return offsets
+}
+
+type offsetQuestion struct {
+	client.TopicPartition
+
+	leaderEpoch int32
+}
+
+// askOffsets sends one broker as many requests as it needs, and joins the answers. The questions of a topic must be neighbors.
+func askOffsets(ctx context.Context, cl *client.Client, broker int32, questions []offsetQuestion, which int64) (*kmsg.ListOffsetsResponse, error) {
+	replica, timestamp := int32(-1), which
+	if which == logEnd {
+		replica, timestamp = debuggingReplica, latest
+	}
+	joined := new(kmsg.ListOffsetsResponse)
+	for some := range chunkBySize(questions, func(q offsetQuestion) int { return len(q.Topic) + 24 }) {
+		req := &kmsg.ListOffsetsRequest{ReplicaID: replica, TimeoutMillis: int32(requestTimeout.Milliseconds())}
+		for _, q := range some {
+			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != q.Topic {
+				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: q.Topic})
+			}
+			t := &req.Topics[len(req.Topics)-1]
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: q.Partition, CurrentLeaderEpoch: q.leaderEpoch, Timestamp: timestamp})
+		}
+		resp, err := client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, broker, req)
+		if err != nil {
+			return nil, err
+		}
+		joined.Version, joined.Topics = resp.Version, append(joined.Topics, resp.Topics...)
+	}
+	return joined, nil
 }

@@ -140,7 +140,7 @@ func (c *command) findUnreplaced(ctx context.Context, links map[string]config.Mi
 		return nil, nil
 	}
 	var names []string
-	reports := c.askLeaders(ctx, nil, false)
+	reports := c.askLeaders(ctx, false)
 	for _, name := range relinked {
 		for _, p := range w.Unreplaced(reports, name) {
 			at := client.TopicPartition{Topic: name, Partition: p.Index}

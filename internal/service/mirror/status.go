@@ -192,7 +192,7 @@ func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source
 		s.Problems = append(slices.Clone(s.Problems), "the cluster has mirrors of this source, but does not know what else to copy; run moldau mirror start")
 	}
 	var stalled []string
-	reports := r.askLeaders(ctx, nil, timestamps)
+	reports := r.askLeaders(ctx, timestamps)
 	for _, name := range w.Mirrors() {
 		for i := range w.Local[name].Partitions {
 			p := reports.Of(name, i, w.Local[name].Link.SinceMs)

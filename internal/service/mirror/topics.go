@@ -86,9 +86,13 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 	if err := r.storeTopics(changed); err != nil {
 		return err
 	}
-	if len(limits) > 0 {
-		_, _ = r.askBrokers(ctx, nil, mirrorstate.Ask{CleanLimits: limits, HintsOnly: true}, 0) // A broker that misses them compacts later.
+	asks := map[int32][]mirrorstate.Ask{}
+	for some := range chunkBySize(limits, func(l mirrorstate.CleanLimit) int { return len(l.Topic) + 150 }) {
+		for _, id := range r.node.Brokers() {
+			asks[id] = append(asks[id], mirrorstate.Ask{Source: r.name, CleanLimits: some, HintsOnly: true})
+		}
 	}
+	_ = r.tellBrokers(ctx, asks) // A broker that misses them compacts later.
 	err := r.alterTopics(ctx, w, changes, false)
 	if _, isRefusal := errors.AsType[*kerr.Error](err); isRefusal { // The controller takes all changes of a topic, or none.
 		local, fewer := r.localTopics(), map[string]map[string]*string{}

@@ -145,7 +145,7 @@ func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []strin
 			})
 		}
 	}
-	reports := r.askLeaders(ctx, nil, false) // The comparison goes at least as far.
+	reports := r.askLeaders(ctx, false) // The comparison goes at least as far.
 	findings, err := compare.Mirrors(ctx, source, r.local, partitions, func(p compare.Progress) {
 		job.mu.Lock()
 		defer job.mu.Unlock()

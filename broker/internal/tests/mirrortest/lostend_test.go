@@ -52,3 +52,32 @@ func TestPowerCutDuringAPromotionAfterADisaster(t *testing.T) {
 		})
 	}
 }
+
+// The files of the newest segment vanish after a kill, and no checkpoint has their offsets. So the start notices nothing.
+func TestLostEndThatOnlyTheCoordinatorKnows(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 1)
+		a.createTopic("t", 1, "segment.bytes=100")
+		b := w.start("b", 1, "replica.high.watermark.checkpoint.interval.ms=3600000 log.flush.offset.checkpoint.interval.ms=3600000").mirror("a")
+		a.produce("t", "k=kept")
+		sleep(10 * time.Second) // The first checkpoint comes early.
+		a.produce("t", "k=lost")
+		a.commit("g", "t", 0)
+		b.awaitOffset("g", "t", 0)
+		a.kill()
+		b.kill()
+		disk := b.nodes[0].disk
+		files, err := disk.ReadDir("/data/t-0")
+		w.must(err)
+		for _, f := range files {
+			if strings.HasPrefix(f.Name(), "00000000000000000001.") {
+				w.must(disk.Remove("/data/t-0/" + f.Name()))
+			}
+		}
+		b.start().awaitRecords("t", committed, "0:k=kept")
+		if strings.Contains(w.logged(), "before its checkpoint") {
+			t.Fatal("the start has noticed the loss")
+		}
+		b.expectWarningAfterLoss(a, "t-0 may have lost their newest copied records")
+	})
+}

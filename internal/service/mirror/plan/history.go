@@ -30,6 +30,8 @@ type Topic struct {
 	OwnSinceMs int64 `json:"own_since_ms,omitempty"`
 	// VouchedMs is SinceMs once a round has ended that has looked at the topic. Before that, the offsets of groups say nothing about its records.
 	VouchedMs int64 `json:"vouched_ms,omitempty"`
+	// NeededEnds has the marks of the last round that has committed offsets. Its groups may have written anywhere below them.
+	NeededEnds []int64 `json:"needed_ends,omitempty"`
 	// IsPassedOver is true if the last round has not waited for the topic, because the source had deleted it.
 	IsPassedOver bool `json:"is_passed_over,omitempty"`
 	// IsChained is true if the source's topic was itself a mirror at the last look.
@@ -241,6 +243,7 @@ func (t *Topic) IsRelinked(link config.MirrorLink) bool {
 func (t *Topic) Relink(link config.MirrorLink) *Topic {
 	next := NewTopic(link)
 	next.OwnSinceMs, next.WasMirror, next.WasCompacted = cmp.Or(t.OwnSinceMs, t.SinceMs), !t.MayHaveOwnRecords(), t.WasCompacted
+	next.NeededEnds = t.NeededEnds
 	for i, p := range t.Partitions {
 		*next.change(i) = Progress{
 			GapsBelow: p.GapsBelow, LacksReplacements: p.LacksReplacements, ComparedEnd: p.ComparedEnd, LostEnd: p.LostEnd, CompactedEnd: p.CompactedEnd,

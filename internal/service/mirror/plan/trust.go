@@ -88,7 +88,20 @@ func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
 	if t != nil {
 		seen = t.progress(p.Index)
 	}
+	// A start cannot notice each loss. Without its newest files, a log can look as if it had been killed before it wrote them.
+	if t != nil && int(p.Index) < len(t.NeededEnds) && p.Reason != mirrorstate.NoLeader && p.End < t.NeededEnds[p.Index] {
+		return true
+	}
 	return p.MayBeShort || p.LossEpoch > seen.LossEpoch || seen.MayBeShort
+}
+
+// NoteRound takes a round that is about to end, and whether it commits offsets. It reports whether the topic must be stored before that.
+func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
+	isChanged, t.IsPassedOver = t.IsPassedOver != seen.IsAbsent, seen.IsAbsent
+	if commits && !seen.IsAbsent && !slices.Equal(t.NeededEnds, seen.Marks) {
+		isChanged, t.NeededEnds = true, slices.Clone(seen.Marks)
+	}
+	return isChanged
 }
 
 // Vouch notes that a round has ended which has waited for the topic. It reports whether the topic must be stored.
