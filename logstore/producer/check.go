@@ -110,7 +110,7 @@ func (s *StateManager) CheckDataBatch(h batch.Batch, o AppendOrigin, g Verificat
 	e, ok := s.producers.get(h.ProducerID())
 	// Look for a duplicate first: its sequence is old, so the checks below would refuse it.
 	if ok && o == Client {
-		if a, ok := e.findDuplicateBatch(h); ok && (!h.IsTransactional() || !e.hasEndedTxnOf(a)) {
+		if a, ok := e.findDuplicateBatch(h); ok {
 			return BatchCheckResult{Duplicate: true, Base: a.firstOffset(), Last: a.lastOffset, TimestampMs: a.timestampMs}, nil
 		}
 	}
@@ -134,11 +134,16 @@ func (s *StateManager) CheckDataBatch(h batch.Batch, o AppendOrigin, g Verificat
 }
 
 // findDuplicateBatch returns the earlier batch that has exactly the same sequences, if there is one.
+// For a transactional batch, those of ended transactions do not count.
 func (e *producerEntry) findDuplicateBatch(h batch.Batch) (batchMetadata, bool) {
 	if h.ProducerEpoch() != e.epoch || h.BaseSequence() < 0 {
 		return batchMetadata{}, false
 	}
 	for _, a := range e.window[:e.n] {
+		// A later batch can have the same sequences: a leader that has forgotten a producer accepts any.
+		if h.IsTransactional() && e.hasEndedTxnOf(a) {
+			continue
+		}
 		// Both ends must match. A batch that only overlaps has records that were never written.
 		if a.lastSeq >= 0 && a.firstSeq() == h.BaseSequence() && a.lastSeq == h.LastSequence() {
 			return a, true

@@ -139,6 +139,7 @@ func TestCheckData(t *testing.T) {
 		"goes on in the transaction":            {[]testHeader{txnData(0, 0)}, txnData(1, 1), Client, BatchCheckResult{}, nil},
 		"marker of the same epoch ends retries": {[]testHeader{txnData(0, 0), marker(1, 4)}, txnData(2, 0), Client, BatchCheckResult{}, seqErr(4, 0, 1)},
 		"and the sequence goes on":              {[]testHeader{txnData(0, 0), marker(1, 4)}, txnData(2, 1), Client, BatchCheckResult{}, nil},
+		"retry of sequences that were reused":   {[]testHeader{txnData(0, 0), marker(1, 4), txnData(2, 0)}, txnData(3, 0), Client, BatchCheckResult{Duplicate: true, Base: 2, Last: 2, TimestampMs: 20}, nil},
 		"marker of a new epoch clears window":   {[]testHeader{txnData(0, 0), marker(1, 5)}, testHeader{pid: 7, epoch: 5, seq: 1, txn: true}, Client, BatchCheckResult{}, seqErr(5, 1, 0)},
 		"and the sequence starts at 0":          {[]testHeader{txnData(0, 0), marker(1, 5)}, testHeader{pid: 7, epoch: 5, seq: 0, txn: true}, Client, BatchCheckResult{}, nil},
 		"and fences the old epoch":              {[]testHeader{txnData(0, 0), marker(1, 5)}, txnData(2, 1), Client, BatchCheckResult{}, &StaleEpochError{ProducerID: 7, Epoch: 4, Current: 5}},
