@@ -255,7 +255,9 @@ func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round
 	for name, group := range r.groups.ByName {
 		wasSeen := r.rounds.Newest != nil && r.rounds.Newest.Offsets[name] != nil
 		hasLostTopic := slices.ContainsFunc(slices.Collect(maps.Keys(group)), func(topic string) bool { return !isAtSource(w, topic) })
-		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic)
+		// A power cut can bring back the offsets of a trial. Without its positions, the group would then count as moved.
+		hadTrial := group.HasGivenUp() && len(local[name]) > 0
+		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic || hadTrial)
 	}
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
 		r.groups.KeepTopics(w, name)

@@ -446,6 +446,35 @@ func TestTrialThatAPowerCutBringsBackIsNoMove(t *testing.T) {
 	}
 }
 
+func TestTrialStaysEndedWhileTheSourceLacksItsGroup(t *testing.T) {
+	for name, isCutFirst := range map[string]bool{"the power cut is first": true, "the power cut is second": false} {
+		t.Run(name, func(t *testing.T) {
+			withMirror(t, 1, "", func(a, b *cluster) {
+				a.produce("t", "k=0 k=1 k=2 k=3")
+				a.commit("g", "t", 1)
+				b.awaitOffset("g", "t", 1)
+				b.commit("g", "t", 4)
+				b.stop()
+				b.start()
+				sleep(3 * time.Second)
+				a.commit("g", "t", 2)
+				b.awaitOffset("g", "t", 2)
+				sleep(3 * time.Second)
+				a.setCut(isCutFirst)
+				_, err := a.cl.DeleteGroup(a.ctx(), "g")
+				a.must(err)
+				sleep(5 * time.Second)
+				b.cutPower()
+				b.start().awaitOffset("g", "t", 4)
+				a.setCut(false)
+				sleep(10 * time.Second)
+				a.commit("g", "t", 3)
+				b.awaitOffset("g", "t", 3)
+			})
+		})
+	}
+}
+
 func TestTrialEndsInAllPartitions(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.start("a", 1)

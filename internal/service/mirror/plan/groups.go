@@ -70,6 +70,18 @@ func (g Group) IsShare() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(g)), func(t *GroupTopic) bool { return t.IsShare })
 }
 
+// HasGivenUp reports whether it had offsets of its own here that were replaced or deleted.
+func (g Group) HasGivenUp() bool {
+	for _, t := range g {
+		for _, at := range t.Partitions {
+			if at.GivenUpMs > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // mayBeTrial returns the next Position.MayBeTrial of all its positions. It lasts until the group has no offset of its own.
 func (g Group) mayBeTrial(hasChangedAtSource bool) bool {
 	for _, t := range g {
