@@ -54,8 +54,9 @@ type committedLog struct {
 	gaps     []logstore.Hole // Damaged in all replicas, and given up.
 	openTxns map[int64]int16 // The producer epoch of each transaction without a marker, by producer id.
 
-	isCleaned bool // See cleaning_test.go.
-	mayRevive bool // An overtaken leader has found no replica to compare with.
+	isCleaned  bool  // See cleaning_test.go.
+	mayRevive  bool  // An overtaken leader has found no replica to compare with.
+	notedEpoch int32 // See noteLeader.
 }
 
 // verifyCursor remembers up to which offset a node's log has been verified against the committed batches.
@@ -279,6 +280,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 			w.onLeaderLacks(p, k, log)
 		}
 	}
+	w.noteLeader(p, k, log)
 	if !l.verifyAndExtend(c, log, min(log.HighWatermark(), l.validEnd(log)), func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
 		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed; the commits end at %d", p.id, parts[k], c.end, l.end)
 	}

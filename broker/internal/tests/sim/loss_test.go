@@ -143,7 +143,7 @@ func (w *simulation) loseEnd(p *process, k partitionIndex, from int64) {
 
 // forgetCompactedProducers allows any next sequence of a producer that has lost a batch, if the new leader has none of its
 // earlier ones. A cleaner keeps only a producer's last batch, and a truncation rebuilds the producers from what is left.
-// Apache Kafka does both, too.
+// Apache Kafka does both, too. That also holds for each later leader, until the producer has written again.
 func (h *commitHistory) forgetCompactedProducers(k partitionIndex, leader *logstore.Log) {
 	l, hasBatch := &h.parts[k], map[int64]bool{}
 	for b, err := range leader.Batches(leader.LocalStartOffset(), l.end) {
@@ -154,11 +154,32 @@ func (h *commitHistory) forgetCompactedProducers(k partitionIndex, leader *logst
 	}
 	for _, lost := range l.losses {
 		for _, b := range lost.batches {
-			if b.ProducerID() >= 0 && !b.IsControl() && !hasBatch[b.ProducerID()] {
+			if b.ProducerID() >= 0 && !b.IsControl() && !hasBatch[b.ProducerID()] && !l.hasProducerFrom(b.ProducerID(), lost.from) {
 				h.sequences[sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}] = anySequence
 			}
 		}
 	}
+}
+
+// noteLeader applies forgetCompactedProducers once for each leader after a loss.
+func (w *simulation) noteLeader(p *process, k partitionIndex, log *logstore.Log) {
+	l, r := &w.history.parts[k], p.replica(k)
+	if !l.isCleaned || len(l.losses) == 0 || r == nil {
+		return
+	}
+	if now := r.LeaderAndISR(); now.Role == state.Leader && now.LeaderEpoch > l.notedEpoch {
+		l.notedEpoch = now.LeaderEpoch
+		w.history.forgetCompactedProducers(k, log)
+	}
+}
+
+func (l *committedLog) hasProducerFrom(id, from int64) bool {
+	for offset, b := range l.batches {
+		if offset >= from && b.ProducerID() == id && !b.IsControl() {
+			return true
+		}
+	}
+	return false
 }
 
 // lossBesideBackup is the panic value that ends a run after an allowed loss, if a disaster is still to come. The checks of
