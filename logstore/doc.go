@@ -42,7 +42,7 @@
 // KeepAndTruncate first renames the data files out of the log's directory; package aside then owns them.
 //
 // A move copies the files and switches the directory; the segments stay the same values. The deletion
-// of a log renames its directory, which is removed after the delay, and does not wait for views.
+// of a log renames its directory, which is removed after the delay or after the next start, and does not wait for views.
 //
 // # The order of locks
 //

@@ -213,7 +213,7 @@ func countDirs(t *testing.T, fs vfs.FS, suffix string) (n int) {
 }
 
 // TestStrays checks that Load renames the directories of stray and deleted partitions. After a
-// restart, maintenance must remove the deleted one and keep the stray one.
+// restart, the first maintenance must remove the deleted one and keep the stray one.
 func TestStrays(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s := openStore(t, fs, Config{})
@@ -237,11 +237,13 @@ func TestStrays(t *testing.T) {
 	}
 	closeStore(t, s)
 	s = openStore(t, fs, Config{})
-	if err := s.RunMaintenance(s.now().Add(time.Hour)); err != nil {
-		t.Fatal(err)
-	}
-	if countDirs(t, fs, straySuffix) != 1 || countDirs(t, fs, deleteSuffix) != 0 {
-		t.Errorf("after a restart: %d stray, %d deleted", countDirs(t, fs, straySuffix), countDirs(t, fs, deleteSuffix))
+	for _, later := range []time.Duration{time.Second, time.Hour} {
+		if err := s.RunMaintenance(s.now().Add(later)); err != nil {
+			t.Fatal(err)
+		}
+		if countDirs(t, fs, straySuffix) != 1 || countDirs(t, fs, deleteSuffix) != 0 {
+			t.Errorf("%v after a restart: %d stray, %d deleted", later, countDirs(t, fs, straySuffix), countDirs(t, fs, deleteSuffix))
+		}
 	}
 }
 

@@ -120,7 +120,8 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 		case e.Name() == aside.FolderName:
 			s.aside.Load(s.now())
 		case kind == deletedDir:
-			s.scheduleDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), s.dirAt(path).Purge)
+			// Its readers have ended with the last process. With a new delay, a node that restarts often would never get the room.
+			s.scheduleDeletion(time.Time{}, s.dirAt(path).Purge)
 		case reason != "":
 			s.logger.Warn("directory ignored: its name is not <topic>-<partition>", slog.String("path", path), slog.String("reason", reason))
 		case kind == strayDir && topic == metadataTopic:
