@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/server"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 // These are the client ids of the web console and of `moldau health`. A test cannot predict when

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // BenchmarkAsk measures the cost of one input to a shard, with one caller and with concurrent

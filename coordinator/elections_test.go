@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // TestElections checks how the runtime handles leadership changes. It must ignore changes with an

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // submittedInput is an input that the property test has submitted, together with its result.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // withTestRuntime runs f with a new test runtime in a synctest bubble. The bubble fails if a goroutine is left

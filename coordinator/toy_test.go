@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // kvShard is a minimal shard that stores keys and values in a map. It uses every feature of the runtime.

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 var holesConfig = Config{SegmentBytes: 700, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}

@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 )
 
 // lossNotesName is the file that keeps the losses of a log, in case the metadata lacks them. To give a hole up can remove all

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 func TestOnlyItsOwnIntactNotesOfLossesCount(t *testing.T) {

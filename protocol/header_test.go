@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/formattest"
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 )
 
 func TestReadRequestHeader(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/lineage"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
-	"github.com/moldau-broker/moldau/protocol/lineage"
 )
 
 // TieredPartition is a partition that Apache Kafka has tiered.

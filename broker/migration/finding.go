@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 

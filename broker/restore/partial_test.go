@@ -20,10 +20,10 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/restore"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/lineage"
+	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/lineage"
-	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
 )
 
 // This file simulates partial disasters. It runs whole nodes on a network, disks and a clock in memory, because the

@@ -11,7 +11,7 @@ import (
 	"strconv"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 func remoteCommand() *cobra.Command {

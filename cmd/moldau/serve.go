@@ -23,12 +23,12 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/internal/service/balancer"
-	"github.com/moldau-broker/moldau/internal/service/console"
-	"github.com/moldau-broker/moldau/internal/service/mirror"
-	"github.com/moldau-broker/moldau/internal/service/registry"
-	"github.com/moldau-broker/moldau/internal/service/tables"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/plugin/balancer"
+	"github.com/moldau-broker/moldau/plugin/console"
+	"github.com/moldau-broker/moldau/plugin/mirror"
+	"github.com/moldau-broker/moldau/plugin/registry"
+	"github.com/moldau-broker/moldau/plugin/tables"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 

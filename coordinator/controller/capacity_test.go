@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
+	"github.com/moldau-broker/moldau/internal/tagged/capacity"
 )
 
 func TestPartitionsThatDoNotFitAreRefused(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // minISR returns the topic's min.insync.replicas or its replication factor, whichever is smaller.

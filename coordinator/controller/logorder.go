@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 )
 
 // This file decides which of several logs of a partition is the best one. recovery.go decides when to ask.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file remembers the records that partitions have given up as damaged. A copy of such a log has only a gap, and so

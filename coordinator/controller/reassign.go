@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/tagged/stoppermit"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
-	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
 )
 
 // alterPartitionReassignments handles AlterPartitionReassignments. It starts a reassignment of replicas, or

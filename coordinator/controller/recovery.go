@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file elects a leader for a partition that has no replica that is known to be complete. It waits for the reports of

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/login"
+	"github.com/moldau-broker/moldau/internal/tagged/login"
 )
 
 // ClientRequest is the input of Shard.Step. The reply is the kmsg response to Body, in the same

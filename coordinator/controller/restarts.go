@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file stores where the partitions of mirrors begin again. Such a step raises the high watermark of a log without its followers.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/tagged/capacity"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
 )
 
 // This file fences brokers that are silent. earlyfencing.go finds brokers whose process has ended.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/moldau-broker/moldau/internal/tagged/stoppermit"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
 )
 
 // This file gives the permission to stop to one holder at a time. docs/internals/adr/0031-permission-to-stop.md has the reasons.

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
+	"github.com/moldau-broker/moldau/internal/tagged/stoppermit"
 )
 
 func (c *cluster) reserve(d time.Duration, nodes ...int32) (stoppermit.Permit, int16) {

@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/tagged/login"
+	"github.com/moldau-broker/moldau/internal/tagged/nodeusers"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
-	"github.com/moldau-broker/moldau/protocol/tagged/login"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
 // alterSCRAMCredentials handles AlterUserScramCredentials (KIP-554). As in Kafka, a request may

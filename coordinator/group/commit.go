@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // OffsetCommit versions in which the coordinator's behavior changes.

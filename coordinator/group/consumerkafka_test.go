@@ -12,7 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/protocol/formattest"
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 )
 
 // encodeConsumerRecord encodes a record of the type typ from the current state of the consumer group. The parameter

@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // simConsumer models a consumer that behaves as KIP-848 requires. It keeps its assigned partitions until

@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/protocol/formattest"
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 )
 
 // TestScriptsAgainstControl runs the test scripts against a real Apache Kafka broker, and checks that

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/protocol/pattern"
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // regexPause is the minimum time between two lookups of the topics that match a group's

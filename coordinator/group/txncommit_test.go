@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // txnCommit sends a TxnOffsetCommit request of producer 7 for partition t/0 of group "g", and returns

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // testShard is a shard whose topics all have the same number of partitions.

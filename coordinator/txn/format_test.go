@@ -8,8 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
-	"github.com/moldau-broker/moldau/protocol/formattest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 )
 
 // TestFormatPage checks the golden transaction record of docs/internals/format/coordinator-records.md. A shard

@@ -2,7 +2,7 @@ package txn
 
 import (
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/protocol/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
 // OpenTxn is a transaction that is open in a partition, as the partition's leader sees it.

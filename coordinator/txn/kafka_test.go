@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/protocol/pattern"
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // describeTransactions handles DescribeTransactions (65), version 0, for the transactional ids that

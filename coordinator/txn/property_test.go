@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // simulation simulates a shard that receives random inputs. It also holds what the clients and the marker

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 )
 
 // Tail is what a replica has cut off in one truncation, and its broker has kept aside.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
+	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
 )
 
 // BackupStatus is the state of a cluster's backup; see backupstate.State.

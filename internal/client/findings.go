@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // This file judges a cluster. `moldau cluster`, may-stop, `moldau migrate status` and the console all show its findings.

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
 )
 
 func TestReplicaInSyncThatCannotLeadIsAProblem(t *testing.T) {

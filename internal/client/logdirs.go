@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
-	"github.com/moldau-broker/moldau/protocol/tagged/dirstate"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
+	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/tagged/dirstate"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 )
 
 // LogDir describes one log directory of a broker.

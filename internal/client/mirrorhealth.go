@@ -11,8 +11,8 @@ import (
 	"unicode"
 
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // MirrorSummary describes the mirrors of one source in clauses for a person.

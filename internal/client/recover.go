@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 )
 
 // ErrNoLogReports means that the active controller does not compare logs.

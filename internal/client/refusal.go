@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // ExplainInvalidRecord says what a topic demands of a record, after a broker has answered INVALID_RECORD. The broker

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 )
 
 // brokerAnswers is what the brokers say about themselves.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // SharePartitionOffset is the progress of a share group in one partition. Start and Lag are -1 until the group

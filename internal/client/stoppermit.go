@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
+	"github.com/moldau-broker/moldau/internal/tagged/stoppermit"
 )
 
 // ErrNoStopPermits means that the active controller has no permission to stop that it could give.

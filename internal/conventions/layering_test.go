@@ -35,14 +35,21 @@ var allowedImports = map[string][]string{
 	"internal/httpserver":   {"internal/slots", "protocol"},
 	"internal/client":       {"internal/auth", "internal/schema", "protocol"},
 	"internal/operator":     {"internal/client", "protocol"},
-	"internal/service":      {"broker", "internal/client", "internal/httpserver", "internal/operator", "internal/schema", "internal/slots", "internal/table", "logstore/objectstore", "logstore/vfs", "protocol"},
-	"cmd/moldau":            {"broker", "internal/auth", "internal/client", "internal/operator", "internal/schema", "internal/service", "internal/slots", "internal/table", "logstore/objectstore", "logstore/vfs", "protocol"},
+	"plugin":                {"broker", "internal/client", "internal/httpserver", "internal/operator", "internal/schema", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
+	"cmd/moldau":            {"broker", "internal/auth", "internal/client", "internal/operator", "internal/schema", "plugin", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
 	"cmd/moldau-bench":      {"bench"},
 	"bench":                 {"broker/brokertest"},
-	"broker":                {"coordinator", "internal/auth", "internal/httpserver", "internal/slots", "logstore", "protocol"},
+	"broker":                {"coordinator", "internal/auth", "internal/httpserver", "internal/objectstore", "internal/slots", "logstore", "protocol"},
 	"coordinator":           {"protocol"},
-	"logstore":              {"protocol"},
-	"protocol":              {},
+	"logstore":              {"internal/objectstore", "protocol"},
+	"protocol":              {"internal/tagged", "internal/testkit/formattest"},
+	"internal/lineage":      {"protocol"},
+	"internal/pattern":      {},
+	"internal/schemaid":     {"protocol"},
+	"internal/tagged":       {"protocol"},
+	"internal/objectstore":  {"logstore/vfs", "protocol"},
+	"internal/testkit":      {"coordinator", "protocol"},
+	"internal/table/keeper": {"internal/client", "internal/objectstore", "internal/schema", "internal/table", "logstore/vfs", "protocol"},
 	"compat":                {},
 	"compat/scenario":       {},
 	"compat/scenarios":      {"compat/scenario"},
@@ -50,16 +57,19 @@ var allowedImports = map[string][]string{
 	"integration/inprocess": {"broker/brokertest", "compat"},
 
 	// The brokers of tests have the schema registry, as those of the command have.
-	"broker/internal/harness/testcluster": {"broker", "coordinator", "internal/service/mirror", "internal/service/registry", "logstore", "protocol"},
+	"broker/internal/harness/testcluster": {"broker", "coordinator", "plugin/mirror", "plugin/registry", "internal/objectstore", "logstore", "protocol"},
 	// These tests are the operator of two clusters.
-	"broker/internal/tests/mirrortest": {"broker", "internal/client", "internal/service", "logstore", "protocol"},
+	"broker/internal/tests/mirrortest": {"broker", "internal/client", "plugin", "internal/objectstore", "logstore", "protocol"},
 	// This folder has only tests. They harm disks in memory, and check what `moldau cluster` makes of that.
-	"broker/internal/tests/tablestest": {"broker", "internal/client", "internal/schema", "internal/service", "internal/table", "logstore", "protocol"},
-	"broker/internal/tests/nodetest":   {"broker", "coordinator", "internal/client", "internal/operator", "logstore", "protocol"},
+	"broker/internal/tests/tablestest": {"broker", "internal/client", "internal/schema", "plugin", "internal/table", "internal/objectstore", "logstore", "protocol"},
+	"broker/internal/tests/nodetest":   {"broker", "coordinator", "internal/client", "internal/operator", "internal/objectstore", "logstore", "protocol"},
 }
 
-// basicPackages import nothing of this repository. Every folder that has no empty entry in allowedImports may import them.
-var basicPackages = []string{"internal/retry", "internal/roots", "internal/runbook", "internal/units"}
+// basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
+var basicPackages = []string{
+	"internal/lineage", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook", "internal/schemaid",
+	"internal/tagged", "internal/testkit", "internal/units",
+}
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are
 // exempt. The field why is printed with each violation.
@@ -98,7 +108,7 @@ var forbiddenImports = []struct {
 		"calls go downwards: node, shards, control, datadir, settings",
 	},
 	{
-		[]string{"internal/service"},
+		[]string{"plugin"},
 		[]string{"broker/internal", "broker/brokertest", "broker/testapi"},
 		"a service is a Kafka client, and knows only broker.ClientAccess",
 	},
@@ -144,29 +154,29 @@ var restrictedImports = []importRestriction{
 		true,
 	},
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
-	{[]string{"github.com/minio/minio-go/v7/pkg", "gopkg.in/ini.v1", "filippo.io/age", "golang.org/x/crypto/chacha20poly1305"}, []string{"logstore/objectstore"}, false},
+	{[]string{"github.com/minio/minio-go/v7/pkg", "gopkg.in/ini.v1", "filippo.io/age", "golang.org/x/crypto/chacha20poly1305"}, []string{"internal/objectstore"}, false},
 	{[]string{"golang.org/x/crypto/x509roots"}, []string{"internal/roots"}, false},
 	{[]string{"github.com/jcmturner"}, []string{"internal/auth/kerberos", "integration"}, false},
 	{[]string{"github.com/go-zookeeper/zk"}, []string{"cmd/moldau/internal/zookeeper", "integration"}, false},
 	{[]string{"go.yaml.in/yaml/v3"}, []string{"cmd/moldau/internal/declared", "integration"}, false},
-	{[]string{"maragu.dev/gomponents"}, []string{"internal/service/console"}, false},
-	{[]string{"github.com/tidwall/btree"}, []string{"coordinator", "internal/service/registry/state"}, false},
+	{[]string{"maragu.dev/gomponents"}, []string{"plugin/console"}, false},
+	{[]string{"github.com/tidwall/btree"}, []string{"coordinator", "plugin/registry/internal/state"}, false},
 	{[]string{"github.com/zeebo/xxh3"}, []string{"coordinator"}, false},
 	{
 		[]string{"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kadm"},
-		[]string{"cmd", "internal/client", "internal/service", "bench", "compat", "integration", "broker/internal/harness/drawn"},
+		[]string{"cmd", "internal/client", "internal/table/keeper", "plugin", "bench", "compat", "integration", "broker/internal/harness/drawn"},
 		true,
 	},
 	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "internal/schema/internal/protobuf", "compat/schemas"}, true},
 	{[]string{"github.com/parquet-go/parquet-go"}, []string{"internal/table/datafile"}, true},
 	{[]string{"github.com/bufbuild/protocompile"}, []string{"compat/schemas"}, true}, // Its init would run at every start.
-	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "internal/service/registry", "internal/service/tables", "logstore"}, false},
+	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "plugin/registry", "plugin/tables", "logstore"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
 	{
 		[]string{"testing", "github.com/google/go-cmp", "pgregory.net/rapid", "go.uber.org/goleak"},
-		[]string{"broker/brokertest", "broker/internal/tests/planted", "coordinator/coordtest", "protocol/formattest", "compat", "integration"},
+		[]string{"broker/brokertest", "broker/internal/tests/planted", "internal/testkit/coordtest", "internal/testkit/formattest", "compat", "integration"},
 		true,
 	},
 }
@@ -185,9 +195,9 @@ var purePackages = []string{
 	"broker/internal/replica/repair",
 	"broker/internal/backup/catalog",
 	"broker/internal/observe/telemetry/clients",
-	"broker/internal/replica/mirror/follow", "internal/service/mirror/plan",
+	"broker/internal/replica/mirror/follow", "plugin/mirror/internal/plan",
 	"internal/operator/placement",
-	"internal/service/registry/record", "internal/service/registry/state",
+	"plugin/registry/internal/record", "plugin/registry/internal/state",
 	"internal/table/columns", "internal/table/iceberg", "internal/table/outcome", "internal/table/plan",
 	"logstore/compact",
 	"logstore/producer",
@@ -286,7 +296,7 @@ func checkForbiddenImport(f goFile, imported string) []string {
 		return nil
 	}
 	var found []string
-	if path.Dir(f.path) == "logstore" && isWithin(to, "logstore/remote", "logstore/objectstore") {
+	if path.Dir(f.path) == "logstore" && isWithin(to, "logstore/remote", "internal/objectstore") {
 		found = append(found, "a log knows nothing of the bucket; package remote imports it")
 	}
 	for _, w := range forbiddenImports {
@@ -533,7 +543,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"quorum imports its neighbour":      {"broker/internal/control/quorum/x.go", module + "/broker/internal/replica", "neighbours"},
 		"replica imports its own part":      {"broker/internal/replica/x.go", module + "/broker/internal/replica/state", ""},
 		"control imports shards":            {"broker/internal/control/x.go", module + "/broker/internal/shards", "downwards"},
-		"a service reaches inside":          {"internal/service/console/x.go", module + "/broker/internal/node", "is a Kafka client"},
+		"a service reaches inside":          {"plugin/console/x.go", module + "/broker/internal/node", "is a Kafka client"},
 		"a part imports the whole":          {"logstore/internal/segment/x.go", module + "/logstore", "do not know the whole"},
 		"the log store imports the bucket":  {"logstore/x.go", module + "/logstore/remote/ledger", "nothing of the bucket"},
 		"a part imports another part":       {"logstore/internal/segment/x.go", module + "/logstore/vfs", ""},
@@ -549,7 +559,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"wire types are no client":         {"broker/x.go", "github.com/twmb/franz-go/pkg/kmsg", ""},
 		"a client in the tools":            {"cmd/moldau/x.go", kgo, ""},
 		"package testing in production":    {"logstore/x.go", "testing", "only ["},
-		"package testing in a test helper": {"coordinator/coordtest/x.go", "testing", ""},
+		"package testing in a test helper": {"internal/testkit/coordtest/x.go", "testing", ""},
 		"containers in the library":        {"broker/x_test.go", "github.com/testcontainers/testcontainers-go", "only ["},
 
 		"a pure package does I/O":          {"coordinator/group/x.go", "os", "pure package"},

@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
 	"github.com/moldau-broker/moldau/internal/retry"
-	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
+	"github.com/moldau-broker/moldau/internal/tagged/stoppermit"
 )
 
 // Stop is the question whether some nodes may stop.

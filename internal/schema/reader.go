@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
 	"github.com/moldau-broker/moldau/internal/schema/internal/protobuf"
 	"github.com/moldau-broker/moldau/internal/schema/typed"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // Reader turns the keys or values of one schema into typed values. It works within the same budgets as

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 var errNotUTF8 = errors.New("not valid JSON: the text is not UTF-8")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // decode decodes the bytes that follow the id.

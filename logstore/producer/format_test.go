@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/moldau-broker/moldau/protocol/formattest"
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 )
 
 // TestFormatPage checks that the example of docs/internals/format/producer-snapshot.md decodes to the

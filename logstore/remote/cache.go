@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 

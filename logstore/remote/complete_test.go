@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 

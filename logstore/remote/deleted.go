@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 // MarkDeleted records that a topic was deleted. Only this mark permits a sweep: a topic that is merely unknown may

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 

@@ -39,7 +39,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/moldau-broker/moldau/protocol/formattest"
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 )
 
 // TestFormatPage checks that the example of docs/internals/format/segment.md decodes to the documented fields,

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 	"github.com/moldau-broker/moldau/protocol/codec"
-	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 // TestGolden checks that batches that Apache Kafka 4.2.2 compressed and stored, one per codec, decode

@@ -8,8 +8,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/codec"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // SchemaIDRules make each key or value of a batch name a registered schema. Null always passes.

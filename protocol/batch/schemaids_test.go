@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/codec"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // TestSchemaIDLoopAgreesWithThePlainOne checks the second loop over the records against the first one and against

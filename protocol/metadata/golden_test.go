@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/internal/testkit/formattest"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 // goldenLine is one record that Apache Kafka 4.2.2 wrote, with the output of kafka-dump-log for it. A

@@ -1,7 +1,7 @@
 package metadata
 
 import (
-	"github.com/moldau-broker/moldau/protocol/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/wire"
 )
 

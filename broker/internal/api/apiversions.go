@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
-	"github.com/moldau-broker/moldau/protocol/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
 // Features holds the supported and the finalized feature levels of the cluster (KIP-584).

@@ -8,8 +8,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 	"github.com/moldau-broker/moldau/logstore/aside"
-	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
 )
 
 // This file has the part of DescribeLogDirs that serves `moldau cluster aside`.

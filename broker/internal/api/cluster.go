@@ -16,10 +16,10 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
+	"github.com/moldau-broker/moldau/internal/tagged/traffic"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
-	"github.com/moldau-broker/moldau/protocol/tagged/traffic"
 )
 
 // endpointType says whether DescribeCluster asks for brokers or for controllers (KIP-919).

@@ -17,11 +17,11 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/backupstate"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // HandlerEnv holds the dependencies of the request handlers. The node fills it in once. It does not

@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/login"
 	"github.com/moldau-broker/moldau/protocol"
-	"github.com/moldau-broker/moldau/protocol/tagged/login"
 )
 
 // forwardToController sends a client's request to the active controller. It wraps the request in an

@@ -2,9 +2,9 @@ package api
 
 import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // fetchResponse is a Fetch response, versions 4 to 18. It is encoded without the records, which are

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/formation"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol"
-	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // ControllerIdentity is the DescribeCluster answer of a controller that has not loaded any metadata

@@ -14,10 +14,10 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/tagged/dirstate"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
-	"github.com/moldau-broker/moldau/protocol/tagged/dirstate"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // serveDescribeLogDirs serves DescribeLogDirs (35), versions 0 to 5. It returns the disk usage of this

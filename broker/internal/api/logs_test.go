@@ -12,9 +12,9 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // offsetResult is the result of ListOffsets for one partition.

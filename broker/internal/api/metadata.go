@@ -11,8 +11,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/hiddentopics"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/hiddentopics"
 )
 
 // serveMetadata serves Metadata (3), versions 0 to 13. It returns the brokers, and the partitions and

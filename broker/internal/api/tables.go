@@ -10,8 +10,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 // FeatureTables is a feature in the registration of a broker that has moldau.tables.url. No cluster finalizes it.

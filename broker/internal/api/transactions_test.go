@@ -11,8 +11,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
 	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // memTxnCoordinator is an in-memory transaction coordinator with one shard. It collects the shard's requests to

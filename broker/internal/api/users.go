@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/tagged/nodeusers"
 	"github.com/moldau-broker/moldau/protocol/scram"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
 // serveDescribeSCRAMCredentials serves DescribeUserScramCredentials (50), version 0 (KIP-554). It returns

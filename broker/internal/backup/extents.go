@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 // A cut names objects that other brokers have stored. The same URL may lead them to another place, such as a directory

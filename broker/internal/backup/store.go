@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 // Reader reads the backup in a store, and deletes what has expired. It needs no cluster. Any goroutine may call it.

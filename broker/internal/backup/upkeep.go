@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 // chore returns the time between two full cuts, and between two sweeps. Objects outlive the retention by up to twice that.

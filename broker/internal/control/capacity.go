@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/internal/tagged/capacity"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
 )
 
 // A replica needs no file descriptor of its own, because logs share a pool of them.

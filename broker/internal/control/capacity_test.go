@@ -3,8 +3,8 @@ package control
 import (
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/tagged/capacity"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/tagged/capacity"
 )
 
 func TestReplicaLimit(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
 // adminServer is the HTTP listener for health checks, metrics and services. Without an address in the

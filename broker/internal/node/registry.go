@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 	"github.com/moldau-broker/moldau/internal/httpserver"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // Registry is a running schema registry. Any goroutine may call it, also after Close.

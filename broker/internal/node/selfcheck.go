@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
 )
 
 // selfCheck finds the work that fails on a running node, for readiness, metrics and `moldau cluster`. It reads only

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // UnsupportedVersionError means that the client and the other node have no version of an API in

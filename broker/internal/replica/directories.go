@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/logdir/policy"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file places replicas in log directories, and keeps the metadata true about that (KIP-858).

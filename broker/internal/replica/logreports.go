@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file describes the logs of partitions without a leader, so that the controller can elect the best one.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // Only the log that has given up records knows of them, and not a replica that has copied it. This

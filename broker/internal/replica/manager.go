@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/schemaid"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // Options configure a Manager. Dirs and NodeID are required.

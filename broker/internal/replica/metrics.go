@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 )
 
 // Metrics of one broker's partitions.

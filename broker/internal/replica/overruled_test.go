@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
 )
 
 // This file tests replicas whose log may have diverged although the leader epochs do not show it.

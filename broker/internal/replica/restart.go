@@ -9,7 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/internal/runbook"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 )
 
 // A mirror begins again behind the records that its source has deleted before they were copied. Its leader asks the controller

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // SchemaIDConfig says whether the keys and the values of a topic must name a registered schema, and under which subject.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
-	"github.com/moldau-broker/moldau/protocol/tagged/traffic"
+	"github.com/moldau-broker/moldau/internal/tagged/traffic"
 )
 
 // TrafficCounterKind selects one counter of TrafficCounters.

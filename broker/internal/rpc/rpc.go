@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
-	"github.com/moldau-broker/moldau/protocol/tagged/login"
+	"github.com/moldau-broker/moldau/internal/tagged/login"
 )
 
 // Conn holds the information about a connection that is available to handlers. It is owned by

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator/group"
-	"github.com/moldau-broker/moldau/coordinator/group/streams/sticky"
+	"github.com/moldau-broker/moldau/coordinator/group/streams/internal/sticky"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/coordtest"
 	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/internal/testkit/coordtest"
 )
 
 // simulation runs the members of one group through lost responses, rejected appends and failovers.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group"
-	"github.com/moldau-broker/moldau/coordinator/group/streams/sticky"
+	"github.com/moldau-broker/moldau/coordinator/group/streams/internal/sticky"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/moldau-broker/moldau/protocol/pattern"
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // Rules is a parsed sasl.kerberos.principal.to.local.rules. It is safe for concurrent use.

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/schema"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // Latest stands for the newest version of a subject.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/grouprecord"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // fakeRegistry knows the Avro schema "string" as the id 1, and as the subjects plain and encrypted.

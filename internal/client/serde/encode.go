@@ -9,7 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/schema"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // Encoder turns JSON into keys or values by one schema. It writes the id in front of the payload, because all

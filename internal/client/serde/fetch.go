@@ -12,7 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/schema"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // ErrNoSchema is wrapped by the error for an id that the registry does not have, or whose schema cannot be parsed.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/schema"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // TestTrap19RegistryIsDown checks that only the registry's own word makes a record a row with an error.

@@ -17,9 +17,9 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // failer is what the helpers need of testing.TB and of rapid.T.

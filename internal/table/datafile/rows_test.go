@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
 )
 
 // step is a schema with some of its records.

@@ -1,5 +1,5 @@
 // Package plan decides each change of a table: whether rows may be committed, and what is merged, expired and deleted.
-// It is pure. internal/service/tables/keeper does the I/O, and docs/internals/adr/0036-tables.md has the reasons and
+// It is pure. internal/table/keeper does the I/O, and docs/internals/adr/0036-tables.md has the reasons and
 // the invariants T1 to T8.
 //
 // A table is its [Head], which is one record of a journal, and the files that the head names, directly or not. A

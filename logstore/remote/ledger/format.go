@@ -9,7 +9,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore/damage"
+	"github.com/moldau-broker/moldau/internal/objectstore/damage"
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 

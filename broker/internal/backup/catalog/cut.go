@@ -24,7 +24,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore/damage"
+	"github.com/moldau-broker/moldau/internal/objectstore/damage"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 

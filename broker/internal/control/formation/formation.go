@@ -17,7 +17,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/moldau-broker/moldau/protocol/lineage"
+	"github.com/moldau-broker/moldau/internal/lineage"
 )
 
 // UnformattedController is a controller that belongs to no cluster yet.

@@ -19,8 +19,8 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
-	"github.com/moldau-broker/moldau/internal/service/mirror"
-	"github.com/moldau-broker/moldau/internal/service/registry"
+	"github.com/moldau-broker/moldau/plugin/mirror"
+	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
 // recordTimestampsTag identifies a tagged field (KIP-482) with which Moldau brokers ask each other for

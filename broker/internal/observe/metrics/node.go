@@ -34,7 +34,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodestate"
+	"github.com/moldau-broker/moldau/internal/tagged/nodestate"
 )
 
 // Exporter exports the metrics of a running node. Its exported fields are the components from which

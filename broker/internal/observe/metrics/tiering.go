@@ -2,7 +2,7 @@ package metrics
 
 import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/tiering"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 // tieringMetrics are absent on a broker without moldau.remote.url.

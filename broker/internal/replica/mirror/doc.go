@@ -8,5 +8,5 @@
 // A source is not trusted. Its responses wait for one of a few buffers (buffers.go), and wire.go reads them without
 // believing a length. The sources share nothing but the limit of bytes per second.
 //
-// What concerns whole topics and groups is in internal/service/mirror.
+// What concerns whole topics and groups is in plugin/mirror.
 package mirror

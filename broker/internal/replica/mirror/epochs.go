@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // minEpochEndVersion is the first version of OffsetForLeaderEpoch that a consumer may send.

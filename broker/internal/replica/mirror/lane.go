@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/replica/mirror/follow"
-	"github.com/moldau-broker/moldau/protocol/tagged"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 const (

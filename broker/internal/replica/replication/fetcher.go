@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // errNews is the cancellation cause for an in-flight fetch that is out of date: a partition was added

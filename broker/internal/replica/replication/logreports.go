@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/tagged"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 )
 
 // reportsPerRequest keeps a request below 2 MiB.

@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/moldau-broker/moldau/protocol/pattern"
+	"github.com/moldau-broker/moldau/internal/pattern"
 )
 
 // PrincipalMappingRules is a parsed ssl.principal.mapping.rules (KIP-371).

@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/login"
+	"github.com/moldau-broker/moldau/internal/tagged/login"
 )
 
 // Identity is the result of a successful authentication.

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/tagged/login"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
-	"github.com/moldau-broker/moldau/protocol/tagged/login"
 )
 
 // CredentialStore looks up the cluster's SCRAM credentials and delegation tokens. controller.Image,

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/internal/tagged/nodeusers"
 	"github.com/moldau-broker/moldau/protocol/scram"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
 // Each node finds an edit of the list at its own next start, which can be months after the first node has applied it.

@@ -26,10 +26,10 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/nodeusers"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
-	"github.com/moldau-broker/moldau/protocol/tagged/nodeusers"
 )
 
 // fileName is the file in the data directory that holds the last applied list, as JSON.

@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/share"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code

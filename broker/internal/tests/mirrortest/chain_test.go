@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // This file has the chains a, b, c in which b loses records that c has copied.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/drawn"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // The simulation has sound disks, and one client at a time. Here producers write all the time, the sides change under them,

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 func TestDrillIsNotPromotedAsPlanned(t *testing.T) {

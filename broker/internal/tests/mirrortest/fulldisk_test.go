@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // smallFS reports a size, but refuses no write.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 func TestBucketHasLostTheLastBatch(t *testing.T) {

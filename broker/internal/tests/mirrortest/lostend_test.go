@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 func TestPowerCutDuringAPromotionAfterADisaster(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // restartWithout restarts the only node without the files of t-0 whose names have one of the endings.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // This file has commands that take only some topics or groups. A group that writes to a topic has no offset in it.

@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/tests/planted"
 )
 
-const follow, plan = "broker/internal/replica/mirror/follow/", "internal/service/mirror/plan/"
+const follow, plan = "broker/internal/replica/mirror/follow/", "plugin/mirror/internal/plan/"
 
 // In a replacement, CODE is the original code, and FAULT is true if the fault is switched on. The name begins with the
 // invariant that the fault breaks.
@@ -25,7 +25,7 @@ var faults = []struct{ name, file, code, replacement string }{
 	{"M5 a round does not wait for the output", plan + "rounds.go", "for i, mark := range t.Marks {", "CODE\nif FAULT && name != \"in\" { break }"},
 	{"M5 the log start follows at once", plan + "history.go", "if !isNeeded || needed >= start {", "if FAULT || !isNeeded || needed >= start {"},
 	{
-		"M6 a planned promotion leaves the last offsets out", "internal/service/mirror/promote.go",
+		"M6 a planned promotion leaves the last offsets out", "plugin/mirror/promote.go",
 		"c.groups.Due(later, later.LooseLimit(reports, topics))", "map[bool]map[string][]plan.Commit{false: CODE}[FAULT]",
 	},
 	{"M7 a promotion aborts nothing", "broker/internal/replica/mirrored.go", "if len(open()) == 0 {", "if FAULT || len(open()) == 0 {"},

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // This file has the cases in which a side is restored, or a command ends between two of its changes.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // This file has the operations of the seeds in which each cluster has a bucket: tiering, and restores from its backup.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // withTieredTxn plays with a mirror whose only record is in the bucket. The marker of its transaction is on the disk.

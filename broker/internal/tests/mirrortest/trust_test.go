@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // This file has the cases in which nothing shows that a mirror has all records below its end.

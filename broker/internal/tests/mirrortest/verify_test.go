@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // newTextBatch takes key=value, a key alone for a tombstone, either with "txn:" before it, "commit", "abort" or "emptied" for a marker without its record.

@@ -26,10 +26,10 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/internal/service/mirror"
-	"github.com/moldau-broker/moldau/internal/service/registry"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/plugin/mirror"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 // world has the clusters a, b and c on one network. The host of a node is its cluster and its id, such as a1. Each

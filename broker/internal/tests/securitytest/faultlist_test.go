@@ -219,8 +219,8 @@ var faults = []fault{
 	},
 	{
 		"expensive regular expression", "a compiled expression may have any size",
-		"protocol/pattern/pattern.go", "estimateCompiledSize(parsed) > maxSize", "!FAULT && CODE",
-		"protocol/pattern", "TestExpensiveExpressionsAreRejected",
+		"internal/pattern/pattern.go", "estimateCompiledSize(parsed) > maxSize", "!FAULT && CODE",
+		"internal/pattern", "TestExpensiveExpressionsAreRejected",
 	},
 	{
 		"path traversal", "a topic name may contain a slash",

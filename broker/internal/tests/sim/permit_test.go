@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
+	"github.com/moldau-broker/moldau/internal/tagged/stoppermit"
 )
 
 // This file has the permission to stop. Any other fault may fall between the question, the stop and the return.

@@ -18,9 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
 )
 
 const catalog = "http://127.0.0.1:8181/v1/"

@@ -21,8 +21,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
-	"github.com/moldau-broker/moldau/internal/service/tables"
-	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/plugin/tables"
 )
 
 // benchNode is one node on a disk, with its tables in a directory.

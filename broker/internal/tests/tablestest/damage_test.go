@@ -20,8 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
-	"github.com/moldau-broker/moldau/protocol/tagged"
-	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 )
 
 // The CRC of a batch does not cover its offset and its epoch. The leader must notice the damage, so that another replica takes over.

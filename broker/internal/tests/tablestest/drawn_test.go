@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/drawn"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
-	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 )
 
 // The simulation has only a model of the log. This file plays drawn faults on whole brokers, whose logs are replicated,

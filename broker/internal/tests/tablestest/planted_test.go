@@ -10,7 +10,7 @@ import (
 
 var plant = flag.Bool("tables.faults", false, "build the simulation with planted faults, and expect it to find each")
 
-const inPlan, inKeeper = "internal/table/plan/", "internal/service/tables/keeper/"
+const inPlan, inKeeper = "internal/table/plan/", "internal/table/keeper/"
 
 // In a replacement, CODE is the original code, and FAULT is true if the fault is switched on. rule is a pattern for the
 // invariant that the simulation must name.

@@ -10,11 +10,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 const place = "s3://lake/kafka"

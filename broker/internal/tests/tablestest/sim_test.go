@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/internal/service/tables/keeper"
 	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/keeper"
 	"github.com/moldau-broker/moldau/internal/table/plan"
-	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 )
 
 // The simulation runs package keeper on three brokers, against models of the log, the journal, the store and the

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 func TestTablesThatWaitForTieredRecordsHoldUpNoOther(t *testing.T) {

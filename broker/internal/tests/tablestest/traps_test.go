@@ -16,9 +16,9 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
-	"github.com/moldau-broker/moldau/protocol/tagged/tablestate"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 )
 
 // The traps are mistakes of other products; docs/internals/adr/0036-tables.md has their sources.

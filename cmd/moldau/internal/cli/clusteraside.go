@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
+	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 )
 
 func asideCommand(a *app) *cobra.Command {

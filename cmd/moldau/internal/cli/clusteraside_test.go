@@ -19,8 +19,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/asidestate"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/tagged/asidestate"
 )
 
 // createOnTwoNodes creates a topic that node 1 leads and node 2 follows.

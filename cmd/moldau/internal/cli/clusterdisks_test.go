@@ -10,7 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 )
 
 func TestClusterDisks(t *testing.T) {

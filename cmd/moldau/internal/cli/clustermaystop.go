@@ -11,7 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
-	"github.com/moldau-broker/moldau/protocol/tagged/stoppermit"
+	"github.com/moldau-broker/moldau/internal/tagged/stoppermit"
 )
 
 func mayStopCommand(a *app) *cobra.Command {

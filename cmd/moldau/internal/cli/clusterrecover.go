@@ -13,7 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
-	"github.com/moldau-broker/moldau/protocol/tagged/logreport"
+	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 )
 
 // reportWait is how long the command waits for the reports of brokers that run. They repeat them twice a second.

@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/tagged/scrubstate"
 	"github.com/moldau-broker/moldau/internal/units"
-	"github.com/moldau-broker/moldau/protocol/tagged/scrubstate"
 )
 
 // scrubPollEvery is the time between two questions to the brokers.

@@ -12,9 +12,8 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
-	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/units"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 func mirrorCommand(a *app) *cobra.Command {
@@ -124,7 +123,7 @@ func mirrorStartCommand(a *app) *cobra.Command {
 			return usageErrorf("say which topics to copy, such as --topics '.*' for all")
 		}
 		for flag, text := range map[string]string{"topics": c.Choice.Topics, "groups": c.Choice.Groups} {
-			if _, err := plan.NewPattern(text); err != nil {
+			if _, err := mirrorstate.NewPattern(text); err != nil {
 				return usageErrorf("--%s is no regular expression: %w; write .* for any text", flag, err)
 			}
 		}

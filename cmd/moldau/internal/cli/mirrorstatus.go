@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/moldau-broker/moldau/internal/service/mirror/plan"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
 )
 
 func mirrorStatusCommand(a *app) *cobra.Command {
@@ -89,10 +89,10 @@ func printMirrorSource(out io.Writer, s mirrorstate.Source, byPartition bool) (e
 		lines = append(lines, "the offsets of groups wait for "+s.HeldBy)
 	}
 	if len(s.MovedGroups) > 0 {
-		lines = append(lines, "groups that have moved here: "+plan.Abridge(s.MovedGroups))
+		lines = append(lines, "groups that have moved here: "+units.Abridge(s.MovedGroups))
 	}
 	if len(s.Promoted) > 0 {
-		lines = append(lines, "promoted: "+plan.Abridge(s.Promoted))
+		lines = append(lines, "promoted: "+units.Abridge(s.Promoted))
 	}
 	for _, problem := range s.Problems {
 		lines = append(lines, "PROBLEM: "+problem)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 // TestRemoteImport takes Moldau's own tiered topic for one of Apache Kafka. The check "import" plays the real thing.

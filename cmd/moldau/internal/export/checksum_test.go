@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/columns"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 func TestFlippedBitChangesNoState(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/table/outcome"
-	"github.com/moldau-broker/moldau/protocol/tagged"
+	"github.com/moldau-broker/moldau/internal/tagged"
 )
 
 // The export sends its own Fetch requests. The client's consumer does not tell how far it has come in a partition

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/datafile"
 	"github.com/moldau-broker/moldau/internal/table/scratch"
-	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 // Hive, Spark and pyarrow skip files whose names begin with _.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/jsontree"
 	"github.com/moldau-broker/moldau/internal/schema/internal/walk"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // logicalType says how a person reads a value. The zero value is a type without one.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/schema/internal/walk"
 	"github.com/moldau-broker/moldau/internal/schema/typed"
-	"github.com/moldau-broker/moldau/protocol/schemaid"
+	"github.com/moldau-broker/moldau/internal/schemaid"
 )
 
 // Type returns the shape of the schema's values.

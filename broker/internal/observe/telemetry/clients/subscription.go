@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/pattern"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/pattern"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // maxRecordBytes bounds the memory for one record of a compressed anchor.

@@ -20,8 +20,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // broker/internal/tests/mirrortest has the cases, on whole brokers.

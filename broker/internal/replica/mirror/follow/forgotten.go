@@ -3,8 +3,8 @@ package follow
 import (
 	"fmt"
 
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
 )
 
 // A source that has deleted the records of an open transaction forgets it if it loses its log. No marker may come then. If the

@@ -1,6 +1,6 @@
 package follow
 
-import "github.com/moldau-broker/moldau/protocol/tagged/mirrorstate"
+import "github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 
 // A thinning says that this leader has passed gaps. The records that replace the removed ones lie below end. If the source
 // loses them before they are copied, a replica that has not compacted brings older values back, and the anchor still agrees.

@@ -1,0 +1,176 @@
+package console
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/httpserver"
+	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	maxLoginFormBytes = 32 << 10
+
+	readOnlyMessage = "This console is read-only. Set " + config.ConsoleMode + "=read-write to allow changes."
+)
+
+var (
+	errNotLoggedIn      = errors.New("not logged in")
+	errWrongCredentials = &httpError{http.StatusUnauthorized, "These credentials are not correct."}
+)
+
+func (s *server) usesSASL() bool   { return len(s.node.SASLMechanisms) > 0 }
+func (s *server) needsLogin() bool { return s.usesSASL() || s.password != "" }
+
+// checkRemoteAccess refuses requests from other machines, unless remote access is configured.
+// Remote access always requires a login.
+func (s *server) checkRemoteAccess(r *http.Request) error {
+	allowed, remedy := s.password != "", config.ConsolePassword
+	if s.usesSASL() {
+		allowed, remedy = s.node.Settings.Bool(config.ConsoleRemote), config.ConsoleRemote+"=true"
+	}
+	if allowed || s.node.IsLocalRequest(r) {
+		return nil
+	}
+	return newHTTPError(http.StatusForbidden, "The console answers only at localhost on the broker's machine. "+
+		"To use it from another machine, through a proxy or from outside a container, set %s.", remedy)
+}
+
+// authenticate returns the session of a request. Browsers send a cookie, and scripts may use basic authentication.
+func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, error) {
+	if !s.needsLogin() {
+		return &s.anonymous, nil
+	}
+	if user := s.sessions.find(s.sessionToken(r), time.Now()); user != nil && user.credentialVersion == s.node.CredentialVersion(user.name) {
+		return user, nil
+	}
+	if name, password, ok := r.BasicAuth(); ok {
+		return s.logIn(ctx, r.RemoteAddr, name, password)
+	}
+	return nil, errNotLoggedIn
+}
+
+// logIn checks a user's name and password, and returns a session.
+func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
+	if !s.usesSASL() {
+		name = "console" // Its own password has no user, and failures without a name are not counted.
+	}
+	err = s.logins.Try(ctx, clientAddress, name, func() (err error) {
+		user, err = s.checkCredentials(ctx, name, password)
+		return err
+	})
+	if errors.Is(err, httpserver.ErrTooManyLogins) {
+		return nil, newHTTPError(http.StatusTooManyRequests, "Too many logins have failed. Wait ten seconds.")
+	}
+	return user, err
+}
+
+func (s *server) checkCredentials(ctx context.Context, name, password string) (*session, error) {
+	if !s.usesSASL() {
+		given, wanted := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(s.password))
+		if subtle.ConstantTimeCompare(given[:], wanted[:]) == 0 {
+			return nil, errWrongCredentials
+		}
+		return &session{}, nil
+	}
+	if name == "" || password == "" {
+		return nil, errWrongCredentials
+	}
+	failure := newHTTPError(http.StatusUnauthorized, "The console needs a listener with SCRAM or PLAIN. Name one in %s.", config.ConsoleListener)
+	// Try each mechanism, because a user may have a password for only one of them.
+	auth := scram.Auth{User: name, Pass: password}
+	for _, mechanism := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: name, Pass: password}.AsMechanism()} {
+		if !slices.Contains(s.node.SASLMechanisms, mechanism.Name()) {
+			continue
+		}
+		user := &session{name: name, password: password, mechanism: mechanism, credentialVersion: s.node.CredentialVersion(name)}
+		err := user.runWithClient(s.node, func(cl *client.Client) error {
+			_, err := cl.Raw.SeedBrokers()[0].Request(ctx, kmsg.NewPtrApiVersionsRequest()) // Only this node surely answers.
+			return err
+		})
+		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
+			return user, err
+		}
+		failure = errWrongCredentials
+	}
+	return nil, failure
+}
+
+func (s *server) serveLogin(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+	defer cancel()
+	r.Body = http.MaxBytesReader(w, r.Body, maxLoginFormBytes)
+	next := r.PostFormValue("next")
+	// After the login, redirect only to a page of the console. Backslashes are rejected because
+	// browsers treat them as slashes.
+	if !strings.HasPrefix(next, ui.Root) || strings.HasPrefix(next, formActionURL("")) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
+		next = ui.Root
+	}
+	user, err := s.logIn(ctx, r.RemoteAddr, r.PostFormValue("user"), r.PostFormValue("password"))
+	if err != nil {
+		s.writeLoginPage(w, r, next, err)
+		return
+	}
+	s.setSessionCookie(w, r, s.sessions.add(user, time.Now()), 0)
+	http.Redirect(w, r, next, http.StatusSeeOther)
+}
+
+func (s *server) serveLogout(w http.ResponseWriter, r *http.Request) {
+	s.sessions.remove(s.sessionToken(r))
+	s.setSessionCookie(w, r, "", -1)
+	http.Redirect(w, r, ui.Root, http.StatusSeeOther)
+}
+
+// sessionCookieName returns the name of the session cookie. The name contains the node id, because browsers
+// share cookies between all ports of a host, and several nodes may run on one host.
+func (s *server) sessionCookieName() string { return fmt.Sprintf("moldau-console-%d", s.node.ID) }
+
+func (s *server) sessionToken(r *http.Request) string {
+	if cookie, err := r.Cookie(s.sessionCookieName()); err == nil {
+		return cookie.Value
+	}
+	return ""
+}
+
+func (s *server) setSessionCookie(w http.ResponseWriter, r *http.Request, token string, maxAgeSeconds int) {
+	http.SetCookie(w, &http.Cookie{
+		Name: s.sessionCookieName(), Value: token, Path: "/console", MaxAge: maxAgeSeconds, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Secure: strings.HasPrefix(r.Header.Get("Origin"), "https:"), // A proxy has added TLS.
+	})
+}
+
+func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next string, reason error) {
+	status, failure := explainError(reason)
+	if status != http.StatusTooManyRequests {
+		status = http.StatusUnauthorized
+	}
+	page := ui.Page{Title: "Log in", Content: g.Group{
+		g.If(!errors.Is(reason, errNotLoggedIn), ui.NoticeBox(ui.Bad, failure)),
+		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.HiddenInput("next", next),
+			g.If(s.usesSASL(), g.Group{
+				ui.MutedText("Use your Kafka credentials. The console shows what your ACLs allow."),
+				ui.Input("User", "user", "", h.Required(), h.AutoFocus(), h.AutoComplete("username")),
+			}),
+			ui.Input("Password", "password", "", h.Type("password"), h.Required(), g.If(!s.usesSASL(), h.AutoFocus()), h.AutoComplete("current-password")),
+			ui.SubmitButton("Log in"),
+		),
+	}}
+	writeCompressedResponse(w, r, status, htmlMediaType, ui.HTMLDocument(page, nil, nil))
+}

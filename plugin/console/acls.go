@@ -1,0 +1,124 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
+)
+
+const aclsURL = ui.Root + "acls"
+
+type aclRow struct {
+	kmsg.DescribeACLsResponseResourceACL
+
+	resource   *kmsg.DescribeACLsResponseResource
+	searchText string
+}
+
+func aclsPage(v *userRequest) (ui.Page, error) {
+	resp, err := client.SendRequest[*kmsg.DescribeACLsResponse](v.ctx, v.kafka, &kmsg.DescribeACLsRequest{
+		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
+	})
+	switch {
+	case err != nil:
+		return ui.Page{}, err
+	case resp.ErrorCode == kerr.SecurityDisabled.Code:
+		return ui.Page{Title: "ACLs", Content: g.Group{ui.EmptyState("ACLs are off, so every client may do everything. Set authorizer.class.name to turn them on.")}}, nil
+	case resp.ErrorCode != 0:
+		return ui.Page{}, client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+	}
+	var all []aclRow
+	for i, r := range resp.Resources {
+		for _, a := range r.ACLs {
+			all = append(all, aclRow{a, &resp.Resources[i], fmt.Sprintln(a.Principal, r.ResourceType, r.ResourceName, r.ResourcePatternType, a.Operation, a.PermissionType, a.Host)})
+		}
+	}
+	all = filterAndSortByName(v, all, func(a aclRow) string { return a.searchText })
+	shown, pageLinks := paginate(v, all)
+	table := ui.NewTable("ACLs", "No ACLs found.", v.addActionColumnUnlessReadOnly("Principal", "Permission", "Operation", "Resource", "Name", "Pattern", "Host")...)
+	lower := func(s fmt.Stringer) string { return strings.ToLower(s.String()) }
+	for _, a := range shown {
+		permission, operation := lower(a.PermissionType), lower(a.Operation)
+		kind, name, pattern := lower(a.resource.ResourceType), a.resource.ResourceName, lower(a.resource.ResourcePatternType)
+		url := formActionURL("delete-acl", "principal", a.Principal, "permission", permission, "operation", operation, "type", kind, "name", name, "pattern", pattern, "host", a.Host)
+		table.AddRow(a.Principal, renderStateBadge(permission), operation, kind, ui.MonospaceText(name), pattern, a.Host,
+			v.renderDialogUnlessReadOnly(ui.Bad, "Delete", url, h.P(ui.TruncatedText(fmt.Sprintf("This deletes the ACL: %s %s on %s %s for %s.", permission, operation, kind, name, a.Principal)))))
+	}
+	return ui.Page{
+		Title: "ACLs", Badges: renderCountBadge(len(all)), Actions: v.renderFormUnlessReadOnly(newCreateACLForm()),
+		Content: g.Group{v.renderSearchBar("Principal or resource"), table, pageLinks},
+	}, nil
+}
+
+func newCreateACLForm() ui.Form {
+	return ui.Form{Tone: ui.Neutral, Label: "Create ACL", URL: formActionURL("create-acl"), Fields: g.Group{
+		ui.Input("Principal", "principal", "", h.Required(), h.Placeholder("User:alice")),
+		ui.Select("Permission", "permission", "", "allow", "deny"),
+		ui.Select("Operation", "operation", "", "read", "write", "create", "delete", "alter", "describe", "describe_configs", "alter_configs",
+			"cluster_action", "idempotent_write", "create_tokens", "describe_tokens", "all"),
+		ui.Select("Resource", "type", "", "topic", "group", "cluster", "transactional_id", "delegation_token", "user"),
+		ui.Input("Name", "name", "", h.Required(), h.Placeholder("A name, * or kafka-cluster")),
+		ui.Select("Pattern", "pattern", "", "literal", "prefixed"),
+		ui.Input("Host", "host", "*", h.Required()),
+	}}
+}
+
+// parseACL also checks that the controllers can change an ACL.
+func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
+	a := kmsg.CreateACLsRequestCreation{Principal: v.formValue("principal"), ResourceName: v.formValue("name"), Host: v.formValue("host")}
+	if err := cmp.Or(
+		a.PermissionType.UnmarshalText([]byte(v.formValue("permission"))), a.Operation.UnmarshalText([]byte(v.formValue("operation"))),
+		a.ResourceType.UnmarshalText([]byte(v.formValue("type"))), a.ResourcePatternType.UnmarshalText([]byte(v.formValue("pattern"))),
+	); err != nil {
+		return a, newHTTPError(http.StatusBadRequest, "The ACL is not valid: %v.", err)
+	}
+	return a, v.requireQuorum()
+}
+
+func createACL(v *userRequest) (string, error) {
+	v.keepFormOnError(newCreateACLForm(), ui.NavLink{Label: "ACLs", URL: aclsURL})
+	if !strings.Contains(v.formValue("principal"), ":") {
+		return "", newFieldError("principal", "Write a principal with its type, such as User:alice.")
+	}
+	if v.formValue("type") == "cluster" && v.formValue("name") != "kafka-cluster" {
+		return "", newFieldError("name", "The name of the cluster in an ACL is kafka-cluster.")
+	}
+	a, err := v.parseACL()
+	if err != nil {
+		return "", err
+	}
+	resp, err := client.SendRequest[*kmsg.CreateACLsResponse](v.ctx, v.kafka, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{a}})
+	if err != nil {
+		return "", err
+	}
+	return aclsURL, client.ErrorFromCode(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)
+}
+
+func deleteACL(v *userRequest) (string, error) {
+	a, err := v.parseACL()
+	if err != nil {
+		return "", err
+	}
+	resp, err := client.SendRequest[*kmsg.DeleteACLsResponse](v.ctx, v.kafka, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{
+		ResourceType: a.ResourceType, ResourceName: &a.ResourceName, ResourcePatternType: a.ResourcePatternType,
+		Principal: &a.Principal, Host: &a.Host, Operation: a.Operation, PermissionType: a.PermissionType,
+	}}})
+	if err != nil {
+		return "", err
+	}
+	result := resp.Results[0]
+	if result.ErrorCode == 0 && len(result.MatchingACLs) == 0 {
+		return "", newHTTPError(http.StatusNotFound, "This ACL does not exist.")
+	}
+	return aclsURL, client.ErrorFromCode(result.ErrorCode, result.ErrorMessage)
+}

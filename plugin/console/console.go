@@ -1,0 +1,330 @@
+// Package console is the web console that a broker serves at the path /console of its HTTP admin
+// listener. docs/guide/console.md describes it for users.
+//
+// The console is a Kafka client. It sends ordinary Kafka requests to a client listener, with the
+// credentials of the logged-in user. Therefore ACLs and quotas apply, and the console of any node
+// shows the whole cluster. Its requests to the node's schema registry carry the same credentials.
+//
+// An HTTP request is handled in these steps:
+//
+//  1. ServeHTTP rejects requests from other machines, unless remote access is configured (access.go).
+//     It also rejects forms that other web sites submit.
+//  2. runAsAuthenticatedUser finds the session, waits until the concurrency limit admits the request,
+//     and gets a Kafka client (session.go) that avoids the brokers that do not answer (outage.go).
+//  3. A page function or a form action does the work; newRouter registers both kinds. A page function
+//     only reads, and returns a ui.Page. A form action changes the cluster, and returns the URL to
+//     show next. If an action fails, its form is shown again (forms.go).
+//  4. writePage renders and compresses the HTML document. A search goes on while it does (search.go).
+//
+// The console does no work before the first HTTP request, and it closes each Kafka client soon after
+// its last use. Package records reads topics, and package ui has the HTML components.
+package console
+
+import (
+	"bufio"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	g "maragu.dev/gomponents"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/httpserver"
+	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// These constants limit the CPU time and memory that the console uses in the broker's process.
+	// Downloads and searches have a separate concurrency limit, because they can run for a long
+	// time. One user gets half of each limit.
+	maxConcurrentPages, maxConcurrentDownloads = 6, 4
+	pageTimeout, downloadTimeout               = 30 * time.Second, 10 * time.Minute
+	maxFormBytes                               = 4 << 20
+
+	contentSecurityPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; " +
+		"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+)
+
+// server is the console of one node. Any goroutine may call it.
+type server struct {
+	node                    broker.ClientAccess
+	mayChange, showsRecords bool
+	password, version       string
+	router                  func() http.Handler
+	pages, downloads        *slots.Pool
+	logins                  *httpserver.Logins
+	anonymous               session // Used if there is no login.
+	sessions                sessionStore
+}
+
+// Service returns the console as a service of a broker. The pages show version as the release of the node.
+func Service(version string) broker.Service {
+	return broker.Service{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
+		if node.Settings(config.ConsoleMode) == "off" {
+			return nil, nil
+		}
+		return newServer(node, version), nil
+	}}
+}
+
+// newServer returns the handler for /console and all paths below it.
+func newServer(node broker.ClientAccess, version string) http.Handler {
+	s := &server{
+		node: node, version: version, password: node.Settings(config.ConsolePassword),
+		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),
+		pages: slots.NewPool(maxConcurrentPages), downloads: slots.NewPool(maxConcurrentDownloads), logins: httpserver.NewLogins("console", node.Logger),
+	}
+	s.router = sync.OnceValue(s.newRouter)
+	return s
+}
+
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
+	w.Header().Set("Referrer-Policy", "strict-origin")
+	w.Header().Set("Cache-Control", "no-store")
+	if err := s.checkRemoteAccess(r); err != nil {
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+	s.router().ServeHTTP(w, r)
+}
+
+// formAction is a console operation that changes the cluster. Its HTML form is posted to
+// /console/actions/NAME.
+type formAction struct {
+	run         func(*userRequest) (nextURL string, err error)
+	doneMessage string
+}
+
+func formActionsByName() map[string]formAction {
+	return map[string]formAction{
+		"create-topic":   {createTopic, "The topic was created."},
+		"delete-topic":   {deleteTopic, "The topic was deleted."},
+		"add-partitions": {addPartitions, "The partitions were added."},
+		"set-config":     {setTopicConfig, "The setting was changed."},
+		"produce":        {produceRecord, "The record was written."},
+		"send-again":     {sendRecordAgain, "The record was written."},
+		"clear-topic":    {clearTopic, "The records were deleted."},
+		"register":       {registerSchema, "The subject has this schema."},
+		"set-level":      {setCompatibilityLevel, "The level of compatibility was set."},
+		"delete-subject": {deleteSubject, "The subject was deleted."},
+		"reset-offsets":  {resetOffsets, "The offsets were reset."},
+		"delete-group":   {deleteGroup, "The group was deleted."},
+		"create-acl":     {createACL, "The ACL was created."},
+		"delete-acl":     {deleteACL, "The ACL was deleted."},
+		"set-user":       {setUserPassword, "The password was set."},
+		"delete-user":    {deleteUser, "The user was deleted."},
+	}
+}
+
+func (s *server) newRouter() http.Handler {
+	mux := http.NewServeMux()
+	for path, build := range map[string]func(*userRequest) (ui.Page, error){
+		"{$}":                          overviewPage,
+		"nodes/{node}":                 nodePage,
+		"topics":                       topicsPage,
+		"topics/{topic}":               recordListPage,
+		"topics/{topic}/record":        recordDetailPage,
+		"topics/{topic}/partitions":    partitionsPage,
+		"topics/{topic}/consumers":     topicConsumersPage,
+		"topics/{topic}/configuration": topicConfigPage,
+		"groups":                       groupsPage,
+		"groups/details":               groupPage, // The id is a query parameter, because it may be "..".
+		"groups/reset":                 resetOffsetsPage,
+		"topics/{topic}/example":       exampleRecordPage,
+		"topics/{topic}/edit":          editRecordPage,
+		"schemas":                      subjectsPage,
+		"schemas/subject":              subjectPage, // The name is a query parameter, like the id of a group.
+		"schemas/compare":              compareVersionsPage,
+		"schemas/new":                  newVersionPage,
+		"schemas/id":                   schemaByIDPage,
+		"tables":                       tablesPage,
+		"transactions":                 transactionsPage,
+		"mirrors":                      mirrorsPage,
+		"acls":                         aclsPage,
+		"users":                        usersPage,
+		"": func(*userRequest) (ui.Page, error) {
+			return ui.Page{}, newHTTPError(http.StatusNotFound, "This page does not exist.")
+		},
+	} {
+		mux.Handle("GET "+ui.Root+path, s.servePage(build))
+	}
+	for name, a := range formActionsByName() {
+		mux.Handle("POST "+formActionURL(name), s.formActionHandler(name, a))
+	}
+	mux.Handle("POST /console/schemas/new", s.servePage(newVersionPage)) // It changes nothing, but a schema is too long for a URL.
+	mux.Handle("GET /console", s.servePage(overviewPage))
+	mux.Handle("GET /console/topics/{topic}/export", s.serveDownload(exportRecords))
+	mux.Handle("GET /console/topics/{topic}/download", s.serveDownload(downloadRecordPart))
+	mux.HandleFunc("GET /console/assets/{name}", serveAsset)
+	mux.HandleFunc("POST /console/login", s.serveLogin)
+	mux.HandleFunc("POST /console/logout", s.serveLogout)
+	return http.NewCrossOriginProtection().Handler(mux)
+}
+
+// runAsAuthenticatedUser authenticates an HTTP request and then calls work with a Kafka client for
+// that user. If authentication or work fails, it writes the login page or an error page and returns
+// nil.
+func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, limit *slots.Pool, timeout time.Duration, work func(*userRequest) error) *userRequest {
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+	user, err := s.authenticate(ctx, r)
+	if err != nil {
+		s.writeLoginPage(w, r, r.URL.RequestURI(), err)
+		return nil
+	}
+	v := &userRequest{server: s, ctx: ctx, request: r, user: user}
+	err = runInSlot(ctx, limit, cmp.Or(user.name, slots.ClientOf(r.RemoteAddr)), func() error {
+		if err := r.ParseForm(); err != nil {
+			return newHTTPError(http.StatusBadRequest, "The form cannot be read: %v.", err)
+		}
+		return v.runWithKafka(limit == s.pages, func() error { return work(v) })
+	})
+	switch {
+	case err == nil:
+		return v
+	case s.usesSASL() && client.IsLoginError(err): // The password has changed since the login.
+		s.sessions.remove(s.sessionToken(r))
+		s.writeLoginPage(w, r, r.URL.RequestURI(), errNotLoggedIn)
+	default:
+		status := v.showError(err)
+		v.page.Title = cmp.Or(v.page.Title, http.StatusText(status))
+		v.writePage(w, status)
+	}
+	return nil
+}
+
+func (s *server) servePage(build func(*userRequest) (ui.Page, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		v := s.runAsAuthenticatedUser(w, r, s.pages, pageTimeout, func(v *userRequest) (err error) {
+			if a, ok := formActionsByName()[v.formValue("done")]; ok {
+				v.notices = append(v.notices, ui.NoticeBox(ui.Good, a.doneMessage))
+			}
+			v.page, err = build(v)
+			return err
+		})
+		if v != nil {
+			v.writePage(w, http.StatusOK)
+		}
+	}
+}
+
+func (s *server) formActionHandler(name string, a formAction) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s.runAsAuthenticatedUser(w, r, s.pages, pageTimeout, func(v *userRequest) error {
+			if !s.mayChange {
+				return newHTTPError(http.StatusForbidden, readOnlyMessage)
+			}
+			next, err := a.run(v)
+			if err != nil {
+				return explainUnknownOutcome(err)
+			}
+			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.formatActionParamsForLog()),
+				slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
+			http.Redirect(w, r, setQueryParams(next, "done", name), http.StatusSeeOther)
+			return nil
+		})
+	}
+}
+
+// fileDownload is a file whose content is generated while it is streamed to the browser.
+type fileDownload struct {
+	fileName string
+	write    func(io.Writer) error
+}
+
+func (s *server) serveDownload(prepare func(*userRequest) (fileDownload, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s.runAsAuthenticatedUser(w, r, s.downloads, downloadTimeout, func(v *userRequest) error {
+			file, err := prepare(v)
+			if err != nil {
+				return err
+			}
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(downloadTimeout)) // If this fails, the HTTP server's write timeout applies.
+			w.Header().Set("Content-Type", "application/octet-stream")
+			w.Header().Set("Content-Disposition", `attachment; filename="`+file.fileName+`"`)
+			if err := file.write(w); err != nil {
+				s.node.Logger.Warn("a console download failed", slog.String("file", file.fileName), slog.Any("err", err))
+				panic(http.ErrAbortHandler) // Break the connection, so that the partial file does not look complete.
+			}
+			return nil
+		})
+	}
+}
+
+func serveAsset(w http.ResponseWriter, r *http.Request) {
+	content, mediaType := ui.LookupAsset(r.PathValue("name"))
+	if content == "" {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Cache-Control", "max-age=31536000, immutable")
+	writeCompressedResponse(w, r, http.StatusOK, mediaType, g.Raw(content))
+}
+
+const htmlMediaType = "text/html; charset=utf-8"
+
+// writeCompressedResponse sends a response, with gzip if the client accepts it. It ignores write errors, which
+// mean that the client is gone.
+func writeCompressedResponse(w http.ResponseWriter, r *http.Request, status int, mediaType string, body g.Node) {
+	out := beginResponse(w, r, status, mediaType)
+	_ = body.Render(out)
+	out.finish()
+}
+
+// responseBody buffers and compresses the body of a response.
+type responseBody struct {
+	*bufio.Writer
+
+	compressor *gzip.Writer // Nil if the client does not accept gzip.
+	control    *http.ResponseController
+}
+
+func beginResponse(w http.ResponseWriter, r *http.Request, status int, mediaType string) *responseBody {
+	w.Header().Set("Content-Type", mediaType)
+	w.Header().Set("Vary", "Accept-Encoding")
+	out := &responseBody{Writer: bufio.NewWriter(w), control: http.NewResponseController(w)}
+	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		w.Header().Set("Content-Encoding", "gzip")
+		out.compressor = gzip.NewWriter(w)
+		out.Reset(out.compressor)
+	}
+	w.WriteHeader(status)
+	return out
+}
+
+// sendNow sends what was written so far. It fails if the client is gone, or reads nothing for downloadTimeout.
+func (out *responseBody) sendNow() error {
+	_ = out.control.SetWriteDeadline(time.Now().Add(downloadTimeout)) // If this fails, the HTTP server's write timeout applies.
+	err := out.Flush()
+	if err == nil && out.compressor != nil {
+		err = out.compressor.Flush()
+	}
+	return cmp.Or(err, out.control.Flush())
+}
+
+func (out *responseBody) finish() {
+	if _ = out.Flush(); out.compressor != nil {
+		_ = out.compressor.Close()
+	}
+}
+
+// runInSlot calls work as soon as the pool has a slot for the client.
+func runInSlot(ctx context.Context, pool *slots.Pool, client string, work func() error) (err error) {
+	if !pool.Run(ctx, client, func() { err = work() }) {
+		return newHTTPError(http.StatusServiceUnavailable, "The console is busy. Try again later.")
+	}
+	return err
+}

@@ -1,0 +1,130 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+)
+
+// aclChanges is what a look at the ACLs of both clusters calls for.
+type aclChanges struct{ create, remove, keep, adopted, left []client.ACL }
+
+func (r *runner) listACLs(ctx context.Context) (source, local []client.ACL, err error) {
+	source, err = r.source.ListACLs(ctx)
+	if errors.Is(err, client.ErrACLsOff) {
+		return nil, nil, errors.New("the source has no ACLs; start the mirror without --acls")
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("the ACLs of the source cannot be read, which needs Describe on its cluster: %w", err)
+	}
+	local, err = r.local.ListACLs(ctx)
+	if err != nil {
+		return nil, nil, fmt.Errorf("the ACLs of this cluster cannot be read: %w", err)
+	}
+	return source, local, nil
+}
+
+func (r *runner) planACLs(ctx context.Context, w plan.World, groups []string) (c aclChanges, _ error) {
+	source, local, err := r.listACLs(ctx)
+	if err != nil {
+		return c, err
+	}
+	var wanted, revoked []client.ACL
+	wanted, c.left = plan.WantedACLs(w, groups, source)
+	revoked, c.adopted = plan.SplitAdopted(r.adopted, source, local)
+	c.create, c.remove, c.keep = plan.ChangeACLs(w, wanted, local, slices.Concat(r.acls, revoked))
+	return c, nil
+}
+
+func (r *runner) syncACLs(ctx context.Context) error {
+	if !r.spec.Choice.ACLs || r.spec.Ended {
+		return nil
+	}
+	// A group that has moved needs its rights, also when the source has forgotten it.
+	groups := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(r.listed)), maps.Keys(r.groups.ByName)))))
+	c, err := r.planACLs(ctx, r.world(), groups)
+	if err == nil {
+		err = r.storeACLs(aclsKind, &r.acls, c.keep)
+	}
+	if err == nil { // Only now, because keep has the revoked ones.
+		err = r.storeACLs(adoptedKind, &r.adopted, c.adopted)
+	}
+	// In this order, no moment between two requests allows more than the source has allowed.
+	isDeny, isAllow := func(a client.ACL) bool { return a.Deny }, func(a client.ACL) bool { return !a.Deny }
+	for _, step := range []struct {
+		acls   []client.ACL
+		change func(context.Context, []client.ACL) error
+	}{
+		{slices.DeleteFunc(slices.Clone(c.create), isAllow), r.local.AddACLs},
+		{slices.DeleteFunc(slices.Clone(c.remove), isDeny), r.local.RemoveACLs},
+		{slices.DeleteFunc(c.create, isDeny), r.local.AddACLs},
+		{slices.DeleteFunc(c.remove, isAllow), r.local.RemoveACLs},
+	} {
+		for some := range chunkBySize(step.acls, aclBytes) {
+			if err == nil {
+				err = step.change(ctx, some)
+			}
+		}
+	}
+	return err
+}
+
+// aclBytes counts a short ACL as larger, so that a request has no more than the controller writes at once.
+func aclBytes(a client.ACL) int {
+	return max(len(a.Name)+len(a.Principal)+len(a.Host), maxRequestBytes/chunk)
+}
+
+// adoptACLs runs on the old side; see plan.AdoptACLs.
+func (c *command) adoptACLs(ctx context.Context, w plan.World, handedOver []string) error {
+	if !c.Choice.ACLs || len(handedOver) == 0 {
+		return nil
+	}
+	var source, local []client.ACL
+	err := c.connect()
+	if err == nil {
+		source, local, err = c.listACLs(ctx)
+	}
+	if err != nil { // The copy must begin anyway.
+		c.note("WARNING: the old side keeps the rights that you revoke here, so revoke them on both sides; it says: %v", err)
+		return ctx.Err() // Nobody gets the warning then, and the next run tries again.
+	}
+	return c.storeACLs(adoptedKind, &c.adopted, plan.AdoptACLs(w, handedOver, source, local, c.adopted))
+}
+
+// aclRecords is how many records have a list of ACLs. An ACL on all names becomes one for each name, and 120,000 fill a record.
+const aclRecords = 256
+
+func splitACLs(acls []client.ACL) (parts [aclRecords][]client.ACL) {
+	for _, a := range acls {
+		i := crc32.ChecksumIEEE([]byte(a.Name)) % aclRecords
+		parts[i] = append(parts[i], a)
+	}
+	return parts
+}
+
+// storeACLs replaces a list, and writes the records that change.
+func (r *runner) storeACLs(kind string, list *[]client.ACL, next []client.ACL) error {
+	before, values := splitACLs(*list), map[string]any{}
+	for i, part := range splitACLs(next) {
+		if !slices.Equal(part, before[i]) {
+			values[r.key(kind, strconv.Itoa(i))] = part
+		}
+	}
+	*list = next
+	return r.store(values)
+}
+
+func loadACLs(list *[]client.ACL, record []byte) error {
+	var part []client.ACL
+	err := json.Unmarshal(record, &part)
+	*list = append(*list, part...)
+	return err
+}

@@ -1,0 +1,347 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/compare"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// command is one command that has the runner's turn.
+type command struct {
+	*runner
+	mirrorstate.Command
+
+	reply *mirrorstate.Reply
+}
+
+func (r *runner) serve(ctx context.Context, asked mirrorstate.Command, reply *mirrorstate.Reply) error {
+	take := r.takeTurn
+	if asked.SourceIsLost {
+		take = func(ctx context.Context) (func(), error) { return r.takeTurnAfterLoss(ctx, asked.Apply) }
+	}
+	release, err := take(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if asked.MaxTime() > mirrorstate.MaxCommandTime {
+		r.endCommand.Store(&cancel)
+	}
+	if err := r.noteMirrors(r.world()); err != nil {
+		return err
+	}
+	c := &command{r, asked, reply}
+	c.Topics = slices.Compact(slices.Sorted(slices.Values(c.Topics)))
+	do := map[mirrorstate.Action]func(context.Context) error{
+		mirrorstate.Start: c.start, mirrorstate.Pause: c.pauseOrResume, mirrorstate.Resume: c.pauseOrResume, mirrorstate.Recopy: c.recopy,
+		mirrorstate.Promote: c.promote, mirrorstate.HandOver: c.handOver, mirrorstate.Follow: c.follow,
+	}[c.Action]
+	if do == nil {
+		return fmt.Errorf("this broker does not know the action %q; upgrade it", c.Action)
+	}
+	if err = do(ctx); c.Apply && len(reply.Changes) > 0 {
+		r.log.Info("a command has changed a mirror", slog.String("action", string(c.Action)), slog.Int("changes", len(reply.Changes)), slog.Any("err", err))
+	}
+	if err != nil && errors.Is(context.Cause(ctx), errGaveWay) {
+		return errGaveWay
+	}
+	return err
+}
+
+func (c *command) change(action, kind, name, format string, args ...any) {
+	c.reply.Changes = append(c.reply.Changes, mirrorstate.Change{Action: action, Kind: kind, Name: name, What: fmt.Sprintf(format, args...)})
+}
+
+func (c *command) note(format string, args ...any) {
+	c.reply.Notes = append(c.reply.Notes, fmt.Sprintf(format, args...))
+}
+
+// selectMirrors returns the named topics, or all mirrors.
+func selectMirrors(w plan.World, named []string) ([]string, error) {
+	if len(named) == 0 {
+		return w.Mirrors(), nil
+	}
+	if i := slices.IndexFunc(named, func(name string) bool { return !w.IsMirror(name) }); i >= 0 {
+		return nil, notFoundError(fmt.Sprintf("this cluster has no mirror %s of the source %s", named[i], w.Name))
+	}
+	return named, nil
+}
+
+func (c *command) checkStarted(w plan.World) error {
+	if !c.isStarted && len(w.Mirrors()) == 0 {
+		return notFoundError(fmt.Sprintf("this cluster does not mirror the source %s; -b must name the cluster that has the copies", c.name))
+	}
+	return nil
+}
+
+// await calls check until it returns nil or a final error, or the time is over. It returns the last result.
+func await(ctx context.Context, limit time.Duration, check func() error) error {
+	for deadline := time.Now().Add(limit); ; {
+		err := check()
+		if final, isFinal := errors.AsType[finalError](err); isFinal {
+			return final.error
+		}
+		if err == nil || time.Now().After(deadline) || retry.Sleep(ctx, 50*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+type finalError struct{ error }
+
+// checkNotPromoted returns an error for a topic that must not go on as a mirror.
+func checkNotPromoted(w plan.World, name string) error {
+	if w.UndonePromotion(name) == nil {
+		return nil
+	}
+	return fmt.Errorf("the topic %s was promoted, and a repair of the metadata has undone that; as a mirror it would repeat the deletions of its old source, "+
+		"so promote it again, by name and with --source-is-lost", name)
+}
+
+func (c *command) pauseOrResume(ctx context.Context) error {
+	w, paused := c.world(), c.Action == mirrorstate.Pause
+	topics, err := selectMirrors(w, c.Topics)
+	if err = errors.Join(c.checkStarted(w), err); err != nil {
+		return err
+	}
+	if handedOver := w.HandedOver(topics); len(handedOver) > 0 && !paused {
+		return errors.New(describeHandedOver(handedOver))
+	}
+	links := map[string]config.MirrorLink{}
+	for _, name := range topics {
+		if err := checkNotPromoted(w, name); err != nil && !paused {
+			return err
+		}
+		if link := w.Local[name].Link; link.Paused != paused {
+			link.Paused, link.Restored = paused, false
+			links[name] = link
+			c.change(string(c.Action), "topic", name, "")
+		}
+	}
+	spec := c.spec
+	if spec.Paused = paused; len(c.Topics) == 0 && c.isStarted && spec != c.spec {
+		if c.change(string(c.Action), "source", c.name, "also its new topics"); c.Apply {
+			err = c.storeSpec(spec)
+		}
+	}
+	if paused && len(links) > 0 {
+		c.note("no offsets of groups are copied while a topic is paused, and a compacted topic can become stale after its delete.retention.ms")
+	}
+	if err != nil || !c.Apply {
+		return err
+	}
+	c.slowAt = time.Time{} // The settings may have changed during a pause.
+	return c.setLinks(ctx, w, links, false)
+}
+
+// recopy replaces mirrors by empty ones.
+func (c *command) recopy(ctx context.Context) error {
+	if err := c.checkStarted(c.world()); err != nil {
+		return err
+	}
+	// The source must have the topics now, or the only copy would be deleted.
+	if _, err := c.readSource(ctx); err != nil {
+		return err
+	}
+	if c.rounds.Newest == nil { // Only a round shows which mirrors lack records.
+		if _, err := c.look(ctx, false); err != nil {
+			return err
+		}
+	}
+	w := c.world()
+	topics, err := selectMirrors(w, c.Topics)
+	if err != nil {
+		return err
+	}
+	reports, chosen := c.askLeaders(ctx, false), []string{}
+	for _, name := range topics {
+		offsets, hasOwnTxn := int64(0), false
+		t, isStopped := w.Local[name], c.checkNothingLacks(w, reports, []string{name}) != nil
+		for i := range t.Partitions {
+			p := reports.Of(name, i, t.Link.SinceMs)
+			isStopped = isStopped || p.Reason == mirrorstate.Diverged || p.Reason == mirrorstate.Stale
+			offsets, hasOwnTxn = offsets+p.End-p.Start, hasOwnTxn || p.HasOwnTxn
+		}
+		switch exists := w.Source[name].Partitions > 0; {
+		case !exists && len(c.Topics) > 0:
+			return fmt.Errorf("the source does not have the topic %s, so this is its only copy; promote it with --source-is-lost, or delete it", name)
+		case hasOwnTxn && (isStopped || len(c.Topics) > 0):
+			return fmt.Errorf("%s has an open transaction of this cluster, at which a consumer stops; wait until it has ended, and then save the records after it", name)
+		case exists && (isStopped || len(c.Topics) > 0):
+			chosen = append(chosen, name)
+			c.change("replace", "topic", name, "its %d offsets and the offsets of its groups are deleted here, and it is copied again", offsets)
+			if t.Settings[config.Table] != "" { // Also a table that is off.
+				c.note("the table of %s keeps its rows and stops, so flush it first; for a new one, with only the records that the source still has, run afterwards: moldau tables drop %[1]s", name)
+			}
+		}
+	}
+	if len(chosen) == 0 {
+		c.note("no topic is diverged or stale; name the topics to copy again")
+		c.repeatWarnings()
+		return nil
+	}
+	if handedOver := w.HandedOver(chosen); len(handedOver) > 0 {
+		return errors.New(describeHandedOver(handedOver))
+	}
+	if err := c.checkSourceGivesRecords(ctx, w, chosen); err != nil {
+		return fmt.Errorf("nothing was deleted, because this may be the only copy: %w", err)
+	}
+	if err := c.createTopics(ctx, w, chosen, true); err != nil {
+		return fmt.Errorf("nothing was deleted, because the new topics cannot be made; they keep the settings that you have given them here: %w", err)
+	}
+	if err := c.awaitVerdicts(ctx, chosen); errors.Is(err, errWaitsForBucket) {
+		return fmt.Errorf("nothing was deleted: %w", err)
+	} else if err != nil {
+		return fmt.Errorf("nothing was deleted: %w; save its records if it stops as diverged, and run the command again; to give them up, delete the topic here", err)
+	}
+	if len(c.groups.ByName) > 0 {
+		c.note("until the new copy has caught up, a disaster lets the groups that write to these topics skip records")
+	}
+	if c.describeDiscarded(ctx, chosen, chosen); !c.mayHaveOwnRecords(chosen) && c.spec.Choice.Groups != "" {
+		c.warnOfPromotedInput(chosen) // The source may have lost results for which it had given those offsets.
+		if moved := c.groups.Moved(); len(moved) > 0 {
+			c.note("WARNING: the groups %s keep their own offsets in other topics; if the source no longer has what they have written to these topics, delete them here", units.Abridge(moved))
+		}
+	}
+	c.warnOfOwnOffsets(ctx, chosen)
+	if c.note("records that the source does not have are gone afterwards; save them first with moldau consume"); !c.Apply {
+		return nil
+	}
+	if err := cmp.Or(c.storeWarnings(), c.noteDiscarded(chosen)); err != nil {
+		return err
+	}
+	spec := c.spec
+	spec.IsRecopying, spec.Lacking = true, "" // The next round finds what still lacks.
+	delete(c.problems, "records")
+	if err := c.storeSpec(spec); err != nil {
+		return err
+	}
+	c.rounds = plan.Rounds{} // They have marks for the old topics.
+	if err := c.createTopics(ctx, w, chosen, false); err != nil {
+		return fmt.Errorf("not all topics were replaced, but some may be; moldau mirror status shows which: %w", err)
+	}
+	now := c.localTopics()
+	if i := slices.IndexFunc(chosen, func(name string) bool { return now[name].ID == w.Local[name].ID }); i >= 0 {
+		return fmt.Errorf("%s was not replaced, because the source does not tell its settings now; run the command again", chosen[i])
+	}
+	return nil
+}
+
+// warnOfOwnOffsets names the groups whose work here is forgotten when the topics are replaced.
+func (c *command) warnOfOwnOffsets(ctx context.Context, topics []string) {
+	local, share, err := c.readLocalGroups(ctx, allGroups())
+	moved := c.groups.Moved()
+	own := local.GroupsIn(topics, func(group string, o plan.Offset) bool {
+		return !o.IsCopy && (!share[group] || c.groups.ByName[group] == nil || slices.Contains(moved, group)) // A start has no origin.
+	})
+	if len(own) > 0 {
+		c.note("WARNING: the groups %s lose their own offsets in the topics that are copied again, and get those of the source or none; so they can repeat or skip records", units.Abridge(own))
+	}
+	if err != nil {
+		c.note("some groups here cannot be read, and may lose offsets of their own: %v", err)
+	}
+}
+
+// describeDiscarded is for topics that are copied again. The same command makes mirrors of the converted ones.
+func (c *command) describeDiscarded(ctx context.Context, topics, converted []string) {
+	if !c.mayHaveOwnRecords(topics) {
+		return
+	}
+	local, _, err := c.readLocalGroups(ctx, allGroups())
+	chosen, _ := mirrorstate.NewPattern(c.Choice.Groups) // A start has checked it, and a recopy has none.
+	w, unknown := c.world(), []string{}
+	for group, offsets := range local {
+		for p, o := range offsets {
+			givesWay := !w.IsMirror(p.Topic) && slices.Contains(converted, p.Topic) && chosen.Matches(group)
+			if !o.IsCopy && c.groups.ByName[group][p.Topic] == nil && !givesWay {
+				unknown = append(unknown, group)
+			}
+		}
+	}
+	if len(unknown) > 0 {
+		c.note("WARNING: the groups %s have offsets here that the mirror does not follow; if they have written to the topics that are copied again, they are then ahead of their results; "+
+			"no promotion notices that, so reset their offsets", units.Abridge(slices.Compact(slices.Sorted(slices.Values(unknown)))))
+	}
+	if err != nil {
+		c.note("WARNING: some groups here cannot be read, and may be ahead of their results afterwards: %v", err)
+	}
+	if moved := c.groups.Moved(); len(moved) > 0 {
+		c.note("the groups %s work in this cluster; if they have written to these topics, delete them here, so that they get the source's offsets", units.Abridge(moved))
+	}
+	c.warnOfPromotedInput(converted)
+}
+
+// warnOfPromotedInput is for topics that are copied again. No round corrects the offsets in a promoted topic.
+func (c *command) warnOfPromotedInput(converted []string) {
+	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.localTopics())), func(name string) bool { return !c.topics[name].IsPromoted() || slices.Contains(converted, name) })
+	if len(promoted) > 0 {
+		c.note("WARNING: a group that has offsets in %s, and has written to the topics that are copied again, is then ahead of its results; "+
+			"no promotion notices that, so reset its offsets", units.Abridge(promoted))
+	}
+}
+
+// awaitVerdicts returns nil if the status has said of each partition whether it has the source's records. Nobody has saved the others.
+func (c *command) awaitVerdicts(ctx context.Context, topics []string) error {
+	return await(ctx, catchUpTime, func() error {
+		reports, err := c.serveLeaders(ctx)
+		if err != nil {
+			return finalError{err}
+		}
+		w := c.world()
+		for _, name := range topics {
+			for i := range w.Local[name].Partitions {
+				p := reports.Of(name, i, w.Local[name].Link.SinceMs)
+				if w.Local[name].Link.Paused && p.End > p.Start { // A pause hides that the source has lost records.
+					return finalError{fmt.Errorf("%s is paused, so it is not known whether the source has its records; run moldau mirror resume %s %[1]s", name, c.name)}
+				}
+				if p.Committed < p.End && w.HasStopped(name, i) {
+					return fmt.Errorf("no consumer can read %s-%d from offset %d on, because it has too few in-sync replicas", name, i, p.Committed)
+				}
+				if p.WaitsForBucket {
+					return fmt.Errorf("%s; %s-%d %w", p.Detail, name, i, errWaitsForBucket)
+				}
+				isMisled := p.Reason == mirrorstate.OtherCluster && w.Local[name].Link.Cluster == c.spec.Cluster // Only its leader has a wrong address.
+				if isMisled || slices.Contains([]mirrorstate.Reason{mirrorstate.NoLeader, mirrorstate.Starting, mirrorstate.Waiting, mirrorstate.Unreachable, mirrorstate.Denied}, p.Reason) {
+					return fmt.Errorf("%s-%d is %s", name, i, plan.Explain(p))
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// checkSourceGivesRecords also reads the settings of the topics. The source may show offsets whose records its bucket has lost.
+func (c *command) checkSourceGivesRecords(ctx context.Context, w plan.World, topics []string) error {
+	if err := c.refreshSettings(ctx, topics); err != nil {
+		return err
+	}
+	var partitions []compare.Mirrored
+	for _, name := range topics {
+		for i := range w.Source[name].Partitions {
+			partitions = append(partitions, compare.Mirrored{
+				TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.NewLink(name, time.Now()),
+				IsWhole: !plan.Compacts(c.settings[name]), IsPolicyUnknown: c.settings[name] == nil,
+			})
+		}
+	}
+	withGap, err := compare.CheckSource(ctx, c.source, partitions)
+	if err == nil && len(withGap) > 0 {
+		c.note("WARNING: the source lacks the first records of %s, by damage or an earlier compaction; the mirror may be their only copy, which moldau mirror verify shows", units.Abridge(withGap))
+	}
+	return err
+}

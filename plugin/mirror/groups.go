@@ -1,0 +1,258 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+)
+
+// This file has the requests that read groups and their offsets. Like those of source.go, they work with Kafka 1.0.
+
+// listGroups returns the states of the chosen groups. A state is empty before Kafka 2.6. After an error, some may be missing.
+func listGroups(ctx context.Context, cl *client.Client, chosen mirrorstate.Pattern) (states map[string]string, share map[string]bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	states, share = map[string]string{}, map[string]bool{}
+	coordinators := map[string]int32{}
+	for _, shard := range cl.Raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
+		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)
+		if shard.Err != nil || resp.ErrorCode != 0 {
+			if shard.Err == nil {
+				shard.Err = kerr.ErrorForCode(resp.ErrorCode)
+			}
+			err = cmp.Or(err, fmt.Errorf("broker %d does not list its groups: %w", shard.Meta.NodeID, shard.Err))
+			continue
+		}
+		for _, g := range resp.Groups {
+			if !chosen.Matches(g.Group) {
+				continue
+			}
+			// A former coordinator whose metadata lags still tells its old offsets, and the client may still ask it.
+			if other, has := coordinators[g.Group]; has && other != shard.Meta.NodeID {
+				err = cmp.Or(err, fmt.Errorf("the brokers %d and %d both coordinate the group %s; one of them has old metadata", other, shard.Meta.NodeID, g.Group))
+			}
+			if states[g.Group], coordinators[g.Group] = g.GroupState, shard.Meta.NodeID; g.ProtocolType == "share" {
+				share[g.Group] = true
+			}
+		}
+	}
+	return states, share, err
+}
+
+// listGroupsAgain brings states up to date. A new group is an error.
+func listGroupsAgain(ctx context.Context, cl *client.Client, chosen mirrorstate.Pattern, states map[string]string) error {
+	now, _, err := listGroups(ctx, cl, chosen)
+	for name, state := range now {
+		if _, wasListed := states[name]; !wasListed {
+			err = cmp.Or(err, fmt.Errorf("the group %s has just appeared at the source, so run the command again", name))
+		}
+		states[name] = state
+	}
+	return err
+}
+
+type readKind int
+
+const (
+	asCommitted readKind = iota
+	onlyStable           // An offset in an open transaction is an error.
+	withOrigins          // Only Moldau tells them.
+)
+
+// fetchOffsets returns the answers by group. The error is for those that are missing. If topics is nil, it asks for all.
+func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topics []kmsg.OffsetFetchRequestGroupTopic, kind readKind) (answers map[string]kmsg.OffsetFetchResponseGroup, err error) {
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.RequireStable = kind == onlyStable
+	for _, name := range groups {
+		g := kmsg.NewOffsetFetchRequestGroup()
+		if g.Group, g.Topics = name, slices.Clone(topics); kind == withOrigins {
+			mirrorstate.AskOrigins.Put(&g.UnknownTags, true)
+		}
+		req.Groups = append(req.Groups, g)
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	answers = map[string]kmsg.OffsetFetchResponseGroup{}
+	for _, shard := range cl.Raw.RequestSharded(ctx, req) {
+		if err = cmp.Or(err, shard.Err); shard.Err == nil {
+			for _, g := range shard.Resp.(*kmsg.OffsetFetchResponse).Groups { // franz-go fills them in for old versions, too.
+				answers[g.Group] = g
+			}
+		}
+	}
+	return answers, err
+}
+
+// findPendingOffsets returns an error for each group that may have an offset in a mirror that waits for the marker of its
+// transaction. An answer for all topics lacks the partitions in which that is the group's first offset, so this names each.
+func findPendingOffsets(ctx context.Context, cl *client.Client, w plan.World, groups []string) map[string]error {
+	var topics []kmsg.OffsetFetchRequestGroupTopic
+	errs, bytesOfGroup := map[string]error{}, 0
+	for _, name := range w.Mirrors() {
+		if there := w.Source[name]; there.Partitions > 0 {
+			t := kmsg.OffsetFetchRequestGroupTopic{Topic: name}
+			for i := range there.Partitions {
+				t.Partitions = append(t.Partitions, i)
+			}
+			topics, bytesOfGroup = append(topics, t), bytesOfGroup+len(name)+20+4*len(t.Partitions)
+		}
+	}
+	if len(topics) == 0 {
+		return nil
+	}
+	var err error
+	for some := range slices.Chunk(groups, min(max(maxRequestBytes/bytesOfGroup, 1), chunk)) {
+		var answers map[string]kmsg.OffsetFetchResponseGroup
+		if !errors.Is(err, context.DeadlineExceeded) { // Otherwise each request might wait as long.
+			answers, err = fetchOffsets(ctx, cl, some, topics, onlyStable)
+		}
+		for _, name := range some {
+			g, answered := answers[name]
+			if refusal := kerr.ErrorForCode(g.ErrorCode); !answered || refusal != nil && !errors.Is(refusal, kerr.GroupIDNotFound) {
+				errs[name] = cmp.Or(refusal, err, errNoGroupInAnswer)
+			}
+			for _, t := range g.Topics {
+				if slices.ContainsFunc(t.Partitions, func(p kmsg.OffsetFetchResponseGroupTopicPartition) bool {
+					return p.ErrorCode == kerr.UnstableOffsetCommit.Code
+				}) {
+					errs[name] = kerr.UnstableOffsetCommit
+				}
+			}
+		}
+	}
+	return errs
+}
+
+var errNoGroupInAnswer = errors.New("the answer does not have the group")
+
+// readOffsets returns the offsets of groups, and the errors of those that it could not read.
+func readOffsets(ctx context.Context, cl *client.Client, groups []string, share map[string]bool, kind readKind) (plan.Offsets, map[string]error) {
+	offsets, errs := plan.Offsets{}, map[string]error{}
+	add := func(group string, p client.TopicPartition, o plan.Offset) {
+		if offsets[group] == nil {
+			offsets[group] = map[client.TopicPartition]plan.Offset{}
+		}
+		if o.At >= 0 {
+			offsets[group][p] = o
+		}
+	}
+	fail := func(group string, err error) {
+		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+			errs[group] = err
+		}
+	}
+	for some := range slices.Chunk(slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return share[name] }), chunk) {
+		answers, err := fetchOffsets(ctx, cl, some, nil, kind)
+		for _, name := range some {
+			g, answered := answers[name]
+			if fail(name, kerr.ErrorForCode(g.ErrorCode)); !answered {
+				fail(name, cmp.Or(err, errNoGroupInAnswer))
+			}
+			for _, t := range g.Topics {
+				for _, p := range t.Partitions {
+					o := plan.Offset{At: p.Offset, Metadata: *cmp.Or(p.Metadata, new("")), Epoch: p.LeaderEpoch}
+					if kind == withOrigins {
+						o.CommitMs, _ = mirrorstate.CommitMs.Get(&p.UnknownTags)
+						o.IsCopy = o.CommitMs == 0
+					}
+					fail(name, kerr.ErrorForCode(p.ErrorCode))
+					add(name, client.TopicPartition{Topic: t.Topic, Partition: p.Partition}, o)
+				}
+			}
+		}
+	}
+	for _, name := range groups {
+		if share[name] {
+			starts, err := cl.FetchShareOffsets(ctx, name)
+			fail(name, err)
+			for _, s := range starts {
+				add(name, s.Partition, plan.Offset{At: s.Start, Epoch: s.LeaderEpoch})
+			}
+		}
+	}
+	if len(errs) > 0 { // franz-go asks a dead coordinator for offsets until new metadata lacks that broker.
+		_, _ = cl.ReadMetadata(ctx, client.AnyBroker, []string{})
+	}
+	maps.DeleteFunc(offsets, func(name string, _ map[client.TopicPartition]plan.Offset) bool { return errs[name] != nil })
+	return offsets, errs
+}
+
+// groupsWithMembers returns those of the groups that have members at the source.
+func (r *runner) groupsWithMembers(ctx context.Context, groups []string) (active []string, _ error) {
+	var unknown []string
+	for _, name := range groups {
+		switch r.listed[name] {
+		case "":
+			unknown = append(unknown, name)
+		case "Empty", "Dead":
+		default:
+			active = append(active, name)
+		}
+	}
+	for some := range slices.Chunk(unknown, chunk) {
+		described, err := r.source.DescribeGroups(ctx, some...)
+		if err == nil {
+			err = described.Error()
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the source does not tell the members of groups: %w", err)
+		}
+		active = append(active, slices.DeleteFunc(some, func(name string) bool { return len(described[name].Members) == 0 })...)
+	}
+	return active, nil
+}
+
+// groupsThatRead returns the chosen groups that have a member with a partition of the topics at the source. A group has no offsets
+// before its first commit, and would begin anew here.
+func (r *runner) groupsThatRead(ctx context.Context, topics []string) (active []string, _ error) {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(r.listed)), func(name string) bool { return r.listed[name] == "Empty" })
+	reads := func(m client.GroupMember) bool {
+		return slices.ContainsFunc(slices.Concat(m.Assigned, m.Target), func(p client.TopicPartition) bool { return slices.Contains(topics, p.Topic) })
+	}
+	for some := range slices.Chunk(names, chunk) {
+		groups, err := describeGroups(ctx, r.source, some)
+		if err != nil {
+			return nil, fmt.Errorf("the source does not tell the members of groups: %w", err)
+		}
+		for _, g := range groups {
+			if slices.ContainsFunc(g.Members, reads) {
+				active = append(active, g.Name)
+			}
+		}
+	}
+	return active, nil
+}
+
+// describeGroups takes groups of any type, and leaves out those that are gone. One share or streams group fails a request for
+// several groups, so it then asks for each half.
+func describeGroups(ctx context.Context, cl *client.Client, names []string) ([]client.Group, error) {
+	asking, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if len(names) == 1 {
+		g, err := cl.DescribeGroupOfAnyType(asking, names[0])
+		if errors.Is(err, kerr.GroupIDNotFound) {
+			return nil, asking.Err() // It also says so after a timeout.
+		}
+		g.Name = names[0]
+		return []client.Group{g}, err
+	}
+	groups, err := cl.DescribeClassicOrConsumerGroups(asking, names...)
+	if !errors.Is(err, kerr.GroupIDNotFound) && !slices.ContainsFunc(groups, func(g client.Group) bool { return g.State == "Dead" }) {
+		return groups, err
+	}
+	if groups, err = describeGroups(ctx, cl, names[:len(names)/2]); err != nil {
+		return nil, err
+	}
+	rest, err := describeGroups(ctx, cl, names[len(names)/2:])
+	return append(groups, rest...), err
+}

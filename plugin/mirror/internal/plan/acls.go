@@ -1,0 +1,166 @@
+package plan
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+)
+
+// WantedACLs returns the source's ACLs on the mirrors and on the given groups, sorted.
+//
+// An ACL for a prefix or for all names could open or close other topics and groups of this cluster. So it becomes one ACL for
+// each name, unless the mirror has chosen the whole prefix. left lists those that are not copied as they are.
+func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []client.ACL) {
+	mirrors := w.Mirrors()
+	others := slices.DeleteFunc(slices.Collect(maps.Keys(w.Local)), func(name string) bool { return w.IsMirror(name) || w.Topics[name].IsPromoted() })
+	chosenTopics, _ := mirrorstate.NewPattern(w.Spec.Choice.Topics) // Both were checked before they were stored.
+	chosenGroups, _ := mirrorstate.NewPattern(w.Spec.Choice.Groups)
+	for _, a := range source {
+		names, pattern := groups, w.Spec.Choice.Groups
+		if a.Resource == kmsg.ACLResourceTypeTopic {
+			names, pattern = mirrors, w.Spec.Choice.Topics
+		} else if a.Resource != kmsg.ACLResourceTypeGroup {
+			left = append(left, a)
+			continue
+		}
+		_, isListed := slices.BinarySearch(names, a.Name)
+		switch {
+		case !a.Prefix && a.Name != "*":
+			// A denial must be here before its topic, because a prefix may allow that topic at once.
+			isAhead := a.Deny && chosenTopics.MatchesTopic(a.Name) && w.Local[a.Name].Partitions == 0
+			if isListed || a.Resource == kmsg.ACLResourceTypeGroup && chosenGroups.Matches(a.Name) || a.Resource == kmsg.ACLResourceTypeTopic && isAhead {
+				wanted = append(wanted, a)
+			}
+		case a.Prefix && coversPrefix(pattern, a.Name) && (a.Resource == kmsg.ACLResourceTypeGroup ||
+			!strings.HasPrefix(a.Name, "_") && !slices.ContainsFunc(others, func(name string) bool { return covers(a, name) })):
+			wanted = append(wanted, a)
+		default:
+			before := len(wanted)
+			for _, name := range names {
+				if narrow := a; covers(a, name) && name != "*" {
+					narrow.Name, narrow.Prefix = name, false
+					wanted = append(wanted, narrow)
+				}
+			}
+			if len(wanted) > before {
+				left = append(left, a)
+			}
+		}
+	}
+	wanted = append(wanted, narrowDenials(wanted, source)...)
+	slices.SortFunc(wanted, client.ACL.Compare)
+	return slices.Compact(wanted), left
+}
+
+// narrowDenials narrows each wide denial to the names and prefixes that are allowed. Those may not exist yet.
+func narrowDenials(wanted, source []client.ACL) (denials []client.ACL) {
+	for _, denial := range source {
+		if !denial.Deny || !denial.Prefix && denial.Name != "*" {
+			continue
+		}
+		for _, a := range wanted {
+			if narrow := denial; !a.Deny && a.Resource == denial.Resource && covers(denial, a.Name) {
+				narrow.Name, narrow.Prefix = a.Name, a.Prefix
+				denials = append(denials, narrow)
+			}
+		}
+	}
+	return denials
+}
+
+func covers(a client.ACL, name string) bool {
+	if a.Prefix {
+		return strings.HasPrefix(name, a.Name)
+	}
+	return a.Name == "*" || a.Name == name
+}
+
+// coversPrefix reports whether a pattern such as orders.* or a|orders.* matches all names with a prefix. It knows only these forms.
+func coversPrefix(pattern, prefix string) (isCovered bool) {
+	for part := range strings.SplitSeq(pattern, "|") {
+		head, isOpen := strings.CutSuffix(part, ".*")
+		re, err := regexp.Compile(head)
+		if err != nil || strings.Contains(part, `\Q`) { // The bar may be in brackets, or quoted.
+			return false
+		}
+		literal, isWhole := re.LiteralPrefix()
+		isCovered = isCovered || isOpen && isWhole && strings.HasPrefix(prefix, literal)
+	}
+	return isCovered
+}
+
+// ChangeACLs compares the wanted ACLs with those of this cluster. made has those that the mirror has created; it deletes
+// no others. A promoted topic keeps its rights. The caller must store keep before it creates any.
+func ChangeACLs(w World, wanted, local, made []client.ACL) (create, remove, keep []client.ACL) {
+	isWanted, isLocal, isMade := aclSet(wanted), aclSet(local), aclSet(made)
+	for _, a := range wanted {
+		if !isLocal[a] {
+			create = append(create, a)
+		}
+		if !isLocal[a] || isMade[a] {
+			keep = append(keep, a)
+		}
+	}
+	promoted := slices.DeleteFunc(slices.Collect(maps.Keys(w.Topics)), func(name string) bool { return !w.Topics[name].IsPromoted() || w.IsMirror(name) })
+	for _, a := range made {
+		isOfTopic := a.Resource == kmsg.ACLResourceTypeTopic
+		if isWanted[a] || !isLocal[a] || isOfTopic && !a.Prefix && slices.Contains(promoted, a.Name) {
+			continue
+		}
+		remove, keep = append(remove, a), append(keep, a)
+		for _, name := range promoted {
+			if narrow := a; isOfTopic && covers(a, name) {
+				if narrow.Name, narrow.Prefix = name, false; !isLocal[narrow] {
+					create = append(create, narrow)
+				}
+			}
+		}
+	}
+	slices.SortFunc(keep, client.ACL.Compare)
+	return create, remove, slices.Compact(keep)
+}
+
+// AdoptACLs adds to adopted the rights on the handed-over topics that both sides have at a change of sides, so that the old side deletes
+// them when the new one does. Otherwise the next change of sides would bring them back. It adopts no denial, and no right on a group,
+// which may go on to work at the old side.
+func AdoptACLs(w World, handedOver []string, source, local, adopted []client.ACL) []client.ACL {
+	wanted, _ := WantedACLs(w, nil, source)
+	isWanted, isAtSource := aclSet(wanted), aclSet(source)
+	adopted = slices.Clone(adopted)
+	for _, a := range local {
+		if isWanted[a] && isAtSource[a] && !a.Deny && a.Resource == kmsg.ACLResourceTypeTopic &&
+			slices.ContainsFunc(handedOver, func(name string) bool { return covers(a, name) }) {
+			adopted = append(adopted, a)
+		}
+	}
+	slices.SortFunc(adopted, client.ACL.Compare)
+	return slices.Compact(adopted)
+}
+
+// SplitAdopted returns the adopted ACLs that the source has revoked, and those that both sides still have. Only the first count
+// as made by the mirror. A person has made the others, so they stay also if the mirror would not copy them any more.
+func SplitAdopted(adopted, source, local []client.ACL) (revoked, rest []client.ACL) {
+	isAtSource, isLocal := aclSet(source), aclSet(local)
+	for _, a := range adopted {
+		if !isAtSource[a] {
+			revoked = append(revoked, a)
+		} else if isLocal[a] {
+			rest = append(rest, a)
+		}
+	}
+	return revoked, rest
+}
+
+func aclSet(acls []client.ACL) map[client.ACL]bool {
+	has := map[client.ACL]bool{}
+	for _, a := range acls {
+		has[a] = true
+	}
+	return has
+}

@@ -1,0 +1,316 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+)
+
+// WatchTime is how long the coordinator looks for records that are written to the source after a promotion.
+const WatchTime = 24 * time.Hour
+
+// Promotion is stored before a topic loses its link. Whether it is still a mirror depends only on that link.
+type Promotion struct {
+	At   time.Time `json:"at"`
+	Ends []int64   `json:"ends"` // Where the copy ends, by partition, or mirrorstate.Unknown.
+	// Stable has the last stable offsets. The promotion aborts transactions after them, which the source may have committed.
+	Stable []int64 `json:"stable,omitempty"`
+	// Told has the ends that a promotion after a disaster has answered.
+	Told []CopyEnd `json:"told,omitempty"`
+	// Cluster is the id that the source had.
+	Cluster string `json:"cluster,omitempty"`
+	// HasOutlivedCluster is true if the source has had another id since. It gets the old one back if its restore is undone.
+	HasOutlivedCluster bool `json:"has_outlived_cluster,omitempty"`
+	// SourceID is the id of the source's topic, or empty.
+	SourceID string `json:"source_id,omitempty"`
+	// IsPending is true until the topic was seen without its link. One that is deleted before that was still a mirror, as far as is known.
+	IsPending bool `json:"is_pending,omitempty"`
+	// LocalID is the id of the topic here.
+	LocalID [16]byte `json:"local_id,omitzero"`
+	// Reverse is the name that this cluster has at the source, if the sides change. IsFollowed is true when that is done, or given up.
+	Reverse    string `json:"reverse,omitempty"`
+	IsFollowed bool   `json:"is_followed,omitempty"`
+	// Agreed has, by group, a checksum of the source's offsets at the promotion, or when both sides last had the same.
+	Agreed map[string]uint32 `json:"agreed,omitempty"`
+	// Beyond has the partitions in which the source has records after the end of the copy.
+	Beyond []int32 `json:"beyond,omitempty"`
+	// IsHidden is true if the source has answered the last look, but has not told all ends.
+	IsHidden bool `json:"is_hidden,omitempty"`
+	// Shortened has the partitions in which the source has ended below the copy. Ends and Stable are lowered to that end.
+	Shortened []int32 `json:"shortened,omitempty"`
+}
+
+// CopyEnd has the fields of a mirrorstate.Partition that say from where on the source's records must be saved.
+type CopyEnd struct {
+	Partition  int32 `json:"partition"`
+	End        int64 `json:"end"`
+	Stable     int64 `json:"stable"`
+	IsComplete bool  `json:"is_complete,omitempty"`
+}
+
+// IsWatched reports whether the source's ends are of interest. p may be nil.
+func (p *Promotion) IsWatched(now time.Time) bool {
+	return p != nil && p.Reverse == "" && now.Sub(p.At) < WatchTime
+}
+
+// Watches is IsWatched without an end while groups are copied. One that writes to the topic at the source gets ahead here.
+func (s Spec) Watches(p *Promotion, now time.Time) bool {
+	return p.IsWatched(now) || p != nil && p.Reverse == "" && !s.Ended && s.Choice.Groups != ""
+}
+
+// Watch takes the source's ends, and reports whether another partition has or may have records that were not copied. If the
+// end of the copy is unknown, each record may be one.
+func (p *Promotion) Watch(ends []int64) (news bool) {
+	for i, end := range ends {
+		if i < len(p.Ends) && 0 <= end && end < p.Ends[i] { // New records get offsets that the copy has.
+			if p.Ends[i], news = end, true; i < len(p.Stable) {
+				p.Stable[i] = min(p.Stable[i], end)
+			}
+			if k := slices.IndexFunc(p.Told, func(e CopyEnd) bool { return e.Partition == int32(i) }); k >= 0 {
+				p.Told[k].Stable = min(p.Told[k].Stable, end)
+			}
+			if !slices.Contains(p.Shortened, int32(i)) {
+				p.Shortened = append(p.Shortened, int32(i))
+			}
+		}
+		if (i >= len(p.Ends) && end > 0 || i < len(p.Ends) && end > max(p.Ends[i], 0)) && !slices.Contains(p.Beyond, int32(i)) {
+			p.Beyond, news = append(p.Beyond, int32(i)), true
+		}
+	}
+	return news
+}
+
+// Stopped names a partition of the topics that will not reach the source's end without a person, or returns "".
+func Stopped(w World, reports Reports, topics []string) string {
+	for _, name := range topics {
+		t := w.Local[name]
+		for i := range t.Partitions {
+			if p := reports.Of(name, i, t.Link.SinceMs); p.Reason.NeedsOperator() || t.Link.Paused {
+				if t.Link.Paused {
+					p.Reason, p.Detail = mirrorstate.Paused, ""
+				}
+				return fmt.Sprintf("%s-%d: %s", name, i, Explain(p))
+			}
+		}
+	}
+	return ""
+}
+
+// Unreported names a partition of the topics on which no leader has reported, or returns "".
+func Unreported(w World, reports Reports, topics []string) string {
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); p.Reason == mirrorstate.NoLeader {
+				return fmt.Sprintf("%s-%d: %s", name, i, Explain(p))
+			}
+		}
+	}
+	return ""
+}
+
+// Uncommitted names a partition of the topics whose followers lack records of a round, as after a power cut. Otherwise it returns "".
+func (r *Round) Uncommitted(reports Reports, topics []string) string {
+	for _, name := range topics {
+		for i, mark := range r.Topics[name].Marks {
+			if reports.Of(name, int32(i), r.Topics[name].SinceMs).Committed < mark {
+				return fmt.Sprintf("%s-%d has records that its replicas have not copied", name, i)
+			}
+		}
+	}
+	return ""
+}
+
+// Unequal returns "" if the partitions of the topics end exactly at the marks of a round. Otherwise it names one that does not.
+func (r *Round) Unequal(reports Reports, topics []string) string {
+	for _, name := range topics {
+		t, has := r.Topics[name]
+		if !has || t.Problem != "" {
+			return name + ": " + t.Problem
+		}
+		for i, mark := range t.Marks {
+			if p := reports.Of(name, int32(i), t.SinceMs); p.End != mark {
+				return fmt.Sprintf("%s-%d: the source's end was %d, and the copy ends at %d", name, i, mark, p.End)
+			}
+		}
+	}
+	return ""
+}
+
+// Lacking lists those of the topics whose mirrors lack records that the source has, and that no fetch will bring: at
+// their start, for example after a restore, or in a hole. Nil means all topics. The text describes the first case.
+func (r *Round) Lacking(w World, reports Reports, topics []string) (lacking []string, text string) {
+	if topics == nil {
+		topics = slices.Sorted(maps.Keys(r.Topics))
+	}
+	for _, name := range topics {
+		for i, start := range r.Topics[name].Starts {
+			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.HasHole {
+				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d is damaged here, which another replica may still repair", name, i))
+			} else if end := w.LostEnd(p); end > max(start, 0) {
+				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d has lost records before offset %d to damage", name, i, end))
+			} else if start >= 0 && p.Start > start {
+				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d begins at offset %d here, and at %d at the source", name, i, p.Start, start))
+			} else if start >= 0 && p.FollowerStart > start {
+				lacking, text = append(lacking, name), cmp.Or(text, fmt.Sprintf("%s-%d begins at offset %d on a follower here, and at %d at the source", name, i, p.FollowerStart, start))
+			}
+		}
+	}
+	return slices.Compact(lacking), text
+}
+
+// KnowsStarts reports whether Lacking has the log starts of both sides for each mirror that the source shows. r may be nil.
+func (r *Round) KnowsStarts(reports Reports) bool {
+	if r == nil {
+		return false
+	}
+	for name, t := range r.Topics {
+		for i := range t.Partitions {
+			if !t.IsAbsent && (!t.hasStart(i) || reports.Of(name, i, t.SinceMs).Start < 0) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func (t RoundTopic) hasStart(partition int32) bool {
+	return int(partition) < len(t.Starts) && t.Starts[partition] >= 0
+}
+
+// UnknownStart names a partition of the topics whose log start the source has not told, or returns "".
+func (r *Round) UnknownStart(topics []string) string {
+	for _, name := range topics {
+		t := r.Topics[name]
+		for i := range t.Partitions {
+			if !t.hasStart(i) {
+				return fmt.Sprintf("%s-%d", name, i)
+			}
+		}
+	}
+	return ""
+}
+
+// StartHints returns, by broker, the hints that move the log starts of the topics to those of the round. There are
+// none if all in-sync replicas have those starts.
+func (r *Round) StartHints(reports Reports, topics []string) map[int32][]mirrorstate.Hint {
+	hints := map[int32][]mirrorstate.Hint{}
+	for _, name := range topics {
+		for i, start := range r.Topics[name].Starts {
+			if p := reports.Of(name, int32(i), r.Topics[name].SinceMs); p.ReplicasStart < start && p.Broker >= 0 {
+				hints[p.Broker] = append(hints[p.Broker], mirrorstate.Hint{Key: p.Key, Start: start})
+			}
+		}
+	}
+	return hints
+}
+
+// Changed returns "" if the source has the same ends and offsets for the topics in a later round. Otherwise it says what has changed.
+func (r *Round) Changed(later *Round, topics []string) string {
+	isPromoted := map[string]bool{}
+	for _, name := range topics {
+		isPromoted[name] = true
+		if was, now := r.Topics[name].Marks, later.Topics[name].Marks; !slices.Equal(was, now) {
+			return fmt.Sprintf("the ends of %s at the source have moved from %v to %v; stop its producers", name, was, now)
+		}
+	}
+	for _, group := range slices.Sorted(maps.Keys(later.Offsets)) {
+		for p, o := range later.Offsets[group] {
+			if was, had := r.Offsets[group][p]; isPromoted[p.Topic] && (!had || was != o) {
+				return fmt.Sprintf("the group %s still commits offsets of %s at the source; stop its consumers", group, p.Topic)
+			}
+		}
+	}
+	for _, group := range slices.Sorted(maps.Keys(r.Offsets)) {
+		for p := range r.Offsets[group] {
+			if _, has := later.Offsets[group][p]; isPromoted[p.Topic] && !has && later.Incomplete == nil {
+				return fmt.Sprintf("the source no longer tells an offset of the group %s in %s; check the source, and run the command again", group, p.Topic)
+			}
+		}
+	}
+	return ""
+}
+
+// IsOlder reports whether a partition of a topic has a later leader epoch than the one in which its mark was read.
+func (r *Round) IsOlder(topic string, epochs []int32) bool {
+	for i, epoch := range r.Topics[topic].Epochs {
+		if i < len(epochs) && epoch >= 0 && epochs[i] > epoch {
+			return true
+		}
+	}
+	return false
+}
+
+// Strayed lists the groups that are further at the source than here in a promoted topic or an echo, sorted. No round copies such an
+// offset. A pipeline has to go on at the source for as long as its output is there.
+func (w World) Strayed(source, local Offsets) (groups []string) {
+	w.eachFurtherAtSource(source, local, func(group, topic string) {
+		if w.Topics[topic].IsPromoted() || w.Echoes[topic] {
+			groups = append(groups, group)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(groups)))
+}
+
+// MayBeEchoes lists the topics of which Strayed must know whether they are echoes, although the mirror has not chosen them.
+func (w World) MayBeEchoes(source, local Offsets) (topics []string) {
+	chosen, _ := mirrorstate.NewPattern(w.Spec.Choice.Topics) // It was checked before it was stored.
+	w.eachFurtherAtSource(source, local, func(_, topic string) {
+		if !w.Topics[topic].IsPromoted() && w.Source[topic].Partitions > 0 && (w.Spec.Ended || !chosen.MatchesTopic(topic)) {
+			topics = append(topics, topic)
+		}
+	})
+	return slices.Compact(slices.Sorted(slices.Values(topics)))
+}
+
+// eachFurtherAtSource visits the offsets that are higher at the source than here, in topics of this cluster that are no mirrors of it.
+func (w World) eachFurtherAtSource(source, local Offsets, visit func(group, topic string)) {
+	for group, offsets := range source {
+		for p, there := range offsets {
+			if here, has := local[group][p]; !w.IsMirror(p.Topic) && p.Partition < w.Local[p.Topic].Partitions && (!has || here.At < there.At) {
+				visit(group, p.Topic)
+			}
+		}
+	}
+}
+
+// GroupsOf lists the groups of a round that have offsets in the topics, sorted.
+func (r *Round) GroupsOf(topics []string) (groups []string) {
+	for group, offsets := range r.Offsets {
+		for p := range offsets {
+			if _, found := slices.BinarySearch(topics, p.Topic); found {
+				groups = append(groups, group)
+				break
+			}
+		}
+	}
+	return slices.Sorted(slices.Values(groups))
+}
+
+// LooseLimit is the limit for Groups.Due that takes offsets without waiting for the round. They are cut to what the logs
+// of the sorted topics have.
+func (r *Round) LooseLimit(reports Reports, topics []string) func(client.TopicPartition) int64 {
+	return func(p client.TopicPartition) int64 {
+		if _, found := slices.BinarySearch(topics, p.Topic); !found {
+			return -1
+		}
+		report := reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs)
+		return max(report.Stable, report.Start) // A lower offset is out of range, and a consumer may then go to the end.
+	}
+}
+
+// UnheardSince lists the partitions of the topics that no fetch has confirmed since a time, each with its reason.
+func UnheardSince(since time.Time, w World, reports Reports, topics []string) (unheard []string) {
+	for _, name := range topics {
+		for i := range w.Local[name].Partitions {
+			if p := reports.Of(name, i, w.Local[name].Link.SinceMs); !isConfirmedAfter(since, reports.AskedAt, p) {
+				unheard = append(unheard, fmt.Sprintf("%s-%d: %s", name, i, cmp.Or(Explain(p), "no answer has come")))
+			}
+		}
+	}
+	return unheard
+}

@@ -1,0 +1,126 @@
+package plan
+
+import (
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// A leader of the source that is cut off from its cluster still answers, so a mirror's own lag in time can be too small.
+// Only the marks of a round are confirmed by the other replicas.
+
+// syncPoint says that all that the source had at a time is committed here, below the offset end.
+type syncPoint struct {
+	at  time.Time
+	end int64
+}
+
+// syncState has the last mark that a partition has reached, and the one that it must reach next. One that lags never has the newest.
+type syncState struct {
+	syncPoint
+
+	pending syncPoint
+}
+
+// advance takes the newest round, which may be nil, and a report.
+func (s syncState) advance(round *Round, askedAt time.Time, p mirrorstate.Partition) syncState {
+	var newest syncPoint
+	if round != nil {
+		if t := round.Topics[p.Topic]; t.SinceMs == p.SinceMs && int(p.Index) < len(t.Marks) && t.Marks[p.Index] >= 0 {
+			newest = syncPoint{round.Began, t.Marks[p.Index]}
+		}
+	}
+	for _, next := range []syncPoint{s.pending, newest} {
+		if own := askedAt.Add(-p.SyncedAgo); own.Before(next.at) { // Only the leader here knows that the records are the same.
+			next.at = own
+		}
+		if p.SyncedAgo >= 0 && next.end <= p.Committed && next.at.After(s.at) {
+			s.syncPoint = next
+		}
+	}
+	if !newest.at.IsZero() && (s.pending.end <= p.Committed || newest.end <= s.pending.end) {
+		s.pending = newest
+	}
+	return s
+}
+
+// NoteSynced takes the time from which stale counts, and reports whether the topic must be stored. source is as for Note.
+func (t *Topic) NoteSynced(link config.MirrorLink, source map[string]string, newest *Round, askedAt time.Time, p mirrorstate.Partition) bool {
+	if t.synced == nil {
+		t.synced = map[int32]syncState{}
+	}
+	next := t.synced[p.Index].advance(newest, askedAt, p)
+	if t.synced[p.Index] = next; next.at.IsZero() {
+		return false
+	}
+	stored := t.progress(p.Index).SyncedAt
+	cleanup, retention := cleanupOf(source)
+	// An eighth costs few writes, and leaves most of the time for an outage.
+	isDue := link.Adopted && stored.IsZero() ||
+		cleanup != mirrorstate.NotCompacted && next.at.Sub(time.UnixMilli(max(stored.UnixMilli(), link.SinceMs))) > retention/8
+	if isDue {
+		progress := t.change(p.Index)
+		progress.SyncedAt, progress.SyncedEnd = next.at, next.end
+	}
+	return isDue
+}
+
+// SureLag returns the lag in time that a promotion after a disaster may promise. t may be nil.
+func (t *Topic) SureLag(now time.Time, p mirrorstate.Partition) time.Duration {
+	if p.MayBeShort {
+		return mirrorstate.Unknown
+	}
+	if t != nil { // Compaction may have removed a record from before that time, for a later one that is not here.
+		if gaps := t.progress(p.Index).GapsBelow; gaps > 0 && p.Stable < max(gaps, p.ThinnedEnd) {
+			return mirrorstate.Unknown
+		}
+	}
+	if t == nil || p.SyncedAgo < 0 || t.synced[p.Index].at.IsZero() {
+		return p.SyncedAgo
+	}
+	return max(p.SyncedAgo, now.Sub(t.synced[p.Index].at))
+}
+
+// noteUnconfirmed fills in RoundTopic.lastMarked. earlier may be nil.
+func (r *Round) noteUnconfirmed(earlier *Round) {
+	for name, t := range r.Topics {
+		if earlier == nil || earlier.Topics[name].SinceMs != t.SinceMs || !slices.Contains(t.Marks, mirrorstate.Unknown) {
+			continue
+		}
+		t.lastMarked = map[int32]time.Time{}
+		for i, mark := range t.Marks {
+			if mark == mirrorstate.Unknown {
+				t.lastMarked[int32(i)] = earlier.markedAt(name, int32(i))
+			}
+		}
+		r.Topics[name] = t
+	}
+}
+
+// markedAt returns the beginning of the last round that had a mark for a partition, or zero.
+func (r *Round) markedAt(topic string, index int32) time.Time {
+	t := r.Topics[topic]
+	if int(index) < len(t.Marks) && t.Marks[index] >= 0 {
+		return r.Began
+	}
+	return t.lastMarked[index]
+}
+
+// CorrectLag raises the lags of a report by what the newest round knows. It believes the source's leader alone for the time grace.
+func (r *Round) CorrectLag(now time.Time, grace time.Duration, p *mirrorstate.Partition) {
+	t := r.Topics[p.Topic]
+	if t.SinceMs != p.SinceMs || int(p.Index) >= len(t.Marks) {
+		return
+	}
+	if p.Reason == "" && p.SourceEnd >= 0 && p.SourceEpoch == t.Epochs[p.Index] { // A leader that waits for its rate limit knows only an older end.
+		p.SourceEnd = max(p.SourceEnd, t.Marks[p.Index])
+	}
+	switch at := r.markedAt(p.Topic, p.Index); {
+	case at.IsZero():
+		p.SyncedAgo = mirrorstate.Unknown
+	case p.SyncedAgo >= 0 && now.Sub(at) > grace:
+		p.SyncedAgo = max(p.SyncedAgo, now.Sub(at))
+	}
+}

@@ -1,0 +1,349 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// lookIfNeeded leaves the source alone if the mirror has ended and nothing is watched there. A pause still reads settings.
+func (r *runner) lookIfNeeded(ctx context.Context) error {
+	w, watched := r.world(), r.watchedTopics()
+	copies := !r.spec.Paused && !r.spec.Ended || slices.ContainsFunc(w.Mirrors(), func(name string) bool { return !w.Local[name].Link.Paused })
+	if copies {
+		_, err := r.look(ctx, false)
+		if err != nil || len(watched) == 0 {
+			return err
+		}
+	}
+	if !copies && !r.spec.Ended && r.isSlowLookDue() {
+		r.lookDuringPause(ctx)
+	}
+	if len(watched) == 0 {
+		r.disconnect()
+		return nil
+	}
+	unknown, err := r.watch(ctx, watched)
+	if err == nil {
+		err = r.findLeftBehind(ctx)
+	}
+	if !errors.Is(ctx.Err(), context.Canceled) { // Otherwise a command has ended the look.
+		if r.unwatched = err; err == nil && len(unknown) > 0 {
+			r.unwatched = fmt.Errorf("the source does not tell the ends of %s, for lack of a right or of a leader", units.Abridge(unknown))
+		}
+	}
+	if err != nil { // The source of a promoted topic may well be gone, so that is no problem.
+		r.disconnect()
+	}
+	return nil
+}
+
+func (r *runner) isSlowLookDue() bool {
+	return time.Since(r.slowAt) >= config.MirrorSettingsIntervals*r.interval
+}
+
+// lookDuringPause copies what must not wait. The topics can still be read, so a right that the source takes away must go.
+// They can also be promoted, so they need the settings that delete less.
+func (r *runner) lookDuringPause(ctx context.Context) {
+	_, err := r.readSource(ctx)
+	if r.slowAt = time.Now(); err != nil {
+		if r.spec.Choice.ACLs {
+			r.slowAt = time.Time{}
+			r.setProblem("acls", fmt.Errorf("the ACLs are not copied: %w", err))
+		}
+		return
+	}
+	w := r.world()
+	r.doubts.NoteUncopied(w)
+	if r.storeDoubts() != nil { // That has ended the term.
+		return
+	}
+	mirrors := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !isAtSource(w, name) })
+	if err = r.refreshSettings(ctx, mirrors); err == nil {
+		err = r.copySettings(ctx, w, mirrors)
+	}
+	if r.setProblem("topics", err); !r.spec.Choice.ACLs {
+		return
+	}
+	if chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups); r.spec.Choice.Groups != "" {
+		r.listed, _, _ = listGroups(ctx, r.source, chosen) // The known groups count, too.
+	}
+	r.setProblem("acls", r.syncACLs(ctx))
+}
+
+// readSource reads the metadata, and makes sure that it is that of the mirror's cluster.
+func (r *runner) readSource(ctx context.Context) (*sourceMetadata, error) {
+	m, err := r.readAnyCluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if m.cluster != r.spec.Cluster {
+		return nil, fmt.Errorf("the address of the source leads to the cluster %.64q, and the mirror belongs to %q", m.cluster, r.spec.Cluster)
+	}
+	r.seen = m.topics
+	return m, nil
+}
+
+// look brings the topics up to date, and begins a round. If isFinal is true, the offsets of groups must not wait for a transaction.
+func (r *runner) look(ctx context.Context, isFinal bool) (_ *plan.Round, err error) {
+	defer func() {
+		if err != nil {
+			r.disconnect()
+			r.slowAt = time.Time{} // The settings may change meanwhile.
+		}
+	}()
+	m, err := r.readSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	isSlow := isFinal || r.isSlowLookDue()
+	r.setProblem("topics", r.syncTopics(ctx, isSlow))
+	w := r.world()
+	r.roundNumber++
+	round := &plan.Round{Number: r.roundNumber, Began: time.Now(), Topics: map[string]plan.RoundTopic{}, FollowsDiscard: r.spec.HasDiscarded}
+
+	// The order of these reads is what keeps a group from being ahead of what it has written.
+	starts := m.listOffsets(ctx, r.source, w.Mirrors(), earliest)
+	local, err := r.readGroups(ctx, w, round, isFinal)
+	if err != nil {
+		return nil, err
+	}
+	before := m
+	if len(round.Offsets) > 0 || isFinal { // A group may have written to a new topic or partition.
+		if m, err = m.readAgain(ctx, r.source, round.Number, isFinal); err != nil {
+			return nil, err
+		}
+		w.Source, r.seen = m.topics, m.topics
+	}
+	marks := m.listOffsets(ctx, r.source, w.Mirrors(), latest)
+	m.forgetMarksOfNewLeaders(before, marks)
+	if round.MarkedAt = time.Now(); ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+
+	if r.spec.Choice.Groups != "" && round.Incomplete == nil && m.lacksGroupCoordinator() {
+		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __consumer_offsets has no leader on which its brokers agree")
+	}
+	// Apache Kafka then tells no error, but that a group has no start.
+	if len(round.Share) > 0 && round.Incomplete == nil && slices.Contains(leaderIDs(m.partitions["__share_group_state"]), -1) {
+		round.Incomplete = errors.New("the offsets of some groups are not copied: a partition of the source's __share_group_state has no leader")
+	}
+	describeTopics(w, m, round, starts, marks)
+	r.doubts.NoteNames(round, plan.Strayed, round.Strayed)
+	r.doubts.NoteUncopied(w)
+	rewound := append(r.groups.Rewound(round), r.groups.Raised(local)...)
+	r.groups.Observe(round, local) // Only now does a new coordinator know the offsets here.
+	r.doubts.NoteNames(round, plan.Rewound, slices.Concat(rewound, r.groups.Rewound(round)))
+	if err := r.storeGroups(); err != nil { // The next coordinator could not tell which side has committed first.
+		return nil, err
+	}
+	r.areEpochsDue = r.areEpochsDue || isSlow || round.MayHaveLostOffsets(r.rounds.Newest)
+	r.areOrphansDue = r.areOrphansDue || round.LacksOffsetsOf(r.rounds.Newest)
+	maps.Copy(r.wasShare, round.Share)
+	r.rounds.Add(round)
+	r.setProblem("groups", round.Incomplete)
+	if isSlow {
+		r.slowAt = time.Now()
+		r.setProblem("acls", r.syncACLs(ctx))
+	}
+	if isSlow || r.areOrphansDue { // The log starts of this round may take the results of a deleted group.
+		r.findOrphans(ctx, round, isFinal)
+	}
+	if r.areEpochsDue { // Before the round commits such an offset.
+		err := r.findBeyondEpoch(ctx, m, round)
+		if r.areEpochsDue = err != nil || round.Incomplete != nil && !isSlow; isFinal && round.Incomplete == nil {
+			round.Incomplete = err
+		}
+	}
+	return round, r.storeDoubts()
+}
+
+func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, marks map[string][]int64) {
+	missing, taken := w.Unmirrored()
+	for _, name := range taken { // A group may write to it.
+		round.Topics[name] = plan.RoundTopic{Problem: "this cluster has another topic of that name"}
+	}
+	for _, name := range missing {
+		round.Topics[name] = plan.RoundTopic{Problem: "its mirror has not been made yet"}
+	}
+	for _, name := range w.Mirrors() {
+		here := w.Local[name]
+		t := plan.RoundTopic{SinceMs: here.Link.SinceMs, Partitions: here.Partitions}
+		if stored := w.Topics[name]; stored != nil && stored.SinceMs == t.SinceMs {
+			t.OwnSinceMs = stored.OwnSinceMs
+		}
+		switch there, exists := w.Source[name]; {
+		case !exists:
+			t.Problem, t.IsAbsent = "the source does not show the topic", true
+		case !here.Follows(w.Spec.Cluster, there):
+			t.Problem = "the source has deleted the topic and made it again"
+		case there.Partitions != here.Partitions:
+			t.Problem = fmt.Sprintf("it has %d partitions at the source, and %d here", there.Partitions, here.Partitions)
+		default:
+			t.Starts, t.Marks, t.Epochs = starts[name], marks[name], leaderEpochs(m.partitions[name])
+		}
+		round.Topics[name] = t
+	}
+}
+
+// readGroups puts the source's offsets into a round. It returns those that the groups had here before.
+func (r *runner) readGroups(ctx context.Context, w plan.World, round *plan.Round, stable bool) (local plan.Offsets, _ error) {
+	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups) // It was checked before it was stored.
+	r.dropDeletedGroups(ctx, chosen)
+	if r.listed = nil; r.spec.Choice.Groups == "" {
+		moved := map[string]bool{} // Only its position tells that the offsets of a share group are its own.
+		for _, name := range r.groups.Moved() {
+			moved[name] = true
+		}
+		r.groups.Drop(w, moved)
+		return nil, nil
+	}
+	states, share, unlisted := listGroups(ctx, r.source, chosen)
+	// The list lacks the groups of a coordinator that is down. Only the question for its offsets shows that a group is gone.
+	names := slices.Collect(maps.Keys(states))
+	for name, group := range r.groups.ByName {
+		if _, isListed := states[name]; !isListed && chosen.Matches(name) {
+			if names = append(names, name); group.IsShare() {
+				share[name] = true
+			}
+		}
+	}
+	var pending map[string]error
+	if stable { // First, so that the next reads have what was committed in between.
+		pending = findPendingOffsets(ctx, r.source, w, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return share[name] }))
+		unlisted = cmp.Or(unlisted, listGroupsAgain(ctx, r.source, chosen, states)) // That may have taken minutes.
+	}
+	local, unread := readOffsets(ctx, r.local, names, share, withOrigins)
+	if err := firstOf(unread); err != nil && len(unread) == len(names) {
+		return nil, fmt.Errorf("the offsets in this cluster cannot be read: %w", err)
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return unread[name] != nil })
+	for _, name := range names {
+		if local[name] == nil {
+			local[name] = map[client.TopicPartition]plan.Offset{}
+		}
+	}
+	offsets, unreadThere := readOffsets(ctx, r.source, names, share, map[bool]readKind{false: asCommitted, true: onlyStable}[stable])
+	_, mayBeChained := w.StrayedInChains(offsets, local, func(string) bool { return true })
+	unasked := r.refreshSettings(ctx, union(w.MayBeEchoes(offsets, local), mayBeChained)) // It fills w.Echoes and r.chained.
+	if err := r.storeTopics(w.NoteAgreed(offsets, local)); err != nil {
+		return nil, err
+	}
+	var untold error
+	round.Strayed, untold = r.findStrayed(ctx, w, offsets, local, share)
+	offsets.Keep(func(topic string, index int32) bool {
+		return w.IsMirror(topic) && index >= 0 && index < w.Local[topic].Partitions
+	})
+	r.listed, round.Offsets, round.Share = states, offsets, share
+	if err := cmp.Or(unlisted, firstOf(unread), firstOf(unreadThere), firstOf(pending), unasked, untold); err != nil {
+		round.Incomplete = fmt.Errorf("the offsets of some groups are not copied: %w", err)
+	}
+	listed := map[string]bool{}
+	for _, name := range slices.Concat(slices.Collect(maps.Keys(states)), r.groups.Moved(), slices.Collect(maps.Keys(offsets)),
+		slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
+		listed[name] = true
+	}
+	// The offsets of a group go with its topics, maybe since the metadata was read. A disaster must still give it offsets here.
+	for name, group := range r.groups.ByName {
+		wasSeen := r.rounds.Newest != nil && r.rounds.Newest.Offsets[name] != nil
+		hasLostTopic := slices.ContainsFunc(slices.Collect(maps.Keys(group)), func(topic string) bool { return !isAtSource(w, topic) })
+		// A power cut can bring back the offsets of a trial. Without its positions, the group would then count as moved.
+		hadTrial := group.HasGivenUp() && len(local[name]) > 0
+		listed[name] = listed[name] || chosen.Matches(name) && (wasSeen || hasLostTopic || hadTrial)
+	}
+	for _, name := range slices.Concat(slices.Collect(maps.Keys(unread)), slices.Collect(maps.Keys(unreadThere))) {
+		r.groups.KeepTopics(w, name)
+	}
+	r.groups.Drop(w, listed)
+	return local, nil
+}
+
+// findStrayed lists the groups that have gone on at the source in topics of this cluster, sorted.
+func (r *runner) findStrayed(ctx context.Context, w plan.World, source, local plan.Offsets, share map[string]bool) ([]string, error) {
+	strayed, inEchoes := w.StrayedBelow(source, local)
+	isChained := func(topic string) bool { return r.chained[topic] }
+	inChains, _ := w.StrayedInChains(source, local, isChained)
+	// Only Moldau has mirrors, so it tells origins. The start of a share group has none.
+	origins, untold := readOffsets(ctx, r.source, slices.DeleteFunc(union(inEchoes, inChains), func(name string) bool { return share[name] }), nil, withOrigins)
+	inChains, _ = w.StrayedInChains(origins, local, isChained)
+	for _, name := range inEchoes {
+		for p, there := range origins[name] {
+			if w.Echoes[p.Topic] && !w.IsMirror(p.Topic) && !there.IsCopy && there.At < local[name][p].At {
+				strayed = append(strayed, name)
+			}
+		}
+	}
+	return union(strayed, inChains, w.Strayed(source, local)), firstOf(untold)
+}
+
+// dropDeletedGroups ends the dispute of a group that is no longer chosen, and that somebody has deleted here.
+func (r *runner) dropDeletedGroups(ctx context.Context, chosen mirrorstate.Pattern) {
+	for _, name := range slices.DeleteFunc(r.groups.Disputed(nil), chosen.Matches) {
+		local, unread := readOffsets(ctx, r.local, []string{name}, map[string]bool{name: r.groups.ByName[name].IsShare()}, asCommitted)
+		if len(unread) == 0 {
+			r.groups.DropDeleted(name, local)
+		}
+	}
+}
+
+// findOrphans looks for offsets that the source has deleted. They stay, as a deleted topic does, because they may be the last ones.
+// With isFinal it also finds the copies of groups that are no longer chosen.
+func (r *runner) findOrphans(ctx context.Context, round *plan.Round, isFinal bool) {
+	if r.areOrphansDue = round.Incomplete != nil; round.Incomplete != nil || r.spec.Choice.Groups == "" && !isFinal {
+		r.doubts.Note(round, plan.Orphan, nil)
+		return
+	}
+	chosen, _ := mirrorstate.NewPattern(r.spec.Choice.Groups)
+	listed := chosen
+	if isFinal {
+		listed = allGroups()
+	}
+	local, share, err := r.readLocalGroups(ctx, listed)
+	known := r.doubts.Names(plan.Orphan, plan.AtSource)
+	for name, offsets := range local {
+		_, isKnown := slices.BinarySearch(known, name)
+		isOwnShare := share[name] && !r.wasShare[name] && !isKnown // Its start does not tell who has set it.
+		maps.DeleteFunc(offsets, func(_ client.TopicPartition, o plan.Offset) bool {
+			return isOwnShare || !o.IsCopy && !chosen.Matches(name)
+		})
+	}
+	if r.areOrphansDue = err != nil; err == nil { // Otherwise the next look finds what the error has hidden.
+		known = nil
+	}
+	r.doubts.NoteNames(round, plan.Orphan, append(known, round.Orphans(local)...))
+}
+
+// readLocalGroups returns the offsets that the chosen groups have in this cluster. After an error it lacks some groups.
+func (r *runner) readLocalGroups(ctx context.Context, chosen mirrorstate.Pattern) (_ plan.Offsets, share map[string]bool, _ error) {
+	listed, share, unlisted := listGroups(ctx, r.local, chosen)
+	local, unread := readOffsets(ctx, r.local, slices.Collect(maps.Keys(listed)), share, withOrigins)
+	return local, share, cmp.Or(unlisted, firstOf(unread))
+}
+
+func allGroups() mirrorstate.Pattern {
+	all, _ := mirrorstate.NewPattern(".*")
+	return all
+}
+
+func firstOf(errs map[string]error) error {
+	if len(errs) == 0 {
+		return nil
+	}
+	name := slices.Min(slices.Collect(maps.Keys(errs)))
+	return fmt.Errorf("group %s: %w", name, errs[name])
+}
+
+// union returns the names of all lists, sorted, and each once.
+func union(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}

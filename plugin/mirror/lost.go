@@ -1,0 +1,417 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+)
+
+// promoteAfterLoss does not contact the source. What a planned promotion refuses is a warning here.
+func (c *command) promoteAfterLoss(ctx context.Context, w plan.World, topics []string) error {
+	reports := c.askLeaders(ctx, false)
+	if err := c.noteReports(w, reports); err != nil { // A look that hangs at the lost source has kept them from being stored.
+		return err
+	}
+	if err := c.commitLastOffsets(ctx, reports, topics); err != nil {
+		return err
+	}
+	groups := c.recallGroups(ctx, w, reports, topics)
+	c.warnOfMirror(ctx, topics)
+	c.warnOfTombstones(reports, topics)
+	c.noteMovedGroups(c.groups.Moved())
+	defer c.ageReply(time.Now())
+	if all := c.warnOfPartitions(ctx, w, topics, groups); groups.hasOffsets {
+		c.warnOfFirstCopies(w, all)
+	}
+	if c.Apply {
+		if err := c.storeWarnings(); err != nil { // The new offsets hide from a second run what the groups have needed.
+			return err
+		}
+		c.placeGroups(ctx, groups, topics)
+		synced, err := c.flush(ctx, 0)
+		if err != nil {
+			c.note("WARNING: %v", err)
+		}
+		c.correctEnds(reports, synced)
+	}
+	behind := slices.Concat(c.groups.Behind(nil, 1), plan.Refused(groups.due))
+	if behind = slices.Compact(slices.Sorted(slices.Values(behind))); len(behind) > 0 {
+		c.note("WARNING: the groups %s have members here, and have not got their offsets of the source; they may skip records, so stop them and reset their offsets", units.Abridge(behind))
+	}
+	slices.Sort(c.reply.Notes)
+	return c.removeLinks(ctx, w, reports, topics)
+}
+
+// correctEnds lowers the earlier reports and the reply to what the sync has found. Until then, a power cut can take records.
+func (c *command) correctEnds(earlier, synced plan.Reports) {
+	var unsure []string
+	for i := range c.reply.Sources[0].Partitions {
+		told := &c.reply.Sources[0].Partitions[i]
+		p, isReported := synced.Partitions[told.Key]
+		if isReported && p.End < earlier.Partitions[told.Key].End {
+			earlier.Partitions[told.Key] = p
+		}
+		if told.Reason == mirrorstate.NoLeader || isReported && p.End >= told.End && p.LossEpoch <= told.LossEpoch {
+			continue
+		}
+		if told.IsComplete, told.SyncedAgo = false, mirrorstate.Unknown; isReported {
+			told.End, told.Committed, told.Stable, told.LastTimestampMs = p.End, p.Committed, p.Stable, p.LastTimestampMs
+		}
+		unsure = append(unsure, client.TopicPartition{Topic: told.Topic, Partition: told.Index}.String())
+	}
+	if len(unsure) > 0 {
+		c.note("WARNING: %s may have lost records during the promotion; check the offsets of the groups that use them, and on the way back, save all their records", units.Abridge(unsure))
+	}
+}
+
+// ageReply adds the time of a slow promotion to the ages in its reply. The client subtracts them from its clock, and a time
+// that is too late would promise records that are not here.
+func (c *command) ageReply(since time.Time) {
+	for _, s := range c.reply.Sources {
+		for i := range s.Partitions {
+			if p := &s.Partitions[i]; p.SyncedAgo >= 0 {
+				p.SyncedAgo += time.Since(since)
+			}
+		}
+	}
+}
+
+const (
+	maxWarningBytes = 64 << 10
+	// recopyWarning begins the stored warnings of recopy. In the answer to a promotion, their advice would seem to be about its topics.
+	recopyWarning = "WARNING of the recopy at "
+)
+
+// storeWarnings adds those of the reply to the stored ones. The oldest ones make room.
+func (c *command) storeWarnings() error {
+	spec := c.spec
+	for _, note := range c.reply.Notes {
+		if c.Action == mirrorstate.Recopy {
+			note = strings.Replace(note, "WARNING", recopyWarning+time.Now().UTC().Format(time.RFC3339), 1)
+		}
+		if line := inOneLine(note) + "\n"; strings.HasPrefix(note, "WARNING") && !strings.Contains(spec.Warnings, line) {
+			spec.Warnings += line
+		}
+	}
+	for len(spec.Warnings) > maxWarningBytes {
+		_, spec.Warnings, _ = strings.Cut(spec.Warnings, "\n")
+	}
+	if spec.Warnings == c.spec.Warnings {
+		return nil
+	}
+	return c.storeSpec(spec)
+}
+
+// repeatWarnings adds the stored ones that the reply lacks. The answer of their command may have been lost.
+func (c *command) repeatWarnings() {
+	for line := range strings.Lines(c.spec.Warnings) {
+		if strings.HasPrefix(line, recopyWarning) != (c.Action == mirrorstate.Recopy) {
+			continue
+		}
+		if line = strings.TrimSuffix(line, "\n"); !slices.ContainsFunc(c.reply.Notes, func(note string) bool { return inOneLine(note) == line }) {
+			c.note("%s", strings.Replace(line, "WARNING:", "WARNING of an earlier promotion:", 1))
+		}
+	}
+}
+
+// repeatEnds adds the ends that the earlier promotions have answered, for the topics or for all.
+func (c *command) repeatEnds(w plan.World, topics []string) {
+	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
+		if !c.topics[name].IsPromoted() || w.IsMirror(name) || w.HasLostPromoted(name) || len(topics) > 0 && !slices.Contains(topics, name) {
+			continue
+		}
+		for _, end := range c.topics[name].Promotion.Told {
+			if len(c.reply.Sources) == 0 {
+				c.reply.Sources = []mirrorstate.Source{{Name: c.name, LastRound: c.spec.LastRound, IsRoundOutdated: c.spec.IsRoundOutdated(), Groups: len(c.groups.ByName)}}
+			}
+			committed := end.End
+			if slices.Contains(c.topics[name].Promotion.Shortened, end.Partition) { // No open transaction has lowered Stable.
+				committed = end.Stable
+			}
+			c.reply.Sources[0].Partitions = append(c.reply.Sources[0].Partitions, mirrorstate.Partition{
+				Key: mirrorstate.Key{Topic: name, Index: end.Partition}, End: end.End, Committed: committed, Stable: end.Stable, IsComplete: end.IsComplete,
+				SourceEnd: mirrorstate.Unknown, SyncedAgo: mirrorstate.Unknown,
+			})
+		}
+	}
+}
+
+// warnOfDeleted names the topics that were deleted here after their promotion, unless the source is known to lack them, too.
+func (c *command) warnOfDeleted(w plan.World) {
+	deleted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
+		return w.IsMirror(name) || !w.HasLostPromoted(name) || c.topics[name].Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0
+	})
+	if len(deleted) > 0 {
+		c.note("WARNING: %s were deleted here after their promotion; only the source has their records, and the groups that wrote to them are ahead", units.Abridge(deleted))
+	}
+}
+
+// giveUpFollowing ends a change of sides whose old side was lost before it could follow.
+func (c *command) giveUpFollowing() error {
+	var changed []string
+	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
+		if t := c.topics[name]; t.IsPromoted() && t.Promotion.Reverse != "" && !t.Promotion.IsFollowed && (len(c.Topics) == 0 || slices.Contains(c.Topics, name)) {
+			if c.change("end", "topic", name, "the old side is no longer asked to follow it; if it returns, run moldau mirror start --existing there"); c.Apply {
+				t.Promotion.IsFollowed, changed = true, append(changed, name)
+			}
+		}
+	}
+	return c.storeTopics(changed)
+}
+
+func inOneLine(note string) string { return strings.ReplaceAll(note, "\n", " ") }
+
+// warnOfFirstCopies names the partitions that lag, and for which no round has vouched, and the topics that rounds pass over. However such a topic has come to be
+// copied, the groups may have got their offsets earlier. That also counts for the topics that stay mirrors.
+func (c *command) warnOfFirstCopies(w plan.World, partitions []mirrorstate.Partition) {
+	var copying []string
+	for _, p := range partitions {
+		if t := c.topics[p.Topic]; w.IsMirror(p.Topic) && (t == nil || t.VouchedMs != t.SinceMs && !t.IsHandedOver) && p.Lag() != 0 {
+			copying = append(copying, client.TopicPartition{Topic: p.Topic, Partition: p.Index}.String())
+		}
+	}
+	if len(copying) > 0 {
+		c.note("WARNING: the copy of %s has not caught up since it began, so the groups that write to them may be ahead; reset their offsets", units.Abridge(copying))
+	}
+	if deleted := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsPassedOver }); len(deleted) > 0 {
+		c.note("WARNING: the source has deleted %s, perhaps before all was copied, so the groups that wrote to them may be ahead", units.Abridge(deleted))
+	}
+}
+
+// commitLastOffsets ends a round that is ready. With Loose, it also commits those of a round that is not.
+func (c *command) commitLastOffsets(ctx context.Context, reports plan.Reports, topics []string) error {
+	if round := c.rounds.Ready(reports); round != nil && c.Apply {
+		if err := c.endRound(ctx, round); err != nil {
+			c.note("the groups keep older offsets: %v", err)
+		}
+	}
+	switch newest := c.rounds.Newest; {
+	case !c.Loose:
+	case newest == nil:
+		c.note("--loose has no effect, because this coordinator has not read any offsets at the source")
+	default:
+		c.note("WARNING: the groups get their offsets of %s, cut to the ends of the logs; a pipeline may skip records whose results are not here", newest.Began.UTC().Format(time.RFC3339))
+		if !c.Apply {
+			break
+		}
+		if err := c.storeWarnings(); err != nil {
+			return err
+		}
+		if err := c.commit(ctx, newest, c.groups.Due(newest, newest.LooseLimit(reports, topics))); err != nil {
+			return refusePromotion("%w", err)
+		}
+	}
+	return nil
+}
+
+// recalledGroups is what the groups have in this cluster when the source is lost.
+type recalledGroups struct {
+	needs      map[client.TopicPartition]plan.Need // Of the copied groups.
+	lowest     map[client.TopicPartition]plan.Need // Of all groups, also those that work only here.
+	hasOffsets bool                                // Any group may have an offset.
+	round      *plan.Round                         // With due, the result of plan.Groups.Unplaced.
+	due        map[string][]plan.Commit
+}
+
+func (c *command) recallGroups(ctx context.Context, w plan.World, reports plan.Reports, topics []string) (g recalledGroups) {
+	listed, share, unlisted := listGroups(ctx, c.local, allGroups())
+	for name, group := range c.groups.ByName {
+		listed[name], share[name] = "", group.IsShare()
+	}
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, withOrigins)
+	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+		c.note("WARNING: some groups here cannot be read, and may be beyond the end of their partitions: %v", err)
+	}
+	if raised := c.groups.Raised(local); len(raised) > 0 {
+		c.note("WARNING: the groups %s were set back, and this cluster seems to have lost that commit; they may be ahead of what they have written, so reset their offsets", units.Abridge(raised))
+	}
+	if unseen := c.groups.Recall(w, local, unread); len(unseen) > 0 {
+		c.note("WARNING: the groups %s have begun to work here since the last look, and keep their own offsets; if they were only tried here, they skip records, so reset their offsets", units.Abridge(unseen))
+	}
+	chosen, _ := mirrorstate.NewPattern(c.spec.Choice.Groups)
+	if left := local.GroupsIn(topics, func(group string, o plan.Offset) bool { return o.IsCopy && !chosen.Matches(group) }); len(left) > 0 {
+		c.note("WARNING: the groups %s keep old offsets, because --groups leaves them out; they repeat records, or skip some if the log now begins later", units.Abridge(left))
+	}
+	if readers := local.GroupsIn(w.MirrorsBeside(topics), func(_ string, o plan.Offset) bool { return o.IsCopy }); len(readers) > 0 {
+		c.note("WARNING: the groups %s read topics that stay mirrors; if they start here before those are promoted, they may skip records there", units.Abridge(readers))
+	}
+	if ahead := w.BeyondEnd(local, c.askLeaders(ctx, false), topics); len(ahead) > 0 {
+		c.note("WARNING: groups are beyond the end of %s, and would skip new records; reset their offsets", units.Abridge(ahead))
+	}
+	g.needs, g.hasOffsets = c.groups.FinalNeeds(local), unlisted != nil || len(unread) > 0
+	g.round, g.due = c.groups.Unplaced(w, local, reports, topics)
+	for _, commits := range g.due {
+		for _, placed := range commits {
+			g.needs[placed.TopicPartition] = g.needs[placed.TopicPartition].With(plan.NoOffset)
+		}
+	}
+	g.lowest = maps.Clone(g.needs)
+	for _, offsets := range local {
+		for p, o := range offsets {
+			g.lowest[p], g.hasOffsets = g.lowest[p].With(o.At), true
+		}
+	}
+	return g
+}
+
+// placeGroups gives the groups an offset in each partition where they have none.
+func (c *command) placeGroups(ctx context.Context, g recalledGroups, topics []string) {
+	if err := c.commit(ctx, g.round, g.due); err != nil {
+		c.note("WARNING: a group may skip records of a partition in which it has no offset yet: %v", err)
+	}
+	if err := c.resetShareStarts(ctx, topics); err != nil {
+		c.note("WARNING: a share group may skip records that only a trial has acknowledged: %v", err)
+	}
+}
+
+// warnOfMirror notes the doubts that are not about single partitions.
+func (c *command) warnOfMirror(ctx context.Context, topics []string) {
+	if problem, _ := c.checkOwnsBucket(ctx, topics); problem != "" {
+		c.note("WARNING: %s", problem)
+	}
+	if c.spec.IsRecopying && (len(c.groups.ByName) > 0 || c.problems["groups"] != "" || c.rounds.Newest == nil && c.spec.Choice.Groups != "") {
+		c.note("WARNING: a mirror was deleted or added, or a recopy has not ended, so the groups may be ahead of what they have written, or lack offsets; reset the offsets of those that use such a topic")
+	}
+	w := c.world()
+	lacking := w.Uncopied()
+	if w.Source == nil {
+		lacking = slices.Compact(slices.Sorted(slices.Values(slices.Concat(strings.Fields(c.spec.Taken), c.doubts.Names(plan.Uncopied, plan.AtSource)))))
+	}
+	if len(lacking) > 0 {
+		c.note("WARNING: %s have partitions at the source of which nothing was copied; if the source returns, save all their records", units.Abridge(lacking))
+	}
+	if c.spec.HasNewGroups && c.spec.IsRoundOutdated() {
+		c.note("WARNING: no round has ended since --groups was changed, so the groups that it added may have no offsets")
+	}
+	if chained := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.topics[name] == nil || !c.topics[name].IsChained }); len(chained) > 0 {
+		c.note("WARNING: the source's topics %s are themselves mirrors; if their copy there was not complete, the groups that write to them may be ahead", units.Abridge(chained))
+	}
+	if err := c.checkSizes(ctx, topics); err != nil {
+		c.note("WARNING: %v; first pause the mirror, and raise the setting", err)
+	}
+	if c.problems["records"] != "" {
+		c.note("WARNING: the source has the only copy of some older records; if it returns, save those that moldau mirror start --existing names, and all from SAVE FROM on")
+	}
+	if strayed := c.doubts.Names(plan.Strayed, plan.Here); len(strayed) > 0 {
+		c.note("WARNING: %s", describeStrayed(strayed))
+	}
+	goneOn := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
+		return !c.topics[name].IsPromoted() || len(c.topics[name].Promotion.Beyond)+len(c.topics[name].Promotion.Shortened) == 0
+	})
+	if len(goneOn) > 0 && len(c.groups.ByName) > 0 {
+		c.note("WARNING: the source has gone on with %s after their promotion, so the groups that write to them may be ahead; reset their offsets", units.Abridge(goneOn))
+	}
+	hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool { return !c.topics[name].IsPromoted() || !c.topics[name].Promotion.IsHidden })
+	if len(hidden) > 0 && len(c.groups.ByName) > 0 {
+		c.note("WARNING: the source has not told whether it has gone on with %s after their promotion; if it has, the groups that write to them are ahead", units.Abridge(hidden))
+	}
+	if text := c.describeBeyondEpoch(topics, plan.Here); text != "" {
+		c.note("WARNING: %s", text)
+	}
+	if rewound := c.doubts.Names(plan.Rewound, plan.Here); len(rewound) > 0 {
+		c.note("WARNING: the groups %s have had lower offsets at the source than here, as after a reset there; they may be ahead of what they have written, so reset their offsets", units.Abridge(rewound))
+	}
+	if orphans := c.doubts.Names(plan.Orphan, plan.Here); len(orphans) > 0 {
+		c.note("WARNING: %s", describeOrphans(orphans))
+	}
+	if slices.Contains(topics, client.DefaultRegistryTopic) {
+		c.note("WARNING: copied records may name a schema that was not copied, whose id the registry would give out again; import such schemas with their ids first")
+	}
+}
+
+// warnOfPartitions puts the status of the partitions into the reply, and notes what each may lack. It returns the status of the partitions of all topics.
+func (c *command) warnOfPartitions(ctx context.Context, w plan.World, topics []string, groups recalledGroups) (all []mirrorstate.Partition) {
+	checked, bucketErr := c.askBuckets(ctx, topics, 0)
+	if bucketErr != nil {
+		c.note("WARNING: %v; if the source returns, it has the only copy of them", bucketErr)
+	}
+	c.publish()
+	s := c.status(ctx, true)
+	all = slices.Clone(s.Partitions)
+	s.Partitions = slices.DeleteFunc(s.Partitions, func(p mirrorstate.Partition) bool { _, found := slices.BinarySearch(topics, p.Topic); return !found })
+	c.reply.Sources = []mirrorstate.Source{s}
+	var alive, unproven, leaderless, stale, damaged, skipping, kept, unplaced, expired, undated, short, unchecked, late []string
+	retained := c.findRetained(ctx, w, s.Partitions)
+	tooLarge, sizeErr := c.findLarger(ctx, topics, plan.LocalTopic.SizeOnDiskLimit)
+	for i, p := range s.Partitions {
+		at := client.TopicPartition{Topic: p.Topic, Partition: p.Index}
+		_, isChecked := checked.Partitions[p.Key]
+		if !isChecked && bucketErr == nil && p.Reason != mirrorstate.NoLeader {
+			unchecked = append(unchecked, at.String())
+		}
+		p.MayBeShort = c.topics[p.Topic].MayBeShort(p)
+		s.Partitions[i].SyncedAgo = c.topics[p.Topic].SureLag(time.Now(), p)
+		// Only then is it enough to save the source's records after the end of the copy.
+		if s.Partitions[i].IsComplete = w.IsComplete(p) && bucketErr == nil && isChecked; !s.Partitions[i].IsComplete {
+			unproven = append(unproven, at.String())
+		}
+		if p.Reason == "" && p.ConfirmedAgo >= 0 && p.ConfirmedAgo < 2*time.Second {
+			alive = append(alive, at.String())
+		}
+		if p.Reason == mirrorstate.Stale || p.Reason == mirrorstate.Diverged || w.HasStopped(p.Topic, p.Index) {
+			stale = append(stale, at.String())
+		}
+		if p.Reason == mirrorstate.NoLeader {
+			leaderless = append(leaderless, at.String())
+		}
+		first, expires := retained[at]
+		if first.Err != nil {
+			undated = append(undated, at.String())
+		} else if expires && first.At < 0 {
+			expired, first.At = append(expired, at.String()), p.End
+		}
+		if w.IsDamaged(p) {
+			damaged = append(damaged, at.String())
+		}
+		if p.MayBeShort {
+			short = append(short, at.String())
+		}
+		if limit := w.Local[p.Topic].SizeOnDiskLimit(); tooLarge[at] || limit == 0 || sizeErr != nil && limit > 0 { // Nothing tells how far that goes.
+			first.At = p.End
+		}
+		need, has := groups.needs[at]
+		lowest, isRead := groups.lowest[at]
+		if need.IsUnplaced && c.rounds.Last.Start(p.Topic, p.Index) < p.Start {
+			late = append(late, at.String())
+		}
+		switch {
+		case has && need.From() == 0 && p.Reason == mirrorstate.NoLeader:
+			unplaced = append(unplaced, at.String())
+		case has && need.From() < p.MissedTo || need.HasOffset && need.Offset < p.Start:
+			skipping = append(skipping, at.String())
+		case isRead && max(lowest.From(), p.Start) < max(first.At, c.rounds.Newest.Start(p.Topic, p.Index)):
+			kept = append(kept, at.String())
+		}
+	}
+	for text, partitions := range map[string][]string{
+		"WARNING: the source still answers for %s; what its producers write from now on is not copied":                                   alive,
+		"WARNING: %s may lack tombstones or records, because the comparison that they need was not made":                                 w.Unverified(topics),
+		"WARNING: the groups %s keep offsets of their own, which do not continue those of the source":                                    slices.Concat(c.groups.DisputedWriters(c.rounds.Newest, topics), c.groups.Unconfirmed(c.rounds.Last, topics)),
+		"WARNING: the leaders of %s have not told in time whether a bucket lacks tiered records; if there is one, it may hang":           unchecked,
+		"WARNING: %s have lost records to damage":                                                                                        damaged,
+		"WARNING: %s may have lost their newest copied records, so the groups that write to them may be ahead; reset their offsets":      short,
+		"WARNING: %s have no leader, so the end of their copy is unknown":                                                                leaderless,
+		"WARNING: the source may have earlier records of %s that are not here; on the way back, save all their records":                  unproven,
+		"WARNING: %s lack settings of the source; check their cleanup.policy and retention, which apply after the promotion":             w.LackingSettings(topics),
+		"WARNING: %s had stopped as stale or diverged before":                                                                            stale,
+		"WARNING: groups skip records of %s, which were deleted before they have read them here":                                         skipping,
+		"WARNING: groups without an offset in %s begin at the log start, and may skip earlier records":                                   late,
+		"WARNING: groups need old records of %s, which retention now deletes; raise it until they have read them":                        kept,
+		"WARNING: groups get the offset 0 in %s, and may skip records if the log begins later; reset them when it has a leader":          unplaced,
+		"WARNING: retention deletes all records of %s after the promotion; to keep them, first pause the mirror, and raise retention.ms": expired,
+		"WARNING: the age of the records of %s is unknown, so retention may delete them after the promotion":                             undated,
+	} {
+		if len(partitions) > 0 {
+			c.note(text, units.Abridge(partitions))
+		}
+	}
+	return all
+}

@@ -1,0 +1,516 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// quietTime is how long the source must stand still. A slower producer is found afterwards, by the watch.
+	quietTime = time.Second
+	// catchUpTime is how long a promotion waits for the last records and markers.
+	catchUpTime = 10 * time.Second
+)
+
+// promote turns mirrors into ordinary topics. Only the removal of a link does that, so the command can be killed at any
+// point, and a second run goes on with the topics that still have one.
+func (c *command) promote(ctx context.Context) error {
+	w := c.world()
+	if c.SourceIsLost && c.Reverse != "" {
+		return errors.New("the sides can change only while the source runs")
+	}
+	if err := c.checkStarted(w); err != nil {
+		return err
+	}
+	isWhole := len(c.Topics) == 0
+	named := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { return !w.IsMirror(name) && c.topics[name].IsPromoted() })
+	topics, err := selectMirrors(w, named)
+	switch {
+	case err != nil:
+	case isWhole && len(topics) == 0 && (c.spec.Ended || c.SourceIsLost), !isWhole && len(named) == 0:
+		if c.note("there is no mirror left to promote"); isWhole && !c.spec.Ended { // The last one may have been deleted.
+			if c.warnOfMirror(ctx, nil); c.Apply {
+				err = c.storeWarnings()
+			}
+		}
+	case c.SourceIsLost:
+		err = c.promoteAfterLoss(ctx, w, topics)
+	default:
+		err = c.promoteAsPlanned(ctx, named)
+	}
+	if err == nil && (c.Apply || len(c.reply.Changes) == 0) { // Nobody applies a preview without changes.
+		c.awaitLeaders(ctx)
+	}
+	if err == nil {
+		c.warnOfDeleted(w)
+		c.repeatWarnings()
+	}
+	if err == nil && (c.SourceIsLost || len(c.reply.Changes) == 0) {
+		c.repeatEnds(w, c.Topics)
+	}
+	if err == nil && c.SourceIsLost {
+		err = c.giveUpFollowing()
+	}
+	if spec := c.spec; err == nil && isWhole && !spec.Ended {
+		if c.change("end", "mirror", c.name, "new topics of the source are no longer copied"); c.Apply {
+			spec.Ended, spec.Paused, spec.Lacking, c.heldBy = true, false, "", ""
+			clear(c.problems)
+			c.doubts = plan.Doubts{}
+			err = errors.Join(c.storeSpec(spec), c.storeDoubts())
+		}
+	}
+	if err != nil || c.Reverse == "" {
+		return err
+	}
+	return c.askSourceToFollow(ctx)
+}
+
+func refusePromotion(format string, args ...any) error {
+	return fmt.Errorf("nothing was promoted: "+format, args...)
+}
+
+// promoteAsPlanned takes the named topics, or all.
+func (c *command) promoteAsPlanned(ctx context.Context, named []string) error {
+	round, topics, err := c.lookBeforePromotion(ctx, named)
+	if err != nil {
+		return err
+	}
+	if err := c.checkEarlierPromotions(ctx, round, topics); err != nil {
+		return refusePromotion("%w", err)
+	}
+	if len(topics) == 0 {
+		c.note("there is no mirror left to promote")
+		return nil
+	}
+	if err := c.checkBuckets(ctx, topics); err != nil {
+		return refusePromotion("%w", err)
+	}
+	if err := c.checkLastBatches(ctx, topics); err != nil {
+		return refusePromotion("%w", err)
+	}
+	c.warnOfUnchosenGroups(ctx, topics) // Before the last look at the source, because it may take seconds.
+	if c.Reverse == "" {
+		return c.promoteAtRest(ctx, round, topics, named)
+	}
+	if err := c.refuseDoubts(ctx, topics); err != nil { // Before the source's topics become read-only.
+		return err
+	}
+	ends, err := c.askSourceToHandOver(ctx, topics)
+	if err == nil && !c.Apply {
+		c.describeOutcome(ctx, round, topics)
+		c.reply.Notes = append(c.reply.Notes, c.describeProblems()...)
+		for _, name := range topics {
+			c.change("promote", "topic", name, "the source's topic first becomes read-only, and then a mirror of this one")
+		}
+		return nil
+	}
+	if err == nil {
+		round, err = c.lookAgain(ctx, topics, named)
+	}
+	for _, name := range topics {
+		if err == nil && !slices.Equal(round.Topics[name].Marks, ends[name]) {
+			err = refusePromotion("the source has handed %s over with the ends %v, and now has %v", name, ends[name], round.Topics[name].Marks)
+		}
+	}
+	if err == nil {
+		err = c.promoteAtRest(ctx, round, topics, named)
+	}
+	// A request to remove the links may still arrive. Both sides would then take producers.
+	if err != nil && c.Apply && !slices.ContainsFunc(topics, func(name string) bool { return c.topics[name].IsPromoted() }) {
+		return fmt.Errorf("%w. The source's topics may be read-only now. Run this command again; or, to stay there, run against the source: "+
+			"moldau mirror promote %s %s --source-is-lost", err, c.Reverse, strings.Join(topics, " "))
+	}
+	return err
+}
+
+// lookBeforePromotion begins a round, and refuses if a person must act first.
+func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*plan.Round, []string, error) {
+	if err := c.noteReports(c.world(), c.askLeaders(ctx, false)); err != nil { // They decide which settings the look copies.
+		return nil, nil, err
+	}
+	round, err := c.look(ctx, true)
+	if err != nil {
+		return nil, nil, refusePromotion("%w; if the source is gone for good, add --source-is-lost", err)
+	}
+	w := c.world()
+	topics, err := selectMirrors(w, named)
+	if err != nil {
+		return nil, nil, err
+	}
+	missing, taken := w.Unmirrored()
+	if len(named) == 0 && len(taken) > 0 {
+		return nil, nil, refusePromotion("%s", describeTaken(taken))
+	}
+	if len(named) == 0 && len(missing) > 0 {
+		why := cmp.Or(c.problems["topics"], "the source still gets new topics")
+		if c.spec.Paused {
+			why = "the mirror is paused"
+		}
+		return nil, nil, refusePromotion("the source's topics %s have no mirror yet: %s", units.Abridge(missing), why)
+	}
+	reports := c.askLeaders(ctx, false)
+	if stopped := plan.Stopped(w, reports, topics); stopped != "" {
+		return nil, nil, refusePromotion("%s; %s", stopped, stoppedAdvice)
+	}
+	if err := c.checkNothingLacks(w, reports, topics); err != nil {
+		return nil, nil, refusePromotion("%w", err)
+	}
+	if unverified := w.Unverified(topics); len(unverified) > 0 {
+		if err := c.awaitGaps(ctx, unverified); err != nil {
+			return nil, nil, refusePromotion("%w", err)
+		}
+		if unverified = w.Unverified(topics); len(unverified) > 0 { // An empty partition needs none.
+			return nil, nil, refusePromotion("%s", describeUnverified(c.name, unverified))
+		}
+	}
+	// With an old cleanup.policy or retention, the promoted topic would delete records that the source keeps.
+	if i := slices.IndexFunc(topics, func(name string) bool { _, isCopied := c.settings[name]; return !isCopied }); i >= 0 {
+		return nil, nil, refusePromotion("the settings of %s could not be copied: %s", topics[i], cmp.Or(c.problems["topics"], "the source does not tell them now"))
+	}
+	if i := slices.IndexFunc(topics, func(name string) bool { return !w.HasOnlySourceRecords(name) }); i >= 0 {
+		return nil, nil, refusePromotion("the leaders of %s have not found yet that its records are those of the source", topics[i])
+	}
+	if round.Incomplete != nil {
+		if err := c.doubt(round.Incomplete.Error(), "; mend that, or add --loose"); err != nil {
+			return nil, nil, refusePromotion("%w", err)
+		}
+	}
+	active, err := c.groupsWithMembers(ctx, round.GroupsOf(topics))
+	if err == nil && len(active) == 0 && round.Incomplete == nil {
+		active, err = c.groupsThatRead(ctx, topics)
+	}
+	if err == nil && len(active) > 0 {
+		err = fmt.Errorf("these groups still have members at the source: %s; move them here or stop them", units.Abridge(active))
+	}
+	if err == nil && round.Incomplete == nil {
+		err = c.checkPromotedAreUnread(ctx, w)
+	}
+	if err != nil {
+		return nil, nil, refusePromotion("%w", err)
+	}
+	return round, topics, nil
+}
+
+// checkPromotedAreUnread finds a pipeline that goes on at the source after the promotion of its input. It may have written
+// results without a commit so far, and would write them again here.
+func (c *command) checkPromotedAreUnread(ctx context.Context, w plan.World) error {
+	promoted := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool { return !c.topics[name].IsPromoted() || w.IsMirror(name) })
+	if len(promoted) == 0 {
+		return nil
+	}
+	active, err := c.groupsThatRead(ctx, promoted)
+	if err != nil || len(active) == 0 {
+		return err
+	}
+	return c.doubt("these groups still read promoted topics at the source: "+units.Abridge(active), "; stop them, or add --loose")
+}
+
+// lookAgain refuses if the command no longer means the same topics.
+func (c *command) lookAgain(ctx context.Context, topics, named []string) (*plan.Round, error) {
+	round, now, err := c.lookBeforePromotion(ctx, named)
+	if err == nil && !slices.Equal(topics, now) {
+		err = refusePromotion("the source still gets new topics")
+	}
+	return round, err
+}
+
+// promoteAtRest promotes the topics if the source is as in the round when all of it is here.
+func (c *command) promoteAtRest(ctx context.Context, round *plan.Round, topics, named []string) error {
+	c.noteWorkingGroups(ctx, round, topics)
+	var reports plan.Reports
+	caughtUp := await(ctx, catchUpTime, func() error {
+		var err error
+		if reports, err = c.serveLeaders(ctx); err != nil {
+			return finalError{err}
+		}
+		if held := round.HeldBy(reports, topics); held != "" {
+			return errors.New(held)
+		}
+		if held := round.HeldBy(reports, nil); held != "" && len(round.Offsets) > 0 { // Any group may write to the topics.
+			if c.Loose && time.Since(round.MarkedAt) < 2*confirmTime { // Until then each round is held.
+				return errors.New(held)
+			}
+			return c.doubt("the offsets of groups wait for "+held, "; --loose takes them without waiting")
+		}
+		return nil
+	})
+	if c.Reverse == "" { // Otherwise the source takes no more records.
+		_ = retry.Sleep(ctx, quietTime-time.Since(round.MarkedAt))
+	}
+	later, err := c.lookAgain(ctx, topics, named)
+	if err != nil {
+		return err
+	}
+	if err := c.checkMarksAreEnds(ctx, round, topics); err != nil {
+		return refusePromotion("%w", err)
+	}
+	if why := round.Changed(later, topics); why != "" {
+		return refusePromotion("%s", why)
+	}
+	if caughtUp != nil {
+		return refusePromotion("%w", caughtUp)
+	}
+	if why := round.Unequal(reports, topics); why != "" {
+		return refusePromotion("%s", why)
+	}
+	if at := later.UnknownStart(topics); at != "" { // The mirror may lack its first records, or have deleted ones.
+		return refusePromotion("the source does not tell where %s begins; run the command again", at)
+	}
+	// A group that writes to the topics must not repeat its work on the mirrors that stay.
+	if ready := c.rounds.Ready(reports); c.Apply && ready != nil && len(topics) < len(round.Topics) {
+		if err := c.endRound(ctx, ready); err != nil {
+			return refusePromotion("%w", err)
+		}
+	}
+	if c.Apply {
+		// The later round has the same offsets for these topics, and knows which groups have moved meanwhile.
+		due := c.groups.Due(later, later.LooseLimit(reports, topics))
+		if c.Loose && len(due) > 0 { // The offsets stay if the promotion is refused after all.
+			if err := c.storeWarnings(); err != nil {
+				return err
+			}
+		}
+		if err := c.commit(ctx, later, due); err != nil {
+			return refusePromotion("%w", err)
+		}
+		if err := c.resetShareStarts(ctx, topics); err != nil {
+			return refusePromotion("%w", err)
+		}
+	}
+	if err := c.refuseDoubts(ctx, topics); err != nil {
+		return err
+	}
+	c.describeOutcome(ctx, later, topics)
+	if c.Apply {
+		if reports, err = c.secure(ctx, later, topics); err != nil {
+			return refusePromotion("%w; run the command again", err)
+		}
+	}
+	return c.removeLinks(ctx, c.world(), reports, topics)
+}
+
+// noteWorkingGroups names the groups that still read the other mirrors at the source. One of them may have written to the
+// topics, and commit only later. That is no reason to refuse, because most are other applications.
+func (c *command) noteWorkingGroups(ctx context.Context, round *plan.Round, topics []string) {
+	groups := round.GroupsOf(c.world().MirrorsBeside(topics))
+	if active, err := c.groupsWithMembers(ctx, groups); err == nil {
+		groups = active
+	}
+	if len(groups) > 0 {
+		c.note("the groups %s may still work at the source; if one writes to these topics, stop it and wait for a later round before you start it here, or it repeats records", units.Abridge(groups))
+	}
+}
+
+// describeOutcome notes what a person must know of a planned promotion, also in its preview.
+func (c *command) describeOutcome(ctx context.Context, round *plan.Round, topics []string) {
+	c.warnOfUnreadRecords(ctx, round, topics)
+	c.warnOfSizes(ctx, topics)
+	c.warnOfTombstones(c.askLeaders(ctx, false), topics)
+	c.noteMovedGroups(round.GroupsOf(topics))
+	if orphans := c.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 {
+		c.note("WARNING: %s", describeOrphans(orphans))
+	}
+	if hidden := slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return c.settings[name] != nil }); len(hidden) > 0 {
+		c.note("WARNING: %s. Nor does anything show whether they are mirrors at the source, which may lack records", describeUnreadSettings(hidden))
+	}
+	if len(round.Share) > 0 {
+		c.note("%s", describeShareGroups(round.Share))
+	}
+}
+
+// warnOfUnchosenGroups finds a mistake in --groups. Such groups are outside the promise, so an error refuses nothing.
+func (c *command) warnOfUnchosenGroups(ctx context.Context, topics []string) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	chosen, _ := mirrorstate.NewPattern(c.spec.Choice.Groups)
+	listed, share, unlisted := listGroups(ctx, c.source, allGroups())
+	offsets, unread := readOffsets(ctx, c.source, slices.DeleteFunc(slices.Collect(maps.Keys(listed)), chosen.Matches), share, asCommitted)
+	if left := offsets.GroupsIn(topics, func(string, plan.Offset) bool { return true }); len(left) > 0 {
+		c.note("WARNING: the source's groups %s do not get their offsets here, because --groups leaves them out; if they move, they skip or repeat records", units.Abridge(left))
+	}
+	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+		c.note("it is not known whether groups that --groups leaves out read these topics: %v", err)
+	}
+}
+
+func (c *command) warnOfTombstones(reports plan.Reports, topics []string) {
+	if behind := c.groups.BehindCompaction(time.Now(), c.world(), reports, topics); len(behind) > 0 {
+		c.note("WARNING: %s", describeBehindCompaction(behind))
+	}
+}
+
+// warnOfUnreadRecords is for records that are past retention.ms. The source may keep them, because its segments end elsewhere.
+func (c *command) warnOfUnreadRecords(ctx context.Context, round *plan.Round, topics []string) {
+	lowest := map[client.TopicPartition]plan.Need{}
+	add := func(offsets plan.Offsets, counts func(group string, p client.TopicPartition) bool) {
+		for group, offsets := range offsets {
+			for p, o := range offsets {
+				if _, isChosen := slices.BinarySearch(topics, p.Topic); isChosen && o.At < round.Mark(p) && counts(group, p) {
+					lowest[p] = lowest[p].With(max(o.At, round.Start(p.Topic, p.Partition)))
+				}
+			}
+		}
+	}
+	isCopied := func(group string, p client.TopicPartition) bool {
+		_, has := round.Offsets[group][p]
+		return has && !c.groups.HasMoved(group, p)
+	}
+	local, _, err := c.readLocalGroups(ctx, allGroups())
+	add(round.Offsets, isCopied)
+	add(local, func(group string, p client.TopicPartition) bool { return !isCopied(group, p) })
+	for group, offsets := range round.Offsets { // A group may need all of a partition in which it has no offset yet.
+		starts, seen := map[client.TopicPartition]plan.Offset{}, map[string]bool{}
+		for p := range offsets {
+			for i := int32(0); !seen[p.Topic] && i < round.Topics[p.Topic].Partitions; i++ {
+				starts[client.TopicPartition{Topic: p.Topic, Partition: i}] = plan.Offset{At: max(round.Start(p.Topic, i), 0)}
+			}
+			seen[p.Topic] = true
+		}
+		add(plan.Offsets{group: starts}, func(group string, p client.TopicPartition) bool {
+			_, isThere := offsets[p]
+			_, isHere := local[group][p]
+			return !isThere && !isHere
+		})
+	}
+	var lagging []mirrorstate.Partition
+	for p := range lowest {
+		lagging = append(lagging, mirrorstate.Partition{Key: mirrorstate.Key{Topic: p.Topic, Index: p.Partition}, Start: lowest[p].Offset, End: round.Mark(p)})
+	}
+	var unread []string
+	for p, first := range c.findRetained(ctx, c.world(), lagging) { // In the preview of a change of sides, the copy may lack the new records.
+		if err = cmp.Or(err, first.Err); first.Err == nil && (first.At < 0 && (c.Apply || c.Reverse == "") || lowest[p].Offset < first.At) {
+			unread = append(unread, p.String())
+		}
+	}
+	if slices.Sort(unread); len(unread) > 0 {
+		c.note("WARNING: groups need old records of %s, which retention may delete after the promotion; raise it at the source first, or let them read there", units.Abridge(unread))
+	}
+	if err != nil {
+		c.note("WARNING: it is not known whether groups need old records that retention may delete after the promotion: %v", err)
+	}
+}
+
+// resetShareStarts makes the share groups repeat what they have acknowledged here behind a copied start. The source may
+// not have had those records processed. A group with members here is left alone.
+func (c *command) resetShareStarts(ctx context.Context, topics []string) error {
+	share := map[string]bool{}
+	for name, group := range c.groups.ByName {
+		if group.IsShare() {
+			share[name] = true
+		}
+	}
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(share)), share, asCommitted)
+	round, due := c.groups.ShareStarts(c.world(), local, topics)
+	return cmp.Or(c.commit(ctx, round, due), firstOf(unread))
+}
+
+func (c *command) noteMovedGroups(groups []string) {
+	moved := c.groups.Moved()
+	if moved = slices.DeleteFunc(groups, func(name string) bool { return !slices.Contains(moved, name) }); len(moved) > 0 {
+		c.note("these groups already work in this cluster, and keep their own offsets: %s", units.Abridge(moved))
+	}
+	if tried := c.groups.Tried(); len(tried) > 0 { // Any group may write to the topics.
+		c.note("WARNING: %s", describeTried(tried))
+	}
+}
+
+func describeTried(groups []string) string {
+	return "nothing shows that the groups " + units.Abridge(groups) + " have begun here where they have ended at the source; " +
+		"if they were only tried here, or have started before their offsets were copied, they skip records; " +
+		"before a promotion, stop them, delete them here and wait for the copy; after it, give them the source's offsets"
+}
+
+// describeProblems returns a warning for each problem of the status that matters after a promotion.
+func (c *command) describeProblems() (warnings []string) {
+	for _, subject := range []string{"topics", "acls", "records"} {
+		if problem := c.problems[subject]; problem != "" {
+			warnings = append(warnings, "WARNING: "+problem)
+		}
+	}
+	return warnings
+}
+
+// removeLinks stores the promotion first. Otherwise a topic that is deleted later would be copied again.
+func (c *command) removeLinks(ctx context.Context, w plan.World, reports plan.Reports, topics []string) error {
+	links := map[string]config.MirrorLink{}
+	for _, name := range topics {
+		p := &plan.Promotion{At: time.Now().UTC(), Reverse: c.Reverse, Cluster: w.Local[name].Link.Cluster, SourceID: w.Local[name].Link.Topic, LocalID: w.Local[name].ID}
+		p.IsPending = true
+		for i := range w.Local[name].Partitions {
+			report := reports.Of(name, i, w.Local[name].Link.SinceMs)
+			p.Ends, p.Stable = append(p.Ends, report.End), append(p.Stable, report.Stable)
+		}
+		if was := w.UndonePromotion(name); was != nil { // The later records are our own.
+			for i := range min(len(p.Ends), len(was.Ends), len(was.Stable)) {
+				p.Ends[i], p.Stable[i] = min(p.Ends[i], was.Ends[i]), min(p.Stable[i], was.Stable[i])
+			}
+		}
+		if links[name] = (config.MirrorLink{}); c.Apply {
+			c.topicOf(w, name).Promotion = p
+		}
+	}
+	c.reply.Notes = append(c.reply.Notes, c.describeProblems()...)
+	if c.Apply {
+		if newest := c.rounds.Newest; newest != nil {
+			w.NoteAgreed(newest.Offsets, newest.Offsets)
+		}
+		if err := c.storeWarnings(); err != nil {
+			return err
+		}
+		for _, s := range c.reply.Sources {
+			for _, p := range s.Partitions {
+				promotion := c.topicOf(w, p.Topic).Promotion
+				promotion.Told = append(promotion.Told, plan.CopyEnd{Partition: p.Index, End: p.End, Stable: p.Stable, IsComplete: p.IsComplete})
+			}
+		}
+		if err := c.storeTopics(topics); err != nil {
+			return err
+		}
+		if err := c.setLinks(ctx, w, links, false); err != nil {
+			return fmt.Errorf("the promotion is not finished; run the command again: %w", err)
+		}
+		c.rounds.Forget(topics)
+		for _, name := range topics {
+			c.topics[name].Promotion.IsPending = false
+		}
+		if err := c.storeTopics(topics); err != nil {
+			return fmt.Errorf("the promotion is not finished; run the command again: %w", err)
+		}
+	}
+	for _, name := range topics {
+		if c.Apply && c.Reverse != "" { // The next look would find that, too.
+			c.echoes[name] = true
+		}
+		c.change("promote", "topic", name, "it takes producers")
+	}
+	return nil
+}
+
+// awaitLeaders waits until the leaders know of all promotions, because a producer gives up after POLICY_VIOLATION.
+// An earlier run may have removed the links just before it was killed.
+func (c *command) awaitLeaders(ctx context.Context) {
+	w := c.world()
+	if err := await(ctx, catchUpTime, func() error {
+		for key := range c.askLeaders(ctx, false).Partitions {
+			if c.topics[key.Topic].IsPromoted() && !w.IsMirror(key.Topic) {
+				return fmt.Errorf("the leader of %s-%d does not know of the promotion yet", key.Topic, key.Index)
+			}
+		}
+		return nil
+	}); err != nil {
+		c.note("%v", err)
+	}
+}

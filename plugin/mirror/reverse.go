@@ -1,0 +1,335 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// The sides change in three steps, so that at most one of them takes producers at any time:
+//
+//  1. The old side makes its topics paused mirrors of the new one (handOver), and says where they end.
+//  2. The new side copies up to there, and promotes its topics.
+//  3. The old side resumes its mirrors (follow).
+//
+// The new side's coordinator drives all three, with its login at the source.
+
+func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (mirrorstate.Reply, error) {
+	if err := c.connect(); err != nil {
+		return mirrorstate.Reply{}, err
+	}
+	ask.Source, ask.Cluster, ask.Apply = c.Reverse, c.node.ClusterID(), c.Apply
+	ctx, cancel := context.WithTimeout(ctx, 3*catchUpTime)
+	defer cancel()
+	reply, err := c.source.Mirror(ctx, ask)
+	if err != nil {
+		return reply, fmt.Errorf("the source %s answers: %s", c.name, err.Error()) // Its "not found" is not ours.
+	}
+	return reply, nil
+}
+
+func (c *command) askSourceToHandOver(ctx context.Context, topics []string) (ends map[string][]int64, _ error) {
+	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.HandOver, Topics: topics, Choice: c.spec.Choice})
+	if err != nil {
+		return nil, refusePromotion("%w", err)
+	}
+	return reply.Ends, nil
+}
+
+// askSourceToFollow also finishes what an earlier run has left.
+func (c *command) askSourceToFollow(ctx context.Context) error {
+	w := c.world()
+	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(c.topics)), func(name string) bool {
+		p := c.topics[name].Promotion
+		return p == nil || p.Reverse != c.Reverse || p.IsFollowed || w.IsMirror(name)
+	})
+	choice := c.spec.Choice
+	if !c.spec.Ended && choice.Groups == "" { // A group may write to any chosen topic, also to one that is made later.
+		choice.Topics = ""
+	}
+	chosen, _ := mirrorstate.NewPattern(choice.Topics) // It was checked before it was stored.
+	if both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
+		t := c.topics[name]
+		return !t.IsPromoted() || t.Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0 || !chosen.MatchesTopic(name) && !slices.Contains(c.Topics, name)
+	}); len(both) > 0 {
+		c.note("WARNING: %s were promoted without --reverse, so both sides have topics of these names, and the old side gets no offsets of groups; "+
+			"its moldau mirror status says what to do", units.Abridge(both))
+	}
+	if len(topics) == 0 && (len(c.Topics) > 0 || !c.spec.Ended) { // Otherwise the old side must still learn to copy new topics.
+		return nil
+	}
+	reply, err := c.askSource(ctx, mirrorstate.Command{Action: mirrorstate.Follow, Topics: topics, Choice: choice})
+	if err != nil {
+		return fmt.Errorf("the topics are promoted, but the old side does not follow them yet; run the command again: %w", err)
+	}
+	c.reply.Notes = append(c.reply.Notes, reply.Notes...)
+	if len(topics) > 0 {
+		c.change("start", "mirror", c.Reverse, "in the cluster %s, with %d topics", c.spec.Cluster, len(topics))
+	}
+	if !c.Apply {
+		return nil
+	}
+	for _, name := range topics {
+		c.topics[name].Promotion.IsFollowed = true
+	}
+	return c.storeTopics(topics)
+}
+
+// checkNotReplaced runs on the old side. A bucket that is down passes, because that may be the reason for the change of sides.
+func (c *command) checkNotReplaced(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, generationTime)
+	defer cancel()
+	if !c.node.IsDrill() && errors.Is(c.node.CheckGeneration(ctx), broker.ErrReplaced) {
+		return errors.New("another generation has taken over its bucket, as a restore does, and may have newer records; make that one the source")
+	}
+	return nil
+}
+
+// handOver runs on the old side.
+func (c *command) handOver(ctx context.Context) error {
+	m, err := c.readAnyCluster(ctx)
+	if err != nil {
+		return err
+	}
+	if m.cluster != c.Cluster {
+		return fmt.Errorf("its source %s is the cluster %s, and not %s", c.name, m.cluster, c.Cluster)
+	}
+	w := c.world()
+	if err := c.checkCluster(w, m.cluster); err != nil {
+		return err
+	}
+	if err := cmp.Or(c.checkJoinedChoice(ctx, w), c.checkNotReplaced(ctx)); err != nil {
+		return err
+	}
+	w.Source, w.Spec.Cluster = m.topics, m.cluster
+	if err := c.checkSidesHaveNotChanged(ctx, w); err != nil {
+		return err
+	}
+	links := map[string]config.MirrorLink{}
+	for _, name := range c.Topics {
+		here, exists := w.Local[name]
+		switch {
+		case !exists || here.Partitions != w.Source[name].Partitions:
+			return fmt.Errorf("its topic %s has %d partitions, and it sees %d at its source %s", name, here.Partitions, w.Source[name].Partitions, c.name)
+		case here.Link.IsSet() && !w.IsMirror(name):
+			return fmt.Errorf("its topic %s is itself a mirror of %s", name, here.Link.Source)
+		case !here.Link.IsSet() || !here.Follows(m.cluster, w.Source[name]): // The other side has copied it again since an earlier try.
+			here.Link = w.NewLink(name, time.Now())
+		}
+		// Until follow, the other side may be promoted without the last records of this one.
+		here.Link.Paused, here.Link.Adopted, here.Link.Restored = true, true, w.Local[name].Link.Restored
+		links[name] = here.Link
+	}
+	if err := c.setLinks(ctx, w, links, true); err != nil || !c.Apply {
+		return err
+	}
+	spec := c.spec
+	if !c.isStarted || spec.Cluster != m.cluster {
+		spec = plan.Spec{Cluster: m.cluster, Ended: true}
+	}
+	spec.IsHandingOver = true
+	if err := c.storeSpec(spec); err != nil {
+		return err
+	}
+	if err := c.setLinks(ctx, w, links, false); err != nil {
+		return err
+	}
+	for _, name := range c.Topics { // They are no longer promoted.
+		c.topics[name] = plan.NewTopic(links[name])
+		c.topics[name].IsHandedOver = true
+		c.change("stop", "producers of", name, "")
+	}
+	spec.IsHandingOver = false
+	if err := errors.Join(c.storeTopics(c.Topics), c.storeSpec(spec)); err != nil {
+		return err
+	}
+	err = await(ctx, catchUpTime, func() error {
+		if err := c.readFinalEnds(w, c.askLeaders(ctx, false), links); err != nil {
+			return err
+		}
+		reports, err := c.flush(ctx, catchUpTime) // The markers of the last transactions have come after the new link.
+		return cmp.Or(err, c.readFinalEnds(w, reports, links))
+	})
+	if err != nil {
+		return err
+	}
+	for _, name := range c.Topics {
+		c.topics[name].HandedOverEnds = c.reply.Ends[name]
+	}
+	return c.storeTopics(c.Topics)
+}
+
+// checkSidesHaveNotChanged refuses a request that arrives after a second run has finished. Nothing would end its pause.
+func (c *command) checkSidesHaveNotChanged(ctx context.Context, w plan.World) error {
+	following := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { return !w.IsMirror(name) || w.Local[name].Link.Paused })
+	if err := c.refreshSettings(ctx, following); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(following, func(name string) bool { return !c.echoes[name] && !c.chained[name] }); i >= 0 {
+		return fmt.Errorf("its topic %s already follows %s, where it does not see a mirror", following[i], c.name)
+	}
+	return nil
+}
+
+// checkJoinedChoice is for an old side that mirrors the new one, too. It has one choice for all its mirrors, so follow
+// joins the two. A group that works on both sides, and that only one of them names, would then get the other side's offsets.
+func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
+	here, there := c.spec.Choice, c.Choice
+	handedOver := slices.Concat(c.Topics, w.HandedOver(w.Mirrors())) // An earlier run may have named more.
+	isHandedOver := func(name string) bool { return slices.Contains(handedOver, name) }
+	switch {
+	case !c.isStarted || c.spec.Ended || c.spec.Cluster != c.Cluster:
+		return nil
+	case here.ACLs != there.ACLs:
+		return errors.New("it mirrors this side, too, and only one direction copies ACLs; first give both sides the same --acls with moldau mirror start")
+	case here.Groups == there.Groups:
+		return nil
+	}
+	joined, err := mirrorstate.NewPattern(either(here.Groups, there.Groups))
+	if err != nil {
+		return err
+	}
+	ours, _ := mirrorstate.NewPattern(here.Groups) // Both were checked before they were stored.
+	theirs, _ := mirrorstate.NewPattern(there.Groups)
+	listed, share, unlisted := listGroups(ctx, c.local, joined)
+	local, unread := readOffsets(ctx, c.local, slices.Collect(maps.Keys(listed)), share, asCommitted)
+	if err := cmp.Or(unlisted, firstOf(unread)); err != nil {
+		return fmt.Errorf("its groups cannot be read: %w", err)
+	}
+	for group, offsets := range local {
+		for p := range offsets {
+			if isHandedOver(p.Topic) && !theirs.Matches(group) || !isHandedOver(p.Topic) && w.IsMirror(p.Topic) && !ours.Matches(group) {
+				return fmt.Errorf("its group %s would get the offsets that this side has in %s, because one choice of groups holds for all its mirrors; "+
+					"first change --groups with moldau mirror start: leave the group out on both sides if each site runs it for itself, and choose it on both only if it moves", group, p.Topic)
+			}
+		}
+	}
+	return nil
+}
+
+// readFinalEnds succeeds when each leader refuses producers, and has nothing that is still to be committed.
+func (c *command) readFinalEnds(w plan.World, reports plan.Reports, links map[string]config.MirrorLink) error {
+	ends := map[string][]int64{}
+	for _, name := range c.Topics {
+		for i := range w.Local[name].Partitions {
+			switch p := reports.Of(name, i, links[name].SinceMs); {
+			case p.Reason == mirrorstate.NoLeader:
+				return fmt.Errorf("%s-%d has no leader", name, i)
+			case p.Committed < p.End:
+				return fmt.Errorf("%s-%d has records that its replicas have not copied", name, i)
+			case p.Stable < p.End, p.HasOwnTxn:
+				return fmt.Errorf("%s-%d has a transaction that is open since offset %d", name, i, p.Stable)
+			default:
+				ends[name] = append(ends[name], p.End)
+			}
+		}
+	}
+	c.reply.Ends = ends
+	return nil
+}
+
+// follow runs on the old side. It leaves out topics that were deleted since the handover. It fails for those that were promoted
+// since, but the others follow.
+func (c *command) follow(ctx context.Context) error {
+	w := c.world()
+	writable := slices.DeleteFunc(slices.Clone(c.Topics), func(name string) bool { here, exists := w.Local[name]; return !exists || here.Link.IsSet() })
+	if err := c.resumeHandedOver(ctx); err != nil || len(writable) == 0 {
+		return err
+	}
+	return fmt.Errorf("its topics %s were promoted there, too, so both sides take producers; stop them on one side, and run there: moldau mirror start SOURCE --existing", units.Abridge(writable))
+}
+
+func (c *command) resumeHandedOver(ctx context.Context) error {
+	w, links := c.world(), map[string]config.MirrorLink{}
+	var quoted, restored, paused []string
+	for _, name := range c.Topics {
+		if here, exists := w.Local[name]; exists && !here.Link.IsSet() && !c.topics[name].IsPromoted() { // A restore has undone the handover.
+			return fmt.Errorf("its topic %s is no mirror, so both sides take producers; stop them there, and run there: moldau mirror start %s --existing", name, c.name)
+		}
+		if w.IsMirror(name) && w.Local[name].Link.Cluster != c.Cluster {
+			return fmt.Errorf("its topic %s was handed over to a cluster with another id; after a restore, run there: moldau mirror start %s --existing", name, c.name)
+		}
+		if link := w.Local[name].Link; w.IsMirror(name) {
+			switch isPaused, hasEnds := w.PausedByHandover(name); {
+			case link.Restored: // The new side may have deleted the records for which this one was restored.
+				restored = append(restored, name)
+			case link.Paused && !isPaused:
+				paused = append(paused, name)
+			default: // The new side has copied up to the ends of the handover. The leaders must compare any other log.
+				link.Paused, link.Adopted = false, link.Adopted && !hasEnds
+				c.change("resume", "topic", name, "")
+			}
+			links[name], quoted = link, append(quoted, regexp.QuoteMeta(name))
+		}
+	}
+	if len(restored) > 0 {
+		c.note("WARNING: the old side was restored, so %s stay paused there; save the records that this side has deleted, and then run there: moldau mirror resume %s",
+			units.Abridge(restored), c.name)
+	}
+	if len(paused) > 0 {
+		c.note("WARNING: %s stay paused at the old side, because this change of sides has not paused them; run there: moldau mirror resume %s", units.Abridge(paused), c.name)
+	}
+	spec := plan.Spec{Cluster: c.Cluster, Choice: c.Choice}
+	if spec.Choice.Topics == "" { // Only some topics change sides.
+		spec.Choice.Topics = strings.Join(quoted, "|")
+	}
+	mirrorsOthers := !c.spec.Ended && c.spec.Cluster == c.Cluster
+	if mirrorsOthers {
+		was, more := c.spec.Choice, spec.Choice
+		spec = c.spec
+		spec.Choice = mirrorstate.Choice{Topics: either(was.Topics, more.Topics), Groups: either(was.Groups, more.Groups), ACLs: was.ACLs || more.ACLs}
+	}
+	_, err := mirrorstate.NewPattern(spec.Choice.Topics)
+	_, groupsErr := mirrorstate.NewPattern(spec.Choice.Groups)
+	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 && (len(c.Topics) > 0 || !mirrorsOthers) || !c.Apply {
+		return err
+	}
+	if mirrorsOthers && c.Choice.Topics != "" && spec.Choice.Topics != c.spec.Choice.Topics { // As in begin.
+		spec.IsRecopying, c.rounds = true, plan.Rounds{}
+	}
+	if mirrorsOthers && spec.Choice.Groups != c.spec.Choice.Groups {
+		spec.HasNewGroups, c.rounds = true, plan.Rounds{}
+	}
+	// Groups may have committed here since the handover. The promotion has taken those offsets along.
+	changed := w.HandedOver(slices.Collect(maps.Keys(links)))
+	w.Spec.Choice = spec.Choice
+	if err := c.adoptACLs(ctx, w, changed); err != nil {
+		return err
+	}
+	for _, name := range changed {
+		c.topics[name].IsHandedOver, c.topics[name].OwnSinceMs = false, time.Now().UnixMilli()
+		if c.groups.Forget(name); links[name].Restored { // The log may no longer have those ends.
+			c.topics[name].HandedOverEnds = nil
+		}
+	}
+	for name, t := range c.topics { // A new mirror begins. It must copy a topic that was once promoted here, and is now only there.
+		if _, exists := w.Local[name]; c.spec.Ended && !exists && t.IsPromoted() {
+			delete(c.topics, name)
+			changed = append(changed, name)
+		}
+	}
+	if err := errors.Join(c.storeTopics(changed), c.storeGroups(), c.storeSpec(spec)); err != nil {
+		return err
+	}
+	return c.setLinks(ctx, w, links, false)
+}
+
+// either returns a pattern that matches what one of two patterns does.
+func either(a, b string) string {
+	if a == "" || b == "" || strings.HasSuffix("|"+a, "|"+b) {
+		return cmp.Or(a, b)
+	}
+	return a + "|" + b
+}

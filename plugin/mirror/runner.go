@@ -1,0 +1,278 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// confirmTime lets an idle leader finish one fetch and begin another.
+	confirmTime = 600 * time.Millisecond
+	lookTimeout = time.Minute
+	// lossPatience is how long a promotion after a disaster waits for a planned one, or for a recopy.
+	lossPatience = 15 * time.Second
+)
+
+// The kinds of stored records.
+const specKind, topicKind, groupKind, aclsKind, adoptedKind, ownIDsKind, doubtsKind = "source", "topic", "group", "made-acls", "adopted-acls", "own-ids", "doubts"
+
+// runner coordinates the mirror of one source.
+type runner struct {
+	*term
+
+	name    string
+	log     *slog.Logger
+	summary atomic.Pointer[mirrorstate.Source] // Without partitions.
+	// marked has the time and the topics of the newest round.
+	marked atomic.Pointer[plan.Round]
+	// endLook cancels the periodic work, so that a command does not wait for a source that is gone.
+	endLook atomic.Pointer[context.CancelFunc]
+	// endCommand cancels the last of the commands that may take many minutes.
+	endCommand atomic.Pointer[context.CancelCauseFunc]
+	waiting    atomic.Int32  // Commands.
+	turn       chan struct{} // Holds a value while a command or the periodic work runs. It guards the fields below.
+
+	// These are stored.
+	spec      plan.Spec
+	isStarted bool
+	topics    map[string]*plan.Topic
+	groups    *plan.Groups
+	doubts    plan.Doubts
+	acls      []client.ACL // Those that the mirror has made.
+	adopted   []client.ACL // See plan.AdoptACLs.
+	ownIDs    []string     // Those that this cluster has had. Each restore gives it another.
+
+	source        *client.Client // Nil after an error.
+	seen          map[string]plan.SourceTopic
+	leftBehind    []string // See findLeftBehind.
+	unwatched     error    // Why the last look for records of forgotten producers has failed.
+	rounds        plan.Rounds
+	roundNumber   int
+	storedRound   time.Time
+	storedDoubts  []plan.Doubt
+	areEpochsDue  bool              // The next look must call findBeyondEpoch.
+	areOrphansDue bool              // The next look must call findOrphans.
+	wasShare      map[string]bool   // The share groups that this coordinator has seen at the source.
+	listed        map[string]string // The chosen groups of the source, with their states.
+	// settings has the copied settings by topic. The value is nil if the source does not tell them.
+	settings map[string]map[string]string
+	echoes   map[string]bool // See plan.World.
+	// unclearEchoes has the source's mirrors of topics that this cluster lacks, and may not have deleted for good: they may be
+	// newer than the cut of a restore, or handed over. They are not copied, and count as missing until a person decides.
+	unclearEchoes map[string]bool
+	chained       map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
+	slowAt        time.Time
+	heldBy        string
+	behindCleaner []string          // See plan.Groups.BehindCompaction.
+	problems      map[string]string // By subject.
+	warned        string
+}
+
+func newRunner(t *term, name string) *runner {
+	r := &runner{
+		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
+		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
+		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{}, wasShare: map[string]bool{},
+	}
+	r.summary.Store(&mirrorstate.Source{Name: name})
+	r.marked.Store(new(plan.Round))
+	return r
+}
+
+func (r *runner) key(kind, name string) string { return kind + "/" + r.name + "/" + name }
+
+// load takes a stored record. It skips the kinds of later releases.
+func (r *runner) load(kind, name string, value []byte) error {
+	switch kind {
+	case specKind:
+		r.isStarted = true
+		err := json.Unmarshal(value, &r.spec)
+		if r.spec.Lacking != "" {
+			r.problems["records"] = r.spec.Lacking
+		}
+		return err
+	case topicKind:
+		r.topics[name] = new(plan.Topic)
+		return json.Unmarshal(value, r.topics[name])
+	case groupKind:
+		group := plan.Group{}
+		r.groups.ByName[name] = group
+		return json.Unmarshal(value, &group)
+	case doubtsKind:
+		err := json.Unmarshal(value, &r.storedDoubts)
+		r.doubts = plan.LoadDoubts(r.storedDoubts)
+		return err
+	case aclsKind:
+		return loadACLs(&r.acls, value)
+	case adoptedKind:
+		return loadACLs(&r.adopted, value)
+	case ownIDsKind:
+		return json.Unmarshal(value, &r.ownIDs)
+	}
+	return nil
+}
+
+func (r *runner) storeSpec(spec plan.Spec) error {
+	r.spec, r.isStarted, r.storedRound = spec, true, spec.LastRound
+	return r.store(map[string]any{r.key(specKind, ""): spec})
+}
+
+func (r *runner) storeTopics(names []string) error {
+	values := map[string]any{}
+	for _, name := range names {
+		if values[r.key(topicKind, name)] = nil; r.topics[name] != nil {
+			values[r.key(topicKind, name)] = r.topics[name]
+		}
+	}
+	return r.store(values)
+}
+
+func (r *runner) storeGroups() error {
+	values := map[string]any{}
+	for name := range r.groups.Changed {
+		if values[r.key(groupKind, name)] = nil; r.groups.ByName[name] != nil {
+			values[r.key(groupKind, name)] = r.groups.ByName[name]
+		}
+	}
+	clear(r.groups.Changed)
+	return r.store(values)
+}
+
+func (r *runner) storeDoubts() error {
+	now := r.doubts.Stored()
+	if slices.Equal(now, r.storedDoubts) {
+		return nil
+	}
+	r.storedDoubts = now
+	return r.store(map[string]any{r.key(doubtsKind, ""): now})
+}
+
+// localTopics returns the topics in this broker's metadata.
+func (r *runner) localTopics() map[string]plan.LocalTopic {
+	local := map[string]plan.LocalTopic{}
+	for t := range r.node.Topics() {
+		local[t.Name] = plan.LocalTopic{ID: t.ID, Partitions: t.Partitions, Replicas: t.Replicas, Link: config.ParseMirrorLink(t.Settings[config.Mirror]), Settings: t.Settings}
+	}
+	return local
+}
+
+// world returns this cluster as it is now, and the source as it was last seen.
+func (r *runner) world() plan.World {
+	return plan.World{Name: r.name, Spec: r.spec, Source: r.seen, Local: r.localTopics(), Topics: r.topics, Echoes: r.echoes}
+}
+
+func (r *runner) connect() (err error) {
+	if r.source == nil {
+		r.source, err = r.connectToSource(r.name)
+	}
+	return err
+}
+
+// disconnect makes the next look read the source's file again.
+func (r *runner) disconnect() {
+	if r.source != nil {
+		r.source.Close()
+		r.source = nil
+	}
+}
+
+func (r *runner) run() {
+	// After a power cut, only the memory of the leaders knows that records may be lost. A source that hangs must not delay that news.
+	r.work(r.finish, "cluster")
+	for r.life.Err() == nil {
+		began := time.Now()
+		r.work(func(ctx context.Context) error { return r.lookIfNeeded(ctx) }, "source")
+		_ = retry.Sleep(r.life, min(confirmTime, r.interval/2))
+		r.work(r.finish, "cluster")
+		_ = retry.Sleep(r.life, max(r.interval-time.Since(began), r.interval/4))
+	}
+}
+
+// work does a part of the periodic work, unless a command waits.
+func (r *runner) work(do func(context.Context) error, subject string) {
+	select {
+	case r.turn <- struct{}{}:
+		defer func() { <-r.turn }()
+	case <-r.life.Done():
+		return
+	}
+	ctx, cancel := context.WithCancel(r.life)
+	defer cancel()
+	if r.endLook.Store(&cancel); r.waiting.Load() > 0 || !r.isStarted {
+		return
+	}
+	limited, stop := context.WithTimeout(ctx, lookTimeout)
+	defer stop()
+	err := do(limited)
+	if ctx.Err() != nil {
+		return
+	}
+	if subject == "cluster" && client.IsLoginError(err) { // The next term takes the node's new password.
+		r.end(err)
+	}
+	r.setProblem(subject, err)
+	r.publish()
+}
+
+// setProblem notes the outcome of some work for the status, and logs a new problem.
+func (r *runner) setProblem(subject string, err error) {
+	was, had := r.problems[subject]
+	switch {
+	case err == nil:
+		delete(r.problems, subject)
+	case errors.Is(err, errTermEnded):
+	default:
+		// Most errors that come once are those of a failover.
+		if r.problems[subject] = err.Error(); had && was == err.Error() && r.warned != was {
+			r.warned = was
+			r.log.Warn("a mirror cannot do a part of its work, and tries again", slog.Any("err", err), runbook.MirrorStopped.Attr())
+		}
+	}
+}
+
+// takeTurn ends the periodic work, and waits for earlier commands.
+func (r *runner) takeTurn(ctx context.Context) (release func(), _ error) {
+	r.waiting.Add(1)
+	defer r.waiting.Add(-1)
+	if cancel := r.endLook.Load(); cancel != nil {
+		(*cancel)()
+	}
+	select {
+	case r.turn <- struct{}{}:
+		return func() { r.publish(); <-r.turn }, nil
+	case <-ctx.Done():
+		return nil, errors.New("another command is still running")
+	}
+}
+
+var errGaveWay = errors.New("this command was stopped, because promote --source-is-lost has waited for it; see: moldau mirror status")
+
+// takeTurnAfterLoss stops a long command that is in the way. That may well wait for the lost source, and can be killed at any point.
+func (r *runner) takeTurnAfterLoss(ctx context.Context, applies bool) (release func(), err error) {
+	for {
+		waiting, stop := context.WithTimeout(ctx, lossPatience)
+		release, err = r.takeTurn(waiting)
+		if stop(); err == nil || ctx.Err() != nil {
+			return release, err
+		}
+		if !applies {
+			return nil, fmt.Errorf("%w; wait for it, or add --apply, which stops a planned promotion or a recopy", err)
+		}
+		if cancel := r.endCommand.Load(); cancel != nil {
+			(*cancel)(errGaveWay)
+		}
+	}
+}

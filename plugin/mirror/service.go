@@ -1,0 +1,194 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	requestTimeout = 10 * time.Second
+	// leadershipInterval is how soon a new coordinator begins.
+	leadershipInterval = 250 * time.Millisecond
+	warnAfter          = 30 * time.Second
+)
+
+// service is a broker's part of the coordination. Any goroutine may call its methods.
+type service struct {
+	node     broker.MirrorAccess
+	sources  []config.MirrorSource
+	interval time.Duration
+	term     atomic.Pointer[term] // Nil unless this broker is the coordinator, and has read the state.
+}
+
+// New is broker.Config.Mirrors. It fails if the file of a source cannot be used.
+func New(node broker.MirrorAccess) (broker.Mirrors, error) {
+	sources, err := config.ParseMirrorSources(node.Settings(config.MirrorSources))
+	s := &service{node: node, sources: sources, interval: node.Settings.DurationFromMillis(config.MirrorInterval)}
+	for _, source := range sources {
+		_, loginErr := s.Login(source.Name)
+		err = errors.Join(err, loginErr)
+	}
+	return s, err
+}
+
+// Login implements broker.Mirrors.
+func (s *service) Login(name string) (_ broker.MirrorLogin, err error) {
+	file := s.sources[slices.IndexFunc(s.sources, func(source config.MirrorSource) bool { return source.Name == name })].File
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("the file %s of the source %s in %s: %w", file, name, config.MirrorSources, err)
+		}
+	}()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return broker.MirrorLogin{}, err
+	}
+	settings, err := config.ParseProperties(file, text)
+	if err != nil {
+		return broker.MirrorLogin{}, err
+	}
+	login, err := client.ReadLogin(settings, s.node.Dial, client.SetupTimeout)
+	if err != nil {
+		return broker.MirrorLogin{}, err
+	}
+	if len(login.Bootstrap) == 0 {
+		return broker.MirrorLogin{}, errors.New("it needs bootstrap.servers")
+	}
+	for _, address := range login.Bootstrap {
+		if _, _, err := net.SplitHostPort(address); err != nil {
+			return broker.MirrorLogin{}, fmt.Errorf("bootstrap.servers: %w", err)
+		}
+	}
+	return broker.MirrorLogin{Bootstrap: login.Bootstrap, Dial: login.Dial, SASL: login.SASL}, nil
+}
+
+func newClient(login broker.MirrorLogin, id string) (*client.Client, error) {
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(login.Bootstrap...), kgo.Dialer(login.Dial), kgo.ClientID(id), kgo.DisableClientMetrics(), kgo.RequestRetries(3),
+		kgo.MetadataMinAge(100 * time.Millisecond), kgo.BrokerMaxReadBytes(maxResponseBytes), kgo.FetchMaxBytes(1 << 20),
+	}
+	if login.SASL != nil {
+		opts = append(opts, kgo.SASL(login.SASL))
+	}
+	return client.NewClient(requestTimeout, opts...)
+}
+
+// maxResponseBytes is enough for the metadata of half a million partitions.
+const maxResponseBytes = 32 << 20
+
+func (s *service) connectToSource(name string) (*client.Client, error) {
+	login, err := s.Login(name)
+	if err != nil {
+		return nil, err
+	}
+	return newClient(login, "moldau-mirror")
+}
+
+func (s *service) connectToOwnCluster() (*client.Client, error) {
+	login, err := s.node.NodeLogin()
+	if err != nil {
+		return nil, err
+	}
+	return newClient(broker.MirrorLogin{Bootstrap: []string{login.Address}, Dial: login.Dial, SASL: login.SASL}, protocol.NodeClientPrefix+"mirror")
+}
+
+// Run implements broker.Mirrors.
+func (s *service) Run(ctx context.Context) {
+	var failingSince time.Time
+	for warned := false; retry.Sleep(ctx, leadershipInterval) == nil; {
+		at := s.node.Coordinator()
+		if at.Broker != s.node.ID {
+			failingSince = time.Time{}
+			continue
+		}
+		began, err := time.Now(), s.coordinate(ctx, at)
+		switch {
+		case failingSince.IsZero() || time.Since(began) > 2*warnAfter:
+			failingSince, warned = time.Now(), false
+		case !warned && ctx.Err() == nil && time.Since(failingSince) > warnAfter:
+			warned = true
+			s.node.Logger.Warn("the coordinator of mirrors cannot use its topic, and tries again", slog.String("topic", config.MirrorsTopic), slog.Any("err", err))
+		}
+	}
+}
+
+// Serve implements broker.Mirrors.
+func (s *service) Serve(ctx context.Context, c mirrorstate.Command) (reply mirrorstate.Reply) {
+	ctx, cancel := context.WithTimeout(ctx, c.MaxTime())
+	defer cancel()
+	err := s.serve(ctx, c, &reply)
+	if errors.Is(err, errTermEnded) {
+		reply = mirrorstate.Reply{AskBroker: new(int32(-1))}
+		if err.Error() != errTermEnded.Error() { // It has a cause.
+			reply.Error = err.Error()
+		}
+		return reply
+	}
+	if err != nil {
+		_, reply.NotFound = errors.AsType[notFoundError](err)
+		reply.Error = err.Error()
+	}
+	return reply
+}
+
+func (s *service) serve(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
+	var names []string
+	for _, source := range s.sources {
+		names = append(names, source.Name)
+	}
+	if !slices.Contains(names, c.Source) && (c.Source != "" || c.Action != mirrorstate.Status && c.Action != mirrorstate.Find) {
+		return notFoundError(fmt.Sprintf("there is no source %q; the setting %s has %v", c.Source, config.MirrorSources, names))
+	}
+	at, t := s.node.Coordinator(), s.term.Load()
+	switch {
+	case !at.Exists && c.Action == mirrorstate.Find:
+		reply.AskBroker = &s.node.ID
+		return nil
+	case !at.Exists:
+		return s.serveWithoutState(ctx, c, reply)
+	case at.Broker != s.node.ID || c.Action == mirrorstate.Find:
+		reply.AskBroker = &at.Broker
+		return nil
+	case t == nil:
+		return errTermEnded
+	}
+	return t.serve(ctx, c, reply)
+}
+
+// serveWithoutState lets any broker answer until the first command makes a change.
+func (s *service) serveWithoutState(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
+	t, err := s.newTerm(ctx, s.node.Coordinator())
+	if err != nil {
+		return err
+	}
+	defer t.close()
+	preview := c
+	preview.Apply = false
+	if err := t.serve(ctx, preview, reply); err != nil || !c.Apply {
+		return err
+	}
+	if err := t.createTopic(ctx); err != nil {
+		return fmt.Errorf("the topic %s cannot be created: %w", config.MirrorsTopic, err)
+	}
+	return errTermEnded
+}
+
+type notFoundError string
+
+func (e notFoundError) Error() string { return string(e) }

@@ -1,0 +1,132 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// readSettings returns the settings of topics at the source. The result has nil for a topic whose settings the login may
+// not read, and nothing for one with another error or without a leader. If names is nil, it reads all settings.
+//
+// Each broker fills in its own defaults. So it asks the leaders of a topic, and takes the longest retention.
+func readSettings(ctx context.Context, source *client.Client, topics, names []string) (map[string]map[string]client.Setting, error) {
+	found, led := map[string]map[string]client.Setting{}, map[int32][]string{}
+	if len(topics) == 0 {
+		return found, nil
+	}
+	resp, err := source.ReadMetadata(ctx, client.AnyBroker, topics)
+	if err != nil {
+		return nil, fmt.Errorf("the source does not tell the settings of topics: %w", err)
+	}
+	for name, partitions := range newSourceMetadata(resp).partitions {
+		for _, id := range brokersWithSettings(partitions) {
+			led[id] = append(led[id], name)
+		}
+	}
+	var unanswered []string
+	for some := range slices.Chunk(slices.Sorted(maps.Keys(led)), 16) {
+		views, failures := client.AskBrokers(some, func(id int32) (map[string]map[string]client.Setting, error) {
+			return readSettingsAt(ctx, source, id, led[id], names)
+		})
+		for _, id := range some {
+			err = cmp.Or(err, failures[id])
+			for _, name := range led[id] {
+				if settings, has := views[id][name]; has {
+					found[name] = joinSettings(found[name], settings)
+				} else {
+					unanswered = append(unanswered, name)
+				}
+			}
+		}
+	}
+	for _, name := range unanswered {
+		delete(found, name)
+	}
+	if len(found) > 0 {
+		return found, nil
+	}
+	return found, err
+}
+
+// brokersWithSettings returns the leaders of a topic. A topic that the source does not show has no partitions, and any
+// broker can say why.
+func brokersWithSettings(partitions []kmsg.MetadataResponseTopicPartition) (ids []int32) {
+	if len(partitions) == 0 {
+		return []int32{client.AnyBroker}
+	}
+	for _, p := range partitions {
+		if p.Leader >= 0 && !slices.Contains(ids, p.Leader) {
+			ids = append(ids, p.Leader)
+		}
+	}
+	return ids
+}
+
+// joinSettings adds the settings of another leader. If one compacts and the other does not, the policy is unknown.
+func joinSettings(settings, other map[string]client.Setting) map[string]client.Setting {
+	if settings == nil {
+		return other
+	}
+	ours, _ := plan.CopiedSettings(valuesOf(settings)) // These values are valid.
+	theirs, _ := plan.CopiedSettings(valuesOf(other))
+	if ours == nil || theirs == nil {
+		return settings
+	}
+	longer := plan.SettingsThatKeepMore(plan.LocalTopic{Settings: ours}, theirs)
+	delete(longer, config.DeleteRetentionMs) // The shortest one says when a tombstone may be gone.
+	for name, value := range longer {
+		settings[name] = client.Setting{Value: value}
+	}
+	if _, isShorter := plan.SettingsThatKeepMore(plan.LocalTopic{Settings: theirs}, ours)[config.DeleteRetentionMs]; isShorter && theirs[config.DeleteRetentionMs] != "" {
+		settings[config.DeleteRetentionMs] = other[config.DeleteRetentionMs]
+	}
+	if plan.Compacts(ours) != plan.Compacts(theirs) {
+		delete(settings, config.CleanupPolicy)
+	}
+	return settings
+}
+
+func readSettingsAt(ctx context.Context, source *client.Client, broker int32, topics, names []string) (map[string]map[string]client.Setting, error) {
+	found := map[string]map[string]client.Setting{}
+	for some := range slices.Chunk(topics, chunk) {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, name := range some {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: names})
+		}
+		resp, err := client.SendToBroker[*kmsg.DescribeConfigsResponse](ctx, source, broker, req)
+		if err != nil {
+			return nil, fmt.Errorf("the source does not tell the settings of topics: %w", err)
+		}
+		for _, t := range resp.Resources {
+			if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+				found[t.ResourceName] = nil
+			} else if t.ErrorCode == 0 {
+				found[t.ResourceName] = map[string]client.Setting{}
+				for _, c := range t.Configs {
+					if c.Value != nil {
+						found[t.ResourceName][c.Name] = client.Setting{Value: *c.Value, IsOwn: c.Source == kmsg.ConfigSourceDynamicTopicConfig}
+					}
+				}
+			}
+		}
+	}
+	return found, nil
+}
+
+func valuesOf(settings map[string]client.Setting) map[string]string {
+	values := map[string]string{}
+	for name, s := range settings {
+		values[name] = s.Value
+	}
+	return values
+}

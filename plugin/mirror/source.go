@@ -1,0 +1,241 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+)
+
+// This file has the requests that read topics and their offsets. They work with Kafka 1.0 and later, and believe no index in an answer.
+
+const earliest, latest = client.Earliest, client.Latest
+
+// logEnd is like latest, but includes the records that the followers have not copied yet.
+const logEnd = math.MinInt64
+
+// debuggingReplica is the replica id that makes a leader tell its log end (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
+const debuggingReplica = -2
+
+// sourceMetadata is one answer of the source.
+type sourceMetadata struct {
+	cluster    string
+	brokers    []int32
+	topics     map[string]plan.SourceTopic
+	partitions map[string][]kmsg.MetadataResponseTopicPartition
+	// doubtsCoordinators says that the brokers of readAgain name different ones. A coordinator that lags lists no groups.
+	doubtsCoordinators bool
+}
+
+const groupsTopic = "__consumer_offsets"
+
+func leaderIDs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
+	ids := make([]int32, len(partitions))
+	for _, p := range partitions {
+		if p.Partition >= 0 && int(p.Partition) < len(ids) {
+			ids[p.Partition] = p.Leader
+		}
+	}
+	return ids
+}
+
+// lacksGroupCoordinator reports whether the list of groups may be short. It needs Describe on __consumer_offsets.
+func (m *sourceMetadata) lacksGroupCoordinator() bool {
+	return m.doubtsCoordinators || slices.Contains(leaderIDs(m.partitions[groupsTopic]), -1)
+}
+
+func (r *runner) readAnyCluster(ctx context.Context) (*sourceMetadata, error) {
+	if err := r.connect(); err != nil {
+		return nil, err
+	}
+	resp, err := r.source.ReadMetadata(ctx, client.AnyBroker, nil)
+	if err == nil && len(resp.Brokers) == 0 {
+		err = errors.New("it has no metadata yet")
+	}
+	if err != nil {
+		r.disconnect()
+		return nil, fmt.Errorf("the source %s does not answer: %w", r.name, err)
+	}
+	return newSourceMetadata(resp), nil
+}
+
+func newSourceMetadata(resp *kmsg.MetadataResponse) *sourceMetadata {
+	m := &sourceMetadata{topics: map[string]plan.SourceTopic{}, partitions: map[string][]kmsg.MetadataResponseTopicPartition{}}
+	if resp.ClusterID != nil {
+		m.cluster = *resp.ClusterID
+	}
+	for _, b := range resp.Brokers {
+		m.brokers = append(m.brokers, b.NodeID)
+	}
+	for _, t := range resp.Topics {
+		if t.Topic == nil {
+			continue
+		}
+		found := plan.SourceTopic{Partitions: int32(len(t.Partitions))}
+		if t.TopicID != [16]byte{} {
+			found.ID = base64.RawURLEncoding.EncodeToString(t.TopicID[:])
+		}
+		m.topics[*t.Topic], m.partitions[*t.Topic] = found, t.Partitions
+	}
+	return m
+}
+
+// witnesses is how many brokers of a source are asked for its topics. Each answer has all partitions.
+const witnesses = 3
+
+// readAgain returns newer metadata, with each topic and partition that one of several brokers knows. A single one may lag.
+// turn chooses the brokers, unless all are asked.
+func (m *sourceMetadata) readAgain(ctx context.Context, cl *client.Client, turn int, asksAll bool) (joined *sourceMetadata, _ error) {
+	asked := slices.Compact(slices.Sorted(slices.Values(m.brokers)))
+	if !asksAll {
+		asked = slices.Concat(asked, asked)[turn%len(asked):][:min(len(asked), witnesses)]
+	}
+	views, failures := client.AskBrokers(asked, func(id int32) (*sourceMetadata, error) {
+		resp, err := cl.ReadMetadata(ctx, id, nil)
+		if err != nil {
+			return nil, err
+		}
+		if view := newSourceMetadata(resp); view.cluster == m.cluster && len(view.brokers) > 0 {
+			return view, nil
+		}
+		return nil, errors.New("it has no metadata of this cluster")
+	})
+	for id, err := range failures {
+		if len(views) < 2 {
+			return nil, fmt.Errorf("the source's broker %d does not tell its topics: %w", id, err)
+		}
+	}
+	for _, view := range views {
+		joined = cmp.Or(joined, view)
+		if ours, theirs := joined.partitions[groupsTopic], view.partitions[groupsTopic]; !slices.Equal(leaderIDs(ours), leaderIDs(theirs)) {
+			joined.doubtsCoordinators = true
+		}
+		for name, t := range view.topics {
+			if known, has := joined.topics[name]; !has || t.Partitions > known.Partitions {
+				joined.topics[name], joined.partitions[name] = t, view.partitions[name]
+			}
+		}
+	}
+	return joined, nil
+}
+
+// forgetMarksOfNewLeaders is for the ends of a look whose offsets were read with the older metadata. The earlier leader may have lost
+// what those groups had written.
+func (m *sourceMetadata) forgetMarksOfNewLeaders(older *sourceMetadata, marks map[string][]int64) {
+	for name, ends := range marks {
+		now := leaderEpochs(m.partitions[name])
+		for i, was := range leaderEpochs(older.partitions[name]) {
+			if i < min(len(now), len(ends)) && 0 <= was && was < now[i] {
+				ends[i] = mirrorstate.Unknown
+			}
+		}
+	}
+}
+
+// leaderEpochs has mirrorstate.Unknown where the source does not tell.
+func leaderEpochs(partitions []kmsg.MetadataResponseTopicPartition) []int32 {
+	epochs := slices.Repeat([]int32{mirrorstate.Unknown}, len(partitions))
+	for _, p := range partitions {
+		if p.Partition >= 0 && int(p.Partition) < len(epochs) {
+			epochs[p.Partition] = p.LeaderEpoch
+		}
+	}
+	return epochs
+}
+
+// listOffsets returns an offset for each partition of the topics, or mirrorstate.Unknown. It asks the leaders that
+// the metadata names, and in their epochs.
+//
+// A leader that is cut off from its cluster still answers, with an old end. Its successor is one of the other replicas.
+// So an end counts only if each of those that the metadata calls alive answers, too, and knows no newer leader.
+func (m *sourceMetadata) listOffsets(ctx context.Context, cl *client.Client, topics []string, which int64) map[string][]int64 {
+	offsets, questions := map[string][]int64{}, map[int32][]offsetQuestion{}
+	leaders, unconfirmed := map[client.TopicPartition]int32{}, map[client.TopicPartition]int{}
+	for _, name := range topics {
+		offsets[name] = slices.Repeat([]int64{mirrorstate.Unknown}, len(m.partitions[name]))
+		for _, p := range m.partitions[name] {
+			at, asked := client.TopicPartition{Topic: name, Partition: p.Partition}, []int32{p.Leader}
+			if p.Leader < 0 || p.Partition < 0 || int(p.Partition) >= len(offsets[name]) {
+				continue
+			}
+			for _, id := range p.Replicas {
+				if which == latest && slices.Contains(m.brokers, id) && !slices.Contains(asked, id) {
+					asked = append(asked, id)
+				}
+			}
+			leaders[at], unconfirmed[at] = p.Leader, len(asked)-1
+			for _, id := range asked {
+				questions[id] = append(questions[id], offsetQuestion{at, p.LeaderEpoch})
+			}
+		}
+	}
+	found := map[client.TopicPartition]int64{}
+	for some := range slices.Chunk(slices.Collect(maps.Keys(questions)), 16) {
+		answers, _ := client.AskBrokers(some, func(id int32) (*kmsg.ListOffsetsResponse, error) {
+			return askOffsets(ctx, cl, id, questions[id], which)
+		})
+		for id, resp := range answers {
+			for _, t := range resp.Topics {
+				for _, p := range t.Partitions {
+					at := client.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+					switch leader, isAsked := leaders[at]; {
+					case !isAsked:
+					case id == leader && p.ErrorCode == 0 && p.Offset >= 0:
+						found[at] = p.Offset
+					// Before version 4 a request has no epoch, so only a refusal shows that the replica is not the leader.
+					case id != leader && p.ErrorCode != kerr.FencedLeaderEpoch.Code && (p.ErrorCode != 0 || resp.Version >= 4):
+						unconfirmed[at]--
+					}
+				}
+			}
+		}
+	}
+	for at, offset := range found {
+		if unconfirmed[at] == 0 {
+			offsets[at.Topic][at.Partition] = offset
+		}
+	}
+	return offsets
+}
+
+type offsetQuestion struct {
+	client.TopicPartition
+
+	leaderEpoch int32
+}
+
+// askOffsets sends one broker as many requests as it needs, and joins the answers. The questions of a topic must be neighbors.
+func askOffsets(ctx context.Context, cl *client.Client, broker int32, questions []offsetQuestion, which int64) (*kmsg.ListOffsetsResponse, error) {
+	replica, timestamp := int32(-1), which
+	if which == logEnd {
+		replica, timestamp = debuggingReplica, latest
+	}
+	joined := new(kmsg.ListOffsetsResponse)
+	for some := range chunkBySize(questions, func(q offsetQuestion) int { return len(q.Topic) + 24 }) {
+		req := &kmsg.ListOffsetsRequest{ReplicaID: replica, TimeoutMillis: int32(requestTimeout.Milliseconds())}
+		for _, q := range some {
+			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != q.Topic {
+				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: q.Topic})
+			}
+			t := &req.Topics[len(req.Topics)-1]
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: q.Partition, CurrentLeaderEpoch: q.leaderEpoch, Timestamp: timestamp})
+		}
+		resp, err := client.SendToBroker[*kmsg.ListOffsetsResponse](ctx, cl, broker, req)
+		if err != nil {
+			return nil, err
+		}
+		joined.Version, joined.Topics = resp.Version, append(joined.Topics, resp.Topics...)
+	}
+	return joined, nil
+}

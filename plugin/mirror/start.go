@@ -1,0 +1,434 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// start begins a mirror, or changes what it copies. Mirrors that the new choice leaves out stay mirrors.
+func (c *command) start(ctx context.Context) error {
+	chosen, err := mirrorstate.NewPattern(c.Choice.Topics)
+	groups, groupsErr := mirrorstate.NewPattern(c.Choice.Groups)
+	if err = errors.Join(err, groupsErr); err != nil {
+		return err
+	}
+	m, err := c.readAnyCluster(ctx)
+	if err != nil {
+		return err
+	}
+	w := c.world()
+	if err := c.checkCluster(w, m.cluster); err != nil {
+		return err
+	}
+	w.Source, w.Spec, w.Topics = m.topics, plan.Spec{Cluster: m.cluster, Choice: c.Choice, Paused: c.spec.Paused && !c.spec.Ended, LastRound: c.spec.LastRound}, nil
+	if w.Spec.IsRecopying = c.spec.IsRecopying; !c.Existing && !c.spec.Ended { // The promoted topics stay so.
+		w.Spec.Warnings = c.spec.Warnings
+	}
+	w.Echoes = nil
+	missing, existing := w.Unmirrored()
+	if err := c.refreshSettings(ctx, slices.Concat(missing, existing)); err != nil {
+		return err
+	}
+	if lost := slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !c.echoes[name] }); len(lost) > 0 {
+		c.note("the source's topics %s are mirrors of topics that this cluster no longer has, and are not copied; "+
+			"if this cluster has lost them, promote them there with --source-is-lost", units.Abridge(lost))
+	}
+	if missing, err = c.leaveOutEchoes(missing); err != nil {
+		c.note("%v", err)
+	}
+	was := c.world()
+	isOwn := func(name string) bool {
+		return c.echoes[name] || c.topics[name].IsPromoted() && c.topics[name].Promotion.Reverse == "" && !was.HasLostPromoted(name)
+	}
+	if c.Existing { // A restored source has another id. Without mirrors to go on with, the command can only mean the way back.
+		existing = slices.DeleteFunc(existing, func(name string) bool {
+			t := c.topics[name]
+			stays := len(w.Mirrors()) > 0 && t.IsPromoted() && (t.Promotion.Cluster != m.cluster || t.Promotion.HasOutlivedCluster)
+			if stays {
+				c.note("WARNING: %s still takes producers, because it was promoted before the source got another id; to copy it again, save its records, "+
+					"delete it here, and repeat this command", name)
+			}
+			return stays
+		})
+		handedOver := c.world().HandedOver(w.Mirrors())
+		existing = append(existing, slices.DeleteFunc(w.Mirrors(), func(name string) bool {
+			return w.Local[name].Link.Cluster == m.cluster && !slices.Contains(handedOver, name) || !chosen.MatchesTopic(name) || w.Source[name].Partitions == 0
+		})...)
+	} else if taken := slices.DeleteFunc(existing, isOwn); len(taken) > 0 {
+		w.Spec.Taken = strings.Join(taken, " ")
+		c.note("%s", describeTaken(taken))
+	}
+	if !c.Existing {
+		existing = nil
+	} else if own := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
+		return !chosen.MatchesTopic(name) || w.Local[name].Link.IsSet() || w.Source[name].Partitions > 0
+	}); len(own) > 0 {
+		c.note("the source does not have %s; if they were deleted there, delete them here, too", units.Abridge(own))
+	}
+	if len(missing)+len(existing)+len(w.Mirrors()) == 0 {
+		c.note("the source shows no topic to copy; the login there needs Describe and Read on its topics")
+	}
+	links, err := c.planAdoption(ctx, w, existing)
+	if existing = slices.Sorted(maps.Keys(links)); err == nil {
+		err = c.checkOlderRecords(ctx, w, m, existing)
+	}
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(c.describeNewTopics(ctx, w, m, missing), c.describeGroupsAndACLs(ctx, w, groups, slices.Concat(missing, existing))); err != nil {
+		return err
+	}
+	unreplaced, err := c.findUnreplaced(ctx, links)
+	if err != nil {
+		return err
+	}
+	c.describeOwnOffsets(ctx, w, groups, links)
+	c.describeDiscarded(ctx, missing, existing)
+	c.describeOtherName(w)
+	c.describeLeftOutTopics(w, chosen)
+	if !c.isStarted || w.Spec.Choice != c.spec.Choice || w.Spec.Cluster != c.spec.Cluster || c.spec.Ended {
+		c.change("start", "mirror", c.name, "of the cluster %s, with the topics %q and the groups %q", m.cluster, c.Choice.Topics, c.Choice.Groups)
+	}
+	if w.Spec.Paused {
+		c.note("the mirror is paused; it makes new topics after moldau mirror resume")
+	}
+	if err := errors.Join(c.createUnlessPaused(ctx, w, missing, true), c.setLinks(ctx, w, links, true)); err != nil || !c.Apply {
+		return err
+	}
+	if err := c.storeUnreplaced(w, unreplaced); err != nil {
+		return err
+	}
+	return c.begin(ctx, w, missing, links)
+}
+
+// describeLeftOutTopics names the topics that the operator may expect to be copied.
+func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern) {
+	if _, has := w.Source[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
+		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
+	}
+	if reserved := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Source)), func(name string) bool {
+		isOfBrokers := client.IsCoordinatorTopic(name) || config.IsJournalTopic(name) || name == config.ApacheTieringTopic
+		return isOfBrokers || !chosen.Matches(name) || chosen.MatchesTopic(name)
+	}); len(reserved) > 0 {
+		c.note("topics that begin with two underscores are never copied: %s", units.Abridge(reserved))
+	}
+}
+
+// findUnreplaced returns the partitions that cannot follow a restored source. Its cut may have the records that are missing
+// in their gaps, and lack those that had replaced them. The anchor agrees then.
+func (c *command) findUnreplaced(ctx context.Context, links map[string]config.MirrorLink) (found []mirrorstate.Partition, _ error) {
+	w := c.world()
+	relinked := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
+		return !links[name].IsSet() || links[name].Cluster == w.Local[name].Link.Cluster
+	})
+	if len(relinked) == 0 {
+		return nil, nil
+	}
+	var names []string
+	reports := c.askLeaders(ctx, false)
+	for _, name := range relinked {
+		for _, p := range w.Unreplaced(reports, name) {
+			at := client.TopicPartition{Topic: name, Partition: p.Index}
+			if p.Reason == mirrorstate.NoLeader {
+				return nil, fmt.Errorf("%v has gaps, and no leader here tells where it ends; run the command again when it has one", at)
+			}
+			found, names = append(found, p), append(names, at.String())
+		}
+	}
+	if len(names) > 0 {
+		c.note("WARNING: %s stop as stale until moldau mirror recopy, because the source may have lost records for which compaction had removed older values", units.Abridge(names))
+	}
+	return found, nil
+}
+
+// storeUnreplaced must come before the new links, under which the leaders forget their gaps and copy on.
+func (c *command) storeUnreplaced(w plan.World, partitions []mirrorstate.Partition) error {
+	var changed []string
+	for _, p := range partitions {
+		c.topicOf(w, p.Topic).LoseReplacements(p.Index)
+		changed = append(changed, p.Topic)
+	}
+	return c.storeTopics(changed)
+}
+
+func (c *command) checkCluster(w plan.World, cluster string) error {
+	switch {
+	case cluster == c.node.ClusterID():
+		return fmt.Errorf("the source %s has the id of this cluster; -b must name the cluster that gets the copies, and two clusters need two ids", c.name)
+	case strings.ContainsFunc(cluster, func(r rune) bool { return r <= ' ' || r > '~' }) || len(cluster) > 255:
+		return fmt.Errorf("the source has the id %.64q, which is not valid", cluster)
+	case !c.Existing && slices.ContainsFunc(w.Mirrors(), func(name string) bool { return w.Local[name].Link.Cluster != cluster }):
+		return fmt.Errorf("the source %s is now the cluster %s, and its mirrors come from %s; if it was restored from that cluster's backup, "+
+			"they need moldau mirror start %[1]s with --existing",
+			c.name, cluster, c.spec.Cluster)
+	}
+	return nil
+}
+
+// describeOtherName warns if this cluster mirrors the same one under another name. The rounds of a source see only its own mirrors.
+func (c *command) describeOtherName(w plan.World) {
+	for _, name := range slices.Sorted(maps.Keys(w.Local)) {
+		if link := w.Local[name].Link; link.IsSet() && link.Cluster == w.Spec.Cluster && link.Source != w.Name {
+			c.note("WARNING: the source %s is the same cluster, and has the mirror %s. The groups of one source do not wait for the topics of the other, "+
+				"so a disaster lets a group skip records if it writes to those; copy all topics of a group under one name", link.Source, name)
+			return
+		}
+	}
+}
+
+func (c *command) begin(ctx context.Context, w plan.World, missing []string, links map[string]config.MirrorLink) error {
+	if err := c.noteDiscarded(missing); err != nil {
+		return err
+	}
+	w.Spec.HasDiscarded = c.spec.HasDiscarded
+	// The groups have offsets for which no round has looked at these topics. During a pause they are only chosen.
+	if len(missing)+len(links) > 0 || w.Spec.Choice.Topics != c.spec.Choice.Topics {
+		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
+	}
+	if w.Spec.HasNewGroups = c.spec.HasNewGroups; w.Spec.Choice.Groups != c.spec.Choice.Groups { // The waiting rounds have not read them.
+		w.Spec.HasNewGroups, c.rounds = true, plan.Rounds{}
+	}
+	var outlived []string
+	for name, t := range c.topics {
+		if t.IsPromoted() && t.Promotion.Cluster != w.Spec.Cluster {
+			t.Promotion.HasOutlivedCluster, outlived = true, append(outlived, name)
+		}
+	}
+	if err := errors.Join(c.storeTopics(outlived), c.storeSpec(w.Spec)); err != nil {
+		return err
+	}
+	if err := c.noteMirrors(w); err != nil { // If the state was lost, the old links have no records yet.
+		return err
+	}
+	c.seen, c.slowAt = w.Source, time.Time{}
+	if err := c.setLinks(ctx, w, links, false); err != nil {
+		return err
+	}
+	for name, link := range links {
+		if w.IsMirror(name) && w.Local[name].Link.Cluster != link.Cluster {
+			c.relink(name, link)
+		} else {
+			c.topics[name] = plan.NewTopic(link)
+		}
+	}
+	for _, name := range missing { // They are no longer promoted.
+		delete(c.topics, name)
+	}
+	return errors.Join(c.storeGroups(), c.storeTopics(slices.AppendSeq(slices.Clone(missing), maps.Keys(links))), c.createUnlessPaused(ctx, w, missing, false))
+}
+
+func (c *command) createUnlessPaused(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
+	if w.Spec.Paused {
+		return nil
+	}
+	return c.createTopics(ctx, w, topics, validateOnly)
+}
+
+// planAdoption returns the links for topics that this cluster already has. Their leaders compare the records.
+func (c *command) planAdoption(ctx context.Context, w plan.World, topics []string) (map[string]config.MirrorLink, error) {
+	settings, err := readSettings(ctx, c.source, topics, plan.SettingsToRead)
+	if err != nil {
+		return nil, err
+	}
+	was := c.world()
+	links, handedOver := map[string]config.MirrorLink{}, was.HandedOver(topics)
+	var paused, own []string
+	hasMirrors := len(w.Mirrors()) > 0
+	for _, name := range topics {
+		if err := checkNotPromoted(was, name); err != nil {
+			return nil, err
+		}
+		here, isEcho := w.Local[name], c.isOwnID(config.ParseMirrorLink(settings[name][config.Mirror].Value).Cluster)
+		switch _, isTold := settings[name]; {
+		case !isTold:
+			return nil, fmt.Errorf("the source does not tell the settings of %s; run the command again when all its leaders answer", name)
+		case here.Link.IsSet() && !w.IsMirror(name):
+			return nil, fmt.Errorf("the topic %s is a mirror of the source %s; promote it first", name, here.Link.Source)
+		case isEcho && hasMirrors && !here.Link.IsSet(): // The two clusters mirror each other, and the command is for the other direction.
+			own = append(own, name)
+			continue
+		case isEcho:
+			return nil, fmt.Errorf("the source's topic %s is a mirror of this cluster, so nobody could write to either; promote it there first", name)
+		case here.Partitions > w.Source[name].Partitions:
+			return nil, fmt.Errorf("the topic %s has %d partitions here, and only %d at the source; add the others there with moldau topics alter, "+
+				"and run this command again", name, here.Partitions, w.Source[name].Partitions)
+		}
+		link := w.NewLink(name, time.Now())
+		link.Adopted, link.Paused = true, w.Spec.Paused
+		if here.Link.Restored || here.Link.Paused && !slices.Contains(handedOver, name) { // A restore or a person has paused it.
+			link.Paused, link.Restored, paused = true, here.Link.Restored, append(paused, name)
+		}
+		links[name] = link
+		c.change("convert", "topic", name, "to a read-only mirror; a partition whose records are not the source's stops as diverged, and keeps them; the others lose what the source deletes")
+	}
+	if len(own) > 0 {
+		c.note("%s still take producers here, because the source's topics are mirrors of them", units.Abridge(own))
+	}
+	if len(paused) > 0 {
+		c.note("%s stay paused until moldau mirror resume", units.Abridge(paused))
+	}
+	return links, nil
+}
+
+// describeOwnOffsets names the chosen groups that have committed here in topics which become mirrors. Such an offset is older
+// than the mirror, so it gives way. Those in a mirror whose source was restored stay.
+func (c *command) describeOwnOffsets(ctx context.Context, w plan.World, chosen mirrorstate.Pattern, links map[string]config.MirrorLink) {
+	wasOwn := func(name string) bool {
+		return w.Local[name].Link.Adopted || c.topics[name] != nil && c.topics[name].OwnSinceMs > 0
+	}
+	choosesMore := c.Choice.Groups != c.spec.Choice.Groups && len(w.Mirrors()) > 0
+	if c.Choice.Groups == "" || len(links) == 0 && !choosesMore && !slices.ContainsFunc(w.Mirrors(), wasOwn) {
+		return
+	}
+	local, share, err := c.readLocalGroups(ctx, chosen)
+	var own []string
+	for group, offsets := range local {
+		for p, o := range offsets {
+			link, isAdopted := links[p.Topic]
+			if was := w.Local[p.Topic].Link; isAdopted && !o.IsCopy && (!was.IsSet() || was.Cluster == link.Cluster) {
+				own = append(own, group)
+			} else if t := c.topics[p.Topic]; t != nil && w.IsMirror(p.Topic) && o.CommitMs > 0 && o.CommitMs <= cmp.Or(t.OwnSinceMs, t.SinceMs) && c.groups.ByName[group] == nil {
+				own = append(own, group) // An earlier command has made the mirror, and had not chosen the group.
+			} else if share[group] && w.IsMirror(p.Topic) && c.groups.ByName[group] == nil {
+				own = append(own, group) // Its start does not tell who has set it.
+			}
+		}
+	}
+	if len(own) > 0 {
+		c.note("the groups %s have offsets here that those of the source replace, also with lower ones; leave a group out of --groups if it works here",
+			units.Abridge(slices.Compact(slices.Sorted(slices.Values(own)))))
+	}
+	if err != nil {
+		c.note("the offsets of the source replace those that groups have here, and some of those groups cannot be read: %v", err)
+	}
+}
+
+func (c *command) describeNewTopics(ctx context.Context, w plan.World, m *sourceMetadata, topics []string) error {
+	settings, err := readSettings(ctx, c.source, topics, nil)
+	if err != nil || len(topics) == 0 {
+		return err
+	}
+	starts, ends, sizes := m.listOffsets(ctx, c.source, topics, earliest), m.listOffsets(ctx, c.source, topics, latest), c.readSizes(ctx, m, topics)
+	var unread, dropped []string
+	for _, name := range topics {
+		var offsets int64
+		for i, end := range ends[name] {
+			offsets += max(end-max(starts[name][i], 0), 0)
+		}
+		size := ""
+		if bytes, isKnown := sizes[name]; isKnown {
+			size = ", " + units.FormatBytes(bytes)
+		}
+		c.change("create", "topic", name, "%d partitions, %d offsets%s", w.Source[name].Partitions, offsets, size)
+		own, isAnswered := settings[name]
+		copied, refused := plan.CopiedSettings(valuesOf(own))
+		if dropped = append(dropped, refused...); isAnswered {
+			c.settings[name] = copied
+		}
+		if isAnswered && copied == nil {
+			unread = append(unread, name)
+		}
+		for setting, s := range own {
+			if s.IsOwn && (setting == config.RemoteStorageEnable || !slices.Contains(plan.SettingsToRead, setting)) {
+				dropped = append(dropped, setting+"="+s.Value)
+			}
+		}
+	}
+	if len(unread) > 0 {
+		c.note("%s", describeUnreadSettings(unread))
+	}
+	if len(dropped) > 0 {
+		c.note("these settings of the source's topics are not copied: %s", strings.Join(slices.Compact(slices.Sorted(slices.Values(dropped))), ", "))
+	}
+	if denied := c.unreadableTopics(ctx, topics); len(denied) > 0 {
+		c.note("the login at the source lacks Read on %s; they stay empty until it has that right", units.Abridge(denied))
+	}
+	return nil
+}
+
+// readSizes returns the bytes that the leaders have on disk. It is empty without Describe on the source's cluster.
+func (c *command) readSizes(ctx context.Context, m *sourceMetadata, topics []string) map[string]int64 {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var set kadm.TopicsSet
+	leaders, sizes := map[client.TopicPartition]int32{}, map[string]int64{}
+	for _, name := range topics {
+		for _, p := range m.partitions[name] {
+			set.Add(name, p.Partition)
+			leaders[client.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
+		}
+	}
+	dirs, _ := c.source.DescribeAllLogDirs(ctx, set) // Only the preview needs them.
+	dirs.Each(func(d kadm.DescribedLogDir) {
+		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			if leaders[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}] == p.Broker && !p.IsFuture {
+				sizes[p.Topic] += p.Size
+			}
+		})
+	})
+	return sizes
+}
+
+// unreadableTopics finds none before Kafka 2.3, which does not tell a client its rights.
+func (c *command) unreadableTopics(ctx context.Context, topics []string) (denied []string) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.IncludeTopicAuthorizedOperations = true
+	resp, err := client.SendToBroker[*kmsg.MetadataResponse](ctx, c.source, client.AnyBroker, req)
+	if err != nil {
+		return nil
+	}
+	for _, t := range resp.Topics {
+		if t.Topic != nil && t.AuthorizedOperations > 0 && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0 && slices.Contains(topics, *t.Topic) {
+			denied = append(denied, *t.Topic)
+		}
+	}
+	return denied
+}
+
+func (c *command) describeGroupsAndACLs(ctx context.Context, w plan.World, chosen mirrorstate.Pattern, newTopics []string) error {
+	var groups []string
+	if c.Choice.Groups == "" {
+		c.note("no offsets of groups are copied; add --groups '.*' if consumers are to move here")
+	} else {
+		states, _, err := listGroups(ctx, c.source, chosen)
+		if groups = slices.Sorted(maps.Keys(states)); err != nil {
+			return fmt.Errorf("the source does not list its groups: %w", err)
+		}
+		c.note("%d groups match; the login at the source sees only those on which it has Describe", len(groups))
+	}
+	if !c.Choice.ACLs {
+		return nil
+	}
+	w.Local = maps.Clone(w.Local)
+	for _, name := range newTopics {
+		w.Local[name] = plan.LocalTopic{Link: config.MirrorLink{Source: w.Name}}
+	}
+	acls, err := c.planACLs(ctx, w, groups)
+	var principals []string
+	for _, a := range acls.create {
+		c.change("create", "ACL", a.Principal, "%s", a.Right())
+		principals = append(principals, a.Principal)
+	}
+	if len(principals) > 0 {
+		c.note("passwords cannot be read from a source; these principals need a login here: %s", strings.Join(slices.Compact(slices.Sorted(slices.Values(principals))), ", "))
+	}
+	for _, a := range acls.left {
+		c.note("not copied as it is, because it covers more than the mirror's topics and groups: %s, %s", a.Principal, a.Right())
+	}
+	return err
+}

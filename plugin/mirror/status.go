@@ -1,0 +1,212 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+)
+
+// publish lets status see what the runner knows, without waiting for its turn.
+func (r *runner) publish() {
+	w := r.world()
+	s := &mirrorstate.Source{
+		Name: r.name, Cluster: r.spec.Cluster, Choice: r.spec.Choice, Paused: r.spec.Paused, Ended: r.spec.Ended, LastRound: r.spec.LastRound, HeldBy: r.heldBy,
+		IsRoundOutdated: r.spec.IsRoundOutdated(),
+		Groups:          len(r.groups.ByName), MovedGroups: r.groups.Moved(), Problems: slices.Sorted(maps.Values(r.problems)),
+	}
+	var unfinished, unread []string
+	for _, name := range slices.Sorted(maps.Keys(r.topics)) {
+		p := r.topics[name].Promotion
+		if p == nil {
+			continue
+		}
+		if w.IsMirror(name) || p.Reverse != "" && !p.IsFollowed {
+			unfinished = append(unfinished, name)
+		}
+		if !w.IsMirror(name) {
+			s.Promoted = append(s.Promoted, name)
+		}
+		for _, i := range p.Shortened {
+			s.Notes = append(s.Notes, fmt.Sprintf("%s-%d was promoted, and the source has lost records that were copied; if a producer has written there since, "+
+				"its records may have lower offsets than the status names", name, i))
+		}
+		for _, i := range p.Beyond {
+			from := int64(0)
+			if int(i) < len(p.Stable) {
+				from = max(p.Stable[i], 0)
+			}
+			text := fmt.Sprintf("%s-%d was promoted, and the source has records from offset %d on that are not here, or were aborted here; "+
+				"stop their producer, and read them there with: moldau consume %[1]s --partition %[2]d --offset %[3]d --read-committed", name, i, from)
+			if p.IsWatched(time.Now()) {
+				s.Problems = append(s.Problems, text)
+			} else {
+				s.Notes = append(s.Notes, text)
+			}
+		}
+	}
+	for _, name := range w.Mirrors() { // A request to make it has arrived after the last promotion.
+		if r.spec.Ended && !w.Local[name].Link.Adopted && !r.topics[name].IsPromoted() {
+			unfinished = append(unfinished, name)
+		}
+	}
+	if r.spec.Ended && len(r.leftBehind) > 0 && len(r.watchedTopics()) > 0 {
+		s.Problems = append(s.Problems, "the source has the topics "+units.Abridge(r.leftBehind)+", which were never copied; stop their producers, and read them there")
+	}
+	if r.unwatched != nil && len(r.watchedTopics()) > 0 {
+		s.Notes = append(s.Notes, fmt.Sprintf("this status cannot show whether a forgotten producer writes to the source: %v; "+
+			"if the source runs, for example after a restore, see whether its topics still grow", r.unwatched))
+	}
+	if own := w.OnlyAtOldSide(); len(own) > 0 {
+		s.Notes = append(s.Notes, "the sides have changed, but "+units.Abridge(own)+" still take producers here, and the source does not have them")
+	}
+	if len(unfinished) > 0 {
+		s.Problems = append(s.Problems, "the promotion of "+units.Abridge(unfinished)+" was interrupted; run the same command again")
+	}
+	if topics := w.HandedOver(w.Mirrors()); len(topics) > 0 {
+		s.Problems = append(s.Problems, describeHandedOver(topics))
+	}
+	if paused := w.PausedByRestore(); !r.spec.Paused && len(paused) > 0 {
+		s.Problems = append(s.Problems, fmt.Sprintf("a repair of the metadata or a restore has paused %s, so neither their records nor the offsets of groups are copied; "+
+			"go on with moldau mirror resume %s, or keep it so with moldau mirror pause %[2]s", units.Abridge(paused), r.name))
+	}
+	if _, taken := w.Unmirrored(); len(taken) > 0 {
+		s.Problems = append(s.Problems, describeTaken(taken))
+	}
+	for _, name := range w.Mirrors() {
+		if settings, isRead := r.settings[name]; isRead && settings == nil {
+			unread = append(unread, name)
+		}
+	}
+	if len(unread) > 0 {
+		s.Notes = append(s.Notes, describeUnreadSettings(unread))
+	}
+	if unverified := w.Unverified(w.Mirrors()); len(unverified) > 0 {
+		s.Notes = append(s.Notes, describeUnverified(r.name, unverified))
+	}
+	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
+		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
+	}
+	if strayed := r.doubts.Names(plan.Strayed, plan.AtSource); len(strayed) > 0 && len(w.Mirrors()) > 0 {
+		s.Notes = append(s.Notes, describeStrayed(strayed))
+	}
+	if disputed := r.groups.Disputed(nil); len(disputed) > 0 {
+		s.Notes = append(s.Notes, describeDisputed(disputed))
+	}
+	if tried := r.groups.Tried(); len(tried) > 0 {
+		s.Notes = append(s.Notes, describeTried(tried))
+	}
+	if text := r.describeBeyondEpoch(w.Mirrors(), plan.Here); text != "" {
+		s.Notes = append(s.Notes, text)
+	}
+	if orphans := r.doubts.Names(plan.Orphan, plan.AtSource); len(orphans) > 0 && len(w.Mirrors()) > 0 {
+		s.Notes = append(s.Notes, describeOrphans(orphans))
+	}
+	if len(r.behindCleaner) > 0 {
+		s.Notes = append(s.Notes, describeBehindCompaction(r.behindCleaner))
+	}
+	if behind := r.groups.Behind(nil, refusalsForProblem); len(behind) > 0 {
+		s.Problems = append(s.Problems, describeBehind(behind))
+	}
+	var marked plan.Round
+	if newest := r.rounds.Newest; newest != nil {
+		marked.Began, marked.Topics = newest.Began, maps.Clone(newest.Topics)
+	}
+	r.marked.Store(&marked)
+	r.summary.Store(s)
+}
+
+// refusalsForProblem lets a group that has just moved commit first.
+const refusalsForProblem = 3
+
+func describeBehind(groups []string) string {
+	return "these groups have members in this cluster, so they cannot get their newer offsets of the source: " + units.Abridge(groups) + "; stop those members for one round"
+}
+
+func describeStrayed(groups []string) string {
+	return "these groups have gone on at the source in topics that are no mirrors of it: " + units.Abridge(groups) +
+		"; such offsets are not copied, so set them with moldau groups reset-offsets before the groups move here"
+}
+
+func describeHandedOver(topics []string) string {
+	return "a change of sides has not ended, and this cluster may have the only copy of some records of " + units.Abridge(topics) +
+		"; run that promotion again. If the other side was promoted with --source-is-lost, follow it with moldau mirror start --existing"
+}
+
+func describeDisputed(groups []string) string {
+	return "these groups have offsets of their own here, which do not continue those of the source: " + units.Abridge(groups) +
+		"; delete them here to get the source's offsets, or let them work on here, which does not help if a new copy has replaced records that were written here"
+}
+
+func describeUnverified(source string, topics []string) string {
+	return fmt.Sprintf("only a comparison can show that %s lack no tombstone or record, for example after compaction at the source, a change of sides or a restore; "+
+		"when LAG is near 0, run: moldau mirror verify %s; if that finds differences, save the records that the source lacks, and use moldau mirror recopy", units.Abridge(topics), source)
+}
+
+func describeShareGroups(groups map[string]bool) string {
+	return "only the start offsets of share groups are copied: " + units.Abridge(slices.Sorted(maps.Keys(groups))) +
+		"; they may get records again, and need their settings here, such as share.isolation.level"
+}
+
+func describeBehindCompaction(groups []string) string {
+	return "these groups lag in records that are compacted here, and may miss the tombstones of values, or other records, that they have read at the source: " + units.Abridge(groups) +
+		"; let them catch up there before they move, or let them build their state again here"
+}
+
+func describeOrphans(groups []string) string {
+	return "these groups keep old offsets that the source lacks, or that --groups leaves out: " + units.Abridge(groups) + "; if they must start anew, delete them here, too"
+}
+
+// Coordinated implements broker.Mirrors.
+func (s *service) Coordinated() (sources []mirrorstate.Source) {
+	if t := s.term.Load(); t != nil {
+		for _, r := range t.runners {
+			sources = append(sources, *r.summary.Load())
+		}
+	}
+	return sources
+}
+
+func describeTaken(topics []string) string {
+	return "not mirrored, because this cluster has other topics of these names: " + units.Abridge(topics) +
+		"; delete them, leave them out of --topics, or start the mirror with --existing. If the source's are copies of these, leave them out, or give the login there DescribeConfigs"
+}
+
+func describeUnreadSettings(topics []string) string {
+	return "the login at the source lacks DescribeConfigs on " + units.Abridge(topics) +
+		", or only some of their leaders compact; they keep all records here, so set their retention and cleanup.policy after the promotion"
+}
+
+// status may be called without the runner's turn.
+func (r *runner) status(ctx context.Context, timestamps bool) mirrorstate.Source {
+	s, w := *r.summary.Load(), plan.World{Name: r.name, Local: r.localTopics()}
+	s.Partitions = []mirrorstate.Partition{}
+	if len(w.Mirrors()) == 0 {
+		return s
+	}
+	if s.Cluster == "" {
+		s.Problems = append(slices.Clone(s.Problems), "the cluster has mirrors of this source, but does not know what else to copy; run moldau mirror start")
+	}
+	var stalled []string
+	reports := r.askLeaders(ctx, timestamps)
+	for _, name := range w.Mirrors() {
+		for i := range w.Local[name].Partitions {
+			p := reports.Of(name, i, w.Local[name].Link.SinceMs)
+			r.marked.Load().CorrectLag(time.Now(), 3*r.interval, &p)
+			s.Partitions = append(s.Partitions, p)
+			if p.Reason == "" && p.Lag() == 0 && p.Stable < min(p.Committed, r.marked.Load().Start(name, i)) {
+				stalled = append(stalled, fmt.Sprintf("%s-%d", name, i))
+			}
+		}
+	}
+	if len(stalled) > 0 {
+		s.Notes = append(slices.Clone(s.Notes), "read_committed readers of "+units.Abridge(stalled)+" wait at an open transaction whose first records the source has deleted; "+
+			"if that outlasts the transaction's timeout, the source may have forgotten it, so use moldau mirror recopy")
+	}
+	return s
+}

@@ -1,0 +1,232 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/plugin/internal/journal"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+var errTermEnded = errors.New("this broker is no longer the coordinator of mirrors")
+
+// A term is the work of a coordinator in one leader epoch of its topic. It reads the state once, and is then its only
+// writer. It ends if a write fails, so that the next term reads what was stored.
+type term struct {
+	*service
+
+	life     context.Context
+	end      context.CancelCauseFunc
+	at       broker.MirrorCoordinator
+	local    *client.Client
+	records  *records
+	follower *journal.Follower[map[string][]byte]
+	writer   *journal.Writer[map[string][]byte]
+	runners  map[string]*runner // Not changed after newTerm.
+	running  sync.WaitGroup
+	jobs     verifyJobs
+}
+
+func (s *service) newTerm(ctx context.Context, at broker.MirrorCoordinator) (t *term, err error) {
+	t = &term{service: s, at: at, records: &records{byKey: map[string][]byte{}}, runners: map[string]*runner{}}
+	if t.local, err = s.connectToOwnCluster(); err != nil {
+		return nil, err
+	}
+	t.life, t.end = context.WithCancelCause(ctx)
+	topic := &journal.Topic{Name: config.MirrorsTopic, Node: broker.NodeAccess{
+		Logger: s.node.Logger, Replicas: s.node.Replicas, FewerReplicas: s.node.FewerReplicas, Request: t.request,
+	}}
+	t.follower = journal.NewFollower(t.life, topic, t.records)
+	t.writer = journal.NewWriter(t.follower, journal.WriterOptions{})
+	for _, source := range s.sources {
+		t.runners[source.Name] = newRunner(t, source.Name)
+	}
+	return t, nil
+}
+
+// request sends a request once to a broker of this cluster. This broker is the one for broker.AnyBroker, so a change
+// that it has answered is in its metadata.
+func (t *term) request(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
+	if to == broker.AnyBroker {
+		to = t.node.ID
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return t.local.Raw.Broker(int(to)).Request(ctx, req)
+}
+
+func (t *term) close() {
+	t.end(errTermEnded)
+	t.jobs.close()
+	t.running.Wait()
+	for _, r := range t.runners {
+		r.turn <- struct{}{} // A command may still run.
+		r.disconnect()
+	}
+	t.follower.Wait()
+	t.local.Close()
+}
+
+// coordinate returns when the term has ended, with the reason.
+func (s *service) coordinate(ctx context.Context, at broker.MirrorCoordinator) error {
+	t, err := s.newTerm(ctx, at)
+	if err != nil {
+		return err
+	}
+	defer t.close()
+	if err := t.load(); err != nil {
+		return err
+	}
+	s.term.Store(t)
+	defer s.term.Store(nil)
+	for _, r := range t.runners {
+		t.running.Go(r.run)
+	}
+	for retry.Sleep(t.life, leadershipInterval) == nil {
+		if s.node.Coordinator() != at {
+			return errTermEnded
+		}
+	}
+	return context.Cause(t.life)
+}
+
+// records is the journal.Machine. The key of a record is KIND/SOURCE/NAME, and its value is JSON.
+type records struct {
+	byKey    map[string][]byte
+	isLoaded atomic.Bool
+}
+
+func (r *records) Apply(_, _ int64, record *batch.Record) {
+	switch {
+	case r.isLoaded.Load():
+		r.byKey = nil
+	case record.Value == nil:
+		delete(r.byKey, string(record.Key))
+	default:
+		r.byKey[string(record.Key)] = slices.Clone(record.Value)
+	}
+}
+
+func (r *records) Notice(e journal.Event) {
+	if e.Kind == journal.Deleted || e.Kind == journal.Diverged || e.Kind == journal.Absent {
+		clear(r.byKey)
+	}
+}
+
+func (r *records) Publish() map[string][]byte {
+	if r.isLoaded.Load() {
+		return nil
+	}
+	return maps.Clone(r.byKey)
+}
+
+func (t *term) load() error {
+	ctx, cancel := context.WithTimeout(t.life, mirrorstate.MaxCommandTime)
+	defer cancel()
+	v, err := t.follower.CatchUp(ctx)
+	if err != nil {
+		return err
+	}
+	if !t.isOwn(v.Partition) {
+		return errTermEnded
+	}
+	t.records.isLoaded.Store(true)
+	for key, value := range v.State {
+		kind, rest, _ := strings.Cut(key, "/")
+		source, name, _ := strings.Cut(rest, "/")
+		if r := t.runners[source]; r != nil {
+			if err := r.load(kind, name, value); err != nil {
+				return fmt.Errorf("the record %q cannot be read: %w", key, err)
+			}
+		}
+	}
+	for _, r := range t.runners {
+		r.publish()
+	}
+	return nil
+}
+
+func (t *term) isOwn(p journal.Partition) bool {
+	return p.Exists && p.TopicID == t.at.TopicID && p.Epoch == t.at.Epoch
+}
+
+// maxStoreBytes is far below the topic's max.message.bytes.
+const maxStoreBytes = 1 << 20
+
+// store writes values by their keys, not all at once. A nil value deletes its key. It does not end with the caller's
+// context, because an unclear outcome ends the term.
+func (t *term) store(values map[string]any) error {
+	var all []journal.Record
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		r := journal.Record{Key: []byte(key)}
+		if values[key] != nil {
+			r.Value, _ = json.Marshal(values[key]) // The types of package plan cannot fail.
+		}
+		all = append(all, r)
+	}
+	for len(all) > 0 {
+		n, size := 0, 0
+		for ; n < len(all) && size < maxStoreBytes; n++ {
+			size += len(all[n].Key) + len(all[n].Value)
+		}
+		ctx, cancel := context.WithTimeout(t.life, requestTimeout)
+		err := t.writer.Write(ctx, func(v *journal.View[map[string][]byte]) ([]journal.Record, error) {
+			if !t.isOwn(v.Partition) {
+				return nil, errTermEnded
+			}
+			return all[:n], nil
+		})
+		if cancel(); err != nil {
+			t.end(err)
+			return fmt.Errorf("%w: %w", errTermEnded, err)
+		}
+		all = all[n:]
+	}
+	return nil
+}
+
+// createTopic makes the topic of the state. Its leader then becomes the coordinator.
+func (t *term) createTopic(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return t.writer.Write(ctx, func(*journal.View[map[string][]byte]) ([]journal.Record, error) { return nil, nil })
+}
+
+// serve carries out a command. It ends with the term.
+func (t *term) serve(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(t.life, cancel)()
+	var err error
+	switch c.Action {
+	case mirrorstate.Status:
+		for _, source := range t.sources {
+			if source.Name == cmp.Or(c.Source, source.Name) {
+				reply.Sources = append(reply.Sources, t.runners[source.Name].status(ctx, false))
+			}
+		}
+	case mirrorstate.Verify:
+		err = t.runners[c.Source].verify(ctx, c, reply)
+	default:
+		err = t.runners[c.Source].serve(ctx, c, reply)
+	}
+	if err != nil && t.life.Err() != nil {
+		return errTermEnded
+	}
+	return err
+}

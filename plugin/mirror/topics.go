@@ -1,0 +1,360 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/lineage"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// maxRecords is half of what the controller writes for one request.
+	maxRecords = 5000
+	// recordsPerTopic covers a topic and its settings.
+	recordsPerTopic = 20
+	changeTimeoutMs = 8000
+)
+
+// syncTopics makes and grows mirrors. With allSettings it also reads the settings of the existing ones again.
+func (r *runner) syncTopics(ctx context.Context, allSettings bool) error {
+	w := r.world()
+	if err := r.noteMirrors(w); err != nil { // Before a deleted one is made again.
+		return err
+	}
+	w.Echoes = nil // The source may have promoted one.
+	missing, taken := w.Unmirrored()
+	read := slices.DeleteFunc(w.Mirrors(), func(name string) bool {
+		_, isKnown := r.settings[name]
+		return isKnown && !allSettings || !isAtSource(w, name)
+	})
+	if err := r.refreshSettings(ctx, slices.Concat(missing, taken, read)); err != nil {
+		return err
+	}
+	if spec := r.spec; spec.Taken != r.world().NoteTaken() {
+		spec.Taken = r.world().NoteTaken()
+		if err := r.storeSpec(spec); err != nil {
+			return err
+		}
+	}
+	var silence error
+	if untold := slices.DeleteFunc(slices.Clone(read), func(name string) bool { _, isTold := r.settings[name]; return isTold }); len(untold) > 0 {
+		silence = fmt.Errorf("the source does not tell the settings of %s; a leader there may be down", units.Abridge(untold))
+	}
+	if r.spec.Paused {
+		missing = nil
+	}
+	missing, doubt := r.leaveOutEchoes(missing)
+	if err := r.noteDiscarded(missing); err != nil {
+		return err
+	}
+	return errors.Join(r.copySettings(ctx, w, read), doubt, r.createTopics(ctx, w, missing, false), r.growTopics(ctx, w), silence)
+}
+
+// isAtSource reports whether the source still shows the topic that a mirror has copied.
+func isAtSource(w plan.World, name string) bool {
+	there, exists := w.Source[name]
+	return exists && w.Local[name].Follows(w.Spec.Cluster, there)
+}
+
+// copySettings is for mirrors whose settings have just been read at the source.
+func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string) error {
+	var limits []mirrorstate.CleanLimit
+	var changed []string
+	changes, lowest := map[string]map[string]*string{}, r.groups.Needs()
+	for _, name := range topics {
+		limits = append(limits, r.rounds.CleanLimits(time.Now(), r.interval, w, name, r.settings[name], lowest)...)
+		addChanges(changes, name, w.DueSettings(name, r.wantedSettings(name)))
+		endsHere := changes[name][config.CleanupPolicy] != nil && plan.Compacts(w.Local[name].Settings) && !plan.Compacts(r.settings[name])
+		if settings, isTold := r.settings[name]; isTold && r.topicOf(w, name).NoteCompaction(time.Now(), settings, endsHere) {
+			changed = append(changed, name)
+		}
+	}
+	if err := r.storeTopics(changed); err != nil {
+		return err
+	}
+	asks := map[int32][]mirrorstate.Ask{}
+	for some := range chunkBySize(limits, func(l mirrorstate.CleanLimit) int { return len(l.Topic) + 150 }) {
+		for _, id := range r.node.Brokers() {
+			asks[id] = append(asks[id], mirrorstate.Ask{Source: r.name, CleanLimits: some, HintsOnly: true})
+		}
+	}
+	_ = r.tellBrokers(ctx, asks) // A broker that misses them compacts later.
+	err := r.alterTopics(ctx, w, changes, false)
+	if _, isRefusal := errors.AsType[*kerr.Error](err); isRefusal { // The controller takes all changes of a topic, or none.
+		local, fewer := r.localTopics(), map[string]map[string]*string{}
+		for name := range changes {
+			addChanges(fewer, name, plan.SettingsThatKeepMore(local[name], r.wantedSettings(name)))
+		}
+		_ = r.alterTopics(ctx, w, fewer, false) // The status has the first error.
+	}
+	local := r.localTopics()
+	changed = nil
+	for _, name := range topics {
+		if t, lacks := r.topicOf(w, name), r.settings[name] == nil || len(plan.ChangedSettings(local[name], r.settings[name])) > 0; r.wantedSettings(name) != nil && t.LacksSettings != lacks {
+			t.LacksSettings, changed = lacks, append(changed, name)
+		}
+		if t := r.topicOf(w, name); r.settings[name] != nil && t.IsChained != r.chained[name] {
+			t.IsChained, changed = r.chained[name], append(changed, name)
+		}
+		if err != nil && changes[name] != nil { // The next look tries again, so the problem stays in the status.
+			delete(r.settings, name)
+		}
+	}
+	return errors.Join(err, r.storeTopics(changed))
+}
+
+// wantedSettings returns nil if the source has not answered for a topic.
+func (r *runner) wantedSettings(name string) map[string]string {
+	copied, isRead := r.settings[name]
+	if isRead && copied == nil { // Earlier settings may delete what the source keeps by now.
+		return plan.SafeSettings(name)
+	}
+	return copied
+}
+
+func addChanges(changes map[string]map[string]*string, topic string, settings map[string]string) {
+	for setting, value := range settings {
+		if changes[topic] == nil {
+			changes[topic] = map[string]*string{}
+		}
+		changes[topic][setting] = &value
+	}
+}
+
+// leaveOutEchoes needs the settings of the topics. The error names one that may be an echo.
+func (r *runner) leaveOutEchoes(topics []string) (_ []string, doubt error) {
+	topics = slices.DeleteFunc(topics, func(name string) bool {
+		if t := r.topics[name]; t.IsPromoted() && t.Promotion.Reverse != "" && r.settings[name] == nil {
+			doubt = fmt.Errorf("the source's topic %s may be a mirror of one that was deleted here; delete it there, or give the login DescribeConfigs on it", name)
+			return true
+		}
+		if r.unclearEchoes[name] {
+			doubt = fmt.Errorf("the source's topic %s is a mirror of this cluster, which lacks it; after a restore or a failed change of sides it may be the only copy; "+
+				"to get it back, promote it there with --source-is-lost; if it was deleted here, delete it there, too", name)
+		}
+		return r.echoes[name] || r.unclearEchoes[name]
+	})
+	return topics, doubt
+}
+
+// refreshSettings forgets the settings of a topic if the source has another error than a missing right.
+func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
+	found, err := readSettings(ctx, r.source, topics, plan.SettingsToRead)
+	if err != nil || len(topics) == 0 {
+		for _, name := range topics { // A promotion must not take them for the newest.
+			delete(r.settings, name)
+		}
+		return err
+	}
+	local := r.localTopics()
+	for _, name := range topics {
+		if _, isTold := found[name]; !isTold { // What is known of its link stays.
+			delete(r.settings, name)
+			continue
+		}
+		link := config.ParseMirrorLink(found[name][config.Mirror].Value)
+		isOurs := r.isOwnID(link.Cluster)
+		mayBeHandedOver := link.Adopted && link.Paused && !r.topics[name].IsPromoted() // The source then has the original.
+		delete(r.echoes, name)
+		delete(r.unclearEchoes, name)
+		delete(r.chained, name)
+		switch _, isHere := local[name]; {
+		case !isOurs && link.IsSet():
+			r.chained[name] = true
+		case !isOurs:
+		case !isHere && (mayBeHandedOver || link.Cluster != r.node.ClusterID()):
+			r.unclearEchoes[name] = true
+		case !mayBeHandedOver:
+			r.echoes[name] = true
+		}
+		// A restore here has undone a promotion, so each side is a mirror of the other. The source may lack later records.
+		if isOurs && link.Cluster != r.node.ClusterID() && local[name].Link.Source == r.name {
+			r.chained[name] = true
+		}
+		r.settings[name], _ = plan.CopiedSettings(valuesOf(found[name]))
+	}
+	return nil
+}
+
+// isOwnID reports whether this cluster has an id, or had it before a restore. A cut lacks the ids of the generations
+// that came after it, so each earlier generation counts. A drill is another cluster.
+func (r *runner) isOwnID(cluster string) bool {
+	return cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, cluster) ||
+		lineage.Succeeds(r.node.ClusterID(), cluster) && !lineage.Of(cluster).Drill
+}
+
+// topicErrors sums up the errors of many topics. It is nil if there are none.
+type topicErrors struct {
+	first error
+	count int
+}
+
+func (e *topicErrors) add(topic string, code int16, message *string) {
+	if err := client.ErrorFromCode(code, message); err != nil {
+		e.first, e.count = cmp.Or(e.first, fmt.Errorf("topic %s: %w", topic, err)), e.count+1
+	}
+}
+
+func (e *topicErrors) err() error {
+	if e.count > 1 {
+		return fmt.Errorf("%w (and %d more topics)", e.first, e.count-1)
+	}
+	return e.first
+}
+
+// createTopics makes the mirrors whose settings have been read, and replaces those that w has. It returns when this
+// broker's metadata has them.
+func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string, validateOnly bool) error {
+	var errs topicErrors
+	var made []string
+	links := map[string]config.MirrorLink{}
+	for len(topics) > 0 && ctx.Err() == nil {
+		req := &kmsg.CreateTopicsRequest{TimeoutMillis: changeTimeoutMs, ValidateOnly: validateOnly}
+		for records := 0; len(topics) > 0 && (records == 0 || records+recordsPerTopic+int(w.Source[topics[0]].Partitions) <= maxRecords); topics = topics[1:] {
+			name := topics[0]
+			copied := r.wantedSettings(name)
+			if copied == nil || w.Source[name].Partitions == 0 { // The source is still making it.
+				continue
+			}
+			// The controller takes only so many partitions at a time. The next look adds the others.
+			t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: min(w.Source[name].Partitions, maxRecords), ReplicationFactor: -1}
+			replaced := ""
+			if w.IsMirror(name) {
+				t.ReplicationFactor = w.Local[name].Replicas // Its min.insync.replicas stays, too.
+				replaced = w.Local[name].Settings[config.Mirror]
+			}
+			mirrorstate.IfLink.Put(&t.UnknownTags, replaced)
+			settings := map[string]string{}
+			maps.Copy(settings, w.Local[name].Settings) // A recopy keeps those of the operator, such as tiering.
+			maps.Copy(settings, copied)
+			links[name] = w.NewLink(name, time.Now())
+			settings[config.Mirror] = links[name].String()
+			for _, setting := range slices.Sorted(maps.Keys(settings)) {
+				t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: setting, Value: new(settings[setting])})
+			}
+			req.Topics, records = append(req.Topics, t), records+recordsPerTopic+int(t.NumPartitions)
+		}
+		if len(req.Topics) == 0 {
+			break
+		}
+		// A command that ends the look must not cut this short. Without the answer, nothing would show that a mirror began empty.
+		resp, err := r.request(r.life, broker.AnyBroker, req)
+		if err != nil {
+			return fmt.Errorf("mirrors cannot be made: %w", err)
+		}
+		for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
+			if t.ErrorCode == 0 && !validateOnly {
+				made = append(made, t.Topic)
+				r.log.Info("a mirror was made", slog.String("topic", t.Topic))
+			}
+			if t.ErrorCode != kerr.TopicAlreadyExists.Code { // The next look sees whether it is a mirror.
+				errs.add(t.Topic, t.ErrorCode, t.ErrorMessage)
+			}
+		}
+	}
+	if len(made) == 0 {
+		return errors.Join(errs.err(), ctx.Err())
+	}
+	err := await(r.life, requestTimeout, func() error {
+		local := r.localTopics()
+		if i := slices.IndexFunc(made, func(name string) bool { return local[name].Link != links[name] }); i >= 0 {
+			return fmt.Errorf("the new topic %s has not reached broker %d", made[i], r.node.ID)
+		}
+		return nil
+	})
+	if err != nil {
+		return errors.Join(errs.err(), err)
+	}
+	local := r.localTopics()
+	for _, name := range made {
+		r.topics[name] = plan.NewTopic(links[name])
+		r.topics[name].TrustEmpty(0, local[name].Partitions)
+	}
+	return errors.Join(errs.err(), r.storeTopics(made), ctx.Err())
+}
+
+func (r *runner) growTopics(ctx context.Context, w plan.World) error {
+	var errs topicErrors
+	for _, name := range w.Grown() {
+		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: min(w.Source[name].Partitions, w.Local[name].Partitions+maxRecords)}
+		mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+		if r.topicOf(w, name).TrustEmpty(w.Local[name].Partitions, t.Count) { // First, because the answer may get lost.
+			if err := r.storeTopics([]string{name}); err != nil {
+				return err
+			}
+		}
+		resp, err := r.request(ctx, broker.AnyBroker, &kmsg.CreatePartitionsRequest{TimeoutMillis: changeTimeoutMs, Topics: []kmsg.CreatePartitionsRequestTopic{t}})
+		if err != nil {
+			return fmt.Errorf("partitions cannot be added: %w", err)
+		}
+		for _, t := range resp.(*kmsg.CreatePartitionsResponse).Topics {
+			errs.add(t.Topic, t.ErrorCode, t.ErrorMessage)
+		}
+	}
+	return errs.err()
+}
+
+// alterTopics changes the settings of topics whose links are still as in w. A nil value deletes a setting.
+func (r *runner) alterTopics(ctx context.Context, w plan.World, changes map[string]map[string]*string, validateOnly bool) error {
+	var errs topicErrors
+	for some := range slices.Chunk(slices.Sorted(maps.Keys(changes)), maxRecords/recordsPerTopic) {
+		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly}
+		for _, name := range some {
+			t := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}
+			mirrorstate.IfLink.Put(&t.UnknownTags, w.Local[name].Settings[config.Mirror])
+			for setting, value := range changes[name] {
+				change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: setting, Value: value}
+				if value == nil {
+					change.Op = kmsg.IncrementalAlterConfigOpDelete
+				}
+				t.Configs = append(t.Configs, change)
+			}
+			req.Resources = append(req.Resources, t)
+		}
+		resp, err := r.request(ctx, broker.AnyBroker, req)
+		if err != nil {
+			return fmt.Errorf("the settings of topics cannot be changed: %w", err)
+		}
+		for _, t := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+			errs.add(t.ResourceName, t.ErrorCode, t.ErrorMessage)
+		}
+	}
+	return errs.err()
+}
+
+// setLinks gives topics other links, or none. It returns when this broker's metadata has them.
+func (r *runner) setLinks(ctx context.Context, w plan.World, links map[string]config.MirrorLink, validateOnly bool) error {
+	changes := map[string]map[string]*string{}
+	for name, link := range links {
+		if changes[name] = map[string]*string{config.Mirror: nil}; link.IsSet() {
+			changes[name][config.Mirror] = new(link.String())
+		}
+	}
+	if err := r.alterTopics(ctx, w, changes, validateOnly); err != nil || validateOnly {
+		return err
+	}
+	return await(ctx, requestTimeout, func() error {
+		local := r.localTopics()
+		for name, link := range links {
+			if local[name].Link != link {
+				return fmt.Errorf("the change of the topic %s has not reached broker %d", name, r.node.ID)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,231 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/compare"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
+)
+
+const (
+	// A job ends if its client has not asked for it for this long.
+	jobPatience  = 30 * time.Second
+	progressTime = time.Second
+	maxJobs      = 4
+)
+
+// verifyJobs has the running comparisons. They run in the coordinator, because only the brokers have the source's login.
+type verifyJobs struct {
+	running sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+
+		byName   map[string]*verifyJob
+		isClosed bool
+	}
+}
+
+type verifyJob struct {
+	done     chan struct{}
+	patience *time.Timer
+	err      error // Valid after done is closed.
+
+	mu struct {
+		sync.Mutex
+
+		progress mirrorstate.Progress
+	}
+}
+
+// close waits for the jobs. The term must have ended.
+func (j *verifyJobs) close() {
+	j.mu.Lock()
+	j.mu.isClosed = true
+	for _, job := range j.mu.byName {
+		job.patience.Stop()
+	}
+	j.mu.Unlock()
+	j.running.Wait()
+}
+
+// find returns the job of a name, which it starts if there is none.
+func (j *verifyJobs) find(life context.Context, name string, work func(context.Context, *verifyJob) error) (*verifyJob, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	switch job := j.mu.byName[name]; {
+	case j.mu.isClosed:
+		return nil, errTermEnded
+	case job != nil:
+		job.patience.Reset(jobPatience)
+		return job, nil
+	case len(j.mu.byName) >= maxJobs:
+		return nil, errors.New("too many comparisons are running")
+	case j.mu.byName == nil:
+		j.mu.byName = map[string]*verifyJob{}
+	}
+	ctx, cancel := context.WithCancel(life)
+	job := &verifyJob{done: make(chan struct{}), patience: time.AfterFunc(jobPatience, func() { cancel(); j.forget(name) })}
+	j.mu.byName[name] = job
+	j.running.Go(func() {
+		defer close(job.done)
+		defer cancel()
+		job.err = work(ctx, job)
+	})
+	return job, nil
+}
+
+func (j *verifyJobs) forget(name string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if job := j.mu.byName[name]; job != nil {
+		job.patience.Stop()
+		delete(j.mu.byName, name)
+	}
+}
+
+// verify takes the runner's turn only at its end.
+func (r *runner) verify(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
+	w := plan.World{Name: r.name, Local: r.localTopics()}
+	topics, err := selectMirrors(w, slices.Compact(slices.Sorted(slices.Values(c.Topics))))
+	if err == nil && len(topics) == 0 {
+		err = notFoundError("this cluster has no mirror of the source " + r.name)
+	}
+	if err != nil {
+		return err
+	}
+	job, err := r.jobs.find(r.life, c.Job, func(ctx context.Context, job *verifyJob) error { return r.compareTopics(ctx, w, topics, job) })
+	if err != nil {
+		return err
+	}
+	timer := time.NewTimer(progressTime)
+	defer timer.Stop()
+	isDone := false
+	select {
+	case <-job.done:
+		r.jobs.forget(c.Job)
+		isDone, err = true, job.err
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	job.mu.Lock()
+	defer job.mu.Unlock()
+	if reply.Progress = new(job.mu.progress); !isDone {
+		reply.Progress.Findings = nil
+	}
+	reply.Progress.Done = isDone
+	return err
+}
+
+func (r *runner) compareTopics(ctx context.Context, w plan.World, topics []string, job *verifyJob) error {
+	began := time.Now()
+	source, err := r.connectToSource(r.name)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	settings, err := readSettings(ctx, source, topics, plan.SettingsToRead)
+	if err != nil {
+		return err
+	}
+	var partitions []compare.Mirrored
+	for _, name := range topics {
+		copied, _ := plan.CopiedSettings(valuesOf(settings[name]))
+		for i := range w.Local[name].Partitions {
+			partitions = append(partitions, compare.Mirrored{
+				TopicPartition: client.TopicPartition{Topic: name, Partition: i}, Link: w.Local[name].Link,
+				IsWhole: copied != nil && !plan.Compacts(copied), IsPolicyUnknown: copied == nil,
+			})
+		}
+	}
+	reports := r.askLeaders(ctx, false) // The comparison goes at least as far.
+	findings, err := compare.Mirrors(ctx, source, r.local, partitions, func(p compare.Progress) {
+		job.mu.Lock()
+		defer job.mu.Unlock()
+		job.mu.progress = mirrorstate.Progress{Partitions: len(partitions), DonePartitions: p.DonePartitions, Bytes: p.DoneBytes}
+	})
+	if err == nil {
+		findings = append(findings, r.compareReplicas(ctx, topics, partitions)...)
+		err = ctx.Err()
+	}
+	if err == nil {
+		err = r.noteCompared(ctx, began, reports, partitions, findings)
+	}
+	job.mu.Lock()
+	defer job.mu.Unlock()
+	for _, f := range findings {
+		job.mu.progress.Findings = append(job.mu.progress.Findings, mirrorstate.Finding{
+			Topic: f.Topic, Partition: f.Partition, From: f.From, To: f.To, Text: f.Text, Unchecked: f.Unchecked,
+		})
+	}
+	return err
+}
+
+// compareReplicas is for those of the topics whose followers may lack records that the leaders have. After an error,
+// each of their partitions has a finding.
+func (r *runner) compareReplicas(ctx context.Context, topics []string, all []compare.Mirrored) (findings []compare.Finding) {
+	var partitions []compare.Partition
+	release, err := r.takeTurn(ctx)
+	if err == nil {
+		topics = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return r.topics[name] == nil || !r.topics[name].WasCompacted })
+		if release(); len(topics) == 0 {
+			return nil
+		}
+		partitions, err = compare.ListPartitions(ctx, r.local, topics...)
+	}
+	isCompacted := map[string]bool{}
+	for _, p := range all {
+		isCompacted[p.Topic] = !p.IsWhole && !p.IsPolicyUnknown
+	}
+	for i, p := range partitions {
+		if !isCompacted[p.Topic] { // A broker here may still tell the old policy.
+			partitions[i] = p.Whole()
+		}
+	}
+	if err == nil {
+		findings, err = compare.Replicas(ctx, r.local, partitions, func(compare.Progress) {})
+	}
+	for i, f := range findings {
+		findings[i].Text = fmt.Sprintf("the replicas of the mirror on the brokers %v: %s", f.Brokers, f.Text)
+	}
+	for _, p := range all {
+		if err != nil && slices.Contains(topics, p.Topic) {
+			findings = append(findings, compare.Finding{Topic: p.Topic, Partition: p.Partition, Text: "the replicas of the mirror: " + err.Error(), Unchecked: true})
+		}
+	}
+	return findings
+}
+
+// noteCompared stores which partitions have the source's records. One that could not be read has not passed.
+func (r *runner) noteCompared(ctx context.Context, began time.Time, reports plan.Reports, partitions []compare.Mirrored, findings []compare.Finding) error {
+	release, err := r.takeTurn(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := r.noteMirrors(r.world()); err != nil {
+		return err
+	}
+	differs := map[client.TopicPartition]bool{}
+	for _, f := range findings {
+		differs[client.TopicPartition{Topic: f.Topic, Partition: f.Partition}] = true
+	}
+	var changed []string
+	for _, p := range partitions {
+		if r.topics[p.Topic].OnCompared(began, time.Now(), reports.Of(p.Topic, p.Partition, p.Link.SinceMs), !differs[p.TopicPartition]) {
+			changed = append(changed, p.Topic)
+		}
+	}
+	w := r.world()
+	for _, name := range slices.Compact(slices.Clone(changed)) {
+		r.topics[name].WasCompacted = r.topics[name].WasCompacted && len(w.Unverified([]string{name})) > 0
+	}
+	return r.storeTopics(changed)
+}

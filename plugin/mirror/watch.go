@@ -1,0 +1,110 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/units"
+)
+
+// After a promotion, a forgotten producer may still write to the source. This file looks for its records.
+
+func (r *runner) watchedTopics() (names []string) {
+	for name, t := range r.topics {
+		if r.spec.Watches(t.Promotion, time.Now()) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// watch looks for records that the source has after the end of a promoted topic's copy. unknown has the topics in which
+// the source does not tell all ends, sorted, without those that it is known to have deleted.
+func (r *runner) watch(ctx context.Context, topics []string) (unknown []string, _ error) {
+	m, err := r.readSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.refreshSettings(ctx, topics); err != nil { // After the way back, the source has our own records.
+		return nil, errors.Join(err, r.noteHidden(ctx, topics))
+	}
+	w := r.world()
+	deleted, err := r.findDeleted(ctx, slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return w.Source[name].Partitions > 0 }))
+	if err != nil {
+		return nil, errors.Join(err, r.noteHidden(ctx, topics))
+	}
+	var found, changed []string
+	for name, ends := range m.listOffsets(ctx, r.source, topics, latest) {
+		if !r.topics[name].IsPromoted() { // The look before has made a new mirror of that name.
+			continue
+		}
+		if slices.Contains(ends, mirrorstate.Unknown) || len(ends) < len(r.topics[name].Promotion.Ends) && !deleted[name] {
+			unknown = append(unknown, name)
+		}
+		if p, isHidden := r.topics[name].Promotion, len(unknown) > 0 && unknown[len(unknown)-1] == name && !w.Echoes[name]; p.IsHidden != isHidden && ctx.Err() == nil {
+			p.IsHidden, changed = isHidden, append(changed, name)
+		}
+		if !w.IsMirror(name) && !w.Echoes[name] && r.topics[name].Promotion.Watch(ends) {
+			found = append(found, name)
+		}
+	}
+	if len(found) > 0 {
+		r.log.Error("the source may have records that promoted topics lack; moldau mirror status tells the offsets",
+			slog.String("topics", units.Abridge(found)), runbook.MirrorStopped.Attr())
+	}
+	slices.Sort(unknown)
+	return unknown, errors.Join(ctx.Err(), r.storeTopics(append(changed, found...)))
+}
+
+// noteHidden is for promoted topics that cannot be watched although the source answers, so that rounds may go on.
+func (r *runner) noteHidden(ctx context.Context, topics []string) error {
+	var changed []string
+	for _, name := range topics {
+		if t := r.topics[name]; t.IsPromoted() && !t.Promotion.IsHidden && !r.echoes[name] && !errors.Is(ctx.Err(), context.Canceled) {
+			t.Promotion.IsHidden, changed = true, append(changed, name)
+		}
+	}
+	return r.storeTopics(changed)
+}
+
+// findDeleted asks for topics by their names. The list of all topics also lacks those that the login may not see.
+func (r *runner) findDeleted(ctx context.Context, topics []string) (deleted map[string]bool, _ error) {
+	if len(topics) == 0 {
+		return deleted, nil
+	}
+	resp, err := r.source.ReadMetadata(ctx, client.AnyBroker, topics)
+	if err != nil {
+		return nil, err
+	}
+	deleted = map[string]bool{}
+	for _, t := range resp.Topics {
+		deleted[*cmp.Or(t.Topic, new(""))] = t.ErrorCode == kerr.UnknownTopicOrPartition.Code
+	}
+	return deleted, nil
+}
+
+// findLeftBehind looks for chosen topics that the source has after the mirror has ended. A forgotten producer may make one each day.
+func (r *runner) findLeftBehind(ctx context.Context) error {
+	if !r.spec.Ended {
+		r.leftBehind = nil
+		return nil
+	}
+	w := r.world()
+	w.Spec.Ended, w.Echoes = false, nil
+	missing, taken := w.Unmirrored()
+	found := slices.DeleteFunc(slices.Concat(missing, taken), func(name string) bool { return r.topics[name].IsPromoted() })
+	if err := r.refreshSettings(ctx, found); err != nil {
+		return err
+	}
+	r.leftBehind = slices.DeleteFunc(found, func(name string) bool { return r.echoes[name] })
+	return nil
+}

@@ -1,0 +1,103 @@
+// Package registry is a schema registry with the REST API of Confluent's, and with the topic _schemas as its only
+// storage. docs/guide/schemas.md describes it for users, and docs/internals/adr/0007-schema-registry.md says why
+// it is built as it is.
+//
+// There is no elected registry. Each node follows the topic into an immutable image (follow.go). For a write it
+// catches up, lets package state decide, and appends the records on the condition that the log still ends where
+// it has stopped reading (topic.go). Package journal does the reading and the appending.
+//
+// An HTTP request passes http.go, which finds its function in routes.go. request.go has what these functions
+// share: parameters, ACLs, and the choice of an image that is new enough. check.go serves the broker's check of
+// the schema ids in records.
+//
+// The registry does not run the rules of data contracts, and has no keys for field encryption and no exporters.
+package registry
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"runtime"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/plugin/internal/journal"
+	"github.com/moldau-broker/moldau/plugin/registry/internal/state"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// maxTransfers limits the requests that hold a body in memory, and the answers that are being written. One client
+// gets half of each.
+const maxTransfers = 128
+
+// maxQueuedWrites limits the writes that wait for the turn of the writer. So a write waits for few of another client.
+const maxQueuedWrites = 4
+
+// registry is the registry of one node. Any goroutine may use it.
+type registry struct {
+	node     broker.NodeAccess
+	life     context.Context // Ends in Close.
+	end      context.CancelFunc
+	metrics  *metrics
+	topic    *journal.Topic
+	follower *journal.Follower[*state.Image]
+	writer   *journal.Writer[*state.Image]
+	parsed   parseCache
+
+	stopServing                        func() // Nil without a listener.
+	userBytes                          int64
+	uploads, answers, parsers, writers *slots.Pool
+}
+
+// Start starts the registry of a node; see broker.Config.Registry. Without the setting moldau.registry.listener
+// it starts no goroutine and sends no request, until the broker asks it to check a schema id.
+func Start(node broker.NodeAccess) (broker.Registry, error) {
+	r := &registry{
+		node: node, metrics: newMetrics(), userBytes: node.Settings.Int(config.RegistryUserBytes), writers: slots.NewPool(maxQueuedWrites),
+		uploads: slots.NewPool(maxTransfers), answers: slots.NewPool(maxTransfers), parsers: slots.NewPool(max(runtime.GOMAXPROCS(0), 2)),
+	}
+	r.life, r.end = context.WithCancel(context.Background())
+	r.topic = &journal.Topic{Name: node.Settings(config.RegistryTopic), Node: node, Reword: r.reword}
+	r.follower = journal.NewFollower[*state.Image](r.life, r.topic, &replayer{
+		image: state.NewImage(strings.ToUpper(node.Settings(config.RegistryCompatibility))), metrics: r.metrics, registerer: node.Metrics,
+		log: node.Logger.With(slog.String("topic", r.topic.Name)),
+	})
+	r.writer = r.newWriter()
+	address := node.Settings(config.RegistryListener)
+	if address == "" {
+		return r, nil
+	}
+	l, err := node.Listen(address)
+	if err != nil {
+		r.end()
+		return nil, fmt.Errorf("the schema registry cannot listen on %s: %w; set another address by %s", address, err, config.RegistryListener)
+	}
+	r.follower.Start()
+	r.stopServing = r.serve(l)
+	node.Logger.Info("schema registry started", slog.String("address", l.Addr().String()), slog.Bool("tls", node.UsesTLS), slog.String("topic", r.topic.Name))
+	return r, nil
+}
+
+// Handler implements broker.Registry.
+func (r *registry) Handler() http.Handler {
+	if r.stopServing == nil {
+		return nil
+	}
+	return r
+}
+
+// OwnHandler implements broker.Registry.
+func (r *registry) OwnHandler() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { r.serveRequest(w, req, req.Method == http.MethodGet) })
+}
+
+// Close implements broker.Registry.
+func (r *registry) Close() {
+	if r.stopServing != nil {
+		r.stopServing()
+	}
+	r.end()
+	r.follower.Wait()
+}

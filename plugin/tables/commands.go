@@ -1,0 +1,364 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/keeper"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// commandTimeout is below the ten seconds that clients wait for a response.
+	commandTimeout = 8 * time.Second
+	flushWait      = 4 * time.Second
+	// journalPatience is how long the status waits for the newest heads, before it gets those that this broker knows.
+	journalPatience = 2 * time.Second
+	// slowJob is how long a job may take before the status says so.
+	slowJob = 2 * time.Minute
+)
+
+// refusal is an error that does not pass by itself.
+type refusal struct{ error }
+
+func refusef(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
+
+// Serve implements broker.Tables.
+func (s *service) Serve(ctx context.Context, q tablestate.Request, principal string, may func(kmsg.ACLOperation, string) bool) (r tablestate.Reply) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	defer context.AfterFunc(s.life, cancel)()
+	err := errors.New("the broker is busy with other commands for tables")
+	s.commands.Run(ctx, principal, func() { r, err = s.serve(ctx, q, principal, may) })
+	if err != nil {
+		_, isFinal := errors.AsType[refusal](err)
+		return tablestate.Reply{Error: err.Error(), IsTemporary: !isFinal}
+	}
+	return r
+}
+
+func (s *service) serve(ctx context.Context, q tablestate.Request, principal string, may rights) (r tablestate.Reply, err error) {
+	needed := []kmsg.ACLOperation{kmsg.ACLOperationRead}
+	switch q.Action {
+	case tablestate.Status, tablestate.Flush, tablestate.Check:
+	case tablestate.Resume, tablestate.Preview: // A preview shows schemas, as the table would that this user can turn on.
+		needed = append(needed, kmsg.ACLOperationAlterConfigs)
+	case tablestate.Drop:
+		needed = append(needed, kmsg.ACLOperationDelete, kmsg.ACLOperationAlterConfigs)
+	default:
+		return r, refusef("this release does not know the action %.40q", q.Action)
+	}
+	if q.Topic == "" && q.Action != tablestate.Status {
+		return r, refusef("the request names no topic")
+	}
+	if s.hasOldACLs(ctx) {
+		return r, errOldACLs
+	}
+	for _, op := range needed {
+		if q.Topic != "" && !may(op, q.Topic) {
+			return r, refusef("%s needs the right %s on the topic %s", principal, op, q.Topic)
+		}
+	}
+	switch q.Action {
+	case tablestate.Preview:
+		err = errors.New("the broker is busy with other previews")
+		s.previews.Run(ctx, principal, func() { r.Preview, err = s.preview(ctx, q) })
+		return r, err
+	case tablestate.Check:
+		if err := s.checkFiles(ctx, q.Topic); err != nil {
+			return r, err
+		}
+	case tablestate.Flush:
+		s.flush(ctx, q.Topic)
+	case tablestate.Resume, tablestate.Drop:
+		if err := s.change(ctx, q, may); err != nil || q.OnlyCheck {
+			return r, err
+		}
+		s.log.Info("a table was changed", slog.String("action", string(q.Action)), slog.String("topic", q.Topic), slog.String("principal", principal))
+	case tablestate.Status:
+	}
+	r.Tables, err = s.status(ctx, q.Topic, may)
+	for i := range r.Tables {
+		if r.URL = s.node.Settings(config.TablesURL); q.Action == tablestate.Flush {
+			s.confirmHint(ctx, &r.Tables[i])
+		}
+	}
+	return r, err
+}
+
+// checkFiles asks the store, because only one broker knows what its jobs have met, and only until it restarts.
+func (s *service) checkFiles(ctx context.Context, topic string) error {
+	heads, err := s.readHeads(ctx)
+	h := heads.Named(plan.NameOf(topic))
+	if err != nil || h == nil || h.Topic != topic || !s.hasTopic(h) {
+		return cmp.Or(err, fmt.Errorf("the topic %s has no table", topic))
+	}
+	if err = s.keeper.CheckFiles(ctx, h.ID); keeper.LacksFiles(err) {
+		return refusal{err}
+	}
+	return err
+}
+
+// confirmHint takes back the confirmed ends of a flush until readers without a catalog have them, too. The broker that has
+// committed them may have died, or may still wait for the store.
+func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
+	h := s.journal.known()[t.ID]
+	if h == nil || len(t.Confirmed) == 0 || !s.mayPublish(h) || s.keeper.IsPublished(ctx, h) {
+		return
+	}
+	if err := s.keeper.Publish(ctx, h.ID); err != nil {
+		t.Confirmed, t.Cause, t.Trouble = nil, cmp.Or(t.Cause, string(keeper.CauseStore)), cmp.Or(t.Trouble, err.Error())
+	}
+}
+
+func (s *service) mayPublish(h *plan.Head) bool {
+	return h.Generation == s.node.Generation && s.checkAdoption(h) == nil && s.checkMayWrite() == nil
+}
+
+// readHeads returns the newest heads. If the journal does not answer, it returns the known ones, if any, with the error.
+func (s *service) readHeads(ctx context.Context) (plan.Heads, error) {
+	ctx, cancel := context.WithTimeout(ctx, journalPatience)
+	defer cancel()
+	heads, err := s.journal.Read(ctx)
+	if err != nil {
+		return s.journal.known(), keeper.Blame(keeper.CauseJournal, err)
+	}
+	return heads, nil
+}
+
+func (s *service) flush(ctx context.Context, name string) {
+	s.mu.Lock()
+	s.refreshLocked()
+	f := s.mu.feeds[name]
+	if f == nil || len(f.topic.Leaders) == 0 {
+		s.mu.Unlock()
+		return
+	}
+	if f.flushed == nil {
+		f.flushed = make(chan struct{})
+	}
+	if f.isRunning {
+		f.hurry()
+	}
+	flushed := f.flushed
+	s.mu.Unlock()
+	s.wakeUp()
+	ctx, cancel := context.WithTimeout(ctx, flushWait)
+	defer cancel()
+	select {
+	case <-flushed:
+	case <-ctx.Done():
+	}
+}
+
+func (s *service) change(ctx context.Context, q tablestate.Request, may rights) error {
+	if err := s.checkMayWrite(); err != nil {
+		return refusal{err}
+	}
+	heads, err := s.journal.Read(ctx)
+	if err != nil {
+		return err
+	}
+	h := heads[q.TableID]
+	if h == nil || h.Topic != q.Topic || !s.appliesTo(h, may) {
+		return refusef("the topic %s has no such table", q.Topic)
+	}
+	if now := heads.Named(h.Name); h.Dropped != nil && (q.Action == tablestate.Resume || now != nil && now.TopicID == h.TopicID) {
+		return refusef("that table of %s is dropped already, so a broker has an old view; see: moldau tables status %[1]s", q.Topic)
+	}
+	if q.Action == tablestate.Resume && s.checkAdoption(h) != nil && !may(kmsg.ACLOperationAlter, "") {
+		return refusef("to take a table from another cluster needs the right ALTER on the cluster")
+	}
+	if q.OnlyCheck {
+		return nil
+	}
+	if q.Action == tablestate.Resume {
+		if err = s.keeper.Resume(ctx, q); keeper.LacksFiles(err) {
+			return refusal{err}
+		}
+		return err
+	}
+	m := s.node.Metadata()
+	if t := s.readTopic(m, q.Topic); t != nil && keeper.CheckOwner(h, &t.Source) == nil {
+		return fmt.Errorf("the topic %s still has %s=%s, so its table would be made again", q.Topic, config.Table, t.Mode)
+	}
+	defer s.wakeUp()
+	return s.keeper.Drop(ctx, q, m.Offset())
+}
+
+func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestate.Sample, error) {
+	heads, err := s.journal.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	m, name := s.node.Metadata(), plan.NameOf(q.Topic)
+	mode, err := columns.ParseMode(cmp.Or(q.Mode, presentMode(m, q.Topic, heads.Named(name)), string(columns.ModeSchema)))
+	if err != nil {
+		return nil, refusal{err}
+	}
+	source, ok := s.readSource(m, q.Topic, mode)
+	if !ok {
+		return nil, fmt.Errorf("there is no topic %s", q.Topic)
+	}
+	if err := keeper.CheckOwner(heads.Named(name), &source); err != nil {
+		return nil, refusal{err}
+	}
+	if _, err := s.node.Store.List(ctx, name+"-", "", 1); err != nil && !errors.Is(err, objectstore.ErrNotFound) {
+		return nil, refusef("the store of %s does not work: %w", config.TablesURL, err)
+	}
+	p, err := s.keeper.Preview(ctx, &source, heads.Named(name))
+	if keeper.CauseOf(err) == keeper.CauseRegistry {
+		return nil, refusal{err}
+	} else if err != nil {
+		return nil, err
+	}
+	sample := &tablestate.Sample{Name: name, Mode: string(mode), Rows: p.Rows, ErrorRows: p.ErrorRows, FirstError: p.FirstError}
+	for _, f := range p.Schema.Fields {
+		sample.Columns = append(sample.Columns, tablestate.Column{Name: f.Name, Type: f.TypeName()})
+	}
+	return sample, nil
+}
+
+// presentMode returns the mode of a topic's table, also if that is paused, or "". h may be nil.
+func presentMode(m broker.Metadata, topic string, h *plan.Head) string {
+	if t, ok := m.Topic(topic); ok && config.AsksForTable(t.Settings(config.Table)) {
+		return t.Settings(config.Table)
+	}
+	return keeper.LastMode(h)
+}
+
+// An entry is a table with the topic that feeds it. Either may be nil.
+type entry struct {
+	head  *plan.Head
+	topic *topic
+	lag   keeper.Lag // After the last run.
+	err   error
+	// failingSince is when the jobs began to fail.
+	failingSince time.Time
+	// mayLackFiles means that the topic may have the only copy of some rows.
+	mayLackFiles bool
+}
+
+// entries returns what this broker knows of the tables of some topics.
+func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (entries []entry) {
+	s.mu.Lock()
+	s.refreshLocked()
+	fed := map[string]bool{}
+	note := func(e *entry, j *job) {
+		if e.mayLackFiles = e.mayLackFiles || keeper.LacksFiles(j.err); e.err == nil && j.err != nil || errors.Is(j.err, keeper.ErrNewerVersion) {
+			e.err, e.failingSince = j.err, j.failingSince
+		}
+	}
+	feed := func(e *entry, f *feed) {
+		e.topic, e.lag, fed[f.topic.Topic] = f.topic, f.lag, true
+		if note(e, &f.job); e.err == nil && f.isRunning && time.Since(f.startedAt) > slowJob {
+			e.failingSince = f.startedAt
+			e.err = keeper.Blame(keeper.CauseSlow, fmt.Errorf("its job has not ended for %v; the store or the disk is slow, or %s is too low",
+				time.Since(f.startedAt).Round(time.Second), config.TablesThreads))
+		}
+	}
+	for _, h := range heads {
+		if h.Dropped != nil {
+			continue
+		}
+		e := entry{head: h}
+		if f := s.mu.feeds[h.Topic]; f != nil && keeper.CheckOwner(h, &f.topic.Source) == nil {
+			feed(&e, f)
+		}
+		if c := s.mu.chores[h.ID]; c != nil {
+			note(&e, &c.job)
+			e.mayLackFiles = e.mayLackFiles || c.isUnpublished // Its check of the files has not passed yet.
+		}
+		entries = append(entries, e)
+	}
+	for name, f := range s.mu.feeds {
+		if !fed[name] {
+			entries = append(entries, entry{})
+			feed(&entries[len(entries)-1], f)
+		}
+	}
+	s.mu.Unlock()
+
+	entries = slices.DeleteFunc(entries, func(e entry) bool { return !isWanted(e.topicName()) })
+	for i, e := range entries {
+		if err := s.checkAdoption(e.head); err != nil || keeper.CauseOf(e.err) == keeper.CauseCopy && (!errors.Is(e.err, errTwin) || !s.twins.hasTwin.Load()) {
+			entries[i].err = err
+		}
+		if e.head == nil {
+			continue
+		}
+		if url := s.keeper.DamagedFile(e.head); url != "" {
+			damage := keeper.Blame(keeper.CauseStore, fmt.Errorf("%s is damaged or missing; run: moldau tables verify %s", url, e.head.Topic))
+			entries[i].err, entries[i].mayLackFiles = cmp.Or(entries[i].err, damage), true
+		}
+	}
+	return entries
+}
+
+func (e entry) topicName() string {
+	if e.head != nil {
+		return e.head.Topic
+	}
+	return e.topic.Topic
+}
+
+func (s *service) status(ctx context.Context, asked string, may rights) (tables []tablestate.Table, _ error) {
+	heads, journalErr := s.readHeads(ctx)
+	if heads == nil {
+		return nil, journalErr
+	}
+	for _, e := range s.entries(heads, func(topic string) bool { return asked == topic || asked == "" && may(kmsg.ACLOperationRead, topic) }) {
+		if e.head != nil && !s.appliesTo(e.head, may) {
+			continue
+		}
+		t := tablestate.Table{Name: plan.NameOf(e.topicName()), Topic: e.topicName(), Mode: config.TableOff}
+		if h := e.head; h != nil {
+			t.ID, t.Location, t.Serial, t.UpdatedAt, t.IsTopicDeleted = h.ID, h.Location(), h.Serial, h.UpdatedAt, !s.hasTopic(h)
+			t.Rows, t.ErrorRows, t.Files, t.Bytes, t.GapOffsets = h.Totals.Rows, h.Totals.ErrorRows, h.Totals.Files, h.Totals.Bytes, h.Totals.GapOffsets
+			if asked != "" {
+				t.Head = h.Encode()
+			}
+		}
+		if e.topic != nil {
+			named := e.head
+			if named == nil {
+				named = heads.Named(t.Name)
+			}
+			lag, err := s.look(ctx, e.topic, named)
+			if cause := keeper.CauseOf(e.err); cause == keeper.CauseName || cause == keeper.CauseDiverged && (named == nil || named.Diverged == nil) {
+				e.err = nil // The look is newer.
+			}
+			t.Mode, t.LagOffsets, t.LagSeconds, e.err = string(e.topic.Mode), lag.Offsets, lagSeconds(lag), cmp.Or(e.err, err, e.topic.leaderless)
+			if asked != "" && !e.mayLackFiles && journalErr == nil { // An old head may be that of a dropped table.
+				t.Confirmed = lag.Confirmed
+			}
+		}
+		if e.head != nil && e.head.Diverged != nil { // Also if the table is off, or its topic is gone.
+			e.err = cmp.Or(e.err, keeper.ExplainDivergence(t.Topic))
+		}
+		if err := cmp.Or(e.err, journalErr); err != nil {
+			t.Cause, t.Trouble = string(cmp.Or(keeper.CauseOf(err), keeper.CauseSlow)), err.Error()
+		}
+		tables = append(tables, t)
+	}
+	return tables, nil
+}
+
+func lagSeconds(lag keeper.Lag) float64 {
+	if lag.Oldest.IsZero() {
+		return 0
+	}
+	return max(time.Since(lag.Oldest).Seconds(), 0)
+}

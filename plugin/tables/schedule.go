@@ -1,0 +1,598 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/runbook"
+	"github.com/moldau-broker/moldau/internal/table/columns"
+	"github.com/moldau-broker/moldau/internal/table/keeper"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	tick = 500 * time.Millisecond
+	// minGap bounds the commits that a reader can cause with flushes.
+	minGap = 500 * time.Millisecond
+	// patience is how long a trouble is not logged. A change of leaders is over by then.
+	patience = 30 * time.Second
+	// maxRefusals is how many jobs in a row may be thrown away without a trouble. A change of leaders costs one or two.
+	maxRefusals = 10
+)
+
+// topic is a topic that asks for a table. It never changes.
+type topic struct {
+	keeper.Source // Its leaders are this broker.
+
+	interval       time.Duration
+	topicRetention int64 // Negative for none.
+	leaderless     error // Names a partition that no job reads, or is nil.
+}
+
+// readTopic returns nil unless the topic asks for a table.
+func (s *service) readTopic(m broker.Metadata, name string) *topic {
+	t, ok := m.Topic(name)
+	if !ok {
+		return nil
+	}
+	mode, err := columns.ParseMode(t.Settings(config.Table))
+	if err != nil {
+		return nil
+	}
+	source, _ := s.readSource(m, name, mode)
+	out := &topic{Source: source, interval: t.Settings.DurationFromMillis(config.TableInterval), topicRetention: t.Settings.Int(config.RetentionMs)}
+	for i, l := range t.Partitions {
+		if l.Broker < 0 && out.leaderless == nil {
+			out.leaderless = keeper.Blame(keeper.CauseLog, fmt.Errorf("partition %d has no leader; run: moldau cluster", i))
+		}
+	}
+	if t.Settings(config.CleanupPolicy) == "compact" {
+		out.topicRetention = -1
+	}
+	return out
+}
+
+func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) (keeper.Source, bool) {
+	t, ok := m.Topic(name)
+	source := keeper.Source{Topic: name, TopicID: t.ID, Mode: mode, MetadataOffset: m.Offset()}
+	if ok {
+		source.Configure(t.Settings)
+		source.Retention = max(t.Settings.Int(config.TableRetention), -1)
+	}
+	for i, l := range t.Partitions {
+		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch, UncleanEpoch: l.UncleanEpoch}); {
+		case l.Broker == s.node.NodeID:
+			source.Leaders = append(source.Leaders, leader)
+		case l.Broker >= 0:
+			source.Others = append(source.Others, leader)
+		}
+	}
+	return source, ok
+}
+
+// source returns nil for nil.
+func (t *topic) source() *keeper.Source {
+	if t == nil {
+		return nil
+	}
+	return &t.Source
+}
+
+// leadsMoreThan reports whether this broker leads a partition that it has not led before.
+func (t *topic) leadsMoreThan(before *topic) bool {
+	return !slices.Equal(t.Leaders, before.Leaders) && slices.ContainsFunc(t.Leaders, func(l keeper.Leader) bool {
+		return !slices.ContainsFunc(before.Leaders, func(old keeper.Leader) bool { return old.Partition == l.Partition })
+	})
+}
+
+// job is what appends and upkeep have in common. The lock of the service guards it.
+type job struct {
+	isRunning bool
+	startedAt time.Time
+	// isUnpublished means that version-hint.text lacks a commit of this job.
+	isUnpublished bool
+
+	err          error // Of the last run.
+	failures     int
+	failingSince time.Time
+	isLogged     bool
+	retryAt      time.Time
+}
+
+// feed is the state of the appends for one topic.
+type feed struct {
+	job
+	topic *topic
+
+	// isNew means that this broker has seen the table being turned on, and that no job has run since. The first job
+	// finds starts, which stay until there is a table. Without them, all that the topic has ever deleted is a gap.
+	// Only the running job uses the two.
+	isNew  bool
+	starts map[int32]plan.End
+	// version is the highest that the table had in a job, 0 before the first append, and -1 after checkVersion has failed.
+	// Only the running job uses it.
+	version int64
+
+	// hasInherited means that this broker has got a partition whose last leader may have died between a commit and its hint.
+	hasInherited bool
+
+	isLooking bool      // lookForForks runs.
+	lookedAt  time.Time // When that or a job has begun.
+
+	took         time.Duration
+	hasMore      bool
+	refusals     int // Of the last runs in a row.
+	lag          keeper.Lag
+	agelessSince map[tablestate.End]time.Time // When a look has first found each of lag.Ageless.
+	// flushed is closed after the next run. It is nil unless somebody waits.
+	flushed chan struct{}
+	// hurry lets the running job overtake those of other tables.
+	hurry func()
+}
+
+// chore is the state of the upkeep of one table.
+type chore struct{ job }
+
+// setLag keeps the age of the last look while the records of this one are still on their way from the bucket.
+// Records without a time are at least as old as the first look that found them.
+func (f *feed) setLag(lag keeper.Lag) {
+	if was := f.lag.Oldest; lag.IsUndated && !was.IsZero() && (lag.Oldest.IsZero() || was.Before(lag.Oldest)) {
+		lag.Oldest = was
+	}
+	since := map[tablestate.End]time.Time{}
+	for _, end := range lag.Ageless {
+		if since[end] = cmp.Or(f.agelessSince[end], time.Now()); lag.Oldest.IsZero() || since[end].Before(lag.Oldest) {
+			lag.Oldest = since[end]
+		}
+	}
+	f.lag, f.agelessSince = lag, since
+}
+
+func (f *feed) isDue(now time.Time) bool {
+	switch since := now.Sub(f.startedAt); {
+	case f.isRunning || len(f.topic.Leaders) == 0:
+		return false
+	case f.flushed != nil && since >= minGap:
+		return true
+	case f.err != nil:
+		return !now.Before(f.retryAt)
+	default:
+		// A record that has just missed a run is in the table when the next one ends. So begin that earlier.
+		return f.hasMore || since >= max(f.topic.interval-f.took, f.topic.interval/2)
+	}
+}
+
+func (s *service) schedule() {
+	timer := time.NewTicker(tick)
+	defer timer.Stop()
+	for {
+		s.watchContact()
+		s.startDueJobs()
+		select {
+		case <-timer.C:
+		case <-s.wake:
+		case <-s.life.Done():
+			return
+		}
+	}
+}
+
+func (s *service) wakeUp() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// refreshLocked brings the feeds up to the newest metadata.
+func (s *service) refreshLocked() broker.Metadata {
+	s.forgetMadeTablesLocked()
+	m := s.node.Metadata()
+	if m.Offset() == s.mu.metadataOffset {
+		return m
+	}
+	before := s.mu.feeds
+	s.mu.metadataOffset, s.mu.feeds = m.Offset(), map[string]*feed{}
+	for _, name := range m.TopicsWith(config.Table) {
+		t, f := s.readTopic(m, name), cmp.Or(before[name], s.mu.paused[name])
+		if t == nil {
+			if source, ok := s.readSource(m, name, ""); ok && before == nil { // It may have been on before this process began.
+				s.mu.paused[name] = &feed{topic: &topic{Source: source}}
+			}
+			continue
+		}
+		delete(s.mu.paused, name)
+		if f == nil || f.topic.TopicID != t.TopicID || len(t.Leaders) == 0 { // What another broker leads is its trouble.
+			f = &feed{isNew: before != nil && len(t.Leaders) > 0 && (f == nil || f.topic.TopicID != t.TopicID)}
+		}
+		f.hasInherited = f.hasInherited || f.topic != nil && t.leadsMoreThan(f.topic)
+		f.topic, s.mu.feeds[name] = t, f
+	}
+	for name, f := range before {
+		if s.mu.feeds[name] != f && (f.isRunning || f.isUnpublished) {
+			s.mu.ended = append(s.mu.ended, f)
+		}
+		if s.mu.feeds[name] == nil { // Also if another broker leads now, because this one may make the table.
+			s.mu.paused[name] = f
+		}
+	}
+	maps.DeleteFunc(s.mu.paused, func(name string, f *feed) bool {
+		t, exists := m.Topic(name)
+		return !exists || t.ID != f.topic.TopicID
+	})
+	return m
+}
+
+// forgetMadeTablesLocked removes the paused feeds that have led to a table. One that was dropped before does not count.
+func (s *service) forgetMadeTablesLocked() {
+	if len(s.mu.paused) == 0 {
+		return
+	}
+	for _, h := range s.journal.known() {
+		f := s.mu.paused[h.Topic]
+		if f != nil && keeper.CheckOwner(h, &f.topic.Source) == nil && (h.Dropped == nil || h.Dropped.MetadataOffset >= f.topic.MetadataOffset) {
+			delete(s.mu.paused, h.Topic)
+		}
+	}
+}
+
+func (s *service) startDueJobs() {
+	now, heads := time.Now(), s.journal.known()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := s.refreshLocked()
+	for _, f := range s.mu.feeds {
+		if f.isDue(now) {
+			t, flushed, publish := f.topic, f.flushed, f.isUnpublished
+			f.isRunning, f.startedAt, f.lookedAt, f.flushed = true, now, now, nil
+			urgent := make(chan struct{})
+			if f.hurry = sync.OnceFunc(func() { close(urgent) }); flushed != nil {
+				f.hurry()
+			}
+			s.running.Go(func() { s.runFeed(f, t, publish, urgent, flushed) })
+		} else if t := f.topic; f.isRunning && !f.isLooking && now.Sub(f.lookedAt) >= t.interval {
+			f.isLooking, f.lookedAt = true, now
+			s.running.Go(func() { s.lookForForks(f, t) })
+		}
+	}
+	s.mu.ended = slices.DeleteFunc(s.mu.ended, func(f *feed) bool { return s.handOverLocked(f, heads.Named(plan.NameOf(f.topic.Topic))) })
+	for id := range s.mu.chores {
+		if heads[id] == nil {
+			delete(s.mu.chores, id)
+		}
+	}
+	for id, h := range heads {
+		c, p := s.mu.chores[id], s.policyLocked(h)
+		if c != nil && (c.isRunning || now.Before(c.retryAt)) || h.Dropped == nil && s.keeper.CheckAdoption(h) != nil {
+			continue
+		}
+		if hints := s.foreignHints.Load(); hints > s.mu.republished[id] && h.Generation == s.node.Generation && !s.node.IsDrill && s.keepsUp(m, h) {
+			c = cmp.Or(c, new(chore))
+			c.isUnpublished, s.mu.republished[id] = true, hints
+		}
+		publish := c != nil && c.isUnpublished
+		if !publish && (s.node.IsDrill || len(h.Due(now.UnixMilli(), p, s.keeper.Rules)) == 0 || !s.keepsUp(m, h)) {
+			delete(s.mu.chores, id)
+			continue
+		}
+		c = cmp.Or(c, new(chore))
+		c.isRunning, c.startedAt, s.mu.chores[id] = true, now, c
+		s.running.Go(func() { s.runUpkeep(c, h, publish) })
+	}
+}
+
+// handOverLocked leaves the hint that an ended feed has not stored to the upkeep, and reports whether that is done. h may be nil.
+func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
+	if f.isRunning || !f.isUnpublished || h == nil {
+		return !f.isRunning
+	}
+	c := cmp.Or(s.mu.chores[h.ID], new(chore))
+	if !c.isRunning {
+		c.isUnpublished, s.mu.chores[h.ID] = true, c
+	}
+	return !c.isRunning
+}
+
+func (s *service) policyLocked(h *plan.Head) plan.Policy {
+	p := plan.Policy{Generation: s.node.Generation, HasBackup: s.node.Backup != "", Retention: -1}
+	p.BackupReach, p.OldestCut = s.backupReach()
+	p.KeepsFiles = !s.isAlone() && s.keeper.CheckAdoption(h) == nil
+	if f := s.mu.feeds[h.Topic]; f != nil {
+		p.Retention = f.topic.RetentionOf(h)
+	}
+	return p
+}
+
+func (s *service) confirm(ctx context.Context, name string) (*keeper.Source, error) {
+	m, err := s.node.ConfirmedMetadata(ctx)
+	if t := s.readTopic(m, name); t != nil && err == nil {
+		return &t.Source, nil
+	}
+	return nil, err
+}
+
+// keepsUp reports whether this broker does the upkeep of a table: the leader of its first partition, or else that of the journal.
+func (s *service) keepsUp(m broker.Metadata, h *plan.Head) bool {
+	t, ok := m.Topic(h.Topic)
+	if !ok || t.Partitions[0].Broker < 0 {
+		t, ok = m.Topic(config.TablesTopic)
+	}
+	return ok && t.Partitions[0].Broker == s.node.NodeID
+}
+
+func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.Lag, err error) {
+	if err := keeper.CheckOwner(h, &t.Source); err != nil {
+		return lag, err
+	}
+	err = s.looks.run(ctx, func() (err error) {
+		lag, err = s.keeper.Look(ctx, &t.Source, h)
+		return err
+	})
+	if stop := s.checkAdoption(h); stop != nil {
+		lag.HasWork, err = false, stop
+	} else if s.twins.hasTwin.Load() {
+		lag.HasWork, err = false, errTwin
+	} else if h != nil && h.Diverged != nil {
+		lag.HasWork, err = false, keeper.ExplainDivergence(t.Topic)
+	}
+	return lag, err
+}
+
+// diverge changes only this cluster's journal, so it does not ask whether another cluster has the table.
+func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.Head, forked []keeper.Leader) error {
+	if s.node.IsDrill {
+		return s.checkMayWrite()
+	}
+	return s.looks.run(ctx, func() error { return s.keeper.Diverge(ctx, source, h.ID, forked) })
+}
+
+// lookForForks runs beside a job that takes long, as when the store hangs. Retention soon removes what shows a fork.
+func (s *service) lookForForks(f *feed, t *topic) {
+	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil {
+		if lag, _ := s.look(s.life, t, h); len(lag.Forked) > 0 {
+			_ = s.diverge(s.life, &t.Source, h, lag.Forked) // The job reports it.
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f.isLooking = false
+}
+
+// checkAdoption is Keeper.CheckAdoption, but a drill has its own reason. h may be nil.
+func (s *service) checkAdoption(h *plan.Head) error {
+	if h == nil || s.node.IsDrill {
+		return nil
+	}
+	return s.keeper.CheckAdoption(h)
+}
+
+// sourceOf returns what a job appends from. It needs only the log, so no outage of the store hides a gap.
+func (s *service) sourceOf(ctx context.Context, f *feed, t *topic) *keeper.Source {
+	source := t.Source
+	if h := s.journal.known().Named(plan.NameOf(t.Topic)); h != nil && keeper.CheckOwner(h, &source) == nil {
+		f.starts = nil
+	} else if f.isNew {
+		f.starts = s.findStarts(ctx, source) // It must wait for no other job, because retention goes on.
+	}
+	f.isNew, source.Starts = false, f.starts
+	newest := &t.Source
+	source.Newest = func() *keeper.Source {
+		if m := s.node.Metadata(); newest != nil && m.Offset() != newest.MetadataOffset {
+			newest = s.readTopic(m, t.Topic).source()
+		}
+		return newest
+	}
+	return &source
+}
+
+// findStarts asks all brokers at once, because the others would go on deleting while one hangs.
+func (s *service) findStarts(ctx context.Context, source keeper.Source) map[int32]plan.End {
+	byBroker, starts := map[int32][]keeper.Leader{}, map[int32]plan.End{}
+	for _, l := range slices.Concat(source.Leaders, source.Others) {
+		byBroker[l.Broker] = append(byBroker[l.Broker], l)
+	}
+	found, _ := client.AskBrokers(slices.Collect(maps.Keys(byBroker)), func(id int32) (map[int32]plan.End, error) {
+		part := source
+		part.Leaders, part.Others = byBroker[id], nil
+		return s.keeper.FindStarts(ctx, &part), nil
+	})
+	for _, some := range found {
+		maps.Copy(starts, some)
+	}
+	return starts
+}
+
+func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan struct{}) {
+	ctx, name := s.life, plan.NameOf(t.Topic)
+	source := s.sourceOf(ctx, f, t)
+	s.mu.Lock()
+	checkHint := f.hasInherited
+	f.hasInherited = false
+	s.mu.Unlock()
+	if s.journal.known() == nil || flushed != nil || checkHint {
+		_, _ = s.journal.Read(ctx) // Append reports the error.
+	}
+	h := s.journal.known().Named(name)
+	lag, err := s.look(ctx, t, h)
+	if keeper.CheckOwner(h, source) != nil { // An error with its files would tell their place to a user without the right.
+		h = nil
+	}
+	s.mu.Lock()
+	f.setLag(lag) // The job may wait for long.
+	isBehind := f.hasMore || lag.IsUndated
+	s.mu.Unlock()
+	if len(lag.Forked) > 0 && h != nil { // It must not wait behind appends that wait for the store.
+		if stop := s.diverge(ctx, source, h, lag.Forked); keeper.CauseOf(stop) == keeper.CauseDiverged && keeper.CauseOf(err) != keeper.CauseCopy {
+			lag.HasWork, err = false, stop
+		}
+	}
+
+	if checkHint && !publish && h != nil && s.mayPublish(h) { // On a thread, because a thousand tables may come at once.
+		_ = s.runAppend(ctx, false, urgent, func() error { publish = !s.keeper.IsPublished(ctx, h); return nil })
+	}
+	if source.IsCold = lag.IsUndated; isBehind {
+		source.Queue = s.behindThreads.run
+	}
+	var result keeper.Appended
+	var took time.Duration
+	if publish = publish && h != nil; lag.HasWork || publish || f.version < 0 {
+		err = s.runAppend(ctx, isBehind, urgent, func() (err error) {
+			began := time.Now()
+			if err := s.checkMayWrite(); err != nil {
+				return err
+			}
+			var unpublished error
+			if publish {
+				unpublished = s.keeper.Publish(ctx, h.ID)
+			}
+			unchecked := s.checkVersion(ctx, f, h)
+			if publish = unpublished != nil; lag.HasWork {
+				result, err = s.keeper.Append(ctx, source)
+			}
+			took = time.Since(began)
+			return cmp.Or(err, unpublished, unchecked)
+		})
+		if h = s.journal.known().Named(name); h != nil && f.version > 0 {
+			f.version = max(f.version, h.Version)
+		}
+		lag, _ = s.look(ctx, t, h) // The next run reports the error.
+	}
+	s.metrics.countAppend(result)
+	for _, g := range result.Gaps {
+		s.log.Warn("a table has a gap, because its topic has deleted records first", slog.String("topic", t.Topic),
+			slog.Int("partition", int(g.Partition)), slog.Int64("from", g.Start), slog.Int64("to", g.End), runbook.TableStopped.Attr())
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f.setLag(lag)
+	f.took, f.hasMore = took, result.HasMore
+	if result.Refusal == nil {
+		f.refusals = 0
+	} else if f.refusals++; f.refusals > maxRefusals {
+		err = cmp.Or(err, keeper.Blame(keeper.CauseJournal, fmt.Errorf("the last %d jobs were thrown away: %w", f.refusals, result.Refusal)))
+	}
+	s.finishLocked(&f.job, t.Topic, err, publish, min(t.interval, patience))
+	// One partition that fails must not slow the others down. A job without progress has lost a race, and waits for a tick.
+	if result.HasMore && result.Bytes > 0 {
+		f.retryAt = time.Time{}
+		s.wakeUp()
+	}
+	if flushed != nil {
+		close(flushed)
+	}
+}
+
+func (s *service) runAppend(ctx context.Context, isBehind bool, urgent <-chan struct{}, job func() error) error {
+	if !isBehind {
+		return s.appends.runOrOvertake(ctx, urgent, job)
+	}
+	return s.behindAppends.runOrOvertake(ctx, urgent, func() error { return s.appends.runOrOvertake(ctx, urgent, job) })
+}
+
+// checkVersion looks for the files of a later version if the table may have gone back: at a feed's first append, and if
+// its version has fallen. h may be nil.
+func (s *service) checkVersion(ctx context.Context, f *feed, h *plan.Head) error {
+	if h == nil {
+		f.version = 0
+		return nil
+	}
+	if f.version <= 0 || h.Version < f.version {
+		f.version = -1
+		if err := s.keeper.OvertakeCopies(ctx, h); err != nil {
+			return err
+		}
+	}
+	f.version = h.Version
+	return nil
+}
+
+// checkPartitions stops a table whose topic has lost partitions. It runs after each start, also for a table that is off.
+func (s *service) checkPartitions(ctx context.Context, h *plan.Head) error {
+	count := func(m broker.Metadata) int {
+		if t, ok := m.Topic(h.Topic); ok && keeper.CheckOwner(h, &keeper.Source{Topic: h.Topic, TopicID: t.ID}) == nil {
+			return len(t.Partitions)
+		}
+		return math.MaxInt32
+	}
+	if stopped, _ := h.DivergeBeyond(count(s.node.Metadata())); stopped == nil || h.Dropped != nil {
+		return nil
+	}
+	return s.keeper.DivergeBeyond(ctx, h.ID, func() (int, error) {
+		m, err := s.node.ConfirmedMetadata(ctx)
+		if err != nil {
+			return 0, err
+		}
+		return count(m), nil
+	})
+}
+
+func (s *service) runUpkeep(c *chore, h *plan.Head, publish bool) {
+	ctx := s.life
+	err := s.upkeeps.run(ctx, func() error {
+		if err := s.checkMayWrite(); err != nil {
+			return err
+		}
+		var unpublished error
+		if publish { // Whoever has changed the hint may also have deleted files, or left later versions.
+			unpublished = cmp.Or(s.checkPartitions(ctx, h), s.keeper.OvertakeCopies(ctx, h), s.keeper.Publish(ctx, h.ID), s.keeper.CheckFiles(ctx, h.ID))
+			publish = unpublished != nil
+		}
+		s.mu.Lock()
+		c.isUnpublished = publish // A flush waits for the check of the files, but must not wait for a merge.
+		s.refreshLocked()         // The job may have waited for long, and the retention may be longer now.
+		p := s.policyLocked(h)
+		s.mu.Unlock()
+		result, err := s.keeper.Upkeep(ctx, h.ID, p)
+		s.metrics.countUpkeep(result)
+		if result.WhyFilesStay != "" {
+			s.log.Warn("the files of a dropped table stay; delete its folder if nobody needs them",
+				slog.String("topic", h.Topic), slog.String("path", h.Location()), slog.String("reason", result.WhyFilesStay))
+		}
+		return cmp.Or(unpublished, err)
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.finishLocked(&c.job, h.Topic, err, publish, 5*time.Minute)
+}
+
+// finishLocked notes the end of a run. wasUnpublished means that the run may not have mended version-hint.text.
+func (s *service) finishLocked(j *job, topic string, err error, wasUnpublished bool, maxPause time.Duration) {
+	j.isRunning, j.err = false, err
+	j.isUnpublished = err != nil && (wasUnpublished || errors.Is(err, keeper.ErrNotPublished))
+	if err == nil {
+		if j.isLogged {
+			s.log.Info("a table goes on", slog.String("topic", topic))
+		}
+		j.failures, j.isLogged = 0, false
+		return
+	}
+	if j.failures++; j.failures == 1 {
+		j.failingSince = time.Now()
+	}
+	j.retryAt = time.Now().Add(retry.Doubling(time.Second, maxPause)(j.failures))
+	cause := keeper.CauseOf(err)
+	attrs := []slog.Attr{slog.String("topic", topic), slog.String("cause", string(cause)), slog.Any("err", err)}
+	switch {
+	case j.isLogged || s.life.Err() != nil:
+	case cause == keeper.CauseDiverged || cause == keeper.CauseName || cause == keeper.CauseCopy:
+		j.isLogged = true
+		s.log.LogAttrs(s.life, slog.LevelError, "a table has stopped", append(attrs, runbook.TableStopped.Attr())...)
+	case time.Since(j.failingSince) >= patience:
+		j.isLogged = true
+		s.log.LogAttrs(s.life, slog.LevelWarn, "a table waits", append(attrs, runbook.TableStopped.Attr())...)
+	}
+}

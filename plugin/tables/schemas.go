@@ -1,0 +1,164 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/internal/schemaid"
+	"github.com/moldau-broker/moldau/internal/table/keeper"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// registryTimeout is for one request, and schemaTimeout for all of one schema. Each reference needs one.
+	registryTimeout, schemaTimeout = 5 * time.Second, 30 * time.Second
+	// registryRest is how long jobs fail at once after the registry has taken longer than slowFailure to fail. Each would else hold a
+	// thread for that time, also against tables that need no registry.
+	registryRest, slowFailure = 15 * time.Second, 500 * time.Millisecond
+	// schemaRest is the same for one schema that has reached schemaTimeout. The registry itself works then.
+	schemaRest = 2 * time.Minute
+	// An id can get another meaning: by a new context, an import, or another registry. So the known schemas are forgotten after
+	// lifetimeFactor times as long as it took to fetch them. Each job then asks again, unless that would hold the tables back.
+	lifetimeFactor = 10
+	maxLifetime    = 10 * time.Minute
+)
+
+var errNoRegistry = errors.New("there is no schema registry; set " + config.RegistryListener + " or " + config.TablesRegistry +
+	", or choose " + config.Table + "=raw or text")
+
+var errSlowSchema = errors.New("the schema registry needs over " + schemaTimeout.String() + " for a schema of this topic with its references")
+
+// schemaSource fetches schemas, and remembers them. Any goroutine may use it.
+type schemaSource struct {
+	client   *schemas.Client
+	node     broker.TablesAccess
+	isOwn    bool // The registry is that of the cluster.
+	maxBytes int
+
+	mu struct {
+		sync.Mutex
+
+		known     map[schemaKey]*schema.Schema
+		bytes     int
+		clearedAt time.Time
+		fetchTime time.Duration // Of all known schemas.
+		failedAt  time.Time
+		failure   error
+		rests     map[schemaKey]rest
+		// registryID is that of the topic from which the known schemas are.
+		registryID [16]byte
+
+		mirror mirrorSight
+		waits  map[partitionKey]wait
+	}
+}
+
+// A rest is a time in which the fetch of one schema fails at once.
+type rest struct {
+	until time.Time
+	err   error
+}
+
+// schemaKey has the topic, because its subject chooses the context of an id.
+type schemaKey struct {
+	id             schemaid.ID
+	topic, context string
+}
+
+func newSchemaSource(node broker.TablesAccess, maxBytes int) (*schemaSource, error) {
+	o := schemas.Options{URL: node.Settings(config.TablesRegistry), Timeout: registryTimeout}
+	s := &schemaSource{node: node, isOwn: o.URL == "", maxBytes: maxBytes}
+	s.mu.rests = map[schemaKey]rest{}
+	if s.isOwn {
+		o.Handler = node.OwnRegistry
+	}
+	var err error
+	if s.client, err = schemas.New(o); err != nil {
+		return nil, fmt.Errorf("setting %s: %w", config.TablesRegistry, err)
+	}
+	return s, nil
+}
+
+func (s *schemaSource) fetch(ctx context.Context, id schemaid.ID, by keeper.Use) (*schema.Schema, error) {
+	r, err := s.checkRegistry(ctx, by.Topic)
+	if err != nil {
+		return nil, err
+	}
+	key := schemaKey{id, by.Topic, by.Context}
+	if found, err := s.recall(key, r.id); found != nil || err != nil {
+		return found, err
+	}
+	asking, cancel := context.WithTimeout(ctx, schemaTimeout)
+	defer cancel()
+	began := time.Now()
+	found, err := serde.FetchSchema(asking, s.client, id, by.Context, by.Topic+"-value")
+	took := time.Since(began)
+	hasFailedSlowly := asking.Err() == nil && took > slowFailure && isOutage(err)
+	isOnlyThisSchema := hasFailedSlowly && s.works(ctx)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err == nil && r.id == s.mu.registryID:
+		s.mu.known[key], s.mu.bytes = found, s.mu.bytes+found.Size()
+		s.mu.fetchTime += took
+	case errors.Is(err, serde.ErrWhichContext):
+		err = fmt.Errorf("%w; give the topic the setting %s, which is . for the default", err, config.TableContext)
+	case errors.Is(err, serde.ErrNoSchema):
+		err = cmp.Or(s.awaitLocked(id, by, r), err)
+	case err == nil || ctx.Err() != nil:
+	case asking.Err() != nil:
+		s.mu.rests[key], err = rest{time.Now().Add(schemaRest), errSlowSchema}, errSlowSchema
+	case isOnlyThisSchema && len(s.mu.rests) < 2: // More of them show that the registry fails at another kind of request.
+		s.mu.rests[key] = rest{time.Now().Add(max(registryRest, schemaRest/schemaTimeout*took)), err}
+	case errors.Is(err, context.DeadlineExceeded):
+		s.mu.failedAt, s.mu.failure = time.Now(), fmt.Errorf("the schema registry has not answered within %v", took.Round(time.Second))
+		err = s.mu.failure
+	case hasFailedSlowly:
+		// err may name a subject of this topic, and the readers of other tables see the failure.
+		s.mu.failedAt, s.mu.failure = time.Now(), errors.New("the schema registry has just failed for another request")
+	}
+	return found, err
+}
+
+func (s *schemaSource) works(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, registryTimeout/4)
+	defer cancel()
+	return s.client.Works(ctx)
+}
+
+// isOutage reports whether other requests may fail, too.
+func isOutage(err error) bool {
+	_, isOfNetwork := errors.AsType[*url.Error](err)
+	return isOfNetwork || errors.Is(err, context.DeadlineExceeded) || schemas.StatusOf(err) >= http.StatusInternalServerError
+}
+
+func (s *schemaSource) recall(key schemaKey, registryID [16]byte) (*schema.Schema, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.bytes > s.maxBytes || time.Since(s.mu.clearedAt) > min(lifetimeFactor*s.mu.fetchTime, maxLifetime) || registryID != s.mu.registryID {
+		s.mu.known, s.mu.bytes, s.mu.clearedAt, s.mu.registryID = map[schemaKey]*schema.Schema{}, 0, time.Now(), registryID
+		s.mu.fetchTime = 0
+	}
+	maps.DeleteFunc(s.mu.rests, func(_ schemaKey, r rest) bool { return time.Now().After(r.until) })
+	switch found := s.mu.known[key]; {
+	case found != nil:
+		return found, nil
+	case s.mu.rests[key].err != nil:
+		return nil, s.mu.rests[key].err
+	case time.Since(s.mu.failedAt) <= registryRest:
+		return nil, s.mu.failure
+	}
+	return nil, nil
+}

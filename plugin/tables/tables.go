@@ -1,0 +1,240 @@
+// Package tables is the service that keeps an Apache Iceberg table for each topic with the setting moldau.table.
+// docs/guide/tables.md describes it for users, and docs/internals/adr/0036-tables.md says why it is built as it is.
+//
+// No broker is in charge. Each one reads the partitions that it leads, and commits by a conditional append to the
+// journal __moldau_tables (journal.go). Package keeper does that work, and this package says when (schedule.go).
+// catalog.go serves Iceberg's REST catalog, and commands.go the command `moldau tables`.
+//
+// The node starts the service only if it has moldau.tables.url.
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/internal/table/keeper"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// maxAppends and maxUpkeeps are the jobs that may wait for the store at once. With 50 ms for each request, they
+	// serve some 2,000 busy tables a minute. Each may hold a temporary file of Rules.FileBytes, and upkeep two.
+	maxAppends, maxUpkeeps = 16, 8
+	// maxLooks bounds the batches in memory that only tell the lag.
+	maxLooks = 2
+	// maxCommands bounds the requests of `moldau tables` that are served at once.
+	maxCommands = 64
+
+	// A job holds a row group, its encoding and the garbage of both; a merge holds two groups.
+	groupsPerThread = 8
+	maxGroupBytes   = 32 << 20
+	// minThreadBytes leaves room for a fetch and for zstd.
+	minThreadBytes = 16 << 20
+)
+
+// service is the service of one broker. Any goroutine may use it.
+type service struct {
+	node    broker.TablesAccess
+	log     *slog.Logger
+	keeper  *keeper.Keeper
+	journal *headJournal
+	schemas *schemaSource
+	metrics *metrics
+
+	life    context.Context // Ends in Close.
+	end     context.CancelFunc
+	running sync.WaitGroup
+	wake    chan struct{}
+
+	appends, upkeeps, looks, threads semaphore
+	// A table that is behind passes these first. Otherwise each of them would take a whole turn before a table that is up to date.
+	behindAppends, behindThreads semaphore
+	commands, previews, loads    *slots.Pool
+
+	mu struct {
+		sync.Mutex
+
+		metadataOffset int64
+		feeds          map[string]*feed  // By topic.
+		chores         map[string]*chore // By the id of the table.
+		// paused has the feeds that were turned off before their table was made, by topic. Nothing else knows their starts.
+		paused map[string]*feed
+		// republished has the value of foreignHints for which the hint of a table was stored again.
+		republished map[string]int32
+		// ended has the feeds that this broker no longer runs, whose last job may not have stored its hint.
+		ended []*feed
+	}
+	// generation is locked while one job asks the store for all.
+	generation struct {
+		sync.Mutex
+
+		checkedAt time.Time
+		err       error
+	}
+	twins twinWatch
+
+	inContactAt atomic.Pointer[time.Time] // See watchContact.
+	// oldestCut is nil until the store of the backup has answered. It is zero if that has no cut, and gets none.
+	oldestCut atomic.Pointer[plan.Cut]
+	// undone is the newest later generation that was undone, or 0.
+	undone atomic.Int32
+	// foreignHints rises whenever another generation or a twin may have left its version-hint.text, or deleted files.
+	foreignHints atomic.Int32
+}
+
+// Start starts the service; see broker.Config.Tables.
+func Start(node broker.TablesAccess) (broker.Tables, error) {
+	return StartWithRules(node, plan.DefaultRules())
+}
+
+// StartWithRules is Start with other numbers for upkeep. All brokers of a cluster should have the same.
+func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, error) {
+	memory, threads := node.Settings.Int(config.TablesMemoryBytes), node.Settings.Int(config.TablesThreads)
+	if threads == 0 {
+		threads = max(min(int64(runtime.GOMAXPROCS(0)/4), memory/minThreadBytes), 1)
+	} else if threads*minThreadBytes > memory {
+		return nil, fmt.Errorf("%s=%d needs %s of at least %d", config.TablesThreads, threads, config.TablesMemoryBytes, threads*minThreadBytes)
+	}
+	s := &service{
+		node: node, log: node.Logger, wake: make(chan struct{}, 1),
+		appends: newSemaphore(maxAppends), upkeeps: newSemaphore(maxUpkeeps), looks: newSemaphore(maxLooks), threads: newSemaphore(threads),
+		behindAppends: newSemaphore(maxAppends * 3 / 4), behindThreads: newSemaphore(threads),
+		commands: slots.NewPool(maxCommands), previews: slots.NewPool(2), loads: slots.NewPool(maxLoads),
+	}
+	var err error
+	if s.schemas, err = newSchemaSource(node, int(memory/16)); err != nil {
+		return nil, err
+	}
+	s.life, s.end = context.WithCancel(context.Background())
+	s.mu.metadataOffset, s.mu.chores, s.mu.republished = -1, map[string]*chore{}, map[string]int32{}
+	s.mu.paused = map[string]*feed{}
+	s.journal = newHeadJournal(s.life, node.RegistryAccess)
+	s.keeper = &keeper.Keeper{
+		Store: node.Store, Place: node.Place, Generation: node.Generation, Backup: node.Backup, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
+		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, MayPublish: s.checkGeneration, Confirm: s.confirm,
+		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, AtOnce: atOnce,
+		NewFile: func() (keeper.File, error) { return node.NewFile() },
+		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,
+	}
+	if strings.ContainsAny(node.Place, "#?") {
+		s.log.Warn("PyIceberg cannot read tables whose path has # or ?; change moldau.tables.url before the first table", slog.String("place", node.Place))
+	}
+	s.metrics = newMetrics(s)
+	if err := s.listen(); err != nil {
+		s.end()
+		return nil, err
+	}
+	s.journal.follower.Start()
+	s.running.Go(s.schedule)
+	if !node.IsDrill {
+		s.running.Go(s.watchForTwin)
+	}
+	if node.OldestCut != nil {
+		s.running.Go(s.watchBackup)
+	}
+	return s, nil
+}
+
+// Close implements broker.Tables. It commits nothing, because the next leader reads the records again.
+func (s *service) Close() {
+	s.end()
+	s.running.Wait()
+	s.journal.follower.Wait()
+	s.schemas.client.Close()
+}
+
+// generationLifetime is how long a replaced cluster may still store version-hint.text. It deletes nothing in that time.
+const generationLifetime = time.Minute
+
+const generationTimeout = 5 * time.Second
+
+var errDrill = errors.New("this cluster was restored with --read-only, and changes no table")
+
+// checkMayWrite returns an error if the tables belong to another generation of the cluster.
+func (s *service) checkMayWrite() error {
+	if s.node.IsDrill {
+		return keeper.Blame(keeper.CauseRestore, errDrill)
+	}
+	if s.twins.hasTwin.Load() {
+		return errTwin
+	}
+	if err := s.checkGeneration(); errors.Is(err, broker.ErrReplaced) { // Commits need no answer, so that no outage causes a gap.
+		return err
+	}
+	return nil
+}
+
+// checkGeneration returns nil only if the store of the backup has said lately that no restore has replaced this cluster.
+func (s *service) checkGeneration() error {
+	g := &s.generation
+	g.Lock()
+	defer g.Unlock()
+	// Only the wall clock counts the time in which the machine was suspended.
+	age := max(time.Since(g.checkedAt), time.Since(g.checkedAt.Round(0)))
+	if age > generationLifetime || g.err != nil && age > 2*generationTimeout {
+		ctx, cancel := context.WithTimeout(s.life, generationTimeout) // The answer is for all callers.
+		defer cancel()
+		g.checkedAt = time.Now()
+		switch err := s.node.CheckGeneration(ctx); {
+		case errors.Is(err, broker.ErrReplaced):
+			g.err = keeper.Blame(keeper.CauseRestore, err)
+		case err == nil || !errors.Is(g.err, broker.ErrReplaced):
+			g.err = keeper.Blame(keeper.CauseStore, err)
+		}
+	}
+	return g.err
+}
+
+// watchBackup looks for the oldest cut now and then, and more often for a restore that was undone. An old answer only
+// keeps files for longer.
+func (s *service) watchBackup() {
+	var cutsSeenAt time.Time
+	began, mayHaveRival := time.Now(), s.node.Generation > 0
+	every := time.Duration(s.keeper.Rules.Grace) * time.Millisecond / 4
+	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
+		if pause = time.Second; len(s.journal.known()) == 0 {
+			continue
+		}
+		pause = min(every, generationLifetime)
+		if undone, err := s.node.NewestUndone(s.life); err == nil && undone > s.node.Generation && s.undone.Swap(undone) != undone {
+			s.foreignHints.Add(1)
+		}
+		if mayHaveRival && time.Since(began) > 2*generationLifetime { // The replaced cluster has stopped by now.
+			mayHaveRival = false
+			s.foreignHints.Add(1)
+		}
+		if time.Since(cutsSeenAt) < every {
+			continue
+		}
+		at, storedAt, err := s.node.OldestCut(s.life)
+		if err != nil { // The backup reports the troubles of its store.
+			continue
+		}
+		if cutsSeenAt = time.Now(); at == 0 && s.node.BackupRetention != 0 {
+			at = cutsSeenAt.UnixMilli()
+		}
+		s.oldestCut.Store(&plan.Cut{At: at, StoreAt: storedAt})
+	}
+}
+
+// backupReach returns how far back a restore can go, in milliseconds, and to which cut.
+func (s *service) backupReach() (int64, plan.Cut) {
+	oldest := cmp.Or(s.oldestCut.Load(), &plan.Cut{At: 1}) // Without an answer, nothing is deleted.
+	if s.node.OldestCut == nil || oldest.At == 0 {
+		return 0, plan.Cut{}
+	}
+	return max(s.node.BackupRetention.Milliseconds(), time.Now().UnixMilli()-oldest.At, 1), *oldest
+}
