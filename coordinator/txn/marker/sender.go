@@ -286,7 +286,7 @@ func (s *Sender) completeTxnIfMarkersWritten(j *pendingTxn) {
 // resendToNewLeaders resends in-flight markers to the new leader if their partition's leader has changed.
 // Otherwise an unresponsive old leader would delay the markers until the request times out.
 // Writing a marker twice does no harm, unless the producer has one epoch for all transactions, and has begun the next one
-// when the late copy arrives (docs/reference/limits.md).
+// when the late copy arrives (docs/reference/known-issues.md).
 func (s *Sender) resendToNewLeaders(now time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(s.requests)) {
 		r := s.requests[id]

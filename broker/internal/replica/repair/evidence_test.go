@@ -114,7 +114,7 @@ func TestWrongOffsetCostsNoRecord(t *testing.T) {
 				t.Fatalf("seed %d: %v", seed, own.Damage())
 			}
 			got := own.table()
-			if wrong == 0 && len(all) == 2 { // Its batch may be in the place of a tombstone; see docs/reference/limits.md.
+			if wrong == 0 && len(all) == 2 { // Its batch may be in the place of a tombstone; see docs/reference/known-issues.md.
 				maps.DeleteFunc(got, func(key, _ string) bool { return want[key] == "" })
 			}
 			if !maps.Equal(got, want) {
