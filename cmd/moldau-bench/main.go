@@ -11,7 +11,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/moldau-broker/moldau/bench"
+	"github.com/moldau-broker/moldau/cmd/moldau-bench/internal/bench"
 )
 
 func main() {

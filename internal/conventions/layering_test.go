@@ -37,8 +37,7 @@ var allowedImports = map[string][]string{
 	"internal/operator":     {"internal/client", "protocol"},
 	"plugin":                {"broker", "internal/client", "internal/httpserver", "internal/operator", "internal/schema", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
 	"cmd/moldau":            {"broker", "internal/auth", "internal/client", "internal/operator", "internal/schema", "plugin", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
-	"cmd/moldau-bench":      {"bench"},
-	"bench":                 {"broker/brokertest"},
+	"cmd/moldau-bench":      {"broker/brokertest"},
 	"broker":                {"coordinator", "internal/auth", "internal/httpserver", "internal/objectstore", "internal/slots", "logstore", "protocol"},
 	"coordinator":           {"protocol"},
 	"logstore":              {"internal/objectstore", "protocol"},
@@ -123,7 +122,7 @@ var forbiddenImports = []struct {
 		"only tests use it",
 	},
 	{
-		[]string{"bench"},
+		[]string{"cmd/moldau-bench"},
 		[]string{"broker/brokertest"},
 		"benchmarks run against any broker: only tests start a broker of this repository",
 	},
@@ -143,10 +142,10 @@ type importRestriction struct {
 // restrictedImports lists the packages that only some folders may import.
 var restrictedImports = []importRestriction{
 	{[]string{"github.com/klauspost/compress", "github.com/pierrec/lz4/v4"}, []string{"protocol/codec"}, false},
-	{[]string{"golang.org/x/sys"}, []string{"logstore/internal/mmap", "logstore/vfs", "bench"}, false},
+	{[]string{"golang.org/x/sys"}, []string{"logstore/internal/mmap", "logstore/vfs", "cmd/moldau-bench"}, false},
 	{[]string{"unsafe"}, nil, true},
 	{[]string{"github.com/testcontainers"}, []string{"integration"}, false},
-	{[]string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, []string{"cmd", "bench", "compat/cmd"}, false},
+	{[]string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, []string{"cmd", "compat/cmd"}, false},
 	{[]string{"github.com/magiconair/properties"}, []string{"protocol/config", "logstore/internal/checkpoint"}, false},
 	{
 		[]string{"github.com/pavlo-v-chernykh/keystore-go/v4", "github.com/youmark/pkcs8", "software.sslmate.com/src/go-pkcs12"},
@@ -164,7 +163,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"github.com/zeebo/xxh3"}, []string{"coordinator"}, false},
 	{
 		[]string{"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kadm"},
-		[]string{"cmd", "internal/client", "internal/table/keeper", "plugin", "bench", "compat", "integration", "broker/internal/harness/drawn"},
+		[]string{"cmd", "internal/client", "internal/table/keeper", "plugin", "compat", "integration", "broker/internal/harness/drawn"},
 		true,
 	},
 	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "internal/schema/internal/protobuf", "compat/schemas"}, true},

@@ -170,3 +170,8 @@ func maxProduceLatencyDuring(ctx context.Context, event func() error, produce fu
 	})
 	return r.Latency.Max, err
 }
+
+// retryUntilSuccess calls the given function every few milliseconds until it succeeds.
+func retryUntilSuccess(ctx context.Context, ask func() error) error {
+	return contextCauseOr(ctx, retry.Policy{Pause: retry.Every(2 * time.Millisecond)}.Do(ctx, ask))
+}

@@ -62,15 +62,6 @@ func (c brokerComparison) newTimeLeftEstimator(peers []*brokerProcess) *timeLeft
 		}
 		e.steps = append(e.steps, step)
 	}
-	for _, r := range c.restartBenchmarks() {
-		var step time.Duration
-		for _, p := range peers {
-			if supportsRestartBenchmarks(p.name) {
-				step += r.takes(p.name)
-			}
-		}
-		e.steps = append(e.steps, step)
-	}
 	return e
 }
 

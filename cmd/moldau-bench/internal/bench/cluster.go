@@ -16,10 +16,10 @@ import (
 // clusterBench compares a Moldau cluster with an Apache Kafka cluster.
 type clusterBench struct {
 	kafkaComparisonOptions
-	parts          []string
-	release        string
-	partitions     int
-	idle, overload time.Duration
+	parts      []string
+	release    string
+	partitions int
+	idle       time.Duration
 	// rounds and apacheRounds say how often each outage is measured.
 	rounds, apacheRounds int
 
@@ -45,7 +45,6 @@ var clusterParts = []clusterMeasurementGroup{
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
 	{"freeze", "A producer's longest pause at a frozen node", true, (*clusterBench).measureFreeze},
 	{"cut", "A producer's longest pause at a node that is cut off", true, (*clusterBench).measureCut},
-	{"overload", "An overloaded machine", true, (*clusterBench).measureOverload},
 	{"idle", "Idle partitions", false, (*clusterBench).measureIdleResourceUsage},
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
 }
@@ -61,7 +60,6 @@ func newClusterBenchCommand() *cobra.Command {
 	set.StringSliceVar(&b.parts, "parts", []string{"small", "speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
 	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover, freeze and cut measure each outage")
 	set.IntVar(&b.apacheRounds, "apache-rounds", 3, "the same for Apache Kafka, whose outages and restarts take longer")
-	set.DurationVar(&b.overload, "overload", 20*time.Minute, "the length of the part overload")
 	set.StringVar(&b.release, "release", "", "the `program` of release 0.1.0, for the targets of the part small")
 	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
 	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
@@ -135,8 +133,6 @@ func (b *clusterBench) runSection(ctx context.Context, part clusterMeasurementGr
 	switch part.name {
 	case "idle":
 		limit += b.idle
-	case "overload":
-		limit += b.overload
 	case "failover", "freeze", "cut":
 		limit += time.Duration(b.rounds+b.apacheRounds) * time.Minute
 	}

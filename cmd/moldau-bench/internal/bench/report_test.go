@@ -166,9 +166,6 @@ func TestReport(t *testing.T) {
 			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {Result: resultWithCPU(1250*time.Millisecond, 900)},
 			nameApache: {err: errors.New("two\nlines"), failed: 2, runs: 3},
 		}}},
-		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it", count: 50, units: "things", want: restartPerformanceGoals{done: 2 * time.Second}}, map[string]restartResult{
-			nameOurs: {first: time.Second, done: 3 * time.Second}, nameApache: {err: errors.New("a|b")},
-		}}},
 		atRest:  map[string]*startupAndIdleResult{nameMinimalServer: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
 		machine: readMachineInfo(),
 	}
@@ -193,8 +190,6 @@ func TestReport(t *testing.T) {
 		"| produce <x> | CPU ≤ 1.5 × floor | 1.25 × | met |",
 		"| start to first answer | < 30ms | 31ms | **missed** |",
 		"| produce <x> | moldau | 1.25 | 1.25 CPU s/GiB |",
-		"| comeback | all of it < 2s from exec | 3s | **missed** |",
-		"| comeback | moldau | 0s | 1s | all of it | 3s | 25 things |", "| comeback | Apache Kafka | failed: a\\|b |",
 		"Apache Kafka (2 of 3 runs failed) | failed: two lines", "![", notesMark + notes,
 	} {
 		if strings.Count(string(text), want) != 1 {
@@ -266,15 +261,14 @@ func TestCutShort(t *testing.T) {
 		rows: []workloadReportRow{{workload{name: "produce", by: cpuPerGiB}, map[string]workloadResult{
 			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {Result: resultWithCPU(1250*time.Millisecond, 900)},
 		}}},
-		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it"}, map[string]restartResult{nameOurs: {first: time.Second, done: 3 * time.Second}}}},
-		atRest:    map[string]*startupAndIdleResult{nameMinimalServer: {}, nameOurs: {}},
-		machine:   readMachineInfo(),
+		atRest:  map[string]*startupAndIdleResult{nameMinimalServer: {}, nameOurs: {}},
+		machine: readMachineInfo(),
 	}
 	var out strings.Builder
 	if err := f.printPartialReport(&out, context.Canceled); !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v", err)
 	}
-	for _, want := range []string{"**Not complete**: the comparison ended after 2 rows: context canceled", "| produce | moldau | 1.25 |", "| comeback | moldau | 0s | 1s |"} {
+	for _, want := range []string{"**Not complete**: the comparison ended after 1 rows: context canceled", "| produce | moldau | 1.25 |"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not told:\n%s", want, out.String())
 		}

@@ -46,7 +46,7 @@ func runMinimalServerCommand(args []string) error {
 // show the reason in the rows of that broker, and the other brokers are still measured.
 func TestComparisonGoesOn(t *testing.T) {
 	c := brokerComparison{
-		moldau: os.Args[0], scale: 0.001, runs: 2, starts: 1, idle: time.Millisecond, dir: t.TempDir(), groups: 10,
+		moldau: os.Args[0], scale: 0.001, runs: 2, starts: 1, idle: time.Millisecond, dir: t.TempDir(),
 		apache: "/nowhere/control", only: "acks 1", limit: cellLimit,
 	}
 	var out, progress strings.Builder

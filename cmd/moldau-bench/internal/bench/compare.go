@@ -25,7 +25,6 @@ type brokerComparison struct {
 	starts     int
 	idle       time.Duration
 	partitions int
-	groups     int
 	moldau     string
 	other      string
 	kfake      string
@@ -59,8 +58,7 @@ func newCompareCommand() *cobra.Command {
 	set.IntVar(&c.runs, "runs", 7, "how often each workload is played on each broker; up to four times as often if the costs vary")
 	set.IntVar(&c.starts, "starts", 5, "how often to start each broker for its start time")
 	set.DurationVar(&c.idle, "idle", 15*time.Second, "how long to measure idle brokers")
-	set.IntVar(&c.partitions, "idle-partitions", 10_000, "the number of partitions for the rows about idle partitions and restarts; 0 leaves these rows out")
-	set.IntVar(&c.groups, "groups", 10_000, "the number of groups with offsets for the row about restarts; 0 leaves it out")
+	set.IntVar(&c.partitions, "idle-partitions", 10_000, "the number of partitions for the rows about idle partitions; 0 leaves these rows out")
 	set.StringVar(&c.moldau, "moldau", "bin/moldau", "the `program` of this broker")
 	set.StringVar(&c.other, "other", "", "another `program` of this broker to compare with it, an older build for example")
 	set.StringVar(&c.kfake, "kfake", "", "the `program` built from compat/kfake (default: leave kfake out)")
@@ -105,12 +103,11 @@ type startupAndIdleResult struct {
 type comparisonResults struct {
 	brokerComparison
 
-	peers     []string
-	rows      []workloadReportRow
-	restarted []restartReportRow
-	atRest    map[string]*startupAndIdleResult
-	machine   machineInfo
-	cut       error // Why the comparison ended early, or nil.
+	peers   []string
+	rows    []workloadReportRow
+	atRest  map[string]*startupAndIdleResult
+	machine machineInfo
+	cut     error // Why the comparison ended early, or nil.
 }
 
 // run runs the whole comparison. If a broker fails, run reports the failure and continues. It
@@ -159,11 +156,6 @@ func (f comparisonResults) errorIfAnyFailed() error {
 			count(c.err)
 		}
 	}
-	for _, r := range f.restarted {
-		for _, found := range r.found {
-			count(found.err)
-		}
-	}
 	if n == 0 {
 		return nil
 	}
@@ -195,16 +187,6 @@ func (c brokerComparison) runAllMeasurements(ctx context.Context, peers []*broke
 	if c.shouldMeasureIdlePartitions() {
 		c.measureIdlePartitionCost(ctx, peers, f.atRest)
 		left.finishStep(c.idlePartitionsRowName(), c)
-	}
-	for _, r := range c.restartBenchmarks() {
-		played, err := c.runRestartBenchmark(ctx, r, peers)
-		if len(played.found) > 0 { // Report partial results after an interruption.
-			f.restarted = append(f.restarted, played)
-		}
-		if err != nil {
-			return err
-		}
-		left.finishStep(r.name, c)
 	}
 	return context.Cause(ctx)
 }

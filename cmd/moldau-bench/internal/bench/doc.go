@@ -9,8 +9,7 @@
 // which the reports call "floor". It does only what every broker must do: framing, CRC, write and
 // sendfile. The meaningful result is a broker's cost divided by the cost of MinimalServer.
 //
-// `make check WHAT=bench-cluster` (cluster.go) compares clusters of three nodes. `make check WHAT=bench-security`
-// (security.go) measures TLS and logins.
+// `moldau-bench cluster` (cluster.go) compares clusters of three nodes.
 //
 // To learn the package, read workloads.go, which lists what is measured, and then measure.go.
 //

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -62,7 +61,7 @@ func (f comparisonResults) renderMarkdown() string {
 	fmt.Fprintf(&b, "Written by `make bench` on %s. Scale %g, sum of %d or more runs; of at most 3 for kfake and Apache Kafka.\n\n",
 		m.when.Format(time.DateOnly), f.scale, f.runs)
 	if f.cut != nil {
-		fmt.Fprintf(&b, "**Not complete**: the comparison ended after %d rows: %v.\n\n", len(f.rows)+len(f.restarted), f.cut)
+		fmt.Fprintf(&b, "**Not complete**: the comparison ended after %d rows: %v.\n\n", len(f.rows), f.cut)
 	}
 	fmt.Fprintf(&b, "Machine: %s, %d cores, %s of memory, %s %s on %s, %s. It runs the client and the brokers.\n\n",
 		m.model, m.cores, units.FormatBytes(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion)
@@ -76,7 +75,6 @@ func (f comparisonResults) renderMarkdown() string {
 	}
 	f.writeGoalResults(&b)
 	f.writeWorkloadTable(&b)
-	f.writeRestartResults(&b)
 	f.writeIdleUsageTable(&b)
 	return b.String()
 }
@@ -91,11 +89,6 @@ func (f comparisonResults) writeGoalResults(b *strings.Builder) {
 		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", v.what, v.promise, v.found, mark)
 	}
 	for _, r := range f.rows {
-		for _, v := range r.checkPerformanceGoals() {
-			line(v)
-		}
-	}
-	for _, r := range f.restarted {
 		for _, v := range r.checkPerformanceGoals() {
 			line(v)
 		}
@@ -196,35 +189,6 @@ func (f comparisonResults) writeIdleUsageTable(b *strings.Builder) {
 		}
 		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", name, formatDuration(s.start), idle, withPartitions)
 	}
-}
-
-// writeRestartResults prints the results of the restarts.
-func (f comparisonResults) writeRestartResults(b *strings.Builder) {
-	if len(f.restarted) == 0 {
-		return
-	}
-	b.WriteString("## After a clean stop\n\n" +
-		"Each broker gets the contents that the row names, stops and starts again. Times count from the start of\n" +
-		"the process, and the rate from the first response. CPU time and peak memory cover the time until the\n" +
-		"end. Each group has " + strconv.Itoa(partitionsOfGroup) + " committed offsets. The compacted log had every key twice; the comparison reads and\n" +
-		"checks the result. The target for its memory is for the default `log.cleaner.dedupe.buffer.size`.\n\n" +
-		"| row | broker | stop | first response | end of the measurement | time | rate | CPU | anonymous | file-backed |\n" +
-		"|---|---|---|---|---|---|---|---|---|---|\n")
-	for _, r := range f.restarted {
-		for _, name := range f.peers {
-			found, ok := r.found[name]
-			if !ok {
-				continue
-			}
-			if found.err != nil {
-				fmt.Fprintf(b, "| %s | %s | failed: %s |\n", r.name, name, formatErrorCell(found.err))
-				continue
-			}
-			fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s | %s | %.2f s | %s |\n", r.name, name, formatDuration(found.stopped),
-				formatDuration(found.first), r.done, formatDuration(found.done), r.formatWorkRateAfterRestart(found), found.usage.CPU.Seconds(), formatMemoryCells(&found.usage))
-		}
-	}
-	b.WriteString("\n")
 }
 
 // formatCPUPercent formats the CPU time used during elapsed as a percentage of one core.

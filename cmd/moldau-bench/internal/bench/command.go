@@ -31,9 +31,8 @@ func NewRootCommand() *cobra.Command {
 			"process on this machine, it also reports the CPU time and memory of the broker.\n" +
 			"Without --topic it creates a topic, and deletes it afterwards.",
 	}
-	cmd.AddCommand(newProduceCommand(), newConsumeCommand(), newEndToEndLatencyCommand(), newMinimalServerCommand(), newCompareCommand(), newClusterBenchCommand(), newSizeBenchCommand(),
-		newSecurityBenchCommand(), newLoginLoadCommand(), newShareGroupBenchCommand(), newTailBenchCommand(), newGrowthBenchCommand(),
-		newControllerBenchCommand())
+	cmd.AddCommand(newProduceCommand(), newConsumeCommand(), newEndToEndLatencyCommand(),
+		newMinimalServerCommand(), newCompareCommand(), newClusterBenchCommand())
 	return cmd
 }
 
