@@ -52,7 +52,11 @@ func (l *Log) planCompaction(now time.Time, st *logState, hold compact.Hold) (co
 		}
 		list[i] = c
 	}
-	p := compact.NewPlan(list, rules, now, l.confirmed.Load(), st.start, st.end.Offset, min(l.decidedEnd(st), hold.End))
+	held, err := l.firstOffsetHeldForReaders(now, st, hold)
+	if err != nil {
+		return compact.Plan{}, nil, err
+	}
+	p := compact.NewPlan(list, rules, now, l.confirmed.Load(), st.start, st.end.Offset, min(l.decidedEnd(st), hold.End, held))
 	if rules.MinLag > 0 && p.ShouldRun(rules) {
 		// No checksum covers the time index. With a flipped bit, a young segment would be compacted at once.
 		doubted := slices.DeleteFunc(slices.Clone(st.segments[st.segmentIndexOf(p.From):st.segmentIndexOf(p.UpTo)]), func(seg *segment.Segment) bool {
@@ -64,6 +68,26 @@ func (l *Log) planCompaction(now time.Time, st *logState, hold compact.Hold) (co
 		}
 	}
 	return p, list, nil
+}
+
+// firstOffsetHeldForReaders returns the base offset of the first segment that must wait for a reader, or math.MaxInt64.
+// The age of a segment is that of its file, which survives a restart. Producers choose the timestamps of records, so a
+// backfill would look old at once.
+func (l *Log) firstOffsetHeldForReaders(now time.Time, st *logState, hold compact.Hold) (int64, error) {
+	if hold.ReaderWait <= 0 {
+		return math.MaxInt64, nil
+	}
+	// Compaction rewrites the clean segments in each round. If they counted, each round would restart the wait.
+	from := max(hold.Unread, l.confirmed.Load())
+	for i, seg := range st.segments[:len(st.segments)-1] {
+		if st.segments[i+1].BaseOffset() <= from {
+			continue
+		}
+		if written, err := seg.ModTime(); err != nil || now.Sub(written) < hold.ReaderWait {
+			return seg.BaseOffset(), err
+		}
+	}
+	return math.MaxInt64, nil
 }
 
 // compactionRound is one round of compaction of one log. Only the cleaner's goroutine uses it.

@@ -116,6 +116,15 @@ func GuessedAborts(got *kmsg.FetchResponseTopicPartition) (firsts []int64) {
 	return firsts
 }
 
+// CompactedEnd returns the offset up to which the broker has compacted the partition, or 0. Only the response to a
+// tagged.CheckedRead tells it.
+func CompactedEnd(got *kmsg.FetchResponseTopicPartition) (end int64) {
+	for _, to := range taggedRanges(got, tagged.Compacted) {
+		end = max(end, to)
+	}
+	return end
+}
+
 // taggedRanges returns the pairs of offsets in a tagged field.
 func taggedRanges(got *kmsg.FetchResponseTopicPartition, number uint32) iter.Seq2[int64, int64] {
 	pairs, _ := tagged.Find(&got.UnknownTags, number)

@@ -29,6 +29,7 @@ const (
 	NoColdWait       = 0x4d57 // Fetch; without a value. The broker begins to load tiered records, but waits no longer than the request says.
 	Losses           = 0x4d4c // A partition in the response to a CheckedRead; pairs of int64. Offsets without a batch in these ranges are lost.
 	GuessedAborts    = 0x4d4d // As Losses. The aborted records in these ranges may have been committed.
+	Compacted        = 0x4d4b // As Losses. The cleaner of this replica has compacted these ranges.
 	LeaderEpochs     = 0x4d45 // A partition in the Fetch response to a follower; pairs of a leader epoch (int32) and its first offset (int64).
 	LossReport       = 0x4d47 // AssignReplicasToDirs; package logreport.
 	RestartRequest   = 0x4d52 // AssignReplicasToDirs; package logreport.

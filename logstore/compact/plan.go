@@ -27,12 +27,16 @@ type Settings struct {
 	MaxLag time.Duration
 }
 
-// Hold says what the other replicas of a log need of its cleaner.
+// Hold says what the readers and the other replicas of a log need of its cleaner.
 type Hold struct {
 	// End is an offset that a round must not pass.
 	End int64
 	// Deletions is how much longer than delete.retention.ms tombstones and markers stay.
 	Deletions time.Duration
+	// Unread is the first offset that a reader of the log's whole history has yet to read. A segment with unread offsets is
+	// not compacted until ReaderWait after its last write.
+	Unread     int64
+	ReaderWait time.Duration
 }
 
 // Plan describes a possible compaction round of one log.

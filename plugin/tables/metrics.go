@@ -42,7 +42,7 @@ func newMetrics(s *service) *metrics {
 		tableErrorRows: gauge("error_rows", "Rows of the table for records that could not be decoded."),
 		files:          gauge("files", "Parquet files of the table."),
 		bytes:          gauge("size_bytes", "Bytes of the Parquet files of the table."),
-		gaps:           gauge("gap_offsets", "Offsets that the topic has deleted before the table read them."),
+		gaps:           gauge("gap_offsets", "Offsets that the topic has deleted or compacted before the table read them."),
 	}
 	s.node.Metrics.MustRegister(m)
 	return m

@@ -249,6 +249,26 @@ func (s *service) forgetMadeTablesLocked() {
 	}
 }
 
+// firstUnread returns the first offset of a partition that its table lacks, or math.MaxInt64 if the topic has no table
+// that is on. Each broker follows the journal, so each replica knows that offset, also after a restart.
+func (s *service) firstUnread(topic string, partition int32) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refreshLocked()
+	f := s.mu.feeds[topic]
+	if f == nil {
+		return math.MaxInt64
+	}
+	h := s.journal.known().Named(plan.NameOf(topic))
+	if h == nil || keeper.CheckOwner(h, &f.topic.Source) != nil { // The journal is not read yet, or the table is not made yet.
+		return 0
+	}
+	if fork, hasDiverged := h.Diverged[partition]; hasDiverged {
+		return fork.Offset
+	}
+	return h.Ends[partition].Offset
+}
+
 func (s *service) startDueJobs() {
 	now, heads := time.Now(), s.journal.known()
 	s.mu.Lock()
@@ -472,8 +492,9 @@ func (s *service) runFeed(f *feed, t *topic, publish bool, urgent, flushed chan 
 	}
 	s.metrics.countAppend(result)
 	for _, g := range result.Gaps {
-		s.log.Warn("a table has a gap, because its topic has deleted records first", slog.String("topic", t.Topic),
-			slog.Int("partition", int(g.Partition)), slog.Int64("from", g.Start), slog.Int64("to", g.End), runbook.TableStopped.Attr())
+		s.log.Warn("a table has a gap, because its topic has deleted or compacted records first", slog.String("topic", t.Topic),
+			slog.Int("partition", int(g.Partition)), slog.Int64("from", g.Start), slog.Int64("to", g.End),
+			slog.Int64("offsets", g.Offsets()), runbook.TableStopped.Attr())
 	}
 
 	s.mu.Lock()

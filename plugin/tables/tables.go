@@ -141,6 +141,7 @@ func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, 
 	s.running.Go(s.schedule)
 	if !node.IsDrill {
 		s.running.Go(s.watchForTwin)
+		node.HoldCompaction(s.firstUnread)
 	}
 	if node.OldestCut != nil {
 		s.running.Go(s.watchBackup)

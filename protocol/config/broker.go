@@ -180,7 +180,8 @@ func moldauOnlySettings() []*SettingDefinition {
 		},
 		{
 			Name: CompactionHold, Type: Long, Default: "604800000", Class: Works, check: minValidator(0),
-			Doc: "How much longer than delete.retention.ms tombstones and transaction markers stay while a replica of their partition is out of sync.",
+			Doc: "How long compaction waits for a table to read a record, and how much longer than delete.retention.ms tombstones and " +
+				"transaction markers stay while a replica of their partition is out of sync.",
 		},
 		{
 			Name: MaxReplicas, Type: Long, Default: "-1", Class: Works, check: minValidator(-1),

@@ -382,6 +382,9 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	r.out.aborted, r.out.epochs, r.out.preferred = res.Aborted, res.Epochs, preferred
 	if f.mustCheck {
 		r.out.losses, r.out.guessedAborts = r.partition.Losses()
+		if end := r.partition.CompactedEnd(); end > 0 {
+			r.out.compacted = []logstore.Hole{{To: end}}
+		}
 	}
 	if res.Diverging != nil {
 		r.out.diverging = &epochEndOffset{res.Diverging.Epoch, res.Diverging.End}

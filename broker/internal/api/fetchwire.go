@@ -42,7 +42,8 @@ type fetchPartitionResult struct {
 	epochs        []logstore.EpochEntry // See tagged.LeaderEpochs.
 	losses        []logstore.Hole       // See tagged.Losses.
 	guessedAborts []logstore.Hole
-	records       rpc.FileRange // Nil if there are no records.
+	compacted     []logstore.Hole // See tagged.Compacted.
+	records       rpc.FileRange   // Nil if there are no records.
 }
 
 // copiedRecords are records in memory. They become a part with bytes, which counts toward the memory of unread responses.
@@ -172,7 +173,7 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	if p.currentLeader != noLeader {
 		n++
 	}
-	n += min(len(p.epochs), 1) + min(len(p.losses), 1) + min(len(p.guessedAborts), 1)
+	n += min(len(p.epochs), 1) + min(len(p.losses), 1) + min(len(p.guessedAborts), 1) + min(len(p.compacted), 1)
 	w.writeUvarint(n)
 	if p.diverging != nil {
 		w.beginTaggedField(0, 4+8+1)
@@ -190,6 +191,7 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 		w.writeInt32(e.Epoch)
 		w.writeInt64(e.Start)
 	}
+	w.writeTaggedRanges(tagged.Compacted, p.compacted)
 	w.writeTaggedRanges(tagged.Losses, p.losses)
 	w.writeTaggedRanges(tagged.GuessedAborts, p.guessedAborts)
 }

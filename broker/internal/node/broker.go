@@ -118,6 +118,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		ReportLosses:    b.logReports.Notify,
 		CheckSchemaID:   n.registry.checker(),
 		SchemasTopic:    s.Values(config.RegistryTopic),
+		Readers:         &n.readers,
 		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
 		IsCordoned:      s.IsDirCordoned,
 		Scrub:           s.Log.Scrub,
@@ -271,11 +272,6 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	})
 	n.loops.Go(b.replicas.Run)
 	b.tiering.start(b.replicas)
-	if log := n.Settings.Log; log.CleanerEnabled && log.CleanerThreads != 0 {
-		for _, d := range n.dir.Set.Online() {
-			n.loops.Go(func(ctx context.Context) { d.Store.RunCleaner(ctx, n.live.Cleaner) })
-		}
-	}
 	if len(n.Settings.LogDirs) > 1 {
 		n.loops.Go(func(ctx context.Context) { b.replicas.RunMoves(ctx, n.live.MoveRate) })
 	}
@@ -305,4 +301,13 @@ func (b *brokerRole) leaveCluster() {
 	if b.node.failure == nil {
 		b.member.Leave()
 	}
+}
+
+func startCleaners(n *Node) error {
+	if log := n.Settings.Log; log.CleanerEnabled && log.CleanerThreads != 0 {
+		for _, d := range n.dir.Set.Online() {
+			n.loops.Go(func(ctx context.Context) { d.Store.RunCleaner(ctx, n.live.Cleaner) })
+		}
+	}
+	return nil
 }

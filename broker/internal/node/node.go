@@ -26,6 +26,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/broker/internal/server"
@@ -99,6 +100,7 @@ type Node struct {
 	broker   *brokerRole // Stays empty on a node that is only a controller.
 	registry *registryHost
 	tables   *tablesHost
+	readers  replica.Readers
 
 	probes, certificates, loops, services loopGroup
 

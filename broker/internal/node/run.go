@@ -67,6 +67,8 @@ func (n *Node) steps() []step {
 
 		{b.mirrors.start, b.mirrors.loops.stop, broker},
 		{n.startServices, n.services.stop, always},
+		// Below all that can add to n.readers, or a restart would compact the records that those have not read.
+		{func(context.Context) error { return startCleaners(n) }, nil, broker},
 		{n.announce, nil, always},
 	}
 }

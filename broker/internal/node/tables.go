@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
@@ -55,6 +56,8 @@ type TablesAccess struct {
 	OwnRegistry http.Handler
 	// NewFile returns an empty file in the data directory, which goes when it is closed.
 	NewFile func() (TemporaryFile, error)
+	// HoldCompaction makes the log cleaner wait for a reader; see replica.ReaderPosition. Call it during the start.
+	HoldCompaction func(replica.ReaderPosition)
 
 	// Generation rises with each restore. IsDrill means that the cluster must not write to any store.
 	Generation int32
@@ -172,8 +175,9 @@ func (h *tablesHost) start(context.Context) (err error) {
 	access := TablesAccess{
 		RegistryAccess: n.registry.newAccess("tables"), NodeID: n.Settings.NodeID, Store: h.store, Place: n.Settings.Tables.Place, NewFile: h.newFile,
 		Metadata: h.metadata, ConfirmedMetadata: h.confirmedMetadata, IsCutOff: n.control.Quorum.IsCutOff,
-		OwnRegistry: (*n.registry.running.Load()).OwnHandler(),
-		Generation:  restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration,
+		HoldCompaction: n.readers.Add,
+		OwnRegistry:    (*n.registry.running.Load()).OwnHandler(),
+		Generation:     restored.Generation, IsDrill: restored.ReadOnly, CheckGeneration: h.checkGeneration,
 	}
 	r := n.Settings.Remote
 	if r.URL != "" {

@@ -169,7 +169,8 @@ type ReplicationTimeouts struct {
 	LagTime time.Duration
 	// Backoff is Kafka's replica.fetch.backoff.ms; 0 means 1 s.
 	Backoff time.Duration
-	// CompactionHold is moldau.compaction.hold.ms: how much longer tombstones and markers stay while a replica is out of sync.
+	// CompactionHold is moldau.compaction.hold.ms: how much longer tombstones and markers stay while a replica is out of sync,
+	// and how long compaction waits for Readers.
 	CompactionHold time.Duration
 }
 

@@ -64,6 +64,8 @@ type Options struct {
 	CheckSchemaID func(context.Context, schemaid.Use) (allowed bool, err error)
 	// SchemasTopic is the topic of the schema registry.
 	SchemasTopic string
+	// Readers hold back the compaction of records that they have not read. It may be nil.
+	Readers *Readers
 
 	// Scrub configures the periodic scrub. Default: none.
 	Scrub ScrubOptions

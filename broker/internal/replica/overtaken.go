@@ -178,6 +178,7 @@ func (p *Partition) KeepDeletionsUntil(t time.Time) (previous time.Time) {
 
 // cleanerHold tells the cleaner what others still need.
 func (p *Partition) cleanerHold(now time.Time) (h compact.Hold) {
+	h.Unread, h.ReaderWait = p.readerHold()
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	keep := false

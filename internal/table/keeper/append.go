@@ -366,8 +366,13 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 		}
 	}(c.To)
 	for _, b := range f.Batches {
-		if err := a.readBatch(ctx, c, b); err != nil {
+		if err := a.readBatch(ctx, c, &f, b); err != nil {
 			return err
+		}
+		if b.IsControl() || b.IsAborted { // Their own offsets never get a row.
+			c.noteCompacted(&f, b.BaseOffset(), a.source.IsMirror)
+		} else {
+			c.noteCompacted(&f, b.NextOffset(), a.source.IsMirror)
 		}
 		c.advance(b.NextOffset(), b.LeaderEpoch())
 		if err := a.checkTurn(); err != nil && a.hasRows && b.HasWrongOffsets() { // Its records have not asked.
@@ -386,7 +391,7 @@ func (a *appending) readOnce(ctx context.Context, c *cursor) error {
 }
 
 // readBatch adds the rows of a batch. It may stop within it, unless its records claim wrong offsets.
-func (a *appending) readBatch(ctx context.Context, c *cursor, b client.FetchedBatch) error {
+func (a *appending) readBatch(ctx context.Context, c *cursor, f *Fetched, b client.FetchedBatch) error {
 	from, isIndivisible := c.To.Offset, b.HasWrongOffsets()
 	if isIndivisible {
 		if err := eachRecord(b, c.Partition, from, func(r *columns.Record) error { return a.rows.prepare(ctx, r) }); err != nil {
@@ -407,6 +412,7 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, b client.FetchedBa
 			return err
 		}
 		a.hasRows = true
+		c.noteCompacted(f, r.Offset, a.source.IsMirror)
 		c.advance(r.Offset+1, b.LeaderEpoch())
 		if a.rows.batch.Used() >= min(a.GroupBytes, int(a.maxBytes)) {
 			return cmp.Or(ctx.Err(), a.writeGroup(), checkTurn())

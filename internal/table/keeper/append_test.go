@@ -32,7 +32,7 @@ func TestTurnBeginsAgainOnlyOnce(t *testing.T) {
 	for p := range int32(2) {
 		c := newCursor(nil, Leader{Partition: p})
 		c.To.Offset = 1 // Within the batch.
-		if err := a.readBatch(t.Context(), c, fetched); CauseOf(err) != CauseRegistry {
+		if err := a.readBatch(t.Context(), c, new(Fetched), fetched); CauseOf(err) != CauseRegistry {
 			t.Fatal(err)
 		}
 	}

@@ -346,25 +346,39 @@ func (k *Keeper) create(ctx context.Context, s *Source, heads plan.Heads) (*plan
 // startTimeout is how long FindStarts waits for a leader. What retention deletes before its answer is no gap.
 const startTimeout = 10 * time.Second
 
-// FindStarts returns the ends for a table that is turned on now. What a partition deletes from now on is a gap, however
-// late the table is made or reads it. If a leader does not answer, all that it has ever deleted counts as one.
+// FindStarts returns the ends for a table that is turned on now. What a partition deletes or compacts from now on is a gap,
+// however late the table is made or reads it. If a leader does not answer, all that it has ever removed counts as one.
 func (k *Keeper) FindStarts(ctx context.Context, s *Source) map[int32]plan.End {
 	ends, isSilent := map[int32]plan.End{}, map[int32]bool{}
 	for _, l := range slices.Concat(s.Leaders, s.Others) {
 		if isSilent[l.Broker] {
 			continue
 		}
-		first := plan.End{Epoch: -1, ReadEpoch: l.Epoch}
-		timed, cancel := context.WithTimeout(ctx, startTimeout)
-		f, err := k.Log.Fetch(timed, s, l, plan.End{Offset: -1, Epoch: -1}, 1) // Before any start, so the answer has no batch.
-		cancel()
+		first, err := k.findStart(ctx, s, l)
 		if _, isAnswer := errors.AsType[*kerr.Error](err); err != nil {
 			isSilent[l.Broker] = !isAnswer
-		} else if f.Start > 0 {
-			ends[l.Partition] = first.Skip(f.Start)
+		}
+		if first.Offset > 0 || first.Baseline != (plan.Baseline{}) {
+			ends[l.Partition] = first
 		}
 	}
 	return ends
+}
+
+// findStart returns what it has found so far together with an error.
+func (k *Keeper) findStart(ctx context.Context, s *Source, l Leader) (plan.End, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	first := plan.End{Epoch: -1, ReadEpoch: l.Epoch}
+	f, err := k.Log.Fetch(ctx, s, l, plan.End{Offset: -1, Epoch: -1}, 1) // Before any start, so the answer has no batch.
+	if err != nil {
+		return first, err
+	}
+	if f.Start > 0 {
+		first = first.Skip(f.Start)
+	}
+	first.Baseline, err = k.Log.Baseline(ctx, s, l)
+	return first, err
 }
 
 func toIceberg(s *columns.Schema) iceberg.Schema {

@@ -216,3 +216,11 @@ func TestHoleAfterAnElectionByHand(t *testing.T) {
 		}
 	}
 }
+
+func (epochLog) Baseline(context.Context, *Source, Leader) (plan.Baseline, error) {
+	return plan.Baseline{}, nil
+}
+
+func (oldLog) Baseline(context.Context, *Source, Leader) (plan.Baseline, error) {
+	return plan.Baseline{}, nil
+}

@@ -167,6 +167,8 @@ type Log interface {
 	// Fetch returns batches from an end on. Only the first may exceed maxBytes. If maxBytes is 1, it does not wait for
 	// a tiered record, and the leader does not check the batch for damage.
 	Fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes int32) (Fetched, error)
+	// Baseline describes the partition as it is now.
+	Baseline(ctx context.Context, s *Source, l Leader) (plan.Baseline, error)
 }
 
 // Fetched is the answer of a partition's leader.
@@ -177,7 +179,9 @@ type Fetched struct {
 	Stable int64
 	// HighWatermark is above Stable while a transaction is open.
 	HighWatermark int64
-	Batches       []client.FetchedBatch
+	// CompactedEnd is the offset up to which the leader has compacted its log. It is 0 if maxBytes was 1.
+	CompactedEnd int64
+	Batches      []client.FetchedBatch
 	// Lost has the offsets before and between the batches that the leader has given up as damaged.
 	Lost []plan.Gap
 	// Aborted lists the aborted transactions that are open anywhere in the batches, and maybe later ones.

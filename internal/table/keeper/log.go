@@ -57,6 +57,7 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 	}
 	// The start may have moved while the leader read the batches, which are no gap.
 	f := Fetched{Start: min(got.LogStartOffset, from.Offset), Stable: got.LastStableOffset, HighWatermark: got.HighWatermark, Batches: batches}
+	f.CompactedEnd = client.CompactedEnd(got)
 	if len(batches) > 0 {
 		f.Guesses = client.GuessedAborts(got)
 		for _, t := range got.AbortedTransactions {
@@ -72,6 +73,19 @@ func (send KafkaLog) Fetch(ctx context.Context, s *Source, l Leader, from plan.E
 		next = b.NextOffset()
 	}
 	return f, err
+}
+
+// Baseline implements Log.
+func (send KafkaLog) Baseline(ctx context.Context, s *Source, l Leader) (plan.Baseline, error) {
+	end, err := send.listOffset(ctx, s, l, latestOffset)
+	if err != nil || end == 0 {
+		return plan.Baseline{}, err
+	}
+	got, err := send.fetch(ctx, s, l, plan.End{Offset: end, Epoch: -1}, oneBatch, 0)
+	if err != nil {
+		return plan.Baseline{}, err
+	}
+	return plan.Baseline{CompactedEnd: client.CompactedEnd(got), End: end}, nil
 }
 
 func (send KafkaLog) fetch(ctx context.Context, s *Source, l Leader, from plan.End, maxBytes, waitMillis int32) (*kmsg.FetchResponseTopicPartition, error) {

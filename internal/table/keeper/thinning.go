@@ -8,7 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/plan"
 )
 
-// This file notices that a loss may bring back records which compaction had kept from a table. See outcome.Thinning.
+// This file handles the records that compaction has removed before a table read them. They may be a gap, and a loss of
+// later records may bring them back; see outcome.Thinning.
 
 // findThinning returns the thinning in the answer for an offset. It begins at math.MaxInt64 if there is none.
 func (k *Keeper) findThinning(ctx context.Context, s *Source, l Leader, from int64, f *Fetched) (outcome.Thinning, error) {
@@ -23,6 +24,23 @@ func (k *Keeper) findThinning(ctx context.Context, s *Source, l Leader, from int
 		}
 		return at.Fork.Epoch, at.Fork.End, err
 	})
+}
+
+// noteCompacted records a gap if compaction has emptied the offsets from the cursor up to next, which is where the cursor
+// moves without a row. The gaps of one job become one, because they may alternate with the rows.
+func (c *cursor) noteCompacted(f *Fetched, next int64, isMirror bool) {
+	if next <= c.To.Offset {
+		return
+	}
+	g := c.To.Baseline.Missed(f.lostBefore(c.To.Offset), next, f.CompactedEnd, isMirror)
+	if g.Partition = c.Partition; g.Compacted == 0 {
+		return
+	}
+	if n := len(c.Gaps); n > 0 && c.Gaps[n-1].Compacted > 0 {
+		c.Gaps[n-1] = c.Gaps[n-1].Join(g)
+	} else {
+		c.Gaps = append(c.Gaps, g)
+	}
 }
 
 // lostBefore returns the end of the loss that begins at an offset, or that offset.

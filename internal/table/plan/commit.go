@@ -101,7 +101,7 @@ type Range struct {
 	// From is the end that the table had. It is nil if the table had none.
 	From *End
 	To   End
-	// Gaps lie between the two. They need only Start and End.
+	// Gaps lie between the two. They need only Start, End and Compacted.
 	Gaps []Gap
 }
 
@@ -138,8 +138,8 @@ func (t *Table) Append(ranges map[int32]Range, files []iceberg.DataFile, mode co
 	for _, p := range slices.Sorted(maps.Keys(ranges)) {
 		d.Ends[p] = ranges[p].To.shrink(max(len(t.Ends), len(ranges)))
 		for _, g := range ranges[p].Gaps {
-			d.Totals.GapOffsets += g.End - g.Start
-			d.addGap(Gap{Partition: p, Start: g.Start, End: g.End, At: m.Now})
+			d.Totals.GapOffsets += g.Offsets()
+			d.addGap(Gap{Partition: p, Start: g.Start, End: g.End, At: m.Now, Compacted: g.Compacted})
 		}
 	}
 	if len(files) > 0 {
@@ -157,8 +157,8 @@ func (t *Table) Append(ranges map[int32]Range, files []iceberg.DataFile, mode co
 
 func (h *Head) addGap(g Gap) {
 	for i, before := range slices.Backward(h.Gaps) {
-		if before.Partition == g.Partition && before.End == g.Start && !before.IsFork && !g.IsFork {
-			g.Start, h.Gaps = before.Start, slices.Delete(h.Gaps, i, i+1)
+		if before.Partition == g.Partition && before.End == g.Start && !before.IsFork && !g.IsFork && (before.Compacted > 0) == (g.Compacted > 0) {
+			g, h.Gaps = before.Join(g), slices.Delete(h.Gaps, i, i+1)
 			break
 		}
 	}
@@ -286,6 +286,7 @@ func (t *Table) Resume(m Moment) (*Commit, error) {
 		d.addGap(Gap{Partition: p, Start: t.Diverged[p].Offset, End: t.Ends[p].Offset, At: m.Now, IsFork: true})
 		end := t.Diverged[p]
 		end.Denied = nil
+		end.Baseline = Baseline{d.Ends[p].Offset, d.Ends[p].Offset} // The table has had these offsets, so compaction was free to pass them.
 		d.Ends[p] = end
 	}
 	d.Diverged = nil

@@ -26,6 +26,8 @@ type End struct {
 	// Thinned has the offsets that compaction had emptied before they were read. The newest thinning stays apart from all
 	// earlier ones, so that a fork seldom goes back to the table's first day.
 	Thinned []outcome.Thinning `json:"thinned,omitempty"`
+	// Baseline tells the records that compaction has taken from the table from those that were gone before it began.
+	Baseline Baseline `json:"baseline,omitzero"`
 	// FollowsGap means that the log began at Offset or later, and that no batch was read since.
 	FollowsGap bool `json:"follows_gap,omitzero"`
 	// OldEnd is the offset behind the newest batch without an epoch that was read, or 0. Messages of the formats 0 and 1 have none.
@@ -36,6 +38,30 @@ type End struct {
 	// Sums cover the last batches, if a mirror has written them. The last one is at Offset, and older ones are ever
 	// further apart.
 	Sums []Sum `json:"sums,omitempty"`
+}
+
+// A Baseline describes a partition at the time when its table was turned on. With the zero value, each offset that
+// compaction has emptied is a gap.
+type Baseline struct {
+	CompactedEnd int64 `json:"compacted_end,omitzero"` // The leader had compacted its log up to this offset.
+	End          int64 `json:"end,omitzero"`           // The high watermark.
+}
+
+// Missed returns the gap that a table has because a partition lacks the offsets [from, to). Its Compacted is 0 if those
+// records were gone before the table began. compactedEnd is the offset up to which the leader has compacted its log by now.
+func (b Baseline) Missed(from, to, compactedEnd int64, isMirror bool) (g Gap) {
+	// A replica can lack records that its own cleaner has never seen, because it has copied a compacted log. Behind the
+	// baseline they are a gap too, unless the topic is a mirror, and so may never have had them.
+	newerEnd := to
+	if isMirror {
+		newerEnd = compactedEnd
+	}
+	for _, r := range [...][2]int64{{b.CompactedEnd, min(compactedEnd, b.End)}, {b.End, newerEnd}} {
+		if start, end := max(from, r[0]), min(to, r[1]); start < end {
+			g = g.Join(Gap{Start: start, End: end, Compacted: end - start})
+		}
+	}
+	return g
 }
 
 // A Run is the offsets from Start up to the next run. Its epoch is -1 for a gap, and for runs that were forgotten.

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -100,6 +101,20 @@ type Gap struct {
 	// IsFork means that the table has rows that the topic has lost, so an offset may have two rows. Otherwise the
 	// topic has deleted or lost the records before the table read them.
 	IsFork bool `json:"is_fork,omitzero"`
+	// Compacted, if it is not 0, is how many of the offsets compaction has emptied before the table read them. The table has
+	// the records of the others.
+	Compacted int64 `json:"compacted,omitzero"`
+}
+
+// Offsets returns how many offsets of the gap have no row.
+func (g Gap) Offsets() int64 { return cmp.Or(g.Compacted, g.End-g.Start) }
+
+// Join returns a later gap of the same partition and kind, extended back to the start of g. g may be the zero value.
+func (g Gap) Join(later Gap) Gap {
+	if g.End > g.Start {
+		later.Start, later.Compacted = g.Start, g.Compacted+later.Compacted
+	}
+	return later
 }
 
 // Drop says that a table is gone for its readers, and that its files are to be deleted.

@@ -311,9 +311,12 @@ func (s *sim) checkRows(old, next *plan.Head, before, m *model) {
 // checkRange finds a lineage whose committed records are the new rows of a partition, and takes them out of rows.
 func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, rows map[columns.Row]int) {
 	from, to := old.Ends[p].Offset, next.Ends[p]
-	namesGap := func(h *plan.Head, offset int64) bool {
-		return slices.ContainsFunc(h.Gaps, func(g plan.Gap) bool { return !g.IsFork && g.Partition == p && offset >= g.Start && offset < g.End })
+	namesGapOfKind := func(h *plan.Head, offset int64, isCompacted bool) bool {
+		return slices.ContainsFunc(h.Gaps, func(g plan.Gap) bool {
+			return !g.IsFork && g.Compacted > 0 == isCompacted && g.Partition == p && offset >= g.Start && offset < g.End
+		})
 	}
+	namesGap := func(h *plan.Head, offset int64) bool { return namesGapOfKind(h, offset, false) }
 	isInGap := func(offset int64) bool { return namesGap(next, offset) }
 	hasGap, count := next.Totals.GapOffsets > old.Totals.GapOffsets && isInGap(from), 0
 	if hasGap {
@@ -343,6 +346,8 @@ func (s *sim) checkRange(d *digester, old, next *plan.Head, p int32, m *model, r
 					isShort = true
 				case len(b.lackedAt) > 0 && isReplaced(b, l.batches):
 					passed = append(passed, readRecord{r.Offset, b, r.Offset < l.start && isInGap(r.Offset)})
+					hadRow := r.Offset < to.Baseline.End // Before a resume.
+					hasSilentGap = hasSilentGap || !hadRow && !isInGap(r.Offset) && !namesGapOfKind(next, r.Offset, true)
 				case r.Offset >= l.start:
 					isShort = true
 				case !isInGap(r.Offset):

@@ -276,6 +276,11 @@ func (w world) Fetch(_ context.Context, _ *keeper.Source, leader keeper.Leader, 
 	return f, nil
 }
 
+// Baseline implements keeper.Log. Its zero value makes each record that compaction takes from the table a gap.
+func (world) Baseline(context.Context, *keeper.Source, keeper.Leader) (plan.Baseline, error) {
+	return plan.Baseline{}, nil
+}
+
 // Read implements keeper.Journal.
 func (w world) Read(context.Context) (plan.Heads, error) {
 	w.travel()

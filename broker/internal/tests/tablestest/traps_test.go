@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
+	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
 )
 
@@ -237,6 +238,7 @@ func TestTrap14OffWhileTheTopicIsCompacted(t *testing.T) {
 		pass(time.Minute)
 		c.set("t", "moldau.table=raw")
 		c.wantRows("t", "0:0 0:3 0:4")
+		c.wantCompactedGaps("t", plan.Gap{Start: 1, End: 3, Compacted: 2})
 	})
 }
 

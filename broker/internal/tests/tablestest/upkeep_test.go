@@ -206,7 +206,7 @@ func TestNothingWhileOff(t *testing.T) {
 	hasGoroutine := func() bool {
 		stacks := make([]byte, 4<<20)
 		all := string(stacks[:runtime.Stack(stacks, true)])
-		return strings.Contains(all, "service/tables.") || strings.Contains(all, "service/journal.")
+		return strings.Contains(all, "plugin/tables.") || strings.Contains(all, "plugin/internal/journal.")
 	}
 	hasJournal := func(ctx context.Context, c *cluster) bool {
 		_, err := c.DescribeTopic(ctx, "__moldau_tables")

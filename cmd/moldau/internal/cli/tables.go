@@ -269,8 +269,7 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 				notes = append(notes, fmt.Sprintf("partition %d: the offsets %d to %d may have rows that the topic has lost or aborted", p, h.Diverged[p].Offset, h.Ends[p].Offset-1))
 			}
 			for _, g := range h.Gaps {
-				what := map[bool]string{false: "were deleted or lost before the table read them", true: "may have rows that the topic has lost or aborted, and a second row"}[g.IsFork]
-				notes = append(notes, fmt.Sprintf("partition %d: the offsets %d to %d %s", g.Partition, g.Start, g.End-1, what))
+				notes = append(notes, describeGap(g))
 			}
 		}
 		lag := strconv.FormatInt(s.LagOffsets, 10)
@@ -295,6 +294,18 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 		return atRiskError{fmt.Errorf("%d of %d tables wait or have stopped; see %s", troubled, len(all.Tables), runbook.TableStopped.URL())}
 	}
 	return nil
+}
+
+func describeGap(g plan.Gap) string {
+	offsets := fmt.Sprintf("the offsets %d to %d", g.Start, g.End-1)
+	switch {
+	case g.IsFork:
+		return fmt.Sprintf("partition %d: %s may have rows that the topic has lost or aborted, and a second row", g.Partition, offsets)
+	case g.Compacted > 0:
+		return fmt.Sprintf("partition %d: compaction removed %d of %s before the table read them; compaction waits only for a table "+
+			"that is on, and for at most %s", g.Partition, g.Compacted, offsets, config.CompactionHold)
+	}
+	return fmt.Sprintf("partition %d: %s were deleted or lost before the table read them", g.Partition, offsets)
 }
 
 func describeForgotten(folders []string) (notes []string) {

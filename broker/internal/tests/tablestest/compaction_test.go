@@ -1,0 +1,138 @@
+package tablestest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/table/plan"
+)
+
+const (
+	eagerCleaner = "log.cleaner.backoff.ms=1000 log.initial.task.delay.ms=0 "
+	compacted    = "cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0"
+)
+
+// overwrite produces records with one key, each into its own segment, and gives the cleaner time.
+func (c *cluster) overwrite(topic string, records int) {
+	c.t.Helper()
+	for range records {
+		pass(2 * time.Second)
+		c.produce(topic, 0, "a")
+	}
+	pass(20 * time.Second)
+}
+
+func (c *cluster) failBucket() {
+	c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errFault} })
+}
+
+func (c *cluster) mendBucket() {
+	c.lake.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{} })
+}
+
+func (c *cluster) wantCompactedGaps(topic string, want ...plan.Gap) {
+	c.t.Helper()
+	h, offsets := c.head(topic), int64(0)
+	for _, g := range want {
+		offsets += g.Compacted
+	}
+	if diff := cmp.Diff(want, h.Gaps, cmpopts.IgnoreFields(plan.Gap{}, "At")); diff != "" || h.Totals.GapOffsets != offsets {
+		c.t.Errorf("the table counts %d offsets in gaps, want %d; the gaps (-want +got):\n%s", h.Totals.GapOffsets, offsets, diff)
+	}
+}
+
+// wantFirstRecord checks how far the leader has compacted a topic that overwrite has filled.
+func (c *cluster) wantFirstRecord(topic string, want int64) {
+	c.t.Helper()
+	cl := c.clientOf("", kgo.ConsumeTopics(topic))
+	defer cl.Close()
+	if got := cl.Raw.PollRecords(c.ctx(), 1).Records()[0].Offset; got != want {
+		c.t.Errorf("the first record has the offset %d, want %d", got, want)
+	}
+}
+
+func TestCompactionWaitsForATable(t *testing.T) {
+	for name, settings := range map[string]string{"by default": "", "despite max.compaction.lag.ms": "max.compaction.lag.ms=1000"} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, eagerCleaner, func(c *cluster) {
+				c.createTopic("t", 1, compacted, settings, "moldau.table.interval.ms=60000")
+				c.overwrite("t", 6)
+				c.wantRows("t", offsets(0, 0, 6))
+				c.wantCompactedGaps("t")
+				c.wantFirstRecord("t", 4) // Compaction goes on behind the table.
+			})
+		})
+	}
+}
+
+func TestCompactionWaitsForATableWithOldTimestamps(t *testing.T) {
+	run(t, 1, eagerCleaner, func(c *cluster) {
+		c.createTopic("t", 1, compacted, "moldau.table.interval.ms=60000")
+		for range 6 {
+			pass(2 * time.Second)
+			r := &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte("a"), Timestamp: time.Now().AddDate(-1, 0, 0)}
+			c.must(c.admin.Raw.ProduceSync(c.ctx(), r).FirstErr())
+		}
+		c.wantRows("t", offsets(0, 0, 6))
+	})
+}
+
+func TestCompactionWaitsOnFollowersAndAfterRestarts(t *testing.T) {
+	run(t, 3, eagerCleaner+"default.replication.factor=3", func(c *cluster) {
+		c.createTopic("t", 1, compacted)
+		c.overwrite("t", 1)
+		c.wantRows("t", "0:0")
+		c.failBucket()
+		c.overwrite("t", 5)
+		for node := 1; node <= 3; node++ {
+			c.must(c.Kill(node))
+			pass(20 * time.Second)
+			c.must(c.Restart(node))
+			pass(20 * time.Second)
+		}
+		c.mendBucket()
+		c.wantRows("t", offsets(0, 0, 6))
+		c.wantCompactedGaps("t")
+	})
+}
+
+func TestCompactionBeyondItsWaitIsAGap(t *testing.T) {
+	for name, isMade := range map[string]bool{"of a table": true, "of a table that is not made yet": false} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, eagerCleaner+"moldau.compaction.hold.ms=300000", func(c *cluster) {
+				c.createTopic("t", 1, compacted, "moldau.table=off")
+				if isMade {
+					c.set("t", "moldau.table=raw")
+					c.head("t")
+				}
+				c.failBucket()
+				c.overwrite("t", map[bool]int{false: 1}[isMade])
+				c.set("t", "moldau.table=raw")
+				c.overwrite("t", map[bool]int{false: 5, true: 6}[isMade])
+				c.wantFirstRecord("t", 0)
+				pass(5 * time.Minute)
+				c.wantFirstRecord("t", 4)
+				c.mendBucket()
+				c.wantRows("t", "0:4 0:5")
+				c.wantCompactedGaps("t", plan.Gap{Start: 0, End: 4, Compacted: 4})
+				c.wantLog("a table has a gap")
+				c.wantMetric(`moldau_table_gap_offsets{topic="t"} 4`)
+			})
+		})
+	}
+}
+
+func TestCompactionBeforeATableIsNoGap(t *testing.T) {
+	run(t, 1, eagerCleaner, func(c *cluster) {
+		c.createTopic("t", 1, compacted, "moldau.table=off")
+		c.overwrite("t", 6)
+		c.set("t", "moldau.table=raw")
+		c.wantRows("t", "0:4 0:5")
+		c.wantCompactedGaps("t")
+	})
+}
