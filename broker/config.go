@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -44,17 +46,9 @@ type Config struct {
 	// Topics lists topics that the broker creates at startup, before it serves clients. Existing
 	// topics are skipped. If a topic cannot be created, the broker logs an error and continues.
 	Topics []Topic
-	// Services run beside the broker, as its clients. The moldau command adds its web console here.
-	Services []Service
-	// Registry starts the schema registry, when the broker is about to serve clients. The moldau command and
-	// package brokertest set it. Without it, moldau.registry.listener is refused.
-	Registry func(NodeAccess) (Registry, error)
-	// Tables starts the service for Iceberg tables, if moldau.tables.url is set. It needs Registry. The moldau command
-	// sets it. Without it, that setting is refused.
-	Tables func(TablesAccess) (Tables, error)
-	// Mirrors creates the coordinator of mirrors, if moldau.mirror.sources is set. The moldau command and package
-	// brokertest set it. Without it, that setting is refused.
-	Mirrors func(MirrorAccess) (Mirrors, error)
+	// Plugins add features such as the schema registry, the web console and S3. Default: none. Their services start
+	// in this order.
+	Plugins []Plugin
 
 	// FS is the file system of Dir. Default vfs.OS.
 	FS vfs.FS
@@ -102,7 +96,6 @@ func (c Config) dirOptions() (datadir.Options, error) {
 func (c Config) nodeOptions() (o node.Options, err error) {
 	o = node.Options{
 		Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer, Harness: node.Harness(c.Harness),
-		Registry: c.Registry, Tables: c.Tables, Mirrors: c.Mirrors,
 	}
 	if o.Options, err = c.dirOptions(); err != nil {
 		return o, err
@@ -123,8 +116,13 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 	for _, t := range c.Topics {
 		o.Topics = append(o.Topics, t.toCreateTopicsEntry())
 	}
-	o.Services, err = nodeServices(c.Services)
-	return o, err
+	for _, p := range c.Plugins {
+		if p == nil {
+			return o, errors.New("Config.Plugins has a nil plug-in")
+		}
+		o.Plugins = append(o.Plugins, host.Unseal(p))
+	}
+	return o, o.CheckPlugins()
 }
 
 // toCreateTopicsEntry converts t to an entry of a CreateTopics request.

@@ -3,7 +3,6 @@ package broker_test
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"os"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -45,39 +44,4 @@ func Example() {
 	// Output:
 	// offset: 0 error: <nil>
 	// stopped, error: <nil>
-}
-
-// A service connects to its broker like any other client.
-func ExampleService() {
-	dir, err := os.MkdirTemp("", "moldau")
-	if err != nil {
-		panic(err)
-	}
-	defer os.RemoveAll(dir)
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-
-	pinger := broker.Service{Name: "pinger", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
-		return nil, func(ctx context.Context) {
-			defer stop() // One ping is enough for this example.
-			address, err := node.Address()
-			if err != nil {
-				panic(err)
-			}
-			client, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.Dialer(node.Dial))
-			if err != nil {
-				panic(err)
-			}
-			defer client.Close()
-			fmt.Println("pinged node", node.ID, "error:", client.Ping(ctx))
-		}
-	}}
-	b, err := broker.New(broker.Config{Dir: dir, Listen: "127.0.0.1:0", Services: []broker.Service{pinger}})
-	if err != nil {
-		panic(err)
-	}
-	if err := b.Run(ctx); err != nil {
-		panic(err)
-	}
-	// Output: pinged node 1 error: <nil>
 }

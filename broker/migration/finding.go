@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -110,8 +110,8 @@ func (t Target) String() string {
 // A Report collects the findings for one move. Only one goroutine at a time may use it.
 type Report struct {
 	To Target
-	// Store, if it is not nil, replaces the store that moldau.remote.url names.
-	Store objectstore.Store
+	// Plugins are those of the program that the cluster moves to. They open the store of moldau.remote.url.
+	Plugins []host.Plugin
 
 	findings []Finding
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
-	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -146,9 +146,9 @@ func (r *Report) checkSurvey(ctx context.Context, d *datadir.Dir) {
 
 // CheckStart applies the rules that a start would otherwise meet only after it has changed files. Call it after
 // d.Check, if that has left a survey. It logs what will differ, and returns an error that names all that stops
-// the start. store is Report.Store.
-func CheckStart(ctx context.Context, d *datadir.Dir, store objectstore.Store) error {
-	r := Report{Store: store}
+// the start.
+func CheckStart(ctx context.Context, d *datadir.Dir, plugins []host.Plugin) error {
+	r := Report{Plugins: plugins}
 	for _, l := range d.Settings.Security.Listeners {
 		if l.Protocol.UsesTLS() {
 			r.checkCertificates(inSettings, d.Settings, l)

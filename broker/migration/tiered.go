@@ -6,6 +6,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -37,18 +38,14 @@ func (r *Report) checkImported(ctx context.Context, fsys vfs.FS, url, clusterID 
 	if len(partitions) == 0 {
 		return
 	}
-	var bucket *Bucket
-	var err error
-	store := r.Store
-	if store == nil {
-		if url == "" {
-			r.Add(Stops, KindTiered, "the cluster", "the check does not know the store, so it cannot tell whether the import is complete",
-				"name a server.properties with "+config.RemoteURL+", or give the check of a cluster MOLDAU_REMOTE_URL")
-			return
-		}
-		store, err = objectstore.Open(url, fsys)
-		defer objectstore.CloseIdle(store)
+	if url == "" {
+		r.Add(Stops, KindTiered, "the cluster", "the check does not know the store, so it cannot tell whether the import is complete",
+			"name a server.properties with "+config.RemoteURL+", or give the check of a cluster MOLDAU_REMOTE_URL")
+		return
 	}
+	var bucket *Bucket
+	store, err := host.OpenStore(r.Plugins, url, fsys)
+	defer objectstore.CloseIdle(store)
 	if err == nil {
 		bucket, err = OpenBucket(ctx, store, clusterID)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/units"
@@ -194,7 +195,7 @@ func (r *nodeRestore) storeAt(url string) (objectstore.Store, error) {
 	case url == "":
 		return nil, fmt.Errorf("name the store with --from or %s", config.RemoteURL)
 	}
-	store, err := objectstore.Open(url, r.fs)
+	store, err := host.OpenStore(r.Node.Plugins, url, r.fs)
 	if err != nil {
 		return nil, fmt.Errorf("the URL of the store: %w", err)
 	}

@@ -171,7 +171,7 @@ func (c operationContext) startCluster(in startClusterInput) (_ clusterState, er
 		Nodes: in.Nodes, Settings: in.Settings, NodeSettings: map[int]map[string]string{},
 		Listeners: []broker.ClientListener{listener}, Advertise: in.Advertise,
 		Users: in.Users, TLS: in.TLS, ACLs: in.SuperUsers != nil, SuperUsers: in.SuperUsers,
-		Disk: in.Disk, ClusterID: in.ClusterID, Seed: uint64(in.Seed),
+		Disk: in.Disk, ClusterID: in.ClusterID, Seed: uint64(in.Seed), Plugins: c.server.cfg.Broker.Plugins,
 	}
 	if cfg.MaxVersions, err = in.toLimits(); err != nil {
 		return clusterState{}, err

@@ -43,6 +43,7 @@ const apiPrincipal = "Test:api"
 // Config configures a Server.
 type Config struct {
 	// Broker is the configuration of a single node. Its file system, network and metrics fields are ignored.
+	// Its plug-ins are those of all clusters, so a cluster can have a schema registry only if they include that one.
 	Broker broker.Config
 	// Nodes is the size of the cluster. Default 1.
 	Nodes int
@@ -148,7 +149,7 @@ func (cfg Config) mainClusterConfig() (testcluster.Config, error) {
 	cluster := testcluster.Config{
 		Nodes: cmp.Or(cfg.Nodes, 1), Settings: settings, Listeners: validated.ClientListeners(), StartupTopics: cfg.Broker.Topics,
 		ClusterID: cfg.Broker.ClusterID, Seed: cfg.Seed, Principal: apiPrincipal,
-		Logger: cfg.Broker.Logger, ShareAdmin: true, Services: cfg.Broker.Services,
+		Logger: cfg.Broker.Logger, ShareAdmin: true, Plugins: cfg.Broker.Plugins,
 	}
 	if cfg.KeepData {
 		cluster.Dir = cmp.Or(cfg.Broker.Dir, settings["log.dirs"], settings["log.dir"])

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -29,6 +30,7 @@ type testServer struct {
 // startServer starts a server on free ports. settings holds alternating config names and values.
 func startServer(t testing.TB, cfg Config, settings ...string) testServer {
 	t.Helper()
+	cfg.Broker.Plugins = []broker.Plugin{registry.Plugin()}
 	s, err := Start(withSettings(cfg, settings...))
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 // startWithACLs starts a broker that enforces ACLs, and returns a shell that logs in as its super user.
@@ -164,7 +165,7 @@ func TestJSONLinesAreReadBack(t *testing.T) {
 }
 
 func TestSchemasAndSearches(t *testing.T) {
-	mb := brokertest.Start(t, brokertest.Registry(), brokertest.Topic("a", 1), brokertest.Topic("b", 1))
+	mb := brokertest.Start(t, brokertest.With(registry.Plugin()), brokertest.Topic("a", 1), brokertest.Topic("b", 1))
 	t.Setenv("MOLDAU_CLI_BOOTSTRAP_SERVER", mb.Addr())
 	t.Setenv("MOLDAU_CLI_REGISTRY", mb.RegistryURL())
 	sh := shell{t, ""}
@@ -244,9 +245,9 @@ func TestProfileLeavesAnotherLoginAlone(t *testing.T) {
 	sh.expect("", "profiles set prod --registry http://alice:a@localhost:1", 2, "keeps no password")
 	sh.expect("", "profiles set prod --user alice -b "+mb.Addr()+" --password-file "+writeTempFile(t, "a"), 0)
 	sh.expect("", "profiles use prod", 0)
-	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
-	defer registry.Close()
-	sh.expect("", "profiles set prod --registry "+registry.URL, 0)
+	locked := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
+	defer locked.Close()
+	sh.expect("", "profiles set prod --registry "+locked.URL, 0)
 	sh.expect("", "topics create t", 0)
 	sh.expect("\x00\x00\x00\x00\x01a", "produce t", 0)
 	for _, line := range []string{"schemas list", "produce t --value-subject s", "consume t --decode"} {

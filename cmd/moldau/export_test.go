@@ -8,10 +8,11 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 func TestExport(t *testing.T) {
-	mb := brokertest.Start(t, brokertest.Registry(), brokertest.Topic("t", 1, "retention.ms=-1"))
+	mb := brokertest.Start(t, brokertest.With(registry.Plugin()), brokertest.Topic("t", 1, "retention.ms=-1"))
 	midnight := time.Date(2026, 1, 31, 0, 0, 0, 0, time.UTC)
 	mb.Produce("t", brokertest.Record{Time: midnight.Add(-time.Millisecond), Value: []byte("a")}, brokertest.Record{Time: midnight, Value: []byte("\x00\x00\x00\x00\x07")})
 	sh, dir := shell{t, "-b " + mb.Addr() + " --registry " + mb.RegistryURL()}, t.TempDir()

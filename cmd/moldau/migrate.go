@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -19,6 +20,9 @@ func (f *nodeToCheck) Define(cmd *cobra.Command) { f.defineSettingFlags(cmd) }
 
 // Load implements cli.NodeFlags.
 func (f *nodeToCheck) Load(r *migration.Report) (*migration.Node, error) {
+	for _, p := range plugins() {
+		r.Plugins = append(r.Plugins, host.Unseal(p))
+	}
 	if f.configFile == "" && !f.fromEnvironment && f.dataDir == "" && len(f.set) == 0 {
 		return nil, nil
 	}

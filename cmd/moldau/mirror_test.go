@@ -12,6 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/internal/retry"
+	"github.com/moldau-broker/moldau/plugin/mirror"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 // mirrorPair is a source with the topic orders, and a cluster that knows it as "old". Both have a schema registry.
@@ -22,8 +24,8 @@ type mirrorPair struct {
 }
 
 func startMirrorPair(t *testing.T) *mirrorPair {
-	m := &mirrorPair{t: t, old: brokertest.Start(t, brokertest.Registry()), dir: t.TempDir()}
-	m.new = brokertest.Start(t, brokertest.Registry(), brokertest.Config("moldau.mirror.interval.ms=100"),
+	m := &mirrorPair{t: t, old: brokertest.Start(t, brokertest.With(registry.Plugin())), dir: t.TempDir()}
+	m.new = brokertest.Start(t, brokertest.With(registry.Plugin(), mirror.Plugin()), brokertest.Config("moldau.mirror.interval.ms=100"),
 		brokertest.Config("moldau.mirror.sources=old:"+m.write("old.properties", "bootstrap.servers="+m.old.Addr())))
 	wantCommand(t, "topics create orders -p 2 -c retention.ms=86400000 -b "+m.old.Addr(), 0)
 	executeCommand(t, "a\nb\nc\n", "produce", "orders", "-b", m.old.Addr())

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"strings"
 	"time"
@@ -15,13 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/plugin/registry"
-	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -60,11 +57,10 @@ func serveRegistryAlone(ctx context.Context, f serveFlags) error {
 	defer cl.Close()
 	var bound net.Listener
 	hostName, _ := os.Hostname() // Without it, that name is not served.
-	r, err := registry.Start(broker.NodeAccess{
-		Settings: config.LayeredSettings{Static: cfg.Settings}.BrokerSettingGetter(), Logger: log, Metrics: prometheus.NewRegistry(),
-		IsExternal: true, Replicas: cfg.Replicas, FewerReplicas: true, Hosts: append(cfg.Hosts, hostName),
+	_, stop, err := registry.Standalone{
+		Settings: cfg.Settings, Logger: log, Metrics: prometheus.NewRegistry(), Replicas: cfg.Replicas, Hosts: append(cfg.Hosts, hostName),
 		Request: func(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
-			if to == broker.AnyBroker {
+			if to < 0 {
 				return cl.Request(ctx, req)
 			}
 			return cl.Broker(int(to)).Request(ctx, req)
@@ -73,12 +69,11 @@ func serveRegistryAlone(ctx context.Context, f serveFlags) error {
 			bound, err = net.Listen("tcp", address)
 			return bound, err
 		},
-		Authenticate: func(*http.Request) (string, error) { return protocol.AnonymousPrincipal, nil },
-	})
+	}.Start()
 	if err != nil {
 		return err
 	}
-	defer r.Close()
+	defer stop()
 	log.Info("Server started, listening for requests...") // Test libraries wait for Confluent's line.
 	f.announceReadiness(ctx, log, bound.Addr().String())
 	<-ctx.Done()

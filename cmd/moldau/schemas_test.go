@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 // TestGuideOfSchemas plays the session of docs/guide/schemas.md. A line with "..." stands for any lines.
@@ -24,7 +25,7 @@ func TestGuideOfSchemas(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	url := brokertest.Start(t, brokertest.Registry()).RegistryURL()
+	url := brokertest.Start(t, brokertest.With(registry.Plugin())).RegistryURL()
 	t.Chdir(t.TempDir())
 	session := regexp.MustCompile("(?s)```console(\n.*?)\n```").FindStringSubmatch(string(page))[1]
 	for _, step := range strings.Split(session, "\n$ ")[1:] {
@@ -55,7 +56,7 @@ func connectToRegistry(t *testing.T, url string) *schemas.Client {
 
 func TestCopySchemas(t *testing.T) {
 	ctx := t.Context()
-	fromURL, toURL := brokertest.Start(t, brokertest.Registry()).RegistryURL(), brokertest.Start(t, brokertest.Registry()).RegistryURL()
+	fromURL, toURL := brokertest.Start(t, brokertest.With(registry.Plugin())).RegistryURL(), brokertest.Start(t, brokertest.With(registry.Plugin())).RegistryURL()
 	from, to := connectToRegistry(t, fromURL), connectToRegistry(t, toURL)
 	must := func(err error) {
 		t.Helper()
@@ -149,7 +150,7 @@ func TestRegistryWithoutBroker(t *testing.T) {
 }
 
 func TestRefusedRecordTellsWhy(t *testing.T) {
-	c := brokertest.Start(t, brokertest.Registry(), brokertest.Topic("t", 1, "confluent.value.schema.validation=true"))
+	c := brokertest.Start(t, brokertest.With(registry.Plugin()), brokertest.Topic("t", 1, "confluent.value.schema.validation=true"))
 	_, errs, code := executeCommand(t, "plain\n", "produce", "t", "-b", c.Addr())
 	if code != cli.ExitFailed || !strings.Contains(errs, "each value needs the id of a schema that is registered under the subject t-value") {
 		t.Errorf("the command ends with %d and prints: %s", code, errs)
@@ -157,7 +158,7 @@ func TestRefusedRecordTellsWhy(t *testing.T) {
 }
 
 func TestTopicOfSchemasIsNotDeleted(t *testing.T) {
-	c := brokertest.Start(t, brokertest.Registry(), brokertest.Topic("_schemas", 1, "cleanup.policy=compact"))
+	c := brokertest.Start(t, brokertest.With(registry.Plugin()), brokertest.Topic("_schemas", 1, "cleanup.policy=compact"))
 	out, errs, code := executeCommand(t, "", "topics", "delete", "_schemas", "--apply", "-b", c.Addr())
 	_, advice, found := strings.Cut(out+errs, "first run: moldau ")
 	if code != cli.ExitFailed || !found {

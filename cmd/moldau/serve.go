@@ -24,11 +24,6 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/plugin/balancer"
-	"github.com/moldau-broker/moldau/plugin/console"
-	"github.com/moldau-broker/moldau/plugin/mirror"
-	"github.com/moldau-broker/moldau/plugin/registry"
-	"github.com/moldau-broker/moldau/plugin/tables"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -247,7 +242,7 @@ func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, ad
 // loadConfig reads the settings. Flags override environment variables, which override the
 // settings file.
 func (f *serveFlags) loadConfig() (broker.Config, error) {
-	cfg := broker.Config{Services: []broker.Service{console.Service(version), balancer.Service()}, Registry: registry.Start, Mirrors: mirror.New, Tables: tables.Start}
+	cfg := broker.Config{Plugins: plugins()}
 	set := map[string]string{}
 	for _, pair := range f.set {
 		key, value, ok := strings.Cut(pair, "=")

@@ -35,13 +35,14 @@ var allowedImports = map[string][]string{
 	"internal/httpserver":   {"internal/slots", "protocol"},
 	"internal/client":       {"internal/auth", "internal/schema", "protocol"},
 	"internal/operator":     {"internal/client", "protocol"},
-	"plugin":                {"broker", "internal/client", "internal/httpserver", "internal/operator", "internal/schema", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
+	"plugin":                {"broker", "coordinator/controller", "internal/client", "internal/httpserver", "internal/operator", "internal/schema", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
 	"cmd/moldau":            {"broker", "internal/auth", "internal/client", "internal/operator", "internal/schema", "plugin", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
 	"cmd/moldau-bench":      {"broker/brokertest"},
 	"broker":                {"coordinator", "internal/auth", "internal/httpserver", "internal/objectstore", "internal/slots", "logstore", "protocol"},
 	"coordinator":           {"protocol"},
 	"logstore":              {"internal/objectstore", "protocol"},
 	"protocol":              {"internal/tagged", "internal/testkit/formattest"},
+	"internal/host":         {"coordinator/controller", "internal/httpserver", "internal/objectstore", "logstore/vfs", "protocol"},
 	"internal/lineage":      {"protocol"},
 	"internal/pattern":      {},
 	"internal/schemaid":     {"protocol"},
@@ -56,7 +57,8 @@ var allowedImports = map[string][]string{
 	"integration/inprocess": {"broker/brokertest", "compat"},
 
 	// The brokers of tests have the schema registry, as those of the command have.
-	"broker/internal/harness/testcluster": {"broker", "coordinator", "plugin/mirror", "plugin/registry", "internal/objectstore", "logstore", "protocol"},
+	"broker/internal/harness/testcluster": {"broker", "coordinator", "internal/objectstore", "logstore", "protocol"},
+	"broker/testapi":                      {"broker", "plugin/registry", "internal/httpserver", "internal/slots", "logstore", "protocol"},
 	// These tests are the operator of two clusters.
 	"broker/internal/tests/mirrortest": {"broker", "internal/client", "plugin", "internal/objectstore", "logstore", "protocol"},
 	// This folder has only tests. They harm disks in memory, and check what `moldau cluster` makes of that.
@@ -66,7 +68,7 @@ var allowedImports = map[string][]string{
 
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
-	"internal/lineage", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook", "internal/schemaid",
+	"internal/host", "internal/lineage", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook", "internal/schemaid",
 	"internal/tagged", "internal/testkit", "internal/units",
 }
 
@@ -109,7 +111,7 @@ var forbiddenImports = []struct {
 	{
 		[]string{"plugin"},
 		[]string{"broker/internal", "broker/brokertest", "broker/testapi"},
-		"a service is a Kafka client, and knows only broker.ClientAccess",
+		"a plug-in is a Kafka client, and knows the node only through internal/host",
 	},
 	{
 		[]string{"logstore/aside", "logstore/compact", "logstore/producer", "logstore/vfs", "logstore/internal"},
@@ -169,7 +171,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "internal/schema/internal/protobuf", "compat/schemas"}, true},
 	{[]string{"github.com/parquet-go/parquet-go"}, []string{"internal/table/datafile"}, true},
 	{[]string{"github.com/bufbuild/protocompile"}, []string{"compat/schemas"}, true}, // Its init would run at every start.
-	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "plugin/registry", "plugin/tables", "logstore"}, false},
+	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "internal/host", "plugin/registry", "plugin/tables", "logstore"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},

@@ -1,15 +1,8 @@
-// Package balancer is the service of moldau.balancer=auto. It fills new brokers, and replaces the replicas
-// of brokers that are gone. It does what `moldau cluster balance` and `drain` do, with package operator.
-//
-// Every broker watches the others, but only one acts: the active controller, or the live broker with the
-// lowest id if the active controller is no broker. If two act for a moment, they are just two operators.
-// Nothing is stored, so a broker that restarts counts the time of the missing brokers from its start.
 package balancer
 
 import (
 	"context"
 	"log/slog"
-	"net/http"
 	"slices"
 	"time"
 
@@ -17,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/operator"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
 	"github.com/moldau-broker/moldau/internal/retry"
@@ -28,19 +22,19 @@ const (
 	requestTimeout = 20 * time.Second
 )
 
-// Service returns the balancer as a service of a broker.
-func Service() broker.Service {
-	return broker.Service{Name: "balancer", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
+// Plugin returns the balancer as a plug-in. The setting moldau.balancer=auto turns it on.
+func Plugin() broker.Plugin {
+	return host.Plugin{Name: "balancer", NewService: func(node host.Node) (host.Service, error) {
 		if node.Settings(config.Balancer) != "auto" {
 			return nil, nil
 		}
-		return nil, (&balancer{node: node}).run
+		return host.Loop((&balancer{node: node}).run), nil
 	}}
 }
 
 // balancer is the state of the service on one broker. Only the goroutine of run uses it.
 type balancer struct {
-	node      broker.ClientAccess
+	node      host.Node
 	downSince map[int32]time.Time
 	warned    string // The last warning, which is not repeated.
 }
@@ -108,11 +102,11 @@ func (b *balancer) check(ctx context.Context) error {
 
 // connect makes a client for each check, so that an idle balancer keeps no connection and uses new certificates.
 func (b *balancer) connect() (*client.Client, error) {
-	login, err := b.node.NodeLogin()
+	login, err := b.node.NodeEndpoint()
 	if err != nil {
 		return nil, err
 	}
-	opts := []kgo.Opt{kgo.SeedBrokers(login.Address), kgo.Dialer(login.Dial), kgo.ClientID("moldau-balancer"), kgo.DisableClientMetrics(), kgo.RequestRetries(3)}
+	opts := []kgo.Opt{kgo.SeedBrokers(login.Bootstrap...), kgo.Dialer(login.Dial), kgo.ClientID("moldau-balancer"), kgo.DisableClientMetrics(), kgo.RequestRetries(3)}
 	if login.SASL != nil {
 		opts = append(opts, kgo.SASL(login.SASL))
 	}

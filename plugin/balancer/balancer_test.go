@@ -1,30 +1,29 @@
 package balancer
 
 import (
-	"context"
-	"log/slog"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 func TestOffByDefault(t *testing.T) {
-	if handler, loop := Service().Start(broker.ClientAccess{Settings: config.LayeredSettings{}.BrokerSettingGetter()}); handler != nil || loop != nil {
+	node := host.Node{Settings: config.LayeredSettings{}.BrokerSettingGetter()}
+	if s, err := host.Unseal(Plugin()).NewService(node); s != nil || err != nil {
 		t.Error("the balancer runs without its setting")
 	}
 }
 
 func TestFillsAndReplacesBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Start(t, brokertest.Nodes(3))
+		c := brokertest.Start(t, brokertest.Nodes(3), brokertest.With(Plugin()),
+			brokertest.Config(config.Balancer+"=auto", config.BalancerReplaceAfter+"=120000"))
 		create := func(name string, partitions ...[]int32) {
 			topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
 			for n, replicas := range partitions {
@@ -56,18 +55,6 @@ func TestFillsAndReplacesBrokers(t *testing.T) {
 		create("orders", slices.Repeat([][]int32{{1, 2}}, 9)...)
 		c.Produce("orders", brokertest.Record{Value: []byte("tea")})
 
-		ctx, stop := context.WithCancel(t.Context())
-		var loops sync.WaitGroup
-		defer loops.Wait()
-		defer stop()
-		for i, address := range c.Addrs() {
-			_, loop := Service().Start(broker.ClientAccess{
-				ID: int32(i + 1), Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
-				Settings:  config.LayeredSettings{Static: map[string]string{config.Balancer: "auto", config.BalancerReplaceAfter: "120000"}}.BrokerSettingGetter(),
-				NodeLogin: func() (broker.NodeLogin, error) { return broker.NodeLogin{Address: address, Dial: c.Dial}, nil },
-			})
-			loops.Go(func() { loop(ctx) })
-		}
 		wantAfter(40*time.Second, 6, 6, 6)
 
 		create("pinned", []int32{1, 2}, []int32{1, 2}) // A small difference stays.

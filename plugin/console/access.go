@@ -36,7 +36,7 @@ var (
 	errWrongCredentials = &httpError{http.StatusUnauthorized, "These credentials are not correct."}
 )
 
-func (s *server) usesSASL() bool   { return len(s.node.SASLMechanisms) > 0 }
+func (s *server) usesSASL() bool   { return len(s.mechanisms) > 0 }
 func (s *server) needsLogin() bool { return s.usesSASL() || s.password != "" }
 
 // checkRemoteAccess refuses requests from other machines, unless remote access is configured.
@@ -46,7 +46,7 @@ func (s *server) checkRemoteAccess(r *http.Request) error {
 	if s.usesSASL() {
 		allowed, remedy = s.node.Settings.Bool(config.ConsoleRemote), config.ConsoleRemote+"=true"
 	}
-	if allowed || s.node.IsLocalRequest(r) {
+	if allowed || httpserver.IsLocalRequest(r) {
 		return nil
 	}
 	return newHTTPError(http.StatusForbidden, "The console answers only at localhost on the broker's machine. "+
@@ -58,7 +58,7 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 	if !s.needsLogin() {
 		return &s.anonymous, nil
 	}
-	if user := s.sessions.find(s.sessionToken(r), time.Now()); user != nil && user.credentialVersion == s.node.CredentialVersion(user.name) {
+	if user := s.sessions.find(s.sessionToken(r), time.Now()); user != nil && user.credentialVersion == s.node.Metadata().CredentialVersion(user.name) {
 		return user, nil
 	}
 	if name, password, ok := r.BasicAuth(); ok {
@@ -97,10 +97,10 @@ func (s *server) checkCredentials(ctx context.Context, name, password string) (*
 	// Try each mechanism, because a user may have a password for only one of them.
 	auth := scram.Auth{User: name, Pass: password}
 	for _, mechanism := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: name, Pass: password}.AsMechanism()} {
-		if !slices.Contains(s.node.SASLMechanisms, mechanism.Name()) {
+		if !slices.Contains(s.mechanisms, mechanism.Name()) {
 			continue
 		}
-		user := &session{name: name, password: password, mechanism: mechanism, credentialVersion: s.node.CredentialVersion(name)}
+		user := &session{name: name, password: password, mechanism: mechanism, credentialVersion: s.node.Metadata().CredentialVersion(name)}
 		err := user.runWithClient(s.node, func(cl *client.Client) error {
 			_, err := cl.Raw.SeedBrokers()[0].Request(ctx, kmsg.NewPtrApiVersionsRequest()) // Only this node surely answers.
 			return err

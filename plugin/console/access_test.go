@@ -113,7 +113,7 @@ func TestUsersHaveOnlyTheirOwnRights(t *testing.T) {
 	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		produceOrders(c)
 		admin := openConsole(t, c, readWrite)
-		admin.console.(*server).node.SASLMechanisms = []string{"SCRAM-SHA-256"}
+		admin.console.(*server).mechanisms = []string{"SCRAM-SHA-256"}
 		bob := newBrowser(t, admin.console)
 		admin.post("login", "user=admin&password=a").expect(http.StatusSeeOther)
 		admin.submitAction("set-user", "user=bob&password=b").expectText("bob SCRAM-SHA-256")
@@ -170,11 +170,11 @@ func TestSessionEndsAtOnceWithItsPassword(t *testing.T) {
 func TestUserChangesBothOfItsOwnPasswords(t *testing.T) {
 	for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"} {
 		b := newBrowser(t, startBroker(t, readWrite, "moldau.users=admin:a", "listeners=PLAINTEXT://127.0.0.1:0"))
-		node := &b.console.(*server).node
-		node.SASLMechanisms = []string{mechanism}
+		console := b.console.(*server)
+		console.mechanisms = []string{mechanism}
 		b.post("login", "user=admin&password=a").expect(http.StatusSeeOther)
 		b.post("actions/set-user", "user=admin&password=new").expect(http.StatusSeeOther)
-		node.SASLMechanisms = []string{"SCRAM-SHA-256", "SCRAM-SHA-512"}
+		console.mechanisms = []string{"SCRAM-SHA-256", "SCRAM-SHA-512"}
 		b.post("login", "user=admin&password=a").expect(http.StatusUnauthorized)
 	}
 }

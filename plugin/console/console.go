@@ -36,6 +36,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
@@ -56,9 +57,10 @@ const (
 
 // server is the console of one node. Any goroutine may call it.
 type server struct {
-	node                    broker.ClientAccess
+	node                    host.Node
 	mayChange, showsRecords bool
 	password, version       string
+	mechanisms              []string // The SASL mechanisms with which users log in.
 	router                  func() http.Handler
 	pages, downloads        *slots.Pool
 	logins                  *httpserver.Logins
@@ -66,9 +68,10 @@ type server struct {
 	sessions                sessionStore
 }
 
-// Service returns the console as a service of a broker. The pages show version as the release of the node.
-func Service(version string) broker.Service {
-	return broker.Service{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
+// Plugin returns the web console as a plug-in. It needs moldau.admin.listener, and moldau.console=off turns it off. The
+// pages show version as the release of the node.
+func Plugin(version string) broker.Plugin {
+	return host.Plugin{Name: "console", NewService: func(node host.Node) (host.Service, error) {
 		if node.Settings(config.ConsoleMode) == "off" {
 			return nil, nil
 		}
@@ -76,8 +79,20 @@ func Service(version string) broker.Service {
 	}}
 }
 
+// Start implements host.Service.
+func (s *server) Start() error {
+	s.mechanisms = s.node.SASLMechanisms()
+	return nil
+}
+
+// Stop implements host.Service. The admin listener waits for running requests, and idle Kafka clients close themselves.
+func (s *server) Stop() {}
+
+// Pages implements host.WebPages.
+func (s *server) Pages() http.Handler { return s }
+
 // newServer returns the handler for /console and all paths below it.
-func newServer(node broker.ClientAccess, version string) http.Handler {
+func newServer(node host.Node, version string) *server {
 	s := &server{
 		node: node, version: version, password: node.Settings(config.ConsolePassword),
 		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),

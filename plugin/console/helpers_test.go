@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"html"
 	"log/slog"
 	"net/http"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/plugin/tables"
@@ -36,11 +37,33 @@ func newBrowser(t *testing.T, console http.Handler) *browser {
 
 // openConsole returns a browser for a console of the cluster. Each setting is NAME=VALUE.
 func openConsole(t *testing.T, c *brokertest.Cluster, settings ...string) *browser {
-	return newBrowser(t, newServer(broker.ClientAccess{
-		Settings: config.LayeredSettings{Static: parseSettings(settings)}.BrokerSettingGetter(), Logger: slog.New(slog.DiscardHandler), Dial: c.Dial,
-		Address: func() (string, error) { return c.Addrs()[0], nil }, ID: 1, Registry: func() http.Handler { return nil },
-		IsLocalRequest: func(r *http.Request) bool { return r.RemoteAddr != otherMachine }, CredentialVersion: func(string) string { return "" },
-	}, "1.2.3"))
+	return newBrowser(t, newConsole(c, settings...))
+}
+
+// newConsole returns a console that runs outside the cluster, so that it can have its own settings and survives node 1.
+func newConsole(c *brokertest.Cluster, settings ...string) http.Handler {
+	return newServer(host.Node{
+		ID: 1, Settings: config.LayeredSettings{Static: parseSettings(settings)}.BrokerSettingGetter(),
+		Logger: slog.New(slog.DiscardHandler), Host: outsideHost{cluster: c},
+	}, "1.2.3")
+}
+
+// outsideHost is a host without users and without a schema registry.
+type outsideHost struct {
+	host.Host
+
+	cluster *brokertest.Cluster
+}
+
+func (h outsideHost) ClientEndpoint() (host.Endpoint, error) {
+	return host.Endpoint{Bootstrap: h.cluster.Addrs()[:1], Dial: h.cluster.Dial}, nil
+}
+
+func (outsideHost) SchemaRegistry() host.SchemaRegistry { return nil }
+
+func (outsideHost) Metadata() host.Metadata {
+	empty, _ := controller.NewImageBuilder("", nil).Image(0, 0, 0)
+	return host.NewMetadata(empty, config.LayeredSettings{})
 }
 
 func parseSettings(settings []string) map[string]string {
@@ -54,16 +77,17 @@ func parseSettings(settings []string) map[string]string {
 
 // startBroker runs a broker on loopback, with the topic "orders". It returns the broker's own console.
 func startBroker(t *testing.T, settings ...string) (console http.Handler) {
+	capture := host.Plugin{Name: "console", NewService: func(node host.Node) (host.Service, error) {
+		s, err := host.Unseal(Plugin("dev")).NewService(node)
+		console = s.(host.WebPages).Pages()
+		return s, err
+	}}
 	b, err := broker.New(broker.Config{
 		Dir: "/data", FS: vfs.NewMemFS(), Topics: []broker.Topic{{Name: "orders"}},
 		Settings: parseSettings(append([]string{
 			"listeners=PLAINTEXT://127.0.0.1:0", "moldau.admin.listener=127.0.0.1:0", "connection.failed.authentication.delay.ms=0",
 		}, settings...)),
-		Registry: registry.Start, Tables: tables.Start,
-		Services: []broker.Service{{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
-			console, _ = Service("dev").Start(node)
-			return console, nil
-		}}},
+		Plugins: []broker.Plugin{registry.Plugin(), tables.Plugin(), capture},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/plugin/mirror"
 )
 
 func TestMirrorsPage(t *testing.T) {
@@ -21,7 +22,7 @@ func TestMirrorsPage(t *testing.T) {
 	if err := os.WriteFile(file, []byte("bootstrap.servers="+old.Addr()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := brokertest.Start(t, brokertest.Config("moldau.mirror.sources=old:"+file))
+	c := brokertest.Start(t, brokertest.With(mirror.Plugin()), brokertest.Config("moldau.mirror.sources=old:"+file))
 	b := openConsole(t, c)
 	b.get("mirrors").expectText("old not started", "No mirrors found.")
 

@@ -21,6 +21,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 )
 
@@ -118,8 +119,12 @@ func (v *userRequest) probeBrokers() (states brokerStates, _ error) {
 }
 
 // probe sends ApiVersions on a new connection. It uses no Kafka client, because that would also log in.
-func probe(ctx context.Context, node broker.ClientAccess, address string) error {
-	conn, err := node.Dial(ctx, "tcp", address)
+func probe(ctx context.Context, node host.Node, address string) error {
+	endpoint, err := node.ClientEndpoint()
+	if err != nil {
+		return err
+	}
+	conn, err := endpoint.Dial(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}

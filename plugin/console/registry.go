@@ -16,7 +16,15 @@ const noRegistryMessage = "There is no schema registry. Set " + config.RegistryL
 
 func (s *server) hasForeignRegistry() bool { return s.node.Settings(config.ConsoleRegistry) != "" }
 
-func (s *server) hasRegistry() bool { return s.hasForeignRegistry() || s.node.Registry() != nil }
+// ownRegistry returns the REST API of the node's schema registry, or nil if it is off.
+func (s *server) ownRegistry() http.Handler {
+	if r := s.node.SchemaRegistry(); r != nil {
+		return r.Handler()
+	}
+	return nil
+}
+
+func (s *server) hasRegistry() bool { return s.hasForeignRegistry() || s.ownRegistry() != nil }
 
 // holdsSchemas reports whether a topic is a registry's storage. The registry may run on other nodes than this one.
 func (s *server) holdsSchemas(topic string) bool {
@@ -37,7 +45,7 @@ func (v *userRequest) registry() (_ *schemas.Client, err error) {
 	case v.hasForeignRegistry():
 		v.schemas, err = schemas.New(schemas.Options{URL: v.node.Settings(config.ConsoleRegistry)})
 	case v.hasRegistry():
-		v.schemas, err = schemas.New(schemas.Options{Handler: v.node.Registry(), User: v.user.name, Password: v.user.password})
+		v.schemas, err = schemas.New(schemas.Options{Handler: v.ownRegistry(), User: v.user.name, Password: v.user.password})
 	}
 	return v.schemas, err
 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -19,7 +17,6 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // produceHaystack writes 40 MB to the topic "orders", between two records that contain "needle". That is several
@@ -54,7 +51,7 @@ func TestSearchRunsThroughTheWholeTopic(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := cancelAtFlush{httptest.NewRecorder(), cancel}
 		request := httptest.NewRequestWithContext(ctx, http.MethodGet, "/console/topics/orders?value=needle", nil)
-		request.RemoteAddr = b.remoteAddr
+		request.RemoteAddr, request.Host = b.remoteAddr, "localhost"
 		b.console.ServeHTTP(w, request)
 		stopped := response{w.ResponseRecorder, b}.expectText("newest needle", "!oldest needle")
 		b.get(stopped.attributeBetween("data-next=", "")).expectText("!newest needle", "oldest needle")
@@ -117,18 +114,16 @@ func BenchmarkSearch(b *testing.B) {
 				producer.Produce(b.Context(), &kgo.Record{Value: value}, nil)
 			}
 			producer.Flush(b.Context())
-			console := newServer(broker.ClientAccess{
-				ID: 1, Settings: config.LayeredSettings{}.BrokerSettingGetter(), Logger: slog.New(slog.DiscardHandler), Dial: new(net.Dialer).DialContext,
-				Address: func() (string, error) { return c.Addrs()[0], nil }, Registry: func() http.Handler { return nil },
-				IsLocalRequest: func(*http.Request) bool { return true }, CredentialVersion: func(string) string { return "" },
-			}, "dev")
+			console := newConsole(c)
 			count := ui.FormatCount(topicBytes / valueBytes)
 			for _, query := range []string{"value=shipped", "value=shipped&from=beginning", "field=status%3Dshipped"} {
 				b.Run(query, func(b *testing.B) {
 					b.SetBytes(topicBytes)
 					for b.Loop() {
 						w := httptest.NewRecorder()
-						console.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/console/topics/orders?"+query, nil))
+						request := httptest.NewRequest(http.MethodGet, "http://localhost/console/topics/orders?"+query, nil)
+						request.RemoteAddr = "127.0.0.1:1234"
+						console.ServeHTTP(w, request)
 						if !strings.Contains(w.Body.String(), fmt.Sprintf("No records found in %s of %[1]s offsets", count)) {
 							b.Fatalf("the search did not end: %s", w.Body)
 						}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/plugin/console/internal/records"
 )
 
@@ -50,7 +51,7 @@ type cachedKafkaClient struct {
 // runWithClient calls work with a Kafka client that no other request uses at the same time. If the
 // session is in a sessionStore, it keeps one client open for its next request. This saves CPU time,
 // because a SCRAM login to each broker costs more than building a page.
-func (s *session) runWithClient(node broker.ClientAccess, work func(*client.Client) error) error {
+func (s *session) runWithClient(node host.Node, work func(*client.Client) error) error {
 	cl := s.idle.Swap(nil)
 	if cl == nil {
 		fresh, err := s.newClient(node, nil)
@@ -77,8 +78,8 @@ func (s *session) runWithClient(node broker.ClientAccess, work func(*client.Clie
 }
 
 // newClient returns a client whose requests to the brokers at the silent addresses fail at once.
-func (s *session) newClient(node broker.ClientAccess, silent []string, opts ...kgo.Opt) (*client.Client, error) {
-	address, err := node.Address()
+func (s *session) newClient(node host.Node, silent []string, opts ...kgo.Opt) (*client.Client, error) {
+	endpoint, err := node.ClientEndpoint()
 	if err != nil {
 		return nil, err
 	}
@@ -88,9 +89,9 @@ func (s *session) newClient(node broker.ClientAccess, silent []string, opts ...k
 		}
 		ctx, cancel := context.WithTimeout(ctx, kafkaTimeout)
 		defer cancel()
-		return node.Dial(ctx, network, address)
+		return endpoint.Dial(ctx, network, address)
 	}
-	opts = append(opts, kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.ClientID(broker.ConsoleClientID), kgo.DisableClientMetrics(),
+	opts = append(opts, kgo.SeedBrokers(endpoint.Bootstrap...), kgo.Dialer(dial), kgo.ClientID(broker.ConsoleClientID), kgo.DisableClientMetrics(),
 		kgo.BrokerMaxReadBytes(records.MaxBatchBytes), kgo.MetadataMinAge(100*time.Millisecond))
 	if s.mechanism != nil {
 		opts = append(opts, kgo.SASL(s.mechanism))

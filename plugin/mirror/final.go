@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
@@ -191,14 +191,14 @@ const generationTime = 5 * time.Second
 
 // checkOwnsBucket returns why another cluster may own the bucket, or "". It asks the bucket, because an idle writer does not notice a restore.
 func (c *command) checkOwnsBucket(ctx context.Context, topics []string) (problem, advice string) {
-	if c.node.IsDrill() {
+	if c.node.Metadata().IsTestRestore() {
 		return "this cluster is a drill (moldau restore --read-only), so it has no backup, and the real cluster can delete its tiered records",
 			"; promote the real mirror, or add --loose to practise"
 	}
 	ctx, cancel := context.WithTimeout(ctx, generationTime)
 	defer cancel()
-	switch local, err := c.localTopics(), c.node.CheckGeneration(ctx); {
-	case errors.Is(err, broker.ErrReplaced):
+	switch local, err := c.localTopics(), c.node.Backup().CheckGeneration(ctx); {
+	case errors.Is(err, host.ErrReplaced):
 		return "another generation of this cluster has taken over its bucket, so this one has no backup, and the other can delete its tiered records",
 			"; promote the other one, undo its restore with moldau restore undo, or add --loose"
 	case err != nil && slices.ContainsFunc(topics, func(name string) bool { return config.IsTiered(local[name].Settings) }):

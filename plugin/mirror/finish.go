@@ -37,7 +37,7 @@ func (r *runner) askLeaders(ctx context.Context, timestamps bool) plan.Reports {
 func (r *runner) askBrokers(ctx context.Context, ask mirrorstate.Ask, patience time.Duration) (plan.Reports, error) {
 	reports := plan.Reports{AskedAt: time.Now(), Partitions: map[mirrorstate.Key]mirrorstate.Partition{}}
 	ask.Source = r.name
-	answers, failures := client.AskBrokers(r.node.Brokers(), func(id int32) ([]mirrorstate.Partition, error) {
+	answers, failures := client.AskBrokers(r.node.Metadata().Brokers(), func(id int32) ([]mirrorstate.Partition, error) {
 		return r.local.AskMirrorLeader(ctx, id, ask, patience)
 	})
 	for _, partitions := range answers {
@@ -193,7 +193,7 @@ func (r *runner) relink(name string, link config.MirrorLink) {
 
 // noteOwnID finds out that this cluster was restored. The stored records then describe other logs than those that it has.
 func (r *runner) noteOwnID(w plan.World) error {
-	id := r.node.ClusterID()
+	id := r.node.Metadata().ClusterID()
 	if slices.Contains(r.ownIDs, id) {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
@@ -30,7 +30,7 @@ func (c *command) askSource(ctx context.Context, ask mirrorstate.Command) (mirro
 	if err := c.connect(); err != nil {
 		return mirrorstate.Reply{}, err
 	}
-	ask.Source, ask.Cluster, ask.Apply = c.Reverse, c.node.ClusterID(), c.Apply
+	ask.Source, ask.Cluster, ask.Apply = c.Reverse, c.node.Metadata().ClusterID(), c.Apply
 	ctx, cancel := context.WithTimeout(ctx, 3*catchUpTime)
 	defer cancel()
 	reply, err := c.source.Mirror(ctx, ask)
@@ -91,7 +91,7 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 func (c *command) checkNotReplaced(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, generationTime)
 	defer cancel()
-	if !c.node.IsDrill() && errors.Is(c.node.CheckGeneration(ctx), broker.ErrReplaced) {
+	if !c.node.Metadata().IsTestRestore() && errors.Is(c.node.Backup().CheckGeneration(ctx), host.ErrReplaced) {
 		return errors.New("another generation has taken over its bucket, as a restore does, and may have newer records; make that one the source")
 	}
 	return nil

@@ -163,8 +163,8 @@ func (r *runner) storeDoubts() error {
 // localTopics returns the topics in this broker's metadata.
 func (r *runner) localTopics() map[string]plan.LocalTopic {
 	local := map[string]plan.LocalTopic{}
-	for t := range r.node.Topics() {
-		local[t.Name] = plan.LocalTopic{ID: t.ID, Partitions: t.Partitions, Replicas: t.Replicas, Link: config.ParseMirrorLink(t.Settings[config.Mirror]), Settings: t.Settings}
+	for t := range r.node.Metadata().Topics() {
+		local[t.Name] = plan.LocalTopic{ID: t.ID, Partitions: t.Partitions, Replicas: t.Replicas, Link: config.ParseMirrorLink(t.Overrides[config.Mirror]), Settings: t.Overrides}
 	}
 	return local
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/protocol"
@@ -30,25 +31,48 @@ const (
 
 // service is a broker's part of the coordination. Any goroutine may call its methods.
 type service struct {
-	node     broker.MirrorAccess
+	host.Service
+
+	node     host.Node
 	sources  []config.MirrorSource
 	interval time.Duration
 	term     atomic.Pointer[term] // Nil unless this broker is the coordinator, and has read the state.
 }
 
-// New is broker.Config.Mirrors. It fails if the file of a source cannot be used.
-func New(node broker.MirrorAccess) (broker.Mirrors, error) {
+// Plugin returns the coordinator of mirrors as a plug-in. The setting moldau.mirror.sources turns it on.
+func Plugin() broker.Plugin { return host.Plugin{Name: "mirror", NewService: newService} }
+
+// newService fails if the file of a source cannot be used.
+func newService(node host.Node) (host.Service, error) {
 	sources, err := config.ParseMirrorSources(node.Settings(config.MirrorSources))
+	if len(sources) == 0 {
+		return nil, err
+	}
 	s := &service{node: node, sources: sources, interval: node.Settings.DurationFromMillis(config.MirrorInterval)}
+	s.Service = host.Loop(s.run)
 	for _, source := range sources {
-		_, loginErr := s.Login(source.Name)
+		_, loginErr := s.Source(source.Name)
 		err = errors.Join(err, loginErr)
 	}
 	return s, err
 }
 
-// Login implements broker.Mirrors.
-func (s *service) Login(name string) (_ broker.MirrorLogin, err error) {
+// coordinator is the leader of the topic __moldau_mirrors.
+type coordinator struct {
+	Exists        bool // The topic does.
+	TopicID       [16]byte
+	Broker, Epoch int32 // Broker is -1 if there is no leader.
+}
+
+func (s *service) findCoordinator() coordinator {
+	if t, ok := s.node.Metadata().Topic(config.MirrorsTopic); ok && len(t.Partitions) > 0 {
+		return coordinator{true, t.ID, t.Partitions[0].Broker, t.Partitions[0].Epoch}
+	}
+	return coordinator{Broker: -1}
+}
+
+// Source implements host.Mirrors.
+func (s *service) Source(name string) (_ host.Endpoint, err error) {
 	file := s.sources[slices.IndexFunc(s.sources, func(source config.MirrorSource) bool { return source.Name == name })].File
 	defer func() {
 		if err != nil {
@@ -57,28 +81,28 @@ func (s *service) Login(name string) (_ broker.MirrorLogin, err error) {
 	}()
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return broker.MirrorLogin{}, err
+		return host.Endpoint{}, err
 	}
 	settings, err := config.ParseProperties(file, text)
 	if err != nil {
-		return broker.MirrorLogin{}, err
+		return host.Endpoint{}, err
 	}
 	login, err := client.ReadLogin(settings, s.node.Dial, client.SetupTimeout)
 	if err != nil {
-		return broker.MirrorLogin{}, err
+		return host.Endpoint{}, err
 	}
 	if len(login.Bootstrap) == 0 {
-		return broker.MirrorLogin{}, errors.New("it needs bootstrap.servers")
+		return host.Endpoint{}, errors.New("it needs bootstrap.servers")
 	}
 	for _, address := range login.Bootstrap {
 		if _, _, err := net.SplitHostPort(address); err != nil {
-			return broker.MirrorLogin{}, fmt.Errorf("bootstrap.servers: %w", err)
+			return host.Endpoint{}, fmt.Errorf("bootstrap.servers: %w", err)
 		}
 	}
-	return broker.MirrorLogin{Bootstrap: login.Bootstrap, Dial: login.Dial, SASL: login.SASL}, nil
+	return host.Endpoint{Bootstrap: login.Bootstrap, Dial: login.Dial, SASL: login.SASL}, nil
 }
 
-func newClient(login broker.MirrorLogin, id string) (*client.Client, error) {
+func newClient(login host.Endpoint, id string) (*client.Client, error) {
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(login.Bootstrap...), kgo.Dialer(login.Dial), kgo.ClientID(id), kgo.DisableClientMetrics(), kgo.RequestRetries(3),
 		kgo.MetadataMinAge(100 * time.Millisecond), kgo.BrokerMaxReadBytes(maxResponseBytes), kgo.FetchMaxBytes(1 << 20),
@@ -93,7 +117,7 @@ func newClient(login broker.MirrorLogin, id string) (*client.Client, error) {
 const maxResponseBytes = 32 << 20
 
 func (s *service) connectToSource(name string) (*client.Client, error) {
-	login, err := s.Login(name)
+	login, err := s.Source(name)
 	if err != nil {
 		return nil, err
 	}
@@ -101,18 +125,18 @@ func (s *service) connectToSource(name string) (*client.Client, error) {
 }
 
 func (s *service) connectToOwnCluster() (*client.Client, error) {
-	login, err := s.node.NodeLogin()
+	login, err := s.node.NodeEndpoint()
 	if err != nil {
 		return nil, err
 	}
-	return newClient(broker.MirrorLogin{Bootstrap: []string{login.Address}, Dial: login.Dial, SASL: login.SASL}, protocol.NodeClientPrefix+"mirror")
+	return newClient(login, protocol.NodeClientPrefix+"mirror")
 }
 
-// Run implements broker.Mirrors.
-func (s *service) Run(ctx context.Context) {
+// run coordinates the mirrors whenever this broker leads their topic.
+func (s *service) run(ctx context.Context) {
 	var failingSince time.Time
 	for warned := false; retry.Sleep(ctx, leadershipInterval) == nil; {
-		at := s.node.Coordinator()
+		at := s.findCoordinator()
 		if at.Broker != s.node.ID {
 			failingSince = time.Time{}
 			continue
@@ -128,7 +152,7 @@ func (s *service) Run(ctx context.Context) {
 	}
 }
 
-// Serve implements broker.Mirrors.
+// Serve implements host.Mirrors.
 func (s *service) Serve(ctx context.Context, c mirrorstate.Command) (reply mirrorstate.Reply) {
 	ctx, cancel := context.WithTimeout(ctx, c.MaxTime())
 	defer cancel()
@@ -155,7 +179,7 @@ func (s *service) serve(ctx context.Context, c mirrorstate.Command, reply *mirro
 	if !slices.Contains(names, c.Source) && (c.Source != "" || c.Action != mirrorstate.Status && c.Action != mirrorstate.Find) {
 		return notFoundError(fmt.Sprintf("there is no source %q; the setting %s has %v", c.Source, config.MirrorSources, names))
 	}
-	at, t := s.node.Coordinator(), s.term.Load()
+	at, t := s.findCoordinator(), s.term.Load()
 	switch {
 	case !at.Exists && c.Action == mirrorstate.Find:
 		reply.AskBroker = &s.node.ID
@@ -173,7 +197,7 @@ func (s *service) serve(ctx context.Context, c mirrorstate.Command, reply *mirro
 
 // serveWithoutState lets any broker answer until the first command makes a change.
 func (s *service) serveWithoutState(ctx context.Context, c mirrorstate.Command, reply *mirrorstate.Reply) error {
-	t, err := s.newTerm(ctx, s.node.Coordinator())
+	t, err := s.newTerm(ctx, s.findCoordinator())
 	if err != nil {
 		return err
 	}

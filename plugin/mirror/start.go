@@ -168,7 +168,7 @@ func (c *command) storeUnreplaced(w plan.World, partitions []mirrorstate.Partiti
 
 func (c *command) checkCluster(w plan.World, cluster string) error {
 	switch {
-	case cluster == c.node.ClusterID():
+	case cluster == c.node.Metadata().ClusterID():
 		return fmt.Errorf("the source %s has the id of this cluster; -b must name the cluster that gets the copies, and two clusters need two ids", c.name)
 	case strings.ContainsFunc(cluster, func(r rune) bool { return r <= ' ' || r > '~' }) || len(cluster) > 255:
 		return fmt.Errorf("the source has the id %.64q, which is not valid", cluster)

@@ -162,7 +162,7 @@ func describeOrphans(groups []string) string {
 	return "these groups keep old offsets that the source lacks, or that --groups leaves out: " + units.Abridge(groups) + "; if they must start anew, delete them here, too"
 }
 
-// Coordinated implements broker.Mirrors.
+// Coordinated implements host.Mirrors.
 func (s *service) Coordinated() (sources []mirrorstate.Source) {
 	if t := s.term.Load(); t != nil {
 		for _, r := range t.runners {

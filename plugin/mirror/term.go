@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/plugin/internal/journal"
@@ -32,7 +32,7 @@ type term struct {
 
 	life     context.Context
 	end      context.CancelCauseFunc
-	at       broker.MirrorCoordinator
+	at       coordinator
 	local    *client.Client
 	records  *records
 	follower *journal.Follower[map[string][]byte]
@@ -42,15 +42,14 @@ type term struct {
 	jobs     verifyJobs
 }
 
-func (s *service) newTerm(ctx context.Context, at broker.MirrorCoordinator) (t *term, err error) {
+func (s *service) newTerm(ctx context.Context, at coordinator) (t *term, err error) {
 	t = &term{service: s, at: at, records: &records{byKey: map[string][]byte{}}, runners: map[string]*runner{}}
 	if t.local, err = s.connectToOwnCluster(); err != nil {
 		return nil, err
 	}
 	t.life, t.end = context.WithCancelCause(ctx)
-	topic := &journal.Topic{Name: config.MirrorsTopic, Node: broker.NodeAccess{
-		Logger: s.node.Logger, Replicas: s.node.Replicas, FewerReplicas: s.node.FewerReplicas, Request: t.request,
-	}}
+	topic := &journal.Topic{Name: config.MirrorsTopic, Cluster: journal.ClusterOf(s.node)}
+	topic.Cluster.Request = t.request
 	t.follower = journal.NewFollower(t.life, topic, t.records)
 	t.writer = journal.NewWriter(t.follower, journal.WriterOptions{})
 	for _, source := range s.sources {
@@ -59,10 +58,10 @@ func (s *service) newTerm(ctx context.Context, at broker.MirrorCoordinator) (t *
 	return t, nil
 }
 
-// request sends a request once to a broker of this cluster. This broker is the one for broker.AnyBroker, so a change
+// request sends a request once to a broker of this cluster. This broker is the one for host.AnyBroker, so a change
 // that it has answered is in its metadata.
 func (t *term) request(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
-	if to == broker.AnyBroker {
+	if to == host.AnyBroker {
 		to = t.node.ID
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -83,7 +82,7 @@ func (t *term) close() {
 }
 
 // coordinate returns when the term has ended, with the reason.
-func (s *service) coordinate(ctx context.Context, at broker.MirrorCoordinator) error {
+func (s *service) coordinate(ctx context.Context, at coordinator) error {
 	t, err := s.newTerm(ctx, at)
 	if err != nil {
 		return err
@@ -98,7 +97,7 @@ func (s *service) coordinate(ctx context.Context, at broker.MirrorCoordinator) e
 		t.running.Go(r.run)
 	}
 	for retry.Sleep(t.life, leadershipInterval) == nil {
-		if s.node.Coordinator() != at {
+		if s.findCoordinator() != at {
 			return errTermEnded
 		}
 	}

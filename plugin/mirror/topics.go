@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/internal/units"
@@ -89,7 +89,7 @@ func (r *runner) copySettings(ctx context.Context, w plan.World, topics []string
 	}
 	asks := map[int32][]mirrorstate.Ask{}
 	for some := range chunkBySize(limits, func(l mirrorstate.CleanLimit) int { return len(l.Topic) + 150 }) {
-		for _, id := range r.node.Brokers() {
+		for _, id := range r.node.Metadata().Brokers() {
 			asks[id] = append(asks[id], mirrorstate.Ask{Source: r.name, CleanLimits: some, HintsOnly: true})
 		}
 	}
@@ -177,13 +177,13 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 		case !isOurs && link.IsSet():
 			r.chained[name] = true
 		case !isOurs:
-		case !isHere && (mayBeHandedOver || link.Cluster != r.node.ClusterID()):
+		case !isHere && (mayBeHandedOver || link.Cluster != r.node.Metadata().ClusterID()):
 			r.unclearEchoes[name] = true
 		case !mayBeHandedOver:
 			r.echoes[name] = true
 		}
 		// A restore here has undone a promotion, so each side is a mirror of the other. The source may lack later records.
-		if isOurs && link.Cluster != r.node.ClusterID() && local[name].Link.Source == r.name {
+		if isOurs && link.Cluster != r.node.Metadata().ClusterID() && local[name].Link.Source == r.name {
 			r.chained[name] = true
 		}
 		r.settings[name], _ = plan.CopiedSettings(valuesOf(found[name]))
@@ -194,8 +194,8 @@ func (r *runner) refreshSettings(ctx context.Context, topics []string) error {
 // isOwnID reports whether this cluster has an id, or had it before a restore. A cut lacks the ids of the generations
 // that came after it, so each earlier generation counts. A drill is another cluster.
 func (r *runner) isOwnID(cluster string) bool {
-	return cluster == r.node.ClusterID() || slices.Contains(r.ownIDs, cluster) ||
-		lineage.Succeeds(r.node.ClusterID(), cluster) && !lineage.Of(cluster).Drill
+	return cluster == r.node.Metadata().ClusterID() || slices.Contains(r.ownIDs, cluster) ||
+		lineage.Succeeds(r.node.Metadata().ClusterID(), cluster) && !lineage.Of(cluster).Drill
 }
 
 // topicErrors sums up the errors of many topics. It is nil if there are none.
@@ -253,7 +253,7 @@ func (r *runner) createTopics(ctx context.Context, w plan.World, topics []string
 			break
 		}
 		// A command that ends the look must not cut this short. Without the answer, nothing would show that a mirror began empty.
-		resp, err := r.request(r.life, broker.AnyBroker, req)
+		resp, err := r.request(r.life, host.AnyBroker, req)
 		if err != nil {
 			return fmt.Errorf("mirrors cannot be made: %w", err)
 		}
@@ -298,7 +298,7 @@ func (r *runner) growTopics(ctx context.Context, w plan.World) error {
 				return err
 			}
 		}
-		resp, err := r.request(ctx, broker.AnyBroker, &kmsg.CreatePartitionsRequest{TimeoutMillis: changeTimeoutMs, Topics: []kmsg.CreatePartitionsRequestTopic{t}})
+		resp, err := r.request(ctx, host.AnyBroker, &kmsg.CreatePartitionsRequest{TimeoutMillis: changeTimeoutMs, Topics: []kmsg.CreatePartitionsRequestTopic{t}})
 		if err != nil {
 			return fmt.Errorf("partitions cannot be added: %w", err)
 		}
@@ -326,7 +326,7 @@ func (r *runner) alterTopics(ctx context.Context, w plan.World, changes map[stri
 			}
 			req.Resources = append(req.Resources, t)
 		}
-		resp, err := r.request(ctx, broker.AnyBroker, req)
+		resp, err := r.request(ctx, host.AnyBroker, req)
 		if err != nil {
 			return fmt.Errorf("the settings of topics cannot be changed: %w", err)
 		}

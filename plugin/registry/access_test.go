@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 var users = brokertest.Users(map[string]string{"admin": "secret-1", "alice": "secret-2"})
@@ -71,7 +72,7 @@ func TestClientCertificateGivesThePrincipal(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := brokertest.Start(t, brokertest.Registry(), brokertest.TLS(), brokertest.Config(
+		c := brokertest.Start(t, brokertest.With(registry.Plugin()), brokertest.TLS(), brokertest.Config(
 			"ssl.client.auth=requested", "ssl.truststore.certificates="+string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})),
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"))
 		a, config := connect(t, c, 1), c.TLSConfig()

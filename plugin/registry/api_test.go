@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 func references(name, subject string, version int) string {
@@ -273,7 +274,7 @@ func TestWarningAboutATopicThatCanLoseSchemas(t *testing.T) {
 	for warnings, settings := range [][]string{nil, {"cleanup.policy=compact", "min.insync.replicas=1", "unclean.leader.election.enable=true"}} {
 		var log bytes.Buffer
 		synctest.Test(t, func(t *testing.T) {
-			c := brokertest.Start(t, brokertest.Registry(), brokertest.Nodes(3), brokertest.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+			c := brokertest.Start(t, brokertest.With(registry.Plugin()), brokertest.Nodes(3), brokertest.Logger(slog.New(slog.NewTextHandler(&log, nil))))
 			if settings != nil {
 				c.CreateTopic("_schemas", 1, settings...)
 			}

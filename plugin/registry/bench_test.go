@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
@@ -78,7 +79,7 @@ func BenchmarkLoad(b *testing.B) {
 
 // BenchmarkLookUp gets schemas by id over TCP, one at a time, among 100,000. The target is 1 ms at p99.
 func BenchmarkLookUp(b *testing.B) {
-	c := brokertest.Start(b, quiet, brokertest.Disk(), brokertest.Registry(), schemasTopic)
+	c := brokertest.Start(b, quiet, brokertest.Disk(), brokertest.With(registry.Plugin()), schemasTopic)
 	fillTopic(c)
 	awaitAllSchemas(connect(b, c, 1))
 	client, random := &http.Client{Transport: &http.Transport{}}, rand.New(rand.NewPCG(1, 2))
@@ -109,7 +110,7 @@ func BenchmarkCheckOfIDs(b *testing.B) {
 		valueBytes int
 	}{{codec.None, 100}, {codec.None, 1000}, {codec.LZ4, 100}} {
 		b.Run(fmt.Sprint(shape.codec, "/", shape.valueBytes, "B"), func(b *testing.B) {
-			c := brokertest.Start(b, quiet, brokertest.Disk(), brokertest.Registry(),
+			c := brokertest.Start(b, quiet, brokertest.Disk(), brokertest.With(registry.Plugin()),
 				brokertest.Topic("free", 1), brokertest.Topic("checked", 1, "confluent.value.schema.validation=true"))
 			connect(b, c, 1).register("checked-value", bodyOf(`"bytes"`), 1)
 			var records []brokertest.Record

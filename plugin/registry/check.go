@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/registry/internal/state"
 )
 
-// CheckSchemaID implements broker.Registry.
+// CheckSchemaID implements host.SchemaRegistry.
 func (r *registry) CheckSchemaID(ctx context.Context, use schemaid.Use) (allowed bool, err error) {
 	summaries := func(key state.ParseKey, summarize func() (*state.Summary, error)) (*state.Summary, error) {
 		return r.summarizeForProducer(ctx, key, summarize)

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -279,9 +280,10 @@ func TestNoGoroutineWhileOff(t *testing.T) {
 			synctest.Wait()
 			stacks := make([]byte, 4<<20)
 			all := string(stacks[:runtime.Stack(stacks, true)])
-			return strings.Contains(all, "service/registry.") || strings.Contains(all, "service/journal.")
+			return strings.Contains(all, "plugin/registry.") || strings.Contains(all, "plugin/internal/journal.")
 		}
-		c := brokertest.Start(t, brokertest.Topic("free", 1), brokertest.Topic("checked", 1, "confluent.value.schema.validation=true"))
+		c := brokertest.Start(t, brokertest.With(registry.Plugin()), brokertest.Config("moldau.registry.listener="),
+			brokertest.Topic("free", 1), brokertest.Topic("checked", 1, "confluent.value.schema.validation=true"))
 		c.Produce("free", brokertest.Record{Value: withID(1)})
 		if isRunning() {
 			t.Error("the registry has a goroutine while it is off")

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -33,7 +32,7 @@ type api struct {
 // inBubble runs a test with a cluster whose nodes have a registry.
 func inBubble(t *testing.T, test func(*testing.T, *brokertest.Cluster), opts ...brokertest.Option) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, brokertest.Start(t, append(opts, brokertest.Registry())...)) })
+	synctest.Test(t, func(t *testing.T) { test(t, brokertest.Start(t, append(opts, brokertest.With(registry.Plugin()))...)) })
 }
 
 func connect(t testing.TB, c *brokertest.Cluster, node int) api {
@@ -52,19 +51,18 @@ func startAlone(t testing.TB, c *brokertest.Cluster, wrap func(requestFunc) requ
 		request = wrap(request)
 	}
 	metrics := prometheus.NewRegistry()
-	r, err := registry.Start(broker.NodeAccess{
-		Settings: config.LayeredSettings{Static: map[string]string{config.RegistryListener: "none"}}.BrokerSettingGetter(),
-		Logger:   slog.New(slog.DiscardHandler), Metrics: metrics, Request: request, IsExternal: true, Replicas: 3, FewerReplicas: true,
-		Listen:       func(string) (net.Listener, error) { return make(idleListener), nil },
-		Authenticate: func(*http.Request) (string, error) { return "User:ANONYMOUS", nil },
-	})
+	handler, stop, err := registry.Standalone{
+		Settings: map[string]string{config.RegistryListener: "none"},
+		Logger:   slog.New(slog.DiscardHandler), Metrics: metrics, Request: request, Replicas: 3,
+		Listen: func(string) (net.Listener, error) { return make(idleListener), nil },
+	}.Start()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(r.Close)
+	t.Cleanup(stop)
 	return api{t: t, url: "http://localhost", send: func(req *http.Request) (*http.Response, error) {
 		w := httptest.NewRecorder()
-		r.Handler().ServeHTTP(w, req)
+		handler.ServeHTTP(w, req)
 		return w.Result(), nil
 	}}, metrics
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/state"
@@ -37,12 +37,12 @@ const (
 var mediaTypes = []string{"application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"}
 
 // serve serves the listener until the returned function is called, which waits for the running requests.
-func (r *registry) serve(l net.Listener) (stop func()) {
+func (r *registry) serve(l *host.HTTPListener) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		_ = httpserver.Serve(ctx, l, r, httpserver.Options{ // It logs its error.
-			Name: "registry", Logger: r.node.Logger, MaxConns: maxConnections, MaxHeaderBytes: maxHeaderBytes, Hosts: r.node.Hosts,
+			Name: "registry", Logger: r.log, MaxConns: maxConnections, MaxHeaderBytes: maxHeaderBytes, Hosts: l.Hosts,
 			Refuse: func(w http.ResponseWriter, status int, message string) {
 				w.Header().Set("Content-Type", mediaTypes[0])
 				r.respond(w, nil, state.Errorf(status, "%s", message))
@@ -185,7 +185,7 @@ func (q *request) admit() (serve func(*request) (any, error), err error) {
 	if err := new(http.CrossOriginProtection).Check(q.http); err != nil {
 		return nil, state.Errorf(state.Forbidden, "Web pages of other sites may not change the registry.")
 	}
-	if q.principal, err = q.node.Authenticate(q.http); errors.Is(err, httpserver.ErrTooManyLogins) {
+	if q.principal, err = q.listener.Authenticate(q.http); errors.Is(err, httpserver.ErrTooManyLogins) {
 		return nil, state.Errorf(http.StatusTooManyRequests, "%v.", err)
 	} else if err != nil {
 		return nil, state.Errorf(http.StatusUnauthorized, "Unauthorized: %v.", err)

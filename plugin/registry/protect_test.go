@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 func alterOne(kind kmsg.ConfigResourceType, name string, op kmsg.IncrementalAlterConfigOp, setting string) kmsg.Request {
@@ -62,6 +63,7 @@ func TestTopicIsProtected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				options := []brokertest.Option{brokertest.Topic("_schemas", 1, strings.Fields(tc.setting)...), brokertest.Nodes(3), brokertest.NodeConfig(3, "moldau.registry.listener=127.0.0.1:8081")}
+				options = append(options, brokertest.With(registry.Plugin()), brokertest.Config("moldau.registry.listener="))
 				if tc.setting == "" {
 					options = append(options, brokertest.Config("log.cleanup.policy=compact"))
 				}

@@ -21,7 +21,10 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/plugin/internal/journal"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/state"
@@ -37,8 +40,12 @@ const maxQueuedWrites = 4
 
 // registry is the registry of one node. Any goroutine may use it.
 type registry struct {
-	node     broker.NodeAccess
-	life     context.Context // Ends in Close.
+	settings  config.SettingValueGetter
+	log       *slog.Logger
+	listen    func(address string) (*host.HTTPListener, error)
+	authorize func(host.Access) bool // Nil if there are no ACLs.
+
+	life     context.Context // Ends in Stop.
 	end      context.CancelFunc
 	metrics  *metrics
 	topic    *journal.Topic
@@ -46,41 +53,56 @@ type registry struct {
 	writer   *journal.Writer[*state.Image]
 	parsed   parseCache
 
-	stopServing                        func() // Nil without a listener.
+	listener                           *host.HTTPListener // Nil if moldau.registry.listener is not set.
+	stopServing                        func()
 	userBytes                          int64
 	uploads, answers, parsers, writers *slots.Pool
 }
 
-// Start starts the registry of a node; see broker.Config.Registry. Without the setting moldau.registry.listener
-// it starts no goroutine and sends no request, until the broker asks it to check a schema id.
-func Start(node broker.NodeAccess) (broker.Registry, error) {
-	r := &registry{
-		node: node, metrics: newMetrics(), userBytes: node.Settings.Int(config.RegistryUserBytes), writers: slots.NewPool(maxQueuedWrites),
-		uploads: slots.NewPool(maxTransfers), answers: slots.NewPool(maxTransfers), parsers: slots.NewPool(max(runtime.GOMAXPROCS(0), 2)),
-	}
-	r.life, r.end = context.WithCancel(context.Background())
-	r.topic = &journal.Topic{Name: node.Settings(config.RegistryTopic), Node: node, Reword: r.reword}
-	r.follower = journal.NewFollower[*state.Image](r.life, r.topic, &replayer{
-		image: state.NewImage(strings.ToUpper(node.Settings(config.RegistryCompatibility))), metrics: r.metrics, registerer: node.Metrics,
-		log: node.Logger.With(slog.String("topic", r.topic.Name)),
-	})
-	r.writer = r.newWriter()
-	address := node.Settings(config.RegistryListener)
-	if address == "" {
+// Plugin returns the schema registry as a plug-in. The setting moldau.registry.listener turns on its REST API. Without
+// that setting it starts no goroutine and sends no request, until a topic asks for the validation of schema ids.
+func Plugin() broker.Plugin {
+	return host.Plugin{Name: "registry", NewService: func(node host.Node) (host.Service, error) {
+		r := newRegistry(node.Settings, journal.ClusterOf(node), node.Metrics)
+		r.listen, r.authorize = node.ListenHTTP, node.Authorizer()
 		return r, nil
-	}
-	l, err := node.Listen(address)
-	if err != nil {
-		r.end()
-		return nil, fmt.Errorf("the schema registry cannot listen on %s: %w; set another address by %s", address, err, config.RegistryListener)
-	}
-	r.follower.Start()
-	r.stopServing = r.serve(l)
-	node.Logger.Info("schema registry started", slog.String("address", l.Addr().String()), slog.Bool("tls", node.UsesTLS), slog.String("topic", r.topic.Name))
-	return r, nil
+	}}
 }
 
-// Handler implements broker.Registry.
+func newRegistry(settings config.SettingValueGetter, cluster journal.Cluster, registerer prometheus.Registerer) *registry {
+	r := &registry{
+		settings: settings, log: cluster.Logger, metrics: newMetrics(), userBytes: settings.Int(config.RegistryUserBytes),
+		writers: slots.NewPool(maxQueuedWrites), uploads: slots.NewPool(maxTransfers), answers: slots.NewPool(maxTransfers),
+		parsers: slots.NewPool(max(runtime.GOMAXPROCS(0), 2)),
+	}
+	r.life, r.end = context.WithCancel(context.Background())
+	r.topic = &journal.Topic{Name: settings(config.RegistryTopic), Cluster: cluster, Reword: r.reword}
+	r.follower = journal.NewFollower[*state.Image](r.life, r.topic, &replayer{
+		image: state.NewImage(strings.ToUpper(settings(config.RegistryCompatibility))), metrics: r.metrics, registerer: registerer,
+		log: r.log.With(slog.String("topic", r.topic.Name)),
+	})
+	r.writer = r.newWriter()
+	return r
+}
+
+// Start implements host.Service.
+func (r *registry) Start() (err error) {
+	address := r.settings(config.RegistryListener)
+	if address == "" {
+		return nil
+	}
+	if r.listener, err = r.listen(address); err != nil {
+		r.end()
+		return fmt.Errorf("the schema registry cannot listen on %s: %w; set another address by %s", address, err, config.RegistryListener)
+	}
+	r.follower.Start()
+	r.stopServing = r.serve(r.listener)
+	r.log.Info("schema registry started", slog.String("address", r.listener.Addr().String()),
+		slog.Bool("tls", r.listener.UsesTLS), slog.String("topic", r.topic.Name))
+	return nil
+}
+
+// Handler implements host.SchemaRegistry.
 func (r *registry) Handler() http.Handler {
 	if r.stopServing == nil {
 		return nil
@@ -88,13 +110,13 @@ func (r *registry) Handler() http.Handler {
 	return r
 }
 
-// OwnHandler implements broker.Registry.
+// OwnHandler implements host.SchemaRegistry.
 func (r *registry) OwnHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { r.serveRequest(w, req, req.Method == http.MethodGet) })
 }
 
-// Close implements broker.Registry.
-func (r *registry) Close() {
+// Stop implements host.Service.
+func (r *registry) Stop() {
 	if r.stopServing != nil {
 		r.stopServing()
 	}

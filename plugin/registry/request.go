@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/plugin/internal/journal"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
@@ -106,14 +106,14 @@ func page[T any](q *request, elements iter.Seq[T]) list {
 // may reports whether the ACLs allow an operation on a subject. What stands for many subjects needs the right
 // on the cluster.
 func (q *request) may(op kmsg.ACLOperation, subject string, logDenial bool) bool {
-	if q.node.Authorize == nil || q.isOwn {
+	if q.authorize == nil || q.isOwn {
 		return true
 	}
-	access := broker.Access{Principal: q.principal, Address: q.http.RemoteAddr, Operation: op, LogDenial: logDenial}
+	access := host.Access{Principal: q.principal, Address: q.http.RemoteAddr, Operation: op, LogDenial: logDenial}
 	if _, name := state.Split(subject); name != "" {
 		access.Topic = state.TopicOf(subject)
 	}
-	return q.node.Authorize(access)
+	return q.authorize(access)
 }
 
 func (q *request) require(op kmsg.ACLOperation, subject string) error {
@@ -244,7 +244,7 @@ func (q *request) parsing(read reading) reading {
 // charge counts the records of a decision against the limit of the user.
 func (q *request) charge(im *state.Image, records []record.Record) error {
 	limit := q.userBytes
-	if q.node.Authorize != nil && q.may(kmsg.ACLOperationAlterConfigs, "", false) {
+	if q.authorize != nil && q.may(kmsg.ACLOperationAlterConfigs, "", false) {
 		limit = math.MaxInt64
 	}
 	return im.Charge(records, q.principal, limit)
@@ -283,7 +283,7 @@ func (q *request) change(decide func(*state.Image) (any, []record.Record, error)
 		return nil, errBusy
 	}
 	if err == nil && len(records) > 0 {
-		q.node.Logger.Info("the schema registry was changed", slog.String("method", q.http.Method), slog.String("path", q.http.URL.EscapedPath()),
+		q.log.Info("the schema registry was changed", slog.String("method", q.http.Method), slog.String("path", q.http.URL.EscapedPath()),
 			slog.String("principal", q.principal), slog.String("client", q.http.RemoteAddr))
 	}
 	return answer, err

@@ -71,7 +71,7 @@ func getClusterID(q *request) (any, error) {
 	if err != nil {
 		return nil, q.explain(state.StoreFailed, "Try again", err)
 	}
-	clusters := map[string]any{"kafka-cluster": resp.ClusterID, "schema-registry-cluster": q.node.Settings(config.RegistryGroup)}
+	clusters := map[string]any{"kafka-cluster": resp.ClusterID, "schema-registry-cluster": q.settings(config.RegistryGroup)}
 	return map[string]any{"scope": map[string]any{"path": []string{}, "clusters": clusters}}, nil
 }
 

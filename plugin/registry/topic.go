@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/plugin/internal/journal"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/record"
 	"github.com/moldau-broker/moldau/plugin/registry/internal/state"
@@ -22,7 +22,7 @@ func (r *registry) newWriter() *journal.Writer[*state.Image] {
 		Check: r.checkNoOtherRegistry, OnConflict: r.metrics.conflicts.Inc,
 		Probe: toJournal(record.New(record.Key{Type: record.TypeNoop}, nil)),
 		OnWeakSettings: func(command string) {
-			r.node.Logger.Warn("the settings of the schema registry's topic let a fault lose schemas, whose ids would then be given again",
+			r.log.Warn("the settings of the schema registry's topic let a fault lose schemas, whose ids would then be given again",
 				slog.String("run", command))
 		},
 	})
@@ -65,7 +65,7 @@ func (r *registry) reword(why journal.Refusal) error {
 	switch why.Reason {
 	case journal.NotAuthorized:
 		return state.Errorf(state.StoreFailed, "The registry's own principal needs Create, Read, Write and DescribeConfigs on the topic %s, "+
-			"and Describe on the group %s: %v", why.Topic, r.node.Settings(config.RegistryGroup), why.Cause)
+			"and Describe on the group %s: %v", why.Topic, r.settings(config.RegistryGroup), why.Cause)
 	case journal.ManyPartitions:
 		return state.Errorf(state.StoreFailed, "The topic %s has %d partitions, but the order of schemas needs exactly one. "+
 			"If the topic is empty, delete it. Otherwise name another topic in %s.", why.Topic, why.Number, config.RegistryTopic)
@@ -110,8 +110,8 @@ func (r *registry) checkNoOtherRegistry(ctx context.Context) error {
 	if err != nil || offsets.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code {
 		return err
 	}
-	group := t.Node.Settings(config.RegistryGroup)
-	found, err := journal.Send[*kmsg.FindCoordinatorResponse](ctx, t.Node, broker.AnyBroker, journal.AskTimeout,
+	group := r.settings(config.RegistryGroup)
+	found, err := journal.Send[*kmsg.FindCoordinatorResponse](ctx, t.Cluster, host.AnyBroker, journal.AskTimeout,
 		&kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKey: group, CoordinatorKeys: []string{group}})
 	if err != nil {
 		return err
@@ -122,7 +122,7 @@ func (r *registry) checkNoOtherRegistry(ctx context.Context) error {
 	if found.ErrorCode != 0 {
 		return t.ErrorOf(found.ErrorCode, nil)
 	}
-	resp, err := journal.Send[*kmsg.DescribeGroupsResponse](ctx, t.Node, found.NodeID, journal.AskTimeout, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{group}})
+	resp, err := journal.Send[*kmsg.DescribeGroupsResponse](ctx, t.Cluster, found.NodeID, journal.AskTimeout, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{group}})
 	if err != nil {
 		return err
 	}

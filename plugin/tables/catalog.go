@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/httpserver"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/internal/table/plan"
@@ -102,23 +102,24 @@ func (s *service) listen() error {
 	if address == "" {
 		return nil
 	}
-	l, err := s.node.Listen(address)
+	l, err := s.node.ListenHTTP(address)
 	if err != nil {
 		return fmt.Errorf("the catalog of the tables cannot listen on %s: %w; set another address by %s", address, err, config.TablesListener)
 	}
+	s.authenticate = l.Authenticate
 	mux := http.NewServeMux()
 	for _, r := range append(routes(), route{"GET /v1/config", getConfig}, route{"/", refuseOtherRoutes}) {
 		mux.HandleFunc(r.pattern, func(w http.ResponseWriter, req *http.Request) { s.serveRoute(w, req, r) })
 	}
 	s.running.Go(func() {
 		_ = httpserver.Serve(s.life, l, mux, httpserver.Options{ // It logs its error.
-			Name: "tables", Logger: s.log, MaxHeaderBytes: maxHeaderBytes, Hosts: s.node.Hosts,
+			Name: "tables", Logger: s.log, MaxHeaderBytes: maxHeaderBytes, Hosts: l.Hosts,
 			Refuse: func(w http.ResponseWriter, status int, message string) {
 				respond(w, nil, &catalogError{message, "RESTException", status})
 			},
 		})
 	})
-	s.log.Info("catalog of the tables started", slog.String("address", l.Addr().String()), slog.Bool("tls", s.node.UsesTLS))
+	s.log.Info("catalog of the tables started", slog.String("address", l.Addr().String()), slog.Bool("tls", l.UsesTLS))
 	return nil
 }
 
@@ -129,7 +130,7 @@ func (s *service) serveRoute(w http.ResponseWriter, req *http.Request, r route) 
 		respond(w, nil, errOldACLs)
 		return
 	}
-	principal, err := s.node.Authenticate(req)
+	principal, err := s.authenticate(req)
 	client := principal
 	if principal == protocol.AnonymousPrincipal {
 		client = slots.ClientOf(req.RemoteAddr)
@@ -183,7 +184,7 @@ func respond(w http.ResponseWriter, answer any, err error) {
 
 func (q catalogRequest) mayRead(h *plan.Head, logDenial bool) bool {
 	may := func(op kmsg.ACLOperation, topic string) bool {
-		return q.node.Authorize == nil || q.node.Authorize(broker.Access{
+		return q.node.Authorizer() == nil || q.node.Authorizer()(host.Access{
 			Principal: q.principal, Address: q.http.RemoteAddr, Operation: op, Topic: topic, LogDenial: logDenial,
 		})
 	}

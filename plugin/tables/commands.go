@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/keeper"
@@ -35,7 +35,7 @@ type refusal struct{ error }
 
 func refusef(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
 
-// Serve implements broker.Tables.
+// Serve implements host.Tables.
 func (s *service) Serve(ctx context.Context, q tablestate.Request, principal string, may func(kmsg.ACLOperation, string) bool) (r tablestate.Reply) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
@@ -124,7 +124,7 @@ func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
 }
 
 func (s *service) mayPublish(h *plan.Head) bool {
-	return h.Generation == s.node.Generation && s.checkAdoption(h) == nil && s.checkMayWrite() == nil
+	return h.Generation == s.keeper.Generation && s.checkAdoption(h) == nil && s.checkMayWrite() == nil
 }
 
 // readHeads returns the newest heads. If the journal does not answer, it returns the known ones, if any, with the error.
@@ -215,7 +215,7 @@ func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestat
 	if err := keeper.CheckOwner(heads.Named(name), &source); err != nil {
 		return nil, refusal{err}
 	}
-	if _, err := s.node.Store.List(ctx, name+"-", "", 1); err != nil && !errors.Is(err, objectstore.ErrNotFound) {
+	if _, err := s.keeper.Store.List(ctx, name+"-", "", 1); err != nil && !errors.Is(err, objectstore.ErrNotFound) {
 		return nil, refusef("the store of %s does not work: %w", config.TablesURL, err)
 	}
 	p, err := s.keeper.Preview(ctx, &source, heads.Named(name))
@@ -232,7 +232,7 @@ func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestat
 }
 
 // presentMode returns the mode of a topic's table, also if that is paused, or "". h may be nil.
-func presentMode(m broker.Metadata, topic string, h *plan.Head) string {
+func presentMode(m host.Metadata, topic string, h *plan.Head) string {
 	if t, ok := m.Topic(topic); ok && config.AsksForTable(t.Settings(config.Table)) {
 		return t.Settings(config.Table)
 	}

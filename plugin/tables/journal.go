@@ -7,7 +7,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/plugin/internal/journal"
@@ -31,8 +31,8 @@ type headJournal struct {
 	writer   *journal.Writer[journalState]
 }
 
-func newHeadJournal(life context.Context, node broker.NodeAccess) *headJournal {
-	topic := &journal.Topic{Name: config.TablesTopic, Node: node}
+func newHeadJournal(life context.Context, node host.Node) *headJournal {
+	topic := &journal.Topic{Name: config.TablesTopic, Cluster: journal.ClusterOf(node)}
 	f := journal.NewFollower[journalState](life, topic, &replayer{log: node.Logger, heads: plan.Heads{}, unreadable: map[string]error{}})
 	return &headJournal{f, journal.NewWriter(f, journal.WriterOptions{})}
 }

@@ -36,7 +36,7 @@ const maxUnwatched = 4 * tick
 // hasOldACLs matters because a broker that is cut off still follows the journal, and can still write to it. When its
 // contact is back, it has not yet applied what it has missed.
 func (s *service) hasOldACLs(ctx context.Context) bool {
-	if s.node.Authorize == nil || s.watchContact() {
+	if s.node.Authorizer() == nil || s.watchContact() {
 		return false
 	}
 	if s.node.IsCutOff() {

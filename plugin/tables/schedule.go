@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/table/columns"
@@ -43,7 +43,7 @@ type topic struct {
 }
 
 // readTopic returns nil unless the topic asks for a table.
-func (s *service) readTopic(m broker.Metadata, name string) *topic {
+func (s *service) readTopic(m host.Metadata, name string) *topic {
 	t, ok := m.Topic(name)
 	if !ok {
 		return nil
@@ -65,7 +65,7 @@ func (s *service) readTopic(m broker.Metadata, name string) *topic {
 	return out
 }
 
-func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) (keeper.Source, bool) {
+func (s *service) readSource(m host.Metadata, name string, mode columns.Mode) (keeper.Source, bool) {
 	t, ok := m.Topic(name)
 	source := keeper.Source{Topic: name, TopicID: t.ID, Mode: mode, MetadataOffset: m.Offset()}
 	if ok {
@@ -74,7 +74,7 @@ func (s *service) readSource(m broker.Metadata, name string, mode columns.Mode) 
 	}
 	for i, l := range t.Partitions {
 		switch leader := (keeper.Leader{Partition: int32(i), Broker: l.Broker, Epoch: l.Epoch, UncleanEpoch: l.UncleanEpoch}); {
-		case l.Broker == s.node.NodeID:
+		case l.Broker == s.node.ID:
 			source.Leaders = append(source.Leaders, leader)
 		case l.Broker >= 0:
 			source.Others = append(source.Others, leader)
@@ -198,7 +198,7 @@ func (s *service) wakeUp() {
 }
 
 // refreshLocked brings the feeds up to the newest metadata.
-func (s *service) refreshLocked() broker.Metadata {
+func (s *service) refreshLocked() host.Metadata {
 	s.forgetMadeTablesLocked()
 	m := s.node.Metadata()
 	if m.Offset() == s.mu.metadataOffset {
@@ -299,12 +299,12 @@ func (s *service) startDueJobs() {
 		if c != nil && (c.isRunning || now.Before(c.retryAt)) || h.Dropped == nil && s.keeper.CheckAdoption(h) != nil {
 			continue
 		}
-		if hints := s.foreignHints.Load(); hints > s.mu.republished[id] && h.Generation == s.node.Generation && !s.node.IsDrill && s.keepsUp(m, h) {
+		if hints := s.foreignHints.Load(); hints > s.mu.republished[id] && h.Generation == s.keeper.Generation && !s.isDrill && s.keepsUp(m, h) {
 			c = cmp.Or(c, new(chore))
 			c.isUnpublished, s.mu.republished[id] = true, hints
 		}
 		publish := c != nil && c.isUnpublished
-		if !publish && (s.node.IsDrill || len(h.Due(now.UnixMilli(), p, s.keeper.Rules)) == 0 || !s.keepsUp(m, h)) {
+		if !publish && (s.isDrill || len(h.Due(now.UnixMilli(), p, s.keeper.Rules)) == 0 || !s.keepsUp(m, h)) {
 			delete(s.mu.chores, id)
 			continue
 		}
@@ -327,7 +327,7 @@ func (s *service) handOverLocked(f *feed, h *plan.Head) bool {
 }
 
 func (s *service) policyLocked(h *plan.Head) plan.Policy {
-	p := plan.Policy{Generation: s.node.Generation, HasBackup: s.node.Backup != "", Retention: -1}
+	p := plan.Policy{Generation: s.keeper.Generation, HasBackup: s.keeper.Backup != "", Retention: -1}
 	p.BackupReach, p.OldestCut = s.backupReach()
 	p.KeepsFiles = !s.isAlone() && s.keeper.CheckAdoption(h) == nil
 	if f := s.mu.feeds[h.Topic]; f != nil {
@@ -345,12 +345,12 @@ func (s *service) confirm(ctx context.Context, name string) (*keeper.Source, err
 }
 
 // keepsUp reports whether this broker does the upkeep of a table: the leader of its first partition, or else that of the journal.
-func (s *service) keepsUp(m broker.Metadata, h *plan.Head) bool {
+func (s *service) keepsUp(m host.Metadata, h *plan.Head) bool {
 	t, ok := m.Topic(h.Topic)
 	if !ok || t.Partitions[0].Broker < 0 {
 		t, ok = m.Topic(config.TablesTopic)
 	}
-	return ok && t.Partitions[0].Broker == s.node.NodeID
+	return ok && t.Partitions[0].Broker == s.node.ID
 }
 
 func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.Lag, err error) {
@@ -373,7 +373,7 @@ func (s *service) look(ctx context.Context, t *topic, h *plan.Head) (lag keeper.
 
 // diverge changes only this cluster's journal, so it does not ask whether another cluster has the table.
 func (s *service) diverge(ctx context.Context, source *keeper.Source, h *plan.Head, forked []keeper.Leader) error {
-	if s.node.IsDrill {
+	if s.isDrill {
 		return s.checkMayWrite()
 	}
 	return s.looks.run(ctx, func() error { return s.keeper.Diverge(ctx, source, h.ID, forked) })
@@ -393,7 +393,7 @@ func (s *service) lookForForks(f *feed, t *topic) {
 
 // checkAdoption is Keeper.CheckAdoption, but a drill has its own reason. h may be nil.
 func (s *service) checkAdoption(h *plan.Head) error {
-	if h == nil || s.node.IsDrill {
+	if h == nil || s.isDrill {
 		return nil
 	}
 	return s.keeper.CheckAdoption(h)
@@ -543,7 +543,7 @@ func (s *service) checkVersion(ctx context.Context, f *feed, h *plan.Head) error
 
 // checkPartitions stops a table whose topic has lost partitions. It runs after each start, also for a table that is off.
 func (s *service) checkPartitions(ctx context.Context, h *plan.Head) error {
-	count := func(m broker.Metadata) int {
+	count := func(m host.Metadata) int {
 		if t, ok := m.Topic(h.Topic); ok && keeper.CheckOwner(h, &keeper.Source{Topic: h.Topic, TopicID: t.ID}) == nil {
 			return len(t.Partitions)
 		}

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/client/serde"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/table/keeper"
@@ -42,7 +42,7 @@ var errSlowSchema = errors.New("the schema registry needs over " + schemaTimeout
 // schemaSource fetches schemas, and remembers them. Any goroutine may use it.
 type schemaSource struct {
 	client   *schemas.Client
-	node     broker.TablesAccess
+	node     host.Node
 	isOwn    bool // The registry is that of the cluster.
 	maxBytes int
 
@@ -76,12 +76,12 @@ type schemaKey struct {
 	topic, context string
 }
 
-func newSchemaSource(node broker.TablesAccess, maxBytes int) (*schemaSource, error) {
+func newSchemaSource(node host.Node, maxBytes int) (*schemaSource, error) {
 	o := schemas.Options{URL: node.Settings(config.TablesRegistry), Timeout: registryTimeout}
 	s := &schemaSource{node: node, isOwn: o.URL == "", maxBytes: maxBytes}
 	s.mu.rests = map[schemaKey]rest{}
 	if s.isOwn {
-		o.Handler = node.OwnRegistry
+		o.Handler = node.SchemaRegistry().OwnHandler()
 	}
 	var err error
 	if s.client, err = schemas.New(o); err != nil {

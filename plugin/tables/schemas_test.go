@@ -9,22 +9,39 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/table/keeper"
 )
 
+// registryHost is a host that has only a schema registry.
+type registryHost struct {
+	host.Host
+
+	handler http.HandlerFunc
+}
+
+func (h registryHost) SchemaRegistry() host.SchemaRegistry { return ownRegistry{handler: h.handler} }
+
+type ownRegistry struct {
+	host.SchemaRegistry
+
+	handler http.Handler
+}
+
+func (r ownRegistry) OwnHandler() http.Handler { return r.handler }
+
 // fetchFrom returns a function that fetches a schema from a registry which takes a second for each answer.
 func fetchFrom(t *testing.T, registry http.HandlerFunc) func(id int32) (time.Duration, error) {
-	var node broker.TablesAccess
+	var node host.Node
 	node.Settings = func(string) string { return "" }
-	node.OwnRegistry = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	node.Host = registryHost{handler: func(w http.ResponseWriter, r *http.Request) {
 		if time.Sleep(time.Second); r.Context().Err() != nil {
 			w.WriteHeader(http.StatusInternalServerError)
 			return
 		}
 		registry(w, r)
-	})
+	}}
 	s, err := newSchemaSource(node, 1<<20)
 	if err != nil {
 		t.Fatal(err)

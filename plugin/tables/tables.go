@@ -4,8 +4,6 @@
 // No broker is in charge. Each one reads the partitions that it leads, and commits by a conditional append to the
 // journal __moldau_tables (journal.go). Package keeper does that work, and this package says when (schedule.go).
 // catalog.go serves Iceberg's REST catalog, and commands.go the command `moldau tables`.
-//
-// The node starts the service only if it has moldau.tables.url.
 package tables
 
 import (
@@ -15,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
 	"runtime"
 	"strings"
 	"sync"
@@ -22,6 +21,8 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
+	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/internal/table/keeper"
@@ -47,14 +48,18 @@ const (
 
 // service is the service of one broker. Any goroutine may use it.
 type service struct {
-	node    broker.TablesAccess
+	node    host.Node
 	log     *slog.Logger
 	keeper  *keeper.Keeper
 	journal *headJournal
 	schemas *schemaSource
 	metrics *metrics
+	rules   plan.Rules
 
-	life    context.Context // Ends in Close.
+	isDrill      bool                                              // The cluster must not write to any store.
+	authenticate func(*http.Request) (principal string, err error) // Of the catalog's listener.
+
+	life    context.Context // Ends in Stop.
 	end     context.CancelFunc
 	running sync.WaitGroup
 	wake    chan struct{}
@@ -95,66 +100,89 @@ type service struct {
 	foreignHints atomic.Int32
 }
 
-// Start starts the service; see broker.Config.Tables.
-func Start(node broker.TablesAccess) (broker.Tables, error) {
-	return StartWithRules(node, plan.DefaultRules())
+// Plugin returns Iceberg tables as a plug-in. The setting moldau.tables.url turns it on. It needs the plug-in registry,
+// unless moldau.tables.registry names another schema registry.
+func Plugin() broker.Plugin { return PluginWithRules(plan.DefaultRules()) }
+
+// PluginWithRules is Plugin with other numbers for upkeep, for the tests of this module. All brokers of a cluster should
+// have the same.
+func PluginWithRules(rules plan.Rules) broker.Plugin {
+	return host.Plugin{Name: "tables", NewService: func(node host.Node) (host.Service, error) {
+		if node.Settings(config.TablesURL) == "" {
+			return nil, nil
+		}
+		s := &service{node: node, log: node.Logger, rules: rules}
+		_, _, err := s.openStore()
+		return s, err
+	}}
 }
 
-// StartWithRules is Start with other numbers for upkeep. All brokers of a cluster should have the same.
-func StartWithRules(node broker.TablesAccess, rules plan.Rules) (broker.Tables, error) {
+func (s *service) openStore() (_ objectstore.Store, place string, _ error) {
+	store, place, err := s.node.OpenStore(s.node.Settings(config.TablesURL))
+	if err != nil {
+		return nil, "", fmt.Errorf("setting %s: %w", config.TablesURL, err)
+	}
+	return store, place, nil
+}
+
+// Start implements host.Service.
+func (s *service) Start() error {
+	store, place, err := s.openStore() // Again, because the data directory exists only now, and may overlap the store.
+	if err != nil {
+		return err
+	}
+	node, metadata := s.node, s.node.Metadata()
 	memory, threads := node.Settings.Int(config.TablesMemoryBytes), node.Settings.Int(config.TablesThreads)
 	if threads == 0 {
 		threads = max(min(int64(runtime.GOMAXPROCS(0)/4), memory/minThreadBytes), 1)
 	} else if threads*minThreadBytes > memory {
-		return nil, fmt.Errorf("%s=%d needs %s of at least %d", config.TablesThreads, threads, config.TablesMemoryBytes, threads*minThreadBytes)
+		return fmt.Errorf("%s=%d needs %s of at least %d", config.TablesThreads, threads, config.TablesMemoryBytes, threads*minThreadBytes)
 	}
-	s := &service{
-		node: node, log: node.Logger, wake: make(chan struct{}, 1),
-		appends: newSemaphore(maxAppends), upkeeps: newSemaphore(maxUpkeeps), looks: newSemaphore(maxLooks), threads: newSemaphore(threads),
-		behindAppends: newSemaphore(maxAppends * 3 / 4), behindThreads: newSemaphore(threads),
-		commands: slots.NewPool(maxCommands), previews: slots.NewPool(2), loads: slots.NewPool(maxLoads),
-	}
-	var err error
+	s.isDrill, s.wake = metadata.IsTestRestore(), make(chan struct{}, 1)
+	s.appends, s.upkeeps, s.looks = newSemaphore(maxAppends), newSemaphore(maxUpkeeps), newSemaphore(maxLooks)
+	s.threads, s.behindAppends, s.behindThreads = newSemaphore(threads), newSemaphore(maxAppends*3/4), newSemaphore(threads)
+	s.commands, s.previews, s.loads = slots.NewPool(maxCommands), slots.NewPool(2), slots.NewPool(maxLoads)
 	if s.schemas, err = newSchemaSource(node, int(memory/16)); err != nil {
-		return nil, err
+		return err
 	}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.mu.metadataOffset, s.mu.chores, s.mu.republished = -1, map[string]*chore{}, map[string]int32{}
 	s.mu.paused = map[string]*feed{}
-	s.journal = newHeadJournal(s.life, node.RegistryAccess)
+	s.journal = newHeadJournal(s.life, node)
 	s.keeper = &keeper.Keeper{
-		Store: node.Store, Place: node.Place, Generation: node.Generation, Backup: node.Backup, Journal: s.journal, Log: keeper.KafkaLog(node.Request),
+		Store: store, Place: place, Generation: metadata.Generation(), Backup: node.Backup().ID(), Journal: s.journal, Log: keeper.KafkaLog(node.Request),
 		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, MayPublish: s.checkGeneration, Confirm: s.confirm,
-		Rules: rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, AtOnce: atOnce,
-		NewFile: func() (keeper.File, error) { return node.NewFile() },
+		Rules: s.rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, AtOnce: atOnce,
+		NewFile: func() (keeper.File, error) { return node.NewTemporaryFile() },
 		Now:     time.Now, Sleep: retry.Sleep, Random: rand.Uint64,
 	}
-	if strings.ContainsAny(node.Place, "#?") {
-		s.log.Warn("PyIceberg cannot read tables whose path has # or ?; change moldau.tables.url before the first table", slog.String("place", node.Place))
+	if strings.ContainsAny(place, "#?") {
+		s.log.Warn("PyIceberg cannot read tables whose path has # or ?; change moldau.tables.url before the first table", slog.String("place", place))
 	}
 	s.metrics = newMetrics(s)
 	if err := s.listen(); err != nil {
 		s.end()
-		return nil, err
+		return err
 	}
 	s.journal.follower.Start()
 	s.running.Go(s.schedule)
-	if !node.IsDrill {
+	if !s.isDrill {
 		s.running.Go(s.watchForTwin)
 		node.HoldCompaction(s.firstUnread)
 	}
-	if node.OldestCut != nil {
+	if s.keeper.Backup != "" {
 		s.running.Go(s.watchBackup)
 	}
-	return s, nil
+	return nil
 }
 
-// Close implements broker.Tables. It commits nothing, because the next leader reads the records again.
-func (s *service) Close() {
+// Stop implements host.Service. It commits nothing, because the next leader reads the records again.
+func (s *service) Stop() {
 	s.end()
 	s.running.Wait()
 	s.journal.follower.Wait()
 	s.schemas.client.Close()
+	objectstore.CloseIdle(s.keeper.Store)
 }
 
 // generationLifetime is how long a replaced cluster may still store version-hint.text. It deletes nothing in that time.
@@ -166,13 +194,13 @@ var errDrill = errors.New("this cluster was restored with --read-only, and chang
 
 // checkMayWrite returns an error if the tables belong to another generation of the cluster.
 func (s *service) checkMayWrite() error {
-	if s.node.IsDrill {
+	if s.isDrill {
 		return keeper.Blame(keeper.CauseRestore, errDrill)
 	}
 	if s.twins.hasTwin.Load() {
 		return errTwin
 	}
-	if err := s.checkGeneration(); errors.Is(err, broker.ErrReplaced) { // Commits need no answer, so that no outage causes a gap.
+	if err := s.checkGeneration(); errors.Is(err, host.ErrReplaced) { // Commits need no answer, so that no outage causes a gap.
 		return err
 	}
 	return nil
@@ -189,10 +217,10 @@ func (s *service) checkGeneration() error {
 		ctx, cancel := context.WithTimeout(s.life, generationTimeout) // The answer is for all callers.
 		defer cancel()
 		g.checkedAt = time.Now()
-		switch err := s.node.CheckGeneration(ctx); {
-		case errors.Is(err, broker.ErrReplaced):
+		switch err := s.node.Backup().CheckGeneration(ctx); {
+		case errors.Is(err, host.ErrReplaced):
 			g.err = keeper.Blame(keeper.CauseRestore, err)
-		case err == nil || !errors.Is(g.err, broker.ErrReplaced):
+		case err == nil || !errors.Is(g.err, host.ErrReplaced):
 			g.err = keeper.Blame(keeper.CauseStore, err)
 		}
 	}
@@ -203,14 +231,14 @@ func (s *service) checkGeneration() error {
 // keeps files for longer.
 func (s *service) watchBackup() {
 	var cutsSeenAt time.Time
-	began, mayHaveRival := time.Now(), s.node.Generation > 0
+	began, mayHaveRival := time.Now(), s.keeper.Generation > 0
 	every := time.Duration(s.keeper.Rules.Grace) * time.Millisecond / 4
 	for pause := time.Duration(0); retry.Sleep(s.life, pause) == nil; {
 		if pause = time.Second; len(s.journal.known()) == 0 {
 			continue
 		}
 		pause = min(every, generationLifetime)
-		if undone, err := s.node.NewestUndone(s.life); err == nil && undone > s.node.Generation && s.undone.Swap(undone) != undone {
+		if undone, err := s.node.Backup().NewestUndone(s.life); err == nil && undone > s.keeper.Generation && s.undone.Swap(undone) != undone {
 			s.foreignHints.Add(1)
 		}
 		if mayHaveRival && time.Since(began) > 2*generationLifetime { // The replaced cluster has stopped by now.
@@ -220,11 +248,11 @@ func (s *service) watchBackup() {
 		if time.Since(cutsSeenAt) < every {
 			continue
 		}
-		at, storedAt, err := s.node.OldestCut(s.life)
+		at, storedAt, err := s.node.Backup().OldestRestorePoint(s.life)
 		if err != nil { // The backup reports the troubles of its store.
 			continue
 		}
-		if cutsSeenAt = time.Now(); at == 0 && s.node.BackupRetention != 0 {
+		if cutsSeenAt = time.Now(); at == 0 && s.node.Backup().Retention() != 0 {
 			at = cutsSeenAt.UnixMilli()
 		}
 		s.oldestCut.Store(&plan.Cut{At: at, StoreAt: storedAt})
@@ -234,8 +262,8 @@ func (s *service) watchBackup() {
 // backupReach returns how far back a restore can go, in milliseconds, and to which cut.
 func (s *service) backupReach() (int64, plan.Cut) {
 	oldest := cmp.Or(s.oldestCut.Load(), &plan.Cut{At: 1}) // Without an answer, nothing is deleted.
-	if s.node.OldestCut == nil || oldest.At == 0 {
+	if s.keeper.Backup == "" || oldest.At == 0 {
 		return 0, plan.Cut{}
 	}
-	return max(s.node.BackupRetention.Milliseconds(), time.Now().UnixMilli()-oldest.At, 1), *oldest
+	return max(s.node.Backup().Retention().Milliseconds(), time.Now().UnixMilli()-oldest.At, 1), *oldest
 }

@@ -47,7 +47,7 @@ func (s *service) mayDelete(ctx context.Context) error {
 	if !s.isAlone() {
 		return keeper.Blame(keeper.CauseStore, errors.New("old files stay until it is sure that no copy of this cluster uses them"))
 	}
-	return s.node.CheckGeneration(ctx)
+	return s.node.Backup().CheckGeneration(ctx)
 }
 
 func (s *service) watchForTwin() {
@@ -76,8 +76,8 @@ func (s *service) watchForTwin() {
 			continue
 		}
 		// Other clusters may share the place, also with the same cluster id.
-		stored = fmt.Sprintf("_writers/%x-%d-", journal.ID, s.node.Generation)
-		prefix, began := fmt.Sprintf("%s%d-", stored, s.node.NodeID), time.Now()
+		stored = fmt.Sprintf("_writers/%x-%d-", journal.ID, s.keeper.Generation)
+		prefix, began := fmt.Sprintf("%s%d-", stored, s.node.ID), time.Now()
 		others, err := s.replaceWriters(prefix, fmt.Sprintf("%s%016x", prefix, token))
 		if len(others) > 0 || err == nil && time.Since(signedAt) >= quietRounds*s.twinRound() {
 			s.foreignHints.Add(1)
@@ -117,8 +117,8 @@ func (s *service) relayTwin(stored string) {
 	ctx, cancel := context.WithTimeout(s.life, max(s.twinRound(), 10*time.Second))
 	defer cancel()
 	for _, id := range s.node.Metadata().Brokers() {
-		if id != s.node.NodeID {
-			_ = objectstore.PutBytes(ctx, s.node.Store, fmt.Sprint(stored, id, relayed), nil) // The next round tries again.
+		if id != s.node.ID {
+			_ = objectstore.PutBytes(ctx, s.keeper.Store, fmt.Sprint(stored, id, relayed), nil) // The next round tries again.
 		}
 	}
 }
@@ -137,14 +137,14 @@ func (s *service) replaceWriters(prefix, own string) (others []string, _ error) 
 	ctx, cancel := context.WithTimeout(s.life, max(s.twinRound(), 10*time.Second))
 	defer cancel()
 	if own != "" {
-		if err := objectstore.PutBytes(ctx, s.node.Store, own, nil); err != nil {
+		if err := objectstore.PutBytes(ctx, s.keeper.Store, own, nil); err != nil {
 			return nil, err
 		}
 	}
-	found, err := s.node.Store.List(ctx, prefix, "", 100)
+	found, err := s.keeper.Store.List(ctx, prefix, "", 100)
 	for _, o := range found {
 		if o.Key != own && strings.HasPrefix(o.Key, prefix) { // The store may list any key.
-			if err := s.node.Store.Delete(ctx, o.Key); err != nil {
+			if err := s.keeper.Store.Delete(ctx, o.Key); err != nil {
 				s.twins.aloneAt.Store(nil)
 				return others, err // If it counted as seen, it would look like a twin's in the next round.
 			}

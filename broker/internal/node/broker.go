@@ -116,7 +116,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		AssignDirectory: b.directories.Notify,
 		ReportLogs:      b.logReports.Notify,
 		ReportLosses:    b.logReports.Notify,
-		CheckSchemaID:   n.registry.checker(),
+		CheckSchemaID:   n.services.schemaIDChecker(),
 		SchemasTopic:    s.Values(config.RegistryTopic),
 		Readers:         &n.readers,
 		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
@@ -166,9 +166,7 @@ func (b *brokerRole) createHandlers(context.Context) error {
 	if b.mirrors.isOn() {
 		e.Mirrors = &b.mirrors
 	}
-	if s.Tables.URL != "" {
-		e.Tables = n.tables.serve
-	}
+	e.Tables = n.services.tablesHandler()
 	b.env = e
 	b.backup.create(b)
 	return nil

@@ -2,7 +2,8 @@
 // nothing about a request or a record.
 //
 // Begin with run.go, which lists the steps of a start and of a stop. node.go has the steps of every node,
-// and broker.go those of a broker. A new component needs a field, and a row in that list.
+// and broker.go those of a broker. A new component needs a field, and a row in that list. plugins.go runs the services of
+// plug-ins, and the files host*.go implement what they can ask of the node.
 package node
 
 import (
@@ -33,6 +34,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
 	"github.com/moldau-broker/moldau/broker/migration"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -42,10 +44,7 @@ type Options struct {
 	datadir.Options
 
 	Topics   []kmsg.CreateTopicsRequestTopic
-	Services []Service
-	Registry func(RegistryAccess) (Registry, error)
-	Tables   func(TablesAccess) (Tables, error)
-	Mirrors  func(MirrorAccess) (Mirrors, error)
+	Plugins  []host.Plugin
 	Listen   func(network, address string) (net.Listener, error)
 	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	LogLevel *slog.LevelVar
@@ -98,11 +97,10 @@ type Node struct {
 	controllerServer *server.Server // Nil without a controller listener.
 
 	broker   *brokerRole // Stays empty on a node that is only a controller.
-	registry *registryHost
-	tables   *tablesHost
+	services *services
 	readers  replica.Readers
 
-	probes, certificates, loops, services loopGroup
+	probes, certificates, loops loopGroup
 
 	failure   error // Why the node stops; nil if the caller asked for it.
 	stopErr   error // What went wrong while the node stopped.
@@ -118,7 +116,7 @@ func New(o Options) *Node {
 	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: func() admin.Health { return checkHealth(n) }}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
-	n.broker, n.registry, n.tables = &brokerRole{node: n, mirrors: mirrorRole{node: n}}, &registryHost{node: n}, &tablesHost{node: n}
+	n.broker, n.services = &brokerRole{node: n, mirrors: mirrorRole{node: n}}, &services{node: n}
 	return n
 }
 
@@ -193,7 +191,7 @@ func (n *Node) openDataDir(ctx context.Context) error {
 		return err
 	}
 	if n.dir.Survey != nil {
-		if err := migration.CheckStart(ctx, n.dir, n.Harness.Remote); err != nil {
+		if err := migration.CheckStart(ctx, n.dir, n.pluginsForRemote()); err != nil {
 			return err
 		}
 	}

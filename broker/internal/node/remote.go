@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -15,11 +16,17 @@ import (
 // of order, and not new.
 const usedStoreFile = ".moldau_remote"
 
-func (o *Options) openStore() (objectstore.Store, error) {
-	if o.Harness.Remote != nil {
-		return o.Harness.Remote, nil
+// pluginsForRemote returns the plug-ins that open the store of moldau.remote.url.
+func (o *Options) pluginsForRemote() []host.Plugin {
+	if o.Harness.Remote == nil {
+		return o.Plugins
 	}
-	store, err := objectstore.Open(o.Settings.Remote.URL, o.FS)
+	replace := host.Plugin{OpenStore: func(string, vfs.FS) (objectstore.Store, error) { return o.Harness.Remote, nil }}
+	return append([]host.Plugin{replace}, o.Plugins...)
+}
+
+func (o *Options) openStore() (objectstore.Store, error) {
+	store, err := host.OpenStore(o.pluginsForRemote(), o.Settings.Remote.URL, o.FS)
 	if err != nil {
 		return nil, fmt.Errorf("setting %s: %w", config.RemoteURL, err)
 	}

@@ -31,6 +31,7 @@ func (n *Node) steps() []step {
 		// First, so that a liveness probe does not kill a node that waits for others or recovers its logs.
 		{n.admin.open, n.admin.close, always},
 		{n.setUpSecurity, nil, always},
+		{n.services.create, nil, broker},
 		{b.mirrors.create, nil, broker},
 		// Closing writes the clean-shutdown file. All that can write to a log must be below this row.
 		{n.openDataDir, n.closeDataDir, always},
@@ -56,17 +57,18 @@ func (n *Node) steps() []step {
 		{n.checkStoredSettings, nil, always},
 		{b.loadReplicas, nil, broker},
 		{b.joinCluster, nil, broker},
+		{n.services.openRequests, n.services.closeRequests, broker},
 		// Above the next row, because a leader asks the registry about schema ids until it has handed over.
-		{n.registry.start, n.registry.stop, broker},
+		n.services.step(true),
 		// Leadership moves away while all rows above still serve, so that producers lose nothing.
 		{b.openToClients, b.leaveCluster, broker},
 		// Below the last row, so that the last cut is taken while this broker still leads.
 		{b.backup.start, b.backup.stop, n.Settings.Remote.Backup},
-		{n.tables.start, n.tables.stop, broker && n.Settings.Tables.URL != ""},
 		{n.startControllerLoops, nil, !broker},
 
 		{b.mirrors.start, b.mirrors.loops.stop, broker},
-		{n.startServices, n.services.stop, always},
+		n.services.step(false),
+		{n.services.serveWebPages, nil, always},
 		// Below all that can add to n.readers, or a restart would compact the records that those have not read.
 		{func(context.Context) error { return startCleaners(n) }, nil, broker},
 		{n.announce, nil, always},
@@ -111,12 +113,9 @@ func Check(ctx context.Context, o Options) error {
 	if err := n.setUpSecurity(ctx); err != nil || !n.Settings.Roles.Broker {
 		return err
 	}
-	err := n.broker.mirrors.create(ctx)
+	err := n.services.create(ctx)
 	if err == nil && n.Settings.Remote.URL != "" {
 		_, err = n.openStore()
-	}
-	if err == nil && n.Settings.Tables.URL != "" {
-		_, err = n.openTablesStore()
 	}
 	return err
 }

@@ -18,8 +18,8 @@ const tablesDirTimeout = 3 * time.Second
 
 // checkTablesDir returns an error if those who may read the directory of the tables would also get the backup or the logs.
 // Package settings compares only the texts of the URLs, which say nothing about links.
-func (o *Options) checkTablesDir() error {
-	tables, isDir := strings.CutPrefix(o.Settings.Tables.Place, "file://")
+func (o *Options) checkTablesDir(place string) error {
+	tables, isDir := strings.CutPrefix(place, "file://")
 	if !isDir {
 		return nil
 	}

@@ -42,7 +42,7 @@ func TestTablesLieApartFromOtherData(t *testing.T) {
 		"a link puts the logs below the tables":       {"a", "ab", "link", "data directory"},
 	} {
 		synctest.Test(t, func(t *testing.T) { // A busy machine does not reach the timeout in a bubble.
-			err := optionsWithDirs(t, root+tc.tables, root+tc.backup, root+tc.data).checkTablesDir()
+			err := optionsWithDirs(t, root+tc.tables, root+tc.backup, root+tc.data).checkTablesDir("file://" + root + tc.tables)
 			if (err == nil) != (tc.refusal == "") || err != nil && !strings.Contains(err.Error(), tc.refusal) {
 				t.Errorf("%s: got %v, want %q", name, err, tc.refusal)
 			}
@@ -65,7 +65,7 @@ func TestHangingTablesDirDoesNotPreventTheStart(t *testing.T) {
 		var log bytes.Buffer
 		o := optionsWithDirs(t, "/tables", "/backup", "/data")
 		o.FS, o.Logger = hangingFS{until: t.Context().Done()}, slog.New(slog.NewTextHandler(&log, nil))
-		if err := o.checkTablesDir(); err != nil || !strings.Contains(log.String(), "not checked") {
+		if err := o.checkTablesDir("file:///tables"); err != nil || !strings.Contains(log.String(), "not checked") {
 			t.Errorf("got %v, and the log %q", err, &log)
 		}
 	})

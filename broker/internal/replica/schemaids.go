@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -38,7 +39,7 @@ func (p *Partition) schemaIDRules(c SchemaIDConfig, o ProduceOptions) *batch.Sch
 	accepted := map[schemaid.Use]bool{} // The records may alternate between schemas.
 	return &batch.SchemaIDRules{Key: c.Key, Value: c.Value, Check: func(id schemaid.ID, isKey bool) (string, error) {
 		if p.opt.CheckSchemaID == nil {
-			return "this broker was built without the schema registry", nil
+			return host.MissingError("the validation of schema ids", "registry").Error(), nil
 		}
 		use := schemaid.Use{ID: id, Topic: p.topic, IsKey: isKey, Strategy: c.ValueStrategy}
 		if isKey {

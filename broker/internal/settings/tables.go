@@ -12,8 +12,7 @@ import (
 
 // Tables holds the settings of the store of tables.
 type Tables struct {
-	URL   string // Empty for none. It has no secret.
-	Place string // The URL as readers get it: without parameters, escapes, and a slash at its end.
+	URL string // Empty for none. It has no secret.
 }
 
 func (s parser) parseTables() error {
@@ -27,8 +26,8 @@ func (s parser) parseTables() error {
 	if err := objectstore.CheckURL(address); err != nil {
 		return fmt.Errorf("setting %s: %w", config.TablesURL, err) // Without the value, which may have a secret.
 	}
-	s.Tables = Tables{address, placeOf(address)}
-	own, remote := s.Tables.Place+"/", placeOf(s.Remote.URL)+"/"
+	s.Tables = Tables{address}
+	own, remote := PlaceOf(address)+"/", PlaceOf(s.Remote.URL)+"/"
 	switch u, _ := url.Parse(address); {
 	case u.Query().Has("key-file"):
 		return &Error{config.TablesURL, address, "no query engine could read encrypted files; remove key-file, and use sse for the bucket's own encryption"}
@@ -39,8 +38,9 @@ func (s parser) parseTables() error {
 	return nil
 }
 
-// placeOf needs a URL that objectstore.CheckURL accepts, or "".
-func placeOf(address string) string {
+// PlaceOf returns a URL as readers get it: without parameters, escapes, and a slash at its end. It needs a URL
+// that objectstore.CheckURL accepts, or "".
+func PlaceOf(address string) string {
 	u, _ := url.Parse(address)
 	return u.Scheme + "://" + u.Host + strings.TrimSuffix(path.Clean("/"+u.Path), "/")
 }

@@ -3,9 +3,7 @@
 // A service in the process of a broker, such as the console, reaches the node's registry without a
 // connection. It passes the credentials of its user, so the registry applies that user's ACLs:
 //
-//	if handler := node.Registry(); handler != nil { // broker.ClientAccess; nil while the registry is off.
-//		cl, err := schemas.New(schemas.Options{Handler: handler, User: name, Password: password})
-//	}
+//	cl, err := schemas.New(schemas.Options{Handler: node.SchemaRegistry().Handler(), User: name, Password: password})
 //
 // client.go sends the requests, and api.go has a method for each. The client keeps no answers.
 package schemas

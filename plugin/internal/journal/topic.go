@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/tagged"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -26,12 +27,29 @@ const (
 	fetchBytes      = 1 << 20
 )
 
+// Cluster is the Kafka cluster that stores a journal.
+type Cluster struct {
+	// Request sends a request once, like host.Host.Request.
+	Request func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error)
+	// Replicas is the replication factor for a new topic. FewerReplicas allows as many as there are brokers.
+	Replicas      int16
+	FewerReplicas bool
+	// IsExternal means that the journal's owner runs without a broker, so the cluster may be of any kind.
+	IsExternal bool
+	Logger     *slog.Logger
+}
+
+// ClusterOf returns the cluster of the broker that runs a service.
+func ClusterOf(node host.Node) Cluster {
+	replicas, orFewer := node.InternalTopicReplicas()
+	return Cluster{Request: node.Request, Replicas: replicas, FewerReplicas: orFewer, Logger: node.Logger}
+}
+
 // Topic sends the Kafka requests about the topic of a journal. It tries each request once, and has no state. Any
 // goroutine may use it.
 type Topic struct {
-	Name string
-	// Node needs the fields Request, Replicas, FewerReplicas and Logger.
-	Node broker.NodeAccess
+	Name    string
+	Cluster Cluster
 	// Reword may be nil. It puts a refusal into the words of the journal's owner.
 	Reword func(Refusal) error
 }
@@ -44,11 +62,11 @@ type Partition struct {
 	Replicas, ISR []int32
 }
 
-// Send sends a request once, to a broker id or to broker.AnyBroker. The response is nil after an error.
-func Send[R kmsg.Response](ctx context.Context, node broker.NodeAccess, to int32, timeout time.Duration, req kmsg.Request) (R, error) {
+// Send sends a request once, to a broker id or to host.AnyBroker. The response is nil after an error.
+func Send[R kmsg.Response](ctx context.Context, cluster Cluster, to int32, timeout time.Duration, req kmsg.Request) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	resp, err := node.Request(ctx, to, req)
+	resp, err := cluster.Request(ctx, to, req)
 	typed, _ := resp.(R)
 	return typed, err
 }
@@ -70,7 +88,7 @@ func (t *Topic) ErrorOf(code int16, message *string) error {
 // Metadata asks any broker for the brokers and for one topic, which it does not create.
 func (t *Topic) Metadata(ctx context.Context, name string) (*kmsg.MetadataResponse, error) {
 	req := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
-	resp, err := Send[*kmsg.MetadataResponse](ctx, t.Node, broker.AnyBroker, AskTimeout, req)
+	resp, err := Send[*kmsg.MetadataResponse](ctx, t.Cluster, host.AnyBroker, AskTimeout, req)
 	if err == nil && len(resp.Topics) != 1 {
 		err = errOtherPartitions
 	}
@@ -108,7 +126,7 @@ func (t *Topic) listOffset(ctx context.Context, p Partition, to, replicaID int32
 	req := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: replicaID, Topics: []kmsg.ListOffsetsRequestTopic{
 		{Topic: t.Name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: p.Epoch, Timestamp: timestamp}}},
 	}}
-	resp, err := Send[*kmsg.ListOffsetsResponse](ctx, t.Node, to, AskTimeout, req)
+	resp, err := Send[*kmsg.ListOffsetsResponse](ctx, t.Cluster, to, AskTimeout, req)
 	if err != nil {
 		return 0, err
 	}
@@ -164,7 +182,7 @@ func (t *Topic) fetch(ctx context.Context, p Partition, offset int64, lastEpoch 
 	req.UnknownTags.Set(tagged.CheckedRead, nil) // Otherwise the leader sends a damaged batch again and again, and repairs it only after its next scrub.
 	wanted := &req.Topics[0].Partitions[0]
 	wanted.CurrentLeaderEpoch, wanted.FetchOffset, wanted.LastFetchedEpoch, wanted.PartitionMaxBytes = p.Epoch, offset, lastEpoch, fetchBytes
-	resp, err := Send[*kmsg.FetchResponse](ctx, t.Node, p.Leader, transferTimeout, req)
+	resp, err := Send[*kmsg.FetchResponse](ctx, t.Cluster, p.Leader, transferTimeout, req)
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +220,7 @@ func (t *Topic) appendAt(ctx context.Context, p Partition, offset int64, b batch
 	req := &kmsg.ProduceRequest{Version: 13, Acks: -1, TimeoutMillis: int32(AskTimeout.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{
 		{Topic: t.Name, TopicID: p.TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b}}},
 	}}
-	resp, err := Send[*kmsg.ProduceResponse](ctx, t.Node, p.Leader, 2*AskTimeout, req)
+	resp, err := Send[*kmsg.ProduceResponse](ctx, t.Cluster, p.Leader, 2*AskTimeout, req)
 	if err != nil {
 		return err
 	}
@@ -226,8 +244,8 @@ func (t *Topic) appendAt(ctx context.Context, p Partition, offset int64, b batch
 // create creates the topic. With validateOnly it only asks the controller, which knows of a topic before the
 // brokers do. The error is kerr.TopicAlreadyExists if there is one.
 func (t *Topic) create(ctx context.Context, validateOnly bool) error {
-	replicas := t.Node.Replicas
-	if t.Node.FewerReplicas {
+	replicas := t.Cluster.Replicas
+	if t.Cluster.FewerReplicas {
 		resp, err := t.Metadata(ctx, t.Name)
 		if err != nil {
 			return err
@@ -241,7 +259,7 @@ func (t *Topic) create(ctx context.Context, validateOnly bool) error {
 	req := &kmsg.CreateTopicsRequest{
 		Version: 7, Topics: []kmsg.CreateTopicsRequestTopic{wanted}, TimeoutMillis: int32(AskTimeout.Milliseconds()), ValidateOnly: validateOnly,
 	}
-	resp, err := Send[*kmsg.CreateTopicsResponse](ctx, t.Node, broker.AnyBroker, 2*AskTimeout, req)
+	resp, err := Send[*kmsg.CreateTopicsResponse](ctx, t.Cluster, host.AnyBroker, 2*AskTimeout, req)
 	if err != nil {
 		return fmt.Errorf("the controller does not answer: %w", err)
 	}
@@ -261,7 +279,7 @@ func (t *Topic) checkSettings(ctx context.Context, p Partition) (missing []strin
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name,
 		ConfigNames: []string{config.CleanupPolicy, config.FlushMessages, config.MinInsyncReplicas, config.UncleanLeaderElection, config.Mirror},
 	}}}
-	resp, err := Send[*kmsg.DescribeConfigsResponse](ctx, t.Node, broker.AnyBroker, AskTimeout, req)
+	resp, err := Send[*kmsg.DescribeConfigsResponse](ctx, t.Cluster, host.AnyBroker, AskTimeout, req)
 	if err != nil {
 		return nil, err
 	}

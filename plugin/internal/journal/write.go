@@ -49,7 +49,7 @@ var ErrNoTurn = errors.New("the write has waited too long for earlier writes")
 type WriterOptions struct {
 	// Check can prevent writes. Its result counts for a second. The write ends at once if the error is final.
 	Check func(context.Context) error
-	// Probe is a record without meaning. It is needed only with NodeAccess.IsExternal, to test each leader.
+	// Probe is a record without meaning. It is needed only with Cluster.IsExternal, to test each leader.
 	Probe Record
 	// OnConflict is called whenever another write has come first.
 	OnConflict func()
@@ -183,7 +183,7 @@ func (w *Writer[S]) checkWritable(ctx context.Context, v *View[S]) error {
 		}
 		w.checkedAt = time.Now()
 	}
-	if !w.topic.Node.IsExternal || w.probed.Exists && w.probed.TopicID == v.TopicID && w.probed.Epoch == v.Epoch {
+	if !w.topic.Cluster.IsExternal || w.probed.Exists && w.probed.TopicID == v.TopicID && w.probed.Epoch == v.Epoch {
 		return nil
 	}
 	// Apache Kafka refuses a batch with a condition, but another broker might ignore the condition. So send
@@ -204,7 +204,7 @@ func (w *Writer[S]) warnOfSettings(command string) {
 		w.options.OnWeakSettings(command)
 		return
 	}
-	w.topic.Node.Logger.Warn("the settings of an internal topic let one fault lose committed records", slog.String("run", command))
+	w.topic.Cluster.Logger.Warn("the settings of an internal topic let one fault lose committed records", slog.String("run", command))
 }
 
 // commit appends records at the end of a view. It returns errConflict if another batch was committed there.

@@ -64,11 +64,9 @@ type Config struct {
 	// ShareAdmin means that no admin listener is opened. The caller serves the admin HTTP routes
 	// itself, with AdminHandler.
 	ShareAdmin bool
-	Services   []broker.Service
+	Plugins    []broker.Plugin
 	// Remote replaces the store of moldau.remote.url; see broker.Harness.
 	Remote objectstore.Store
-	// Tables is broker.Config.Tables.
-	Tables func(broker.TablesAccess) (broker.Tables, error)
 
 	caCertificate []byte
 }

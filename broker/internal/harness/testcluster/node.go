@@ -19,8 +19,6 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
-	"github.com/moldau-broker/moldau/plugin/mirror"
-	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -154,8 +152,7 @@ func (c *Cluster) brokerSettings(n *node) map[string]string {
 func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
-		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Services: c.cfg.Services,
-		Registry: registry.Start, Mirrors: mirror.New, Tables: c.cfg.Tables,
+		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Plugins: c.cfg.Plugins,
 		Harness: broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID, Remote: c.cfg.Remote},
 	}
 	if c.brokerStarts++; c.cfg.Seed != 0 {

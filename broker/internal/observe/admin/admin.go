@@ -55,10 +55,10 @@ func CheckServiceNames(names []string) error {
 	taken := []string{"metrics", "livez", "readyz", "healthz", "v1", "debug", "test"} // The last is the test API's.
 	for _, name := range names {
 		if name == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
-			return fmt.Errorf("a service cannot have the name %q; use lower-case letters, digits and dashes", name)
+			return fmt.Errorf("a plug-in cannot have the name %q; use lower-case letters, digits and dashes", name)
 		}
 		if slices.Contains(taken, name) {
-			return fmt.Errorf("the path /%s is taken; give the service another name", name)
+			return fmt.Errorf("the path /%s is taken; give the plug-in another name", name)
 		}
 		taken = append(taken, name)
 	}

@@ -3,33 +3,24 @@ package mirror
 import (
 	"context"
 	"log/slog"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/sasl"
-
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
-
-// Login says how to reach a source.
-type Login struct {
-	Bootstrap []string                                                             // Each is HOST:PORT.
-	Dial      func(ctx context.Context, network, address string) (net.Conn, error) // It adds TLS.
-	SASL      sasl.Mechanism                                                       // Nil for none.
-}
 
 // Options configure Fetchers. All fields are required.
 type Options struct {
 	NodeID  int32
 	Sources []string
 	// Login is called for new connections, so that a new password needs no restart.
-	Login func(source string) (Login, error)
+	Login func(source string) (host.Endpoint, error)
 	// MaxResponseBytes limits one response. The responses of a source take at most twice as much memory together.
 	MaxResponseBytes int
 	Logger           *slog.Logger

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
@@ -253,7 +254,7 @@ func (r *router) logContact(ctx context.Context, err error) {
 }
 
 // connect returns a client for a broker of the source.
-func (r *router) connect(login Login, at peer.Endpoint, timeout time.Duration, maxBytes int, buffer func(context.Context, int) ([]byte, error)) *peer.Client {
+func (r *router) connect(login host.Endpoint, at peer.Endpoint, timeout time.Duration, maxBytes int, buffer func(context.Context, int) ([]byte, error)) *peer.Client {
 	return peer.NewClient(peer.Options{
 		Dial: login.Dial, ClientID: "moldau-mirror", AnyRelease: true, RequestTimeout: timeout, MaxResponseBytes: maxBytes, Buffer: buffer,
 		Credentials: func(peer.Endpoint) (peer.Credentials, error) {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -46,7 +46,7 @@ func TestFailureWhileStopping(t *testing.T) {
 		}
 		b := newBroker(t, broker.Config{
 			Dir: "/data", FS: fault, Listen: memAddr, ListenFunc: memnet.New().Listen, Harness: captureEnv(&env),
-			Services: []broker.Service{{Name: "fault", Start: func(broker.ClientAccess) (http.Handler, func(context.Context)) { return nil, breakDisk }}},
+			Plugins: []broker.Plugin{pluginOf("fault", func(host.Node) host.Service { return host.Loop(breakDisk) })},
 		})
 		ctx, stop := context.WithCancel(t.Context())
 		go func() { <-b.Ready(); stop() }()

@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/plugin/tables"
 )
 
@@ -34,7 +35,7 @@ type benchNode struct {
 
 func startBenchNode(b *testing.B) benchNode {
 	c, err := testcluster.Start(testcluster.Config{
-		Nodes: 1, Disk: true, Tables: tables.Start, Settings: parse("moldau.registry.listener=127.0.0.1:0 moldau.tables.url=file://" + b.TempDir()),
+		Nodes: 1, Disk: true, Plugins: []broker.Plugin{registry.Plugin(), tables.Plugin()}, Settings: parse("moldau.registry.listener=127.0.0.1:0 moldau.tables.url=file://" + b.TempDir()),
 	})
 	n := benchNode{Cluster: c, b: b}
 	n.must(err)

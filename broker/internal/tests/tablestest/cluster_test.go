@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -26,12 +25,16 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/table/iceberg"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
+	"github.com/moldau-broker/moldau/plugin/mirror"
+	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/plugin/tables"
 )
 
@@ -57,7 +60,7 @@ type cluster struct {
 	// isStale lets the services see no newer metadata than lastSeen, unless they ask the controller.
 	isStale  atomic.Bool
 	isBehind atomic.Bool // The services cannot catch up with the controller.
-	lastSeen atomic.Pointer[broker.Metadata]
+	lastSeen atomic.Pointer[host.Metadata]
 	// intercept, if set, sees each Kafka request of a node's service.
 	intercept atomic.Pointer[func(node int32, req kmsg.Request, send func() (kmsg.Response, error)) (kmsg.Response, error)]
 }
@@ -126,32 +129,9 @@ func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 				cfg.Settings[name] = value
 			}
 		}
-		cfg.Tables = func(node broker.TablesAccess) (broker.Tables, error) {
-			node.Listen = func(address string) (net.Listener, error) { return c.web.Listen("tcp", address) }
-			send, newest := node.Request, node.Metadata
-			isCutOff, confirmed := node.IsCutOff, node.ConfirmedMetadata
-			node.ConfirmedMetadata = func(ctx context.Context) (broker.Metadata, error) {
-				if c.isBehind.Load() {
-					return newest(), errFault
-				}
-				return confirmed(ctx)
-			}
-			node.IsCutOff = func() bool { return c.isStale.Load() || isCutOff() }
-			node.Metadata = func() broker.Metadata {
-				if !c.isStale.Load() {
-					c.lastSeen.Store(new(newest()))
-					return newest()
-				}
-				return *c.lastSeen.Load()
-			}
-			node.Store, node.Request = splitStore{c.lake, c.writers}, func(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
-				if f := c.intercept.Load(); f != nil {
-					return (*f)(node.NodeID, req, func() (kmsg.Response, error) { return send(context.WithoutCancel(ctx), to, req) })
-				}
-				return send(ctx, to, req)
-			}
-			return tables.StartWithRules(node, quickRules())
-		}
+		cfg.Plugins = []broker.Plugin{registry.Plugin(), mirror.Plugin(), withHost(tables.PluginWithRules(quickRules()), func(node host.Node) host.Host {
+			return faultyHost{storeHost{node.Host, splitStore{c.lake, c.writers}}, node.ID, c}
+		})}
 		var err error
 		c.Cluster, err = testcluster.Start(cfg)
 		c.must(err)
@@ -165,6 +145,68 @@ func runWith(t *testing.T, cfg testcluster.Config, play func(*cluster)) {
 		defer c.admin.Close()
 		play(c)
 	})
+}
+
+// withHost returns a plug-in whose service gets the host that wrap returns.
+func withHost(plugin broker.Plugin, wrap func(host.Node) host.Host) broker.Plugin {
+	p := host.Unseal(plugin)
+	return host.Plugin{Name: p.Name, NewService: func(node host.Node) (host.Service, error) {
+		node.Host = wrap(node)
+		return p.NewService(node)
+	}}
+}
+
+// storeHost replaces the store of the tables.
+type storeHost struct {
+	host.Host
+
+	store objectstore.Store
+}
+
+func (h storeHost) OpenStore(url string) (objectstore.Store, string, error) {
+	return h.store, settings.PlaceOf(url), nil
+}
+
+// faultyHost has the faults that a test has chosen for its cluster.
+type faultyHost struct {
+	host.Host
+
+	id int32
+	c  *cluster
+}
+
+func (h faultyHost) ListenHTTP(address string) (*host.HTTPListener, error) {
+	l, err := h.Host.ListenHTTP(address)
+	if err == nil {
+		l.Close()
+		l.Listener, err = h.c.web.Listen("tcp", address)
+	}
+	return l, err
+}
+
+func (h faultyHost) IsCutOff() bool { return h.c.isStale.Load() || h.Host.IsCutOff() }
+
+func (h faultyHost) Metadata() host.Metadata {
+	if h.c.isStale.Load() {
+		return *h.c.lastSeen.Load()
+	}
+	newest := h.Host.Metadata()
+	h.c.lastSeen.Store(&newest)
+	return newest
+}
+
+func (h faultyHost) ConfirmedMetadata(ctx context.Context) (host.Metadata, error) {
+	if h.c.isBehind.Load() {
+		return h.Host.Metadata(), errFault
+	}
+	return h.Host.ConfirmedMetadata(ctx)
+}
+
+func (h faultyHost) Request(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
+	if f := h.c.intercept.Load(); f != nil {
+		return (*f)(h.id, req, func() (kmsg.Response, error) { return h.Host.Request(context.WithoutCancel(ctx), to, req) })
+	}
+	return h.Host.Request(ctx, to, req)
 }
 
 func (c *cluster) must(err error) {

@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/table/keeper"
@@ -44,14 +45,16 @@ func newBackedUp(t *testing.T, lake, backup *objectstore.Mem) *backedUp {
 	n.config = broker.Config{
 		Settings: parse("log.dirs=/data listeners=PLAINTEXT://n:9092 moldau.remote.url=s3://backup moldau.backup.enable=true",
 			"moldau.backup.retention.ms=300000 moldau.tables.url="+place),
-		FS: vfs.NewMemFS(), ListenFunc: n.net.Listen, DialFunc: n.net.Dial, Harness: broker.Harness{Remote: backup}, Registry: registry.Start,
+		FS: vfs.NewMemFS(), ListenFunc: n.net.Listen, DialFunc: n.net.Dial, Harness: broker.Harness{Remote: backup},
 		Logger: slog.New(slog.NewTextHandler(n.log, nil)),
-		Tables: func(node broker.TablesAccess) (broker.Tables, error) {
-			node.Store = n.lake
-			return tables.StartWithRules(node, quickRules())
-		},
 	}
+	n.setTables(tables.PluginWithRules(quickRules()), n.lake)
 	return n
+}
+
+// setTables gives the node a plug-in for tables that writes to lake.
+func (n *backedUp) setTables(plugin broker.Plugin, lake objectstore.Store) {
+	n.config.Plugins = []broker.Plugin{registry.Plugin(), withHost(plugin, func(node host.Node) host.Host { return storeHost{node.Host, lake} })}
 }
 
 func (n *backedUp) start() {
@@ -422,10 +425,7 @@ func TestNewBrokerWaitsBeforeItDeletes(t *testing.T) {
 		lake := objectstore.NewMem()
 		n := newBackedUp(t, lake, nil)
 		n.config.Settings = parse("log.dirs=/data listeners=PLAINTEXT://n:9092 moldau.tables.url=" + place)
-		n.config.Tables = func(node broker.TablesAccess) (broker.Tables, error) { // With rounds of a minute.
-			node.Store = lake
-			return tables.Start(node)
-		}
+		n.setTables(tables.Plugin(), lake) // With rounds of a minute.
 		n.start()
 		_, err := n.admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"moldau.table": new("raw"), "moldau.table.interval.ms": new("1000")}, "t")
 		n.must(err)

@@ -10,13 +10,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/node"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 // flippingFile returns a wrong bit in each read.
-type flippingFile struct{ node.TemporaryFile }
+type flippingFile struct{ host.TemporaryFile }
 
 func (f flippingFile) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := f.TemporaryFile.ReadAt(p, offset)
@@ -25,7 +24,7 @@ func (f flippingFile) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 // smallFile has room for 500,000 bytes.
-type smallFile struct{ node.TemporaryFile }
+type smallFile struct{ host.TemporaryFile }
 
 func (f smallFile) WriteAt(p []byte, offset int64) (int, error) {
 	if offset+int64(len(p)) > 500_000 {
@@ -34,18 +33,22 @@ func (f smallFile) WriteAt(p []byte, offset int64) (int, error) {
 	return f.TemporaryFile.WriteAt(p, offset)
 }
 
+// filesHost passes temporary files through wrap.
+type filesHost struct {
+	host.Host
+
+	wrap func(host.TemporaryFile) host.TemporaryFile
+}
+
+func (h filesHost) NewTemporaryFile() (host.TemporaryFile, error) {
+	f, err := h.Host.NewTemporaryFile()
+	return h.wrap(f), err
+}
+
 // startWithFiles starts a node whose temporary files pass through wrap. Its table t lacks that many records of 200,000 bytes.
-func startWithFiles(t *testing.T, records int, wrap func(node.TemporaryFile) node.TemporaryFile) *backedUp {
+func startWithFiles(t *testing.T, records int, wrap func(host.TemporaryFile) host.TemporaryFile) *backedUp {
 	n := newBackedUp(t, objectstore.NewMem(), objectstore.NewMem())
-	start := n.config.Tables
-	n.config.Tables = func(access broker.TablesAccess) (broker.Tables, error) {
-		newFile := access.NewFile
-		access.NewFile = func() (node.TemporaryFile, error) {
-			f, err := newFile()
-			return wrap(f), err
-		}
-		return start(access)
-	}
+	n.config.Plugins[1] = withHost(n.config.Plugins[1], func(node host.Node) host.Host { return filesHost{node.Host, wrap} })
 	n.start()
 	_, err := n.admin.CreateTopic(n.ctx(), 1, 1, nil, "t")
 	n.must(err)
@@ -62,7 +65,7 @@ func startWithFiles(t *testing.T, records int, wrap func(node.TemporaryFile) nod
 func TestDamagedTemporaryFileIsNotCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var isMended atomic.Bool
-		n := startWithFiles(t, 1, func(f node.TemporaryFile) node.TemporaryFile {
+		n := startWithFiles(t, 1, func(f host.TemporaryFile) host.TemporaryFile {
 			if isMended.Load() {
 				return f
 			}
@@ -76,7 +79,7 @@ func TestDamagedTemporaryFileIsNotCommitted(t *testing.T) {
 
 func TestTableCatchesUpWithLittleRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startWithFiles(t, 10, func(f node.TemporaryFile) node.TemporaryFile { return smallFile{f} })
+		n := startWithFiles(t, 10, func(f host.TemporaryFile) host.TemporaryFile { return smallFile{f} })
 		pass(time.Minute)
 		n.wantRows("t", offsets(0, 0, 10))
 		n.awaitTrouble("t", "disk") // The merges have no room.

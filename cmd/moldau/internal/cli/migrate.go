@@ -24,8 +24,8 @@ var errMoveStopped = errors.New("the move is not possible yet")
 type NodeFlags interface {
 	// Define defines the flags, and sets the command's Args to take the name of a settings file.
 	Define(cmd *cobra.Command)
-	// Load returns the node that the command line names, and adds the findings about its environment. It returns
-	// nil if the command line names none.
+	// Load returns the node that the command line names, or nil if it names none. It adds the findings about the
+	// environment to the report, and gives it the plug-ins of the program.
 	Load(r *migration.Report) (*migration.Node, error)
 }
 

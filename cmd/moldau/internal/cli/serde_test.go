@@ -10,18 +10,19 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/schema"
+	"github.com/moldau-broker/moldau/plugin/registry"
 )
 
 func TestProduceAndConsumeBySchemas(t *testing.T) {
-	mb := brokertest.Start(t, brokertest.Registry(), brokertest.Topic("orders", 1))
-	registry, _ := schemas.New(schemas.Options{URL: mb.RegistryURL()})
-	defer registry.Close()
+	mb := brokertest.Start(t, brokertest.With(registry.Plugin()), brokertest.Topic("orders", 1))
+	api, _ := schemas.New(schemas.Options{URL: mb.RegistryURL()})
+	defer api.Close()
 	for subject, v := range map[string]schemas.Version{
 		"avro":  {Schema: `{"type":"record","name":"Order","fields":[{"name":"city","type":"string"}]}`},
 		"proto": {Type: schema.Protobuf, Schema: `syntax = "proto3"; message First { int32 n = 1; } message Order { string city = 1; }`},
 		"json":  {Type: schema.JSON, Schema: `{"type":"object"}`},
 	} {
-		if _, err := registry.Register(t.Context(), subject, v, false); err != nil {
+		if _, err := api.Register(t.Context(), subject, v, false); err != nil {
 			t.Fatal(err)
 		}
 	}
