@@ -212,8 +212,8 @@ func countDirs(t *testing.T, fs vfs.FS, suffix string) (n int) {
 	return n
 }
 
-// TestStrays checks that Load renames the directories of stray and deleted partitions. After a
-// restart, the first maintenance must remove the deleted one and keep the stray one.
+// TestStrays checks that Load renames the directory of a stray partition. After a restart, the first
+// maintenance must keep that directory, and remove the one of a deleted partition.
 func TestStrays(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s := openStore(t, fs, Config{})
@@ -227,9 +227,16 @@ func TestStrays(t *testing.T) {
 		if id != testID {
 			t.Errorf("topic id %v", id)
 		}
-		return Config{}, PartitionDirAction(partition)
+		if partition == 1 {
+			return Config{}, KeepStray
+		}
+		return Config{}, KeepLog
 	})
 	if err != nil {
+		t.Fatal(err)
+	}
+	deleted, _ := s.Log("t", 2)
+	if err := s.DeleteLog(deleted); err != nil {
 		t.Fatal(err)
 	}
 	if len(s.Logs()) != 1 || countDirs(t, fs, straySuffix) != 1 || countDirs(t, fs, deleteSuffix) != 1 {

@@ -32,8 +32,6 @@ const (
 	// KeepStray renames the directory with the suffix -stray. It is for a partition that the
 	// metadata does not assign to this broker; an operator decides what to do with the data.
 	KeepStray
-	// KeepDelete deletes the directory in the same way as Store.DeleteLog.
-	KeepDelete
 )
 
 // progressInterval is the time between progress messages while the store loads or closes its logs.
@@ -192,7 +190,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		return s.dirAt(path).MoveDurablyTo(s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, straySuffix)))
 	}
 	if keep != KeepLog {
-		return s.renameUnassignedPartitionDir(key, path, keep)
+		return s.renameUnassignedPartitionDir(key, path)
 	}
 	if err := c.Validate(); err != nil {
 		return fmt.Errorf("configuration of %s: %w", path, err)
@@ -304,20 +302,13 @@ func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 }
 
 // renameUnassignedPartitionDir renames the directory of a partition that does not belong to this broker.
-func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep PartitionDirAction) error {
-	suffix := straySuffix
-	if keep == KeepDelete {
-		suffix = deleteSuffix
-	}
-	to := s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, suffix))
+func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string) error {
+	to := s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, straySuffix))
 	if err := s.dirAt(path).MoveTo(to); err != nil { // It may be a mount point. Nothing needs it, so the start goes on.
 		s.logger.Warn("directory ignored: its partition is not assigned to this broker, and it cannot be renamed", slog.String("path", path), slog.Any("err", err))
 		return nil
 	}
 	s.logger.Warn("directory renamed because it is not that of a partition on this broker", slog.String("from", path), slog.String("to", to))
-	if keep == KeepDelete {
-		s.scheduleDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), s.dirAt(to).Purge)
-	}
 	return s.fs.SyncDir(s.dir)
 }
 
