@@ -116,6 +116,7 @@ type job struct {
 type feed struct {
 	job
 	topic *topic
+	since int64 // The metadata offset at which this broker has made the feed.
 
 	// isNew means that this broker has seen the table being turned on, and that no job has run since. The first job
 	// finds starts, which stay until there is a table. Without them, all that the topic has ever deleted is a gap.
@@ -200,6 +201,7 @@ func (s *service) wakeUp() {
 // refreshLocked brings the feeds up to the newest metadata.
 func (s *service) refreshLocked() host.Metadata {
 	s.forgetMadeTablesLocked()
+	defer s.renewDroppedFeedsLocked()
 	m := s.node.Metadata()
 	if m.Offset() == s.mu.metadataOffset {
 		return m
@@ -210,13 +212,14 @@ func (s *service) refreshLocked() host.Metadata {
 		t, f := s.readTopic(m, name), cmp.Or(before[name], s.mu.paused[name])
 		if t == nil {
 			if source, ok := s.readSource(m, name, ""); ok && before == nil { // It may have been on before this process began.
-				s.mu.paused[name] = &feed{topic: &topic{Source: source}}
+				s.mu.paused[name] = &feed{topic: &topic{Source: source}, since: m.Offset()}
 			}
 			continue
 		}
 		delete(s.mu.paused, name)
 		if f == nil || f.topic.TopicID != t.TopicID || len(t.Leaders) == 0 { // What another broker leads is its trouble.
-			f = &feed{isNew: before != nil && len(t.Leaders) > 0 && (f == nil || f.topic.TopicID != t.TopicID)}
+			isNew := before != nil && len(t.Leaders) > 0 && (f == nil || f.topic.TopicID != t.TopicID)
+			f = &feed{since: m.Offset(), isNew: isNew}
 		}
 		f.hasInherited = f.hasInherited || f.topic != nil && t.leadsMoreThan(f.topic)
 		f.topic, s.mu.feeds[name] = t, f
@@ -234,6 +237,21 @@ func (s *service) refreshLocked() host.Metadata {
 		return !exists || t.ID != f.topic.TopicID
 	})
 	return m
+}
+
+// renewDroppedFeedsLocked starts a new feed for each topic whose table was dropped and enabled again. The journal
+// decides that, because a broker may never see the short time in which the metadata has the table turned off.
+func (s *service) renewDroppedFeedsLocked() {
+	for _, h := range s.journal.known() {
+		f := s.mu.feeds[h.Topic]
+		if f == nil || h.Dropped == nil || keeper.CheckOwner(h, &f.topic.Source) != nil {
+			continue
+		}
+		if t, droppedAt := f.topic, h.Dropped.MetadataOffset; f.since <= droppedAt && droppedAt < t.MetadataOffset {
+			s.mu.ended = append(s.mu.ended, f)
+			s.mu.feeds[h.Topic] = &feed{topic: t, since: t.MetadataOffset, isNew: len(t.Leaders) > 0}
+		}
+	}
 }
 
 // forgetMadeTablesLocked removes the paused feeds that have led to a table. One that was dropped before does not count.

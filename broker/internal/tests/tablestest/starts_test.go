@@ -84,6 +84,27 @@ func TestTableAfterADropBeginsWithoutAGap(t *testing.T) {
 	})
 }
 
+// The leader never sees the table turned off, because another broker drops it between two ticks of the scheduler.
+func TestTableEnabledRightAfterADropBeginsWithoutAGap(t *testing.T) {
+	run(t, 3, "", func(c *cluster) {
+		c.createTopic("t", 1)
+		c.produce("t", 0, "old", "a")
+		c.wantRows("t", "0:0 0:1")
+		c.deleteRecords("t", 0, 1)
+		drop := tablestate.Request{Action: tablestate.Drop, Topic: "t", TableID: c.head("t").ID}
+		follower := int32(c.leader("t", 0)%3 + 1)
+		c.set("t", "moldau.table=off")
+		c.await(func() error {
+			_, err := c.admin.AskTables(c.ctx(), follower, drop)
+			return err
+		})
+		c.set("t", "moldau.table=raw")
+		if c.wantRows("t", "0:1"); len(c.head("t").Gaps) > 0 {
+			t.Errorf("the gaps are %+v", c.head("t").Gaps)
+		}
+	})
+}
+
 func TestTableOfAnEmptiedTopicIsFoundByItsPath(t *testing.T) {
 	run(t, 1, "", func(c *cluster) {
 		c.createTopic("t", 1, "moldau.table=off")
