@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/internal/host"
+	"github.com/moldau-broker/moldau/internal/listen"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -52,7 +53,7 @@ type Config struct {
 
 	// FS is the file system of Dir. Default vfs.OS.
 	FS vfs.FS
-	// ListenFunc opens a listener. Default net.Listen.
+	// ListenFunc opens a listener. By default it listens on all addresses of the host name.
 	ListenFunc func(network, address string) (net.Listener, error)
 	// DialFunc connects to other nodes. Default net.Dialer.
 	DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
@@ -102,7 +103,7 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 	}
 	o.Settings.FitMemory(vfs.ResourcesAt(o.FS, o.Settings.Dir).MemoryBytes)
 	if o.Listen == nil {
-		o.Listen = net.Listen
+		o.Listen = listen.All
 	}
 	if o.Dial == nil {
 		o.Dial = retry.Redial(new(net.Dialer).DialContext)

@@ -28,6 +28,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/internal/listen"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -97,7 +98,7 @@ func Start(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, clientListener: cluster.Listeners[0], uploads: slots.NewPool(maxConcurrentUploads)}
 	// Open the admin listener before starting the brokers, because Testcontainers sends its first
 	// HTTP request as soon as a broker logs that it has started.
-	if s.listener, err = net.Listen("tcp", address); err != nil {
+	if s.listener, err = listen.All("tcp", address); err != nil {
 		return nil, fmt.Errorf("the test API cannot listen on %s: %w; set another address by %s", address, err, config.AdminListener)
 	}
 	started, err := testcluster.Start(cluster)

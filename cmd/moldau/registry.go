@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/listen"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -66,7 +67,7 @@ func serveRegistryAlone(ctx context.Context, f serveFlags) error {
 			return cl.Broker(int(to)).Request(ctx, req)
 		},
 		Listen: func(address string) (_ net.Listener, err error) {
-			bound, err = net.Listen("tcp", address)
+			bound, err = listen.All("tcp", address)
 			return bound, err
 		},
 	}.Start()

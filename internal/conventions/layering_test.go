@@ -24,6 +24,7 @@ const module = "github.com/moldau-broker/moldau"
 // whoever adds a top folder has to add its rule.
 var allowedImports = map[string][]string{
 	"internal/conventions":  {},
+	"internal/listen":       {},
 	"internal/retry":        {},
 	"internal/roots":        {},
 	"internal/runbook":      {},
@@ -68,8 +69,8 @@ var allowedImports = map[string][]string{
 
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
-	"internal/host", "internal/lineage", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook", "internal/schemaid",
-	"internal/tagged", "internal/testkit", "internal/units",
+	"internal/host", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
+	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/units",
 }
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/internal/listen"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -28,7 +29,7 @@ type Handler interface {
 type Config struct {
 	Listeners []Listener
 	Handler   Handler
-	// Listen opens sockets. The default is net.Listen.
+	// Listen opens sockets. The default is listen.All.
 	Listen  func(network, address string) (net.Listener, error)
 	Logger  *slog.Logger
 	Metrics *Metrics
@@ -135,7 +136,7 @@ func (l Listener) usesSASL() bool { return strings.HasPrefix(l.Protocol, "SASL_"
 // withDefaults replaces zero values with their defaults.
 func (c Config) withDefaults() Config {
 	if c.Listen == nil {
-		c.Listen = net.Listen
+		c.Listen = listen.All
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/internal/listen"
 )
 
 // clientNetwork connects clients to one node. It survives restarts of the broker, so that the
@@ -100,7 +101,7 @@ func (m *memoryNetwork) close() { m.blockConnections() }
 // tcpNetwork holds a TCP port for the whole test, so that no other process can take the port
 // while the broker is down. While the broker is down, it resets new connections.
 type tcpNetwork struct {
-	listener  *net.TCPListener
+	listener  net.Listener
 	accepting pauseGate
 	done      chan struct{}
 
@@ -115,11 +116,11 @@ type tcpNetwork struct {
 }
 
 func newTCPNetwork(address string) (*tcpNetwork, error) {
-	l, err := net.Listen("tcp", address)
+	l, err := listen.All("tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	s := &tcpNetwork{listener: l.(*net.TCPListener), done: make(chan struct{})}
+	s := &tcpNetwork{listener: l, done: make(chan struct{})}
 	s.mu.prune = 64
 	go s.acceptLoop()
 	return s, nil
@@ -135,7 +136,7 @@ func (s *tcpNetwork) dial(ctx context.Context, network, address string) (net.Con
 func (s *tcpNetwork) acceptLoop() {
 	defer close(s.done)
 	for {
-		c, err := s.listener.AcceptTCP()
+		accepted, err := s.listener.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
@@ -143,6 +144,7 @@ func (s *tcpNetwork) acceptLoop() {
 			time.Sleep(10 * time.Millisecond) //nolint:forbidigo // Nothing signals the end of the error.
 			continue
 		}
+		c := accepted.(*net.TCPConn)
 		s.accepting.waitUntilResumed(context.Background(), nil)
 		s.mu.Lock()
 		d := s.mu.broker
@@ -206,7 +208,7 @@ func (s *tcpNetwork) pauseAccepting() { s.accepting.pause() }
 func (s *tcpNetwork) resumeAccepting() { s.accepting.resume() }
 
 func (s *tcpNetwork) close() {
-	s.listener.Close() //nolint:errcheck // The port is released in any case.
+	s.listener.Close()
 	<-s.done
 	s.blockConnections()
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
+	"github.com/moldau-broker/moldau/internal/listen"
 )
 
 const noZooKeeper = "moldau works without ZooKeeper, so no ZooKeeper was started or stopped"
@@ -27,7 +28,7 @@ func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 		return exitWithMessage(e, "zookeeper-server-start: %v", err)
 	}
 	addr := net.JoinHostPort(settings["clientPortAddress"], cmp.Or(settings["clientPort"], "2181"))
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
+	l, err := listen.All("tcp", addr)
 	if err != nil {
 		return exitWithMessage(e, "zookeeper-server-start: clientPort of %s: %v", args[0], err)
 	}

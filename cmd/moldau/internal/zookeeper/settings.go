@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/listen"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -136,7 +137,7 @@ func choosePort(host, name string) (port string, err error) {
 	for range 100 {
 		port = cmp.Or(port, strconv.Itoa(20000+random.IntN(9000)))
 		var l net.Listener
-		if l, err = net.Listen("tcp", net.JoinHostPort(host, port)); err == nil {
+		if l, err = listen.All("tcp", net.JoinHostPort(host, port)); err == nil {
 			return port, l.Close()
 		}
 		port = ""
