@@ -72,6 +72,7 @@ type fetchOperation struct {
 	// hadRefusal is true if this fetch has rejected any partition before reading it, for example
 	// because the broker did not know the topic yet.
 	hadRefusal bool
+	refusals   int  // How many partitions the last read has rejected.
 	woken      bool // The fetch has waited at least once.
 	overQuota  bool // The client's quota has allowed the last read no records.
 	onlyLoads  bool // The last read has found no records, and has started to load some from the bucket.
@@ -89,6 +90,7 @@ type partitionFetchState struct {
 	partition *replica.Partition // Nil if this broker cannot read the partition.
 	out       fetchPartitionResult
 	span      logstore.BatchSpan
+	backlog   replica.Backlog
 	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
 	readLater bool // A fetch in a few seconds must do so.
 	slowed    bool // The leader throttle has limited the read.
@@ -96,6 +98,27 @@ type partitionFetchState struct {
 	loading   bool // They are not in memory yet.
 	refused   bool // Rejected before reading; the fetch still waits for other partitions.
 	included  bool
+}
+
+// endsWait reports whether the fetch must be answered now because of this partition, even with fewer than its minimum
+// of bytes. These are the cases of Kafka's DelayedFetch and DelayedRemoteFetch.
+func (r *partitionFetchState) endsWait() bool {
+	switch {
+	case r.out.code != 0, r.out.diverging != nil, r.out.preferred >= 0:
+		return true
+	case r.slowed, r.cold: // More waiting would not add to what the throttle or the bucket has given.
+		return r.out.recordsSize() > 0
+	}
+	return r.backlog.SpansSegments
+}
+
+// availableBytes returns what the partition counts toward the fetch's minimum of bytes. As in Kafka, that includes
+// batches that do not fit into the response, up to the partition's size limit.
+func (r *partitionFetchState) availableBytes() int {
+	if r.slowed {
+		return r.out.recordsSize()
+	}
+	return max(r.out.recordsSize(), int(min(r.backlog.Bytes, int64(r.ask.MaxBytes))))
 }
 
 // debugReplica is the special replica id that Kafka reserves for debugging tools. With this id,
@@ -247,26 +270,30 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
 	readable := of - len(f.reads) // The session's unchanged partitions also count as readable.
 	f.throttle, f.overQuota, f.onlyLoads, f.copied = leaderThrottle{}, allowed == 0, false, 0
+	refusedBefore := f.refusals
+	f.refusals = 0
 	for i := range f.reads {
 		r := &f.reads[i]
 		if r.refused {
 			f.hadRefusal = true
+			f.refusals++
 			continue
 		}
 		readable++
 		if r.partition != nil {
-			f.readPartitionRecords(r, left, minOne, again)
+			f.readPartitionRecords(r, left, f.minBytes-bytes, minOne, again)
 		}
 		size := r.out.recordsSize()
 		minOne = minOne && size == 0
 		left = max(0, left-size)
-		bytes += size + r.span.OmittedPartialBatchBytes()
-		// More waiting would not give a slowed follower its minimum of bytes, nor a read from the bucket.
-		enough = enough || r.out.code != 0 || r.out.diverging != nil || r.out.preferred >= 0 || (r.slowed || r.cold) && size > 0
+		bytes += r.availableBytes()
+		enough = enough || r.endsWait()
 		f.onlyLoads = f.onlyLoads || r.loading
 	}
 	f.onlyLoads = f.onlyLoads && bytes == 0
 	enough = enough || f.copied > 0 // A limited response may never reach the client's minimum.
+	// A partition that was unknown from the start does not end the wait, but one that has just been deleted does.
+	enough = enough || again && f.refusals > refusedBefore
 	return enough || readable == 0 || !f.onlyLoads && (f.req.MaxWaitMillis <= 0 || bytes >= min(f.minBytes, allowed))
 }
 
@@ -327,11 +354,12 @@ const maxCopiedBytes = 4 << 20
 func (f *fetchOperation) roomForCopies() int { return max(maxCopiedBytes-f.copied, 0) }
 
 // readPartitionRecords reads records from one partition, up to the number of bytes that still fit
-// in the response. If minOne is true, it reads the first batch even if that batch is larger.
-func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, minOne, again bool) {
+// in the response. If minOne is true, it reads the first batch even if that batch is larger. missing is how many bytes
+// the fetch still waits for.
+func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left, missing int, minOne, again bool) {
 	q := replica.ReadRequest{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
-		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne, Check: f.mustCheck,
+		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne, MinBytes: missing, Check: f.mustCheck,
 		Isolation:  f.isolation,
 		AnyReplica: !f.isFromFollower() && f.req.Version >= 11,
 		Repair:     f.isRepair(),
@@ -395,7 +423,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	// first read of each fetch.
 	r.readAgain = res.HasReadableRecords || res.OutOfSync && !res.IsRecorded || f.isFromFollower() && f.hadRefusal
 	r.readLater = res.OutOfSync // A late fetch may overwrite what is recorded, and the broker epoch may change.
-	r.span, r.cold, r.loading = res.Span, res.FromBucket, res.Loading
+	r.span, r.backlog, r.cold, r.loading = res.Span, res.Backlog, res.FromBucket, res.Loading
 	if r.slowed {
 		f.throttle.left -= r.span.Len()
 	}

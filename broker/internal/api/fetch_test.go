@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // fetchAt is a partition and the offset to fetch from.
@@ -246,6 +248,87 @@ func TestFetchCountsTheCutBatch(t *testing.T) {
 				resp := askFetch(t, n, req)
 				if got := len(resp.Topics[0].Partitions[0].RecordBatches); time.Since(began) != 0 || got != int(2*size) {
 					t.Errorf("%d bytes after %v, want %d at once", got, time.Since(began), 2*size)
+				}
+			})
+		})
+	}
+}
+
+// TestFetchDoesNotWaitInOldSegments checks case F of Kafka's DelayedFetch. A read ends with its segment, so a fetch that
+// waited for MinBytes there would lose MaxWaitMillis at each segment.
+func TestFetchDoesNotWaitInOldSegments(t *testing.T) {
+	for name, change := range map[string]func(*kmsg.FetchRequest){
+		"a consumer":        func(*kmsg.FetchRequest) {},
+		"read_committed":    func(req *kmsg.FetchRequest) { req.IsolationLevel = 1 },
+		"with a session":    func(req *kmsg.FetchRequest) { req.SessionEpoch = 0 },
+		"a follower":        func(req *kmsg.FetchRequest) { req.ReplicaID = 2 },
+		"a tiny size limit": func(req *kmsg.FetchRequest) { req.Topics[0].Partitions[0].PartitionMaxBytes = 1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNode(t, 2)
+				fetch := func(offset int64, want string, wait time.Duration) {
+					t.Helper()
+					req := fetchOf(12, "t", [16]byte{}, fetchAt{0, offset})
+					req.MaxWaitMillis, req.MinBytes = 10_000, 10_000
+					change(req)
+					began := time.Now()
+					if got := summarizeFetch(t, askFetch(t, n, req)); time.Since(began) != wait || got[0] != want {
+						t.Errorf("offset %d: %q after %v, want %q after %v", offset, got, time.Since(began), want, wait)
+					}
+				}
+				cfg := n.topicConfig("t")
+				cfg.Log.SegmentBytes = int64(len(batchOf("a")))
+				n.config["t"] = cfg
+				replicas := []int32{1}
+				if name == "a follower" {
+					replicas = append(replicas, 2)
+				}
+				n.createTopic("t", 1, 1, replicas...)
+				n.appendValues("t", 0, "a", "b")
+				fetch(0, "0: 0:a", 0)
+				fetch(1, "0: 1:b", 10*time.Second)
+				time.AfterFunc(time.Second, func() { n.appendValues("t", 0, "c") }) // The log rolls during the wait.
+				fetch(1, "0: 1:b", time.Second)
+			})
+		})
+	}
+}
+
+// TestFetchCountsBatchesThatDoNotFit checks that a fetch does not wait if its response is as full as it can get.
+func TestFetchCountsBatchesThatDoNotFit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1)
+		n.createTopic("t", 1, 2)
+		n.appendValues("t", 0, "a")
+		n.appendValues("t", 1, "b")
+		req, limit := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}, fetchAt{1, 0}), int32(len(batchOf("a"))+10)
+		req.MinBytes, req.MaxBytes = limit, limit
+		began := time.Now()
+		got := summarizeFetch(t, askFetch(t, n, req))
+		if diff := cmp.Diff([]string{"0: 0:a", "1:"}, got); diff != "" || time.Since(began) != 0 {
+			t.Errorf("after %v: %s", time.Since(began), diff)
+		}
+	})
+}
+
+// TestFetchEndsWhenOneOfItsTopicsIsDeleted checks case C of Kafka's DelayedFetch.
+func TestFetchEndsWhenOneOfItsTopicsIsDeleted(t *testing.T) {
+	for name, session := range map[string]int32{"without a session": -1, "with one": 0} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNode(t, 1)
+				n.createTopic("stays", 1, 1)
+				id := n.createTopic("goes", 2, 1)
+				req := fetchOf(12, "stays", [16]byte{}, fetchAt{0, 0}, fetchAt{7, 0})
+				req.Topics = append(req.Topics, fetchOf(12, "goes", [16]byte{}, fetchAt{0, 0}).Topics...)
+				req.MaxWaitMillis, req.MinBytes, req.SessionEpoch = 10_000, 10_000, session
+				time.AfterFunc(time.Second, func() { n.appendValues("stays", 0, "too little") })
+				time.AfterFunc(2*time.Second, func() { n.commitMetadata(&record.RemoveTopicRecord{TopicID: id}) })
+				began := time.Now()
+				got := summarizeFetch(t, askFetch(t, n, req))
+				if !slices.Contains(got, "0: error 3") || time.Since(began) != 2*time.Second {
+					t.Errorf("%q after %v", got, time.Since(began))
 				}
 			})
 		})

@@ -21,6 +21,8 @@ type ReadRequest struct {
 	// returned whole even if it exceeds the limit.
 	MaxBytes int
 	MinOne   bool
+	// MinBytes is how many bytes the reader still waits for. If the result has fewer, ReadResult.Backlog is set.
+	MinBytes int
 	// Check is logstore.ReadRequest.Check, for a consumer that keeps what it reads for good.
 	Check bool
 	// FindFillers asks for ReadResult.HasFillers. In a compacted log, that reads the header of each batch.
@@ -73,6 +75,8 @@ type ReadResult struct {
 	// HasReadableRecords is set if the log has readable records at the fetch offset, even if the size limit kept
 	// them out of the result.
 	HasReadableRecords bool
+	// Backlog is what the local log has for a reader that got fewer than ReadRequest.MinBytes.
+	Backlog Backlog
 	// FromBucket is set if the offset is only in the bucket. Loading is set if the result has no records for that reason.
 	FromBucket, Loading bool
 	// OutOfSync is set if the reader is a follower that is not in the ISR.
@@ -80,6 +84,15 @@ type ReadResult struct {
 	// IsRecorded is set with OutOfSync if the leader knows all that this fetch says. The follower then needs no other
 	// fetch to join the ISR.
 	IsRecorded bool
+}
+
+// Backlog describes the readable records from an offset on, regardless of the size limits of a read.
+type Backlog struct {
+	// SpansSegments is set if the records begin in an older segment than the one in which they end. A read returns the
+	// batches of one segment, so waiting would not make its result larger.
+	SpansSegments bool
+	// Bytes is the size of the records, unless SpansSegments is set.
+	Bytes int64
 }
 
 // Read returns records for a consumer or a follower. It waits neither for new records nor for the bucket.
@@ -190,6 +203,12 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 			r.Aborted = aborted
 		}
 		return r, nil
+	}
+	if r.HasReadableRecords && span.Len() < q.MinBytes {
+		// An error only costs the reader its wait. The read that reaches the cause reports it.
+		if n, err := log.BytesInSegment(q.Offset, upTo); err == nil {
+			r.Backlog = Backlog{SpansSegments: n < 0, Bytes: max(n, 0)}
+		}
 	}
 	r.HasFillers = q.FindFillers && p.log.MayBeCompacted() && hasFillers(log, span)
 	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.HasReadableRecords // If the first batch does not fit, Kafka lists no aborted transactions.
