@@ -120,12 +120,15 @@ type Controller interface {
 	// are committed. It fails with coordinator.ErrNotCoordinator if that controller is not active.
 	CallLocal(context.Context, controller.ClientRequest) (kmsg.Response, error)
 	// CallAndApply is like CallLocal, but waits for a controller that is still loading. It then waits
-	// up to one more second for this broker to apply the changes.
+	// up to five more seconds for this broker to apply the changes.
 	CallAndApply(context.Context, controller.ClientRequest) (kmsg.Response, error)
 	// ReportClosedConnection tells the controller in this process that a connection with heartbeats has ended.
 	ReportClosedConnection(id uint64)
 	// Forward sends a client's request to the active controller in another process.
 	Forward(context.Context, *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error)
+	// AwaitForwarded waits up to five seconds for this broker to apply the changes of the requests that Forward has
+	// returned from.
+	AwaitForwarded(context.Context)
 }
 
 // Quorum is this node's part of the metadata quorum.

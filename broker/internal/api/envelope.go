@@ -21,6 +21,8 @@ import (
 // Envelope request, which carries the client's principal and address (KIP-590). ok is false if
 // forwarding has failed, for example because the controller is unreachable. This node must then
 // answer the request itself.
+//
+// A change is answered when this broker has applied it, so that the client's next request finds it here.
 func (e *HandlerEnv) forwardToController(ctx context.Context, call *rpc.Request) (answer rpc.Response, ok bool) {
 	req := kmsg.NewPtrEnvelopeRequest()
 	req.RequestData = protocol.AppendRequestHeader(nil, protocol.RequestHeader{
@@ -35,6 +37,9 @@ func (e *HandlerEnv) forwardToController(ctx context.Context, call *rpc.Request)
 	resp, err := e.Controller.Forward(ctx, req)
 	if err != nil || resp.ErrorCode != 0 {
 		return rpc.Response{}, false
+	}
+	if !controllerRoutes[call.Key].isQuery {
+		e.Controller.AwaitForwarded(ctx)
 	}
 	frame := append(make([]byte, 4, 4+len(resp.ResponseData)), resp.ResponseData...)
 	endResponseFrame(frame, 0)

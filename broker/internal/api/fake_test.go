@@ -83,6 +83,8 @@ func (f *Fake) NextID(ctx context.Context) (int64, error)          { return f.On
 
 func (f *Fake) ReportClosedConnection(uint64) {}
 
+func (f *Fake) AwaitForwarded(context.Context) {}
+
 func (f *Fake) CallLocal(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	return f.OnCallLocal(ctx, req)
 }

@@ -34,7 +34,7 @@ var forClients = map[kmsg.Key]route{
 	kmsg.Metadata:                typed(0, 13, describeTopic, serveMetadata),
 	kmsg.DescribeCluster:         typed(0, 2, describeCluster, serveDescribeCluster, onController),
 	kmsg.DescribeTopicPartitions: typed(0, 0, describeTopic, serveDescribeTopicPartitions),
-	kmsg.DescribeQuorum:          typed(0, 2, describeCluster, serveDescribeQuorum, forward),
+	kmsg.DescribeQuorum:          typed(0, 2, describeCluster, serveDescribeQuorum, forwardQuery),
 	kmsg.UpdateFeatures:          typed(0, 2, alterCluster, serveUpdateFeatures, forward),
 	kmsg.UnregisterBroker:        typed(0, 0, alterCluster, serveUnregisterBroker, forward),
 	kmsg.UnregisterController:    typed(0, 0, alterCluster, serveUnregisterController, forward),
@@ -47,7 +47,7 @@ var forClients = map[kmsg.Key]route{
 
 	kmsg.ElectLeaders:               typed(0, 2, alterCluster, serveElectLeaders, forward),
 	kmsg.AlterPartitionAssignments:  typed(0, 1, alterCluster, serveAlterReassignments, forward),
-	kmsg.ListPartitionReassignments: typed(0, 0, describeCluster, serveListReassignments, forward),
+	kmsg.ListPartitionReassignments: typed(0, 0, describeCluster, serveListReassignments, forwardQuery),
 
 	kmsg.ListConfigResources:     typed(0, 1, describeClusterConfigs, serveListConfigResources),
 	kmsg.DescribeConfigs:         typed(0, 4, describeTopicConfigs, serveDescribeConfigs, onController),
@@ -177,6 +177,7 @@ type route struct {
 	onController  bool // Also served on controller listeners.
 	early         bool // Also served before the client has authenticated.
 	forwarded     bool // Only the active controller serves it.
+	isQuery       bool // It is forwarded, but changes no metadata.
 	checksFirst   bool // The handler forwards the request, after checks on the broker.
 	serve         func(context.Context, *HandlerEnv, *rpc.Request) (rpc.Response, error)
 }
@@ -219,6 +220,9 @@ func early(r *route) { r.onController, r.early = true, true }
 // forward leaves the API to the active controller. Other nodes accept the request on every listener
 // and forward it.
 func forward(r *route) { r.onController, r.forwarded = true, true }
+
+// forwardQuery is like forward, for a request that changes nothing. Its response does not wait for the broker's metadata.
+func forwardQuery(r *route) { r.onController, r.forwarded, r.isQuery = true, true, true }
 
 // forwardAfterChecks is like forward, but the handler first runs on the receiving broker. It validates
 // the request and forwards only the valid part.

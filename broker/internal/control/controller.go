@@ -100,7 +100,11 @@ func (c *Controller) CatchUp(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		t := answer.(*kmsg.DescribeQuorumResponse).Topics
+		resp := answer.(*kmsg.DescribeQuorumResponse)
+		if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
+			return fmt.Errorf("this node may not describe the metadata quorum: %w", kerr.ClusterAuthorizationFailed)
+		}
+		t := resp.Topics
 		if len(t) != 1 || len(t[0].Partitions) != 1 || t[0].Partitions[0].ErrorCode != 0 || t[0].Partitions[0].HighWatermark <= 0 {
 			return errMoved
 		}
@@ -159,6 +163,25 @@ func (c *Controller) Forward(ctx context.Context, req *kmsg.EnvelopeRequest) (*k
 	return nil, kerr.NotController // This node is now the active controller and handles the request.
 }
 
+// AwaitForwarded waits until this broker has applied the changes of the requests that Forward has returned from, but at
+// most for appliedWait. A response does not tell the offset of its change, so the broker asks for the controller's high
+// watermark. That works for every API, and with the controllers of Apache Kafka.
+//
+// It reports no error, because the change is committed, and the client must learn that in any case.
+func (c *Controller) AwaitForwarded(ctx context.Context) {
+	ctx, cancel := c.images.limitWait(ctx)
+	defer cancel()
+	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
+	for ctx.Err() == nil {
+		was := c.quorum.Status()
+		err := c.CatchUp(ctx)
+		if err == nil || errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, peer.ErrClosed) {
+			return
+		}
+		_ = c.pauseAfterFailure(ctx, was, &backoff) // The next controller has the change, too.
+	}
+}
+
 // CallLocal sends a request to the controller in this process and returns its response.
 func (c *Controller) CallLocal(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	out, err := c.runtime.SubmitAndWait(ctx, 0, req)
@@ -193,7 +216,7 @@ func (c *Controller) CallAndApply(ctx context.Context, req controller.ClientRequ
 	if err != nil {
 		return nil, err
 	}
-	wait, cancel := context.WithTimeout(ctx, appliedWait)
+	wait, cancel := c.images.limitWait(ctx)
 	defer cancel()
 	c.images.AwaitApplied(wait, c.quorum.Status().Committed)
 	return resp, nil

@@ -11,8 +11,9 @@ import (
 )
 
 // appliedWait limits how long an admin request waits for this broker to apply the committed change.
-// Because of this wait, a client can use a topic right after creating it.
-const appliedWait = time.Second
+// Because of this wait, a client can use a topic right after creating it. It leaves a busy broker time to create
+// many logs, and is far below the 30 s after which clients give up.
+const appliedWait = 5 * time.Second
 
 // Images hands the cluster's metadata to the components of a node. Each change of the metadata gives a
 // new image, which never changes. Any goroutine may call the methods unless noted otherwise.
@@ -116,6 +117,12 @@ func (i *Images) StalledFor() time.Duration {
 	return time.Since(i.mu.owed)
 }
 
+// limitWait returns the context for a request that waits for its change. The time of a stall counts against
+// appliedWait, so a broker whose disk hangs does not delay every request anew.
+func (i *Images) limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, appliedWait-i.StalledFor())
+}
+
 func (i *Images) setAppliedLocked(offset int64) {
 	i.mu.applied = offset
 	close(i.mu.moved)
@@ -149,7 +156,7 @@ func (i *Images) AwaitApplied(ctx context.Context, offset int64) {
 // Await waits until this broker has applied a metadata image that satisfies the given
 // condition. It gives up after the timeout appliedWait.
 func (i *Images) Await(ctx context.Context, wanted func(*controller.Image) bool) {
-	ctx, cancel := context.WithTimeout(ctx, appliedWait)
+	ctx, cancel := i.limitWait(ctx)
 	defer cancel()
 	for {
 		applied, moved := i.Applied()
