@@ -59,7 +59,10 @@ func playReadme(p *player) {
 		wantTopics(p.step("make run"))
 	})
 	serve("make cluster", "Clients connect", func(log string) {
-		p.run("curl -fsSL " + console(log) + " " + console(p.step("make cluster")))
+		consoles := p.wantOutput(log, `(?s)(http://\S+/console).*?(http://\S+/console).*?(http://\S+/console)`)[1:]
+		for _, url := range append(consoles, console(p.step("make cluster"))) {
+			p.run("curl -fsSL " + url)
+		}
 	})
 	p.must(os.Remove(installed))
 	p.wantOutput(run("make install", "GOBIN="+filepath.Dir(installed)), `(?m)^moldau version \S+$`)

@@ -37,6 +37,40 @@ type Finding struct {
 	Advice string `json:"advice"`
 	// Runbook is the URL of the steps that solve it, if there are any.
 	Runbook string `json:"runbook,omitempty"`
+
+	role role
+}
+
+// role says how a problem relates to the others.
+type role int
+
+const (
+	unrelated role = iota
+	isCause        // A node or a disk has failed.
+	isEffect       // It is to be expected while a node or a disk has failed.
+)
+
+// Diagnosis is the findings of a cluster, grouped by cause and effect.
+type Diagnosis struct {
+	// Causes are the failures of nodes and disks. Effects are the problems that such failures bring with them, such as
+	// replicas out of sync. Without a cause, these are among the Others.
+	Causes, Effects, Others []Finding
+}
+
+// Diagnose groups the findings, and keeps their order.
+func (h *Health) Diagnose() (d Diagnosis) {
+	hasCause := slices.ContainsFunc(h.Findings, func(f Finding) bool { return f.role == isCause })
+	for _, f := range h.Findings {
+		switch {
+		case f.role == isCause:
+			d.Causes = append(d.Causes, f)
+		case f.role == isEffect && hasCause:
+			d.Effects = append(d.Effects, f)
+		default:
+			d.Others = append(d.Others, f)
+		}
+	}
+	return d
 }
 
 func (f Finding) String() string { return f.What + "; " + f.Advice }
@@ -44,9 +78,17 @@ func (f Finding) String() string { return f.What + "; " + f.Advice }
 // add adds a finding whose advice says all that is to do.
 func (h *Health) add(level Level, what, advice string) { h.addWithSteps(level, "", what, advice) }
 
-// addWithSteps keeps the findings sorted by level, and within a level in the order of the calls.
 func (h *Health) addWithSteps(level Level, steps runbook.Entry, what, advice string) {
-	h.Findings = append(h.Findings, Finding{level, what, advice, steps.URL()})
+	h.insert(Finding{level, what, advice, steps.URL(), unrelated})
+}
+
+func (h *Health) addProblem(r role, steps runbook.Entry, what, advice string) {
+	h.insert(Finding{Problem, what, advice, steps.URL(), r})
+}
+
+// insert keeps the findings sorted by level, and within a level in the order of the calls.
+func (h *Health) insert(f Finding) {
+	h.Findings = append(h.Findings, f)
 	slices.SortStableFunc(h.Findings, func(a, b Finding) int { return slices.Index(levels, a.Level) - slices.Index(levels, b.Level) })
 }
 
@@ -81,8 +123,8 @@ func (h *Health) RunbookLinks() (links []string) {
 		links = append(links, cause.URL())
 	}
 	for _, f := range h.Findings {
-		isEffect := cause != runbook.NodeCannotWork && f.Runbook == runbook.NodeCannotWork.URL() // Others cannot fetch.
-		if f.Runbook != "" && !isEffect && !slices.Contains(links, f.Runbook) {
+		follows := cause != runbook.NodeCannotWork && f.Runbook == runbook.NodeCannotWork.URL() // Others cannot fetch.
+		if f.Runbook != "" && !follows && !slices.Contains(links, f.Runbook) {
 			links = append(links, f.Runbook)
 		}
 	}
@@ -118,10 +160,10 @@ func (cl *Client) Examine(ctx context.Context) (*Health, error) {
 // judge adds the findings about the quorum, the nodes and the partitions.
 func (h *Health) judge(dirs []LogDir) {
 	if h.NoQuorum {
-		h.addWithSteps(Problem, runbook.MajorityGone, "no active controller answers, so the rest may be out of date", "a majority of the controllers must run")
+		h.addProblem(isCause, runbook.MajorityGone, "no active controller answers, so the rest may be out of date", "a majority of the controllers must run")
 	}
 	if h.Offline > 0 {
-		h.addWithSteps(Problem, runbook.NoLeader, "clients cannot use "+countOf(h.Offline, "partition")+" without a leader", "start the brokers that have the replicas; `moldau cluster recover` shows why a partition waits")
+		h.addProblem(isEffect, runbook.NoLeader, "clients cannot use "+countOf(h.Offline, "partition")+" without a leader", "start the brokers that have the replicas; `moldau cluster recover` shows why a partition waits")
 	}
 	var unknown []string
 	for _, n := range h.Nodes {
@@ -132,7 +174,7 @@ func (h *Health) judge(dirs []LogDir) {
 	}
 	for _, d := range dirs {
 		if d.State == "offline" {
-			h.addWithSteps(Problem, runbook.DiskFailed, d.DescribeProblem(), "repair, mount or replace its disk, and restart the node")
+			h.addProblem(isCause, runbook.DiskFailed, d.DescribeProblem(), "repair, mount or replace its disk, and restart the node")
 		}
 		for _, damage := range cmp.Or(d.Scrub, &scrubstate.Status{}).Damage {
 			if damage.StopsReaders {
@@ -145,14 +187,14 @@ func (h *Health) judge(dirs []LogDir) {
 	}
 	cause := h.cause()
 	if h.UnderReplicated > 0 {
-		h.addWithSteps(Problem, cause, "replicas are out of sync in "+countOf(h.UnderReplicated, "partition"), "if they do not catch up, read the logs of their brokers")
+		h.addProblem(isEffect, cause, "replicas are out of sync in "+countOf(h.UnderReplicated, "partition"), "if they do not catch up, read the logs of their brokers")
 	}
 	if h.OfflineReplicas > 0 {
-		h.addWithSteps(Problem, cause, countOf(h.OfflineReplicas, "replica")+" of running brokers cannot lead", "read the logs of these brokers")
+		h.addProblem(isEffect, cause, countOf(h.OfflineReplicas, "replica")+" of running brokers cannot lead", "read the logs of these brokers")
 	}
 	const rights = "use a login with the right Describe on all topics"
 	if h.hidden.Unhealthy > 0 {
-		h.add(Problem, "a leader or a replica in sync is missing in "+countOf(h.hidden.Unhealthy, "partition")+" that this login cannot see", rights)
+		h.addProblem(isEffect, "", "a leader or a replica in sync is missing in "+countOf(h.hidden.Unhealthy, "partition")+" that this login cannot see", rights)
 	}
 	if h.hidden.Topics > 0 {
 		h.add(Warning, "this login cannot see "+countOf(h.hidden.Topics, "topic")+", so the counts and risks are not complete", rights)
@@ -168,12 +210,14 @@ var stepsForTrouble = map[nodestate.Kind]runbook.Entry{
 	nodestate.Disk: runbook.DiskFailed, nodestate.Full: runbook.DiskFull, nodestate.Fenced: runbook.SharedBucket,
 }
 
+var roleOfTrouble = map[nodestate.Kind]role{nodestate.Disk: isCause, nodestate.Full: isCause, nodestate.Fetch: isEffect}
+
 func (h *Health) judgeNode(n NodeStatus) {
 	switch n.Broker {
 	case "down":
-		h.addWithSteps(Problem, runbook.NodeDown, fmt.Sprintf("broker %d is down, and holds %s", n.ID, countOf(n.Replicas, "replica")), "start it, or read in its log why it is fenced")
+		h.addProblem(isCause, runbook.NodeDown, fmt.Sprintf("broker %d is down, and holds %s", n.ID, countOf(n.Replicas, "replica")), "start it, or read in its log why it is fenced")
 	case "no answer":
-		h.addWithSteps(Problem, runbook.NodeDown, fmt.Sprintf("broker %d does not answer at %s, but still counts as the leader of %s", n.ID, n.Address, countOf(n.Leads, "partition")),
+		h.addProblem(isCause, runbook.NodeDown, fmt.Sprintf("broker %d does not answer at %s, but still counts as the leader of %s", n.ID, n.Address, countOf(n.Leads, "partition")),
 			"check its process and the network")
 	}
 	for _, t := range n.Troubles {
@@ -182,7 +226,7 @@ func (h *Health) judgeNode(n NodeStatus) {
 		case t.Kind == nodestate.Uploads:
 			h.addWithSteps(Warning, runbook.UploadsStopped, what, t.Advice)
 		default:
-			h.addWithSteps(Problem, cmp.Or(stepsForTrouble[t.Kind], runbook.NodeCannotWork), what, t.Advice)
+			h.addProblem(roleOfTrouble[t.Kind], cmp.Or(stepsForTrouble[t.Kind], runbook.NodeCannotWork), what, t.Advice)
 		}
 	}
 	if n.hasTwin {
@@ -193,7 +237,11 @@ func (h *Health) judgeNode(n NodeStatus) {
 	case n.Quorum == "lost disk":
 		h.addWithSteps(Problem, runbook.NodeLostData, fmt.Sprintf("controller %d has a new disk and does not vote", n.ID), fmt.Sprintf("run `moldau cluster replace %d --apply`", n.ID))
 	case n.Quorum == "silent voter":
-		h.addWithSteps(Problem, runbook.NodeDown, fmt.Sprintf("controller %d does not follow the metadata log", n.ID), reachable)
+		r := unrelated
+		if n.Broker == "down" || n.Broker == "no answer" {
+			r = isEffect
+		}
+		h.addProblem(r, runbook.NodeDown, fmt.Sprintf("controller %d does not follow the metadata log", n.ID), reachable)
 	case n.Quorum == "lagging voter":
 		h.addWithSteps(Problem, runbook.NodeCannotWork, fmt.Sprintf("controller %d fetches the metadata log, but does not store its newest records", n.ID), "check its disk")
 	case n.Behind && n.Broker == "up":

@@ -67,22 +67,24 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 }
 
 // renderHealthNotices renders notices about the cluster's problems, with the most serious problem
-// first.
+// first. Failed nodes and disks share one notice, which lists their effects.
 func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node {
 	var notices g.Group
 	if health.QuorumError != "" && !health.NoQuorum && mayDescribeCluster {
 		notices = append(notices, ui.NoticeBox(ui.Bad, "The metadata quorum cannot be described: "+health.QuorumError))
 	}
 	var notes g.Group
-	for _, f := range health.Findings {
-		text := strings.ReplaceAll(f.String(), "`", "") + "."
-		sentence := strings.ToUpper(text[:1]) + text[1:]
-		steps := g.If(f.Runbook != "", g.Group{g.Text(" "), ui.Link("What to do", f.Runbook)})
+	diagnosis := health.Diagnose()
+	if len(diagnosis.Causes) > 0 {
+		notices = append(notices, renderOutageNotice(diagnosis))
+	}
+	for _, f := range diagnosis.Others {
+		sentence, steps := asSentence(f.String()), renderRunbookLink(f)
 		switch f.Level {
 		case client.Problem:
 			notices = append(notices, ui.NoticeBox(ui.Bad, sentence, steps))
 		case client.Risk:
-			notices = append(notices, ui.NoticeBox(ui.Warning, "The cluster would not survive the loss of a node: "+text, steps))
+			notices = append(notices, ui.NoticeBox(ui.Warning, asSentence("the cluster would not survive the loss of a node: "+f.String()), steps))
 		case client.Warning:
 			notices = append(notices, ui.NoticeBox(ui.Warning, sentence, steps))
 		case client.Note:
@@ -100,6 +102,28 @@ func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node 
 		notices = append(notices, ui.MutedText(" Mirror of "+m.Source+": "+m.Summary+"."))
 	}
 	return notices
+}
+
+// renderOutageNotice leaves out the advice for the effects, because they end with their causes.
+func renderOutageNotice(d client.Diagnosis) g.Node {
+	causes := g.Map(d.Causes, func(f client.Finding) g.Node {
+		return h.P(ui.TruncatedText(asSentence(f.String())), renderRunbookLink(f))
+	})
+	var effects []string
+	for _, f := range d.Effects {
+		effects = append(effects, asSentence(f.What))
+	}
+	return ui.NoticeWithDetails(ui.Bad, causes, effects)
+}
+
+func renderRunbookLink(f client.Finding) g.Node {
+	return g.If(f.Runbook != "", g.Group{g.Text(" "), ui.Link("What to do", f.Runbook)})
+}
+
+// asSentence turns a clause that was written for a terminal into a sentence.
+func asSentence(clause string) string {
+	text := strings.ReplaceAll(clause, "`", "") + "."
+	return strings.ToUpper(text[:1]) + text[1:]
 }
 
 func renderQuorumSection(q *kmsg.DescribeQuorumResponseTopicPartition) g.Node {

@@ -171,7 +171,20 @@ func TestClusterWithAFailedBroker(t *testing.T) {
 		b.get("").expectText("all replicas are in sync", "Brokers up 3 of 3", "leads in epoch").click("Node 2").expectText(":9093 static broker")
 		c.Stop(2)
 		c.Settle()
-		b.get("").expectText("Broker 2 is down", "1 partition without a leader", "2 out of sync")
+		advanceClock(20 * time.Second) // Then the node also counts as a silent voter.
+		overview := b.get("")
+		overview.expectText("Broker 2 is down", "2 out of sync")
+		_, banner, _ := strings.Cut(overview.Body.String(), `class="notice bad"`)
+		banner, rest, _ := strings.Cut(banner, "</ul>")
+		cause, effects, _ := strings.Cut(banner, "<ul>")
+		if !strings.Contains(cause, "Broker 2 is down") || strings.Contains(cause+rest, `class="notice bad"`) {
+			t.Errorf("want one red banner that begins with the cause:\n%s", overview.Body)
+		}
+		for _, want := range []string{"1 partition without a leader", "Controller 2 does not follow", "Replicas are out of sync"} {
+			if !strings.Contains(effects, want) {
+				t.Errorf("%q is not among the effects: %s", want, effects)
+			}
+		}
 		b.get("topics").expectText("orders under-replicated 3 3 120", "single offline 3 1 –")
 		b.get("topics/orders").expectText("order-118", "order-119")
 		b.get("topics/single").expectText("1 unavailable partition").click("Export CSV").expect(http.StatusServiceUnavailable)

@@ -142,7 +142,13 @@ func NoticeBox(tone StatusColor, text string, more ...g.Node) g.Node {
 
 // NoticeWithList is a message in a box, with its reasons.
 func NoticeWithList(tone StatusColor, text string, items []string) g.Node {
-	return h.Div(h.Class("notice "+string(tone)), TruncatedText(text), h.Ul(g.Map(items, func(item string) g.Node { return h.Li(TruncatedText(item)) })))
+	return NoticeWithDetails(tone, TruncatedText(text), items)
+}
+
+// NoticeWithDetails is like NoticeWithList, for a message with links or several paragraphs.
+func NoticeWithDetails(tone StatusColor, message g.Node, items []string) g.Node {
+	list := h.Ul(g.Map(items, func(item string) g.Node { return h.Li(TruncatedText(item)) }))
+	return h.Div(h.Class("notice "+string(tone)), message, g.If(len(items) > 0, list))
 }
 
 // MutedText is text of less importance.
