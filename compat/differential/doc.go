@@ -10,6 +10,8 @@
 // therefore cause no differences. A request can also be removed without changing the other requests,
 // so a failing test case can be shrunk to the requests that reproduce the difference.
 //
+// For a request that can wait, the brokers must also agree on whether it waits for its timeout (timing.go).
+//
 // One of the two brokers is Apache Kafka. A difference counts as a bug in the other broker, with two
 // exceptions:
 //   - known.go lists the difference as expected.

@@ -3,6 +3,7 @@ package differential
 import (
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -12,6 +13,7 @@ var dataActions = []weightedFuzzAction{
 	{kmsg.Produce, 8, (*requestGenerator).generateIdempotentProduce},
 	{kmsg.Fetch, 8, (*requestGenerator).generateFetch},
 	{kmsg.Fetch, 5, (*requestGenerator).generateFetchWithSession},
+	{kmsg.Fetch, 1, (*requestGenerator).generateFetchesAcrossSegments},
 	{kmsg.ListOffsets, 5, (*requestGenerator).generateListOffsets},
 	{kmsg.OffsetForLeaderEpoch, 3, (*requestGenerator).generateOffsetForLeaderEpoch},
 	{kmsg.DeleteRecords, 3, (*requestGenerator).generateDeleteRecords},
@@ -231,11 +233,58 @@ func buildFetchTopics(v *brokerState, version int16, parts []fetchPartitionSpec)
 	return topics
 }
 
+// fetchWait says how long a Fetch request may wait, and for how many bytes. The zero value does not wait.
+type fetchWait struct{ maxWaitMillis, minBytes int32 }
+
+// randomFetchWait returns a wait that is long enough to tell it from a slow response on a busy machine.
+func (g *requestGenerator) randomFetchWait() fetchWait {
+	return fetchWait{1000, pickRandom(g, int32(0), 1, 1, 150, 300, 1<<20)}
+}
+
+// occasionalFetchWait usually returns no wait, because each wait slows the run down.
+func (g *requestGenerator) occasionalFetchWait() fetchWait {
+	if g.oneInNChance(3) {
+		return g.randomFetchWait()
+	}
+	return fetchWait{}
+}
+
 func (g *requestGenerator) generateFetch() {
-	parts, isolation, bytes := g.randomFetchPartitions(), int8(g.IntN(2)), pickRandom(g, int32(50<<20), 50<<20, 1, 0)
+	g.generateSessionlessFetch(g.randomFetchPartitions(), g.occasionalFetchWait())
+}
+
+// generateFetchesAcrossSegments adds fetches of a topic whose log has several segments. No other request uses that topic,
+// because the cleaner would work on the old segments at a different moment on each broker.
+func (g *requestGenerator) generateFetchesAcrossSegments() {
+	const topic, segmentMillis = "segments", 60_000
+	if g.made[topic] == 0 {
+		g.made[topic] = 2
+		g.generateCreateTopics(&kmsg.CreateTopicsRequest{TimeoutMillis: 10000, Topics: []kmsg.CreateTopicsRequestTopic{{
+			Topic: topic, NumPartitions: 2, ReplicationFactor: 1,
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "segment.ms", Value: new(strconv.Itoa(segmentMillis))}},
+		}}})
+	}
+	places := []topicPartition{{topic, 0}, {topic, 1}}
+	for range 3 { // The timestamps decide where a log rolls.
+		b := batchSpec{count: 1, at: int64(len(g.steps)) * segmentMillis * 2 / 3, tag: len(g.steps) + 1}
+		g.generateProduce(-1, nil, places, []batchSpec{b, b}, nil)
+	}
+	for range 2 {
+		var parts []fetchPartitionSpec
+		for _, place := range places[:1+g.IntN(2)] {
+			limit := pickRandom(g, int32(1<<20), 1<<20, 100)
+			parts = append(parts, fetchPartitionSpec{topicPartition: place, offset: g.Int64N(4), max: limit, current: -1, epoch: -1})
+		}
+		g.generateSessionlessFetch(parts, g.randomFetchWait())
+	}
+}
+
+func (g *requestGenerator) generateSessionlessFetch(parts []fetchPartitionSpec, wait fetchWait) {
+	isolation, bytes := int8(g.IntN(2)), pickRandom(g, int32(50<<20), 50<<20, 50<<20, 1, 0)
 	g.appendRequestStep(kmsg.Fetch, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = -1, bytes, isolation, -1
+		req.MaxWaitMillis, req.MinBytes = wait.maxWaitMillis, wait.minBytes
 		req.Topics = buildFetchTopics(v, version, parts)
 		return req
 	}, nil)
@@ -253,11 +302,15 @@ func (g *requestGenerator) generateFetchWithSession() {
 	if g.oneInNChance(4) {
 		forget = g.randomFetchPartitions()
 	}
-	isolation, last := int8(g.IntN(2)), g.oneInNChance(12)
+	isolation, last, wait := int8(g.IntN(2)), g.oneInNChance(12), g.occasionalFetchWait()
+	if isolation == 1 && !begin { // fetchesAboveLastStable could not see the offsets that only the session has.
+		wait = fetchWait{}
+	}
 	version := max(7, g.randomAPIVersion(kmsg.Fetch))
 	g.appendRequestStepAtVersion(kmsg.Fetch, version, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel = -1, 50<<20, isolation
+		req.MaxWaitMillis, req.MinBytes = wait.maxWaitMillis, wait.minBytes
 		s := v.sessions[name]
 		req.SessionID, req.SessionEpoch = s.id, s.epoch
 		switch {

@@ -32,6 +32,15 @@ const deviations = "docs/reference/deviations.md#"
 // known lists all expected differences between this broker and Kafka.
 var known = []KnownDifference{
 	{
+		Name:      "a read_committed fetch above the last stable offset waits",
+		Reference: deviations + "fetch-above-readable-end",
+		is: func(d *ResponseDifference) bool {
+			req, isFetch := d.sent.(*kmsg.FetchRequest)
+			resp, answered := d.answers[1].(*kmsg.FetchResponse)
+			return isFetch && answered && d.Path == "."+timingField && d.Here == waitedForTimeout && fetchesAboveLastStable(req, resp)
+		},
+	},
+	{
 		Name:      "min.insync.replicas is a config of the whole cluster",
 		Reference: "KIP-966: in a cluster that is formatted with eligible.leader.replicas",
 		is: func(d *ResponseDifference) bool {

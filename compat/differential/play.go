@@ -42,6 +42,7 @@ type requestResult struct {
 	request  *messageTreeNode
 	sent     kmsg.Request
 	response kmsg.Response
+	took     time.Duration // From sending the request until its response.
 	err      error
 	late     chan requestResult // Set if the response is still pending; delivers it later.
 }
@@ -242,7 +243,9 @@ func (s *brokerClient) updateStateAndNormaliseResponse(step RequestStep, a reque
 	if step.learn != nil {
 		step.learn(s.view, a.response)
 	}
-	return s.view.normaliseMessage(a.response)
+	node := s.view.normaliseMessage(a.response)
+	node.addTiming(a.sent, a.took)
+	return node
 }
 
 // isJoinOrSyncGroup reports whether the broker may delay its response to this API while it waits for
@@ -283,8 +286,9 @@ func (s *brokerClient) roundTrip(ctx context.Context, req kmsg.Request, mayBlock
 	conn := s.conn
 	done := make(chan requestResult, 1)
 	go func() {
+		began := time.Now()
 		resp, err := conn.RoundTrip(req)
-		done <- requestResult{response: resp, err: err}
+		done <- requestResult{response: resp, took: time.Since(began), err: err}
 	}()
 	limit := stepLimit
 	if mayBlock {
