@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"container/list"
+	"context"
 	"crypto/tls"
 	"log/slog"
 	"net"
@@ -14,7 +15,7 @@ import (
 
 // connLimiter keeps an HTTP server at a number of connections. It never refuses a new connection, because
 // idle clients could then make a liveness probe fail. Instead it closes a connection of the address
-// that has the most. Any goroutine may use it.
+// that has the most, and first one that has not authenticated. Any goroutine may use it.
 type connLimiter struct {
 	limit int
 	log   *slog.Logger
@@ -22,55 +23,82 @@ type connLimiter struct {
 	mu struct {
 		sync.Mutex
 
-		conns    map[net.Conn]*list.Element
-		byClient map[string]*list.List // Of trackedConn, ordered by the last change of their state. No list is empty.
-		changes  int64
-		warnedAt time.Time
+		conns         map[net.Conn]*trackedConn
+		groups        map[connGroup]*list.List // Of *trackedConn, ordered by the last change of their state. No list is empty.
+		authenticated int                      // How many of conns.
+		changes       int64
+		warnedAt      time.Time
 	}
 }
 
+// connGroup is the connections of one address that have authenticated, or those that have not.
+type connGroup struct {
+	client        string
+	authenticated bool
+}
+
+// trackedConn is an open connection. The lock of its limiter guards the fields after cancel.
 type trackedConn struct {
+	limiter *connLimiter
 	conn    net.Conn
-	client  string
+	// cancel ends the context of the connection's requests. net/http does not notice a closed connection while a
+	// request body is unread, so handlers would otherwise pile up beyond the limit.
+	cancel context.CancelFunc
+
+	group   connGroup
+	element *list.Element
 	serving bool
 	change  int64 // Orders the connections of all clients.
 }
 
-func trackedAt(e *list.Element) trackedConn {
-	c, _ := e.Value.(trackedConn)
+type trackedConnKey struct{}
+
+func trackedAt(e *list.Element) *trackedConn {
+	c, _ := e.Value.(*trackedConn)
 	return c
 }
 
 func newConnLimiter(limit int, log *slog.Logger) *connLimiter {
 	l := &connLimiter{limit: limit, log: log}
-	l.mu.conns, l.mu.byClient = map[net.Conn]*list.Element{}, map[string]*list.List{}
+	l.mu.conns, l.mu.groups = map[net.Conn]*trackedConn{}, map[connGroup]*list.List{}
 	return l
 }
 
-// track is the server's ConnState hook.
-func (l *connLimiter) track(conn net.Conn, state http.ConnState) {
-	surplus, warn := l.recordState(conn, state)
-	if surplus == nil {
-		return
+// MarkAuthenticated tells the server that a request had valid credentials. A flood of connections without credentials
+// then does not close the request's connection.
+func MarkAuthenticated(r *http.Request) {
+	if c, ok := r.Context().Value(trackedConnKey{}).(*trackedConn); ok {
+		c.limiter.update(c.conn, func(c *trackedConn) { c.group.authenticated = true })
 	}
-	if warn {
-		l.log.Warn("an HTTP listener is full, and closes connections of the address that has the most",
-			slog.Int("limit", l.limit), slog.String("client", surplus.RemoteAddr().String()))
-	}
-	if secure, ok := surplus.(*tls.Conn); ok { // Its own Close would wait for a client that does not read.
-		surplus = secure.NetConn()
-	}
-	surplus.Close()
 }
 
-// recordState returns the connection that the caller must close, or nil. warn is true once a minute at most.
-func (l *connLimiter) recordState(conn net.Conn, state http.ConnState) (surplus net.Conn, warn bool) {
+// open is the server's ConnContext hook.
+func (l *connLimiter) open(ctx context.Context, conn net.Conn) context.Context {
+	c := &trackedConn{limiter: l, conn: conn, group: connGroup{client: slots.ClientOf(conn.RemoteAddr().String())}}
+	ctx, c.cancel = context.WithCancel(ctx)
+	if surplus, warn := l.add(c); surplus != nil {
+		if warn {
+			l.log.Warn("an HTTP listener is full, and closes connections of the address that has the most",
+				slog.Int("limit", l.limit), slog.String("client", surplus.conn.RemoteAddr().String()))
+		}
+		surplus.close()
+	}
+	return context.WithValue(ctx, trackedConnKey{}, c)
+}
+
+func (c *trackedConn) close() {
+	socket := c.conn
+	if secure, ok := socket.(*tls.Conn); ok { // Its own Close would wait for a client that does not read.
+		socket = secure.NetConn()
+	}
+	socket.Close()
+	c.cancel()
+}
+
+// add returns the connection that the caller must close, or nil. warn is true once a minute at most.
+func (l *connLimiter) add(c *trackedConn) (surplus *trackedConn, warn bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	wasKnown := l.removeLocked(conn)
-	if state == http.StateClosed || state == http.StateHijacked || !wasKnown && state != http.StateNew {
-		return nil, false
-	}
 	if len(l.mu.conns) == l.limit {
 		surplus = l.chooseConnToCloseLocked()
 		l.removeLocked(surplus)
@@ -78,32 +106,67 @@ func (l *connLimiter) recordState(conn net.Conn, state http.ConnState) (surplus 
 			l.mu.warnedAt = time.Now()
 		}
 	}
-	client := slots.ClientOf(conn.RemoteAddr().String())
-	if l.mu.byClient[client] == nil {
-		l.mu.byClient[client] = list.New()
-	}
-	l.mu.changes++
-	l.mu.conns[conn] = l.mu.byClient[client].PushBack(trackedConn{conn, client, state == http.StateActive, l.mu.changes})
+	l.insertLocked(c)
 	return surplus, warn
 }
 
-func (l *connLimiter) removeLocked(conn net.Conn) (found bool) {
-	e, found := l.mu.conns[conn]
-	if found {
-		delete(l.mu.conns, conn)
-		client := trackedAt(e).client
-		if l.mu.byClient[client].Remove(e); l.mu.byClient[client].Len() == 0 {
-			delete(l.mu.byClient, client)
-		}
+// track is the server's ConnState hook.
+func (l *connLimiter) track(conn net.Conn, state http.ConnState) {
+	if state != http.StateClosed && state != http.StateHijacked {
+		l.update(conn, func(c *trackedConn) { c.serving = state == http.StateActive })
+		return
 	}
-	return found
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c := l.mu.conns[conn]; c != nil {
+		l.removeLocked(c)
+	}
 }
 
-// chooseConnToCloseLocked returns the oldest connection of the address that has the most. It prefers a connection
-// that serves no request, if that is in the older half. A newer one may be about to send its first request.
-func (l *connLimiter) chooseConnToCloseLocked() net.Conn {
+// update changes a connection and makes it the newest, unless it has been closed.
+func (l *connLimiter) update(conn net.Conn, change func(*trackedConn)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c := l.mu.conns[conn]; c != nil {
+		l.removeLocked(c)
+		change(c)
+		l.insertLocked(c)
+	}
+}
+
+func (l *connLimiter) insertLocked(c *trackedConn) {
+	if l.mu.groups[c.group] == nil {
+		l.mu.groups[c.group] = list.New()
+	}
+	l.mu.changes++
+	l.mu.conns[c.conn], c.change, c.element = c, l.mu.changes, l.mu.groups[c.group].PushBack(c)
+	if c.group.authenticated {
+		l.mu.authenticated++
+	}
+}
+
+func (l *connLimiter) removeLocked(c *trackedConn) {
+	delete(l.mu.conns, c.conn)
+	if l.mu.groups[c.group].Remove(c.element); l.mu.groups[c.group].Len() == 0 {
+		delete(l.mu.groups, c.group)
+	}
+	if c.group.authenticated {
+		l.mu.authenticated--
+	}
+}
+
+// chooseConnToCloseLocked returns the oldest connection of the largest group. It prefers a connection that serves no
+// request, if that is in the older half. A newer one may be about to send its first request.
+//
+// Authenticated connections are chosen only if they have more than three quarters of the places. New clients need the
+// rest, or they would evict each other before they can authenticate.
+func (l *connLimiter) chooseConnToCloseLocked() *trackedConn {
+	authenticated := l.mu.authenticated > l.limit*3/4
 	var most *list.List
-	for _, own := range l.mu.byClient {
+	for group, own := range l.mu.groups {
+		if group.authenticated != authenticated {
+			continue
+		}
 		if most == nil || own.Len() > most.Len() || own.Len() == most.Len() && trackedAt(own.Front()).change < trackedAt(most.Front()).change {
 			most = own
 		}
@@ -111,9 +174,9 @@ func (l *connLimiter) chooseConnToCloseLocked() net.Conn {
 	e := most.Front()
 	for range most.Len() / 2 {
 		if c := trackedAt(e); !c.serving {
-			return c.conn
+			return c
 		}
 		e = e.Next()
 	}
-	return trackedAt(most.Front()).conn
+	return trackedAt(most.Front())
 }

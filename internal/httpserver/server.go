@@ -2,8 +2,8 @@
 // registry. So each of them has the same limits on connections, headers and time (docs/reference/limits.md), the
 // check of host names, and the same lines in the log. A test in internal/conventions refuses any other server.
 //
-// Begin with [Serve]. A handler that checks passwords does that through [Logins]. Each handler limits its own
-// bodies and work, with package slots.
+// Begin with [Serve]. A handler that checks passwords does that through [Logins], and calls [MarkAuthenticated].
+// Each handler limits its own bodies and work, with package slots.
 package httpserver
 
 import (
@@ -46,13 +46,15 @@ type Options struct {
 // listener fails, it logs the error and returns it.
 func Serve(ctx context.Context, l net.Listener, h http.Handler, o Options) error {
 	log := o.Logger.With(slog.String("listener", o.Name))
+	conns := newConnLimiter(min(cmp.Or(o.MaxConns, defaultMaxConns), shareOfDescriptors()), log)
 	s := &http.Server{
 		Handler:        o.Hosts.require(h, o.Refuse),
 		ReadTimeout:    10 * time.Second,
 		WriteTimeout:   time.Minute, // A handler that needs longer moves the deadline, as package pprof does.
 		IdleTimeout:    time.Minute,
 		MaxHeaderBytes: cmp.Or(o.MaxHeaderBytes, defaultMaxHeaderBytes),
-		ConnState:      newConnLimiter(min(cmp.Or(o.MaxConns, defaultMaxConns), shareOfDescriptors()), log).track,
+		ConnContext:    conns.open,
+		ConnState:      conns.track,
 		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	stopped := make(chan struct{})

@@ -59,25 +59,29 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 		return &s.anonymous, nil
 	}
 	if user := s.sessions.find(s.sessionToken(r), time.Now()); user != nil && user.credentialVersion == s.node.Metadata().CredentialVersion(user.name) {
+		httpserver.MarkAuthenticated(r)
 		return user, nil
 	}
 	if name, password, ok := r.BasicAuth(); ok {
-		return s.logIn(ctx, r.RemoteAddr, name, password)
+		return s.logIn(ctx, r, name, password)
 	}
 	return nil, errNotLoggedIn
 }
 
 // logIn checks a user's name and password, and returns a session.
-func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
+func (s *server) logIn(ctx context.Context, r *http.Request, name, password string) (user *session, err error) {
 	if !s.usesSASL() {
 		name = "console" // Its own password has no user, and failures without a name are not counted.
 	}
-	err = s.logins.Try(ctx, clientAddress, name, func() (err error) {
+	err = s.logins.Try(ctx, r.RemoteAddr, name, func() (err error) {
 		user, err = s.checkCredentials(ctx, name, password)
 		return err
 	})
 	if errors.Is(err, httpserver.ErrTooManyLogins) {
 		return nil, newHTTPError(http.StatusTooManyRequests, "Too many logins have failed. Wait ten seconds.")
+	}
+	if err == nil {
+		httpserver.MarkAuthenticated(r)
 	}
 	return user, err
 }
@@ -123,7 +127,7 @@ func (s *server) serveLogin(w http.ResponseWriter, r *http.Request) {
 	if !strings.HasPrefix(next, ui.Root) || strings.HasPrefix(next, formActionURL("")) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
 		next = ui.Root
 	}
-	user, err := s.logIn(ctx, r.RemoteAddr, r.PostFormValue("user"), r.PostFormValue("password"))
+	user, err := s.logIn(ctx, r, r.PostFormValue("user"), r.PostFormValue("password"))
 	if err != nil {
 		s.writeLoginPage(w, r, next, err)
 		return

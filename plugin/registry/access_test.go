@@ -64,6 +64,28 @@ func TestLogins(t *testing.T) {
 	})
 }
 
+// TestKnownUserDoesNotQueueBehindGuesses checks that guesses from a user's own address do not delay the periodic check
+// of credentials that were correct before.
+func TestKnownUserDoesNotQueueBehindGuesses(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		a := connect(t, c, 1)
+		alice := a.as("alice", "secret-2")
+		alice.want("GET /subjects", "", 200)
+		time.Sleep(time.Minute)
+		guessed := make(chan struct{})
+		go func() {
+			defer close(guessed)
+			a.as("nobody", "wrong").do("GET /subjects", "")
+		}()
+		synctest.Wait()
+		began := time.Now()
+		if alice.want("GET /subjects", "", 200); time.Since(began) > 0 {
+			t.Errorf("the user has waited for %v", time.Since(began))
+		}
+		<-guessed
+	}, users)
+}
+
 func TestClientCertificateGivesThePrincipal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		public, private, _ := ed25519.GenerateKey(nil)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/internal/httpserver"
+	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -32,7 +33,8 @@ type HTTPLogin struct {
 	manager  *Manager
 	listener string
 	throttle *httpserver.Logins
-	secret   string // Keeps the hashes of credentials from being useful outside this process.
+	renewals *slots.Pool // For credentials that were correct at their last check.
+	secret   string      // Keeps the hashes of credentials from being useful outside this process.
 
 	mu struct {
 		sync.Mutex
@@ -48,7 +50,7 @@ type httpSession struct {
 
 // NewHTTPLogin returns the login of a listener that accepts connections.
 func (n *Manager) NewHTTPLogin(listener string, throttle *httpserver.Logins) *HTTPLogin {
-	l := &HTTPLogin{manager: n, listener: listener, throttle: throttle, secret: rand.Text()}
+	l := &HTTPLogin{manager: n, listener: listener, throttle: throttle, renewals: slots.NewPool(2), secret: rand.Text()}
 	l.mu.logins = map[[sha256.Size]byte]httpSession{}
 	return l
 }
@@ -68,7 +70,10 @@ func (l *HTTPLogin) Authenticate(r *http.Request) (principal string, err error) 
 	c := l.manager.SASLConfig(l.listener)
 	if c == nil {
 		if t := l.manager.listener(l.listener).tls; t != nil && r.TLS != nil {
-			return t.principalOf(r.TLS.PeerCertificates)
+			if principal, err = t.principalOf(r.TLS.PeerCertificates); err == nil && len(r.TLS.PeerCertificates) > 0 {
+				httpserver.MarkAuthenticated(r)
+			}
+			return principal, err
 		}
 		return protocol.AnonymousPrincipal, nil
 	}
@@ -81,17 +86,27 @@ func (l *HTTPLogin) Authenticate(r *http.Request) (principal string, err error) 
 		return "", httpserver.ErrTooManyLogins
 	}
 	credentials := sha256.Sum256([]byte(l.secret + header))
-	id := l.recall(credentials)
-	if id == nil {
-		err = l.throttle.Try(r.Context(), r.RemoteAddr, user, func() (err error) {
-			if id = l.recall(credentials); id != nil { // Another request of the client has come first.
-				return nil
+	id, wasCorrect := l.recall(credentials)
+	verify := func() (err error) {
+		if id, _ = l.recall(credentials); id != nil { // Another request of the client has come first.
+			return nil
+		}
+		if id, err = verifyHTTPCredentials(r.Context(), time.Now(), c, r); err == nil {
+			l.remember(time.Now(), credentials, id)
+		} else {
+			l.forget(credentials)
+		}
+		return err
+	}
+	if id == nil && wasCorrect { // This is no guess, so it does not queue behind the guesses of others.
+		l.renewals.Run(r.Context(), user, func() {
+			if _, wasCorrect = l.recall(credentials); wasCorrect {
+				_ = verify() // The throttle repeats a failed check, and counts it.
 			}
-			if id, err = verifyHTTPCredentials(r.Context(), time.Now(), c, r); err == nil {
-				l.remember(time.Now(), credentials, id)
-			}
-			return err
 		})
+	}
+	if id == nil {
+		err = l.throttle.Try(r.Context(), r.RemoteAddr, user, verify)
 	}
 	switch {
 	case errors.Is(err, httpserver.ErrTooManyLogins):
@@ -99,18 +114,26 @@ func (l *HTTPLogin) Authenticate(r *http.Request) (principal string, err error) 
 	case err != nil:
 		return "", errors.New("the credentials are not correct")
 	}
+	httpserver.MarkAuthenticated(r)
 	return "User:" + id.User, nil
 }
 
-// recall returns the user of credentials that were checked a moment ago, or nil.
-func (l *HTTPLogin) recall(credentials [sha256.Size]byte) *sasl.Identity {
+// recall returns the user of credentials that were checked a moment ago, or nil. wasCorrect is also true if they passed
+// a check that is too old to count.
+func (l *HTTPLogin) recall(credentials [sha256.Size]byte) (_ *sasl.Identity, wasCorrect bool) {
 	l.mu.Lock()
-	known := l.mu.logins[credentials]
+	known, wasCorrect := l.mu.logins[credentials]
 	l.mu.Unlock()
 	if !time.Now().Before(known.until) || known.IsRevoked(time.Now()) {
-		return nil
+		return nil, wasCorrect
 	}
-	return known.Identity
+	return known.Identity, true
+}
+
+func (l *HTTPLogin) forget(credentials [sha256.Size]byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.mu.logins, credentials)
 }
 
 func (l *HTTPLogin) remember(now time.Time, credentials [sha256.Size]byte, id *sasl.Identity) {
