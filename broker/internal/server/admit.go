@@ -66,9 +66,7 @@ func (a *connLimiter) addListener(name string) {
 	a.mu.listeners[name] = cmp.Or(a.mu.listeners[name], new(connCounter))
 }
 
-// SetConnLimits replaces the limits on connections. It does not close existing connections. A
-// listener that is already blocked in Accept still accepts one more client, even if that exceeds the
-// new MaxConnections.
+// SetConnLimits replaces the limits on connections. It does not close existing connections.
 func (s *Server) SetConnLimits(limits ConnLimits) {
 	a := s.admission
 	a.mu.Lock()
@@ -82,41 +80,60 @@ func (a *connLimiter) wakeListenersLocked() {
 	a.mu.changed = make(chan struct{})
 }
 
-// waitForCapacity blocks until the listener may accept another connection. Meanwhile clients wait in
-// the backlog of the socket, as with Kafka.
-func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
+// awaitRoom blocks until the listener may serve another connection, or the server shuts down. Meanwhile further clients
+// wait in the backlog of the socket, as with Kafka. If there are too many connections, the new one takes the place of
+// one that has not authenticated.
+func (s *Server) awaitRoom(l Listener) error {
 	for {
-		freed, pause := a.checkAcceptLimits(l, time.Now())
-		if freed == nil && pause == 0 {
-			return nil
+		limits := s.admission.checkAcceptLimits(l, time.Now())
+		pause := limits.pause
+		if pause == 0 {
+			if !limits.serverFull && !limits.listenerFull {
+				return nil
+			}
+			var evicted bool
+			evicted, pause = s.preAuth.makeRoom(func(e *preAuthEntry) bool {
+				other := e.conn.listener
+				// Clients must not get the places that are reserved for other brokers.
+				return other.Name == l.Name || !limits.listenerFull && !other.InterBroker
+			})
+			if evicted {
+				return nil
+			}
 		}
 		var timer <-chan time.Time
 		if pause > 0 {
 			timer = time.After(pause)
 		}
 		select {
-		case <-freed:
+		case <-limits.changed:
 		case <-timer:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		case <-s.accepting.Done():
+			return context.Cause(s.accepting)
 		}
 	}
 }
 
-// checkAcceptLimits returns nil and 0 if the listener may accept a connection now. If too many
-// connections are open, it returns a channel that is closed when a connection ends or the limits
-// change. If the accept rate is exceeded, it returns the time to wait.
-func (a *connLimiter) checkAcceptLimits(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
+// acceptLimits says what keeps a listener from serving another connection.
+type acceptLimits struct {
+	pause                    time.Duration // Until the rate of new connections allows one.
+	serverFull, listenerFull bool
+	changed                  <-chan struct{} // Closed when a connection ends or the limits change.
+}
+
+func (a *connLimiter) checkAcceptLimits(l Listener, now time.Time) acceptLimits {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	most := a.mu.limits.MaxConnections
 	if l.InterBroker {
 		most = a.mu.limits.MaxWithInterBroker
 	}
-	if a.mu.total.isAtLimit(most) || a.mu.listeners[l.Name].isAtLimit(a.mu.limits.PerListener[l.Name].MaxConnections) {
-		return a.mu.changed, 0
+	return acceptLimits{
+		pause:        a.updateRatesAndGetDelayLocked(l, now, 0),
+		serverFull:   a.mu.total.isAtLimit(most),
+		listenerFull: a.mu.listeners[l.Name].isAtLimit(a.mu.limits.PerListener[l.Name].MaxConnections),
+		changed:      a.mu.changed,
 	}
-	return nil, a.updateRatesAndGetDelayLocked(l, now, 0)
 }
 
 // updateRatesAndGetDelayLocked counts newly accepted connections toward the rate limits of the listener and
@@ -130,9 +147,9 @@ func (a *connLimiter) updateRatesAndGetDelayLocked(l Listener, now time.Time, ac
 	return max(pause, a.mu.total.updateRateAndGetDelay(now, accepted, a.mu.limits.AcceptRate))
 }
 
-// tryAddConn counts an accepted connection. It returns false if the client address has too
-// many connections; the caller must close the new one.
-func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time) bool {
+// tryAddConn counts an accepted connection. If the client address has too many connections, it calls makeRoom to close
+// one of them. If that fails it returns false, and the caller must close the new one.
+func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time, makeRoom func() bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.updateRatesAndGetDelayLocked(l, now, 1)
@@ -140,7 +157,7 @@ func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time) bool {
 	if !ok {
 		most = cmp.Or(a.mu.limits.MaxConnectionsPerIP, unlimited)
 	}
-	if a.mu.ips[ip] >= most {
+	if a.mu.ips[ip] >= most && !makeRoom() {
 		return false
 	}
 	a.mu.total.open++

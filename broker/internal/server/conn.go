@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,10 +25,9 @@ import (
 type conn struct {
 	server   *Server
 	listener Listener
-	raw      net.Conn     // The accepted socket; other goroutines may use only this field, listener and isKnown.
+	raw      net.Conn     // The accepted socket; other goroutines may use only this field, listener and cancel.
 	nc       net.Conn     // Same as raw, or the TLS connection that wraps raw.
 	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile.
-	isKnown  atomic.Bool  // The peer has sent a request after its login; see strangers.go.
 	info     rpc.Conn
 	life     context.Context // Canceled when the connection closes.
 	ctx      context.Context // The context for handlers; a handlerContext that wraps conn.life.
@@ -39,7 +37,7 @@ type conn struct {
 	out      responseBuffer
 	call     rpc.Request             // Reused: one request at a time.
 	clientID *string                 // From the last request; the next request usually has the same id.
-	forLogin int                     // Bytes reserved in Server.logins for the read buffer.
+	forLogin int                     // Bytes of the read buffer that Server.preAuth has accounted for, and not Server.frames.
 	reserved int                     // Bytes reserved in Server.frames for the read buffer.
 	made     memoryReservation       // Memory reserved for decoding the current request.
 	small    memoryReservation       // Memory reserved in the decoding budget for small requests.
@@ -49,6 +47,9 @@ type conn struct {
 
 	spare      int64  // The part of reserved that is from Server.spare instead.
 	spareOwner string // The client whose share that is.
+
+	preAuth       *preAuthEntry // Nil once the client has authenticated.
+	chargedBuffer int           // The largest read buffer for which Server.preAuth has been charged.
 
 	loginTimer *time.Timer           // Runs while the client is not authenticated.
 	tlsSocket  *bufferedTLSTransport // The layer between nc and raw; nil without TLS.
@@ -68,9 +69,9 @@ func (e *clientCausedError) Unwrap() error { return e.err }
 
 // serve handles requests until the connection closes, and then releases the connection's
 // resources.
-func (c *conn) serve(ctx context.Context) {
-	ctx, c.cancel = context.WithCancelCause(ctx)
-	c.life, c.info.Lifetime = ctx, ctx
+func (c *conn) serve() {
+	ctx := c.life
+	c.info.Lifetime = ctx
 	c.watch.c = c
 	c.room = c.reserveResponseMemory
 	c.ctx = handlerContext{Context: ctx, watch: &c.watch}
@@ -91,7 +92,7 @@ func (c *conn) serve(ctx context.Context) {
 		c.awaitPendingResponses(0) //nolint:errcheck // The connection ends anyway.
 	}
 	c.flush() //nolint:errcheck // Responses to earlier requests; the client may be gone.
-	if cause := context.Cause(ctx); errors.Is(cause, errLoginTimeout) {
+	if cause := context.Cause(ctx); errors.Is(cause, errLoginTimeout) || errors.Is(cause, errEvicted) {
 		err = cause
 	}
 	c.logCloseReason(err)
@@ -100,6 +101,9 @@ func (c *conn) serve(ctx context.Context) {
 // serveNextRequest serves one request.
 func (c *conn) serveNextRequest() error {
 	c.updateAuthTimer()
+	if c.info.Authenticated && (c.listener.usesSASL() || !c.listener.isForNodes()) {
+		c.leavePreAuth()
+	}
 	if c.info.SASL.ExpectsRawAuthMessage() {
 		return c.serveRawSASLMessage()
 	}
@@ -107,7 +111,10 @@ func (c *conn) serveNextRequest() error {
 	if err != nil {
 		return err
 	}
-	c.noteRequest()
+	if c.info.Authenticated {
+		c.leavePreAuth()
+	}
+	c.chargePreAuth(responseBytes)
 	c.yieldCPUIfUnauthenticated()
 	answer, err := c.handleRequest(size)
 	if err != nil {
@@ -264,6 +271,7 @@ func (c *conn) interruptRead() {
 func (c *conn) close() {
 	c.cancel(net.ErrClosed)
 	c.stopAuthTimer()
+	c.leavePreAuth()
 	c.nc.Close()
 	for _, done := range c.pending {
 		<-done

@@ -10,6 +10,7 @@
 //
 // Every server resource that a client can consume has a limit:
 //   - the number of connections (admit.go)
+//   - all that connections hold before they have authenticated (preauth.go)
 //   - the size of a request (protocol.FrameSizeLimits)
 //   - the memory of all requests (budget.go) and of all unread responses (unread.go)
 //   - the time that a connection may stall (request.go, write.go)

@@ -41,8 +41,9 @@ func newTLSHandshakeLimiter() tlsHandshakeLimiter {
 type tlsHandshakePermit struct {
 	limiter  tlsHandshakeLimiter
 	ctx      context.Context
-	timer    *time.Timer   // Cancels ctx. It runs only during reads and writes.
-	timeLeft time.Duration // How much longer the server waits for the client.
+	charge   func(bytes int) // Accounts for the memory of the handshake.
+	timer    *time.Timer     // Cancels ctx. It runs only during reads and writes.
+	timeLeft time.Duration   // How much longer the server waits for the client.
 	held     bool
 	entered  bool // The handshake has passed limiter.entry.
 }
@@ -56,6 +57,7 @@ func (h *tlsHandshakePermit) doIOWithoutPermit(transfer func([]byte) (int, error
 	n, err := transfer(p)
 	h.timer.Stop()
 	h.timeLeft -= time.Since(began)
+	h.charge(2 * n) // Package tls keeps a message both as records and decoded.
 	if err != nil {
 		return n, err
 	}
@@ -106,7 +108,7 @@ func (c *conn) upgradeToTLS(ctx context.Context) error {
 	timeout := c.server.cfg.UpgradeTimeout
 	timer := time.AfterFunc(timeout, func() { cancel(errHandshakeTimeout) })
 	defer timer.Stop()
-	slot := &tlsHandshakePermit{limiter: c.server.handshakes, ctx: ctx, timer: timer, timeLeft: timeout}
+	slot := &tlsHandshakePermit{limiter: c.server.handshakes, ctx: ctx, charge: c.chargePreAuth, timer: timer, timeLeft: timeout}
 	slot.entered = c.listener.InterBroker // Other brokers must not wait behind the handshakes of clients.
 	defer slot.release()
 	c.tlsSocket = &bufferedTLSTransport{Conn: c.raw, server: c.server, handshake: slot}

@@ -34,7 +34,7 @@ func TestMaxConnections(t *testing.T) {
 				first, second := r.dial(), r.dial()
 				first.wantOpen()
 				second.wantOpen()
-				third := r.dial() // As in Kafka, this connection waits in the listen backlog.
+				third := r.dial() // As in Kafka, this connection waits.
 				third.send(requestFrame(kmsg.Metadata, 1, "at last"))
 				synctest.Wait()
 				if n := r.ConnectionCount(); n != 2 {
@@ -185,13 +185,13 @@ func TestLargeLoginsHaveTheirOwnBudget(t *testing.T) {
 		c, frame := r.dial(), requestFrame(kmsg.SASLAuthenticate, 1, strings.Repeat("x", 70<<10))
 		c.sendAsync(frame[:len(frame)-1])
 		synctest.Wait()
-		if logins, frames := r.logins.usedBytes(), r.frames.usedBytes(); logins == 0 || frames != 0 {
+		if logins, frames := r.preAuth.mu.bytes, r.frames.usedBytes(); logins < 70<<10 || frames != 0 {
 			t.Errorf("the request holds %d bytes for logins and %d for other requests", logins, frames)
 		}
 		c.sendAsync(frame[len(frame)-1:])
 		c.wantResponse(1, "")
 		synctest.Wait()
-		if left := r.logins.usedBytes(); left != 0 {
+		if left := r.preAuth.mu.bytes + r.frames.usedBytes(); left != 0 {
 			t.Errorf("%d bytes are not released", left)
 		}
 	})

@@ -53,19 +53,6 @@ func (c *conn) yieldCPUIfUnauthenticated() {
 	}
 }
 
-// loginBudgetBytes is the memory for requests of more than 64 KiB before the login. It is enough for 85 of
-// them. They have their own budget, so that they cannot make authenticated clients wait.
-const loginBudgetBytes = 16 << 20
-
-// reserveLoginBuffer reserves n more bytes for the read buffer of a client that is not authenticated.
-func (c *conn) reserveLoginBuffer(n int) error {
-	if _, err := c.server.logins.acquire(c.ctx, int64(n)); err != nil {
-		return c.wrapMemoryBudgetError(err)
-	}
-	c.forLogin += n
-	return nil
-}
-
 // serveRawSASLMessage serves a SASL message that has a size but no request header. Clients send
 // these after version 0 of SaslHandshake.
 func (c *conn) serveRawSASLMessage() error {

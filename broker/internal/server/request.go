@@ -93,6 +93,7 @@ func (r idleTimeoutReader) Read(p []byte) (int, error) {
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
+	c.chargeReadBuffer(c.in.Buffered() + cap(p))
 	if s := c.tlsSocket; s != nil {
 		s.expectedIn = c.in.RemainingFrameBytes() - c.in.Buffered()
 		defer func() { s.expectedIn = 0 }() // The disconnect watcher must wait without a buffer.
@@ -203,14 +204,12 @@ func (c *conn) reserveDecodingMemory(size int) error {
 // before allocating a buffer (n > 0) and after releasing a buffer (n < 0). It reserves either
 // all n bytes or none, so that the amount released later equals the amount reserved.
 func (c *conn) reserveReadBuffer(n int) error {
-	if n > 0 && !c.info.Authenticated {
-		return c.reserveLoginBuffer(n)
+	if n > 0 && !c.info.Authenticated && c.preAuth != nil { // See chargeReadBuffer.
+		c.forLogin += n
+		return nil
 	}
 	if n < 0 {
-		if c.forLogin > 0 { // The reader releases its whole buffer, which may have grown since the login.
-			c.server.logins.release(int64(c.forLogin))
-			n, c.forLogin = n+c.forLogin, 0
-		}
+		n, c.forLogin = n+c.forLogin, 0 // The reader releases its whole buffer, which may have grown since the login.
 		c.reserved += n
 		spare := min(int64(-n), c.spare)
 		if spare > 0 {

@@ -23,7 +23,7 @@ import (
 // controller, but it must not serve clients until it is ready.
 type Server struct {
 	cfg       Config
-	logins    *memoryBudget          // The same as frames, for clients that are not authenticated.
+	preAuth   *preAuthBudget         // All that connections hold before they have authenticated.
 	frames    *memoryBudget          // Memory for the bytes of large requests.
 	spare     spareMemory            // More of that memory, with a share for each client.
 	decoding  *memoryBudget          // Memory for decoded requests.
@@ -70,7 +70,7 @@ func New(cfg Config) (*Server, error) {
 	// could not be decoded. The frames budget is always large enough for the largest buffer.
 	frames := max(s.cfg.QueuedBytes/2, int64(s.cfg.Limits.Produce), protocol.LargeBuffer)
 	s.frames = newMemoryBudget(frames, 2*s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("frames"))
-	s.logins = newMemoryBudget(loginBudgetBytes, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("logins"))
+	s.preAuth = newPreAuthBudget(s.cfg.Metrics.QueuedBytes.WithLabelValues("logins"))
 	s.spare.total = frames / 4
 	s.decoding = newMemoryBudget(s.cfg.QueuedBytes/2, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("decoding"))
 	s.small = newMemoryBudget(max(s.cfg.QueuedBytes/16, smallDecodeBytes), s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("small"))
@@ -223,8 +223,7 @@ func (s *Server) interruptReads() {
 func (s *Server) acceptLoop(l Listener, bound net.Listener) {
 	failures := 0
 	activity := s.cfg.Metrics.statsForListener(l.Name)
-	for began := time.Now(); s.awaitRoom(l) == nil; began = time.Now() {
-		activity.BlockedNanos.Add(int64(time.Since(began)))
+	for {
 		nc, err := bound.Accept()
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
@@ -235,6 +234,13 @@ func (s *Server) acceptLoop(l Listener, bound net.Listener) {
 			continue
 		}
 		failures = 0
+		// Accept comes first, because only a client that is known to wait is a reason to evict another one.
+		began := time.Now()
+		if s.awaitRoom(l) != nil {
+			nc.Close()
+			return
+		}
+		activity.BlockedNanos.Add(int64(time.Since(began)))
 		if err := s.setSocketBuffers(nc); err != nil {
 			s.warner.Warn(s.ctx, "the buffers of a socket were not set; lower socket.send.buffer.bytes and socket.receive.buffer.bytes", slog.Any("err", err))
 		}
@@ -269,7 +275,11 @@ func (s *Server) backOffAfterAcceptError(l Listener, err error, failures int) {
 // many connections.
 func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 	ip := clientIP(nc)
-	if !s.admission.tryAddConn(l, ip, time.Now()) {
+	makeRoom := func() bool {
+		evicted, _ := s.preAuth.makeRoom(func(e *preAuthEntry) bool { return e.address == ip })
+		return evicted
+	}
+	if !s.admission.tryAddConn(l, ip, time.Now(), makeRoom) {
 		nc.Close()
 		s.cfg.Metrics.Refused.WithLabelValues("ip").Inc()
 		s.warner.Warn(s.ctx, "connection refused: too many from one address (max.connections.per.ip)",
@@ -303,7 +313,11 @@ func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 	activity := s.cfg.Metrics.statsForListener(l.Name)
 	activity.Opened.Add(time.Now(), 1)
 	activity.adjustConnectionCount(ClientSoftware{}, 1)
-	go c.serve(s.ctx)
+	c.life, c.cancel = context.WithCancelCause(s.ctx)
+	if l.hasAuthentication() {
+		c.preAuth = s.preAuth.add(c, ip)
+	}
+	go c.serve()
 }
 
 // removeConn removes a connection that has ended.
