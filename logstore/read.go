@@ -75,13 +75,12 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 	if n = min(n, limit-p.Position); n <= 0 {
 		return BatchSpan{}, nil
 	}
-	held := int64(0)
 	if n > p.SizeBytes && p.Position+n < limit {
 		end, err := l.findEndOfLastWholeBatch(seg, p, p.Position+n)
 		if err != nil {
 			return BatchSpan{}, l.wrapIOError("read", err)
 		}
-		held, n = p.Position+n-end, end-p.Position
+		n = end - p.Position
 	}
 	if err := v.checkRead(q, seg, p, n); err != nil {
 		return BatchSpan{}, err
@@ -91,7 +90,7 @@ func (v View) readBatchSpan(q ReadRequest) (BatchSpan, error) {
 		return BatchSpan{}, l.wrapIOError("read", err)
 	}
 	l.store.pool.Lend(1)
-	return BatchSpan{&openSegmentByteRange{log: l, seg: seg, handle: handle, at: logPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held, cuts: seg.Truncations()}}, nil
+	return BatchSpan{&openSegmentByteRange{log: l, seg: seg, handle: handle, at: logPosition{from, seg.BaseOffset(), p.Position}, n: n, cuts: seg.Truncations()}}, nil
 }
 
 // BytesInSegment returns the size of the batches from an offset up to a limit, without reading them. It returns -1 if

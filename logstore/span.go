@@ -27,7 +27,6 @@ type openSegmentByteRange struct {
 	loaded   *[]byte     // Set by BatchSpan.Load.
 	at       logPosition // First offset asked for, and position of the first batch.
 	n        int64
-	held     int64  // Size of the omitted partial batch; see OmittedPartialBatchBytes.
 	cuts     uint32 // The truncations of seg when the span was made.
 	released atomic.Bool
 }
@@ -52,16 +51,6 @@ func (s BatchSpan) Len() int {
 	return int(s.r.n)
 }
 
-// OmittedPartialBatchBytes returns how many bytes of the next batch would still fit within the
-// fetch size limit. Kafka sends such a partial batch and counts it towards fetch.min.bytes. This
-// broker does not send it, because clients ignore it.
-func (s BatchSpan) OmittedPartialBatchBytes() int {
-	if s.r == nil {
-		return 0
-	}
-	return int(s.r.held)
-}
-
 // ShrinkToByteRange reduces s and all copies of s to the bytes in [from, to). Both positions are
 // relative to the start of s, and must be batch boundaries.
 func (s BatchSpan) ShrinkToByteRange(from, to int) {
@@ -69,7 +58,7 @@ func (s BatchSpan) ShrinkToByteRange(from, to int) {
 		s.r.bytes = s.r.bytes[from:to]
 	}
 	s.r.at.Position += int64(from)
-	s.r.n, s.r.held = int64(to-from), 0
+	s.r.n = int64(to - from)
 }
 
 // loadedSpans holds the buffers of BatchSpan.Load.

@@ -42,8 +42,8 @@ func TestSpan(t *testing.T) {
 	}
 	at := int(spanStart(span).Position)
 	size := len(want) / 50
-	if spanStart(span).Offset != 20 || span.Len() != 1000/size*size || span.Len()+span.OmittedPartialBatchBytes() != 1000 {
-		t.Errorf("span of %d bytes at %+v, %d held back", span.Len(), spanStart(span), span.OmittedPartialBatchBytes())
+	if spanStart(span).Offset != 20 || span.Len() != 1000/size*size {
+		t.Errorf("span of %d bytes at %+v", span.Len(), spanStart(span))
 	}
 	want = want[at : at+span.Len()]
 	got := make([]byte, span.Len())
@@ -211,8 +211,8 @@ func TestSpanEndsWithBatch(t *testing.T) {
 					t.Fatalf("from %d, %d bytes: %v", from, limit, err)
 				}
 			}
-			if held := span.OmittedPartialBatchBytes(); batches > 1 && len(buf) > limit || held > 0 && len(buf)+held != limit || held > 130 {
-				t.Fatalf("from %d, %d bytes: %d batches of %d bytes, %d held back", from, limit, batches, len(buf), held)
+			if batches > 1 && len(buf) > limit || from <= 60 && limit-len(buf) > 130 { // No batch is larger than that.
+				t.Fatalf("from %d, %d bytes: %d batches of %d bytes", from, limit, batches, len(buf))
 			}
 		}
 	}
