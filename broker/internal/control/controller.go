@@ -163,9 +163,9 @@ func (c *Controller) Forward(ctx context.Context, req *kmsg.EnvelopeRequest) (*k
 	return nil, kerr.NotController // This node is now the active controller and handles the request.
 }
 
-// AwaitForwarded waits until this broker has applied the changes of the requests that Forward has returned from, but at
-// most for appliedWait. A response does not tell the offset of its change, so the broker asks for the controller's high
-// watermark. That works for every API, and with the controllers of Apache Kafka.
+// AwaitForwarded waits until this broker has applied the changes of the requests that Forward or Send has returned from,
+// but at most for appliedWait. A response does not tell the offset of its change, so the broker asks for the
+// controller's high watermark. That works for every API, and with the controllers of Apache Kafka.
 //
 // It reports no error, because the change is committed, and the client must learn that in any case.
 func (c *Controller) AwaitForwarded(ctx context.Context) {

@@ -70,7 +70,11 @@ func (h pluginHost) Request(ctx context.Context, to int32, req kmsg.Request) (km
 	defer context.AfterFunc(r.life, cancel)()
 	switch {
 	case req.Key() == int16(kmsg.CreateTopics):
-		return n.control.Controller.Send(ctx, req)
+		resp, err := n.control.Controller.Send(ctx, req)
+		if err == nil {
+			n.control.Controller.AwaitForwarded(ctx)
+		}
+		return resp, err
 	case to == host.AnyBroker || to == n.Settings.NodeID:
 		return n.broker.env.ServeOwnRequest(ctx, n.Settings.InterBrokerListener, req)
 	}
