@@ -1,9 +1,10 @@
 // Package broker runs Moldau in this process, as a library. New returns a Broker, and Run runs it until
-// its context is done. For Go tests, package brokertest is more convenient.
+// its context is done. For Go tests, package brokertest is more convenient. A Broker is plain Kafka until
+// Config.Plugins adds features such as the schema registry; see [Plugin].
 //
-// This package is stable, as are brokertest and testapi: a later release does not break programs that
-// use them. No other package of this module is stable, even if Go lets you import it. That includes the
-// types of other packages that appear here, such as vfs.FS.
+// This package is stable, as are brokertest, testapi and the function Plugin of each plug-in: a later release does not
+// break programs that use them. Nothing else in this module is stable, even if Go lets you import it. That includes
+// the types of other packages that appear here, such as vfs.FS.
 //
 // The package is only the public face. Package broker/internal/node starts and stops the components,
 // and docs/internals/architecture.md describes the whole system.

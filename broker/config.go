@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -14,8 +13,6 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/node"
-	"github.com/moldau-broker/moldau/broker/internal/settings"
-	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/listen"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -57,8 +54,6 @@ type Config struct {
 	ListenFunc func(network, address string) (net.Listener, error)
 	// DialFunc connects to other nodes. Default net.Dialer.
 	DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
-	// Harness lets tests control the broker, for example its clock. Leave it zero in production.
-	Harness Harness
 	// Logger receives the broker's log. Default: none.
 	Logger *slog.Logger
 	// LogLevel is the variable from which Logger takes its level. If it is set, clients with the right
@@ -80,25 +75,15 @@ type Topic struct {
 	Configs    map[string]string // Keyed by Kafka's topic config names.
 }
 
-// dirOptions parses the settings and fills in the defaults that the data directory needs.
-func (c Config) dirOptions() (datadir.Options, error) {
-	s, err := settings.Parse(c.Settings, c.Dir, c.Listen)
-	o := datadir.Options{
-		Settings: s, FS: c.FS, Logger: cmp.Or(c.Logger, slog.New(slog.DiscardHandler)),
-		ClusterID: c.ClusterID, KeepClusterID: c.KeepClusterID, Features: c.InitialFeatureLevels,
-	}
-	if o.FS == nil {
-		o.FS = vfs.OS
-	}
-	return o, err
-}
-
 // nodeOptions parses the settings and fills in all defaults.
 func (c Config) nodeOptions() (o node.Options, err error) {
 	o = node.Options{
-		Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer, Harness: node.Harness(c.Harness),
+		Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer,
 	}
-	if o.Options, err = c.dirOptions(); err != nil {
+	dir := datadir.Options{
+		FS: c.FS, Logger: c.Logger, ClusterID: c.ClusterID, KeepClusterID: c.KeepClusterID, Features: c.InitialFeatureLevels,
+	}
+	if o.Options, err = dir.WithSettings(c.Settings, c.Dir, c.Listen); err != nil {
 		return o, err
 	}
 	o.Settings.FitMemory(vfs.ResourcesAt(o.FS, o.Settings.Dir).MemoryBytes)
@@ -117,12 +102,10 @@ func (c Config) nodeOptions() (o node.Options, err error) {
 	for _, t := range c.Topics {
 		o.Topics = append(o.Topics, t.toCreateTopicsEntry())
 	}
-	for _, p := range c.Plugins {
-		if p == nil {
-			return o, errors.New("Config.Plugins has a nil plug-in")
-		}
-		o.Plugins = append(o.Plugins, host.Unseal(p))
+	if slices.Contains(c.Plugins, nil) {
+		return o, errors.New("a plug-in in Config.Plugins is nil")
 	}
+	o.Plugins, o.Harness = node.SplitPlugins(c.Plugins)
 	return o, o.CheckPlugins()
 }
 

@@ -11,7 +11,7 @@ import (
 // over its partitions. The next startup checks the logs as it would after a crash.
 var ErrAbort = node.ErrAbort
 
-// These errors of New, Run, Format and RepairMetadata can be told apart with errors.As. Each message says
+// These errors of New and Run can be told apart with errors.As. Each message says
 // what to do.
 type (
 	// A SettingError says which broker setting is invalid (Name, Value), and how to correct it (Mend).

@@ -1,8 +1,13 @@
-package broker
+// Package offline works on the data directories of a stopped node: it formats, verifies and repairs them.
+//
+// The package serves the moldau command and is not stable. It can be imported only because Go lets no package outside
+// broker/ use broker/internal.
+package offline
 
 import (
 	"io"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -25,12 +30,12 @@ type FeatureLevel struct {
 	Level int16
 }
 
-// Format formats those of the configured data directories that are not formatted, and returns the initial feature levels. Broker.Run
+// Format formats those of the configured data directories that are not formatted, and returns the initial feature levels. A broker
 // formats an empty directory automatically. Call Format only to choose the cluster id, the initial
 // voters or the initial SCRAM users (KIP-900). Package protocol/scram creates the users'
 // credentials.
-func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentialRecord) ([]FeatureLevel, error) {
-	o, err := cfg.dirOptions()
+func Format(cfg broker.Config, first FirstVoters, users ...*metadata.UserScramCredentialRecord) ([]FeatureLevel, error) {
+	o, err := dirOptions(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -58,8 +63,8 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 // RepairMetadata repairs the damaged metadata log of a stopped node that is the only voter of its
 // cluster. It keeps the readable records, and restores lost topics from the directories of their
 // partitions. It writes a description for a person to out, and changes files only if apply is true.
-func RepairMetadata(cfg Config, apply bool, out io.Writer) error {
-	o, err := cfg.dirOptions()
+func RepairMetadata(cfg broker.Config, apply bool, out io.Writer) error {
+	o, err := dirOptions(cfg)
 	if err != nil {
 		return err
 	}
@@ -68,10 +73,17 @@ func RepairMetadata(cfg Config, apply bool, out io.Writer) error {
 
 // StoredVoters returns the newest voters in the metadata log of a stopped node, with their controller listeners. It
 // returns none if there is no log, or if only controller.quorum.voters names them. It changes no file.
-func StoredVoters(cfg Config) ([]metadata.VoterNode, error) {
-	o, err := cfg.dirOptions()
+func StoredVoters(cfg broker.Config) ([]metadata.VoterNode, error) {
+	o, err := dirOptions(cfg)
 	if err != nil {
 		return nil, err
 	}
 	return datadir.StoredVoters(o)
+}
+
+func dirOptions(c broker.Config) (datadir.Options, error) {
+	o := datadir.Options{
+		FS: c.FS, Logger: c.Logger, ClusterID: c.ClusterID, KeepClusterID: c.KeepClusterID, Features: c.InitialFeatureLevels,
+	}
+	return o.WithSettings(c.Settings, c.Dir, c.Listen)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/host"
 )
 
 // forEachClusterSize runs a test in a synctest bubble, once with one node and once with three. The
@@ -320,7 +320,7 @@ func TestSeedDeterminesIDs(t *testing.T) {
 func TestHooksIgnoreConsoleAndHealthCheckUnlessNamed(t *testing.T) {
 	mb := brokertest.Start(t)
 	general := mb.On().Observe(func(*brokertest.Request) {})
-	for _, id := range []string{broker.ConsoleClientID, broker.HealthCheckClientID} {
+	for _, id := range []string{host.ConsoleClientID, host.HealthCheckClientID} {
 		named := mb.On().Client(id).Observe(func(*brokertest.Request) {})
 		failOnError(t, client(t, mb, kgo.ClientID(id)).Ping(t.Context()))
 		if general.Count() != 0 || named.Count() == 0 {

@@ -2,6 +2,7 @@ package brokertest
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -9,12 +10,49 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
-type (
-	// Record is a record of a topic, with the fields Partition, Offset, Time, Key, Value and Headers.
-	Record = testcluster.Record
-	// Header is a header of a record, with the fields Key and Value.
-	Header = testcluster.Header
-)
+// Record is a record of a topic.
+type Record struct {
+	Partition int32
+	Offset    int64     // Ignored when writing.
+	Time      time.Time // Millisecond precision. When writing, zero means now.
+	// A nil Key or Value stands for null in Kafka's record format.
+	Key, Value []byte
+	Headers    []Header
+}
+
+// Header is a header of a record. Value is nil for null.
+type Header struct {
+	Key   string
+	Value []byte
+}
+
+func importRecords(records []testcluster.Record) []Record {
+	return convertAll(records, func(r testcluster.Record) Record {
+		headers := convertAll(r.Headers, func(h testcluster.Header) Header { return Header(h) })
+		return Record{r.Partition, r.Offset, r.Time, r.Key, r.Value, headers}
+	})
+}
+
+func exportRecords(records []Record) []testcluster.Record {
+	return convertAll(records, func(r Record) testcluster.Record {
+		return testcluster.Record{
+			Partition: r.Partition, Offset: r.Offset, Time: r.Time, Key: r.Key, Value: r.Value,
+			Headers: convertAll(r.Headers, func(h Header) testcluster.Header { return testcluster.Header(h) }),
+		}
+	})
+}
+
+// convertAll converts each element. The result for a nil slice is nil.
+func convertAll[From, To any](from []From, convert func(From) To) []To {
+	if from == nil {
+		return nil
+	}
+	to := make([]To, len(from))
+	for i, f := range from {
+		to[i] = convert(f)
+	}
+	return to
+}
 
 // CreateTopic creates a topic and returns when all nodes serve it. It takes the same arguments as the
 // option Topic.
@@ -44,7 +82,7 @@ func (c *Cluster) Topics() []string {
 // uncompressed batch. Produce waits for a leader and for all in-sync replicas.
 func (c *Cluster) Produce(topic string, records ...Record) {
 	c.t.Helper()
-	c.failOnError(c.cluster.Produce(c.t.Context(), topic, records))
+	c.failOnError(c.cluster.Produce(c.t.Context(), topic, exportRecords(records)))
 }
 
 // Records returns all records of a topic, sorted by partition and offset. It includes the
@@ -53,7 +91,7 @@ func (c *Cluster) Records(topic string) []Record {
 	c.t.Helper()
 	records, err := c.cluster.ReadRecords(c.t.Context(), testcluster.RecordQuery{Topic: topic})
 	c.failOnError(err)
-	return records
+	return importRecords(records)
 }
 
 // CommittedRecords is like Records, but returns only what a consumer with isolation.level=read_committed gets.
@@ -61,7 +99,7 @@ func (c *Cluster) CommittedRecords(topic string) []Record {
 	c.t.Helper()
 	records, err := c.cluster.ReadRecords(c.t.Context(), testcluster.RecordQuery{Topic: topic, CommittedOnly: true})
 	c.failOnError(err)
-	return records
+	return importRecords(records)
 }
 
 // Group returns the state of a group and its offsets.
@@ -69,14 +107,17 @@ func (c *Cluster) Group(group string) GroupState {
 	c.t.Helper()
 	state, err := c.cluster.DescribeGroup(c.t.Context(), group)
 	c.failOnError(err)
-	return state
+	return newGroupState(state)
 }
 
 // BatchRecords decodes the record batches in ProduceRequestTopicPartition.Records or
 // FetchResponseTopicPartition.RecordBatches. A hook (see On) can use it to see what a client writes
 // or reads. The field Partition of the returned records is always zero. The offsets in a Produce
 // request are not final, because the broker assigns them later.
-func BatchRecords(batches []byte) ([]Record, error) { return testcluster.DecodeRecordBatches(batches) }
+func BatchRecords(batches []byte) ([]Record, error) {
+	records, err := testcluster.DecodeRecordBatches(batches)
+	return importRecords(records), err
+}
 
 // Do sends any request directly to a running node, without a client or connection, and returns the
 // response. It uses the newest supported version of the request. Hooks do not see the request. Do

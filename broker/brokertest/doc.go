@@ -1,5 +1,7 @@
 // Package brokertest runs a real Kafka broker inside a Go test:
 //
+//	import "github.com/moldau-broker/moldau/broker/brokertest"
+//
 //	mb := brokertest.Start(t, brokertest.Topic("orders", 3))
 //	client, err := kgo.NewClient(kgo.SeedBrokers(mb.Addrs()...))
 //
@@ -14,14 +16,15 @@
 //	kgo.Dialer(mb.Dial)
 //
 // With Nodes(3) the cluster has three nodes, which replicate their partitions. The options Users, TLS
-// and ACLs turn on authentication, encryption and authorization for clients.
+// and ACLs turn on authentication, encryption and authorization for clients. [With] adds plug-ins, such as the
+// schema registry.
 //
 // Crash, Kill and Cut simulate machine and network failures, and Restart and Heal end them. On makes
 // single requests fail. The WaitFor methods wait until clients have done something, such as producing
 // records. Advance moves the cluster's clock forward. Reset, Snapshot and Fork prepare a cluster for
 // the next test. Package testapi offers the same features over HTTP.
 //
-// This package is stable, as are broker and testapi. No other package of this module is.
+// This package is stable, as are broker, testapi and the functions Plugin. No other package of this module is.
 //
 // Begin with Start and the functions that return an Option. docs/guide/brokertest.md has examples, also for
 // users of franz-go's kfake.

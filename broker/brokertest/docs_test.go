@@ -30,7 +30,8 @@ func TestDocumentedCodeRuns(t *testing.T) {
 		t.Fatalf("%d pieces of Go in the page", len(blocks))
 	}
 	for _, b := range blocks {
-		if !strings.Contains(tests.String(), stripIndentation(b[1])) {
+		code := strings.TrimPrefix(b[1], "import ") // The tests group their imports.
+		if !strings.Contains(tests.String(), stripIndentation(code)) {
 			t.Errorf("no test has this piece of the page:\n%s", b[1])
 		}
 	}
@@ -46,7 +47,7 @@ func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
 		t.Fatal(files, err)
 	}
 	function := regexp.MustCompile(`(?m)^func (?:\(\w \*?[A-Z]\w*\) )?([A-Z]\w*)\(`)
-	for _, file := range append(files, filepath.FromSlash("../internal/harness/testcluster/hooks.go")) { // Rule, Hook and Request are there.
+	for _, file := range files {
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}

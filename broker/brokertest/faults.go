@@ -1,12 +1,6 @@
 package brokertest
 
-import (
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
-)
+import "time"
 
 // Crash simulates a power failure of the given nodes, or of all nodes if none are given. A node stops
 // at once and loses everything that was not fsynced. Restart starts the node again. Crash works only
@@ -93,25 +87,3 @@ func (c *Cluster) Advance(d time.Duration) {
 func (c *Cluster) SetMaxVersions(lookup func(key int16) (highest int16, ok bool)) {
 	c.cluster.SetMaxVersions(lookup)
 }
-
-type (
-	// Rule selects the requests that a hook intercepts (see On). The methods Times, Skip, Client,
-	// Topic, Node and If return a copy of the rule with an additional condition. The other methods,
-	// such as Fail and Delay, install the hook.
-	Rule = testcluster.Rule
-	// Hook intercepts the requests that match a Rule. Its method Count returns how many requests it
-	// has intercepted, and its method Remove uninstalls it.
-	Hook = testcluster.Hook
-	// Request is a request of a client, before the broker processes it.
-	Request = testcluster.Request
-	// Handler answers requests in place of the broker; see Rule.Handle.
-	Handler = testcluster.Handler
-)
-
-// On starts the definition of a hook for requests of the given APIs, or of all APIs if none
-// are given. Complete the definition with Fail, Delay, Throttle, Drop, LoseAnswer, CloseAfter, Observe
-// or Handle. Hooks run in the order in which they were defined, and each one either answers
-// the request or passes it on. Hooks do not see the requests that nodes send to each other.
-//
-//	mb.On(kmsg.Produce).Times(2).Fail(kerr.NotLeaderForPartition.Code)
-func (c *Cluster) On(keys ...kmsg.Key) Rule { return c.cluster.On(keys...) }

@@ -1,8 +1,10 @@
 package brokertest_test
 
 import (
+	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -123,3 +125,31 @@ func (r *recordingTB) Error(args ...any)            { r.addMessage(true, fmt.Spr
 func (r *recordingTB) Errorf(f string, args ...any) { r.addMessage(true, fmt.Sprintf(f, args...)) }
 func (r *recordingTB) Fatal(args ...any)            { r.Error(args...); runtime.Goexit() }
 func (r *recordingTB) Fatalf(f string, args ...any) { r.Errorf(f, args...); runtime.Goexit() }
+
+// exampleT stands in for the *testing.T that an example does not get. A failure panics.
+type exampleT struct {
+	testing.TB
+
+	ctx      context.Context
+	cleanups []func()
+}
+
+// newExampleT returns a testing.TB, and the function that ends its test.
+func newExampleT() (_ testing.TB, done func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	t := &exampleT{ctx: ctx}
+	return t, func() {
+		cancel()
+		for _, cleanup := range slices.Backward(t.cleanups) {
+			cleanup()
+		}
+	}
+}
+
+func (t *exampleT) Context() context.Context        { return t.ctx }
+func (t *exampleT) Cleanup(f func())                { t.cleanups = append(t.cleanups, f) }
+func (*exampleT) Helper()                           {}
+func (*exampleT) Failed() bool                      { return false }
+func (*exampleT) Fatal(args ...any)                 { panic(fmt.Sprint(args...)) }
+func (*exampleT) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+func (*exampleT) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }

@@ -40,7 +40,7 @@ func Topic(name string, partitions int, config ...string) Option {
 // one partition.
 func Records(topic string, records ...Record) Option {
 	return func(o *options) {
-		o.Records = append(o.Records, testcluster.TopicRecords{Topic: topic, Records: records})
+		o.Records = append(o.Records, testcluster.TopicRecords{Topic: topic, Records: exportRecords(records)})
 	}
 }
 

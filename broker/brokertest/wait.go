@@ -6,13 +6,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
-type (
-	// TopicState has the leader, the replicas and the offsets of each partition of a topic.
-	TopicState = testcluster.TopicState
-	// GroupState has the type, the state, the number of members and the offsets of a group.
-	GroupState = testcluster.GroupState
-)
-
 // Within returns a handle to the same cluster that uses the given timeout in Leader, Controller,
 // Settle and the WaitFor methods. The default timeout is two minutes. If a method times out, it fails
 // the test and reports the last state that it saw.
@@ -23,7 +16,7 @@ func (c *Cluster) WaitForTopic(topic string) TopicState {
 	c.t.Helper()
 	state, err := c.cluster.WaitForTopic(c.t.Context(), c.waitTimeout, topic)
 	c.failOnError(err)
-	return state
+	return newTopicState(state)
 }
 
 // WaitForRecords waits until a topic has at least count records. It then returns all records of the
@@ -32,7 +25,7 @@ func (c *Cluster) WaitForRecords(topic string, count int) []Record {
 	c.t.Helper()
 	records, err := c.cluster.WaitForRecords(c.t.Context(), c.waitTimeout, testcluster.RecordQuery{Topic: topic}, count)
 	c.failOnError(err)
-	return records
+	return importRecords(records)
 }
 
 // WaitForStableGroup waits until a group is stable and has the given number of members. With 0 members it
@@ -41,7 +34,7 @@ func (c *Cluster) WaitForStableGroup(group string, members int) GroupState {
 	c.t.Helper()
 	state, err := c.cluster.WaitForStableGroup(c.t.Context(), c.waitTimeout, group, members)
 	c.failOnError(err)
-	return state
+	return newGroupState(state)
 }
 
 // WaitForGroupAtEnd waits until a group has consumed a whole topic: a read_committed consumer would
@@ -50,7 +43,7 @@ func (c *Cluster) WaitForGroupAtEnd(group, topic string) GroupState {
 	c.t.Helper()
 	state, err := c.cluster.WaitForGroupCaughtUp(c.t.Context(), c.waitTimeout, group, topic)
 	c.failOnError(err)
-	return state
+	return newGroupState(state)
 }
 
 // WaitForGroupOffset waits until a group has committed the given offset or a higher one.
@@ -58,7 +51,7 @@ func (c *Cluster) WaitForGroupOffset(group, topic string, partition int32, offse
 	c.t.Helper()
 	state, err := c.cluster.WaitForGroupOffset(c.t.Context(), c.waitTimeout, group, testcluster.GroupOffset{Topic: topic, Partition: partition, Offset: offset})
 	c.failOnError(err)
-	return state
+	return newGroupState(state)
 }
 
 // WaitForTransactionEnd waits until the newest transaction of a transactional id has ended, and reports

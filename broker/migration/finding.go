@@ -110,7 +110,7 @@ func (t Target) String() string {
 // A Report collects the findings for one move. Only one goroutine at a time may use it.
 type Report struct {
 	To Target
-	// Plugins are those of the program that the cluster moves to. They open the store of moldau.remote.url.
+	// Plugins are those of the program that the cluster moves to. The check needs them for Kerberos and S3.
 	Plugins []host.Plugin
 
 	findings []Finding

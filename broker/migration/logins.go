@@ -26,7 +26,7 @@ func (r *Report) tryLogins(ctx context.Context, s *settings.Settings, static map
 		if !l.Dials || !l.Protocol.UsesTLSOrSASL() || s.IsSingleNode() {
 			continue
 		}
-		m, err := trySecurity(s, static, l)
+		m, err := r.trySecurity(s, static, l)
 		if err != nil {
 			continue // checkSecurity reports it.
 		}

@@ -71,16 +71,16 @@ func kindOfError(err error, otherwise Kind) Kind {
 }
 
 // trySecurity sets up the security of a node as a start does, but with only the given listeners.
-func trySecurity(s *settings.Settings, static map[string]string, listeners ...security.Listener) (*security.Manager, error) {
+func (r *Report) trySecurity(s *settings.Settings, static map[string]string, listeners ...security.Listener) (*security.Manager, error) {
 	return security.New(security.Config{
 		NodeID: s.NodeID, OnlyVoter: s.IsSingleNode(), Settings: static, Listeners: listeners,
-		Image: func() *controller.Image { return nil }, Logger: slog.New(slog.DiscardHandler),
+		Image: func() *controller.Image { return nil }, Logger: slog.New(slog.DiscardHandler), Plugins: r.Plugins,
 	})
 }
 
 // checkAuthorizer returns the static settings without the authorizer, so that later trials get past it.
 func (r *Report) checkAuthorizer(where string, s *settings.Settings) map[string]string {
-	if _, err := trySecurity(s, s.Static); err != nil {
+	if _, err := r.trySecurity(s, s.Static); err != nil {
 		r.Add(Stops, kindOfError(err, KindLogin), where, err.Error(), "")
 	}
 	rest := maps.Clone(s.Static)
@@ -95,14 +95,14 @@ func (r *Report) checkSecurity(where string, s *settings.Settings) map[string]st
 	for _, l := range s.Security.Listeners {
 		var tlsErr error
 		if l.Protocol.UsesTLS() {
-			if _, tlsErr = trySecurity(s, static, withProtocol(l, "SSL")); tlsErr == nil {
+			if _, tlsErr = r.trySecurity(s, static, withProtocol(l, "SSL")); tlsErr == nil {
 				r.checkCertificates(where, s, l)
 			}
 		}
-		_, err := trySecurity(s, static, l)
+		_, err := r.trySecurity(s, static, l)
 		if err != nil && tlsErr != nil {
 			r.Add(Stops, KindCertificate, where, err.Error(), "correct the listener's ssl settings, or run the check as the node's user on its machine")
-			_, err = trySecurity(s, static, withProtocol(l, security.Protocol(strings.Replace(string(l.Protocol), "SSL", "PLAINTEXT", 1))))
+			_, err = r.trySecurity(s, static, withProtocol(l, security.Protocol(strings.Replace(string(l.Protocol), "SSL", "PLAINTEXT", 1))))
 		}
 		if err != nil {
 			r.Add(Stops, kindOfError(err, KindLogin), where, err.Error(), "")
@@ -132,7 +132,7 @@ func (r *Report) checkMechanisms(where string, s *settings.Settings) {
 				continue
 			}
 			trial := security.Listener{Name: l.Name, Protocol: "SASL_PLAINTEXT", Accepts: true}
-			if _, err := trySecurity(s, map[string]string{"sasl.enabled.mechanisms": name}, trial); err != nil {
+			if _, err := r.trySecurity(s, map[string]string{"sasl.enabled.mechanisms": name}, trial); err != nil {
 				r.Add(Stops, KindLogin, where, err.Error(), "")
 			}
 		}

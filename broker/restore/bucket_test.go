@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -72,7 +73,7 @@ func TestEncryptedBackupWithATieredTopic(t *testing.T) {
 	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
 		nodeWith := func(s objectstore.Store) *cluster {
 			c := newTieringNode(t, store)
-			c.nodes[0].Harness.Remote = s
+			testcluster.Harness(&c.nodes[0]).Remote = s
 			return c
 		}
 		right := encrypt(t, store)
@@ -91,7 +92,7 @@ func TestEncryptedBackupWithATieredTopic(t *testing.T) {
 		for _, wrong := range []objectstore.Store{store, encrypt(t, store)} {
 			_, err := nodeWith(wrong).restoreNode(t.Context(), 1, restore.Options{Apply: true})
 			expectText(t, err, "it needs the key")
-			old.nodes[0].Harness.Remote = wrong
+			testcluster.Harness(&old.nodes[0]).Remote = wrong
 			old.start()
 			waitForCut()
 			expectText(t, old.backupState().Trouble, "it needs the key")

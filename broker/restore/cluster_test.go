@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/backupstate"
@@ -103,7 +104,7 @@ func newClusterOf(t *testing.T, store *objectstore.Mem, ids []int, settings ...s
 			own["listeners"] += fmt.Sprintf(",CONTROLLER://n%d:9093", id)
 		}
 		c.nodes = append(c.nodes, broker.Config{
-			Settings: own, FS: vfs.NewMemFS(), ListenFunc: c.net.Listen, DialFunc: c.net.Dial, Harness: broker.Harness{Remote: store},
+			Settings: own, FS: vfs.NewMemFS(), ListenFunc: c.net.Listen, DialFunc: c.net.Dial, Plugins: []broker.Plugin{&testcluster.Hooks{Remote: store}},
 			Logger: slog.New(slog.NewTextHandler(c.log, nil)).With(slog.Int("node", id)),
 		})
 	}

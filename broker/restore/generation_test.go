@@ -26,6 +26,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/lineage"
@@ -79,7 +80,7 @@ func (c *cluster) tryRestore(id int, o restore.Options) error {
 	c.t.Helper()
 	var writes atomic.Int64
 	o.Node, o.Apply = c.nodes[id-1], true
-	o.Node.Harness.Remote = c.store.With(func(call objectstore.Call) objectstore.Fault {
+	testcluster.Harness(&o.Node).Remote = c.store.With(func(call objectstore.Call) objectstore.Fault {
 		if call.Op == objectstore.OpPut || call.Op == objectstore.OpDelete {
 			writes.Add(1)
 		}
@@ -319,7 +320,7 @@ func TestRestoreThatCannotFinishDoesNotBegin(t *testing.T) {
 		c.nodes[1].FS = readOnlyDisk{c.nodes[1].FS, "/new/b"}
 		expectText(t, c.tryRestore(2, o), "/new/b cannot be written")
 
-		c.nodes[2].Harness.Remote = store.With(func(call objectstore.Call) objectstore.Fault {
+		testcluster.Harness(&c.nodes[2]).Remote = store.With(func(call objectstore.Call) objectstore.Fault {
 			return map[objectstore.Op]objectstore.Fault{objectstore.OpPut: {Err: objectstore.ErrDenied}}[call.Op]
 		})
 		_, err := c.restoreNode(t.Context(), 3, restore.Options{Choice: o.Choice, Apply: true})

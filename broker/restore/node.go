@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -189,13 +190,14 @@ func (r *nodeRestore) openStore(ctx context.Context) (err error) {
 }
 
 func (r *nodeRestore) storeAt(url string) (objectstore.Store, error) {
+	plugins, harness := node.SplitPlugins(r.Node.Plugins)
 	switch {
-	case r.Node.Harness.Remote != nil && url == r.settings.Remote.URL:
-		return r.Node.Harness.Remote, nil
+	case harness.Remote != nil && url == r.settings.Remote.URL:
+		return harness.Remote, nil
 	case url == "":
 		return nil, fmt.Errorf("name the store with --from or %s", config.RemoteURL)
 	}
-	store, err := host.OpenStore(r.Node.Plugins, url, r.fs)
+	store, err := host.OpenStore(plugins, url, r.fs)
 	if err != nil {
 		return nil, fmt.Errorf("the URL of the store: %w", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
@@ -18,7 +19,7 @@ func TestBrokerWithAnotherStoreIsFoundOut(t *testing.T) {
 		c := newCluster(t, store, 3, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0", "auto.leader.rebalance.enable=false").start()
 		waitForCut()
 		c.stopNode(3, nil)
-		c.nodes[2].Harness.Remote = objectstore.NewMem()
+		testcluster.Harness(&c.nodes[2]).Remote = objectstore.NewMem()
 		c.nodes[2].Settings["moldau.remote.url"] = "s3://other" // So the node does not remember that it has used the store.
 		c.start()
 		req := kmsg.NewPtrCreateTopicsRequest()
@@ -40,7 +41,7 @@ func TestBrokerWithAnotherStoreIsFoundOut(t *testing.T) {
 		letPass(time.Minute)
 		c.expect("t", "0:k=0 1:k=1")
 
-		c.nodes[2].Harness.Remote = store
+		testcluster.Harness(&c.nodes[2]).Remote = store
 		tier(c.start(), "k=2")
 		must(t, restore.Verify(t.Context(), store, restore.Choice{}, io.Discard))
 		expectCopy(t, store, restore.Choice{}, "0 1 2")

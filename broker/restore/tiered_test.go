@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
@@ -181,7 +182,7 @@ func TestBackupInAnEmptyBucketSaysWhatItLacks(t *testing.T) {
 		c := startWithTieredTopic(t, store)
 		tier(c, "k=0", "k=1")
 		c.stop(nil)
-		c.nodes[0].Harness.Remote, c.nodes[0].Settings["moldau.remote.url"] = objectstore.NewMem(), "s3://empty"
+		testcluster.Harness(&c.nodes[0]).Remote, c.nodes[0].Settings["moldau.remote.url"] = objectstore.NewMem(), "s3://empty"
 		c.start()
 		for range 6 {
 			waitForCut()

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
@@ -132,7 +132,7 @@ func TestRestoredClusterLeavesAStoreAloneThatItHasNotTakenOver(t *testing.T) {
 		production := startWithChain(t, store)
 		c := newCluster(t, store.Clone(), 1)
 		c.restore(restore.Options{})
-		c.nodes[0].Harness = broker.Harness{Remote: store}
+		testcluster.Harness(&c.nodes[0]).Remote = store
 		tier(c.start(), "k=staging")
 		tier(production, "k=2")
 		expectText(t, c.backupState().Trouble, "was restored from another store")

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
-	"github.com/moldau-broker/moldau/broker/testapi/schema"
+	"github.com/moldau-broker/moldau/internal/apischema"
 	"github.com/moldau-broker/moldau/internal/slots"
 )
 
@@ -109,7 +109,7 @@ func (op *Operation) readInput(w http.ResponseWriter, r *http.Request) (map[stri
 		return nil, fmt.Errorf("the body cannot be read (the limit is %d bytes): %w", maxBodyBytes, err)
 	}
 	if len(body) > 0 {
-		parsed, err := schema.ParseJSON(body)
+		parsed, err := apischema.ParseJSON(body)
 		if err != nil {
 			return nil, fmt.Errorf("the body is not JSON: %w", err)
 		}

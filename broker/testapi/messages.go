@@ -12,13 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/testapi/schema"
+	"github.com/moldau-broker/moldau/internal/apischema"
 )
 
 // kafkaAPIName is the name of an API of Kafka's protocol, such as Produce.
 type kafkaAPIName string
 
-// EnumValues implements schema.Enum.
+// EnumValues implements apischema.Enum.
 func (kafkaAPIName) EnumValues() (names []string) {
 	for key := range int16(kmsg.MaxKey + 1) {
 		if kmsg.RequestForKey(key) != nil {
@@ -41,7 +41,7 @@ func (name kafkaAPIName) key() kmsg.Key {
 // kafkaErrorName is the name of one of Kafka's error codes, such as NOT_LEADER_OR_FOLLOWER.
 type kafkaErrorName string
 
-// EnumValues implements schema.Enum.
+// EnumValues implements apischema.Enum.
 func (kafkaErrorName) EnumValues() []string { return slices.Sorted(maps.Keys(errorCodesByName())) }
 
 func errorCodesByName() map[string]int16 {
@@ -60,7 +60,7 @@ type kafkaMessage map[string]any
 
 // UnmarshalJSON implements json.Unmarshaler. It keeps the precision of 64-bit numbers.
 func (m *kafkaMessage) UnmarshalJSON(text []byte) error {
-	value, err := schema.ParseJSON(text)
+	value, err := apischema.ParseJSON(text)
 	*m, _ = value.(map[string]any) // The schema allows only objects.
 	return err
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/broker/testapi/schema"
+	"github.com/moldau-broker/moldau/internal/apischema"
 )
 
 type jsonObject = map[string]any
@@ -25,7 +25,7 @@ func buildOpenAPIDocument(operations []*Operation) jsonObject {
 		"info":       jsonObject{"title": "Moldau test API", "version": "1", "summary": "Faults, waits and resets for tests of Kafka applications."},
 		"servers":    []jsonObject{{"url": BasePath}},
 		"paths":      paths,
-		"components": jsonObject{"schemas": jsonObject{"Error": schema.FromType(reflect.TypeFor[ErrorResponse]())}},
+		"components": jsonObject{"schemas": jsonObject{"Error": apischema.FromType(reflect.TypeFor[ErrorResponse]())}},
 	}
 }
 

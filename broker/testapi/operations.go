@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
-	"github.com/moldau-broker/moldau/broker/testapi/schema"
+	"github.com/moldau-broker/moldau/internal/apischema"
 )
 
 // Operation is one operation of the API.
@@ -18,9 +18,9 @@ type Operation struct {
 	Method  string
 	Path    string // Below BasePath. It may contain fields of the input as {name}.
 	Summary string
-	Input   *schema.Schema // An object with all fields, wherever they are in the request; see InputFieldLocation.
+	Input   *apischema.Schema // An object with all fields, wherever they are in the request; see InputFieldLocation.
 
-	output *schema.Schema
+	output *apischema.Schema
 	run    func(ctx context.Context, s *Server, input map[string]any) (any, error)
 }
 
@@ -111,7 +111,7 @@ type emptyPayload struct{}
 
 // newServerOperation defines an API operation that acts on the whole server, not on one cluster.
 func newServerOperation[In, Out any](command, route, summary string, handle func(operationContext, In) (Out, error)) *Operation {
-	op := &Operation{Command: command, Summary: summary, Input: schema.FromType(reflect.TypeFor[In]()), output: schema.FromType(reflect.TypeFor[Out]())}
+	op := &Operation{Command: command, Summary: summary, Input: apischema.FromType(reflect.TypeFor[In]()), output: apischema.FromType(reflect.TypeFor[Out]())}
 	op.Method, op.Path, _ = strings.Cut(route, " ")
 	op.run = func(ctx context.Context, s *Server, input map[string]any) (any, error) {
 		var in In
@@ -129,7 +129,7 @@ func newServerOperation[In, Out any](command, route, summary string, handle func
 // selects that cluster.
 func newClusterOperation[In, Out any](command, route, summary string, handle func(operationContext, In) (Out, error)) *Operation {
 	op := newServerOperation(command, route, summary, handle)
-	op.Input.Properties["cluster"] = &schema.Schema{Types: []string{"string"}, Default: mainCluster, Description: "The name of the cluster or fork."}
+	op.Input.Properties["cluster"] = &apischema.Schema{Types: []string{"string"}, Default: mainCluster, Description: "The name of the cluster or fork."}
 	return op
 }
 

@@ -15,9 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -109,7 +109,7 @@ const pingTimeout = 2 * time.Second
 // client certificate. The health check has no certificate, but the broker is evidently running.
 func pingBroker(ctx context.Context, addr string, useTLS bool) error {
 	var askedForCertificate atomic.Bool
-	opts := []kgo.Opt{kgo.SeedBrokers(addr), kgo.ClientID(broker.HealthCheckClientID)}
+	opts := []kgo.Opt{kgo.SeedBrokers(addr), kgo.ClientID(host.HealthCheckClientID)}
 	if useTLS {
 		opts = append(opts, kgo.DialTLSConfig(&tls.Config{
 			InsecureSkipVerify: true, // The check sends no secret, and the certificate need not name localhost.

@@ -4,6 +4,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/plugin/balancer"
 	"github.com/moldau-broker/moldau/plugin/console"
+	"github.com/moldau-broker/moldau/plugin/kerberos"
 	"github.com/moldau-broker/moldau/plugin/mirror"
 	"github.com/moldau-broker/moldau/plugin/registry"
 	"github.com/moldau-broker/moldau/plugin/tables"
@@ -20,5 +21,6 @@ func plugins() []broker.Plugin {
 		mirror.Plugin(),         // Copies of other clusters' topics: moldau.mirror.sources.
 		console.Plugin(version), // The web console on the admin listener: moldau.console.
 		balancer.Plugin(),       // Automatic reassignment of partitions: moldau.balancer.
+		kerberos.Plugin(),       // The SASL mechanism GSSAPI: sasl.enabled.mechanisms.
 	}
 }

@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 )
 
@@ -24,7 +24,7 @@ func repairMetadataCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return broker.RepairMetadata(cfg, apply, cmd.OutOrStdout())
+			return offline.RepairMetadata(cfg, apply, cmd.OutOrStdout())
 		},
 	}
 	f.defineSettingFlags(cmd)

@@ -137,3 +137,10 @@ type Backup interface {
 
 // ErrReplaced means that this cluster must no longer change its object stores; see [Backup].
 var ErrReplaced = errors.New("another generation of this cluster has taken the bucket over; stop one of the two")
+
+// These are the client ids of the web console and of `moldau health`. A test cannot predict when these two clients send
+// requests, so an injected fault affects them only if the test names their client id.
+const (
+	ConsoleClientID     = "moldau-console"
+	HealthCheckClientID = "moldau-health"
+)

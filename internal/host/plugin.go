@@ -39,6 +39,10 @@ type Plugin struct {
 	// OpenStore takes the place of objectstore.Open, to support more kinds of URLs. It passes the other URLs on to that
 	// function. It must not make a request, so that a store that is down cannot delay startup.
 	OpenStore func(url string, fsys vfs.FS) (objectstore.Store, error)
+
+	// NewGSSAPI creates the SASL mechanism GSSAPI for one node, of any role. It must not read a file or fail, because
+	// the node calls it whether or not a listener uses the mechanism.
+	NewGSSAPI func() SASLMechanism
 }
 
 // Sealed is a [Plugin] whose fields other modules cannot reach. It is the base of broker.Plugin.

@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
@@ -130,7 +129,7 @@ func probe(ctx context.Context, node host.Node, address string) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
-	request := kmsg.NewRequestFormatter(kmsg.FormatterClientID(broker.ConsoleClientID)).AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 0)
+	request := kmsg.NewRequestFormatter(kmsg.FormatterClientID(host.ConsoleClientID)).AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 0)
 	var size int32
 	if _, err = conn.Write(request); err == nil {
 		err = binary.Read(conn, binary.BigEndian, &size)

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 )
 
@@ -154,7 +154,7 @@ func TestResetAppliesAllPagesOfThePreview(t *testing.T) {
 func TestResetFailsIfALookupFails(t *testing.T) {
 	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		commitOffsets(t, c, "g", 0)
-		c.On(kmsg.ListOffsets).Client(broker.ConsoleClientID).If(func(r *brokertest.Request) bool {
+		c.On(kmsg.ListOffsets).Client(host.ConsoleClientID).If(func(r *brokertest.Request) bool {
 			return r.Body.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp >= 0
 		}).Fail(kerr.UnknownServerError.Code)
 		openConsole(t, c, readWrite).get("groups/reset?id=g&to=1h+ago").expect(http.StatusBadRequest, "UNKNOWN_SERVER_ERROR", "!Apply")

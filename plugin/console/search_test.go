@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 )
 
@@ -56,12 +56,12 @@ func TestSearchRunsThroughTheWholeTopic(t *testing.T) {
 		stopped := response{w.ResponseRecorder, b}.expectText("newest needle", "!oldest needle")
 		b.get(stopped.attributeBetween("data-next=", "")).expectText("!newest needle", "oldest needle")
 
-		c.On(kmsg.Fetch).Client(broker.ConsoleClientID).If(func(r *brokertest.Request) bool {
+		c.On(kmsg.Fetch).Client(host.ConsoleClientID).If(func(r *brokertest.Request) bool {
 			return r.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset > 3500
 		}).Times(1).Fail(kerr.NotLeaderForPartition.Code)
 		b.get("topics/orders?value=needle&from=0").expectText("oldest needle", "!newest needle", "ended early").click("Newer").expectText("newest needle")
 
-		c.On(kmsg.Fetch).Client(broker.ConsoleClientID).Handle(func(ctx context.Context, r *brokertest.Request) (kmsg.Response, error) {
+		c.On(kmsg.Fetch).Client(host.ConsoleClientID).Handle(func(ctx context.Context, r *brokertest.Request) (kmsg.Response, error) {
 			resp, err := r.Serve(ctx)
 			if held, ok := resp.(*kmsg.FetchResponse); ok && r.Body.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset > 3500 {
 				held.ThrottleMillis, held.Topics[0].Partitions[0].RecordBatches = 1, []byte{} // As by a quota.

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/plugin/console/internal/records"
@@ -91,7 +90,7 @@ func (s *session) newClient(node host.Node, silent []string, opts ...kgo.Opt) (*
 		defer cancel()
 		return endpoint.Dial(ctx, network, address)
 	}
-	opts = append(opts, kgo.SeedBrokers(endpoint.Bootstrap...), kgo.Dialer(dial), kgo.ClientID(broker.ConsoleClientID), kgo.DisableClientMetrics(),
+	opts = append(opts, kgo.SeedBrokers(endpoint.Bootstrap...), kgo.Dialer(dial), kgo.ClientID(host.ConsoleClientID), kgo.DisableClientMetrics(),
 		kgo.BrokerMaxReadBytes(records.MaxBatchBytes), kgo.MetadataMinAge(100*time.Millisecond))
 	if s.mechanism != nil {
 		opts = append(opts, kgo.SASL(s.mechanism))

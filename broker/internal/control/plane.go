@@ -48,7 +48,7 @@ type Options struct {
 	// must not.
 	Fail func(error)
 
-	Seed            uint64 // See broker.Harness.
+	Seed            uint64 // See node.Harness.
 	FirstProducerID int64
 }
 

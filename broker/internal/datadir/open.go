@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -33,6 +34,16 @@ type Options struct {
 	Features      map[string]int16 // The feature levels of a new cluster that differ from the defaults.
 	Fatal         func(error)      // See logdir.Options.
 	MustStay      func() bool      // See logdir.Options.
+}
+
+// WithSettings returns the options with parsed settings (see settings.Parse), and with defaults for FS and Logger.
+func (o Options) WithSettings(values map[string]string, dir, listen string) (_ Options, err error) {
+	if o.FS == nil {
+		o.FS = vfs.OS
+	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Settings, err = settings.Parse(values, dir, listen)
+	return o, err
 }
 
 // Dir is the data directories of a node. Path, Meta and Store are those of the directory of the metadata log,

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -51,25 +50,6 @@ type Options struct {
 	Metrics  prometheus.Registerer
 	Gatherer prometheus.Gatherer
 	Harness  Harness
-}
-
-// Harness is broker.Harness, which explains the fields.
-type Harness struct {
-	SkippedSince    func(time.Time) time.Duration
-	Seed            uint64
-	FirstProducerID int64
-	MountAdmin      func(http.Handler)
-	Wrap            func(server.Handler) server.Handler
-	Remote          objectstore.Store
-}
-
-// coordinatorClock returns the clock for groups and transactions, which includes the time that a test
-// has skipped. It returns nil if they should use the real clock.
-func (h Harness) coordinatorClock() func() time.Time {
-	if h.SkippedSince == nil {
-		return nil
-	}
-	return func() time.Time { return time.Now().Add(h.SkippedSince(time.Time{})) }
 }
 
 // Node is one node of a cluster. The steps of the start fill in its fields, and no field changes after
@@ -117,6 +97,9 @@ func New(o Options) *Node {
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
 	n.broker, n.services = &brokerRole{node: n, mirrors: mirrorRole{node: n}}, &services{node: n}
+	if o.Harness.OnCreate != nil {
+		o.Harness.OnCreate(n)
+	}
 	return n
 }
 
@@ -136,7 +119,9 @@ func (n *Node) CACertificate() []byte {
 	return nil
 }
 
-// ApplySkippedTime runs the work that is due after a test has moved the clock forward.
+// ApplySkippedTime runs the work that is due after a test has moved the clock forward (see
+// Harness.SkippedSince). It expires group members, record locks of share groups, committed offsets and transactions,
+// and runs retention and compaction. Do not cancel the context of Run until it has returned.
 func (n *Node) ApplySkippedTime(ctx context.Context) error {
 	if !n.isReady() || !n.Settings.Roles.Broker {
 		return errors.New("the broker does not serve clients")
@@ -158,6 +143,7 @@ func (n *Node) setUpSecurity(context.Context) (err error) {
 	s := n.Settings
 	n.security, err = security.New(security.Config{
 		NodeID: s.NodeID, OnlyVoter: s.IsSingleNode(), Settings: s.Static, Listeners: s.Security.Listeners, Image: n.images.Newest, Logger: n.Logger,
+		Plugins: n.Plugins,
 	})
 	if err != nil {
 		return err

@@ -1,15 +1,16 @@
 package security
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"time"
 
+	saslclient "github.com/twmb/franz-go/pkg/sasl"
+
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/internal/auth/jaas"
-	"github.com/moldau-broker/moldau/internal/auth/kerberos"
+	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -17,7 +18,7 @@ import (
 // mentionsKerberos reports whether the listener has a Kerberos login module or service name. Such settings
 // may rely on Kafka's default mechanism, GSSAPI, and must not get passwords instead.
 func (s listenerSettings) mentionsKerberos() bool {
-	options, _ := s.withMechanism(kerberos.Mechanism).jaasOptions() // Each enabled mechanism reports its own errors.
+	options, _ := s.withMechanism(gssapiMechanism).jaasOptions() // Each enabled mechanism reports its own errors.
 	return options != nil || s.getOrEmpty("sasl.kerberos.service.name") != ""
 }
 
@@ -27,64 +28,53 @@ func (s listenerSettings) enabledMechanisms() string {
 		return names
 	}
 	if s.mentionsKerberos() {
-		return kerberos.Mechanism
+		return gssapiMechanism
 	}
 	return defaultMechanisms
 }
 
 // defaultNodeMechanism returns the mechanism for other nodes if no setting names one.
 func (s listenerSettings) defaultNodeMechanism() string {
-	if slices.Contains(config.SplitList(s.enabledMechanisms()), kerberos.Mechanism) {
-		return kerberos.Mechanism
+	if slices.Contains(config.SplitList(s.enabledMechanisms()), gssapiMechanism) {
+		return gssapiMechanism
 	}
 	return scram.SHA512.String()
 }
 
-func (s listenerSettings) kerberosLogin(jaasOptions map[string]string) (*kerberos.Login, *kerberos.Config, error) {
-	if jaasOptions == nil {
-		return nil, nil, fmt.Errorf("GSSAPI needs the login module %s in %ssasl.jaas.config or in the JAAS file; without Kerberos, set sasl.enabled.mechanisms",
-			jaas.KerberosModule, s.mechanismPrefix())
+// gssapiSettings returns what the plug-in needs, or an error if the listener or the program cannot use GSSAPI.
+func (n *Manager) gssapiSettings(s listenerSettings, jaasOptions map[string]string) (host.SASLSettings, error) {
+	switch {
+	case jaasOptions == nil:
+		return host.SASLSettings{}, fmt.Errorf("GSSAPI needs the login module %s in %ssasl.jaas.config or in the JAAS file; "+
+			"without Kerberos, set sasl.enabled.mechanisms", jaas.KerberosModule, s.mechanismPrefix())
+	case n.gssapi == nil:
+		return host.SASLSettings{}, host.MissingError("the SASL mechanism GSSAPI", "kerberos")
 	}
-	c, err := kerberos.LoadConfig(cmp.Or(s.static[config.KerberosFile], kerberos.DefaultConfigFile))
-	if err != nil {
-		return nil, nil, fmt.Errorf("GSSAPI needs a krb5.conf (%s): %w", config.KerberosFile, err)
-	}
-	login, err := kerberos.NewLogin(c, jaasOptions)
-	return login, c, err
+	return host.SASLSettings{Get: s.getOrDefault, JAASOptions: jaasOptions}, nil
 }
 
-func (s listenerSettings) newKerberosInitiator(jaasOptions map[string]string) (*kerberos.Initiator, error) {
-	login, _, err := s.kerberosLogin(jaasOptions)
+func (n *Manager) newGSSAPIClient(s listenerSettings, jaasOptions map[string]string) (saslclient.Mechanism, error) {
+	settings, err := n.gssapiSettings(s, jaasOptions)
 	if err != nil {
 		return nil, err
 	}
-	return kerberos.NewInitiator(login, s.getOrEmpty("sasl.kerberos.service.name"))
+	return n.gssapi.NewClient(settings)
 }
 
-func (n *Manager) newKerberosMechanism(s listenerSettings, jaasOptions map[string]string) (m sasl.Mechanism, err error) {
-	login, c, err := s.kerberosLogin(jaasOptions)
+func (n *Manager) newGSSAPIServer(s listenerSettings, jaasOptions map[string]string) (sasl.Mechanism, error) {
+	settings, err := n.gssapiSettings(s, jaasOptions)
 	if err != nil {
-		return m, err
+		return sasl.Mechanism{}, err
 	}
-	const setting = "sasl.kerberos.principal.to.local.rules"
-	rules, err := kerberos.ParseRules(config.SplitList(s.getOrDefault(setting)), c.DefaultRealm)
-	if err != nil {
-		return m, fmt.Errorf("%s: %w", setting, err)
-	}
-	acceptor, err := kerberos.NewAcceptor(login, &n.replays)
+	newExchange, err := n.gssapi.NewServer(settings)
 	return sasl.Mechanism{EndsWithoutReply: true, NewExchange: func() sasl.AuthExchange {
-		x := acceptor.NewExchange()
+		step := newExchange()
 		return func(_ context.Context, now time.Time, message string) (string, *sasl.Identity, error) {
-			reply, client, err := x.Step(now, []byte(message))
-			if client == nil {
+			reply, user, err := step(now, []byte(message))
+			if user == nil || err != nil {
 				return string(reply), nil, err
 			}
-			// As in Kafka, the session outlives the ticket. connections.max.reauth.ms limits it.
-			user, err := rules.UserName(*client)
-			if err != nil {
-				return "", nil, err
-			}
-			return "", &sasl.Identity{User: user}, nil
+			return "", &sasl.Identity{User: *user}, nil
 		}
 	}}, err
 }

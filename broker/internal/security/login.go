@@ -14,7 +14,6 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
-	"github.com/moldau-broker/moldau/internal/auth/kerberos"
 	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -32,14 +31,14 @@ type interNodeCredentials struct {
 	err         error // If not nil, this node cannot log in.
 }
 
-func newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err error) {
+func (n *Manager) newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err error) {
 	setting := "sasl.mechanism.inter.broker.protocol"
 	if s.Controller {
 		setting = "sasl.mechanism.controller.protocol"
 	}
 	s = s.withMechanism(cmp.Or(s.static[setting], s.defaultNodeMechanism()))
 	m, isSCRAM := scram.ParseMechanism(s.mechanism)
-	if !isSCRAM && s.mechanism != plainMechanism && s.mechanism != oauthMechanism && s.mechanism != kerberos.Mechanism {
+	if !isSCRAM && s.mechanism != plainMechanism && s.mechanism != oauthMechanism && s.mechanism != gssapiMechanism {
 		return l, fmt.Errorf("%s is %s, which Moldau's nodes cannot use with each other; use %s, GSSAPI or %s", setting, s.mechanism, defaultMechanisms, oauthMechanism)
 	}
 	if enabled := s.enabledMechanisms(); s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
@@ -49,8 +48,8 @@ func newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err er
 	if err != nil {
 		return l, err
 	}
-	if s.mechanism == kerberos.Mechanism {
-		l.mechanism, err = s.newKerberosInitiator(options)
+	if s.mechanism == gssapiMechanism {
+		l.mechanism, err = n.newGSSAPIClient(s, options)
 		return l, err
 	}
 	if s.mechanism == oauthMechanism {

@@ -13,15 +13,15 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/oauth"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/internal/auth/jaas"
-	"github.com/moldau-broker/moldau/internal/auth/kerberos"
 	"github.com/moldau-broker/moldau/internal/auth/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
 const (
-	plainMechanism = "PLAIN"
-	oauthMechanism = "OAUTHBEARER"
+	plainMechanism  = "PLAIN"
+	oauthMechanism  = "OAUTHBEARER"
+	gssapiMechanism = "GSSAPI"
 	// defaultMechanisms is the default of sasl.enabled.mechanisms without settings for Kerberos.
 	// Kafka's default is GSSAPI.
 	defaultMechanisms = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
@@ -57,8 +57,8 @@ func (n *Manager) newMechanism(s listenerSettings) (sasl.Mechanism, error) {
 	case s.mechanism == plainMechanism:
 		check := n.newPasswordVerifier(options)
 		return sasl.Mechanism{NewExchange: func() sasl.AuthExchange { return sasl.NewPlainExchange(check) }, CheckPassword: check}, nil
-	case s.mechanism == kerberos.Mechanism:
-		return n.newKerberosMechanism(s, options)
+	case s.mechanism == gssapiMechanism:
+		return n.newGSSAPIServer(s, options)
 	case s.mechanism == oauthMechanism:
 		check, err := n.newOAuthTokenVerifier(s, options)
 		return sasl.Mechanism{NewExchange: func() sasl.AuthExchange { return sasl.NewOAuthBearerExchange(check) }, CheckToken: check}, err

@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/internal/auth/kerberos"
+	"github.com/moldau-broker/moldau/internal/host"
 )
 
 // Protocol is one of Kafka's security protocols: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
@@ -58,7 +58,7 @@ type Listener struct {
 	Dials      bool // This node connects to the listener of other nodes.
 }
 
-// Config configures a Manager. All fields are required.
+// Config configures a Manager. All fields but Plugins are required.
 type Config struct {
 	NodeID    int32
 	OnlyVoter bool              // The node may be the only one, so it starts even without credentials for other nodes.
@@ -66,6 +66,7 @@ type Config struct {
 	Listeners []Listener
 	Image     func() *controller.Image // Returns nil until the node has read the metadata.
 	Logger    *slog.Logger
+	Plugins   []host.Plugin // One of them may provide GSSAPI.
 }
 
 // Manager holds the TLS, SASL and ACL state of a node. It is safe for concurrent use.
@@ -77,8 +78,8 @@ type Manager struct {
 	warnings  *ratelog.Logger
 	users     *sasl.UserAuthenticator
 	generated generatedCertificate
-	replays   kerberos.ReplayCache
-	reloading chan struct{} // Holds a value while keystores are loaded.
+	gssapi    host.SASLMechanism // Nil without the plug-in.
+	reloading chan struct{}      // Holds a value while keystores are loaded.
 	stores    storesFile
 	watching  atomic.Bool                    // WatchCertificates runs.
 	preferred atomic.Pointer[preferredUsers] // Nil unless this is the first start after a restore.
@@ -97,6 +98,11 @@ func New(cfg Config) (*Manager, error) {
 	n := &Manager{
 		cfg: cfg, warnings: ratelog.New(cfg.Logger), reloading: make(chan struct{}, 1),
 		logins: map[string]interNodeCredentials{},
+	}
+	for _, p := range cfg.Plugins {
+		if p.NewGSSAPI != nil {
+			n.gssapi = p.NewGSSAPI()
+		}
 	}
 	n.mu.listeners = map[string]listenerSecurity{}
 	n.users = sasl.NewUserAuthenticator(n.credentialStore, cfg.Settings["delegation.token.secret.key"])
@@ -120,7 +126,7 @@ func (n *Manager) addLogin(s listenerSettings) (err error) {
 	if !s.Protocol.UsesSASL() || !s.Dials {
 		return nil
 	}
-	if n.logins[s.Name], err = newInterNodeCredentials(s); err != nil && n.cfg.OnlyVoter {
+	if n.logins[s.Name], err = n.newInterNodeCredentials(s); err != nil && n.cfg.OnlyVoter {
 		n.logins[s.Name], err = interNodeCredentials{err: err}, nil
 	}
 	if s.Accepts && !n.cfg.OnlyVoter {

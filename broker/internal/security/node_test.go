@@ -78,7 +78,7 @@ func TestSettingsErrors(t *testing.T) {
 		"an unknown mechanism":             {"sasl.enabled.mechanisms=PLAIN,NTLM", "NTLM"},
 		"Kerberos without a login module":  {"sasl.enabled.mechanisms=PLAIN,GSSAPI", "listener.name.in.gssapi.sasl.jaas.config"},
 		"a service name means Kerberos":    {"sasl.kerberos.service.name=kafka", "GSSAPI needs the login module"},
-		"its login module means Kerberos":  {"moldau.jaas.file=kerberos.conf|moldau.krb5.file=missing.conf", "GSSAPI needs a krb5.conf"},
+		"its login module means Kerberos":  {"moldau.jaas.file=kerberos.conf", "import github.com/moldau-broker/moldau/plugin/kerberos"},
 		"the listener's setting wins":      {"sasl.enabled.mechanisms=GSSAPI|listener.name.in.sasl.enabled.mechanisms=SCRAM-SHA-512", ""},
 		"no mechanism":                     {"sasl.enabled.mechanisms=", "is empty"},
 		"unsigned tokens":                  {bearer, "moldau.oauthbearer.unsafe"},

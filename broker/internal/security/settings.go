@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/internal/auth/jaas"
-	"github.com/moldau-broker/moldau/internal/auth/kerberos"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -79,7 +78,7 @@ func (s listenerSettings) jaasOptions() (map[string]string, error) {
 		class = jaas.PlainModule
 	case oauthMechanism:
 		class = jaas.OAuthBearerModule
-	case kerberos.Mechanism:
+	case gssapiMechanism:
 		class = jaas.KerberosModule
 	}
 	name := s.mechanismPrefix() + "sasl.jaas.config"

@@ -36,7 +36,7 @@ type Options struct {
 	Metrics     prometheus.Registerer
 
 	Now  func() time.Time // The clock of groups and transactions. Default time.Now.
-	Seed uint64           // See broker.Harness.
+	Seed uint64           // See node.Harness.
 }
 
 // Coordinators holds the coordinators of a broker. Any goroutine may call the methods unless noted otherwise.

@@ -1,11 +1,11 @@
-// Package schema derives JSON schemas from Go types and validates JSON against them. It supports only
+// Package apischema derives JSON schemas from Go types and validates JSON against them. It supports only
 // what package testapi needs. A general validation library is not used, because it would be linked
 // into every broker binary.
 //
 // The tags json, doc, default, enum, min and max describe a struct field. A field is optional if it
 // has a default, has the json option omitzero, or is a pointer. All other fields are required. A
 // pointer field without omitzero may also be null.
-package schema
+package apischema
 
 import (
 	"bytes"

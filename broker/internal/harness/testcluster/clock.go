@@ -37,7 +37,7 @@ func (s *clockJumpHistory) list() []clockJump {
 	return nil
 }
 
-// timeSkippedSince implements broker.Harness.SkippedSince.
+// timeSkippedSince implements node.Harness.SkippedSince.
 func (s *clockJumpHistory) timeSkippedSince(t time.Time) (skipped time.Duration) {
 	skips := s.list()
 	if len(skips) > 0 {
@@ -68,7 +68,7 @@ func (c *Cluster) AdvanceClock(ctx context.Context, d time.Duration) error {
 			c.clock.skips.Store(new(append(earlier, clockJump{at, total + passed})))
 			for _, n := range nodes {
 				if p := c.findRunningBroker(n.id); p != nil && p.isReady() {
-					err = errors.Join(err, p.broker.ApplySkippedTime(ctx))
+					err = errors.Join(err, p.applySkippedTime(ctx))
 				}
 			}
 			if passed == d || err != nil {

@@ -56,7 +56,7 @@ type Config struct {
 
 	ClusterID     string
 	KeepClusterID bool   // See broker.Config.
-	Seed          uint64 // See broker.Harness.
+	Seed          uint64 // See node.Harness.
 	MaxVersions   VersionLimits
 	Logger        *slog.Logger
 	// ReportDefect reports a bug in a hook or in the broker.
@@ -65,7 +65,7 @@ type Config struct {
 	// itself, with AdminHandler.
 	ShareAdmin bool
 	Plugins    []broker.Plugin
-	// Remote replaces the store of moldau.remote.url; see broker.Harness.
+	// Remote replaces the store of moldau.remote.url; see node.Harness.
 	Remote objectstore.Store
 
 	caCertificate []byte

@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/internal/host"
 )
 
 // Request is a request of a client, before the broker processes it.
@@ -41,14 +41,7 @@ func (r *Request) Serve(ctx context.Context) (kmsg.Response, error) {
 	return r.x.forwardAndDecodeResponse(ctx, r)
 }
 
-// Handler answers requests in place of the broker. While it runs, later requests on the same
-// connection wait. It must return when ctx is done, which means that the client has disconnected or
-// the broker is stopping.
-//
-// If it returns a response, the client gets that response. If it returns an error, the connection
-// is closed without a response. If it returns nil, nil after calling Request.Serve, the client gets
-// the result of that call. If it returns nil, nil without that call, the request goes to the next
-// hook or to the broker.
+// Handler answers requests in place of the broker; brokertest.Handler explains the results.
 type Handler func(ctx context.Context, r *Request) (kmsg.Response, error)
 
 // Rule is a filter that selects the requests that a hook intercepts. Its filter methods return a
@@ -67,32 +60,31 @@ type Rule struct {
 // On starts the definition of a hook for requests of the given APIs, or of all APIs if none are given.
 func (c *Cluster) On(keys ...kmsg.Key) Rule { return Rule{c: c, keys: keys, times: -1} }
 
-// Times limits the hook to the next n requests. Default: no limit.
+// Times implements brokertest.Rule.Times.
 func (r Rule) Times(n int) Rule {
 	r.times = n
 	return r
 }
 
-// Skip lets the first n matching requests pass. For example, Skip(2).Times(1) selects the third request.
+// Skip implements brokertest.Rule.Skip.
 func (r Rule) Skip(n int) Rule {
 	r.skip = n
 	return r
 }
 
-// Topic limits the hook to requests that contain this topic's name or id. If the hook's action is
-// Fail, only this topic fails, and the broker still processes the other topics of the request.
+// Topic implements brokertest.Rule.Topic.
 func (r Rule) Topic(name string) Rule {
 	r.topic = name
 	return r
 }
 
-// Client limits the hook to the client with this client.id.
+// Client implements brokertest.Rule.Client.
 func (r Rule) Client(id string) Rule {
 	r.client = id
 	return r
 }
 
-// Node limits the hook to requests that this node receives.
+// Node implements brokertest.Rule.Node.
 func (r Rule) Node(id int) Rule {
 	if err := r.c.cfg.checkNodeIDs(id); err != nil {
 		r.c.cfg.ReportDefect("%v", err)
@@ -101,16 +93,13 @@ func (r Rule) Node(id int) Rule {
 	return r
 }
 
-// If limits the hook to requests for which accept returns true. accept is never called
-// concurrently.
+// If implements brokertest.Rule.If.
 func (r Rule) If(accept func(*Request) bool) Rule {
 	r.accept = accept
 	return r
 }
 
-// Fail responds with a Kafka error code, such as kerr.NotLeaderForPartition.Code, in every
-// error code field of the response. The broker does not process the request. For a Produce
-// request with acks=0, Fail closes the connection instead.
+// Fail implements brokertest.Rule.Fail.
 func (r Rule) Fail(code int16) *Hook {
 	if r.topic != "" {
 		return r.Handle(func(ctx context.Context, req *Request) (kmsg.Response, error) {
@@ -122,8 +111,7 @@ func (r Rule) Fail(code int16) *Hook {
 	})
 }
 
-// Delay waits before the broker processes the request. If the client disconnects or the broker
-// stops first, the request is dropped.
+// Delay implements brokertest.Rule.Delay.
 func (r Rule) Delay(d time.Duration) *Hook {
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		timer := time.NewTimer(d)
@@ -139,8 +127,7 @@ func (r Rule) Delay(d time.Duration) *Hook {
 	})
 }
 
-// Throttle answers as if the client had exceeded a quota: the response reports the throttle time, and
-// the broker reads nothing from the connection for that time.
+// Throttle implements brokertest.Rule.Throttle.
 func (r Rule) Throttle(d time.Duration) *Hook {
 	setThrottleTime := func(ctx context.Context, req *Request) (kmsg.Response, error) {
 		resp, err := req.Serve(ctx)
@@ -156,18 +143,14 @@ func (r Rule) Throttle(d time.Duration) *Hook {
 	})
 }
 
-// Drop closes the connection without a response. The broker does not process the request.
-//
-// If a connection closes before its first response, the franz-go client assumes that the broker
-// requires SASL. It then does not retry some requests.
+// Drop implements brokertest.Rule.Drop.
 func (r Rule) Drop() *Hook {
 	return r.registerHook(func(context.Context, *interceptedCall, int) (rpc.Response, error) {
 		return rpc.Response{None: true, Close: true}, nil
 	})
 }
 
-// LoseAnswer lets the broker process the request, then closes the connection instead of sending the
-// response. The client therefore does not know the result.
+// LoseAnswer implements brokertest.Rule.LoseAnswer.
 func (r Rule) LoseAnswer() *Hook {
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		a, err := x.runNextHookOrBroker(ctx, rest)
@@ -178,7 +161,7 @@ func (r Rule) LoseAnswer() *Hook {
 	})
 }
 
-// CloseAfter closes the connection after the response is written.
+// CloseAfter implements brokertest.Rule.CloseAfter.
 func (r Rule) CloseAfter() *Hook {
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		a, err := x.runNextHookOrBroker(ctx, rest)
@@ -187,8 +170,7 @@ func (r Rule) CloseAfter() *Hook {
 	})
 }
 
-// Observe calls fn with each request before the broker processes it. fn runs on the goroutine
-// of the connection, so data that it shares with the test needs synchronization.
+// Observe implements brokertest.Rule.Observe.
 func (r Rule) Observe(fn func(*Request)) *Hook {
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		fn(x.newHookRequest(rest))
@@ -196,7 +178,7 @@ func (r Rule) Observe(fn func(*Request)) *Hook {
 	})
 }
 
-// Handle adds a hook that passes matching requests to h.
+// Handle implements brokertest.Rule.Handle.
 func (r Rule) Handle(h Handler) *Hook {
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		return x.runHook(ctx, h, rest)
@@ -256,7 +238,7 @@ func (h *Hook) IsRemoved() bool {
 // false if the hook has reached its Times limit. Requests from the web console and the health check
 // match only if the rule names their client id.
 func (h *Hook) matchesClientAndNode(r *Request) bool {
-	if h.rule.client == "" && (r.ClientID == broker.ConsoleClientID || r.ClientID == broker.HealthCheckClientID) {
+	if h.rule.client == "" && (r.ClientID == host.ConsoleClientID || r.ClientID == host.HealthCheckClientID) {
 		return false
 	}
 	h.mu.Lock()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
+	brokernode "github.com/moldau-broker/moldau/broker/internal/node"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -72,13 +73,14 @@ func (c *Cluster) createNodes() error {
 
 // runningBroker is the broker instance that runs on a node. Each restart creates a new one.
 type runningBroker struct {
-	broker  *broker.Broker
-	ctx     context.Context
-	stop    context.CancelCauseFunc
-	handler server.Handler // The broker's handler without hooks. Valid once ready.
-	done    chan struct{}
-	err     error          // Why the broker stopped. Valid after done is closed.
-	calls   sync.WaitGroup // Running calls of SendToNode.
+	broker           *broker.Broker
+	applySkippedTime func(context.Context) error
+	ctx              context.Context
+	stop             context.CancelCauseFunc
+	handler          server.Handler // The broker's handler without hooks. Valid once ready.
+	done             chan struct{}
+	err              error          // Why the broker stopped. Valid after done is closed.
+	calls            sync.WaitGroup // Running calls of SendToNode.
 }
 
 func (p *runningBroker) isReady() bool {
@@ -153,15 +155,16 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
 		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Plugins: c.cfg.Plugins,
-		Harness: broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID, Remote: c.cfg.Remote},
 	}
+	hooks := Harness(&cfg)
+	hooks.SkippedSince, hooks.FirstProducerID, hooks.Remote = c.clock.timeSkippedSince, c.firstProducerID, c.cfg.Remote
 	if c.brokerStarts++; c.cfg.Seed != 0 {
 		// Use a different seed for each broker start, so that topic ids do not repeat after a reset.
 		// Clients recognize a recreated topic by its new id.
-		cfg.Harness.Seed = c.cfg.Seed + c.brokerStarts<<32
+		hooks.Seed = c.cfg.Seed + c.brokerStarts<<32
 	}
 	if c.cfg.ShareAdmin {
-		cfg.Harness.MountAdmin = func(h http.Handler) { n.admin.Store(&h) }
+		hooks.MountAdmin = func(h http.Handler) { n.admin.Store(&h) }
 	}
 	if len(c.nodes) > 1 {
 		cfg.Logger = cfg.Logger.With(slog.Int("at_node", n.id))
@@ -228,7 +231,9 @@ func (c *Cluster) startNodes(nodes []*node) error {
 func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	p := &runningBroker{done: make(chan struct{})}
 	cfg := c.brokerConfig(n)
-	cfg.Harness.Wrap = func(next server.Handler) server.Handler {
+	hooks := Harness(&cfg)
+	hooks.OnCreate = func(created *brokernode.Node) { p.applySkippedTime = created.ApplySkippedTime }
+	hooks.Wrap = func(next server.Handler) server.Handler {
 		p.handler = next
 		return listenerRouter{
 			brokerListener: c.interBrokerListener(),

@@ -19,6 +19,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -62,11 +63,11 @@ func startCluster(t testing.TB, roles ...string) *cluster {
 			"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1",
 		}}
 		cfg.Settings[config.RemoteURL] = "s3://unused" // For the metrics of tiered storage.
-		cfg.Harness.Remote = store
+		testcluster.Harness(&cfg).Remote = store
 		if _, ok := t.(*testing.B); ok {
 			cfg.Dir, cfg.FS = t.TempDir(), vfs.OS
 		} else {
-			cfg.Settings[config.RemoteURL], cfg.Settings[config.BackupEnable], cfg.Harness.Remote = "s3://test", "true", store
+			cfg.Settings[config.RemoteURL], cfg.Settings[config.BackupEnable], testcluster.Harness(&cfg).Remote = "s3://test", "true", store
 		}
 		c.configs[i+1] = cfg
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
@@ -34,7 +35,7 @@ func TestReplacedClusterIsNotPromotedAsPlanned(t *testing.T) {
 		w.must(b.alter("t", "remote.storage.enable=true local.retention.ms=1000 file.delete.delay.ms=0"))
 		b.awaitTiered("t", 2)
 		c := w.newCluster("c", 1, withBackup)
-		c.nodes[0].Harness.Remote = b.store
+		testcluster.Harness(&c.nodes[0].Config).Remote = b.store
 		c.restore()
 		b.expectRefusal(promoteA, "has taken over")
 		b.expectRefusal(reverseA, "has taken over")
@@ -50,7 +51,7 @@ func TestReplacedSourceDoesNotHandOver(t *testing.T) {
 		b := w.start("b", 1).mirror("a")
 		sleep(5 * time.Second) // For a cut.
 		c := w.newCluster("c", 1, withBackup)
-		c.nodes[0].Harness.Remote = a.store
+		testcluster.Harness(&c.nodes[0].Config).Remote = a.store
 		c.restore()
 		b.expectRefusal(reverseA, "make that one the source")
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -529,7 +529,7 @@ func TestRepairThatUndoesAPromotionDeletesNothing(t *testing.T) {
 		b.stop()
 		w.must(a.tryDeleteRecords("t", 0, 1))
 		w.must(vfs.WriteFileAtomic(b.nodes[0].disk, file, before))
-		w.must(broker.RepairMetadata(b.nodes[0].Config, true, io.Discard))
+		w.must(offline.RepairMetadata(b.nodes[0].Config, true, io.Discard))
 		b.start()
 		sleep(5 * time.Minute)
 		b.expectRefusal(mirrorstate.Command{Action: mirrorstate.Resume, Source: "a"}, "promote it again")

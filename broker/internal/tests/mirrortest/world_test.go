@@ -25,6 +25,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -329,8 +330,8 @@ func (w *world) newCluster(name string, nodes int, settings ...string) *cluster 
 	for id := 1; id <= nodes; id++ {
 		n := &node{host: fmt.Sprint(name, id), disk: vfs.NewMemFS()}
 		n.Config = broker.Config{
-			Settings: maps.Clone(common), ListenFunc: w.net.Listen, DialFunc: w.dialer(n.host), Harness: broker.Harness{Remote: c.store},
-			Plugins: []broker.Plugin{registry.Plugin(), mirror.Plugin()}, Logger: slog.New(slog.NewTextHandler(w, nil)).With(slog.String("at", n.host)),
+			Settings: maps.Clone(common), ListenFunc: w.net.Listen, DialFunc: w.dialer(n.host),
+			Plugins: []broker.Plugin{registry.Plugin(), mirror.Plugin(), &testcluster.Hooks{Remote: c.store}}, Logger: slog.New(slog.NewTextHandler(w, nil)).With(slog.String("at", n.host)),
 		}
 		n.Settings["node.id"], n.Settings["listeners"] = fmt.Sprint(id), strings.ReplaceAll(n.Settings["listeners"]+",", "HOST", n.host)
 		if n.Settings["listeners"] = strings.Trim(n.Settings["listeners"], ","); n.Settings["listeners"] == "" {

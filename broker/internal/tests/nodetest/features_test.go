@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -39,12 +40,12 @@ func (n *testCluster) launchAtLevel(level metadata.VersionLevel) {
 	n.t.Helper()
 	for id := 1; id <= 3; id++ {
 		n.disks[id] = vfs.NewMemFS()
-		_, err := broker.Format(broker.Config{
+		_, err := offline.Format(broker.Config{
 			FS: n.disks[id], Dir: "/data", ClusterID: givenClusterID, InitialFeatureLevels: map[string]int16{metadata.FeatureMetadataVersion: int16(level)},
 			Settings: map[string]string{
 				"node.id": fmt.Sprint(id), "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093", "controller.quorum.voters": "1@node-1:9093,2@node-2:9093,3@node-3:9093",
 			},
-		}, broker.FirstVoters{})
+		}, offline.FirstVoters{})
 		mustSucceed(n.t, err)
 	}
 	n.launchThreeNodes("broker,controller")

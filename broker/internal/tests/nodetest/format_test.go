@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -21,12 +22,12 @@ func TestFormatNamesTheCluster(t *testing.T) {
 		FS: disk, Dir: "/data", ClusterID: "4L6g3nShT-eMCtK--X86sw",
 		Settings: map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0"},
 	}
-	levels, err := broker.Format(cfg, broker.FirstVoters{})
+	levels, err := offline.Format(cfg, offline.FirstVoters{})
 	mustSucceed(t, err)
 	if len(levels) == 0 || levels[0].Name != "metadata.version" {
 		t.Errorf("begins with %v, want metadata.version first", levels)
 	}
-	if _, err := broker.Format(cfg, broker.FirstVoters{}); !errors.Is(err, datadir.ErrFormatted) {
+	if _, err := offline.Format(cfg, offline.FirstVoters{}); !errors.Is(err, datadir.ErrFormatted) {
 		t.Errorf("formatted twice: %v", err)
 	}
 	cfg.ClusterID = "MkU3OEVBNTcwNTJENDM2Qk"
@@ -37,13 +38,13 @@ func TestFormatNamesTheCluster(t *testing.T) {
 }
 
 // formatNode formats the disk of a node that knows three bootstrap servers.
-func (n *testCluster) formatNode(id int, first broker.FirstVoters) error {
+func (n *testCluster) formatNode(id int, first offline.FirstVoters) error {
 	n.useBootstrapServers()
 	settings := maps.Clone(n.extra)
 	settings["node.id"] = strconv.Itoa(id)
 	settings["listeners"] = fmt.Sprintf("PLAINTEXT://node-%d:9092,CONTROLLER://node-%[1]d:9093", id)
 	n.disks[id] = vfs.NewMemFS()
-	_, err := broker.Format(broker.Config{FS: n.disks[id], Dir: "/data", ClusterID: "cluster", Settings: settings}, first)
+	_, err := offline.Format(broker.Config{FS: n.disks[id], Dir: "/data", ClusterID: "cluster", Settings: settings}, first)
 	return err
 }
 
@@ -52,8 +53,8 @@ const firstVoter = "1@node-1:9093:AAAAAAAAAAAAAAAAAAAB1A"
 // TestFormatWithFirstVoters checks that two formatted nodes become ready without node 3. Nodes with
 // empty directories would wait for node 3.
 func TestFormatWithFirstVoters(t *testing.T) {
-	list := broker.FirstVoters{List: firstVoter + ",2@node-2:9093:AAAAAAAAAAAAAAAAAAAB2A,3@node-3:9093:AAAAAAAAAAAAAAAAAAAB3A"}
-	for name, firsts := range map[string][]broker.FirstVoters{
+	list := offline.FirstVoters{List: firstVoter + ",2@node-2:9093:AAAAAAAAAAAAAAAAAAAB2A,3@node-3:9093:AAAAAAAAAAAAAAAAAAAB3A"}
+	for name, firsts := range map[string][]offline.FirstVoters{
 		"two of three initial controllers":     {list, list},
 		"a standalone node and one that joins": {{Standalone: true}, {}},
 	} {
@@ -75,7 +76,7 @@ func TestFormatWithFirstVoters(t *testing.T) {
 
 func TestFormatRefusesWrongVoters(t *testing.T) {
 	for _, list := range []string{"1", "1@node-1:9093", firstVoter[2:], firstVoter + "A", firstVoter + "," + firstVoter} {
-		if newTestCluster(t).formatNode(1, broker.FirstVoters{List: list}) == nil {
+		if newTestCluster(t).formatNode(1, offline.FirstVoters{List: list}) == nil {
 			t.Errorf("%q was accepted", list)
 		}
 	}

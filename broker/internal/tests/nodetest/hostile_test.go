@@ -96,7 +96,7 @@ func newRequestFuzzer(t *testing.T, seed uint64, most *peakAllocation) *requestF
 func serveInMemory(t *testing.T, log *logBuffer) (env *api.HandlerEnv, stop func()) {
 	b := newBroker(t, broker.Config{
 		Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: listenIdle, Logger: slog.New(slog.NewTextHandler(log, nil)),
-		Topics: []broker.Topic{{Name: "t", Partitions: 1}, {Name: "u", Partitions: 3}}, Harness: captureEnv(&env),
+		Topics: []broker.Topic{{Name: "t", Partitions: 1}, {Name: "u", Partitions: 3}}, Plugins: []broker.Plugin{captureEnv(&env)},
 		Settings: map[string]string{
 			"offsets.topic.num.partitions": "2", "group.initial.rebalance.delay.ms": "0",
 			"moldau.admin.listener": "localhost:9464", // It enables the telemetry APIs.

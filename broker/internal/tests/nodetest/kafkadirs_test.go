@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -64,7 +65,7 @@ func TestFormatWithOlderRelease(t *testing.T) {
 			n := newTestCluster(t)
 			n.disks[1] = vfs.NewMemFS()
 			levels := map[string]int16{metadata.FeatureMetadataVersion: int16(level)}
-			if _, err := broker.Format(broker.Config{FS: n.disks[1], Dir: "/data", ClusterID: n.cluster, InitialFeatureLevels: levels}, broker.FirstVoters{}); err != nil {
+			if _, err := offline.Format(broker.Config{FS: n.disks[1], Dir: "/data", ClusterID: n.cluster, InitialFeatureLevels: levels}, offline.FirstVoters{}); err != nil {
 				t.Fatal(err)
 			}
 			n.checkUpgradeFromLevel(level)

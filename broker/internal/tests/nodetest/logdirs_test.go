@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -101,7 +102,7 @@ func startWithTwoTopics(t *testing.T, disk vfs.FS) *testBroker {
 
 func formatRest(t *testing.T, disk vfs.FS, settings map[string]string) {
 	t.Helper()
-	_, err := broker.Format(memConfig(disk, settings), broker.FirstVoters{})
+	_, err := offline.Format(memConfig(disk, settings), offline.FirstVoters{})
 	mustSucceed(t, err)
 }
 
@@ -179,7 +180,7 @@ func replaceMetadataDisks(t *testing.T, records int) {
 				"controller.quorum.voters": "1@node-1:9093,2@node-2:9093,3@node-3:9093",
 			})
 			mustSucceed(t, n.disks[id].RemoveAll("/meta"))
-			_, err := broker.Format(broker.Config{ClusterID: n.cluster, Settings: settings, FS: n.disks[id]}, broker.FirstVoters{})
+			_, err := offline.Format(broker.Config{ClusterID: n.cluster, Settings: settings, FS: n.disks[id]}, offline.FirstVoters{})
 			mustSucceed(t, err)
 			n.launch(id, "broker,controller")
 		}
@@ -287,7 +288,7 @@ func TestRepairReadsAllDirectories(t *testing.T) {
 		if _, err := tryStartBroker(t, disk, withDirs("/one,/two")); err == nil || !strings.Contains(err.Error(), "repair-metadata --config") {
 			t.Fatalf("the start returned %v", err)
 		}
-		mustSucceed(t, broker.RepairMetadata(memConfig(disk, withDirs("/one,/two")), true, new(strings.Builder)))
+		mustSucceed(t, offline.RepairMetadata(memConfig(disk, withDirs("/one,/two")), true, new(strings.Builder)))
 		w := startBroker(t, disk, withDirs("/one,/two"))
 		w.expectRecords("a", 20)
 		w.expectRecords("b", 20)

@@ -71,7 +71,7 @@ func (n *testCluster) launch(id int, roles string) *testNode {
 	maps.Copy(settings, n.extra)
 	m := &testNode{}
 	m.testBroker = launchBroker(n.t, n.net, broker.Config{
-		ClusterID: n.cluster, Settings: settings, FS: cmp.Or(n.faults[id], vfs.FS(n.disks[id])), DialFunc: n.dial, Topics: n.topics, Harness: captureEnv(&m.env),
+		ClusterID: n.cluster, Settings: settings, FS: cmp.Or(n.faults[id], vfs.FS(n.disks[id])), DialFunc: n.dial, Topics: n.topics, Plugins: []broker.Plugin{captureEnv(&m.env)},
 	})
 	n.all[id] = m
 	n.t.Cleanup(func() { n.stopNode(id) })

@@ -21,6 +21,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -84,7 +85,7 @@ func expectRefusal(t *testing.T, disk *vfs.MemFS, settings map[string]string, pa
 
 func repairMetadata(fsys vfs.FS, apply bool) (string, error) {
 	var out strings.Builder
-	err := broker.RepairMetadata(broker.Config{Dir: "/data", FS: fsys, Settings: map[string]string{"offsets.topic.num.partitions": "3"}}, apply, &out)
+	err := offline.RepairMetadata(broker.Config{Dir: "/data", FS: fsys, Settings: map[string]string{"offsets.topic.num.partitions": "3"}}, apply, &out)
 	return out.String(), err
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -47,9 +48,9 @@ const (
 	metadataDir       = "__cluster_metadata-0"
 )
 
-// captureEnv returns a Harness that stores the handlers' dependencies in env, before the broker is ready.
-func captureEnv(env **api.HandlerEnv) broker.Harness {
-	return broker.Harness{Wrap: func(h server.Handler) server.Handler {
+// captureEnv returns hooks that store the handlers' dependencies in env, before the broker is ready.
+func captureEnv(env **api.HandlerEnv) broker.Plugin {
+	return &testcluster.Hooks{Wrap: func(h server.Handler) server.Handler {
 		*env = h.(*api.HandlerEnv)
 		return h
 	}}

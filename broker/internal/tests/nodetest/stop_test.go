@@ -45,8 +45,8 @@ func TestFailureWhileStopping(t *testing.T) {
 			}
 		}
 		b := newBroker(t, broker.Config{
-			Dir: "/data", FS: fault, Listen: memAddr, ListenFunc: memnet.New().Listen, Harness: captureEnv(&env),
-			Plugins: []broker.Plugin{pluginOf("fault", func(host.Node) host.Service { return host.Loop(breakDisk) })},
+			Dir: "/data", FS: fault, Listen: memAddr, ListenFunc: memnet.New().Listen,
+			Plugins: []broker.Plugin{captureEnv(&env), pluginOf("fault", func(host.Node) host.Service { return host.Loop(breakDisk) })},
 		})
 		ctx, stop := context.WithCancel(t.Context())
 		go func() { <-b.Ready(); stop() }()

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -88,7 +88,7 @@ func TestFormatCreatesUsersOnce(t *testing.T) {
 		delete(cfg.Settings, "moldau.users")
 		carol, err := scram.SHA256.CredentialFromPassword("carol", passwordOf("carol"), []byte("a salt of 18 bytes"), scram.MinIterations)
 		requireNoError(t, err)
-		_, err = broker.Format(cfg, broker.FirstVoters{}, carol)
+		_, err = offline.Format(cfg, offline.FirstVoters{}, carol)
 		requireNoError(t, err)
 		n := bed.start(cfg)
 		bed.connectAs("carol").applyChange(&kmsg.AlterUserSCRAMCredentialsRequest{

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
@@ -124,7 +125,7 @@ func TestRequestPercentage(t *testing.T) {
 		const percent = 20
 		bed := newTestbed(t)
 		cfg := bed.singleNodeConfig(aclSettings)
-		cfg.Harness.Wrap = func(h server.Handler) server.Handler {
+		testcluster.Harness(&cfg).Wrap = func(h server.Handler) server.Handler {
 			env := h.(*api.HandlerEnv)
 			env.Authorizer = slowAuthorizer{env.Authorizer}
 			return env

@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -235,7 +236,7 @@ func (n *node) checkNoTransactionIsOpen() {
 
 // runRestore repeats a restore that the faulty store or the operator has stopped. It returns the report.
 func (w *simulation) runRestore(n *node, o restore.Options, dice *rand.Rand) string {
-	o.Node = broker.Config{FS: bootedDisk{n.disk, n.boots}, Harness: broker.Harness{Remote: w.cuts.store.With(w.storeFault)}, Settings: map[string]string{
+	o.Node = broker.Config{FS: bootedDisk{n.disk, n.boots}, Plugins: []broker.Plugin{&testcluster.Hooks{Remote: w.cuts.store.With(w.storeFault)}}, Settings: map[string]string{
 		"node.id": fmt.Sprint(n.id), "process.roles": "broker", "controller.quorum.voters": "1@node:1,2@node:2,3@node:3",
 		"controller.listener.names": "CONTROLLER", "listeners": "PLAINTEXT://node:9092", "log.dirs": firstDir,
 		"moldau.remote.url": storeURL, "moldau.backup.enable": "true",

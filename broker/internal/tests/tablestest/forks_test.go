@@ -17,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
@@ -851,7 +852,7 @@ func TestPartitionThatIsAddedAgainAfterARepairIsAFork(t *testing.T) {
 		disk, dir, err := c.DataDir(1)
 		c.must(err)
 		c.must(errors.Join(disk.RemoveAll(dir+"/t-1"), disk.Remove(dir+"/__cluster_metadata-0/00000000000000000000.log")))
-		c.must(broker.RepairMetadata(broker.Config{Dir: dir, FS: disk}, true, io.Discard))
+		c.must(offline.RepairMetadata(broker.Config{Dir: dir, FS: disk}, true, io.Discard))
 		c.must(c.Restart(1))
 		c.await(func() error { _, err := c.admin.UpdatePartitions(c.ctx(), 2, "t"); return err })
 		c.produce("t", 1, "new", "newer")

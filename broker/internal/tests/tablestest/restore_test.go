@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/host"
@@ -45,7 +46,7 @@ func newBackedUp(t *testing.T, lake, backup *objectstore.Mem) *backedUp {
 	n.config = broker.Config{
 		Settings: parse("log.dirs=/data listeners=PLAINTEXT://n:9092 moldau.remote.url=s3://backup moldau.backup.enable=true",
 			"moldau.backup.retention.ms=300000 moldau.tables.url="+place),
-		FS: vfs.NewMemFS(), ListenFunc: n.net.Listen, DialFunc: n.net.Dial, Harness: broker.Harness{Remote: backup},
+		FS: vfs.NewMemFS(), ListenFunc: n.net.Listen, DialFunc: n.net.Dial, Plugins: []broker.Plugin{registry.Plugin(), nil, &testcluster.Hooks{Remote: backup}},
 		Logger: slog.New(slog.NewTextHandler(n.log, nil)),
 	}
 	n.setTables(tables.PluginWithRules(quickRules()), n.lake)
@@ -54,7 +55,7 @@ func newBackedUp(t *testing.T, lake, backup *objectstore.Mem) *backedUp {
 
 // setTables gives the node a plug-in for tables that writes to lake.
 func (n *backedUp) setTables(plugin broker.Plugin, lake objectstore.Store) {
-	n.config.Plugins = []broker.Plugin{registry.Plugin(), withHost(plugin, func(node host.Node) host.Host { return storeHost{node.Host, lake} })}
+	n.config.Plugins[1] = withHost(plugin, func(node host.Node) host.Host { return storeHost{node.Host, lake} })
 }
 
 func (n *backedUp) start() {
@@ -310,7 +311,7 @@ func TestRestoreFromAFormerStoreLeavesTheTablesAlone(t *testing.T) {
 				lake, former := objectstore.NewMem(), objectstore.NewMem()
 				old, then := startWithHistory(t, lake, former, time.Second)
 				old.stop()
-				old.config.Settings["moldau.remote.url"], old.config.Harness.Remote = "s3://new", objectstore.NewMem()
+				old.config.Settings["moldau.remote.url"], testcluster.Harness(&old.config).Remote = "s3://new", objectstore.NewMem()
 				old.start()
 				old.ask(tablestate.Resume, old.head("t"))
 				old.stop()
@@ -389,7 +390,7 @@ func TestACopyOfTheDisksDeletesNothing(t *testing.T) {
 		lake, disk, copied := objectstore.NewMem(), t.TempDir(), t.TempDir()
 		start := func(dir string) *backedUp {
 			n := newBackedUp(t, lake, nil)
-			n.config.FS, n.config.Harness = vfs.OS, broker.Harness{}
+			n.config.FS, testcluster.Harness(&n.config).Remote = vfs.OS, nil
 			n.config.Settings = parse("listeners=PLAINTEXT://n:9092 moldau.tables.url=" + place + " log.dirs=" + dir)
 			n.start()
 			return n
@@ -551,7 +552,7 @@ func TestOnlyAnAnswerOfTheBackupAllowsAHint(t *testing.T) {
 		restored := newBackedUp(t, lake, backup)
 		restored.restore(restore.Options{Choice: restore.Choice{At: then}, TakeOver: true})
 		pass(30 * time.Minute)
-		old.config.Harness.Remote = backup.With(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
+		testcluster.Harness(&old.config).Remote = backup.With(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errDown} })
 		old.start()
 		for rows := int64(24); rows < 27; rows++ {
 			old.fill(1)
@@ -570,14 +571,14 @@ func TestTableThatIsIdleSinceBeforeTheBackupGoesOnAfterARestore(t *testing.T) {
 		old, restored := newBackedUp(t, lake, backup), newBackedUp(t, lake, backup)
 		delete(old.config.Settings, "moldau.remote.url")
 		delete(old.config.Settings, "moldau.backup.enable")
-		old.config.Harness.Remote = nil
+		testcluster.Harness(&old.config).Remote = nil
 		old.start()
 		_, err := old.admin.CreateTopic(old.ctx(), 1, 1, map[string]*string{"moldau.table": new("raw")}, "t")
 		old.must(err)
 		old.fill(1)
 		pass(15 * time.Minute)
 		old.stop()
-		old.config.Settings, old.config.Harness = restored.config.Settings, restored.config.Harness
+		old.config.Settings, testcluster.Harness(&old.config).Remote = restored.config.Settings, testcluster.Harness(&restored.config).Remote
 		old.start()
 		pass(2 * time.Minute)
 		old.stop()
@@ -629,7 +630,7 @@ func TestRepairOfTheMetadataRemovesNoRows(t *testing.T) {
 		whole, err := vfs.ReadFile(n.config.FS, file)
 		n.must(err)
 		n.must(vfs.WriteFileAtomic(n.config.FS, file, whole[:len(whole)-1]))
-		n.must(broker.RepairMetadata(n.config, true, io.Discard))
+		n.must(offline.RepairMetadata(n.config, true, io.Discard))
 		n.start()
 		pass(5 * time.Minute)
 		n.wantRows("t", "0:0 0:1 0:2")
@@ -647,7 +648,7 @@ func TestRepairedNodeKeepsItsGenerationAndItsJournal(t *testing.T) {
 			pass(5 * time.Minute)
 			n.stop()
 			n.must(n.config.FS.RemoveAll("/data/__cluster_metadata-0"))
-			n.must(broker.RepairMetadata(n.config, true, io.Discard))
+			n.must(offline.RepairMetadata(n.config, true, io.Discard))
 			before := lake.Count(objectstore.OpPut) + backup.Count(objectstore.OpPut)
 			n.start()
 			n.set("t", "moldau.table=raw")

@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/broker/testapi"
-	"github.com/moldau-broker/moldau/broker/testapi/schema"
+	"github.com/moldau-broker/moldau/internal/apischema"
 )
 
 const testSummary = "Control a broker that runs with --test-api: faults, waits, resets"
@@ -117,7 +117,7 @@ func toFlagName(field string) string {
 type testAPIParameterFlag struct {
 	input  map[string]any
 	name   string
-	schema *schema.Schema
+	schema *apischema.Schema
 }
 
 func (f *testAPIParameterFlag) helpText() string {
@@ -150,7 +150,7 @@ func (f *testAPIParameterFlag) String() string { return fmt.Sprint(cmp.Or[any](f
 // Set implements pflag.Value.
 func (f *testAPIParameterFlag) Set(text string) error {
 	list, _ := f.input[f.name].([]any)
-	values, isMap := f.schema.Additional.(*schema.Schema)
+	values, isMap := f.schema.Additional.(*apischema.Schema)
 	switch {
 	case f.schema.HasType("array") && f.schema.Items.HasType("object"):
 		f.input[f.name] = append(list, f.schema.Items.ParseParameter(text))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/client/compare"
 	"github.com/moldau-broker/moldau/internal/operator"
@@ -35,7 +35,7 @@ func verifyCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, dirs []string) error {
 			var read operator.Progress
 			bar := newProgressBar(cmd.ErrOrStderr())
-			findings, err := broker.Verify(cmd.Context(), vfs.OS, dirs, func(p broker.VerifyProgress) {
+			findings, err := offline.Verify(cmd.Context(), vfs.OS, dirs, func(p offline.VerifyProgress) {
 				read = operator.Progress{Done: p.DonePartitions, Moves: p.Partitions, Copied: p.DoneBytes, Bytes: p.Bytes}
 				bar.draw(read, "partitions")
 			})

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -187,8 +188,8 @@ func printLinesUnderHeading(e *Env, one, several string, lines []string) {
 }
 
 func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string, addsDisk bool) error {
-	first := broker.FirstVoters{Standalone: p.has("--standalone"), List: p.stringValue("--initial-controllers")}
-	founds, joins := first != broker.FirstVoters{}, p.has("--no-initial-controllers")
+	first := offline.FirstVoters{Standalone: p.has("--standalone"), List: p.stringValue("--initial-controllers")}
+	founds, joins := first != offline.FirstVoters{}, p.has("--no-initial-controllers")
 	if founds && joins {
 		return exitWithMessage(e, "--no-initial-controllers is not allowed with --standalone or --initial-controllers")
 	}
@@ -256,11 +257,11 @@ func parseFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 	return levels, nil
 }
 
-func formatEmptyDirs(e *Env, p *parsedArgs, cfg broker.Config, dirs []string, first broker.FirstVoters, users []*metadata.UserScramCredentialRecord) (err error) {
+func formatEmptyDirs(e *Env, p *parsedArgs, cfg broker.Config, dirs []string, first offline.FirstVoters, users []*metadata.UserScramCredentialRecord) (err error) {
 	if cfg.InitialFeatureLevels, err = parseFeatureLevels(p); err != nil {
 		return exitWithMessage(e, "%v", err)
 	}
-	levels, err := broker.Format(cfg, first, users...)
+	levels, err := offline.Format(cfg, first, users...)
 	if err != nil {
 		return exitWithMessage(e, "%v", err)
 	}
@@ -283,7 +284,7 @@ func formatEmptyDirs(e *Env, p *parsedArgs, cfg broker.Config, dirs []string, fi
 
 // dataDirDescription returns the phrase that Kafka uses to describe a node's data directory, such
 // as "dynamic metadata voter directory".
-func dataDirDescription(first broker.FirstVoters, node string) string {
+func dataDirDescription(first offline.FirstVoters, node string) string {
 	listed := slices.ContainsFunc(config.SplitList(first.List), func(voter string) bool { return strings.HasPrefix(voter, node+"@") })
 	switch {
 	case first.Standalone || listed:

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/runbook"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -90,7 +91,7 @@ func Meet(ctx context.Context, cfg *broker.Config) (*Meeting, error) {
 			slog.Int("node_id", int(m.state.ID)), slog.Any("brokers", m.state.Roster.ids()), slog.String("quorum_port", m.port))
 	}
 	if err == nil && found {
-		_, err = broker.Format(*cfg, broker.FirstVoters{Standalone: true})
+		_, err = offline.Format(*cfg, offline.FirstVoters{Standalone: true})
 	}
 	if err != nil {
 		m.disconnect()

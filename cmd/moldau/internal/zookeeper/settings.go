@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/offline"
 	"github.com/moldau-broker/moldau/internal/listen"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -68,7 +69,7 @@ func loadState(dir string) (state, error) {
 // restoreState replaces a lost stateFile, which `cp -r DIR/*` leaves out, by what the metadata log says. The result has no
 // token if the directory was not formatted for a meeting. meta is its meta.properties.
 func restoreState(cfg broker.Config, meta map[string]string) state {
-	voters, _ := broker.StoredVoters(cfg) // The start reports a log that cannot be read.
+	voters, _ := offline.StoredVoters(cfg) // The start reports a log that cannot be read.
 	r := roster{meta["cluster.id"], map[int32]member{}}
 	for _, v := range voters {
 		for _, e := range v.Endpoints {
