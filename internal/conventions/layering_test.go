@@ -23,53 +23,69 @@ const module = "github.com/moldau-broker/moldau"
 // cover a folder, the longest one counts. A folder without an entry is a violation, so
 // whoever adds a top folder has to add its rule.
 var allowedImports = map[string][]string{
+	// The core.
+	"protocol":    {"internal/tagged"},
+	"logstore":    {"internal/objectstore", "protocol"},
+	"coordinator": {"protocol"},
+	"broker":      slices.Concat(brokerImports, []string{"internal/apischema", "plugin/registry"}),
+	// Tests of whole nodes act as the command does: they attach plug-ins, and use the admin client.
+	"broker/internal/tests": slices.Concat(brokerImports, pluginImports, []string{"plugin"}),
+
+	// The plug-ins, and the commands that put everything together.
+	"plugin":           pluginImports,
+	"cmd/moldau":       slices.Concat(pluginImports, []string{"internal/apischema", "plugin"}),
+	"cmd/moldau-bench": {"broker/brokertest"},
+
+	// Shared code.
+	"internal/apischema":    {},
+	"internal/auth":         {"protocol"},
+	"internal/client":       {"internal/auth", "internal/schema", "protocol"},
 	"internal/conventions":  {},
+	"internal/host":         {"coordinator/controller", "internal/httpserver", "internal/objectstore", "logstore/vfs", "protocol"},
+	"internal/httpserver":   {"internal/slots", "protocol"},
+	"internal/lineage":      {"protocol"},
 	"internal/listen":       {},
+	"internal/objectstore":  {"logstore/vfs", "protocol"},
+	"internal/operator":     {"internal/client", "protocol"},
+	"internal/pattern":      {},
 	"internal/retry":        {},
 	"internal/roots":        {},
 	"internal/runbook":      {},
-	"internal/slots":        {},
-	"internal/units":        {},
-	"internal/auth":         {"protocol"},
 	"internal/schema":       {"protocol"},
-	"internal/table":        {"internal/schema", "protocol"},
-	"internal/httpserver":   {"internal/slots", "protocol"},
-	"internal/client":       {"internal/auth", "internal/schema", "protocol"},
-	"internal/operator":     {"internal/client", "protocol"},
-	"plugin":                {"broker", "coordinator/controller", "internal/client", "internal/httpserver", "internal/operator", "internal/schema", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
-	"cmd/moldau":            {"broker", "internal/auth", "internal/client", "internal/operator", "internal/schema", "plugin", "internal/slots", "internal/table", "internal/objectstore", "logstore/vfs", "protocol"},
-	"cmd/moldau-bench":      {"broker/brokertest"},
-	"broker":                {"coordinator", "internal/auth", "internal/httpserver", "internal/objectstore", "internal/slots", "logstore", "protocol"},
-	"coordinator":           {"protocol"},
-	"logstore":              {"internal/objectstore", "protocol"},
-	"protocol":              {"internal/tagged", "internal/testkit/formattest"},
-	"internal/host":         {"coordinator/controller", "internal/httpserver", "internal/objectstore", "logstore/vfs", "protocol"},
-	"internal/lineage":      {"protocol"},
-	"internal/pattern":      {},
 	"internal/schemaid":     {"protocol"},
-	"internal/tagged":       {"protocol"},
-	"internal/objectstore":  {"logstore/vfs", "protocol"},
-	"internal/testkit":      {"coordinator", "protocol"},
+	"internal/slots":        {},
+	"internal/table":        {"internal/schema", "protocol"},
 	"internal/table/keeper": {"internal/client", "internal/objectstore", "internal/schema", "internal/table", "logstore/vfs", "protocol"},
+	"internal/tagged":       {"protocol"},
+	"internal/testkit":      {"coordinator", "protocol"},
+	"internal/units":        {},
+
+	// The other modules.
 	"compat":                {},
 	"compat/scenario":       {},
 	"compat/scenarios":      {"compat/scenario"},
 	"integration":           {},
 	"integration/inprocess": {"broker/brokertest", "compat"},
-
-	// The brokers of tests have the schema registry, as those of the command have.
-	"broker/internal/harness/testcluster": {"broker", "coordinator", "internal/objectstore", "logstore", "protocol"},
-	"broker/testapi":                      {"broker", "plugin/registry", "internal/httpserver", "internal/slots", "logstore", "protocol"},
-	// These tests are the operator of two clusters.
-	"broker/internal/tests/mirrortest": {"broker", "internal/client", "plugin", "internal/objectstore", "logstore", "protocol"},
-	// This folder has only tests. They harm disks in memory, and check what `moldau cluster` makes of that.
-	"broker/internal/tests/tablestest": {"broker", "internal/client", "internal/schema", "plugin", "internal/table", "internal/objectstore", "logstore", "protocol"},
-	"broker/internal/tests/nodetest":   {"broker", "coordinator", "internal/client", "internal/operator", "internal/objectstore", "logstore", "protocol"},
 }
+
+var (
+	// brokerImports are the folders that a node is made of. Its tests may also attach the schema registry;
+	// TestCoreReachesNoPlugin forbids that for all other files.
+	brokerImports = []string{
+		"broker", "coordinator", "logstore", "protocol",
+		"internal/auth", "internal/host", "internal/httpserver", "internal/objectstore", "internal/slots",
+	}
+	// pluginImports are the folders that plug-ins may use.
+	pluginImports = []string{
+		"broker", "coordinator/controller", "logstore/vfs", "protocol",
+		"internal/auth", "internal/client", "internal/host", "internal/httpserver", "internal/objectstore",
+		"internal/operator", "internal/schema", "internal/slots", "internal/table",
+	}
+)
 
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
-	"internal/host", "internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
+	"internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
 	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/units",
 }
 
@@ -111,8 +127,13 @@ var forbiddenImports = []struct {
 	},
 	{
 		[]string{"plugin"},
-		[]string{"broker/internal", "broker/brokertest", "broker/testapi"},
+		[]string{"broker/internal", "broker/brokertest", "broker/offline", "broker/testapi", "coordinator"},
 		"a plug-in is a Kafka client, and knows the node only through internal/host",
+	},
+	{
+		[]string{"cmd"},
+		[]string{"coordinator"},
+		"a command knows the cluster as a client does",
 	},
 	{
 		[]string{"logstore/aside", "logstore/compact", "logstore/producer", "logstore/vfs", "logstore/internal"},
@@ -183,7 +204,7 @@ var restrictedImports = []importRestriction{
 	},
 }
 
-// purePackages lists the packages whose results depend only on their arguments (see "Pure" in
+// purePackages lists the packages whose results depend only on their arguments (see "Design rules" in
 // docs/internals/architecture.md). The rules for them do not apply to their tests.
 var purePackages = []string{
 	"coordinator/controller",
@@ -545,7 +566,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"quorum imports its neighbour":      {"broker/internal/control/quorum/x.go", module + "/broker/internal/replica", "neighbours"},
 		"replica imports its own part":      {"broker/internal/replica/x.go", module + "/broker/internal/replica/state", ""},
 		"control imports shards":            {"broker/internal/control/x.go", module + "/broker/internal/shards", "downwards"},
-		"a service reaches inside":          {"plugin/console/x.go", module + "/broker/internal/node", "is a Kafka client"},
+		"a plug-in reaches inside":          {"plugin/console/x.go", module + "/broker/internal/node", "is a Kafka client"},
 		"a part imports the whole":          {"logstore/internal/segment/x.go", module + "/logstore", "do not know the whole"},
 		"the log store imports the bucket":  {"logstore/x.go", module + "/logstore/remote/ledger", "nothing of the bucket"},
 		"a part imports another part":       {"logstore/internal/segment/x.go", module + "/logstore/vfs", ""},
