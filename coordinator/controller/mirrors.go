@@ -125,3 +125,8 @@ func (s *Shard) checkKnowsMirrors(req *kmsg.BrokerRegistrationRequest) (refusal 
 	})
 	return refusal
 }
+
+// IsReadOnly reports whether clients may only read a topic. That is so for a mirror, until it is promoted.
+func (im *Image) IsReadOnly(topic string) bool {
+	return im.ResourceConfig(KindTopic, topic)[config.Mirror] != ""
+}

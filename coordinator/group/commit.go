@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 )
 
 // OffsetCommit versions in which the coordinator's behavior changes.
@@ -139,7 +139,7 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if s.isOffsetMetadataTooLarge(rp.Metadata) {
 		return kerr.OffsetMetadataTooLarge.Code
 	}
-	want, isCopy := mirrorstate.IfOffset.Get(&rp.UnknownTags)
+	want, isCopy := offsetcopy.IfOffset.Get(&rp.UnknownTags)
 	if c.isCopy = isCopy; isCopy && want != s.offsetOrNone(req.Group, rt, rp.Partition) {
 		return kerr.OffsetOutOfRange.Code
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 )
 
 // fetchBatchVersion is the first OffsetFetch version in which a request can list several groups.
@@ -35,7 +35,7 @@ func (s *Shard) handleOffsetFetch(t coordinator.RequestID, req *kmsg.OffsetFetch
 			return
 		}
 		og.Topics = s.fetchGroupOffsets(rg.Group, rg.Topics, req.RequireStable)
-		if asks, _ := mirrorstate.AskOrigins.Get(&rg.UnknownTags); asks {
+		if asks, _ := offsetcopy.AskOrigins.Get(&rg.UnknownTags); asks {
 			s.addOrigins(&og)
 		}
 		resp.Groups = []kmsg.OffsetFetchResponseGroup{og}
@@ -63,7 +63,7 @@ func (s *Shard) handleOffsetFetch(t coordinator.RequestID, req *kmsg.OffsetFetch
 	s.queueReply(t, resp)
 }
 
-// addOrigins gives each offset that is no copy of a mirror the time of its commit.
+// addOrigins gives each offset that is not a copy the time of its commit.
 func (s *Shard) addOrigins(og *kmsg.OffsetFetchResponseGroup) {
 	g := s.groups[og.Group]
 	if g == nil {
@@ -72,7 +72,7 @@ func (s *Shard) addOrigins(og *kmsg.OffsetFetchResponseGroup) {
 	for _, t := range og.Topics {
 		for i, p := range t.Partitions {
 			if c, ok := g.offsets[t.Topic][p.Partition]; ok && !c.isCopy {
-				mirrorstate.CommitMs.Put(&t.Partitions[i].UnknownTags, c.commitMs)
+				offsetcopy.CommitMs.Put(&t.Partitions[i].UnknownTags, c.commitMs)
 			}
 		}
 	}

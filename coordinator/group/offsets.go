@@ -7,14 +7,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 )
 
 // committedOffset is one committed offset.
 type committedOffset struct {
 	offset      int64
 	leaderEpoch int32 // -1 if the client did not send it.
-	isCopy      bool  // A mirror has committed it.
+	isCopy      bool  // It was committed with offsetcopy.IfOffset.
 	metadata    string
 	commitMs    int64
 	expireMs    int64    // The expiration time; -1 if Config.OffsetsRetention applies.
@@ -44,7 +44,7 @@ func (s *Shard) replayOffsetCommit(at coordinator.RecordMetadata, k offsetKey, v
 	if v.Version >= 3 {
 		c.leaderEpoch = v.LeaderEpoch
 	}
-	c.isCopy, _ = mirrorstate.IsCopy.Get(&v.UnknownTags)
+	c.isCopy, _ = offsetcopy.IsCopy.Get(&v.UnknownTags)
 	if v.Version == offsetExpireVersion {
 		c.expireMs = v.ExpireTimestamp
 	}

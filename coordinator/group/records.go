@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 )
 
 // Types of the __consumer_offsets records that store committed offsets and classic groups. Each
@@ -43,7 +43,7 @@ func offsetRecord(k offsetKey, c committedOffset) coordinator.Record {
 		TopicID:         c.topicID,
 	}
 	if c.isCopy {
-		mirrorstate.IsCopy.Put(&v.UnknownTags, true)
+		offsetcopy.IsCopy.Put(&v.UnknownTags, true)
 	}
 	if c.expireMs >= 0 {
 		v.Version = offsetExpireVersion

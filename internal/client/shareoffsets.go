@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 )
 
 // SharePartitionOffset is the progress of a share group in one partition. Start and Lag are -1 until the group
@@ -55,7 +55,7 @@ func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets m
 	return cl.ReplaceShareOffsets(ctx, group, offsets, nil)
 }
 
-// ReplaceShareOffsets is like AlterShareOffsets, with the condition mirrorstate.IfOffset for the partitions in was.
+// ReplaceShareOffsets is like AlterShareOffsets, with the condition offsetcopy.IfOffset for the partitions in was.
 func (cl *Client) ReplaceShareOffsets(ctx context.Context, group string, offsets, was map[TopicPartition]int64) error {
 	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group}
 	for _, p := range slices.SortedFunc(maps.Keys(offsets), TopicPartition.Compare) {
@@ -65,7 +65,7 @@ func (cl *Client) ReplaceShareOffsets(ctx context.Context, group string, offsets
 		t := &req.Topics[len(req.Topics)-1]
 		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p.Partition, StartOffset: offsets[p]})
 		if offset, has := was[p]; has {
-			mirrorstate.IfOffset.Put(&t.Partitions[len(t.Partitions)-1].UnknownTags, offset)
+			offsetcopy.IfOffset.Put(&t.Partitions[len(t.Partitions)-1].UnknownTags, offset)
 		}
 	}
 	return cl.RetryUntilCoordinatorReady(ctx, func() error {

@@ -193,7 +193,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "internal/schema/internal/protobuf", "compat/schemas"}, true},
 	{[]string{"github.com/parquet-go/parquet-go"}, []string{"internal/table/datafile"}, true},
 	{[]string{"github.com/bufbuild/protocompile"}, []string{"compat/schemas"}, true}, // Its init would run at every start.
-	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "internal/host", "plugin/registry", "plugin/tables", "logstore"}, false},
+	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "internal/host", "logstore", "plugin"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},

@@ -114,9 +114,6 @@ type Mirrors interface {
 	Source(name string) (Endpoint, error)
 	// Serve executes a command of `moldau mirror` that the broker has authorized.
 	Serve(context.Context, mirrorstate.Command) mirrorstate.Reply
-	// Coordinated returns the sources without their partitions, or nothing if another broker is the coordinator. It
-	// does not block.
-	Coordinated() []mirrorstate.Source
 }
 
 // Loop returns a service that calls run in a goroutine. Stop cancels the context, and waits for run to return.

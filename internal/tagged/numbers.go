@@ -10,8 +10,8 @@ const (
 	Tables           = 0x4d49 // DescribeCluster; package tablestate.
 	MirrorReport     = 0x4d52 // DescribeCluster; package mirrorstate.
 	MirrorCommand    = 0x4d4d // DescribeCluster; package mirrorstate.
-	MirrorOrigin     = 0x4d4f // OffsetFetch, and the record of an offset; package mirrorstate.
-	MirrorCondition  = 0x4d4d // IncrementalAlterConfigs, CreatePartitions, CreateTopics, OffsetCommit and AlterShareGroupOffsets; package mirrorstate.
+	MirrorOrigin     = 0x4d4f // OffsetFetch, and the record of an offset; package offsetcopy.
+	MirrorCondition  = 0x4d4d // IncrementalAlterConfigs, CreatePartitions, CreateTopics, OffsetCommit and AlterShareGroupOffsets; packages mirrorstate and offsetcopy.
 	NodeDirectory    = 10_000 // DescribeCluster; a node tells the id of its directory while a cluster forms.
 	HasMetadataLog   = 10_001 // DescribeCluster; a node tells that its metadata log is not empty.
 	DirState         = 0x4d44 // DescribeLogDirs; package dirstate.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -399,7 +400,7 @@ func (r *runner) commitGroup(ctx context.Context, w plan.World, group string, is
 		}
 		// With a leader epoch of the source, Java's consumer would wait for ever until this cluster has reached it.
 		p, t := kmsg.OffsetCommitRequestTopicPartition{Partition: c.Partition, Offset: c.At, LeaderEpoch: -1, Metadata: &c.Metadata}, &req.Topics[len(req.Topics)-1]
-		mirrorstate.IfOffset.Put(&p.UnknownTags, c.If)
+		offsetcopy.IfOffset.Put(&p.UnknownTags, c.If)
 		t.Partitions = append(t.Partitions, p)
 	}
 	resp, err := client.SendRequest[*kmsg.OffsetCommitResponse](ctx, r.local, req)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 	"github.com/moldau-broker/moldau/plugin/mirror/internal/plan"
 )
 
@@ -76,7 +77,7 @@ func fetchOffsets(ctx context.Context, cl *client.Client, groups []string, topic
 	for _, name := range groups {
 		g := kmsg.NewOffsetFetchRequestGroup()
 		if g.Group, g.Topics = name, slices.Clone(topics); kind == withOrigins {
-			mirrorstate.AskOrigins.Put(&g.UnknownTags, true)
+			offsetcopy.AskOrigins.Put(&g.UnknownTags, true)
 		}
 		req.Groups = append(req.Groups, g)
 	}
@@ -162,7 +163,7 @@ func readOffsets(ctx context.Context, cl *client.Client, groups []string, share 
 				for _, p := range t.Partitions {
 					o := plan.Offset{At: p.Offset, Metadata: *cmp.Or(p.Metadata, new("")), Epoch: p.LeaderEpoch}
 					if kind == withOrigins {
-						o.CommitMs, _ = mirrorstate.CommitMs.Get(&p.UnknownTags)
+						o.CommitMs, _ = offsetcopy.CommitMs.Get(&p.UnknownTags)
 						o.IsCopy = o.CommitMs == 0
 					}
 					fail(name, kerr.ErrorForCode(p.ErrorCode))

@@ -31,11 +31,10 @@ const (
 
 // service is a broker's part of the coordination. Any goroutine may call its methods.
 type service struct {
-	host.Service
-
 	node     host.Node
 	sources  []config.MirrorSource
 	interval time.Duration
+	loop     host.Service
 	term     atomic.Pointer[term] // Nil unless this broker is the coordinator, and has read the state.
 }
 
@@ -49,13 +48,22 @@ func newService(node host.Node) (host.Service, error) {
 		return nil, err
 	}
 	s := &service{node: node, sources: sources, interval: node.Settings.DurationFromMillis(config.MirrorInterval)}
-	s.Service = host.Loop(s.run)
+	s.loop = host.Loop(s.run)
 	for _, source := range sources {
 		_, loginErr := s.Source(source.Name)
 		err = errors.Join(err, loginErr)
 	}
 	return s, err
 }
+
+// Start implements host.Service.
+func (s *service) Start() error {
+	s.node.Metrics.MustRegister(newMetrics(s))
+	return s.loop.Start()
+}
+
+// Stop implements host.Service.
+func (s *service) Stop() { s.loop.Stop() }
 
 // coordinator is the leader of the topic __moldau_mirrors.
 type coordinator struct {

@@ -162,16 +162,6 @@ func describeOrphans(groups []string) string {
 	return "these groups keep old offsets that the source lacks, or that --groups leaves out: " + units.Abridge(groups) + "; if they must start anew, delete them here, too"
 }
 
-// Coordinated implements host.Mirrors.
-func (s *service) Coordinated() (sources []mirrorstate.Source) {
-	if t := s.term.Load(); t != nil {
-		for _, r := range t.runners {
-			sources = append(sources, *r.summary.Load())
-		}
-	}
-	return sources
-}
-
 func describeTaken(topics []string) string {
 	return "not mirrored, because this cluster has other topics of these names: " + units.Abridge(topics) +
 		"; delete them, leave them out of --topics, or start the mirror with --existing. If the source's are copies of these, leave them out, or give the login there DescribeConfigs"

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // serveAlterConfigs serves AlterConfigs (33), versions 0 to 2. The new settings of a resource
@@ -54,7 +52,7 @@ func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *rp
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	resp.Resources = alterResourceConfigs(env, call, req.Resources, false, req.ValidateOnly,
 		func(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
-			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}, isByMirror: hasMirrorCondition(&r.UnknownTags)}
+			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}, tags: &r.UnknownTags}
 			for _, c := range r.Configs {
 				a.ops = append(a.ops, controller.ConfigAlteration{Key: c.Name, Op: c.Op, Value: c.Value})
 			}
@@ -145,8 +143,8 @@ type configResource struct {
 // resourceConfigChanges holds the config changes that a request asks for on one resource.
 type resourceConfigChanges struct {
 	configResource
-	ops        []controller.ConfigAlteration
-	isByMirror bool // It has the condition mirrorstate.IfLink.
+	ops  []controller.ConfigAlteration
+	tags *kmsg.Tags // Nil in the older AlterConfigs.
 }
 
 // applyTo returns the settings that a resource has after the changes.
@@ -192,10 +190,8 @@ func (e *HandlerEnv) checkAlterConfigsResource(call *rpc.Request, r resourceConf
 		}
 		return e.checkBrokerConfigChange(call, r, older)
 	}
-	if r.isByMirror || slices.ContainsFunc(r.ops, func(o controller.ConfigAlteration) bool { return o.Key == config.Mirror }) {
-		if refusal := e.checkMayChangeMirrors(c); refusal != nil {
-			return refusal
-		}
+	if refusal := e.authorizePluginChange(c, r.tags, r.ops); refusal != nil {
+		return refusal
 	}
 	return e.authorizeConfigAccess(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers include an error message.
 }

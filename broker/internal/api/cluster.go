@@ -40,7 +40,7 @@ func (t endpointType) String() string {
 // serveDescribeCluster serves DescribeCluster (60), versions 0 to 2. It returns the brokers and their
 // advertised addresses for the client's listener. From version 1 on, the request asks for either
 // brokers or controllers; the choice must match the type of the listener. Version 2 can include
-// fenced brokers. Packages traffic, backupstate, mirrorstate, tablestate and nodestate describe fields that only Moldau has.
+// fenced brokers. Package internal/tagged lists the fields that only Moldau has.
 func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	own := endpointBrokers
@@ -87,8 +87,7 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 	if env.Backup != nil && backupstate.IsAsked(req) && env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe) {
 		backupstate.Put(resp, env.Backup.State())
 	}
-	env.serveTables(ctx, call.Conn, req, resp)
-	env.serveMirrorFields(ctx, call.Conn, req, resp)
+	env.servePluginFields(ctx, call.Conn, req, resp)
 	im := env.Image()
 	resp.ClusterID, resp.ControllerID = im.ClusterID, env.controllerIDForClients(env.liveBrokers(call.Conn, im))
 	for b := range im.Brokers() {

@@ -89,7 +89,7 @@ func replicaErrorCode(err error) (int16, bool) {
 	case isErrorOfType[*replica.OffsetNotAvailableError](err), isErrorOfType[*replica.FollowerBehindError](err), errors.Is(err, replica.ErrLoading),
 		errors.Is(err, replica.ErrOvertaken):
 		return kerr.OffsetNotAvailable.Code, true
-	case isErrorOfType[*replica.PolicyViolationError](err), isErrorOfType[*replica.MirrorError](err):
+	case isErrorOfType[*replica.PolicyViolationError](err):
 		return kerr.PolicyViolation.Code, true
 	case isErrorOfType[*logstore.BatchTooLargeError](err):
 		return kerr.RecordListTooLarge.Code, true

@@ -69,63 +69,6 @@ func (e *HandlerEnv) checkTableSetting(conn *rpc.Conn, topic, name string, value
 	return nil
 }
 
-// checkTopicChanges checks the changes of a topic's settings that concern the services of Moldau.
-func (e *HandlerEnv) checkTopicChanges(conn *rpc.Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
-	if r.kind == kmsg.ConfigResourceTypeTopic { // To remove the context changes the rows as much as to set it.
-		before := e.Image().ResourceConfig(controller.KindTopic, r.name)
-		if old := before[config.TableContext]; old != r.applyTo(before, replacesAll)[config.TableContext] {
-			if err := e.checkTableSetting(conn, r.name, config.TableContext, &old); err != nil {
-				return err
-			}
-		}
-	}
-	for _, o := range r.ops {
-		if r.kind == kmsg.ConfigResourceTypeTopic && o.Op != kmsg.IncrementalAlterConfigOpDelete {
-			if err := e.checkTableSetting(conn, r.name, o.Key, o.Value); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// checkNewTopic is checkTopicChanges for a topic that a client may create. The right Create on the cluster does not
-// cover a journal, because its creator chooses its partitions and its retention.
-func (e *HandlerEnv) checkNewTopic(conn *rpc.Conn, t kmsg.CreateTopicsRequestTopic) *controller.APIError {
-	if config.IsJournalTopic(t.Topic) && !e.mayAccessTopic(conn, kmsg.ACLOperationCreate, t.Topic) {
-		return newConfigError(kerr.TopicAuthorizationFailed, "Only the nodes may create this topic.")
-	}
-	if blocksOwnTopic(t.Topic) {
-		return newConfigError(kerr.InvalidTopicException, "This name is reserved, because it collides with that of an internal topic: '.' and '_' count as equal.")
-	}
-	if hasMirrorCondition(&t.UnknownTags) { // It deletes the topic of that name.
-		if !e.mayAccessClusterNoAudit(conn, kmsg.ACLOperationDelete) && !e.mayAccessTopic(conn, kmsg.ACLOperationDelete, t.Topic) {
-			return newConfigError(kerr.TopicAuthorizationFailed, "To replace a mirror needs the right Delete on it.")
-		}
-		if slices.Contains(e.protectedTopics(e.Image()), t.Topic) {
-			return newProtectionError(t.Topic, "delete them")
-		}
-	}
-	for _, c := range t.Configs {
-		if c.Name == config.Mirror {
-			if err := e.checkMayChangeMirrors(conn); err != nil {
-				return err
-			}
-		}
-		if err := e.checkTableSetting(conn, t.Topic, c.Name, c.Value); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// blocksOwnTopic reports whether a topic would keep the nodes from creating a journal or an internal topic, because the
-// controller refuses names that differ only in '.' and '_'.
-func blocksOwnTopic(name string) bool {
-	plain := strings.ReplaceAll(name, ".", "_")
-	return plain != name && (config.IsJournalTopic(plain) || isInternalTopic(plain))
-}
-
 // keepsTables reports whether the cluster would forget tables if it lost the topic config.TablesTopic.
 func keepsTables(im *controller.Image) bool {
 	_, exists := im.Topic(config.TablesTopic)

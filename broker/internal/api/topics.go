@@ -239,7 +239,7 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *rpc.Reque
 		switch once := times[t.Topic] == 1; {
 		case once && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic):
 			rt.ErrorCode = kerr.TopicAuthorizationFailed.Code
-		case once && hasMirrorCondition(&t.UnknownTags) && env.checkMayChangeMirrors(call.Conn) != nil:
+		case once && env.authorizePluginChange(call.Conn, &t.UnknownTags, nil) != nil:
 			rt.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		case once && slices.Contains(protected, t.Topic):
 			rt.ErrorCode, rt.ErrorMessage = kerr.PolicyViolation.Code, &newProtectionError(t.Topic, "stop the registry, which needs one partition").Message

@@ -9,9 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
-	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // TxnCoordinator is the transaction coordinator on this broker.
@@ -170,7 +168,7 @@ func (e *HandlerEnv) addTxnPartitionsIfAllValid(ctx context.Context, in txn.AddP
 		if _, ok := im.Partition(topic, n); !ok {
 			return kerr.UnknownTopicOrPartition.Code
 		}
-		if may != nil && im.ResourceConfig(controller.KindTopic, topic)[config.Mirror] != "" { // A broker that asks has checked its replica.
+		if may != nil && im.IsReadOnly(topic) { // A broker that asks has checked its replica.
 			return kerr.PolicyViolation.Code
 		}
 		return 0

@@ -12,14 +12,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/tagged/capacity"
-	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -52,13 +50,14 @@ type Membership struct {
 
 // NewMembership returns the Membership of a broker that has not registered yet. The listeners have the
 // advertised hosts and ports at which other nodes reach the broker.
-func NewMembership(p *Plane, listeners []settings.Listener) *Membership {
+// The broker registers with the features in addition to its own.
+func NewMembership(p *Plane, listeners []settings.Listener, features []string) *Membership {
 	s := p.settings.Membership
 	m := &Membership{
 		controller: p.Controller, images: p.images, settings: p.settings, dirs: p.dir.Set, log: p.log,
 		events: make(chan lifecycle.Event), ended: make(chan struct{}), limit: replicaLimit(s.MaxReplicas, resourcesOfDirs(p.dir.Set)),
 	}
-	m.registration.Store(brokerRegistrationRequest(p.settings, p.dir, listeners))
+	m.registration.Store(brokerRegistrationRequest(p.settings, p.dir, listeners, features))
 	m.mu.changed = make(chan struct{})
 	m.mu.machine = lifecycle.New(lifecycle.Config{
 		Registration:        m.registration.Load(),
@@ -72,7 +71,9 @@ func NewMembership(p *Plane, listeners []settings.Listener) *Membership {
 }
 
 // brokerRegistrationRequest returns the request that registers this broker with the controller.
-func brokerRegistrationRequest(s *settings.Settings, dir *datadir.Dir, listeners []settings.Listener) *kmsg.BrokerRegistrationRequest {
+func brokerRegistrationRequest(
+	s *settings.Settings, dir *datadir.Dir, listeners []settings.Listener, features []string,
+) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
 	req.BrokerID, req.ClusterID, req.IncarnationID = dir.Meta.NodeID, dir.Meta.ClusterID, datadir.NewID()
@@ -93,16 +94,8 @@ func brokerRegistrationRequest(s *settings.Settings, dir *datadir.Dir, listeners
 	if s.Membership.HeartbeatInterval <= controller.ShortHeartbeatInterval {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureShortSession, MaxSupportedVersion: 1})
 	}
-	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureMirrors, MaxSupportedVersion: 1})
-	sources, _ := config.ParseMirrorSources(s.Values(config.MirrorSources)) // The settings were checked.
-	for _, source := range sources {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureMirrors + ":" + source.Name, MaxSupportedVersion: 1})
-	}
-	if s.Values(config.RegistryListener) != "" {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: api.FeatureSchemasTopic + s.Values(config.RegistryTopic), MaxSupportedVersion: 1})
-	}
-	if s.Tables.URL != "" {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: api.FeatureTables, MaxSupportedVersion: 1})
+	for _, name := range features {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: name, MaxSupportedVersion: 1})
 	}
 	return req
 }

@@ -123,8 +123,5 @@ func (n *Node) createMetrics(context.Context) error {
 		ShareState: c.Shares.State, ShareCoordinator: c.Shares.Runtime,
 		Lag: lag.Meter{NodeID: n.Settings.NodeID, Replicas: b.replicas, Send: a.lagPeers.Do},
 	}
-	if b.mirrors.isOn() {
-		a.exporter.Broker.Mirrors = &b.mirrors
-	}
 	return nil
 }

@@ -53,7 +53,7 @@ type brokerRole struct {
 	deadLetters     deadLetterWriter
 	backup          backupRole          // Unused without moldau.backup.enable.
 	telemetry       *telemetry.Receiver // Nil without an admin listener.
-	mirrors         mirrorRole
+	mirrors         *mirrorRole
 	env             *api.HandlerEnv
 	server          atomic.Pointer[server.Server] // Of the client listeners.
 
@@ -105,7 +105,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		})
 	b.logReports = replication.NewLogReporter(s.NodeID, b.epoch, send)
 	b.repairs = b.newBrokers()
-	b.tiering = b.newTieredStorage()
+	b.tiering, b.mirrors = b.newTieredStorage(), newMirrorRole(n)
 	b.replicas = replica.New(replica.Options{
 		Dirs: n.dir.Set, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
 		Throttles:       throttles,
@@ -164,7 +164,7 @@ func (b *brokerRole) createHandlers(context.Context) error {
 	e.Replicas, e.SharePartitions, e.Telemetry = b.replicas, b.sharePartitions, b.telemetry
 	e.Fetches = api.NewFetchSessions(s.Requests.FetchSessions, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	if b.mirrors.isOn() {
-		e.Mirrors = &b.mirrors
+		e.Mirrors = b.mirrors
 	}
 	e.Tables = n.services.tablesHandler()
 	b.env = e
@@ -202,7 +202,7 @@ func (b *brokerRole) register(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.member = control.NewMembership(n.control, listeners)
+	b.member = control.NewMembership(n.control, listeners, n.pluginFeatures())
 	n.loops.Go(func(ctx context.Context) {
 		if err := b.member.Run(ctx); err != nil {
 			n.fail(err)

@@ -13,33 +13,53 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// mirrorRole connects mirrors with a broker. It implements api.Mirrors and metrics.Mirrors.
+// mirrorRole joins the two halves of mirrors on a broker: the plug-in's coordinator, and the fetchers that copy the records.
+// It takes the place of the plug-in's service, so both start and stop together. It implements api.Mirrors.
 type mirrorRole struct {
 	// Both are nil without moldau.mirror.sources.
 	host.Mirrors
 	*mirror.Fetchers
 
-	node   *Node
-	loops  loopGroup
-	warned atomic.Bool // About a mirror on a broker without sources.
+	node     *Node
+	fetching host.Service
+	warned   atomic.Bool // About a mirror on a broker without sources.
+}
+
+// newMirrorRole starts nothing.
+func newMirrorRole(n *Node) *mirrorRole {
+	coordinator, service := findService[host.Mirrors](n.services)
+	if service == nil {
+		return &mirrorRole{node: n}
+	}
+	o := mirror.Options{
+		NodeID: n.Settings.NodeID, Login: coordinator.Source, Logger: n.Logger,
+		MaxResponseBytes: max(n.Settings.Network.MaxRequestBytes, minMirrorResponseBytes),
+	}
+	sources, _ := config.ParseMirrorSources(n.Settings.Values(config.MirrorSources)) // The settings were checked.
+	for _, source := range sources {
+		o.Sources = append(o.Sources, source.Name)
+	}
+	fetchers := mirror.New(o)
+	r := &mirrorRole{Mirrors: coordinator, Fetchers: fetchers, node: n, fetching: host.Loop(fetchers.Run)}
+	service.Service = r
+	return r
 }
 
 func (r *mirrorRole) isOn() bool { return r.Fetchers != nil }
 
-// create prepares the fetchers, if a plug-in coordinates mirrors. It starts nothing.
-func (r *mirrorRole) create(context.Context) error {
-	n := r.node
-	service, _ := findService[host.Mirrors](n.services)
-	if service == nil {
-		return nil
+// Start implements host.Service.
+func (r *mirrorRole) Start() error {
+	if err := r.Mirrors.Start(); err != nil {
+		return err
 	}
-	sources, _ := config.ParseMirrorSources(n.Settings.Values(config.MirrorSources)) // The settings were checked.
-	o := mirror.Options{NodeID: n.Settings.NodeID, Login: service.Source, MaxResponseBytes: max(n.Settings.Network.MaxRequestBytes, minMirrorResponseBytes), Logger: n.Logger}
-	for _, source := range sources {
-		o.Sources = append(o.Sources, source.Name)
-	}
-	r.Mirrors, r.Fetchers = service, mirror.New(o)
-	return nil
+	r.node.Metrics.MustRegister(r.Fetchers)
+	return r.fetching.Start()
+}
+
+// Stop implements host.Service.
+func (r *mirrorRole) Stop() {
+	r.Mirrors.Stop()
+	r.fetching.Stop()
 }
 
 // minMirrorResponseBytes is for a node with little memory, or a low socket.request.max.bytes.
@@ -67,11 +87,4 @@ func (r *mirrorRole) onChanged(p *replica.Partition) {
 		r.node.Logger.Warn("this broker leads a mirror and cannot copy it, because it has no sources",
 			slog.String("topic", p.Topic()), slog.String("source", log.Link.Source), slog.String("setting", config.MirrorSources))
 	}
-}
-
-func (r *mirrorRole) start(context.Context) error {
-	if r.isOn() {
-		r.loops.Go(r.Fetchers.Run)
-	}
-	return nil
 }

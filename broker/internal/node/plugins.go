@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/internal/tagged/tablestate"
@@ -49,6 +50,24 @@ func (o *Options) CheckPlugins() error {
 	return nil
 }
 
+// pluginFeatures returns the features with which this broker registers for its plug-ins. They tell the other nodes which
+// topics to protect, and whether each broker can serve a new mirror or table.
+func (o *Options) pluginFeatures() []string {
+	values := o.Settings.Values
+	features := []string{controller.FeatureMirrors}
+	sources, _ := config.ParseMirrorSources(values(config.MirrorSources)) // The settings were checked.
+	for _, source := range sources {
+		features = append(features, controller.FeatureMirrors+":"+source.Name)
+	}
+	if values(config.RegistryListener) != "" {
+		features = append(features, api.FeatureSchemasTopic+values(config.RegistryTopic))
+	}
+	if values(config.TablesURL) != "" {
+		features = append(features, api.FeatureTables)
+	}
+	return features
+}
+
 // service is the service of a plug-in that is on.
 type service struct {
 	host.Service
@@ -60,7 +79,7 @@ type service struct {
 // services holds the services of a broker. Only the goroutine of Run may call its steps.
 type services struct {
 	node *Node
-	all  []*service // Not changed after create.
+	all  []*service // Not changed once the broker has replicas.
 
 	requests serviceRequests
 	// files counts the temporary files so far, and fileBytes the space of the open ones.

@@ -32,7 +32,6 @@ func (n *Node) steps() []step {
 		{n.admin.open, n.admin.close, always},
 		{n.setUpSecurity, nil, always},
 		{n.services.create, nil, broker},
-		{b.mirrors.create, nil, broker},
 		// Closing writes the clean-shutdown file. All that can write to a log must be below this row.
 		{n.openDataDir, n.closeDataDir, always},
 		{n.watchCertificates, n.certificates.stop, always},
@@ -66,7 +65,6 @@ func (n *Node) steps() []step {
 		{b.backup.start, b.backup.stop, n.Settings.Remote.Backup},
 		{n.startControllerLoops, nil, !broker},
 
-		{b.mirrors.start, b.mirrors.loops.stop, broker},
 		n.services.step(false),
 		{n.services.serveWebPages, nil, always},
 		// Below all that can add to n.readers, or a restart would compact the records that those have not read.

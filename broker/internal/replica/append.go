@@ -138,7 +138,7 @@ func (p *Partition) checkAppendAllowed(acks Acks) error {
 	}
 	defer p.owner.Unlock()
 	// Only the leader refuses because of a mirror. A follower may not know yet that it was promoted.
-	return cmp.Or(p.checkAppendAllowedLocked(acks), p.checkNotMirror())
+	return cmp.Or(p.checkAppendAllowedLocked(acks), p.checkWritable())
 }
 
 func (p *Partition) checkAppendAllowedLocked(acks Acks) error {
@@ -190,7 +190,7 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	if err := p.restartLocked(now); err != nil {
 		return logstore.AppendResult{}, err
 	}
-	if err := p.checkNotMirror(); err != nil {
+	if err := p.checkWritable(); err != nil {
 		if !b.IsControl() || batch.IsMirroredProducer(b.ProducerID()) {
 			return logstore.AppendResult{}, err
 		}

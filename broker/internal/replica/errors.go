@@ -77,13 +77,11 @@ func (e *FollowerBehindError) Error() string {
 	return fmt.Sprintf("this follower has copied the log up to offset %d, and not yet to %d", e.End, e.Offset)
 }
 
-// PolicyViolationError means that DeleteRecords was rejected because the topic has
-// cleanup.policy=compact. It maps to POLICY_VIOLATION.
-type PolicyViolationError struct{ Topic string }
+// PolicyViolationError means that the settings of a topic forbid a change: the topic is read-only, or DeleteRecords
+// meets cleanup.policy=compact. It maps to POLICY_VIOLATION.
+type PolicyViolationError struct{ Message string }
 
-func (e *PolicyViolationError) Error() string {
-	return fmt.Sprintf("records of %s cannot be deleted: its cleanup.policy is compact", e.Topic)
-}
+func (e *PolicyViolationError) Error() string { return e.Message }
 
 // StaleMetadataImageError means that a metadata image is older than one that was applied before: the
 // metadata log has lost records or belongs to another cluster.

@@ -24,13 +24,6 @@ import (
 // A partition has one kind of writer at a time: package mirror while its topic has the setting moldau.mirror, and
 // otherwise producers. Both look at the setting under the partition's lock.
 
-// MirrorError means that a client wants to change a mirror. It maps to POLICY_VIOLATION.
-type MirrorError struct{ Topic, Source string }
-
-func (e *MirrorError) Error() string {
-	return fmt.Sprintf("the topic %s is a read-only mirror of the source %s; write there, or run: moldau mirror promote %[2]s %[1]s", e.Topic, e.Source)
-}
-
 // ErrTxnAtDamage means that a mirror cannot append the next marker.
 var ErrTxnAtDamage = errors.New("records here are damaged, and may have ended the transaction")
 
@@ -385,10 +378,12 @@ func (p *Partition) mirrorCleanEnd() int64 {
 	return 0
 }
 
-// checkNotMirror returns a *MirrorError or nil.
-func (p *Partition) checkNotMirror() error {
+// checkWritable returns a *PolicyViolationError if the topic is read-only for clients.
+func (p *Partition) checkWritable() error {
 	if link := p.config.Load().Mirror; link.IsSet() {
-		return &MirrorError{p.topic, link.Source}
+		return &PolicyViolationError{fmt.Sprintf(
+			"the topic %s is a read-only mirror of the source %s; write there, or run: moldau mirror promote %[2]s %[1]s",
+			p.topic, link.Source)}
 	}
 	return nil
 }
@@ -396,7 +391,7 @@ func (p *Partition) checkNotMirror() error {
 // answerRetry returns the error of a produce, unless a mirror has refused a batch that it has from its time as an ordinary topic.
 // Its producer has missed the answer. After a refusal, the application would write the records again at the other side.
 func (p *Partition) answerRetry(in []byte, refusal error) (AppendResult, error) {
-	if !isErrorOfType[*MirrorError](refusal) {
+	if !isErrorOfType[*PolicyViolationError](refusal) {
 		return AppendResult{}, refusal
 	}
 	b, err := batch.ParseSingleBatch(in, true)

@@ -145,11 +145,11 @@ func (p *Partition) deleteRecordsLocked(offset *int64) error {
 	if err := p.view.Load().CheckIsLeader(); err != nil {
 		return err
 	}
-	if err := p.checkNotMirror(); err != nil {
+	if err := p.checkWritable(); err != nil {
 		return err
 	}
 	if cfg := p.config.Load(); cfg.Log.Compact && !cfg.Log.Delete {
-		return &PolicyViolationError{Topic: p.topic}
+		return &PolicyViolationError{"records of " + p.topic + " cannot be deleted: its cleanup.policy is compact"}
 	}
 	hw := p.HighWatermark()
 	if *offset == -1 {

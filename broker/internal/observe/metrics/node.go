@@ -108,7 +108,6 @@ type BrokerComponents struct {
 	ShareCoordinator     *coordinator.Runtime
 	ShareState           *stateclient.Client
 	Lag                  lag.Meter
-	Mirrors              Mirrors // Nil without moldau.mirror.sources.
 }
 
 // MetadataStats holds the controller's event latencies, the number of unclean leader elections, and

@@ -22,7 +22,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/coordinator/txn"
-	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
 )
 
 // These timeouts limit how long a scrape waits for coordinators and for lag measurements. They are
@@ -58,7 +57,6 @@ type scrapeState struct {
 	transactions func() shardMetricsReplies[txn.ShardStats]
 	requests     func() []instrument.RequestStats
 	shareShards  func() shardMetricsReplies[share.PartitionStateResult]
-	mirrors      func() []mirrorstate.Partition
 	quotaUsage   func() map[quota.Entity]quota.Usage
 }
 
@@ -84,7 +82,6 @@ func newScrapeState(ctx context.Context, n *Exporter) *scrapeState {
 		return queryCoordinatorShards[share.PartitionStateResult](ctx, n.Broker.ShareCoordinator, share.PartitionStateRequest{Operation: share.ReadSummary})
 	})
 	s.requests = sync.OnceValue(func() []instrument.RequestStats { return n.Server.Requests.StatsPerAPI(time.Now()) })
-	s.mirrors = sync.OnceValue(func() []mirrorstate.Partition { return n.Broker.Mirrors.Report(mirrorstate.Ask{}) })
 	s.quotaUsage = sync.OnceValue(func() map[quota.Entity]quota.Usage { return n.Quotas.UsageByEntity(s.now) })
 	return s
 }

@@ -49,7 +49,7 @@ var table = sync.OnceValue(func() []*metricDefinition {
 	return slices.Concat(
 		topicMetrics(), partitionMetrics(), replicationMetrics(), moveMetrics(), lagMetrics(),
 		groupMetrics(), transactionMetrics(), controllerMetrics(), quorumMetrics(),
-		tieringMetrics(), mirrorMetrics(), requestMetrics(), connectionMetrics(), quotaMetrics(), processMetrics(),
+		tieringMetrics(), requestMetrics(), connectionMetrics(), quotaMetrics(), processMetrics(),
 	)
 })
 

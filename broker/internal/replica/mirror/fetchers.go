@@ -33,6 +33,7 @@ type Fetchers struct {
 	warn    *ratelog.Logger
 	routers map[string]*router // Not changed after New.
 	copied  atomic.Int64
+	metrics metricDescriptions
 
 	mu struct {
 		sync.Mutex
@@ -44,6 +45,7 @@ type Fetchers struct {
 // New returns Fetchers that copy nothing before Run.
 func New(o Options) *Fetchers {
 	f := &Fetchers{opt: o, limiter: throttle.NewLimiter(time.Second), warn: ratelog.New(o.Logger), routers: map[string]*router{}}
+	f.metrics = describeMetrics()
 	f.mu.partitions = map[*replica.Partition]*partition{}
 	for _, name := range o.Sources {
 		f.routers[name] = newRouter(f, name)
@@ -62,9 +64,6 @@ func (f *Fetchers) Run(ctx context.Context) {
 
 // SetRate sets moldau.mirror.bytes.per.second.
 func (f *Fetchers) SetRate(bytesPerSecond int64) { f.limiter.SetRate(time.Now(), bytesPerSecond) }
-
-// CopiedBytes returns the size of all batches that were appended.
-func (f *Fetchers) CopiedBytes() int64 { return f.copied.Load() }
 
 // OnPartitionChanged is replica.Options.Mirror.
 func (f *Fetchers) OnPartitionChanged(r *replica.Partition) {

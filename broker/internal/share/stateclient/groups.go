@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/share"
-	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/internal/tagged/offsetcopy"
 )
 
 // sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code
@@ -114,7 +114,7 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Cli
 	return alteration.Response, c.reportInitialization(ctx, alteration.InitializeShareStateRequest, codes)
 }
 
-// checkConditions returns an error code unless each partition with mirrorstate.IfOffset has that start offset. It may also
+// checkConditions returns an error code unless each partition with offsetcopy.IfOffset has that start offset. It may also
 // have the new one, because a client repeats a request whose answer it has not got.
 func (c *Client) checkConditions(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) int16 {
 	var reads []share.PartitionStateRequest
@@ -122,7 +122,7 @@ func (c *Client) checkConditions(ctx context.Context, req *kmsg.AlterShareGroupO
 	for _, t := range req.Topics {
 		topic, exists := c.opts.Image().Topic(t.Topic)
 		for _, p := range t.Partitions {
-			if was, has := mirrorstate.IfOffset.Get(&p.UnknownTags); has && exists {
+			if was, has := offsetcopy.IfOffset.Get(&p.UnknownTags); has && exists {
 				key := share.PartitionKey{Group: req.GroupID, TopicID: topic.ID, Partition: p.Partition}
 				reads, allowed = append(reads, share.PartitionStateRequest{Operation: share.ReadSummary, PartitionKey: key}), append(allowed, []int64{was, p.StartOffset})
 			}

@@ -1,0 +1,59 @@
+package mirror
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+)
+
+type metricDescriptions struct{ lagOffsets, lagSeconds, stopped, copied *prometheus.Desc }
+
+func describeMetrics() metricDescriptions {
+	describe := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc("moldau_mirror_"+name, help, labels, nil)
+	}
+	return metricDescriptions{
+		lagOffsets: describe("lag_offsets",
+			"Offsets that the source has beyond the mirror partitions led by this broker, as far as it has told.", "source", "topic"),
+		lagSeconds: describe("lag_seconds",
+			"Time since the mirror partitions led by this broker last had all that the source had.", "source", "topic"),
+		stopped: describe("stopped_partitions", "Mirror partitions led by this broker that do not copy.", "reason"),
+		copied:  describe("copied_bytes_total", "Bytes of batches copied from the sources of mirrors."),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (f *Fetchers) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{f.metrics.lagOffsets, f.metrics.lagSeconds, f.metrics.stopped, f.metrics.copied} {
+		out <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (f *Fetchers) Collect(out chan<- prometheus.Metric) {
+	type topic struct{ source, name string }
+	offsets, seconds, stopped := map[topic]float64{}, map[topic]float64{}, map[mirrorstate.Reason]float64{}
+	for _, p := range f.partitionsOf("") {
+		report := p.report(mirrorstate.Hint{})
+		t := topic{p.log.Link.Source, report.Topic}
+		// A negative value means that it is unknown.
+		if lag := report.Lag(); lag >= 0 {
+			offsets[t] += float64(lag)
+		}
+		if report.SyncedAgo >= 0 {
+			seconds[t] = max(seconds[t], report.SyncedAgo.Seconds())
+		}
+		stopped[report.Reason]++
+	}
+	for desc, values := range map[*prometheus.Desc]map[topic]float64{f.metrics.lagOffsets: offsets, f.metrics.lagSeconds: seconds} {
+		for t, v := range values {
+			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, v, t.source, t.name)
+		}
+	}
+	for _, reason := range mirrorstate.Reasons {
+		if reason != mirrorstate.NoLeader { // No broker leads such a partition, and other metrics count those.
+			out <- prometheus.MustNewConstMetric(f.metrics.stopped, prometheus.GaugeValue, stopped[reason], string(reason))
+		}
+	}
+	out <- prometheus.MustNewConstMetric(f.metrics.copied, prometheus.CounterValue, float64(f.copied.Load()))
+}
