@@ -216,10 +216,11 @@ func (c *partitionChange) maySilentLogBeBetter(logs []reportedLog) bool {
 	return slices.ContainsFunc(c.eligible, isSilent) || !hasLastLeader && slices.ContainsFunc(c.replicas, isSilent)
 }
 
-// wasCompleteAtLast reports whether a replica was complete when the partition lost its leader.
+// wasCompleteAtLast reports whether a replica has received every record that was committed before the partition lost
+// its leader.
 func (c *partitionChange) wasCompleteAtLast(id int32) bool {
 	d, ok := c.p.departureOf(id)
-	return ok && d.leaderEpoch == c.p.LeaderEpoch
+	return ok && (d.leaderEpoch == c.p.LeaderEpoch || d.missedNoCommit)
 }
 
 // hasKeptAllRecords reports whether a replica was complete when the partition lost its leader, and has lost nothing since.

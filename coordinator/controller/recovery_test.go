@@ -200,6 +200,75 @@ func TestRecoveryWithoutAReplicaThatIsAway(t *testing.T) {
 	}
 }
 
+// All brokers are killed, and broker 3 never returns. Brokers 1 and 2 register before the session of broker 3 ends, so
+// the metadata names it as the last leader and the only eligible replica.
+func TestRecoveryWithoutTheLastLeader(t *testing.T) {
+	setMinISR := func(c *recoveryCluster, value string) {
+		c.alterConfigs(KindTopic, "t", configEdit{key: minInsyncReplicas, value: value})
+	}
+	for name, tc := range map[string]struct {
+		minISR    string
+		meanwhile func(*recoveryCluster) // While broker 3 counts as the leader.
+		powerCut  int32                  // The machine of this broker has restarted.
+		want      int32
+	}{
+		"the others have lost only their processes":      {minISR: "2", want: 1},
+		"the controller has changed":                     {minISR: "2", meanwhile: func(c *recoveryCluster) { c.Failover() }, want: 1},
+		"the replica that left first has lost its power": {minISR: "2", powerCut: 1, want: 1},
+		"the replica that left last has lost its power":  {minISR: "2", powerCut: 2, want: -1},
+		"the first to leave has stopped all commits":     {minISR: "3", powerCut: 2, want: 1},
+		"the leader could commit alone":                  {minISR: "1", want: -1},
+		"it could before min.insync.replicas was raised": {minISR: "1", meanwhile: func(c *recoveryCluster) { setMinISR(c, "2") }, want: -1},
+		"it could while min.insync.replicas was lowered": {minISR: "2", want: -1, meanwhile: func(c *recoveryCluster) {
+			setMinISR(c, "1")
+			setMinISR(c, "2")
+		}},
+		"it could commit with the other replica": {minISR: "2", powerCut: 1, want: -1, meanwhile: func(c *recoveryCluster) {
+			c.proposeISR(3, []int32{3, 1})
+			c.restart(1)
+		}},
+		"the replica has reported a loss meanwhile": {minISR: "2", want: -1, meanwhile: func(c *recoveryCluster) {
+			c.assignDirectory(2, LostDirID())
+			c.assignDirectory(2, [16]byte{0xd1, 2})
+		}},
+		"the replica has restarted twice": {minISR: "2", meanwhile: func(c *recoveryCluster) { c.restart(2) }, want: -1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, metadata.Level42IV1, tc.minISR)
+			c.restart(1, 2)
+			if c.expectLeader(3, "before its session ends"); tc.meanwhile != nil {
+				tc.meanwhile(c)
+			}
+			c.stop(3)
+			for id := int32(1); id <= 2; id++ {
+				c.report(id, logOf(int64(10-id), 0, 0), func(r *logreport.Report) {
+					r.Kept, r.Whole = id != tc.powerCut, id != tc.powerCut
+				})
+			}
+			c.AdvanceClock(9 * time.Second)
+			c.expectLeader(-1, "after 9 s")
+			c.AdvanceClock(time.Second)
+			if c.expectLeader(tc.want, "after 10 s"); c.partition("t", 0).LossEpoch() != 0 {
+				t.Errorf("the election counts as a loss: %+v", c.partition("t", 0))
+			}
+		})
+	}
+}
+
+// Broker 2 has every record that broker 3 has committed. An operator then elects broker 1, whose log may differ.
+func TestRecoveryDoesNotTrustAReplicaFromBeforeAnUncleanElection(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	c.restart(1, 2)
+	c.stop(3)
+	c.report(1, logOf(9, 0, 0))
+	c.electUncleanly(1)
+	c.expectLeader(1, "after the operator's choice")
+	c.stop(1)
+	c.report(2, logOf(5, 0, 0), kept)
+	c.AdvanceClock(time.Hour)
+	c.expectLeader(-1, "while broker 1 is away")
+}
+
 func TestRecoveryDoesNotTrustAReplicaThatHadFallenBehind(t *testing.T) {
 	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
 	c.stop(1, 2, 3)

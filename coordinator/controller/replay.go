@@ -242,7 +242,7 @@ func (mr *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChan
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
 	next.shareLists(t)
-	mr.noteDepartures(p, next)
+	mr.noteDepartures(t.Name, p, next)
 	mr.setPartition(t, next)
 	mr.changes.markTopicChanged(r.TopicID)
 	return nil
@@ -321,13 +321,17 @@ func (mr *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) erro
 	}
 	for _, t := range topics {
 		for i, p := range t.Partitions {
-			if len(p.ELR) == 0 && len(p.LastKnownELR) == 0 {
+			hasELR := len(p.ELR) > 0 || len(p.LastKnownELR) > 0
+			if !hasELR && !slices.ContainsFunc(p.departures, func(d departure) bool { return d.missedNoCommit }) {
 				continue
 			}
 			n := *p
-			n.ELR, n.LastKnownELR = nil, nil
-			n.PartitionEpoch++
-			mr.noteDepartures(p, &n)
+			if hasELR {
+				n.ELR, n.LastKnownELR = nil, nil
+				n.PartitionEpoch++
+				mr.noteDepartures(t.Name, p, &n)
+			}
+			n.expireDepartures()
 			t = mr.mutableTopic(t)
 			t.Partitions[i] = &n
 			mr.changes.markTopicChanged(t.ID)
