@@ -37,6 +37,7 @@ func TestRepeatedBatchesAreKnownAfterARestart(t *testing.T) {
 			nth := func(i int32) batch.Batch {
 				return producerBatch(7, 0, batch.IncrementSequence(tc.first, 3*i), 3, tc.isTxn, t0)
 			}
+			mustAppend(t, l, plainBatch(1, t0, "other")) // A new log accepts only sequence 0.
 			var stored []AppendResult
 			for i := range int32(7) {
 				stored = append(stored, mustAppend(t, l, nth(i)))
@@ -98,4 +99,17 @@ func TestSequencesOfAnAbortedBatchAreNoDuplicate(t *testing.T) {
 		s, l = openLog(t, disk, Config{})
 	}
 	closeStore(t, s)
+}
+
+// An empty log that once had records may have forgotten a producer, unlike a new one (KAFKA-15591).
+func TestOnlyANewLogRequiresSequenceZero(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, Config{})
+	wantOutOfOrder(t, l, producerBatch(1, 0, 5, 1, false, t0))
+	mustAppend(t, l, plainBatch(1, t0, "value"))
+	commitAll(l)
+	mustSucceed(t, errors.Join(l.AdvanceStartOffset(1), s.ApplyRetention(t0)))
+	closeStore(t, s)
+	_, l = openLog(t, disk, Config{})
+	mustAppend(t, l, producerBatch(1, 0, 5, 1, false, t0))
 }

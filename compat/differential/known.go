@@ -218,6 +218,16 @@ var known = []KnownDifference{
 		ends: true,
 	},
 	{
+		Name:      "Kafka before 4.5 accepts any sequence in the first batch of a partition",
+		Reference: deviations + "first-sequence",
+		is: func(d *ResponseDifference) bool {
+			isFirstBatch := !strings.Contains(d.ThereAnswer, "ErrorCode:") && !strings.Contains(d.ThereAnswer, "BaseOffset:")
+			return d.API == kmsg.Produce && d.Here == "OUT_OF_ORDER_SEQUENCE_NUMBER" && isFirstBatch &&
+				strings.Contains(d.Lines[d.line].Request, "FirstSequence:")
+		},
+		ends: true,
+	},
+	{
 		Name:      "DescribeTopicPartitions of a topic with an empty name",
 		Reference: "Kafka throws IllegalArgumentException for a resource without a name, and all topics fail",
 		is: func(d *ResponseDifference) bool {

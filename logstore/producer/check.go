@@ -125,6 +125,11 @@ func (s *StateManager) CheckDataBatch(h batch.Batch, o AppendOrigin, g Verificat
 			return BatchCheckResult{}, err
 		}
 	}
+	if !ok && o == Client && s.mapEnd == 0 && h.BaseSequence() != 0 {
+		// A log that never had a record cannot have forgotten this producer, so the batch has overtaken an earlier one.
+		// That one could never be appended after it (KAFKA-15591).
+		return BatchCheckResult{}, &OutOfOrderSequenceError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), First: h.BaseSequence()}
+	}
 	if !ok {
 		// Accept any sequence number, because the producer is unknown (KIP-360). It is new, it has
 		// expired, or its records were deleted.

@@ -85,7 +85,12 @@ func TestGuardEndsWithTransaction(t *testing.T) {
 // TestGuardKeepsOrder checks that a batch is rejected while an earlier batch of its producer, whose
 // verification began first, has not been appended.
 func TestGuardKeepsOrder(t *testing.T) {
-	s := New(expiry)
+	newState := func() *StateManager { // Of a log that has had records. A new log accepts only sequence 0.
+		s := New(expiry)
+		s.Reset(10)
+		return s
+	}
+	s := newState()
 	startVerification(t, s, 0, 3)
 	g := startVerification(t, s, 0, 5)
 	if err := tryAppendTxnBatch(s, testHeader{seq: 5}, Client, g); !isErrorType[*OutOfOrderSequenceError](err) {
@@ -95,14 +100,14 @@ func TestGuardKeepsOrder(t *testing.T) {
 		t.Errorf("sequence 3: %v", err)
 	}
 	// Verifications of an older producer epoch do not restrict the sequence of a new epoch.
-	s = New(expiry)
+	s = newState()
 	startVerification(t, s, 0, 0)
 	g = startVerification(t, s, 1, 7)
 	if err := tryAppendTxnBatch(s, testHeader{epoch: 1, seq: 7}, Client, g); err != nil {
 		t.Errorf("sequence 7 of the next epoch: %v", err)
 	}
 	// A producer that gets a new epoch for each transaction must begin at sequence 0.
-	s = New(expiry)
+	s = newState()
 	g, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, FirstSequence: 3, EpochBump: true}, 0)
 	if err != nil {
 		t.Fatal(err)

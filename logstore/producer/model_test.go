@@ -130,6 +130,9 @@ func (h *stateModel) coordinatorEpoch(pid int64) int32 {
 // expectedBatchResult returns the expected result of CheckDataBatch for a client's batch: "ok", "duplicate" or
 // the kind of error.
 func (h *stateModel) expectedBatchResult(e modelBatch) string {
+	if len(h.events) == 0 && e.seq != 0 {
+		return "sequence"
+	}
 	if len(h.batchesOfProducer(e.pid)) == 0 {
 		return "ok"
 	}

@@ -122,6 +122,9 @@ func TestCheckData(t *testing.T) {
 	}{
 		"no producer id":                        {six, testHeader{pid: -1, epoch: -1, seq: -1}, Client, BatchCheckResult{}, nil},
 		"unknown producer, any sequence":        {six, testHeader{pid: 8, epoch: 0, seq: 99}, Client, BatchCheckResult{}, nil},
+		"first batch of the log":                {nil, data(0, 0), Client, BatchCheckResult{}, nil},
+		"second batch before the first":         {nil, data(0, 1), Client, BatchCheckResult{}, seqErr(4, 1, 0)},
+		"a coordinator writes the first batch":  {nil, testHeader{pid: 7, epoch: 4, seq: -1, txn: true}, Coordinator, BatchCheckResult{}, nil},
 		"next in sequence":                      {six, data(6, 6), Client, BatchCheckResult{}, nil},
 		"gap":                                   {six, data(6, 7), Client, BatchCheckResult{}, seqErr(4, 7, 6)},
 		"duplicate of the newest":               {six, data(6, 5), Client, BatchCheckResult{Duplicate: true, Base: 5, Last: 5, TimestampMs: 50}, nil},

@@ -14,7 +14,7 @@ var idempotentScenarios = []scenario.Scenario{
 	{ID: "produce.idempotent.duplicate-within-5", Says: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Refs: []string{"KIP-98", "redpanda#3038", "case P07"}, Run: testDeduplicatesLastFiveBatches},
 	{ID: "produce.idempotent.duplicate-older", Says: "A repeated batch that is older than the last five returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Refs: []string{"redpanda#3038", "case P07"}, Run: testRejectsTooOldDuplicateBatch},
 	{ID: "produce.idempotent.gap", Says: "A gap in the sequences returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Run: testRejectsSequenceGap},
-	{ID: "produce.idempotent.unknown-producer", Says: "A partition without state of a producer accepts any sequence.", Refs: []string{"franz-go#1281", "KIP-360", "case P09"}, Run: testNewProducerMayUseAnySequence},
+	{ID: "produce.idempotent.unknown-producer", Says: "A partition that has had records accepts any sequence from a producer that it does not know.", Refs: []string{"franz-go#1281", "KIP-360", "case P09"}, Run: testNewProducerMayUseAnySequence},
 	{ID: "produce.idempotent.new-epoch", Says: "A new epoch starts at sequence 0; after it the old epoch returns INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-360"}, Run: testNewEpochResetsSequence},
 	{ID: "produce.idempotent.wraps", Says: "The sequence after 2147483647 is 0.", Run: testSequenceWrapsAround},
 	{ID: "produce.idempotent.per-partition", Says: "Each partition has its own sequence.", Run: testSequencePerPartition},
@@ -61,6 +61,8 @@ func testRejectsSequenceGap(t *scenario.T) {
 func testNewProducerMayUseAnySequence(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
+	other, otherEpoch := t.NewProducerID() // Since Kafka 4.5, the first batch of a partition must have sequence 0 (KAFKA-15591).
+	t.RequireNoErrorCode("another producer", t.ProduceIdempotent(topic, other, otherEpoch, 0, 1).ErrorCode)
 	t.RequireNoErrorCode("sequence 7 first", t.ProduceIdempotent(topic, id, epoch, 7, 2).ErrorCode)
 	t.RequireErrorCode("then a gap", t.ProduceIdempotent(topic, id, epoch, 10, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
 	t.RequireNoErrorCode("then the next", t.ProduceIdempotent(topic, id, epoch, 9, 1).ErrorCode)
@@ -80,10 +82,12 @@ func testNewEpochResetsSequence(t *scenario.T) {
 func testSequenceWrapsAround(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
+	other, otherEpoch := t.NewProducerID() // See testNewProducerMayUseAnySequence.
+	t.RequireNoErrorCode("another producer", t.ProduceIdempotent(topic, other, otherEpoch, 0, 1).ErrorCode)
 	t.RequireNoErrorCode("up to the highest", t.ProduceIdempotent(topic, id, epoch, math.MaxInt32, 1).ErrorCode)
 	t.RequireNoErrorCode("then 0", t.ProduceIdempotent(topic, id, epoch, 0, 2).ErrorCode)
 	t.RequireNoErrorCode("then 2", t.ProduceIdempotent(topic, id, epoch, 2, 1).ErrorCode)
-	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 4)
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 5)
 }
 
 func testSequencePerPartition(t *scenario.T) {
