@@ -369,12 +369,21 @@ func (l *Log) excludeSyncs() (allow func()) {
 // adopt adds l to the store and its checkpoints. Without the log start offset, a crash would bring deleted
 // records back.
 func (s *Store) adopt(l *Log) error {
+	s.mu.Lock()
+	err := s.checkDirNameLocked(l.key())
+	if err == nil {
+		s.setLogLocked(l.key(), l)
+	}
+	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
 	if err := s.strayIfExists(l); err != nil {
+		s.drop(l)
 		return err
 	}
 	s.mu.Lock()
-	s.setLogLocked(partitionKey{l.topic, l.partition}, l)
-	delete(s.mu.failed, partitionKey{l.topic, l.partition})
+	delete(s.mu.failed, l.key())
 	s.mu.Unlock()
 	return errors.Join(s.writeOffsetCheckpoints(), s.writeHighWatermarks(), s.writeCleanerCheckpoint())
 }

@@ -120,6 +120,7 @@ type Store struct {
 
 	meta         MetaProperties
 	formatted    bool
+	ignoresCase  bool // See IgnoresCase.
 	sameBoot     bool // The machine was not rebooted since the directory was last used.
 	hasRunBefore bool // Moldau, and not only Apache Kafka, has used the directory.
 
@@ -152,6 +153,9 @@ type Store struct {
 		restarts []interruptedRestart // Only during Load.
 		putBack  []putBack            // Only during Load.
 		closed   bool
+
+		// topicByLowerKey has the topics of logs by their keys in lower case. It is nil unless ignoresCase is set.
+		topicByLowerKey map[partitionKey]string
 	}
 	random struct {
 		sync.Mutex
@@ -231,6 +235,12 @@ func Open(o Options) (*Store, error) {
 		return nil, &DirNotWritableError{s.dir, err}
 	}
 	s.lock = lock
+	if s.ignoresCase, err = vfs.IgnoresCase(s.fs, s.pathInDataDir(lockName)); err != nil {
+		return nil, errors.Join(explainFailedRead(err), lock.Close())
+	}
+	if s.ignoresCase {
+		s.mu.topicByLowerKey = make(map[partitionKey]string)
+	}
 	if err := s.readDataDirMetadata(); err != nil {
 		return nil, errors.Join(explainFailedRead(err), lock.Close())
 	}
@@ -493,11 +503,19 @@ func (s *Store) setLogLocked(key partitionKey, l *Log) {
 	} else if l.due.Load() { // A maintenance during the load of l has dropped its request.
 		s.due.add(l)
 	}
+	switch {
+	case !s.ignoresCase:
+	case l == nil:
+		delete(s.mu.topicByLowerKey, key.toLower())
+	default:
+		s.mu.topicByLowerKey[key.toLower()] = key.topic
+	}
 }
 
 // CreateLog adds an empty log. The first append creates its directory, so an unused partition needs
 // no disk space. If the log exists, the error is a *LogExistsError. If Load failed to open this
-// partition's log, CreateLog returns the error of that failure.
+// partition's log, CreateLog returns the error of that failure. If its directory would be that of another
+// log, the error is a *NameCollisionError.
 func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config) (*Log, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("create %s: %w", partitionDirName(topic, partition), err)
@@ -520,6 +538,9 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 	}
 	if f, failed := s.mu.failed[key]; failed && (f.id == id || f.id == [16]byte{}) {
 		return nil, f.err
+	}
+	if err := s.checkDirNameLocked(key); err != nil {
+		return nil, err
 	}
 	delete(s.mu.failed, key)
 	s.setLogLocked(key, l)

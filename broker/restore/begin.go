@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore"
@@ -82,8 +83,14 @@ func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
 	for _, d := range p.dirs {
 		missing := r.missingDirectories(d.path)
 		made = slices.Concat(missing, made)
-		if err := r.makeWritable(d.path, missing); err != nil {
+		ignoresCase, err := r.makeWritable(d.path, missing)
+		if err != nil {
 			return fmt.Errorf("data directory %s cannot be written: %w", d.path, err)
+		}
+		if ignoresCase {
+			if err := p.checkNamesDifferInMoreThanCase(d); err != nil {
+				return err
+			}
 		}
 	}
 	if r.resumed == nil {
@@ -95,19 +102,37 @@ func (r *nodeRestore) begin(ctx context.Context, p *plan) (err error) {
 	return r.mark(ctx, -1)
 }
 
-// makeWritable durably creates a directory with its missing parents, and tries to write a file there.
-func (r *nodeRestore) makeWritable(dir string, missing []string) error {
+// checkNamesDifferInMoreThanCase returns an error if a case-insensitive directory cannot hold the replicas planned for it.
+func (p *plan) checkNamesDifferInMoreThanCase(d *directory) error {
+	byLowerName := map[string]string{}
+	for _, r := range p.replicas {
+		if r.dir != d {
+			continue
+		}
+		name := fmt.Sprintf("%s-%d", r.topic.Name, r.index)
+		if other, isTaken := byLowerName[strings.ToLower(name)]; isTaken {
+			return &logstore.NameCollisionError{Dir: d.path, Name: name, Other: other}
+		}
+		byLowerName[strings.ToLower(name)] = name
+	}
+	return nil
+}
+
+// makeWritable durably creates a directory with its missing parents, and tries to write a file there. That file also
+// shows whether the file system ignores case.
+func (r *nodeRestore) makeWritable(dir string, missing []string) (ignoresCase bool, err error) {
 	if err := r.fs.MkdirAll(dir, 0o755); err != nil {
-		return err
+		return false, err
 	}
 	for _, path := range missing {
 		if err := r.fs.SyncDir(filepath.Dir(path)); err != nil {
-			return err
+			return false, err
 		}
 	}
 	trial := filepath.Join(dir, ".moldau_trial")
 	if err := vfs.WriteFileAtomic(r.fs, trial, nil); err != nil {
-		return err
+		return false, err
 	}
-	return r.fs.Remove(trial)
+	ignoresCase, err = vfs.IgnoresCase(r.fs, trial)
+	return ignoresCase, errors.Join(err, r.fs.Remove(trial))
 }

@@ -32,6 +32,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/lineage"
 	"github.com/moldau-broker/moldau/internal/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/logstore/vfs/vfstest"
 )
 
 const neverMix = "generations never mix"
@@ -327,6 +328,29 @@ func TestRestoreThatCannotFinishDoesNotBegin(t *testing.T) {
 		if expectText(t, err, "must write to the store"); len(filesBelow(t, c.nodes[2].FS, "/")) > 0 {
 			t.Errorf("the disk has %v", filesBelow(t, c.nodes[2].FS, "/"))
 		}
+	})
+}
+
+func TestRestoreRejectsNamesThatCollideOnItsDisk(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := newCluster(t, store, 1).start()
+		for _, topic := range []string{"Orders", "orders"} {
+			old.createTopic(topic, 1)
+			old.produce(old.kafka, topic, "name="+topic)
+		}
+		waitForCut()
+		old.stop(nil)
+		c := newCluster(t, store, 1)
+		disk := c.nodes[0].FS
+		c.nodes[0].FS = vfstest.IgnoreCase(disk)
+		_, err := c.restoreNode(t.Context(), 1, restore.Options{Apply: true})
+		if expectText(t, err, "cannot hold both Orders-0 and orders-0"); len(filesBelow(t, disk, "/")) > 0 {
+			t.Errorf("the restore has begun: the disk has %v", filesBelow(t, disk, "/"))
+		}
+		c.nodes[0].FS = disk
+		c.restore(restore.Options{})
+		c.start().expect("Orders", "0:name=Orders")
+		c.expect("orders", "0:name=orders")
 	})
 }
 

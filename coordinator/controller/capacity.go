@@ -27,6 +27,9 @@ func (s *clusterState) countReplicas(brokers []int32, n int64) {
 // the request. The topics of coordinators always fit, because groups and transactions cannot work without them.
 // brokers has an entry for each new replica.
 func (s *Shard) reserveReplicas(st *handlerContext, topic string, brokers []int32) *APIError {
+	if refusal := s.checkDirectoryNames(st, topic, brokers); refusal != nil {
+		return refusal
+	}
 	added := map[int32]int64{}
 	for _, id := range brokers {
 		added[id]++

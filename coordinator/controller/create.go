@@ -125,6 +125,7 @@ func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic
 	if refusal := st.chargeMutationQuota(len(parts)); refusal != nil {
 		return nil, rt, refusal
 	}
+	st.newTopics = append(st.newTopics, t.Topic)
 	id := s.newTopicID(st.Rand)
 	rt.Topic, rt.TopicID = t.Topic, id
 	if st.describable == nil || st.describable(t.Topic) {

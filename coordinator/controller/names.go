@@ -2,7 +2,10 @@ package controller
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 // maxNameLength is the maximum length of a topic name in Kafka.
@@ -33,28 +36,66 @@ func isValidTopicNameChar(c rune) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-'
 }
 
-// topicNameCollisionKey returns a key that is equal for names such as "a.b" and "a_b". These names
-// collide, because Kafka's metric names replace '.' with '_'. It returns false if the name contains
-// neither character.
-func topicNameCollisionKey(name string) (string, bool) {
-	if !strings.ContainsAny(name, "._") {
-		return "", false
+// FeatureIgnoresCase is the name of a feature in a broker's registration. It says that a log directory of the broker is
+// on a case-insensitive file system, which is the default on macOS and Windows. No cluster finalizes the feature.
+const FeatureIgnoresCase = "moldau.log.dirs.ignore.case"
+
+// replaceDots makes names such as "a.b" and "a_b" equal. They collide, because Kafka's metric names replace '.' with '_'.
+func replaceDots(name string) string { return strings.ReplaceAll(name, ".", "_") }
+
+// topicNameCollisionKey returns a key that is equal for names that differ only in case, or in '.' and '_'. It returns
+// false for a name without these characters, which is not indexed because its key follows from the name.
+func topicNameCollisionKey(name string) (key string, isIndexed bool) {
+	lower := strings.ToLower(name)
+	return replaceDots(lower) + "\x00", lower != name || strings.ContainsAny(name, "._")
+}
+
+// findSimilarTopic returns an existing topic that has the collision key of name, and for which matches returns true.
+func (s *clusterState) findSimilarTopic(name string, matches func(other string) bool) (other string, ok bool) {
+	key, _ := topicNameCollisionKey(name)
+	if t, exists := s.topics.Get(strings.ToLower(name)); exists && matches(t.Name) {
+		return t.Name, true
 	}
-	return strings.ReplaceAll(name, ".", "_") + "\x00", true
+	s.collisions.Ascend(key, func(k, topic string) bool {
+		isSimilar := strings.HasPrefix(k, key)
+		if isSimilar && matches(topic) {
+			other, ok = topic, true
+		}
+		return isSimilar && !ok
+	})
+	return other, ok
 }
 
 // findTopicWithCollidingName returns an existing topic whose name differs from the given name only
 // in '.' and '_'.
 func (s *clusterState) findTopicWithCollidingName(name string) (other string, ok bool) {
-	key, may := topicNameCollisionKey(name)
-	if !may {
-		return "", false
-	}
-	s.collisions.Ascend(key, func(k, topic string) bool {
-		if strings.HasPrefix(k, key) {
-			other, ok = topic, true
-		}
-		return false
+	return s.findSimilarTopic(name, func(other string) bool { return replaceDots(other) == replaceDots(name) })
+}
+
+// reservedTopicNames must stay available, because the cluster creates these topics when it first needs them.
+var reservedTopicNames = []string{clusterMetadataTopic, "__consumer_offsets", "__transaction_state", "__share_group_state"}
+
+// checkDirectoryNames returns an error if one of the brokers could not tell the partition directories of a topic from
+// those of another topic, because its file system ignores case.
+func (s *Shard) checkDirectoryNames(st *handlerContext, topic string, brokers []int32) *APIError {
+	i := slices.IndexFunc(brokers, func(id int32) bool {
+		b, ok := s.brokers.Get(id)
+		return ok && b.Features[FeatureIgnoresCase].Max >= 1
 	})
-	return other, ok
+	if i < 0 {
+		return nil
+	}
+	differsInCase := func(other string) bool { return other != topic && strings.EqualFold(other, topic) }
+	other, found := s.findSimilarTopic(topic, differsInCase)
+	for _, names := range [][]string{st.newTopics, reservedTopicNames} {
+		if j := slices.IndexFunc(names, differsInCase); j >= 0 {
+			other, found = names[j], true
+		}
+	}
+	if !found {
+		return nil
+	}
+	return newAPIError(kerr.InvalidTopicException, "Topic '%s' collides with topic '%s': the names differ only in case, and "+
+		"broker %d stores its logs on a case-insensitive file system. Choose another name, or put log.dirs on a "+
+		"case-sensitive file system.", topic, other, brokers[i])
 }

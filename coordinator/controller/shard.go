@@ -75,6 +75,7 @@ type handlerContext struct {
 	connection     uint64
 
 	newReplicas map[int32]int64 // By broker; see reserveReplicas.
+	newTopics   []string        // The topics that this request has created so far.
 
 	timers    []coordinator.TimerUpdate
 	sends     []any

@@ -125,9 +125,9 @@ type clusterState struct {
 	topicIDs    *btree.Map[string, *Topic] // Keyed by the raw 16-byte topic id.
 	configs     *btree.Map[string, map[string]string]
 	producerID  int64 // The next producer id to allocate; -1 before the first allocation.
-	// collisions finds topics whose names collide in Kafka's metrics, such as "a.b" and "a_b". It
-	// holds the topics with '.' or '_' in their names. Each key is the result of
-	// topicNameCollisionKey, followed by the real topic name.
+	// collisions finds topics whose names collide in Kafka's metrics, such as "a.b" and "a_b", or on a
+	// case-insensitive file system. It holds the topics with '.', '_' or a capital letter in their names. Each key is
+	// the result of topicNameCollisionKey, followed by the real topic name.
 	collisions *btree.Map[string, string]
 	// replicaCounts has the number of replicas by broker id.
 	replicaCounts *btree.Map[int32, int64]

@@ -142,7 +142,7 @@ var forbiddenImports = []struct {
 	},
 	{
 		[]string{"broker", "cmd", "internal", "logstore"},
-		[]string{"logstore/logstoretest"},
+		[]string{"logstore/logstoretest", "logstore/vfs/vfstest"},
 		"only tests use it",
 	},
 	{

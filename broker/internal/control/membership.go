@@ -91,6 +91,9 @@ func brokerRegistrationRequest(
 		req.Features = append(req.Features, f)
 	}
 	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1})
+	if slices.ContainsFunc(dir.Set.Online(), func(d *logdir.Dir) bool { return d.Store.IgnoresCase() }) {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureIgnoresCase, MaxSupportedVersion: 1})
+	}
 	if s.Membership.HeartbeatInterval <= controller.ShortHeartbeatInterval {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureShortSession, MaxSupportedVersion: 1})
 	}
