@@ -260,6 +260,7 @@ func (p *Plane) follow(ctx context.Context) error {
 			leader = st.LeaderID
 			p.Controller.onLeaderChange()
 		}
+		wasLeading := leads != nil && leads == st.Leadership
 		if l := st.Leadership; l != leads {
 			if leads != nil {
 				p.Controller.runtime.ResignLeadership(0, leads.Epoch())
@@ -274,8 +275,8 @@ func (p *Plane) follow(ctx context.Context) error {
 		}
 		if im, ok := builder.Image(st.Committed, st.LeaderID, st.Epoch); ok {
 			last = st.Committed
-			if leads != nil {
-				p.Stats.CountUncleanElections(p.images.Newest(), im)
+			if before := p.images.Newest(); wasLeading && before != nil {
+				p.Stats.CountUncleanElections(before, im)
 			}
 			p.images.publish(im)
 		}

@@ -124,15 +124,16 @@ func (a *MetadataStats) ObserveAppliedBatch(now time.Time, timestampMs int64) {
 	a.applyDelayMs.Store(max(now.UnixMilli()-timestampMs, 0))
 }
 
-// CountUncleanElections counts the unclean leader elections between two successive versions of the
-// cluster metadata. Only the active controller may call it.
+// CountUncleanElections counts the elections between two successive metadata images whose winner may lack committed
+// records. An election after a crash does not count if the controller or the winner knows that nothing is lost. Both
+// images must be from the current term of this controller, because earlier elections are not news.
 func (a *MetadataStats) CountUncleanElections(before, after *controller.Image) {
 	for _, t := range after.DeltaFromPreviousImage().Changed {
 		for _, p := range t.Partitions {
-			if !p.Recovering || p.Leader < 0 {
+			if p.LossEpoch() == 0 {
 				continue
 			}
-			if old, ok := before.Partition(t.Name, p.ID); ok && (!old.Recovering || old.Leader != p.Leader) {
+			if old, ok := before.Partition(t.Name, p.ID); ok && p.LossEpoch() > old.LossEpoch() {
 				a.uncleanElections.Add(1)
 			}
 		}

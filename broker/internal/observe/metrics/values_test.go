@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 func TestSumsOverNodesCountTrafficOnce(t *testing.T) {
@@ -100,7 +102,7 @@ func TestMetricsFollowTheLossOfABroker(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.expectSums(ownPage, map[string]float64{
 			"moldau_group_lag_records": 3, "moldau_replica_under_replicated_partitions": 0, "moldau_replica_isr_expands_total": 6, "moldau_node_ready": 4,
-			"moldau_controller_unclean_elections_total": 1, // The only replica of a partition has crashed.
+			"moldau_controller_unclean_elections_total": 1, // The only replica of a partition may have lost its power.
 		})
 	})
 }
@@ -133,4 +135,41 @@ func BenchmarkScrape(b *testing.B) {
 			b.ReportMetric(float64(size), "page-bytes")
 		})
 	}
+}
+
+// sameBoot is the disk of a machine that does not restart, so a kill loses no writes.
+type sameBoot struct{ vfs.FS }
+
+func (sameBoot) BootID() string { return "boot" }
+
+func TestUncleanElectionsAreCountedOnlyIfRecordsMayBeLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, combined, combined, combined)
+		c.createTopic("single", 3, 1, nil)
+		c.createTopic("triple", 3, 3, map[string]*string{"min.insync.replicas": new("2")})
+		c.produce(c.client, "single", 3)
+		c.produce(c.client, "triple", 3)
+		killAll := func() (uncleanElections float64) {
+			for id := range int32(3) {
+				c.kill(id + 1)
+			}
+			c.startStoppedNodes()
+			time.Sleep(time.Minute)
+			c.expectSums(ownPage, map[string]float64{"moldau_controller_offline_partitions": 0})
+			uncleanElections, _ = c.scrape(ownPage).sum("moldau_controller_unclean_elections_total")
+			return uncleanElections
+		}
+		for id, cfg := range c.configs {
+			cfg.FS = sameBoot{cfg.FS}
+			c.configs[id] = cfg
+		}
+		if got := killAll(); got < 6 { // The first run has stored no boot id.
+			t.Errorf("%v unclean elections after a possible power cut, want one for each of the 6 partitions", got)
+		}
+		for range 2 {
+			if got := killAll(); got != 0 {
+				t.Errorf("%v unclean elections after a kill", got)
+			}
+		}
+	})
 }
