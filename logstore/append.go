@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -97,7 +98,6 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	if err := l.writeBatches(now, b, summarizeBatch(b)); err != nil {
 		return AppendResult{}, err
 	}
-	l.updateStateAfterAppend(now, b, marker)
 	return AppendResult{Base: b.BaseOffset(), Last: b.LastOffset(), TimestampMs: b.MaxTimestamp(), FlushDue: l.NeedsFlushByMessageCount()}, l.Err()
 }
 
@@ -130,6 +130,8 @@ func (l *Log) checkBatchAgainstProducerState(b batch.Batch, m *producer.TxnMarke
 // but its log start offset does not change.
 //
 // epochs is the leader's result of EpochsAfter, if it has sent one. The log takes those that begin in the gaps.
+//
+// After a *StorageError, the log may have the first of the batches.
 func (l *Log) AppendAsFollower(now time.Time, batches []byte, epochs ...EpochEntry) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -158,16 +160,6 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte, epochs ...EpochEnt
 		}
 		return err
 	}
-	for rest := batches; len(rest) > 0; {
-		b, after, _ := batch.ParseStoredHeader(rest) // Already validated by validateReplicaBatches.
-		marker, err := ParseTxnMarker(b)
-		if err != nil {
-			marker = nil // Keep the batch anyway, because the leader accepted it.
-		}
-		x.gapEpochs = l.assignGapEpochs(x.gapEpochs, b.BaseOffset())
-		l.updateStateAfterAppend(now, b, marker)
-		rest = after
-	}
 	if l.LocalStartOffset() < start {
 		l.publishLocked(func(s *logState) {
 			s.start = start
@@ -175,24 +167,6 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte, epochs ...EpochEnt
 		})
 	}
 	return l.Err()
-}
-
-// ReserveDiskSpace reserves n bytes of disk space for the next append, if the file system supports
-// reservations. A caller that cannot undo its own changes after a failed append uses it to detect a
-// full disk in advance.
-func (l *Log) ReserveDiskSpace(n int) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	if err := l.Err(); err != nil {
-		return err
-	}
-	if !l.onDisk.Load() {
-		return nil // There is no file yet.
-	}
-	if err := l.state.Load().activeSegment().Preallocate(int64(n)); err != nil {
-		return &StorageError{Op: "reserve space", Dir: l.Dir(), Err: err}
-	}
-	return nil
 }
 
 // batchSummary describes batches that are written together.
@@ -263,6 +237,9 @@ func (l *Log) writeBatches(now time.Time, batches []byte, x batchSummary) error 
 
 func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) error {
 	l.writer.touched = true
+	if err := l.resumeLocked(); err != nil { // A follower's append may have begun with a reset.
+		return err
+	}
 	if err := l.createFiles(); err != nil {
 		return l.wrapIOError("append", err)
 	}
@@ -285,7 +262,13 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 		return l.wrapIOError("roll", err)
 	}
 	active := l.state.Load().activeSegment()
-	if err := active.WriteBatches(batches); err != nil {
+	if err = active.WriteBatches(batches); err == nil {
+		err = l.publishBatches(now, batches, x.gapEpochs)
+	}
+	if l.EndOffset() != before.end.Offset || err == nil {
+		l.forgetLostEnd() // Other batches take the place of the lost ones.
+	}
+	if err != nil {
 		if torn, ok := errors.AsType[*segment.TornWriteError](err); ok {
 			// A part of a batch is in the file. Recovery would take later batches for damage, or cut them off.
 			return l.markFailed(torn)
@@ -295,15 +278,48 @@ func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) err
 				return l.markFailed(errors.Join(err, undo))
 			}
 		}
-		return l.wrapIOError("append", err)
+		return cmp.Or(l.Err(), l.wrapIOError("append", err))
 	}
-	l.forgetLostEnd() // Other batches take the place of the lost ones.
 	l.store.metrics.observeAppend(len(batches))
 	return nil
 }
 
-// updateStateAfterAppend updates the leader epochs, the producer state, the transaction index and the end
-// of the log after a batch was written.
+// publishBatches makes valid batches visible that were just written to the active segment. If the transaction index
+// cannot take an abort, it removes that marker and the later batches again, because readers would otherwise take the
+// aborted records for committed.
+func (l *Log) publishBatches(now time.Time, batches []byte, gapEpochs []EpochEntry) error {
+	active := l.state.Load().activeSegment()
+	for len(batches) > 0 {
+		b, rest, _ := batch.ParseStoredHeader(batches)
+		marker, err := ParseTxnMarker(b)
+		if err != nil {
+			marker = nil // Keep the batch anyway, because the leader accepted it.
+		}
+		if marker != nil && marker.Abort {
+			if err := l.indexAbort(active, b); err != nil {
+				return errors.Join(err, l.failIf("removal of a marker", active.Truncate(b.BaseOffset(), now)))
+			}
+		}
+		gapEpochs = l.assignGapEpochs(gapEpochs, b.BaseOffset())
+		l.updateStateAfterAppend(now, b, marker)
+		batches = rest
+	}
+	return nil
+}
+
+// indexAbort adds the transaction that an abort marker ends, if there is one, to the transaction index.
+func (l *Log) indexAbort(active *segment.Segment, marker batch.Batch) error {
+	l.mu.Lock()
+	txn := l.mu.producers.TxnEndedBy(marker, producer.TxnMarker{Abort: true})
+	l.mu.Unlock()
+	if txn == nil {
+		return nil
+	}
+	defer l.sync.names.recordChange() // The index file may be new, so the directory needs a sync.
+	return active.AddAbortedTxn(txn.ToAbortedTxn())
+}
+
+// updateStateAfterAppend updates the leader epochs, the producer state and the end of the log after a batch was written.
 func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.TxnMarker) {
 	st := l.state.Load()
 	active := st.activeSegment()
@@ -318,7 +334,7 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 	if b.LeaderEpoch() >= 0 && l.mu.epochs.Assign(b.LeaderEpoch(), b.BaseOffset()) || l.mu.epochWaits {
 		l.mu.epochsDirty, l.mu.epochWaits = true, false
 	}
-	done := l.mu.producers.ApplyBatch(b, m)
+	l.mu.producers.ApplyBatch(b, m)
 	l.mu.recent.push(batchPosition{at, end.Offset, int64(b.Size())})
 	l.mu.unflushed += end.Offset - at.Offset
 	if l.mu.dirtySince.IsZero() {
@@ -326,16 +342,6 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 	}
 	l.mu.Unlock()
 
-	if done != nil && done.Aborted {
-		l.sync.names.recordChange() // The index file may be new, so the directory needs a sync.
-		// The batch is already written, so the log end offset advances even if the transaction
-		// index cannot be updated. Without the index entry, readers would see aborted records
-		// as committed. Therefore the log is marked as failed, and the next startup rebuilds
-		// the index.
-		if err := active.AddAbortedTxn(done.ToAbortedTxn()); err != nil {
-			_ = l.markFailed(fmt.Errorf("transaction index of segment %d: %w", active.BaseOffset(), err))
-		}
-	}
 	l.publishLocked(func(s *logState) { s.end = end })
 	l.requestFlushCheck()
 }

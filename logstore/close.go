@@ -60,6 +60,9 @@ func (l *Log) prepareClose() error {
 	if err := l.Err(); err != nil || !l.writer.touched {
 		return err
 	}
+	if err := l.resumeLocked(); err != nil {
+		return err
+	}
 	st := l.state.Load()
 	if err := st.activeSegment().FinalizeIndexes(); err != nil {
 		return l.wrapIOError("close", err)
@@ -105,7 +108,7 @@ func (l *Log) syncAndCloseFiles() error {
 	l.tiered.Lock()
 	defer l.tiered.Unlock()
 	if err := cmp.Or(l.syncAuxiliaryFiles(), l.saveTieredLocked()); err != nil {
-		return l.markFailed(err)
+		return l.failUnlessDiskFull("close", err)
 	}
 	if l.writer.touched {
 		l.sync.flushed.Store(min(l.sync.flushed.Load(), l.writer.tail.Load())) // See recoveryPoint.

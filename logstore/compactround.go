@@ -111,7 +111,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	}
 	// A commit marker in the active segment lets its records replace older ones. If a power cut took the marker, the
 	// transaction would be aborted, and the key would have lost both values.
-	if err := c.log.flushTo(c.st.hw.Offset, flushForUpkeep); err != nil {
+	if err := c.log.flushTo(c.st.hw.Offset, flushAll); err != nil {
 		return compact.Stats{}, 0, err
 	}
 	for _, seg := range c.st.segments { // A damaged index would make aborted records committed for good.

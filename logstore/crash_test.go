@@ -370,7 +370,7 @@ func TestFlushAndReadDuringTruncateFully(t *testing.T) {
 			end, flushed := l.EndOffset(), make(chan error)
 			fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {
 				fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {})
-				go func() { flushed <- l.flushTo(end, flushForWriter) }() // It has read the end before the truncation.
+				go func() { flushed <- l.flushTo(end, flushAll) }() // It has read the end before the truncation.
 				synctest.Wait()
 				if f, err := l.state.Load().activeSegment().PinDataFile(); err == nil {
 					f.Unpin()

@@ -68,7 +68,7 @@
 // the producer state. Everything below the recovery point was synced. A clean shutdown saves the
 // state of all logs in one file, the manifest (manifest.go), so the next startup need not read the
 // logs. If a sync fails, the log refuses writes until the broker restarts, because the kernel may
-// have dropped the data.
+// have dropped the data. A full disk only delays writes (fulldisk.go).
 //
 // A power failure must never leave a gap in a log, because checksums cannot detect a missing batch.
 // These rules prevent gaps:
@@ -79,7 +79,8 @@
 //     previous segment has lost its last batches. The only exception is a segment that follows a gap
 //     of 2^31 offsets.
 //   - Offsets in checkpoints are never too high. An operation that lowers a log start offset or a
-//     recovery point writes the checkpoint before it returns. A log that has lost its end does so before its next write.
+//     recovery point writes the checkpoint before it returns. A log that has lost its end, or whose disk is full,
+//     does so before its next write.
 //
 // The first append creates a log's files without a sync. If a power failure comes before the next flush
 // or maintenance and destroys the topic id, startup sets the directory aside (create.go).

@@ -77,7 +77,7 @@ func (u *dirSyncTracker) syncAndMarkDurable(do func() error) error {
 }
 
 // FlushCommitted blocks until all records below the high watermark are durable.
-func (l *Log) FlushCommitted() error { return l.flushTo(l.HighWatermark(), flushForUpkeep) }
+func (l *Log) FlushCommitted() error { return l.flushTo(l.HighWatermark(), flushAll) }
 
 // FlushedOffset returns the offset below which all records are durable.
 func (l *Log) FlushedOffset() int64 { return l.sync.flushed.Load() }
@@ -126,7 +126,7 @@ func (l *Log) passHoles() error {
 	if s.pointsFile.recovery.mayExceed(l.key(), last) {
 		return nil
 	}
-	if err := l.flushTo(l.EndOffset(), flushForUpkeep); err != nil || l.recoveryPoint() <= last {
+	if err := l.Flush(); err != nil || l.recoveryPoint() <= last {
 		return err
 	}
 	return s.writeOffsetCheckpoints()
@@ -135,8 +135,9 @@ func (l *Log) passHoles() error {
 // Flush syncs everything that was appended before the call. Concurrent calls share one sync.
 //
 // If a sync fails, Flush returns a *LogFailedError, and the log refuses writes until the broker
-// restarts.
-func (l *Log) Flush() error { return l.flushTo(l.EndOffset(), flushForWriter) }
+// restarts. If the disk is too full for the files that must be durable with the records, the error is a *StorageError,
+// and the caller may try again.
+func (l *Log) Flush() error { return l.flushTo(l.EndOffset(), flushAll) }
 
 // flushSealedSegments syncs the data and the indexes of all rolled (no longer active) segments.
 func (l *Log) flushSealedSegments() error {
@@ -154,13 +155,12 @@ func (l *Log) hasUnsyncedSealedSegments() bool {
 	return len(l.sync.mu.sealed) > 0
 }
 
-// flushKind says what flushTo syncs, and whether its caller can try again.
+// flushKind says what flushTo syncs.
 type flushKind int8
 
 const (
-	flushForWriter flushKind = iota // With the active segment. Each error fails the log.
-	flushForUpkeep                  // The same, but a disk without room for the leader epochs does not fail the log.
-	flushSealed                     // Like flushForUpkeep, but only the rolled segments, with their indexes.
+	flushAll    flushKind = iota // With the active segment.
+	flushSealed                  // Only the rolled segments, with their indexes.
 )
 
 // flushTo blocks until all records below the target offset are durable.
@@ -193,8 +193,8 @@ func (l *Log) flushTo(target int64, kind flushKind) error {
 		if errors.Is(err, fs.ErrNotExist) && l.closed.Load() {
 			return &ClosedError{l.Dir()} // Another goroutine deleted the log.
 		}
-		if kind != flushForWriter && errors.Is(err, errNoRoomForEpochs) {
-			return err // No sync has failed, and maintenance tries again. The log must live, so that retention can make room.
+		if errors.Is(err, errFlushNeedsSpace) {
+			return l.wrapIOError("flush", err) // No sync has failed.
 		}
 		if err != nil {
 			// Do not retry. The kernel may have dropped the data, and would report success for the next sync.
@@ -210,6 +210,9 @@ func (l *Log) flushTo(target int64, kind flushKind) error {
 // syncAppendedRecords syncs the appended records and returns the offset up to which they are now durable.
 // Only one call runs at a time.
 func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
+	if p := l.postponed.Load(); p != nil {
+		return 0, fmt.Errorf("%w: %w", errFlushNeedsSpace, p.err)
+	}
 	began := l.store.now()
 	l.mu.Lock()
 	covered := l.mu.unflushed
@@ -252,7 +255,7 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	return end, nil
 }
 
-var errNoRoomForEpochs = errors.New("the leader epochs cannot be stored")
+var errFlushNeedsSpace = errors.New("a file that must be durable with the records cannot be written")
 
 // syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file, the topic id and the directory
 // entries.
@@ -261,7 +264,7 @@ func (l *Log) syncAuxiliaryFiles() error {
 		return err
 	}
 	if err := l.writeEpochs(); vfs.IsNoSpace(err) {
-		return fmt.Errorf("%w: %w", errNoRoomForEpochs, err)
+		return fmt.Errorf("%w: %w", errFlushNeedsSpace, err)
 	} else if err != nil {
 		return err
 	}
@@ -321,10 +324,8 @@ func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, s
 	}
 }
 
-// rewindFlushedOffset lowers the flushed offset after a truncation. If the recovery point on disk is
-// higher, it rewrites that checkpoint immediately, because crash recovery does not check data
-// below the recovery point.
-func (l *Log) rewindFlushedOffset(offset int64) error {
+// rewindFlushedOffset lowers the flushed offset after a truncation. The caller must then run rewindCheckpoints.
+func (l *Log) rewindFlushedOffset(offset int64) {
 	l.sync.mu.Lock()
 	cut, from := &l.sync.mu.cut, l.writer.tail.Load()
 	if cut.from < cut.to && l.sync.flushed.Load() <= cut.to {
@@ -337,8 +338,11 @@ func (l *Log) rewindFlushedOffset(offset int64) error {
 	l.mu.Lock()
 	l.mu.unflushed, l.mu.dirtySince = 0, time.Time{}
 	l.mu.Unlock()
-	return l.Store().rewriteCheckpointsIfAheadOfLog(l)
 }
+
+// rewindCheckpoints lowers the checkpoints on disk that are ahead of a truncated log. It must succeed before the next
+// append, because crash recovery does not check the records below the recovery point.
+func (l *Log) rewindCheckpoints() error { return l.Store().rewriteCheckpointsIfAheadOfLog(l) }
 
 // isFlushIntervalExceeded reports whether the oldest record that is not synced is older than
 // Config.FlushInterval.

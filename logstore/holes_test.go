@@ -749,7 +749,7 @@ func TestCompactedLogKeepsItsHoleThroughKills(t *testing.T) {
 						err = l.changeClosedSegments(func() error { return nil })
 					case "one on a full disk":
 						faulty.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: segmentListName + "*", Times: -1, Err: syscall.ENOSPC})
-						if err := l.Truncate(segs[4].BaseOffset() + 1); !vfs.IsNoSpace(err) || l.Err() == nil {
+						if err := l.Truncate(segs[4].BaseOffset() + 1); !vfs.IsNoSpace(err) || l.Err() != nil {
 							t.Errorf("the truncation gives %v, and leaves %v", err, l.Err())
 						}
 					}

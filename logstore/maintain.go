@@ -141,8 +141,11 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 	if l.config.Load().FlushInterval > 0 && l.FlushedOffset() < l.EndOffset() {
 		l.requestFlushCheck() // Check the flush interval again in the next call.
 	}
+	if err := l.resume(); err != nil {
+		return err // The log is due again.
+	}
 	if l.isFlushIntervalExceeded(now) {
-		err = l.flushTo(l.EndOffset(), flushForUpkeep)
+		err = l.Flush()
 	} else {
 		err = l.flushSealedSegments()
 	}

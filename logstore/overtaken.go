@@ -56,10 +56,16 @@ func (l *Log) SetOvertaken(overtaken bool) error {
 
 // TrimEndGap lowers the end of the log to its last batch, as a restart does. A truncation can end in a gap of compaction.
 func (l *Log) TrimEndGap() error {
-	if to := max(l.writer.tail.Load(), l.LocalStartOffset()); to < l.EndOffset() {
-		return l.Truncate(to)
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	to := max(l.writer.tail.Load(), l.LocalStartOffset())
+	if to >= l.EndOffset() {
+		return nil
 	}
-	return nil
+	if err := l.checkOpen(); err != nil { // It completes a truncation, so it must not wait for the postponed steps of that.
+		return err
+	}
+	return l.truncateToLocked(to)
 }
 
 // SetCleanerHold makes the cleaner ask hold before it plans a round. It calls hold without a lock.

@@ -2,9 +2,9 @@ package logstore
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
@@ -18,22 +18,20 @@ func (l *Log) restartOwner() []byte {
 	return fmt.Appendf(nil, "%s %d %x\n", l.topic, l.partition, l.TopicID())
 }
 
-// restartAt is resetToEmptyAt for an offset beyond the end of a log on disk.
-func (l *Log) restartAt(now time.Time, start int64) error {
-	name := logfiles.FileName(start, restartSuffix)
-	if err := l.dir.ReplaceFile(name, l.restartOwner()); err != nil {
-		return l.markFailed(err)
-	}
-	if err := l.resetToEmptyAt(now, start); err != nil {
-		return err
-	}
-	if err := l.dir.DeleteDurably(name); err != nil {
-		return l.markFailed(err)
+// beginRestart must succeed before a log on disk is reset to an offset beyond its end.
+func (l *Log) beginRestart(start int64) error {
+	err := l.dir.ReplaceFile(logfiles.FileName(start, restartSuffix), l.restartOwner())
+	if err != nil { // The log goes on, so the file must not empty it at the next start.
+		return cmp.Or(l.failIf("truncation", l.endRestart(start)), err)
 	}
 	return nil
 }
 
-// interruptedRestart is a restartAt whose file a start has found.
+func (l *Log) endRestart(start int64) error {
+	return l.dir.DeleteDurably(logfiles.FileName(start, restartSuffix))
+}
+
+// interruptedRestart is a restart whose file a start has found.
 type interruptedRestart struct {
 	log   *Log
 	start int64
@@ -66,5 +64,7 @@ func (r interruptedRestart) finish() error {
 			return err
 		}
 	}
-	return l.dir.DeleteDurably(name)
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	return l.finishLocked(func() error { return l.endRestart(r.start) })
 }

@@ -124,10 +124,8 @@ func (l *Log) undoRoll(before *logState) error {
 	if err := l.removeProducerSnapshots(func(offset int64) bool { return offset > l.writer.tail.Load() }); err != nil {
 		return err
 	}
-	if err := l.rewindFlushedOffset(l.writer.tail.Load()); err != nil {
-		return err
-	}
-	return l.syncDirectories()
+	l.rewindFlushedOffset(l.writer.tail.Load())
+	return l.finishLocked(l.rewindCheckpoints, l.syncDirectories)
 }
 
 // sealSegment queues a segment that will get no more writes, so that the next flush syncs its files

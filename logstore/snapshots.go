@@ -216,7 +216,7 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 	if err := l.findHolesInOpenTxns(l.writer.replayedFrom, l.writer.tail.Load()); err != nil {
 		return err
 	}
-	return l.takeProducerSnapshot(l.writer.tail.Load())
+	return l.finishLocked(func() error { return l.takeProducerSnapshot(l.writer.tail.Load()) })
 }
 
 // findHolesInOpenTxns checks the offsets [from, to), as far as open transactions reach back. A replay passes damaged batches,

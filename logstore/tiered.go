@@ -532,9 +532,9 @@ func (l *Log) ContinueFromBucket(start, end int64, epochs []EpochEntry, producer
 	}
 	now, list := l.store.now(), toEpochList(epochs)
 	list.TruncateFromEnd(end)
-	l.tiered.state.Store(&tieredState{start: min(start, end), epochs: list})
+	before := l.tiered.state.Swap(&tieredState{start: min(start, end), epochs: list})
 	if err := l.saveBeforeRemoval(); err != nil {
-		return l.markFailed(err)
+		return l.abandonReset(before, err)
 	}
 	if err := l.resetToEmptyWith(now, end, producer.EncodeSnapshot(entries)); err != nil {
 		return err
@@ -573,6 +573,9 @@ func (l *Log) storeFirstSnapshot(offset int64, snapshot []byte) error {
 	if snapshot == nil {
 		return nil
 	}
+	if err := l.dir.ReplaceFile(logfiles.FileName(offset, logfiles.SnapshotSuffix), snapshot); err != nil {
+		return err
+	}
 	l.writer.snapshots = append(l.writer.snapshots, offset)
-	return l.dir.ReplaceFile(logfiles.FileName(offset, logfiles.SnapshotSuffix), snapshot)
+	return nil
 }

@@ -57,7 +57,9 @@ func (l *Log) truncateToLocked(to int64) error {
 	if err := l.allowWideGapBefore(st, i); err != nil {
 		return l.wrapIOError("truncate", err)
 	}
-	truncate := func() error { return l.truncateLocked(now, st, i, to) }
+	truncate := func() error {
+		return l.failIf("truncation", l.truncateLocked(now, st, i, to)) // The state in memory no longer matches the files.
+	}
 	var err error
 	if i+1 < len(st.segments) {
 		if err = l.changeClosedSegments(truncate); err == nil {
@@ -67,7 +69,7 @@ func (l *Log) truncateToLocked(to int64) error {
 		err = truncate()
 	}
 	if err != nil {
-		return l.markFailed(err) // The state in memory no longer matches the files.
+		return l.failUnlessDiskFull("truncate", err)
 	}
 	l.forgetHolesOutside(l.state.Load())
 	l.checkInvariants()
@@ -139,15 +141,14 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 		tail = to
 	}
 	l.writer.tail.Store(tail)
-	// Lower the recovery point on disk. If it stayed above the new end of the log, crash
-	// recovery would not check the records that are appended next.
-	if err := l.rewindFlushedOffset(to); err != nil {
+	l.rewindFlushedOffset(to)
+	if err := l.finishLocked(l.rewindCheckpoints); err != nil {
 		return err
 	}
 	if err := l.reloadProducerState(now, to); err != nil {
 		return err
 	}
-	return l.syncDirectories() // Snapshots of the truncated batches must not reappear after a crash.
+	return l.finishLocked(l.syncDirectories) // Snapshots of the truncated batches must not reappear after a crash.
 }
 
 // firstAbortedAcross returns where the oldest transaction begins that is aborted at or above an offset, but at most that offset.
@@ -188,19 +189,32 @@ func (l *Log) TruncateFully(start int64) error {
 }
 
 func (l *Log) truncateFullyLocked(start int64) error {
+	tiered := l.tiered.state.Load()
 	l.resetTiered(start)
 	save := l.SaveTieredStart
 	if start > 0 && l.tiered.state.Load() != nil { // Without the file, a start would take the old records from the bucket.
 		save = l.saveBeforeRemoval
 	}
-	if err := save(); err != nil {
-		return l.markFailed(err)
-	}
 	// A second attempt could not keep the records aside, and the quorum repeats its own restarts.
-	if start > l.EndOffset() && l.onDisk.Load() && l.writer.keeper == nil && l.topic != metadataTopic {
-		return l.restartAt(l.store.now(), start)
+	isRestart := start > l.EndOffset() && l.onDisk.Load() && l.writer.keeper == nil && l.topic != metadataTopic
+	err := save()
+	if err == nil && isRestart {
+		err = l.beginRestart(start)
 	}
-	return l.resetToEmptyAt(l.store.now(), start)
+	if err != nil {
+		return l.abandonReset(tiered, err)
+	}
+	if err := l.resetToEmptyAt(l.store.now(), start); err != nil || !isRestart {
+		return err
+	}
+	return l.finishLocked(func() error { return l.endRestart(start) })
+}
+
+// abandonReset handles an error before the first segment is removed. tiered is the state from before the reset.
+func (l *Log) abandonReset(tiered *tieredState, err error) error {
+	l.tiered.state.Store(tiered)
+	l.requestFlushCheck() // Maintenance stores that state again.
+	return l.failUnlessDiskFull("truncate", err)
 }
 
 // resetToEmptyAt replaces all segments by an empty one at offset start.
@@ -211,6 +225,7 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 // resetToEmptyWith is resetToEmptyAt for a log on disk that gets a producer snapshot, unless that is nil.
 func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) error {
 	defer l.excludeSyncs()() // The new segment is published before it has a file.
+	l.postponed.Store(nil)   // Only those of an earlier reset in the same append, whose segment is dropped now.
 	fresh := segment.New(l.dir, start, "", l.config.Load().IndexIntervalBytes, now)
 	at := logPosition{start, start, 0}
 	l.writer.tail.Store(start)
@@ -233,31 +248,22 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 		if start == 0 {
 			return nil
 		}
-		if err := l.createFiles(); err != nil { // The new log start offset must be stored on disk.
-			return l.markFailed(err) // The in-memory state already has the new start offset.
-		}
-		l.checkInvariants()
-		return nil
+		return l.finishLocked(l.createFiles) // The new log start offset must be stored on disk.
 	}
-	err = l.writeEpochs() // Old epochs would tell the next start that the first segment is lost.
-	if err == nil {
-		err = l.removeProducerSnapshots(func(int64) bool { return true })
-	}
-	if err == nil {
-		err = l.storeFirstSnapshot(start, snapshot)
-	}
-	if err == nil {
-		err = fresh.CreateDataFile(l.preallocationBytes())
-		l.sync.names.recordChange()
-	}
-	if err == nil {
-		err = l.rewindFlushedOffset(start)
-	}
-	if err == nil {
-		err = l.syncDirectories()
-	}
+	l.rewindFlushedOffset(start)
+	err = l.finishLocked(
+		func() error { return l.writeEpochs() }, // Old epochs would tell the next start that the first segment is lost.
+		func() error { return l.removeProducerSnapshots(func(int64) bool { return true }) },
+		func() error { return l.storeFirstSnapshot(start, snapshot) },
+		func() error {
+			defer l.sync.names.recordChange()
+			return fresh.CreateDataFile(l.preallocationBytes())
+		},
+		l.rewindCheckpoints,
+		l.syncDirectories,
+	)
 	if err != nil {
-		return l.markFailed(err)
+		return err
 	}
 	l.forgetHolesOutside(l.state.Load())
 	l.checkInvariants()

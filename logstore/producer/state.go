@@ -189,8 +189,7 @@ func (s *StateManager) applyDataBatch(h batch.Batch) {
 func (s *StateManager) applyTxnMarker(h batch.Batch, m TxnMarker) (completed *CompletedTxn) {
 	s.clearTxnVerification(h)
 	e := s.getOrCreateEntry(h.ProducerID())
-	if e.txnFirst >= 0 {
-		completed = &CompletedTxn{ProducerID: h.ProducerID(), First: e.txnFirst, Last: h.BaseOffset(), Aborted: m.Abort}
+	if completed = s.TxnEndedBy(h, m); completed != nil {
 		s.completeTxn(completed)
 	}
 	e.setEpoch(h.ProducerEpoch())
@@ -198,6 +197,24 @@ func (s *StateManager) applyTxnMarker(h batch.Batch, m TxnMarker) (completed *Co
 	e.timestampMs = h.MaxTimestamp()
 	e.txnFirst = -1
 	return completed
+}
+
+// TxnEndedBy returns the transaction that ApplyBatch would end for a marker, or nil. It changes nothing.
+func (s *StateManager) TxnEndedBy(h batch.Batch, m TxnMarker) *CompletedTxn {
+	e, ok := s.producers.get(h.ProducerID())
+	if !ok || e.txnFirst < 0 {
+		return nil
+	}
+	done := &CompletedTxn{
+		ProducerID: h.ProducerID(), First: e.txnFirst, Last: h.BaseOffset(), Aborted: m.Abort, LastStable: h.BaseOffset() + 1,
+	}
+	for _, t := range s.readTxns().ongoing {
+		if t.producerID != done.ProducerID {
+			done.LastStable = t.first
+			break
+		}
+	}
+	return done
 }
 
 // getOrCreateEntry returns the producer's entry, and creates it if necessary.
@@ -260,11 +277,6 @@ func (s *StateManager) completeTxn(done *CompletedTxn) {
 	t.last = done.Last
 	i, _ = slices.BinarySearchFunc(s.txns.unreplicated, t, compareTxnsByFirstOffset)
 	s.txns.unreplicated = slices.Insert(s.txns.unreplicated, i, t)
-
-	done.LastStable = done.Last + 1
-	if len(s.txns.ongoing) > 0 {
-		done.LastStable = s.txns.ongoing[0].first
-	}
 }
 
 // FirstUnstableOffset returns the first offset of the oldest unstable transaction, or false if there

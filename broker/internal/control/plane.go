@@ -206,6 +206,7 @@ func (p *Plane) awaitFirstImage(ctx context.Context) error {
 // Close stops a Plane that was started. With handOver, a leader first asks another voter to take over,
 // so the controller listeners must still be open.
 func (p *Plane) Close(handOver bool) {
+	p.Quorum.StopWaitingForSpace()
 	for _, client := range p.Controller.clients() {
 		client.Close()
 	}

@@ -19,7 +19,8 @@ type selfCheck struct {
 	node     *Node
 	troubles []nodestate.Trouble
 	// notReady is the first trouble that makes the whole node useless. One of several disks or leaders does not.
-	notReady string
+	notReady     string
+	diskNotReady string // notReady, if a disk is the reason.
 }
 
 // checkSelf finds nothing unless the node runs. Any goroutine may call it.
@@ -29,6 +30,7 @@ func checkSelf(n *Node) *selfCheck {
 		return c
 	}
 	c.checkDisks()
+	c.diskNotReady = c.notReady
 	c.checkMetadata()
 	if n.Settings.Roles.Broker {
 		c.checkFetchers()
@@ -71,7 +73,7 @@ func (c *selfCheck) checkDisks() {
 		case err != nil:
 			c.add(nodestate.Disk, essential, fmt.Sprintf("cannot write and sync in %s (%v)", d.Path, err), "check that disk and its mount")
 		case d.Store.FailedLog() != nil: // The replica of an idle partition would stay in the ISR.
-			c.add(nodestate.Disk, false, fmt.Sprintf("has a log that takes no writes (%v)", d.Store.FailedLog()), "remove the cause, and restart the node")
+			c.add(nodestate.Disk, essential, fmt.Sprintf("has a log that takes no writes (%v)", d.Store.FailedLog()), "remove the cause, and restart the node")
 		case isFull(d) && set.IndexOf(d.ID) >= 0 && d.Usage().LacksInodes:
 			c.add(nodestate.Full, noneWorks, fmt.Sprintf("refuses producers, because %s is nearly out of inodes", d.Path), freeInodes)
 		case isFull(d) && set.IndexOf(d.ID) >= 0:

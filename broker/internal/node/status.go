@@ -101,7 +101,9 @@ func checkHealth(n *Node) admin.Health {
 		if n.Settings.Roles.Broker {
 			health.NotReadyReason = n.broker.notReadyReason()
 		}
-		health.NotReadyReason = cmp.Or(health.NotReadyReason, checkSelf(n).notReady, lacksVoteReason(n))
+		// The disk comes first, because a node that cannot write its metadata log also loses touch with the controller.
+		self := checkSelf(n)
+		health.NotReadyReason = cmp.Or(self.diskNotReady, health.NotReadyReason, self.notReady, lacksVoteReason(n))
 	case admin.PendingControlledShutdown:
 		health.NotReadyReason = "the node is stopping"
 	}

@@ -96,7 +96,7 @@ func (a *metadataImageApplier) flushLogsInBackground() {
 			for _, p := range byDir[d] {
 				m.apply.flushes[d] <- struct{}{}
 				all.Go(func() {
-					_ = p.flush(time.Now()) // On failure, flush takes the replica offline.
+					_ = p.flush(time.Now()) // flush handles its own errors.
 					<-m.apply.flushes[d]
 				})
 			}

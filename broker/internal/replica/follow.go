@@ -69,7 +69,7 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 	}
 	p.owner.Unlock()
 	if flush && p.config.Load().commitRequiresFlush() {
-		_ = p.flush(now) // On failure, flush takes the replica offline.
+		_ = p.flush(now) // flush handles its own errors.
 	} else if flush {
 		p.flushInBackground() // The first sync of a new copy can take long, and the fetcher serves other partitions.
 	}

@@ -22,7 +22,7 @@ func TestFollowerSurvivesEachFailedWrite(t *testing.T) {
 				var calls atomic.Int64
 				follower.fault.SetBeforeCallHook(func(vfs.FileSystemCall) { calls.Add(1) })
 				follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpAny, Skip: skip, Times: times, Err: syscall.ENOSPC})
-				playFollowerLife(c)
+				playFollowerLife(c, 0)
 				if reached = calls.Load() > int64(skip); !reached && skip < 20 {
 					t.Fatalf("the follower makes only %d calls", skip)
 				}
@@ -43,12 +43,49 @@ func TestFollowerSurvivesEachFailedWrite(t *testing.T) {
 	}
 }
 
+// TestFollowerGoesOnAfterAFullDisk fills the follower's disk at each of its writes, until its life is over.
+func TestFollowerGoesOnAfterAFullDisk(t *testing.T) {
+	for _, flushMessages := range []int64{0, 1} {
+		for skip, reached := 0, true; reached; skip++ {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 2)
+				leader, follower := c.homes[0], c.homes[1]
+				var writes atomic.Int64
+				follower.fault.SetBeforeCallHook(func(call vfs.FileSystemCall) {
+					if call.Op == vfs.OpWrite {
+						writes.Add(1)
+					}
+				})
+				follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Skip: skip, Times: -1, Err: syscall.ENOSPC})
+				playFollowerLife(c, flushMessages)
+				reached = writes.Load() > int64(skip)
+				replicateOnce(t, leader, follower) // No new leader epoch will help it over what fails now.
+				replicateOnce(t, leader, follower)
+				follower.fault.ClearRules()
+				p := follower.partition()
+				for range 5 {
+					time.Sleep(refreshEvery)
+					follower.m.Refresh(time.Now(), p.Dir())
+					synctest.Wait()
+					replicateOnce(t, leader, follower)
+				}
+				if end := leader.partition().LogEndOffset(); p.Err() != nil || p.LogEndOffset() != end || p.LogStartOffset() == 0 {
+					t.Fatalf("write %d, flush.messages=%d: the follower has the offsets %d to %d, want the end %d; error: %v",
+						skip, flushMessages, p.LogStartOffset(), p.LogEndOffset(), end, p.Err())
+				}
+			})
+		}
+	}
+}
+
 // playFollowerLife makes broker 2 append, roll, truncate, start again within a batch, lead, and follow again.
-func playFollowerLife(c *cluster) {
+func playFollowerLife(c *cluster, flushMessages int64) {
 	leader, follower := c.homes[0], c.homes[1]
 	cfg := defaultTopicConfig()
 	cfg.Log = logstore.Config{Delete: true, SegmentBytes: 200}
-	leader.cfg["t"], follower.cfg["t"] = cfg, cfg
+	leader.cfg["t"] = cfg
+	cfg.Log.FlushMessages = flushMessages
+	follower.cfg["t"] = cfg
 	c.commitMetadata(topicRecords("t", id1, []int32{1, 2}, []int32{1})...)
 	epoch := int32(0)
 	elect := func(id int32) {

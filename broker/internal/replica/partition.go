@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/tagged/logreport"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // Partition is this broker's replica of one partition. Its exported methods may be called
@@ -47,6 +48,7 @@ type Partition struct {
 	onCommit atomic.Pointer[func()]
 	watches  partitionWatchList
 	started  atomic.Int64          // Log start offset last reported to the replication state.
+	flushDue atomic.Bool           // A flush has found the disk full, and Manager.Refresh must repeat it.
 	flushing atomic.Bool           // True while a background flush is in progress.
 	damaged  atomic.Bool           // The replication state knows of a hole in the log.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
@@ -344,7 +346,11 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 			err = p.log.TrimEndGap()
 		}
 	}
-	if err != nil {
+	// The next fetch leads to the same request, unless the log has no leader epochs by which the leader could find it diverged.
+	isRepeated := t.Kind != state.To || p.log.LastEpoch() >= 0
+	if p.isDiskFull(err) && isRepeated {
+		defer p.setFullLocked(now, true)
+	} else if err != nil {
 		_ = p.handleLogErrorLocked(err)
 		if p.Err() != nil {
 			return
@@ -384,11 +390,21 @@ func (p *Partition) startOfBatch(offset int64) (int64, error) {
 // callers share one sync.
 func (p *Partition) flush(now time.Time) error {
 	if err := p.log.Flush(); err != nil {
-		return p.handleLogError(err)
+		p.owner.Lock()
+		defer p.owner.Unlock()
+		if p.isDiskFull(err) {
+			p.flushDue.Store(true)
+			p.setFullLocked(now, true)
+			p.requestRefresh()
+		}
+		return p.handleLogErrorLocked(err)
 	}
 	p.stepStateMachine(now, state.LogFlushed{To: p.log.FlushedOffset()})
 	return nil
 }
+
+// isDiskFull reports whether err is a lack of disk space, after which the log still works.
+func (p *Partition) isDiskFull(err error) bool { return vfs.IsNoSpace(err) && p.log.Err() == nil }
 
 // flushInBackground syncs the log in the background.
 func (p *Partition) flushInBackground() {

@@ -133,6 +133,9 @@ func (c *caretaker) refresh(now time.Time, p *Partition, full bool) {
 		p.setFullLocked(now, false)
 		p.owner.Unlock()
 	}
+	if p.flushDue.Swap(false) {
+		p.flushInBackground()
+	}
 	if p.full.Load() || p.unreadable.Load() {
 		p.requestRefresh()
 	}

@@ -41,19 +41,6 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	return nil
 }
 
-// Preallocate reserves disk space for n more bytes, if the file system supports that.
-func (s *Segment) Preallocate(n int64) error {
-	f, err := s.data().Pin(false)
-	if err != nil {
-		return err
-	}
-	defer f.Unpin()
-	if err := f.Preallocate(s.size.Load(), n); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		return err
-	}
-	return nil
-}
-
 // ensureMaxTimestampsLoaded loads the segment's newest timestamp and the last time index entry. They are
 // initially unknown for a segment that was opened from disk.
 func (s *Segment) ensureMaxTimestampsLoaded() error {

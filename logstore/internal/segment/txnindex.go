@@ -40,7 +40,7 @@ func (x *txnIndex) add(a producer.AbortedTxn) error {
 	size := x.size.Load()
 	var buf [txnEntryBytes]byte
 	if _, err := f.WriteAt(producer.AppendAbortedTxn(buf[:0], a), size); err != nil {
-		return err
+		return errors.Join(err, f.Truncate(size)) // A part of an entry would make the next start distrust the file.
 	}
 	x.size.Store(size + txnEntryBytes)
 	x.sum.add(size/txnEntryBytes, buf[:])

@@ -267,7 +267,7 @@ func TestLeaderWithAFullDiskResigns(t *testing.T) {
 		full := c.waitForLeader()
 		full.commitLevels(t, 7)
 		c.expectCommitted(7)
-		c.faults[full.node.opts.Quorum.Replica.ID].AddRule(vfs.FaultRule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 1})
+		c.faults[full.node.opts.Quorum.Replica.ID].AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 1})
 		if _, err := full.Append(time.UnixMilli(2), []coordinator.Record{featureRecord(8)}); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("the append gives %v", err)
 		}

@@ -73,8 +73,10 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 	}
 	dir := n.log.Dir()
 	// A diverged log may be longer than the snapshot that replaces it.
-	err = n.synced.cut(kraft.EpochEndOffset{Epoch: id.Epoch, End: id.End}, func() error {
-		return n.opts.FS.Rename(n.snapshotDownloadPath(), filepath.Join(dir, snapshotFileName(id)))
+	err = n.writeWhenSpaceIsFree(func() error {
+		return n.synced.cut(kraft.EpochEndOffset{Epoch: id.Epoch, End: id.End}, func() error {
+			return n.opts.FS.Rename(n.snapshotDownloadPath(), filepath.Join(dir, snapshotFileName(id)))
+		})
 	})
 	if err != nil {
 		return out, err
@@ -83,7 +85,7 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 		return out, err
 	}
 	// If the process crashes before this truncation, recoverLogState completes it at the next startup.
-	if err := n.synced.emptyLog(id); err != nil {
+	if err := n.writeWhenSpaceIsFree(func() error { return n.synced.emptyLog(id) }); err != nil {
 		return out, err
 	}
 	n.log.SetHighWatermark(id.End)

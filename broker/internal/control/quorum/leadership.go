@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
@@ -86,16 +85,15 @@ func (n *Node) appendAsLeader(b batch.Batch) error {
 	if err != nil {
 		return err
 	}
-	// Reserve disk space first, so that a full disk only rejects this append. An error during the
-	// write itself stops the node.
-	if err := n.log.ReserveDiskSpace(len(b)); err != nil {
+	err = n.log.AppendAsFollower(time.Now(), b)
+	if n.isDiskFull(err) { // The log is unchanged.
 		// While this node leads, no ISR can shrink, so each partition with a replica on this disk stands still.
-		if len(n.state.Voters().Voters) > 1 && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) {
+		if len(n.state.Voters().Voters) > 1 {
 			n.stepStateMachine(kraft.ResignRequested{Epoch: n.state.Epoch()}, fetchResponsePayload{})
 		}
 		return &coordinator.AppendRejectedError{Err: err}
 	}
-	n.failed = n.log.AppendAsFollower(time.Now(), b)
+	n.failed = err
 	n.stepStateMachine(kraft.BatchesAppended{Batches: summary}, fetchResponsePayload{})
 	return n.failed
 }

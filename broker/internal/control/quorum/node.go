@@ -82,6 +82,9 @@ type Node struct {
 	activity RaftMetrics
 	synced   *syncedEnd
 
+	awaitsSpace       context.Context // Ends when writes must no longer wait for disk space.
+	stopAwaitingSpace context.CancelFunc
+
 	damaged       atomic.Bool  // See NeedsRepair.
 	emptied       atomic.Int64 // How often damage has emptied the log. It rises after Status shows that.
 	damageFound   chan struct{}
@@ -224,6 +227,7 @@ func Open(opts Options) (*Node, error) {
 		links: map[int32]*peerConnection{}, tickets: map[kraft.RequestID]chan kraft.OutboundResponse{},
 		foreign: map[kraft.Endpoint]string{}, synced: synced, hadRecords: hadRecords, damageFound: make(chan struct{}, 1),
 	}
+	n.awaitsSpace, n.stopAwaitingSpace = context.WithCancel(context.Background())
 	n.repairing = hadRecords && stored.LacksRecords()
 	n.opts.Peers.Traffic = &n.activity.Traffic
 	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.PersistedState{Election: stored, Log: log, Committed: findCommittedOffset(opts.Log, log)})
@@ -272,8 +276,10 @@ var ErrNoHandover = errors.New("the node stops without handing over its leadersh
 func (n *Node) Run(ctx context.Context) error {
 	running, cancel := context.WithCancel(context.Background())
 	n.running = running
+	defer context.AfterFunc(ctx, n.stopAwaitingSpace)()
 	defer func() {
 		cancel()
+		n.stopAwaitingSpace()
 		close(n.stopped)
 		for _, l := range n.links {
 			l.close()
@@ -378,18 +384,19 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 	// The epoch and the vote reach the disk before any message leaves. Otherwise a restarted node could
 	// vote twice in one epoch (Raft paper, figure 2).
 	if eff.Persist {
-		if err := n.persistElectionState(); err != nil {
+		if err := n.writeWhenSpaceIsFree(n.persistElectionState); err != nil {
 			return err
 		}
 	}
 	if eff.Truncate != nil {
 		to := kraft.EpochEndOffset{Epoch: n.epochBefore(*eff.Truncate), End: *eff.Truncate}
-		if err := n.synced.cut(to, func() error { return n.log.Truncate(to.End) }); err != nil {
+		truncate := func() error { return n.log.Truncate(to.End) }
+		if err := n.writeWhenSpaceIsFree(func() error { return n.synced.cut(to, truncate) }); err != nil {
 			return err
 		}
 	}
 	if eff.EmptyLog {
-		if err := n.synced.emptyLog(n.state.Log().Newest); err != nil {
+		if err := n.writeWhenSpaceIsFree(func() error { return n.synced.emptyLog(n.state.Log().Newest) }); err != nil {
 			return err
 		}
 	}
@@ -439,7 +446,7 @@ func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) err
 	if eff.AppendControl != nil {
 		base, epoch := n.log.EndOffset(), n.state.Epoch()
 		n.leadership = &LeaderHandle{node: n, epoch: epoch, begin: base, predecessor: n.state.LastLeader()}
-		if err := n.log.AppendAsFollower(time.Now(), buildControlBatch(time.Now().UnixMilli(), base, epoch, eff.AppendControl...)); err != nil {
+		if err := n.appendBatches(buildControlBatch(time.Now().UnixMilli(), base, epoch, eff.AppendControl...)); err != nil {
 			return err
 		}
 	}
@@ -451,21 +458,25 @@ func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) err
 		in.records = in.records[:size]
 	}
 	if eff.AppendFetched || eff.AppendFound > 0 {
-		if err := n.log.AppendAsFollower(time.Now(), in.records); err != nil {
+		if err := n.appendBatches(in.records); err != nil {
 			return err
 		}
 	}
 	if eff.WriteSnapshot {
-		return n.writeSnapshotChunk(in.position, in.snapshot)
+		return n.writeWhenSpaceIsFree(func() error { return n.writeSnapshotChunk(in.position, in.snapshot) })
 	}
 	return nil
+}
+
+func (n *Node) appendBatches(batches []byte) error {
+	return n.writeWhenSpaceIsFree(func() error { return n.log.AppendAsFollower(time.Now(), batches) })
 }
 
 // startLogSync syncs the log to disk in a background goroutine. Appends continue in the meantime, and
 // the next sync covers them all.
 func (n *Node) startLogSync() {
 	n.background.Go(func() {
-		err := n.synced.syncLog()
+		err := n.writeWhenSpaceIsFree(n.synced.syncLog)
 		n.postToEventLoop(func() {
 			if err != nil && n.failed == nil {
 				n.failed = err

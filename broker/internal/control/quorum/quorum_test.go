@@ -298,7 +298,7 @@ func TestFullDiskRefuses(t *testing.T) {
 	fs := vfs.NewFaultFS(newFormattedFS(t))
 	l := startNode(t, fs).waitForLeader(t)
 	l.commitLevels(t, 7)
-	fs.AddRule(vfs.FaultRule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 2})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 2})
 	before := l.LogEndOffset()
 	for range 2 {
 		_, err := l.Append(time.UnixMilli(2), []coordinator.Record{featureRecord(8)})

@@ -145,7 +145,6 @@ func (s *syncedEnd) rewriteIfDamaged() (damaged bool, err error) {
 // storeLocked overwrites the file in place, which takes one sync. A disk writes so few bytes at once.
 func (s *syncedEnd) storeLocked(at kraft.EpochEndOffset) error {
 	path, text, unusable := syncedEndPath(s.log.Dir()), encodeSyncedEnd(at), s.mu.at.End < 0
-	s.mu.at = at
 	f, err := s.fs.OpenFile(path, os.O_WRONLY, 0)
 	if err == nil {
 		if _, err = f.WriteAt(text, 0); err == nil {
@@ -154,7 +153,10 @@ func (s *syncedEnd) storeLocked(at kraft.EpochEndOffset) error {
 		err = errors.Join(err, f.Close())
 	}
 	if unusable || errors.Is(err, fs.ErrNotExist) { // A damaged file may be too long.
-		return vfs.WriteFileAtomic(s.fs, path, text)
+		err = vfs.WriteFileAtomic(s.fs, path, text)
+	}
+	if err == nil { // Otherwise a retry would take the offset for stored.
+		s.mu.at = at
 	}
 	return err
 }
