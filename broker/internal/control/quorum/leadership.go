@@ -90,6 +90,7 @@ func (n *Node) appendAsLeader(b batch.Batch) error {
 		// While this node leads, no ISR can shrink, so each partition with a replica on this disk stands still.
 		if len(n.state.Voters().Voters) > 1 {
 			n.stepStateMachine(kraft.ResignRequested{Epoch: n.state.Epoch()}, fetchResponsePayload{})
+			return fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, err) // The request is retried at the next controller.
 		}
 		return &coordinator.AppendRejectedError{Err: err}
 	}

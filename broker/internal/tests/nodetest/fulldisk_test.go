@@ -202,10 +202,7 @@ func TestClusterGoesOnAfterAFullDisk(t *testing.T) {
 				full := (n.quorumLeader(1)+afterLeader-1)%3 + 1
 				healthy := full%3 + 1
 				disks[full].FillAfter(0)
-				untilSuccess(t, "create a topic", func() error {
-					_, err := n.admin(healthy).CreateTopic(t.Context(), 3, 3, nil, "meanwhile")
-					return err
-				})
+				n.createTopic(healthy, "meanwhile", 3, 2)
 				time.Sleep(time.Minute)
 				n.expectAdminResponse(full, "/readyz", 503, "full")
 				n.expectAdminResponse(healthy, "/readyz", 200, "ok")
