@@ -35,7 +35,7 @@ type Leader struct {
 	term *term // Nil until the leader has read the store, and after it has lost its role.
 
 	whole   time.Time // When the cluster was last as the newest consistent cut has it; zero if unknown.
-	began   time.Time // Of this round.
+	failing time.Time // When the first round began that has not given a consistent cut yet; zero between good rounds.
 	trouble string    // Of the last round.
 	lack    string    // See moment.
 	warned  time.Time // When a trouble was last logged; zero if all is well.
@@ -101,11 +101,13 @@ func (l *Leader) Run(ctx context.Context) {
 // all that the catalog has.
 func (l *Leader) Round(ctx context.Context) (stored bool) {
 	if leaderOf(l.cfg.Cluster.Image()) != l.cfg.NodeID {
-		l.term, l.metRival = nil, false
+		l.term, l.metRival, l.failing = nil, false, time.Time{}
 		l.replaced.Store(nil)
 		return false
 	}
-	l.began = time.Now()
+	if l.failing.IsZero() {
+		l.failing = time.Now()
+	}
 	trouble, err := l.cut(ctx)
 	// Brokers that start together may each take a first cut, and an earlier leader may end its round late. That must not
 	// cost an interval. A rival that comes again is a trouble.
@@ -394,10 +396,11 @@ func (l *Leader) onLoss() {
 	l.whole, l.lost, l.sweeper.hurry = time.Time{}, true, l.cfg.Interval
 }
 
-// announce tells all brokers the age of the backup, and logs a trouble that lasts.
+// announce tells all brokers the age of the backup, and logs a trouble that has made the backup late. A few failed
+// rounds need nobody: a new leader, compaction or retention can overtake any round, and a later one catches up.
 func (l *Leader) announce(ctx context.Context, trouble string) {
 	s := backupstate.State{Age: time.Since(l.whole), Known: !l.whole.IsZero(), Trouble: trouble}
-	lasts := l.trouble != "" || time.Since(l.began) > time.Minute // With a store that hangs, one round takes minutes.
+	lasts := backupstate.State{Age: time.Since(l.failing), Interval: l.cfg.Interval}.IsLate() // A new leader knows no age.
 	switch {
 	case trouble != "" && lasts && (l.warned.IsZero() || time.Since(l.warned) > 10*time.Minute):
 		l.cfg.Logger.Error("the backup has no new consistent cut, so a disaster would lose more and more", slog.String("reason", trouble), slog.Time("newest", l.whole),
@@ -409,6 +412,8 @@ func (l *Leader) announce(ctx context.Context, trouble string) {
 	}
 	if l.trouble = trouble; trouble != "" {
 		l.cfg.Metrics.FailedRounds.Inc()
+	} else {
+		l.failing = time.Time{}
 	}
 	l.callAll(ctx, stepTimeout, liveBrokers(l.cfg.Cluster.Image()), func(int32) request { return request{Step: stepAnnounce, State: s, Lost: l.lost} })
 }

@@ -84,6 +84,26 @@ func TestBadStoreCostsNoRecordAndIsReported(t *testing.T) {
 	}
 }
 
+// A round also fails if compaction or retention overtakes it, and the next one heals that. An error needs a person.
+func TestBackupLogsAnErrorOnlyWhenItIsLate(t *testing.T) {
+	run(t, 1, "moldau.backup.enable=true", "", func(c *cluster) {
+		const message = "the backup has no new consistent cut"
+		failFor := func(d time.Duration) {
+			failCalls(objectstore.Fault{Err: objectstore.ErrDenied})(c)
+			c.wait(d)
+			c.store.SetFaults(nil)
+			c.await("the backup goes on", func() bool { return c.metric("moldau_backup_age_seconds") < 11 })
+		}
+		c.produce(1)
+		c.wait(20 * time.Second)
+		failFor(45 * time.Second)
+		failFor(45 * time.Second)
+		c.expectLog(message, 0)
+		failFor(90 * time.Second)
+		c.expectLog(message, 1)
+	})
+}
+
 // useBadStore produces and fetches for four minutes: the backup tries each call three times before it says
 // that a store hangs. The bubble's clock stands still unless somebody waits.
 func (c *cluster) useBadStore(readable bool) {
