@@ -29,7 +29,7 @@ const (
 // another matching topic, and replaces one member. Duplicates are not allowed, because a member
 // commits before it polls again and no member is killed.
 func TestJavaPatternGroupAcrossKill(t *testing.T) {
-	requireJava(t)
+	integration.RequireJava(t)
 	b := integration.NewBroker(t)
 	b.Start(t)
 	adm := integration.NewAdminClient(t, b.Addr())
@@ -54,7 +54,7 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	g.waitUntil("each member to own three partitions", func() bool { return ownedPartitionCounts(members) == "3 3 3" })
 	g.waitUntil("all to be taken", func() bool { return g.consumedCount() >= 3900 })
 
-	members[1].program.closeStdinAndWait(t)
+	members[1].program.CloseStdinAndWait(t)
 	members = append(members[:1], members[2])
 	g.waitUntil("the rest of the members to own all", func() bool { s := ownedPartitionCounts(members); return s == "4 5" || s == "5 4" })
 	g.produce("orders-eu", 1500)
@@ -66,7 +66,7 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	g.waitUntil("the newcomer to own its share", func() bool { return ownedPartitionCounts(members) == "3 3 3" })
 	g.waitUntil("the rest to be taken", func() bool { return g.consumedCount() >= 6000 })
 	for _, m := range members {
-		m.program.closeStdinAndWait(t)
+		m.program.CloseStdinAndWait(t)
 	}
 	g.checkConsumedOnce(adm)
 }
@@ -74,14 +74,14 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 // TestJavaPatternRefused checks that the broker rejects a regular expression that is valid in Java
 // but not in RE2, and that the Java client reports the error.
 func TestJavaPatternRefused(t *testing.T) {
-	requireJava(t)
+	integration.RequireJava(t)
 	b := integration.NewBroker(t)
 	b.Start(t)
 	g := &regexConsumerGroup{t: t, addr: b.Addr()}
 	m := g.startMemberWithPattern(`orders-(?!eu)[a-z]+`)
-	m.program.wait(t, programEndsIn)
+	m.program.Wait(t, integration.ProgramEndsIn)
 	if !m.wasRejected() {
-		t.Errorf("the member was not told that its expression is none; it wrote\n%s", m.program.stderr.String())
+		t.Errorf("the member was not told that its expression is none; it wrote\n%s", m.program.Stderr.String())
 	}
 	// The client also logs an error. Without its settings, log4j would put that among the lines that the tests parse.
 	for _, line := range g.bad {
@@ -111,7 +111,7 @@ type regexConsumerGroup struct {
 
 // javaGroupMember is a Java process that is a member of the consumer group.
 type javaGroupMember struct {
-	program *javaProcess
+	program *integration.Program
 	mu      struct {
 		sync.Mutex
 		partitions string // The number of partitions that the member owns.
@@ -126,7 +126,7 @@ func (g *regexConsumerGroup) startMember() *javaGroupMember {
 func (g *regexConsumerGroup) startMemberWithPattern(pattern string) *javaGroupMember {
 	g.t.Helper()
 	m := &javaGroupMember{}
-	m.program = startJavaProcess(g.t, func(line string) { g.handleOutputLine(m, line) }, "Member", g.addr, memberGroup, pattern)
+	m.program = integration.StartJava(g.t, func(line string) { g.handleOutputLine(m, line) }, "Member", g.addr, memberGroup, pattern)
 	return m
 }
 

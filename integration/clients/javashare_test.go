@@ -23,7 +23,7 @@ func TestShareConsumerOfJava(t *testing.T) {
 		t.Skip("make check WHAT=java-share runs this test")
 	}
 	const topic = "jobs"
-	requireJava(t)
+	integration.RequireJava(t)
 	b := integration.NewBroker(t)
 	b.Start(t)
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.DefaultProduceTopic(topic))
@@ -37,7 +37,7 @@ func TestShareConsumerOfJava(t *testing.T) {
 	}
 	integration.CreateTopic(t, integration.NewAdminClient(t, b.Addr()), topic, 1)
 	for mode, output := range outputs {
-		defer startJavaProcess(t, func(line string) { output <- line }, "ShareWorker", b.Addr(), topic, mode, mode).closeStdinAndWait(t)
+		defer integration.StartJava(t, func(line string) { output <- line }, "ShareWorker", b.Addr(), topic, mode, mode).CloseStdinAndWait(t)
 	}
 	produceAndCheck := func(first int) {
 		if err := client.ProduceSync(t.Context(), kgo.StringRecord("ACCEPT"), kgo.StringRecord("RELEASE"), kgo.StringRecord("REJECT"), kgo.StringRecord("RENEW")).FirstErr(); err != nil {
@@ -50,7 +50,7 @@ func TestShareConsumerOfJava(t *testing.T) {
 				select {
 				case line := <-output:
 					got = append(got, line)
-				case <-time.After(programEndsIn):
+				case <-time.After(integration.ProgramEndsIn):
 					t.Fatalf("%s: got only %q, want %q", mode, got, want)
 				}
 			}

@@ -25,17 +25,17 @@ const (
 // record once and in order, and no other record. Transactional Java producers write while the broker
 // is killed and restarted three times.
 func TestJavaTransactionsAcrossKill(t *testing.T) {
-	requireJava(t)
+	integration.RequireJava(t)
 	b := integration.NewBroker(t)
 	b.Start(t)
 	integration.CreateTopic(t, integration.NewAdminClient(t, b.Addr()), txnTopic, writerPartitions)
 
 	var read valuesByPartition
-	reader := startJavaProcess(t, read.addLine, "Reader", b.Addr(), txnTopic, "read_committed")
+	reader := integration.StartJava(t, read.addLine, "Reader", b.Addr(), txnTopic, "read_committed")
 	var done atomic.Int64
-	var all []*javaProcess
+	var all []*integration.Program
 	for w := range writers {
-		all = append(all, startJavaProcess(t, func(string) { done.Add(1) }, "Writer", b.Addr(), txnTopic,
+		all = append(all, integration.StartJava(t, func(string) { done.Add(1) }, "Writer", b.Addr(), txnTopic,
 			strconv.Itoa(writerPartitions), writerID(w), strconv.Itoa(writerTransactions), strconv.Itoa(writerRecords)))
 	}
 	for kill := range int64(3) {
@@ -49,12 +49,12 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 		b.Start(t)
 	}
 	for _, w := range all {
-		w.wait(t, 5*time.Minute)
+		w.Wait(t, 5*time.Minute)
 	}
 	if got := done.Load(); got != writers*writerTransactions {
 		t.Errorf("%d transactions were told of, want %d", got, writers*writerTransactions)
 	}
-	reader.closeStdinAndWait(t)
+	reader.CloseStdinAndWait(t)
 	for p := range int32(writerPartitions) {
 		for w := range writers {
 			compareLists(t, fmt.Sprintf("partition %d of %s", p, writerID(w)), read.valuesWithPrefix(p, writerID(w)+"/"), committedValues(w, p))
@@ -67,7 +67,7 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 	// A read_uncommitted consumer must get the aborted records. Otherwise the checks above would not
 	// prove that the broker filters them.
 	var uncommitted valuesByPartition
-	startJavaProcess(t, uncommitted.addLine, "Reader", b.Addr(), txnTopic, "read_uncommitted").closeStdinAndWait(t)
+	integration.StartJava(t, uncommitted.addLine, "Reader", b.Addr(), txnTopic, "read_uncommitted").CloseStdinAndWait(t)
 	if got, least := uncommitted.len(), writers*writerTransactions*writerRecords; got < least {
 		t.Errorf("%d records with the aborted ones, want at least %d", got, least)
 	}

@@ -28,18 +28,18 @@ const (
 // part, and the application during the third. For each word, the committed output must be exactly 1,
 // 2, 3 and so on, up to the number of its occurrences.
 func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
-	requireJava(t)
+	integration.RequireJava(t)
 	b := integration.NewBroker(t)
 	b.Start(t)
 	adm := integration.NewAdminClient(t, b.Addr())
 	integration.CreateTopic(t, adm, streamsInput, streamsPartitions)
 	integration.CreateTopic(t, adm, streamsOutput, streamsPartitions)
 	state := filepath.Join(t.TempDir(), "state")
-	run := func() *javaProcess {
-		return startJavaProcess(t, func(string) {}, "WordCount", b.Addr(), "word-count", streamsInput, streamsOutput, state)
+	run := func() *integration.Program {
+		return integration.StartJava(t, func(string) {}, "WordCount", b.Addr(), "word-count", streamsInput, streamsOutput, state)
 	}
 	var out valuesByPartition
-	reader := startJavaProcess(t, out.addLine, "Reader", b.Addr(), streamsOutput, "read_committed")
+	reader := integration.StartJava(t, out.addLine, "Reader", b.Addr(), streamsOutput, "read_committed")
 	app := run()
 
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -50,7 +50,7 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
 		if err := integration.WaitUntil(ctx, fmt.Sprint(words, " words to be counted"), func() bool { return out.len() >= words }); err != nil {
-			t.Fatalf("%v; %d are\n%s", err, out.len(), app.stderr.String())
+			t.Fatalf("%v; %d are\n%s", err, out.len(), app.Stderr.String())
 		}
 	}
 	produceLines(t, b.Addr(), rng, want)
@@ -64,14 +64,14 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 
 	produceLines(t, b.Addr(), rng, want)
 	counted(2*wordsOfPart + wordsOfPart/10)
-	app.kill(t)
+	app.Kill(t)
 	if out.len() >= 3*wordsOfPart {
 		t.Log("the application was done before it was killed")
 	}
 	app = run()
 	counted(3 * wordsOfPart)
-	app.closeStdinAndWait(t)
-	reader.closeStdinAndWait(t) // The reader also gets any surplus records before it exits.
+	app.CloseStdinAndWait(t)
+	reader.CloseStdinAndWait(t) // The reader also gets any surplus records before it exits.
 
 	checkCounts(t, &out, want)
 	b.Stop(t)

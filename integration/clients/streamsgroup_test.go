@@ -28,7 +28,7 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 	if !*runStreamsGroups {
 		t.Skip("make check WHAT=streams-groups runs this test")
 	}
-	requireJava(t)
+	integration.RequireJava(t)
 	b := newBrokerWithSettings(t, "group.streams.num.standby.replicas=1",
 		"group.streams.min.session.timeout.ms=15000", "group.streams.session.timeout.ms=15000",
 		"group.streams.min.heartbeat.interval.ms=1000", "group.streams.heartbeat.interval.ms=1000",
@@ -38,10 +38,10 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 	integration.CreateTopic(t, adm, streamsInput, streamsPartitions)
 	integration.CreateTopic(t, adm, streamsOutput, streamsPartitions)
 	var out valuesByPartition
-	reader := startJavaProcess(t, out.addLine, "Reader", b.Addr(), streamsOutput, "read_committed")
-	startApp := func(settings ...string) *javaProcess {
+	reader := integration.StartJava(t, out.addLine, "Reader", b.Addr(), streamsOutput, "read_committed")
+	startApp := func(settings ...string) *integration.Program {
 		args := append([]string{b.Addr(), streamsGroupID, streamsInput, streamsOutput, t.TempDir()}, settings...)
-		return startJavaProcess(t, func(string) {}, "WordCount", args...)
+		return integration.StartJava(t, func(string) {}, "WordCount", args...)
 	}
 	waitFor := func(what string, done func() bool) {
 		t.Helper()
@@ -70,7 +70,7 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 
 	classic := startApp()
 	countPart(func() {})
-	classic.closeStdinAndWait(t)
+	classic.CloseStdinAndWait(t)
 	waitForState("Empty")
 
 	survivor, victim := startApp("group.protocol=streams", "application.server=a:1"), startApp("group.protocol=streams", "application.server=b:1")
@@ -83,9 +83,9 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 		b.Kill(t)
 		b.Start(t)
 	})
-	countPart(func() { victim.kill(t) })
-	survivor.closeStdinAndWait(t)
-	reader.closeStdinAndWait(t)
+	countPart(func() { victim.Kill(t) })
+	survivor.CloseStdinAndWait(t)
+	reader.CloseStdinAndWait(t)
 	checkCounts(t, &out, want)
 
 	waitForState("Empty")

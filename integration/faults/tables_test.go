@@ -3,20 +3,15 @@ package faults
 import (
 	"context"
 	"encoding/json"
-	"encoding/xml"
 	"flag"
 	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"net/http"
-	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -33,8 +28,8 @@ var faultsTables = flag.String("faults.tables", "", "give the topics tables, and
 
 // faultyS3 is a bucket in a directory. It refuses calls, loses answers, stores objects late, changes bytes, and has outages.
 type faultyS3 struct {
-	dir, url string
-	ended    context.Context
+	buckets testbed.Buckets
+	ended   context.Context
 
 	mu        sync.Mutex
 	random    *rand.Rand // Nil without faults.
@@ -44,19 +39,11 @@ type faultyS3 struct {
 
 // startLake starts the store of the tables, and returns the arguments that the nodes need for it.
 func (r *faultRun) startLake(dir string) []string {
-	const address = ":9000"
 	r.lake = &faultyS3{
-		dir: filepath.Join(dir, "lake"), url: "s3://lake?endpoint=http://" + testbed.Router.IP + address, ended: r.t.Context(),
+		buckets: testbed.Buckets{Dir: dir}, ended: r.t.Context(),
 		random: rand.New(rand.NewPCG(*faultsSeed, 1)), faults: map[string]int{},
 	}
-	l, err := net.Listen("tcp", address)
-	r.must(err)
-	server := &http.Server{Handler: r.lake}
-	go server.Serve(l)
-	r.t.Cleanup(func() { server.Close() })
-	r.t.Setenv("AWS_ACCESS_KEY_ID", "key")
-	r.t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-	return []string{"--set", "moldau.tables.url=" + r.lake.url}
+	return []string{"--set", "moldau.tables.url=s3://lake?endpoint=" + testbed.ServeS3(r.t, r.lake)}
 }
 
 func (s *faultyS3) drawFault() (fault string, delay time.Duration) {
@@ -100,59 +87,14 @@ func (s *faultyS3) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 			return
 		}
 	}
-	file := filepath.Join(s.dir, strings.TrimPrefix(req.URL.Path, "/lake"))
-	answer := []byte{}
-	switch {
-	case req.Method == http.MethodPut:
-		s.mu.Lock() // So no reader sees half of an object.
-		os.MkdirAll(filepath.Dir(file), 0o700)
-		err = os.WriteFile(file, body, 0o600)
-		s.mu.Unlock()
-	case req.Method == http.MethodDelete:
-		os.Remove(file)
-	case req.URL.Query().Has("list-type"):
-		answer = s.list(req)
-	default:
-		s.mu.Lock()
-		answer, err = os.ReadFile(file)
-		s.mu.Unlock()
-		if fault == "wrong byte" && len(answer) > 0 {
-			answer[len(answer)/2] ^= 1
-		}
-	}
+	content, err := s.buckets.Execute(req, body)
 	switch {
 	case fault == "lost answer" || fault == "late":
 		panic(http.ErrAbortHandler)
-	case err != nil:
-		http.Error(w, "<Error><Code>NoSuchKey</Code></Error>", http.StatusNotFound)
-	default:
-		http.ServeContent(w, req, "", time.Time{}, strings.NewReader(string(answer)))
+	case fault == "wrong byte" && len(content) > 0 && !req.URL.Query().Has("list-type"):
+		content[len(content)/2] ^= 1
 	}
-}
-
-// list lists one folder.
-func (s *faultyS3) list(req *http.Request) []byte {
-	type object struct {
-		Key          string
-		Size         int64
-		LastModified time.Time
-	}
-	var page struct {
-		XMLName  xml.Name `xml:"ListBucketResult"`
-		Contents []object
-	}
-	query := req.URL.Query()
-	folder, _ := path.Split(query.Get("prefix"))
-	most, _ := strconv.Atoi(query.Get("max-keys"))
-	entries, _ := os.ReadDir(filepath.Join(s.dir, folder))
-	for _, e := range entries {
-		key := folder + e.Name()
-		if info, err := e.Info(); err == nil && !e.IsDir() && strings.HasPrefix(key, query.Get("prefix")) && key > query.Get("start-after") && len(page.Contents) < most {
-			page.Contents = append(page.Contents, object{key, info.Size(), info.ModTime()})
-		}
-	}
-	text, _ := xml.Marshal(page)
-	return text
+	testbed.RespondS3(w, req, content, err)
 }
 
 func (r *faultRun) runUntilSuccess(args ...string) (out []byte) {
@@ -200,7 +142,8 @@ func (r *faultRun) checkTables() {
 		var status []struct{ Location string }
 		r.must(json.Unmarshal(r.runUntilSuccess("tables", "status", topic, "--format", "json"), &status))
 		text, _ := json.Marshal(ledger)
-		judge := exec.CommandContext(r.t.Context(), *faultsTables, integration.RepoPath("compat/tables/snapshots.py"), "s3://lake", r.lake.dir, status[0].Location)
+		judge := exec.CommandContext(r.t.Context(), *faultsTables, integration.RepoPath("compat/tables/snapshots.py"), "s3://lake",
+			filepath.Join(r.lake.buckets.Dir, "lake"), status[0].Location)
 		judge.Stdin = strings.NewReader(string(text))
 		out, err := judge.CombinedOutput()
 		if r.logf("%s: %s", topic, out); err != nil {

@@ -24,10 +24,11 @@ func NewRAMDisk(t *testing.T, sizeBytes int64) RAMDisk {
 }
 
 // Fill uses up all free space of the disk. An existing file can still grow to the end of its last
-// page. Therefore the first write that fails usually stores some of its bytes.
+// page. Therefore the first write that fails usually stores some of its bytes. Another call takes the
+// space that was freed meanwhile.
 func (d RAMDisk) Fill(t *testing.T) {
 	t.Helper()
-	f, err := os.Create(d.fillerFilePath())
+	f, err := os.OpenFile(d.fillerFilePath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}

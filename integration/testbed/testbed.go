@@ -20,6 +20,9 @@ import (
 // new Linux namespaces.
 const insideVariable = "INSIDE_MOLDAU_TESTBED"
 
+// IsInside reports whether the test runs in the namespaces that EnsureLinuxNamespaces has made for it.
+func IsInside() bool { return os.Getenv(insideVariable) != "" }
+
 // EnsureLinuxNamespaces returns true if the test already runs in its own Linux namespaces. Otherwise
 // it reruns the test in a child process, in new namespaces and with the given extra flags. It then
 // reports the child's result through t and returns false. In that case the calling test must return
@@ -38,7 +41,7 @@ func EnsureRootNamespaces(t *testing.T, flags ...string) bool {
 
 func ensureNamespaces(t *testing.T, options, flags []string) bool {
 	t.Helper()
-	if os.Getenv(insideVariable) != "" {
+	if IsInside() {
 		setUpNetworkRouting(t)
 		return true
 	}
@@ -56,7 +59,7 @@ func ensureNamespaces(t *testing.T, options, flags []string) bool {
 // runCommand runs a program that changes the network or the mounts, and returns its output.
 func runCommand(t *testing.T, line ...string) []byte {
 	t.Helper()
-	if os.Getenv(insideVariable) == "" {
+	if !IsInside() {
 		t.Fatalf("%q would change the real machine; call EnsureLinuxNamespaces first", line)
 	}
 	out, err := exec.Command(line[0], line[1:]...).CombinedOutput()

@@ -2,7 +2,7 @@
 <!--
   Apache's own Java clients, for the programs in this folder. The tests of
   package integration copy these jars into the ignored folder .apache/clients-* and
-  compile the programs against them (java_test.go); nothing here is linked into or
+  compile the programs against them (program.go); nothing here is linked into or
   shipped with the broker.
 
   Every version is pinned. The clients are of the release that the control is.
