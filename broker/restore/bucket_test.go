@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore/encrypted"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -62,11 +63,11 @@ func TestRestoreReadsEachPackOnce(t *testing.T) {
 }
 
 func encrypt(t *testing.T, store objectstore.Store) objectstore.Store {
-	text, err := objectstore.NewKeyFile()
+	text, err := encrypted.NewKeyFile()
 	must(t, err)
-	keys, err := objectstore.ParseKeys(text)
+	keys, err := encrypted.ParseKeys(text)
 	must(t, err)
-	return objectstore.NewEncrypted(store, keys)
+	return encrypted.New(store, keys)
 }
 
 func TestEncryptedBackupWithATieredTopic(t *testing.T) {

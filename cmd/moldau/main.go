@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+	_ "github.com/moldau-broker/moldau/internal/roots/mozilla" // The container images have no root certificates.
 )
 
 func main() {

@@ -7,6 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/plugin/kerberos"
 	"github.com/moldau-broker/moldau/plugin/mirror"
 	"github.com/moldau-broker/moldau/plugin/registry"
+	"github.com/moldau-broker/moldau/plugin/s3"
 	"github.com/moldau-broker/moldau/plugin/tables"
 )
 
@@ -16,6 +17,7 @@ import (
 // To add a plug-in, write a package below plugin/ and add a line here. plugin/balancer/doc.go explains how.
 func plugins() []broker.Plugin {
 	return []broker.Plugin{
+		s3.Plugin(),             // S3 buckets and encryption: moldau.remote.url, moldau.tables.url.
 		registry.Plugin(),       // The schema registry: moldau.registry.listener.
 		tables.Plugin(),         // Iceberg tables of topics: moldau.tables.url.
 		mirror.Plugin(),         // Copies of other clusters' topics: moldau.mirror.sources.

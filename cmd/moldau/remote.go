@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore/encrypted"
 )
 
 func remoteCommand() *cobra.Command {
@@ -41,7 +42,7 @@ func remoteCheckCommand() *cobra.Command {
 			if _, err := objectstore.Owner(cmd.Context(), store); errors.Is(err, objectstore.ErrKey) { // Write nothing with a wrong key.
 				return err
 			}
-			if e, ok := store.(*objectstore.Encrypted); ok {
+			if e, ok := store.(*encrypted.Store); ok {
 				cli.AddFact(out, "keys", e.Keys())
 				fmt.Fprintf(out, "Objects are encrypted with the first of these keys: %v\n", e.Keys())
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/internal/objectstore"
+	"github.com/moldau-broker/moldau/internal/objectstore/encrypted"
 )
 
 func remoteNewKeyCommand() *cobra.Command {
@@ -19,7 +20,7 @@ func remoteNewKeyCommand() *cobra.Command {
 		Long:  "Name the file in the URL of the store, as key-file=FILE. It has the format of age-keygen.",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := objectstore.NewKeyFile()
+			text, err := encrypted.NewKeyFile()
 			if err != nil {
 				return err
 			}

@@ -292,8 +292,8 @@ func BenchmarkRestore(b *testing.B) {
 }
 
 // bucketCode matches the packages that only the bucket needs.
-var bucketCode = regexp.MustCompile(`^(github.com/minio/|gopkg.in/ini|golang.org/x/(net|text)/|.*/cpuid/|encoding/xml|` +
-	`.*/logstore/(objectstore|remote)|.*/broker/(restore|internal/backup))`)
+var bucketCode = regexp.MustCompile(`^(github.com/aws/|filippo.io/|encoding/xml|.*/plugin/s3|` +
+	`.*/internal/objectstore|.*/logstore/remote|.*/broker/(restore|internal/backup))`)
 
 // BenchmarkFootprint measures what the bucket costs a node that has none: its machine code, and what its packages
 // allocate at the start. It also compares idle nodes.

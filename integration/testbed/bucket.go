@@ -89,8 +89,9 @@ func listObjects(bucket fs.FS, req *http.Request) ([]byte, error) {
 		LastModified time.Time
 	}
 	var page struct {
-		XMLName  xml.Name `xml:"ListBucketResult"`
-		Contents []object
+		XMLName     xml.Name `xml:"ListBucketResult"`
+		IsTruncated bool
+		Contents    []object
 	}
 	prefix, after := req.URL.Query().Get("prefix"), req.URL.Query().Get("start-after")
 	_ = fs.WalkDir(bucket, path.Dir(prefix), func(key string, entry fs.DirEntry, err error) error {

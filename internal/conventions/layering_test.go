@@ -177,8 +177,9 @@ var restrictedImports = []importRestriction{
 		true,
 	},
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
-	{[]string{"github.com/minio/minio-go/v7/pkg", "gopkg.in/ini.v1", "filippo.io/age", "golang.org/x/crypto/chacha20poly1305"}, []string{"internal/objectstore"}, false},
-	{[]string{"golang.org/x/crypto/x509roots"}, []string{"internal/roots"}, false},
+	{[]string{"github.com/aws"}, []string{"plugin/s3"}, false},
+	{[]string{"filippo.io/age", "golang.org/x/crypto/chacha20poly1305"}, []string{"internal/objectstore/encrypted"}, false},
+	{[]string{"golang.org/x/crypto/x509roots"}, []string{"internal/roots/mozilla", "cmd/moldau"}, false},
 	{[]string{"github.com/jcmturner"}, []string{"internal/auth/kerberos", "integration"}, false},
 	{[]string{"github.com/go-zookeeper/zk"}, []string{"cmd/moldau/internal/zookeeper", "integration"}, false},
 	{[]string{"go.yaml.in/yaml/v3"}, []string{"cmd/moldau/internal/declared", "integration"}, false},
@@ -199,7 +200,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
 	{
 		[]string{"testing", "github.com/google/go-cmp", "pgregory.net/rapid", "go.uber.org/goleak"},
-		[]string{"broker/brokertest", "broker/internal/tests/planted", "internal/testkit/coordtest", "internal/testkit/formattest", "compat", "integration"},
+		[]string{"broker/brokertest", "broker/internal/tests/planted", "internal/objectstore/storetest", "internal/testkit/coordtest", "internal/testkit/formattest", "compat", "integration"},
 		true,
 	},
 }

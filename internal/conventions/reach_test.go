@@ -81,9 +81,6 @@ var brokertestModules = []string{
 	"github.com/prometheus/client_golang", "github.com/prometheus/client_model", "github.com/prometheus/common",
 	"github.com/prometheus/procfs", "github.com/beorn7/perks", "github.com/cespare/xxhash/v2", "github.com/munnerz/goautoneg",
 	"google.golang.org/protobuf", "golang.org/x/sys",
-	// S3 and encryption, until they are a plug-in.
-	"filippo.io/age", "filippo.io/hpke", "github.com/minio/md5-simd", "github.com/minio/minio-go/v7",
-	"golang.org/x/crypto/x509roots/fallback", "golang.org/x/net", "golang.org/x/text", "gopkg.in/ini.v1",
 }
 
 // brokertestTestModules lists what our own tests of the packages that brokertest links may use in addition. A user does

@@ -62,7 +62,7 @@ func (d *Dir) acceptRoot(key string) {
 }
 
 func (d *Dir) put(ctx context.Context, key string, body io.ReaderAt, size int64) error {
-	if err := errors.Join(ctx.Err(), checkKey(key), d.checkRoot()); err != nil {
+	if err := errors.Join(ctx.Err(), CheckKey(key), d.checkRoot()); err != nil {
 		return err
 	}
 	name := d.path(key)
@@ -110,7 +110,7 @@ func (d *Dir) write(name string, body io.ReaderAt, size int64) (err error) {
 }
 
 func (d *Dir) get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
-	if err := errors.Join(ctx.Err(), checkKey(key)); err != nil {
+	if err := errors.Join(ctx.Err(), CheckKey(key)); err != nil {
 		return nil, err
 	}
 	if info, err := d.fs.Stat(d.path(key)); err == nil && !info.Mode().IsRegular() { // Opening a pipe would wait for ever.
@@ -134,7 +134,7 @@ func (d *Dir) get(ctx context.Context, key string, offset, length int64) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	if length, err = checkRange(key, offset, length, info.Size()); err != nil {
+	if length, err = CheckRange(key, offset, length, info.Size()); err != nil {
 		return nil, err
 	}
 	data := make([]byte, length)
@@ -208,7 +208,7 @@ func (l *dirListing) visit(ctx context.Context, key string) error {
 
 // remove leaves empty folders, because a Put may be about to use them.
 func (d *Dir) remove(ctx context.Context, key string) error {
-	if err := errors.Join(ctx.Err(), checkKey(key)); err != nil {
+	if err := errors.Join(ctx.Err(), CheckKey(key)); err != nil {
 		return err
 	}
 	err := d.fs.Remove(d.path(key))
@@ -223,7 +223,7 @@ func (d *Dir) remove(ctx context.Context, key string) error {
 
 // FindUnlisted returns the name of a file at the top of the directory that List leaves out because no key can have that
 // name, or "". It ignores names that begin with a dot.
-func (d *Dir) FindUnlisted() (string, error) {
+func (d *Dir) FindUnlisted(context.Context) (string, error) {
 	entries, err := d.fs.ReadDir(d.root)
 	for _, e := range entries {
 		if !keyPart.MatchString(e.Name()) && !strings.HasPrefix(e.Name(), ".") {

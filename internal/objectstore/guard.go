@@ -41,7 +41,7 @@ func Owner(ctx context.Context, s Store) (clusterID string, err error) {
 		return "", err
 	}
 	id, ok := strings.CutPrefix(string(data), clusterPrefix)
-	if id, whole := strings.CutSuffix(id, "\n"); ok && whole && id != "" && len(id) <= maxKeyBytes && id == printable(id) {
+	if id, whole := strings.CutSuffix(id, "\n"); ok && whole && id != "" && len(id) <= MaxKeyBytes && id == Printable(id) {
 		return id, nil
 	}
 	return "", fmt.Errorf("the object %q is damaged, or is not from this release of Moldau", ClusterKey)

@@ -102,7 +102,7 @@ func (m *Mem) Keys() []string {
 func (m *Mem) call(ctx context.Context, c Call, apply func(Fault) error) (err error) {
 	m.counts[c.Op].Add(1)
 	if c.Op != OpList {
-		err = checkKey(c.Key)
+		err = CheckKey(c.Key)
 	}
 	var f Fault
 	if faults := m.faults.Load(); faults != nil && *faults != nil {
@@ -124,7 +124,7 @@ func (m *Mem) call(ctx context.Context, c Call, apply func(Fault) error) (err er
 	}
 	if f.Hang {
 		if f.Err = retry.Sleep(ctx, StallTimeout); f.Err == nil {
-			f.Err = errStalled
+			f.Err = ErrStalled
 		}
 	}
 	if f.Err != nil {
@@ -153,7 +153,7 @@ func (m *Mem) Get(ctx context.Context, key string, offset, length int64) ([]byte
 		if !ok {
 			return fmt.Errorf("get %s: %w", key, ErrNotFound)
 		}
-		n, err := checkRange(key, offset, length, int64(len(o.data)))
+		n, err := CheckRange(key, offset, length, int64(len(o.data)))
 		if err != nil {
 			return err
 		}

@@ -1,5 +1,6 @@
-// Package objectstore stores whole objects under keys: in an S3 bucket ([S3]), in a directory ([Dir]),
-// or in memory with faults ([Mem]). [Encrypted] wraps any of them. [Open] chooses by a URL, the setting moldau.remote.url.
+// Package objectstore stores whole objects under keys: in a directory ([Dir]), or in memory with faults ([Mem]).
+// [Open] chooses a store by a URL, such as the setting moldau.remote.url. S3 buckets and encryption need large
+// libraries, so they are in plugin/s3 and in the subpackage encrypted, which the broker does not import.
 //
 // Callers may rely on two things: an object appears whole or not at all, and a finished Put shows in
 // the next List and Get. There are no conditional writes, because some servers ignore them in silence.
@@ -11,9 +12,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"github.com/moldau-broker/moldau/internal/objectstore/damage"
 )
@@ -49,6 +53,16 @@ type Object struct {
 	Modified time.Time // By the store's clock.
 }
 
+// StallTimeout is how long a call to a remote store may send and receive nothing before it fails. The whole call
+// has no limit, because a large object on a slow link needs minutes.
+const StallTimeout = 30 * time.Second
+
+// ErrStalled means that a call has made no progress for [StallTimeout].
+var ErrStalled = fmt.Errorf("no progress for %v", StallTimeout)
+
+// MaxKeyBytes is the length of the longest key. It is the limit of S3.
+const MaxKeyBytes = 1024
+
 // ToEnd is the length with which [Store.Get] reads the rest of an object.
 const ToEnd = -1
 
@@ -75,4 +89,29 @@ func IsFinal(err error) bool {
 // PutBytes stores data under key.
 func PutBytes(ctx context.Context, s Store, key string, data []byte) error {
 	return s.Put(ctx, key, bytes.NewReader(data), int64(len(data)))
+}
+
+// backendOf returns the store that has the bytes of s. A store that only transforms them has a method Unwrap.
+func backendOf(s Store) Store {
+	if wrapper, ok := s.(interface{ Unwrap() Store }); ok {
+		return wrapper.Unwrap()
+	}
+	return s
+}
+
+// CloseIdle closes the idle connections of a store, if it has any. The store stays usable.
+func CloseIdle(s Store) {
+	if remote, ok := backendOf(s).(interface{ CloseIdleConnections() }); ok {
+		remote.CloseIdleConnections()
+	}
+}
+
+// Printable replaces the characters of a store's text that could end a line of the log or control a terminal.
+func Printable(text string) string {
+	return strings.Map(func(c rune) rune {
+		if !unicode.IsPrint(c) {
+			return ' '
+		}
+		return c
+	}, text)
 }

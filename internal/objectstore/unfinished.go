@@ -28,7 +28,7 @@ func DeleteUnfinished(ctx context.Context, s Store, folder string, before time.T
 }
 
 func (d *Dir) removeUnfinished(folder string, before time.Time) error {
-	if err := checkKey(folder); err != nil {
+	if err := CheckKey(folder); err != nil {
 		return err
 	}
 	entries, err := d.fs.ReadDir(d.path(folder))

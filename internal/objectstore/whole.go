@@ -1,7 +1,6 @@
 package objectstore
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -30,14 +29,6 @@ func GetAll(ctx context.Context, s Store, key string) ([]byte, error) {
 		err = refuseEncrypted(key, data)
 	}
 	return data, err
-}
-
-// refuseEncrypted explains an object that a store without a key has returned. None of our formats begins like it.
-func refuseEncrypted(key string, data []byte) error {
-	if !bytes.HasPrefix(data, []byte(ageMagic)) {
-		return nil
-	}
-	return fmt.Errorf("%s: %w: the object is encrypted; it needs the key whose public key is %s..., so add key-file=PATH to the URL", key, mixError{}, keyIDOf(data))
 }
 
 // GetLarge returns a whole object of any size. One above [MaxToEndBytes] must first pass check, which reads it piece by piece.

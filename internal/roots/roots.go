@@ -1,8 +1,7 @@
-// Package roots gives TLS clients the authorities of the public internet, also on a machine without root certificates,
-// such as our container images.
+// Package roots gives TLS clients the root certificates of the public internet, also on a machine that has none, such
+// as our container images. For that case, the program must import the subpackage mozilla.
 //
-// It does not call x509.SetFallbackRoots. That would parse all certificates at each start, and panic in a program that
-// embeds the broker and calls it, too.
+// It does not use x509.SetFallbackRoots, which would parse all certificates at each startup of each command.
 package roots
 
 import (
@@ -10,25 +9,22 @@ import (
 	"crypto/x509"
 	"net/http"
 	"sync"
-
-	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// Pool returns the machine's root certificates, or Mozilla's list if it has none. The first call takes some milliseconds.
+var fallback = x509.NewCertPool
+
+// SetFallback sets the function that loads the roots on a machine without any. Call it before the first use of [Pool].
+func SetFallback(load func() *x509.CertPool) { fallback = load }
+
+// Pool returns the machine's root certificates, or the fallback if it has none. The first call takes some milliseconds.
 // The pool is shared, so clone it before you add to it.
 func Pool() *x509.CertPool { return pool() }
 
 var pool = sync.OnceValue(func() *x509.CertPool {
-	p := x509.NewCertPool()
-	if system, err := x509.SystemCertPool(); err == nil && !system.Equal(p) {
+	if system, err := x509.SystemCertPool(); err == nil && !system.Equal(x509.NewCertPool()) {
 		return system
 	}
-	for root := range bundle.Roots() {
-		if cert, err := x509.ParseCertificate(root.Certificate); err == nil {
-			p.AddCertWithConstraint(cert, root.Constraint)
-		}
-	}
-	return p
+	return fallback()
 })
 
 // Transport returns a transport that trusts [Pool], unless t has its own authorities. It loads the pool at its first request.

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/columns"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/plugin/s3"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -111,7 +112,7 @@ func openExportPlace(flag, to string) (objectstore.Store, error) {
 			return nil, usageErrorf("--%s: no reader of Parquet could open files that key-file has encrypted; use the bucket's own encryption", flag)
 		}
 		if u.Scheme != "file" {
-			return objectstore.Open(to, vfs.OS)
+			return s3.Open(to, vfs.OS)
 		}
 		if to = filepath.FromSlash(u.Path); filepath.VolumeName(to[1:]) != "" { // file:///C:/exports
 			to = to[1:]

@@ -27,6 +27,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/retry"
 	"github.com/moldau-broker/moldau/internal/units"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/plugin/s3"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -42,7 +43,7 @@ func OpenStore(url string) (objectstore.Store, error) {
 	if url == "" {
 		return nil, usageErrorf("no store is given; export MOLDAU_REMOTE_URL with the value of the brokers' setting %s, or give that URL as --help shows", config.RemoteURL)
 	}
-	store, err := objectstore.Open(url, vfs.OS)
+	store, err := s3.Open(url, vfs.OS)
 	if err != nil {
 		return nil, usageErrorf("the URL of the store: %w", err)
 	}

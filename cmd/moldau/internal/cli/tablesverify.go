@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/table/keeper"
 	"github.com/moldau-broker/moldau/internal/table/plan"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/plugin/s3"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -80,7 +81,7 @@ func (a *app) verifyTable(ctx context.Context, cmd *cobra.Command, cl *client.Cl
 	if err != nil {
 		return report, err
 	}
-	store, err := objectstore.Open(cmp.Or(url, t.url), vfs.OS)
+	store, err := s3.Open(cmp.Or(url, t.url), vfs.OS)
 	if err != nil {
 		return report, err
 	}

@@ -113,14 +113,15 @@ func (p *place) open(ctx context.Context) (*State, error) {
 
 // checkUnlisted refuses the files that a list leaves out, because no key has such a name. A reader of *.parquet would take them.
 func (p *place) checkUnlisted(ctx context.Context) error {
+	store, ok := p.store.(interface {
+		FindUnlisted(context.Context) (string, error)
+	})
+	if !ok {
+		return nil
+	}
 	var name string
 	err := p.try(ctx, func() (err error) {
-		switch s := p.store.(type) {
-		case *objectstore.Dir:
-			name, err = s.FindUnlisted()
-		case *objectstore.S3:
-			name, err = s.FindUnlisted(ctx)
-		}
+		name, err = store.FindUnlisted(ctx)
 		return err
 	})
 	if name != "" {

@@ -1,4 +1,4 @@
-package objectstore
+package encrypted
 
 import (
 	"bytes"
@@ -10,20 +10,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"sync"
 
 	"filippo.io/age"
 	"golang.org/x/crypto/chacha20poly1305"
+
+	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
 // This file has the bytes of an encrypted object: a file of https://age-encryption.org/v1 whose header has a fixed size.
 // See docs/internals/format/bucket.md.
 
 const (
-	ageMagic   = "age-encryption.org/v1\n"
 	stanzaType = "moldau"
 	// headBytes is the size of the header with its two stanzas, and of the nonce after it.
 	headBytes  = 246 + nonceBytes
@@ -106,25 +106,15 @@ func newAgeFile(key secretKey, name string, size int64) (*ageFile, []byte, error
 	return f, head.Bytes(), f.setCipher(head.Bytes())
 }
 
-var keyIDPattern = regexp.MustCompile(`\n-> ` + stanzaType + ` (age1[a-z0-9]{8}) `)
-
-// keyIDOf returns the id of the key that the first bytes of an object name, or "".
-func keyIDOf(data []byte) string {
-	if m := keyIDPattern.FindSubmatch(data[:min(len(data), headBytes)]); m != nil {
-		return string(m[1])
-	}
-	return ""
-}
-
 // openAgeFile checks the head at the beginning of data.
 func openAgeFile(keys Keys, name string, data []byte) (*ageFile, error) {
-	id := keyIDOf(data)
-	if id == "" && len(data) > 0 && !bytes.HasPrefix(data, []byte(ageMagic)) {
+	id := objectstore.KeyIDOf(data[:min(len(data), headBytes)])
+	if id == "" && len(data) > 0 && !bytes.HasPrefix(data, []byte(objectstore.AgeMagic)) {
 		return nil, fmt.Errorf("%s: %w: the URL has key-file, and this object is not encrypted; "+
-			"remove key-file, or encrypt the store with moldau remote copy", name, mixError{})
+			"remove key-file, or encrypt the store with moldau remote copy", name, objectstore.ErrMixed)
 	}
 	if len(data) < headBytes {
-		return nil, fmt.Errorf("%s: %w: it ends in its header", name, ErrDamaged)
+		return nil, fmt.Errorf("%s: %w: it ends in its header", name, objectstore.ErrDamaged)
 	}
 	for _, key := range keys {
 		f := &ageFile{key: key, name: name}
@@ -133,10 +123,10 @@ func openAgeFile(keys Keys, name string, data []byte) (*ageFile, error) {
 			return f, f.setCipher(data)
 		}
 		if _, other := errors.AsType[*age.NoIdentityMatchError](err); !other || id == "" || id == key.id {
-			return nil, fmt.Errorf("%s: %w: its header is wrong: %.100q", name, ErrDamaged, err.Error())
+			return nil, fmt.Errorf("%s: %w: its header is wrong: %.100q", name, objectstore.ErrDamaged, err.Error())
 		}
 	}
-	return nil, fmt.Errorf("%s: %w: it needs the key whose public key is %s..., and key-file has only %v; add that key", name, ErrKey, id, keys)
+	return nil, fmt.Errorf("%s: %w: it needs the key whose public key is %s..., and key-file has only %v; add that key", name, objectstore.ErrKey, id, keys)
 }
 
 func (f *ageFile) nonce(chunk int64) []byte {
@@ -154,7 +144,7 @@ func (f *ageFile) open(chunk int64, sealed []byte) ([]byte, error) {
 	for part := range slices.Chunk(sealed, sealedChunkBytes) {
 		plain, err := f.aead.Open(part[:0], f.nonce(chunk), part, nil)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w: the bytes from position %d on cannot be decrypted", f.name, ErrDamaged, chunk*chunkBytes)
+			return nil, fmt.Errorf("%s: %w: the bytes from position %d on cannot be decrypted", f.name, objectstore.ErrDamaged, chunk*chunkBytes)
 		}
 		content, chunk = append(content, plain...), chunk+1
 	}

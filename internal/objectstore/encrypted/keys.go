@@ -1,4 +1,4 @@
-package objectstore
+package encrypted
 
 import (
 	"bytes"
@@ -11,17 +11,7 @@ import (
 	"filippo.io/age"
 )
 
-// ErrKey means that an object and the keys do not fit: a key is missing or wrong, or the object is not encrypted.
-var ErrKey = errors.New("the encryption does not fit")
-
-// mixError is the ErrKey of a plain object in an encrypted store, or of the reverse. No further key would help, so it is
-// an ErrDamaged, too.
-type mixError struct{}
-
-func (mixError) Error() string   { return ErrKey.Error() }
-func (mixError) Unwrap() []error { return []error{ErrKey, ErrDamaged} }
-
-// Keys are the secret keys of an [Encrypted] store. The first encrypts, and all decrypt.
+// Keys are the secret keys of an [Store] store. The first encrypts, and all decrypt.
 type Keys []secretKey
 
 type secretKey struct {
