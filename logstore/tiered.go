@@ -22,8 +22,8 @@ import (
 // because the leader deletes from the bucket what is below it.
 
 // tieredName is the file with the log start offset and the leader epochs of a tiered log. Its first line has a
-// version, the log start offset, and the CRC-32C of that offset and the rest. The rest is like leader-epoch-checkpoint.
-// Version 2 has an epochGap after the log start offset. It is only for a log with a gap, so that release 0.2.0 can read all others.
+// version, the log start offset, the two offsets of an epochGap, and the CRC-32C of these offsets and the rest. The rest
+// is like leader-epoch-checkpoint.
 const tieredName = ".moldau_tiered"
 
 // tieredState is what a log knows of its records in the bucket. It is immutable.
@@ -210,21 +210,15 @@ func (l *Log) readTiered(exists, isNew bool) error {
 
 func encodeTiered(t *tieredState) []byte {
 	epochs := checkpoint.EncodeLeaderEpochs(t.epochs)
-	version, offsets := 1, fmt.Appendf(nil, "%d", t.start)
-	if t.gap.end > 0 {
-		version, offsets = 2, fmt.Appendf(offsets, " %d %d", t.gap.from, t.gap.end)
-	}
+	offsets := fmt.Appendf(nil, "%d %d %d", t.start, t.gap.from, t.gap.end)
 	sum := crc32.Checksum(slices.Concat(offsets, epochs), castagnoli)
-	return fmt.Appendf(nil, "%d %s %08x\n%s", version, offsets, sum, epochs)
+	return fmt.Appendf(nil, "1 %s %08x\n%s", offsets, sum, epochs)
 }
 
 func decodeTiered(data []byte) (t *tieredState, ok bool) {
 	t = new(tieredState)
 	head, rest, _ := bytes.Cut(data, []byte("\n"))
-	_, err := fmt.Sscanf(string(head), "1 %d", &t.start)
-	if err != nil {
-		_, err = fmt.Sscanf(string(head), "2 %d %d %d", &t.start, &t.gap.from, &t.gap.end)
-	}
+	_, err := fmt.Sscanf(string(head), "1 %d %d %d", &t.start, &t.gap.from, &t.gap.end)
 	if err == nil {
 		t.epochs, err = checkpoint.DecodeLeaderEpochs(rest)
 	}

@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,8 +46,8 @@ func TestEpochGapLastsUntilALedgerFillsIt(t *testing.T) {
 		if diff := cmp.Diff(append(filled, EpochEntry{Epoch: 6, Start: 20}), l.KnownEpochs()); diff != "" {
 			t.Fatalf("crash %d, with the ledger: %s", i, diff)
 		}
-		if data, err := l.dir.ReadFile(tieredName); err != nil || data[0] != '1' {
-			t.Fatalf("release 0.2.0 cannot read %q: %v", data, err)
+		if data, err := l.dir.ReadFile(tieredName); err != nil || !strings.HasPrefix(string(data), "1 0 0 0 ") {
+			t.Fatalf("the file must have no gap: %q, %v", data, err)
 		}
 		closeWithoutFlush(t, s)
 	}

@@ -18,7 +18,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          fetch-depth: 0 # The check "upgrade" builds an old release.
       - uses: ./.github/actions/setup
       - run: make nightly
       - uses: actions/upload-artifact@v4

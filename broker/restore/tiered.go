@@ -36,12 +36,7 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 	if p.LogStart == p.Start {
 		return t, nil
 	}
-	h := remote.History{Start: p.LogStart, End: p.Start, Epoch: -1, MaxEpoch: p.LeaderEpoch}
-	if p.Tiered {
-		h.Epoch = p.TieredEpoch
-	} else if h.Start, err = t.deletedByAnyGeneration(ctx, h.Start); err != nil { // Earlier releases have not spared what cuts need.
-		return t, err
-	}
+	h := remote.History{Start: p.LogStart, End: p.Start, Epoch: p.TieredEpoch, MaxEpoch: p.LeaderEpoch}
 	own := t.folder
 	own.Generation = func() int32 { return generation }
 	err = s.Retry(ctx, func() (err error) {
@@ -51,21 +46,6 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 		return err
 	})
 	return t, err
-}
-
-// deletedByAnyGeneration raises an offset to that up to which the objects are deleted. Generations share their older objects.
-func (t tieredPart) deletedByAnyGeneration(ctx context.Context, offset int64) (int64, error) {
-	err := t.Retry(ctx, func() error {
-		newest, err := t.folder.NewestLedger(ctx)
-		if err == nil {
-			offset = max(offset, newest.Deleted)
-		}
-		if errors.Is(err, remote.ErrNoLedger) {
-			return nil
-		}
-		return err
-	})
-	return offset, err
 }
 
 // hasLeaderClaimed reports whether a leader of the given generation has claimed a partition of the cut in the store.

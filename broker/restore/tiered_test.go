@@ -90,7 +90,7 @@ func TestLostTieredRecordsAreNamed(t *testing.T) {
 			old.alter("t", "remote.storage.enable", enable)
 			tier(old, "k=later")
 			for _, key := range keysBelow(store, "topics/") {
-				if strings.Contains(key, "/"+ledger.OffFolder) { // Earlier releases have not kept this ledger.
+				if strings.Contains(key, "/"+ledger.OffFolder) { // The store loses this ledger.
 					must(t, store.Delete(t.Context(), key))
 				}
 			}

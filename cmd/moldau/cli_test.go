@@ -87,7 +87,7 @@ func checkGoldenFile(t *testing.T, path, text string) {
 }
 
 func TestPageOfSettingsIsCurrent(t *testing.T) {
-	page, _, _ := executeCommand(t, "", "config", "--format", "markdown")
+	page, _, _ := executeCommand(t, "", "settings", "--format", "markdown")
 	checkGoldenFile(t, "../../docs/reference/all-settings.md", page)
 }
 
@@ -182,8 +182,8 @@ func TestDescribeNewerGroups(t *testing.T) {
 func TestWithoutBroker(t *testing.T) {
 	checkGoldenSession(t, "offline.golden", "", []string{
 		"--help", "topics --help", "consume --help", "produce --help", "groups --help", "serve --help", "doctor --help",
-		"config retention.ms num.io.threads no.such.setting",
-		"config retention.ms --format json",
+		"settings retention.ms num.io.threads no.such.setting",
+		"settings retention.ms --format json",
 		"topics list --bootstrap 127.0.0.1:1 --timeout 1s",
 		"topics paint", "topics create", "serve --log-level loud", "serve --set nonsense", "topics list --format xml",
 		"dump-log testdata/no-such.log", "--version", "serve no-such.properties", "serve a --config b", "serve --override nonsense",

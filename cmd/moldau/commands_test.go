@@ -121,7 +121,7 @@ func TestUnitsAndOldFlags(t *testing.T) {
 	sh.expect("", "consume t --from -1d", 0, "new", "!old")
 	sh.expect("", "consume t --from 2026-01-31T14:00", 2, "with its zone")
 	sh.expect("", "groups list --state running", 2, "Stable")
-	shell{t, ""}.expect("", "config retention", 0, "log.retention.hours", "retention.bytes")
+	shell{t, ""}.expect("", "settings retention", 0, "log.retention.hours", "retention.bytes")
 	shell{t, "-b 127.0.0.1:1"}.expect("", "cluster grow --brokers 3 --timeout 500ms", 1, "127.0.0.1:1", "!0 of 3")
 }
 

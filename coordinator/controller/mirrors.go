@@ -103,7 +103,7 @@ func (s *Shard) checkNewMirror(r ConfigResource, before, after map[string]string
 	}
 	for b := range btreeValues(s.brokers) {
 		if _, ok := b.Features[FeatureMirrors]; !ok {
-			return newAPIError(kerr.InvalidConfig, "Broker %d runs Apache Kafka or an older Moldau, which would let producers write to a mirror. Replace or upgrade it first.", b.ID)
+			return newAPIError(kerr.InvalidConfig, "Broker %d runs Apache Kafka, which would let producers write to a mirror. Replace it first.", b.ID)
 		}
 		if _, ok := b.Features[FeatureMirrors+":"+source]; !ok {
 			return newAPIError(kerr.InvalidConfig, "Broker %d does not have the source %s. Add it to its setting %s, and restart it.", b.ID, source, config.MirrorSources)

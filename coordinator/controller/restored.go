@@ -16,7 +16,7 @@ type Restored struct {
 	Generation int32
 	// ReadOnly is true for a drill, which must not write to the object store.
 	ReadOnly bool
-	// ClusterID is the id that the restore has given to the cluster. It is empty if an older build has restored it, which kept the id.
+	// ClusterID is the id that the restore has given to the cluster.
 	ClusterID string
 }
 

@@ -48,12 +48,12 @@ type Partition struct {
 func (p *Partition) IsLossless() bool { return p.isLossless }
 
 // LastUncleanEpoch returns the newest leader epoch whose leader may have lacked committed records, or 0. A snapshot of
-// Apache Kafka or of release 0.2.0 does not tell that, so the leader epoch that it has counts as such.
+// Apache Kafka does not tell that, so the leader epoch that it has counts as such.
 func (p *Partition) LastUncleanEpoch() int32 { return p.uncleanEpoch }
 
 // LossEpoch returns the newest leader epoch that is known to have begun after a possible loss, or 0: its leader was not known
-// to be complete, or has reported a loss itself. Unlike LastUncleanEpoch, it is never a guess. A snapshot of Apache Kafka or
-// of release 0.2.0 forgets it.
+// to be complete, or has reported a loss itself. Unlike LastUncleanEpoch, it is never a guess. A snapshot of Apache Kafka
+// forgets it.
 func (p *Partition) LossEpoch() int32 { return p.lossEpoch }
 
 // MayBeComplete reports whether a replica has had all committed records when it last ran, as far as the metadata knows.

@@ -118,7 +118,7 @@ func (t *transaction) epochOfRecords() int16 {
 // ShardAnswer is what became of an Inquiry at one partition of __transaction_state.
 type ShardAnswer struct {
 	Verdicts []Verdict `json:"verdicts"` // Nil if there was no reply.
-	// Foreign is true if the partition's leader answers no inquiries: it is Apache Kafka, or an older release.
+	// Foreign is true if the partition's leader answers no inquiries, because it is Apache Kafka.
 	Foreign bool `json:"-"`
 }
 

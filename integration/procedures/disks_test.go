@@ -152,19 +152,3 @@ func playMergeDirectories(p *player) {
 		p.wantNoError()
 	})
 }
-
-func playBackToOneDirectory(p *player) {
-	release := integration.FirstReleaseBinary(p.t)
-	p.onTwoDisks(func() {
-		n := p.Nodes[0]
-		p.restart(0, func() {
-			p.movePartitions(p.disk(0, "a"), n.DataDir)
-			p.movePartitions(p.disk(0, "b"), n.DataDir)
-			p.changeSettings(0, func(f settingsFile) settingsFile { return f.with("log.dirs="+n.DataDir, "metadata.log.dir=") })
-		})
-		p.AwaitReady(p.t, 0)
-		p.AwaitFullISR(p.t)
-		p.restart(0, func() { n.Bin = release })
-		p.AwaitReady(p.t, 0)
-	})
-}

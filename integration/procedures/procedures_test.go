@@ -70,7 +70,6 @@ var plays = map[string]struct {
 	"disks.md: give up a failed disk":                 {long, playGiveUpDisk},
 	"disks.md: Remove a working disk":                 {long, playRemoveDisk},
 	"disks.md: merge directories":                     {long, playMergeDirectories},
-	"disks.md: go back to release 0.1.0":              {long, playBackToOneDirectory},
 
 	"migrate.md: In place":      {withJava, playInPlace},
 	"migrate.md: By new nodes":  {withJava, playNewNodes},

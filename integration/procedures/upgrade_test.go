@@ -1,15 +1,20 @@
 package procedures
 
 import (
+	"cmp"
+	"flag"
 	"slices"
 	"strings"
 
 	"github.com/moldau-broker/moldau/integration"
 )
 
-// playUpgrade rolls a cluster from the first release to the tree and back, with both kinds of quorum.
+var previousBinary = flag.String("previous-binary", "", "the binary from which the play of an upgrade begins; default: that of the tree")
+
+// playUpgrade rolls a cluster from the previous binary to that of the tree and back, with both kinds of quorum.
 func playUpgrade(p *player) {
-	release, tree := integration.FirstReleaseBinary(p.t), integration.BinaryPath(p.t)
+	tree := integration.BinaryPath(p.t)
+	release := cmp.Or(*previousBinary, tree)
 	for _, f := range []settingsFile{p.pageFile(), p.dynamicFile()} {
 		p.configure(f, f, f)
 		for _, n := range p.Nodes {
@@ -40,7 +45,7 @@ func playUpgrade(p *player) {
 	}
 }
 
-// crashEachRelease kills and restarts the second and the third node, which run different releases.
+// crashEachRelease kills and restarts the second and the third node, which run different binaries.
 func (p *player) crashEachRelease() {
 	for i := 1; i < 3; i++ {
 		p.Nodes[i].Kill(p.t)

@@ -37,7 +37,7 @@ func (cl *Client) Tails(ctx context.Context, r asidestate.Request) (tails []Tail
 	}
 	for _, id := range slices.Sorted(maps.Keys(answers)) {
 		for _, d := range answers[id].Dirs {
-			list, _ := asidestate.Listed.Get(&d.UnknownTags) // Apache Kafka and release 0.1.0 keep nothing.
+			list, _ := asidestate.Listed.Get(&d.UnknownTags) // Apache Kafka keeps nothing.
 			for _, t := range list.Tails {
 				tails = append(tails, Tail{t, id})
 			}

@@ -201,7 +201,7 @@ func (h *Health) judge(dirs []LogDir) {
 	}
 	if len(unknown) > 0 {
 		h.add(Note, "it is not known whether node "+strings.Join(unknown, ", ")+" can write, sync and fetch",
-			"Apache Kafka and release 0.1.0 do not report that, and other nodes need the right to describe the cluster")
+			"Apache Kafka does not report that, and other nodes need the right to describe the cluster")
 	}
 }
 

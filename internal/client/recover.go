@@ -11,7 +11,7 @@ import (
 )
 
 // ErrNoLogReports means that the active controller does not compare logs.
-var ErrNoLogReports = errors.New("the active controller is Apache Kafka or an older release, and cannot compare the logs of replicas")
+var ErrNoLogReports = errors.New("the active controller is Apache Kafka, which cannot compare the logs of replicas")
 
 // OfflinePartitions returns what the controller knows about the partitions that have no leader, at most
 // logreport.MaxOffline. An empty topic means all topics. The error may be ErrNoLogReports.

@@ -64,7 +64,7 @@ type PartitionRecord struct {
 	ELR                 []int32    // Eligible leader replicas; nil if unset.
 	LastKnownELR        []int32    // nil if unset.
 	// CleanEpochs is how many of the newest leader epochs are known to have begun without an unclean election. The field
-	// is Moldau's own. Apache Kafka and release 0.2.0 skip it, and leave it out of their snapshots.
+	// is Moldau's own. Apache Kafka skips it, and leaves it out of its snapshots.
 	CleanEpochs int32 `json:",omitzero"`
 	Lossless    bool  `json:",omitzero"` // As in PartitionChangeRecord.
 	LossEpoch   int32 `json:",omitzero"` // As in PartitionChangeRecord.

@@ -37,7 +37,6 @@ type Needs struct {
 // needed is what some cuts need. It is immutable.
 type needed struct {
 	listed time.Time
-	all    bool // A cut does not say what it needs.
 	lowest map[catalog.ID]int64
 	topics map[[16]byte]bool
 }
@@ -59,8 +58,8 @@ func (n *Needs) answer(since time.Time) *needed {
 // Lowest implements tiering.Options.Needed.
 func (n *Needs) Lowest(topicID [16]byte, partition int32, since time.Time) (lowest int64, ok bool) {
 	k := n.answer(since)
-	if k == nil || k.all {
-		return 0, k != nil
+	if k == nil {
+		return 0, false
 	}
 	if lowest, ok = k.lowest[catalog.ID{Topic: topicID, Index: partition}]; !ok {
 		lowest = math.MaxInt64
@@ -71,7 +70,7 @@ func (n *Needs) Lowest(topicID [16]byte, partition int32, since time.Time) (lowe
 // MayNeedTopic reports whether a cut may need tiered records of a topic that was deleted before the given time.
 func (n *Needs) MayNeedTopic(topicID [16]byte, since time.Time) bool {
 	k := n.answer(since)
-	if k != nil && !k.all && !k.topics[topicID] {
+	if k != nil && !k.topics[topicID] {
 		return false
 	}
 	n.wanted.Store(true)
@@ -156,9 +155,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 				return nil, fmt.Errorf("%w; delete that cut if it is damaged", err)
 			}
 		}
-		one := n.read[name]
-		sum.all = sum.all || one.all
-		for id, offset := range one.lowest {
+		for id, offset := range n.read[name].lowest {
 			if lowest, ok := sum.lowest[id]; !ok || offset < lowest {
 				sum.lowest[id], sum.topics[id.Topic] = offset, true
 			}
@@ -168,7 +165,7 @@ func (n *Needs) list(ctx context.Context) (*needed, error) {
 }
 
 func needsOf(full *catalog.Cut) needed {
-	k := needed{all: full.Retention == catalog.Retention{}, lowest: map[catalog.ID]int64{}}
+	k := needed{lowest: map[catalog.ID]int64{}}
 	for id, p := range full.Partitions {
 		if p.Tiered {
 			k.lowest[id] = p.LogStart

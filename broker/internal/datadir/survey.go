@@ -64,7 +64,7 @@ func (d *directory) survey() *Survey {
 	if d.log.Voters != nil {
 		s.KRaftVersion = 1
 	}
-	if d.isFromKafka() && d.log.RanOnKafka { // The first alone also fits a lost file, the second also release 0.1.0.
+	if d.isFromKafka() && d.log.RanOnKafka { // The first alone also fits a lost file.
 		s.Missing = d.missingPartitions(s.Metadata)
 	}
 	if _, byApache := s.Metadata.Topic(config.ApacheTieringTopic); byApache {

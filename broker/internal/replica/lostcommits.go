@@ -52,7 +52,7 @@ func (p *Partition) isBeforeLoss(offset int64) bool {
 
 // mayHaveLostAtStart reports whether a log that the start has opened may be shorter than it was.
 func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
-	// The present setting counts too, because Apache Kafka and release 0.2.0 do not update the stored one.
+	// The present setting counts too, because Apache Kafka does not update the stored one.
 	mayBeUnsynced := p.Dir().MayHaveLostCommits(p.topic) || p.Dir().HadPowerCut() && !p.config.Load().commitRequiresFlush()
 	return found.lost || p.log.LostEnd() || mayBeUnsynced
 }

@@ -39,7 +39,7 @@ func TestLeaderWithAHoleTakesTheRestart(t *testing.T) {
 	})
 }
 
-// A release that does not know restarts has led meanwhile.
+// Apache Kafka, which does not know restarts, has led meanwhile.
 func TestRestartKeepsTheRecordsOfALaterLeader(t *testing.T) {
 	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()

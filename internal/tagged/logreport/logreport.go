@@ -109,7 +109,7 @@ const (
 	Away       State = "away"       // Its broker is fenced, stopping or not registered.
 	Unreadable State = "unreadable" // Its disk is offline, or its log cannot be opened.
 	Pending    State = "pending"    // Its broker runs, and the report has not arrived yet.
-	Silent     State = "silent"     // Its broker is Apache Kafka or an older release, which sends no reports.
+	Silent     State = "silent"     // Its broker is Apache Kafka, which sends no reports.
 )
 
 // Cut is the offsets [From, To) of one replica.

@@ -62,7 +62,7 @@ func Asked(req *kmsg.DescribeClusterRequest) (Request, bool) {
 // Put adds reports to a response.
 func Put(resp *kmsg.DescribeClusterResponse, r Reports) { reportsField.Put(&resp.UnknownTags, r) }
 
-// Get returns the reports of a response. Apache Kafka and release 0.1.0 send none.
+// Get returns the reports of a response. Apache Kafka sends none.
 func Get(resp *kmsg.DescribeClusterResponse) Reports {
 	r, _ := reportsField.Get(&resp.UnknownTags)
 	return r

@@ -43,9 +43,7 @@ const (
 	ledgerMagic, pageMagic, auxMagic = "MLDG", "MPAG", "MAUX"
 
 	formatVersion = 1
-	// lateAbortsVersion is only for a ledger that has some, so that release 0.2.0 can read all others.
-	lateAbortsVersion = 2
-	headBytes         = 6
+	headBytes     = 6
 )
 
 // ErrDamaged means that an object's bytes are not those that were stored. Test with errors.Is.
@@ -58,24 +56,16 @@ func Checksum(data []byte) uint32 { return crc32.Checksum(data, castagnoli) }
 
 // Encode returns the ledger's object.
 func (l *Ledger) Encode() []byte {
-	fields := []any{
-		l.Version, l.Start, l.End, l.Deleted,
-		count(l.Epochs), l.Epochs, count(l.Trims), l.Trims, count(l.Pages), l.Pages, count(l.Entries), l.Entries,
-	}
-	if len(l.LateAborts) == 0 {
-		return encode(ledgerMagic, formatVersion, fields...)
-	}
-	return encode(ledgerMagic, lateAbortsVersion, append(fields, count(l.LateAborts), l.LateAborts)...)
+	return encode(ledgerMagic, l.Version, l.Start, l.End, l.Deleted, count(l.Epochs), l.Epochs, count(l.Trims), l.Trims,
+		count(l.Pages), l.Pages, count(l.Entries), l.Entries, count(l.LateAborts), l.LateAborts)
 }
 
 // Decode decodes the ledger that is stored under v.
 func Decode(v Version, data []byte) (*Ledger, error) {
-	d, l := newDecoder(ledgerMagic, lateAbortsVersion, data), new(Ledger)
+	d, l := newDecoder(ledgerMagic, data), new(Ledger)
 	d.read(&l.Version, &l.Start, &l.End, &l.Deleted)
 	l.Epochs, l.Trims, l.Pages, l.Entries = readList[Epoch](d), readList[Trim](d), readList[Entry](d), readList[Entry](d)
-	if d.version == lateAbortsVersion {
-		l.LateAborts = readList[LateAbort](d)
-	}
+	l.LateAborts = readList[LateAbort](d)
 	end, ordered := endOfOrdered(0, l.Pages)
 	end, alsoOrdered := endOfOrdered(end, l.Entries)
 	err := d.finish(l.Version == v && ordered && alsoOrdered && end <= l.End && l.hasValidNumbers())
@@ -87,12 +77,12 @@ func Decode(v Version, data []byte) (*Ledger, error) {
 
 // EncodePage returns the object of a page.
 func EncodePage(entries []Entry) []byte {
-	return encode(pageMagic, formatVersion, count(entries), entries)
+	return encode(pageMagic, count(entries), entries)
 }
 
 // DecodePage decodes the object of the given page.
 func DecodePage(page Entry, data []byte) ([]Entry, error) {
-	d := newDecoder(pageMagic, formatVersion, data)
+	d := newDecoder(pageMagic, data)
 	entries := readList[Entry](d)
 	end, ordered := endOfOrdered(page.Base, entries)
 	return entries, d.finish(ordered && len(entries) > 0 && len(entries) <= PageEntries && end == page.End)
@@ -100,12 +90,12 @@ func DecodePage(page Entry, data []byte) ([]Entry, error) {
 
 // Encode returns the object.
 func (a *Aux) Encode() []byte {
-	return encode(auxMagic, formatVersion, a.Entry, count(a.Blocks), a.Blocks, count(a.Aborted), a.Aborted, count(a.Producers), a.Producers)
+	return encode(auxMagic, a.Entry, count(a.Blocks), a.Blocks, count(a.Aborted), a.Aborted, count(a.Producers), a.Producers)
 }
 
 // DecodeAux decodes the Aux of the segment e.
 func DecodeAux(e Entry, data []byte) (*Aux, error) {
-	d, a := newDecoder(auxMagic, formatVersion, data), new(Aux)
+	d, a := newDecoder(auxMagic, data), new(Aux)
 	d.read(&a.Entry)
 	a.Blocks, a.Aborted, a.Producers = readList[Block](d), readList[producer.AbortedTxn](d), readList[byte](d)
 	fits, last := a.Entry.ID == e.ID && a.Entry.Base == e.Base && a.Entry.End >= e.End, Block{End: e.Base}
@@ -164,8 +154,8 @@ func endOfOrdered(from int64, entries []Entry) (end int64, ordered bool) {
 func count[T any](list []T) uint32 { return uint32(len(list)) }
 
 // encode writes the fields of structs in their order, big-endian and without padding.
-func encode(magic string, version uint16, values ...any) []byte {
-	b := binary.BigEndian.AppendUint16([]byte(magic), version)
+func encode(magic string, values ...any) []byte {
+	b := binary.BigEndian.AppendUint16([]byte(magic), formatVersion)
 	for _, v := range values {
 		var err error
 		if b, err = binary.Append(b, binary.BigEndian, v); err != nil {
@@ -177,12 +167,11 @@ func encode(magic string, version uint16, values ...any) []byte {
 
 // decoder reads an object. After the first error it reads nothing.
 type decoder struct {
-	version uint16
-	rest    []byte
-	err     error
+	rest []byte
+	err  error
 }
 
-func newDecoder(magic string, newest uint16, data []byte) *decoder {
+func newDecoder(magic string, data []byte) *decoder {
 	n := len(data) - crc32.Size
 	switch {
 	case n < headBytes || string(data[:len(magic)]) != magic:
@@ -190,11 +179,10 @@ func newDecoder(magic string, newest uint16, data []byte) *decoder {
 	case Checksum(data[:n]) != binary.BigEndian.Uint32(data[n:]):
 		return &decoder{err: fmt.Errorf("%w: its checksum is wrong", ErrDamaged)}
 	}
-	v := binary.BigEndian.Uint16(data[len(magic):])
-	if v < formatVersion || v > newest {
-		return &decoder{err: fmt.Errorf("the object has format version %d, and this release reads only up to %d; use a newer release", v, newest)}
+	if v := binary.BigEndian.Uint16(data[len(magic):]); v != formatVersion {
+		return &decoder{err: fmt.Errorf("the object has format version %d, and this release reads only up to %d; use a newer release", v, formatVersion)}
 	}
-	return &decoder{version: v, rest: data[headBytes:n]}
+	return &decoder{rest: data[headBytes:n]}
 }
 
 var errShort = fmt.Errorf("%w: it ends too early", ErrDamaged)

@@ -61,7 +61,7 @@ func withChecksum(data []byte) []byte {
 
 func TestNewerFormatIsNotCalledDamaged(t *testing.T) {
 	data := goldenLedger.Encode()
-	data[headBytes-1] = lateAbortsVersion + 1
+	data[headBytes-1] = formatVersion + 1
 	if _, err := Decode(goldenLedger.Version, withChecksum(data[:len(data)-4])); err == nil || errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v", err)
 	}

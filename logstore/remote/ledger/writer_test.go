@@ -106,7 +106,7 @@ func TestFirstLedger(t *testing.T) {
 	}
 }
 
-// The partition was added after the cut, and again after the restore, by release 0.2.0. So both logs begin with the leader epoch 0.
+// The partition was added after the cut, and again after the restore. Both logs begin with the leader epoch 0.
 func TestRestoredLogWithoutTieredRecordsAdoptsNone(t *testing.T) {
 	for _, start := range []int64{0, 1, 10, 15} {
 		b, w := newBucket(5, func(*Ledger) {}), NewWriter(Term{Generation: 1}, rand.New(rand.NewPCG(1, 1)))

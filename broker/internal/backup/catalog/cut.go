@@ -64,7 +64,7 @@ type Extent struct {
 	Position int64  `json:"position"`
 	Size     int64  `json:"size"`
 	CRC      uint32 `json:"crc"` // CRC-32C. Unlike that of a batch, it covers offsets and epochs.
-	// NewestMs is the highest timestamp of the batches. It is 0 if they have none, or an earlier build has stored them.
+	// NewestMs is the highest timestamp of the batches. It is 0 if they have none.
 	NewestMs int64 `json:"newest_ms,omitzero"`
 }
 
@@ -127,12 +127,11 @@ type Metadata struct {
 
 // Cut is the state of a cluster at one moment. It is immutable.
 type Cut struct {
-	Name Name
-	Time time.Time // When the offsets were noted, by a clock that may be wrong; see Listing.Times.
-	// Age and Retention are zero in the cuts of earlier releases.
+	Name      Name
+	Time      time.Time // When the offsets were noted, by a clock that may be wrong; see Listing.Times.
 	Age       Age
 	Retention Retention
-	// IntervalMs is moldau.backup.interval.ms, or 0 in the cuts of earlier builds.
+	// IntervalMs is moldau.backup.interval.ms.
 	IntervalMs int64
 	// Trouble says why the cut is not whole; it is empty for a consistent cut.
 	Trouble    string

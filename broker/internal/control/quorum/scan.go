@@ -32,7 +32,7 @@ type LogScan struct {
 	Epoch     int32 // The highest leader epoch that any file mentions.
 
 	CatchingUp   bool                   // The node had not yet copied all records that it may have lost.
-	RanOnKafka   bool                   // Apache Kafka or release 0.1.0 has written quorum-state last.
+	RanOnKafka   bool                   // Apache Kafka has written quorum-state last.
 	HasSnapshot  bool                   // An intact snapshot exists. It may be the bootstrap snapshot.
 	Voters       *metadata.VotersRecord // The newest readable voter set; nil with static voters.
 	StaticVoters []int32                // The static voters of the last run, from quorum-state.

@@ -22,9 +22,6 @@ const stateFile = "quorum-state"
 const maxStateVersion = 1
 
 // electionStateJSON is the JSON format of the quorum-state file.
-//
-// Older Moldau releases wrote an extra commitOffset field and no leader id. A node with such an old
-// file is the only voter, so it treats the leader as unknown and elects itself in the next epoch.
 type electionStateJSON struct {
 	ClusterID        *string     `json:"clusterId,omitempty"` // Version 0 only.
 	LeaderID         int32       `json:"leaderId"`
@@ -46,7 +43,7 @@ type electionStateJSON struct {
 // the additional fields that Kafka requires, such as the static voters.
 func encodeElectionState(e kraft.ElectionState, kraftVersion int16, static ...metadata.VoterNode) []byte {
 	j := electionStateJSON{LeaderID: e.LeaderID, LeaderEpoch: e.Epoch, VotedID: e.Voted.ID, DataVersion: new(min(kraftVersion, maxStateVersion))}
-	j.CatchingUp = e.LacksRecords() // Release 0.1.0 knows only this field.
+	j.CatchingUp = e.LacksRecords()
 	j.LostEnd, j.LostEpoch, j.StoresSyncedEnd = e.Lost.End, e.Lost.Epoch, true
 	if kraftVersion == 0 {
 		j.ClusterID, j.AppliedOffset, j.CurrentVoters = new(""), new(int64(0)), []voterJSON{}

@@ -27,10 +27,6 @@ func TestState(t *testing.T) {
 			in:   `{"clusterId":"","leaderId":1,"leaderEpoch":3,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}`,
 			want: kraft.ElectionState{Epoch: 3, LeaderID: 1, Voted: kraft.ReplicaKey{ID: -1}},
 		},
-		"the release with etcd/raft": {
-			in:   `{"leaderId":-1,"leaderEpoch":3,"votedId":1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAABw","commitOffset":42,"data_version":1}`,
-			want: kraft.ElectionState{Epoch: 3, LeaderID: -1, Voted: kraft.ReplicaKey{ID: 1, DirectoryID: directory}},
-		},
 		"newer":       {in: `{"leaderId":1,"leaderEpoch":3,"votedId":-1,"data_version":2}`, bad: true},
 		"no version":  {in: `{"leaderId":1}`, bad: true},
 		"not JSON":    {in: `leader`, bad: true},
@@ -70,7 +66,7 @@ func TestSyncedEndFile(t *testing.T) {
 	now := kraft.EpochEndOffset{Epoch: 7, End: 42}
 	for text, want := range map[string]kraft.EpochEndOffset{
 		string(encodeSyncedEnd(now)):       now,
-		"00000000000000000042 4ee7e60b\n":  {Epoch: -1, End: 42}, // Of release 0.1.0.
+		"00000000000000000042 4ee7e60b\n":  {Epoch: -1, End: -1}, // The epoch is missing.
 		"1" + string(encodeSyncedEnd(now)): {Epoch: -1, End: -1},
 		"":                                 {Epoch: -1, End: -1},
 	} {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
@@ -31,20 +30,17 @@ func encodeSyncedEnd(at kraft.EpochEndOffset) []byte {
 	return fmt.Appendf(digits, " %08x\n", crc32.ChecksumIEEE(digits))
 }
 
-// decodeSyncedEnd returns an End of -1 if the text is damaged. Epoch is -1 if the text has none, as that of
-// release 0.1.0.
-func decodeSyncedEnd(text string) kraft.EpochEndOffset {
-	at := kraft.EpochEndOffset{Epoch: -1, End: -1}
-	digits := text[:max(strings.LastIndexByte(text, ' '), 0)]
-	if text == fmt.Sprintf("%s %08x\n", digits, crc32.ChecksumIEEE([]byte(digits))) {
-		_, _ = fmt.Sscanf(digits, "%d %d", &at.End, &at.Epoch) // What is missing stays -1.
+// decodeSyncedEnd returns -1 for both numbers if the text is damaged.
+func decodeSyncedEnd(text string) (at kraft.EpochEndOffset) {
+	if _, err := fmt.Sscanf(text, "%d %d", &at.End, &at.Epoch); err != nil || text != string(encodeSyncedEnd(at)) {
+		return kraft.EpochEndOffset{Epoch: -1, End: -1}
 	}
 	return at
 }
 
 // readSyncedEnd returns the content of syncedEndFile. End is -1 if the file is missing or damaged. Epoch is -1
-// unless End is known to cover all records that the node has acknowledged. That is not so if Apache Kafka or
-// an older release has run since.
+// unless End is known to cover all records that the node has acknowledged. That is not so if Apache Kafka
+// has run since.
 func readSyncedEnd(fsys vfs.FS, logDir string) (kraft.EpochEndOffset, error) {
 	text, err := vfs.ReadFile(fsys, syncedEndPath(logDir))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -453,7 +453,7 @@ func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicP
 	return out
 }
 
-// leaderEpochs returns the entries of tagged.LeaderEpochs. Apache Kafka and release 0.2.0 send none.
+// leaderEpochs returns the entries of tagged.LeaderEpochs. Apache Kafka sends none.
 func leaderEpochs(rp *kmsg.FetchResponseTopicPartition) (epochs []logstore.EpochEntry) {
 	value, _ := tagged.Find(&rp.UnknownTags, tagged.LeaderEpochs)
 	for ; len(value) >= 12; value = value[12:] {

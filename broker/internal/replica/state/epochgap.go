@@ -2,8 +2,8 @@ package state
 
 import "slices"
 
-// A replica learns where a leader epoch begins from the first batch of it that it gets, if it has copied from a backup, from Apache Kafka
-// or from release 0.2.0. Other leaders tell it (logstore/gapepochs.go). If compaction has removed the batches
+// A replica learns where a leader epoch begins from the first batch of it that it gets, if it has copied from a backup or from
+// Apache Kafka. Other leaders tell it (logstore/gapepochs.go). If compaction has removed the batches
 // before that one, the epoch seems to begin late, and the epoch before it seems to end late. A follower can have records of
 // that earlier epoch in the gap which the next leader never had. Apache Kafka lets it keep them, and join the ISR.
 //

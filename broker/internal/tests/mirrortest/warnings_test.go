@@ -543,7 +543,7 @@ func TestRepairThatUndoesAPromotionDeletesNothing(t *testing.T) {
 	})
 }
 
-// Apache Kafka and release 0.2.0 leave the stored flush setting as it is.
+// Apache Kafka leaves the stored flush setting as it is.
 func TestOldStoredFlushSettingIsNotBelieved(t *testing.T) {
 	withMirror(t, 1, "", func(a, b *cluster) {
 		const file = "/data/.moldau_flushed"

@@ -23,7 +23,8 @@ import (
 )
 
 // TestGoldenDirectories starts nodes on the data directories that each release has written, and checks that
-// all their state is there. TestWriteGoldenDirectories in integration/cluster makes an archive. Never change one.
+// all their state is there. TestWriteGoldenDirectories in integration/cluster makes an archive. Never change that of a
+// published release. Write release-next.zip again if a format changes before the next one.
 func TestGoldenDirectories(t *testing.T) {
 	archives, err := filepath.Glob("testdata/release-*.zip")
 	if err != nil || len(archives) == 0 {

@@ -17,7 +17,6 @@ import (
 type clusterBench struct {
 	kafkaComparisonOptions
 	parts      []string
-	release    string
 	partitions int
 	idle       time.Duration
 	// rounds and apacheRounds say how often each outage is measured.
@@ -60,7 +59,6 @@ func newClusterBenchCommand() *cobra.Command {
 	set.StringSliceVar(&b.parts, "parts", []string{"small", "speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
 	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover, freeze and cut measure each outage")
 	set.IntVar(&b.apacheRounds, "apache-rounds", 3, "the same for Apache Kafka, whose outages and restarts take longer")
-	set.StringVar(&b.release, "release", "", "the `program` of release 0.1.0, for the targets of the part small")
 	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
 	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
 	return cmd

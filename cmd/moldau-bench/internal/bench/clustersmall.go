@@ -9,23 +9,13 @@ import (
 )
 
 // measureSmallBatches measures loads with batches of 16 KiB, the default of Java's producer. Their cost
-// depends on the number of requests more than on the bytes. The targets refer to release 0.1.0.
+// depends on the number of requests more than on the bytes.
 func (b *clusterBench) measureSmallBatches(ctx context.Context) ([]kafkaComparisonRow, error) {
-	compared := len(b.clusters)
-	if b.release != "" {
-		defer b.killClustersExceptFirstN(compared)
-		if err := b.startCluster(ctx, "release", newMoldauCommandBuilder(b.release)); err != nil {
-			return nil, err
-		}
-	}
 	rate, err := b.measureMedianPerCluster(ctx, b.measureSingleProducerThroughput)
 	if err != nil {
 		return nil, err
 	}
-	rows := []kafkaComparisonRow{{"one connection, one partition", "%.0f MiB/s", rate[:compared], nil}}
-	if b.release != "" {
-		rows[0].goals = []performanceGoal{{text: fmt.Sprintf("≥ twice release 0.1.0's %.0f MiB/s", rate[compared]), limit: 2 * rate[compared], atLeast: true}}
-	}
+	rows := []kafkaComparisonRow{{"one connection, one partition", "%.0f MiB/s", rate, nil}}
 	if b.apache == "" {
 		return rows, nil
 	}
@@ -33,10 +23,7 @@ func (b *clusterBench) measureSmallBatches(ctx context.Context) ([]kafkaComparis
 	if err != nil {
 		return nil, err
 	}
-	rows = append(rows, kafkaComparisonRow{"CPU of all nodes under `kafka-producer-perf-test`, 6 partitions", "%.1f s/GiB", cpu[:compared], nil})
-	if b.release != "" {
-		rows[1].goals = []performanceGoal{{text: fmt.Sprintf("≤ half of release 0.1.0's %.1f s/GiB", cpu[compared]), limit: cpu[compared] / 2}}
-	}
+	rows = append(rows, kafkaComparisonRow{"CPU of all nodes under `kafka-producer-perf-test`, 6 partitions", "%.1f s/GiB", cpu, nil})
 	return rows, nil
 }
 

@@ -44,8 +44,8 @@ func (f *consent) registerFlags(c *cobra.Command) {
 
 func (f consent) isGiven() bool { return f.apply && !f.dryRun }
 
-// endPreview fails unless the user has asked for a preview. In release 0.1.0 these commands acted at once, so a
-// script would take the exit code 0 for a deletion.
+// endPreview fails unless the user has asked for a preview. Otherwise a script that lacks --apply would take the
+// exit code 0 for a deletion.
 func (f consent) endPreview(address string) error {
 	if f.dryRun {
 		return nil

@@ -51,11 +51,9 @@ func (a *app) addChangeFlags(c *cobra.Command, newTask func(ctx context.Context,
 
 // parseRate parses the flag --throttle.
 func parseRate(text string) (int64, error) {
-	size := strings.TrimSuffix(strings.TrimSuffix(text, "/s"), "i")
+	size := strings.TrimSuffix(text, "/s")
 	if _, err := strconv.ParseUint(size, 10, 63); err == nil {
 		size += "B"
-	} else if strings.TrimRight(size, "KMG") != size { // Release 0.1.0 took 50M and 50Mi.
-		size += "iB"
 	}
 	rate, ok := units.ParseBytes(size)
 	if !ok {

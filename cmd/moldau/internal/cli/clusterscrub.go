@@ -57,7 +57,6 @@ func scrubCommand(a *app) *cobra.Command {
 		return nil
 	})
 	c.Flags().DurationVar(&wait, "patience", time.Minute, "how long to wait for repairs that make no progress")
-	addOldName(c, "wait", "patience")
 	return c
 }
 

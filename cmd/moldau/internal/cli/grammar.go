@@ -153,13 +153,9 @@ func (a *app) addFormatFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// addOldName keeps an earlier name of a flag working, and leaves it out of the help.
-func addOldName(c *cobra.Command, old, name string) {
-	c.Flags().AddFlag(&pflag.Flag{Name: old, Value: c.Flags().Lookup(name).Value, Hidden: true})
-}
-
-// addSetFlag adds the flag with which all commands take settings. Kafka's tools call it --config.
+// addSetFlag adds the flag with which all commands take settings. Kafka's tools call it --config, so that
+// spelling works, too.
 func addSetFlag(c *cobra.Command, pairs *[]string, example string) {
 	c.Flags().StringArrayVarP(pairs, "set", "c", nil, "a setting as `key=value`, such as "+example+" (may be repeated)")
-	addOldName(c, "config", "set")
+	c.Flags().AddFlag(&pflag.Flag{Name: "config", Value: c.Flags().Lookup("set").Value, Hidden: true})
 }

@@ -16,9 +16,8 @@ var settingKinds = []string{"broker", "topic", "group", "client-metrics"}
 // listSettingsCommand lists the settings that this release knows. It does not contact a broker.
 func listSettingsCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
-		Use:     "settings [WORD...]",
-		Aliases: []string{"config"}, // The earlier name, which is too close to configs.
-		Short:   "Explain the settings that this release knows; configs reads those of a cluster",
+		Use:   "settings [WORD...]",
+		Short: "Explain the settings that this release knows; configs reads those of a cluster",
 		Long: "List the settings of this release, each with its class: it works, only tunes Kafka's JVM,\n" +
 			"is ignored with a warning, or stops the start. A WORD selects the setting with this name, or else all\n" +
 			"settings whose names contain it. See\n" + DocsURL + "docs/reference/settings.md",

@@ -77,14 +77,14 @@ func TestVerifyDirectoriesOfOtherPrograms(t *testing.T) {
 	const root = "../../../../"
 	sources := map[string]fs.FS{"Kafka 4.2": os.DirFS(root + "logstore/testdata/kafka-4.2")}
 	for name, path := range map[string]string{
-		"Kafka 4.4": "logstore/testdata/kafka-4.4.zip", "release 0.1.0": "broker/internal/tests/nodetest/testdata/release-0.1.0.zip",
+		"Kafka 4.4": "logstore/testdata/kafka-4.4.zip", "Moldau": "broker/internal/tests/nodetest/testdata/release-next.zip",
 	} {
 		archive, err := zip.OpenReader(root + path)
 		mustNotFail(t, err)
 		defer archive.Close()
 		sources[name] = archive
 	}
-	for _, name := range []string{"Kafka 4.2/clean", "Kafka 4.2/killed", "Kafka 4.4/clean", "Kafka 4.4/killed", "release 0.1.0/single", "release 0.1.0/node-2"} {
+	for _, name := range []string{"Kafka 4.2/clean", "Kafka 4.2/killed", "Kafka 4.4/clean", "Kafka 4.4/killed", "Moldau/single", "Moldau/node-2"} {
 		source, dir, _ := strings.Cut(name, "/")
 		if out, code := verifyUnchanged(t, copyOfDir(t, sources[source], dir)); code != 0 || !regexp.MustCompile(`[1-9]\d* partitions with .* are intact`).MatchString(out) {
 			t.Errorf("%s: exit code %d\n%s", name, code, out)
