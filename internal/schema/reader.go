@@ -71,7 +71,9 @@ func (r *Reader) Read(v *typed.Values, data schemaid.Data) (*typed.Type, error) 
 	if err != nil {
 		return nil, err
 	}
-	v.IsPartial = hasLoneSurrogate(text)
+	if hasLoneSurrogate(text) {
+		v.NoteLoss(0, typed.InvalidText)
+	}
 	return r.typ, jsonschema.Read(v, r.typ, tree, len(text))
 }
 

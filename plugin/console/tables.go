@@ -26,7 +26,7 @@ func tablesPage(v *userRequest) (ui.Page, error) {
 	shown, pageLinks := paginate(v, all)
 	table := ui.NewTable("Tables", "No tables found. The command moldau tables enable gives a topic one.",
 		"Topic", "Table", "State", "Rows", "With errors", "Files", "Size", "Lag", "Behind by", "Gaps")
-	var troubles []string
+	var troubles, warnings []string
 	for _, t := range shown {
 		var behind string
 		if t.LagOffsets > 0 {
@@ -35,12 +35,17 @@ func tablesPage(v *userRequest) (ui.Page, error) {
 		if t.Trouble != "" {
 			troubles = append(troubles, t.Topic+": "+t.Trouble)
 		}
+		for _, warning := range t.Warnings {
+			warnings = append(warnings, t.Topic+": "+warning)
+		}
 		tone := map[string]ui.StatusColor{tablestate.Running: ui.Good, tablestate.Waiting: ui.Bad, tablestate.Stopped: ui.Bad}[t.State()]
 		table.AddRow(t.Topic, "kafka."+t.Name, ui.Badge(cmp.Or(tone, ui.Neutral), t.State()), ui.FormatCount(t.Rows), ui.FormatCount(t.ErrorRows),
 			ui.FormatCount(t.Files), ui.FormatBytes(t.Bytes), ui.FormatCount(t.LagOffsets), behind, ui.FormatCount(t.GapOffsets))
 	}
 	return ui.Page{Title: "Tables", Badges: renderCountBadge(len(all)), Content: g.Group{
 		v.renderSearchBar("Topic"),
-		ui.AutoRefreshRegion(g.If(troubles != nil, ui.NoticeWithList(ui.Bad, "These tables wait or have stopped:", troubles)), table, pageLinks),
+		ui.AutoRefreshRegion(g.If(troubles != nil, ui.NoticeWithList(ui.Bad, "These tables wait or have stopped:", troubles)),
+			g.If(warnings != nil, ui.NoticeWithList(ui.Warning, "Some records do not fit their columns; _kafka.raw has their bytes:", warnings)),
+			table, pageLinks),
 	}}, nil
 }

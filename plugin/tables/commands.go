@@ -43,6 +43,9 @@ func (s *service) Serve(ctx context.Context, q tablestate.Request, principal str
 	err := errors.New("the broker is busy with other commands for tables")
 	s.commands.Run(ctx, principal, func() { r, err = s.serve(ctx, q, principal, may) })
 	if err != nil {
+		if _, stall := s.store.stall(); stall != nil && ctx.Err() != nil { // Whatever has failed last had no time left.
+			err = stall
+		}
 		_, isFinal := errors.AsType[refusal](err)
 		return tablestate.Reply{Error: err.Error(), IsTemporary: !isFinal}
 	}
@@ -118,7 +121,15 @@ func (s *service) confirmHint(ctx context.Context, t *tablestate.Table) {
 	if h == nil || len(t.Confirmed) == 0 || !s.mayPublish(h) || s.keeper.IsPublished(ctx, h) {
 		return
 	}
-	if err := s.keeper.Publish(ctx, h.ID); err != nil {
+	err := ctx.Err()
+	if err == nil {
+		err = s.keeper.Publish(ctx, h.ID)
+	}
+	if err != nil {
+		if ctx.Err() != nil { // The journal has just answered, so the store has taken the time.
+			_, stall := s.store.stall()
+			err = cmp.Or(stall, fmt.Errorf("the store %s did not answer in time", s.store.place))
+		}
 		t.Confirmed, t.Cause, t.Trouble = nil, cmp.Or(t.Cause, string(keeper.CauseStore)), cmp.Or(t.Trouble, err.Error())
 	}
 }
@@ -225,6 +236,7 @@ func (s *service) preview(ctx context.Context, q tablestate.Request) (*tablestat
 		return nil, err
 	}
 	sample := &tablestate.Sample{Name: name, Mode: string(mode), Rows: p.Rows, ErrorRows: p.ErrorRows, FirstError: p.FirstError}
+	sample.PartialRows, sample.Warnings = p.Losses.Rows, p.Losses.Describe()
 	for _, f := range p.Schema.Fields {
 		sample.Columns = append(sample.Columns, tablestate.Column{Name: f.Name, Type: f.TypeName()})
 	}
@@ -256,6 +268,7 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 	s.mu.Lock()
 	s.refreshLocked()
 	fed := map[string]bool{}
+	silentSince, stall := s.store.stall()
 	note := func(e *entry, j *job) {
 		if e.mayLackFiles = e.mayLackFiles || keeper.LacksFiles(j.err); e.err == nil && j.err != nil || errors.Is(j.err, keeper.ErrNewerVersion) {
 			e.err, e.failingSince = j.err, j.failingSince
@@ -263,7 +276,11 @@ func (s *service) entries(heads plan.Heads, isWanted func(topic string) bool) (e
 	}
 	feed := func(e *entry, f *feed) {
 		e.topic, e.lag, fed[f.topic.Topic] = f.topic, f.lag, true
-		if note(e, &f.job); e.err == nil && f.isRunning && time.Since(f.startedAt) > slowJob {
+		switch note(e, &f.job); {
+		case e.err != nil || !f.isRunning:
+		case stall != nil && time.Since(f.startedAt) >= storeSilence:
+			e.err, e.failingSince = stall, silentSince
+		case time.Since(f.startedAt) > slowJob:
 			e.failingSince = f.startedAt
 			e.err = keeper.Blame(keeper.CauseSlow, fmt.Errorf("its job has not ended for %v; the store or the disk is slow, or %s is too low",
 				time.Since(f.startedAt).Round(time.Second), config.TablesThreads))
@@ -327,6 +344,7 @@ func (s *service) status(ctx context.Context, asked string, may rights) (tables 
 		if h := e.head; h != nil {
 			t.ID, t.Location, t.Serial, t.UpdatedAt, t.IsTopicDeleted = h.ID, h.Location(), h.Serial, h.UpdatedAt, !s.hasTopic(h)
 			t.Rows, t.ErrorRows, t.Files, t.Bytes, t.GapOffsets = h.Totals.Rows, h.Totals.ErrorRows, h.Totals.Files, h.Totals.Bytes, h.Totals.GapOffsets
+			t.PartialRows, t.Warnings = h.Losses.Rows, h.Losses.Describe()
 			if asked != "" {
 				t.Head = h.Encode()
 			}

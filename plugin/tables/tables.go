@@ -51,6 +51,7 @@ type service struct {
 	node    host.Node
 	log     *slog.Logger
 	keeper  *keeper.Keeper
+	store   *watchedStore
 	journal *headJournal
 	schemas *schemaSource
 	metrics *metrics
@@ -149,8 +150,9 @@ func (s *service) Start() error {
 	s.mu.metadataOffset, s.mu.chores, s.mu.republished = -1, map[string]*chore{}, map[string]int32{}
 	s.mu.paused = map[string]*feed{}
 	s.journal = newHeadJournal(s.life, node)
+	s.store = &watchedStore{store: store, place: place}
 	s.keeper = &keeper.Keeper{
-		Store: store, Place: place, Generation: metadata.Generation(), Backup: node.Backup().ID(), Journal: s.journal, Log: keeper.KafkaLog(node.Request),
+		Store: s.store, Place: place, Generation: metadata.Generation(), Backup: node.Backup().ID(), Journal: s.journal, Log: keeper.KafkaLog(node.Request),
 		FetchSchema: s.schemas.fetch, MayDelete: s.mayDelete, MayPublish: s.checkGeneration, Confirm: s.confirm,
 		Rules: s.rules, GroupBytes: int(min(memory/threads/groupsPerThread, maxGroupBytes)), Work: s.threads.run, AtOnce: atOnce,
 		NewFile: func() (keeper.File, error) { return node.NewTemporaryFile() },
@@ -182,7 +184,7 @@ func (s *service) Stop() {
 	s.running.Wait()
 	s.journal.follower.Wait()
 	s.schemas.client.Close()
-	objectstore.CloseIdle(s.keeper.Store)
+	objectstore.CloseIdle(s.store.store)
 }
 
 // generationLifetime is how long a replaced cluster may still store version-hint.text. It deletes nothing in that time.

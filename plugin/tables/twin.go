@@ -118,7 +118,7 @@ func (s *service) relayTwin(stored string) {
 	defer cancel()
 	for _, id := range s.node.Metadata().Brokers() {
 		if id != s.node.ID {
-			_ = objectstore.PutBytes(ctx, s.keeper.Store, fmt.Sprint(stored, id, relayed), nil) // The next round tries again.
+			_ = objectstore.PutBytes(ctx, s.store.store, fmt.Sprint(stored, id, relayed), nil) // The next round tries again.
 		}
 	}
 }
@@ -137,14 +137,14 @@ func (s *service) replaceWriters(prefix, own string) (others []string, _ error) 
 	ctx, cancel := context.WithTimeout(s.life, max(s.twinRound(), 10*time.Second))
 	defer cancel()
 	if own != "" {
-		if err := objectstore.PutBytes(ctx, s.keeper.Store, own, nil); err != nil {
+		if err := objectstore.PutBytes(ctx, s.store.store, own, nil); err != nil {
 			return nil, err
 		}
 	}
-	found, err := s.keeper.Store.List(ctx, prefix, "", 100)
+	found, err := s.store.store.List(ctx, prefix, "", 100)
 	for _, o := range found {
 		if o.Key != own && strings.HasPrefix(o.Key, prefix) { // The store may list any key.
-			if err := s.keeper.Store.Delete(ctx, o.Key); err != nil {
+			if err := s.store.store.Delete(ctx, o.Key); err != nil {
 				s.twins.aloneAt.Store(nil)
 				return others, err // If it counted as seen, it would look like a twin's in the next round.
 			}

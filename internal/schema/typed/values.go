@@ -15,9 +15,37 @@ import (
 type Values struct {
 	Items []Value
 	Data  []byte // The bytes of all items.
-	// IsPartial says that the record has something that the items lack, such as a date in the year 50,000 or a
-	// field that its schema does not know.
-	IsPartial bool
+	// Losses lists what the record has and the items lack, such as a date in the year 50,000 or a field that its schema
+	// does not know. It has only the first few of a record.
+	Losses []Loss
+}
+
+// A Loss is a part of a record that its [Values] lack.
+type Loss struct {
+	Item   int // The index of the item that is null or altered, or of one that contains it.
+	Reason LossReason
+}
+
+// A LossReason says what a record has, and what has become of it. It has no part of the record.
+type LossReason string
+
+// The reasons of a [Loss].
+const (
+	OutOfRange    LossReason = "is null, because the value is out of the range of its type"
+	NoDate        LossReason = "is null, because the text is not a date such as 2027-01-04"
+	NoDateTime    LossReason = "is null, because the text is not an RFC 3339 date-time with a time zone, such as 2027-01-04T10:00:00Z"
+	Rounded       LossReason = "is rounded, because a double cannot hold the integer"
+	InvalidText   LossReason = "has U+FFFD in place of text that is not valid Unicode"
+	UnknownFields LossReason = "lacks fields that the schema does not declare"
+)
+
+const maxLosses = 32
+
+// NoteLoss notes that an item lacks a part of the record. The item may be the next one to be added.
+func (v *Values) NoteLoss(item int, reason LossReason) {
+	if len(v.Losses) < maxLosses {
+		v.Losses = append(v.Losses, Loss{item, reason})
+	}
 }
 
 // Value is an item of [Values]. The comments on the kinds say what it holds.
@@ -47,15 +75,15 @@ func (v *Values) Reset() {
 	if valueBytes*cap(v.Items)+cap(v.Data) > keepBytes {
 		*v = Values{}
 	}
-	v.Items, v.Data, v.IsPartial = v.Items[:0], v.Data[:0], false
+	v.Items, v.Data, v.Losses = v.Items[:0], v.Data[:0], v.Losses[:0]
 }
 
 // AddNull adds a null.
 func (v *Values) AddNull() { v.Items = append(v.Items, Value{parts: -1}) }
 
 // AddUnfit adds a null in place of a value that its type cannot hold.
-func (v *Values) AddUnfit() {
-	v.IsPartial = true
+func (v *Values) AddUnfit(reason LossReason) {
+	v.NoteLoss(len(v.Items), reason)
 	v.AddNull()
 }
 
@@ -85,14 +113,17 @@ func (v *Values) AddAppended(data []byte) {
 
 // AddJSON is AddAppended for JSON that was printed from a binary value. The printer replaces bytes that are not UTF-8.
 func (v *Values) AddJSON(data []byte) {
-	v.IsPartial = v.IsPartial || bytes.Contains(data[len(v.Data):], []byte("\uFFFD"))
+	if bytes.Contains(data[len(v.Data):], []byte("\uFFFD")) {
+		v.NoteLoss(len(v.Items), InvalidText)
+	}
 	v.AddAppended(data)
 }
 
 // AddString adds a String. Bytes that are not UTF-8 become U+FFFD, because one of them makes DuckDB refuse the whole file.
 func (v *Values) AddString(b []byte) {
 	if !utf8.Valid(b) {
-		b, v.IsPartial = bytes.ToValidUTF8(b, []byte("\uFFFD")), true
+		b = bytes.ToValidUTF8(b, []byte("\uFFFD"))
+		v.NoteLoss(len(v.Items), InvalidText)
 	}
 	v.AddBytes(b)
 }
@@ -108,7 +139,7 @@ func (v *Values) AddDecimal(b []byte, precision int) {
 		b = b[1:]
 	}
 	if len(b) > len(wide) || len(b) == len(wide) && b[0] >= 0x80 != isNegative {
-		v.AddUnfit()
+		v.AddUnfit(OutOfRange)
 		return
 	}
 	copy(wide[len(wide)-len(b):], b)
@@ -125,7 +156,7 @@ func (v *Values) AddDecimal(b []byte, precision int) {
 		limitHigh = 10*limitHigh + carry
 	}
 	if high > limitHigh || high == limitHigh && low >= limitLow {
-		v.AddUnfit()
+		v.AddUnfit(OutOfRange)
 		return
 	}
 	v.AddBytes(wide[:])
@@ -141,7 +172,7 @@ const (
 // AddDate adds a Date.
 func (v *Values) AddDate(days int64) {
 	if days < firstSecond/secondsPerDay || days > lastSecond/secondsPerDay {
-		v.AddUnfit()
+		v.AddUnfit(OutOfRange)
 		return
 	}
 	v.AddNumber(days)
@@ -150,7 +181,7 @@ func (v *Values) AddDate(days int64) {
 // AddTime adds a String such as 14:30:00.000000 for the time n units after midnight. unit is a millisecond or a microsecond.
 func (v *Values) AddTime(n int64, unit time.Duration) {
 	if n < 0 || n >= int64(secondsPerDay*time.Second/unit) {
-		v.AddUnfit()
+		v.AddUnfit(OutOfRange)
 		return
 	}
 	v.AddAppended(time.Unix(0, n*int64(unit)).UTC().AppendFormat(v.Data, "15:04:05.000000"))
@@ -163,7 +194,7 @@ func (v *Values) AddTimestamp(seconds, nanos int64) {
 		seconds, nanos = seconds-1, nanos+1e9
 	}
 	if seconds < firstSecond || seconds > lastSecond {
-		v.AddUnfit()
+		v.AddUnfit(OutOfRange)
 		return
 	}
 	v.AddNumber(seconds*1e6 + nanos/1e3)
@@ -210,6 +241,9 @@ func (v *Values) EndMap(at int, keyKind Kind) {
 			}
 		}
 		v.Items = v.Items[:end]
+		for i := range v.Losses { // The items of the map have moved.
+			v.Losses[i].Item = min(v.Losses[i].Item, at)
+		}
 	}
 	v.End(at, len(last))
 }

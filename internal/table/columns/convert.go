@@ -61,6 +61,8 @@ type Need struct {
 
 // Converter turns the records of one topic into rows. The owner only may use it, one call at a time.
 type Converter struct {
+	losses []Loss // Of the last row.
+
 	valueType *typed.Type // Nil for ModeSchema.
 	values    typed.Values
 
@@ -133,6 +135,7 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 	var id []byte
 	v := &c.values
 	defer v.Reset()
+	c.losses = c.losses[:0]
 	t, err := c.valueType, r.Err
 	switch {
 	case r.Value == nil, err != nil:
@@ -161,14 +164,16 @@ func (c *Converter) Append(b *Batch, r *Record) *Need {
 		case c.valueType != nil:
 			p.addWhole(b, r.Value)
 		default:
-			err = p.addTop(b, v, t, len(r.Value))
+			if err = p.addTop(b, v, t, len(r.Value)); err == nil {
+				c.noteLosses(p, t)
+			}
 		}
 	}
 	if t == nil || err != nil {
 		addNoValue(b)
 	}
 	var raw []byte
-	if err != nil || v.IsPartial {
+	if err != nil || len(v.Losses) > 0 {
 		raw = r.Value
 	}
 	addKafka(b, r, id, err, raw)

@@ -412,6 +412,7 @@ func (a *appending) readBatch(ctx context.Context, c *cursor, f *Fetched, b clie
 			return err
 		}
 		a.hasRows = true
+		c.Losses.Add(a.rows.converter.Losses())
 		c.noteCompacted(f, r.Offset, a.source.IsMirror)
 		c.advance(r.Offset+1, b.LeaderEpoch())
 		if a.rows.batch.Used() >= min(a.GroupBytes, int(a.maxBytes)) {

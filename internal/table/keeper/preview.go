@@ -16,6 +16,7 @@ type Preview struct {
 	Schema          *columns.Schema
 	Rows, ErrorRows int
 	FirstError      string
+	Losses          columns.Losses
 }
 
 // Preview converts the newest records of the source's partitions, and stores nothing. h is the table, or nil.
@@ -41,6 +42,7 @@ func (k *Keeper) Preview(ctx context.Context, s *Source, h *plan.Head) (p Previe
 					p.FirstError = cmp.Or(p.FirstError, row.Error)
 				}
 				p.Schema, p.Rows, p.ErrorRows = m.batch.Schema(), p.Rows+m.batch.Len(), p.ErrorRows+m.batch.Errors()
+				p.Losses.Add(m.converter.Losses())
 				m.batch.Reset()
 				return err
 			})

@@ -103,6 +103,8 @@ type Range struct {
 	To   End
 	// Gaps lie between the two. They need only Start, End and Compacted.
 	Gaps []Gap
+	// Losses are those of the rows.
+	Losses columns.Losses
 }
 
 // CheckAppend returns the error of Append, without the metadata.
@@ -137,6 +139,7 @@ func (t *Table) Append(ranges map[int32]Range, files []iceberg.DataFile, mode co
 	d.Head.Settings = m.Settings
 	for _, p := range slices.Sorted(maps.Keys(ranges)) {
 		d.Ends[p] = ranges[p].To.shrink(max(len(t.Ends), len(ranges)))
+		d.Losses.Add(ranges[p].Losses)
 		for _, g := range ranges[p].Gaps {
 			d.Totals.GapOffsets += g.Offsets()
 			d.addGap(Gap{Partition: p, Start: g.Start, End: g.End, At: m.Now, Compacted: g.Compacted})

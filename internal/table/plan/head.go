@@ -40,7 +40,8 @@ type Head struct {
 	Ends   map[int32]End  `json:"ends"`
 	Modes  []columns.Mode `json:"modes,omitempty"` // With which rows were made.
 	Totals Totals         `json:"totals"`
-	Gaps   []Gap          `json:"gaps,omitempty"` // The forks, and the newest others; see maxGaps.
+	Losses columns.Losses `json:"losses,omitzero"` // Of all rows that were ever appended.
+	Gaps   []Gap          `json:"gaps,omitempty"`  // The forks, and the newest others; see maxGaps.
 	// Diverged has the partitions that have lost records which the table has, each with the end of what the two share. No
 	// transaction that may have another outcome now is open there. It is nil unless the table has stopped.
 	Diverged map[int32]End `json:"shared_ends,omitempty"`
@@ -203,6 +204,7 @@ func (h *Head) next() *Head {
 	n := *h
 	n.Serial++
 	n.Ends, n.Floors, n.Gaps, n.Marks = maps.Clone(h.Ends), maps.Clone(h.Floors), slices.Clone(h.Gaps), slices.Clone(h.Marks)
+	n.Losses.Causes = slices.Clone(h.Losses.Causes)
 	return &n
 }
 

@@ -75,6 +75,9 @@ type Table struct {
 	Files      int64  `json:"files"`
 	Bytes      int64  `json:"bytes"`
 	GapOffsets int64  `json:"gap_offsets"`
+	// PartialRows counts the appended rows whose columns lack a part of the record. Warnings names the columns and the reasons.
+	PartialRows int64    `json:"partial_rows"`
+	Warnings    []string `json:"warnings,omitempty"`
 	// Head is a plan.Head. It is set only if the request names the topic.
 	Head json.RawMessage `json:"head,omitempty"`
 
@@ -110,6 +113,9 @@ type Sample struct {
 	Rows       int      `json:"rows"`
 	ErrorRows  int      `json:"error_rows"`
 	FirstError string   `json:"first_error,omitzero"`
+	// PartialRows and Warnings are as in Table.
+	PartialRows int64    `json:"partial_rows"`
+	Warnings    []string `json:"warnings,omitempty"`
 }
 
 // Column is a top column.

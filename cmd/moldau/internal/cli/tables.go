@@ -207,12 +207,23 @@ func printSample(w io.Writer, s *tablestate.Sample) error {
 	switch {
 	case s.Rows == 0:
 		fmt.Fprintln(w, "\nThe topic has no records yet. Columns are added when records bring them.")
-	case s.ErrorRows == 0:
-		fmt.Fprintf(w, "\nAll of the newest %d records can be decoded.\n", s.Rows)
-	default:
+	case s.ErrorRows > 0:
 		fmt.Fprintf(w, "\n%d of the newest %d records become rows with an error, such as: %s\n", s.ErrorRows, s.Rows, escaped(s.FirstError))
+	case s.PartialRows == 0:
+		fmt.Fprintf(w, "\nAll of the newest %d records can be decoded.\n", s.Rows)
+	}
+	if s.PartialRows > 0 {
+		fmt.Fprintf(w, "\nWARNING: %s\n", describePartialRows(fmt.Sprintf("%d of the newest %d records", s.PartialRows, s.Rows), s.Warnings))
 	}
 	return err
+}
+
+func describePartialRows(records string, warnings []string) string {
+	text := records + " do not fit their columns completely; their rows have the original bytes in _kafka.raw"
+	for _, warning := range warnings {
+		text += "\n  " + escaped(warning)
+	}
+	return text
 }
 
 func escaped(text string) string { return string(appendForTerminal(nil, []byte(text))) }
@@ -255,6 +266,9 @@ func (a *app) printTables(cmd *cobra.Command, all client.Tables) error {
 		s := tableStatus{Table: table, State: table.State()}
 		if s.Trouble != "" {
 			notes, troubled = append(notes, fmt.Sprintf("%s (%s): %s", s.Topic, s.Cause, escaped(s.Trouble))), troubled+1
+		}
+		if s.PartialRows > 0 {
+			notes = append(notes, describePartialRows(fmt.Sprintf("%s: %d records", s.Topic, s.PartialRows), s.Warnings))
 		}
 		if s.IsTopicDeleted {
 			notes = append(notes, s.Topic+": the topic was deleted, and the table lacks the records that it had not read by then, if any")

@@ -225,11 +225,12 @@ func (r typedReader) read(value *jsontree.Value, t *typed.Type) error {
 		return r.readInteger(value)
 	case kind == jsontree.Number && t.Kind == typed.Double:
 		if f, err := strconv.ParseFloat(value.Text, 64); err == nil {
+			if math.Abs(f) >= 1<<53 && !strings.ContainsAny(value.Text, ".eE") && strconv.FormatFloat(f, 'f', 0, 64) != value.Text {
+				r.NoteLoss(len(r.Items), typed.Rounded) // Such an integer is likely an id.
+			}
 			r.AddFloat(f)
-			isRounded := math.Abs(f) >= 1<<53 && !strings.ContainsAny(value.Text, ".eE") && strconv.FormatFloat(f, 'f', 0, 64) != value.Text
-			r.IsPartial = r.IsPartial || isRounded // Such an integer is likely an id.
 		} else {
-			r.AddUnfit()
+			r.AddUnfit(typed.OutOfRange)
 		}
 	case kind == jsontree.String && t.Kind > typed.Decimal && t.Kind < typed.Struct:
 		r.readString(value.Text, t.Kind)
@@ -244,7 +245,9 @@ func (r typedReader) read(value *jsontree.Value, t *typed.Type) error {
 				return walk.In(f.Key, err)
 			}
 		}
-		r.IsPartial = r.IsPartial || known < len(value.Keys)
+		if known < len(value.Keys) {
+			r.NoteLoss(at, typed.UnknownFields)
+		}
 		r.End(at, 0)
 	case kind == jsontree.Array && t.Kind == typed.List, kind == jsontree.Object && t.Kind == typed.Map:
 		at := r.Begin()
@@ -298,7 +301,7 @@ func (r typedReader) readInteger(value *jsontree.Value) error {
 	case exact != nil && exact.Num().IsInt64():
 		r.AddNumber(exact.Num().Int64())
 	default:
-		r.AddUnfit()
+		r.AddUnfit(typed.OutOfRange)
 	}
 	return nil
 }
@@ -308,17 +311,17 @@ func (r typedReader) readString(text string, kind typed.Kind) {
 	switch kind {
 	case typed.String:
 		r.AddAppended(append(r.Data, text...))
-		return
 	case typed.Date:
 		if t, err := time.Parse(time.DateOnly, text); err == nil {
 			r.AddDate(t.Unix() / (24 * 3600))
-			return
+		} else {
+			r.AddUnfit(typed.NoDate)
 		}
 	default:
 		if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
 			r.AddTimestamp(t.Unix(), int64(t.Nanosecond()))
-			return
+		} else {
+			r.AddUnfit(typed.NoDateTime)
 		}
 	}
-	r.AddUnfit()
 }

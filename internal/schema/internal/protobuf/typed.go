@@ -213,7 +213,9 @@ func (r *Reader) readMessage(m *message, t *typed.Type, b []byte) error {
 		m = builtins().messages[m.fullName] // A client may register its own copy, with any fields.
 	}
 	return r.inside(m, b, func(items []item, unknown []byte) error {
-		r.values.IsPartial = r.values.IsPartial || len(unknown) > 0
+		if len(unknown) > 0 {
+			r.values.NoteLoss(len(r.values.Items), typed.UnknownFields)
+		}
 		switch {
 		case isWrapper:
 			return r.readValue(r.merge(m.usable[0], items), t)
@@ -353,5 +355,5 @@ func (r *Reader) readSpecial(m *message, t *typed.Type, items []item) {
 		v.AddTimestamp(int64(fields[0].number), int64(number(1)))
 		return
 	}
-	r.values.AddUnfit()
+	r.values.AddUnfit(typed.OutOfRange)
 }
