@@ -71,6 +71,8 @@ func TestMirrorCommand(t *testing.T) {
 	m.want("mirror start old", cli.ExitUsage, "say which topics")
 	m.want("mirror start old --topics *", cli.ExitUsage, "no regular expression")
 	m.want("mirror start old --topics a,b", cli.ExitUsage, `put \| between`)
+	m.want("mirror start old --topics .* --exclude *", cli.ExitUsage, "--exclude is no regular expression")
+	m.want("mirror start old --topics .* --exclude ord.*", cli.ExitUsage, `topics ".\*" except "ord.\*"`, "no topic to copy")
 	m.want("mirror start other --topics .*", cli.ExitNotThere, `no source "other"`)
 	m.want("mirror promote old --reverse new --source-is-lost", cli.ExitUsage)
 	m.want("mirror start old --topics .*", cli.ExitUsage, "orders.*2 partitions, 3 offsets", "add --apply", "no offsets of groups")
@@ -80,6 +82,9 @@ func TestMirrorCommand(t *testing.T) {
 	m.awaitStatus(`orders +2 +0 +\d+ +copying`)
 	m.want("mirror start old --topics .* --groups .*", 0, "nothing to change")
 	m.want("mirror verify old", 0, "2 partitions have the source's records")
+	if _, errs, _ := executeCommand(t, "d\n", "produce", "orders", "-b", m.new.Addr()); !strings.Contains(errs, "read-only mirror of the source old") {
+		t.Errorf("produce does not say why it has failed: %s", errs)
+	}
 	m.want("mirror status --by-partition", 0, `orders +1 +1 +0 `)
 	var status []struct {
 		Topics []struct{ Topic, State string }

@@ -2,17 +2,30 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/internal/schemaid"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// ExplainInvalidRecord says what a topic demands of a record, after a broker has answered INVALID_RECORD. The broker
-// sends its reason, but franz-go drops it.
-func (cl *Client) ExplainInvalidRecord(ctx context.Context, topic string) string {
+// ExplainRejectedRecord says why a broker has rejected a record with INVALID_RECORD or POLICY_VIOLATION. It returns "" for
+// any other error. The broker sends its reason, but franz-go drops it, so this reads the settings of the topic.
+func (cl *Client) ExplainRejectedRecord(ctx context.Context, topic string, err error) string {
+	if !errors.Is(err, kerr.InvalidRecord) && !errors.Is(err, kerr.PolicyViolation) {
+		return ""
+	}
 	found, _ := cl.ReadSettings(ctx, AnyBroker, []Resource{TopicResource(topic)}) // A producer may lack the right.
 	settings := found[TopicResource(topic)]
+	if errors.Is(err, kerr.PolicyViolation) {
+		if link := config.ParseMirrorLink(settings[config.Mirror].Value); link.IsSet() {
+			return fmt.Sprintf("the topic %s is a read-only mirror of the source %s; write there, or run: moldau mirror promote %[2]s %[1]s", topic, link.Source)
+		}
+		return "the topic " + topic + " does not accept this write, for example because it is a read-only mirror; see: moldau mirror status"
+	}
 	var demands []string
 	for _, part := range [][3]string{
 		{"key", config.KeySchemaValidation, config.KeySubjectStrategy}, {"value", config.ValueSchemaValidation, config.ValueSubjectStrategy},

@@ -37,14 +37,18 @@ func mirrorsPage(v *userRequest) (ui.Page, error) {
 		if s.Choice.Groups != "" && !s.LastRound.IsZero() && !s.IsRoundOutdated {
 			round = ui.Timestamp(s.LastRound.UnixMilli())
 		}
-		sources.AddRow(s.Name, renderSourceState(s), ui.MonospaceText(s.Choice.Topics), ui.MonospaceText(s.Choice.Groups), s.Groups, round)
+		topics := s.Choice.Topics
+		if s.Choice.Exclude != "" {
+			topics += " except " + s.Choice.Exclude
+		}
+		sources.AddRow(s.Name, renderSourceState(s), ui.MonospaceText(topics), ui.MonospaceText(s.Choice.Groups), s.Groups, round)
 		for _, t := range s.Topics() {
 			rows = append(rows, mirrorRow{t, s.Name})
 		}
 		for _, problem := range s.Problems {
 			troubles = append(troubles, s.Name+": "+problem)
 		}
-		if s.HeldBy != "" && s.Choice.Groups != "" {
+		if s.AreGroupsStuck() {
 			troubles = append(troubles, s.Name+": the offsets of groups wait for "+s.HeldBy)
 		}
 	}

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -244,8 +243,8 @@ func (v *userRequest) produce(record *kgo.Record, topicField, partitionField str
 	case <-v.ctx.Done(): // franz-go would wait for a request that it has sent.
 		err = v.ctx.Err()
 	}
-	if errors.Is(err, kerr.InvalidRecord) {
-		return newHTTPError(http.StatusBadRequest, "The broker refused the record: %s.", producer.ExplainInvalidRecord(v.ctx, record.Topic))
+	if why := producer.ExplainRejectedRecord(v.ctx, record.Topic, err); why != "" {
+		return newHTTPError(http.StatusBadRequest, "The broker refused the record: %s.", why)
 	}
 	return err
 }

@@ -61,8 +61,6 @@ func (c *command) askBuckets(ctx context.Context, topics []string, patience time
 	return reports, nil
 }
 
-const stoppedAdvice = "resume or recopy it, or promote it as it is with --source-is-lost"
-
 // serveLeaders gives the leaders the answers that they wait for. The periodic work does not run while a command has the turn.
 func (c *command) serveLeaders(ctx context.Context) (plan.Reports, error) {
 	w, reports := c.world(), c.askLeaders(ctx, false)
@@ -83,7 +81,7 @@ func (c *command) awaitGaps(ctx context.Context, topics []string) error {
 		}
 		w := c.world()
 		if stopped := plan.Stopped(w, reports, topics); stopped != "" {
-			return finalError{fmt.Errorf("%s; %s", stopped, stoppedAdvice)}
+			return finalError{errors.New(stopped)}
 		}
 		if at := w.BeforeGap(reports, topics); at != "" {
 			return fmt.Errorf("%s has not copied all that the source has compacted; run the command again when LAG is near 0", at)
@@ -110,7 +108,7 @@ func (c *command) checkLastBatches(ctx context.Context, topics []string) error {
 				return finalError{err}
 			}
 			if stopped := plan.Stopped(w, reports, topics); stopped != "" {
-				return finalError{fmt.Errorf("%s; %s", stopped, stoppedAdvice)}
+				return finalError{errors.New(stopped)}
 			}
 			unheard := plan.UnheardSince(asked, w, reports, topics)
 			if len(unheard) >= left {

@@ -94,7 +94,8 @@ func (r *runner) finish(ctx context.Context) error {
 	}
 	if r.heldBy = ""; r.rounds.Waiting() != nil && time.Since(r.rounds.Waiting().Began) > max(3*r.interval, 4*confirmTime) {
 		// The oldest round may wait for something that has been mended since.
-		r.heldBy = cmp.Or(r.rounds.Newest.HeldBy(reports, nil), "the source has deleted records before they were copied")
+		r.heldBy = cmp.Or(r.rounds.Newest.CommitsHeldBy(reports), "the source has deleted records before they were copied")
+		r.heldFor = time.Since(r.rounds.Waiting().Began)
 	}
 	r.behindCleaner = r.groups.BehindCompaction(time.Now(), w, reports, nil)
 	return errors.Join(err, r.noteLacking(w, reports), r.sendHints(ctx, w, reports))
@@ -285,7 +286,7 @@ func (r *runner) giveHints(ctx context.Context, hints map[int32][]mirrorstate.Hi
 // endRound commits the offsets of a round whose records are here.
 func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	var changed []string
-	due := r.groups.Due(round, round.Mark)
+	due := r.groups.Due(round.WithoutGroups(round.GroupsOfReplaced()), round.Mark)
 	for name, seen := range round.Topics {
 		if t := r.topics[name]; t != nil && t.SinceMs == seen.SinceMs && t.NoteRound(seen, len(due) > 0) {
 			changed = append(changed, name)
@@ -302,7 +303,7 @@ func (r *runner) endRound(ctx context.Context, round *plan.Round) error {
 	}
 	var vouched []string
 	for name, seen := range round.Topics {
-		if t := r.topics[name]; t != nil && !seen.IsAbsent && t.SinceMs == seen.SinceMs && t.Vouch(round.Began) {
+		if t := r.topics[name]; t != nil && !seen.IsGone() && t.SinceMs == seen.SinceMs && t.Vouch(round.Began) {
 			vouched = append(vouched, name)
 		}
 	}

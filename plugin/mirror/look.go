@@ -186,7 +186,7 @@ func describeTopics(w plan.World, m *sourceMetadata, round *plan.Round, starts, 
 		case !exists:
 			t.Problem, t.IsAbsent = "the source does not show the topic", true
 		case !here.Follows(w.Spec.Cluster, there):
-			t.Problem = "the source has deleted the topic and made it again"
+			t.Problem, t.IsReplaced = "the source has deleted the topic and made it again", true
 		case there.Partitions != here.Partitions:
 			t.Problem = fmt.Sprintf("it has %d partitions at the source, and %d here", there.Partitions, here.Partitions)
 		default:

@@ -41,7 +41,7 @@ func (m metrics) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(m.roundAge, prometheus.GaugeValue, age, r.name)
 		}
 		problems := len(source.Problems)
-		if copiesGroups && source.HeldBy != "" && !source.Paused {
+		if source.AreGroupsStuck() && !source.Paused {
 			problems++
 		}
 		out <- prometheus.MustNewConstMetric(m.problems, prometheus.GaugeValue, float64(problems), r.name)

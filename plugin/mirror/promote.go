@@ -163,7 +163,7 @@ func (c *command) lookBeforePromotion(ctx context.Context, named []string) (*pla
 	}
 	reports := c.askLeaders(ctx, false)
 	if stopped := plan.Stopped(w, reports, topics); stopped != "" {
-		return nil, nil, refusePromotion("%s; %s", stopped, stoppedAdvice)
+		return nil, nil, refusePromotion("%s", stopped)
 	}
 	if err := c.checkNothingLacks(w, reports, topics); err != nil {
 		return nil, nil, refusePromotion("%w", err)

@@ -59,7 +59,7 @@ func (c *command) askSourceToFollow(ctx context.Context) error {
 	if !c.spec.Ended && choice.Groups == "" { // A group may write to any chosen topic, also to one that is made later.
 		choice.Topics = ""
 	}
-	chosen, _ := mirrorstate.NewPattern(choice.Topics) // It was checked before it was stored.
+	chosen, _ := choice.TopicPattern() // It was checked before it was stored.
 	if both := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
 		t := c.topics[name]
 		return !t.IsPromoted() || t.Promotion.Reverse != "" || w.Source != nil && w.Source[name].Partitions == 0 || !chosen.MatchesTopic(name) && !slices.Contains(c.Topics, name)
@@ -194,6 +194,8 @@ func (c *command) checkJoinedChoice(ctx context.Context, w plan.World) error {
 		return nil
 	case here.ACLs != there.ACLs:
 		return errors.New("it mirrors this side, too, and only one direction copies ACLs; first give both sides the same --acls with moldau mirror start")
+	case here.Exclude != there.Exclude:
+		return errors.New("it mirrors this side, too, and the two directions exclude different topics; first give both sides the same --exclude with moldau mirror start")
 	case here.Groups == there.Groups:
 		return nil
 	}
@@ -289,9 +291,11 @@ func (c *command) resumeHandedOver(ctx context.Context) error {
 	if mirrorsOthers {
 		was, more := c.spec.Choice, spec.Choice
 		spec = c.spec
-		spec.Choice = mirrorstate.Choice{Topics: either(was.Topics, more.Topics), Groups: either(was.Groups, more.Groups), ACLs: was.ACLs || more.ACLs}
+		spec.Choice = mirrorstate.Choice{ // checkJoinedChoice has required the same Exclude.
+			Topics: either(was.Topics, more.Topics), Exclude: was.Exclude, Groups: either(was.Groups, more.Groups), ACLs: was.ACLs || more.ACLs,
+		}
 	}
-	_, err := mirrorstate.NewPattern(spec.Choice.Topics)
+	_, err := spec.Choice.TopicPattern()
 	_, groupsErr := mirrorstate.NewPattern(spec.Choice.Groups)
 	if err = errors.Join(err, groupsErr); err != nil || len(links) == 0 && (len(c.Topics) > 0 || !mirrorsOthers) || !c.Apply {
 		return err

@@ -76,8 +76,10 @@ type runner struct {
 	chained       map[string]bool // The source's topics that are themselves mirrors of a third cluster, or of this one before its restore.
 	slowAt        time.Time
 	heldBy        string
-	behindCleaner []string          // See plan.Groups.BehindCompaction.
-	problems      map[string]string // By subject.
+	heldFor       time.Duration
+	behindCleaner []string             // See plan.Groups.BehindCompaction.
+	problems      map[string]string    // By subject.
+	failingSince  map[string]time.Time // When each of those began, if it may be that of a failover.
 	warned        string
 }
 
@@ -86,6 +88,7 @@ func newRunner(t *term, name string) *runner {
 		term: t, name: name, log: t.node.Logger.With(slog.String("source", name)), turn: make(chan struct{}, 1),
 		topics: map[string]*plan.Topic{}, groups: plan.NewGroups(time.Duration(t.node.Settings.Int("offsets.retention.minutes")) * time.Minute), settings: map[string]map[string]string{}, problems: map[string]string{},
 		echoes: map[string]bool{}, unclearEchoes: map[string]bool{}, chained: map[string]bool{}, wasShare: map[string]bool{},
+		failingSince: map[string]time.Time{},
 	}
 	r.summary.Store(&mirrorstate.Source{Name: name})
 	r.marked.Store(new(plan.Round))
@@ -233,14 +236,22 @@ func (r *runner) setProblem(subject string, err error) {
 	switch {
 	case err == nil:
 		delete(r.problems, subject)
+		delete(r.failingSince, subject)
 	case errors.Is(err, errTermEnded):
 	default:
-		// Most errors that come once are those of a failover.
-		if r.problems[subject] = err.Error(); had && was == err.Error() && r.warned != was {
+		if !had && subject != "records" { // No failover explains missing records.
+			r.failingSince[subject] = time.Now()
+		}
+		if r.problems[subject] = err.Error(); was == err.Error() && r.warned != was && r.hasOutlastedFailover(subject) {
 			r.warned = was
 			r.log.Warn("a mirror cannot do a part of its work, and tries again", slog.Any("err", err), runbook.MirrorStopped.Attr())
 		}
 	}
+}
+
+// hasOutlastedFailover reports whether a problem needs attention. A change of leaders on either side fails some requests.
+func (r *runner) hasOutlastedFailover(subject string) bool {
+	return time.Since(r.failingSince[subject]) >= mirrorstate.FailoverTime
 }
 
 // takeTurn ends the periodic work, and waits for earlier commands.

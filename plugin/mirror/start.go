@@ -22,7 +22,7 @@ import (
 
 // start begins a mirror, or changes what it copies. Mirrors that the new choice leaves out stay mirrors.
 func (c *command) start(ctx context.Context) error {
-	chosen, err := mirrorstate.NewPattern(c.Choice.Topics)
+	chosen, err := c.Choice.TopicPattern()
 	groups, groupsErr := mirrorstate.NewPattern(c.Choice.Groups)
 	if err = errors.Join(err, groupsErr); err != nil {
 		return err
@@ -102,7 +102,7 @@ func (c *command) start(ctx context.Context) error {
 	c.describeOtherName(w)
 	c.describeLeftOutTopics(w, chosen)
 	if !c.isStarted || w.Spec.Choice != c.spec.Choice || w.Spec.Cluster != c.spec.Cluster || c.spec.Ended {
-		c.change("start", "mirror", c.name, "of the cluster %s, with the topics %q and the groups %q", m.cluster, c.Choice.Topics, c.Choice.Groups)
+		c.change("start", "mirror", c.name, "of the cluster %s, with the topics %s and the groups %q", m.cluster, c.Choice.DescribeTopics(), c.Choice.Groups)
 	}
 	if w.Spec.Paused {
 		c.note("the mirror is paused; it makes new topics after moldau mirror resume")
@@ -119,7 +119,11 @@ func (c *command) start(ctx context.Context) error {
 // describeLeftOutTopics names the topics that the operator may expect to be copied.
 func (c *command) describeLeftOutTopics(w plan.World, chosen mirrorstate.Pattern) {
 	if _, has := w.Source[client.DefaultRegistryTopic]; has && !chosen.MatchesTopic(client.DefaultRegistryTopic) && !w.IsMirror(client.DefaultRegistryTopic) {
-		c.note("the source has schemas in the topic %s, which --topics leaves out; records that name a schema need it", client.DefaultRegistryTopic)
+		c.note("the source has schemas in the topic %s, which --topics or --exclude leaves out; records that name a schema need it", client.DefaultRegistryTopic)
+	}
+	excluded, _ := mirrorstate.NewPattern(c.Choice.Exclude) // The command has checked it.
+	if staying := slices.DeleteFunc(w.Mirrors(), func(name string) bool { return !excluded.Matches(name) }); len(staying) > 0 {
+		c.note("%s are mirrors already, and --exclude does not stop them; delete them in this cluster, and they are not copied again", units.Abridge(staying))
 	}
 	if reserved := slices.DeleteFunc(slices.Sorted(maps.Keys(w.Source)), func(name string) bool {
 		isOfBrokers := client.IsCoordinatorTopic(name) || config.IsJournalTopic(name) || name == config.ApacheTieringTopic
@@ -197,7 +201,7 @@ func (c *command) begin(ctx context.Context, w plan.World, missing []string, lin
 	}
 	w.Spec.HasDiscarded = c.spec.HasDiscarded
 	// The groups have offsets for which no round has looked at these topics. During a pause they are only chosen.
-	if len(missing)+len(links) > 0 || w.Spec.Choice.Topics != c.spec.Choice.Topics {
+	if len(missing)+len(links) > 0 || !w.Spec.Choice.HasSameTopics(c.spec.Choice) {
 		w.Spec.IsRecopying, c.rounds = w.Spec.IsRecopying || len(c.groups.ByName) > 0, plan.Rounds{}
 	}
 	if w.Spec.HasNewGroups = c.spec.HasNewGroups; w.Spec.Choice.Groups != c.spec.Choice.Groups { // The waiting rounds have not read them.

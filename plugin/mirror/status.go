@@ -17,8 +17,14 @@ func (r *runner) publish() {
 	w := r.world()
 	s := &mirrorstate.Source{
 		Name: r.name, Cluster: r.spec.Cluster, Choice: r.spec.Choice, Paused: r.spec.Paused, Ended: r.spec.Ended, LastRound: r.spec.LastRound, HeldBy: r.heldBy,
-		IsRoundOutdated: r.spec.IsRoundOutdated(),
-		Groups:          len(r.groups.ByName), MovedGroups: r.groups.Moved(), Problems: slices.Sorted(maps.Values(r.problems)),
+		HeldFor: r.heldFor, IsRoundOutdated: r.spec.IsRoundOutdated(), Groups: len(r.groups.ByName), MovedGroups: r.groups.Moved(),
+	}
+	for _, subject := range slices.Sorted(maps.Keys(r.problems)) {
+		if r.hasOutlastedFailover(subject) {
+			s.Problems = append(s.Problems, r.problems[subject])
+		} else {
+			s.Notes = append(s.Notes, "retrying: "+r.problems[subject])
+		}
 	}
 	var unfinished, unread []string
 	for _, name := range slices.Sorted(maps.Keys(r.topics)) {
@@ -89,6 +95,9 @@ func (r *runner) publish() {
 	if unverified := w.Unverified(w.Mirrors()); len(unverified) > 0 {
 		s.Notes = append(s.Notes, describeUnverified(r.name, unverified))
 	}
+	if newest := r.rounds.Newest; newest != nil && len(newest.Replaced()) > 0 && r.spec.Choice.Groups != "" {
+		s.Notes = append(s.Notes, describeReplaced(newest))
+	}
 	if newest := r.rounds.Newest; newest != nil && len(newest.Share) > 0 {
 		s.Notes = append(s.Notes, describeShareGroups(newest.Share))
 	}
@@ -123,6 +132,15 @@ func (r *runner) publish() {
 
 // refusalsForProblem lets a group that has just moved commit first.
 const refusalsForProblem = 3
+
+func describeReplaced(round *plan.Round) string {
+	text := "the source has deleted " + units.Abridge(round.Replaced()) + " and made them again, and their new records are not copied until moldau mirror recopy; " +
+		"the offsets of groups do not wait for those records, so after a disaster a group that writes to these topics may be ahead of its results"
+	if held := round.GroupsOfReplaced(); len(held) > 0 {
+		text += "; these groups read them, and get no newer offsets in any topic until then: " + units.Abridge(held)
+	}
+	return text
+}
 
 func describeBehind(groups []string) string {
 	return "these groups have members in this cluster, so they cannot get their newer offsets of the source: " + units.Abridge(groups) + "; stop those members for one round"
@@ -164,7 +182,7 @@ func describeOrphans(groups []string) string {
 
 func describeTaken(topics []string) string {
 	return "not mirrored, because this cluster has other topics of these names: " + units.Abridge(topics) +
-		"; delete them, leave them out of --topics, or start the mirror with --existing. If the source's are copies of these, leave them out, or give the login there DescribeConfigs"
+		"; delete them, leave them out with --exclude, or start the mirror with --existing. If the source's are copies of these, leave them out, or give the login there DescribeConfigs"
 }
 
 func describeUnreadSettings(topics []string) string {

@@ -72,8 +72,10 @@ type Command struct {
 // Choice says what a mirror copies. The patterns are regular expressions for whole names. An empty one matches nothing.
 type Choice struct {
 	Topics string `json:"topics,omitempty"`
-	Groups string `json:"groups,omitempty"`
-	ACLs   bool   `json:"acls,omitempty"`
+	// Exclude matches the topics that are not copied although Topics matches them.
+	Exclude string `json:"exclude,omitempty"`
+	Groups  string `json:"groups,omitempty"`
+	ACLs    bool   `json:"acls,omitempty"`
 }
 
 // Reply answers a Command.
@@ -113,7 +115,9 @@ type Source struct {
 	IsRoundOutdated bool `json:"is_round_outdated,omitempty"`
 	// HeldBy says which partition keeps the next round from its end, if that has lasted for some rounds.
 	HeldBy string `json:"held_by,omitempty"`
-	Groups int    `json:"groups"`
+	// HeldFor is how long that has lasted, in nanoseconds. It has no meaning without HeldBy.
+	HeldFor time.Duration `json:"held_for,omitempty"`
+	Groups  int           `json:"groups"`
 	// MovedGroups have committed offsets of their own in this cluster.
 	MovedGroups []string `json:"moved_groups,omitempty"`
 	// Problems need a person, and Notes are good to know.

@@ -52,9 +52,18 @@ func (p *Partition) Describe() string {
 	return fmt.Sprintf("the source has deleted the offsets %d to %d before they were copied", p.MissedFrom, p.MissedTo-1)
 }
 
+// FailoverTime is how long a mirror may wait for its source before that needs attention. It covers the failover after a
+// broker of the source has died: Apache Kafka notices that after 9 s, and with ZooKeeper after 18 s.
+const FailoverTime = 30 * time.Second
+
+// AreGroupsStuck reports whether the offsets of groups have waited for longer than a failover takes.
+func (s Source) AreGroupsStuck() bool {
+	return s.HeldBy != "" && s.Choice.Groups != "" && s.HeldFor >= FailoverTime
+}
+
 // IsAtRisk reports whether a disaster would now lose more than the usual lag, and nobody has asked for that.
 func (s Source) IsAtRisk() bool {
-	return len(s.Problems) > 0 || s.HeldBy != "" && s.Choice.Groups != "" && !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Reason == Paused }) ||
+	return len(s.Problems) > 0 || s.AreGroupsStuck() && !slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Reason == Paused }) ||
 		slices.ContainsFunc(s.Partitions, func(p Partition) bool {
 			return p.Reason.NeedsOperator() || p.Reason == Unreachable || p.Reason == NoLeader || p.WaitsForBucket
 		})

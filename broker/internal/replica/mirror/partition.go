@@ -51,10 +51,11 @@ type partition struct {
 		lacksBucket bool // The last answer could not be compared, because the bucket is unavailable.
 		// wantedStart is the hint of a blocked partition, or 0. It lets one fetch pass, because only an anchor allows a deletion,
 		// and only a deletion empties a full disk.
-		wantedStart int64
-		failures    int // Of routes in a row.
-		logged      mirrorstate.Reason
-		ownTxn      ownTxnCheck
+		wantedStart  int64
+		failures     int       // Of routes in a row.
+		failingSince time.Time // Of the first of those.
+		logged       mirrorstate.Reason
+		ownTxn       ownTxnCheck
 
 		mustCommit int64 // The followers must reach this offset before laterBytes, which follow it, pass the limit.
 		laterBytes int
@@ -151,7 +152,9 @@ func (p *partition) interrupt(by *lane, why failure) {
 	p.leaveLaneLocked()
 	p.mu.state.Interrupt(why.reason, why.detail)
 	p.logReasonLocked()
-	p.mu.failures++
+	if p.mu.failures++; p.mu.failures == 1 {
+		p.mu.failingSince = time.Now()
+	}
 	p.router.request(p, why.retryPause(p.mu.failures))
 }
 
@@ -331,6 +334,9 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	r.MissedFrom, r.MissedTo = p.log.Missed()
 	s.Describe(now, log, &r)
 	r.WaitsForBucket = p.mu.lacksBucket && r.Reason == mirrorstate.Waiting
+	if r.Reason == mirrorstate.Unreachable && now.Sub(p.mu.failingSince) < mirrorstate.FailoverTime && !p.router.isSilent.Load() {
+		r.Reason, r.Detail = mirrorstate.Waiting, "retrying, as after a change of leaders at the source: "+r.Detail
+	}
 	if p.log.Partition.LastLoss() != nil {
 		r.MayBeShort = r.SyncedAgo < 0 || r.SyncedAgo > now.Sub(p.since)
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -38,10 +39,12 @@ const (
 
 // router finds the leaders of one source, and gives each partition to a lane.
 type router struct {
-	f       *Fetchers
-	source  string
-	buffers *buffers
-	wake    chan struct{}
+	// isSilent is true if no address of the source has answered in a whole turn. A change of leaders does not explain that.
+	isSilent atomic.Bool
+	f        *Fetchers
+	source   string
+	buffers  *buffers
+	wake     chan struct{}
 	// bucketSlots has an element for each partition that asks the bucket.
 	bucketSlots chan struct{}
 	running     sync.WaitGroup
@@ -57,6 +60,8 @@ type router struct {
 	connectedAt  time.Time
 	brokers      []peer.Endpoint // From the last answer.
 	tries        int
+	addresses    int // How many take turns.
+	unanswered   int // Requests for metadata in a row.
 	lanes        map[laneKind][]*lane
 	assigned     map[laneKind]int
 	failingSince time.Time
@@ -206,6 +211,10 @@ func (r *router) findRoutes(ctx context.Context, partitions []*partition) {
 			}
 		}
 	}
+	if r.unanswered++; err == nil {
+		r.unanswered = 0
+	}
+	r.isSilent.Store(r.unanswered > r.addresses)
 	r.logContact(ctx, err)
 }
 
@@ -283,7 +292,7 @@ func (r *router) connectToNextBroker() error {
 		addresses = append(addresses, peer.Endpoint{Listener: r.source, Host: host, Port: port})
 	}
 	r.client, r.connectedAt = r.connect(login, addresses[r.tries%len(addresses)], metadataTimeout, maxMetadataBytes, nil), time.Now()
-	r.tries++
+	r.tries, r.addresses = r.tries+1, len(addresses)
 	return nil
 }
 

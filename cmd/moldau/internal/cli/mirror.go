@@ -117,22 +117,24 @@ func mirrorStartCommand(a *app) *cobra.Command {
 	cmd.Use, cmd.Args = "start SOURCE --topics PATTERN", requireArgs("SOURCE")
 	cmd.Long = "A pattern is a regular expression for whole names. Topics and partitions that the source gets later follow, and so do\n" +
 		"the settings about content. Run the command again to change the patterns; existing mirrors stay mirrors."
-	cmd.Example = "  moldau mirror start old --topics 'orders.*|_schemas' --groups '.*' -b new:9092 --apply"
+	cmd.Example = "  moldau mirror start old --topics 'orders.*|_schemas' --groups '.*' -b new:9092 --apply\n" +
+		"  moldau mirror start old --topics '.*' --exclude 'tmp-.*|audit' --groups '.*' -b new:9092 --apply"
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if c.Choice.Topics == "" {
 			return usageErrorf("say which topics to copy, such as --topics '.*' for all")
 		}
-		for flag, text := range map[string]string{"topics": c.Choice.Topics, "groups": c.Choice.Groups} {
+		for flag, text := range map[string]string{"topics": c.Choice.Topics, "exclude": c.Choice.Exclude, "groups": c.Choice.Groups} {
 			if _, err := mirrorstate.NewPattern(text); err != nil {
 				return usageErrorf("--%s is no regular expression: %w; write .* for any text", flag, err)
 			}
-		}
-		if strings.Contains(c.Choice.Topics, ",") && !strings.Contains(c.Choice.Topics, "{") {
-			return usageErrorf("--topics: no topic has a comma in its name; put | between the names")
+			if flag != "groups" && strings.Contains(text, ",") && !strings.Contains(text, "{") {
+				return usageErrorf("--%s: no topic has a comma in its name; put | between the names", flag)
+			}
 		}
 		return nil
 	}
 	cmd.Flags().StringVar(&c.Choice.Topics, "topics", "", "copy the topics that match this `pattern`; never those that begin with two underscores")
+	cmd.Flags().StringVar(&c.Choice.Exclude, "exclude", "", "do not copy the topics that match this `pattern`, even if --topics matches them")
 	cmd.Flags().StringVar(&c.Choice.Groups, "groups", "", "copy the offsets of the groups that match this `pattern`")
 	cmd.Flags().BoolVar(&c.Choice.ACLs, "acls", false, "also copy the ACLs of those topics and groups")
 	cmd.Flags().BoolVar(&c.Existing, "existing", false, "also turn matching topics that this cluster already has into read-only mirrors")

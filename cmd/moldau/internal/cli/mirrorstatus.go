@@ -18,8 +18,8 @@ func mirrorStatusCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status [SOURCE]", Short: "Show the lag of mirrors, and why they have stopped", Args: cobra.MaximumNArgs(1),
 		Long: "LAG counts offsets. SECONDS is the time since the mirror last had all that the source had. The exit code is 4 if a\n" +
-			"partition has stopped or cannot reach the source, or if the offsets of groups are held back. A pause counts only\n" +
-			"if a restore has caused it.",
+			"partition has stopped or cannot reach the source, or if the offsets of groups are held back. A change of leaders\n" +
+			"at the source counts only after 30 s, and a pause only if a restore has caused it.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withMirrors(cmd, func(send func(mirrorstate.Command) (mirrorstate.Reply, error)) error {
 				reply, err := send(mirrorstate.Command{Action: mirrorstate.Status, Source: append(args, "")[0]})
@@ -73,7 +73,7 @@ func printMirrorSource(out io.Writer, s mirrorstate.Source, byPartition bool) (e
 	case s.Paused:
 		fmt.Fprintf(out, "source %s (cluster %s): paused\n", s.Name, s.Cluster)
 	default:
-		fmt.Fprintf(out, "source %s (cluster %s): topics %q, groups %q\n", s.Name, s.Cluster, s.Choice.Topics, s.Choice.Groups)
+		fmt.Fprintf(out, "source %s (cluster %s): topics %s, groups %q\n", s.Name, s.Cluster, s.Choice.DescribeTopics(), s.Choice.Groups)
 	}
 	if len(s.Partitions) > 0 {
 		t := tabulateMirrors(s)

@@ -142,10 +142,12 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	if errors.Is(err, kerr.InvalidRecord) {
+	if code, isFromBroker := errors.AsType[*kerr.Error](err); isFromBroker {
 		asking, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 		defer cancel()
-		err = fmt.Errorf("the broker refused a record (INVALID_RECORD): %s", cl.ExplainInvalidRecord(asking, topic))
+		if why := cl.ExplainRejectedRecord(asking, topic, err); why != "" {
+			err = fmt.Errorf("the broker refused a record (%s): %s", code.Message, why)
+		}
 	}
 	if err != nil && strings.Contains(err.Error(), "invalid record partitioning choice") { // franz-go does not export this error.
 		err = fmt.Errorf("a record names a partition that topic %s does not have; add partitions with `moldau topics alter --partitions`, "+

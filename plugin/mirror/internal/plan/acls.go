@@ -19,12 +19,14 @@ import (
 func WantedACLs(w World, groups []string, source []client.ACL) (wanted, left []client.ACL) {
 	mirrors := w.Mirrors()
 	others := slices.DeleteFunc(slices.Collect(maps.Keys(w.Local)), func(name string) bool { return w.IsMirror(name) || w.Topics[name].IsPromoted() })
-	chosenTopics, _ := mirrorstate.NewPattern(w.Spec.Choice.Topics) // Both were checked before they were stored.
+	chosenTopics, _ := w.Spec.Choice.TopicPattern() // Both were checked before they were stored.
 	chosenGroups, _ := mirrorstate.NewPattern(w.Spec.Choice.Groups)
 	for _, a := range source {
 		names, pattern := groups, w.Spec.Choice.Groups
 		if a.Resource == kmsg.ACLResourceTypeTopic {
-			names, pattern = mirrors, w.Spec.Choice.Topics
+			if names, pattern = mirrors, w.Spec.Choice.Topics; w.Spec.Choice.Exclude != "" { // Any prefix may cover an excluded name.
+				pattern = ""
+			}
 		} else if a.Resource != kmsg.ACLResourceTypeGroup {
 			left = append(left, a)
 			continue

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/tagged/mirrorstate"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // WatchTime is how long the coordinator looks for records that are written to the source after a promotion.
@@ -85,7 +86,8 @@ func (p *Promotion) Watch(ends []int64) (news bool) {
 	return news
 }
 
-// Stopped names a partition of the topics that will not reach the source's end without a person, or returns "".
+// Stopped names a partition of the topics that will not reach the source's end without a person, and says what to do.
+// It returns "" if there is none.
 func Stopped(w World, reports Reports, topics []string) string {
 	for _, name := range topics {
 		t := w.Local[name]
@@ -94,11 +96,28 @@ func Stopped(w World, reports Reports, topics []string) string {
 				if t.Link.Paused {
 					p.Reason, p.Detail = mirrorstate.Paused, ""
 				}
-				return fmt.Sprintf("%s-%d: %s", name, i, Explain(p))
+				return fmt.Sprintf("%s-%d: %s; %s, or promote it as it is with --source-is-lost", name, i, Explain(p), remedy(w.Name, name, p.Reason))
 			}
 		}
 	}
 	return ""
+}
+
+// remedy says how a stopped mirror stops being in the way of a planned promotion.
+func remedy(source, topic string, reason mirrorstate.Reason) string {
+	switch reason {
+	case mirrorstate.Paused:
+		return fmt.Sprintf("run `moldau mirror resume %s %s`", source, topic)
+	case mirrorstate.Deleted:
+		return fmt.Sprintf("delete the copy in this cluster with `moldau topics delete %s`", topic)
+	case mirrorstate.Denied:
+		return "fix the login or its rights at the source"
+	case mirrorstate.OtherCluster:
+		return "fix the source's address in " + config.MirrorSources
+	case mirrorstate.Damage:
+		return fmt.Sprintf("repair the topic at the source, run `moldau mirror recopy %s %s` if the corruption is here", source, topic)
+	}
+	return fmt.Sprintf("save the records that the source lacks and run `moldau mirror recopy %s %s`", source, topic)
 }
 
 // Unreported names a partition of the topics on which no leader has reported, or returns "".
@@ -258,7 +277,7 @@ func (w World) Strayed(source, local Offsets) (groups []string) {
 
 // MayBeEchoes lists the topics of which Strayed must know whether they are echoes, although the mirror has not chosen them.
 func (w World) MayBeEchoes(source, local Offsets) (topics []string) {
-	chosen, _ := mirrorstate.NewPattern(w.Spec.Choice.Topics) // It was checked before it was stored.
+	chosen, _ := w.Spec.Choice.TopicPattern() // It was checked before it was stored.
 	w.eachFurtherAtSource(source, local, func(_, topic string) {
 		if !w.Topics[topic].IsPromoted() && w.Source[topic].Partitions > 0 && (w.Spec.Ended || !chosen.MatchesTopic(topic)) {
 			topics = append(topics, topic)

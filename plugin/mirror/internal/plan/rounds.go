@@ -32,12 +32,16 @@ type RoundTopic struct {
 	Starts, Marks []int64
 	Epochs        []int32 // The leader epochs in which the marks were read.
 	// Problem is not empty if there are no marks. IsAbsent means that the source's metadata does not have the topic.
-	Problem    string
-	IsAbsent   bool
-	Partitions int32 // Of the mirror.
+	// IsReplaced means that the source has made a new topic of this name.
+	Problem              string
+	IsAbsent, IsReplaced bool
+	Partitions           int32 // Of the mirror.
 
 	lastMarked map[int32]time.Time // For the unknown marks; see markedAt.
 }
+
+// IsGone reports whether the source has deleted the topic that the mirror has copied.
+func (t RoundTopic) IsGone() bool { return t.IsAbsent || t.IsReplaced }
 
 // Reports has what the leaders have said, each later than the time AskedAt.
 type Reports struct {
@@ -90,6 +94,44 @@ func (r *Round) HeldBy(reports Reports, topics []string) string {
 		}
 	}
 	return unheard
+}
+
+// CommitsHeldBy is HeldBy for the offsets of groups. They do not wait for a topic that the source has made again, because
+// its new records come only after an operator has asked for a new copy. The groups that use that topic get no offsets;
+// see GroupsOfReplaced.
+func (r *Round) CommitsHeldBy(reports Reports) string {
+	topics := make([]string, 0, len(r.Topics))
+	for _, name := range slices.Sorted(maps.Keys(r.Topics)) {
+		t := r.Topics[name]
+		// A broker of the source may have old metadata, so the leaders must have stopped, too.
+		if !t.IsReplaced || slices.ContainsFunc(indexes(t.Partitions), func(i int32) bool {
+			reason := reports.Of(name, i, t.SinceMs).Reason
+			return reason != mirrorstate.Diverged && reason != mirrorstate.Deleted
+		}) {
+			topics = append(topics, name)
+		}
+	}
+	return r.HeldBy(reports, topics)
+}
+
+// Replaced lists the topics that the source has made again, sorted.
+func (r *Round) Replaced() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Topics)), func(name string) bool { return !r.Topics[name].IsReplaced })
+}
+
+// GroupsOfReplaced lists the groups that have an offset in one of the Replaced topics. Such a group may also write to the
+// topic, as Kafka Streams does with its repartition topics, and would then be ahead of its results. No request tells
+// which other groups write to a topic.
+func (r *Round) GroupsOfReplaced() []string { return r.GroupsOf(r.Replaced()) }
+
+// WithoutGroups returns a round that lacks the offsets of some groups, and shares all else with r.
+func (r *Round) WithoutGroups(groups []string) *Round {
+	rest := *r
+	rest.Offsets = maps.Clone(r.Offsets)
+	for _, name := range groups {
+		delete(rest.Offsets, name)
+	}
+	return &rest
 }
 
 const notHeard = "its leader has not heard from the source since the round began"
@@ -196,7 +238,7 @@ func (r *Round) MayHaveLostOffsets(earlier *Round) bool {
 // Ready returns the newest round whose offsets may be committed, or nil.
 func (r *Rounds) Ready(reports Reports) *Round {
 	for _, round := range slices.Backward(r.pending) {
-		if round.HeldBy(reports, nil) == "" && !round.isOvertaken(r.Newest, reports) {
+		if round.CommitsHeldBy(reports) == "" && !round.isOvertaken(r.Newest, reports) {
 			return round
 		}
 	}
@@ -208,6 +250,9 @@ func (r *Rounds) Ready(reports Reports) *Round {
 func (r *Round) isOvertaken(newest *Round, reports Reports) bool {
 	for _, offsets := range r.Offsets {
 		for p, o := range offsets {
+			if r.Topics[p.Topic].IsReplaced { // The offset belongs to the new topic.
+				continue
+			}
 			start := reports.Of(p.Topic, p.Partition, r.Topics[p.Topic].SinceMs).Start
 			if o.At < start && r.Start(p.Topic, p.Partition) < start && (r == newest || newest.Start(p.Topic, p.Partition) >= start) {
 				return true

@@ -101,7 +101,7 @@ func (w World) PausedByRestore() []string {
 // Unmirrored returns the chosen topics of the source that have no mirror and were not promoted, sorted. Those in taken
 // cannot get one, because this cluster has another topic of that name.
 func (w World) Unmirrored() (missing, taken []string) {
-	chosen, _ := mirrorstate.NewPattern(w.Spec.Choice.Topics) // It was checked before it was stored.
+	chosen, _ := w.Spec.Choice.TopicPattern() // It was checked before it was stored.
 	for _, name := range slices.Sorted(maps.Keys(w.Source)) {
 		if w.Spec.Ended || !chosen.MatchesTopic(name) || w.IsMirror(name) || w.wasPromoted(name) || w.Echoes[name] {
 			continue
@@ -150,7 +150,7 @@ func (w World) OnlyAtOldSide() (own []string) {
 	if len(w.Source) == 0 || !slices.ContainsFunc(w.Mirrors(), func(name string) bool { return w.Topics[name] != nil && w.Topics[name].OwnSinceMs > 0 }) {
 		return nil
 	}
-	chosen, _ := mirrorstate.NewPattern(w.Spec.Choice.Topics)
+	chosen, _ := w.Spec.Choice.TopicPattern()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Local)), func(name string) bool {
 		_, isThere := w.Source[name]
 		return isThere || !chosen.MatchesTopic(name) || w.Local[name].Link.IsSet()

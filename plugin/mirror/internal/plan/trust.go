@@ -97,8 +97,8 @@ func (t *Topic) MayBeShort(p mirrorstate.Partition) bool {
 
 // NoteRound takes a round that is about to end, and whether it commits offsets. It reports whether the topic must be stored before that.
 func (t *Topic) NoteRound(seen RoundTopic, commits bool) (isChanged bool) {
-	isChanged, t.IsPassedOver = t.IsPassedOver != seen.IsAbsent, seen.IsAbsent
-	if commits && !seen.IsAbsent && !slices.Equal(t.NeededEnds, seen.Marks) {
+	isChanged, t.IsPassedOver = t.IsPassedOver != seen.IsGone(), seen.IsGone()
+	if commits && !seen.IsGone() && !slices.Equal(t.NeededEnds, seen.Marks) {
 		isChanged, t.NeededEnds = true, slices.Clone(seen.Marks)
 	}
 	return isChanged
