@@ -62,6 +62,10 @@ func (b *Broker) Addr() net.Addr {
 // ListenerAddr returns the address of a client listener; nil before it is bound.
 func (b *Broker) ListenerAddr(name string) net.Addr { return b.node.ListenerAddr(name) }
 
+// PluginURL returns the URL by which a program on this machine reaches the HTTP API or the pages of a plug-in, such
+// as "registry" or "console". It returns "" if the plug-in serves none, and may do so until the broker is ready.
+func (b *Broker) PluginURL(name string) string { return b.node.PluginURL(name) }
+
 // Waiting describes what the broker is waiting for during startup. It returns "" once the
 // broker serves clients.
 func (b *Broker) Waiting() string { return b.node.Waiting() }

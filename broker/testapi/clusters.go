@@ -36,6 +36,7 @@ type namedCluster struct {
 	*testcluster.Cluster
 	name   string
 	faults faultList
+	log    *logTail
 }
 
 type clusterState struct {
@@ -204,8 +205,9 @@ func (s *Server) addCluster(in resourceNameInput, start func(*slog.Logger) (*tes
 	if err := s.reserveClusterName(in); err != nil {
 		return clusterState{}, err
 	}
-	started, err := start(s.cfg.Broker.Logger.With(slog.String("cluster", in.Name)))
-	served := &namedCluster{Cluster: started, name: in.Name}
+	tail := new(logTail)
+	started, err := start(tail.tee(s.cfg.Broker.Logger.With(slog.String("cluster", in.Name))))
+	served := &namedCluster{Cluster: started, name: in.Name, log: tail}
 	s.mu.Lock()
 	closed := s.mu.closed
 	if s.mu.clusters[in.Name] = served; err != nil {

@@ -48,6 +48,7 @@ func Operations() []*Operation {
 	return []*Operation{
 		newClusterOperation("status", "GET /status", "Show the nodes and their addresses", operationContext.describeCluster),
 		newClusterOperation("reset", "POST /reset", "Remove all topics, groups, transactions and faults", operationContext.resetCluster),
+		newClusterOperation("log", "GET /log", "Show the last lines of the log", operationContext.readLog),
 
 		newClusterOperation("topics list", "GET /topics", "List the topics", operationContext.listTopics),
 		newClusterOperation("topics create", "POST /topics", "Create a topic and wait until it is served", operationContext.createTopic),

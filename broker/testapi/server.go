@@ -101,11 +101,13 @@ func Start(cfg Config) (*Server, error) {
 	if s.listener, err = listen.All("tcp", address); err != nil {
 		return nil, fmt.Errorf("the test API cannot listen on %s: %w; set another address by %s", address, err, config.AdminListener)
 	}
+	tail := new(logTail)
+	cluster.Logger = tail.tee(cluster.Logger)
 	started, err := testcluster.Start(cluster)
 	if err != nil {
 		return nil, errors.Join(err, s.listener.Close())
 	}
-	s.main = &namedCluster{Cluster: started, name: mainCluster}
+	s.main = &namedCluster{Cluster: started, name: mainCluster, log: tail}
 	s.mu.clusters, s.mu.snapshots = map[string]*namedCluster{mainCluster: s.main}, map[string]*testcluster.Snapshot{}
 	cfg.Broker.Logger.Warn("the test API is on; everybody who reaches it can read and delete all data",
 		slog.String("url", "http://"+s.Addr().String()+BasePath),
@@ -164,6 +166,12 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 
 // BrokerAddrs returns the bound HOST:PORT of each node of the main cluster.
 func (s *Server) BrokerAddrs() []string { return s.main.Addrs() }
+
+// BootstrapServers returns the advertised HOST:PORT of each node of the main cluster, separated by commas.
+func (s *Server) BootstrapServers() string { return s.main.describe().Bootstrap }
+
+// RegistryURLs returns the URL of the schema registry on each node of the main cluster, or nil if it is off.
+func (s *Server) RegistryURLs() []string { return s.main.RegistryURLs() }
 
 // Serve answers HTTP requests until ctx is done, and then stops all clusters.
 func (s *Server) Serve(ctx context.Context) error {

@@ -76,7 +76,7 @@ func serveRegistryAlone(ctx context.Context, f serveFlags) error {
 	}
 	defer stop()
 	log.Info("Server started, listening for requests...") // Test libraries wait for Confluent's line.
-	f.announceReadiness(ctx, log, bound.Addr().String())
+	f.announceReadiness(ctx, log, bound.Addr().String(), readyLine{RegistryURLs: []string{localURL(bound.Addr())}})
 	<-ctx.Done()
 	return nil
 }

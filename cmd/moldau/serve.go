@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -37,14 +39,17 @@ type serveFlags struct {
 	listen          string
 	set             []string
 	portFile        string
+	readyJSON       bool
+	exitWithStdin   bool
 	logLevel        string
 	testAPI         testAPIFlags
 	logFormat       string
 	levelGiven      bool // The command line has --log-level.
 
-	mountedFile string   // The settings file that a container has read.
-	warnings    []string // Warnings about the environment variables.
-	rootLevel   bool     // logLevel comes from the environment and is for the root logger.
+	stderr      io.Writer // Gets the line of --ready-json.
+	mountedFile string    // The settings file that a container has read.
+	warnings    []string  // Warnings about the environment variables.
+	rootLevel   bool      // logLevel comes from the environment and is for the root logger.
 }
 
 // defaultDataDir is the data directory if no setting names one.
@@ -79,7 +84,12 @@ func serveCommand() *cobra.Command {
 			if f.check {
 				return checkSettings(cmd.Context(), f, cmd.OutOrStdout())
 			}
-			err := serve(cmd.Context(), f)
+			ctx := cmd.Context()
+			if f.exitWithStdin {
+				ctx = cancelAtEOF(ctx, cmd.InOrStdin())
+			}
+			f.stderr = cmd.ErrOrStderr()
+			err := serve(ctx, f)
 			if err != nil && f.logFormat == "json" {
 				// Also log the error as JSON. main prints it as plain text, and log collectors often
 				// drop lines that are not JSON.
@@ -94,6 +104,10 @@ func serveCommand() *cobra.Command {
 	flags.StringVar(&f.writeConfig, "write-config", "", "write the settings to this `file`, for information only")
 	flags.StringVar(&f.listen, "listen", "", "`HOST:PORT` to listen on and to advertise; port 0 chooses a free one (overrides listeners)")
 	flags.StringVar(&f.portFile, "port-file", "", "write the port number to this `file` when the broker is ready")
+	flags.BoolVar(&f.readyJSON, "ready-json", false,
+		"when the broker is ready, print its addresses as one line of JSON to standard error")
+	flags.BoolVar(&f.exitWithStdin, "exit-with-stdin", false,
+		"stop when standard input is closed; with a pipe, the broker ends with its parent process")
 	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.logFormat, "log-format", cmp.Or(os.Getenv("MOLDAU_LOG_FORMAT"), "kafka"), "text, json or kafka; MOLDAU_LOG_FORMAT sets the default")
 	cli.AddFormatFlag(cmd, &f.logFormat, "the same as --log-format, because the log is the output of this command", "kafka", "text", "json")
@@ -209,7 +223,7 @@ func (f *serveFlags) run(ctx context.Context, cfg broker.Config) error {
 	if ready, err := awaitReady(b, done, cfg.Logger); !ready {
 		return err
 	}
-	f.announceReadiness(ctx, cfg.Logger, fmt.Sprint(b.Addr()))
+	f.announceReadiness(ctx, cfg.Logger, fmt.Sprint(b.Addr()), describeAddresses(b))
 	return <-done
 }
 
@@ -228,12 +242,15 @@ func awaitReady(b *broker.Broker, done <-chan error, log *slog.Logger) (bool, er
 }
 
 // announceReadiness tells other programs that the broker is ready. It writes the broker's port to the
-// port file, if one is configured, and it notifies systemd.
-func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, addr string) {
+// port file and prints the ready line, if the flags ask for them, and it notifies systemd.
+func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, addr string, line readyLine) {
 	if f.portFile != "" {
 		if err := writePortFile(f.portFile, addr); err != nil {
 			log.Error("the port file was not written", slog.String("path", f.portFile), slog.Any("err", err), runbook.WrongSetting.Attr())
 		}
+	}
+	if f.readyJSON {
+		_ = json.NewEncoder(f.stderr).Encode(line) // An error means that the parent is gone.
 	}
 	notifySystemd(log, "READY=1")
 	context.AfterFunc(ctx, func() { notifySystemd(log, "STOPPING=1") })

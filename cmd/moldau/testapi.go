@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/testapi"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // testAPIFlags holds the flags of `moldau serve` that belong to the test API.
@@ -56,6 +57,14 @@ func serveWithTestAPI(ctx context.Context, f serveFlags, cfg broker.Config) erro
 	if err != nil {
 		return err
 	}
-	f.announceReadiness(ctx, cfg.Logger, server.BrokerAddrs()[0])
+	admin := localURL(server.Addr())
+	line := readyLine{
+		BootstrapServers: server.BootstrapServers(), TestAPIURL: admin + testapi.BasePath,
+		RegistryURLs: server.RegistryURLs(),
+	}
+	if cfg.Settings[config.ConsoleMode] != "off" {
+		line.ConsoleURL = admin + "/console"
+	}
+	f.announceReadiness(ctx, cfg.Logger, server.BrokerAddrs()[0], line)
 	return server.Serve(ctx)
 }

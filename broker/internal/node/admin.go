@@ -52,14 +52,19 @@ func (a *adminServer) open(context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the admin listener cannot listen on %s: %w; set another by %s", a.settings.Address, err, config.AdminListener)
 	}
-	host, _, _ := net.SplitHostPort(a.settings.Address)
+	a.url = localURL("http", a.settings.Address, l)
+	a.serving.Go(func(ctx context.Context) { _ = admin.Serve(ctx, l, a.router, a.log) }) // It logs its error.
+	return nil
+}
+
+// localURL returns the URL by which a program on this machine reaches a listener that was opened for address.
+func localURL(scheme, address string, l net.Listener) string {
+	host, _, _ := net.SplitHostPort(address)
 	if host == "" || settings.IsWildcardHost(host) {
 		host = "localhost"
 	}
-	_, port, _ := net.SplitHostPort(l.Addr().String()) // The setting may have port 0.
-	a.url = "http://" + net.JoinHostPort(host, port)
-	a.serving.Go(func(ctx context.Context) { _ = admin.Serve(ctx, l, a.router, a.log) }) // It logs its error.
-	return nil
+	_, port, _ := net.SplitHostPort(l.Addr().String()) // The address may have port 0.
+	return scheme + "://" + net.JoinHostPort(host, port)
 }
 
 // serveAll adds the paths that need a started node.

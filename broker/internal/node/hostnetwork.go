@@ -24,9 +24,11 @@ func (h pluginHost) ListenHTTP(address string) (*host.HTTPListener, error) {
 	if err != nil {
 		return nil, err
 	}
+	scheme := "http"
 	if c := n.security.ServerTLSConfig(like.Name); c != nil {
-		l = tls.NewListener(l, c)
+		l, scheme = tls.NewListener(l, c), "https"
 	}
+	n.urls.Store(h.plugin, localURL(scheme, address, l))
 	hosts := n.Settings.Admin.Hosts
 	if like.Protocol.UsesTLS() || n.security.SASLConfig(like.Name) != nil {
 		// A web page has no password, and a browser does not take our certificate for the page's name.

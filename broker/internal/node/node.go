@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -78,6 +79,7 @@ type Node struct {
 
 	broker   *brokerRole // Stays empty on a node that is only a controller.
 	services *services
+	urls     sync.Map // See PluginURL.
 	readers  replica.Readers
 
 	probes, certificates, loops loopGroup
@@ -109,6 +111,13 @@ func (n *Node) ListenerAddr(name string) net.Addr {
 		return srv.Addr(name)
 	}
 	return nil
+}
+
+// PluginURL returns the local URL of a plug-in's own listener or of its pages, or "".
+func (n *Node) PluginURL(name string) string {
+	value, _ := n.urls.Load(name)
+	url, _ := value.(string)
+	return url
 }
 
 // CACertificate returns the certificate authority of moldau.tls, or nil if there is none yet.

@@ -147,6 +147,9 @@ func (ss *services) serveWebPages(context.Context) error {
 	for _, s := range ss.all {
 		if web, ok := s.Service.(host.WebPages); ok {
 			pages = append(pages, admin.Service{Name: s.name, Handler: web.Pages()})
+			if base := ss.node.admin.url; base != "" {
+				ss.node.urls.Store(s.name, base+"/"+s.name)
+			}
 		}
 	}
 	ss.node.admin.serveAll(ss.node.CACertificate(), pages)
