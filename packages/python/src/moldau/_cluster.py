@@ -1,0 +1,181 @@
+"""One cluster of the test API. Each method is one HTTP call."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import ExitStack
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Literal
+
+from ._records import Record, Topic, decode_records, encode_records, encode_topic, without_none
+from ._server import Server
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+class Moldau:
+    """A running Kafka cluster with its data in memory. Use it in a `with` block, or call `close()`.
+
+    All methods block, are thread-safe, and raise `MoldauError` if they fail. Timeouts are in seconds, up to 300.
+    In a coroutine, wait with `await asyncio.to_thread(kafka.wait_for_records, "orders", 2)`, so that clients on
+    the event loop keep running.
+
+    Args:
+        nodes: The number of brokers, 1 to 9.
+        topics: Topics that exist after the start and after each reset.
+        settings: Broker settings with Kafka's names. Settings that name a file or an address are rejected.
+        users: Passwords by user name. Clients must then authenticate with SASL PLAIN or SCRAM.
+        super_users: Turns ACLs on. These users may do everything.
+        tls: Clients must use TLS and trust `ca_certificate`.
+        registry: Serve a schema registry at `registry_url`.
+        server: The process to run in. By default, the cluster gets a process of its own.
+    """
+
+    bootstrap_servers: str
+    """The value for a client's `bootstrap.servers`: `HOST:PORT` of each node, separated by commas."""
+    registry_url: str | None
+    """The URL of the schema registry, with `registry=True`."""
+    ca_certificate: str | None
+    """The PEM certificate that clients must trust, with `tls=True`."""
+
+    def __init__(
+        self,
+        *,
+        nodes: int = 1,
+        topics: Iterable[Topic | str] = (),
+        settings: Mapping[str, str] | None = None,
+        users: Mapping[str, str] | None = None,
+        super_users: Sequence[str] | None = None,
+        tls: bool = False,
+        registry: bool = False,
+        server: Server | None = None,
+    ) -> None:
+        self._name = uuid.uuid4().hex[:12]
+        options = without_none(
+            name=self._name,
+            nodes=nodes,
+            topics=[encode_topic(topic) for topic in topics],
+            settings=dict(settings) if settings else None,
+            users=dict(users) if users else None,
+            superUsers=super_users,
+            tls=tls,
+            registry=registry,
+        )
+        with ExitStack() as cleanup:
+            self._server = server or cleanup.enter_context(Server())
+            state = self._server.call("POST", "/clusters", options)
+            if server:
+                cleanup.callback(server.call, "DELETE", f"/clusters/{self._name}")
+            self._cleanup = cleanup.pop_all()
+        self.bootstrap_servers = state["bootstrapServers"]
+        self.registry_url = state.get("registryUrls", [None])[0]
+        self.ca_certificate = state.get("caCertificate")
+
+    def create_topic(
+        self,
+        name: str,
+        *,
+        partitions: int | None = None,
+        replicas: int | None = None,
+        configs: Mapping[str, str] | None = None,
+        records: Iterable[Record | bytes | str] = (),
+    ) -> None:
+        """Create a topic that clients can use at once. By default it has one partition and up to three replicas."""
+        topic = Topic(name, partitions=partitions, replicas=replicas, configs=configs, records=records)
+        self.call("POST", "/topics", encode_topic(topic))
+
+    def produce(self, topic: str, *records: Record | bytes | str) -> None:
+        """Write records to an existing topic."""
+        self.call("POST", f"/topics/{topic}/records", encode_records(records))
+
+    def records(self, topic: str, *, committed: bool = False) -> list[Record]:
+        """Return the records of a topic. With `committed`, leave out open and aborted transactions."""
+        return decode_records(
+            self.call("GET", f"/topics/{topic}/records?encoding=base64&isolation={_isolation(committed)}")
+        )
+
+    def wait_for_records(self, topic: str, count: int, *, committed: bool = False, timeout: float = 30) -> list[Record]:
+        """Wait until a topic has at least `count` records, and return all of them."""
+        return decode_records(
+            self._wait("records", timeout, topic=topic, count=count, encoding="base64", isolation=_isolation(committed))
+        )
+
+    def wait_for_stable_group(self, group: str, *, members: int | None = None, timeout: float = 30) -> None:
+        """Wait until a group has finished its rebalance, and has this number of members if one is given."""
+        self._wait("group-stable", timeout, group=group, members=members)
+
+    def wait_for_group_at_end(self, group: str, topic: str, *, timeout: float = 30) -> None:
+        """Wait until a group has committed all records of a topic. Most clients commit every 5 s by default."""
+        self._wait("group-end", timeout, group=group, topic=topic)
+
+    def add_fault(
+        self,
+        action: Literal["error", "delay", "throttle", "drop", "lose-answer", "close-after"],
+        *,
+        error: str | None = None,
+        ms: int | None = None,
+        apis: Sequence[str] | None = None,
+        topic: str | None = None,
+        client_id: str | None = None,
+        node: int | None = None,
+        skip: int | None = None,
+        times: int | None = None,
+    ) -> None:
+        """Disturb the requests of clients that match all of `apis`, `topic`, `client_id` and `node`.
+
+        Args:
+            error: For the action `error`: Kafka's name of the error, such as `NOT_ENOUGH_REPLICAS`.
+            ms: For the actions `delay` and `throttle`: the time in milliseconds.
+            apis: Kafka's names of requests, such as `Produce`.
+            skip: Let this many matching requests pass first.
+            times: The number of requests to disturb. Default: no limit.
+        """
+        selection = without_none(apis=apis, topic=topic, clientId=client_id, node=node, skip=skip, times=times)
+        self.call("POST", "/faults", without_none(action=action, error=error, ms=ms) | selection)
+
+    def clear_faults(self) -> None:
+        """Remove all faults."""
+        self.call("DELETE", "/faults")
+
+    def crash(self, *nodes: int) -> None:
+        """Cut the power of nodes, which lose what they have not fsynced. Nodes count from 1. Default: all."""
+        self.call("POST", "/crash", {"nodes": nodes})
+
+    def restart(self, *nodes: int) -> None:
+        """Start nodes again with their data and addresses. Default: all."""
+        self.call("POST", "/restart", {"nodes": nodes})
+
+    def advance(self, duration: timedelta) -> None:
+        """Skip time, so that group members, transactions, offsets and records expire."""
+        self.call("POST", "/advance", {"ms": duration // timedelta(milliseconds=1)})
+
+    def reset(self) -> None:
+        """Return to the state after the start. The addresses stay the same."""
+        self.call("POST", "/reset")
+
+    def log(self) -> str:
+        """Return the last lines of the cluster's log."""
+        return "\n".join(self.call("GET", "/log")["lines"])
+
+    def call(self, method: str, path: str, body: object = None) -> Any:
+        """Call any operation of the test API for this cluster, such as `call("POST", "/pause", {"nodes": [2]})`."""
+        return self._server.call(method, f"{path}{'&' if '?' in path else '?'}cluster={self._name}", body)
+
+    def close(self) -> None:
+        """Stop the cluster and drop its data. A second call does nothing."""
+        self._cleanup.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _wait(self, condition: str, timeout: float, **fields: object) -> Any:
+        return self.call("POST", f"/wait/{condition}", without_none(timeoutMs=round(timeout * 1000), **fields))
+
+
+def _isolation(committed: bool) -> str:
+    return "read_committed" if committed else "read_uncommitted"
