@@ -1,0 +1,83 @@
+import type { Server } from "./server.js";
+
+export interface MoldauOptions {
+  /** The number of brokers, 1 to 9. Default: 1. */
+  nodes?: number;
+  /** Topics that exist after the start and after each reset. */
+  topics?: (string | ({ name: string } & TopicOptions))[];
+  /** Broker settings with Kafka's names. Settings that name a file or an address are rejected. */
+  settings?: Record<string, string>;
+  /** Passwords by user name. Clients must then authenticate with SASL PLAIN or SCRAM. */
+  users?: Record<string, string>;
+  /** Turns ACLs on. These users may do everything. */
+  superUsers?: string[];
+  /** Clients must use TLS and trust `caCertificate`. */
+  tls?: boolean;
+  /** Serves a schema registry at `registryUrl`. */
+  registry?: boolean;
+  /** The process to run in. By default, the cluster gets a process of its own. */
+  server?: Server;
+}
+
+export interface EncodingOptions {
+  /** The encoding of keys, values and header values. Bytes that are not UTF-8 need `base64`. Default: `text`. */
+  encoding?: "text" | "base64";
+}
+
+export interface TopicOptions extends EncodingOptions {
+  /** Default: the setting `num.partitions`, which is 1. */
+  partitions?: number;
+  /** Default: one on each node, but at most 3. */
+  replicas?: number;
+  /** Topic configs with Kafka's names. */
+  configs?: Record<string, string>;
+  /** The first records. */
+  records?: NewRecord[];
+}
+
+export interface KafkaRecord {
+  key: string | null;
+  value: string | null;
+  headers: { key: string; value: string | null }[];
+  partition: number;
+  offset: number;
+  /** Milliseconds since 1970. */
+  timestampMs: number;
+}
+
+/** A record to write. The partition is 0 by default, whatever the key is. */
+export interface NewRecord extends Partial<Omit<KafkaRecord, "offset">> {
+  /** In place of `value`: anything that can be written as JSON. */
+  json?: unknown;
+}
+
+export interface ReadOptions extends EncodingOptions {
+  /** Like a consumer's `isolation.level`. Default: `read_uncommitted`. */
+  isolation?: "read_uncommitted" | "read_committed";
+}
+
+export interface WaitOptions {
+  /** When to give up, at most 300,000. Default: 30,000. A shorter timeout of the test runner comes first. */
+  timeoutMs?: number;
+}
+
+/** Selects requests of clients. A request must match all fields. */
+export interface RequestFilter {
+  /** Kafka's names of requests, such as `Produce`. */
+  apis?: string[];
+  topic?: string;
+  clientId?: string;
+  node?: number;
+  /** Lets this many matching requests pass first. */
+  skip?: number;
+  /** The number of requests to disturb. Default: no limit. */
+  times?: number;
+}
+
+/** `error` is Kafka's name of an error, such as `NOT_ENOUGH_REPLICAS`. */
+export type Fault = RequestFilter &
+  (
+    | { action: "error"; error: string }
+    | { action: "delay" | "throttle"; ms: number }
+    | { action: "drop" | "lose-answer" | "close-after" }
+  );
