@@ -17,7 +17,7 @@ RELEASE_GO ?= $(shell cat .ci/release-go)
 release_env   = CGO_ENABLED=0 GOTOOLCHAIN=$(RELEASE_GO)
 release_flags = -trimpath -ldflags '-s -w -X main.version=$(VERSION)'
 
-.PHONY: help build install run cluster image test lint check nightly control bench benchstat
+.PHONY: help build install run cluster image packages test lint check nightly control bench benchstat
 
 help:
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -39,6 +39,9 @@ cluster: build ## serve three nodes on 127.0.0.1:9092 to 9094, each with the con
 
 image: ## build the container images moldau:dev and moldau:dev-scratch; needs an engine
 	deploy/image/build
+
+packages: ## build the packages for Python, Node.js and the JVM into dist/ (WHAT: python, node or jvm; PLATFORMS, such as linux/amd64)
+	packages/build $(WHAT)
 
 test: ## run the unit tests; needs nothing but Go
 	@scripts/each-module go test ./...

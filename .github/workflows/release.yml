@@ -1,4 +1,4 @@
-# A tag becomes a draft of a release, and images. See docs/internals/releases.md.
+# A tag becomes a draft of a release, images, and packages for tests. See docs/internals/releases.md.
 name: release
 
 on:
@@ -52,3 +52,67 @@ jobs:
       - run: deploy/release/build
         env:
           GITHUB_TOKEN: ${{ github.token }}
+
+  packages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: make packages VERSION="$GITHUB_REF_NAME"
+      # Upload first, because the check runs the newest releases of other people's packages.
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: |
+            dist/python
+            dist/node
+            bin/packages/jvm
+            !bin/packages/jvm/*/target
+      - run: DIST=dist packages/check
+
+  # A registry never takes a version back, so a maintainer approves this job in the environment "packages".
+  publish-packages:
+    needs: [publish, packages]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    environment: packages
+    permissions:
+      id-token: write # PyPI and npm trust this workflow, and need no secret.
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: packages
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "17"
+          server-id: central
+          server-username: CENTRAL_USERNAME
+          server-password: CENTRAL_PASSWORD
+      - uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          packages-dir: dist/python
+      # The platforms go first, because the main package names them.
+      - run: |
+          case $GITHUB_REF_NAME in *-*) tag=next ;; *) tag=latest ;; esac
+          for file in ./dist/node/moldau-[a-z]*.tgz ./dist/node/moldau-[0-9]*.tgz; do
+            npm publish --access public --tag "$tag" "$file"
+          done
+      - run: mvn -B -ntp -f bin/packages/jvm -P publish -Dmaven.test.skip deploy
+        env:
+          CENTRAL_USERNAME: ${{ secrets.CENTRAL_USERNAME }}
+          CENTRAL_PASSWORD: ${{ secrets.CENTRAL_PASSWORD }}
+          MAVEN_GPG_KEY: ${{ secrets.MAVEN_GPG_KEY }}
+          MAVEN_GPG_PASSPHRASE: ${{ secrets.MAVEN_GPG_PASSPHRASE }}

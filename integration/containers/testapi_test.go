@@ -33,30 +33,15 @@ func matchOutput(t *testing.T, cmd *exec.Cmd, pattern string) []string {
 	return match
 }
 
-// junitCommand compiles the JUnit tests and returns the command that runs one class.
+// junitCommand compiles a class of JUnit tests in the folder java, and returns the command that runs it.
 func junitCommand(t *testing.T, class string) *exec.Cmd {
 	t.Helper()
 	skipWithoutTools(t, "javac")
 	classes := t.TempDir()
 	path := filepath.Join(javaJars(t), "*") + string(os.PathListSeparator) + classes
-	matchOutput(t, newCommand(t, "javac", "-J-XX:TieredStopAtLevel=1", "-cp", path, "-d", classes, examples+"OrdersTest.java", "java/ResetSuite.java"), "")
+	matchOutput(t, newCommand(t, "javac", "-J-XX:TieredStopAtLevel=1", "-cp", path, "-d", classes, "java/"+class+".java"), "")
 	return newCommand(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", path,
 		"org.junit.platform.console.ConsoleLauncher", "execute", "--details=summary", "--select-class", class)
-}
-
-func TestExampleJUnit(t *testing.T) {
-	matchOutput(t, junitCommand(t, "OrdersTest"), " 2 tests successful")
-}
-
-func TestExamplePytest(t *testing.T) {
-	matchOutput(t, pythonCommand(t, "-m", "pytest", "-p", "no:cacheprovider", examples+"test_orders.py"), " 3 passed")
-}
-
-func TestExampleNode(t *testing.T) {
-	modules := filepath.Join(nodeModules(t), "node_modules")
-	cmd := newCommand(t, "node", "--test", examples+"orders.test.js")
-	cmd.Env = append(cmd.Environ(), "NODE_PATH="+modules)
-	matchOutput(t, cmd, "pass 3")
 }
 
 // TestExampleRust checks that the Rust example passes. The container uses the host network, because
