@@ -1,31 +1,63 @@
 package compat
 
 import (
-	"cmp"
 	"encoding/json"
-	"encoding/xml"
 	"fmt"
 	"io"
-	"regexp"
+	"os"
+	"reflect"
+	"runtime/debug"
 	"slices"
 	"strings"
-	"text/tabwriter"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// Report holds the results of running the compatibility scenarios against one broker.
+// Report holds the results of one run against one broker.
 type Report struct {
-	Name      string          `json:"name,omitempty"` // The broker's name, copied from Runner.Name.
-	Bootstrap string          `json:"bootstrap"`
-	APIs      []AdvertisedAPI `json:"apis"` // The APIs that the broker advertises, by key.
-	Results   []Result        `json:"results"`
+	Date         time.Time `json:"date"`
+	SuiteVersion string    `json:"suite_version"`
+	// KafkaReleases lists the releases of Apache Kafka that the scenarios were checked against.
+	KafkaReleases []string `json:"kafka_releases"`
+	// Release is Runner.Release.
+	Release   string `json:"release,omitempty"`
+	Broker    Broker `json:"broker"`
+	Bootstrap string `json:"bootstrap"`
+	// EndedEarly says why the run has ended before its last scenario. It is empty for a complete run.
+	EndedEarly string `json:"ended_early,omitempty"`
+	// Outages lists the times that the broker died or hung, if no single scenario could be shown to be the cause.
+	Outages []string        `json:"outages,omitempty"`
+	APIs    []AdvertisedAPI `json:"apis"`    // By key.
+	Results []Result        `json:"results"` // By id.
 }
 
-// BrokerName returns the broker's name, or its address if it has no name.
-func (r *Report) BrokerName() string { return cmp.Or(r.Name, r.Bootstrap) }
+// Broker describes the tested broker. The protocol has no way to ask for this, so the user gives it.
+type Broker struct {
+	Name    string `json:"name"`
+	Version string `json:"version,omitempty"`
+	// Setup says how the broker was configured and run.
+	Setup string `json:"setup,omitempty"`
+}
+
+// String returns the name and the version.
+func (b Broker) String() string { return strings.TrimSpace(b.Name + " " + b.Version) }
+
+// Version returns the version of the suite: that of its Go module, or else the commit that it was built from.
+func Version() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return "unknown"
+	}
+	for _, m := range append(info.Deps, &info.Main) {
+		if m.Path == reflect.TypeFor[Report]().PkgPath() && m.Replace == nil && strings.HasPrefix(m.Version, "v") {
+			return m.Version
+		}
+	}
+	return "development"
+}
 
 // AdvertisedAPI is an API that a broker advertises.
 type AdvertisedAPI struct {
@@ -46,202 +78,126 @@ func advertisedAPIs(t *scenario.TargetBroker) []AdvertisedAPI {
 	return all
 }
 
-// OutcomeCounts holds the number of scenarios with each outcome in one area, such as "produce".
-type OutcomeCounts struct {
-	Area          string `json:"area"`
-	Passed        int    `json:"passed"`
-	Deviates      int    `json:"deviates"`
-	Failed        int    `json:"failed"`
-	NotApplicable int    `json:"not_applicable"`
+// HasUnexpected reports whether the run should fail a build: a result is unexpected, or the broker had an outage.
+func (r *Report) HasUnexpected() bool {
+	return len(r.Outages) > 0 || slices.ContainsFunc(r.Results, Result.Unexpected)
 }
 
-// PassPercent returns the percentage of scenarios that passed. An intended deviation from Kafka
-// counts as a pass. Scenarios that do not apply to the broker are not counted. If no scenario
-// applies, it returns 100.
-func (c OutcomeCounts) PassPercent() float64 {
-	if n := c.Passed + c.Deviates + c.Failed; n > 0 {
-		return 100 * float64(n-c.Failed) / float64(n)
+// Score is the number of scenarios that have passed, of those that were compared with Kafka.
+type Score struct{ Passed, Of int }
+
+// Percent returns the score rounded down, so that only a full score is 100. It returns 0 if Of is 0.
+func (s Score) Percent() int { return 100 * s.Passed / max(s.Of, 1) }
+
+// String returns a text such as "90 % (9 of 10)".
+func (s Score) String() string {
+	if s.Of == 0 {
+		return "–"
 	}
-	return 100
+	return fmt.Sprintf("%d %% (%d of %d)", s.Percent(), s.Passed, s.Of)
 }
 
-func (c *OutcomeCounts) add(o Outcome) {
-	switch o {
-	case Passed:
-		c.Passed++
-	case Deviates:
-		c.Deviates++
-	case Failed:
-		c.Failed++
-	case NotApplicable:
-		c.NotApplicable++
+func (s *Score) add(passed bool) {
+	s.Of++
+	if passed {
+		s.Passed++
 	}
 }
 
-// CountsByCategory returns the outcome counts for each scenario category, sorted by category name,
-// and the total counts.
-func (r *Report) CountsByCategory() (areas []OutcomeCounts, all OutcomeCounts) {
-	all.Area = "all"
+// Summary counts the results of one area or of a whole report.
+type Summary struct {
+	// Core covers the core scenarios. One that differs only in a detail has passed here.
+	Core Score
+	// Details covers the detail scenarios, and the core scenarios that have passed and also compare details.
+	Details Score
+	// Outcomes has the number of scenarios with each outcome.
+	Outcomes map[Outcome]int
+}
+
+// Summary counts the results of an area, or all results if area is empty. Scenarios that are not offered or were
+// skipped are in neither score.
+func (r *Report) Summary(area string) Summary {
+	s := Summary{Outcomes: map[Outcome]int{}}
 	for _, res := range r.Results {
-		i, ok := slices.BinarySearchFunc(areas, res.Area, func(c OutcomeCounts, a string) int { return strings.Compare(c.Area, a) })
-		if !ok {
-			areas = slices.Insert(areas, i, OutcomeCounts{Area: res.Area})
+		if area != "" && res.Area != area {
+			continue
 		}
-		areas[i].add(res.Outcome)
-		all.add(res.Outcome)
+		s.Outcomes[res.Outcome]++
+		if res.Level == scenario.Core && res.Outcome != NotOffered && res.Outcome != Skipped {
+			s.Core.add(res.Outcome == Passed || res.Outcome == Differs)
+		}
+		if res.ComparedDetails {
+			s.Details.add(res.Outcome == Passed)
+		}
 	}
-	return areas, all
+	return s
 }
 
-// HasFailures reports whether a scenario failed.
-func (r *Report) HasFailures() bool {
-	return slices.ContainsFunc(r.Results, func(res Result) bool { return res.Outcome == Failed })
-}
-
-// formatSinceKafkaVersion formats the note "(since Kafka X)", where X is the first release with the
-// behavior that a scenario expects.
-func formatSinceKafkaVersion(release string) string {
-	if release == "" {
-		return ""
+// areas returns the areas that occur in the reports, sorted.
+func areas(reports ...*Report) []string {
+	var all []string
+	for _, r := range reports {
+		for _, res := range r.Results {
+			all = append(all, res.Area)
+		}
 	}
-	return " (since Kafka " + release + ")"
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
-// formatCleanupErrors returns messages about the cleanup steps that failed after the scenario ran.
-func (r Result) formatCleanupErrors() []string {
-	var lines []string
-	for _, l := range r.Left {
-		lines = append(lines, "not undone: "+l)
+// alignResults returns one row for each scenario of any report, sorted by id. A row has one result for each
+// report, and nil for a report without the scenario.
+func alignResults(reports []*Report) (rows [][]*Result) {
+	byID := map[string][]*Result{}
+	for i, r := range reports {
+		for j, res := range r.Results {
+			if byID[res.ID] == nil {
+				byID[res.ID] = make([]*Result, len(reports))
+			}
+			byID[res.ID][i] = &r.Results[j]
+		}
+	}
+	for _, row := range scenario.InOrder(byID) {
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// firstResult returns the first result of a row of alignResults.
+func firstResult(row []*Result) *Result {
+	return row[slices.IndexFunc(row, func(r *Result) bool { return r != nil })]
+}
+
+// Diff returns a line for each scenario that is in both reports and has different outcomes.
+func Diff(before, after *Report) (lines []string) {
+	for _, row := range alignResults([]*Report{before, after}) {
+		if a, b := row[0], row[1]; a != nil && b != nil && a.Outcome != b.Outcome {
+			lines = append(lines, fmt.Sprintf("%s: %s, then %s", a.ID, a.Outcome, b.Outcome))
+		}
 	}
 	return lines
 }
 
-// WriteTable writes a human-readable report: the scenarios that did not pass or whose cleanup
-// failed, and the outcome counts.
-func (r *Report) WriteTable(w io.Writer) error {
-	var b strings.Builder
-	for _, res := range r.Results {
-		if res.Outcome == Passed && len(res.Left) == 0 {
-			continue
-		}
-		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatSinceKafkaVersion(res.Since))
-		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.formatCleanupErrors()) {
-			if line != "" {
-				fmt.Fprintf(&b, "    %s\n", line)
-			}
-		}
-		for _, x := range res.Wire {
-			fmt.Fprintf(&b, "    > %s\n    < %s\n", x.Request, x.Response)
-		}
-	}
-	areas, all := r.CountsByCategory()
-	fmt.Fprintf(&b, "\n%s\n", r.BrokerName())
-	tab := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprint(tab, "area\tpassed\tdeviates\tfailed\tn/a\t%\t\n")
-	for _, c := range append(areas, all) {
-		fmt.Fprintf(tab, "%s\t%d\t%d\t%d\t%d\t%.1f\t\n", c.Area, c.Passed, c.Deviates, c.Failed, c.NotApplicable, c.PassPercent())
-	}
-	if err := tab.Flush(); err != nil {
-		return err
-	}
-	_, err := io.WriteString(w, b.String())
-	return err
-}
-
-// WriteJSON writes the report as JSON.
+// WriteJSON writes the report as JSON. ReadReport reads it again.
 func (r *Report) WriteJSON(w io.Writer) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
+	e.SetEscapeHTML(false)
 	return e.Encode(r)
 }
 
-type junitSuite struct {
-	XMLName  xml.Name    `xml:"testsuite"`
-	Name     string      `xml:"name,attr"`
-	Tests    int         `xml:"tests,attr"`
-	Failures int         `xml:"failures,attr"`
-	Skipped  int         `xml:"skipped,attr"`
-	Cases    []junitCase `xml:"testcase"`
-}
-
-type junitCase struct {
-	Class   string        `xml:"classname,attr"`
-	Name    string        `xml:"name,attr"`
-	Seconds string        `xml:"time,attr"`
-	Failure *junitMessage `xml:"failure"`
-	Skipped *junitMessage `xml:"skipped"`
-	Out     string        `xml:"system-out,omitempty"`
-}
-
-type junitMessage struct {
-	Message string `xml:"message,attr"`
-	Body    string `xml:",chardata"`
-}
-
-// WriteJUnit writes the report in JUnit's XML format for continuous integration.
-func (r *Report) WriteJUnit(w io.Writer) error {
-	_, all := r.CountsByCategory()
-	s := junitSuite{Name: "moldau-compat " + r.BrokerName(), Tests: len(r.Results), Failures: all.Failed, Skipped: all.NotApplicable}
-	for _, res := range r.Results {
-		c := junitCase{Class: res.Area, Name: res.ID, Seconds: fmt.Sprintf("%.3f", res.Took.Seconds())}
-		var body strings.Builder
-		for _, x := range res.Wire {
-			fmt.Fprintf(&body, "> %s\n< %s\n", x.Request, x.Response)
-		}
-		switch res.Outcome {
-		case Failed:
-			c.Failure = &junitMessage{res.Why, body.String()}
-		case NotApplicable:
-			c.Skipped = &junitMessage{Message: res.Why}
-		case Deviates:
-			c.Out = "deviates: " + res.Why
-		case Passed:
-		}
-		if left := strings.Join(res.formatCleanupErrors(), "\n"); left != "" {
-			c.Out = strings.TrimPrefix(c.Out+"\n"+left, "\n")
-		}
-		s.Cases = append(s.Cases, c)
+// ReadReport reads a file that Report.WriteJSON has written.
+func ReadReport(name string) (*Report, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
 	}
-	if _, err := io.WriteString(w, xml.Header); err != nil {
-		return err
+	var r Report
+	if err := json.Unmarshal(text, &r); err != nil {
+		return nil, fmt.Errorf("%s is not a report in JSON: %w", name, err)
 	}
-	e := xml.NewEncoder(w)
-	e.Indent("", "  ")
-	if err := e.Encode(s); err != nil {
-		return err
+	if len(r.Results) == 0 {
+		return nil, fmt.Errorf("%s is not a report: it has no results", name)
 	}
-	_, err := io.WriteString(w, "\n")
-	return err
-}
-
-// ResultDifference is a scenario with different results on two brokers.
-type ResultDifference struct {
-	ID       string  `json:"id"`
-	Here     Outcome `json:"here"`
-	There    Outcome `json:"there"`
-	HereWhy  string  `json:"here_why,omitempty"`
-	ThereWhy string  `json:"there_why,omitempty"`
-}
-
-// ownNames matches the names that the scenarios generate, which are different in each run.
-var ownNames = regexp.MustCompile(`compat-[0-9a-z]+-[0-9]+\.`)
-
-// isSameFailureMessage reports whether two failures have the same text apart from generated names.
-func isSameFailureMessage(a, b string) bool {
-	return ownNames.ReplaceAllString(a, "") == ownNames.ReplaceAllString(b, "")
-}
-
-// DiffResults returns the scenarios whose results in r and other differ.
-func (r *Report) DiffResults(other *Report) []ResultDifference {
-	there := make(map[string]Result)
-	for _, res := range other.Results {
-		there[res.ID] = res
-	}
-	var all []ResultDifference
-	for _, res := range r.Results {
-		if o, ok := there[res.ID]; ok && (o.Outcome != res.Outcome || o.Outcome == Failed && !isSameFailureMessage(o.Why, res.Why)) {
-			all = append(all, ResultDifference{res.ID, res.Outcome, o.Outcome, res.Why, o.Why})
-		}
-	}
-	return all
+	return &r, nil
 }

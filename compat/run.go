@@ -14,200 +14,362 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// Runner runs test scenarios against one broker.
+// Runner runs scenarios against one broker. Only Bootstrap is required.
+//
+// A scenario counts against the broker only for what it has done itself. The Runner checks the broker's health
+// after every scenario, and repeats a scenario that has failed while others were running.
 type Runner struct {
-	// Name is the broker's name in the report. Default: its address.
-	Name string
 	// Bootstrap is the broker's HOST:PORT.
 	Bootstrap string
-	// Dial makes the connections. Default: net.Dialer.
+	// Broker describes the broker in the report. The default of its name is Bootstrap.
+	Broker Broker
+	// Dial makes the connections. The default is a net.Dialer.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Security holds the TLS and SASL settings for the broker's listener. If it is not set, the
-	// security scenarios are skipped.
+	// Security holds the TLS and SASL settings for the broker's listener. Without them the security scenarios are
+	// skipped.
 	Security scenario.SecurityConfig
-	// Parallel is how many scenarios run at the same time. Default 8.
-	Parallel int
-	// Strict makes a scenario fail even if the broker's deviation from Kafka is known and intended.
-	// Set it when testing Apache Kafka itself.
-	Strict bool
-	// Release is the Kafka release to compare with, such as 3.9. Scenarios that test behavior
-	// added in later releases are skipped. Default: the newest release.
-	Release string
-	// Quick leaves out slow scenarios.
-	Quick bool
-	// Restart stops the broker, with or without a clean shutdown, and starts it again at the same
-	// address with the same data. If Restart is nil, scenarios that restart the broker are skipped.
+
+	// Reset stops the broker if it is running, and starts it again at the same address without its data. The
+	// Runner calls Reset after the broker has died or hung, and before it repeats a scenario.
+	Reset func(ctx context.Context) error
+	// Restart is like Reset, but the broker keeps its data. It enables the scenarios about restarts. If Reset is
+	// nil, the Runner calls Restart after the broker has died or hung. If both are nil, the run then ends.
 	Restart func(ctx context.Context) error
-	// Stop stops the broker until Restart is called. If Stop is nil, scenarios that need a
-	// cluster with a stopped broker are skipped.
+	// Stop stops the broker until Restart is called. It enables the scenarios about a cluster with a stopped broker.
 	Stop func(ctx context.Context) error
-	// FailFast stops the run from starting more scenarios after the first failure.
+
+	// Release is the Kafka release to compare with, such as 3.9. Scenarios that test the behavior of later releases
+	// are skipped. The default is the newest release.
+	Release string
+	// Skip lists scenarios that do not run, as patterns for Match. The report has them as skipped.
+	Skip []string
+	// Quick skips the scenarios that wait for Kafka's timers.
+	Quick bool
+	// Exhausting also runs the scenarios that can use up the memory of a broker, such as a request for two billion
+	// partitions.
+	Exhausting bool
+	// Expected lists the scenarios that are known not to pass.
+	Expected ExpectedFailures
+
+	// Parallel is how many scenarios run at the same time. The default is 8.
+	Parallel int
+	// TimeoutMultiplier multiplies all time limits. The default is 1.
+	TimeoutMultiplier float64
+	// NoRetry makes the first failure of a scenario final, so that a race in the broker does not go unnoticed.
+	NoRetry bool
+	// FailFast ends the run after the first unexpected result.
 	FailFast bool
 	// Progress, if not nil, is called with the result of each scenario. The calls never overlap.
 	Progress func(done, all int, r Result)
 }
 
-// Outcome is the status of a finished scenario, such as passed or failed.
-type Outcome string
+// ErrEndedEarly is wrapped by the error of a run that has ended before its last scenario, because the broker was
+// lost or the context was done.
+var ErrEndedEarly = errors.New("the run ended early")
 
-// The possible outcomes of a scenario.
-const (
-	Passed        Outcome = "passed"
-	Deviates      Outcome = "deviates"       // The broker differs from Kafka on purpose (see docs/reference/deviations.md).
-	Failed        Outcome = "failed"         //
-	NotApplicable Outcome = "not-applicable" // The broker does not offer what the scenario needs.
-)
-
-// Result is the result of one scenario.
-type Result struct {
-	ID      string                `json:"id"`
-	Area    string                `json:"area"`
-	Says    string                `json:"says"`
-	Refs    []string              `json:"refs,omitempty"`
-	Since   string                `json:"since,omitempty"` // The first Kafka release with the expected behavior.
-	Outcome Outcome               `json:"outcome"`
-	Why     string                `json:"why,omitempty"`
-	Left    []string              `json:"left,omitempty"` // Cleanups that failed, each with its error.
-	Wire    []RequestResponseText `json:"wire,omitempty"` // The last request and response of each connection.
-	Took    time.Duration         `json:"took_ns"`
-}
-
-// RequestResponseText is a request and its response as text.
-type RequestResponseText struct {
-	Request  string `json:"request"`
-	Response string `json:"response"`
-}
-
-// Run runs the scenarios and returns a report. A failed scenario appears in the report and does not
-// cause an error.
+// Run runs the scenarios and returns a report. A failed scenario appears in the report and does not cause an
+// error. If the error wraps ErrEndedEarly, the report has the results so far, and the other scenarios as skipped.
 //
-// In a cluster, Run first moves all group and transaction coordinators to the tested broker, and
-// moves them back at the end. It returns an error if a move fails, the broker is unreachable or ctx
-// is done.
-func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Report, err error) {
+// In a cluster, Run first moves all group and transaction coordinators to the tested broker, and moves them back
+// at the end.
+func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (*Report, error) {
+	recordings, err := loadRecordings()
+	if err != nil {
+		return nil, err
+	}
 	target, err := scenario.NewSecuredTargetBroker(ctx, r.Bootstrap, r.Dial, r.Security)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", r.Bootstrap, err)
+		return nil, fmt.Errorf("cannot reach a broker at %s: %w", r.Bootstrap, err)
 	}
+	target.SetTimeoutMultiplier(cmp.Or(r.TimeoutMultiplier, 1))
+	target.SetStopFunc(r.Stop)
 	if r.Restart != nil {
 		target.SetRestartFunc(r.Restart)
 	}
-	target.SetStopFunc(r.Stop)
-	undo, err := target.BecomeSoleCoordinator(ctx)
-	defer func() {
-		if failed := undo(context.WithoutCancel(ctx)); failed != nil {
-			err = errors.Join(err, fmt.Errorf("%s: move the coordinators back: %w", r.Bootstrap, failed))
-		}
-	}()
-	if err != nil {
-		return nil, fmt.Errorf("%s: move the coordinators to this broker: %w", r.Bootstrap, err)
+	s := &session{Runner: r, target: target, recordings: recordings, total: len(scenarios), results: map[string]Result{}}
+	s.report = &Report{
+		Date: time.Now().UTC().Truncate(time.Second), SuiteVersion: Version(), KafkaReleases: recordings.releases(),
+		Release: r.Release, Broker: r.Broker, Bootstrap: r.Bootstrap,
 	}
-	var together, alone, restarting []scenario.Scenario
-	for _, s := range scenarios {
-		switch {
-		case r.Quick && s.Slow:
-		case s.Restarts:
-			restarting = append(restarting, s)
-		case s.Alone:
-			alone = append(alone, s)
+	s.report.Broker.Name = cmp.Or(r.Broker.Name, r.Bootstrap)
+	if err := s.moveCoordinators(ctx); err != nil {
+		return nil, errors.Join(err, s.restoreCoordinators(context.WithoutCancel(ctx)))
+	}
+	target.CalibrateHealthCheck(ctx)
+
+	if err = s.runAll(ctx, scenarios); err != nil {
+		s.report.EndedEarly = err.Error()
+		err = fmt.Errorf("%w: %w", ErrEndedEarly, err)
+	}
+	for _, one := range scenarios {
+		if _, ok := s.results[one.ID]; !ok {
+			s.results[one.ID] = s.skipped(one, ErrEndedEarly.Error())
+		}
+		s.report.Results = append(s.report.Results, s.results[one.ID])
+	}
+	slices.SortFunc(s.report.Results, func(a, b Result) int { return strings.Compare(a.ID, b.ID) })
+	s.report.APIs = advertisedAPIs(target)
+	if s.outage == nil {
+		err = errors.Join(err, s.restoreCoordinators(context.WithoutCancel(ctx)))
+	}
+	return s.report, err
+}
+
+// session is the state of one run. Its workers change the fields below mu while they hold it. The goroutine of
+// Run uses those fields without the lock when no worker is running.
+type session struct {
+	Runner
+
+	target     *scenario.TargetBroker
+	recordings recordings
+	report     *Report
+	total      int
+	undoMove   func(context.Context) error
+
+	mu         sync.Mutex
+	results    map[string]Result
+	unexpected bool  // A result is unexpected.
+	outage     error // Why the broker is not healthy, or nil.
+}
+
+// attempt is one execution of a scenario.
+type attempt struct {
+	scenario scenario.Scenario
+	result   Result
+	timedOut bool
+	inOutage bool // The broker was not healthy afterwards, so the result says nothing.
+}
+
+func (s *session) runAll(ctx context.Context, scenarios []scenario.Scenario) error {
+	var slow, fast, alone, restarting []scenario.Scenario
+	for _, one := range scenarios {
+		switch why := s.reasonToSkip(one); {
+		case why != "":
+			s.record(s.skipped(one, why))
+		case one.Restarts:
+			restarting = append(restarting, one)
+		case one.Alone || one.Exhausting:
+			alone = append(alone, one)
+		case one.Slow:
+			slow = append(slow, one)
 		default:
-			together = append(together, s)
+			fast = append(fast, one)
 		}
 	}
-	// Start the slow scenarios first, so that the fast ones can run while the slow ones are
-	// waiting.
-	slices.SortStableFunc(together, func(a, b scenario.Scenario) int {
-		return cmp.Compare(scenarioSortKey(a), scenarioSortKey(b))
-	})
-	results := &resultCollector{failFast: r.FailFast, all: len(together) + len(alone) + len(restarting), progress: r.Progress}
-	r.runScenarios(ctx, target, together, cmp.Or(r.Parallel, 8), results)
-	r.runScenarios(ctx, target, alone, 1, results)
-	r.runScenarios(ctx, target, restarting, len(restarting), results) // Restart scenarios wait for each other, so all must run concurrently.
-	slices.SortFunc(results.list, func(a, b Result) int { return strings.Compare(a.ID, b.ID) })
-	return &Report{Name: r.Name, Bootstrap: r.Bootstrap, APIs: advertisedAPIs(target), Results: results.list}, ctx.Err()
-}
-
-func scenarioSortKey(s scenario.Scenario) int {
-	if s.Slow {
-		return 0
+	for _, group := range []struct {
+		scenarios []scenario.Scenario
+		workers   int
+	}{
+		{append(slow, fast...), cmp.Or(s.Parallel, 8)}, // The fast scenarios run while the slow ones wait.
+		{alone, 1},
+		{restarting, len(restarting)}, // These wait for each other, so that they share each restart.
+	} {
+		if err := s.runGroup(ctx, group.scenarios, group.workers); err != nil {
+			return err
+		}
 	}
-	return 1
+	return nil
 }
 
-// resultCollector collects the results of concurrent scenarios.
-type resultCollector struct {
-	all      int
-	failFast bool
-	progress func(done, all int, r Result)
-	mu       sync.Mutex
-	list     []Result
-	failed   bool
-}
-
-func (rs *resultCollector) add(r Result) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	rs.list = append(rs.list, r)
-	rs.failed = rs.failed || r.Outcome == Failed
-	if rs.progress != nil {
-		rs.progress(len(rs.list), rs.all, r)
+func (s *session) reasonToSkip(one scenario.Scenario) string {
+	switch {
+	case s.skips(one.ID):
+		return "left out with --skip"
+	case one.NeedsNewerKafkaRelease(s.Release):
+		return "the rule is newer than Kafka " + s.Release
+	case s.Quick && one.Slow:
+		return "left out with --quick"
+	case one.Exhausting && !s.Exhausting:
+		return "the scenario can exhaust a broker, and runs only with --exhausting"
 	}
+	return ""
 }
 
-// shouldStop reports whether the run must stop because a scenario has failed and Runner.FailFast is
-// set.
-func (rs *resultCollector) shouldStop() bool {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	return rs.failFast && rs.failed
+func (s *session) skips(id string) bool {
+	return slices.ContainsFunc(s.Skip, func(pattern string) bool { return Match(pattern, id) })
 }
 
-func (r Runner) runScenarios(ctx context.Context, target *scenario.TargetBroker, scenarios []scenario.Scenario, workers int, results *resultCollector) {
-	queue := make(chan scenario.Scenario)
+// runGroup gives each scenario a result, unless it returns an error or Runner.FailFast applies.
+func (s *session) runGroup(ctx context.Context, queue []scenario.Scenario, workers int) error {
+	for len(queue) > 0 && !(s.FailFast && s.unexpected) {
+		var doubtful []attempt
+		doubtful, queue = s.runConcurrently(ctx, queue, workers, func(a attempt) bool {
+			return !a.result.Outcome.IsFailure() || !a.result.Unexpected() || s.NoRetry
+		})
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := s.retry(ctx, doubtful, workers); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runConcurrently runs the queue until it is empty or the broker is not healthy. It records the attempts that
+// isFinal accepts, and returns the other attempts and the scenarios that have not started.
+func (s *session) runConcurrently(ctx context.Context, queue []scenario.Scenario, workers int, isFinal func(attempt) bool) (doubtful []attempt, rest []scenario.Scenario) {
+	ctx, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	next := func() (one scenario.Scenario, ok bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if len(queue) == 0 || ctx.Err() != nil || s.FailFast && (s.unexpected || len(doubtful) > 0) {
+			return one, false
+		}
+		one, queue = queue[0], queue[1:]
+		return one, true
+	}
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
-			for s := range queue {
-				if !results.shouldStop() {
-					results.add(r.runScenario(ctx, target, s))
+			for one, ok := next(); ok; one, ok = next() {
+				end := scenario.Execute(ctx, s.target, one)
+				a := attempt{scenario: one, result: s.judge(one, end), timedOut: end.TimedOut}
+				// A scenario that expects a closed connection also passes if it has killed the broker.
+				err := s.target.CheckHealth(ctx, end.Failure != nil || len(end.Left) > 0)
+
+				s.mu.Lock()
+				if err != nil && ctx.Err() == nil {
+					s.outage = err
+					interrupt()
 				}
+				if a.inOutage = ctx.Err() != nil; !a.inOutage && isFinal(a) {
+					s.record(a.result)
+				} else {
+					doubtful = append(doubtful, a)
+				}
+				s.mu.Unlock()
 			}
 		})
 	}
-	for _, s := range scenarios {
-		if ctx.Err() != nil {
-			break
-		}
-		queue <- s
-	}
-	close(queue)
 	wg.Wait()
+	slices.SortFunc(doubtful, func(a, b attempt) int { return strings.Compare(a.scenario.ID, b.scenario.ID) })
+	return doubtful, queue
 }
 
-// runScenario runs one scenario and returns its result.
-func (r Runner) runScenario(ctx context.Context, target *scenario.TargetBroker, s scenario.Scenario) Result {
-	res := Result{ID: s.ID, Area: s.FeatureArea(), Says: s.Says, Refs: s.Refs, Since: s.Since, Outcome: Passed}
-	if s.NeedsNewerKafkaRelease(r.Release) {
-		res.Outcome, res.Why = NotApplicable, "Kafka does so since "+s.Since
-		return res
+// retry gives a result to each doubtful attempt, and leaves the broker healthy. A scenario that has failed or was
+// running during an outage runs again alone, and only this second attempt counts.
+func (s *session) retry(ctx context.Context, doubtful []attempt, workers int) (err error) {
+	outage := s.outage
+	var suspects []string
+	for _, a := range doubtful {
+		if a.inOutage {
+			suspects = append(suspects, a.scenario.ID)
+		}
 	}
-	end := scenario.Execute(ctx, target, s)
-	res.Why, res.Wire, res.Left, res.Took = end.Why, formatRequestsAndResponses(end.Exchanges), end.Left, end.Took
+	defer func() { s.settleRetries(doubtful, suspects, outage, err != nil) }()
+
+	if err := s.retryTimeoutsTogether(ctx, doubtful, workers); err != nil {
+		return err
+	}
+	for _, first := range doubtful {
+		if _, ok := s.results[first.scenario.ID]; ok || s.FailFast && s.unexpected {
+			continue
+		}
+		if err := s.prepareRetry(ctx); err != nil {
+			return err
+		}
+		again, _ := s.runConcurrently(ctx, []scenario.Scenario{first.scenario}, 1, func(attempt) bool { return true })
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if len(again) > 0 {
+			s.record(crashed(again[0].result, s.outage))
+		}
+	}
+	if s.outage != nil {
+		return s.prepareRetry(ctx)
+	}
+	return nil
+}
+
+// retryTimeoutsTogether repeats the scenarios that ran into the time limit. They run concurrently, because they
+// mostly wait, and would take 20 seconds each if they ran alone.
+func (s *session) retryTimeoutsTogether(ctx context.Context, doubtful []attempt, workers int) error {
+	var queue []scenario.Scenario
+	for _, a := range doubtful {
+		if a.timedOut && !a.inOutage {
+			queue = append(queue, a.scenario)
+		}
+	}
+	if len(queue) < 2 || workers == 1 || s.FailFast {
+		return nil
+	}
+	if err := s.prepareRetry(ctx); err != nil {
+		return err
+	}
+	s.runConcurrently(ctx, queue, workers, func(a attempt) bool { return a.timedOut || !a.result.Outcome.IsFailure() })
+	return context.Cause(ctx)
+}
+
+// settleRetries completes the results after the retries. The suspects were running when the outage began, and
+// ended says that the retries could not all take place.
+func (s *session) settleRetries(doubtful []attempt, suspects []string, outage error, ended bool) {
+	explained := false
+	for _, first := range doubtful {
+		second, retried := s.results[first.scenario.ID]
+		switch {
+		case retried && !first.inOutage && !second.Outcome.IsFailure():
+			second.FirstAttempt = first.result.Why
+			s.results[second.ID] = second
+		case retried, !ended:
+		case !first.inOutage:
+			s.record(first.result)
+		case len(suspects) == 1:
+			s.record(crashed(first.result, outage))
+		}
+		explained = explained || s.results[first.scenario.ID].Outcome == Crashed
+	}
+	if outage != nil && !explained {
+		s.report.Outages = append(s.report.Outages, fmt.Sprintf("%v; it was running %s", outage, strings.Join(suspects, ", ")))
+	}
+}
+
+// prepareRetry gives the next scenario a broker without the state of earlier ones, or at least a healthy broker.
+func (s *session) prepareRetry(ctx context.Context) (err error) {
 	switch {
-	case end.Failed, end.Deviates && r.Strict:
-		res.Outcome = Failed
-	case end.NotApplicable:
-		res.Outcome = NotApplicable
-	case end.Deviates:
-		res.Outcome = Deviates
+	case s.Reset != nil:
+		if err = s.Reset(ctx); err == nil {
+			err = s.target.WaitUntilResponsive(ctx)
+		}
+		if err == nil {
+			err = s.moveCoordinators(ctx)
+		}
+	case s.outage == nil:
+		return nil
+	case s.Restart != nil:
+		err = s.target.Restart(ctx)
+	default:
+		return fmt.Errorf("%w; to continue after that, give a command that starts the broker again (--reset)", s.outage)
 	}
-	return res
+	if err == nil {
+		err = s.target.CheckHealth(ctx, true)
+	}
+	if s.outage = err; err != nil {
+		return fmt.Errorf("start the broker again: %w", err)
+	}
+	return nil
 }
 
-func formatRequestsAndResponses(exchanges []scenario.RequestResponsePair) (all []RequestResponseText) {
-	for _, e := range exchanges {
-		request, response := e.FormatMessages()
-		all = append(all, RequestResponseText{request, response})
+func (s *session) moveCoordinators(ctx context.Context) (err error) {
+	if s.undoMove, err = s.target.BecomeSoleCoordinator(ctx); err != nil {
+		return fmt.Errorf("move the coordinators to %s (a single broker needs no such step): %w", s.Bootstrap, err)
 	}
-	return all
+	return nil
+}
+
+func (s *session) restoreCoordinators(ctx context.Context) error {
+	if err := s.undoMove(ctx); err != nil {
+		return fmt.Errorf("move the coordinators back from %s: %w", s.Bootstrap, err)
+	}
+	return nil
+}
+
+func (s *session) record(r Result) {
+	s.results[r.ID] = r
+	s.unexpected = s.unexpected || r.Unexpected()
+	if s.Progress != nil {
+		s.Progress(len(s.results), s.total, r)
+	}
 }

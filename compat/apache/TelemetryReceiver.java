@@ -1,11 +1,15 @@
 import org.apache.kafka.common.metrics.JmxReporter;
-import org.apache.kafka.server.telemetry.ClientTelemetryExporter;
-import org.apache.kafka.server.telemetry.ClientTelemetryExporterProvider;
+import org.apache.kafka.server.telemetry.ClientTelemetry;
+import org.apache.kafka.server.telemetry.ClientTelemetryReceiver;
 
-/** Discards pushed metrics. Apache Kafka advertises the telemetry APIs only if it has such a plugin. */
-public class TelemetryReceiver extends JmxReporter implements ClientTelemetryExporterProvider {
+/**
+ * Discards pushed metrics. Apache Kafka advertises the telemetry APIs only if it has such a plugin. The interface is
+ * the older of two, because Kafka 3.9 has no other.
+ */
+@SuppressWarnings({"deprecation", "removal"})
+public class TelemetryReceiver extends JmxReporter implements ClientTelemetry {
     @Override
-    public ClientTelemetryExporter clientTelemetryExporter() {
+    public ClientTelemetryReceiver clientReceiver() {
         return (context, payload) -> payload.data();
     }
 }

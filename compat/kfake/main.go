@@ -1,8 +1,9 @@
 // Command kfake runs franz-go's fake broker as a process, for comparisons with real brokers.
 //
-//	kfake PORT
+//	kfake PORT [DATA_DIR]
 //
-// It listens on 127.0.0.1:PORT until SIGTERM or SIGINT and keeps records in memory.
+// It listens on 127.0.0.1:PORT until SIGTERM or SIGINT. Without DATA_DIR it keeps records only in memory. It sets
+// the options that bring kfake closer to the defaults of Apache Kafka.
 package main
 
 import (
@@ -11,6 +12,7 @@ import (
 	"os/signal"
 	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 )
@@ -23,8 +25,8 @@ func main() {
 }
 
 func run(args []string) error {
-	if len(args) != 1 {
-		return fmt.Errorf("the one argument is the port, not %q", args)
+	if len(args) != 1 && len(args) != 2 {
+		return fmt.Errorf("want the arguments PORT [DATA_DIR], got %q", args)
 	}
 	port, err := strconv.ParseUint(args[0], 10, 16)
 	if err != nil {
@@ -32,7 +34,15 @@ func run(args []string) error {
 	}
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(int(port)))
+	options := []kfake.Opt{
+		kfake.NumBrokers(1), kfake.Ports(int(port)),
+		kfake.AllowAutoTopicCreation(), kfake.DefaultNumPartitions(1), kfake.GroupMaxSessionTimeout(30 * time.Minute),
+		kfake.BrokerConfigs(map[string]string{"log.cleaner.backoff.ms": "1000"}), // As in compat/suite.properties.
+	}
+	if len(args) == 2 {
+		options = append(options, kfake.DataDir(args[1]))
+	}
+	cluster, err := kfake.NewCluster(options...)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -39,16 +38,6 @@ func RequireEqualLists[V comparable](t *T, what string, got, want []V) {
 	}
 }
 
-// RequireStringContains fails the scenario unless a nullable string contains the expected text.
-func (t *T) RequireStringContains(what string, got *string, want string) {
-	switch {
-	case got == nil:
-		t.Fatalf("%s: got null, want a text with %q", what, want)
-	case !strings.Contains(*got, want):
-		t.Fatalf("%s: got %q, want a text with %q", what, *got, want)
-	}
-}
-
 // RequireStringEqual fails the scenario unless a nullable string has the expected value.
 func (t *T) RequireStringEqual(what string, got *string, want string) {
 	switch {
@@ -70,7 +59,7 @@ func RequireOneElement[V any](t *T, what string, list []V) V {
 // RequireConnClosed fails the scenario unless the broker closes the connection.
 func (t *T) RequireConnClosed(c *Conn) {
 	if err := c.WaitForClose(); err != nil {
-		t.Fatalf("%v", err)
+		t.Fatalf("want a closed connection: %s", describeError(err))
 	}
 }
 

@@ -39,15 +39,14 @@ func (b *metadataPropagationWaiter) awaitPropagation(t *T, req kmsg.Request) {
 	case b.busy <- struct{}{}:
 		defer func() { <-b.busy }()
 	case <-t.ctx.Done():
-		t.Fatalf("waited in vain for all brokers to know a change")
+		t.Fatalf("timed out waiting for all brokers to apply a change")
 	}
 	if b.done > tooEarly {
 		return // Another scenario started and completed a round after this request, so all brokers have the change.
 	}
 	round := b.started.Add(1)
 	value := strconv.FormatInt(round, 10)
-	// Send the following requests on separate connections. A failure report shows the last request of
-	// each of the scenario's connections, and these helper requests must not replace it.
+	// Use a separate T, so that these helper requests stay out of the scenario's transcript.
 	own := &T{target: t.target, ctx: t.ctx, node: t.node, part: "waiting for all brokers to know a change"}
 	defer own.CloseConnections()
 	sent := own.SendRequest(own.Conn(), 0, NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b.topic, NewSetConfigChange("retention.bytes", value)))

@@ -2,7 +2,6 @@ package scenario
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,6 +29,7 @@ func (t *TargetBroker) BecomeSoleCoordinator(ctx context.Context) (undo func(con
 	if !t.hasMultipleBrokers() {
 		return func(context.Context) error { return nil }, nil
 	}
+	t.barrier = nil // After a reset of the cluster, the marker topic is gone.
 	marker := "compat-" + t.run + "-marker"
 	before := map[string]ReplicaAssignment{}
 	undo = func(ctx context.Context) error {
@@ -42,7 +42,8 @@ func (t *TargetBroker) BecomeSoleCoordinator(ctx context.Context) (undo func(con
 		})
 	}
 	return undo, t.runAsScenario(ctx, func(s *T) {
-		s.RequireNoErrorCode("create "+marker, s.TryCreateTopic(s.NewestAPIVersion(kmsg.CreateTopics, 5), NewCreateTopicsRequest(marker, 1)).ErrorCode)
+		created := RoundTrip[*kmsg.CreateTopicsResponse](s, s.NewestAPIVersion(kmsg.CreateTopics, 5), NewCreateTopicsRequest(marker, 1))
+		s.RequireNoErrorCode("create "+marker, RequireOneElement(s, "topics", created.Topics).ErrorCode)
 		s.RunOnEachBroker(func() { s.WaitUntil(marker, func() bool { return s.TopicExists(marker) }) })
 		t.barrier = &metadataPropagationWaiter{topic: marker, busy: make(chan struct{}, 1)}
 		for keyType, topic := range []string{OffsetsTopic, TransactionsTopic} {
@@ -59,10 +60,7 @@ func (t *TargetBroker) BecomeSoleCoordinator(ctx context.Context) (undo func(con
 // runAsScenario runs a setup or teardown function as an unnamed scenario and returns its failure as an
 // error.
 func (t *TargetBroker) runAsScenario(ctx context.Context, steps func(*T)) error {
-	if end := Execute(ctx, t, Scenario{Limit: prepareLimit, Run: steps}); end.Why != "" {
-		return errors.New(end.Why)
-	}
-	return nil
+	return Execute(ctx, t, Scenario{Limit: prepareLimit, Run: steps}).Err()
 }
 
 // WaitForCoordinator waits until a key has a coordinator, and returns the coordinator's node id.

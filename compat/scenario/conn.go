@@ -21,22 +21,18 @@ type Conn struct {
 	net      net.Conn
 	in       *bufio.Reader
 	client   string
-	next     int32 // The next correlation id.
-	exchange *RequestResponsePair
+	next     int32               // The next correlation id.
 	answered *apiVersionCoverage // May be nil.
-}
-
-// RequestResponsePair holds a request and its response, so that a failure report can show them.
-type RequestResponsePair struct {
-	Request  kmsg.Request
-	Response kmsg.Response // Nil until the response is read.
-	Err      error
+	owner    *T                  // The scenario whose transcript has the requests. May be nil.
+	last     *Exchange           // The most recent request in that transcript.
 }
 
 // PendingRequest is a request whose response has not been read.
 type PendingRequest struct {
 	Correlation int32
 	Request     kmsg.Request
+
+	exchange *Exchange
 }
 
 // ErrClosed says that the broker closed the connection.
@@ -77,14 +73,17 @@ func (c *Conn) EncodeFrame(req kmsg.Request, correlation int32) []byte {
 func (c *Conn) Send(req kmsg.Request) (PendingRequest, error) {
 	p := PendingRequest{Correlation: c.next, Request: req}
 	c.next++
-	c.exchange = &RequestResponsePair{Request: req}
-	err := c.SendRaw(c.EncodeFrame(req, p.Correlation))
-	c.exchange.Err = err
-	return p, err
+	p.exchange = c.noteRequest(req)
+	return p, c.write(c.EncodeFrame(req, p.Correlation))
 }
 
 // SendRaw writes b to the connection unchanged.
 func (c *Conn) SendRaw(b []byte) error {
+	c.noteRequest(b)
+	return c.write(b)
+}
+
+func (c *Conn) write(b []byte) error {
 	_, err := c.net.Write(b)
 	return normalizeConnClosedError(err)
 }
@@ -92,7 +91,9 @@ func (c *Conn) SendRaw(b []byte) error {
 // ReadFrame reads one response and returns it without the length prefix: the correlation ID,
 // the rest of the header, and the body.
 func (c *Conn) ReadFrame() ([]byte, error) {
-	return c.readFrameOfMinSize(4)
+	b, err := c.readFrameOfMinSize(4)
+	c.noteResponse(c.last, b, err)
+	return b, err
 }
 
 func (c *Conn) readFrameOfMinSize(minBytes uint32) ([]byte, error) {
@@ -112,14 +113,13 @@ func (c *Conn) readFrameOfMinSize(minBytes uint32) ([]byte, error) {
 // Receive reads the next response. It returns an error if the response does not belong to the
 // pending request p.
 func (c *Conn) Receive(p PendingRequest) (kmsg.Response, error) {
-	c.exchange = &RequestResponsePair{Request: p.Request}
 	resp, err := c.readResponse(p)
-	c.exchange.Response, c.exchange.Err = resp, err
+	c.noteResponse(p.exchange, resp, err)
 	return resp, err
 }
 
 func (c *Conn) readResponse(p PendingRequest) (kmsg.Response, error) {
-	b, err := c.ReadFrame()
+	b, err := c.readFrameOfMinSize(4)
 	if err != nil {
 		return nil, err
 	}
@@ -146,14 +146,17 @@ func (c *Conn) decodeResponse(resp kmsg.Response, body []byte) error {
 	if err := resp.ReadFrom(body); err != nil {
 		return fmt.Errorf("the response cannot be decoded as version %d: %w", resp.GetVersion(), err)
 	}
-	return c.checkNoTrailingBytes(resp, body)
+	return checkNoTrailingBytes(resp, body)
 }
 
-// checkNoTrailingBytes returns an error if the response has bytes after its last field. The
-// decoder ignores such bytes, so this method re-encodes the response and compares the lengths.
-func (c *Conn) checkNoTrailingBytes(resp kmsg.Response, body []byte) error {
-	if again := resp.AppendTo(nil); len(again) != len(body) {
-		return fmt.Errorf("the response has %d bytes, its fields take %d", len(body), len(again))
+// checkNoTrailingBytes returns an error if the response has bytes after its last field. The decoder ignores such
+// bytes, so this function tries whether the last byte is needed. It cannot compare the length with that of the
+// re-encoded response, because a broker may send tagged fields that have their default values.
+func checkNoTrailingBytes(resp kmsg.Response, body []byte) error {
+	shorter := resp.RequestKind().ResponseKind()
+	shorter.SetVersion(resp.GetVersion())
+	if len(body) > 0 && shorter.ReadFrom(body[:len(body)-1]) == nil {
+		return fmt.Errorf("the response has bytes after the last field of version %d", resp.GetVersion())
 	}
 	return nil
 }
@@ -177,7 +180,7 @@ func (c *Conn) WaitForClose() error {
 	case err != nil:
 		return err
 	}
-	return fmt.Errorf("the broker answered with %d bytes instead of closing the connection", len(b))
+	return fmt.Errorf("the broker responded with %d bytes instead of closing the connection", len(b))
 }
 
 // normalizeConnClosedError returns ErrClosed for every error that means that the peer closed the

@@ -7,6 +7,9 @@
 // (batches.go), because reusing the broker's code could hide a bug in that code. The other files
 // contain shared helpers for topics, group members, transactional producers and configs.
 //
+// A function whose name begins with Require ends the scenario if the broker differs from Kafka. A function whose
+// name begins with Check compares a detail: it records a difference, and the scenario continues (details.go).
+//
 // The broker under test may be part of a cluster. Most scenarios can ignore the other brokers, for
 // three reasons:
 //   - The broker under test leads the partitions of the scenario's topics (leaders.go).

@@ -9,7 +9,7 @@ import (
 )
 
 // RequireEqualFields fails the scenario unless the two responses are equal in every field. Fields
-// that do not exist in the API version of the received response are ignored.
+// that do not exist in the API version of the received response are ignored. An error message is a detail.
 func RequireEqualFields[R kmsg.Response](t *T, what string, got, want R) {
 	want.SetVersion(got.GetVersion())
 	said := want.RequestKind().ResponseKind()
@@ -17,8 +17,19 @@ func RequireEqualFields[R kmsg.Response](t *T, what string, got, want R) {
 	if err := said.ReadFrom(want.AppendTo(nil)); err != nil {
 		t.Fatalf("BUG: %s: the wanted response cannot be encoded as version %d: %v", what, got.GetVersion(), err)
 	}
-	if all := fieldDifferences("", reflect.ValueOf(got).Elem(), reflect.ValueOf(said).Elem()); len(all) > 0 {
-		t.Fatalf("%s: %s", what, strings.Join(all, "; "))
+	var fields, messages []string
+	for _, d := range fieldDifferences("", reflect.ValueOf(got).Elem(), reflect.ValueOf(said).Elem()) {
+		if path, _, _ := strings.Cut(d, ":"); strings.HasSuffix(path, "ErrorMessage") {
+			messages = append(messages, d)
+		} else {
+			fields = append(fields, d)
+		}
+	}
+	if len(fields) > 0 {
+		t.Fatalf("%s: %s", what, strings.Join(fields, "; "))
+	}
+	if len(messages) > 0 {
+		t.CheckDetails(func() { t.Fatalf("%s: %s", what, strings.Join(messages, "; ")) })
 	}
 }
 

@@ -58,7 +58,8 @@ func (c *Conn) LogIn(ctx context.Context, l Login, version int16) (last *kmsg.SA
 // message is sent with a length prefix but without a Kafka request header.
 func (c *Conn) LogInWithHandshakeV0(ctx context.Context, l Login) error {
 	return c.exchangeSASL(ctx, l, 0, func(message []byte) ([]byte, error) {
-		if err := c.SendRaw(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...)); err != nil {
+		// SendRaw would put the password into the transcript.
+		if err := c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...)); err != nil {
 			return nil, err
 		}
 		return c.readFrameOfMinSize(0)

@@ -14,14 +14,14 @@ func (t *T) NewGroupID() string {
 	t.WaitUntil("a coordinator for "+name, func() bool {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey = name
-		resp := RoundTrip[*kmsg.FindCoordinatorResponse](t, t.NewestAPIVersion(kmsg.FindCoordinator, 1), req)
+		resp := RoundTrip[*kmsg.FindCoordinatorResponse](t, t.NewestAPIVersion(kmsg.FindCoordinator, 3), req)
 		if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 			return false
 		}
 		t.RequireNoErrorCode("FindCoordinator", resp.ErrorCode)
-		fetch := kmsg.NewPtrOffsetFetchRequest()
-		fetch.Group = name
-		switch RoundTrip[*kmsg.OffsetFetchResponse](t, t.NewestAPIVersion(kmsg.OffsetFetch, 2), fetch).ErrorCode {
+		version := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
+		fetch := t.NewOffsetFetchRequest(version, name, name, 0) // Any topic shows whether the coordinator is ready.
+		switch RoundTrip[*kmsg.OffsetFetchResponse](t, version, fetch).ErrorCode {
 		case kerr.CoordinatorNotAvailable.Code, kerr.NotCoordinator.Code, kerr.CoordinatorLoadInProgress.Code:
 			return false
 		}
@@ -127,7 +127,7 @@ func (m *ClassicGroupMember) NewSyncGroupRequest(assign map[string]string) *kmsg
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Group, req.Generation, req.MemberID, req.InstanceID = m.Group, m.Generation, m.ID, m.Instance
 	req.ProtocolType, req.Protocol = &m.Kind, &m.Protocols[0]
-	for id, a := range assign {
+	for id, a := range InOrder(assign) {
 		ga := kmsg.NewSyncGroupRequestGroupAssignment()
 		ga.MemberID, ga.MemberAssignment = id, []byte(a)
 		req.GroupAssignment = append(req.GroupAssignment, ga)

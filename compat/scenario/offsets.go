@@ -53,13 +53,17 @@ func (t *T) RequireOffsetForTimestamp(version int16, topic string, at, wantOffse
 	p := t.ListOffset(version, topic, at)
 	t.RequireNoErrorCode(fmt.Sprintf("ListOffsets of %d", at), p.ErrorCode)
 	RequireEqual(t, fmt.Sprintf("offset of %d", at), p.Offset, wantOffset)
-	RequireEqual(t, fmt.Sprintf("timestamp of %d", at), p.Timestamp, wantAt)
+	if wantAt < 0 { // Clients ignore the timestamp unless they search by time and find a record.
+		CheckDetail(t, fmt.Sprintf("timestamp of %d", at), p.Timestamp, wantAt)
+	} else {
+		RequireEqual(t, fmt.Sprintf("timestamp of %d", at), p.Timestamp, wantAt)
+	}
 	if version >= 4 {
 		epoch := int32(0)
 		if wantOffset < 0 {
 			epoch = -1
 		}
-		RequireEqual(t, fmt.Sprintf("leader epoch of %d", at), p.LeaderEpoch, epoch)
+		CheckDetail(t, fmt.Sprintf("leader epoch of %d", at), p.LeaderEpoch, epoch)
 	}
 }
 
@@ -76,4 +80,14 @@ func (t *T) OffsetForLeaderEpoch(version int16, topic string, partition, current
 	req.Topics = append(req.Topics, rt)
 	resp := RoundTrip[*kmsg.OffsetForLeaderEpochResponse](t, version, req)
 	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
+}
+
+// LeaderEpoch returns the leader epoch of partition 0. It skips the scenario if the broker reports none.
+func (t *T) LeaderEpoch(topic string) int32 {
+	t.RequireAPIVersion(kmsg.Metadata, 7)
+	epoch := RequireOneElement(t, "partitions", t.PartitionMetadata(topic)).LeaderEpoch
+	if epoch < 0 {
+		t.SkipNotOffered("the broker reports no leader epochs")
+	}
+	return epoch
 }

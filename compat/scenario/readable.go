@@ -16,26 +16,28 @@ const maxReadable = 2000
 // FormatMessage formats a request or response as human-readable text: its name, its version and its
 // non-zero fields.
 func FormatMessage(m any) string {
+	return truncateText(new(formatter).message(m), maxReadable)
+}
+
+// formatter writes values as text.
+type formatter struct {
+	strings.Builder
+
+	omit func(field reflect.StructField) bool // Selects fields to leave out. May be nil.
+}
+
+func (b *formatter) message(m any) string {
 	if m == nil || reflect.ValueOf(m).Kind() == reflect.Pointer && reflect.ValueOf(m).IsNil() {
 		return "nothing"
 	}
-	var name string
 	switch m := m.(type) {
 	case kmsg.Request:
-		name = fmt.Sprintf("%sRequest v%d ", kmsg.NameForKey(m.Key()), m.GetVersion())
+		fmt.Fprintf(b, "%sRequest v%d ", kmsg.NameForKey(m.Key()), m.GetVersion())
 	case kmsg.Response:
-		name = fmt.Sprintf("%sResponse v%d ", kmsg.NameForKey(m.Key()), m.GetVersion())
+		fmt.Fprintf(b, "%sResponse v%d ", kmsg.NameForKey(m.Key()), m.GetVersion())
 	}
-	return truncateText(name+FormatValue(m), maxReadable)
-}
-
-// FormatMessages formats the request and the response. If the request failed, the error text
-// replaces the response.
-func (e RequestResponsePair) FormatMessages() (request, response string) {
-	if e.Err != nil {
-		return FormatMessage(e.Request), e.Err.Error()
-	}
-	return FormatMessage(e.Request), FormatMessage(e.Response)
+	writeValue(b, reflect.ValueOf(m))
+	return b.String()
 }
 
 func truncateText(s string, n int) string {
@@ -51,12 +53,12 @@ func truncateText(s string, n int) string {
 // FormatValue formats a value as text. It omits fields that have the zero value and omits type names.
 // For a pointer, it prints the value that the pointer refers to.
 func FormatValue(v any) string {
-	var b strings.Builder
+	var b formatter
 	writeValue(&b, reflect.ValueOf(v))
 	return b.String()
 }
 
-func writeValue(b *strings.Builder, v reflect.Value) {
+func writeValue(b *formatter, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if v.IsNil() {
@@ -77,12 +79,15 @@ func writeValue(b *strings.Builder, v reflect.Value) {
 	}
 }
 
-func writeStruct(b *strings.Builder, v reflect.Value) {
+func writeStruct(b *formatter, v reflect.Value) {
 	b.WriteByte('{')
 	first := true
 	for i := range v.NumField() {
 		field := v.Type().Field(i)
 		if !field.IsExported() || field.Name == "Version" || field.Name == "UnknownTags" || v.Field(i).IsZero() {
+			continue
+		}
+		if b.omit != nil && b.omit(field) {
 			continue
 		}
 		if !first {
@@ -103,7 +108,7 @@ func writeStruct(b *strings.Builder, v reflect.Value) {
 	b.WriteByte('}')
 }
 
-func writeList(b *strings.Builder, v reflect.Value) {
+func writeList(b *formatter, v reflect.Value) {
 	if v.Type().Elem().Kind() == reflect.Uint8 {
 		writeBytes(b, v)
 		return
@@ -122,14 +127,14 @@ func writeList(b *strings.Builder, v reflect.Value) {
 	b.WriteByte(']')
 }
 
-func writeBytes(b *strings.Builder, v reflect.Value) {
-	raw := make([]byte, v.Len())
+func writeBytes(b *formatter, v reflect.Value) {
+	raw := make([]byte, min(v.Len(), 80))
 	reflect.Copy(reflect.ValueOf(raw), v)
 	switch {
 	case len(raw) == 16 && v.Kind() == reflect.Array:
 		fmt.Fprintf(b, "%x", raw)
-	case len(raw) > 80:
-		fmt.Fprintf(b, "<%d bytes: %x…>", len(raw), raw[:70])
+	case v.Len() > len(raw):
+		fmt.Fprintf(b, "<%d bytes: %x…>", v.Len(), raw[:70])
 	default:
 		fmt.Fprintf(b, "<%x>", raw)
 	}

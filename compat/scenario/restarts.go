@@ -104,6 +104,10 @@ func (t *T) RestartBroker() {
 	if t.restarts == nil {
 		t.Fatalf("BUG: Scenario.Restarts must be true for a scenario that restarts the broker")
 	}
+	if t.watchdog != nil {
+		t.watchdog.pause() // The restart has its own limit.
+		defer t.watchdog.restart()
+	}
 	if err := t.restarts.waitForRestart(t.ctx); err != nil {
 		t.Fatalf("restart of the broker: %v", err)
 	}
@@ -123,7 +127,7 @@ func (t *T) CloseConnections() {
 func (t *T) RunWhileBrokerStopped(f func()) {
 	target := t.target
 	if target.stop == nil || target.restarts == nil {
-		t.SkipNotApplicable("no commands to stop and restart the broker were given")
+		t.Skipf("no commands to stop and restart the broker were given")
 	}
 	if err := target.stop(t.ctx); err != nil {
 		t.Fatalf("stop the broker: %v", err)

@@ -136,12 +136,12 @@ func TestRestartThatFails(t *testing.T) {
 func TestWhoMayRestart(t *testing.T) {
 	ran := false
 	end := Execute(t.Context(), new(TargetBroker), Scenario{Restarts: true, Run: func(*T) { ran = true }})
-	if !end.NotApplicable || ran {
+	if end.Skipped == "" || ran {
 		t.Errorf("%+v, ran %v", end, ran)
 	}
 	times := 0
 	f := (&T{target: &TargetBroker{restarts: newCountingBarrier(&times, nil)}}).runAndRecover((*T).RestartBroker)
-	if f == nil || f.notApplicable || !strings.Contains(f.text, "Scenario.Restarts") || times != 0 {
+	if f == nil || f.failure == nil || !strings.Contains(f.failure.Message, "Scenario.Restarts") || times != 0 {
 		t.Errorf("%+v after %d restarts", f, times)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // SecurityConfig says how to connect to a listener with TLS or SASL. The zero value means PLAINTEXT.
@@ -61,7 +63,7 @@ func (t *TargetBroker) newDialFunc(config *tls.Config) DialFunc {
 // AdminLogin returns the login of the super user. It skips the scenario if there is none.
 func (t *T) AdminLogin() Login {
 	if t.target.security.Admin.User == "" {
-		t.SkipNotApplicable("no user for SASL was given")
+		t.Skipf("no user for SASL was given")
 	}
 	return t.target.security.Admin
 }
@@ -69,7 +71,7 @@ func (t *T) AdminLogin() Login {
 // TLSConfig returns a copy of the TLS configuration. It skips the scenario if there is none.
 func (t *T) TLSConfig() *tls.Config {
 	if t.target.security.TLS == nil {
-		t.SkipNotApplicable("no certificate authority for TLS was given")
+		t.Skipf("no certificate authority for TLS was given")
 	}
 	return t.target.security.TLS.Clone()
 }
@@ -84,7 +86,17 @@ func (t *T) DialWithoutLogin(clientID string) *Conn {
 func (t *T) TryDialTLS(config *tls.Config) (*Conn, error) {
 	c, err := dial(t.ctx, t.target.newDialFunc(config), t.CurrentBrokerAddr(), "moldau-compat")
 	if err == nil {
-		t.conns = append(t.conns, c)
+		t.adopt(c)
 	}
 	return c, err
+}
+
+// RequireNoAuthorizer skips the scenario if the broker has an authorizer.
+func (t *T) RequireNoAuthorizer() {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	if RoundTrip[*kmsg.DescribeACLsResponse](t, t.NewestAPIVersion(kmsg.DescribeACLs, 3), req).ErrorCode == 0 {
+		t.Skipf("the broker keeps ACLs, and the scenario needs one without an authorizer")
+	}
 }

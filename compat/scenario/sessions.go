@@ -37,7 +37,7 @@ func (t *T) NewFetchSession(version int16, topic string, parts ...PartitionToFet
 	resp := s.SendNextFetch(nil, parts...)
 	t.RequireNoErrorCode("the first fetch", resp.ErrorCode)
 	if s.ID == 0 {
-		t.SkipNotApplicable("the broker created no session")
+		t.SkipNotOffered("the broker created no session")
 	}
 	return s, resp
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -50,12 +51,7 @@ func ConfigsByName(cs []kmsg.DescribeConfigsResponseResourceConfig) map[string]k
 func (t *T) ConfigValue(kind kmsg.ConfigResourceType, name, key string) string {
 	got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 2), kind, name, []string{key}, nil)
 	t.RequireNoErrorCode("describe "+name, got.ErrorCode)
-	for _, c := range got.Configs {
-		if c.Value != nil {
-			return *c.Value
-		}
-	}
-	return ""
+	return ValueOrDefault(ConfigsByName(got.Configs)[key].Value, "")
 }
 
 // TopicConfigValue returns the value of a config of a topic.
@@ -127,7 +123,7 @@ func (t *T) WaitForTopicConfig(topic, key, want string) {
 
 // SetConfigsAndWait sets configs of the form NAME=VALUE, and waits until the broker reports them. If
 // a name appears more than once, its last value is used. The configs are reset at the end of the
-// scenario.
+// scenario. A broker that returns INVALID_CONFIG does not offer the feature that the scenario tests.
 func (t *T) SetConfigsAndWait(kind kmsg.ConfigResourceType, name string, settings ...string) {
 	values := map[string]string{}
 	for _, setting := range settings {
@@ -135,12 +131,27 @@ func (t *T) SetConfigsAndWait(kind kmsg.ConfigResourceType, name string, setting
 		values[key] = value
 	}
 	var changes []ConfigChange
-	for key, value := range values {
+	for key, value := range InOrder(values) {
 		changes = append(changes, NewSetConfigChange(key, value))
 	}
-	t.RequireNoErrorCode(fmt.Sprintf("set %v", settings), t.AlterConfigs(1, kind, name, changes...).ErrorCode)
-	t.ResetConfigsOnCleanup(1, kind, name, slices.Collect(maps.Keys(values))...)
-	for key, value := range values {
+	version := t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1)
+	code := t.AlterConfigs(version, kind, name, changes...).ErrorCode
+	if code == kerr.InvalidConfig.Code {
+		t.SkipNotOffered("the broker rejects one of the configs %v", slices.Sorted(maps.Keys(values)))
+	}
+	t.RequireNoErrorCode(fmt.Sprintf("set %v", settings), code)
+	t.ResetConfigsOnCleanup(version, kind, name, slices.Sorted(maps.Keys(values))...)
+	for key, value := range InOrder(values) {
 		t.WaitUntil(fmt.Sprintf("%s of %s becoming %q", key, name, value), func() bool { return t.ConfigValue(kind, name, key) == value })
+	}
+}
+
+// RequireBrokerConfig skips the scenario unless the broker reports this value for one of its configs. A broker that
+// cannot describe its configs fails other scenarios, but not this one.
+func (t *T) RequireBrokerConfig(key, want string) {
+	var got string
+	t.runAndRecover(func(*T) { got = t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), key) })
+	if got != want {
+		t.Skipf("the broker does not report the config %s=%s", key, want)
 	}
 }

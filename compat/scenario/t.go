@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +15,7 @@ import (
 type T struct {
 	target *TargetBroker
 	ctx    context.Context //nolint:containedctx // The run is the scope of T, as with testing.T.
+	runCtx context.Context //nolint:containedctx // Like ctx, but the cleanups do not replace it.
 	prefix string
 	serial int
 
@@ -24,29 +26,30 @@ type T struct {
 	topicIDs map[string][16]byte
 	restarts *brokerRestartBarrier // Nil unless the scenario restarts the broker.
 
-	part      string // Current part of the scenario, such as "v7"; prefixes failure messages.
-	deviation string
+	watchdog   *watchdog // Ends ctx. Nil in a helper T that borrows the context of a scenario.
+	waiting    int       // The number of active calls of WaitUntil.
+	transcript transcript
+	usesClient atomic.Bool // A client library has connected. Its requests are not in the transcript.
+
+	part            string // Current part of the scenario, such as "v7"; prefixes failure messages.
+	ranVersions     bool   // ForEachAPIVersion has found a version to test.
+	comparedDetails bool
+	details         []Difference
 }
 
 // Fatalf fails and ends the scenario.
 func (t *T) Fatalf(format string, args ...any) {
-	f := &failOrSkipPanic{text: fmt.Sprintf(format, args...)}
-	if t.part != "" {
-		f.text = t.part + ": " + f.text
-	}
-	f.exchanges = t.lastRequestsAndResponses()
-	panic(f)
+	panic(&earlyEnd{failure: t.newDifference(fmt.Sprintf(format, args...))})
 }
 
-// SkipNotApplicable skips the rest of the scenario because the broker lacks a required feature.
-func (t *T) SkipNotApplicable(format string, args ...any) {
-	panic(&failOrSkipPanic{text: fmt.Sprintf(format, args...), notApplicable: true})
+// SkipNotOffered ends the scenario because the broker does not offer an API or a feature that the scenario needs.
+func (t *T) SkipNotOffered(format string, args ...any) {
+	panic(&earlyEnd{notOffered: fmt.Sprintf(format, args...)})
 }
 
-// ReportKnownDeviation records a known difference between the broker and Kafka. id identifies the row of
-// docs/reference/deviations.md that describes the difference. The scenario continues.
-func (t *T) ReportKnownDeviation(id, format string, args ...any) {
-	t.deviation = fmt.Sprintf(format, args...) + " (" + id + ")"
+// Skipf ends the scenario because the setup of the run does not suit it, for example the number of brokers.
+func (t *T) Skipf(format string, args ...any) {
+	panic(&earlyEnd{skipped: fmt.Sprintf(format, args...)})
 }
 
 // SetFailurePrefix sets the name of the current part of the scenario. Failure messages are prefixed with
@@ -59,12 +62,21 @@ func (t *T) CurrentBrokerID() int32 { return t.node }
 // CurrentBrokerIDString returns the node id as text, which is the resource name for the broker's configs.
 func (t *T) CurrentBrokerIDString() string { return strconv.Itoa(int(t.CurrentBrokerID())) }
 
-// DialContext opens a connection. The caller must close it.
+// DialContext opens a connection for a client library. The caller must close it.
 func (t *T) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
-	return t.target.dial(ctx, network, addr)
+	t.usesClient.Store(true)
+	// Some libraries take no context. Without connections they give up when the time limit has passed.
+	if err := context.Cause(t.runCtx); err != nil {
+		return nil, err
+	}
+	c, err := t.target.dial(ctx, network, addr)
+	if err == nil {
+		context.AfterFunc(t.runCtx, func() { _ = c.Close() })
+	}
+	return c, err
 }
 
-// Context returns a context that ends with the scenario's time limit.
+// Context returns a context that ends when the scenario has made no progress for Scenario.Limit.
 func (t *T) Context() context.Context { return t.ctx }
 
 // Conn returns the scenario's default connection to the current broker. It opens the connection on
@@ -101,8 +113,23 @@ func (t *T) openConn(dialer DialFunc, clientID string) *Conn {
 		t.Fatalf("connect: %v", err)
 	}
 	c.answered = t.target.answered
-	t.conns = append(t.conns, c)
+	t.adopt(c)
 	return c
+}
+
+// adopt makes c a connection of the scenario: its requests go into the transcript, the time limit interrupts it,
+// and the end of the scenario closes it.
+func (t *T) adopt(c *Conn) {
+	c.owner = t
+	t.conns = append(t.conns, c)
+	context.AfterFunc(t.ctx, func() { _ = c.net.SetDeadline(time.Unix(1, 0)) }) // It fails only if c is closed.
+}
+
+// noteProgress restarts the time limit. The responses that WaitUntil polls for are not progress.
+func (t *T) noteProgress() {
+	if t.waiting == 0 && t.watchdog != nil {
+		t.watchdog.restart()
+	}
 }
 
 // Cleanup registers a function to call at the end of the scenario. The function that was registered
@@ -115,18 +142,24 @@ func (t *T) UniqueName(kind string) string {
 	return fmt.Sprintf("%s.%s%d", t.prefix, kind, t.serial)
 }
 
-// WaitUntil calls done repeatedly until done returns true. If the scenario's time limit expires
-// first, the scenario fails. The argument what describes the awaited condition in the failure
-// message.
+// WaitUntil calls done repeatedly until done returns true. The scenario fails if that takes longer than
+// Scenario.Limit. The argument what describes the awaited condition in the failure message.
 func (t *T) WaitUntil(what string, done func() bool) {
-	wait := 2 * time.Millisecond
+	t.waiting++
+	defer func() {
+		t.waiting--
+		t.noteProgress()
+	}()
+	wait, before := 2*time.Millisecond, len(t.transcript.sent)
 	for !done() {
 		select {
 		case <-t.ctx.Done():
-			t.Fatalf("waited in vain for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		case <-time.After(wait):
 		}
 		wait = min(2*wait, 100*time.Millisecond)
+		// Keep only the last attempt, so that the transcript does not depend on the speed of the broker.
+		t.transcript.sent = t.transcript.sent[:before]
 	}
 }
 

@@ -3,12 +3,13 @@ package scenario
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"slices"
-	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,9 @@ type TargetBroker struct {
 	serial   *atomic.Int64                 // Sequence number of the most recently started scenario.
 	restarts *brokerRestartBarrier         // Nil unless SetRestartFunc was called.
 
+	patience  float64 // Multiplies all time limits.
+	hasCanary bool    // The broker passed the canary at the start of the run.
+
 	stop    func(ctx context.Context) error // Nil unless SetStopFunc was called.
 	stopped bool                            // True during T.RunWhileBrokerStopped.
 }
@@ -44,12 +48,13 @@ func NewTargetBroker(ctx context.Context, addr string, dialer DialFunc) (*Target
 func NewSecuredTargetBroker(ctx context.Context, addr string, dialer DialFunc, security SecurityConfig) (*TargetBroker, error) {
 	t := &TargetBroker{
 		addr: addr, dialTCP: dialer, security: security, versions: make(map[int16]kmsg.ApiVersionsResponseApiKey),
-		answered: new(apiVersionCoverage), run: strconv.FormatInt(time.Now().UnixMilli(), 36), serial: new(atomic.Int64),
+		answered: new(apiVersionCoverage), run: strings.ToLower(rand.Text()[:8]), serial: new(atomic.Int64),
+		patience: 1,
 	}
 	if t.dialTCP == nil {
 		t.dialTCP = new(net.Dialer).DialContext
 	}
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, DefaultLimit)
 	defer cancel()
 	c, err := dial(ctx, t.dial, t.addr, "moldau-compat")
 	if err != nil {
@@ -99,7 +104,7 @@ func (t *TargetBroker) SetRestartFunc(restart func(ctx context.Context) error) {
 		if err := restart(ctx); err != nil {
 			return err
 		}
-		if err := t.waitUntilResponsive(ctx); err != nil || !t.hasMultipleBrokers() {
+		if err := t.WaitUntilResponsive(ctx); err != nil || !t.hasMultipleBrokers() {
 			return err
 		}
 		return t.runAsScenario(ctx, (*T).MoveCoordinatorsToCurrentBroker)
@@ -111,8 +116,25 @@ func (t *TargetBroker) SetRestartFunc(restart func(ctx context.Context) error) {
 // functions are set.
 func (t *TargetBroker) SetStopFunc(stop func(ctx context.Context) error) { t.stop = stop }
 
-// waitUntilResponsive waits until the broker answers.
-func (t *TargetBroker) waitUntilResponsive(ctx context.Context) error {
+// SetTimeoutMultiplier multiplies the time limits of all scenarios, for a slow broker or machine.
+func (t *TargetBroker) SetTimeoutMultiplier(factor float64) { t.patience = factor }
+
+func (t *TargetBroker) scale(limit time.Duration) time.Duration {
+	return time.Duration(float64(limit) * t.patience)
+}
+
+// Restart calls the function that was passed to SetRestartFunc, and waits until the broker is ready for scenarios.
+// No scenario may be running.
+func (t *TargetBroker) Restart(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, t.scale(restartLimit))
+	defer cancel()
+	return t.restarts.restart(ctx)
+}
+
+// WaitUntilResponsive waits until the broker responds after a startup, at most for two minutes.
+func (t *TargetBroker) WaitUntilResponsive(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, t.scale(restartLimit))
+	defer cancel()
 	for {
 		_, err := NewSecuredTargetBroker(ctx, t.addr, t.dialTCP, t.security)
 		if err == nil {
@@ -120,7 +142,7 @@ func (t *TargetBroker) waitUntilResponsive(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s does not answer after the restart: %w", t.addr, err)
+			return fmt.Errorf("%s does not respond after the restart: %w", t.addr, err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

@@ -126,10 +126,13 @@ func (t *T) CacheTopicID(name string, id [16]byte) {
 func (t *T) ClearTopicIDCache() { t.topicIDs = nil }
 
 // TryCreateTopic sends a CreateTopics request for one topic and returns the response, even if
-// it contains an error.
+// it contains an error. If the broker creates the topic, the topic is deleted at the end of the scenario.
 func (t *T) TryCreateTopic(version int16, req *kmsg.CreateTopicsRequest) kmsg.CreateTopicsResponseTopic {
 	resp := RoundTrip[*kmsg.CreateTopicsResponse](t, version, req)
 	got := RequireOneElement(t, "topics", resp.Topics)
+	if got.ErrorCode == 0 && !req.ValidateOnly {
+		t.DeleteTopicOnCleanup(req.Topics[0].Topic)
+	}
 	RequireEqual(t, "topic", got.Topic, req.Topics[0].Topic)
 	return got
 }

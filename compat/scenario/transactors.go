@@ -47,6 +47,7 @@ func IsCoordinatorBusy(code int16) bool {
 
 // NewTransactionalID returns a new transactional id whose coordinator is available.
 func (t *T) NewTransactionalID() string {
+	t.RequireAPIs(kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.EndTxn)
 	id := t.UniqueName("txn")
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorType, req.CoordinatorKey = 1, id

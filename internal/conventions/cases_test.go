@@ -22,7 +22,6 @@ var caseAreas = map[string]int{"P": 19, "F": 23, "G": 23, "T": 21, "A": 25, "S":
 
 var (
 	caseRow    = regexp.MustCompile(`(?m)^\| ([A-Z]+\d\d) \|(.*)\|(.*)\|(.*)\|(.*)\|$`)
-	caseRef    = regexp.MustCompile(`"case ([A-Z]+\d\d)"`)
 	scenarioID = regexp.MustCompile(`\{ID: "([a-z0-9.-]+)"`)
 	goTest     = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`)
 )
@@ -42,22 +41,14 @@ func parseBugCaseRows(text string) (rows []bugCaseRow) {
 	return rows
 }
 
-// bugCasesByScenario maps the id of each compatibility scenario to the ids of the cases that it refers to.
-// It reads the source files of the scenarios, because they are in another module.
-func bugCasesByScenario(t *testing.T, root string) map[string][]string {
+// scenarioIDs returns the ids of the compatibility scenarios. It reads their source files, because they are in
+// another module.
+func scenarioIDs(t *testing.T, root string) (ids []string) {
 	t.Helper()
-	cases := map[string][]string{}
 	for _, path := range glob(t, root, "compat/scenarios/*/*.go") {
-		if strings.HasSuffix(path, "_test.go") {
-			continue
-		}
-		for line := range strings.Lines(readFile(t, path)) {
-			if id := scenarioID.FindStringSubmatch(line); id != nil {
-				cases[id[1]] = findCaptures(caseRef, line)
-			}
-		}
+		ids = append(ids, findCaptures(scenarioID, readFile(t, path))...)
 	}
-	return cases
+	return ids
 }
 
 func glob(t *testing.T, root, pattern string) []string {
@@ -89,8 +80,7 @@ func checkBugCaseTable(t *testing.T, root, table string) (wrong []string) {
 			missing[fmt.Sprintf("%s%02d", area, n)] = true
 		}
 	}
-	scenarios := bugCasesByScenario(t, root)
-	told := map[string][]string{} // For each scenario, the cases whose rows name it.
+	scenarios := scenarioIDs(t, root)
 	for _, row := range parseBugCaseRows(table) {
 		if !missing[row.id] {
 			complain("%s is in the table twice, or is no case", row.id)
@@ -101,7 +91,6 @@ func checkBugCaseTable(t *testing.T, root, table string) (wrong []string) {
 		}
 		for _, name := range row.names {
 			folder, test, isTest := strings.Cut(name, " ")
-			_, isScenario := scenarios[name]
 			switch {
 			case isTest:
 				if !slices.Contains(testNamesIn(t, root, folder), test) {
@@ -111,9 +100,7 @@ func checkBugCaseTable(t *testing.T, root, table string) (wrong []string) {
 				if text, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(name))); err != nil || !strings.Contains(string(text), row.id) {
 					complain("%s: there is no %s that names it", row.id, name)
 				}
-			case isScenario:
-				told[name] = append(told[name], row.id)
-			default:
+			case !slices.Contains(scenarios, name):
 				complain("%s: there is no scenario %s", row.id, name)
 			}
 		}
@@ -121,15 +108,8 @@ func checkBugCaseTable(t *testing.T, root, table string) (wrong []string) {
 	for _, id := range slices.Sorted(maps.Keys(missing)) {
 		complain("%s is not in the table", id)
 	}
-	for _, id := range slices.Sorted(maps.Keys(scenarios)) {
-		if said := scenarios[id]; !slices.Equal(sorted(said), sorted(told[id])) {
-			complain("scenario %s refers to cases %v, the table names it for %v", id, said, told[id])
-		}
-	}
 	return wrong
 }
-
-func sorted(s []string) []string { return slices.Sorted(slices.Values(s)) }
 
 // testNamesIn returns the names of the tests, fuzz tests and benchmarks in one folder.
 func testNamesIn(t *testing.T, root, folder string) (names []string) {
@@ -167,7 +147,7 @@ func TestWrongCases(t *testing.T) {
 	root := t.TempDir()
 	writeFile(t, root, "broker/x_test.go", "package broker\n\nfunc TestX(t *testing.T) {}\n")
 	writeFile(t, root, "broker/testdata/x.script", "# P03: it is so.\n")
-	writeFile(t, root, "compat/scenarios/x/x.go", "\t{ID: \"x.y\", Says: \"So.\", Refs: []string{\"KIP-1\", \"case P05\"}, Run: x},\n")
+	writeFile(t, root, "compat/scenarios/x/x.go", "\t{ID: \"x.y\", Run: x},\n")
 	var rest strings.Builder
 	for area, last := range caseAreas {
 		for n := 1; n <= last; n += 2 {
@@ -182,18 +162,16 @@ func TestWrongCases(t *testing.T) {
 		text string
 		want string // Part of the expected message, or empty if the table is correct.
 	}{
-		"nothing":                       {0, sound[0], ""},
-		"a test that is gone":           {0, "| P01 | a | b | `broker TestGone` | |\n", "P01: there is no TestGone in broker"},
-		"a test of another folder":      {0, "| P01 | a | b | `compat TestX` | |\n", "P01: there is no TestX in compat"},
-		"no test":                       {0, "| P01 | a | b | - | |\n", "P01 has no test"},
-		"a case that is left out":       {0, "", "P01 is not in the table"},
-		"a case twice":                  {0, sound[0] + sound[0], "P01 is in the table twice"},
-		"no case":                       {0, sound[0] + "| P02 | a | b | `broker TestX` | |\n", "P02 is in the table twice, or is no case"},
-		"a script that is gone":         {1, "| P03 | a | b | `broker/testdata/gone.script` | |\n", "P03: there is no broker/testdata/gone.script"},
-		"a script of other cases":       {0, "| P01 | a | b | `broker/testdata/x.script` | |\n", "P01: there is no broker/testdata/x.script that names it"},
-		"a scenario that is gone":       {0, "| P01 | a | b | `x.gone` | |\n", "P01: there is no scenario x.gone"},
-		"a scenario without the case":   {0, "| P01 | a | b | `x.y` | |\n", "scenario x.y refers to cases [P05], the table names it for [P01 P05]"},
-		"a scenario that is not listed": {2, "| P05 | a | b | `broker TestX` | |\n", "scenario x.y refers to cases [P05], the table names it for []"},
+		"nothing":                  {0, sound[0], ""},
+		"a test that is gone":      {0, "| P01 | a | b | `broker TestGone` | |\n", "P01: there is no TestGone in broker"},
+		"a test of another folder": {0, "| P01 | a | b | `compat TestX` | |\n", "P01: there is no TestX in compat"},
+		"no test":                  {0, "| P01 | a | b | - | |\n", "P01 has no test"},
+		"a case that is left out":  {0, "", "P01 is not in the table"},
+		"a case twice":             {0, sound[0] + sound[0], "P01 is in the table twice"},
+		"no case":                  {0, sound[0] + "| P02 | a | b | `broker TestX` | |\n", "P02 is in the table twice, or is no case"},
+		"a script that is gone":    {1, "| P03 | a | b | `broker/testdata/gone.script` | |\n", "P03: there is no broker/testdata/gone.script"},
+		"a script of other cases":  {0, "| P01 | a | b | `broker/testdata/x.script` | |\n", "P01: there is no broker/testdata/x.script that names it"},
+		"a scenario that is gone":  {0, "| P01 | a | b | `x.gone` | |\n", "P01: there is no scenario x.gone"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			rows := sound

@@ -12,7 +12,7 @@ var (
 	deviationRow = regexp.MustCompile("(?m)^\\| `([a-z0-9-]+)` \\|(?:[^|\n]*[^|\\s][^|\n]*\\|){3}$")
 	// deviationUse matches a place where Go code refers to a row of docs/reference/deviations.md, and captures
 	// the id of the row.
-	deviationUse = regexp.MustCompile(`(?:deviations\.md#|\.ReportKnownDeviation\("|deviations \+ ")([a-z0-9-]+)`)
+	deviationUse = regexp.MustCompile(`(?:deviations\.md#|deviations \+ ")([a-z0-9-]+)`)
 )
 
 // findCaptures returns the first capture group of each match of pattern in text.

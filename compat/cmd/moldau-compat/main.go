@@ -1,32 +1,15 @@
-// Command moldau-compat tests how closely a broker behaves like Apache Kafka.
-//
-//	moldau-compat --bootstrap HOST:PORT [--area AREA] [--case ID] [--against HOST:PORT] [--format table|json|junit|html] [--restart COMMAND]
-//
-// The command runs the scenarios of package compat against the broker. It prints the scenarios
-// that did not pass, and the pass rate of each area. With --against it also runs them against
-// a second broker and prints only the differences. The exit code is 1 if a scenario failed or
-// differs, and 2 if the command line is invalid or a broker is unreachable.
-//
-// For a listener with TLS, give --ca-file. For a listener with SASL, give a super user with --user
-// and its password in MOLDAU_PASSWORD. The scenarios of the area security need such a listener.
-//
-// If the broker is part of a cluster, all group and transaction coordinators are moved to that
-// broker during the run, so use only a test cluster.
+// Command moldau-compat tests how closely a broker behaves like Apache Kafka. compat/README.md is its guide.
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"os/signal"
-	"slices"
-	"strings"
-	"time"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -34,201 +17,197 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
+// version is set by the linker for a release.
+var version string
+
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the program without the cleanups.
 	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
 }
 
-// errFailed signals that scenarios failed and that the details have already been printed.
+// errFailed means the exit code 1. The details have already been printed.
 var errFailed = errors.New("scenarios failed")
 
-// commandLineFlags holds the command-line flags.
-type commandLineFlags struct {
-	bootstrap, against, format string
-	name, againstName          string
-	release                    string
-	restart, againstRestart    string
-	stop, againstStop          string
-	caFile                     string
-	security                   scenario.SecurityConfig
-	areas, cases               []string
-	parallel                   int
-	strict, quick, list        bool
-	failFast                   bool
+const description = `Test how closely a broker behaves like Apache Kafka.
+
+The scenarios create and delete topics, change broker configs and send malformed
+requests. Run them only against a test broker.
+
+Exit codes:
+  0  every scenario has passed, is not offered, was skipped or has failed as expected
+  1  a scenario has failed, an expected failure now passes, or the broker had an outage
+  2  the command line is invalid, or the broker cannot be reached
+  3  the run has ended early because the broker was lost, or was interrupted`
+
+// options holds the command-line flags.
+type options struct {
+	runner               compat.Runner
+	reset, restart, stop string
+	areas, cases         []string
+	format, out, record  string
+	caFile, expectedFile string
+	list                 bool
 }
 
 func run(ctx context.Context, args []string, out, progress io.Writer) int {
-	var o commandLineFlags
+	var o options
 	cmd := &cobra.Command{
-		Use:           "moldau-compat --bootstrap HOST:PORT",
-		Short:         "Test how closely a broker behaves like Apache Kafka",
-		Args:          cobra.NoArgs,
-		SilenceUsage:  true,
-		SilenceErrors: true,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return o.runScenarios(cmd.Context(), out, progress) },
+		Use:               "moldau-compat --bootstrap HOST:PORT",
+		Long:              description,
+		Example:           "  moldau-compat --bootstrap localhost:9092 --name MyBroker --broker-version 1.0 --out report",
+		Version:           cmp.Or(version, compat.Version()),
+		Args:              cobra.NoArgs,
+		SilenceUsage:      true,
+		SilenceErrors:     true,
+		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
+		RunE:              func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), out, progress) },
 	}
-	f := cmd.Flags()
-	f.StringVar(&o.bootstrap, "bootstrap", "", "the broker's HOST:PORT")
-	f.StringVar(&o.against, "against", "", "the HOST:PORT of a second broker: print only the differences")
-	f.StringVar(&o.name, "name", "", "the broker's `name` in the report; default: its address")
-	f.StringVar(&o.againstName, "against-name", "", "the second broker's `name` in the report")
-	f.StringVar(&o.format, "format", "table", "table, json, junit or html (one page for a browser)")
-	f.StringSliceVar(&o.areas, "area", nil, "only scenarios of these areas")
-	f.StringSliceVar(&o.cases, "case", nil, "only scenarios whose id is or begins with one of these")
-	f.IntVar(&o.parallel, "parallel", 8, "how many scenarios run at once")
-	f.BoolVar(&o.strict, "strict", false, "count deliberate differences as failures (for Apache Kafka)")
-	f.StringVar(&o.release, "release", "", "compare with this Kafka `release`, such as 3.9: leave out newer behaviour")
-	f.StringVar(&o.restart, "restart", "", "a shell `command` that stops the broker and starts it again with its data; enables the scenarios that need a restart")
-	f.StringVar(&o.againstRestart, "against-restart", "", "the same `command` for the second broker")
-	f.StringVar(&o.stop, "stop", "", "a shell `command` that stops the broker until --restart runs; enables the scenarios about a cluster with a stopped broker")
-	f.StringVar(&o.againstStop, "against-stop", "", "the `command` of --stop for the second broker")
-	f.StringVar(&o.caFile, "ca-file", "", "connect with TLS and trust the certificates in this PEM `file`")
-	f.StringVar(&o.security.Admin.User, "user", "", "log in with SASL as this super `user`, whose password is in "+passwordVariable)
-	f.StringVar(&o.security.Admin.Mechanism, "mechanism", "SCRAM-SHA-512", "the SASL `mechanism` of --user: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
-	f.BoolVar(&o.quick, "quick", false, "leave out slow scenarios")
-	f.BoolVar(&o.failFast, "fail-fast", false, "start no further scenario after one has failed")
-	f.BoolVar(&o.list, "list", false, "print the scenarios and exit")
-	cmd.AddCommand(newFuzzCommand(out), newSummaryCommand(out))
+	o.addFlags(cmd)
+	cmd.AddCommand(newCompareCommand(out), newDiffCommand(out), newFuzzCommand(out))
 	cmd.SetArgs(args)
 	cmd.SetOut(out)
 	cmd.SetErr(progress)
-	switch err := cmd.ExecuteContext(ctx); {
+	err := cmd.ExecuteContext(ctx)
+	switch {
 	case err == nil:
 		return 0
 	case errors.Is(err, errFailed):
 		return 1
-	default:
-		fmt.Fprintln(progress, "moldau-compat:", err)
-		return 2
 	}
+	fmt.Fprintln(progress, "moldau-compat:", err)
+	if errors.Is(err, compat.ErrEndedEarly) {
+		return 3
+	}
+	return 2
 }
 
-func (o commandLineFlags) runScenarios(ctx context.Context, out, progress io.Writer) error {
-	scenarios := o.selectScenarios(compat.Scenarios())
-	switch {
-	case len(scenarios) == 0:
-		return errors.New("no scenario matches --area and --case; --list prints all")
-	case o.list:
-		return listScenarios(out, scenarios)
-	case o.bootstrap == "":
-		return errors.New("--bootstrap HOST:PORT is required")
-	case o.release != "" && !scenario.IsValidKafkaRelease(o.release):
-		return fmt.Errorf("--release %s: want a release of Kafka, such as 3.9", o.release)
-	case !slices.Contains([]string{"table", "json", "junit", "html"}, o.format):
-		return fmt.Errorf("--format %s: want table, json, junit or html", o.format)
-	}
-	if err := loadPasswordAndCACerts(&o.security, o.caFile); err != nil {
-		return err
-	}
-	report, err := o.newRunner(o.name, o.bootstrap, o.restart, o.stop, progress).Run(ctx, scenarios)
+func (o *options) addFlags(cmd *cobra.Command) {
+	f, r := cmd.Flags(), &o.runner
+	f.SortFlags = false
+	f.StringVar(&r.Bootstrap, "bootstrap", "", "the broker's `HOST:PORT`")
+	f.StringVar(&r.Broker.Name, "name", "", "the broker's `name` in the report (default: its address)")
+	f.StringVar(&r.Broker.Version, "broker-version", "", "the broker's `version` in the report")
+	f.StringVar(&r.Broker.Setup, "setup", "", "a `sentence` for the report that says how the broker was run")
+	f.StringVar(&o.out, "out", "", "write the report in every format into this `folder`")
+	f.StringVar(&o.format, "format", "table", "what to print: table, json, junit, html or expected-failures")
+	f.StringVar(&o.expectedFile, "expected-failures", "", "a `file` of known failures, which do not change the exit code")
+
+	f.StringVar(&o.reset, "reset", "", "a shell `command` that stops the broker if it runs, and starts it without its data")
+	f.StringVar(&o.restart, "restart", "", "the same `command` for a broker that keeps its data; enables the restart scenarios")
+	f.StringVar(&o.stop, "stop", "", "a `command` that stops the broker until --restart; enables the outage scenarios of a cluster")
+
+	f.BoolVar(&o.list, "list", false, "print the scenarios and exit")
+	f.StringSliceVar(&o.areas, "area", nil, "run only these `areas`, such as produce,fetch")
+	f.StringSliceVar(&o.cases, "case", nil, "run only these `scenarios`: ids, or their first parts, such as produce.idempotent")
+	f.StringSliceVar(&r.Skip, "skip", nil, "skip these `scenarios`: areas, ids, or the first parts of ids")
+	f.StringVar(&r.Release, "release", "", "skip the rules that are newer than this Kafka `release`, such as 3.9")
+	f.BoolVar(&r.Quick, "quick", false, "skip the scenarios that wait for timers")
+	f.BoolVar(&r.Exhausting, "exhausting", false, "also run the scenarios that can use up the broker's memory")
+
+	f.IntVar(&r.Parallel, "parallel", 8, "how many scenarios run at once")
+	f.Float64Var(&r.TimeoutMultiplier, "timeout-multiplier", 1, "multiply the time limits, most of which are 20 s for one response")
+	f.BoolVar(&r.NoRetry, "no-retry", false, "do not give a failed scenario a second attempt")
+	f.BoolVar(&r.FailFast, "fail-fast", false, "end the run after the first unexpected result")
+
+	f.StringVar(&o.caFile, "ca-file", "", "connect with TLS and trust the certificates in this PEM `file`")
+	f.StringVar(&r.Security.Admin.User, "user", "", "authenticate with SASL as this super `user`, whose password is in "+passwordVariable)
+	f.StringVar(&r.Security.Admin.Mechanism, "mechanism", "SCRAM-SHA-512", "the SASL `mechanism`: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
+	f.StringVar(&o.record, "record", "", "for Apache Kafka only: store its responses in this `file` of compat/recorded")
+}
+
+func (o *options) run(ctx context.Context, out, progress io.Writer) error {
+	scenarios, err := o.selectScenarios()
 	if err != nil {
-		if report != nil { // The results so far may explain the error.
-			err = errors.Join(err, report.WriteTable(progress))
+		return fmt.Errorf("%w; --list prints all scenarios", err)
+	}
+	if o.list {
+		for _, s := range scenarios {
+			origin := compat.Result{Sources: s.Sources, Since: s.Since}.Origin()
+			fmt.Fprintf(out, "%s (%s)\n    %s\n    %s\n", s.ID, s.Level, s.Rule, origin)
 		}
+		return nil
+	}
+	if err := o.prepareRunner(progress); err != nil {
 		return err
 	}
-	if o.against != "" {
-		other, err := o.newRunner(o.againstName, o.against, o.againstRestart, o.againstStop, progress).Run(ctx, scenarios)
-		if err != nil {
-			return err
-		}
-		return o.printReportDifferences(out, report, other)
+	report, runErr := o.runner.Run(ctx, scenarios)
+	if report == nil {
+		return runErr
 	}
-	write := map[string]func(io.Writer) error{"table": report.WriteTable, "json": report.WriteJSON, "junit": report.WriteJUnit, "html": func(w io.Writer) error { return report.WriteHTML(w, nil) }}[o.format]
-	if err := write(out); err != nil {
-		return err
+	report.SuiteVersion = cmp.Or(version, report.SuiteVersion)
+	err = errors.Join(runErr, formats[o.format].write(report, out))
+	if o.out != "" {
+		err = errors.Join(err, writeFolder(o.out, report))
 	}
-	if report.HasFailures() {
-		return errFailed
+	if o.record != "" {
+		err = errors.Join(err, report.UpdateRecording(o.record))
 	}
-	return nil
-}
-
-// selectScenarios returns the scenarios that match the flags.
-func (o commandLineFlags) selectScenarios(all []scenario.Scenario) []scenario.Scenario {
-	return slices.DeleteFunc(all, func(s scenario.Scenario) bool {
-		named := slices.ContainsFunc(o.cases, func(id string) bool { return s.ID == id || strings.HasPrefix(s.ID, id+".") })
-		return len(o.areas) > 0 && !slices.Contains(o.areas, s.FeatureArea()) || len(o.cases) > 0 && !named
-	})
-}
-
-func listScenarios(out io.Writer, scenarios []scenario.Scenario) error {
-	for _, s := range scenarios {
-		if _, err := fmt.Fprintf(out, "%s\n    %s%s\n", s.ID, s.Says, formatMinKafkaRelease(s)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// formatMinKafkaRelease formats the note "(since Kafka X)", where X is the first release with the
-// behavior that the scenario expects.
-func formatMinKafkaRelease(s scenario.Scenario) string {
-	if s.Since == "" {
-		return ""
-	}
-	return " (since Kafka " + s.Since + ")"
-}
-
-func (o commandLineFlags) newRunner(name, addr, restart, stop string, progress io.Writer) compat.Runner {
-	r := compat.Runner{Name: name, Bootstrap: addr, Security: o.security, Parallel: o.parallel, Strict: o.strict, Quick: o.quick, FailFast: o.failFast, Release: o.release}
-	if restart != "" {
-		r.Restart = func(ctx context.Context) error { return runShellCommand(ctx, restart) }
-	}
-	if stop != "" {
-		r.Stop = func(ctx context.Context) error { return runShellCommand(ctx, stop) }
-	}
-	if f, ok := progress.(*os.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeCharDevice != 0 {
-			r.Progress = func(done, all int, res compat.Result) {
-				fmt.Fprintf(f, "\r\033[K%d of %d  %s", done, all, res.ID)
-				if done == all {
-					fmt.Fprint(f, "\r\033[K")
-				}
-			}
-		}
-	}
-	return r
-}
-
-// runShellCommand runs a shell command. The error contains the command's output.
-func runShellCommand(ctx context.Context, command string) error {
-	cmd := exec.CommandContext(ctx, "sh", "-c", command)
-	var printed bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &printed, &printed
-	cmd.WaitDelay = time.Second // Processes that the command starts, such as a broker, may keep its output open.
-	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return fmt.Errorf("%s: %w\n%s", command, err, printed.Bytes())
-	}
-	return nil
-}
-
-func (o commandLineFlags) printReportDifferences(out io.Writer, here, there *compat.Report) error {
-	ds := here.DiffResults(there)
-	var err error
-	switch o.format {
-	case "json":
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		err = e.Encode(ds)
-	case "html":
-		err = here.WriteHTML(out, there)
-	default:
-		_, err = io.WriteString(out, formatDifferencesTable(here, there, ds))
-	}
-	if err == nil && len(ds) > 0 {
+	if err == nil && report.HasUnexpected() {
 		return errFailed
 	}
 	return err
 }
 
-func formatDifferencesTable(here, there *compat.Report, ds []compat.ResultDifference) string {
-	var b strings.Builder
-	for _, d := range ds {
-		fmt.Fprintf(&b, "%s\n    %s: %s %s\n    %s: %s %s\n", d.ID, here.BrokerName(), d.Here, d.HereWhy, there.BrokerName(), d.There, d.ThereWhy)
+func (o *options) selectScenarios() (scenarios []scenario.Scenario, err error) {
+	scenarios = compat.Scenarios()
+	if _, err := compat.Select(scenarios, o.runner.Skip...); err != nil {
+		return nil, err
 	}
-	fmt.Fprintf(&b, "%d of %d scenarios end differently\n", len(ds), len(here.Results))
-	return b.String()
+	for _, patterns := range [][]string{o.areas, o.cases} {
+		if len(patterns) > 0 && err == nil {
+			scenarios, err = compat.Select(scenarios, patterns...)
+		}
+	}
+	return scenarios, err
+}
+
+// prepareRunner validates the flags and completes o.runner. It finds every mistake before the run, which is long.
+func (o *options) prepareRunner(progress io.Writer) (err error) {
+	r := &o.runner
+	switch {
+	case r.Bootstrap == "":
+		return errors.New("--bootstrap HOST:PORT is required")
+	case r.Release != "" && !scenario.IsValidKafkaRelease(r.Release):
+		return fmt.Errorf("--release %s: want a release of Kafka, such as 3.9", r.Release)
+	case formats[o.format].write == nil:
+		return fmt.Errorf("--format %s: want table, json, junit, html or expected-failures", o.format)
+	case r.Parallel < 1 || r.TimeoutMultiplier <= 0:
+		return errors.New("--parallel and --timeout-multiplier must be greater than 0")
+	}
+	if o.expectedFile != "" {
+		if r.Expected, err = compat.ReadExpectedFailures(o.expectedFile); err != nil {
+			return err
+		}
+	}
+	if o.out != "" {
+		if err := os.MkdirAll(o.out, 0o755); err != nil {
+			return fmt.Errorf("--out: %w", err)
+		}
+	}
+	r.Reset, r.Restart, r.Stop = shellCommand("--reset", o.reset), shellCommand("--restart", o.restart), shellCommand("--stop", o.stop)
+	r.Progress = newProgressPrinter(progress)
+	return loadPasswordAndCACerts(&r.Security, o.caFile)
+}
+
+// newProgressPrinter rewrites one line on a terminal. Elsewhere, such as in the log of a CI job, it prints a line
+// for every hundred scenarios.
+func newProgressPrinter(w io.Writer) func(done, all int, r compat.Result) {
+	terminal := false
+	if f, ok := w.(*os.File); ok {
+		info, err := f.Stat()
+		terminal = err == nil && info.Mode()&os.ModeCharDevice != 0
+	}
+	return func(done, all int, r compat.Result) {
+		switch {
+		case terminal && done == all:
+			fmt.Fprint(w, "\r\033[K")
+		case terminal:
+			fmt.Fprintf(w, "\r\033[K%d of %d  %s", done, all, r.ID)
+		case done%100 == 0:
+			fmt.Fprintf(w, "%d of %d scenarios\n", done, all)
+		}
+	}
 }

@@ -13,16 +13,16 @@ import (
 
 // electScenarios test ElectLeaders.
 var electScenarios = []scenario.Scenario{
-	{ID: "admin.elect.not-needed", Says: "ElectLeaders returns ELECTION_NOT_NEEDED for a partition whose preferred leader leads, and leaves it out if the request names no partitions.", Refs: []string{"KIP-460"}, Run: testElectionNotNeeded},
-	{ID: "admin.elect.unknown", Says: "ElectLeaders returns UNKNOWN_TOPIC_OR_PARTITION for a partition that does not exist.", Refs: []string{"KIP-460"}, Run: testElectLeadersUnknownPartition},
-	{ID: "admin.elect.type", Says: "ElectLeaders returns INVALID_REQUEST for an unknown type of election, at the top and for each partition.", Refs: []string{"KIP-460"}, Run: testRejectsUnknownElectionType},
-	{ID: "admin.elect.whole-answer", Says: "In every version ElectLeaders returns a code and a message for each partition.", Refs: []string{"KIP-460"}, Run: testElectLeadersResponse},
+	{ID: "admin.elect.not-needed", Level: scenario.Core, Rule: "ElectLeaders returns ELECTION_NOT_NEEDED for a partition whose preferred leader leads, and leaves it out if the request names no partitions.", Sources: []string{"KIP-460"}, Run: testElectionNotNeeded},
+	{ID: "admin.elect.unknown", Level: scenario.Core, Rule: "ElectLeaders returns UNKNOWN_TOPIC_OR_PARTITION for a partition that does not exist.", Sources: []string{"KIP-460"}, Run: testElectLeadersUnknownPartition},
+	{ID: "admin.elect.type", Level: scenario.Detail, Rule: "ElectLeaders returns INVALID_REQUEST for an unknown type of election, at the top and for each partition.", Sources: []string{"KIP-460"}, Run: testRejectsUnknownElectionType},
+	{ID: "admin.elect.all-fields", Level: scenario.Detail, Rule: "In every version ElectLeaders returns an error code and a message for each partition.", Sources: []string{"KIP-460"}, Run: testElectLeadersResponse},
 }
 
 func electLeaders(t *scenario.T, version int16, kind int8, topics map[string][]int32) *kmsg.ElectLeadersResponse {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType = kind
-	for name, partitions := range topics {
+	for name, partitions := range scenario.InOrder(topics) {
 		rt := kmsg.NewElectLeadersRequestTopic()
 		rt.Topic, rt.Partitions = name, partitions
 		req.Topics = append(req.Topics, rt)
@@ -58,7 +58,7 @@ func testElectionNotNeeded(t *scenario.T) {
 func testElectLeadersUnknownPartition(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
-		for name, partition := range map[string]int32{topic: 7, t.UniqueName("missing"): 0} {
+		for name, partition := range scenario.InOrder(map[string]int32{topic: 7, t.UniqueName("missing"): 0}) {
 			resp := electLeaders(t, v, 0, map[string][]int32{name: {partition}})
 			p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 			t.RequireErrorCode(name, p.ErrorCode, kerr.UnknownTopicOrPartition)
@@ -74,7 +74,7 @@ func testRejectsUnknownElectionType(t *scenario.T) {
 			t.RequireErrorCode("elect", resp.ErrorCode, kerr.InvalidRequest)
 			p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 			t.RequireErrorCode("partition", p.ErrorCode, kerr.InvalidRequest)
-			t.RequireStringContains("message", p.ErrorMessage, "2")
+			t.CheckErrorMessage(p.ErrorMessage, "2")
 		}
 		resp := electLeaders(t, v, 2, nil)
 		t.RequireErrorCode("elect all", resp.ErrorCode, kerr.InvalidRequest)

@@ -12,11 +12,11 @@ import (
 
 // reassignScenarios test reassignments.
 var reassignScenarios = []scenario.Scenario{
-	{ID: "admin.reassign.none", Says: "Without a reassignment none is listed and none can be cancelled.", Refs: []string{"KIP-455"}, Run: testNoReassignmentInProgress},
-	{ID: "admin.reassign.errors", Says: "Reassignments to unknown brokers, of unknown topics or to no replicas are rejected.", Refs: []string{"KIP-455"}, Run: testReassignErrors},
-	{ID: "admin.reassign.same", Says: "A reassignment to the current replicas is complete at once.", Refs: []string{"KIP-455"}, Run: testReassignToSameReplicas},
-	{ID: "admin.reassign.factor", Says: "From version 1 a request can forbid a change of the replication factor, and the response repeats this flag.", Refs: []string{"KIP-860"}, Since: "4.1", Run: testAllowReplicationFactorChange},
-	{ID: "admin.reassign.whole-answer", Says: "AlterPartitionReassignments returns a code and a message for each partition; ListPartitionReassignments returns the running ones.", Refs: []string{"KIP-455"}, Run: testReassignResponses},
+	{ID: "admin.reassign.none", Level: scenario.Core, Rule: "If no reassignment is in progress, ListPartitionReassignments returns none, and a cancellation returns NO_REASSIGNMENT_IN_PROGRESS.", Sources: []string{"KIP-455"}, Run: testNoReassignmentInProgress},
+	{ID: "admin.reassign.errors", Level: scenario.Core, Rule: "Reassignments to unknown brokers, of unknown topics or to no replicas are rejected.", Sources: []string{"KIP-455"}, Run: testReassignErrors},
+	{ID: "admin.reassign.same", Level: scenario.Core, Rule: "A reassignment to the current replicas is complete at once.", Sources: []string{"KIP-455"}, Run: testReassignToSameReplicas},
+	{ID: "admin.reassign.factor", Level: scenario.Detail, Rule: "From version 1 a request can forbid a change of the replication factor, and the response repeats this flag.", Sources: []string{"KIP-860"}, Since: "4.1", Run: testAllowReplicationFactorChange},
+	{ID: "admin.reassign.all-fields", Level: scenario.Detail, Rule: "AlterPartitionReassignments returns an error code and a message for each partition; ListPartitionReassignments returns the running ones.", Sources: []string{"KIP-455"}, Run: testReassignResponses},
 }
 
 func reassignPartition(t *scenario.T, version int16, topic string, partition int32, replicas []int32) int16 {
@@ -57,8 +57,10 @@ func testReassignErrors(t *scenario.T) {
 	node := t.CurrentBrokerID()
 	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.RequireErrorCode("unknown broker", reassignPartition(t, v, topic, 0, []int32{node + 1000}), kerr.InvalidReplicaAssignment)
-		t.RequireErrorCode("no replicas", reassignPartition(t, v, topic, 0, []int32{}), kerr.InvalidReplicaAssignment)
-		t.RequireErrorCode("the same broker twice", reassignPartition(t, v, topic, 0, []int32{node, node}), kerr.InvalidReplicaAssignment)
+		t.CheckDetails(func() {
+			t.RequireErrorCode("no replicas", reassignPartition(t, v, topic, 0, []int32{}), kerr.InvalidReplicaAssignment)
+			t.RequireErrorCode("the same broker twice", reassignPartition(t, v, topic, 0, []int32{node, node}), kerr.InvalidReplicaAssignment)
+		})
 		t.RequireErrorCode("unknown partition", reassignPartition(t, v, topic, 5, []int32{node}), kerr.UnknownTopicOrPartition)
 		t.RequireErrorCode("unknown topic", reassignPartition(t, v, t.UniqueName("missing"), 0, []int32{node}), kerr.UnknownTopicOrPartition)
 	})
@@ -105,7 +107,7 @@ func testReassignResponses(t *scenario.T) {
 		add := func(name string, replicas map[int32][]int32) {
 			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 			rt.Topic = name
-			for n, r := range replicas {
+			for n, r := range scenario.InOrder(replicas) {
 				rt.Partitions = append(rt.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: n, Replicas: r})
 			}
 			req.Topics = append(req.Topics, rt)

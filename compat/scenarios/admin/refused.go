@@ -9,10 +9,10 @@ import (
 
 // refusedScenarios test requests that a single broker without an authorizer rejects.
 var refusedScenarios = []scenario.Scenario{
-	{ID: "admin.unregister.unknown", Says: "UnregisterBroker returns BROKER_ID_NOT_REGISTERED for a broker that is not registered.", Refs: []string{"KIP-631"}, Run: testUnregisterUnknownBroker},
-	{ID: "admin.move-log-dir.errors", Says: "AlterReplicaLogDirs returns LOG_DIR_NOT_FOUND for a directory that is not a log directory.", Refs: []string{"KIP-113"}, Run: testMoveReplicaToUnknownLogDir},
-	{ID: "admin.acls.disabled", Says: "Without an authorizer CreateAcls and DeleteAcls return SECURITY_DISABLED for each ACL.", Run: testAlterACLsWithoutAuthorizer},
-	{ID: "admin.unregister.unknown-controller", Says: "UnregisterController returns CONTROLLER_ID_NOT_REGISTERED for a controller that is not registered.", Refs: []string{"KIP-1312"}, Since: "4.4", Run: testUnregisterUnknownController},
+	{ID: "admin.unregister.unknown", Level: scenario.Detail, Rule: "UnregisterBroker returns BROKER_ID_NOT_REGISTERED for a broker that is not registered.", Sources: []string{"KIP-631"}, Run: testUnregisterUnknownBroker},
+	{ID: "admin.move-log-dir.errors", Level: scenario.Detail, Rule: "AlterReplicaLogDirs returns LOG_DIR_NOT_FOUND for a directory that is not a log directory.", Sources: []string{"KIP-113"}, Run: testMoveReplicaToUnknownLogDir},
+	{ID: "admin.acls.disabled", Level: scenario.Core, Rule: "Without an authorizer CreateAcls and DeleteAcls return SECURITY_DISABLED for each ACL.", Sources: []string{"AclApis.scala"}, Run: testAlterACLsWithoutAuthorizer},
+	{ID: "admin.unregister.unknown-controller", Level: scenario.Detail, Rule: "UnregisterController returns CONTROLLER_ID_NOT_REGISTERED for a controller that is not registered.", Sources: []string{"KIP-1312"}, Since: "4.4", Run: testUnregisterUnknownController},
 }
 
 func testUnregisterUnknownBroker(t *scenario.T) {
@@ -48,6 +48,7 @@ func testMoveReplicaToUnknownLogDir(t *scenario.T) {
 }
 
 func testAlterACLsWithoutAuthorizer(t *scenario.T) {
+	t.RequireNoAuthorizer()
 	t.ForEachAPIVersion(kmsg.CreateACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrCreateACLsRequest()
 		c := kmsg.NewCreateACLsRequestCreation()
@@ -70,6 +71,6 @@ func testUnregisterUnknownController(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.UnregisterController, 0, 0, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.UnregisterControllerResponse](t, v, &kmsg.UnregisterControllerRequest{ControllerID: 4711})
 		t.RequireErrorCode("unregister", resp.ErrorCode, kerr.ControllerIDNotRegistered)
-		t.RequireStringEqual("message", resp.ErrorMessage, "Controller ID 4711 is not currently registered.")
+		t.CheckErrorMessage(resp.ErrorMessage, "Controller ID 4711 is not currently registered.")
 	})
 }

@@ -14,11 +14,11 @@ import (
 // resourcesScenarios test config resources other than topics and brokers: groups, client
 // metrics and loggers.
 var resourcesScenarios = []scenario.Scenario{
-	{ID: "admin.config-resources", Says: "ListConfigResources returns topics, brokers and groups that have configs; version 0 returns only client metrics.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: testListConfigResources},
-	{ID: "admin.config-resources.groups", Says: "ListConfigResources returns a group after the group got a config.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: testConfigResourcesIncludeGroups},
-	{ID: "admin.client-metrics", Says: "Subscriptions to client metrics are a resource type with configs of their own.", Refs: []string{"KIP-714"}, Since: "3.7", Run: testAlterClientMetricsConfigs},
-	{ID: "admin.loggers.alter", Says: "The level of a logger can be set but not appended to.", Refs: []string{"KIP-412"}, Alone: true, Run: testAlterBrokerLoggerConfigs},
-	{ID: "admin.config-resources.whole-answer", Says: "ListConfigResources returns types and names, and rejects unknown types.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: testListConfigResourcesResponse},
+	{ID: "admin.config-resources", Level: scenario.Core, Rule: "ListConfigResources returns topics, brokers and groups that have configs; version 0 returns only client metrics.", Sources: []string{"KIP-1142"}, Since: "4.1", Run: testListConfigResources},
+	{ID: "admin.config-resources.groups", Level: scenario.Core, Rule: "ListConfigResources returns a group after the group got a config.", Sources: []string{"KIP-1142"}, Since: "4.1", Run: testConfigResourcesIncludeGroups},
+	{ID: "admin.client-metrics", Level: scenario.Core, Rule: "A subscription to client metrics is a config resource that IncrementalAlterConfigs can change and DescribeConfigs can read.", Sources: []string{"KIP-714"}, Since: "3.7", Run: testAlterClientMetricsConfigs},
+	{ID: "admin.loggers.alter", Level: scenario.Detail, Rule: "The level of a logger can be set but not appended to.", Sources: []string{"KIP-412"}, Alone: true, Run: testAlterBrokerLoggerConfigs},
+	{ID: "admin.config-resources.all-fields", Level: scenario.Detail, Rule: "ListConfigResources returns types and names, and rejects unknown types.", Sources: []string{"KIP-1142"}, Since: "4.1", Run: testListConfigResourcesResponse},
 }
 
 // listConfigResources returns the names of resources by type, and the error code.
@@ -74,11 +74,13 @@ func testListConfigResources(t *scenario.T) {
 			scenario.RequireEqual(t, fmt.Sprint(kind, " ", name, " is told"), times, 1)
 		}
 		scenario.RequireEqual(t, "kinds", len(listed(v, kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker)), 2)
-		for _, kind := range []kmsg.ConfigResourceType{0, 3, 64} {
-			got, code := listConfigResources(t, v, kmsg.ConfigResourceTypeTopic, kind)
-			t.RequireErrorCode("an unknown resource type", code, kerr.UnsupportedVersion)
-			scenario.RequireEqual(t, "kinds", len(got), 0)
-		}
+		t.CheckDetails(func() {
+			for _, kind := range []kmsg.ConfigResourceType{0, 3, 64} {
+				got, code := listConfigResources(t, v, kmsg.ConfigResourceTypeTopic, kind)
+				t.RequireErrorCode("an unknown resource type", code, kerr.UnsupportedVersion)
+				scenario.RequireEqual(t, "kinds", len(got), 0)
+			}
+		})
 	})
 }
 
@@ -108,9 +110,11 @@ func testAlterClientMetricsConfigs(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.ResetConfigsOnCleanup(v, kind, name, "interval.ms", "metrics")
 		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("interval.ms", "60000"), scenario.NewSetConfigChange("metrics", "org.apache.kafka.producer")).ErrorCode)
-		t.RequireErrorCode("too often", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("interval.ms", "1")).ErrorCode, kerr.InvalidRequest)
-		t.RequireErrorCode("unknown", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("foo", "1")).ErrorCode, kerr.InvalidRequest)
-		t.RequireErrorCode("bad pattern", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("match", "nonsense")).ErrorCode, kerr.InvalidConfig)
+		t.CheckDetails(func() {
+			t.RequireErrorCode("too often", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("interval.ms", "1")).ErrorCode, kerr.InvalidRequest)
+			t.RequireErrorCode("unknown", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("foo", "1")).ErrorCode, kerr.InvalidRequest)
+			t.RequireErrorCode("bad pattern", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("match", "nonsense")).ErrorCode, kerr.InvalidConfig)
+		})
 		t.WaitUntil("the setting", func() bool {
 			got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kind, name, nil, nil)
 			t.RequireNoErrorCode("describe", got.ErrorCode)
@@ -122,13 +126,9 @@ func testAlterClientMetricsConfigs(t *scenario.T) {
 func testAlterBrokerLoggerConfigs(t *scenario.T) {
 	const kind = kmsg.ConfigResourceTypeBrokerLogger
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		got := t.AlterConfigs(v, kind, t.CurrentBrokerIDString(), scenario.NewSetConfigChange("kafka.no.such.logger", "DEBUG"))
 		t.RequireErrorCode("append", t.AlterConfigs(v, kind, t.CurrentBrokerIDString(), scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpAppend, Name: "root", Value: new("INFO")}).ErrorCode, kerr.InvalidRequest)
 		t.RequireErrorCode("another broker", t.AlterConfigs(v, kind, "4711", scenario.NewSetConfigChange("root", "INFO")).ErrorCode, kerr.InvalidRequest)
-		if got.ErrorCode == kerr.InvalidRequest.Code {
-			t.ReportKnownDeviation("one-logger", "the log has a single level, which is set at the start")
-			return
-		}
+		got := t.AlterConfigs(v, kind, t.CurrentBrokerIDString(), scenario.NewSetConfigChange("kafka.no.such.logger", "DEBUG"))
 		t.RequireErrorCode("no such logger", got.ErrorCode, kerr.InvalidConfig)
 		t.RequireErrorCode("no such level", t.AlterConfigs(v, kind, t.CurrentBrokerIDString(), scenario.NewSetConfigChange("root", "LOUD")).ErrorCode, kerr.InvalidConfig)
 		root := scenario.ConfigsByName(t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kind, t.CurrentBrokerIDString(), []string{"root"}, nil).Configs)["root"]

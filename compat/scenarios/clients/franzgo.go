@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/compat/scenario"
 	"github.com/moldau-broker/moldau/compat/scenario/client"
@@ -17,13 +18,13 @@ import (
 
 // franzgoScenarios test the franz-go client without consumer groups.
 var franzgoScenarios = []scenario.Scenario{
-	{ID: "clients.franz-go.codecs", Says: "franz-go reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: testFranzCompressionCodecs},
-	{ID: "clients.franz-go.broken-connections", Says: "A producer of franz-go writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: testFranzSurvivesBrokenConnections},
-	{ID: "clients.franz-go.large", Says: "franz-go reads a record that is larger than all limits of its fetches.", Refs: []string{"KIP-74"}, Run: testFranzReadsLargeRecord},
-	{ID: "clients.franz-go.out-of-range", Says: "A consumer of franz-go whose offset was deleted continues at the start of the log, or returns an error if it is configured so.", Run: testFranzOffsetOutOfRange},
-	{ID: "clients.franz-go.fenced", Says: "The second producer with a transactional id fences the first, whose records are invisible with read_committed.", Refs: []string{"KIP-98"}, Run: testFranzFencesOldProducer},
-	{ID: "clients.franz-go.exactly-once", Says: "A group of franz-go that copies a topic in transactions copies each record once, although some are aborted and one is left open.", Refs: []string{"KIP-447"}, Limit: time.Minute, Run: testFranzExactlyOnce},
-	{ID: "clients.franz-go.admin", Says: "The admin client of franz-go creates, changes, describes and deletes topics and groups.", Run: testFranzAdmin},
+	{ID: "clients.franz-go.codecs", Level: scenario.Core, Rule: "franz-go reads back what it wrote with every codec: null and empty values, headers and timestamps.", Sources: []string{"DefaultRecordBatch.java"}, Run: testFranzCompressionCodecs},
+	{ID: "clients.franz-go.broken-connections", Level: scenario.Core, Rule: "A producer of franz-go writes each record once and in order, although some responses are lost with their connections.", Sources: []string{"KIP-98"}, Run: testFranzSurvivesBrokenConnections},
+	{ID: "clients.franz-go.large", Level: scenario.Core, Rule: "franz-go reads a record that is larger than all limits of its fetches.", Sources: []string{"KIP-74"}, Run: testFranzReadsLargeRecord},
+	{ID: "clients.franz-go.out-of-range", Level: scenario.Core, Rule: "A consumer of franz-go whose offset was deleted continues at the start of the log, or returns an error if it is configured so.", Sources: []string{"UnifiedLog.java"}, Run: testFranzOffsetOutOfRange},
+	{ID: "clients.franz-go.fenced", Level: scenario.Core, Rule: "The second producer with a transactional id fences the first, whose records are invisible with read_committed.", Sources: []string{"KIP-98"}, Run: testFranzFencesOldProducer},
+	{ID: "clients.franz-go.exactly-once", Level: scenario.Core, Rule: "A group of franz-go that copies a topic in transactions copies each record once, although some are aborted and one is left open.", Sources: []string{"KIP-447"}, Limit: time.Minute, Run: testFranzExactlyOnce},
+	{ID: "clients.franz-go.admin", Level: scenario.Core, Rule: "The admin client of franz-go creates, changes, describes and deletes topics and groups.", Sources: []string{"ControllerApis.scala"}, Run: testFranzAdmin},
 }
 
 // produceWithFranz produces records with a franz-go client. An error fails the scenario.
@@ -71,10 +72,10 @@ func checkSameElements(t *scenario.T, what string, got, want []string) {
 func testFranzCompressionCodecs(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	start := time.UnixMilli(time.Now().UnixMilli())
-	for name, codec := range map[string]kgo.CompressionCodec{
+	for name, codec := range scenario.InOrder(map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
-	} {
+	}) {
 		t.SetFailurePrefix(name)
 		producer := client.NewFranzClient(t, kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(5*time.Millisecond))
 		sent := []*kgo.Record{
@@ -117,6 +118,7 @@ func quoteOrNull(b []byte) string {
 }
 
 func testFranzSurvivesBrokenConnections(t *scenario.T) {
+	t.RequireAPIs(kmsg.InitProducerID)
 	const n, cuts = 2000, 5
 	topic := t.CreateUniqueTopic(1)
 	lossy := client.NewDisconnectingDialer(t)
@@ -184,6 +186,7 @@ func testFranzFencesOldProducer(t *scenario.T) {
 }
 
 func testFranzExactlyOnce(t *scenario.T) {
+	t.RequireAPIs(kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit)
 	const n, partitions = 300, 3
 	from, to, group, id := t.CreateUniqueTopic(partitions), t.CreateUniqueTopic(1), t.NewGroupID(), t.NewTransactionalID()
 	produceWithFranz(t, client.NewFranzClient(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), newNumberedRecords(from, partitions, 0, n)...)
@@ -239,6 +242,8 @@ func copyRecordsInTransaction(t *scenario.T, s *kgo.GroupTransactSession, to str
 }
 
 func testFranzAdmin(t *scenario.T) {
+	t.RequireAPIs(kmsg.CreatePartitions, kmsg.IncrementalAlterConfigs, kmsg.DescribeConfigs, kmsg.DeleteRecords,
+		kmsg.DescribeGroups, kmsg.DeleteGroups, kmsg.DeleteTopics)
 	admin := kadm.NewClient(client.NewFranzClient(t))
 	topic, group := t.UniqueName("admin"), t.NewGroupID()
 	fine := func(what string, err error) {
@@ -281,7 +286,7 @@ func testFranzAdmin(t *scenario.T) {
 	fine("starts", err)
 	ends, err := admin.ListEndOffsets(t.Context(), topic)
 	fine("ends", err)
-	for p, want := range map[int32][2]int64{0: {2, 5}, 1: {0, 5}, 2: {0, 0}} {
+	for p, want := range scenario.InOrder(map[int32][2]int64{0: {2, 5}, 1: {0, 5}, 2: {0, 0}}) {
 		start, _ := starts.Lookup(topic, p)
 		end, _ := ends.Lookup(topic, p)
 		scenario.RequireEqual(t, fmt.Sprint("offsets of partition ", p), [2]int64{start.Offset, end.Offset}, want)

@@ -14,14 +14,14 @@ import (
 
 // franzgoGroupsScenarios test consumer groups with the franz-go client.
 var franzgoGroupsScenarios = []scenario.Scenario{
-	{ID: "clients.franz-go.group", Says: "Members of a classic group of franz-go share the partitions, take over from a member that leaves, and continue at the committed offsets.", Run: func(t *scenario.T) { testFranzConsumerGroup(t) }},
-	{ID: "clients.franz-go.group-kip848", Says: "Members of a consumer group of franz-go (KIP-848) share the partitions, take over from a member that leaves, and continue at the committed offsets.", Refs: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: time.Minute, Run: func(t *scenario.T) {
+	{ID: "clients.franz-go.group", Level: scenario.Core, Rule: "Members of a classic group of franz-go share the partitions, take over from a member that leaves, and continue at the committed offsets.", Sources: []string{"GroupMetadataManager.java"}, Run: func(t *scenario.T) { testFranzConsumerGroup(t) }},
+	{ID: "clients.franz-go.group-kip848", Level: scenario.Core, Rule: "Members of a consumer group of franz-go (KIP-848) share the partitions, take over from a member that leaves, and continue at the committed offsets.", Sources: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: time.Minute, Run: func(t *scenario.T) {
 		t.NewestAPIVersion(kmsg.ConsumerGroupHeartbeat, 1)
 		testFranzConsumerGroup(t, kgo.ServerSideBalancer())
 	}},
-	{ID: "clients.franz-go.cooperative", Says: "In a cooperative rebalance a member of franz-go keeps reading the partitions that it keeps.", Refs: []string{"KIP-429"}, Run: testFranzCooperativeRebalance},
-	{ID: "clients.franz-go.static", Says: "A static member of franz-go gets the same partitions after it comes back, without a rebalance for the others.", Refs: []string{"KIP-345"}, Run: testFranzStaticMembership},
-	{ID: "clients.franz-go.pattern", Says: "A consumer of franz-go with a pattern reads topics that are created later.", Run: testFranzRegexSubscription},
+	{ID: "clients.franz-go.cooperative", Level: scenario.Core, Rule: "In a cooperative rebalance a member of franz-go keeps reading the partitions that it keeps.", Sources: []string{"KIP-429"}, Run: testFranzCooperativeRebalance},
+	{ID: "clients.franz-go.static", Level: scenario.Core, Rule: "A static member of franz-go gets the same partitions after it comes back, without a rebalance for the others.", Sources: []string{"KIP-345"}, Run: testFranzStaticMembership},
+	{ID: "clients.franz-go.pattern", Level: scenario.Core, Rule: "A consumer of franz-go with a pattern reads topics that are created later.", Sources: []string{"KafkaApis.scala"}, Run: testFranzRegexSubscription},
 }
 
 // waitForFranzAssignments polls until each member owns the wanted number of partitions.
@@ -97,6 +97,7 @@ func testFranzCooperativeRebalance(t *scenario.T) {
 }
 
 func testFranzStaticMembership(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.JoinGroup, 5)
 	topic, group := t.CreateUniqueTopic(6), t.NewGroupID()
 	member := func(instance string) (*kgo.Client, *client.AssignmentTracker) {
 		h := new(client.AssignmentTracker)

@@ -16,13 +16,13 @@ import (
 // saramaScenarios test the sarama client. sarama is configured with a Kafka release, which
 // determines the request versions that it uses.
 var saramaScenarios = []scenario.Scenario{
-	{ID: "clients.sarama.codecs", Says: "sarama reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: repeatForAllKafkaReleases(testSaramaCompressionCodecs)},
-	{ID: "clients.sarama.broken-connections", Says: "An idempotent producer of sarama writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: repeatForAllKafkaReleases(testSaramaSurvivesBrokenConnections)},
-	{ID: "clients.sarama.group", Says: "Members of a group of sarama share the partitions, take over from a member that leaves, and continue at the committed offsets.", Limit: time.Minute, Run: repeatForAllKafkaReleases(testSaramaConsumerGroup)},
-	{ID: "clients.sarama.offsets", Says: "The offset manager of sarama finds the offsets and metadata that an earlier one committed.", Run: repeatForAllKafkaReleases(testSaramaOffsetManager)},
-	{ID: "clients.sarama.out-of-range", Says: "sarama returns its out-of-range error for an offset outside of the log.", Run: repeatForAllKafkaReleases(testSaramaOffsetOutOfRange)},
-	{ID: "clients.sarama.transactions", Says: "With read_committed, consumers see the records and group offsets of committed transactions of sarama, and nothing of aborted ones.", Refs: []string{"KIP-98"}, Run: repeatForAllKafkaReleases(testSaramaTransactions)},
-	{ID: "clients.sarama.admin", Says: "The admin client of sarama creates, changes, describes and deletes topics and groups.", Run: repeatForKafkaReleases(client.SaramaReleases[1:], testSaramaAdmin)}, // Skips release 1.0, for which sarama uses request versions that Kafka 4.0 removed.
+	{ID: "clients.sarama.codecs", Level: scenario.Core, Rule: "sarama reads back what it wrote with every codec: null and empty values, headers and timestamps.", Sources: []string{"DefaultRecordBatch.java"}, Run: repeatForAllKafkaReleases(testSaramaCompressionCodecs)},
+	{ID: "clients.sarama.broken-connections", Level: scenario.Core, Rule: "An idempotent producer of sarama writes each record once and in order, although some responses are lost with their connections.", Sources: []string{"KIP-98"}, Run: repeatForAllKafkaReleases(testSaramaSurvivesBrokenConnections)},
+	{ID: "clients.sarama.group", Level: scenario.Core, Rule: "Members of a group of sarama share the partitions, take over from a member that leaves, and continue at the committed offsets.", Sources: []string{"GroupMetadataManager.java"}, Limit: time.Minute, Run: repeatForAllKafkaReleases(testSaramaConsumerGroup)},
+	{ID: "clients.sarama.offsets", Level: scenario.Core, Rule: "The offset manager of sarama finds the offsets and metadata that an earlier one committed.", Sources: []string{"OffsetMetadataManager.java"}, Run: repeatForAllKafkaReleases(testSaramaOffsetManager)},
+	{ID: "clients.sarama.out-of-range", Level: scenario.Core, Rule: "sarama returns its out-of-range error for an offset outside of the log.", Sources: []string{"UnifiedLog.java"}, Run: repeatForAllKafkaReleases(testSaramaOffsetOutOfRange)},
+	{ID: "clients.sarama.transactions", Level: scenario.Core, Rule: "With read_committed, consumers see the records and group offsets of committed transactions of sarama, and nothing of aborted ones.", Sources: []string{"KIP-98"}, Run: repeatForAllKafkaReleases(testSaramaTransactions)},
+	{ID: "clients.sarama.admin", Level: scenario.Core, Rule: "The admin client of sarama creates, changes, describes and deletes topics and groups.", Sources: []string{"ControllerApis.scala"}, Run: repeatForKafkaReleases(client.SaramaReleases[1:], testSaramaAdmin)}, // Skips release 1.0, for which sarama uses request versions that Kafka 4.0 removed.
 }
 
 // repeatForAllKafkaReleases returns a scenario function that calls run once for each Kafka release in
@@ -92,6 +92,7 @@ func encodeSaramaValue(e sarama.Encoder) []byte {
 }
 
 func testSaramaSurvivesBrokenConnections(s *client.SaramaFixture) {
+	s.T.RequireAPIs(kmsg.InitProducerID)
 	const n, cuts = 40, 5
 	topic := s.T.CreateUniqueTopic(1)
 	c := s.NewConfig()
@@ -177,6 +178,7 @@ func testSaramaOffsetOutOfRange(s *client.SaramaFixture) {
 }
 
 func testSaramaTransactions(s *client.SaramaFixture) {
+	s.T.RequireAPIs(kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit)
 	topic, group := s.T.CreateUniqueTopic(1), s.T.NewGroupID()
 	c := s.NewConfig()
 	c.Producer.Idempotent = true
@@ -204,6 +206,8 @@ func testSaramaTransactions(s *client.SaramaFixture) {
 }
 
 func testSaramaAdmin(s *client.SaramaFixture) {
+	s.T.RequireAPIs(kmsg.CreatePartitions, kmsg.AlterConfigs, kmsg.DescribeConfigs, kmsg.DeleteRecords,
+		kmsg.ListGroups, kmsg.DeleteGroups, kmsg.DeleteTopics)
 	admin, err := sarama.NewClusterAdmin(s.BootstrapAddrs(), s.NewConfig())
 	s.RequireNoError("an admin client", err)
 	s.CloseOnCleanup(admin.Close)

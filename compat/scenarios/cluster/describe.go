@@ -14,13 +14,13 @@ import (
 
 // describeScenarios test DescribeCluster and other requests about the whole cluster.
 var describeScenarios = []scenario.Scenario{
-	{ID: "cluster.describe", Says: "DescribeCluster returns the cluster id, the brokers and a controller.", Refs: []string{"KIP-700", "nisshi#443", "case A17"}, Run: testDescribeCluster},
-	{ID: "cluster.describe.operations", Says: "DescribeCluster returns authorized operations if the request asks for them.", Refs: []string{"KIP-700", "kafka-ui#3141", "case A17"}, Run: testClusterAuthorizedOperations},
-	{ID: "cluster.describe.endpoint-type", Says: "A broker returns MISMATCHED_ENDPOINT_TYPE if DescribeCluster asks for controllers, and UNSUPPORTED_ENDPOINT_TYPE for unknown types.", Refs: []string{"KIP-919"}, Since: "3.7", Run: testDescribeClusterEndpointType},
-	{ID: "cluster.acls.disabled", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED.", Refs: []string{"kafka-ui#3820", "case S13"}, Run: testDescribeACLsWithoutAuthorizer},
-	{ID: "cluster.features.update", Says: "UpdateFeatures rejects unknown features and unsupported levels.", Refs: []string{"KIP-584", "KIP-1022"}, Run: testUpdateFeaturesErrors},
-	{ID: "cluster.describe.whole-answer", Says: "DescribeCluster returns the same brokers as Metadata, and none with an error about the endpoint type.", Refs: []string{"KIP-700", "KIP-919", "KIP-1073"}, Run: testDescribeClusterResponse},
-	{ID: "cluster.acls.disabled.whole-answer", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED and a message.", Run: testDescribeACLsResponse},
+	{ID: "cluster.describe", Level: scenario.Core, Rule: "DescribeCluster returns the cluster id, the brokers and a controller.", Sources: []string{"KIP-700"}, Run: testDescribeCluster},
+	{ID: "cluster.describe.operations", Level: scenario.Detail, Rule: "DescribeCluster returns authorized operations if the request asks for them.", Sources: []string{"KIP-700"}, Run: testClusterAuthorizedOperations},
+	{ID: "cluster.describe.endpoint-type", Level: scenario.Detail, Rule: "A broker returns MISMATCHED_ENDPOINT_TYPE if DescribeCluster asks for controllers, and UNSUPPORTED_ENDPOINT_TYPE for unknown types.", Sources: []string{"KIP-919"}, Since: "3.7", Run: testDescribeClusterEndpointType},
+	{ID: "cluster.acls.disabled", Level: scenario.Core, Rule: "Without an authorizer DescribeAcls returns SECURITY_DISABLED.", Sources: []string{"AclApis.scala"}, Run: testDescribeACLsWithoutAuthorizer},
+	{ID: "cluster.features.update", Level: scenario.Detail, Rule: "UpdateFeatures rejects unknown features and unsupported levels.", Sources: []string{"KIP-584", "KIP-1022"}, Run: testUpdateFeaturesErrors},
+	{ID: "cluster.describe.all-fields", Level: scenario.Detail, Rule: "DescribeCluster returns the same brokers as Metadata, and none with an error about the endpoint type.", Sources: []string{"KIP-700", "KIP-919", "KIP-1073"}, Run: testDescribeClusterResponse},
+	{ID: "cluster.acls.disabled.all-fields", Level: scenario.Detail, Rule: "Without an authorizer DescribeAcls returns SECURITY_DISABLED and a message.", Sources: []string{"AclApis.scala"}, Run: testDescribeACLsResponse},
 }
 
 func testDescribeCluster(t *scenario.T) {
@@ -45,7 +45,7 @@ func testDescribeCluster(t *scenario.T) {
 		}
 		scenario.RequireEqual(t, "this broker is in the response", ids[t.CurrentBrokerID()], true)
 		scenario.RequireEqual(t, "the controller is a broker", ids[resp.ControllerID], true)
-		scenario.RequireEqual(t, "operations not asked for", resp.ClusterAuthorizedOperations, math.MinInt32)
+		scenario.CheckDetail(t, "operations not asked for", resp.ClusterAuthorizedOperations, math.MinInt32)
 	})
 }
 
@@ -62,28 +62,25 @@ func testClusterAuthorizedOperations(t *scenario.T) {
 
 func testDescribeClusterEndpointType(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeCluster, 1, 2, func(v int16) {
-		for endpoint, want := range map[int8]*kerr.Error{2: kerr.MismatchedEndpointType, 3: kerr.UnsupportedEndpointType, 0: kerr.UnsupportedEndpointType} {
+		for endpoint, want := range scenario.InOrder(map[int8]*kerr.Error{2: kerr.MismatchedEndpointType, 3: kerr.UnsupportedEndpointType, 0: kerr.UnsupportedEndpointType}) {
 			req := kmsg.NewPtrDescribeClusterRequest()
 			req.EndpointType = endpoint
 			resp := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req)
 			t.RequireErrorCode(fmt.Sprint("endpoint type ", endpoint), resp.ErrorCode, want)
-			if resp.ErrorMessage == nil {
-				t.Fatalf("there is no error message")
-			}
+			t.CheckErrorMessage(resp.ErrorMessage, "")
 		}
 	})
 }
 
 func testDescribeACLsWithoutAuthorizer(t *scenario.T) {
+	t.RequireNoAuthorizer()
 	t.ForEachAPIVersion(kmsg.DescribeACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 		resp := scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req)
 		t.RequireErrorCode("describe", resp.ErrorCode, kerr.SecurityDisabled)
-		if resp.ErrorMessage == nil {
-			t.Fatalf("there is no error message")
-		}
+		t.CheckErrorMessage(resp.ErrorMessage, "")
 		scenario.RequireEqual(t, "resources", len(resp.Resources), 0)
 	})
 }
@@ -138,7 +135,7 @@ func testDescribeClusterResponse(t *scenario.T) {
 		if v < 1 {
 			return
 		}
-		for endpoint, says := range map[int8]string{2: "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER", 3: "Unsupported endpoint type 3", 0: "Unsupported endpoint type 0"} {
+		for endpoint, says := range scenario.InOrder(map[int8]string{2: "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER", 3: "Unsupported endpoint type 3", 0: "Unsupported endpoint type 0"}) {
 			req.EndpointType = endpoint
 			scenario.RequireEqualFields(t, "endpoints of type "+strconv.Itoa(int(endpoint)), scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req), scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeClusterResponse) {
 				r.ErrorCode, r.ErrorMessage = kerr.UnsupportedEndpointType.Code, &says
@@ -152,6 +149,7 @@ func testDescribeClusterResponse(t *scenario.T) {
 }
 
 func testDescribeACLsResponse(t *scenario.T) {
+	t.RequireNoAuthorizer()
 	t.ForEachAPIVersion(kmsg.DescribeACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny

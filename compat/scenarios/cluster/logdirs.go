@@ -11,11 +11,11 @@ import (
 
 // logdirsScenarios test DescribeLogDirs.
 var logdirsScenarios = []scenario.Scenario{
-	{ID: "cluster.log-dirs", Says: "DescribeLogDirs returns the directories, the sizes of the partitions, and from version 4 the size of the disk.", Refs: []string{"KIP-113", "KIP-827"}, Run: testDescribeLogDirs},
-	{ID: "cluster.log-dirs.some", Says: "DescribeLogDirs with named partitions returns only these, without those that do not exist.", Refs: []string{"KIP-113"}, Run: testDescribeLogDirsOfNamedPartitions},
-	{ID: "cluster.log-dirs.whole-answer", Says: "DescribeLogDirs returns every field of the requested partitions.", Refs: []string{"KIP-113", "KIP-827"}, Run: testDescribeLogDirsResponse},
-	{ID: "cluster.log-dirs.cordoned", Says: "A broker whose directories are cordoned gets no new replicas, and still serves its old ones.", Refs: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testCordonedLogDirs},
-	{ID: "cluster.log-dirs.cordoned-list", Says: "After APPEND or SUBTRACT on cordoned.log.dirs, the broker validates the resulting list.", Refs: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testAppendAndSubtractCordonedLogDirs},
+	{ID: "cluster.log-dirs", Level: scenario.Core, Rule: "DescribeLogDirs returns the directories, the sizes of the partitions, and from version 4 the size of the disk.", Sources: []string{"KIP-113", "KIP-827"}, Run: testDescribeLogDirs},
+	{ID: "cluster.log-dirs.some", Level: scenario.Core, Rule: "DescribeLogDirs with named partitions returns only these, without those that do not exist.", Sources: []string{"KIP-113"}, Run: testDescribeLogDirsOfNamedPartitions},
+	{ID: "cluster.log-dirs.all-fields", Level: scenario.Detail, Rule: "DescribeLogDirs returns every field of the requested partitions.", Sources: []string{"KIP-113", "KIP-827"}, Run: testDescribeLogDirsResponse},
+	{ID: "cluster.log-dirs.cordoned", Level: scenario.Core, Rule: "A broker whose directories are cordoned gets no new replicas, and still serves its old ones.", Sources: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testCordonedLogDirs},
+	{ID: "cluster.log-dirs.cordoned-list", Level: scenario.Detail, Rule: "After APPEND or SUBTRACT on cordoned.log.dirs, the broker validates the resulting list.", Sources: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testAppendAndSubtractCordonedLogDirs},
 }
 
 func testDescribeLogDirs(t *scenario.T) {
@@ -30,9 +30,11 @@ func testDescribeLogDirs(t *scenario.T) {
 			if dir.Dir == "" {
 				t.Fatalf("a directory has no name")
 			}
-			if v >= 4 && (dir.TotalBytes <= 0 || dir.UsableBytes < 0 || dir.UsableBytes > dir.TotalBytes) {
-				t.Fatalf("%d of %d bytes are usable", dir.UsableBytes, dir.TotalBytes)
-			}
+			t.CheckDetails(func() {
+				if v >= 4 && (dir.TotalBytes <= 0 || dir.UsableBytes < 0 || dir.UsableBytes > dir.TotalBytes) {
+					t.Fatalf("%d of %d bytes are usable", dir.UsableBytes, dir.TotalBytes)
+				}
+			})
 			for _, rt := range dir.Topics {
 				for _, p := range rt.Partitions {
 					if rt.Topic == topic {
@@ -44,8 +46,8 @@ func testDescribeLogDirs(t *scenario.T) {
 			}
 		}
 		scenario.RequireEqual(t, "partitions", len(sizes), 2)
-		scenario.RequireEqual(t, "size of 0", sizes[0], int64(len(scenario.NewBatchOfSize(10000).Bytes())))
-		scenario.RequireEqual(t, "size of 1", sizes[1], 0)
+		scenario.CheckDetail(t, "size of 0", sizes[0], int64(len(scenario.NewBatchOfSize(10000).Bytes())))
+		scenario.CheckDetail(t, "size of 1", sizes[1], 0)
 	})
 }
 
@@ -53,7 +55,7 @@ func testDescribeLogDirsOfNamedPartitions(t *scenario.T) {
 	topic := t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
-		for name, partitions := range map[string][]int32{topic: {1, 7}, t.UniqueName("missing"): {0}} {
+		for name, partitions := range scenario.InOrder(map[string][]int32{topic: {1, 7}, t.UniqueName("missing"): {0}}) {
 			rt := kmsg.NewDescribeLogDirsRequestTopic()
 			rt.Topic, rt.Partitions = name, partitions
 			req.Topics = append(req.Topics, rt)
@@ -102,7 +104,7 @@ func testDescribeLogDirsResponse(t *scenario.T) {
 
 func testAppendAndSubtractCordonedLogDirs(t *scenario.T) {
 	if !t.HasAPIVersion(kmsg.DescribeLogDirs, 5) {
-		t.SkipNotApplicable("the broker has no DescribeLogDirs 5")
+		t.SkipNotOffered("the broker has no DescribeLogDirs 5")
 	}
 	const setting = "cordoned.log.dirs"
 	dir := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, 5, kmsg.NewPtrDescribeLogDirsRequest()).Dirs[0].Dir
@@ -138,7 +140,7 @@ func cordonAndWait(t *scenario.T, dirs string, code int16) {
 
 func testCordonedLogDirs(t *scenario.T) {
 	if !t.HasAPIVersion(kmsg.DescribeLogDirs, 5) {
-		t.SkipNotApplicable("the broker has no DescribeLogDirs 5")
+		t.SkipNotOffered("the broker has no DescribeLogDirs 5")
 	}
 	const setting = "cordoned.log.dirs"
 	topic := t.CreateUniqueTopic(1)

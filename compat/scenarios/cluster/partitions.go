@@ -11,12 +11,12 @@ import (
 
 // partitionsScenarios test DescribeTopicPartitions.
 var partitionsScenarios = []scenario.Scenario{
-	{ID: "cluster.topic-partitions.paging", Says: "DescribeTopicPartitions returns each partition on exactly one page, and a cursor for the next page.", Refs: []string{"KIP-966", "franz-go kfake TestDescribeTopicPartitionsCursor", "case O17"}, Since: "3.8", Run: testDescribePartitionsPaging},
-	{ID: "cluster.topic-partitions.topics", Says: "DescribeTopicPartitions returns topics sorted by name, unknown ones with an error.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsSortOrder},
-	{ID: "cluster.topic-partitions.cursor", Says: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testRejectsNegativeCursorPartition},
-	{ID: "cluster.topic-partitions.cursor-elsewhere", Says: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testCursorTopicMustBeInRequest},
-	{ID: "cluster.topic-partitions.limit", Says: "DescribeTopicPartitions treats a partition limit below 1 as 1.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsLimit},
-	{ID: "cluster.topic-partitions.whole-answer", Says: "DescribeTopicPartitions returns every field of topics and partitions, and the cursor of the next page.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribeTopicPartitionsResponse},
+	{ID: "cluster.topic-partitions.paging", Level: scenario.Core, Rule: "DescribeTopicPartitions returns each partition on exactly one page, and a cursor for the next page.", Sources: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsPaging},
+	{ID: "cluster.topic-partitions.topics", Level: scenario.Core, Rule: "DescribeTopicPartitions returns the requested topics, and an error for an unknown one.", Sources: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsSortOrder},
+	{ID: "cluster.topic-partitions.cursor", Level: scenario.Detail, Rule: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Sources: []string{"KIP-966"}, Since: "3.8", Run: testRejectsNegativeCursorPartition},
+	{ID: "cluster.topic-partitions.cursor-elsewhere", Level: scenario.Detail, Rule: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Sources: []string{"KIP-966"}, Since: "3.8", Run: testCursorTopicMustBeInRequest},
+	{ID: "cluster.topic-partitions.limit", Level: scenario.Detail, Rule: "DescribeTopicPartitions treats a partition limit below 1 as 1.", Sources: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsLimit},
+	{ID: "cluster.topic-partitions.all-fields", Level: scenario.Detail, Rule: "DescribeTopicPartitions returns every field of topics and partitions, and the cursor of the next page.", Sources: []string{"KIP-966"}, Since: "3.8", Run: testDescribeTopicPartitionsResponse},
 }
 
 func describeTopicPartitions(t *scenario.T, limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, topics ...string) *kmsg.DescribeTopicPartitionsResponse {
@@ -43,7 +43,7 @@ func testDescribePartitionsPaging(t *scenario.T) {
 		for _, p := range rt.Partitions {
 			t.RequireNoErrorCode("partition", p.ErrorCode)
 			scenario.RequireEqual(t, "leader", p.LeaderID, t.CurrentBrokerID())
-			scenario.RequireEqual(t, "leader epoch", p.LeaderEpoch, 0)
+			scenario.CheckDetail(t, "leader epoch", p.LeaderEpoch, 0)
 			seen = append(seen, p.Partition)
 		}
 		if resp.NextCursor == nil {
@@ -70,13 +70,13 @@ func testDescribePartitionsSortOrder(t *scenario.T) {
 		case missing:
 			t.RequireErrorCode("unknown", rt.ErrorCode, kerr.UnknownTopicOrPartition)
 		case "a b":
-			t.RequireErrorCode("bad name", rt.ErrorCode, kerr.InvalidTopicException)
+			t.CheckDetails(func() { t.RequireErrorCode("bad name", rt.ErrorCode, kerr.InvalidTopicException) })
 		default:
 			t.RequireNoErrorCode(*rt.Topic, rt.ErrorCode)
-			scenario.RequireEqual(t, "operations", rt.AuthorizedOperations, scenario.TopicOperations)
+			scenario.CheckDetail(t, "operations", rt.AuthorizedOperations, scenario.TopicOperations)
 		}
 	}
-	scenario.RequireEqualLists(t, "topics", names, []string{"a b", a, b, missing})
+	t.CheckDetails(func() { scenario.RequireEqualLists(t, "topics", names, []string{"a b", a, b, missing}) })
 	scenario.RequireEqual(t, "next page", resp.NextCursor == nil, true)
 	found := 0
 	for _, rt := range describeTopicPartitions(t, 2000, nil).Topics {

@@ -11,10 +11,10 @@ import (
 
 // quorumScenarios test DescribeQuorum.
 var quorumScenarios = []scenario.Scenario{
-	{ID: "cluster.quorum", Says: "DescribeQuorum returns the leader, epoch, high watermark and voters of __cluster_metadata.", Refs: []string{"KIP-595", "KIP-836"}, Run: testDescribeQuorum},
-	{ID: "cluster.quorum.errors", Says: "DescribeQuorum returns UNKNOWN_TOPIC_OR_PARTITION for every partition except __cluster_metadata-0.", Refs: []string{"KIP-595"}, Run: testDescribeQuorumErrors},
-	{ID: "cluster.quorum.whole-answer", Says: "DescribeQuorum returns the leader, the voters and, from version 2, the nodes of the voters.", Refs: []string{"KIP-595", "KIP-836", "KIP-853"}, Run: testDescribeQuorumResponse},
-	{ID: "cluster.quorum.whole-answer.refused", Says: "If DescribeQuorum names more than __cluster_metadata-0, every partition returns UNKNOWN_TOPIC_OR_PARTITION.", Refs: []string{"KIP-595"}, Run: testDescribeQuorumErrorResponses},
+	{ID: "cluster.quorum", Level: scenario.Core, Rule: "DescribeQuorum returns the leader, epoch, high watermark and voters of __cluster_metadata.", Sources: []string{"KIP-595", "KIP-836"}, Run: testDescribeQuorum},
+	{ID: "cluster.quorum.errors", Level: scenario.Detail, Rule: "DescribeQuorum returns UNKNOWN_TOPIC_OR_PARTITION for every partition except __cluster_metadata-0.", Sources: []string{"KIP-595"}, Run: testDescribeQuorumErrors},
+	{ID: "cluster.quorum.all-fields", Level: scenario.Detail, Rule: "DescribeQuorum returns the leader, the voters and, from version 2, the nodes of the voters.", Sources: []string{"KIP-595", "KIP-836", "KIP-853"}, Run: testDescribeQuorumResponse},
+	{ID: "cluster.quorum.all-fields.rejected", Level: scenario.Detail, Rule: "If DescribeQuorum names more than __cluster_metadata-0, every partition returns UNKNOWN_TOPIC_OR_PARTITION.", Sources: []string{"KIP-595"}, Run: testDescribeQuorumErrorResponses},
 }
 
 func newDescribeQuorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
@@ -62,8 +62,8 @@ func testDescribeQuorumErrors(t *scenario.T) {
 			p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 			t.RequireErrorCode("partition", p.ErrorCode, kerr.UnknownTopicOrPartition)
 			if v >= 2 {
-				t.RequireStringEqual("message", resp.ErrorMessage, "")
-				t.RequireStringContains("error message of the partition", p.ErrorMessage, "does not host")
+				t.CheckDetails(func() { t.RequireStringEqual("error message", resp.ErrorMessage, "") })
+				t.CheckErrorMessage(p.ErrorMessage, "does not host")
 			}
 		}
 	})

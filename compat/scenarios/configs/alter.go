@@ -13,11 +13,11 @@ import (
 
 // alterScenarios test AlterConfigs, including its rejection of invalid configs.
 var alterScenarios = []scenario.Scenario{
-	{ID: "configs.alter.replaces", Says: "AlterConfigs replaces all configs of a topic.", Run: testAlterReplacesAllConfigs},
-	{ID: "configs.alter.errors", Says: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Run: testAlterConfigsErrors},
-	{ID: "configs.small-segments", Says: "A segment.bytes below 1 MiB returns INVALID_CONFIG.", Refs: []string{"KIP-1030"}, Since: "4.0", Run: testRejectsSmallSegmentBytes},
-	{ID: "configs.removed", Says: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Refs: []string{"KIP-724"}, Since: "4.0", Run: testRejectsConfigsRemovedInKafka4},
-	{ID: "configs.alter.whole-answer", Says: "In every version AlterConfigs and IncrementalAlterConfigs return a code and a message for each resource.", Run: testAlterConfigsResponses},
+	{ID: "configs.alter.replaces", Level: scenario.Core, Rule: "AlterConfigs replaces all configs of a topic.", Sources: []string{"ConfigAdminManager.scala"}, Run: testAlterReplacesAllConfigs},
+	{ID: "configs.alter.errors", Level: scenario.Core, Rule: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Sources: []string{"ConfigAdminManager.scala"}, Run: testAlterConfigsErrors},
+	{ID: "configs.small-segments", Level: scenario.Detail, Rule: "A segment.bytes below 1 MiB returns INVALID_CONFIG.", Sources: []string{"KIP-1030"}, Since: "4.0", Run: testRejectsSmallSegmentBytes},
+	{ID: "configs.removed", Level: scenario.Detail, Rule: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Sources: []string{"KIP-724"}, Since: "4.0", Run: testRejectsConfigsRemovedInKafka4},
+	{ID: "configs.alter.all-fields", Level: scenario.Detail, Rule: "In every version AlterConfigs and IncrementalAlterConfigs return an error code and a message for each resource.", Sources: []string{"ConfigAdminManager.scala"}, Run: testAlterConfigsResponses},
 }
 
 func newAlterConfigsRequest(topic string, settings ...string) *kmsg.AlterConfigsRequest {
@@ -38,19 +38,21 @@ func newAlterConfigsRequest(topic string, settings ...string) *kmsg.AlterConfigs
 }
 
 func testAlterReplacesAllConfigs(t *scenario.T) {
+	defaultRetention := t.TopicConfigValue(t.CreateUniqueTopic(1), "retention.ms")
+	defaultSegmentBytes := t.TopicConfigValue(t.CreateUniqueTopic(1), "segment.bytes")
 	t.ForEachAPIVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
 		topic := t.CreateUniqueTopic(1, "retention.ms=1000000", "segment.bytes=2000000")
 		got := scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic, "retention.ms=2000000")).Resources)
 		t.RequireNoErrorCode("alter", got.ErrorCode)
 		scenario.RequireEqual(t, "resource", got.ResourceName, topic)
 		t.WaitForTopicConfig(topic, "retention.ms", "2000000")
-		t.WaitForTopicConfig(topic, "segment.bytes", "1073741824")
+		t.WaitForTopicConfig(topic, "segment.bytes", defaultSegmentBytes)
 		t.RequireNoErrorCode("alter without configs", scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic)).Resources).ErrorCode)
-		t.WaitForTopicConfig(topic, "retention.ms", "604800000")
+		t.WaitForTopicConfig(topic, "retention.ms", defaultRetention)
 		req := newAlterConfigsRequest(topic, "retention.ms=5")
 		req.ValidateOnly = true
 		t.RequireNoErrorCode("validate", scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources).ErrorCode)
-		scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), "604800000")
+		scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), defaultRetention)
 	})
 }
 
@@ -61,14 +63,12 @@ func testAlterConfigsErrors(t *scenario.T) {
 			got := scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources)
 			scenario.RequireEqual(t, "resource", got.ResourceName, req.Resources[0].ResourceName)
 			t.RequireErrorCode(what, got.ErrorCode, want)
-			if got.ErrorMessage == nil {
-				t.Fatalf("%s: there is no error message", what)
-			}
+			t.CheckErrorMessage(got.ErrorMessage, "")
 		}
 		try("unknown topic", newAlterConfigsRequest(t.UniqueName("missing"), "retention.ms=1"), kerr.UnknownTopicOrPartition)
 		try("unknown setting", newAlterConfigsRequest(topic, "foo.bar=1"), kerr.InvalidConfig)
 		try("bad value", newAlterConfigsRequest(topic, "retention.ms=abc"), kerr.InvalidConfig)
-		try("null", newAlterConfigsRequest(topic, "retention.ms"), kerr.InvalidRequest)
+		t.CheckDetails(func() { try("null", newAlterConfigsRequest(topic, "retention.ms"), kerr.InvalidRequest) })
 		// A request that lists the same resource twice is not tested, because Kafka 4.2 never
 		// responds to it.
 	})
@@ -76,34 +76,18 @@ func testAlterConfigsErrors(t *scenario.T) {
 }
 
 func testRejectsSmallSegmentBytes(t *scenario.T) {
-	for _, size := range []string{"14", "1048575"} {
-		name := t.UniqueName("t")
-		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.NewCreateTopicsRequest(name, 1, "segment.bytes="+size))
-		if got.ErrorCode == 0 {
-			t.DeleteTopicOnCleanup(name)
-			t.ReportKnownDeviation("segment-bytes-minimum", "segment.bytes may be as low as 14")
-		} else {
-			t.RequireErrorCode(size, got.ErrorCode, kerr.InvalidConfig)
-		}
+	for _, size := range []string{"13", "14", "1048575"} {
+		req := scenario.NewCreateTopicsRequest(t.UniqueName("t"), 1, "segment.bytes="+size)
+		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), req)
+		t.RequireErrorCode("segment.bytes="+size, got.ErrorCode, kerr.InvalidConfig)
 	}
-	got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.NewCreateTopicsRequest(t.UniqueName("t"), 1, "segment.bytes=13"))
-	t.RequireErrorCode("13", got.ErrorCode, kerr.InvalidConfig)
 }
 
 func testRejectsConfigsRemovedInKafka4(t *scenario.T) {
 	for _, s := range []string{"message.format.version=2.8", "message.timestamp.difference.max.ms=1000", "message.downconversion.enable=true"} {
 		name := t.UniqueName("t")
 		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.NewCreateTopicsRequest(name, 1, s))
-		if got.ErrorCode != 0 {
-			t.RequireErrorCode(s, got.ErrorCode, kerr.InvalidConfig)
-			continue
-		}
-		t.DeleteTopicOnCleanup(name)
-		t.ReportKnownDeviation("removed-topic-settings", "topic configs that Kafka 4.0 has removed are accepted and ignored")
-		key, _, _ := strings.Cut(s, "=")
-		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
-		resp := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 2), kmsg.ConfigResourceTypeTopic, name, []string{key}, nil)
-		scenario.RequireEqual(t, "settings described", len(resp.Configs), 0)
+		t.RequireErrorCode(s, got.ErrorCode, kerr.InvalidConfig)
 	}
 }
 

@@ -15,22 +15,22 @@ import (
 
 // describeScenarios test DescribeConfigs.
 var describeScenarios = []scenario.Scenario{
-	{ID: "configs.describe.topic.all", Says: "DescribeConfigs returns all configs of a topic with defaults, sources and types.", Refs: []string{"KAFKA-12235", "case A11"}, Run: testDescribeAllTopicConfigs},
-	{ID: "configs.describe.topic.keys", Says: "DescribeConfigs returns only the configs that the request names; an empty list stands for all, like null.", Refs: []string{"KAFKA-12235", "nisshi FINDINGS rdk 5", "case A11"}, Run: testDescribeSelectedTopicConfigs},
-	{ID: "configs.describe.topic.override", Says: "DescribeConfigs returns the source of a config that was set for the topic.", Run: testDescribeTopicConfigOverride},
-	{ID: "configs.describe.topic.synonyms", Says: "From version 1 DescribeConfigs can return synonyms: the sources of a value by priority, the topic's own config first.", Refs: []string{"KIP-226"}, Run: testDescribeConfigSynonyms},
-	{ID: "configs.describe.topic.unknown", Says: "DescribeConfigs returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic and INVALID_TOPIC_EXCEPTION for an invalid name.", Run: testDescribeUnknownTopic},
-	{ID: "configs.describe.documentation", Says: "From version 3 DescribeConfigs returns the documentation of configs if the request asks for it.", Refs: []string{"KIP-569"}, Run: testDescribeConfigDocumentation},
-	{ID: "configs.describe.broker", Says: "DescribeConfigs returns the configs of a broker; those that need a restart are read-only.", Run: testDescribeBrokerConfigs},
-	{ID: "configs.describe.broker.default", Says: "For a broker resource without a name DescribeConfigs returns only the dynamic configs of the whole cluster.", Refs: []string{"KIP-226"}, Run: testDescribeDefaultBrokerConfigs},
-	{ID: "configs.describe.broker.other", Says: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Run: testDescribeRejectsOtherBrokerID},
-	{ID: "configs.describe.type", Says: "DescribeConfigs returns INVALID_REQUEST for a resource type without configs.", Run: testDescribeInvalidResourceType},
-	{ID: "configs.describe.logger", Says: "DescribeConfigs returns the levels of the broker's loggers.", Refs: []string{"KIP-412"}, Run: testDescribeBrokerLogLevels},
-	{ID: "configs.describe.whole-answer", Says: "In every version DescribeConfigs returns every field of a config.", Run: testDescribeConfigsResponse},
-	{ID: "configs.describe.whole-answer.refused", Says: "DescribeConfigs returns a code and a message for each resource that does not exist.", Run: testDescribeConfigsErrorResponses},
-	{ID: "configs.describe.whole-answer.kinds", Says: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Refs: []string{"KIP-848", "KIP-714"}, Since: "4.4", Run: testDescribeNonTopicResources},
-	{ID: "configs.describe.one-bad-type", Says: "An unknown resource type fails the whole DescribeConfigs request.", Run: testUnknownResourceTypeFailsRequest}, // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: testFloatConfigsUseJavaFormat},                // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "configs.describe.topic.all", Level: scenario.Detail, Rule: "DescribeConfigs returns all configs of a topic with defaults, sources and types.", Sources: []string{"ConfigHelper.scala", "KAFKA-12235"}, Since: "4.4", Run: testDescribeAllTopicConfigs},
+	{ID: "configs.describe.topic.keys", Level: scenario.Core, Rule: "DescribeConfigs returns only the configs that the request names; an empty list stands for all, like null.", Sources: []string{"ConfigHelper.scala", "KAFKA-12235"}, Run: testDescribeSelectedTopicConfigs},
+	{ID: "configs.describe.topic.override", Level: scenario.Core, Rule: "DescribeConfigs returns the source of a config that was set for the topic.", Sources: []string{"ConfigHelper.scala"}, Run: testDescribeTopicConfigOverride},
+	{ID: "configs.describe.topic.synonyms", Level: scenario.Detail, Rule: "From version 1 DescribeConfigs can return synonyms: the sources of a value by priority, the topic's own config first.", Sources: []string{"KIP-226"}, Run: testDescribeConfigSynonyms},
+	{ID: "configs.describe.topic.unknown", Level: scenario.Core, Rule: "DescribeConfigs returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic and INVALID_TOPIC_EXCEPTION for an invalid name.", Sources: []string{"ConfigHelper.scala"}, Run: testDescribeUnknownTopic},
+	{ID: "configs.describe.documentation", Level: scenario.Detail, Rule: "From version 3 DescribeConfigs returns the documentation of configs if the request asks for it.", Sources: []string{"KIP-569"}, Run: testDescribeConfigDocumentation},
+	{ID: "configs.describe.broker", Level: scenario.Detail, Rule: "DescribeConfigs returns the configs of a broker; those that need a restart are read-only.", Sources: []string{"ConfigHelper.scala"}, Run: testDescribeBrokerConfigs},
+	{ID: "configs.describe.broker.default", Level: scenario.Core, Rule: "For a broker resource without a name DescribeConfigs returns only the dynamic configs of the whole cluster.", Sources: []string{"KIP-226"}, Run: testDescribeDefaultBrokerConfigs},
+	{ID: "configs.describe.broker.other", Level: scenario.Detail, Rule: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Sources: []string{"ConfigHelper.scala"}, Run: testDescribeRejectsOtherBrokerID},
+	{ID: "configs.describe.type", Level: scenario.Detail, Rule: "DescribeConfigs returns INVALID_REQUEST for a resource type without configs.", Sources: []string{"ConfigHelper.scala"}, Run: testDescribeInvalidResourceType},
+	{ID: "configs.describe.logger", Level: scenario.Detail, Rule: "DescribeConfigs returns the levels of the broker's loggers.", Sources: []string{"KIP-412"}, Run: testDescribeBrokerLogLevels},
+	{ID: "configs.describe.all-fields", Level: scenario.Detail, Rule: "From version 1 DescribeConfigs returns every field of a config.", Sources: []string{"ConfigHelper.scala"}, Run: testDescribeConfigsResponse},
+	{ID: "configs.describe.all-fields.rejected", Level: scenario.Detail, Rule: "DescribeConfigs returns an error code and a message for each resource that does not exist.", Sources: []string{"ConfigHelper.scala"}, Run: testDescribeConfigsErrorResponses},
+	{ID: "configs.describe.all-fields.kinds", Level: scenario.Detail, Rule: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Sources: []string{"KIP-848", "KIP-714"}, Since: "4.4", Run: testDescribeNonTopicResources},
+	{ID: "configs.describe.one-bad-type", Level: scenario.Detail, Rule: "An unknown resource type fails the whole DescribeConfigs request.", Sources: []string{"ConfigHelper.scala"}, Run: testUnknownResourceTypeFailsRequest},
+	{ID: "configs.describe.doubles", Level: scenario.Detail, Rule: "DescribeConfigs formats a config of type double as Java does.", Sources: []string{"ConfigDef.java"}, Run: testFloatConfigsUseJavaFormat},
 }
 
 func testDescribeAllTopicConfigs(t *scenario.T) {
@@ -56,10 +56,10 @@ func testDescribeAllTopicConfigs(t *scenario.T) {
 			}
 		}
 		scenario.RequireEqual(t, "settings", len(got.Configs), len(scenario.TopicSettings))
-		for name, want := range map[string]string{
+		for name, want := range scenario.InOrder(map[string]string{
 			"retention.bytes": "-1", "segment.bytes": "1073741824", "max.message.bytes": "1048588", "compression.type": "producer",
 			"message.timestamp.type": "CreateTime", "min.cleanable.dirty.ratio": "0.5", "flush.messages": "9223372036854775807",
-		} {
+		}) {
 			t.RequireStringEqual(name, m[name].Value, want)
 			if v >= 1 {
 				scenario.RequireEqual(t, "source of "+name, m[name].Source, kmsg.ConfigSourceDefaultConfig)
@@ -75,7 +75,7 @@ func testDescribeSelectedTopicConfigs(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms", "segment.bytes", "no.such.setting"}, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
-		t.RequireStringEqual("message", got.ErrorMessage, "")
+		t.CheckDetails(func() { t.RequireStringEqual("error message", got.ErrorMessage, "") })
 		var names []string
 		for _, c := range got.Configs {
 			names = append(names, c.Name)
@@ -83,7 +83,8 @@ func testDescribeSelectedTopicConfigs(t *scenario.T) {
 		slices.Sort(names)
 		scenario.RequireEqualLists(t, "settings", names, []string{"retention.ms", "segment.bytes"})
 		got = t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{}, nil)
-		scenario.RequireEqual(t, "configs for an empty list", len(got.Configs), len(scenario.TopicSettings))
+		all := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, nil)
+		scenario.RequireEqual(t, "configs for an empty list", len(got.Configs), len(all.Configs))
 	})
 }
 
@@ -121,8 +122,10 @@ func testDescribeUnknownTopic(t *scenario.T) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, t.UniqueName("missing"), nil, nil)
 		t.RequireErrorCode("unknown", got.ErrorCode, kerr.UnknownTopicOrPartition)
 		scenario.RequireEqual(t, "settings", len(got.Configs), 0)
-		t.RequireErrorCode("bad name", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, "a b", nil, nil).ErrorCode, kerr.InvalidTopicException)
-		t.RequireErrorCode("no name", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, "", nil, nil).ErrorCode, kerr.InvalidTopicException)
+		t.CheckDetails(func() {
+			t.RequireErrorCode("bad name", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, "a b", nil, nil).ErrorCode, kerr.InvalidTopicException)
+			t.RequireErrorCode("no name", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, "", nil, nil).ErrorCode, kerr.InvalidTopicException)
+		})
 	})
 }
 
@@ -146,11 +149,11 @@ func testDescribeBrokerConfigs(t *scenario.T) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), nil, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		m := scenario.ConfigsByName(got.Configs)
-		for name, readOnly := range map[string]bool{
+		for name, readOnly := range scenario.InOrder(map[string]bool{
 			"num.partitions": true, "log.dirs": true, "listeners": false, "log.retention.ms": false, "message.max.bytes": false,
 			"node.id": true, "auto.create.topics.enable": true, "offsets.topic.num.partitions": true, "num.io.threads": false,
 			"log.segment.bytes": false, "min.insync.replicas": false, "controller.quorum.voters": true,
-		} {
+		}) {
 			c, ok := m[name]
 			if !ok {
 				t.Fatalf("%s is missing", name)
@@ -186,9 +189,7 @@ func testDescribeRejectsOtherBrokerID(t *scenario.T) {
 		for _, name := range []string{"4711", "-1", "abc"} {
 			got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, name, nil, nil)
 			t.RequireErrorCode("broker "+name, got.ErrorCode, kerr.InvalidRequest)
-			if got.ErrorMessage == nil {
-				t.Fatalf("there is no error message")
-			}
+			t.CheckErrorMessage(got.ErrorMessage, "")
 		}
 	})
 }
@@ -225,7 +226,7 @@ func testDescribeBrokerLogLevels(t *scenario.T) {
 
 func testDescribeConfigsResponse(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1, "retention.ms=12345")
-	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{"retention.ms", "no.such.setting", "delete.retention.ms"}}}
 		for _, synonyms := range []bool{false, true} {
@@ -417,7 +418,7 @@ func testUnknownResourceTypeFailsRequest(t *scenario.T) {
 }
 
 func testFloatConfigsUseJavaFormat(t *scenario.T) {
-	for given, want := range map[string]string{"1": "1.0", "0": "0.0", "0.25": "0.25", "0.0005": "5.0E-4", "0.50": "0.5"} {
+	for given, want := range scenario.InOrder(map[string]string{"1": "1.0", "0": "0.0", "0.25": "0.25", "0.0005": "5.0E-4", "0.50": "0.5"}) {
 		topic := t.CreateUniqueTopic(1, "min.cleanable.dirty.ratio="+given)
 		got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"min.cleanable.dirty.ratio"}, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)

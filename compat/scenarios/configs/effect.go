@@ -9,10 +9,10 @@ import (
 
 // effectScenarios test the effect of changed configs.
 var effectScenarios = []scenario.Scenario{
-	{ID: "configs.effect.max-message-bytes", Says: "A new max.message.bytes applies to the next Produce.", Run: testMaxMessageBytesTakesEffect},
-	{ID: "configs.effect.retention-synonyms", Says: "A dynamic log.retention.ms overrides log.retention.hours; without it the earlier value applies again.", Refs: []string{"KAFKA-17584", "case O11"}, Alone: true, Run: testRetentionChangeTakesEffect},
-	{ID: "configs.effect.timestamp-type", Says: "A new message.timestamp.type applies to the next Produce.", Run: testTimestampTypeTakesEffect},
-	{ID: "configs.effect.cleanup-policy", Says: "DescribeConfigs returns cleanup.policy exactly as it was set.", Refs: []string{"KAFKA-9216", "case C13"}, Run: testCleanupPolicyIsReturnedVerbatim},
+	{ID: "configs.effect.max-message-bytes", Level: scenario.Core, Rule: "A new max.message.bytes applies to the next Produce.", Sources: []string{"UnifiedLog.java"}, Run: testMaxMessageBytesTakesEffect},
+	{ID: "configs.effect.retention-synonyms", Level: scenario.Core, Rule: "A dynamic log.retention.ms overrides log.retention.hours; without it the earlier value applies again.", Sources: []string{"DynamicBrokerConfig.scala", "KAFKA-17584"}, Alone: true, Run: testRetentionChangeTakesEffect},
+	{ID: "configs.effect.timestamp-type", Level: scenario.Core, Rule: "A new message.timestamp.type applies to the next Produce.", Sources: []string{"LogValidator.java"}, Run: testTimestampTypeTakesEffect},
+	{ID: "configs.effect.cleanup-policy", Level: scenario.Detail, Rule: "DescribeConfigs returns cleanup.policy exactly as it was set.", Sources: []string{"ConfigHelper.scala", "KAFKA-9216"}, Run: testCleanupPolicyIsReturnedVerbatim},
 }
 
 func testMaxMessageBytesTakesEffect(t *scenario.T) {

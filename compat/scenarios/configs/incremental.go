@@ -9,18 +9,19 @@ import (
 
 // incrementalScenarios test IncrementalAlterConfigs.
 var incrementalScenarios = []scenario.Scenario{
-	{ID: "configs.incremental.set-delete", Says: "IncrementalAlterConfigs sets and deletes single configs.", Refs: []string{"KIP-339"}, Run: testIncrementalAlterSetAndDelete},
-	{ID: "configs.incremental.append-subtract", Says: "IncrementalAlterConfigs appends to and subtracts from configs that are lists, and rejects both operations for others.", Refs: []string{"KIP-339", "KAFKA-9644", "case A09"}, Run: testIncrementalAppendAndSubtract},
-	{ID: "configs.incremental.validate-only", Says: "IncrementalAlterConfigs with validate_only changes nothing.", Run: testIncrementalAlterValidateOnly},
-	{ID: "configs.incremental.duplicates", Says: "IncrementalAlterConfigs returns INVALID_REQUEST if it names a resource twice, or a config twice in a resource.", Refs: []string{"KIP-339"}, Run: testIncrementalAlterRejectsDuplicates},
-	{ID: "configs.incremental.errors", Says: "IncrementalAlterConfigs rejects unknown topics, configs, operations and values.", Run: testIncrementalAlterErrors},
-	{ID: "configs.incremental.all-or-nothing", Says: "IncrementalAlterConfigs makes all changes of a resource or none, independently of other resources.", Run: testIncrementalAlterIsAtomic},
-	{ID: "configs.incremental.broker", Says: "A dynamic config of all brokers takes effect, is returned with its source, and can be deleted.", Refs: []string{"KIP-226"}, Alone: true, Run: testIncrementalAlterBrokerConfig},
-	{ID: "configs.incremental.broker.read-only", Says: "IncrementalAlterConfigs returns INVALID_REQUEST for broker configs that need a restart.", Refs: []string{"KIP-226"}, Run: testAlterReadOnlyBrokerConfig},
-	{ID: "configs.incremental.group", Says: "Groups have configs of their own.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testIncrementalAlterGroupConfig},
+	{ID: "configs.incremental.set-delete", Level: scenario.Core, Rule: "IncrementalAlterConfigs sets and deletes single configs.", Sources: []string{"KIP-339"}, Run: testIncrementalAlterSetAndDelete},
+	{ID: "configs.incremental.append-subtract", Level: scenario.Core, Rule: "IncrementalAlterConfigs appends to and subtracts from configs that are lists, and rejects both operations for others.", Sources: []string{"KIP-339", "KAFKA-9644"}, Run: testIncrementalAppendAndSubtract},
+	{ID: "configs.incremental.validate-only", Level: scenario.Core, Rule: "IncrementalAlterConfigs with validate_only changes nothing.", Sources: []string{"ConfigurationControlManager.java"}, Run: testIncrementalAlterValidateOnly},
+	{ID: "configs.incremental.duplicates", Level: scenario.Detail, Rule: "IncrementalAlterConfigs returns INVALID_REQUEST if it names a resource twice, or a config twice in a resource.", Sources: []string{"KIP-339"}, Run: testIncrementalAlterRejectsDuplicates},
+	{ID: "configs.incremental.errors", Level: scenario.Core, Rule: "IncrementalAlterConfigs rejects unknown topics, configs, operations and values.", Sources: []string{"ConfigurationControlManager.java"}, Run: testIncrementalAlterErrors},
+	{ID: "configs.incremental.all-or-nothing", Level: scenario.Core, Rule: "IncrementalAlterConfigs makes all changes of a resource or none, independently of other resources.", Sources: []string{"ConfigurationControlManager.java"}, Run: testIncrementalAlterIsAtomic},
+	{ID: "configs.incremental.broker", Level: scenario.Core, Rule: "A dynamic config of all brokers takes effect, is returned with its source, and can be deleted.", Sources: []string{"KIP-226"}, Alone: true, Run: testIncrementalAlterBrokerConfig},
+	{ID: "configs.incremental.broker.read-only", Level: scenario.Detail, Rule: "IncrementalAlterConfigs returns INVALID_REQUEST for broker configs that need a restart.", Sources: []string{"KIP-226"}, Run: testAlterReadOnlyBrokerConfig},
+	{ID: "configs.incremental.group", Level: scenario.Core, Rule: "IncrementalAlterConfigs sets and deletes the configs of a group, and rejects invalid ones.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testIncrementalAlterGroupConfig},
 }
 
 func testIncrementalAlterSetAndDelete(t *scenario.T) {
+	defaultRetention := t.TopicConfigValue(t.CreateUniqueTopic(1), "retention.ms")
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		topic := t.CreateUniqueTopic(1, "retention.ms=1000000")
 		got := t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.NewSetConfigChange("segment.bytes", "2000000"))
@@ -29,7 +30,7 @@ func testIncrementalAlterSetAndDelete(t *scenario.T) {
 		t.WaitForTopicConfig(topic, "segment.bytes", "2000000")
 		scenario.RequireEqual(t, "retention.ms stays", t.TopicConfigValue(topic, "retention.ms"), "1000000")
 		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.NewDeleteConfigChange("retention.ms")).ErrorCode)
-		t.WaitForTopicConfig(topic, "retention.ms", "604800000")
+		t.WaitForTopicConfig(topic, "retention.ms", defaultRetention)
 		t.RequireNoErrorCode("delete a config that is not set", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.NewDeleteConfigChange("flush.ms")).ErrorCode)
 	})
 }
@@ -49,9 +50,11 @@ func testIncrementalAppendAndSubtract(t *scenario.T) {
 		scenario.RequireEqual(t, "cleanup.policy", t.TopicConfigValue(topic, "cleanup.policy"), "compact,delete")
 		t.RequireNoErrorCode("subtract", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, subtracting("cleanup.policy", "delete")).ErrorCode)
 		t.WaitForTopicConfig(topic, "cleanup.policy", "compact")
-		t.RequireErrorCode("append to a number", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, appending("retention.ms", "1")).ErrorCode, kerr.InvalidConfig)
-		t.RequireErrorCode("subtract from a number", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, subtracting("retention.ms", "1")).ErrorCode, kerr.InvalidConfig)
-		t.RequireErrorCode("append nonsense", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, appending("cleanup.policy", "burn")).ErrorCode, kerr.InvalidConfig)
+		t.CheckDetails(func() {
+			t.RequireErrorCode("append to a number", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, appending("retention.ms", "1")).ErrorCode, kerr.InvalidConfig)
+			t.RequireErrorCode("subtract from a number", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, subtracting("retention.ms", "1")).ErrorCode, kerr.InvalidConfig)
+			t.RequireErrorCode("append nonsense", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, appending("cleanup.policy", "burn")).ErrorCode, kerr.InvalidConfig)
+		})
 	})
 }
 
@@ -69,6 +72,7 @@ func testIncrementalAlterValidateOnly(t *scenario.T) {
 }
 
 func testIncrementalAlterRejectsDuplicates(t *scenario.T) {
+	defaultRetention := t.TopicConfigValue(t.CreateUniqueTopic(1), "retention.ms")
 	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.RequireErrorCode("setting twice", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.NewSetConfigChange("retention.ms", "5"), scenario.NewSetConfigChange("retention.ms", "6")).ErrorCode, kerr.InvalidRequest)
@@ -80,7 +84,7 @@ func testIncrementalAlterRejectsDuplicates(t *scenario.T) {
 			scenario.RequireEqual(t, "resource", got.ResourceName, topic)
 			t.RequireErrorCode("resource twice", got.ErrorCode, kerr.InvalidRequest)
 		}
-		scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), "604800000")
+		scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), defaultRetention)
 	})
 }
 
@@ -90,23 +94,26 @@ func testIncrementalAlterErrors(t *scenario.T) {
 		try := func(what, name string, c scenario.ConfigChange, want *kerr.Error) {
 			got := t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, name, c)
 			t.RequireErrorCode(what, got.ErrorCode, want)
-			if got.ErrorMessage == nil || *got.ErrorMessage == "" {
-				t.Fatalf("%s: there is no error message", what)
-			}
+			t.CheckErrorMessage(got.ErrorMessage, "")
 		}
 		try("unknown topic", t.UniqueName("missing"), scenario.NewSetConfigChange("retention.ms", "5"), kerr.UnknownTopicOrPartition)
-		try("bad name", "a b", scenario.NewSetConfigChange("retention.ms", "5"), kerr.InvalidTopicException)
+		t.CheckDetails(func() {
+			try("bad name", "a b", scenario.NewSetConfigChange("retention.ms", "5"), kerr.InvalidTopicException)
+		})
 		try("unknown setting", topic, scenario.NewSetConfigChange("foo.bar", "5"), kerr.InvalidConfig)
 		try("bad value", topic, scenario.NewSetConfigChange("retention.ms", "-2"), kerr.InvalidConfig)
-		try("null", topic, scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpSet, Name: "retention.ms", Value: nil}, kerr.InvalidRequest)
+		t.CheckDetails(func() {
+			try("null", topic, scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpSet, Name: "retention.ms", Value: nil}, kerr.InvalidRequest)
+		})
 		// Kafka returns UNKNOWN_SERVER_ERROR for an unknown operation, because
 		// AlterConfigOp.OpType.forId returns null, which causes a NullPointerException.
 		unknown := t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.ConfigChange{Op: 9, Name: "retention.ms", Value: new("5")})
-		t.RequireErrorCode("unknown operation", unknown.ErrorCode, kerr.UnknownServerError)
+		t.CheckDetails(func() { t.RequireErrorCode("unknown operation", unknown.ErrorCode, kerr.UnknownServerError) })
 	})
 }
 
 func testIncrementalAlterIsAtomic(t *scenario.T) {
+	defaultRetention := t.TopicConfigValue(t.CreateUniqueTopic(1), "retention.ms")
 	a, b := t.CreateUniqueTopic(1), t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		req := scenario.NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, a, scenario.NewSetConfigChange("retention.ms", "777"), scenario.NewSetConfigChange("segment.bytes", "x"))
@@ -118,7 +125,7 @@ func testIncrementalAlterIsAtomic(t *scenario.T) {
 		t.RequireErrorCode("first", codes[a], kerr.InvalidConfig)
 		t.RequireNoErrorCode("second", codes[b])
 		t.WaitForTopicConfig(b, "retention.ms", "888")
-		scenario.RequireEqual(t, "retention.ms of the first topic", t.TopicConfigValue(a, "retention.ms"), "604800000")
+		scenario.RequireEqual(t, "retention.ms of the first topic", t.TopicConfigValue(a, "retention.ms"), defaultRetention)
 	})
 }
 
@@ -159,13 +166,16 @@ func testIncrementalAlterGroupConfig(t *scenario.T) {
 	value := func() string { return t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, group, key) }
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.ResetConfigsOnCleanup(v, kmsg.ConfigResourceTypeGroupConfig, group, key)
-		scenario.RequireEqual(t, "default", value(), "45000")
+		before := value()
+		scenario.CheckDetail(t, "default", before, "45000")
 		t.RequireNoErrorCode("set", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.NewSetConfigChange(key, "50000")).ErrorCode)
 		t.WaitUntil("the value", func() bool { return value() == "50000" })
 		t.RequireErrorCode("a value above the broker's limit", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.NewSetConfigChange(key, "100000000")).ErrorCode, kerr.InvalidConfig)
 		t.RequireErrorCode("unknown", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.NewSetConfigChange("foo", "1")).ErrorCode, kerr.InvalidConfig)
-		t.RequireErrorCode("no name", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, "", scenario.NewSetConfigChange(key, "50000")).ErrorCode, kerr.InvalidRequest)
+		t.CheckDetails(func() {
+			t.RequireErrorCode("no name", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, "", scenario.NewSetConfigChange(key, "50000")).ErrorCode, kerr.InvalidRequest)
+		})
 		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.NewDeleteConfigChange(key)).ErrorCode)
-		t.WaitUntil("the default", func() bool { return value() == "45000" })
+		t.WaitUntil("the default", func() bool { return value() == before })
 	})
 }

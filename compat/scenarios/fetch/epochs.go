@@ -11,17 +11,18 @@ import (
 
 // epochsScenarios test leader epochs (KIP-320, KIP-595).
 var epochsScenarios = []scenario.Scenario{
-	{ID: "fetch.epoch.fencing", Says: "A current leader epoch above the leader's returns UNKNOWN_LEADER_EPOCH; the same epoch, and none, are accepted.", Refs: []string{"KIP-320"}, Run: testFetchChecksLeaderEpoch},
-	{ID: "fetch.epoch.diverging", Says: "If the last fetched epoch ended before the fetch offset, Fetch returns its end offset; an epoch above the leader's returns OFFSET_OUT_OF_RANGE.", Refs: []string{"KIP-595"}, Run: testFetchDivergingEpoch},
-	{ID: "fetch.leader-epoch-in-batch", Says: "Batches have the leader epoch in which they were written.", Run: testFetchedBatchLeaderEpoch},
-	{ID: "fetch.whole-answer.diverging", Says: "From version 12, if the last fetched epoch ended before the fetch offset, Fetch returns only the end offset of that epoch.", Refs: []string{"KIP-595"}, Run: testDivergingEpochResponse},
+	{ID: "fetch.epoch.fencing", Level: scenario.Core, Rule: "A current leader epoch above the leader's returns UNKNOWN_LEADER_EPOCH; the same epoch, and none, are accepted.", Sources: []string{"KIP-320"}, Run: testFetchChecksLeaderEpoch},
+	{ID: "fetch.epoch.diverging", Level: scenario.Detail, Rule: "If the last fetched epoch ended before the fetch offset, Fetch returns its end offset; an epoch above the leader's returns OFFSET_OUT_OF_RANGE.", Sources: []string{"KIP-595"}, Run: testFetchDivergingEpoch},
+	{ID: "fetch.leader-epoch-in-batch", Level: scenario.Detail, Rule: "Batches have the leader epoch in which they were written.", Sources: []string{"LogValidator.java"}, Run: testFetchedBatchLeaderEpoch},
+	{ID: "fetch.all-fields.diverging", Level: scenario.Detail, Rule: "From version 12, if the last fetched epoch ended before the fetch offset, Fetch returns only the end offset of that epoch.", Sources: []string{"KIP-595"}, Run: testDivergingEpochResponse},
 }
 
 func testFetchChecksLeaderEpoch(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
+	current := t.LeaderEpoch(topic)
 	t.ForEachAPIVersion(kmsg.Fetch, 9, 18, func(v int16) {
-		for epoch, want := range map[int32]*kerr.Error{-1: nil, 0: nil, 1: kerr.UnknownLeaderEpoch, 1000: kerr.UnknownLeaderEpoch} {
+		for epoch, want := range scenario.InOrder(map[int32]*kerr.Error{-1: nil, current: nil, current + 1: kerr.UnknownLeaderEpoch, current + 1000: kerr.UnknownLeaderEpoch}) {
 			req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
 			p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)

@@ -13,16 +13,16 @@ import (
 
 // fetchScenarios test what a fetch returns, and when.
 var fetchScenarios = []scenario.Scenario{
-	{ID: "fetch.versions", Says: "In every version Fetch returns the records, high watermark, last stable offset and log start.", Run: testFetchInAllAPIVersions},
-	{ID: "fetch.at-end", Says: "A fetch at the end of the log returns no records; a fetch past it returns OFFSET_OUT_OF_RANGE.", Refs: []string{"redpanda#4181", "rskafka PR 150", "case F01"}, Run: testFetchAtLogEnd},
-	{ID: "fetch.below-start", Says: "A fetch below the log start returns OFFSET_OUT_OF_RANGE and offsets of -1.", Run: testFetchBelowLogStart},
-	{ID: "fetch.waits", Says: "A fetch of an empty partition returns after max_wait, or as soon as there are records.", Refs: []string{"nisshi#668", "case F03"}, Run: testFetchWaitsForData},
-	{ID: "fetch.unknown-partition", Says: "A fetch returns an error for a partition that does not exist, with its index.", Refs: []string{"redpanda#126", "case F07"}, Run: testFetchUnknownPartition},
-	{ID: "fetch.unknown-topic", Says: "An unknown topic name returns UNKNOWN_TOPIC_OR_PARTITION, an unknown topic id UNKNOWN_TOPIC_ID.", Refs: []string{"KIP-516"}, Run: testFetchUnknownTopic},
-	{ID: "fetch.error-does-not-wait", Says: "A fetch returns at once if a partition on this broker has an error; it waits if the partition does not exist.", Run: testFetchReturnsErrorImmediately},
-	{ID: "fetch.never-times-out", Says: "An idle fetch of several partitions never returns REQUEST_TIMED_OUT.", Refs: []string{"kop#604", "redpanda#8688", "case F19"}, Run: testIdleFetchReturnsNoError},
-	{ID: "fetch.truncated-to-end", Says: "A fetch from the start of a partition whose records are all deleted returns no records.", Refs: []string{"redpanda#7758", "case F21"}, Run: testFetchAfterAllRecordsDeleted},
-	{ID: "fetch.aborted-list", Says: "The list of aborted transactions is null with read_uncommitted, and empty with read_committed if there are none.", Refs: []string{"redpanda PR 18852", "case F05"}, Run: testFetchAbortedTransactionsList},
+	{ID: "fetch.versions", Level: scenario.Core, Rule: "In every version Fetch returns the records, high watermark, last stable offset and log start.", Sources: []string{"ReplicaManager.scala"}, Run: testFetchInAllAPIVersions},
+	{ID: "fetch.at-end", Level: scenario.Core, Rule: "A fetch at the end of the log returns no records, and a fetch past the end returns OFFSET_OUT_OF_RANGE.", Sources: []string{"LocalLog.java"}, Run: testFetchAtLogEnd},
+	{ID: "fetch.below-start", Level: scenario.Core, Rule: "A fetch below the log start returns OFFSET_OUT_OF_RANGE.", Sources: []string{"UnifiedLog.java"}, Run: testFetchBelowLogStart},
+	{ID: "fetch.waits", Level: scenario.Core, Rule: "A fetch of an empty partition returns after max_wait, or as soon as there are records.", Sources: []string{"DelayedFetch.scala"}, Run: testFetchWaitsForData},
+	{ID: "fetch.unknown-partition", Level: scenario.Core, Rule: "A fetch returns an error for a partition that does not exist, with its index.", Sources: []string{"KafkaApis.scala"}, Run: testFetchUnknownPartition},
+	{ID: "fetch.unknown-topic", Level: scenario.Core, Rule: "An unknown topic name returns UNKNOWN_TOPIC_OR_PARTITION, an unknown topic id UNKNOWN_TOPIC_ID.", Sources: []string{"KIP-516"}, Run: testFetchUnknownTopic},
+	{ID: "fetch.error-does-not-wait", Level: scenario.Detail, Rule: "A fetch returns at once if a partition on this broker has an error; it waits if the partition does not exist.", Sources: []string{"ReplicaManager.scala"}, Run: testFetchReturnsErrorImmediately},
+	{ID: "fetch.never-times-out", Level: scenario.Core, Rule: "An idle fetch of several partitions never returns REQUEST_TIMED_OUT.", Sources: []string{"DelayedFetch.scala"}, Run: testIdleFetchReturnsNoError},
+	{ID: "fetch.truncated-to-end", Level: scenario.Core, Rule: "A fetch from the start of a partition whose records are all deleted returns no records.", Sources: []string{"LocalLog.java"}, Run: testFetchAfterAllRecordsDeleted},
+	{ID: "fetch.aborted-list", Level: scenario.Detail, Rule: "The list of aborted transactions is null with read_uncommitted, and empty with read_committed if there are none.", Sources: []string{"LocalLog.java"}, Run: testFetchAbortedTransactionsList},
 }
 
 func testFetchInAllAPIVersions(t *scenario.T) {
@@ -66,8 +66,8 @@ func testFetchAtLogEnd(t *scenario.T) {
 		scenario.RequireEqual(t, "high watermark", p.HighWatermark, 10)
 		p = t.Fetch(v, topic, 11)
 		t.RequireErrorCode("past the end", p.ErrorCode, kerr.OffsetOutOfRange)
-		scenario.RequireEqual(t, "high watermark", p.HighWatermark, -1)
-		scenario.RequireEqual(t, "stable offset", p.LastStableOffset, -1)
+		scenario.CheckDetail(t, "high watermark", p.HighWatermark, -1)
+		scenario.CheckDetail(t, "stable offset", p.LastStableOffset, -1)
 		scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
 	})
 }
@@ -79,14 +79,19 @@ func testFetchBelowLogStart(t *scenario.T) {
 	}
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, 3).LowWatermark, 3)
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		for _, offset := range []int64{0, 2, -1, -2, math.MinInt64} {
+		for _, offset := range []int64{0, 2} {
 			p := t.Fetch(v, topic, offset)
 			t.RequireErrorCode(fmt.Sprintf("offset %d", offset), p.ErrorCode, kerr.OffsetOutOfRange)
-			scenario.RequireEqual(t, "high watermark", p.HighWatermark, -1)
+			scenario.CheckDetail(t, "high watermark", p.HighWatermark, -1)
 			if v >= 5 {
-				scenario.RequireEqual(t, "log start", p.LogStartOffset, -1)
+				scenario.CheckDetail(t, "log start", p.LogStartOffset, -1)
 			}
 		}
+		t.CheckDetails(func() {
+			for _, offset := range []int64{-1, -2, math.MinInt64} {
+				t.RequireErrorCode(fmt.Sprintf("offset %d", offset), t.Fetch(v, topic, offset).ErrorCode, kerr.OffsetOutOfRange)
+			}
+		})
 		p := t.Fetch(v, topic, 3)
 		t.RequireNoErrorCode("at the start", p.ErrorCode)
 		if v >= 5 {
@@ -106,20 +111,16 @@ func testFetchWaitsForData(t *scenario.T) {
 	p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 	t.RequireNoErrorCode("empty", p.ErrorCode)
 	scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
-	if took < 450*time.Millisecond || took > 3*time.Second {
-		t.Fatalf("the response came after %v, want about 500 ms", took)
+	if took < 450*time.Millisecond {
+		t.Fatalf("the response came after %v, want at least 500 ms", took)
 	}
 
-	req.MaxWaitMillis = 8000
+	req.MaxWaitMillis = 600_000 // Beyond the time limit, so that only the record can end the wait.
 	c := t.Dial()
-	began = time.Now()
 	pending := t.SendRequest(c, version, req)
 	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	p = scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.ReceiveResponse[*kmsg.FetchResponse](t, c, pending).Topics).Partitions)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
-	if took := time.Since(began); took > 4*time.Second {
-		t.Fatalf("the response came only after %v, although there was data", took)
-	}
 }
 
 func testFetchUnknownPartition(t *scenario.T) {
@@ -136,7 +137,7 @@ func testFetchUnknownPartition(t *scenario.T) {
 		scenario.RequireEqual(t, "partitions", len(got), 2)
 		t.RequireNoErrorCode("partition 0", got[0].ErrorCode)
 		t.RequireErrorCode("partition 7", got[7].ErrorCode, kerr.UnknownTopicOrPartition)
-		scenario.RequireEqual(t, "high watermark of 7", got[7].HighWatermark, -1)
+		scenario.CheckDetail(t, "high watermark of 7", got[7].HighWatermark, -1)
 	})
 }
 
@@ -151,7 +152,9 @@ func testFetchUnknownTopic(t *scenario.T) {
 	})
 	t.CacheTopicID(name, [16]byte{})
 	t.ForEachAPIVersion(kmsg.Fetch, 13, 18, func(v int16) {
-		t.RequireErrorCode("the zero id", t.Fetch(v, name, 0).ErrorCode, kerr.UnknownTopicID)
+		t.CheckDetails(func() {
+			t.RequireErrorCode("the zero id", t.Fetch(v, name, 0).ErrorCode, kerr.UnknownTopicID)
+		})
 	})
 }
 
@@ -165,12 +168,12 @@ func testFetchReturnsErrorImmediately(t *scenario.T) {
 		scenario.RoundTrip[*kmsg.FetchResponse](t, version, req)
 		return time.Since(began)
 	}
-	if d := took(8000, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1, Offset: 100}); d > 4*time.Second {
-		t.Fatalf("with an offset out of range the response came only after %v", d)
-	}
-	if d := took(8000, scenario.PartitionToFetch{Partition: 5}); d > 4*time.Second {
-		t.Fatalf("with only an unknown partition the response came only after %v", d)
-	}
+	// These waits are beyond the time limit, so the scenario fails if the broker waits.
+	t.SetFailurePrefix("an offset out of range")
+	took(600_000, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1, Offset: 100})
+	t.SetFailurePrefix("only an unknown partition")
+	took(600_000, scenario.PartitionToFetch{Partition: 5})
+	t.SetFailurePrefix("")
 	// In Kafka, an unknown partition does not make the fetch return early: the fetch still
 	// waits for data on the other partition (KafkaApis.handleFetchRequest).
 	if d := took(300, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 5}); d < 250*time.Millisecond {

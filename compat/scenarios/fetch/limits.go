@@ -12,13 +12,13 @@ import (
 
 // limitsScenarios test the size limits of Fetch requests.
 var limitsScenarios = []scenario.Scenario{
-	{ID: "fetch.min-bytes", Says: "A fetch waits until min_bytes are available.", Run: testFetchMinBytes},
-	{ID: "fetch.first-batch-whole", Says: "A fetch returns the first batch whole even if it is larger than every limit.", Refs: []string{"KIP-74"}, Run: testFetchReturnsWholeFirstBatch},
-	{ID: "fetch.partition-max-bytes", Says: "A fetch returns at most partition_max_bytes for each partition.", Refs: []string{"KIP-74"}, Run: testFetchPartitionMaxBytes},
-	{ID: "fetch.max-bytes", Says: "A fetch returns at most max_bytes for all partitions together.", Refs: []string{"KIP-74"}, Run: testFetchMaxBytes},
-	{ID: "fetch.middle-of-batch", Says: "A fetch from the middle of a batch returns the whole batch.", Run: testFetchFromMiddleOfBatch},
-	{ID: "fetch.max-bytes-zero", Says: "With limits of 0 bytes a fetch still returns the first batch.", Refs: []string{"KIP-74"}, Run: testFetchWithZeroMaxBytes},
-	{ID: "fetch.limits.cut-first", Says: "If the remaining limit is smaller than the first batch of a partition, Fetch returns neither records nor aborted transactions of that partition.", Run: testFetchOmitsBatchThatDoesNotFit}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "fetch.min-bytes", Level: scenario.Core, Rule: "A fetch waits until min_bytes are available.", Sources: []string{"DelayedFetch.scala"}, Run: testFetchMinBytes},
+	{ID: "fetch.first-batch-whole", Level: scenario.Core, Rule: "A fetch returns the first batch whole even if it is larger than every limit.", Sources: []string{"KIP-74"}, Run: testFetchReturnsWholeFirstBatch},
+	{ID: "fetch.partition-max-bytes", Level: scenario.Core, Rule: "A fetch returns at most partition_max_bytes for each partition.", Sources: []string{"KIP-74"}, Run: testFetchPartitionMaxBytes},
+	{ID: "fetch.max-bytes", Level: scenario.Core, Rule: "A fetch returns at most max_bytes for all partitions together.", Sources: []string{"KIP-74"}, Run: testFetchMaxBytes},
+	{ID: "fetch.middle-of-batch", Level: scenario.Detail, Rule: "A fetch from the middle of a batch returns the whole batch.", Sources: []string{"LogSegment.java"}, Run: testFetchFromMiddleOfBatch},
+	{ID: "fetch.max-bytes-zero", Level: scenario.Detail, Rule: "With limits of 0 bytes a fetch still returns the first batch.", Sources: []string{"KIP-74"}, Run: testFetchWithZeroMaxBytes},
+	{ID: "fetch.limits.cut-first", Level: scenario.Detail, Rule: "If the remaining limit is smaller than the first batch of a partition, Fetch returns neither records nor aborted transactions of that partition.", Sources: []string{"ReplicaManager.scala"}, Run: testFetchOmitsBatchThatDoesNotFit},
 }
 
 func testFetchMinBytes(t *scenario.T) {
@@ -56,9 +56,11 @@ func testFetchPartitionMaxBytes(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: int32(2*size + size/2)})
 		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		scenario.RequireEqualLists(t, "whole batches", scenario.RecordOffsets(t.DecodeRecords(p.RecordBatches)), []int64{0, 1})
-		if len(p.RecordBatches) > 2*size+size/2 {
-			t.Fatalf("%d bytes, more than the limit of %d", len(p.RecordBatches), 2*size+size/2)
+		t.CheckDetails(func() {
+			scenario.RequireEqualLists(t, "whole batches", scenario.RecordOffsets(t.DecodeRecords(p.RecordBatches)), []int64{0, 1})
+		})
+		if n := len(p.RecordBatches); n == 0 || n > 2*size+size/2 {
+			t.Fatalf("got %d bytes, want 1 to %d", n, 2*size+size/2)
 		}
 	})
 }
@@ -78,7 +80,10 @@ func testFetchMaxBytes(t *scenario.T) {
 			t.RequireNoErrorCode("partition", p.ErrorCode)
 			total += len(p.RecordBatches)
 		}
-		scenario.RequireEqual(t, "bytes", total, 2*size)
+		if total == 0 || total > 2*size {
+			t.Fatalf("got %d bytes, want 1 to %d", total, 2*size)
+		}
+		scenario.CheckDetail(t, "bytes", total, 2*size)
 	})
 }
 
@@ -112,7 +117,7 @@ func testFetchOmitsBatchThatDoesNotFit(t *scenario.T) {
 	t.MustProduceToPartition(topic, 1, scenario.NewBatchFromValues("b"))
 	size := len(t.Fetch(11, topic, 0).RecordBatches)
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		for room, want := range map[int]int{0: 0, 1: 0, size - 1: 0, size: size, size + 1: size} {
+		for room, want := range scenario.InOrder(map[int]int{0: 0, 1: 0, size - 1: 0, size: size, size + 1: size}) {
 			for isolation := range int8(2) {
 				// The broker always returns a whole batch for the first partition of the request,
 				// regardless of the limits. The second partition can use only the bytes of MaxBytes

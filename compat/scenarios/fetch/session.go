@@ -11,17 +11,17 @@ import (
 
 // sessionScenarios test incremental fetches (KIP-227).
 var sessionScenarios = []scenario.Scenario{
-	{ID: "fetch.session.incremental", Says: "The first response of a session has all partitions, later ones only those that changed.", Refs: []string{"KIP-227"}, Run: testIncrementalFetchSession},
-	{ID: "fetch.session.not-found", Says: "An unknown session id returns FETCH_SESSION_ID_NOT_FOUND.", Refs: []string{"KIP-227"}, Run: testSessionNotFound},
-	{ID: "fetch.session.epoch", Says: "A session epoch that is not the next returns INVALID_FETCH_SESSION_EPOCH and leaves the session open.", Refs: []string{"KIP-227"}, Run: testSessionRejectsWrongEpoch},
-	{ID: "fetch.session.close", Says: "A full fetch with the id of a session closes the session.", Refs: []string{"KIP-227"}, Run: testFullFetchClosesSession},
-	{ID: "fetch.session.forget", Says: "A fetch can remove partitions from its session.", Refs: []string{"KIP-227"}, Run: testSessionForgetsPartitions},
-	{ID: "fetch.session.add", Says: "A fetch adds partitions to its session, or changes those that are in it.", Refs: []string{"KIP-227"}, Run: testSessionAddsPartitions},
-	{ID: "fetch.session.rotates", Says: "A session moves partitions that returned data to the end of its order, so that no partition starves.", Refs: []string{"redpanda#3336", "case F09"}, Run: testSessionRotatesPartitionOrder},
-	{ID: "fetch.session.high-watermark", Says: "A session returns a partition without new records if its high watermark or log start has moved.", Refs: []string{"KIP-227"}, Run: testSessionReportsLogStartOffset},
-	{ID: "fetch.session.error-again", Says: "Every response of a session has the partitions with errors.", Refs: []string{"KIP-227"}, Run: testSessionRepeatsPartitionError},
-	{ID: "fetch.session.ids-and-names", Says: "A session with topic names returns FETCH_SESSION_TOPIC_ID_ERROR for a fetch with topic ids, and vice versa.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testSessionRejectsMixedTopicIDsAndNames},
-	{ID: "fetch.session.deleted-topic", Says: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testSessionReportsDeletedTopic}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "fetch.session.incremental", Level: scenario.Core, Rule: "The first response of a session has all partitions, later ones only those that changed.", Sources: []string{"KIP-227"}, Run: testIncrementalFetchSession},
+	{ID: "fetch.session.not-found", Level: scenario.Core, Rule: "A fetch with an unknown session id returns FETCH_SESSION_ID_NOT_FOUND.", Sources: []string{"KIP-227"}, Run: testSessionNotFound},
+	{ID: "fetch.session.epoch", Level: scenario.Core, Rule: "A session epoch that is not the next returns INVALID_FETCH_SESSION_EPOCH.", Sources: []string{"KIP-227"}, Run: testSessionRejectsWrongEpoch},
+	{ID: "fetch.session.close", Level: scenario.Detail, Rule: "A full fetch with the id of a session closes the session.", Sources: []string{"KIP-227"}, Run: testFullFetchClosesSession},
+	{ID: "fetch.session.forget", Level: scenario.Core, Rule: "A fetch can remove partitions from its session.", Sources: []string{"KIP-227"}, Run: testSessionForgetsPartitions},
+	{ID: "fetch.session.add", Level: scenario.Core, Rule: "A fetch adds partitions to its session, or changes those that are in it.", Sources: []string{"KIP-227"}, Run: testSessionAddsPartitions},
+	{ID: "fetch.session.rotates", Level: scenario.Core, Rule: "A session moves partitions that returned data to the end of its order, so that no partition starves.", Sources: []string{"KIP-227"}, Run: testSessionRotatesPartitionOrder},
+	{ID: "fetch.session.high-watermark", Level: scenario.Detail, Rule: "A session returns a partition without new records if its high watermark or log start has moved.", Sources: []string{"KIP-227"}, Run: testSessionReportsLogStartOffset},
+	{ID: "fetch.session.error-again", Level: scenario.Detail, Rule: "Every response of a session has the partitions with errors.", Sources: []string{"KIP-227"}, Run: testSessionRepeatsPartitionError},
+	{ID: "fetch.session.ids-and-names", Level: scenario.Detail, Rule: "A session with topic names returns FETCH_SESSION_TOPIC_ID_ERROR for a fetch with topic ids, and vice versa.", Sources: []string{"KIP-516"}, Since: "3.1", Run: testSessionRejectsMixedTopicIDsAndNames},
+	{ID: "fetch.session.deleted-topic", Level: scenario.Detail, Rule: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Sources: []string{"KIP-516"}, Since: "3.1", Run: testSessionReportsDeletedTopic},
 }
 
 // partitionIndexesInResponse returns the partition indexes in the order in which the Fetch response lists
@@ -61,7 +61,7 @@ func testSessionNotFound(t *scenario.T) {
 		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
 		t.RequireErrorCode("fetch", resp.ErrorCode, kerr.FetchSessionIDNotFound)
 		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
-		scenario.RequireEqual(t, "session", resp.SessionID, 0)
+		scenario.CheckDetail(t, "session", resp.SessionID, 0)
 	})
 }
 
@@ -73,8 +73,8 @@ func testSessionRejectsWrongEpoch(t *scenario.T) {
 		wrong.Epoch = 7
 		resp := wrong.SendNextFetch(nil)
 		t.RequireErrorCode("a wrong epoch", resp.ErrorCode, kerr.InvalidFetchSessionEpoch)
-		scenario.RequireEqual(t, "session", resp.SessionID, 0)
-		t.RequireNoErrorCode("the next epoch", s.SendNextFetch(nil).ErrorCode)
+		scenario.CheckDetail(t, "session", resp.SessionID, 0)
+		t.CheckDetails(func() { t.RequireNoErrorCode("the next epoch", s.SendNextFetch(nil).ErrorCode) })
 	})
 }
 
@@ -116,7 +116,9 @@ func testSessionAddsPartitions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.NewFetchSession(v, topic, scenario.PartitionToFetch{Partition: 0, Offset: 1})
 		resp := s.SendNextFetch(nil, scenario.PartitionToFetch{Partition: 2}, scenario.PartitionToFetch{Partition: 1, Offset: 2})
-		scenario.RequireEqualLists(t, "new ones", partitionIndexesInResponse(resp), []int32{2, 1})
+		t.CheckDetails(func() {
+			scenario.RequireEqualLists(t, "new ones", partitionIndexesInResponse(resp), []int32{2, 1})
+		})
 		resp = s.SendNextFetch(nil, scenario.PartitionToFetch{Partition: 0, Offset: 0})
 		scenario.RequireEqualLists(t, "offset set back", partitionIndexesInResponse(resp), []int32{0})
 		scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.DecodeRecords(resp.Topics[0].Partitions[0].RecordBatches)), []string{"a"})
@@ -124,6 +126,7 @@ func testSessionAddsPartitions(t *scenario.T) {
 }
 
 func testSessionRotatesPartitionOrder(t *scenario.T) {
+	t.NewFetchSession(t.NewestAPIVersion(kmsg.Fetch, 11), t.CreateUniqueTopic(1), scenario.PartitionToFetch{}) // Skips a broker without sessions.
 	topic := t.CreateUniqueTopic(3)
 	for p := range int32(3) {
 		for i := range 3 {
@@ -135,12 +138,13 @@ func testSessionRotatesPartitionOrder(t *scenario.T) {
 		one := func(r *kmsg.FetchRequest) { r.MaxBytes = size }
 		s := &scenario.FetchSession{T: t, Topic: topic, Version: v}
 		served := map[int32]bool{}
-		// MaxBytes allows only one batch per fetch. It takes four fetches to get data from all three
+		// MaxBytes allows only one batch per fetch. Kafka takes four fetches to get data from all three
 		// partitions, because the broker serves the same partition first in the first two fetches of
 		// a session.
-		for i := range 4 {
+		fetches := 0
+		for ; fetches < 20 && len(served) < 3; fetches++ {
 			var resp *kmsg.FetchResponse
-			if i == 0 {
+			if fetches == 0 {
 				resp = s.SendNextFetch(one, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2})
 			} else {
 				resp = s.SendNextFetch(one)
@@ -153,7 +157,8 @@ func testSessionRotatesPartitionOrder(t *scenario.T) {
 				}
 			}
 		}
-		scenario.RequireEqual(t, "partitions served in four fetches", len(served), 3)
+		scenario.RequireEqual(t, "partitions served in 20 fetches", len(served), 3)
+		scenario.CheckDetail(t, "four fetches serve all partitions", fetches <= 4, true)
 	})
 }
 

@@ -15,13 +15,13 @@ import (
 // unusualScenarios test Fetch requests that consumers rarely send. They also check every field of the
 // Fetch response.
 var unusualScenarios = []scenario.Scenario{
-	{ID: "fetch.zstd-before-v10", Says: "Fetch returns zstd batches in every version, because Kafka 4 does not convert batches for old clients.", Refs: []string{"KIP-110", "KIP-896"}, Since: "4.0", Run: testFetchZstdWithOldVersions},
-	{ID: "fetch.duplicate-partition", Says: "A fetch may name a topic twice.", Run: testFetchDuplicatePartition},
-	{ID: "fetch.no-topics", Says: "A fetch without topics returns at once.", Run: testFetchWithoutTopics},
-	{ID: "fetch.replica.unknown", Says: "A fetch with the id of a broker that is not a replica is rejected.", Run: testFetchWithUnknownReplicaID},
-	{ID: "fetch.debugging-consumer", Says: "A fetch with replica id -2 reads like a consumer.", Run: testFetchWithDebugReplicaID},
-	{ID: "fetch.rack", Says: "The rack of a client changes nothing without replica.selector.class.", Refs: []string{"KIP-392"}, Run: testFetchWithRackID},
-	{ID: "fetch.whole-answer", Says: "In every version Fetch returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: testFetchResponse},
+	{ID: "fetch.zstd-before-v10", Level: scenario.Detail, Rule: "Fetch returns zstd batches in every version, because Kafka 4 does not convert batches for old clients.", Sources: []string{"KIP-110", "KIP-896"}, Since: "4.0", Run: testFetchZstdWithOldVersions},
+	{ID: "fetch.duplicate-partition", Level: scenario.Detail, Rule: "A fetch that names a partition twice succeeds.", Sources: []string{"FetchRequest.java"}, Run: testFetchDuplicatePartition},
+	{ID: "fetch.no-topics", Level: scenario.Detail, Rule: "A fetch without topics returns at once.", Sources: []string{"KafkaApis.scala"}, Run: testFetchWithoutTopics},
+	{ID: "fetch.replica.unknown", Level: scenario.Detail, Rule: "A fetch with the id of a broker that is not a replica is rejected.", Sources: []string{"Partition.scala"}, Run: testFetchWithUnknownReplicaID},
+	{ID: "fetch.debugging-consumer", Level: scenario.Detail, Rule: "A fetch with replica id -2 reads like a consumer.", Sources: []string{"ReplicaManager.scala"}, Run: testFetchWithDebugReplicaID},
+	{ID: "fetch.rack", Level: scenario.Core, Rule: "The rack of a client changes nothing without replica.selector.class.", Sources: []string{"KIP-392"}, Run: testFetchWithRackID},
+	{ID: "fetch.all-fields", Level: scenario.Detail, Rule: "In every version Fetch returns every field of partitions of several topics, and an error for a partition that does not exist.", Sources: []string{"KafkaApis.scala"}, Run: testFetchResponse},
 }
 
 func testFetchZstdWithOldVersions(t *scenario.T) {

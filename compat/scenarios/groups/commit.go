@@ -15,38 +15,38 @@ import (
 
 // commitScenarios test committing offsets.
 var commitScenarios = []scenario.Scenario{
-	{ID: "groups.commit.versions", Says: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Refs: []string{"case O05"}, Run: testCommitInAllAPIVersions},
-	{ID: "groups.commit.metadata", Says: "OffsetFetch returns the metadata of a commit, and an empty string for null.", Refs: []string{"nisshi FINDINGS rdk 4", "case G05"}, Run: testOffsetCommitMetadata},
-	{ID: "groups.commit.backwards", Says: "A commit may go backwards or past the end of the log.", Refs: []string{"kop#1500", "case G07"}, Run: testCommittedOffsetCanGoBackwards},
-	{ID: "groups.commit.metadata-too-large", Says: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Run: testCommitMetadataTooLarge},
-	{ID: "groups.commit.unknown-topic", Says: "A commit returns UNKNOWN_TOPIC_OR_PARTITION for unknown topics and partitions, and UNKNOWN_TOPIC_ID from version 10.", Refs: []string{"KIP-848"}, Run: testCommitUnknownTopic},
-	{ID: "groups.commit.generation-of-none", Says: "A commit with a generation to a group that does not exist returns ILLEGAL_GENERATION, and GROUP_ID_NOT_FOUND from version 9.", Run: testCommitWithGenerationToUnknownGroup},
-	{ID: "groups.commit.member", Says: "A commit of a member needs the right member id and generation.", Run: testCommitChecksMemberAndGeneration},
-	{ID: "groups.commit.completing", Says: "A commit between JoinGroup and SyncGroup returns REBALANCE_IN_PROGRESS.", Run: testCommitWhileCompletingRebalance},
-	{ID: "groups.commit.preparing", Says: "A commit before all members have joined again succeeds.", Run: testCommitWhilePreparingRebalance},
-	{ID: "groups.commit.empty-group-id", Says: "Offsets can be committed with an empty group id, although no member can join that group.", Refs: []string{"KIP-289"}, Run: testCommitWithEmptyGroupID},
-	{ID: "groups.commit.leader-epoch", Says: "OffsetFetch returns the leader epoch of a commit.", Refs: []string{"KIP-320"}, Run: testCommitStoresLeaderEpoch},
-	{ID: "groups.commit.no-topics", Says: "A commit without topics returns no topics.", Run: testCommitWithoutTopics},
-	{ID: "groups.commit.whole-answer", Says: "In every version OffsetCommit returns a code for each partition, including one that does not exist.", Run: testOffsetCommitResponse},
-	{ID: "groups.commit.refused-makes-group", Says: "A commit creates its group even if all its offsets are rejected because of their metadata.", Run: testRejectedCommitCreatesGroup}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.commit.versions", Level: scenario.Core, Rule: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Sources: []string{"OffsetMetadataManager.java"}, Run: testCommitInAllAPIVersions},
+	{ID: "groups.commit.metadata", Level: scenario.Core, Rule: "OffsetFetch returns the metadata of a commit.", Sources: []string{"OffsetMetadataManager.java"}, Run: testOffsetCommitMetadata},
+	{ID: "groups.commit.backwards", Level: scenario.Core, Rule: "A commit may go backwards or past the end of the log.", Sources: []string{"OffsetMetadataManager.java"}, Run: testCommittedOffsetCanGoBackwards},
+	{ID: "groups.commit.metadata-too-large", Level: scenario.Detail, Rule: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Sources: []string{"OffsetMetadataManager.java"}, Run: testCommitMetadataTooLarge},
+	{ID: "groups.commit.unknown-topic", Level: scenario.Core, Rule: "A commit returns UNKNOWN_TOPIC_OR_PARTITION for unknown topics and partitions, and UNKNOWN_TOPIC_ID from version 10.", Sources: []string{"KIP-848"}, Run: testCommitUnknownTopic},
+	{ID: "groups.commit.generation-of-none", Level: scenario.Detail, Rule: "A commit with a generation to a group that does not exist returns ILLEGAL_GENERATION, and GROUP_ID_NOT_FOUND from version 9.", Sources: []string{"OffsetMetadataManager.java"}, Since: "4.0", Run: testCommitWithGenerationToUnknownGroup},
+	{ID: "groups.commit.member", Level: scenario.Core, Rule: "A commit of a member needs the right member id and generation.", Sources: []string{"OffsetMetadataManager.java"}, Run: testCommitChecksMemberAndGeneration},
+	{ID: "groups.commit.completing", Level: scenario.Core, Rule: "A commit between JoinGroup and SyncGroup returns REBALANCE_IN_PROGRESS.", Sources: []string{"OffsetMetadataManager.java"}, Run: testCommitWhileCompletingRebalance},
+	{ID: "groups.commit.preparing", Level: scenario.Core, Rule: "A commit before all members have joined again succeeds.", Sources: []string{"OffsetMetadataManager.java"}, Run: testCommitWhilePreparingRebalance},
+	{ID: "groups.commit.empty-group-id", Level: scenario.Detail, Rule: "Offsets can be committed with an empty group id, although no member can join that group.", Sources: []string{"KIP-289"}, Run: testCommitWithEmptyGroupID},
+	{ID: "groups.commit.leader-epoch", Level: scenario.Core, Rule: "OffsetFetch returns the leader epoch of a commit.", Sources: []string{"KIP-320"}, Run: testCommitStoresLeaderEpoch},
+	{ID: "groups.commit.no-topics", Level: scenario.Detail, Rule: "A commit without topics returns no topics.", Sources: []string{"OffsetMetadataManager.java"}, Run: testCommitWithoutTopics},
+	{ID: "groups.commit.all-fields", Level: scenario.Detail, Rule: "In every version OffsetCommit returns a code for each partition, including one that does not exist.", Sources: []string{"OffsetMetadataManager.java"}, Run: testOffsetCommitResponse},
+	{ID: "groups.commit.rejected-makes-group", Level: scenario.Detail, Rule: "A commit creates its group even if all its offsets are rejected because of their metadata.", Sources: []string{"OffsetMetadataManager.java"}, Run: testRejectedCommitCreatesGroup},
 }
 
 func testCommitInAllAPIVersions(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	offset := int64(100)
-	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 1, 10, func(v int16) {
 		offset++
 		t.RequireNoErrorCode("commit", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Offset: offset, Metadata: new(strconv.FormatInt(offset, 10))})))
 		got := t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0)
 		scenario.RequireEqual(t, "offset", got.Offset, offset)
 	})
-	t.ForEachAPIVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, func(v int16) {
 		got := t.CommittedOffset(v, group, topic, 0)
 		t.RequireNoErrorCode("fetch", got.ErrorCode)
 		scenario.RequireEqual(t, "offset", got.Offset, offset)
 		t.RequireStringEqual("metadata", got.Metadata, strconv.FormatInt(offset, 10))
 		if v >= 5 {
-			scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, -1)
+			scenario.CheckDetail(t, "leader epoch", got.LeaderEpoch, -1)
 		}
 	})
 }
@@ -58,7 +58,9 @@ func testOffsetCommitMetadata(t *scenario.T) {
 		scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("x")}, scenario.OffsetToCommit{Partition: 1, Offset: 1, Metadata: nil}, scenario.OffsetToCommit{Partition: 2, Offset: 1, Metadata: new("")})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, func(v int16) {
 		for p, want := range []string{"x", "", ""} {
-			t.RequireStringEqual("metadata", t.CommittedOffset(v, group, topic, int32(p)).Metadata, want)
+			got := t.CommittedOffset(v, group, topic, int32(p)).Metadata
+			scenario.RequireEqual(t, "metadata", scenario.ValueOrDefault(got, ""), want)
+			t.CheckDetails(func() { t.RequireStringEqual("metadata", got, want) })
 		}
 	})
 }
@@ -74,7 +76,7 @@ func testCommittedOffsetCanGoBackwards(t *scenario.T) {
 
 func testCommitMetadataTooLarge(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.CreateUniqueTopic(2)
-	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 1, 10, func(v int16) {
 		codes := t.CommitOffsets(v, group, topic,
 			scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: new(strings.Repeat("x", 4097))}, scenario.OffsetToCommit{Partition: 1, Offset: 8, Metadata: new(strings.Repeat("y", 4096))})
 		scenario.RequireEqual(t, "partitions", len(codes), 2)
@@ -89,10 +91,10 @@ func testCommitMetadataTooLarge(t *scenario.T) {
 func testCommitUnknownTopic(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	missing := t.UniqueName("missing")
-	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 9, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 1, 9, func(v int16) {
 		t.RequireErrorCode("topic", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(v, group, missing, scenario.OffsetToCommit{Offset: 1})), kerr.UnknownTopicOrPartition)
 	})
-	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 1, 10, func(v int16) {
 		codes := t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 7, Offset: 1}, scenario.OffsetToCommit{Partition: 0, Offset: 2})
 		scenario.RequireEqual(t, "partitions", len(codes), 2)
 		t.RequireErrorCode("partition 7", codes[0], kerr.UnknownTopicOrPartition)
@@ -190,7 +192,7 @@ func testCommitWithoutTopics(t *scenario.T) {
 
 func testOffsetCommitResponse(t *scenario.T) {
 	group, topic, missing := t.NewGroupID(), t.CreateUniqueTopic(2), t.UniqueName("missing")
-	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 1, 10, func(v int16) {
 		req := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2}, scenario.OffsetToCommit{Partition: 2}, scenario.OffsetToCommit{Partition: -1})
 		gone := kmsg.NewOffsetCommitRequestTopic()
 		gone.Topic, gone.TopicID, gone.Partitions = missing, [16]byte{7, 7}, req.Topics[0].Partitions[:1]
@@ -227,7 +229,7 @@ func testOffsetCommitResponse(t *scenario.T) {
 func testRejectedCommitCreatesGroup(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	long := strings.Repeat("x", 4097)
-	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 1, 10, func(v int16) {
 		refused := func() {
 			code := scenario.RequireOneElement(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: &long}))
 			t.RequireErrorCode("4097 bytes", code, kerr.OffsetMetadataTooLarge)
@@ -241,9 +243,7 @@ func testRejectedCommitCreatesGroup(t *scenario.T) {
 		t.RequireNoErrorCode("delete offsets", top)
 		of := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		of.MemberID, of.Generation = "nobody", 1
-		if v > 0 { // Version 0 has no generations.
-			t.RequireErrorCode("of a generation", scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(v, of)), kerr.UnknownMemberID)
-		}
+		t.RequireErrorCode("of a generation", scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(v, of)), kerr.UnknownMemberID)
 		t.RequireNoErrorCode("delete", deleteGroup(t, version, group))
 	})
 }

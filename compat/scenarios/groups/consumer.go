@@ -15,24 +15,24 @@ import (
 
 // consumerScenarios test groups of the consumer protocol (KIP-848).
 var consumerScenarios = []scenario.Scenario{
-	{ID: "groups.consumer.first-heartbeat", Says: "The first heartbeat returns INVALID_REQUEST if it has partitions, no rebalance timeout or no subscription, and UNSUPPORTED_ASSIGNOR for an unknown assignor; the group is not created then.", Refs: []string{"KIP-848", "franz-go kfake@0013f780", "case G17"}, Since: "4.0", Run: testFirstHeartbeatValidation},
-	{ID: "groups.consumer.reconcile", Says: "A consumer group assigns a partition to a member only after its last owner has confirmed that it gave it up.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testAssignmentReconciliation},
-	{ID: "groups.consumer.epochs", Says: "A heartbeat with a wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch if the member owns only partitions of its assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testMemberEpochFencing},
-	{ID: "groups.consumer.leave", Says: "When a member leaves a consumer group, the others get its partitions; only a group without members can be deleted.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testMemberLeavesConsumerGroup},
-	{ID: "groups.consumer.static", Says: "A static member that leaves with epoch -2 keeps its assignment for the next member with its instance id; while it is in the group, another one returns UNRELEASED_INSTANCE_ID.", Refs: []string{"KIP-848", "KIP-345"}, Since: "4.0", Run: testConsumerStaticMembership},
-	{ID: "groups.consumer.rebalance-timeout", Says: "A member that does not revoke its partitions within the rebalance timeout is removed from the consumer group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerRebalanceTimeout},
-	{ID: "groups.consumer.session-expires", Says: "A consumer group removes a member that sends no heartbeat within the session timeout.", Refs: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: 90 * time.Second, Run: testConsumerSessionExpires},
-	{ID: "groups.consumer.assignor-votes", Says: "A consumer group uses the assignor that most members ask for, and uniform if several have as many votes.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testAssignorChosenByMajority},
-	{ID: "groups.consumer.new-topics", Says: "A consumer group gets new topics and partitions that match its subscription.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerIsAssignedNewTopics},
-	{ID: "groups.consumer.pattern", Says: "A consumer group can subscribe to an RE2 pattern; an invalid pattern returns INVALID_REGULAR_EXPRESSION.", Refs: []string{"KIP-848"}, Since: "4.0", Limit: time.Minute, Run: testConsumerRegexSubscription},
-	{ID: "groups.consumer.heartbeat-interval", Says: "The heartbeat interval of a consumer group comes from the group's configs.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerHeartbeatInterval},
-	{ID: "groups.consumer.offsets", Says: "Members of a consumer group commit and fetch offsets with their epoch; a wrong epoch returns STALE_MEMBER_EPOCH, and commits before version 9 UNSUPPORTED_VERSION.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupOffsetCommit},
-	{ID: "groups.consumer.classic-requests", Says: "A consumer group rejects classic members of another protocol type than consumer, and classic requests with the ids of its own members.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testClassicRequestsToConsumerGroup},
-	{ID: "groups.consumer.upgrade", Says: "A classic group becomes a consumer group when a member joins with the consumer protocol, and a classic group again when the last such member leaves.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testClassicToConsumerGroupUpgrade},
-	{ID: "groups.consumer.whole-answer", Says: "ConsumerGroupHeartbeat assigns partitions, and ConsumerGroupDescribe returns every field of the group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupResponses},
-	{ID: "groups.consumer.describe-empty-id", Says: "ConsumerGroupDescribe returns INVALID_GROUP_ID for an empty group id.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testDescribeRejectsEmptyGroupID}, // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "groups.consumer.commit-old-epoch", Says: "A member can commit with an old epoch, but only for partitions that it has owned since that epoch.", Refs: []string{"KIP-1251"}, Since: "4.4", Run: testCommitWithOldMemberEpoch},
-	{ID: "groups.consumer.assignment-interval", Says: "A consumer group computes no new assignment within consumer.assignment.interval.ms.", Refs: []string{"KIP-1263"}, Since: "4.4", Run: testAssignmentIntervalConfig},
+	{ID: "groups.consumer.first-heartbeat", Level: scenario.Detail, Rule: "The first heartbeat returns INVALID_REQUEST if it has partitions, no rebalance timeout or no subscription, and UNSUPPORTED_ASSIGNOR for an unknown assignor; the group is not created then.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testFirstHeartbeatValidation},
+	{ID: "groups.consumer.reconcile", Level: scenario.Core, Rule: "A consumer group assigns a partition to a member only after its last owner has confirmed that it gave it up.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testAssignmentReconciliation},
+	{ID: "groups.consumer.epochs", Level: scenario.Core, Rule: "A heartbeat with a wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch if the member owns only partitions of its assignment.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testMemberEpochFencing},
+	{ID: "groups.consumer.leave", Level: scenario.Core, Rule: "When a member leaves a consumer group, the others get its partitions; only a group without members can be deleted.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testMemberLeavesConsumerGroup},
+	{ID: "groups.consumer.static", Level: scenario.Core, Rule: "A static member that leaves with epoch -2 keeps its assignment for the next member with its instance id; while it is in the group, another one returns UNRELEASED_INSTANCE_ID.", Sources: []string{"KIP-848", "KIP-345"}, Since: "4.0", Run: testConsumerStaticMembership},
+	{ID: "groups.consumer.rebalance-timeout", Level: scenario.Core, Rule: "A member that does not revoke its partitions within the rebalance timeout is removed from the consumer group.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerRebalanceTimeout},
+	{ID: "groups.consumer.session-expires", Level: scenario.Core, Rule: "A consumer group removes a member that sends no heartbeat within the session timeout.", Sources: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: 90 * time.Second, Run: testConsumerSessionExpires},
+	{ID: "groups.consumer.assignor-votes", Level: scenario.Detail, Rule: "A consumer group uses the assignor that most members ask for, and uniform if several have as many votes.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testAssignorChosenByMajority},
+	{ID: "groups.consumer.new-topics", Level: scenario.Core, Rule: "A consumer group assigns new topics and partitions that match its subscription.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerIsAssignedNewTopics},
+	{ID: "groups.consumer.pattern", Level: scenario.Core, Rule: "A consumer group can subscribe to an RE2 pattern; an invalid pattern returns INVALID_REGULAR_EXPRESSION.", Sources: []string{"KIP-848"}, Since: "4.0", Limit: time.Minute, Run: testConsumerRegexSubscription},
+	{ID: "groups.consumer.heartbeat-interval", Level: scenario.Core, Rule: "The heartbeat interval of a consumer group comes from the group's configs.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerHeartbeatInterval},
+	{ID: "groups.consumer.offsets", Level: scenario.Core, Rule: "Members of a consumer group commit and fetch offsets with their epoch; a wrong epoch returns STALE_MEMBER_EPOCH.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupOffsetCommit},
+	{ID: "groups.consumer.classic-requests", Level: scenario.Detail, Rule: "A consumer group rejects classic members of another protocol type than consumer, and classic requests with the ids of its own members.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testClassicRequestsToConsumerGroup},
+	{ID: "groups.consumer.upgrade", Level: scenario.Core, Rule: "A classic group becomes a consumer group when a member joins with the consumer protocol, and a classic group again when the last such member leaves.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testClassicToConsumerGroupUpgrade},
+	{ID: "groups.consumer.all-fields", Level: scenario.Detail, Rule: "ConsumerGroupHeartbeat assigns partitions, and ConsumerGroupDescribe returns every field of the group.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupResponses},
+	{ID: "groups.consumer.describe-empty-id", Level: scenario.Detail, Rule: "ConsumerGroupDescribe returns INVALID_GROUP_ID for an empty group id.", Sources: []string{"KIP-848"}, Since: "4.0", Run: testDescribeRejectsEmptyGroupID},
+	{ID: "groups.consumer.commit-old-epoch", Level: scenario.Core, Rule: "A member can commit with an old epoch, but only for partitions that it has owned since that epoch.", Sources: []string{"KIP-1251"}, Since: "4.4", Run: testCommitWithOldMemberEpoch},
+	{ID: "groups.consumer.assignment-interval", Level: scenario.Detail, Rule: "A consumer group computes no new assignment within consumer.assignment.interval.ms.", Sources: []string{"KIP-1263"}, Since: "4.4", Run: testAssignmentIntervalConfig},
 }
 
 // testFirstHeartbeatValidation checks the validation of a member's first heartbeat. It sends a valid request
@@ -50,7 +50,7 @@ func testFirstHeartbeatValidation(t *scenario.T) {
 		return req
 	}
 	t.ForEachAPIVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
-		for what, tc := range map[string]struct {
+		for what, tc := range scenario.InOrder(map[string]struct {
 			spoil func(*kmsg.ConsumerGroupHeartbeatRequest)
 			want  *kerr.Error
 		}{
@@ -61,14 +61,12 @@ func testFirstHeartbeatValidation(t *scenario.T) {
 			"no rebalance timeout":  {func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.RebalanceTimeoutMillis = -1 }, kerr.InvalidRequest},
 			"no subscription":       {func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.SubscribedTopicNames = nil }, kerr.InvalidRequest},
 			"an unknown assignor":   {func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.ServerAssignor = new("nope") }, kerr.UnsupportedAssignor},
-		} {
+		}) {
 			req := sound(v)
 			tc.spoil(req)
 			resp := scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, req)
 			t.RequireErrorCode(what, resp.ErrorCode, tc.want)
-			if resp.ErrorMessage == nil || *resp.ErrorMessage == "" {
-				t.Fatalf("%s: there is no error message", what)
-			}
+			t.CheckErrorMessage(resp.ErrorMessage, "")
 			scenario.RequireEqual(t, what+": the group is listed", findListedGroup(t, t.NewestAPIVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
 		}
 	})
@@ -92,53 +90,58 @@ func testAssignmentReconciliation(t *scenario.T) {
 	if told := b.Heartbeat(); told != nil && len(told.Topics) > 0 {
 		t.Fatalf("the second member got %s at once", scenario.FormatValue(told))
 	}
-	scenario.RequireEqual(t, "epoch of the second member", b.Epoch, first+1)
+	scenario.CheckDetail(t, "epoch of the second member", b.Epoch, first+1)
 	told := a.Heartbeat()
 	scenario.RequireEqual(t, "epoch of the first member before it revokes", a.Epoch, first)
 	if told := b.Heartbeat(); told != nil && len(told.Topics) > 0 {
 		t.Fatalf("the second member got %s before the first revoked it", scenario.FormatValue(told))
 	}
-	scenario.RequireEqual(t, "state", t.DescribeConsumerGroup(group).State, "Reconciling")
+	scenario.CheckDetail(t, "state", t.DescribeConsumerGroup(group).State, "Reconciling")
 	a.AcceptAssignment(told)
 	scenario.RequireEqual(t, "target assignment of the first member", a.OwnedPartitionCount(), 2)
 	a.AcceptAssignment(a.Heartbeat())
-	scenario.RequireEqual(t, "epoch of the first member", a.Epoch, first+1)
+	scenario.CheckDetail(t, "epoch of the first member", a.Epoch, first+1)
 	b.AcceptAssignment(b.Heartbeat())
 	scenario.RequireEqual(t, "partitions of the second member", b.OwnedPartitionCount(), 2)
 	parts := slices.Concat(a.Has[0].Partitions, b.Has[0].Partitions)
 	slices.Sort(parts)
 	scenario.RequireEqualLists(t, "partitions of both members", parts, []int32{0, 1, 2, 3})
 	g := t.DescribeConsumerGroup(group)
-	scenario.RequireEqual(t, "state", g.State, "Stable")
-	scenario.RequireEqual(t, "epoch", g.Epoch, first+1)
-	scenario.RequireEqual(t, "epoch of the assignment", g.AssignmentEpoch, first+1)
+	scenario.CheckDetail(t, "state", g.State, "Stable")
+	scenario.CheckDetail(t, "epoch", g.Epoch, first+1)
+	scenario.CheckDetail(t, "epoch of the assignment", g.AssignmentEpoch, first+1)
 }
 
 func testMemberEpochFencing(t *scenario.T) {
 	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
+	previous := a.Epoch
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 	at := func(epoch int32, has ...kmsg.ConsumerGroupHeartbeatRequestTopic) func(r *kmsg.ConsumerGroupHeartbeatRequest) {
 		return func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch, r.Topics = epoch, has }
 	}
 	other := kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID(topic), Partitions: []int32{0, 1}}
 	a.RequireHeartbeatError("a larger epoch", kerr.FencedMemberEpoch, at(a.Epoch+1, a.Has...))
-	a.RequireHeartbeatError("the previous epoch with unassigned partitions", kerr.FencedMemberEpoch, at(a.Epoch-1, other))
-	a.RequireHeartbeatError("the previous epoch without a list of partitions", kerr.FencedMemberEpoch, at(a.Epoch-1))
-	resp := a.TryHeartbeat(at(a.Epoch-1, a.Has...))
+	a.RequireHeartbeatError("the previous epoch with unassigned partitions", kerr.FencedMemberEpoch, at(previous, other))
+	t.CheckDetails(func() {
+		a.RequireHeartbeatError("the previous epoch without a list of partitions", kerr.FencedMemberEpoch, at(previous))
+	})
+	resp := a.TryHeartbeat(at(previous, a.Has...))
 	t.RequireNoErrorCode("the previous epoch after a lost response", resp.ErrorCode)
 	scenario.RequireEqual(t, "epoch in the answer", resp.MemberEpoch, a.Epoch)
 	nobody := t.NewConsumerGroupMember(group, "nobody", topic)
 	nobody.RequireHeartbeatError("an unknown member", kerr.UnknownMemberID, at(1))
 	missing := t.NewConsumerGroupMember(t.UniqueName("missing"), "a", topic)
-	missing.RequireHeartbeatError("an unknown group", kerr.GroupIDNotFound, at(1))
-	a.RequireHeartbeatError("no epoch", kerr.InvalidRequest, at(-3))
+	t.CheckDetails(func() { missing.RequireHeartbeatError("an unknown group", kerr.GroupIDNotFound, at(1)) })
+	t.CheckDetails(func() { a.RequireHeartbeatError("no epoch", kerr.InvalidRequest, at(-3)) })
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 	// A member that lost its state can join again with epoch 0 and get a full assignment. The request
 	// is invalid if it still lists owned partitions.
 	again := a.TryHeartbeat(at(0))
-	t.RequireErrorCode("joining again without a list of partitions", again.ErrorCode, kerr.InvalidRequest)
+	t.CheckDetails(func() {
+		t.RequireErrorCode("joining again without a list of partitions", again.ErrorCode, kerr.InvalidRequest)
+	})
 	a.Epoch, a.Has = 0, nil
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 }
@@ -152,7 +155,7 @@ func testMemberLeavesConsumerGroup(t *scenario.T) {
 	b.Leave(-1)
 	b.RequireHeartbeatError("the member that has left", kerr.UnknownMemberID, func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = epoch })
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
-	scenario.RequireEqual(t, "epoch after a member has left", a.Epoch, epoch+1)
+	scenario.CheckDetail(t, "epoch after a member has left", a.Epoch, epoch+1)
 	t.RequireErrorCode("delete the group", deleteGroup(t, t.NewestAPIVersion(kmsg.DeleteGroups, 2), group), kerr.NonEmptyGroup)
 	a.Leave(-1)
 	g := t.DescribeConsumerGroup(group)
@@ -177,13 +180,15 @@ func testConsumerStaticMembership(t *scenario.T) {
 	second := t.NewConsumerGroupMember(group, "second", topic)
 	second.Instance = a.Instance
 	second.RequireHeartbeatError("another member with the same instance id", kerr.UnreleasedInstanceID, nil)
-	a.RequireHeartbeatError("the member under another instance id", kerr.UnknownMemberID, func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.InstanceID = new("instance-b") })
+	t.CheckDetails(func() {
+		a.RequireHeartbeatError("the member under another instance id", kerr.UnknownMemberID, func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.InstanceID = new("instance-b") })
+	})
 
 	a.Leave(-2)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{b}, 1) // The partition of the static member stays reserved.
-	scenario.RequireEqual(t, "epoch of the other member", b.Epoch, epoch)
+	scenario.CheckDetail(t, "epoch of the other member", b.Epoch, epoch)
 	second.AcceptAssignment(second.Heartbeat())
-	scenario.RequireEqual(t, "epoch of the member that comes back", second.Epoch, epoch)
+	scenario.CheckDetail(t, "epoch of the member that comes back", second.Epoch, epoch)
 	scenario.RequireEqual(t, "partitions after it came back", scenario.FormatValue(second.Has), had)
 	a.RequireHeartbeatError("the old member id", kerr.FencedInstanceID, nil)
 	second.Leave(-1)
@@ -212,15 +217,17 @@ func testConsumerSessionExpires(t *scenario.T) {
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 	began := time.Now()
-	for a.OwnedPartitionCount() < 2 { // From now on b sends no heartbeats.
+	t.WaitUntil("the removal of the silent member", func() bool { // From now on b sends no heartbeats.
 		a.AcceptAssignment(a.Heartbeat())
-		t.Sleep(time.Second)
-	}
+		return a.OwnedPartitionCount() == 2
+	})
 	// The default of group.consumer.session.timeout.ms is 45 s. Allow a shorter time, because
 	// member b sent its last heartbeat before the measurement began.
-	if took := time.Since(began); took < 30*time.Second {
-		t.Fatalf("the silent member was removed after %v", took)
-	}
+	t.CheckDetails(func() {
+		if took := time.Since(began); took < 30*time.Second {
+			t.Fatalf("the silent member was removed after %v", took)
+		}
+	})
 	b.RequireHeartbeatError("the silent member", kerr.UnknownMemberID, nil)
 }
 
@@ -255,10 +262,10 @@ func testConsumerIsAssignedNewTopics(t *scenario.T) {
 	epoch := m.Epoch
 	t.CreateTopic(later, 1)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 2)
-	scenario.RequireEqual(t, "epoch with the new topic", m.Epoch, epoch+1)
+	scenario.CheckDetail(t, "epoch with the new topic", m.Epoch, epoch+1)
 	t.RequireNoErrorCode("more partitions", t.CreatePartitions(t.NewestAPIVersion(kmsg.CreatePartitions, 3), now, 3, nil).ErrorCode)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 4)
-	scenario.RequireEqual(t, "epoch with the new partitions", m.Epoch, epoch+2)
+	scenario.CheckDetail(t, "epoch with the new partitions", m.Epoch, epoch+2)
 	t.RequireNoErrorCode("delete", t.DeleteTopic(later))
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 3)
 	m.Topics = []string{later}
@@ -294,7 +301,9 @@ func testConsumerHeartbeatInterval(t *scenario.T) {
 	t.RequireNoErrorCode("alter", t.AlterConfigs(1, kind, group, scenario.NewSetConfigChange("consumer.heartbeat.interval.ms", "7000")).ErrorCode)
 	t.ResetConfigsOnCleanup(1, kind, group, "consumer.heartbeat.interval.ms")
 	t.WaitUntil("the interval", func() bool { return m.TryHeartbeat(nil).HeartbeatIntervalMillis == 7000 })
-	t.RequireErrorCode("an interval that is too short", t.AlterConfigs(1, kind, group, scenario.NewSetConfigChange("consumer.heartbeat.interval.ms", "1")).ErrorCode, kerr.InvalidConfig)
+	t.CheckDetails(func() {
+		t.RequireErrorCode("an interval that is too short", t.AlterConfigs(1, kind, group, scenario.NewSetConfigChange("consumer.heartbeat.interval.ms", "1")).ErrorCode, kerr.InvalidConfig)
+	})
 }
 
 func testConsumerGroupOffsetCommit(t *scenario.T) {
@@ -323,7 +332,12 @@ func testConsumerGroupOffsetCommit(t *scenario.T) {
 		} {
 			req := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: int64(v)})
 			req.Generation, req.MemberID = tc.epoch, tc.id
-			t.RequireErrorCode("commit, "+tc.what, scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(v, req)), tc.want)
+			code := scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(v, req))
+			if v < 9 { // No member of a consumer group uses these versions.
+				t.CheckDetails(func() { t.RequireErrorCode("commit, "+tc.what, code, tc.want) })
+			} else {
+				t.RequireErrorCode("commit, "+tc.what, code, tc.want)
+			}
 		}
 	})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
@@ -377,7 +391,12 @@ func testClassicRequestsToConsumerGroup(t *scenario.T) {
 
 func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
-	version := t.NewestAPIVersion(kmsg.ListGroups, 5)
+	listedType := func() string {
+		if g := findListedGroup(t, 5, group, nil, nil); g != nil {
+			return g.GroupType
+		}
+		return "not listed"
+	}
 	classic := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	classic.Kind = "consumer"
 	classic.Metadata = func(string) []byte {
@@ -389,10 +408,10 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 	assignment.Topics = []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: []int32{0, 1}}}
 	classic.Join()
 	t.RequireNoErrorCode("sync", classic.Sync(map[string]string{classic.ID: string(assignment.AppendTo(nil))}).ErrorCode)
-	scenario.RequireEqual(t, "type at first", findListedGroup(t, version, group, nil, nil).GroupType, "classic")
+	scenario.RequireEqual(t, "type at first", listedType(), "classic")
 	m := t.NewConsumerGroupMember(group, "new", topic)
 	m.Heartbeat()
-	scenario.RequireEqual(t, "type with a member of the consumer protocol", findListedGroup(t, version, group, nil, nil).GroupType, "consumer")
+	scenario.RequireEqual(t, "type with a member of the consumer protocol", listedType(), "consumer")
 	g := t.DescribeConsumerGroup(group)
 	kinds := map[string]int8{}
 	for _, gm := range g.Members {
@@ -413,7 +432,7 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 		return m.OwnedPartitionCount() == 1
 	})
 	m.Leave(-1)
-	scenario.RequireEqual(t, "type after it has left", findListedGroup(t, version, group, nil, nil).GroupType, "classic")
+	scenario.RequireEqual(t, "type after it has left", listedType(), "classic")
 	t.WaitUntil("the classic member to see the second rebalance", func() bool { return classic.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	resp := classic.Join()
 	scenario.RequireEqual(t, "members of the classic group", len(resp.Members), 1)

@@ -9,11 +9,11 @@ import (
 
 // coordinatorScenarios test finding coordinators.
 var coordinatorScenarios = []scenario.Scenario{
-	{ID: "groups.coordinator.find", Says: "In every version FindCoordinator returns the broker, from version 4 for several keys at once.", Refs: []string{"KIP-699"}, Run: testFindCoordinator},
-	{ID: "groups.coordinator.key-type", Says: "FindCoordinator returns INVALID_REQUEST for an unknown key type.", Run: testFindCoordinatorUnknownKeyType},
-	{ID: "groups.coordinator.share-key", Says: "FindCoordinator returns INVALID_REQUEST for a share group key that is not group:topic:partition.", Refs: []string{"KIP-932"}, Since: "4.1", Run: testRejectsInvalidShareGroupKey},
-	{ID: "groups.coordinator.transactions", Says: "FindCoordinator returns a coordinator for every transactional id, also for an empty one.", Refs: []string{"KIP-98"}, Run: testFindTransactionCoordinator},
-	{ID: "groups.coordinator.whole-answer", Says: "FindCoordinator returns the node, host and port of the coordinator of a group or transactional id, from version 4 of several in their order.", Refs: []string{"KIP-699"}, Run: testFindCoordinatorResponse},
+	{ID: "groups.coordinator.find", Level: scenario.Core, Rule: "In every version FindCoordinator returns the broker, from version 4 for several keys at once.", Sources: []string{"KIP-699"}, Run: testFindCoordinator},
+	{ID: "groups.coordinator.key-type", Level: scenario.Detail, Rule: "FindCoordinator returns INVALID_REQUEST for an unknown key type.", Sources: []string{"KafkaApis.scala"}, Run: testFindCoordinatorUnknownKeyType},
+	{ID: "groups.coordinator.share-key", Level: scenario.Detail, Rule: "FindCoordinator returns INVALID_REQUEST for a share group key that is not group:topic:partition.", Sources: []string{"KIP-932"}, Since: "4.1", Run: testRejectsInvalidShareGroupKey},
+	{ID: "groups.coordinator.transactions", Level: scenario.Core, Rule: "FindCoordinator returns a coordinator for a transactional id.", Sources: []string{"KIP-98"}, Run: testFindTransactionCoordinator},
+	{ID: "groups.coordinator.all-fields", Level: scenario.Detail, Rule: "FindCoordinator returns the node, host and port of the coordinator of a group or transactional id, from version 4 of several in their order.", Sources: []string{"KIP-699"}, Run: testFindCoordinatorResponse},
 }
 
 func testFindCoordinator(t *scenario.T) {
@@ -74,7 +74,7 @@ func testRejectsInvalidShareGroupKey(t *scenario.T) {
 
 func testFindTransactionCoordinator(t *scenario.T) {
 	if !t.HasAPIVersion(kmsg.AddPartitionsToTxn, 0) {
-		t.SkipNotApplicable("transactions are not served")
+		t.SkipNotOffered("transactions are not served")
 	}
 	id := t.UniqueName("x")
 	t.ForEachAPIVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
@@ -90,7 +90,7 @@ func testFindTransactionCoordinator(t *scenario.T) {
 		}
 		t.WaitUntil("a coordinator", func() bool { code, node := find(id); return code == 0 && node == t.CurrentBrokerID() })
 		code, _ := find("")
-		t.RequireNoErrorCode("an empty id", code)
+		t.CheckDetails(func() { t.RequireNoErrorCode("an empty id", code) })
 	})
 }
 

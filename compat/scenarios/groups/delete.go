@@ -12,10 +12,10 @@ import (
 
 // deleteScenarios test DeleteGroups.
 var deleteScenarios = []scenario.Scenario{
-	{ID: "groups.delete", Says: "DeleteGroups deletes empty groups and rejects groups with members and unknown groups.", Refs: []string{"KIP-229"}, Run: testDeleteGroups},
-	{ID: "groups.delete.offsets-gone", Says: "DeleteGroups deletes the offsets of the group.", Run: testDeleteGroupRemovesOffsets},
-	{ID: "groups.topic-deleted", Says: "Deleting a topic deletes the offsets committed for it.", Run: testDeleteTopicRemovesOffsets},
-	{ID: "groups.delete.whole-answer", Says: "DeleteGroups returns a code for each group once, and does not change groups with members.", Run: testDeleteGroupsResponse},
+	{ID: "groups.delete", Level: scenario.Core, Rule: "DeleteGroups deletes empty groups and rejects groups with members and unknown groups.", Sources: []string{"KIP-229"}, Run: testDeleteGroups},
+	{ID: "groups.delete.offsets-gone", Level: scenario.Core, Rule: "DeleteGroups deletes the offsets of the group.", Sources: []string{"KIP-229"}, Run: testDeleteGroupRemovesOffsets},
+	{ID: "groups.topic-deleted", Level: scenario.Core, Rule: "Deleting a topic deletes the offsets committed for it.", Sources: []string{"OffsetMetadataManager.java"}, Run: testDeleteTopicRemovesOffsets},
+	{ID: "groups.delete.all-fields", Level: scenario.Detail, Rule: "DeleteGroups returns a code for each group once, and does not change groups with members.", Sources: []string{"KIP-229"}, Run: testDeleteGroupsResponse},
 }
 
 func deleteGroup(t *scenario.T, version int16, group string) int16 {
@@ -60,7 +60,7 @@ func testDeleteGroupsResponse(t *scenario.T) {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		req.Groups = []string{m.Group, missing, empty, empty, missing}
 		want := kmsg.NewPtrDeleteGroupsResponse()
-		for group, code := range map[string]int16{m.Group: kerr.NonEmptyGroup.Code, missing: kerr.GroupIDNotFound.Code, empty: 0} {
+		for group, code := range scenario.InOrder(map[string]int16{m.Group: kerr.NonEmptyGroup.Code, missing: kerr.GroupIDNotFound.Code, empty: 0}) {
 			want.Groups = append(want.Groups, kmsg.DeleteGroupsResponseGroup{Group: group, ErrorCode: code})
 		}
 		got := scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, v, req)

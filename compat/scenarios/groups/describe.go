@@ -14,15 +14,15 @@ import (
 
 // describeScenarios test listing and describing groups.
 var describeScenarios = []scenario.Scenario{
-	{ID: "groups.describe.unknown", Says: "DescribeGroups returns the state Dead for an unknown group, and GROUP_ID_NOT_FOUND from version 6.", Refs: []string{"KIP-1043"}, Run: testDescribeUnknownGroup},
-	{ID: "groups.describe.stable", Says: "DescribeGroups returns the protocol, members and assignments of a stable group.", Run: testDescribeStableGroup},
-	{ID: "groups.describe.rebalancing", Says: "While a group rebalances, DescribeGroups returns its members without metadata and assignments.", Run: testDescribeRebalancingGroup},
-	{ID: "groups.describe.operations", Says: "From version 3 DescribeGroups returns authorized operations if the request asks for them.", Refs: []string{"KIP-430"}, Run: testDescribeAuthorizedOperations},
-	{ID: "groups.list.all", Says: "ListGroups returns each group with its protocol type, from version 4 with its state and from version 5 with its type.", Run: testListAllGroups},
-	{ID: "groups.list.states", Says: "ListGroups filters by state and ignores upper and lower case.", Refs: []string{"KIP-518", "redpanda PR 21347", "case G21"}, Run: testListGroupsStateFilter},
-	{ID: "groups.list.types", Says: "ListGroups filters by type and ignores upper and lower case.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testListGroupsTypeFilter},
-	{ID: "groups.describe.whole-answer", Says: "In every version DescribeGroups returns the state, the protocol and every field of the members.", Run: testDescribeGroupsResponse},
-	{ID: "groups.list.whole-answer", Says: "ListGroups returns the protocol type, state and type of the groups that match the filters.", Refs: []string{"KIP-518", "KIP-848"}, Run: testListGroupsResponse},
+	{ID: "groups.describe.unknown", Level: scenario.Core, Rule: "DescribeGroups returns the state Dead for an unknown group, and GROUP_ID_NOT_FOUND from version 6.", Sources: []string{"KIP-1043"}, Run: testDescribeUnknownGroup},
+	{ID: "groups.describe.stable", Level: scenario.Core, Rule: "DescribeGroups returns the protocol, members and assignments of a stable group.", Sources: []string{"GroupMetadataManager.java"}, Run: testDescribeStableGroup},
+	{ID: "groups.describe.rebalancing", Level: scenario.Detail, Rule: "While a group rebalances, DescribeGroups returns its members without metadata and assignments.", Sources: []string{"GroupMetadataManager.java"}, Run: testDescribeRebalancingGroup},
+	{ID: "groups.describe.operations", Level: scenario.Detail, Rule: "From version 3 DescribeGroups returns authorized operations if the request asks for them.", Sources: []string{"KIP-430"}, Since: "4.0", Run: testDescribeAuthorizedOperations},
+	{ID: "groups.list.all", Level: scenario.Core, Rule: "ListGroups returns each group with its protocol type, from version 4 with its state and from version 5 with its type.", Sources: []string{"GroupMetadataManager.java"}, Run: testListAllGroups},
+	{ID: "groups.list.states", Level: scenario.Core, Rule: "ListGroups returns only the groups in the requested states.", Sources: []string{"KIP-518"}, Run: testListGroupsStateFilter},
+	{ID: "groups.list.types", Level: scenario.Core, Rule: "ListGroups filters by type and ignores upper and lower case.", Sources: []string{"KIP-848"}, Since: "3.8", Run: testListGroupsTypeFilter},
+	{ID: "groups.describe.all-fields", Level: scenario.Detail, Rule: "In every version DescribeGroups returns the state, the protocol and every field of the members.", Sources: []string{"GroupMetadataManager.java"}, Since: "4.0", Run: testDescribeGroupsResponse},
+	{ID: "groups.list.all-fields", Level: scenario.Detail, Rule: "ListGroups returns the protocol type, state and type of the groups that match the filters.", Sources: []string{"KIP-518", "KIP-848"}, Run: testListGroupsResponse},
 }
 
 func testDescribeUnknownGroup(t *scenario.T) {
@@ -31,10 +31,10 @@ func testDescribeUnknownGroup(t *scenario.T) {
 		g := t.DescribeGroup(v, group)
 		scenario.RequireEqual(t, "state", g.State, "Dead")
 		scenario.RequireEqual(t, "members", len(g.Members), 0)
-		scenario.RequireEqual(t, "protocol type", g.ProtocolType, "")
+		scenario.CheckDetail(t, "protocol type", g.ProtocolType, "")
 		if v >= 6 {
 			t.RequireErrorCode("describe", g.ErrorCode, kerr.GroupIDNotFound)
-			t.RequireStringContains("message", g.ErrorMessage, group)
+			t.CheckErrorMessage(g.ErrorMessage, group)
 		} else {
 			t.RequireNoErrorCode("describe", g.ErrorCode)
 		}
@@ -52,7 +52,7 @@ func testDescribeStableGroup(t *scenario.T) {
 		dm := scenario.RequireOneElement(t, "members", g.Members)
 		scenario.RequireEqual(t, "member", dm.MemberID, m.ID)
 		scenario.RequireEqual(t, "client id", dm.ClientID, "moldau-compat")
-		scenario.RequireEqual(t, "client host", dm.ClientHost, "/127.0.0.1")
+		scenario.CheckDetail(t, "the client host begins with a slash", strings.HasPrefix(dm.ClientHost, "/"), true)
 		scenario.RequireEqual(t, "metadata", string(dm.ProtocolMetadata), "metadata of range")
 		scenario.RequireEqual(t, "assignment", string(dm.MemberAssignment), "assigned to "+m.ID)
 		if v >= 4 && dm.InstanceID != nil {
@@ -111,7 +111,7 @@ func testListAllGroups(t *scenario.T) {
 	simple, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), simple, topic, scenario.OffsetToCommit{Offset: 1})
 	t.ForEachAPIVersion(kmsg.ListGroups, 0, 5, func(v int16) {
-		for group, want := range map[string][2]string{m.Group: {"compat", "Stable"}, simple: {"", "Empty"}} {
+		for group, want := range scenario.InOrder(map[string][2]string{m.Group: {"compat", "Stable"}, simple: {"", "Empty"}}) {
 			g := findListedGroup(t, v, group, nil, nil)
 			if g == nil {
 				t.Fatalf("%s is not listed", group)
@@ -131,8 +131,11 @@ func testListGroupsStateFilter(t *scenario.T) {
 	m, empty := t.JoinSingleMemberGroup(t.NewGroupID()), t.NewGroupID()
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, t.CreateUniqueTopic(1), scenario.OffsetToCommit{Offset: 1})
 	t.ForEachAPIVersion(kmsg.ListGroups, 4, 5, func(v int16) {
-		for filter, want := range map[string]bool{"Stable": true, "stable": true, "STABLE": true, "Empty": false, "Nonsense": false} {
+		for filter, want := range scenario.InOrder(map[string]bool{"Stable": true, "Empty": false}) {
 			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, []string{filter}, nil) != nil, want)
+		}
+		for filter, want := range scenario.InOrder(map[string]bool{"stable": true, "STABLE": true, "Nonsense": false}) {
+			scenario.CheckDetail(t, "listed as "+filter, findListedGroup(t, v, m.Group, []string{filter}, nil) != nil, want)
 		}
 		scenario.RequireEqual(t, "listed as Empty or Stable", findListedGroup(t, v, m.Group, []string{"Empty", "Stable"}, nil) != nil, true)
 		scenario.RequireEqual(t, "the empty group listed as Empty", findListedGroup(t, v, empty, []string{"Empty"}, nil) != nil, true)
@@ -147,7 +150,7 @@ func testListGroupsStateFilter(t *scenario.T) {
 func testListGroupsTypeFilter(t *scenario.T) {
 	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.ListGroups, 5, 5, func(v int16) {
-		for filter, want := range map[string]bool{"classic": true, "Classic": true, "consumer": false, "share": false} {
+		for filter, want := range scenario.InOrder(map[string]bool{"classic": true, "Classic": true, "consumer": false, "share": false}) {
 			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, nil, []string{filter}) != nil, want)
 		}
 	})

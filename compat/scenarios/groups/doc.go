@@ -1,5 +1,5 @@
 // Package groups contains the scenarios for classic groups, consumer groups and their
-// committed offsets.
+// committed offsets. They leave out version 0 of OffsetCommit and OffsetFetch, which used ZooKeeper.
 package groups
 
 import "slices"

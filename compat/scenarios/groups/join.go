@@ -14,26 +14,26 @@ import (
 
 // joinScenarios test JoinGroup in classic groups.
 var joinScenarios = []scenario.Scenario{
-	{ID: "groups.join.member-id-required", Says: "Up to version 3 a member joins with one request; from version 4 the first request only returns a member id.", Refs: []string{"KIP-394", "kafka-node#1355", "case G01"}, Limit: groupPerVersion, Run: testJoinMemberIDRequired},
-	{ID: "groups.join.empty-group", Says: "JoinGroup returns INVALID_GROUP_ID for an empty group id.", Run: testJoinWithEmptyGroupID},
-	{ID: "groups.join.session-timeout", Says: "JoinGroup returns INVALID_SESSION_TIMEOUT for a session timeout outside of the broker's bounds.", Run: testJoinInvalidSessionTimeout},
-	{ID: "groups.join.unknown-member", Says: "JoinGroup returns UNKNOWN_MEMBER_ID for a member id that the group did not assign.", Run: testJoinWithUnknownMemberID},
-	{ID: "groups.join.protocols", Says: "JoinGroup returns INCONSISTENT_GROUP_PROTOCOL for another protocol type, or if no protocol is common to all members.", Refs: []string{"franz-go kfake@7825098b", "case G13"}, Run: testJoinInconsistentProtocols},
-	{ID: "groups.join.no-protocols", Says: "A member needs a protocol type and a protocol.", Run: testJoinWithoutProtocols},
-	{ID: "groups.join.elects-protocol", Says: "A group uses the protocol that most members prefer, of those that all members support.", Refs: []string{"franz-go kfake@7825098b", "case G13"}, Run: testJoinSelectsCommonProtocol},
-	{ID: "groups.join.leader", Says: "The first member becomes the leader, and only the leader gets the list of members, with their metadata for the chosen protocol.", Run: testFirstMemberBecomesLeader},
-	{ID: "groups.join.follower-again", Says: "A follower that joins a stable group again without changes gets the same generation.", Run: testFollowerRejoinKeepsGeneration},
-	{ID: "groups.join.leader-again", Says: "A leader that joins again starts a rebalance.", Run: testLeaderRejoinTriggersRebalance},
-	{ID: "groups.join.changed-metadata", Says: "A follower that joins again with other metadata starts a rebalance.", Run: testRejoinWithChangedMetadata},
-	{ID: "groups.join.protocol-in-response", Says: "From version 7 JoinGroup returns the protocol type and name, or null if there is none.", Refs: []string{"KIP-559"}, Run: testJoinResponseProtocolFields},
-	{ID: "groups.join.static", Says: "A static member that joins again gets a new member id, and requests with the old one return FENCED_INSTANCE_ID.", Refs: []string{"KIP-345", "KAFKA-8500", "case G11"}, Run: testStaticRejoinFencesOldMember},
-	{ID: "groups.join.static-no-rebalance", Says: "A static member that comes back to a stable group does not start a rebalance.", Refs: []string{"KIP-345"}, Run: testStaticMemberRejoinsWithoutRebalance},
-	{ID: "groups.join.static-leader", Says: "From version 9 a static leader that comes back is told to skip the assignment; before, the response names another leader.", Refs: []string{"KIP-814"}, Since: "3.2", Run: testStaticLeaderRejoin},
-	{ID: "groups.join.static-unknown-instance", Says: "JoinGroup rejects an instance id with a member id that does not belong to it.", Refs: []string{"KIP-345"}, Run: testJoinInstanceIDMismatch},
-	{ID: "groups.join.generations", Says: "Each rebalance raises the generation by one.", Run: testRebalanceBumpsGeneration},
-	{ID: "groups.join.vanished-members", Says: "A rebalance removes members whose connections are gone, and the group becomes Empty.", Refs: []string{"redpanda#3300", "case G09"}, Limit: groupWait, Slow: true, Run: testJoinAfterMemberDisconnects},
-	{ID: "groups.join.session-expires", Says: "A group removes a member that sends no heartbeat within its session timeout.", Limit: groupWait, Slow: true, Run: testSessionExpiryRemovesMember},
-	{ID: "groups.join.whole-answer", Says: "In every version JoinGroup returns the list of all members to the leader only.", Limit: groupPerVersion, Run: testJoinGroupResponse},
+	{ID: "groups.join.member-id-required", Level: scenario.Core, Rule: "Up to version 3 a member joins with one request; from version 4 the first request only returns a member id.", Sources: []string{"KIP-394"}, Limit: groupPerVersion, Run: testJoinMemberIDRequired},
+	{ID: "groups.join.empty-group", Level: scenario.Detail, Rule: "JoinGroup returns INVALID_GROUP_ID for an empty group id.", Sources: []string{"GroupCoordinatorService.java"}, Run: testJoinWithEmptyGroupID},
+	{ID: "groups.join.session-timeout", Level: scenario.Detail, Rule: "JoinGroup returns INVALID_SESSION_TIMEOUT for a session timeout outside of the broker's bounds.", Sources: []string{"GroupCoordinatorService.java"}, Run: testJoinInvalidSessionTimeout},
+	{ID: "groups.join.unknown-member", Level: scenario.Core, Rule: "JoinGroup returns UNKNOWN_MEMBER_ID for a member id that the group did not assign.", Sources: []string{"GroupMetadataManager.java"}, Run: testJoinWithUnknownMemberID},
+	{ID: "groups.join.protocols", Level: scenario.Core, Rule: "JoinGroup returns INCONSISTENT_GROUP_PROTOCOL for another protocol type, or if no protocol is common to all members.", Sources: []string{"GroupMetadataManager.java"}, Run: testJoinInconsistentProtocols},
+	{ID: "groups.join.no-protocols", Level: scenario.Detail, Rule: "JoinGroup returns INCONSISTENT_GROUP_PROTOCOL if the request has no protocol type or no protocol.", Sources: []string{"GroupMetadataManager.java"}, Run: testJoinWithoutProtocols},
+	{ID: "groups.join.elects-protocol", Level: scenario.Core, Rule: "A group uses the protocol that most members prefer, of those that all members support.", Sources: []string{"GroupMetadataManager.java"}, Run: testJoinSelectsCommonProtocol},
+	{ID: "groups.join.leader", Level: scenario.Core, Rule: "The first member becomes the leader, and only the leader gets the list of members, with their metadata for the chosen protocol.", Sources: []string{"GroupMetadataManager.java"}, Run: testFirstMemberBecomesLeader},
+	{ID: "groups.join.follower-again", Level: scenario.Detail, Rule: "A follower that joins a stable group again without changes gets the same generation.", Sources: []string{"GroupMetadataManager.java"}, Run: testFollowerRejoinKeepsGeneration},
+	{ID: "groups.join.leader-again", Level: scenario.Core, Rule: "A leader that joins again starts a rebalance.", Sources: []string{"GroupMetadataManager.java"}, Run: testLeaderRejoinTriggersRebalance},
+	{ID: "groups.join.changed-metadata", Level: scenario.Core, Rule: "A follower that joins again with other metadata starts a rebalance.", Sources: []string{"GroupMetadataManager.java"}, Run: testRejoinWithChangedMetadata},
+	{ID: "groups.join.protocol-in-response", Level: scenario.Core, Rule: "From version 7 JoinGroup returns the protocol type and name.", Sources: []string{"KIP-559"}, Run: testJoinResponseProtocolFields},
+	{ID: "groups.join.static", Level: scenario.Core, Rule: "A static member that joins again gets a new member id, and requests with the old one return FENCED_INSTANCE_ID.", Sources: []string{"KIP-345", "KAFKA-8500"}, Run: testStaticRejoinFencesOldMember},
+	{ID: "groups.join.static-no-rebalance", Level: scenario.Core, Rule: "A static member that comes back to a stable group does not start a rebalance.", Sources: []string{"KIP-345"}, Run: testStaticMemberRejoinsWithoutRebalance},
+	{ID: "groups.join.static-leader", Level: scenario.Core, Rule: "From version 9 a static leader that comes back is told to skip the assignment; before, the response names another leader.", Sources: []string{"KIP-814"}, Since: "3.2", Run: testStaticLeaderRejoin},
+	{ID: "groups.join.static-unknown-instance", Level: scenario.Core, Rule: "JoinGroup rejects an instance id with a member id that does not belong to it.", Sources: []string{"KIP-345"}, Run: testJoinInstanceIDMismatch},
+	{ID: "groups.join.generations", Level: scenario.Detail, Rule: "Each rebalance raises the generation by one.", Sources: []string{"GroupMetadataManager.java"}, Run: testRebalanceBumpsGeneration},
+	{ID: "groups.join.vanished-members", Level: scenario.Core, Rule: "A rebalance removes members whose connections are gone, and the group becomes Empty.", Sources: []string{"GroupMetadataManager.java"}, Limit: groupWait, Slow: true, Run: testJoinAfterMemberDisconnects},
+	{ID: "groups.join.session-expires", Level: scenario.Core, Rule: "A group removes a member that sends no heartbeat within its session timeout.", Sources: []string{"GroupMetadataManager.java"}, Limit: groupWait, Slow: true, Run: testSessionExpiryRemovesMember},
+	{ID: "groups.join.all-fields", Level: scenario.Detail, Rule: "In every version JoinGroup returns the list of all members to the leader only.", Sources: []string{"GroupMetadataManager.java"}, Limit: groupPerVersion, Run: testJoinGroupResponse},
 }
 
 func testJoinMemberIDRequired(t *scenario.T) {
@@ -42,17 +42,19 @@ func testJoinMemberIDRequired(t *scenario.T) {
 		resp := m.TryJoin(v)
 		if v >= 4 {
 			t.RequireErrorCode("without an id", resp.ErrorCode, kerr.MemberIDRequired)
-			scenario.RequireEqual(t, "generation", resp.Generation, -1)
-			if !strings.HasPrefix(resp.MemberID, "moldau-compat-") {
-				t.Fatalf("member id %q, want the client id and a unique part", resp.MemberID)
-			}
+			scenario.CheckDetail(t, "generation", resp.Generation, -1)
+			t.CheckDetails(func() {
+				if !strings.HasPrefix(resp.MemberID, "moldau-compat-") {
+					t.Fatalf("member id %q, want the client id and a unique part", resp.MemberID)
+				}
+			})
 			m.ID = resp.MemberID
 			resp = m.TryJoin(v)
 			scenario.RequireEqual(t, "member id", resp.MemberID, m.ID)
 		}
 		m.LeaveOnCleanup()
 		t.RequireNoErrorCode("join", resp.ErrorCode)
-		scenario.RequireEqual(t, "generation", resp.Generation, 1)
+		scenario.CheckDetail(t, "generation", resp.Generation, 1)
 		scenario.RequireEqual(t, "leader", resp.LeaderID, resp.MemberID)
 		m.ID = resp.MemberID
 	})
@@ -188,9 +190,11 @@ func testJoinResponseProtocolFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.JoinGroup, 7, 9, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		resp := m.TryJoin(v)
-		if resp.ProtocolType != nil || resp.Protocol != nil {
-			t.Fatalf("an error has a protocol: %s", scenario.FormatValue(resp))
-		}
+		t.CheckDetails(func() {
+			if resp.ProtocolType != nil || resp.Protocol != nil {
+				t.Fatalf("an error has a protocol: %s", scenario.FormatValue(resp))
+			}
+		})
 		m.ID = resp.MemberID
 		resp = m.LeaveOnCleanup().TryJoin(v)
 		t.RequireStringEqual("protocol type", resp.ProtocolType, "compat")
@@ -199,18 +203,21 @@ func testJoinResponseProtocolFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 6, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Session = 1
-		t.RequireStringEqual("protocol", m.TryJoin(v).Protocol, "")
+		t.CheckDetails(func() { t.RequireStringEqual("protocol", m.TryJoin(v).Protocol, "") })
 	})
 }
 
 func testStaticRejoinFencesOldMember(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.JoinGroup, 5)
 	group := t.NewGroupID()
 	old := t.NewClassicGroupMember(group)
 	old.Instance = new("instance-a")
 	old.Join()
-	if !strings.HasPrefix(old.ID, "instance-a-") {
-		t.Fatalf("member id %q, want the instance id and a unique part", old.ID)
-	}
+	t.CheckDetails(func() {
+		if !strings.HasPrefix(old.ID, "instance-a-") {
+			t.Fatalf("member id %q, want the instance id and a unique part", old.ID)
+		}
+	})
 	t.RequireNoErrorCode("sync", old.Sync(map[string]string{old.ID: "x"}).ErrorCode)
 	again := t.NewClassicGroupMember(group)
 	again.Instance = old.Instance
@@ -229,6 +236,7 @@ func testStaticRejoinFencesOldMember(t *scenario.T) {
 }
 
 func testStaticMemberRejoinsWithoutRebalance(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.JoinGroup, 5)
 	group := t.NewGroupID()
 	leader := t.NewClassicGroupMember(group).JoinAndSync()
 	follower := t.NewClassicGroupMember(group).LeaveOnCleanup()
@@ -250,6 +258,7 @@ func testStaticMemberRejoinsWithoutRebalance(t *scenario.T) {
 }
 
 func testStaticLeaderRejoin(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.JoinGroup, 5)
 	group := t.NewGroupID()
 	m := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	m.Instance = new("instance-c")
@@ -273,6 +282,7 @@ func testStaticLeaderRejoin(t *scenario.T) {
 }
 
 func testJoinInstanceIDMismatch(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.JoinGroup, 5)
 	group := t.NewGroupID()
 	m := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	m.Instance = new("instance-d")

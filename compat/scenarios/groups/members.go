@@ -9,13 +9,13 @@ import (
 
 // membersScenarios test Heartbeat and LeaveGroup in classic groups.
 var membersScenarios = []scenario.Scenario{
-	{ID: "groups.heartbeat.errors", Says: "Heartbeat rejects unknown groups, members and generations.", Run: testHeartbeatErrors},
-	{ID: "groups.heartbeat.states", Says: "Heartbeat succeeds while a group is stable or waits for SyncGroup, and returns REBALANCE_IN_PROGRESS while members join.", Run: testHeartbeatInEachGroupState},
-	{ID: "groups.leave.versions", Says: "LeaveGroup removes one member before version 3 and several from version 3, each with a code.", Refs: []string{"KIP-345"}, Limit: groupPerVersion, Run: testLeaveGroupInAllAPIVersions},
-	{ID: "groups.leave.by-instance", Says: "LeaveGroup can remove a static member by its instance id alone.", Refs: []string{"KIP-345"}, Run: testLeaveByInstanceID},
-	{ID: "groups.leave.rebalances", Says: "A member that leaves starts a rebalance; without members the group is Empty.", Run: testLeaveTriggersRebalance},
-	{ID: "groups.heartbeat.whole-answer", Says: "In every version Heartbeat returns a code.", Run: testHeartbeatResponse},
-	{ID: "groups.leave.whole-answer", Says: "LeaveGroup returns one code up to version 2, and one for each member from version 3.", Refs: []string{"KIP-345"}, Limit: groupPerVersion, Run: testLeaveGroupResponse},
+	{ID: "groups.heartbeat.errors", Level: scenario.Core, Rule: "Heartbeat rejects unknown groups, members and generations.", Sources: []string{"GroupMetadataManager.java"}, Run: testHeartbeatErrors},
+	{ID: "groups.heartbeat.states", Level: scenario.Core, Rule: "Heartbeat succeeds while a group is stable or waits for SyncGroup, and returns REBALANCE_IN_PROGRESS while members join.", Sources: []string{"GroupMetadataManager.java"}, Run: testHeartbeatInEachGroupState},
+	{ID: "groups.leave.versions", Level: scenario.Core, Rule: "LeaveGroup removes one member before version 3 and several from version 3, each with a code.", Sources: []string{"KIP-345"}, Limit: groupPerVersion, Run: testLeaveGroupInAllAPIVersions},
+	{ID: "groups.leave.by-instance", Level: scenario.Core, Rule: "LeaveGroup can remove a static member by its instance id alone.", Sources: []string{"KIP-345"}, Run: testLeaveByInstanceID},
+	{ID: "groups.leave.rebalances", Level: scenario.Core, Rule: "A member that leaves starts a rebalance; without members the group is Empty.", Sources: []string{"GroupMetadataManager.java"}, Run: testLeaveTriggersRebalance},
+	{ID: "groups.heartbeat.all-fields", Level: scenario.Detail, Rule: "In every version Heartbeat returns only an error code, which reports an unknown member or a wrong generation.", Sources: []string{"GroupMetadataManager.java"}, Run: testHeartbeatResponse},
+	{ID: "groups.leave.all-fields", Level: scenario.Detail, Rule: "LeaveGroup returns one code up to version 2, and one for each member from version 3.", Sources: []string{"KIP-345"}, Limit: groupPerVersion, Run: testLeaveGroupResponse},
 }
 
 func testHeartbeatErrors(t *scenario.T) {
@@ -34,7 +34,7 @@ func testHeartbeatErrors(t *scenario.T) {
 		if v >= 3 {
 			other = *m
 			other.Instance = new("no-such-instance")
-			t.RequireErrorCode("unknown instance", other.Heartbeat(v), kerr.UnknownMemberID)
+			t.CheckDetails(func() { t.RequireErrorCode("unknown instance", other.Heartbeat(v), kerr.UnknownMemberID) })
 		}
 	})
 }
@@ -60,7 +60,9 @@ func testLeaveGroupInAllAPIVersions(t *scenario.T) {
 		t.RequireNoErrorCode("leave", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req).ErrorCode)
 		t.RequireErrorCode("leave again", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req).ErrorCode, kerr.UnknownMemberID)
 		req.Group = ""
-		t.RequireErrorCode("no group", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req).ErrorCode, kerr.InvalidGroupID)
+		t.CheckDetails(func() {
+			t.RequireErrorCode("no group", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req).ErrorCode, kerr.InvalidGroupID)
+		})
 	})
 	t.ForEachAPIVersion(kmsg.LeaveGroup, 3, 5, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
@@ -83,6 +85,7 @@ func testLeaveGroupInAllAPIVersions(t *scenario.T) {
 }
 
 func testLeaveByInstanceID(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.JoinGroup, 5)
 	t.ForEachAPIVersion(kmsg.LeaveGroup, 3, 5, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Instance = new("instance-f")

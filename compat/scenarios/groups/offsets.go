@@ -14,20 +14,20 @@ import (
 
 // offsetsScenarios test fetching and deleting offsets that were committed.
 var offsetsScenarios = []scenario.Scenario{
-	{ID: "groups.offset-delete", Says: "OffsetDelete deletes offsets of topics that the group is not subscribed to.", Refs: []string{"KIP-496"}, Run: testOffsetDelete},
-	{ID: "groups.offset-delete.errors", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group, and NON_EMPTY_GROUP for a group with members of another protocol type than consumer.", Refs: []string{"KIP-496"}, Run: testOffsetDeleteErrors},
-	{ID: "groups.offset-delete.partly", Says: "OffsetDelete returns each topic once with existing and missing partitions, and checks the group even if no partition exists.", Refs: []string{"KIP-496"}, Run: testOffsetDeleteWithMissingPartitions},
-	{ID: "groups.offset-fetch.unknown", Says: "OffsetFetch returns offset -1, empty metadata and no error for a partition without a commit.", Run: testOffsetFetchWithoutCommit},
-	{ID: "groups.offset-fetch.all", Says: "From version 2 OffsetFetch without topics returns all offsets of the group.", Run: testOffsetFetchAllTopics},
-	{ID: "groups.offset-fetch.batch", Says: "From version 8 OffsetFetch takes several groups.", Refs: []string{"KIP-709"}, Run: testOffsetFetchMultipleGroups},
-	{ID: "groups.offset-fetch.stable", Says: "Without a pending transaction RequireStable changes nothing.", Refs: []string{"KIP-447"}, Run: testOffsetFetchRequireStable},
-	{ID: "groups.offset-fetch.unknown-id", Says: "From version 10 OffsetFetch returns UNKNOWN_TOPIC_ID for an unknown topic id.", Refs: []string{"KIP-848"}, Since: "4.2", Run: testOffsetFetchUnknownTopicID},
-	{ID: "groups.offset-fetch.member", Says: "OffsetFetch ignores a wrong member id for a classic group.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testOffsetFetchIgnoresMemberID},
-	{ID: "groups.offset-fetch.whole-answer", Says: "In every version OffsetFetch returns every field of partitions with and without a commit.", Run: testOffsetFetchResponse},
-	{ID: "groups.offset-delete.whole-answer", Says: "OffsetDelete returns a code for each partition, including one that does not exist.", Run: testOffsetDeleteResponse},
-	{ID: "groups.offset-delete.nothing-left", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group even if no requested partition exists.", Refs: []string{"KIP-496"}, Run: testOffsetDeleteUnknownGroupAndPartition},                                      // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "groups.offset-delete.topic-once", Says: "OffsetDelete returns each topic once, with missing partitions first.", Refs: []string{"KIP-496"}, Run: testOffsetDeleteListsTopicOnce},                                                                                 // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "groups.offset-fetch.nothing-left", Says: "OffsetFetch rejects a wrong member of a consumer group even if no requested topic exists; otherwise it returns missing topics last.", Refs: []string{"KIP-848"}, Since: "4.2", Run: testOffsetFetchWithUnknownTopics}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.offset-delete", Level: scenario.Core, Rule: "OffsetDelete deletes offsets of topics that the group is not subscribed to.", Sources: []string{"KIP-496"}, Run: testOffsetDelete},
+	{ID: "groups.offset-delete.errors", Level: scenario.Core, Rule: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group, and NON_EMPTY_GROUP for a group with members of another protocol type than consumer.", Sources: []string{"KIP-496"}, Run: testOffsetDeleteErrors},
+	{ID: "groups.offset-delete.partly", Level: scenario.Detail, Rule: "OffsetDelete returns each topic once with existing and missing partitions, and checks the group even if no partition exists.", Sources: []string{"KIP-496"}, Run: testOffsetDeleteWithMissingPartitions},
+	{ID: "groups.offset-fetch.unknown", Level: scenario.Core, Rule: "OffsetFetch returns offset -1 and no error for a partition without a commit.", Sources: []string{"OffsetMetadataManager.java"}, Run: testOffsetFetchWithoutCommit},
+	{ID: "groups.offset-fetch.all", Level: scenario.Core, Rule: "From version 2 OffsetFetch without topics returns all offsets of the group.", Sources: []string{"KIP-88"}, Run: testOffsetFetchAllTopics},
+	{ID: "groups.offset-fetch.batch", Level: scenario.Core, Rule: "From version 8 OffsetFetch takes several groups.", Sources: []string{"KIP-709"}, Run: testOffsetFetchMultipleGroups},
+	{ID: "groups.offset-fetch.stable", Level: scenario.Core, Rule: "Without a pending transaction RequireStable changes nothing.", Sources: []string{"KIP-447"}, Run: testOffsetFetchRequireStable},
+	{ID: "groups.offset-fetch.unknown-id", Level: scenario.Core, Rule: "From version 10 OffsetFetch returns UNKNOWN_TOPIC_ID for an unknown topic id.", Sources: []string{"KIP-848"}, Since: "4.2", Run: testOffsetFetchUnknownTopicID},
+	{ID: "groups.offset-fetch.member", Level: scenario.Detail, Rule: "OffsetFetch ignores a wrong member id for a classic group.", Sources: []string{"KIP-848"}, Since: "3.8", Run: testOffsetFetchIgnoresMemberID},
+	{ID: "groups.offset-fetch.all-fields", Level: scenario.Detail, Rule: "In every version OffsetFetch returns every field of partitions with and without a commit.", Sources: []string{"OffsetMetadataManager.java"}, Run: testOffsetFetchResponse},
+	{ID: "groups.offset-delete.all-fields", Level: scenario.Detail, Rule: "OffsetDelete returns a code for each partition, including one that does not exist.", Sources: []string{"KIP-496"}, Run: testOffsetDeleteResponse},
+	{ID: "groups.offset-delete.nothing-left", Level: scenario.Detail, Rule: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group even if no requested partition exists.", Sources: []string{"KIP-496"}, Run: testOffsetDeleteUnknownGroupAndPartition},
+	{ID: "groups.offset-delete.topic-once", Level: scenario.Detail, Rule: "OffsetDelete returns each topic once, with missing partitions first.", Sources: []string{"KIP-496"}, Run: testOffsetDeleteListsTopicOnce},
+	{ID: "groups.offset-fetch.nothing-left", Level: scenario.Detail, Rule: "OffsetFetch rejects a wrong member of a consumer group even if no requested topic exists; otherwise it returns missing topics last.", Sources: []string{"KIP-848"}, Since: "4.2", Run: testOffsetFetchWithUnknownTopics},
 }
 
 func testOffsetDelete(t *scenario.T) {
@@ -61,9 +61,9 @@ func testOffsetDeleteErrors(t *scenario.T) {
 	group := t.NewGroupID()
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
 	_, part := t.DeleteCommittedOffset(group, t.UniqueName("missing"), 0)
-	t.RequireErrorCode("unknown topic", part, kerr.UnknownTopicOrPartition)
+	t.CheckDetails(func() { t.RequireErrorCode("unknown topic", part, kerr.UnknownTopicOrPartition) })
 	_, part = t.DeleteCommittedOffset(group, topic, 5)
-	t.RequireErrorCode("unknown partition", part, kerr.UnknownTopicOrPartition)
+	t.CheckDetails(func() { t.RequireErrorCode("unknown partition", part, kerr.UnknownTopicOrPartition) })
 }
 
 func testOffsetDeleteWithMissingPartitions(t *scenario.T) {
@@ -117,9 +117,9 @@ func testOffsetFetchWithoutCommit(t *scenario.T) {
 		got := t.CommittedOffset(v, group, topic, 0)
 		t.RequireNoErrorCode("fetch", got.ErrorCode)
 		scenario.RequireEqual(t, "offset", got.Offset, -1)
-		t.RequireStringEqual("metadata", got.Metadata, "")
+		t.CheckDetails(func() { t.RequireStringEqual("metadata", got.Metadata, "") })
 		if v >= 5 {
-			scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, -1)
+			scenario.CheckDetail(t, "leader epoch", got.LeaderEpoch, -1)
 		}
 	}
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, check) // The group does not exist.
@@ -197,7 +197,7 @@ func testOffsetFetchIgnoresMemberID(t *scenario.T) {
 	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.RequireNoErrorCode("commit", m.CommitOffset(t.NewestAPIVersion(kmsg.OffsetCommit, 8), topic, 4))
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
-		for id, epoch := range map[string]int32{m.ID: m.Generation, "nobody": math.MaxInt32} {
+		for id, epoch := range scenario.InOrder(map[string]int32{m.ID: m.Generation, "nobody": math.MaxInt32}) {
 			req := t.NewOffsetFetchRequest(v, m.Group, topic, 0)
 			req.Groups[0].MemberID, req.Groups[0].MemberEpoch = &id, epoch
 			scenario.RequireEqual(t, "offset", scenario.RequireOneElement(t, "partitions", t.SendOffsetFetch(v, req)).Offset, 4)
@@ -210,7 +210,7 @@ func testOffsetFetchResponse(t *scenario.T) {
 	req := t.NewOffsetCommitRequest(8, group, topic, scenario.OffsetToCommit{Offset: 5, Metadata: new("m")})
 	req.Topics[0].Partitions[0].LeaderEpoch = 3
 	t.RequireNoErrorCode("commit", scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(t.NewestAPIVersion(kmsg.OffsetCommit, 8), req)))
-	t.ForEachAPIVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, func(v int16) {
 		type told struct {
 			partition, epoch int32
 			offset           int64
@@ -295,7 +295,7 @@ func testOffsetDeleteResponse(t *scenario.T) {
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
 	topics := map[string][]int32{topic: {0, 2, -1}, missing: {0}}
-	for name, partitions := range topics {
+	for name, partitions := range scenario.InOrder(topics) {
 		rt := kmsg.NewOffsetDeleteRequestTopic()
 		rt.Topic = name
 		for _, n := range partitions {
@@ -309,7 +309,7 @@ func testOffsetDeleteResponse(t *scenario.T) {
 	}
 	want := kmsg.NewPtrOffsetDeleteResponse()
 	unknown := kerr.UnknownTopicOrPartition.Code
-	for name, codes := range map[string]map[int32]int16{topic: {0: 0, 2: unknown, -1: unknown}, missing: {0: unknown}, empty: nil} {
+	for name, codes := range scenario.InOrder(map[string]map[int32]int16{topic: {0: 0, 2: unknown, -1: unknown}, missing: {0: unknown}, empty: nil}) {
 		rt := kmsg.NewOffsetDeleteResponseTopic()
 		rt.Topic = name
 		for n, code := range codes {

@@ -11,13 +11,13 @@ import (
 
 // syncScenarios test SyncGroup.
 var syncScenarios = []scenario.Scenario{
-	{ID: "groups.sync.follower-waits", Says: "A follower that sends SyncGroup first waits for the leader and gets exactly the bytes that the leader assigned.", Refs: []string{"nisshi#679", "case G03"}, Run: testSyncFollowerWaitsForLeader},
-	{ID: "groups.sync.no-assignment", Says: "A member without an assignment of the leader gets an empty one.", Run: testSyncGroupWithoutAssignment},
-	{ID: "groups.sync.again", Says: "A member of a stable group that sends SyncGroup again gets the same assignment.", Run: testRepeatedSyncKeepsAssignment},
-	{ID: "groups.sync.errors", Says: "SyncGroup rejects unknown groups, members and generations.", Run: testSyncGroupErrors},
-	{ID: "groups.sync.rebalancing", Says: "SyncGroup returns REBALANCE_IN_PROGRESS while members join.", Run: testSyncDuringRebalance},
-	{ID: "groups.sync.protocol", Says: "From version 5 SyncGroup returns INCONSISTENT_GROUP_PROTOCOL for another protocol than the group's.", Refs: []string{"KIP-559"}, Run: testSyncInconsistentProtocol},
-	{ID: "groups.sync.whole-answer", Says: "In every version SyncGroup returns the assignment, from version 5 with the protocol.", Refs: []string{"KIP-559"}, Limit: groupPerVersion, Run: testSyncGroupResponse},
+	{ID: "groups.sync.follower-waits", Level: scenario.Core, Rule: "A follower that sends SyncGroup first waits for the leader and gets exactly the bytes that the leader assigned.", Sources: []string{"GroupMetadataManager.java"}, Run: testSyncFollowerWaitsForLeader},
+	{ID: "groups.sync.no-assignment", Level: scenario.Core, Rule: "A member that the leader leaves out of SyncGroup gets an empty assignment.", Sources: []string{"GroupMetadataManager.java"}, Run: testSyncGroupWithoutAssignment},
+	{ID: "groups.sync.again", Level: scenario.Detail, Rule: "A member of a stable group that sends SyncGroup again gets the same assignment.", Sources: []string{"GroupMetadataManager.java"}, Run: testRepeatedSyncKeepsAssignment},
+	{ID: "groups.sync.errors", Level: scenario.Core, Rule: "SyncGroup rejects unknown groups, members and generations.", Sources: []string{"GroupMetadataManager.java"}, Run: testSyncGroupErrors},
+	{ID: "groups.sync.rebalancing", Level: scenario.Core, Rule: "SyncGroup returns REBALANCE_IN_PROGRESS while members join.", Sources: []string{"GroupMetadataManager.java"}, Run: testSyncDuringRebalance},
+	{ID: "groups.sync.protocol", Level: scenario.Detail, Rule: "From version 5 SyncGroup returns INCONSISTENT_GROUP_PROTOCOL for another protocol than the group's.", Sources: []string{"KIP-559"}, Run: testSyncInconsistentProtocol},
+	{ID: "groups.sync.all-fields", Level: scenario.Detail, Rule: "In every version SyncGroup returns the assignment, from version 5 with the protocol.", Sources: []string{"KIP-559"}, Limit: groupPerVersion, Run: testSyncGroupResponse},
 }
 
 func testSyncFollowerWaitsForLeader(t *scenario.T) {

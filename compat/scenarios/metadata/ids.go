@@ -9,11 +9,11 @@ import (
 
 // idsScenarios test Metadata by topic id (KIP-516).
 var idsScenarios = []scenario.Scenario{
-	{ID: "metadata.topic-id.response", Says: "Metadata returns topic ids from version 10.", Refs: []string{"KIP-516"}, Run: testMetadataReturnsTopicIDs},
-	{ID: "metadata.topic-id.ask", Says: "From version 12 Metadata finds topics by id, and returns UNKNOWN_TOPIC_ID without a name for an unknown id.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testMetadataByTopicID},
-	{ID: "metadata.topic-id.too-early", Says: "Metadata 10 and 11 return INVALID_REQUEST if the request has a topic id.", Refs: []string{"KIP-516"}, Run: testOldVersionsRejectTopicID},
-	{ID: "metadata.whole-answer.by-id", Says: "Metadata by id returns every field of each topic once, and unknown ids without a name.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testMetadataByIDResponseFields},
-	{ID: "metadata.whole-answer.refused", Says: "A topic id makes Metadata 10 and 11 return INVALID_REQUEST for each topic; from version 12 it makes Metadata ignore names.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testMetadataWithMixedIDsAndNames},
+	{ID: "metadata.topic-id.response", Level: scenario.Core, Rule: "Metadata returns topic ids from version 10.", Sources: []string{"KIP-516"}, Run: testMetadataReturnsTopicIDs},
+	{ID: "metadata.topic-id.ask", Level: scenario.Core, Rule: "From version 12 Metadata finds topics by id, and returns UNKNOWN_TOPIC_ID for an unknown id.", Sources: []string{"KIP-516"}, Since: "3.1", Run: testMetadataByTopicID},
+	{ID: "metadata.topic-id.too-early", Level: scenario.Detail, Rule: "Metadata 10 and 11 return INVALID_REQUEST if the request has a topic id.", Sources: []string{"KIP-516"}, Run: testOldVersionsRejectTopicID},
+	{ID: "metadata.all-fields.by-id", Level: scenario.Detail, Rule: "Metadata by id returns every field of each topic once, and unknown ids without a name.", Sources: []string{"KIP-516"}, Since: "3.1", Run: testMetadataByIDResponseFields},
+	{ID: "metadata.all-fields.rejected", Level: scenario.Detail, Rule: "A topic id makes Metadata 10 and 11 return INVALID_REQUEST for each topic; from version 12 it makes Metadata ignore names.", Sources: []string{"KIP-516"}, Since: "3.1", Run: testMetadataWithMixedIDsAndNames},
 }
 
 func testMetadataReturnsTopicIDs(t *scenario.T) {
@@ -41,9 +41,11 @@ func testMetadataByTopicID(t *scenario.T) {
 		scenario.RequireEqual(t, "partitions", len(rt.Partitions), 2)
 		rt = ask1(v, [16]byte{6, 6})
 		t.RequireErrorCode("unknown", rt.ErrorCode, kerr.UnknownTopicID)
-		if rt.Topic != nil {
-			t.Fatalf("an unknown id has the name %q", *rt.Topic)
-		}
+		t.CheckDetails(func() {
+			if rt.Topic != nil {
+				t.Fatalf("an unknown id has the name %q", *rt.Topic)
+			}
+		})
 		scenario.RequireEqual(t, "id", rt.TopicID, [16]byte{6, 6})
 	})
 }

@@ -12,18 +12,19 @@ import (
 
 // metadataScenarios test the topics and brokers in Metadata.
 var metadataScenarios = []scenario.Scenario{
-	{ID: "metadata.no-topics", Says: "Metadata without topics returns the brokers, the controller and the cluster id at once.", Refs: []string{"librdkafka#3620", "case F23"}, Run: testMetadataWithoutTopics},
-	{ID: "metadata.all-topics", Says: "Metadata returns all topics for an empty list in version 0, and for null from version 1.", Refs: []string{"case F23", "case O05"}, Run: testMetadataForAllTopics},
-	{ID: "metadata.partitions", Says: "Metadata returns the leader, epoch, replicas and in-sync replicas of each partition.", Refs: []string{"case O05"}, Run: testMetadataReturnsPartitions},
-	{ID: "metadata.duplicate", Says: "Metadata returns a topic that the request names twice.", Refs: []string{"kop PR 1126", "case A23"}, Run: testMetadataDuplicateTopic},
-	{ID: "metadata.unknown", Says: "Metadata returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic if the request forbids to create it.", Run: testMetadataUnknownTopic},
-	{ID: "metadata.invalid-name", Says: "Metadata returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: testMetadataInvalidTopicName},
-	{ID: "metadata.auto-create", Says: "Metadata creates an unknown topic and returns an error that makes the client ask again.", Run: testMetadataAutoCreatesTopic},
-	{ID: "metadata.internal", Says: "Metadata marks internal topics.", Run: testMetadataMarksInternalTopics},
-	{ID: "metadata.whole-answer", Says: "In every version Metadata returns the brokers, the cluster id and every field of topics; of unknown topics only the name.", Run: testMetadataResponseFields},
+	{ID: "metadata.no-topics", Level: scenario.Core, Rule: "Metadata without topics returns the brokers, the controller and the cluster id at once.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataWithoutTopics},
+	{ID: "metadata.all-topics", Level: scenario.Core, Rule: "Metadata returns all topics for an empty list in version 0, and for null from version 1.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataForAllTopics},
+	{ID: "metadata.partitions", Level: scenario.Core, Rule: "Metadata returns the leader, replicas and in-sync replicas of each partition.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataReturnsPartitions},
+	{ID: "metadata.duplicate", Level: scenario.Detail, Rule: "If a request names a topic twice, Metadata returns the topic once.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataDuplicateTopic},
+	{ID: "metadata.unknown", Level: scenario.Core, Rule: "Metadata returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic if the request forbids to create it.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataUnknownTopic},
+	{ID: "metadata.invalid-name", Level: scenario.Core, Rule: "Metadata returns INVALID_TOPIC_EXCEPTION for an invalid name.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataInvalidTopicName},
+	{ID: "metadata.auto-create", Level: scenario.Core, Rule: "Metadata creates an unknown topic if both the request and auto.create.topics.enable allow it.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataAutoCreatesTopic},
+	{ID: "metadata.internal", Level: scenario.Detail, Rule: "Metadata marks __consumer_offsets as an internal topic.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataMarksInternalTopics},
+	{ID: "metadata.all-fields", Level: scenario.Detail, Rule: "In every version Metadata returns the brokers, the cluster id and every field of topics; of unknown topics only the name.", Sources: []string{"KafkaApis.scala"}, Run: testMetadataResponseFields},
 }
 
 func testMetadataWithoutTopics(t *scenario.T) {
+	t.CreateUniqueTopic(1) // Without any topic, a broker that returns all topics would pass.
 	t.ForEachAPIVersion(kmsg.Metadata, 1, 13, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.NewMetadataRequest())
 		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
@@ -58,7 +59,7 @@ func testMetadataReturnsPartitions(t *scenario.T) {
 			t.RequireNoErrorCode("partition", p.ErrorCode)
 			scenario.RequireEqual(t, "leader", p.Leader, node)
 			if v >= 7 {
-				scenario.RequireEqual(t, "leader epoch", p.LeaderEpoch, 0)
+				scenario.CheckDetail(t, "leader epoch", p.LeaderEpoch, 0)
 			}
 			scenario.RequireEqualLists(t, "replicas", p.Replicas, t.DefaultReplicaIDs())
 			scenario.RequireEqualLists(t, "in sync", p.ISR, t.DefaultReplicaIDs())
@@ -95,27 +96,28 @@ func testMetadataInvalidTopicName(t *scenario.T) {
 			req := scenario.NewMetadataRequest(name)
 			req.AllowAutoTopicCreation = true
 			rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+			if rt.ErrorCode != kerr.InvalidTopicException.Code {
+				t.DeleteTopicOnCleanup(name) // The broker may have created it.
+			}
 			t.RequireErrorCode("topic "+name, rt.ErrorCode, kerr.InvalidTopicException)
 		}
 	})
 }
 
 func testMetadataAutoCreatesTopic(t *scenario.T) {
-	if t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "auto.create.topics.enable") != "true" {
-		t.SkipNotApplicable("auto.create.topics.enable is not true")
-	}
+	t.RequireBrokerConfig("auto.create.topics.enable", "true")
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		name := t.UniqueName("auto")
 		req := scenario.NewMetadataRequest(name)
 		req.AllowAutoTopicCreation = true
 		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 		t.DeleteTopicOnCleanup(name)
-		switch rt.ErrorCode {
-		case kerr.UnknownTopicOrPartition.Code, kerr.LeaderNotAvailable.Code:
-		case 0:
-			t.ReportKnownDeviation("auto-create-wait", "the request that creates a topic returns the topic at once")
-		default:
-			t.RequireErrorCode("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
+		if rt.ErrorCode != kerr.LeaderNotAvailable.Code {
+			// Kafka creates the topic in the background, and makes the client ask again.
+			t.CheckDetails(func() { t.RequireErrorCode("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition) })
+		}
+		if !kerr.IsRetriable(kerr.ErrorForCode(rt.ErrorCode)) {
+			t.RequireNoErrorCode("topic", rt.ErrorCode)
 		}
 		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
 	})

@@ -11,9 +11,9 @@ import (
 
 // operationsScenarios test authorized operations (KIP-430).
 var operationsScenarios = []scenario.Scenario{
-	{ID: "metadata.operations.topic", Says: "From version 8 Metadata returns authorized operations of topics if the request asks for them.", Refs: []string{"KIP-430"}, Run: testTopicAuthorizedOperations},
-	{ID: "metadata.operations.cluster", Says: "Metadata 8 to 10 return authorized operations of the cluster if the request asks for them.", Refs: []string{"KIP-430", "KIP-700"}, Run: testClusterAuthorizedOperations},
-	{ID: "metadata.operations.unknown-topic", Says: "Metadata returns authorized operations also for topics that do not exist.", Refs: []string{"KIP-430"}, Run: testAuthorizedOperationsOfUnknownTopic}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "metadata.operations.topic", Level: scenario.Detail, Rule: "From version 8 Metadata returns authorized operations of topics if the request asks for them.", Sources: []string{"KIP-430"}, Run: testTopicAuthorizedOperations},
+	{ID: "metadata.operations.cluster", Level: scenario.Detail, Rule: "Metadata 8 to 10 return authorized operations of the cluster if the request asks for them.", Sources: []string{"KIP-430", "KIP-700"}, Run: testClusterAuthorizedOperations},
+	{ID: "metadata.operations.unknown-topic", Level: scenario.Detail, Rule: "Metadata returns authorized operations also for topics that do not exist.", Sources: []string{"KIP-430"}, Run: testAuthorizedOperationsOfUnknownTopic},
 }
 
 func testTopicAuthorizedOperations(t *scenario.T) {

@@ -12,9 +12,9 @@ import (
 
 // epochsScenarios test OffsetForLeaderEpoch.
 var epochsScenarios = []scenario.Scenario{
-	{ID: "offsets.epoch-end", Says: "OffsetForLeaderEpoch returns the largest epoch that is not above the requested one, with its end offset, and -1 for later epochs.", Refs: []string{"KIP-320", "redpanda#11864", "case F15"}, Run: testLeaderEpochEndOffset},
-	{ID: "offsets.epoch-unknown", Says: "OffsetForLeaderEpoch returns UNKNOWN_TOPIC_OR_PARTITION for an unknown partition.", Run: testEpochEndOffsetUnknownPartition},
-	{ID: "offsets.epoch.whole-answer", Says: "In every version OffsetForLeaderEpoch returns every field of partitions of several topics, and an error for a partition that does not exist.", Refs: []string{"KIP-320"}, Run: testOffsetForLeaderEpochResponse},
+	{ID: "offsets.epoch-end", Level: scenario.Core, Rule: "OffsetForLeaderEpoch returns the largest epoch that is not above the requested one, with its end offset, and -1 for later epochs.", Sources: []string{"KIP-320"}, Run: testLeaderEpochEndOffset},
+	{ID: "offsets.epoch-unknown", Level: scenario.Core, Rule: "OffsetForLeaderEpoch returns UNKNOWN_TOPIC_OR_PARTITION for an unknown partition.", Sources: []string{"KIP-101"}, Run: testEpochEndOffsetUnknownPartition},
+	{ID: "offsets.epoch.all-fields", Level: scenario.Detail, Rule: "In every version OffsetForLeaderEpoch returns every field of partitions of several topics, and an error for a partition that does not exist.", Sources: []string{"KIP-320"}, Run: testOffsetForLeaderEpochResponse},
 }
 
 func testLeaderEpochEndOffset(t *scenario.T) {
@@ -22,23 +22,25 @@ func testLeaderEpochEndOffset(t *scenario.T) {
 	for range 10 {
 		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
+	current := t.LeaderEpoch(topic)
 	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
-		p := t.OffsetForLeaderEpoch(v, topic, 0, -1, 0)
-		t.RequireNoErrorCode("epoch 0", p.ErrorCode)
-		scenario.RequireEqual(t, "end of epoch 0", p.EndOffset, 10)
+		p := t.OffsetForLeaderEpoch(v, topic, 0, -1, current)
+		t.RequireNoErrorCode("the current epoch", p.ErrorCode)
+		scenario.RequireEqual(t, "end of the current epoch", p.EndOffset, 10)
 		if v >= 1 {
-			scenario.RequireEqual(t, "epoch", p.LeaderEpoch, 0)
+			scenario.RequireEqual(t, "epoch", p.LeaderEpoch, current)
 		}
-		p = t.OffsetForLeaderEpoch(v, topic, 0, -1, 9)
-		t.RequireNoErrorCode("epoch 9", p.ErrorCode)
-		scenario.RequireEqual(t, "end of epoch 9", p.EndOffset, -1)
+		p = t.OffsetForLeaderEpoch(v, topic, 0, -1, current+9)
+		t.RequireNoErrorCode("a later epoch", p.ErrorCode)
+		scenario.RequireEqual(t, "end of a later epoch", p.EndOffset, -1)
 		if v >= 1 {
 			scenario.RequireEqual(t, "epoch", p.LeaderEpoch, -1)
 		}
 	})
 	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 2, 4, func(v int16) {
-		t.RequireNoErrorCode("current epoch 0", t.OffsetForLeaderEpoch(v, topic, 0, 0, 0).ErrorCode)
-		t.RequireErrorCode("current epoch 3", t.OffsetForLeaderEpoch(v, topic, 0, 3, 0).ErrorCode, kerr.UnknownLeaderEpoch)
+		t.RequireNoErrorCode("the right current epoch", t.OffsetForLeaderEpoch(v, topic, 0, current, current).ErrorCode)
+		later := t.OffsetForLeaderEpoch(v, topic, 0, current+3, current)
+		t.RequireErrorCode("a later current epoch", later.ErrorCode, kerr.UnknownLeaderEpoch)
 	})
 }
 
@@ -48,7 +50,7 @@ func testEpochEndOffsetUnknownPartition(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
 		p := t.OffsetForLeaderEpoch(v, topic, 4, -1, 0)
 		t.RequireErrorCode("partition 4", p.ErrorCode, kerr.UnknownTopicOrPartition)
-		scenario.RequireEqual(t, "end", p.EndOffset, -1)
+		scenario.CheckDetail(t, "end", p.EndOffset, -1)
 		t.RequireErrorCode("no such topic", t.OffsetForLeaderEpoch(v, missing, 0, -1, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
 }

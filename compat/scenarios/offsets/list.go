@@ -13,19 +13,19 @@ import (
 
 // listScenarios test ListOffsets.
 var listScenarios = []scenario.Scenario{
-	{ID: "offsets.list.ends", Says: "ListOffsets returns the latest and the earliest offset without a timestamp.", Run: testListOffsetsEarliestAndLatest},
-	{ID: "offsets.list.by-time", Says: "For a timestamp ListOffsets returns the offset and timestamp of the first record at or after it.", Run: testListOffsetsByTimestamp},
-	{ID: "offsets.list.beyond", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp after all records.", Refs: []string{"redpanda#4308", "case F11"}, Run: testListOffsetsAfterLastTimestamp},
-	{ID: "offsets.list.empty", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp in an empty partition.", Refs: []string{"redpanda PR 19937", "case F17"}, Run: testListOffsetsEmptyPartition},
-	{ID: "offsets.list.compressed", Says: "ListOffsets finds the exact record also in compressed batches, by timestamp and for the highest timestamp.", Refs: []string{"KAFKA-16342", "redpanda#6657", "case F13"}, Run: testListOffsetsInCompressedBatch},
-	{ID: "offsets.list.max-timestamp", Says: "For timestamp -3 ListOffsets returns the record with the highest timestamp; of several the first.", Refs: []string{"KIP-734"}, Run: testListOffsetsMaxTimestamp},
-	{ID: "offsets.list.specials", Says: "Without tiered storage the earliest local offset is the earliest offset, and the latest tiered and the earliest pending upload offset are unknown.", Refs: []string{"KIP-405", "KIP-1005", "KIP-1023"}, Since: "4.2", Run: testListTieredStorageOffsets},
-	{ID: "offsets.list.specials-too-early", Says: "ListOffsets returns UNSUPPORTED_VERSION for a special timestamp that its version does not have.", Run: testListOffsetsUnsupportedTimestamps},
-	{ID: "offsets.list.twice", Says: "ListOffsets returns INVALID_REQUEST once for a partition that the request names twice.", Run: testListOffsetsDuplicatePartition},
-	{ID: "offsets.list.topic-twice", Says: "ListOffsets returns a topic once that the request names twice with different partitions, and omits topics without partitions.", Run: testListOffsetsDuplicateTopic},
-	{ID: "offsets.list.unknown", Says: "ListOffsets returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic or partition.", Run: testListOffsetsUnknownPartition},
-	{ID: "offsets.list.epoch", Says: "ListOffsets rejects a current leader epoch that differs from the leader's.", Refs: []string{"KIP-320"}, Run: testListOffsetsChecksLeaderEpoch},
-	{ID: "offsets.list.whole-answer", Says: "In every version ListOffsets returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: testListOffsetsResponseFields},
+	{ID: "offsets.list.ends", Level: scenario.Core, Rule: "ListOffsets returns the latest and the earliest offset.", Sources: []string{"ReplicaManager.scala"}, Run: testListOffsetsEarliestAndLatest},
+	{ID: "offsets.list.by-time", Level: scenario.Core, Rule: "For a timestamp ListOffsets returns the offset and timestamp of the first record at or after it.", Sources: []string{"KIP-79"}, Run: testListOffsetsByTimestamp},
+	{ID: "offsets.list.beyond", Level: scenario.Core, Rule: "ListOffsets returns offset -1 and no error for a timestamp after all records.", Sources: []string{"KIP-79"}, Run: testListOffsetsAfterLastTimestamp},
+	{ID: "offsets.list.empty", Level: scenario.Core, Rule: "ListOffsets returns offset -1 and no error for a timestamp in an empty partition.", Sources: []string{"KIP-79"}, Run: testListOffsetsEmptyPartition},
+	{ID: "offsets.list.compressed", Level: scenario.Core, Rule: "ListOffsets finds the exact record also in compressed batches, by timestamp and for the highest timestamp.", Sources: []string{"FileRecords.java", "KAFKA-16342"}, Run: testListOffsetsInCompressedBatch},
+	{ID: "offsets.list.max-timestamp", Level: scenario.Core, Rule: "For timestamp -3 ListOffsets returns the record with the highest timestamp; of several the first.", Sources: []string{"KIP-734"}, Run: testListOffsetsMaxTimestamp},
+	{ID: "offsets.list.specials", Level: scenario.Core, Rule: "Without tiered storage the earliest local offset is the earliest offset, and the latest tiered and the earliest pending upload offset are unknown.", Sources: []string{"KIP-405", "KIP-1005", "KIP-1023"}, Since: "4.2", Run: testListTieredStorageOffsets},
+	{ID: "offsets.list.specials-too-early", Level: scenario.Detail, Rule: "ListOffsets returns UNSUPPORTED_VERSION for a special timestamp that its version does not have.", Sources: []string{"ReplicaManager.scala"}, Run: testListOffsetsUnsupportedTimestamps},
+	{ID: "offsets.list.twice", Level: scenario.Detail, Rule: "ListOffsets returns INVALID_REQUEST once for a partition that the request names twice.", Sources: []string{"ReplicaManager.scala"}, Since: "4.0", Run: testListOffsetsDuplicatePartition},
+	{ID: "offsets.list.topic-twice", Level: scenario.Detail, Rule: "ListOffsets returns a topic once that the request names twice with different partitions, and omits topics without partitions.", Sources: []string{"ReplicaManager.scala"}, Since: "4.0", Run: testListOffsetsDuplicateTopic},
+	{ID: "offsets.list.unknown", Level: scenario.Core, Rule: "ListOffsets returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic or partition.", Sources: []string{"ReplicaManager.scala"}, Run: testListOffsetsUnknownPartition},
+	{ID: "offsets.list.epoch", Level: scenario.Core, Rule: "ListOffsets rejects a current leader epoch that differs from the leader's.", Sources: []string{"KIP-320"}, Run: testListOffsetsChecksLeaderEpoch},
+	{ID: "offsets.list.all-fields", Level: scenario.Detail, Rule: "In every version ListOffsets returns every field of partitions of several topics, and an error for a partition that does not exist.", Sources: []string{"ReplicaManager.scala"}, Run: testListOffsetsResponseFields},
 }
 
 func testListOffsetsEarliestAndLatest(t *scenario.T) {
@@ -122,7 +122,7 @@ func testListOffsetsUnsupportedTimestamps(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	since := map[int64]int16{-3: 7, -4: 8, -5: 9, -6: 11, -7: 12, -100: 12}
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-		for at, from := range since {
+		for at, from := range scenario.InOrder(since) {
 			if v >= from {
 				continue
 			}
@@ -176,17 +176,18 @@ func testListOffsetsUnknownPartition(t *scenario.T) {
 		p := t.ListPartitionOffset(v, topic, 9, -1, -1)
 		t.RequireErrorCode("partition 9", p.ErrorCode, kerr.UnknownTopicOrPartition)
 		scenario.RequireEqual(t, "partition", p.Partition, 9)
-		scenario.RequireEqual(t, "offset", p.Offset, -1)
+		scenario.CheckDetail(t, "offset", p.Offset, -1)
 		t.RequireErrorCode("no such topic", t.ListPartitionOffset(v, missing, 0, -1, -1).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
 }
 
 func testListOffsetsChecksLeaderEpoch(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
+	current := t.LeaderEpoch(topic)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 4, 11, func(v int16) {
 		for _, at := range []int64{-1, -2, 1000} {
-			t.RequireNoErrorCode("the leader's", t.ListPartitionOffset(v, topic, 0, at, 0).ErrorCode)
-			t.RequireErrorCode("a later epoch", t.ListPartitionOffset(v, topic, 0, at, 5).ErrorCode, kerr.UnknownLeaderEpoch)
+			t.RequireNoErrorCode("the leader's", t.ListPartitionOffset(v, topic, 0, at, current).ErrorCode)
+			t.RequireErrorCode("a later epoch", t.ListPartitionOffset(v, topic, 0, at, current+5).ErrorCode, kerr.UnknownLeaderEpoch)
 		}
 	})
 }

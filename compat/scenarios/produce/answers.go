@@ -13,12 +13,12 @@ import (
 // answersScenarios test every field of Produce responses, in and outside of
 // transactions.
 var answersScenarios = []scenario.Scenario{
-	{ID: "produce.whole-answer", Says: "In every version Produce returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: testProduceResponseFields},
-	{ID: "produce.whole-answer.refused", Says: "A batch out of sequence or with an invalid record returns the log start, and from version 8 the invalid records.", Refs: []string{"KIP-467"}, Run: testProduceErrorResponses},
-	{ID: "produce.tags", Says: "Produce ignores unknown tagged fields at every level, also in a transaction.", Refs: []string{"KIP-482"}, Run: testProduceIgnoresUnknownTags},
-	{ID: "produce.transactional.whole-answer", Says: "A transactional Produce returns a result for each partition of several topics, including one that does not exist, and the appended records belong to the transaction.", Refs: []string{"KIP-98", "KIP-890"}, Run: testTransactionalProduceResponse},
-	{ID: "produce.transactional.refused", Says: "Transactional batches of two producers or two epochs in one request return INVALID_PRODUCER_ID_MAPPING for every partition, and batches of an old epoch INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-98"}, Run: testTransactionalProduceErrors},
-	{ID: "produce.transactional.not-added", Says: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Refs: []string{"KIP-890"}, Alone: true, Run: testProduceToPartitionNotInTransaction},
+	{ID: "produce.all-fields", Level: scenario.Detail, Rule: "In every version Produce returns every field of partitions of several topics, and an error for a partition that does not exist.", Sources: []string{"KafkaApis.scala"}, Run: testProduceResponseFields},
+	{ID: "produce.all-fields.rejected", Level: scenario.Detail, Rule: "A batch out of sequence or with an invalid record returns the log start, and from version 8 the invalid records.", Sources: []string{"KIP-467"}, Run: testProduceErrorResponses},
+	{ID: "produce.tags", Level: scenario.Core, Rule: "Produce ignores unknown tagged fields at every level, also in a transaction.", Sources: []string{"KIP-482"}, Run: testProduceIgnoresUnknownTags},
+	{ID: "produce.transactional.all-fields", Level: scenario.Detail, Rule: "A transactional Produce returns a result for each partition of several topics, including one that does not exist, and the appended records belong to the transaction.", Sources: []string{"KIP-98", "KIP-890"}, Run: testTransactionalProduceResponse},
+	{ID: "produce.transactional.rejected", Level: scenario.Detail, Rule: "Transactional batches of two producers or two epochs in one request return INVALID_PRODUCER_ID_MAPPING for every partition, and batches of an old epoch INVALID_PRODUCER_EPOCH.", Sources: []string{"KIP-98"}, Run: testTransactionalProduceErrors},
+	{ID: "produce.transactional.not-added", Level: scenario.Core, Rule: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Sources: []string{"KIP-890"}, Alone: true, Run: testProduceToPartitionNotInTransaction},
 }
 
 // newProduceRequest returns a Produce request for several topics. The argument "missing" is the name
@@ -26,7 +26,7 @@ var answersScenarios = []scenario.Scenario{
 func newProduceRequest(t *scenario.T, version int16, topics map[string][]scenario.PartitionToProduce, missing string) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
-	for name, portions := range topics {
+	for name, portions := range scenario.InOrder(topics) {
 		var rt kmsg.ProduceRequestTopic
 		if name == missing {
 			rt = kmsg.ProduceRequestTopic{Topic: missing, TopicID: scenario.NoTopic}
@@ -157,7 +157,7 @@ func testProduceIgnoresUnknownTags(t *scenario.T) {
 			if transactional {
 				p = &scenario.TxnProducer{T: t, Modern: v >= 12, TxnID: t.NewTransactionalID()}
 				p.InitProducerID()
-				for name, portions := range batches {
+				for name, portions := range scenario.InOrder(batches) {
 					for i := range portions {
 						p.AddPartitions(name, []int32{0, 1}[:len(portions)]...)
 						portions[i].Records = p.NextBatch(portions[i].Partition, 1).Bytes()

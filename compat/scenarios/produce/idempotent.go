@@ -11,16 +11,16 @@ import (
 
 // idempotentScenarios test idempotent producers (KIP-98).
 var idempotentScenarios = []scenario.Scenario{
-	{ID: "produce.idempotent.duplicate-within-5", Says: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Refs: []string{"KIP-98", "redpanda#3038", "case P07"}, Run: testDeduplicatesLastFiveBatches},
-	{ID: "produce.idempotent.duplicate-older", Says: "A repeated batch that is older than the last five returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Refs: []string{"redpanda#3038", "case P07"}, Run: testRejectsTooOldDuplicateBatch},
-	{ID: "produce.idempotent.gap", Says: "A gap in the sequences returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Run: testRejectsSequenceGap},
-	{ID: "produce.idempotent.unknown-producer", Says: "A partition that has had records accepts any sequence from a producer that it does not know.", Refs: []string{"franz-go#1281", "KIP-360", "case P09"}, Run: testNewProducerMayUseAnySequence},
-	{ID: "produce.idempotent.new-epoch", Says: "A new epoch starts at sequence 0; after it the old epoch returns INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-360"}, Run: testNewEpochResetsSequence},
-	{ID: "produce.idempotent.wraps", Says: "The sequence after 2147483647 is 0.", Run: testSequenceWrapsAround},
-	{ID: "produce.idempotent.per-partition", Says: "Each partition has its own sequence.", Run: testSequencePerPartition},
-	{ID: "produce.idempotent.init-producer-id", Says: "InitProducerId without a transactional id returns a new producer id and epoch 0.", Refs: []string{"case P17"}, Run: testInitProducerID},
-	{ID: "produce.idempotent.describe-producers", Says: "DescribeProducers returns an idempotent producer with its last sequence and timestamp.", Refs: []string{"KIP-664", "redpanda#11947", "case T15"}, Run: testDescribeProducers},
-	{ID: "produce.idempotent.different-batch", Says: "A batch that repeats the last sequence with another number of records is not a duplicate.", Run: testResizedBatchIsNotDuplicate},
+	{ID: "produce.idempotent.duplicate-within-5", Level: scenario.Core, Rule: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Sources: []string{"KIP-98"}, Run: testDeduplicatesLastFiveBatches},
+	{ID: "produce.idempotent.duplicate-older", Level: scenario.Detail, Rule: "A repeated batch that is older than the last five returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Sources: []string{"KIP-98"}, Run: testRejectsTooOldDuplicateBatch},
+	{ID: "produce.idempotent.gap", Level: scenario.Core, Rule: "A gap in the sequences returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Sources: []string{"KIP-98"}, Run: testRejectsSequenceGap},
+	{ID: "produce.idempotent.unknown-producer", Level: scenario.Core, Rule: "A partition that has had records accepts any sequence from a producer that it does not know.", Sources: []string{"KIP-360"}, Run: testNewProducerMayUseAnySequence},
+	{ID: "produce.idempotent.new-epoch", Level: scenario.Core, Rule: "A new epoch starts at sequence 0; after it the old epoch returns INVALID_PRODUCER_EPOCH.", Sources: []string{"KIP-360"}, Run: testNewEpochResetsSequence},
+	{ID: "produce.idempotent.wraps", Level: scenario.Core, Rule: "The sequence number of an idempotent producer wraps from 2147483647 to 0.", Sources: []string{"KIP-98"}, Run: testSequenceWrapsAround},
+	{ID: "produce.idempotent.per-partition", Level: scenario.Core, Rule: "An idempotent producer has a separate sequence of numbers in each partition.", Sources: []string{"KIP-98"}, Run: testSequencePerPartition},
+	{ID: "produce.idempotent.init-producer-id", Level: scenario.Core, Rule: "InitProducerId without a transactional id returns a new producer id and epoch 0.", Sources: []string{"KIP-98"}, Run: testInitProducerID},
+	{ID: "produce.idempotent.describe-producers", Level: scenario.Core, Rule: "DescribeProducers returns an idempotent producer with its last sequence and timestamp.", Sources: []string{"KIP-664"}, Run: testDescribeProducers},
+	{ID: "produce.idempotent.different-batch", Level: scenario.Detail, Rule: "A batch that repeats the last sequence with another number of records is not a duplicate.", Sources: []string{"KIP-98"}, Run: testResizedBatchIsNotDuplicate},
 }
 
 func testDeduplicatesLastFiveBatches(t *scenario.T) {
@@ -103,6 +103,7 @@ func testSequencePerPartition(t *scenario.T) {
 }
 
 func testInitProducerID(t *scenario.T) {
+	t.NewProducerID() // A new broker first has to get a block of ids.
 	seen := map[int64]bool{}
 	t.ForEachAPIVersion(kmsg.InitProducerID, 0, 5, func(v int16) {
 		req := kmsg.NewPtrInitProducerIDRequest()
@@ -119,7 +120,7 @@ func testInitProducerID(t *scenario.T) {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionalID, req.TransactionTimeoutMillis = new(""), 60000
 		resp := scenario.RoundTrip[*kmsg.InitProducerIDResponse](t, v, req)
-		t.RequireErrorCode("empty transactional id", resp.ErrorCode, kerr.InvalidRequest)
+		t.CheckDetails(func() { t.RequireErrorCode("empty transactional id", resp.ErrorCode, kerr.InvalidRequest) })
 	})
 }
 
@@ -147,7 +148,7 @@ func testDescribeProducers(t *scenario.T) {
 	scenario.RequireEqual(t, "epoch", got.ProducerEpoch, int32(epoch))
 	scenario.RequireEqual(t, "last sequence", got.LastSequence, 2)
 	scenario.RequireEqual(t, "last timestamp", got.LastTimestamp, 1_700_000_000_000)
-	scenario.RequireEqual(t, "coordinator epoch", got.CoordinatorEpoch, -1)
+	scenario.CheckDetail(t, "coordinator epoch", got.CoordinatorEpoch, -1)
 	scenario.RequireEqual(t, "transaction start", got.CurrentTxnStartOffset, -1)
 	t.RequireErrorCode("unknown partition", describe(topic, 5).ErrorCode, kerr.UnknownTopicOrPartition)
 	t.RequireErrorCode("unknown topic", describe(t.UniqueName("missing"), 0).ErrorCode, kerr.UnknownTopicOrPartition)

@@ -14,18 +14,18 @@ import (
 
 // malformedScenarios test batches that no correct client sends.
 var malformedScenarios = []scenario.Scenario{
-	{ID: "produce.malformed.cut-off", Says: "An incomplete batch is rejected, wherever it ends.", Run: testRejectsTruncatedBatch},
-	{ID: "produce.malformed.trailing-bytes", Says: "Bytes after a batch are rejected if they could be a batch, and dropped if not.", Run: testTrailingBytesAfterBatch},
-	{ID: "produce.malformed.length", Says: "A batch is rejected if its length is too small for a batch.", Run: testRejectsTooSmallBatchLength},
-	{ID: "produce.malformed.codec", Says: "A batch with an unknown codec is rejected.", Run: testRejectsUnknownCodec},
-	{ID: "produce.malformed.records", Says: "A batch whose records do not match its header is rejected, although its checksum is right.", Run: testRejectsMalformedRecords},
-	{ID: "produce.malformed.compressed", Says: "A batch whose records are not in the format of its codec returns UNKNOWN_SERVER_ERROR and is not appended, although its checksum is right.", Run: testRejectsCorruptCompressedData},
-	{ID: "produce.malformed.magic3", Says: "A batch with a magic above 2 is rejected.", Run: testRejectsUnknownMagicByte},
-	{ID: "produce.malformed.leader-epoch-ignored", Says: "The broker overwrites the leader epoch in a batch of a client.", Run: testOverwritesBatchLeaderEpoch},
-	{ID: "produce.malformed.max-timestamp-mended", Says: "The broker corrects a wrong maximum timestamp of a batch.", Run: testCorrectsWrongMaxTimestamp},
-	{ID: "produce.partition-twice", Says: "If a request names a partition twice, only the last batch is appended and answered.", Run: testDuplicatePartitionInRequest},
-	{ID: "produce.timestamp.negative", Says: "A timestamp below -1 is valid and means a time before 1970.", Run: testProduceNegativeTimestamp},
-	{ID: "produce.malformed.cut-request", Says: "An incomplete Produce request closes the connection, wherever it ends.", Run: testTruncatedProduceRequests},
+	{ID: "produce.malformed.cut-off", Level: scenario.Detail, Rule: "An incomplete batch is rejected, wherever it ends.", Sources: []string{"ProduceRequest.java"}, Run: testRejectsTruncatedBatch},
+	{ID: "produce.malformed.trailing-bytes", Level: scenario.Detail, Rule: "Bytes after a batch are rejected if they could be a batch, and dropped if not.", Sources: []string{"UnifiedLog.java"}, Run: testTrailingBytesAfterBatch},
+	{ID: "produce.malformed.length", Level: scenario.Detail, Rule: "A batch is rejected if its length is too small for a batch.", Sources: []string{"ByteBufferLogInputStream.java"}, Run: testRejectsTooSmallBatchLength},
+	{ID: "produce.malformed.codec", Level: scenario.Detail, Rule: "A batch with an unknown codec returns UNKNOWN_SERVER_ERROR and is not appended.", Sources: []string{"CompressionType.java"}, Run: testRejectsUnknownCodec},
+	{ID: "produce.malformed.records", Level: scenario.Detail, Rule: "A batch whose records do not match its header is rejected, although its checksum is right.", Sources: []string{"LogValidator.java"}, Run: testRejectsMalformedRecords},
+	{ID: "produce.malformed.compressed", Level: scenario.Detail, Rule: "A batch whose records are not in the format of its codec returns UNKNOWN_SERVER_ERROR and is not appended, although its checksum is right.", Sources: []string{"LogValidator.java"}, Run: testRejectsCorruptCompressedData},
+	{ID: "produce.malformed.magic3", Level: scenario.Detail, Rule: "A batch with a magic above 2 is rejected.", Sources: []string{"ByteBufferLogInputStream.java"}, Run: testRejectsUnknownMagicByte},
+	{ID: "produce.malformed.leader-epoch-ignored", Level: scenario.Detail, Rule: "The broker overwrites the leader epoch in a batch of a client.", Sources: []string{"LogValidator.java"}, Run: testOverwritesBatchLeaderEpoch},
+	{ID: "produce.malformed.max-timestamp-corrected", Level: scenario.Detail, Rule: "The broker corrects a wrong maximum timestamp of a batch.", Sources: []string{"LogValidator.java"}, Run: testCorrectsWrongMaxTimestamp},
+	{ID: "produce.partition-twice", Level: scenario.Detail, Rule: "If a request names a partition twice, only the last batch is appended and gets a response.", Sources: []string{"KafkaApis.scala"}, Run: testDuplicatePartitionInRequest},
+	{ID: "produce.timestamp.negative", Level: scenario.Detail, Rule: "A timestamp below -1 is valid and means a time before 1970.", Sources: []string{"LogValidator.java"}, Run: testProduceNegativeTimestamp},
+	{ID: "produce.malformed.cut-request", Level: scenario.Detail, Rule: "An incomplete Produce request closes the connection, wherever it ends.", Sources: []string{"RequestContext.java"}, Run: testTruncatedProduceRequests},
 }
 
 // recomputeBatchChecksum sets the checksum of a batch to the right value.
@@ -88,12 +88,8 @@ func testRejectsUnknownCodec(t *scenario.T) {
 		b := scenario.NewBatchFromValues("a")
 		b.Attrs = codec
 		got := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode
-		switch got {
-		case kerr.InvalidRecord.Code, kerr.UnsupportedCompressionType.Code:
-			t.ReportKnownDeviation("unknown-codec", "%s instead of UNKNOWN_SERVER_ERROR for a codec that does not exist", scenario.ErrorCodeName(got))
-		default: // In Kafka, CompressionType.forId throws an uncaught exception.
-			t.RequireErrorCode(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError)
-		}
+		// In Kafka, CompressionType.forId throws an uncaught exception.
+		t.CheckDetails(func() { t.RequireErrorCode(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError) })
 		scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 1)
 	}
 }
@@ -106,7 +102,7 @@ func testRejectsMalformedRecords(t *scenario.T) {
 		change(b)
 		return recomputeBatchChecksum(b)
 	}
-	for what, b := range map[string][]byte{
+	for what, b := range scenario.InOrder(map[string][]byte{
 		"record longer than the batch":          spoilt(func(b []byte) { b[scenario.BatchHead] = 0x7e }),
 		"a record of length 0":                  spoilt(func(b []byte) { b[scenario.BatchHead] = 0 }),
 		"a record longer than its length field": spoilt(func(b []byte) { b[scenario.BatchHead] -= 2 }),
@@ -121,7 +117,7 @@ func testRejectsMalformedRecords(t *scenario.T) {
 			b.Count, b.LastDelta = new(int32(3)), new(int32(2))
 			return b.Bytes()
 		}(),
-	} {
+	}) {
 		checkBatchRejected(t, what, topic, b, kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
@@ -133,12 +129,7 @@ func testRejectsCorruptCompressedData(t *scenario.T) {
 		b := scenario.NewBatchFromValues("a").Bytes()
 		binary.BigEndian.PutUint16(b[21:], uint16(codec))
 		got := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, recomputeBatchChecksum(b)).ErrorCode
-		switch got {
-		case kerr.InvalidRecord.Code, kerr.CorruptMessage.Code:
-			t.ReportKnownDeviation("undecodable-batch", "%s instead of UNKNOWN_SERVER_ERROR for bytes that are not compressed as they say", scenario.ErrorCodeName(got))
-		default:
-			t.RequireErrorCode(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError)
-		}
+		t.CheckDetails(func() { t.RequireErrorCode(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError) })
 		scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 1)
 	}
 }
@@ -180,12 +171,6 @@ func testDuplicatePartitionInRequest(t *scenario.T) {
 	for _, p := range answers {
 		scenario.RequireEqual(t, "partition", p.Partition, 0)
 		t.RequireNoErrorCode("produce", p.ErrorCode)
-	}
-	if len(answers) == 2 {
-		t.ReportKnownDeviation("partition-twice", "if a request names a partition twice, both batches are appended, not only the last one")
-		scenario.RequireEqualLists(t, "base offsets", []int64{answers[0].BaseOffset, answers[1].BaseOffset}, []int64{0, 1})
-		scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"a", "b"})
-		return
 	}
 	scenario.RequireEqual(t, "answers", len(answers), 1)
 	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"b"})

@@ -13,19 +13,19 @@ import (
 
 // produceScenarios test batches that Produce accepts.
 var produceScenarios = []scenario.Scenario{
-	{ID: "produce.acks0.no-response", Says: "A Produce with acks=0 gets no response, and its records are appended.", Refs: []string{"kop#1875", "case P01"}, Run: testAcks0GetsNoResponse},
-	{ID: "produce.acks0.error-closes", Says: "A Produce with acks=0 that fails closes the connection.", Run: testAcks0ErrorClosesConnection},
-	{ID: "produce.acks1", Says: "A Produce with acks=1 returns the offset.", Run: testAcks1ReturnsOffset},
-	{ID: "produce.versions", Says: "In every version Produce returns the base offset, no append time, and the log start.", Refs: []string{"case O05"}, Run: testProduceInAllAPIVersions},
-	{ID: "produce.no-topics", Says: "A Produce without topics returns no topics.", Run: testProduceWithoutTopics},
-	{ID: "produce.pipelined-in-order", Says: "The broker processes and answers pipelined Produce requests in their order.", Refs: []string{"kop PR 1174", "case P15"}, Run: testProducePipelined},
-	{ID: "produce.partial-success", Says: "An unknown partition returns an error; the records of the other partitions are appended.", Run: testProducePartialFailure},
-	{ID: "produce.timestamp.zero", Says: "Timestamp 0 is a normal timestamp.", Refs: []string{"kop PR 1839", "case P13"}, Run: testProduceTimestampZero},
-	{ID: "produce.timestamp.none", Says: "Timestamp -1 (none) is accepted.", Run: testProduceWithoutTimestamp},
-	{ID: "produce.timestamp.log-append-time", Says: "A topic with LogAppendTime sets the timestamps of batches to the broker's time and returns that time.", Refs: []string{"KIP-32"}, Run: testProduceLogAppendTime},
-	{ID: "produce.codecs", Says: "Batches of every codec come back with the same codec and records.", Run: testProduceWithEachCodec},
-	{ID: "produce.compression.recompress", Says: "A topic with a codec in compression.type recompresses batches; \"uncompressed\" decompresses them.", Refs: []string{"KIP-390"}, Run: testRecompressesToTopicCodec},
-	{ID: "produce.headers-and-nulls", Says: "Null keys, null values and headers come back unchanged.", Run: testProducePreservesHeadersAndNulls},
+	{ID: "produce.acks0.no-response", Level: scenario.Core, Rule: "A Produce with acks=0 gets no response, and its records are appended.", Sources: []string{"KafkaApis.scala"}, Run: testAcks0GetsNoResponse},
+	{ID: "produce.acks0.error-closes", Level: scenario.Core, Rule: "A Produce with acks=0 that fails closes the connection.", Sources: []string{"KafkaApis.scala"}, Run: testAcks0ErrorClosesConnection},
+	{ID: "produce.acks1", Level: scenario.Core, Rule: "A Produce with acks=1 returns the offset.", Sources: []string{"KafkaApis.scala"}, Run: testAcks1ReturnsOffset},
+	{ID: "produce.versions", Level: scenario.Core, Rule: "In every version Produce returns the base offset, no append time, and the log start.", Sources: []string{"KafkaApis.scala"}, Run: testProduceInAllAPIVersions},
+	{ID: "produce.no-topics", Level: scenario.Detail, Rule: "A Produce without topics returns no topics.", Sources: []string{"KafkaApis.scala"}, Run: testProduceWithoutTopics},
+	{ID: "produce.pipelined-in-order", Level: scenario.Core, Rule: "The broker processes and responds to pipelined Produce requests in their order.", Sources: []string{"SocketServer.scala"}, Run: testProducePipelined},
+	{ID: "produce.partial-success", Level: scenario.Core, Rule: "An unknown partition returns an error; the records of the other partitions are appended.", Sources: []string{"KafkaApis.scala"}, Run: testProducePartialFailure},
+	{ID: "produce.timestamp.zero", Level: scenario.Core, Rule: "A record with the timestamp 0 is accepted and keeps that timestamp.", Sources: []string{"LogValidator.java"}, Run: testProduceTimestampZero},
+	{ID: "produce.timestamp.none", Level: scenario.Core, Rule: "A record with the timestamp -1, which means none, is accepted and keeps that timestamp.", Sources: []string{"LogValidator.java"}, Run: testProduceWithoutTimestamp},
+	{ID: "produce.timestamp.log-append-time", Level: scenario.Core, Rule: "A topic with LogAppendTime sets the timestamps of batches to the broker's time and returns that time.", Sources: []string{"KIP-32"}, Run: testProduceLogAppendTime},
+	{ID: "produce.codecs", Level: scenario.Core, Rule: "Batches of every codec come back with the same records.", Sources: []string{"LogValidator.java"}, Run: testProduceWithEachCodec},
+	{ID: "produce.compression.recompress", Level: scenario.Detail, Rule: "A topic with a codec in compression.type recompresses batches; \"uncompressed\" decompresses them.", Sources: []string{"KIP-390"}, Run: testRecompressesToTopicCodec},
+	{ID: "produce.headers-and-nulls", Level: scenario.Core, Rule: "Null keys, null values and headers come back unchanged.", Sources: []string{"KIP-82"}, Run: testProducePreservesHeadersAndNulls},
 }
 
 func testAcks0GetsNoResponse(t *scenario.T) {
@@ -70,9 +70,11 @@ func testProduceInAllAPIVersions(t *scenario.T) {
 		if v >= 5 {
 			scenario.RequireEqual(t, "log start offset", p.LogStartOffset, 0)
 		}
-		if p.ErrorMessage != nil || len(p.ErrorRecords) > 0 {
-			t.Fatalf("a successful partition has an error message or invalid records: %s", scenario.FormatValue(p))
-		}
+		t.CheckDetails(func() {
+			if p.ErrorMessage != nil || len(p.ErrorRecords) > 0 {
+				t.Fatalf("a successful partition has an error message or invalid records: %s", scenario.FormatValue(p))
+			}
+		})
 		next += 2
 	})
 }
@@ -144,7 +146,7 @@ func testProduceLogAppendTime(t *scenario.T) {
 		got := scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, p.BaseOffset).RecordBatches))
 		scenario.RequireEqual(t, "attributes", got.Attrs, codec|scenario.AttrLogAppendTime)
 		scenario.RequireEqual(t, "max timestamp", got.MaxTime, p.LogAppendTime)
-		scenario.RequireEqual(t, "the first timestamp is the client's", got.FirstTime, 1000)
+		scenario.CheckDetail(t, "the first timestamp is the client's", got.FirstTime, 1000)
 	}
 }
 
@@ -156,7 +158,7 @@ func testProduceWithEachCodec(t *scenario.T) {
 		b.Codec = codec
 		at := t.MustProduce(topic, b)
 		got := scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
-		scenario.RequireEqual(t, "attributes", got.Attrs, codec)
+		scenario.CheckDetail(t, "attributes", got.Attrs, codec)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(got.Records), scenario.RecordValues(expectedFetchedRecords(b)))
 		scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(got.Records), []int64{at, at + 1, at + 2})
 	}
@@ -172,7 +174,7 @@ func expectedFetchedRecords(b scenario.Batch) []scenario.DecodedRecord {
 }
 
 func testRecompressesToTopicCodec(t *scenario.T) {
-	for name, want := range map[string]int16{"gzip": scenario.CodecGzip, "snappy": scenario.CodecSnappy, "lz4": scenario.CodecLz4, "zstd": scenario.CodecZstd, "uncompressed": scenario.CodecNone} {
+	for name, want := range scenario.InOrder(map[string]int16{"gzip": scenario.CodecGzip, "snappy": scenario.CodecSnappy, "lz4": scenario.CodecLz4, "zstd": scenario.CodecZstd, "uncompressed": scenario.CodecNone}) {
 		t.SetFailurePrefix(name)
 		topic := t.CreateUniqueTopic(1, "compression.type="+name)
 		for _, codec := range []int16{scenario.CodecNone, scenario.CodecLz4} {

@@ -16,33 +16,33 @@ import (
 
 // refuseScenarios test batches that Produce rejects.
 var refuseScenarios = []scenario.Scenario{
-	{ID: "produce.max-message-bytes", Says: "A batch larger than max.message.bytes is rejected and not appended.", Refs: []string{"nisshi FINDINGS franz 3", "case P03"}, Run: testProduceMaxMessageBytes},
-	{ID: "produce.refuse.acks", Says: "An acks value other than -1, 0 and 1 is rejected for every partition.", Run: testRejectsInvalidAcks},
-	{ID: "produce.refuse.unknown-topic", Says: "Produce never creates a topic; an unknown topic returns an error.", Run: testRejectsUnknownTopic},
-	{ID: "produce.refuse.unknown-topic-id", Says: "Produce 13 names topics by id and returns UNKNOWN_TOPIC_ID for an unknown one.", Refs: []string{"KIP-516"}, Since: "4.1", Run: testRejectsUnknownTopicID},
-	{ID: "produce.refuse.two-batches", Says: "A partition in a Produce request must have exactly one batch.", Run: newBatchRejectionScenario(newConcatenatedBatches, kerr.InvalidRecord)},
-	{ID: "produce.refuse.no-batch", Says: "A partition in a Produce request must have a batch.", Run: testRejectsPartitionWithoutBatch},
-	{ID: "produce.refuse.crc", Says: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Run: newBatchRejectionScenario(newWrongCRCBatch, kerr.CorruptMessage)},
-	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: newBatchRejectionScenario(newMessageSetV1, kerr.InvalidRecord)},
-	{ID: "produce.refuse.empty-batch", Says: "A batch without records is rejected.", Run: newBatchRejectionScenario(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.base-offset", Says: "The base offset in a batch of a client must be 0.", Run: newBatchRejectionScenario(func() []byte { b := scenario.NewBatchFromValues("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.count", Says: "The record count of a batch must be its last offset delta plus one.", Run: newBatchRejectionScenario(func() []byte { b := scenario.NewBatchFromValues("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.deltas", Says: "Offset deltas of compressed records must be 0, 1, 2 and so on; those of uncompressed records are not checked.", Run: testProduceWrongOffsetDeltas},
-	{ID: "produce.refuse.control-batch", Says: "Clients cannot write control batches.", Refs: []string{"franz-go kfake@60b88eaa", "case P11"}, Run: newBatchRejectionScenario(newControlBatch, kerr.InvalidRecord)},
-	{ID: "produce.refuse.negative-sequence", Says: "A batch with a producer id must have a sequence.", Run: newBatchRejectionScenario(func() []byte { return scenario.NewIdempotentBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.zstd-before-v7", Says: "Produce below version 7 must not have zstd batches.", Refs: []string{"KIP-110"}, Run: testRejectsZstdInOldVersions},
-	{ID: "produce.refuse.compacted-keyless", Says: "A compacted topic rejects records without a key, and the response lists them.", Refs: []string{"KAFKA-8729", "KIP-467", "case P05"}, Run: testCompactedTopicRejectsNullKey},
-	{ID: "produce.refuse.timestamp-bounds", Says: "Timestamps outside of message.timestamp.before.max.ms and message.timestamp.after.max.ms return INVALID_TIMESTAMP.", Refs: []string{"KIP-937"}, Since: "3.6", Run: testRejectsOutOfRangeTimestamps},
-	{ID: "produce.refuse.timestamp-default-bound", Says: "By default a timestamp may be at most one hour in the future.", Since: "4.0", Run: testRejectsFutureTimestamp},
-	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: testTimestampErrorPrecedesKeyError},
-	{ID: "produce.refuse.log-append-time-bit", Says: "A client must not set the LogAppendTime flag: a topic with LogAppendTime returns INVALID_TIMESTAMP, other topics clear the flag.", Run: testRejectsLogAppendTimeFlag},
-	{ID: "produce.refuse.internal-topic", Says: "Clients cannot produce to __consumer_offsets.", Run: testRejectsProduceToInternalTopic},
-	{ID: "produce.refuse.larger-than-segment", Says: "A batch larger than segment.bytes returns RECORD_LIST_TOO_LARGE.", Run: testRejectsBatchOverSegmentSize},
-	{ID: "produce.min-isr-above-replicas", Says: "A min.insync.replicas above the number of replicas counts as the number of replicas.", Run: testMinISRAboveReplicaCount},
-	{ID: "produce.refuse.transactional-without-id", Says: "A transactional batch in a request without a transactional id is rejected.", Run: testRejectsMissingTransactionalID},
-	{ID: "produce.refuse.unfit-before-transaction", Says: "The broker checks whether the version of Produce allows a batch before it checks whether the transaction has the partition.", Refs: []string{"KIP-890"}, Since: "3.6", Run: testBatchErrorPrecedesTxnError}, // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "produce.refuse.cut-transactional", Says: "An incomplete transactional batch returns INVALID_RECORD for its partition, also without a transactional id.", Refs: []string{"KIP-98"}, Run: testRejectsTruncatedTransactionalBatch},                              // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "produce.refuse.unfit-before-acks", Says: "The broker checks whether the version of Produce allows a batch before it checks acks.", Run: testBatchErrorPrecedesAcksError},                                                                                     // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.max-message-bytes", Level: scenario.Core, Rule: "A batch larger than max.message.bytes is rejected and not appended.", Sources: []string{"UnifiedLog.java"}, Run: testProduceMaxMessageBytes},
+	{ID: "produce.reject.acks", Level: scenario.Detail, Rule: "An acks value other than -1, 0 and 1 is rejected for every partition.", Sources: []string{"ReplicaManager.scala"}, Run: testRejectsInvalidAcks},
+	{ID: "produce.reject.unknown-topic", Level: scenario.Core, Rule: "Produce never creates a topic; an unknown topic returns an error.", Sources: []string{"KafkaApis.scala"}, Run: testRejectsUnknownTopic},
+	{ID: "produce.reject.unknown-topic-id", Level: scenario.Core, Rule: "Produce 13 names topics by id and returns UNKNOWN_TOPIC_ID for an unknown one.", Sources: []string{"KIP-516"}, Since: "4.1", Run: testRejectsUnknownTopicID},
+	{ID: "produce.reject.two-batches", Level: scenario.Detail, Rule: "A partition in a Produce request must have exactly one batch.", Sources: []string{"ProduceRequest.java"}, Run: newBatchRejectionScenario(newConcatenatedBatches, kerr.InvalidRecord)},
+	{ID: "produce.reject.no-batch", Level: scenario.Detail, Rule: "A partition in a Produce request must have a batch.", Sources: []string{"ProduceRequest.java"}, Run: testRejectsPartitionWithoutBatch},
+	{ID: "produce.reject.crc", Level: scenario.Core, Rule: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Sources: []string{"UnifiedLog.java"}, Run: newBatchRejectionScenario(newWrongCRCBatch, kerr.CorruptMessage)},
+	{ID: "produce.reject.magic1", Level: scenario.Detail, Rule: "A batch in message format 1 is rejected.", Sources: []string{"KIP-724"}, Since: "4.0", Run: newBatchRejectionScenario(newMessageSetV1, kerr.InvalidRecord)},
+	{ID: "produce.reject.empty-batch", Level: scenario.Detail, Rule: "A batch without records is rejected.", Sources: []string{"LogValidator.java"}, Run: newBatchRejectionScenario(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.reject.base-offset", Level: scenario.Detail, Rule: "The base offset in a batch of a client must be 0.", Sources: []string{"UnifiedLog.java"}, Run: newBatchRejectionScenario(func() []byte { b := scenario.NewBatchFromValues("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.reject.count", Level: scenario.Detail, Rule: "The record count of a batch must be its last offset delta plus one.", Sources: []string{"LogValidator.java"}, Run: newBatchRejectionScenario(func() []byte { b := scenario.NewBatchFromValues("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.reject.deltas", Level: scenario.Detail, Rule: "Offset deltas of compressed records must be 0, 1, 2 and so on; those of uncompressed records are not checked.", Sources: []string{"LogValidator.java"}, Run: testProduceWrongOffsetDeltas},
+	{ID: "produce.reject.control-batch", Level: scenario.Detail, Rule: "Clients cannot write control batches.", Sources: []string{"LogValidator.java"}, Run: newBatchRejectionScenario(newControlBatch, kerr.InvalidRecord)},
+	{ID: "produce.reject.negative-sequence", Level: scenario.Detail, Rule: "A batch with a producer id must have a sequence.", Sources: []string{"LogValidator.java"}, Run: newBatchRejectionScenario(func() []byte { return scenario.NewIdempotentBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.reject.zstd-before-v7", Level: scenario.Detail, Rule: "Produce below version 7 must not have zstd batches.", Sources: []string{"KIP-110"}, Run: testRejectsZstdInOldVersions},
+	{ID: "produce.reject.compacted-keyless", Level: scenario.Core, Rule: "A compacted topic rejects records without a key with INVALID_RECORD.", Sources: []string{"KAFKA-8729", "KIP-467"}, Run: testCompactedTopicRejectsNullKey},
+	{ID: "produce.reject.timestamp-bounds", Level: scenario.Core, Rule: "Timestamps outside of message.timestamp.before.max.ms and message.timestamp.after.max.ms return INVALID_TIMESTAMP.", Sources: []string{"KIP-937"}, Since: "3.6", Run: testRejectsOutOfRangeTimestamps},
+	{ID: "produce.reject.timestamp-default-bound", Level: scenario.Detail, Rule: "By default a timestamp may be at most one hour in the future.", Sources: []string{"KIP-1030"}, Since: "4.0", Run: testRejectsFutureTimestamp},
+	{ID: "produce.reject.timestamp-beats-key", Level: scenario.Detail, Rule: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Sources: []string{"LogValidator.java", "KAFKA-8729"}, Run: testTimestampErrorPrecedesKeyError},
+	{ID: "produce.reject.log-append-time-bit", Level: scenario.Detail, Rule: "A client must not set the LogAppendTime flag: a topic with LogAppendTime returns INVALID_TIMESTAMP, other topics clear the flag.", Sources: []string{"LogValidator.java"}, Run: testRejectsLogAppendTimeFlag},
+	{ID: "produce.reject.internal-topic", Level: scenario.Detail, Rule: "Clients cannot produce to __consumer_offsets.", Sources: []string{"ReplicaManager.scala"}, Run: testRejectsProduceToInternalTopic},
+	{ID: "produce.reject.larger-than-segment", Level: scenario.Detail, Rule: "A batch larger than segment.bytes returns RECORD_LIST_TOO_LARGE.", Sources: []string{"UnifiedLog.java"}, Run: testRejectsBatchOverSegmentSize},
+	{ID: "produce.min-isr-above-replicas", Level: scenario.Detail, Rule: "If min.insync.replicas exceeds the number of replicas, a Produce with acks=all needs only all replicas.", Sources: []string{"Partition.scala"}, Run: testMinISRAboveReplicaCount},
+	{ID: "produce.reject.transactional-without-id", Level: scenario.Detail, Rule: "A transactional batch in a request without a transactional id is rejected.", Sources: []string{"KafkaApis.scala"}, Run: testRejectsMissingTransactionalID},
+	{ID: "produce.reject.invalid-before-transaction", Level: scenario.Detail, Rule: "The broker checks whether the version of Produce allows a batch before it checks whether the transaction has the partition.", Sources: []string{"KIP-890"}, Since: "3.6", Run: testBatchErrorPrecedesTxnError},
+	{ID: "produce.reject.cut-transactional", Level: scenario.Detail, Rule: "An incomplete transactional batch returns INVALID_RECORD for its partition, also without a transactional id.", Sources: []string{"KIP-98"}, Run: testRejectsTruncatedTransactionalBatch},
+	{ID: "produce.reject.invalid-before-acks", Level: scenario.Detail, Rule: "The broker checks whether the version of Produce allows a batch before it checks acks.", Sources: []string{"KafkaApis.scala"}, Run: testBatchErrorPrecedesAcksError},
 }
 
 func testProduceMaxMessageBytes(t *scenario.T) {
@@ -69,7 +69,7 @@ func newBatchRejectionScenario(make func() []byte, want *kerr.Error) func(*scena
 		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 			p := t.Produce(v, topic, make())
 			t.RequireErrorCode("produce", p.ErrorCode, want)
-			scenario.RequireEqual(t, "base offset", p.BaseOffset, -1)
+			scenario.CheckDetail(t, "base offset", p.BaseOffset, -1)
 			scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 1)
 		})
 	}
@@ -98,11 +98,7 @@ func testProduceWrongOffsetDeltas(t *scenario.T) {
 	end := t.EndOffset(topic)
 	b.Codec = scenario.CodecGzip
 	p := t.Produce(version, topic, b.Bytes())
-	if p.ErrorCode == kerr.InvalidRecord.Code {
-		t.ReportKnownDeviation("compressed-offset-deltas", "INVALID_RECORD instead of UNKNOWN_SERVER_ERROR for offset deltas that are not 0, 1, 2")
-	} else {
-		t.RequireErrorCode("compressed", p.ErrorCode, kerr.UnknownServerError)
-	}
+	t.CheckDetails(func() { t.RequireErrorCode("compressed", p.ErrorCode, kerr.UnknownServerError) })
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), end)
 }
 
@@ -209,10 +205,8 @@ func testCompactedTopicRejectsNullKey(t *scenario.T) {
 			for _, r := range p.ErrorRecords {
 				which = append(which, r.RelativeOffset)
 			}
-			scenario.RequireEqualLists(t, "refused records", which, []int32{0, 2})
-			if p.ErrorMessage == nil {
-				t.Fatalf("there is no error message")
-			}
+			t.CheckDetails(func() { scenario.RequireEqualLists(t, "refused records", which, []int32{0, 2}) })
+			t.CheckErrorMessage(p.ErrorMessage, "")
 		})
 	}
 }
@@ -225,7 +219,7 @@ func testRejectsOutOfRangeTimestamps(t *scenario.T) {
 			p := t.Produce(v, topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, now, at).Bytes())
 			t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidTimestamp)
 			if v >= 8 {
-				scenario.RequireEqual(t, "refused record", scenario.RequireOneElement(t, "refused records", p.ErrorRecords).RelativeOffset, 1)
+				scenario.CheckDetail(t, "refused record", scenario.RequireOneElement(t, "refused records", p.ErrorRecords).RelativeOffset, 1)
 			}
 		}
 		t.RequireNoErrorCode("no timestamp", t.Produce(v, topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, -1).Bytes()).ErrorCode)

@@ -12,15 +12,15 @@ import (
 
 // apiversionsScenarios test ApiVersions.
 var apiversionsScenarios = []scenario.Scenario{
-	{ID: "protocol.api-versions.unknown-version", Says: "The broker answers an unknown version of ApiVersions in version 0 with UNSUPPORTED_VERSION and keeps the connection open.", Refs: []string{"KIP-511", "redpanda@0a6fac4438", "case O01"}, Run: testAPIVersionsWithTooNewVersion},
-	{ID: "protocol.api-versions.header", Says: "The response header of ApiVersions never has tagged fields.", Refs: []string{"KIP-511", "case O01"}, Run: testAPIVersionsHeaderHasNoTags},
-	{ID: "protocol.api-versions.software", Says: "ApiVersions rejects an invalid software name or version of the client.", Refs: []string{"KIP-511"}, Run: testValidatesClientNameAndVersion},
-	{ID: "protocol.api-versions.features", Says: "From version 3 ApiVersions returns supported and finalized features; version 3 leaves out those with minimum level 0.", Refs: []string{"KIP-584", "KAFKA-17492"}, Since: "4.0", Run: testAPIVersionsReturnsFeatures},
-	{ID: "protocol.api-versions.same-in-all", Says: "Every version of ApiVersions returns the same APIs.", Run: testAPIListIsSameInAllVersions},
-	{ID: "protocol.api-versions.produce-0", Says: "The broker advertises Produce from version 0, because old librdkafka needs it, but closes the connection for versions below 3.", Refs: []string{"KAFKA-18659"}, Since: "4.0", Run: testAdvertisesProduceV0},
-	{ID: "protocol.api-versions.join-0", Says: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Refs: []string{"KAFKA-19444"}, Since: "4.0.1", Run: testAdvertisesJoinGroupV0},
-	{ID: "protocol.api-versions.whole-answer", Says: "For an invalid software name ApiVersions returns only INVALID_REQUEST.", Refs: []string{"KIP-511"}, Run: testAPIVersionsErrorResponse},
-	{ID: "protocol.api-versions.expected-node", Says: "ApiVersions 5 returns REBOOTSTRAP_REQUIRED if the client expects another cluster or node.", Refs: []string{"KIP-1242"}, Since: "4.4", Run: testAPIVersionsChecksClusterAndNodeID},
+	{ID: "protocol.api-versions.unknown-version", Level: scenario.Core, Rule: "The broker responds to an unknown version of ApiVersions in version 0 with UNSUPPORTED_VERSION and keeps the connection open.", Sources: []string{"KIP-511"}, Run: testAPIVersionsWithTooNewVersion},
+	{ID: "protocol.api-versions.header", Level: scenario.Core, Rule: "The response header of ApiVersions never has tagged fields.", Sources: []string{"KIP-511"}, Run: testAPIVersionsHeaderHasNoTags},
+	{ID: "protocol.api-versions.software", Level: scenario.Detail, Rule: "ApiVersions rejects an invalid software name or version of the client.", Sources: []string{"KIP-511"}, Run: testValidatesClientNameAndVersion},
+	{ID: "protocol.api-versions.features", Level: scenario.Detail, Rule: "From version 3 ApiVersions returns supported and finalized features; version 3 leaves out those with minimum level 0.", Sources: []string{"KIP-584", "KAFKA-17492"}, Since: "4.0", Run: testAPIVersionsReturnsFeatures},
+	{ID: "protocol.api-versions.same-in-all", Level: scenario.Core, Rule: "Every version of ApiVersions returns the same APIs.", Sources: []string{"KIP-35"}, Run: testAPIListIsSameInAllVersions},
+	{ID: "protocol.api-versions.produce-0", Level: scenario.Core, Rule: "The broker advertises Produce from version 0, because older versions of librdkafka otherwise disable compression.", Sources: []string{"KAFKA-18659"}, Since: "4.0", Run: testAdvertisesProduceV0},
+	{ID: "protocol.api-versions.join-0", Level: scenario.Core, Rule: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Sources: []string{"KAFKA-19444"}, Since: "4.0.1", Run: testAdvertisesJoinGroupV0},
+	{ID: "protocol.api-versions.all-fields", Level: scenario.Detail, Rule: "For an invalid software name ApiVersions returns only INVALID_REQUEST.", Sources: []string{"KIP-511"}, Run: testAPIVersionsErrorResponse},
+	{ID: "protocol.api-versions.expected-node", Level: scenario.Core, Rule: "ApiVersions 5 returns REBOOTSTRAP_REQUIRED if the client expects another cluster or node.", Sources: []string{"KIP-1242"}, Since: "4.4", Run: testAPIVersionsChecksClusterAndNodeID},
 }
 
 func requestAPIVersions(t *scenario.T, c *scenario.Conn, version int16) *kmsg.ApiVersionsResponse {
@@ -130,12 +130,14 @@ func testAPIListIsSameInAllVersions(t *scenario.T) {
 func testAdvertisesProduceV0(t *scenario.T) {
 	scenario.RequireEqual(t, "lowest advertised", t.AdvertisedVersions(kmsg.Produce).MinVersion, 0)
 	topic := t.CreateUniqueTopic(1)
-	for v := range int16(3) {
-		c := t.Dial()
-		t.SendRequest(c, v, t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}))
-		t.RequireConnClosed(c)
-	}
-	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
+	t.CheckDetails(func() {
+		for v := range int16(3) {
+			c := t.Dial()
+			t.SendRequest(c, v, t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}))
+			t.RequireConnClosed(c)
+		}
+		scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
+	})
 }
 
 func testAdvertisesJoinGroupV0(t *scenario.T) {

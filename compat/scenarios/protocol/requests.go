@@ -2,7 +2,6 @@ package protocol
 
 import (
 	"encoding/binary"
-	"errors"
 	"slices"
 	"time"
 
@@ -14,20 +13,20 @@ import (
 // requestsScenarios test what all requests have in common: frames, headers, API keys, versions
 // and tagged fields.
 var requestsScenarios = []scenario.Scenario{
-	{ID: "protocol.unsupported.version", Says: "The broker closes the connection for a version that it does not support.", Run: testUnsupportedVersion},
-	{ID: "protocol.unsupported.key", Says: "The broker closes the connection for an API key that does not exist.", Run: testUnsupportedAPIKey},
-	{ID: "protocol.frame.negative", Says: "A negative frame length closes the connection.", Run: newMalformedFrameScenario(0xff, 0xff, 0xff, 0xff)},
-	{ID: "protocol.frame.empty", Says: "A frame length of 0 closes the connection.", Run: newMalformedFrameScenario(0, 0, 0, 0)},
-	{ID: "protocol.frame.oversize", Says: "A frame larger than socket.request.max.bytes closes the connection.", Refs: []string{"KAFKA-7639", "case O13"}, Run: newMalformedFrameScenario(0x7f, 0xff, 0xff, 0xff)},
-	{ID: "protocol.frame.short-header", Says: "A frame too short for its header closes the connection.", Run: newMalformedFrameScenario(0, 0, 0, 4, 0, 3, 0, 1)},
-	{ID: "protocol.frame.client-id-length", Says: "A client id longer than its frame closes that connection and no other.", Refs: []string{"redpanda#28", "case O03"}, Run: testClientIDLongerThanFrame},
-	{ID: "protocol.frame.garbage-body", Says: "A body that cannot be decoded closes the connection.", Run: testMalformedRequestBody},
-	{ID: "protocol.frame.huge-array", Says: "An array length beyond the frame closes the connection.", Run: testArrayLongerThanFrame},
-	{ID: "protocol.frame.null-array", Says: "The broker closes the connection for a null array in a field that is not nullable.", Run: testRejectsNullForRequiredArray},
-	{ID: "protocol.client-id.null", Says: "The client id may be null.", Run: testNullClientID},
-	{ID: "protocol.tags.unknown", Says: "Unknown tagged fields in header and body are skipped.", Refs: []string{"KIP-482"}, Run: testSkipsUnknownTaggedFields},
-	{ID: "protocol.pipelined", Says: "The broker answers pipelined requests in their order.", Refs: []string{"kafka-python"}, Run: testPipelinedRequests},
-	{ID: "protocol.slow-writer", Says: "A request may arrive in many small pieces.", Run: testRequestSentInSmallPieces},
+	{ID: "protocol.unsupported.version", Level: scenario.Detail, Rule: "The broker closes the connection for a version that it does not support.", Sources: []string{"SocketServer.scala"}, Run: testUnsupportedVersion},
+	{ID: "protocol.unsupported.key", Level: scenario.Detail, Rule: "The broker closes the connection for an API key that does not exist.", Sources: []string{"SocketServer.scala"}, Run: testUnsupportedAPIKey},
+	{ID: "protocol.frame.negative", Level: scenario.Detail, Rule: "A negative frame length closes the connection.", Sources: []string{"NetworkReceive.java"}, Exhausting: true, Run: newMalformedFrameScenario(0xff, 0xff, 0xff, 0xff)},
+	{ID: "protocol.frame.empty", Level: scenario.Detail, Rule: "A frame length of 0 closes the connection.", Sources: []string{"RequestHeader.java"}, Run: newMalformedFrameScenario(0, 0, 0, 0)},
+	{ID: "protocol.frame.oversize", Level: scenario.Detail, Rule: "A frame larger than socket.request.max.bytes closes the connection.", Sources: []string{"NetworkReceive.java", "KAFKA-7639"}, Exhausting: true, Run: newMalformedFrameScenario(0x7f, 0xff, 0xff, 0xff)},
+	{ID: "protocol.frame.short-header", Level: scenario.Detail, Rule: "A frame too short for its header closes the connection.", Sources: []string{"RequestHeader.java"}, Run: newMalformedFrameScenario(0, 0, 0, 4, 0, 3, 0, 1)},
+	{ID: "protocol.frame.client-id-length", Level: scenario.Detail, Rule: "A client id longer than its frame closes that connection and no other.", Sources: []string{"RequestHeader.java"}, Run: testClientIDLongerThanFrame},
+	{ID: "protocol.frame.garbage-body", Level: scenario.Detail, Rule: "A body that cannot be decoded closes the connection.", Sources: []string{"RequestContext.java"}, Exhausting: true, Run: testMalformedRequestBody},
+	{ID: "protocol.frame.huge-array", Level: scenario.Detail, Rule: "An array length beyond the frame closes the connection.", Sources: []string{"RequestContext.java"}, Exhausting: true, Run: testArrayLongerThanFrame},
+	{ID: "protocol.frame.null-array", Level: scenario.Detail, Rule: "The broker closes the connection for a null array in a field that is not nullable.", Sources: []string{"RequestContext.java"}, Run: testRejectsNullForRequiredArray},
+	{ID: "protocol.client-id.null", Level: scenario.Core, Rule: "The broker responds to a request whose client id is null.", Sources: []string{"RequestHeader.java"}, Run: testNullClientID},
+	{ID: "protocol.tags.unknown", Level: scenario.Core, Rule: "Unknown tagged fields in header and body are skipped.", Sources: []string{"KIP-482"}, Run: testSkipsUnknownTaggedFields},
+	{ID: "protocol.pipelined", Level: scenario.Core, Rule: "The broker responds to pipelined requests in their order.", Sources: []string{"SocketServer.scala"}, Run: testPipelinedRequests},
+	{ID: "protocol.slow-writer", Level: scenario.Core, Rule: "The broker responds to a request that arrives one byte at a time.", Sources: []string{"NetworkReceive.java"}, Run: testRequestSentInSmallPieces},
 }
 
 func testUnsupportedVersion(t *scenario.T) {
@@ -113,6 +112,7 @@ func testArrayLongerThanFrame(t *scenario.T) {
 }
 
 func testRejectsNullForRequiredArray(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.DeleteTopics, 1)
 	topics := kmsg.NewPtrMetadataRequest() // Here the list is nullable, and null stands for all topics.
 	scenario.RoundTrip[*kmsg.MetadataResponse](t, 1, topics)
 	c := t.Dial()
@@ -120,14 +120,7 @@ func testRejectsNullForRequiredArray(t *scenario.T) {
 	if err := c.SendRaw([]byte{0, 0, 0, 18, 0, 20, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0}); err != nil {
 		t.Fatalf("send: %v", err)
 	}
-	b, err := c.ReadFrame()
-	if err == nil && len(b) == 12 { // Correlation id, throttle time, no topics.
-		t.ReportKnownDeviation("null-array", "a null array in a field that is not nullable counts as empty")
-		return
-	}
-	if !errors.Is(err, scenario.ErrClosed) {
-		t.Fatalf("got % x, %v; want a closed connection", b, err)
-	}
+	t.RequireConnClosed(c)
 }
 
 func testNullClientID(t *scenario.T) {
@@ -144,6 +137,7 @@ func testNullClientID(t *scenario.T) {
 }
 
 func testSkipsUnknownTaggedFields(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.Metadata, 9)
 	c := t.Dial()
 	be := binary.BigEndian
 	b := []byte{0, 3, 0, 9, 0, 0, 0, 5, 0, 1, 'c'} // Metadata v9.
@@ -163,7 +157,7 @@ func testSkipsUnknownTaggedFields(t *scenario.T) {
 func testPipelinedRequests(t *scenario.T) {
 	c := t.Dial()
 	versions := t.SendRequest(c, 0, kmsg.NewPtrApiVersionsRequest())
-	md := t.SendRequest(c, 0, kmsg.NewPtrMetadataRequest())
+	md := t.SendRequest(c, t.AdvertisedVersions(kmsg.Metadata).MinVersion, kmsg.NewPtrMetadataRequest())
 	scenario.ReceiveResponse[*kmsg.ApiVersionsResponse](t, c, versions)
 	scenario.ReceiveResponse[*kmsg.MetadataResponse](t, c, md)
 }

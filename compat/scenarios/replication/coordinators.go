@@ -9,14 +9,14 @@ import (
 
 // coordinatorScenarios test groups and transactions that involve several brokers.
 var coordinatorScenarios = []scenario.Scenario{
-	{ID: "replication.coordinator.other-broker.group", Says: "Other brokers name the coordinator of a group, and return NOT_COORDINATOR for requests about the group.", Since: "2.4", Run: testNotCoordinatorErrorForGroup},
-	{ID: "replication.coordinator.other-broker.transaction", Says: "Other brokers name the coordinator of a transactional id, and return NOT_COORDINATOR for requests about it.", Since: "3.0", Run: testNotCoordinatorErrorForTxn},
-	{ID: "replication.transaction.not-added", Says: "A leader asks the coordinator on another broker, and rejects a batch for a partition that the transaction does not have.", Refs: []string{"KIP-890"}, Since: "3.6", Run: testRejectsPartitionNotInTransaction},
-	{ID: "replication.transaction.fenced", Says: "A new producer epoch aborts the open transaction on all leaders, and they reject the old producer.", Refs: []string{"KIP-98"}, Since: "2.7", Run: makeScenarioRequireThreeBrokers(scenario.ForEachTxnProtocol(testTransactionalProducerFencing))},
-	{ID: "replication.coordinator.move.group", Says: "A classic group continues at a new coordinator with its generation and offsets.", Since: "2.4", Alone: true, Run: testClassicGroupSurvivesCoordinatorMove},
-	{ID: "replication.coordinator.move.waiting-join", Says: "A JoinGroup that waits returns NOT_COORDINATOR when the coordinator moves.", Since: "2.4", Alone: true, Run: testCoordinatorMoveFailsPendingJoin},
-	{ID: "replication.coordinator.move.consumer-group", Says: "A consumer group continues at a new coordinator with its epoch and assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Alone: true, Run: testConsumerGroupSurvivesCoordinatorMove},
-	{ID: "replication.coordinator.move.transaction", Says: "New coordinators commit the records and offsets of a transaction that began at the old ones.", Refs: []string{"KIP-447"}, Since: "2.5", Alone: true, Run: testTransactionSurvivesCoordinatorMove},
+	{ID: "replication.coordinator.other-broker.group", Level: scenario.Core, Rule: "Other brokers name the coordinator of a group, and return NOT_COORDINATOR for requests about the group.", Sources: []string{"CoordinatorRuntime.java"}, Since: "2.4", Run: testNotCoordinatorErrorForGroup},
+	{ID: "replication.coordinator.other-broker.transaction", Level: scenario.Core, Rule: "Other brokers name the coordinator of a transactional id, and return NOT_COORDINATOR for requests about it.", Sources: []string{"TransactionStateManager.scala"}, Since: "3.0", Run: testNotCoordinatorErrorForTxn},
+	{ID: "replication.transaction.not-added", Level: scenario.Core, Rule: "A leader asks the coordinator on another broker, and rejects a batch for a partition that the transaction does not have.", Sources: []string{"KIP-890"}, Since: "3.6", Run: testRejectsPartitionNotInTransaction},
+	{ID: "replication.transaction.fenced", Level: scenario.Core, Rule: "A new producer epoch aborts the open transaction on all leaders, and they reject the old producer.", Sources: []string{"KIP-98"}, Since: "2.7", Run: makeScenarioRequireThreeBrokers(scenario.ForEachTxnProtocol(testTransactionalProducerFencing))},
+	{ID: "replication.coordinator.move.group", Level: scenario.Core, Rule: "A classic group continues at a new coordinator with its generation and offsets.", Sources: []string{"CoordinatorRuntime.java"}, Since: "2.4", Alone: true, Run: testClassicGroupSurvivesCoordinatorMove},
+	{ID: "replication.coordinator.move.waiting-join", Level: scenario.Core, Rule: "A JoinGroup that waits returns NOT_COORDINATOR when the coordinator moves.", Sources: []string{"CoordinatorRuntime.java"}, Since: "2.4", Alone: true, Run: testCoordinatorMoveFailsPendingJoin},
+	{ID: "replication.coordinator.move.consumer-group", Level: scenario.Core, Rule: "A consumer group continues at a new coordinator with its epoch and assignment.", Sources: []string{"KIP-848"}, Since: "4.0", Alone: true, Run: testConsumerGroupSurvivesCoordinatorMove},
+	{ID: "replication.coordinator.move.transaction", Level: scenario.Core, Rule: "New coordinators commit the records and offsets of a transaction that began at the old ones.", Sources: []string{"KIP-447"}, Since: "2.5", Alone: true, Run: testTransactionSurvivesCoordinatorMove},
 }
 
 func testNotCoordinatorErrorForGroup(t *scenario.T) {
@@ -79,7 +79,7 @@ func testTransactionalProducerFencing(p *scenario.TxnProducer) {
 	}
 	old := *p
 	p.InitProducerID()
-	for node, topic := range topics {
+	for node, topic := range scenario.InOrder(topics) {
 		t.RunOnBroker(node, func() {
 			checkTransactionOutcome(t, topic, 3, false)
 			t.RequireErrorCode("the old producer", tryProduceInTransaction(&old, topic), kerr.InvalidProducerEpoch)

@@ -9,14 +9,14 @@ import (
 
 // followerScenarios test what a broker answers for a partition that it does not lead.
 var followerScenarios = []scenario.Scenario{
-	{ID: "replication.follower.refuses", Says: "A follower and a broker without a replica return NOT_LEADER_OR_FOLLOWER for requests that need the leader.", Since: "2.6", Run: testFollowerReturnsNotLeader},
-	{ID: "replication.follower.acks-0", Says: "A follower closes the connection after a Produce with acks=0, so that the client refreshes its metadata.", Run: testAcks0ProduceToFollower},
-	{ID: "replication.follower.fetch", Says: "From version 11 a consumer can fetch from a follower, which has the same bytes as the leader.", Refs: []string{"KIP-392"}, Since: "2.4", Run: testFetchFromFollower},
-	{ID: "replication.follower.fetch-waits", Says: "A fetch that waits at a follower returns when a new record is committed.", Refs: []string{"KIP-392"}, Since: "3.4", Run: testFetchFromFollowerWaitsForData},
-	{ID: "replication.follower.acks-all", Says: "When a Produce with acks=all returns, every in-sync replica has the records.", Run: makeScenarioRequireThreeBrokers(testAcksAllReplicatesToISR)},
-	{ID: "replication.follower.delete-records", Says: "When DeleteRecords returns, every follower has moved its log start.", Refs: []string{"KIP-107"}, Since: "2.4", Run: makeScenarioRequireThreeBrokers(testFollowersApplyDeleteRecords)},
-	{ID: "replication.hint.produce", Says: "From version 10 a Produce to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testProduceErrorIncludesCurrentLeader},
-	{ID: "replication.hint.fetch", Says: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testFetchErrorIncludesCurrentLeader},
+	{ID: "replication.follower.rejects", Level: scenario.Core, Rule: "A follower and a broker without a replica return NOT_LEADER_OR_FOLLOWER for requests that need the leader.", Sources: []string{"Partition.scala"}, Since: "2.6", Run: testFollowerReturnsNotLeader},
+	{ID: "replication.follower.acks-0", Level: scenario.Core, Rule: "A follower closes the connection after a Produce with acks=0, so that the client refreshes its metadata.", Sources: []string{"KafkaApis.scala"}, Run: testAcks0ProduceToFollower},
+	{ID: "replication.follower.fetch", Level: scenario.Core, Rule: "From version 11 a consumer can fetch from a follower, which has the same bytes as the leader.", Sources: []string{"KIP-392"}, Since: "2.4", Run: testFetchFromFollower},
+	{ID: "replication.follower.fetch-waits", Level: scenario.Core, Rule: "A fetch that waits at a follower returns when a new record is committed.", Sources: []string{"KIP-392"}, Since: "3.4", Run: testFetchFromFollowerWaitsForData},
+	{ID: "replication.follower.acks-all", Level: scenario.Detail, Rule: "When a Produce with acks=all returns, every in-sync replica has the records.", Sources: []string{"Partition.scala"}, Run: makeScenarioRequireThreeBrokers(testAcksAllReplicatesToISR)},
+	{ID: "replication.follower.delete-records", Level: scenario.Core, Rule: "When DeleteRecords returns, every follower has moved its log start.", Sources: []string{"KIP-107"}, Since: "2.4", Run: makeScenarioRequireThreeBrokers(testFollowersApplyDeleteRecords)},
+	{ID: "replication.hint.produce", Level: scenario.Core, Rule: "From version 10 a Produce to the wrong broker returns the leader, its epoch and its address.", Sources: []string{"KIP-951"}, Since: "3.7", Run: testProduceErrorIncludesCurrentLeader},
+	{ID: "replication.hint.fetch", Level: scenario.Core, Rule: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Sources: []string{"KIP-951"}, Since: "3.7", Run: testFetchErrorIncludesCurrentLeader},
 }
 
 // createTopicLedBySecondBroker creates a topic with one record. Of the three brokers that
@@ -37,7 +37,7 @@ func createTopicLedBySecondBroker(t *scenario.T) string {
 func testFollowerReturnsNotLeader(t *scenario.T) {
 	a, _, c := threeBrokerIDsOrSkip(t)
 	topic, want := createTopicLedBySecondBroker(t), kerr.NotLeaderForPartition
-	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
+	for role, node := range scenario.InOrder(map[string]int32{"a follower": a, "no replica": c}) {
 		t.SetCurrentBroker(node)
 		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 			t.RequireErrorCode(role, t.Produce(v, topic, scenario.NewBatchFromValues("b").Bytes()).ErrorCode, want)
@@ -130,7 +130,7 @@ func testProduceErrorIncludesCurrentLeader(t *scenario.T) {
 	a, b, c := threeBrokerIDsOrSkip(t)
 	topic := createTopicLedBySecondBroker(t)
 	leader, epoch := t.CurrentBrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
-	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
+	for role, node := range scenario.InOrder(map[string]int32{"a follower": a, "no replica": c}) {
 		t.SetCurrentBroker(node)
 		t.ForEachAPIVersion(kmsg.Produce, 10, 13, func(v int16) {
 			resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, -1, topic, "b"))
@@ -145,7 +145,7 @@ func testFetchErrorIncludesCurrentLeader(t *scenario.T) {
 	a, b, c := threeBrokerIDsOrSkip(t)
 	topic := createTopicLedBySecondBroker(t)
 	leader, epoch := t.CurrentBrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
-	for node, want := range map[int32]*kerr.Error{a: kerr.FencedLeaderEpoch, b: kerr.FencedLeaderEpoch, c: kerr.NotLeaderForPartition} {
+	for node, want := range scenario.InOrder(map[int32]*kerr.Error{a: kerr.FencedLeaderEpoch, b: kerr.FencedLeaderEpoch, c: kerr.NotLeaderForPartition}) {
 		t.SetCurrentBroker(node)
 		t.ForEachAPIVersion(kmsg.Fetch, 16, 18, func(v int16) {
 			req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})

@@ -10,11 +10,11 @@ import (
 // moveScenarios test the state of a partition after its leadership has moved to another
 // broker.
 var moveScenarios = []scenario.Scenario{
-	{ID: "replication.move.epochs", Says: "A new leader knows where each earlier leader epoch ends, and tells a consumer whose log diverges.", Refs: []string{"KIP-101", "KIP-320", "KIP-595"}, Since: "2.8", Run: testNewLeaderKeepsEpochHistory},
-	{ID: "replication.move.duplicates", Says: "A new leader recognizes the last five batches of an idempotent producer as duplicates, and rejects gaps.", Refs: []string{"KIP-98"}, Since: "2.4", Run: testNewLeaderDetectsDuplicates},
-	{ID: "replication.move.timestamps", Says: "A new leader finds replicated records by their timestamps.", Since: "3.0", Run: testNewLeaderListsOffsetsByTimestamp},
-	{ID: "replication.move.waiting-fetch", Says: "A fetch that waits at the leader returns NOT_LEADER_OR_FOLLOWER when the leader changes, in versions that cannot read from followers.", Since: "2.4", Run: testLeaderChangeFailsPendingFetch},
-	{ID: "replication.move.transaction", Says: "An open transaction continues at a new leader, and its result is known at the next one.", Refs: []string{"KIP-98", "KIP-890"}, Since: "2.4", Run: makeScenarioRequireThreeBrokers(scenario.ForEachTxnProtocol(testTransactionSurvivesLeaderChange))},
+	{ID: "replication.move.epochs", Level: scenario.Core, Rule: "A new leader knows where each earlier leader epoch ends, and tells a consumer whose log diverges.", Sources: []string{"KIP-101", "KIP-320", "KIP-595"}, Since: "2.8", Run: testNewLeaderKeepsEpochHistory},
+	{ID: "replication.move.duplicates", Level: scenario.Core, Rule: "A new leader recognizes the last five batches of an idempotent producer as duplicates, and rejects gaps.", Sources: []string{"KIP-98"}, Since: "2.4", Run: testNewLeaderDetectsDuplicates},
+	{ID: "replication.move.timestamps", Level: scenario.Core, Rule: "A new leader finds replicated records by their timestamps.", Sources: []string{"Partition.scala"}, Since: "3.0", Run: testNewLeaderListsOffsetsByTimestamp},
+	{ID: "replication.move.waiting-fetch", Level: scenario.Core, Rule: "A fetch that waits at the leader returns NOT_LEADER_OR_FOLLOWER when the leader changes, in versions that cannot read from followers.", Sources: []string{"DelayedFetch.scala"}, Since: "2.4", Run: testLeaderChangeFailsPendingFetch},
+	{ID: "replication.move.transaction", Level: scenario.Core, Rule: "An open transaction continues at a new leader, and its result is known at the next one.", Sources: []string{"KIP-98", "KIP-890"}, Since: "2.4", Run: makeScenarioRequireThreeBrokers(scenario.ForEachTxnProtocol(testTransactionSurvivesLeaderChange))},
 }
 
 func testNewLeaderKeepsEpochHistory(t *scenario.T) {

@@ -14,7 +14,7 @@ import (
 func threeBrokerIDsOrSkip(t *scenario.T) (a, b, c int32) {
 	nodes := t.DefaultReplicaIDs()
 	if len(nodes) < 3 {
-		t.SkipNotApplicable("the cluster has fewer than three brokers")
+		t.Skipf("the cluster has fewer than three brokers")
 	}
 	return nodes[0], nodes[1], nodes[2]
 }

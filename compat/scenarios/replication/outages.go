@@ -12,14 +12,10 @@ import (
 
 // outageScenarios test a cluster while one broker is stopped.
 var outageScenarios = []scenario.Scenario{
-	newBrokerOutageScenario("replication.outage.failover", "When the leader stops, the next in-sync replica leads with all records; the old leader catches up after its start.", testLeaderFailover),
-	newBrokerOutageScenario("replication.outage.min-isr", "Below min.insync.replicas a leader rejects acks=all, and records with acks=1 stay invisible until the ISR has grown.", testPartitionBelowMinISR),
-	newBrokerOutageScenario("replication.outage.offline", "A stopped broker is fenced, and a partition without another replica has no leader until the broker is back.", testPartitionGoesOffline),
-	newBrokerOutageScenario("replication.outage.reassign", "A reassignment to a stopped broker is listed until it is cancelled or the broker has caught up.", testReassignToStoppedBroker),
-}
-
-func newBrokerOutageScenario(id, says string, run func(*scenario.T)) scenario.Scenario {
-	return scenario.Scenario{ID: id, Says: says, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: run}
+	{ID: "replication.outage.failover", Level: scenario.Core, Rule: "When the leader stops, the next in-sync replica leads with all records; the old leader catches up after its startup.", Sources: []string{"ReplicationControlManager.java"}, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: testLeaderFailover},
+	{ID: "replication.outage.min-isr", Level: scenario.Core, Rule: "Below min.insync.replicas a leader rejects acks=all, and records with acks=1 stay invisible until the ISR has grown.", Sources: []string{"KIP-966"}, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: testPartitionBelowMinISR},
+	{ID: "replication.outage.offline", Level: scenario.Core, Rule: "A stopped broker is fenced, and a partition without another replica has no leader until the broker is back.", Sources: []string{"ReplicationControlManager.java"}, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: testPartitionGoesOffline},
+	{ID: "replication.outage.reassign", Level: scenario.Core, Rule: "A reassignment to a stopped broker is listed until it is cancelled or the broker has caught up.", Sources: []string{"KIP-455"}, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: testReassignToStoppedBroker},
 }
 
 // runWithFirstBrokerStopped stops the broker under test, waits until the controller has fenced it,

@@ -13,21 +13,20 @@ import (
 
 // placementScenarios test replica placement, and that all brokers agree on the metadata.
 var placementScenarios = []scenario.Scenario{
-	{ID: "replication.create.placement", Says: "The controller puts the replicas of a partition on different brokers, all in sync, and spreads the leaders.", Run: makeScenarioRequireThreeBrokers(testNewTopicReplicaPlacement)},
-	{ID: "replication.create.too-many-replicas", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Run: makeScenarioRequireThreeBrokers(testCreateWithTooManyReplicas)},
-	{ID: "replication.admin.any-broker", Says: "Every broker forwards requests that create, change and delete topics to the controller.", Refs: []string{"KIP-590"}, Since: "3.3", Run: makeScenarioRequireThreeBrokers(testAdminRequestsOnEveryBroker)},
-	{ID: "replication.admin.broker-configs", Says: "Every broker accepts changes of its own configs and rejects those of other brokers, wherever the controller is.", Refs: []string{"KIP-226"}, Since: "3.3", Run: makeScenarioRequireThreeBrokers(testBrokerConfigsOnEveryBroker)},
-	{ID: "replication.describe.any-broker", Says: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Since: "3.8", Run: makeScenarioRequireThreeBrokers(testAllBrokersDescribeSameCluster)},
-	{ID: "replication.producer-ids", Says: "Different brokers never assign the same producer id.", Refs: []string{"KIP-730"}, Run: makeScenarioRequireThreeBrokers(testProducerIDsAreUnique)},
-	{ID: "replication.reassign.records", Says: "A reassignment copies the records to the new replica, and the old replica deletes its log.", Refs: []string{"KIP-455"}, Since: "2.4", Run: testReassignmentCopiesRecords},
-	{ID: "replication.reassign.log-start", Says: "A new replica begins at the leader's log start, also in the middle of a batch.", Refs: []string{"KIP-107"}, Since: "2.4", Run: testReassignmentKeepsLogStart},
-	{ID: "replication.elect.preferred", Says: "ElectLeaders gives a partition to its first replica and increases the leader epoch.", Refs: []string{"KIP-183"}, Since: "2.4", Run: testPreferredLeaderElection},
+	{ID: "replication.create.placement", Level: scenario.Detail, Rule: "The controller puts the replicas of a partition on different brokers, all in sync, and spreads the leaders.", Sources: []string{"StripedReplicaPlacer.java"}, Run: makeScenarioRequireThreeBrokers(testNewTopicReplicaPlacement)},
+	{ID: "replication.create.too-many-replicas", Level: scenario.Core, Rule: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Sources: []string{"StripedReplicaPlacer.java"}, Run: makeScenarioRequireThreeBrokers(testCreateWithTooManyReplicas)},
+	{ID: "replication.admin.any-broker", Level: scenario.Core, Rule: "Every broker forwards requests that create, change and delete topics to the controller.", Sources: []string{"KIP-590"}, Since: "3.3", Run: makeScenarioRequireThreeBrokers(testAdminRequestsOnEveryBroker)},
+	{ID: "replication.admin.broker-configs", Level: scenario.Detail, Rule: "Every broker accepts changes of its own configs and rejects those of other brokers, wherever the controller is.", Sources: []string{"KIP-226"}, Since: "3.3", Run: makeScenarioRequireThreeBrokers(testBrokerConfigsOnEveryBroker)},
+	{ID: "replication.describe.any-broker", Level: scenario.Core, Rule: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Sources: []string{"KRaftMetadataCache.java"}, Since: "3.8", Run: makeScenarioRequireThreeBrokers(testAllBrokersDescribeSameCluster)},
+	{ID: "replication.producer-ids", Level: scenario.Core, Rule: "Different brokers never assign the same producer id.", Sources: []string{"KIP-730"}, Run: makeScenarioRequireThreeBrokers(testProducerIDsAreUnique)},
+	{ID: "replication.reassign.records", Level: scenario.Core, Rule: "A reassignment copies the records to the new replica, and the old replica deletes its log.", Sources: []string{"KIP-455"}, Since: "2.4", Run: testReassignmentCopiesRecords},
+	{ID: "replication.reassign.log-start", Level: scenario.Core, Rule: "A new replica begins at the leader's log start, also in the middle of a batch.", Sources: []string{"KIP-107"}, Since: "2.4", Run: testReassignmentKeepsLogStart},
+	{ID: "replication.elect.preferred", Level: scenario.Core, Rule: "ElectLeaders gives a partition to its first replica and increases the leader epoch.", Sources: []string{"KIP-183"}, Since: "2.4", Run: testPreferredLeaderElection},
 }
 
 func createReplicatedTopic(t *scenario.T, partitions int32, replicas int) kmsg.CreateTopicsResponseTopic {
 	req := scenario.NewCreateTopicsRequest(t.UniqueName("t"), partitions)
 	req.Topics[0].ReplicationFactor = int16(replicas)
-	t.DeleteTopicOnCleanup(req.Topics[0].Topic)
 	return t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 7), req)
 }
 
@@ -52,7 +51,7 @@ func testCreateWithTooManyReplicas(t *scenario.T) {
 	n := len(t.Brokers())
 	got := createReplicatedTopic(t, 1, n+1)
 	t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidReplicationFactor)
-	t.RequireStringContains("message", got.ErrorMessage, fmt.Sprintf("only %d broker(s) are registered", n))
+	t.CheckErrorMessage(got.ErrorMessage, fmt.Sprintf("only %d broker(s) are registered", n))
 }
 
 func testAdminRequestsOnEveryBroker(t *scenario.T) {

@@ -16,8 +16,8 @@ import (
 
 // clientsScenarios test that clients keep producing and consuming across a broker restart.
 var clientsScenarios = []scenario.Scenario{
-	{ID: "restart.franz-go", Says: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testFranzSurvivesBrokerRestart},
-	{ID: "restart.sarama", Says: "While the broker restarts, an idempotent producer of sarama writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testSaramaSurvivesBrokerRestart},
+	{ID: "restart.franz-go", Level: scenario.Core, Rule: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Sources: []string{"KIP-98"}, Restarts: true, Run: testFranzSurvivesBrokerRestart},
+	{ID: "restart.sarama", Level: scenario.Core, Rule: "While the broker restarts, an idempotent producer of sarama writes each record once and in order, and a group reads all of them.", Sources: []string{"KIP-98"}, Restarts: true, Run: testSaramaSurvivesBrokerRestart},
 }
 
 // backgroundProducer produces consecutive numbers to partition 0 in the background until it is stopped.

@@ -10,9 +10,9 @@ import (
 
 // groupsScenarios test groups after a restart.
 var groupsScenarios = []scenario.Scenario{
-	{ID: "restart.offsets", Says: "After a restart committed offsets and their metadata exist, and deleted ones do not.", Restarts: true, Run: testOffsetsSurviveRestart},
-	{ID: "restart.group", Says: "After a restart the members of a classic group continue in the same generation with the same assignment.", Refs: []string{"KAFKA-8500"}, Restarts: true, Run: testClassicGroupSurvivesRestart},
-	{ID: "restart.consumer-group", Says: "After a restart the members of a consumer group continue in the same epoch with the same assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Restarts: true, Run: testConsumerGroupSurvivesRestart},
+	{ID: "restart.offsets", Level: scenario.Core, Rule: "After a restart committed offsets and their metadata exist, and deleted ones do not.", Sources: []string{"OffsetMetadataManager.java"}, Restarts: true, Run: testOffsetsSurviveRestart},
+	{ID: "restart.group", Level: scenario.Core, Rule: "After a restart the members of a classic group continue in the same generation with the same assignment.", Sources: []string{"GroupMetadataManager.java", "KAFKA-8500"}, Restarts: true, Run: testClassicGroupSurvivesRestart},
+	{ID: "restart.consumer-group", Level: scenario.Core, Rule: "After a restart the members of a consumer group continue in the same epoch with the same assignment.", Sources: []string{"KIP-848"}, Since: "4.0", Restarts: true, Run: testConsumerGroupSurvivesRestart},
 }
 
 func testOffsetsSurviveRestart(t *scenario.T) {

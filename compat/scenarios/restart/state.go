@@ -13,13 +13,13 @@ import (
 
 // stateScenarios test topics, records and offsets after a restart.
 var stateScenarios = []scenario.Scenario{
-	{ID: "restart.records", Says: "After a restart acknowledged records exist unchanged and are found by timestamp.", Restarts: true, Run: testRecordsSurviveRestart},
-	{ID: "restart.topics", Says: "After a restart topics exist with their ids, partitions and configs, and deleted topics do not.", Restarts: true, Run: testTopicsSurviveRestart},
-	{ID: "restart.leader-epochs", Says: "Leader epochs never decrease, and show which records were written before and after a restart.", Refs: []string{"KIP-101", "KIP-320"}, Restarts: true, Run: testLeaderEpochsSurviveRestart},
-	{ID: "restart.producer", Says: "After a restart a partition knows the last batch of an idempotent producer: it rejects duplicates and gaps.", Refs: []string{"KIP-98"}, Restarts: true, Run: testProducerStateSurvivesRestart},
-	{ID: "restart.transaction", Says: "A transaction that is open during a restart can be committed or aborted afterwards.", Refs: []string{"KIP-98"}, Restarts: true, Run: scenario.ForEachTxnProtocol(testTransactionSurvivesRestart)},
-	{ID: "restart.settings", Says: "After a restart dynamic configs of topics and groups still apply.", Restarts: true, Run: testConfigsSurviveRestart},
-	{ID: "restart.fetch-session", Says: "After a restart fetch sessions are unknown.", Refs: []string{"KIP-227"}, Restarts: true, Run: testRestartDropsFetchSessions},
+	{ID: "restart.records", Level: scenario.Core, Rule: "After a restart acknowledged records exist unchanged and are found by timestamp.", Sources: []string{"LogLoader.java"}, Restarts: true, Run: testRecordsSurviveRestart},
+	{ID: "restart.topics", Level: scenario.Core, Rule: "After a restart topics exist with their ids, partitions and configs, and deleted topics do not.", Sources: []string{"MetadataLoader.java"}, Restarts: true, Run: testTopicsSurviveRestart},
+	{ID: "restart.leader-epochs", Level: scenario.Core, Rule: "Leader epochs never decrease, and show which records were written before and after a restart.", Sources: []string{"KIP-101", "KIP-320"}, Restarts: true, Run: testLeaderEpochsSurviveRestart},
+	{ID: "restart.producer", Level: scenario.Core, Rule: "After a restart a partition knows the last batch of an idempotent producer: it rejects duplicates and gaps.", Sources: []string{"KIP-98"}, Restarts: true, Run: testProducerStateSurvivesRestart},
+	{ID: "restart.transaction", Level: scenario.Core, Rule: "A transaction that is open during a restart can be committed or aborted afterwards.", Sources: []string{"KIP-98"}, Restarts: true, Run: scenario.ForEachTxnProtocol(testTransactionSurvivesRestart)},
+	{ID: "restart.configs", Level: scenario.Core, Rule: "After a restart dynamic configs of topics and groups still apply.", Sources: []string{"DynamicConfigPublisher.scala"}, Since: "4.0", Restarts: true, Run: testConfigsSurviveRestart},
+	{ID: "restart.fetch-session", Level: scenario.Detail, Rule: "After a restart fetch sessions are unknown.", Sources: []string{"KIP-227"}, Restarts: true, Run: testRestartDropsFetchSessions},
 }
 
 func testRecordsSurviveRestart(t *scenario.T) {
@@ -135,6 +135,7 @@ func testTransactionSurvivesRestart(p *scenario.TxnProducer) {
 	t := p.T
 	for _, commit := range []bool{true, false} {
 		topic := t.CreateUniqueTopic(1)
+		clear(p.Next) // Each topic has its own sequence numbers.
 		p.Produce(topic, 2, 0)
 		t.RestartBroker()
 		t.WaitForPartitions(topic, 1)

@@ -10,12 +10,12 @@ import (
 )
 
 var aclScenarios = []scenario.Scenario{
-	{ID: "security.acls.delete", Says: "An ACL that was created twice exists once, and DeleteAcls returns it and ends its effect.", Run: testDeleteACL},
-	{ID: "security.acls.filters", Says: "A MATCH filter finds the literal, prefixed and wildcard ACLs that apply to a name, and other filters compare names exactly.", Refs: []string{"KIP-290"}, Run: testACLFilters},
-	{ID: "security.acls.principal-without-type", Says: "CreateAcls rejects a principal without a type with INVALID_REQUEST and a message.", Refs: []string{"case S15"}, Run: testRejectsPrincipalWithoutType},
-	{ID: "security.acls.overlapping-prefixes", Says: "All prefixes of a name apply, also one of a single character, and a denial wins.", Since: "3.3.1", Refs: []string{"case S09"}, Run: testOverlappingACLPrefixes},
-	{ID: "security.acls.hosts-and-principals", Says: "An ACL for another host does not apply, and an ACL for User:* applies to every user.", Run: testACLHostAndPrincipalMatching},
-	{ID: "security.acls.implied-operations", Says: "Allowing Write also allows Describe, but denying Read does not deny it.", Run: testImpliedACLOperations},
+	{ID: "security.acls.delete", Level: scenario.Core, Rule: "An ACL that was created twice exists once, and DeleteAcls returns it and ends its effect.", Sources: []string{"AclControlManager.java"}, Run: testDeleteACL},
+	{ID: "security.acls.filters", Level: scenario.Core, Rule: "A MATCH filter finds the literal, prefixed and wildcard ACLs that apply to a name, and other filters compare names exactly.", Sources: []string{"KIP-290"}, Run: testACLFilters},
+	{ID: "security.acls.principal-without-type", Level: scenario.Detail, Rule: "CreateAcls rejects a principal without a type with INVALID_REQUEST and a message.", Sources: []string{"AclControlManager.java"}, Run: testRejectsPrincipalWithoutType},
+	{ID: "security.acls.overlapping-prefixes", Level: scenario.Core, Rule: "All prefixes of a name apply, also one of a single character, and a denial wins.", Sources: []string{"StandardAuthorizerData.java"}, Since: "3.3.1", Run: testOverlappingACLPrefixes},
+	{ID: "security.acls.hosts-and-principals", Level: scenario.Core, Rule: "An ACL for another host does not apply, and an ACL for User:* applies to every user.", Sources: []string{"StandardAuthorizerData.java"}, Run: testACLHostAndPrincipalMatching},
+	{ID: "security.acls.implied-operations", Level: scenario.Core, Rule: "Allowing Write also allows Describe, but denying Read does not deny it.", Sources: []string{"StandardAuthorizerData.java"}, Run: testImpliedACLOperations},
 }
 
 type acl = kmsg.CreateACLsRequestCreation
@@ -75,7 +75,7 @@ func describeACLs(t *scenario.T, filter acl) *kmsg.DescribeACLsResponse {
 func findACLResourceNames(t *scenario.T, filter acl) (names []string) {
 	resp := describeACLs(t, filter)
 	if resp.ErrorCode == kerr.SecurityDisabled.Code {
-		t.SkipNotApplicable("the broker has no authorizer")
+		t.SkipNotOffered("the broker has no authorizer")
 	}
 	t.RequireNoErrorCode("DescribeAcls", resp.ErrorCode)
 	for _, r := range resp.Resources {
@@ -115,12 +115,12 @@ func testACLFilters(t *scenario.T) {
 	name := prefix + "-a"
 	read := func(topic string) acl { return u.newAllowTopicACL(kmsg.ACLOperationRead, topic) }
 	createACLs(t, read(name), read(prefix+"-b"), toPrefixedACL(read(prefix)), read("*"))
-	for pattern, want := range map[kmsg.ACLResourcePatternType][]string{
+	for pattern, want := range scenario.InOrder(map[kmsg.ACLResourcePatternType][]string{
 		kmsg.ACLResourcePatternTypeMatch:    {"*", prefix, name},
 		kmsg.ACLResourcePatternTypeAny:      {name},
 		kmsg.ACLResourcePatternTypeLiteral:  {name},
 		kmsg.ACLResourcePatternTypePrefixed: nil,
-	} {
+	}) {
 		filter := read(name)
 		filter.ResourcePatternType = pattern
 		scenario.RequireEqualLists(t, pattern.String(), findACLResourceNames(t, filter), want)
@@ -133,7 +133,7 @@ func testRejectsPrincipalWithoutType(t *scenario.T) {
 	a.Principal = u.User
 	result := tryCreateACL(t, a)
 	t.RequireErrorCode("CreateAcls", result.ErrorCode, kerr.InvalidRequest)
-	t.RequireStringContains("the message", result.ErrorMessage, "principal")
+	t.CheckErrorMessage(result.ErrorMessage, "principal")
 }
 
 func testOverlappingACLPrefixes(t *scenario.T) {

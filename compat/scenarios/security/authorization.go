@@ -10,11 +10,11 @@ import (
 )
 
 var authorizationScenarios = []scenario.Scenario{
-	{ID: "security.authorization.hidden-topics", Says: "Without Describe, Metadata does not list a topic and answers alike whether or not it exists.", Run: testUnauthorizedTopicsAreHidden},
-	{ID: "security.authorization.records", Says: "Produce needs Write on the topic, and Fetch needs Read.", Run: testProduceAndFetchAuthorization},
-	{ID: "security.authorization.offsets", Says: "OffsetCommit needs Read on the group and on the topic.", Run: testOffsetCommitAuthorization},
-	{ID: "security.authorization.transactions", Says: "FindCoordinator and TxnOffsetCommit check the transactional id, and TxnOffsetCommit then checks the group and the topic.", Refs: []string{"case S11"}, Run: testTransactionAuthorization},
-	{ID: "security.authorization.cluster", Says: "A user without rights on the cluster cannot read ACLs, or change ACLs, users or quotas.", Run: testClusterAuthorization},
+	{ID: "security.authorization.hidden-topics", Level: scenario.Core, Rule: "Without Describe, Metadata does not list a topic and responds alike whether or not it exists.", Sources: []string{"KafkaApis.scala"}, Run: testUnauthorizedTopicsAreHidden},
+	{ID: "security.authorization.records", Level: scenario.Core, Rule: "Produce needs Write on the topic, and Fetch needs Read.", Sources: []string{"KafkaApis.scala"}, Run: testProduceAndFetchAuthorization},
+	{ID: "security.authorization.offsets", Level: scenario.Core, Rule: "OffsetCommit needs Read on the group and on the topic.", Sources: []string{"KafkaApis.scala"}, Run: testOffsetCommitAuthorization},
+	{ID: "security.authorization.transactions", Level: scenario.Core, Rule: "FindCoordinator and TxnOffsetCommit check the transactional id, and TxnOffsetCommit then checks the group and the topic.", Sources: []string{"KafkaApis.scala"}, Run: testTransactionAuthorization},
+	{ID: "security.authorization.cluster", Level: scenario.Core, Rule: "A user without permissions on the cluster cannot read ACLs, or change ACLs, users or quotas.", Sources: []string{"KafkaApis.scala"}, Run: testClusterAuthorization},
 }
 
 // requireDeniedThenGrantAccess checks that the broker denies a user's request with the given error. It

@@ -2,7 +2,6 @@ package security
 
 import (
 	"encoding/binary"
-	"errors"
 	"slices"
 	"strings"
 
@@ -13,14 +12,14 @@ import (
 )
 
 var handshakeScenarios = []scenario.Scenario{
-	{ID: "security.sasl.api-versions-first", Says: "ApiVersions is served before the login, also after a request in a version that is too new.", Refs: []string{"case S05"}, Run: testAPIVersionsBeforeLogin},
-	{ID: "security.sasl.request-before-handshake", Says: "Metadata or SaslAuthenticate before SaslHandshake closes the connection.", Refs: []string{"case S17"}, Run: testRejectsRequestBeforeHandshake},
-	{ID: "security.sasl.request-during-login", Says: "After SaslHandshake, a request other than SaslAuthenticate gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRejectsRequestDuringLogin},
-	{ID: "security.sasl.unknown-mechanism", Says: "An unknown mechanism gets UNSUPPORTED_SASL_MECHANISM with the enabled mechanisms, and closes the connection.", Run: testRejectsUnknownSASLMechanism},
-	{ID: "security.sasl.second-handshake", Says: "A second SaslHandshake during the login gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRejectsSecondSASLHandshake},
-	{ID: "security.sasl.message-after-login", Says: "SaslAuthenticate after the login gets ILLEGAL_SASL_STATE, and the connection stays open.", Run: testSASLAuthenticateAfterLogin},
-	{ID: "security.sasl.raw-frames", Says: "After SaslHandshake v0, SASL messages have no Kafka header, and a failed login closes the connection without a response.", Refs: []string{"KIP-43", "case O05"}, Run: testSASLHandshakeV0Login},
-	{ID: "security.sasl.oversize", Says: "Before the login, the announcement of a request of 16 MiB closes the connection.", Since: "3.3", Refs: []string{"CVE-2022-34917"}, Run: testOversizedRequestBeforeLogin},
+	{ID: "security.sasl.api-versions-first", Level: scenario.Core, Rule: "ApiVersions is served before authentication, also after a request in a version that is too new.", Sources: []string{"SaslServerAuthenticator.java"}, Run: testAPIVersionsBeforeLogin},
+	{ID: "security.sasl.request-before-handshake", Level: scenario.Core, Rule: "Metadata or SaslAuthenticate before SaslHandshake closes the connection.", Sources: []string{"SaslServerAuthenticator.java"}, Run: testRejectsRequestBeforeHandshake},
+	{ID: "security.sasl.request-during-login", Level: scenario.Detail, Rule: "After SaslHandshake, a request other than SaslAuthenticate gets ILLEGAL_SASL_STATE and closes the connection.", Sources: []string{"SaslServerAuthenticator.java"}, Run: testRejectsRequestDuringLogin},
+	{ID: "security.sasl.unknown-mechanism", Level: scenario.Core, Rule: "An unknown mechanism gets UNSUPPORTED_SASL_MECHANISM with the enabled mechanisms, and closes the connection.", Sources: []string{"SaslServerAuthenticator.java"}, Run: testRejectsUnknownSASLMechanism},
+	{ID: "security.sasl.second-handshake", Level: scenario.Detail, Rule: "A second SaslHandshake during authentication gets ILLEGAL_SASL_STATE and closes the connection.", Sources: []string{"SaslServerAuthenticator.java"}, Run: testRejectsSecondSASLHandshake},
+	{ID: "security.sasl.message-after-login", Level: scenario.Detail, Rule: "SaslAuthenticate after authentication gets ILLEGAL_SASL_STATE, and the connection stays open.", Sources: []string{"SaslServerAuthenticator.java"}, Run: testSASLAuthenticateAfterLogin},
+	{ID: "security.sasl.raw-frames", Level: scenario.Core, Rule: "After SaslHandshake v0, SASL messages have no Kafka header, and failed authentication closes the connection without a response.", Sources: []string{"KIP-43"}, Run: testSASLHandshakeV0Login},
+	{ID: "security.sasl.oversize", Level: scenario.Detail, Rule: "Before authentication, the announcement of a request of 16 MiB closes the connection.", Sources: []string{"SaslServerAuthenticator.java", "CVE-2022-34917"}, Since: "3.3", Run: testOversizedRequestBeforeLogin},
 }
 
 func requireAPIVersionsSucceeds(t *scenario.T, c *scenario.Conn) {
@@ -29,7 +28,8 @@ func requireAPIVersionsSucceeds(t *scenario.T, c *scenario.Conn) {
 
 func testAPIVersionsBeforeLogin(t *scenario.T) {
 	c := t.DialWithoutLogin(clientID)
-	sent := t.SendRequest(c, 127, kmsg.NewPtrApiVersionsRequest())
+	sent, err := c.Send(&kmsg.ApiVersionsRequest{Version: 127})
+	requireErrorIs(t, "send", err, nil)
 	sent.Request.SetVersion(0) // The error response has version 0.
 	t.RequireErrorCode("ApiVersions v127", scenario.ReceiveResponse[*kmsg.ApiVersionsResponse](t, c, sent).ErrorCode, kerr.UnsupportedVersion)
 	requireAPIVersionsSucceeds(t, c)
@@ -47,10 +47,6 @@ func testRejectsRequestBeforeHandshake(t *scenario.T) {
 func testRejectsRequestDuringLogin(t *scenario.T) {
 	c := dialAndHandshake(t, t.AdminLogin().Mechanism)
 	resp, err := c.RoundTrip(kmsg.NewPtrListGroupsRequest())
-	if errors.Is(err, scenario.ErrClosed) {
-		t.ReportKnownDeviation("request-during-login", "the connection is closed without a response")
-		return
-	}
 	requireErrorIs(t, "ListGroups", err, nil)
 	t.RequireErrorCode("ListGroups", resp.(*kmsg.ListGroupsResponse).ErrorCode, kerr.IllegalSaslState)
 	t.RequireConnClosed(c)

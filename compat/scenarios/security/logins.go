@@ -22,7 +22,7 @@ func dialAndHandshake(t *scenario.T, mechanism string) *scenario.Conn {
 	c := t.DialWithoutLogin(clientID)
 	code := sendSASLHandshake(t, c, mechanism).ErrorCode
 	if code == kerr.UnsupportedSaslMechanism.Code {
-		t.SkipNotApplicable("%s is not enabled", mechanism)
+		t.SkipNotOffered("%s is not enabled", mechanism)
 	}
 	t.RequireNoErrorCode("SaslHandshake", code)
 	return c
@@ -42,7 +42,7 @@ func tryLogIn(t *scenario.T, c *scenario.Conn, l scenario.Login) error {
 func isLoginAccepted(t *scenario.T, c *scenario.Conn, l scenario.Login) bool {
 	err := tryLogIn(t, c, l)
 	if errors.Is(err, kerr.UnsupportedSaslMechanism) {
-		t.SkipNotApplicable("%s is not enabled", l.Mechanism)
+		t.SkipNotOffered("%s is not enabled", l.Mechanism)
 	}
 	if err != nil {
 		requireErrorIs(t, "login of "+l.User, err, kerr.SaslAuthenticationFailed)

@@ -11,21 +11,21 @@ import (
 )
 
 var mechanismScenarios = []scenario.Scenario{
-	{ID: "security.plain.login", Says: "A successful PLAIN login returns bytes that are empty and not null, in every version.", Refs: []string{"case S07", "case S19"}, Run: testSASLPlainLogin},
-	{ID: "security.plain.rejected", Says: "PLAIN rejects a wrong password and an unknown user with the same message, and closes the connection.", Run: testPlainRejectsBadCredentials},
-	{ID: "security.sasl.malformed-message", Says: "A malformed message of PLAIN or SCRAM gets SASL_AUTHENTICATION_FAILED and closes the connection.", Run: testMalformedSASLMessage},
-	{ID: "security.sasl.authorization-id", Says: "A client may name its own user as authorization id, but no other user.", Run: testSASLAuthorizationID},
-	{ID: "security.scram.wrong-password", Says: "A wrong SCRAM proof gets SASL_AUTHENTICATION_FAILED, and no further request is served.", Refs: []string{"case S01"}, Run: testSCRAMWrongPassword},
-	{ID: "security.scram.unknown-user", Says: "The first SCRAM message of an unknown user gets SASL_AUTHENTICATION_FAILED.", Run: testSCRAMUnknownUser},
-	{ID: "security.scram.replay", Says: "The messages of a successful SCRAM login do not work on another connection.", Run: testRejectsReplayedSCRAMLogin},
-	{ID: "security.scram.escaped-name", Says: "A user whose name has a comma and an equals sign can log in with SCRAM.", Refs: []string{"RFC 5802"}, Run: testSCRAMEscapedUsername},
+	{ID: "security.plain.login", Level: scenario.Core, Rule: "A successful PLAIN authentication returns bytes that are empty and not null, in every version.", Sources: []string{"PlainSaslServer.java"}, Run: testSASLPlainLogin},
+	{ID: "security.plain.rejected", Level: scenario.Core, Rule: "PLAIN rejects a wrong password and an unknown user, and closes the connection.", Sources: []string{"PlainSaslServer.java"}, Run: testPlainRejectsBadCredentials},
+	{ID: "security.sasl.malformed-message", Level: scenario.Detail, Rule: "A malformed message of PLAIN or SCRAM gets SASL_AUTHENTICATION_FAILED and closes the connection.", Sources: []string{"SaslServerAuthenticator.java"}, Run: testMalformedSASLMessage},
+	{ID: "security.sasl.authorization-id", Level: scenario.Core, Rule: "A client may name its own user as authorization id, but no other user.", Sources: []string{"SaslServerAuthenticator.java"}, Run: testSASLAuthorizationID},
+	{ID: "security.scram.wrong-password", Level: scenario.Core, Rule: "A wrong SCRAM proof gets SASL_AUTHENTICATION_FAILED, and no further request is served.", Sources: []string{"ScramSaslServer.java"}, Run: testSCRAMWrongPassword},
+	{ID: "security.scram.unknown-user", Level: scenario.Detail, Rule: "The first SCRAM message of an unknown user gets SASL_AUTHENTICATION_FAILED.", Sources: []string{"ScramSaslServer.java"}, Run: testSCRAMUnknownUser},
+	{ID: "security.scram.replay", Level: scenario.Core, Rule: "The messages of a successful SCRAM authentication do not work on another connection.", Sources: []string{"ScramSaslServer.java"}, Run: testRejectsReplayedSCRAMLogin},
+	{ID: "security.scram.escaped-name", Level: scenario.Core, Rule: "A user whose name has a comma and an equals sign can authenticate with SCRAM.", Sources: []string{"ScramSaslServer.java", "RFC 5802"}, Run: testSCRAMEscapedUsername},
 }
 
 // plainAdminLoginOrSkip returns the super user's login, and skips the scenario if that login does not use
 // PLAIN. A scenario cannot create its own PLAIN user, because Kafka has no API for that.
 func plainAdminLoginOrSkip(t *scenario.T) scenario.Login {
 	if t.AdminLogin().Mechanism != scenario.Plain {
-		t.SkipNotApplicable("no user for PLAIN was given")
+		t.Skipf("no user for PLAIN was given")
 	}
 	return t.AdminLogin()
 }
@@ -65,7 +65,7 @@ func testPlainRejectsBadCredentials(t *scenario.T) {
 	errorFor := func(name string) string {
 		return requireSASLMessageRejected(t, dialAndHandshake(t, scenario.Plain), []byte("\x00"+name+"\x00"+rand.Text()))
 	}
-	scenario.RequireEqual(t, "the message for an unknown user", errorFor(t.UniqueName("u")), errorFor(plainAdminLoginOrSkip(t).User))
+	scenario.CheckDetail(t, "the message for an unknown user", errorFor(t.UniqueName("u")), errorFor(plainAdminLoginOrSkip(t).User))
 }
 
 func testMalformedSASLMessage(t *scenario.T) {
@@ -92,9 +92,8 @@ func testSCRAMWrongPassword(t *scenario.T) {
 func testSCRAMUnknownUser(t *scenario.T) {
 	l := newRandomSCRAMLogin(t)
 	requireLoginRejected(t, t.DialWithoutLogin(clientID), l)
-	if sendSASLAuthenticate(t, dialAndHandshake(t, l.Mechanism), []byte("n,,n="+l.User+",r=nonce")).ErrorCode == 0 {
-		t.ReportKnownDeviation("scram-unknown-user", "only the second message fails")
-	}
+	first := sendSASLAuthenticate(t, dialAndHandshake(t, l.Mechanism), []byte("n,,n="+l.User+",r=nonce"))
+	t.RequireErrorCode("the first message", first.ErrorCode, kerr.SaslAuthenticationFailed)
 }
 
 func testRejectsReplayedSCRAMLogin(t *scenario.T) {

@@ -10,12 +10,12 @@ import (
 )
 
 var quotaScenarios = []scenario.Scenario{
-	{ID: "security.quotas.describe", Says: "DescribeClientQuotas returns a quota until it is removed.", Refs: []string{"KIP-546"}, Run: testDescribeQuota},
-	{ID: "security.quotas.invalid", Says: "AlterClientQuotas rejects unknown keys and entity types, and byte rates that are not positive integers.", Run: testInvalidQuotas},
-	{ID: "security.quotas.produce", Says: "A producer over its quota gets a successful response with a throttle time, without waiting for that time.", Refs: []string{"KIP-219"}, Run: testProduceQuota},
-	{ID: "security.quotas.fetch", Says: "A consumer over its quota gets an empty response with a throttle time.", Run: testFetchQuota},
-	{ID: "security.quotas.precedence", Says: "The quota of a user with a client id overrides the quota of the user.", Refs: []string{"KIP-55"}, Run: testQuotaPrecedence},
-	{ID: "security.quotas.mutations", Says: "CreateTopics over controller_mutation_rate gets THROTTLING_QUOTA_EXCEEDED and a throttle time.", Refs: []string{"KIP-599"}, Run: testControllerMutationQuota},
+	{ID: "security.quotas.describe", Level: scenario.Core, Rule: "DescribeClientQuotas returns a quota until it is removed.", Sources: []string{"KIP-546"}, Run: testDescribeQuota},
+	{ID: "security.quotas.invalid", Level: scenario.Detail, Rule: "AlterClientQuotas rejects unknown keys and entity types, and byte rates that are not positive integers.", Sources: []string{"ClientQuotaControlManager.java"}, Run: testInvalidQuotas},
+	{ID: "security.quotas.produce", Level: scenario.Core, Rule: "A producer over its quota gets a successful response with a throttle time, without waiting for that time.", Sources: []string{"KIP-219"}, Run: testProduceQuota},
+	{ID: "security.quotas.fetch", Level: scenario.Core, Rule: "A consumer over its quota gets a response with a throttle time.", Sources: []string{"KIP-219"}, Run: testFetchQuota},
+	{ID: "security.quotas.precedence", Level: scenario.Core, Rule: "The quota of a user with a client id overrides the quota of the user.", Sources: []string{"KIP-55"}, Run: testQuotaPrecedence},
+	{ID: "security.quotas.mutations", Level: scenario.Core, Rule: "CreateTopics over controller_mutation_rate gets THROTTLING_QUOTA_EXCEEDED and a throttle time.", Sources: []string{"KIP-599"}, Run: testControllerMutationQuota},
 }
 
 const (
@@ -35,7 +35,7 @@ type quotaChange = kmsg.AlterClientQuotasRequestEntryOp
 
 func alterQuota(t *scenario.T, e quotaEntity, change quotaChange) int16 {
 	entry := kmsg.AlterClientQuotasRequestEntry{Ops: []quotaChange{change}}
-	for kind, name := range e {
+	for kind, name := range scenario.InOrder(e) {
 		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind, Name: &name})
 	}
 	req := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}}
@@ -44,7 +44,7 @@ func alterQuota(t *scenario.T, e quotaEntity, change quotaChange) int16 {
 
 func describeQuotas(t *scenario.T, e quotaEntity) []kmsg.DescribeClientQuotasResponseEntry {
 	req := &kmsg.DescribeClientQuotasRequest{Strict: true}
-	for kind, name := range e {
+	for kind, name := range scenario.InOrder(e) {
 		req.Components = append(req.Components, kmsg.DescribeClientQuotasRequestComponent{EntityType: kind, Match: &name})
 	}
 	resp := roundTrip[*kmsg.DescribeClientQuotasResponse](t, t.Conn(), req)
@@ -114,9 +114,7 @@ func testFetchQuota(t *scenario.T) {
 		resp = scenario.RoundTripOnConn[*kmsg.FetchResponse](t, u.conn, v, t.NewFetchRequest(v, topic, scenario.PartitionToFetch{}))
 		return resp.ThrottleMillis > 0
 	})
-	if len(resp.Topics) > 0 {
-		t.ReportKnownDeviation("throttled-fetch", "the throttled response is not empty")
-	}
+	scenario.CheckDetail(t, "topics in the throttled response", len(resp.Topics), 0)
 }
 
 func testQuotaPrecedence(t *scenario.T) {

@@ -1,21 +1,19 @@
 package security
 
 import (
-	"errors"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 var sessionScenarios = []scenario.Scenario{
-	{ID: "security.reauth.same-user", Says: "A client whose session has a lifetime can log in again on the same connection.", Refs: []string{"KIP-368"}, Run: testReauthenticate},
-	{ID: "security.reauth.other-user", Says: "Re-authentication as another user fails and closes the connection.", Run: testReauthenticateAsOtherUser},
-	{ID: "security.reauth.other-mechanism", Says: "Re-authentication with another mechanism closes the connection without an error code.", Run: testReauthenticateWithOtherMechanism},
-	{ID: "security.reauth.changed-password", Says: "Re-authentication fails if the password has changed since the first login.", Run: testReauthenticateWithOldPassword},
-	{ID: "security.reauth.expired-session", Says: "The session of a delegation token ends with the token, and the next request closes the connection.", Slow: true, Run: testExpiredSessionClosesConnection},
+	{ID: "security.reauth.same-user", Level: scenario.Core, Rule: "A client whose session has a lifetime can authenticate again on the same connection.", Sources: []string{"KIP-368"}, Run: testReauthenticate},
+	{ID: "security.reauth.other-user", Level: scenario.Core, Rule: "Re-authentication as another user fails and closes the connection.", Sources: []string{"KIP-368"}, Run: testReauthenticateAsOtherUser},
+	{ID: "security.reauth.other-mechanism", Level: scenario.Detail, Rule: "Re-authentication with another mechanism closes the connection without an error code.", Sources: []string{"KIP-368"}, Run: testReauthenticateWithOtherMechanism},
+	{ID: "security.reauth.changed-password", Level: scenario.Core, Rule: "Re-authentication fails if the password has changed since the first authentication.", Sources: []string{"KIP-368"}, Run: testReauthenticateWithOldPassword},
+	{ID: "security.reauth.expired-session", Level: scenario.Core, Rule: "The session of a delegation token ends with the token, and the next request closes the connection.", Sources: []string{"KIP-368"}, Slow: true, Run: testExpiredSessionClosesConnection},
 }
 
 // openExpiringSASLSession logs in and returns the connection. It skips the scenario if the session
@@ -25,7 +23,7 @@ func openExpiringSASLSession(t *scenario.T, l scenario.Login) *scenario.Conn {
 	resp, err := c.LogIn(t.Context(), l, t.NewestAPIVersion(kmsg.SASLAuthenticate, 2))
 	requireErrorIs(t, "the first login", err, nil)
 	if resp.SessionLifetimeMillis == 0 {
-		t.SkipNotApplicable("connections.max.reauth.ms is not set")
+		t.Skipf("connections.max.reauth.ms is not set")
 	}
 	return c
 }
@@ -49,19 +47,14 @@ func testReauthenticateWithOtherMechanism(t *scenario.T) {
 	c := openExpiringSASLSession(t, l)
 	l.Mechanism = scenario.SCRAM512
 	createUser(t, l)
-	if err := tryLogIn(t, c, l); errors.Is(err, kerr.SaslAuthenticationFailed) {
-		t.ReportKnownDeviation("reauthentication-errors", "the client gets SASL_AUTHENTICATION_FAILED first")
-	} else {
-		requireErrorIs(t, "the second login", err, scenario.ErrClosed)
-	}
+	t.CheckDetails(func() { requireErrorIs(t, "the second login", tryLogIn(t, c, l), scenario.ErrClosed) })
 	requireMetadataRequestClosesConn(t, c)
 }
 
 func testReauthenticateWithOldPassword(t *scenario.T) {
 	old := newUser(t).Login
-	c, other := openExpiringSASLSession(t, old), openExpiringSASLSession(t, old)
+	c := openExpiringSASLSession(t, old)
 	createUser(t, copyWithRandomPassword(old))
-	reportIfRevoked(t, other)
 	requireLoginRejected(t, c, old)
 }
 

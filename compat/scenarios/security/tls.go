@@ -11,10 +11,10 @@ import (
 )
 
 var tlsScenarios = []scenario.Scenario{
-	{ID: "security.tls.versions", Says: "A TLS listener serves TLS 1.2 and TLS 1.3.", Since: "2.6", Refs: []string{"KIP-573"}, Run: testTLSVersions},
-	{ID: "security.tls.old-versions", Says: "A TLS listener rejects TLS 1.0 and TLS 1.1.", Since: "2.5", Refs: []string{"KIP-553"}, Run: testRejectsOldTLSVersions},
-	{ID: "security.tls.plaintext-client", Says: "A TLS listener does not answer a request that is not encrypted.", Run: testTLSRejectsPlaintextClient},
-	{ID: "security.tls.large-batch", Says: "A batch that fills many TLS records is produced and fetched unchanged.", Run: testLargeBatchOverTLS},
+	{ID: "security.tls.versions", Level: scenario.Core, Rule: "A TLS listener serves TLS 1.2 and TLS 1.3.", Sources: []string{"KIP-573"}, Since: "2.6", Run: testTLSVersions},
+	{ID: "security.tls.old-versions", Level: scenario.Detail, Rule: "A TLS listener rejects TLS 1.0 and TLS 1.1.", Sources: []string{"KIP-553"}, Since: "2.5", Run: testRejectsOldTLSVersions},
+	{ID: "security.tls.plaintext-client", Level: scenario.Core, Rule: "A TLS listener does not respond to a request that is not encrypted.", Sources: []string{"SslTransportLayer.java"}, Run: testTLSRejectsPlaintextClient},
+	{ID: "security.tls.large-batch", Level: scenario.Core, Rule: "A batch that fills many TLS records is produced and fetched unchanged.", Sources: []string{"SslTransportLayer.java"}, Run: testLargeBatchOverTLS},
 }
 
 func testTLSVersions(t *scenario.T) {

@@ -11,11 +11,11 @@ import (
 )
 
 var tokenScenarios = []scenario.Scenario{
-	{ID: "security.tokens.login", Says: "A delegation token logs in with the rights of its owner, but only with its HMAC and the extension tokenauth.", Refs: []string{"KIP-48"}, Run: testTokenLogin},
-	{ID: "security.tokens.no-token-from-token", Says: "A client that has logged in with a token cannot create or renew tokens.", Run: testTokenLoginCannotCreateTokens},
-	{ID: "security.tokens.renew", Says: "The owner and the renewers can renew a token up to its maximum lifetime, and other users cannot.", Run: testRenewToken},
-	{ID: "security.tokens.expire", Says: "ExpireDelegationToken with a negative period removes the token.", Run: testExpireToken},
-	{ID: "security.tokens.describe", Says: "DescribeDelegationToken returns a token to its owner, but not to a user without rights.", Run: testDescribeTokens},
+	{ID: "security.tokens.login", Level: scenario.Core, Rule: "A client authenticates with a delegation token and its HMAC, and then has the permissions of the token's owner.", Sources: []string{"KIP-48"}, Run: testTokenLogin},
+	{ID: "security.tokens.no-token-from-token", Level: scenario.Core, Rule: "A client that has authenticated with a token cannot create or renew tokens.", Sources: []string{"KIP-48"}, Run: testTokenLoginCannotCreateTokens},
+	{ID: "security.tokens.renew", Level: scenario.Core, Rule: "The owner and the renewers can renew a token up to its maximum lifetime, and other users cannot.", Sources: []string{"KIP-48"}, Run: testRenewToken},
+	{ID: "security.tokens.expire", Level: scenario.Core, Rule: "ExpireDelegationToken with a negative period removes the token.", Sources: []string{"KIP-48"}, Run: testExpireToken},
+	{ID: "security.tokens.describe", Level: scenario.Core, Rule: "DescribeDelegationToken returns a token to its owner, but not to a user without permissions.", Sources: []string{"KIP-48"}, Run: testDescribeTokens},
 }
 
 const hourMs = 3_600_000
@@ -26,7 +26,7 @@ type delegationToken = kmsg.CreateDelegationTokenResponse
 func createToken(t *scenario.T, owner user, req *kmsg.CreateDelegationTokenRequest) *delegationToken {
 	token := roundTrip[*delegationToken](t, owner.conn, req)
 	if token.ErrorCode == kerr.DelegationTokenAuthDisabled.Code {
-		t.SkipNotApplicable("delegation.token.secret.key is not set")
+		t.SkipNotOffered("delegation.token.secret.key is not set")
 	}
 	t.RequireNoErrorCode("CreateDelegationToken", token.ErrorCode)
 	t.Cleanup(func() { expireTokenNow(t, dialUntilLoginSucceeds(t, owner.Login), token) })

@@ -14,10 +14,10 @@ import (
 )
 
 var userScenarios = []scenario.Scenario{
-	{ID: "security.users.mechanisms", Says: "A user has a separate credential for each SCRAM mechanism.", Refs: []string{"KIP-554", "case S03"}, Run: testOneCredentialPerSCRAMMechanism},
-	{ID: "security.users.describe", Says: "DescribeUserScramCredentials returns mechanism and iterations, and errors for unknown and repeated names.", Run: testDescribeSCRAMCredentials},
-	{ID: "security.users.delete", Says: "A deleted user cannot log in, but its open connections continue.", Run: testDeleteUser},
-	{ID: "security.users.invalid", Says: "AlterUserScramCredentials rejects an empty name, an unknown mechanism, too few or too many iterations and a repeated user.", Run: testRejectsInvalidSCRAMCredentials},
+	{ID: "security.users.mechanisms", Level: scenario.Core, Rule: "A user has a separate credential for each SCRAM mechanism.", Sources: []string{"KIP-554"}, Run: testOneCredentialPerSCRAMMechanism},
+	{ID: "security.users.describe", Level: scenario.Core, Rule: "DescribeUserScramCredentials returns mechanism and iterations, and errors for unknown and repeated names.", Sources: []string{"KIP-554"}, Run: testDescribeSCRAMCredentials},
+	{ID: "security.users.delete", Level: scenario.Core, Rule: "A deleted user can no longer authenticate, but its open connections continue.", Sources: []string{"KIP-554"}, Run: testDeleteUser},
+	{ID: "security.users.invalid", Level: scenario.Detail, Rule: "AlterUserScramCredentials rejects an empty name, an unknown mechanism, too few or too many iterations and a repeated user.", Sources: []string{"KIP-554"}, Run: testRejectsInvalidSCRAMCredentials},
 }
 
 // iterations is the lowest SCRAM iteration count that Kafka accepts.
@@ -101,15 +101,8 @@ func testDeleteUser(t *scenario.T) {
 	u := newUser(t)
 	t.RequireNoErrorCode("delete", deleteSCRAMCredential(t, u.Login))
 	dialUntilLoginFails(t, u.Login)
-	reportIfRevoked(t, u.conn)
 	t.RequireErrorCode("delete again", deleteSCRAMCredential(t, u.Login), kerr.ResourceNotFound)
-}
-
-// reportIfRevoked sends a request on a connection whose password was deleted or replaced. Kafka answers it.
-func reportIfRevoked(t *scenario.T, c *scenario.Conn) {
-	if !canRequestMetadata(t, c) {
-		t.ReportKnownDeviation("revoked-login", "a connection ends with the password of its login")
-	}
+	scenario.RequireEqual(t, "the open connection is served", canRequestMetadata(t, u.conn), true)
 }
 
 func testRejectsInvalidSCRAMCredentials(t *scenario.T) {

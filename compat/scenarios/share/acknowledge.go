@@ -7,20 +7,20 @@ import (
 )
 
 var acknowledgeScenarios = []scenario.Scenario{
-	{ID: "share.acknowledge.final-types", Says: "Records that are accepted, rejected or reported as a gap are finished.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testTerminalAcksPreventRedelivery},
-	{ID: "share.acknowledge.release", Says: "Released records come again with a higher delivery count, before new records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testReleasedRecordsAreDeliveredFirst},
-	{ID: "share.acknowledge.per-offset", Says: "One acknowledgement can have a different type for each offset.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeTypePerOffset},
-	{ID: "share.acknowledge.out-of-order", Says: "The start offset stays at the first unfinished record.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeOutOfOrder},
-	{ID: "share.acknowledge.across-fetches", Says: "One acknowledgement can cover parts of several fetches.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeAcrossFetches},
-	{ID: "share.acknowledge.in-fetch", Says: "ShareFetch acknowledges records and acquires new ones.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeInFetch},
-	{ID: "share.acknowledge.error-in-fetch", Says: "A failed acknowledgement in ShareFetch has its own error code, and does not prevent the fetch.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testFailedAcknowledgementInFetch},
-	{ID: "share.acknowledge.other-member", Says: "A member cannot acknowledge or renew the records of another member.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeRecordsOfOtherMember},
-	{ID: "share.acknowledge.twice", Says: "A second acknowledgement of a record gets INVALID_RECORD_STATE.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeTwice},
-	{ID: "share.acknowledge.below-start", Says: "An acknowledgement below the start offset succeeds and has no effect.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeBelowStartOffset},
-	{ID: "share.acknowledge.not-fetched", Says: "An acknowledgement beyond the fetched records is invalid.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeBeyondFetchedRecords},
-	{ID: "share.acknowledge.atomic", Says: "If one acknowledgement of a partition fails, none of them is applied.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgementsAreAtomic},
-	{ID: "share.acknowledge.malformed", Says: "Reversed, unordered or overlapping ranges, unknown types and a wrong number of types are invalid.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testMalformedAcknowledgements},
-	{ID: "share.acknowledge.unknown-partition", Says: "An acknowledgement for an unknown topic id or partition gets an error for that partition.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeUnknownPartition},
+	{ID: "share.acknowledge.final-types", Level: scenario.Core, Rule: "Records that are accepted, rejected or reported as a gap are not delivered again.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testTerminalAcksPreventRedelivery},
+	{ID: "share.acknowledge.release", Level: scenario.Core, Rule: "Released records are delivered again with a higher delivery count, before new records.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testReleasedRecordsAreDeliveredFirst},
+	{ID: "share.acknowledge.per-offset", Level: scenario.Core, Rule: "One acknowledgement can have a different type for each offset.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgeTypePerOffset},
+	{ID: "share.acknowledge.out-of-order", Level: scenario.Core, Rule: "The start offset of a share partition stays at the first record that is not acknowledged.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgeOutOfOrder},
+	{ID: "share.acknowledge.across-fetches", Level: scenario.Core, Rule: "One acknowledgement can cover parts of several fetches.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgeAcrossFetches},
+	{ID: "share.acknowledge.in-fetch", Level: scenario.Core, Rule: "ShareFetch acknowledges records and acquires new ones.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgeInFetch},
+	{ID: "share.acknowledge.error-in-fetch", Level: scenario.Detail, Rule: "A failed acknowledgement in ShareFetch has its own error code, and does not prevent the fetch.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testFailedAcknowledgementInFetch},
+	{ID: "share.acknowledge.other-member", Level: scenario.Core, Rule: "A member cannot acknowledge or renew the records of another member.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgeRecordsOfOtherMember},
+	{ID: "share.acknowledge.twice", Level: scenario.Detail, Rule: "A second acknowledgement of a record gets INVALID_RECORD_STATE.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgeTwice},
+	{ID: "share.acknowledge.below-start", Level: scenario.Detail, Rule: "An acknowledgement below the start offset succeeds and has no effect.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgeBelowStartOffset},
+	{ID: "share.acknowledge.not-fetched", Level: scenario.Detail, Rule: "An acknowledgement beyond the fetched records is invalid.", Sources: []string{"KIP-932"}, Since: "4.2", Exhausting: true, Run: testAcknowledgeBeyondFetchedRecords},
+	{ID: "share.acknowledge.atomic", Level: scenario.Detail, Rule: "If one acknowledgement of a partition fails, none of them is applied.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgementsAreAtomic},
+	{ID: "share.acknowledge.malformed", Level: scenario.Detail, Rule: "Reversed, unordered or overlapping ranges, unknown types and a wrong number of types are invalid.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testMalformedAcknowledgements},
+	{ID: "share.acknowledge.unknown-partition", Level: scenario.Core, Rule: "An acknowledgement for an unknown topic id or partition gets an error for that partition.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcknowledgeUnknownPartition},
 }
 
 func testTerminalAcksPreventRedelivery(t *scenario.T) {

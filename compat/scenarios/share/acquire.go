@@ -11,22 +11,22 @@ import (
 )
 
 var acquireScenarios = []scenario.Scenario{
-	{ID: "share.acquire.versions", Says: "Every version of ShareFetch returns the records, their delivery count and the duration of the lock.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquireInAllVersions},
-	{ID: "share.acquire.exclusive", Says: "No member gets a record while that record is acquired.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRecordIsAcquiredByOneMember},
-	{ID: "share.acquire.groups-are-independent", Says: "Each share group gets every record of a topic.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testGroupsAreIndependent},
-	{ID: "share.acquire.whole-batches", Says: "By default, MaxRecords is rounded up to the end of a batch, and the response has only acquired batches.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquireWholeBatches},
-	{ID: "share.acquire.record-limit", Says: "In the mode record-limit, a member acquires at most MaxRecords, but receives whole batches.", Since: "4.2", Refs: []string{"KIP-1206"}, Run: testAcquireWithRecordLimit},
-	{ID: "share.acquire.record-limit-across-batches", Says: "The record limit counts across batches, also for released records.", Since: "4.2", Refs: []string{"KIP-1206"}, Run: testRecordLimitAcrossBatches},
-	{ID: "share.acquire.batch-size", Says: "BatchSize divides new records into acquired ranges at the boundaries of batches.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testBatchSizeSplitsAcquiredRanges},
-	{ID: "share.acquire.max-bytes", Says: "MaxBytes limits the acquired batches, but the first batch is always acquired.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquireWithMaxBytes},
-	{ID: "share.acquire.min-bytes", Says: "A fetch that finds fewer than MinBytes waits for MaxWaitMs, and then acquires what there is.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquireWithMinBytes},
-	{ID: "share.acquire.wake-on-produce", Says: "A new record ends a waiting fetch.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testProduceWakesFetch},
-	{ID: "share.acquire.in-flight-limit", Says: "The limit of record locks counts from the first unfinished record, and does not prevent redelivery.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testInFlightRecordLimit},
-	{ID: "share.acquire.several-partitions", Says: "MaxRecords limits the whole response, and no partition is starved.", Since: "4.2", Refs: []string{"KIP-1206"}, Run: testAcquireFromSeveralPartitions},
-	{ID: "share.acquire.unknown-partition", Says: "An unknown topic id or partition gets an error for that partition.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquireFromUnknownPartition},
-	{ID: "share.delivery.default-limit", Says: "A record that is released five times is not delivered again.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDefaultDeliveryLimit},
-	{ID: "share.delivery.group-limit", Says: "A group can lower the delivery limit, and a closed session uses up a delivery.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testPerGroupDeliveryLimit},
-	{ID: "share.delivery.smaller-groups-of-records", Says: "Records that have failed often are delivered in smaller groups, and alone in the last attempt.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRedeliveryAcquiresFewerRecords},
+	{ID: "share.acquire.versions", Level: scenario.Core, Rule: "Every version of ShareFetch returns the records, their delivery count and the duration of the lock.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcquireInAllVersions},
+	{ID: "share.acquire.exclusive", Level: scenario.Core, Rule: "No member gets a record while that record is acquired.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testRecordIsAcquiredByOneMember},
+	{ID: "share.acquire.groups-are-independent", Level: scenario.Core, Rule: "Each share group gets every record of a topic.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testGroupsAreIndependent},
+	{ID: "share.acquire.whole-batches", Level: scenario.Detail, Rule: "By default, MaxRecords is rounded up to the end of a batch, and the response has only acquired batches.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcquireWholeBatches},
+	{ID: "share.acquire.record-limit", Level: scenario.Core, Rule: "In the mode record-limit, a member acquires at most MaxRecords, but receives whole batches.", Sources: []string{"KIP-1206"}, Since: "4.2", Run: testAcquireWithRecordLimit},
+	{ID: "share.acquire.record-limit-across-batches", Level: scenario.Core, Rule: "The record limit counts across batches, also for released records.", Sources: []string{"KIP-1206"}, Since: "4.2", Run: testRecordLimitAcrossBatches},
+	{ID: "share.acquire.batch-size", Level: scenario.Detail, Rule: "BatchSize divides new records into acquired ranges at the boundaries of batches.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testBatchSizeSplitsAcquiredRanges},
+	{ID: "share.acquire.max-bytes", Level: scenario.Core, Rule: "MaxBytes limits the acquired batches, but the first batch is always acquired.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcquireWithMaxBytes},
+	{ID: "share.acquire.min-bytes", Level: scenario.Core, Rule: "A fetch that finds fewer than MinBytes waits for MaxWaitMs, and then acquires what there is.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcquireWithMinBytes},
+	{ID: "share.acquire.wake-on-produce", Level: scenario.Core, Rule: "A ShareFetch that waits for records returns when a record is produced.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testProduceWakesFetch},
+	{ID: "share.acquire.in-flight-limit", Level: scenario.Core, Rule: "The limit of record locks counts from the first unfinished record, and does not prevent redelivery.", Sources: []string{"KIP-1240"}, Since: "4.3", Run: testInFlightRecordLimit},
+	{ID: "share.acquire.several-partitions", Level: scenario.Core, Rule: "MaxRecords limits the whole response, and no partition is starved.", Sources: []string{"KIP-1206"}, Since: "4.2", Run: testAcquireFromSeveralPartitions},
+	{ID: "share.acquire.unknown-partition", Level: scenario.Core, Rule: "An unknown topic id or partition gets an error for that partition.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAcquireFromUnknownPartition},
+	{ID: "share.delivery.default-limit", Level: scenario.Core, Rule: "A record that is released five times is not delivered again.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testDefaultDeliveryLimit},
+	{ID: "share.delivery.group-limit", Level: scenario.Core, Rule: "A group can lower the delivery limit, and a closed session uses up a delivery.", Sources: []string{"KIP-1240"}, Since: "4.3", Run: testPerGroupDeliveryLimit},
+	{ID: "share.delivery.smaller-groups-of-records", Level: scenario.Detail, Rule: "Records that have failed often are delivered in smaller groups, and alone in the last attempt.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testRedeliveryAcquiresFewerRecords},
 }
 
 func testAcquireInAllVersions(t *scenario.T) {

@@ -10,12 +10,12 @@ import (
 )
 
 var deadLetterScenarios = []scenario.Scenario{
-	{ID: "share.dead-letter.reject", Says: "Only a rejected record gets a dead letter, which names its origin and has no key or value.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testRejectWritesDeadLetter},
-	{ID: "share.dead-letter.delivery-limit", Says: "A record that reaches the delivery limit gets a dead letter.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeliveryLimitWritesDeadLetter},
-	{ID: "share.dead-letter.copy", Says: "If the group asks for copies, dead letters have the keys and values of the records, also of compressed ones.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeadLetterCopiesRecord},
-	{ID: "share.dead-letter.partition", Says: "The partition of a dead letter is that of the record, modulo the number of partitions.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeadLetterPartitionSelection},
-	{ID: "share.dead-letter.unsuitable-topic", Says: "A topic gets no dead letters unless it allows them and has the configured prefix, and the group still goes on.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testInvalidDeadLetterTopicIsNotUsed},
-	{ID: "share.dead-letter.missing-topic", Says: "By default, the broker does not create a missing dead-letter topic, and the group still goes on.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testMissingDeadLetterTopic},
+	{ID: "share.dead-letter.reject", Level: scenario.Core, Rule: "Only a rejected record gets a dead letter, which names its origin and has no key or value.", Sources: []string{"KIP-1191"}, Since: "4.4", Run: testRejectWritesDeadLetter},
+	{ID: "share.dead-letter.delivery-limit", Level: scenario.Core, Rule: "A record that reaches the delivery limit gets a dead letter.", Sources: []string{"KIP-1191"}, Since: "4.4", Run: testDeliveryLimitWritesDeadLetter},
+	{ID: "share.dead-letter.copy", Level: scenario.Core, Rule: "If the group asks for copies, dead letters have the keys and values of the records, also of compressed ones.", Sources: []string{"KIP-1191"}, Since: "4.4", Run: testDeadLetterCopiesRecord},
+	{ID: "share.dead-letter.partition", Level: scenario.Core, Rule: "The partition of a dead letter is that of the record, modulo the number of partitions.", Sources: []string{"KIP-1191"}, Since: "4.4", Run: testDeadLetterPartitionSelection},
+	{ID: "share.dead-letter.unsuitable-topic", Level: scenario.Core, Rule: "A topic gets no dead letters unless it allows them and has the configured prefix, and the group continues.", Sources: []string{"KIP-1191"}, Since: "4.4", Run: testInvalidDeadLetterTopicIsNotUsed},
+	{ID: "share.dead-letter.missing-topic", Level: scenario.Core, Rule: "By default, the broker does not create a missing dead-letter topic, and the group continues.", Sources: []string{"KIP-1191"}, Since: "4.4", Run: testMissingDeadLetterTopic},
 }
 
 const (
@@ -43,13 +43,19 @@ func waitForDeadLetters(t *scenario.T, topic string, partition int32, count int)
 // record must come from partition 0 of the fixture's topic.
 func (q *groupFixture) requireDeadLetterHeaders(letter scenario.DecodedRecord, offset, deliveryCount int, message string) {
 	var got []string
+	var errorMessage *string
 	for _, header := range letter.Headers {
-		got = append(got, header.Key+"="+string(header.Value))
+		if header.Key == "__dlq.errors.message" {
+			errorMessage = new(string(header.Value))
+		} else {
+			got = append(got, header.Key+"="+string(header.Value))
+		}
 	}
 	scenario.RequireEqualLists(q.t, "headers", got, []string{
 		"__dlq.errors.topic=" + q.topic, "__dlq.errors.partition=0", "__dlq.errors.offset=" + strconv.Itoa(offset),
-		"__dlq.errors.group=" + q.group, "__dlq.errors.delivery.count=" + strconv.Itoa(deliveryCount), "__dlq.errors.message=" + message,
+		"__dlq.errors.group=" + q.group, "__dlq.errors.delivery.count=" + strconv.Itoa(deliveryCount),
 	})
+	q.t.CheckErrorMessage(errorMessage, message)
 }
 
 func testRejectWritesDeadLetter(t *scenario.T) {

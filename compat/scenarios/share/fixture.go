@@ -11,7 +11,7 @@ import (
 )
 
 // slowLimit is the time limit of scenarios that wait for locks or for the log cleaner.
-const slowLimit = 2 * time.Minute
+const slowLimit = time.Minute
 
 // groupFixture is a share group together with the topic that it consumes.
 type groupFixture struct {
@@ -23,6 +23,7 @@ type groupFixture struct {
 // newGroupFixture creates a topic and configures a new share group with settings of the form NAME=VALUE.
 // Unless a setting says otherwise, the group starts at the earliest offset.
 func newGroupFixture(t *scenario.T, partitions int32, groupSettings ...string) *groupFixture {
+	t.RequireAPIs(kmsg.ShareGroupHeartbeat, kmsg.ShareFetch)
 	return newGroupFixtureForTopic(t, t.CreateUniqueTopic(partitions), groupSettings...)
 }
 

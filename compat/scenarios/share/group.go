@@ -13,23 +13,23 @@ import (
 )
 
 var groupScenarios = []scenario.Scenario{
-	{ID: "share.group.first-join", Says: "The first member gets an empty assignment, and its partitions with a later epoch.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testFirstJoin},
-	{ID: "share.group.assignment-once", Says: "An unchanged assignment is sent again only if the heartbeat has a subscription.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAssignmentIsSentOnce},
-	{ID: "share.group.invalid", Says: "Heartbeats with blank or overlong ids, without topics or with a bad epoch are invalid.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testInvalidHeartbeats},
-	{ID: "share.group.unknown", Says: "Only a join creates a group or a member.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testUnknownGroupAndMember},
-	{ID: "share.group.epochs", Says: "A member may use its current or previous epoch, or join again; other epochs are fenced.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testMemberEpochs},
-	{ID: "share.group.spread", Says: "With fewer members than partitions, each partition has one member.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testPartitionsAreAssignedEvenly},
-	{ID: "share.group.shared", Says: "Members share a partition if there are not enough partitions.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testMembersShareOnePartition},
-	{ID: "share.group.subscription", Says: "A member that changes its subscription gets only the new topic.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testChangedSubscription},
-	{ID: "share.group.topic-changes", Says: "The assignment follows a topic that is created, extended and deleted.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testTopicChangeUpdatesAssignment},
-	{ID: "share.group.interval", Says: "A new assignment waits for the group's assignment interval.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testAssignmentInterval},
-	{ID: "share.group.heartbeat-interval", Says: "A group can have its own heartbeat interval.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testGroupHeartbeatInterval},
-	{ID: "share.group.describe", Says: "ShareGroupDescribe shows the state, the assignor and the members.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDescribeGroup},
-	{ID: "share.group.list", Says: "ListGroups shows share groups with their type and state.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testListGroups},
-	{ID: "share.group.other-requests", Says: "Requests for other types of groups cannot use the id of a share group.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testNonShareRequestsOnShareGroup},
-	{ID: "share.group.other-type", Says: "Requests for share groups cannot use the id of another group, even an empty one.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testShareRequestsOnNonShareGroup},
-	{ID: "share.group.delete", Says: "DeleteGroups deletes an empty share group together with its offsets.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDeleteGroup},
-	{ID: "share.group.restart", Says: "Members keep their epochs and assignments over a restart.", Since: "4.2", Refs: []string{"KIP-932"}, Restarts: true, Run: testMembersSurviveRestart},
+	{ID: "share.group.first-join", Level: scenario.Detail, Rule: "The first member gets an empty assignment, and its partitions with a later epoch.", Sources: []string{"KIP-932"}, Since: "4.4", Run: testFirstJoin},
+	{ID: "share.group.assignment-once", Level: scenario.Detail, Rule: "An unchanged assignment is sent again only if the heartbeat has a subscription.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAssignmentIsSentOnce},
+	{ID: "share.group.invalid", Level: scenario.Detail, Rule: "Heartbeats with blank or overlong ids, without topics or with a bad epoch are invalid.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testInvalidHeartbeats},
+	{ID: "share.group.unknown", Level: scenario.Core, Rule: "Only a ShareGroupHeartbeat with epoch 0 creates a share group or a member.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testUnknownGroupAndMember},
+	{ID: "share.group.epochs", Level: scenario.Core, Rule: "A member may use its current or previous epoch, or join again; other epochs are fenced.", Sources: []string{"KIP-932"}, Since: "4.4", Run: testMemberEpochs},
+	{ID: "share.group.spread", Level: scenario.Detail, Rule: "With fewer members than partitions, each partition has one member.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testPartitionsAreAssignedEvenly},
+	{ID: "share.group.shared", Level: scenario.Core, Rule: "Members share a partition if there are not enough partitions.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testMembersShareOnePartition},
+	{ID: "share.group.subscription", Level: scenario.Core, Rule: "A member that changes its subscription gets only the new topic.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testChangedSubscription},
+	{ID: "share.group.topic-changes", Level: scenario.Core, Rule: "The assignment follows a topic that is created, extended and deleted.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testTopicChangeUpdatesAssignment},
+	{ID: "share.group.interval", Level: scenario.Detail, Rule: "A new assignment waits for the group's assignment interval.", Sources: []string{"KIP-932"}, Since: "4.4", Run: testAssignmentInterval},
+	{ID: "share.group.heartbeat-interval", Level: scenario.Core, Rule: "The heartbeat interval of a share group comes from its config share.heartbeat.interval.ms.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testGroupHeartbeatInterval},
+	{ID: "share.group.describe", Level: scenario.Core, Rule: "ShareGroupDescribe shows the state, the assignor and the members.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testDescribeGroup},
+	{ID: "share.group.list", Level: scenario.Core, Rule: "ListGroups shows share groups with their type and state.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testListGroups},
+	{ID: "share.group.other-requests", Level: scenario.Detail, Rule: "Requests for other types of groups cannot use the id of a share group.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testNonShareRequestsOnShareGroup},
+	{ID: "share.group.other-type", Level: scenario.Detail, Rule: "Requests for share groups cannot use the id of another group, even an empty one.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testShareRequestsOnNonShareGroup},
+	{ID: "share.group.delete", Level: scenario.Core, Rule: "DeleteGroups deletes an empty share group together with its offsets.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testDeleteGroup},
+	{ID: "share.group.restart", Level: scenario.Core, Rule: "Members keep their epochs and assignments over a restart.", Sources: []string{"KIP-932"}, Since: "4.2", Restarts: true, Run: testMembersSurviveRestart},
 }
 
 type heartbeatRequest = kmsg.ShareGroupHeartbeatRequest
@@ -45,7 +45,7 @@ func (m *member) tryHeartbeat(change func(*heartbeatRequest)) *kmsg.ShareGroupHe
 func (m *member) requireHeartbeatError(epoch int32, want *kerr.Error, message string) {
 	resp := m.tryHeartbeat(func(r *heartbeatRequest) { r.MemberEpoch = epoch })
 	m.t.RequireErrorCode(fmt.Sprint("heartbeat with epoch ", epoch), resp.ErrorCode, want)
-	m.t.RequireStringContains("message", resp.ErrorMessage, message)
+	m.t.CheckErrorMessage(resp.ErrorMessage, message)
 }
 
 // subscribe sends a heartbeat that subscribes to one topic. It returns all partition numbers in the
@@ -101,7 +101,7 @@ func testAssignmentIsSentOnce(t *scenario.T) {
 
 func testInvalidHeartbeats(t *scenario.T) {
 	m := newGroupFixture(t, 1).newMember()
-	for name, change := range map[string]func(*heartbeatRequest){
+	for name, change := range scenario.InOrder(map[string]func(*heartbeatRequest){
 		"no member id":          func(r *heartbeatRequest) { r.MemberID = "" },
 		"a blank member id":     func(r *heartbeatRequest) { r.MemberID = " " },
 		"an overlong member id": func(r *heartbeatRequest) { r.MemberID = strings.Repeat("m", 37) },
@@ -110,7 +110,7 @@ func testInvalidHeartbeats(t *scenario.T) {
 		"null topics":           func(r *heartbeatRequest) { r.SubscribedTopicNames = nil },
 		"no topics":             func(r *heartbeatRequest) { r.SubscribedTopicNames = []string{} },
 		"the epoch -2":          func(r *heartbeatRequest) { r.MemberEpoch = -2 },
-	} {
+	}) {
 		t.RequireErrorCode(name, m.tryHeartbeat(change).ErrorCode, kerr.InvalidRequest)
 	}
 	t.RequireErrorCode("describe", m.describeGroup().ErrorCode, kerr.GroupIDNotFound)
@@ -131,7 +131,9 @@ func testMemberEpochs(t *scenario.T) {
 	m.joinNewMember()
 	current := m.heartbeat().MemberEpoch
 	m.requireHeartbeatError(current+1, kerr.FencedMemberEpoch, "greater member epoch")
-	m.requireHeartbeatError(previous-1, kerr.FencedMemberEpoch, "does not match the previous member epoch")
+	if previous > 1 { // The epoch 0 would be a join.
+		m.requireHeartbeatError(previous-1, kerr.FencedMemberEpoch, "does not match the previous member epoch")
+	}
 	for _, m.epoch = range []int32{previous, 0} {
 		scenario.RequireEqualLists(t, "partitions", m.subscribe(m.topic), []int32{0})
 		scenario.RequireEqual(t, "epoch", m.epoch, current)
@@ -208,13 +210,16 @@ func testDescribeGroup(t *scenario.T) {
 	g := m.describeGroup()
 	described := scenario.RequireOneElement(t, "members", g.Members)
 	assigned := scenario.RequireOneElement(t, "topics", described.Assignment.TopicPartitions)
-	scenario.RequireEqualLists(t, "names", []string{g.GroupState, g.Assignor, described.MemberID, described.ClientID, assigned.Topic},
-		[]string{"Stable", "simple", m.id, "moldau-compat", m.topic})
+	scenario.RequireEqualLists(t, "names", []string{g.GroupState, described.MemberID, described.ClientID, assigned.Topic},
+		[]string{"Stable", m.id, "moldau-compat", m.topic})
+	scenario.CheckDetail(t, "assignor", g.Assignor, "simple")
 	scenario.RequireEqualLists(t, "epochs", []int32{g.GroupEpoch, g.AssignmentEpoch, described.MemberEpoch}, []int32{m.epoch, m.epoch, m.epoch})
 	scenario.RequireEqualLists(t, "subscription", described.SubscribedTopicNames, []string{m.topic})
 	scenario.RequireEqualLists(t, "partitions", assigned.Partitions, []int32{0})
 	t.RequireStringEqual("rack", described.RackID, "east")
-	t.RequireErrorCode("an empty group id", (&groupFixture{t: t}).describeGroup().ErrorCode, kerr.InvalidGroupID)
+	t.CheckDetails(func() {
+		t.RequireErrorCode("an empty group id", (&groupFixture{t: t}).describeGroup().ErrorCode, kerr.InvalidGroupID)
+	})
 }
 
 func testListGroups(t *scenario.T) {
@@ -249,7 +254,7 @@ func testShareRequestsOnNonShareGroup(t *scenario.T) {
 	q := newGroupFixture(t, 1)
 	t.RequireNoErrorCode("OffsetCommit", t.CommitOffsets(9, q.group, q.topic, scenario.OffsetToCommit{})[0])
 	q.newMember().requireHeartbeatError(0, kerr.GroupIDNotFound, "is not a share group")
-	t.RequireStringContains("ShareGroupDescribe", q.describeGroup().ErrorMessage, "is not a share group")
+	t.CheckErrorMessage(q.describeGroup().ErrorMessage, "is not a share group")
 	t.RequireErrorCode("AlterShareGroupOffsets", q.tryAlterOffset(q.topic, 0, 0).ErrorCode, kerr.GroupIDNotFound)
 	t.RequireErrorCode("DeleteShareGroupOffsets", q.tryDeleteOffsets(q.topic).ErrorCode, kerr.GroupIDNotFound)
 }

@@ -12,13 +12,13 @@ import (
 )
 
 var lockScenarios = []scenario.Scenario{
-	{ID: "share.lock.expires", Says: "When a lock expires, a waiting member gets the unacknowledged record, and the first member cannot acknowledge it.", Since: "4.2", Refs: []string{"KIP-932"}, Slow: true, Limit: slowLimit, Run: testLockExpires},
-	{ID: "share.lock.last-delivery", Says: "A record is finished without any request when the lock of its last delivery expires.", Since: "4.3", Refs: []string{"KIP-932"}, Slow: true, Limit: slowLimit, Run: testLockExpiryAtDeliveryLimit},
-	{ID: "share.renew.extends-lock", Says: "A renewal starts the lock again, and does not count as a delivery.", Since: "4.2", Refs: []string{"KIP-1222"}, Slow: true, Limit: slowLimit, Run: testLockRenewalDelaysExpiry},
-	{ID: "share.renew.with-other-types", Says: "A renewal can be mixed with other types, and the response has the duration of the lock.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testLockRenewalWithAcceptAndRelease},
-	{ID: "share.renew.in-fetch", Says: "A ShareFetch that renews locks must have all limits at zero, and acquires nothing.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testLockRenewalInFetch},
-	{ID: "share.renew.needs-flag", Says: "A renewal is invalid without IsRenewAck, and therefore in version 1.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testLockRenewalRequiresRenewFlag},
-	{ID: "share.renew.disabled", Says: "A group can forbid renewals.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testLockRenewalDisabled},
+	{ID: "share.lock.expires", Level: scenario.Core, Rule: "When a lock expires, a waiting member gets the unacknowledged record, and the first member cannot acknowledge it.", Sources: []string{"KIP-932"}, Since: "4.2", Slow: true, Limit: slowLimit, Run: testLockExpires},
+	{ID: "share.lock.last-delivery", Level: scenario.Core, Rule: "A record is archived without any request when the lock of its last delivery expires.", Sources: []string{"KIP-932"}, Since: "4.3", Slow: true, Limit: slowLimit, Run: testLockExpiryAtDeliveryLimit},
+	{ID: "share.renew.extends-lock", Level: scenario.Core, Rule: "A renewal starts the lock again, and does not count as a delivery.", Sources: []string{"KIP-1222"}, Since: "4.2", Slow: true, Limit: slowLimit, Run: testLockRenewalDelaysExpiry},
+	{ID: "share.renew.with-other-types", Level: scenario.Core, Rule: "A renewal can be mixed with other types, and the response has the duration of the lock.", Sources: []string{"KIP-1222"}, Since: "4.2", Run: testLockRenewalWithAcceptAndRelease},
+	{ID: "share.renew.in-fetch", Level: scenario.Core, Rule: "A ShareFetch that renews locks must have all limits at zero, and acquires nothing.", Sources: []string{"KIP-1222"}, Since: "4.2", Run: testLockRenewalInFetch},
+	{ID: "share.renew.needs-flag", Level: scenario.Detail, Rule: "A renewal is invalid without IsRenewAck, and therefore in version 1.", Sources: []string{"KIP-1222"}, Since: "4.2", Run: testLockRenewalRequiresRenewFlag},
+	{ID: "share.renew.disabled", Level: scenario.Core, Rule: "A share group with share.renew.acknowledge.enable=false rejects renewals with INVALID_RECORD_STATE.", Sources: []string{"KIP-1240"}, Since: "4.3", Run: testLockRenewalDisabled},
 }
 
 // chooseShortLockDuration returns a short record lock duration that the broker allows. It also
@@ -78,7 +78,9 @@ func testLockRenewalInFetch(t *scenario.T) {
 		withAcknowledgement(newAcknowledgement(0, 0, renew))(r)
 		r.IsRenewAck, r.MaxWaitMillis, r.MinBytes, r.MaxBytes, r.MaxRecords = true, 0, 0, 0, 0
 	}
-	t.RequireErrorCode("a renewal with MaxRecords", m.tryFetch(renewal, withMaxRecords(1)).ErrorCode, kerr.InvalidRequest)
+	t.CheckDetails(func() {
+		t.RequireErrorCode("a renewal with MaxRecords", m.tryFetch(renewal, withMaxRecords(1)).ErrorCode, kerr.InvalidRequest)
+	})
 	t.RequireNoErrorCode("the renewal", m.fetchOnePartition(renewal).AcknowledgeErrorCode)
 	m.requireAcquiredRanges("1#1")
 }

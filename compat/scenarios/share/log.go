@@ -10,17 +10,17 @@ import (
 )
 
 var logScenarios = []scenario.Scenario{
-	{ID: "share.reset.latest", Says: "With the offset reset latest, a group skips the records from before its first fetch.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAutoOffsetResetLatest},
-	{ID: "share.reset.earliest", Says: "With the offset reset earliest, a group begins at the start of the log, even inside a batch.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAutoOffsetResetEarliest},
-	{ID: "share.reset.by-duration", Says: "With the offset reset by_duration, a group begins at the first record that is young enough.", Since: "4.2", Refs: []string{"KIP-1106"}, Run: testAutoOffsetResetByDuration},
-	{ID: "share.log.deleted-records", Says: "A group skips deleted records, both released and new ones.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDeletedRecordsAreSkipped},
-	{ID: "share.log.deleted-while-acquired", Says: "A member can acknowledge a record that was deleted while it was acquired.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRecordDeletedWhileAcquired},
-	{ID: "share.log.deleted-topic", Says: "After its topic is deleted, a session reports an error for the partition.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testTopicDeletedDuringSession},
-	{ID: "share.log.compacted", Says: "Offsets that compaction has removed do not hold back the start offset.", Since: "4.2", Refs: []string{"KIP-932"}, Slow: true, Limit: slowLimit, Run: testCompactedOffsetsAreSkipped},
-	{ID: "share.log.compacted-after-release", Says: "A released record that compaction removes does not block the records after it.", Since: "4.2", Refs: []string{"KIP-932"}, Slow: true, Limit: slowLimit, Run: testReleasedRecordIsCompacted},
-	{ID: "share.isolation.uncommitted", Says: "By default, a group gets the records of aborted and open transactions.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testReadUncommitted},
-	{ID: "share.isolation.open-transaction", Says: "With read_committed, an open transaction holds back all later records until it commits.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOpenTransactionHoldsBackRecords},
-	{ID: "share.isolation.aborted", Says: "With read_committed, the broker finishes aborted records itself, also between records of other transactions.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAbortedRecordsAreSkipped},
+	{ID: "share.reset.latest", Level: scenario.Core, Rule: "With the offset reset latest, a group skips the records from before its first fetch.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAutoOffsetResetLatest},
+	{ID: "share.reset.earliest", Level: scenario.Core, Rule: "With the offset reset earliest, a group begins at the start of the log, even inside a batch.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAutoOffsetResetEarliest},
+	{ID: "share.reset.by-duration", Level: scenario.Core, Rule: "With the offset reset by_duration, a group begins at the first record that is young enough.", Sources: []string{"KIP-1106"}, Since: "4.2", Run: testAutoOffsetResetByDuration},
+	{ID: "share.log.deleted-records", Level: scenario.Core, Rule: "A group skips deleted records, both released and new ones.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testDeletedRecordsAreSkipped},
+	{ID: "share.log.deleted-while-acquired", Level: scenario.Core, Rule: "A member can acknowledge a record that was deleted while it was acquired.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testRecordDeletedWhileAcquired},
+	{ID: "share.log.deleted-topic", Level: scenario.Detail, Rule: "After its topic is deleted, a session reports an error for the partition.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testTopicDeletedDuringSession},
+	{ID: "share.log.compacted", Level: scenario.Core, Rule: "Offsets that compaction has removed do not hold back the start offset.", Sources: []string{"KIP-932"}, Since: "4.2", Slow: true, Limit: slowLimit, Run: testCompactedOffsetsAreSkipped},
+	{ID: "share.log.compacted-after-release", Level: scenario.Core, Rule: "A released record that compaction removes does not block the records after it.", Sources: []string{"KIP-932"}, Since: "4.2", Slow: true, Limit: slowLimit, Run: testReleasedRecordIsCompacted},
+	{ID: "share.isolation.uncommitted", Level: scenario.Core, Rule: "By default, a group gets the records of aborted and open transactions.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testReadUncommitted},
+	{ID: "share.isolation.open-transaction", Level: scenario.Core, Rule: "With read_committed, an open transaction holds back all later records until it commits.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testOpenTransactionHoldsBackRecords},
+	{ID: "share.isolation.aborted", Level: scenario.Core, Rule: "With read_committed, a share group skips aborted records, also between records of other transactions.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAbortedRecordsAreSkipped},
 }
 
 const readCommitted = "share.isolation.level=read_committed"

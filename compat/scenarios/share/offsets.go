@@ -12,15 +12,15 @@ import (
 )
 
 var offsetScenarios = []scenario.Scenario{
-	{ID: "share.offsets.unknown", Says: "Partitions without a state, and topics that do not exist, have the start offset -1 and no error.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDescribeUnknownOffsets},
-	{ID: "share.offsets.alter", Says: "AlterShareGroupOffsets creates a missing group, and the lag counts from the new start offset.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAlterOffsetsCreatesGroup},
-	{ID: "share.offsets.alter-unknown", Says: "AlterShareGroupOffsets reports topics and partitions that do not exist.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAlterOffsetsOfUnknownPartition},
-	{ID: "share.offsets.not-empty", Says: "Offsets cannot be altered or deleted while the group has members.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testActiveGroupRejectsOffsetChanges},
-	{ID: "share.offsets.invalid-group", Says: "Offsets cannot be altered or deleted for an empty group id, or deleted for a missing group.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testInvalidGroupRejectsOffsetChanges},
-	{ID: "share.offsets.rewind", Says: "After AlterShareGroupOffsets, accepted records are delivered again as new.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRewindOffsetRedeliversRecords},
-	{ID: "share.offsets.new-partition", Says: "A partition that is added to a consumed topic starts at offset 0.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testAddedPartitionStartsAtZero},
-	{ID: "share.offsets.delete", Says: "DeleteShareGroupOffsets deletes the state of a topic and keeps the group.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDeleteOffsets},
-	{ID: "share.offsets.topic-recreated", Says: "A group has no offsets for a topic that was deleted and created again.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRecreatedTopicHasNoOffsets},
+	{ID: "share.offsets.unknown", Level: scenario.Core, Rule: "Partitions without a state, and topics that do not exist, have the start offset -1 and no error.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testDescribeUnknownOffsets},
+	{ID: "share.offsets.alter", Level: scenario.Core, Rule: "AlterShareGroupOffsets creates a missing group, and the lag counts from the new start offset.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAlterOffsetsCreatesGroup},
+	{ID: "share.offsets.alter-unknown", Level: scenario.Core, Rule: "AlterShareGroupOffsets reports topics and partitions that do not exist.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testAlterOffsetsOfUnknownPartition},
+	{ID: "share.offsets.not-empty", Level: scenario.Core, Rule: "Offsets cannot be altered or deleted while the group has members.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testActiveGroupRejectsOffsetChanges},
+	{ID: "share.offsets.invalid-group", Level: scenario.Detail, Rule: "Offsets cannot be altered or deleted for an empty group id, or deleted for a missing group.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testInvalidGroupRejectsOffsetChanges},
+	{ID: "share.offsets.rewind", Level: scenario.Core, Rule: "After AlterShareGroupOffsets, accepted records are delivered again as new.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testRewindOffsetRedeliversRecords},
+	{ID: "share.offsets.new-partition", Level: scenario.Core, Rule: "A partition that is added to a consumed topic starts at offset 0.", Sources: []string{"KIP-932"}, Since: "4.4", Run: testAddedPartitionStartsAtZero},
+	{ID: "share.offsets.delete", Level: scenario.Core, Rule: "DeleteShareGroupOffsets deletes the state of a topic and keeps the group.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testDeleteOffsets},
+	{ID: "share.offsets.topic-recreated", Level: scenario.Core, Rule: "A group has no offsets for a topic that was deleted and created again.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testRecreatedTopicHasNoOffsets},
 }
 
 // describeOffsets returns the group's start offset and lag for each partition, as text such as "0:
@@ -75,7 +75,7 @@ func testDescribeUnknownOffsets(t *scenario.T) {
 	q.requireOffsets("7: start -1 lag -1", t.UniqueName("topic"), 7)
 	scenario.RequireEqual(t, "all offsets of a missing group", q.describeOffsets(), "")
 	q.joinNewMember()
-	scenario.RequireEqual(t, "all offsets before the first fetch", q.describeOffsets(), "0: start -1 lag -1")
+	scenario.CheckDetail(t, "all offsets before the first fetch", q.describeOffsets(), "0: start -1 lag -1")
 }
 
 func testAlterOffsetsCreatesGroup(t *scenario.T) {
@@ -90,7 +90,7 @@ func testAlterOffsetsCreatesGroup(t *scenario.T) {
 func testAlterOffsetsOfUnknownPartition(t *scenario.T) {
 	q := newGroupFixture(t, 1)
 	q.requireAlterOffsetResult(q.tryAlterOffset(t.UniqueName("topic"), 0, 0), kerr.UnknownTopicOrPartition)
-	t.RequireErrorCode("describe", q.describeGroup().ErrorCode, kerr.GroupIDNotFound)
+	t.CheckDetails(func() { t.RequireErrorCode("describe", q.describeGroup().ErrorCode, kerr.GroupIDNotFound) })
 	q.requireAlterOffsetResult(q.tryAlterOffset(q.topic, 1, 0), kerr.UnknownTopicOrPartition)
 }
 
@@ -138,7 +138,7 @@ func testDeleteOffsets(t *scenario.T) {
 	q.requireOffsets("0: start -1 lag -1", q.topic, 0)
 	again := scenario.RequireOneElement(t, "topics", q.tryDeleteOffsets(q.topic).Topics)
 	t.RequireErrorCode("delete again", again.ErrorCode, kerr.UnknownTopicOrPartition)
-	t.RequireStringEqual("message", again.ErrorMessage, "There is no offset information to delete.")
+	t.CheckErrorMessage(again.ErrorMessage, "There is no offset information to delete.")
 	q.joinNewMember()
 }
 

@@ -7,11 +7,11 @@ import (
 )
 
 var recoveryScenarios = []scenario.Scenario{
-	{ID: "share.restart.states", Says: "Acknowledgements and delivery counts survive a restart, but sessions do not.", Since: "4.2", Refs: []string{"KIP-932"}, Restarts: true, Run: testRecordStatesSurviveRestart},
-	{ID: "share.restart.acquired", Says: "Records that were acquired before a restart are delivered again, also between accepted records.", Since: "4.2", Refs: []string{"KIP-932"}, Restarts: true, Run: testAcquiredRecordsAfterRestart},
-	{ID: "share.restart.no-reset", Says: "After a restart, a group continues at its stored offset and does not apply the offset reset.", Since: "4.2", Refs: []string{"KIP-932"}, Restarts: true, Run: testNoOffsetResetAfterRestart},
-	{ID: "share.leader.follower", Says: "A follower answers ShareFetch with NOT_LEADER_OR_FOLLOWER and the address of the leader.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testShareFetchFromFollower},
-	{ID: "share.leader.move", Says: "The states of records follow the leader of a partition to another broker and back.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRecordStatesSurviveLeaderMove},
+	{ID: "share.restart.states", Level: scenario.Core, Rule: "Acknowledgements and delivery counts survive a restart, but sessions do not.", Sources: []string{"KIP-932"}, Since: "4.2", Restarts: true, Run: testRecordStatesSurviveRestart},
+	{ID: "share.restart.acquired", Level: scenario.Core, Rule: "Records that were acquired before a restart are delivered again, also between accepted records.", Sources: []string{"KIP-932"}, Since: "4.2", Restarts: true, Run: testAcquiredRecordsAfterRestart},
+	{ID: "share.restart.no-reset", Level: scenario.Core, Rule: "After a restart, a group continues at its stored offset and does not apply the offset reset.", Sources: []string{"KIP-932"}, Since: "4.2", Restarts: true, Run: testNoOffsetResetAfterRestart},
+	{ID: "share.leader.follower", Level: scenario.Core, Rule: "A follower responds to ShareFetch with NOT_LEADER_OR_FOLLOWER and the address of the leader.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testShareFetchFromFollower},
+	{ID: "share.leader.move", Level: scenario.Core, Rule: "The states of records follow the leader of a partition to another broker and back.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testRecordStatesSurviveLeaderMove},
 }
 
 // restartBroker restarts the broker and connects the member again.
@@ -61,7 +61,7 @@ func testNoOffsetResetAfterRestart(t *scenario.T) {
 
 func findFollowerOrSkipTest(t *scenario.T) int32 {
 	if len(t.DefaultReplicaIDs()) < 2 {
-		t.SkipNotApplicable("the cluster has only one broker")
+		t.Skipf("the cluster has only one broker")
 	}
 	return t.DefaultReplicaIDs()[1]
 }

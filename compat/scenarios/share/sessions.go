@@ -10,18 +10,18 @@ import (
 )
 
 var sessionScenarios = []scenario.Scenario{
-	{ID: "share.session.not-found", Says: "A request that continues or closes a session that does not exist gets SHARE_SESSION_NOT_FOUND.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testSessionNotFound},
-	{ID: "share.session.wrong-epoch", Says: "Fetches and acknowledgements share one sequence of epochs, and a wrong epoch changes nothing.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testWrongSessionEpoch},
-	{ID: "share.session.open-with-acknowledgements", Says: "A request with session epoch 0 cannot acknowledge records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOpenSessionWithAcknowledgements},
-	{ID: "share.session.invalid-ids", Says: "A null group id, and a member id that is empty or longer than 36 characters, are invalid.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testInvalidSessionIDs},
-	{ID: "share.session.remembers-partitions", Says: "A session remembers its partitions, and a response leaves out those without news.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testSessionRemembersPartitions},
-	{ID: "share.session.forget", Says: "A forgotten partition is not fetched until it is added again, and its records stay acquired.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testForgetPartition},
-	{ID: "share.session.reopen", Says: "Epoch 0 replaces the session of a member, and the member keeps its acquired records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testReopenSession},
-	{ID: "share.session.close-by-acknowledge", Says: "A final ShareAcknowledge applies its acknowledgements and releases the other records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testCloseSessionByAcknowledge},
-	{ID: "share.session.close-by-fetch", Says: "A final ShareFetch applies its acknowledgements and acquires nothing.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testCloseSessionByFetch},
-	{ID: "share.session.disconnect", Says: "A closed connection ends its session and releases the acquired records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDisconnectReleasesRecords},
-	{ID: "share.session.other-connection", Says: "A member can continue its session on a second connection.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testSessionOnOtherConnection},
-	{ID: "share.session.outlives-membership", Says: "A member that has left the group can still acknowledge its records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testSessionOutlivesMembership},
+	{ID: "share.session.not-found", Level: scenario.Core, Rule: "A request that continues or closes a session that does not exist gets SHARE_SESSION_NOT_FOUND.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testSessionNotFound},
+	{ID: "share.session.wrong-epoch", Level: scenario.Core, Rule: "Fetches and acknowledgements share one sequence of epochs, and a wrong epoch changes nothing.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testWrongSessionEpoch},
+	{ID: "share.session.open-with-acknowledgements", Level: scenario.Detail, Rule: "A request with session epoch 0 cannot acknowledge records.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testOpenSessionWithAcknowledgements},
+	{ID: "share.session.invalid-ids", Level: scenario.Detail, Rule: "A null group id, and a member id that is empty or longer than 36 characters, are invalid.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testInvalidSessionIDs},
+	{ID: "share.session.remembers-partitions", Level: scenario.Core, Rule: "A share session remembers its partitions, and a response leaves out those without new records.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testSessionRemembersPartitions},
+	{ID: "share.session.forget", Level: scenario.Core, Rule: "A forgotten partition is not fetched until it is added again, and its records stay acquired.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testForgetPartition},
+	{ID: "share.session.reopen", Level: scenario.Core, Rule: "Epoch 0 replaces the session of a member, and the member keeps its acquired records.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testReopenSession},
+	{ID: "share.session.close-by-acknowledge", Level: scenario.Core, Rule: "A final ShareAcknowledge applies its acknowledgements and releases the other records.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testCloseSessionByAcknowledge},
+	{ID: "share.session.close-by-fetch", Level: scenario.Core, Rule: "A final ShareFetch applies its acknowledgements and acquires nothing.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testCloseSessionByFetch},
+	{ID: "share.session.disconnect", Level: scenario.Core, Rule: "A closed connection ends its session and releases the acquired records.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testDisconnectReleasesRecords},
+	{ID: "share.session.other-connection", Level: scenario.Detail, Rule: "A member can continue its session on a second connection.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testSessionOnOtherConnection},
+	{ID: "share.session.outlives-membership", Level: scenario.Core, Rule: "A member that has left the group can still acknowledge its records.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testSessionOutlivesMembership},
 }
 
 func testSessionNotFound(t *scenario.T) {

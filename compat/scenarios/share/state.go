@@ -12,14 +12,14 @@ import (
 )
 
 var stateScenarios = []scenario.Scenario{
-	{ID: "share.state.find", Says: "FindCoordinator for share partitions needs version 6 and a key of the form GROUP:TOPIC_ID:PARTITION.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testFindShareCoordinator},
-	{ID: "share.state.topic", Says: "__share_group_state is an internal topic that is neither compacted nor deleted by age.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testShareStateTopic},
-	{ID: "share.state.life", Says: "A state can be read and written only between its initialization and its deletion.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testInitializeAndDeleteState},
-	{ID: "share.state.merge", Says: "If written ranges overlap, the higher delivery count wins, and then the higher delivery state.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testWriteStateMergesRanges},
-	{ID: "share.state.start-offset", Says: "A higher start offset removes ranges, and a lower one is ignored.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testStartOffsetNeverDecreases},
-	{ID: "share.state.leader-epoch", Says: "A read with a higher leader epoch fences the previous leader.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testStaleLeaderEpochIsFenced},
-	{ID: "share.state.state-epoch", Says: "An initialization replaces the state and fences lower state epochs.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOldStateEpochIsFenced},
-	{ID: "share.state.invalid", Says: "Negative epochs are invalid, and the topic must exist.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testInvalidStateRequests},
+	{ID: "share.state.find", Level: scenario.Detail, Rule: "FindCoordinator for share partitions needs version 6 and a key of the form GROUP:TOPIC_ID:PARTITION.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testFindShareCoordinator},
+	{ID: "share.state.topic", Level: scenario.Detail, Rule: "__share_group_state is an internal topic that is neither compacted nor deleted by age.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testShareStateTopic},
+	{ID: "share.state.life", Level: scenario.Detail, Rule: "The share coordinator reads and writes the state of a share partition only between its initialization and its deletion.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testInitializeAndDeleteState},
+	{ID: "share.state.merge", Level: scenario.Detail, Rule: "If ranges written to the share coordinator overlap, the higher delivery count wins, and then the higher delivery state.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testWriteStateMergesRanges},
+	{ID: "share.state.start-offset", Level: scenario.Detail, Rule: "The share coordinator removes the ranges below a higher start offset, and ignores a lower start offset.", Sources: []string{"KIP-932"}, Since: "4.4", Run: testStartOffsetNeverDecreases},
+	{ID: "share.state.leader-epoch", Level: scenario.Detail, Rule: "ReadShareGroupState with a higher leader epoch fences the previous leader.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testStaleLeaderEpochIsFenced},
+	{ID: "share.state.state-epoch", Level: scenario.Detail, Rule: "InitializeShareGroupState replaces the state and fences lower state epochs.", Sources: []string{"KIP-932"}, Since: "4.2", Run: testOldStateEpochIsFenced},
+	{ID: "share.state.invalid", Level: scenario.Detail, Rule: "The share coordinator rejects negative epochs and unknown topics.", Sources: []string{"KIP-932"}, Since: "4.4", Run: testInvalidStateRequests},
 }
 
 const shareCoordinatorType = 2

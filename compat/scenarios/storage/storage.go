@@ -10,12 +10,12 @@ import (
 
 // All lists all scenarios of this package.
 var All = []scenario.Scenario{
-	{ID: "storage.delete-all-then-produce", Says: "After all records are deleted, the next record gets the next offset.", Refs: []string{"kfake@d274f51e", "case ST07"}, Run: testDeleteAllRecordsThenProduce},
-	{ID: "storage.delete-to-end-again", Says: "DeleteRecords can delete all records of a log repeatedly, also of several segments.", Refs: []string{"redpanda#7758", "redpanda#6956", "case ST15"}, Run: testDeleteAllRecordsRepeatedly},
-	{ID: "storage.segments", Says: "Fetch reads across many small segments from any offset.", Run: testReadAcrossSegments},
-	{ID: "storage.segment-ms", Says: "Rolling segments by time leaves no gap in the offsets.", Refs: []string{"redpanda#11403", "case ST11"}, Run: testSegmentsRollByTime},
-	{ID: "storage.delete-records.middle", Says: "After a deletion to the middle of a batch a fetch from there returns the whole batch.", Run: testDeleteRecordsInsideBatch},
-	{ID: "storage.times-across-segments", Says: "ListOffsets finds a record by timestamp in any segment.", Run: testTimestampLookupAcrossSegments},
+	{ID: "storage.delete-all-then-produce", Level: scenario.Core, Rule: "After all records are deleted, the next record gets the next offset.", Sources: []string{"KIP-107"}, Run: testDeleteAllRecordsThenProduce},
+	{ID: "storage.delete-to-end-again", Level: scenario.Core, Rule: "DeleteRecords can delete all records of a log repeatedly, also of several segments.", Sources: []string{"KIP-107"}, Run: testDeleteAllRecordsRepeatedly},
+	{ID: "storage.segments", Level: scenario.Core, Rule: "Fetch reads across many small segments from any offset.", Sources: []string{"LocalLog.java"}, Run: testReadAcrossSegments},
+	{ID: "storage.segment-ms", Level: scenario.Core, Rule: "Rolling segments by time leaves no gap in the offsets.", Sources: []string{"LogSegment.java"}, Run: testSegmentsRollByTime},
+	{ID: "storage.delete-records.middle", Level: scenario.Detail, Rule: "After a deletion to the middle of a batch a fetch from there returns the whole batch.", Sources: []string{"KIP-107"}, Run: testDeleteRecordsInsideBatch},
+	{ID: "storage.times-across-segments", Level: scenario.Core, Rule: "ListOffsets finds a record by timestamp in any segment.", Sources: []string{"KIP-33"}, Run: testTimestampLookupAcrossSegments},
 }
 
 func testDeleteAllRecordsThenProduce(t *scenario.T) {
@@ -73,9 +73,10 @@ func testSegmentsRollByTime(t *scenario.T) {
 		t.Sleep(80 * time.Millisecond)
 	}
 	var seen []int64
-	for len(seen) < 5 {
+	t.WaitUntil("five records", func() bool {
 		seen = append(seen, scenario.RecordOffsets(t.ReadRecords(topic, int64(len(seen))))...)
-	}
+		return len(seen) >= 5
+	})
 	scenario.RequireEqualLists(t, "offsets", seen, []int64{0, 1, 2, 3, 4})
 }
 

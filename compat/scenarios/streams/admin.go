@@ -10,12 +10,12 @@ import (
 )
 
 var adminScenarios = []scenario.Scenario{
-	{ID: "streams.describe.whole-answer", Says: "StreamsGroupDescribe returns the topology with its partition counts, and each member's metadata, offsets and tasks.", Refs: refs, Since: "4.4", Run: testDescribeResponse},
-	{ID: "streams.describe.errors", Says: "StreamsGroupDescribe describes only streams groups, and DescribeGroups does not describe them.", Refs: refs, Since: "4.2", Run: testDescribeErrors},
-	{ID: "streams.describe.topology-description", Says: "A broker with a description plugin asks one member for the graph of the topology and then shows it; other brokers reject the upload (KIP-1331).", Refs: refs, Since: "4.4", Run: testTopologyDescription},
-	{ID: "streams.group.list", Says: "ListGroups shows a streams group with the type and protocol streams; the filter for the state NotReady is not_ready.", Refs: refs, Since: "4.2", Run: testListGroups},
-	{ID: "streams.group.delete", Says: "DeleteGroups deletes an empty streams group with its offsets and topology, but not its internal topics.", Refs: refs, Since: "4.2", Run: testDeleteGroup},
-	{ID: "streams.group.restart", Says: "After a restart of the broker, a streams group continues an unfinished revocation in the same epoch.", Refs: refs, Since: "4.2", Restarts: true, Run: testRestartDuringRevocation},
+	{ID: "streams.describe.all-fields", Level: scenario.Detail, Rule: "StreamsGroupDescribe returns the topology with its partition counts, and each member's metadata, offsets and tasks.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testDescribeResponse},
+	{ID: "streams.describe.errors", Level: scenario.Detail, Rule: "StreamsGroupDescribe describes only streams groups, and DescribeGroups does not describe them.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testDescribeErrors},
+	{ID: "streams.describe.topology-description", Level: scenario.Core, Rule: "A broker with a description plugin asks one member for the graph of the topology and then returns it; other brokers reject the upload.", Sources: []string{"KIP-1331"}, Since: "4.4", Run: testTopologyDescription},
+	{ID: "streams.group.list", Level: scenario.Core, Rule: "ListGroups shows a streams group with the type and protocol streams; the filter for the state NotReady is not_ready.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testListGroups},
+	{ID: "streams.group.delete", Level: scenario.Core, Rule: "DeleteGroups deletes an empty streams group with its offsets and topology, but not its internal topics.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testDeleteGroup},
+	{ID: "streams.group.restart", Level: scenario.Core, Rule: "After a restart of the broker, a streams group continues an unfinished revocation in the same epoch.", Sources: []string{"KIP-1071"}, Since: "4.2", Restarts: true, Run: testRestartDuringRevocation},
 }
 
 func testDescribeResponse(t *scenario.T) {
@@ -56,9 +56,9 @@ func testDescribeResponse(t *scenario.T) {
 func testDescribeErrors(t *scenario.T) {
 	app := newApplicationFixture(t, 1)
 	t.RequireErrorCode("empty id", describeGroup(t, "").ErrorCode, kerr.InvalidGroupID)
-	t.RequireStringEqual("unknown group", describeGroup(t, app.group).ErrorMessage, "Group "+app.group+" not found.")
+	t.CheckErrorMessage(describeGroup(t, app.group).ErrorMessage, "Group "+app.group+" not found.")
 	t.RequireNoErrorCode("commit", app.commitAsAdminClient(1))
-	t.RequireStringEqual("classic group", describeGroup(t, app.group).ErrorMessage, "Group "+app.group+" is not a streams group.")
+	t.CheckErrorMessage(describeGroup(t, app.group).ErrorMessage, "Group "+app.group+" is not a streams group.")
 	app.startMember("a")
 	t.RequireErrorCode("DescribeGroups", t.DescribeGroup(6, app.group).ErrorCode, kerr.GroupIDNotFound)
 }
@@ -126,7 +126,7 @@ func testDeleteGroup(t *scenario.T) {
 	app.requireCommittedOffset(-1)
 	scenario.RequireEqual(t, "the changelog exists", t.TopicExists(changelog.Topic), true)
 	app.subtopologies[0].StateChangelogTopics = nil
-	scenario.RequireEqual(t, "epoch of a new group with another topology", app.startMember("b").MemberEpoch, 2)
+	scenario.CheckDetail(t, "epoch of a new group with another topology", app.startMember("b").MemberEpoch, 2)
 }
 
 func testRestartDuringRevocation(t *scenario.T) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -172,17 +171,20 @@ func (m *member) leave() { m.heartbeat(withEpoch(-1)) }
 func (m *member) requireHeartbeatError(want *kerr.Error, message string, changes ...func(*heartbeatRequest)) {
 	resp := m.heartbeatWithoutStateUpdate(changes...)
 	m.t.RequireErrorCode("heartbeat that should fail with: "+message, resp.ErrorCode, want)
-	m.t.RequireStringContains("error message", resp.ErrorMessage, message)
+	m.t.CheckErrorMessage(resp.ErrorMessage, message)
 }
 
-// waitForHeartbeatStatus sends heartbeats until a response has a status with the given code. The
-// status detail must also contain the given text.
+// waitForHeartbeatStatus sends heartbeats until a response has a status with the given code. It
+// checks, as a detail, that the status has the given text.
 func (m *member) waitForHeartbeatStatus(code int8, text string) {
-	m.t.WaitUntil(fmt.Sprintf("status %d with %q", code, text), func() bool {
-		return slices.ContainsFunc(m.heartbeat().Status, func(s kmsg.StreamsGroupHeartbeatResponseStatus) bool {
-			return s.StatusCode == code && strings.Contains(s.StatusDetail, text)
-		})
+	var statuses []kmsg.StreamsGroupHeartbeatResponseStatus
+	at := -1
+	m.t.WaitUntil(fmt.Sprintf("the status %d", code), func() bool {
+		statuses = m.heartbeat().Status
+		at = slices.IndexFunc(statuses, func(s kmsg.StreamsGroupHeartbeatResponseStatus) bool { return s.StatusCode == code })
+		return at >= 0
 	})
+	m.t.CheckErrorMessage(&statuses[at].StatusDetail, text)
 }
 
 func (m *member) waitForActiveTasks(want ...string) {

@@ -11,21 +11,21 @@ import (
 )
 
 var assignmentScenarios = []scenario.Scenario{
-	{ID: "streams.assign.revoke-first", Says: "A member gets an active task only after its last owner has reported that it gave the task up.", Refs: refs, Since: "4.2", Run: testTaskIsRevokedBeforeReassignment},
-	{ID: "streams.assign.sticky", Says: "When a member joins, it gets an equal share, and no task moves between the other members.", Refs: refs, Since: "4.2", Run: testStickyAssignment},
-	{ID: "streams.assign.spread", Says: "Each member gets tasks of each subtopology.", Refs: refs, Since: "4.2", Run: testSubtopologiesSpreadAcrossMembers},
-	{ID: "streams.assign.initial-delay", Says: "During the initial delay a member has epoch 1, no tasks and the status ASSIGNMENT_DELAYED.", Refs: refs, Since: "4.2", Run: testInitialRebalanceDelay},
-	{ID: "streams.assign.interval", Says: "A new assignment waits until streams.assignment.interval.ms has passed since the last one.", Refs: refs, Since: "4.3", Run: testAssignmentInterval},
-	{ID: "streams.assign.state-on-disk", Says: "A task without an owner goes to the member that reports the highest offset for it.", Refs: refs, Since: "4.4", Run: testAssignorPrefersHighestTaskOffset},
-	{ID: "streams.assign.no-warm-up", Says: "A stateful task moves without a warm-up task, even if the new owner is far behind.", Refs: refs, Since: "4.4", Run: testNoWarmupTasks},
-	{ID: "streams.assign.client-tags", Says: "From version 1 on, a member without the tags in streams.rack.aware.assignment.tags gets the status MISSING_CLIENT_TAGS.", Refs: refs, Since: "4.4", Run: testMissingClientTags},
-	{ID: "streams.standby.stateful-only", Says: "Only tasks with a changelog get a standby copy.", Refs: refs, Since: "4.2", Run: testOnlyStatefulTasksGetStandbys},
-	{ID: "streams.standby.other-process", Says: "A standby task is never in the process of its active task.", Refs: refs, Since: "4.2", Run: testStandbyNotInSameProcessAsActive},
-	{ID: "streams.standby.promotion", Says: "When the owner of a task leaves, the standby copy becomes active in one step.", Refs: refs, Since: "4.4", Run: testStandbyTaskBecomesActive},
-	{ID: "streams.standby.demotion", Says: "A member that gives up an active task gets its standby copy in the same response.", Refs: refs, Since: "4.4", Run: testActiveTaskBecomesStandby},
-	{ID: "streams.standby.config-change", Says: "A change of streams.num.standby.replicas gives a running group a new assignment.", Refs: refs, Since: "4.2", Run: testStandbyConfigChange},
-	{ID: "streams.endpoints.partitions", Says: "When a member sets an endpoint, each other member learns once which active and standby partitions it serves.", Refs: refs, Since: "4.4", Run: testPartitionsByUserEndpoint},
-	{ID: "streams.endpoints.follow-tasks", Says: "The members get the endpoints again when the tasks of a member with an endpoint change.", Refs: refs, Since: "4.4", Run: testTaskMoveUpdatesEndpoints},
+	{ID: "streams.assign.revoke-first", Level: scenario.Core, Rule: "A member gets an active task only after its last owner has reported that it gave the task up.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testTaskIsRevokedBeforeReassignment},
+	{ID: "streams.assign.sticky", Level: scenario.Detail, Rule: "When a member joins, it gets an equal share, and no task moves between the other members.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testStickyAssignment},
+	{ID: "streams.assign.spread", Level: scenario.Detail, Rule: "The assignor spreads the tasks of each subtopology over the members.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testSubtopologiesSpreadAcrossMembers},
+	{ID: "streams.assign.initial-delay", Level: scenario.Detail, Rule: "During the initial delay a member has epoch 1, no tasks and the status ASSIGNMENT_DELAYED.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testInitialRebalanceDelay},
+	{ID: "streams.assign.interval", Level: scenario.Detail, Rule: "A new assignment waits until streams.assignment.interval.ms has passed since the last one.", Sources: []string{"KIP-1071"}, Since: "4.3", Run: testAssignmentInterval},
+	{ID: "streams.assign.state-on-disk", Level: scenario.Detail, Rule: "A task without an owner goes to the member that reports the highest offset for it.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testAssignorPrefersHighestTaskOffset},
+	{ID: "streams.assign.no-warm-up", Level: scenario.Detail, Rule: "A stateful task moves without a warm-up task, even if the new owner is far behind.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testNoWarmupTasks},
+	{ID: "streams.assign.client-tags", Level: scenario.Core, Rule: "From version 1 on, a member without the tags in streams.rack.aware.assignment.tags gets the status MISSING_CLIENT_TAGS.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testMissingClientTags},
+	{ID: "streams.standby.stateful-only", Level: scenario.Core, Rule: "Only tasks with a changelog get a standby copy.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testOnlyStatefulTasksGetStandbys},
+	{ID: "streams.standby.other-process", Level: scenario.Core, Rule: "A standby task is never in the process of its active task.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testStandbyNotInSameProcessAsActive},
+	{ID: "streams.standby.promotion", Level: scenario.Core, Rule: "When the owner of a task leaves, the standby copy becomes active in one step.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testStandbyTaskBecomesActive},
+	{ID: "streams.standby.demotion", Level: scenario.Detail, Rule: "A member that gives up an active task gets its standby copy in the same response.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testActiveTaskBecomesStandby},
+	{ID: "streams.standby.config-change", Level: scenario.Core, Rule: "A change of streams.num.standby.replicas gives a running group a new assignment.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testStandbyConfigChange},
+	{ID: "streams.endpoints.partitions", Level: scenario.Core, Rule: "When a member sets an endpoint, each other member learns once which active and standby partitions it serves.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testPartitionsByUserEndpoint},
+	{ID: "streams.endpoints.follow-tasks", Level: scenario.Core, Rule: "The members get the endpoints again when the tasks of a member with an endpoint change.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testTaskMoveUpdatesEndpoints},
 }
 
 const oneStandby = "streams.num.standby.replicas=1"
@@ -34,7 +34,7 @@ func testTaskIsRevokedBeforeReassignment(t *scenario.T) {
 	app := newApplicationFixture(t, 2)
 	a, b := app.startMember("a"), app.newMember("b")
 	epoch := a.MemberEpoch
-	scenario.RequireEqual(t, "epoch of the new member", b.heartbeat().MemberEpoch, epoch+1)
+	scenario.CheckDetail(t, "epoch of the new member", b.heartbeat().MemberEpoch, epoch+1)
 	a.heartbeat()
 	a.requireTaskCounts(1, 0)
 	scenario.RequireEqual(t, "epoch without a report", a.heartbeat(withoutTasks).MemberEpoch, epoch)

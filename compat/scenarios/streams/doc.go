@@ -6,5 +6,3 @@ import "slices"
 
 // All lists all scenarios of this package.
 var All = slices.Concat(membershipScenarios, topologyScenarios, assignmentScenarios, offsetsScenarios, adminScenarios)
-
-var refs = []string{"KIP-1071"}

@@ -11,23 +11,23 @@ import (
 )
 
 var membershipScenarios = []scenario.Scenario{
-	{ID: "streams.member.whole-answer", Says: "The response to a join has the member's tasks and the group's intervals; later responses omit tasks that have not changed.", Refs: refs, Since: "4.4", Run: testHeartbeatResponses},
-	{ID: "streams.member.invalid-join", Says: "A join without member id, rebalance timeout, topology or empty task lists returns INVALID_REQUEST and creates no group.", Refs: refs, Since: "4.2", Run: testInvalidJoin},
-	{ID: "streams.member.invalid-heartbeat", Says: "A later heartbeat returns INVALID_REQUEST if it has a topology, only some of the task lists, or an epoch below -1 without an instance id.", Refs: refs, Since: "4.2", Run: testInvalidHeartbeat},
-	{ID: "streams.member.overlong-id", Says: "A member id of more than 32,767 bytes closes the connection and does not disturb the group.", Refs: refs, Since: "4.2", Run: testOverlongMemberID},
-	{ID: "streams.member.unknown-tasks", Says: "A heartbeat that reports a task outside the topology returns INVALID_REQUEST.", Refs: refs, Since: "4.2", Run: testUnknownTasksAreRejected},
-	{ID: "streams.member.unknown", Says: "Only a join creates a group or a member; other heartbeats return GROUP_ID_NOT_FOUND or UNKNOWN_MEMBER_ID.", Refs: refs, Since: "4.2", Run: testUnknownGroupAndMember},
-	{ID: "streams.member.epochs", Says: "A wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch of a member that reports only tasks of its assignment.", Refs: refs, Since: "4.2", Run: testEpochFencing},
-	{ID: "streams.member.metadata-change", Says: "A change of a member's metadata raises the group's epoch; omitted fields change nothing.", Refs: refs, Since: "4.2", Run: testMemberMetadataChange},
-	{ID: "streams.member.leave", Says: "When a member leaves, the next heartbeat of another member gets its tasks.", Refs: refs, Since: "4.2", Run: testLeave},
-	{ID: "streams.member.rebalance-timeout", Says: "A member that does not confirm a revocation within its rebalance timeout is removed.", Refs: refs, Since: "4.2", Run: testRebalanceTimeout},
-	{ID: "streams.member.session-expires", Says: "A member that sends no heartbeat within the session timeout is removed.", Refs: refs, Since: "4.2", Slow: true, Limit: 90 * time.Second, Run: testSessionExpires},
-	{ID: "streams.shutdown.request", Says: "After a member asks for a shutdown, all members get the status SHUTDOWN_APPLICATION until the group is empty.", Refs: refs, Since: "4.2", Run: testShutdownRequest},
-	{ID: "streams.shutdown.while-leaving", Says: "A member can ask for a shutdown in the heartbeat with which it leaves.", Refs: refs, Since: "4.2", Run: testLeavingMemberRequestsShutdown},
-	{ID: "streams.static.rejoin", Says: "A static member that leaves with epoch -2 keeps its tasks for its successor, and the group keeps its epoch.", Refs: refs, Since: "4.4", Run: testStaticMemberRejoins},
-	{ID: "streams.static.new-process", Says: "A static member that comes back in another process raises the group's epoch.", Refs: refs, Since: "4.4", Run: testStaticMemberWithNewProcessID},
-	{ID: "streams.static.unreleased", Says: "While a static member is in the group, no other member can join or leave with its instance id.", Refs: refs, Since: "4.4", Run: testInstanceIDInUse},
-	{ID: "streams.static.leave", Says: "A static member that leaves with epoch -1 is removed, and its instance id becomes unknown.", Refs: refs, Since: "4.4", Run: testStaticMemberLeaves},
+	{ID: "streams.member.all-fields", Level: scenario.Detail, Rule: "The response to a join has the member's tasks and the group's intervals; later responses omit tasks that have not changed.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testHeartbeatResponses},
+	{ID: "streams.member.invalid-join", Level: scenario.Detail, Rule: "A join without member id, rebalance timeout, topology or empty task lists returns INVALID_REQUEST and creates no group.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testInvalidJoin},
+	{ID: "streams.member.invalid-heartbeat", Level: scenario.Detail, Rule: "A later heartbeat returns INVALID_REQUEST if it has a topology, only some of the task lists, or an epoch below -1 without an instance id.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testInvalidHeartbeat},
+	{ID: "streams.member.overlong-id", Level: scenario.Detail, Rule: "A member id of more than 32,767 bytes closes the connection and does not disturb the group.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testOverlongMemberID},
+	{ID: "streams.member.unknown-tasks", Level: scenario.Detail, Rule: "A heartbeat that reports a task outside the topology returns INVALID_REQUEST.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testUnknownTasksAreRejected},
+	{ID: "streams.member.unknown", Level: scenario.Core, Rule: "Only a join creates a group or a member; other heartbeats return GROUP_ID_NOT_FOUND or UNKNOWN_MEMBER_ID.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testUnknownGroupAndMember},
+	{ID: "streams.member.epochs", Level: scenario.Core, Rule: "A wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch of a member that reports only tasks of its assignment.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testEpochFencing},
+	{ID: "streams.member.metadata-change", Level: scenario.Detail, Rule: "A change of a member's metadata raises the group's epoch; omitted fields change nothing.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testMemberMetadataChange},
+	{ID: "streams.member.leave", Level: scenario.Core, Rule: "When a member leaves, the next heartbeat of another member gets its tasks.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testLeave},
+	{ID: "streams.member.rebalance-timeout", Level: scenario.Core, Rule: "A member that does not confirm a revocation within its rebalance timeout is removed.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testRebalanceTimeout},
+	{ID: "streams.member.session-expires", Level: scenario.Core, Rule: "A member that sends no heartbeat within the session timeout is removed.", Sources: []string{"KIP-1071"}, Since: "4.2", Slow: true, Limit: 90 * time.Second, Run: testSessionExpires},
+	{ID: "streams.shutdown.request", Level: scenario.Core, Rule: "After a member asks for a shutdown, all members get the status SHUTDOWN_APPLICATION until the group is empty.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testShutdownRequest},
+	{ID: "streams.shutdown.while-leaving", Level: scenario.Core, Rule: "A member can ask for a shutdown in the heartbeat with which it leaves.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testLeavingMemberRequestsShutdown},
+	{ID: "streams.static.rejoin", Level: scenario.Core, Rule: "A static member that leaves with epoch -2 keeps its tasks for its successor, and the group keeps its epoch.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testStaticMemberRejoins},
+	{ID: "streams.static.new-process", Level: scenario.Detail, Rule: "A static member that comes back in another process raises the group's epoch.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testStaticMemberWithNewProcessID},
+	{ID: "streams.static.unreleased", Level: scenario.Core, Rule: "While a static member is in the group, no other member can join or leave with its instance id.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testInstanceIDInUse},
+	{ID: "streams.static.leave", Level: scenario.Core, Rule: "A static member that leaves with epoch -1 is removed, and its instance id becomes unknown.", Sources: []string{"KIP-1071"}, Since: "4.4", Run: testStaticMemberLeaves},
 }
 
 func testHeartbeatResponses(t *scenario.T) {
@@ -57,14 +57,14 @@ func testHeartbeatResponses(t *scenario.T) {
 
 func testInvalidJoin(t *scenario.T) {
 	m := newApplicationFixture(t, 1).newMember("a")
-	for message, change := range map[string]func(*heartbeatRequest){
+	for message, change := range scenario.InOrder(map[string]func(*heartbeatRequest){
 		"MemberId can't be empty.":            func(r *heartbeatRequest) { r.MemberID = " " },
 		"RackId can't be empty.":              func(r *heartbeatRequest) { r.RackID = new("") },
 		"RebalanceTimeoutMs must be provided": func(r *heartbeatRequest) { r.RebalanceTimeoutMillis = -1 },
 		"ActiveTasks must be empty":           withoutTasks,
 		"StandbyTasks must be empty":          func(r *heartbeatRequest) { r.StandbyTasks = newTaskList("0", 0) },
 		"Topology must be non-null":           withEpoch(0),
-	} {
+	}) {
 		m.requireHeartbeatError(kerr.InvalidRequest, message, change)
 	}
 	t.RequireErrorCode("describe", describeGroup(t, m.Group).ErrorCode, kerr.GroupIDNotFound)
@@ -130,7 +130,7 @@ func testLeave(t *scenario.T) {
 	app := newApplicationFixture(t, 4)
 	a := app.startMember("a")
 	app.startMember("b", a).leave()
-	app.requireGroupState("Assigning")
+	t.CheckDetails(func() { app.requireGroupState("Assigning") })
 	a.heartbeat()
 	a.requireTaskCounts(4, 0)
 	a.leave()

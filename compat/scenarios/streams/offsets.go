@@ -8,15 +8,15 @@ import (
 )
 
 var offsetsScenarios = []scenario.Scenario{
-	{ID: "streams.offsets.commit", Says: "A member commits offsets with its epoch and with version 9 or later of OffsetCommit.", Refs: refs, Since: "4.2", Run: testOffsetCommit},
-	{ID: "streams.offsets.old-epoch", Says: "A commit with an old epoch succeeds only for tasks that the member has owned since that epoch.", Refs: refs, Since: "4.2", Run: testCommitWithOldEpoch},
-	{ID: "streams.offsets.tool", Says: "A client that is not a member can commit offsets only while the streams group is empty.", Refs: refs, Since: "4.2", Run: testCommitByAdminClient},
-	{ID: "streams.offsets.fetch", Says: "OffsetFetch with a member id needs the current epoch of that member.", Refs: refs, Since: "4.2", Run: testOffsetFetch},
-	{ID: "streams.offsets.transaction", Says: "TxnOffsetCommit with an old epoch fails for a task that has moved; accepted offsets count when the transaction commits.", Refs: refs, Since: "4.2", Run: testTransactionalCommit},
-	{ID: "streams.offsets.delete", Says: "OffsetDelete returns GROUP_SUBSCRIBED_TO_TOPIC for an input topic until the streams group is empty.", Refs: refs, Since: "4.2", Run: testOffsetDelete},
-	{ID: "streams.migrate.from-classic", Says: "A classic group becomes a streams group only when it is empty, and keeps its offsets.", Refs: refs, Since: "4.3", Run: testMigrationFromClassic},
-	{ID: "streams.migrate.to-classic", Says: "A streams group becomes a classic group only when it is empty, and keeps its offsets.", Refs: refs, Since: "4.3", Run: testMigrationToClassic},
-	{ID: "streams.migrate.consumer-group", Says: "Streams groups and consumer groups never replace each other, even if they are empty.", Refs: refs, Since: "4.2", Run: testNoMigrationToOrFromConsumerGroup},
+	{ID: "streams.offsets.commit", Level: scenario.Core, Rule: "A member commits offsets with its epoch and with version 9 or later of OffsetCommit.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testOffsetCommit},
+	{ID: "streams.offsets.old-epoch", Level: scenario.Core, Rule: "A commit with an old epoch succeeds only for tasks that the member has owned since that epoch.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testCommitWithOldEpoch},
+	{ID: "streams.offsets.tool", Level: scenario.Core, Rule: "A client that is not a member can commit offsets only while the streams group is empty.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testCommitByAdminClient},
+	{ID: "streams.offsets.fetch", Level: scenario.Core, Rule: "OffsetFetch with a member id needs the current epoch of that member.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testOffsetFetch},
+	{ID: "streams.offsets.transaction", Level: scenario.Core, Rule: "TxnOffsetCommit with an old epoch fails for a task that has moved; accepted offsets apply when the transaction commits.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testTransactionalCommit},
+	{ID: "streams.offsets.delete", Level: scenario.Core, Rule: "OffsetDelete returns GROUP_SUBSCRIBED_TO_TOPIC for an input topic until the streams group is empty.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testOffsetDelete},
+	{ID: "streams.migrate.from-classic", Level: scenario.Core, Rule: "A classic group becomes a streams group only when it is empty, and keeps its offsets.", Sources: []string{"KIP-1071"}, Since: "4.3", Run: testMigrationFromClassic},
+	{ID: "streams.migrate.to-classic", Level: scenario.Core, Rule: "A streams group becomes a classic group only when it is empty, and keeps its offsets.", Sources: []string{"KIP-1071"}, Since: "4.3", Run: testMigrationToClassic},
+	{ID: "streams.migrate.consumer-group", Level: scenario.Detail, Rule: "Streams groups and consumer groups never replace each other, even if they are empty.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testNoMigrationToOrFromConsumerGroup},
 }
 
 // commitOffset commits the offset 7 and returns the error code.

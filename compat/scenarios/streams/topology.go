@@ -3,6 +3,7 @@ package streams
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,25 +12,25 @@ import (
 )
 
 var topologyScenarios = []scenario.Scenario{
-	{ID: "streams.topology.topic-names", Says: "A topology with an internal topic of Kafka or an invalid topic name returns STREAMS_INVALID_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testInvalidTopicNames},
-	{ID: "streams.topology.pattern", Says: "A topology with a pattern for source topics returns INVALID_REQUEST.", Refs: refs, Since: "4.2", Run: testSourceTopicRegexIsRejected},
-	{ID: "streams.topology.sized-changelog", Says: "A changelog topic with a partition count returns STREAMS_INVALID_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testChangelogPartitionCountIsRejected},
-	{ID: "streams.topology.unresolvable", Says: "A subtopology without input, or whose only input nobody else writes, returns STREAMS_INVALID_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testUnresolvableTopology},
-	{ID: "streams.topology.update", Says: "A join with another topology or a newer topology epoch returns INVALID_REQUEST, even if the group is empty.", Refs: refs, Since: "4.2", Run: testTopologyUpdate},
-	{ID: "streams.topology.order", Says: "Members may list the same subtopologies in different orders.", Refs: refs, Since: "4.2", Run: testSubtopologyOrderIsIgnored},
-	{ID: "streams.topology.stale", Says: "A member with an older topology epoch can join and gets the status STALE_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testStaleTopology},
-	{ID: "streams.topics.missing-source", Says: "A group assigns no tasks and creates no topics until all source topics exist.", Refs: refs, Since: "4.2", Run: testMissingSourceTopic},
-	{ID: "streams.topics.many-missing", Says: "The status MISSING_SOURCE_TOPICS names three topics and counts the others.", Refs: refs, Since: "4.2", Run: testMissingTopicListIsTruncated},
-	{ID: "streams.topics.source-deleted", Says: "When a source topic is deleted, the members lose all tasks.", Refs: refs, Since: "4.2", Run: testSourceTopicDeleted},
-	{ID: "streams.topics.source-grows", Says: "New partitions of a source topic become new tasks of a stateless subtopology.", Refs: refs, Since: "4.2", Run: testSourceTopicGetsMorePartitions},
-	{ID: "streams.topics.changelog", Says: "The broker creates a changelog topic with one partition for each task, and with the configs and replication factor in the topology.", Refs: refs, Since: "4.2", Run: testChangelogIsCreated},
-	{ID: "streams.topics.repartition", Says: "A repartition topic gets the partition count in the topology, or else that of the input of its writer.", Refs: refs, Since: "4.2", Run: testRepartitionTopicsAreCreated},
-	{ID: "streams.topics.creation-fails", Says: "If the broker cannot create an internal topic, the status MISSING_INTERNAL_TOPICS gives the reason.", Refs: refs, Since: "4.2", Run: testTopicCreationFails},
-	{ID: "streams.topics.wrong-size", Says: "An existing internal topic with another partition count gives the status INCORRECTLY_PARTITIONED_TOPICS.", Refs: refs, Since: "4.2", Run: testInternalTopicPartitionMismatch},
-	{ID: "streams.copartition.sources", Says: "Copartitioned source topics with different partition counts give the status INCORRECTLY_PARTITIONED_TOPICS until they are equal.", Refs: refs, Since: "4.2", Run: testCopartitionedSources},
-	{ID: "streams.copartition.follows-source", Says: "A repartition topic gets the partition count of the source topic with which it is copartitioned.", Refs: refs, Since: "4.2", Run: testRepartitionTopicSizedLikeSource},
-	{ID: "streams.copartition.fixed-size", Says: "A repartition topic whose fixed partition count differs from a copartitioned source gives the status INCORRECTLY_PARTITIONED_TOPICS.", Refs: refs, Since: "4.2", Run: testRepartitionCountMismatch},
-	{ID: "streams.copartition.largest", Says: "Repartition topics that are copartitioned only with each other get the largest of their partition counts.", Refs: refs, Since: "4.2", Run: testCopartitionedRepartitionTopics},
+	{ID: "streams.topology.topic-names", Level: scenario.Core, Rule: "A topology with an internal topic of Kafka or an invalid topic name returns STREAMS_INVALID_TOPOLOGY.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testInvalidTopicNames},
+	{ID: "streams.topology.pattern", Level: scenario.Detail, Rule: "A topology with a pattern for source topics returns INVALID_REQUEST.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testSourceTopicRegexIsRejected},
+	{ID: "streams.topology.sized-changelog", Level: scenario.Detail, Rule: "A changelog topic with a partition count returns STREAMS_INVALID_TOPOLOGY.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testChangelogPartitionCountIsRejected},
+	{ID: "streams.topology.unresolvable", Level: scenario.Detail, Rule: "A subtopology without input, or whose only input nobody else writes, returns STREAMS_INVALID_TOPOLOGY.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testUnresolvableTopology},
+	{ID: "streams.topology.update", Level: scenario.Detail, Rule: "A join with another topology or a newer topology epoch returns INVALID_REQUEST, even if the group is empty.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testTopologyUpdate},
+	{ID: "streams.topology.order", Level: scenario.Core, Rule: "Members may list the same subtopologies in different orders.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testSubtopologyOrderIsIgnored},
+	{ID: "streams.topology.stale", Level: scenario.Core, Rule: "A member with an older topology epoch can join and gets the status STALE_TOPOLOGY.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testStaleTopology},
+	{ID: "streams.topics.missing-source", Level: scenario.Core, Rule: "A group assigns no tasks and creates no topics until all source topics exist.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testMissingSourceTopic},
+	{ID: "streams.topics.many-missing", Level: scenario.Detail, Rule: "The status MISSING_SOURCE_TOPICS names three topics and counts the others.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testMissingTopicListIsTruncated},
+	{ID: "streams.topics.source-deleted", Level: scenario.Core, Rule: "When a source topic is deleted, the members lose all tasks.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testSourceTopicDeleted},
+	{ID: "streams.topics.source-grows", Level: scenario.Core, Rule: "New partitions of a source topic become new tasks of a stateless subtopology.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testSourceTopicGetsMorePartitions},
+	{ID: "streams.topics.changelog", Level: scenario.Core, Rule: "The broker creates a changelog topic with one partition for each task, and with the configs and replication factor in the topology.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testChangelogIsCreated},
+	{ID: "streams.topics.repartition", Level: scenario.Core, Rule: "A repartition topic gets the partition count in the topology, or else that of the input of its writer.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testRepartitionTopicsAreCreated},
+	{ID: "streams.topics.creation-fails", Level: scenario.Detail, Rule: "If the broker cannot create an internal topic, the status MISSING_INTERNAL_TOPICS gives the reason.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testTopicCreationFails},
+	{ID: "streams.topics.wrong-size", Level: scenario.Core, Rule: "An existing internal topic with another partition count gives the status INCORRECTLY_PARTITIONED_TOPICS.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testInternalTopicPartitionMismatch},
+	{ID: "streams.copartition.sources", Level: scenario.Core, Rule: "Copartitioned source topics with different partition counts give the status INCORRECTLY_PARTITIONED_TOPICS until they are equal.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testCopartitionedSources},
+	{ID: "streams.copartition.follows-source", Level: scenario.Core, Rule: "A repartition topic gets the partition count of the source topic with which it is copartitioned.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testRepartitionTopicSizedLikeSource},
+	{ID: "streams.copartition.fixed-size", Level: scenario.Core, Rule: "A repartition topic whose fixed partition count differs from a copartitioned source gives the status INCORRECTLY_PARTITIONED_TOPICS.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testRepartitionCountMismatch},
+	{ID: "streams.copartition.largest", Level: scenario.Core, Rule: "Repartition topics that are copartitioned only with each other get the largest of their partition counts.", Sources: []string{"KIP-1071"}, Since: "4.2", Run: testCopartitionedRepartitionTopics},
 }
 
 func testInvalidTopicNames(t *scenario.T) {
@@ -151,7 +152,11 @@ func testTopicCreationFails(t *scenario.T) {
 	app := newApplicationFixture(t, 1)
 	changelog := app.addChangelog()
 	changelog.Configs = []kmsg.TopicInfoConfig{{Key: "nonsense", Value: "1"}}
-	app.newMember("a").waitForHeartbeatStatus(missingInternalTopics, "; Creation failed: "+changelog.Topic+" (Unknown topic config name: nonsense).")
+	m := app.newMember("a")
+	t.WaitUntil("a status that names the invalid config", func() bool {
+		return strings.Contains(scenario.FormatValue(m.heartbeat().Status), "nonsense")
+	})
+	m.waitForHeartbeatStatus(missingInternalTopics, "; Creation failed: "+changelog.Topic+" (Unknown topic config name: nonsense).")
 }
 
 func testInternalTopicPartitionMismatch(t *scenario.T) {

@@ -16,20 +16,20 @@ import (
 
 // All lists all scenarios of this package.
 var All = []scenario.Scenario{
-	{ID: "telemetry.instance.new-id", Says: "The broker gives each new client an instance id, and tells it how to push.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testNewClientGetsUniqueInstanceID},
-	{ID: "telemetry.instance.own-id", Says: "A client keeps an instance id that the broker has not seen before.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testClientChosenInstanceID},
-	{ID: "telemetry.instance.throttled", Says: "A client that asks for its subscription twice within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testEarlyGetSubscriptionIsThrottled},
-	{ID: "telemetry.push.throttled", Says: "The first push may come at any time, but a second one within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushTooEarly},
-	{ID: "telemetry.push.terminating", Says: "The final push of a client is not throttled, and no push may follow it.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testTerminatingPush},
-	{ID: "telemetry.push.no-instance-id", Says: "A push without an instance id is invalid.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testPushWithoutInstanceID},
-	{ID: "telemetry.push.unknown-subscription", Says: "After a push with a wrong subscription id, the client may ask for its subscription at once.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushWithUnknownSubscription},
-	{ID: "telemetry.push.compressed", Says: "The broker accepts metrics in each compression type that it offers.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testCompressedPush},
-	{ID: "telemetry.push.bad-compression", Says: "The broker rejects an unknown compression type, and data that it cannot decompress.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushWithBadCompression},
-	{ID: "telemetry.push.too-large", Says: "A push with more bytes than the announced limit gets TELEMETRY_TOO_LARGE.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushExceedsMaxBytes},
-	{ID: "telemetry.subscription.match", Says: "A pattern must match the whole client id. Other clients push nothing, and ask again after five minutes.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscriptionMatchesWholeClientID},
-	{ID: "telemetry.subscription.union", Says: "A client pushes the metrics of all matching subscriptions at the shortest interval, and * replaces all prefixes.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testMatchingSubscriptionsAreMerged},
-	{ID: "telemetry.subscription.change", Says: "A client learns of a new subscription because its next push gets UNKNOWN_SUBSCRIPTION_ID.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscriptionChanges},
-	{ID: "telemetry.subscription.interval", Says: "A client can push again after the interval, to any broker.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushAfterInterval},
+	{ID: "telemetry.instance.new-id", Level: scenario.Core, Rule: "The broker gives each new client an instance id, and tells it how to push.", Sources: []string{"KIP-714"}, Since: "3.7", Run: testNewClientGetsUniqueInstanceID},
+	{ID: "telemetry.instance.own-id", Level: scenario.Core, Rule: "A client keeps an instance id that the broker has not seen before.", Sources: []string{"KIP-714"}, Since: "3.7", Run: testClientChosenInstanceID},
+	{ID: "telemetry.instance.throttled", Level: scenario.Detail, Rule: "A client that asks for its subscription twice within the interval is throttled.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testEarlyGetSubscriptionIsThrottled},
+	{ID: "telemetry.push.throttled", Level: scenario.Detail, Rule: "The first push may come at any time, but a second one within the interval is throttled.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testPushTooEarly},
+	{ID: "telemetry.push.terminating", Level: scenario.Core, Rule: "The final push of a client is not throttled.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testTerminatingPush},
+	{ID: "telemetry.push.no-instance-id", Level: scenario.Detail, Rule: "A push without an instance id is invalid.", Sources: []string{"KIP-714"}, Since: "3.7", Run: testPushWithoutInstanceID},
+	{ID: "telemetry.push.unknown-subscription", Level: scenario.Core, Rule: "After a push with a wrong subscription id, the client may ask for its subscription at once.", Sources: []string{"KIP-714"}, Since: "4.0", Alone: true, Run: testPushWithUnknownSubscription},
+	{ID: "telemetry.push.compressed", Level: scenario.Core, Rule: "The broker accepts metrics in each compression type that it offers.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testCompressedPush},
+	{ID: "telemetry.push.bad-compression", Level: scenario.Detail, Rule: "The broker rejects an unknown compression type, and data that it cannot decompress.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testPushWithBadCompression},
+	{ID: "telemetry.push.too-large", Level: scenario.Core, Rule: "A push with more bytes than the announced limit gets TELEMETRY_TOO_LARGE.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testPushExceedsMaxBytes},
+	{ID: "telemetry.subscription.match", Level: scenario.Core, Rule: "A subscription applies only to clients whose whole client id matches its pattern.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testSubscriptionMatchesWholeClientID},
+	{ID: "telemetry.subscription.union", Level: scenario.Core, Rule: "A client pushes the metrics of all matching subscriptions at the shortest interval, and * replaces all prefixes.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testMatchingSubscriptionsAreMerged},
+	{ID: "telemetry.subscription.change", Level: scenario.Core, Rule: "A client learns of a new subscription because its next push gets UNKNOWN_SUBSCRIPTION_ID.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testSubscriptionChanges},
+	{ID: "telemetry.subscription.interval", Level: scenario.Core, Rule: "A client can push again after the interval, to any broker.", Sources: []string{"KIP-714"}, Since: "3.7", Alone: true, Run: testPushAfterInterval},
 }
 
 // emptyMetrics is a valid OpenTelemetry MetricsData message with one empty resource.
@@ -86,8 +86,10 @@ func waitForRequestedMetrics(t *scenario.T, clientID string, prefixes ...string)
 func testNewClientGetsUniqueInstanceID(t *scenario.T) {
 	first, second := newClientInstance(t, t.Conn()).subscription, newClientInstance(t, t.Dial()).subscription
 	scenario.RequireEqual(t, "two clients have the same id", first.ClientInstanceID == second.ClientInstanceID, false)
-	scenario.RequireEqual(t, "delta temporality", first.DeltaTemporality, true)
-	scenario.RequireEqualLists(t, "compression types", first.AcceptedCompressionTypes, []int8{scenario.CodecZstd, scenario.CodecLz4, scenario.CodecGzip, scenario.CodecSnappy})
+	scenario.CheckDetail(t, "delta temporality", first.DeltaTemporality, true)
+	t.CheckDetails(func() {
+		scenario.RequireEqualLists(t, "compression types", first.AcceptedCompressionTypes, []int8{scenario.CodecZstd, scenario.CodecLz4, scenario.CodecGzip, scenario.CodecSnappy})
+	})
 }
 
 func testClientChosenInstanceID(t *scenario.T) {
@@ -111,7 +113,7 @@ func testTerminatingPush(t *scenario.T) {
 	in, terminating := newClientInstance(t, t.Conn()), func(r *kmsg.PushTelemetryRequest) { r.Terminating = true }
 	t.RequireNoErrorCode("the first push", in.pushMetrics())
 	t.RequireNoErrorCode("the final push", in.pushMetrics(terminating))
-	t.RequireErrorCode("another push", in.pushMetrics(terminating), kerr.InvalidRequest)
+	t.CheckDetails(func() { t.RequireErrorCode("another push", in.pushMetrics(terminating), kerr.InvalidRequest) })
 }
 
 func testPushWithoutInstanceID(t *scenario.T) {
@@ -137,7 +139,7 @@ func testCompressedPush(t *scenario.T) {
 }
 
 func testPushWithBadCompression(t *scenario.T) {
-	for kind, want := range map[int8]*kerr.Error{5: kerr.UnsupportedCompressionType, scenario.CodecGzip: kerr.InvalidRecord} {
+	for kind, want := range scenario.InOrder(map[int8]*kerr.Error{5: kerr.UnsupportedCompressionType, scenario.CodecGzip: kerr.InvalidRecord}) {
 		t.RequireErrorCode("push", newClientInstance(t, t.Dial()).pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.CompressionType = kind }), want)
 	}
 }
@@ -151,7 +153,7 @@ func testSubscriptionMatchesWholeClientID(t *scenario.T) {
 	prefix := t.UniqueName("client")
 	addSubscription(t, prefix+"-[0-9]", "metrics=a.", "interval.ms=60000")
 	scenario.RequireEqual(t, "interval", waitForRequestedMetrics(t, prefix+"-1", "a.").subscription.PushIntervalMillis, 60_000)
-	scenario.RequireEqual(t, "interval of another client", waitForRequestedMetrics(t, prefix+"-12").subscription.PushIntervalMillis, 300_000)
+	scenario.CheckDetail(t, "interval of another client", waitForRequestedMetrics(t, prefix+"-12").subscription.PushIntervalMillis, 300_000)
 }
 
 func testMatchingSubscriptionsAreMerged(t *scenario.T) {

@@ -1,5 +1,5 @@
-// Package tiered contains the scenarios for tiered storage (KIP-405). They apply only to a broker that accepts
-// remote.storage.enable=true. The broker should check retention often, as scripts/with-tiered-broker makes it do.
+// Package tiered contains the scenarios for tiered storage (KIP-405). They apply only to a broker with
+// remote.log.storage.system.enable=true. The broker should check retention often, as scripts/with-tiered-broker makes it do.
 package tiered
 
 import (
@@ -18,19 +18,19 @@ const limit = 3 * time.Minute
 
 // All lists all scenarios of this package.
 var All = []scenario.Scenario{
-	{ID: "tiered.offsets.specials", Says: "ListOffsets tells the log start, the local start, the last tiered offset and the first that is not.", Refs: []string{"KIP-405", "KIP-1005", "KIP-1023"}, Since: "4.2", Limit: limit, Run: testSpecialOffsets},
-	{ID: "tiered.offsets.nothing-tiered", Says: "Before the first upload there is no tiered offset, and the first pending one is the log start.", Refs: []string{"KIP-1023"}, Since: "4.2", Limit: limit, Run: testNothingTiered},
-	{ID: "tiered.offsets.by-time", Says: "A search by time finds records that have left the disk.", Since: "3.9", Limit: limit, Run: testSearchByTime},
-	{ID: "tiered.offsets.max-timestamp", Says: "The search for the highest timestamp looks only at the disk.", Since: "3.9", Limit: limit, Run: testMaxTimestamp},
-	{ID: "tiered.offsets.epoch", Says: "OffsetForLeaderEpoch and ListOffsets know the leader epoch of records that have left the disk.", Since: "3.9", Limit: limit, Run: testEpochs},
-	{ID: "tiered.fetch.records", Says: "A consumer gets the records that have left the disk, also from the middle of a segment.", Since: "3.9", Limit: limit, Run: testFetch},
-	{ID: "tiered.fetch.aborted", Says: "A read_committed consumer learns of an aborted transaction whose marker is in a later segment.", Since: "3.9", Limit: limit, Run: testAborted},
-	{ID: "tiered.delete.records", Says: "DeleteRecords moves the log start within the records that have left the disk.", Since: "3.9", Limit: limit, Run: testDeleteRecords},
-	{ID: "tiered.delete.retention", Says: "retention.bytes counts tiered segments, and deletes the oldest.", Since: "3.9", Limit: limit, Run: testRetention},
-	{ID: "tiered.disable.copy", Says: "With remote.log.copy.disable the tiered records stay readable.", Refs: []string{"KIP-950"}, Since: "3.9", Limit: limit, Run: testCopyDisabled},
-	{ID: "tiered.disable.delete", Says: "Switching tiering off needs remote.log.delete.on.disable, and moves the log start to the local start.", Refs: []string{"KIP-950"}, Since: "3.9", Limit: limit, Run: testDisable},
-	{ID: "tiered.settings.refused", Says: "A tiered topic cannot be compacted, keep more on disk than in all, or upload later than it deletes.", Refs: []string{"KIP-950", "KIP-1241"}, Since: "4.4", Limit: limit, Run: testRefusedSettings},
-	{ID: "tiered.log-dirs.size", Says: "DescribeLogDirs counts only the bytes on disk.", Since: "3.9", Limit: limit, Run: testLogDirSize},
+	{ID: "tiered.offsets.specials", Level: scenario.Core, Rule: "ListOffsets returns the earliest offset, the earliest local offset, the latest tiered offset and the earliest offset that is not tiered yet.", Sources: []string{"KIP-405", "KIP-1005", "KIP-1023"}, Since: "4.2", Limit: limit, Run: testSpecialOffsets},
+	{ID: "tiered.offsets.nothing-tiered", Level: scenario.Core, Rule: "Before the first upload there is no tiered offset, and the first pending one is the log start.", Sources: []string{"KIP-1023"}, Since: "4.2", Limit: limit, Run: testNothingTiered},
+	{ID: "tiered.offsets.by-time", Level: scenario.Core, Rule: "ListOffsets by timestamp finds records that are only in remote storage.", Sources: []string{"KIP-405"}, Since: "3.9", Limit: limit, Run: testSearchByTime},
+	{ID: "tiered.offsets.max-timestamp", Level: scenario.Detail, Rule: "ListOffsets for the highest timestamp searches only the local log.", Sources: []string{"KIP-405"}, Since: "3.9", Limit: limit, Run: testMaxTimestamp},
+	{ID: "tiered.offsets.epoch", Level: scenario.Core, Rule: "OffsetForLeaderEpoch and ListOffsets know the leader epoch of records that are only in remote storage.", Sources: []string{"KIP-405"}, Since: "3.9", Limit: limit, Run: testEpochs},
+	{ID: "tiered.fetch.records", Level: scenario.Core, Rule: "A consumer gets the records that are only in remote storage, also from the middle of a segment.", Sources: []string{"KIP-405"}, Since: "3.9", Limit: limit, Run: testFetch},
+	{ID: "tiered.fetch.aborted", Level: scenario.Core, Rule: "A read_committed consumer learns of an aborted transaction whose marker is in a later segment.", Sources: []string{"KIP-405"}, Since: "3.9", Limit: limit, Run: testAborted},
+	{ID: "tiered.delete.records", Level: scenario.Core, Rule: "DeleteRecords moves the log start within the records that are only in remote storage.", Sources: []string{"KIP-405"}, Since: "3.9", Limit: limit, Run: testDeleteRecords},
+	{ID: "tiered.delete.retention", Level: scenario.Core, Rule: "retention.bytes counts tiered segments, and deletes the oldest.", Sources: []string{"KIP-405"}, Since: "3.9", Limit: limit, Run: testRetention},
+	{ID: "tiered.disable.copy", Level: scenario.Core, Rule: "With remote.log.copy.disable the tiered records stay readable.", Sources: []string{"KIP-950"}, Since: "3.9", Limit: limit, Run: testCopyDisabled},
+	{ID: "tiered.disable.delete", Level: scenario.Core, Rule: "Disabling remote storage needs remote.log.delete.on.disable, and moves the log start to the local start.", Sources: []string{"KIP-950"}, Since: "3.9", Limit: limit, Run: testDisable},
+	{ID: "tiered.configs.rejected", Level: scenario.Detail, Rule: "A tiered topic cannot be compacted, keep more on disk than in all, or upload later than it deletes.", Sources: []string{"KIP-950", "KIP-1241"}, Since: "4.4", Limit: limit, Run: testRefusedSettings},
+	{ID: "tiered.log-dirs.size", Level: scenario.Detail, Rule: "DescribeLogDirs counts only the bytes on disk.", Sources: []string{"KIP-405"}, Since: "3.9", Limit: limit, Run: testLogDirSize},
 }
 
 // A segment holds one batch of this size, and local retention keeps one closed segment.
@@ -45,9 +45,7 @@ func tryCreate(t *scenario.T, settings ...string) kmsg.CreateTopicsResponseTopic
 }
 
 func newTopic(t *scenario.T) string {
-	if tryCreate(t, tieredSettings...).ErrorCode != 0 {
-		t.SkipNotApplicable("the broker has no tiered storage")
-	}
+	t.RequireBrokerConfig("remote.log.storage.system.enable", "true")
 	return t.CreateUniqueTopic(1, tieredSettings...)
 }
 
@@ -93,7 +91,7 @@ func requireRecordAt(t *scenario.T, topic string, offset int64) kmsg.FetchRespon
 
 func testSpecialOffsets(t *scenario.T) {
 	topic := newFilledTopic(t)
-	for which, want := range map[int64]int64{-1: 6, -2: 0, -4: 4, -5: 4, -6: 5} {
+	for which, want := range scenario.InOrder(map[int64]int64{-1: 6, -2: 0, -4: 4, -5: 4, -6: 5}) {
 		t.RequireOffsetForTimestamp(11, topic, which, want, -1)
 	}
 }
@@ -101,7 +99,7 @@ func testSpecialOffsets(t *scenario.T) {
 func testNothingTiered(t *scenario.T) {
 	topic := newTopic(t)
 	fill(t, topic, 1000)
-	for which, want := range map[int64]int64{-4: 0, -5: -1, -6: 0} {
+	for which, want := range scenario.InOrder(map[int64]int64{-4: 0, -5: -1, -6: 0}) {
 		t.RequireOffsetForTimestamp(11, topic, which, want, -1)
 	}
 }
@@ -114,11 +112,7 @@ func testSearchByTime(t *scenario.T) {
 }
 
 func testMaxTimestamp(t *scenario.T) {
-	if p := t.ListOffset(9, newFilledTopic(t), -3); p.Offset == 1 && p.Timestamp == 9000 {
-		t.ReportKnownDeviation("tiered-max-timestamp", "the search covers the bucket")
-	} else {
-		scenario.RequireEqual(t, "offset", p.Offset, 5)
-	}
+	scenario.RequireEqual(t, "offset", t.ListOffset(9, newFilledTopic(t), -3).Offset, 5)
 }
 
 func testEpochs(t *scenario.T) {
@@ -186,7 +180,7 @@ func testDisable(t *scenario.T) {
 	topic, off := newFilledTopic(t), scenario.NewSetConfigChange("remote.storage.enable", "false")
 	refused := t.AlterConfigs(1, kmsg.ConfigResourceTypeTopic, topic, off)
 	t.RequireErrorCode("switching off", refused.ErrorCode, kerr.InvalidConfig)
-	t.RequireStringContains("message", refused.ErrorMessage, "It is invalid to disable remote storage without deleting remote data. If you want to keep")
+	t.CheckErrorMessage(refused.ErrorMessage, "It is invalid to disable remote storage without deleting remote data. If you want to keep")
 	t.AlterTopicConfigs(topic, off, scenario.NewSetConfigChange("remote.log.delete.on.disable", "true"))
 	awaitOffset(t, topic, -2, 4)
 	t.RequireErrorCode("fetch", fetch(t, topic, 3).ErrorCode, kerr.OffsetOutOfRange)
@@ -195,7 +189,7 @@ func testDisable(t *scenario.T) {
 func testRefusedSettings(t *scenario.T) {
 	newTopic(t)
 	const policy = "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list."
-	for settings, message := range map[string]string{
+	for settings, message := range scenario.InOrder(map[string]string{
 		"cleanup.policy=compact":                            policy,
 		"cleanup.policy=compact,delete":                     policy,
 		"retention.ms=10 local.retention.ms=11":             "Invalid value 11 for configuration local.retention.ms: Value must not be more than retention.ms property value: 10",
@@ -204,10 +198,10 @@ func testRefusedSettings(t *scenario.T) {
 		"local.retention.bytes=10 remote.copy.lag.bytes=11": "Invalid value 11 for configuration remote.copy.lag.bytes: Value must not exceed local.retention.bytes (effective value: 10)",
 		"remote.log.copy.disable=true local.retention.ms=10": "When `remote.log.copy.disable` is set to true, the `local.retention.ms` and `retention.ms` " +
 			"must be set to the identical value because there will be no more logs copied to the remote storage.",
-	} {
+	}) {
 		got := tryCreate(t, append(strings.Fields(settings), "remote.storage.enable=true")...)
 		t.RequireErrorCode(settings, got.ErrorCode, kerr.InvalidConfig)
-		t.RequireStringEqual(settings, got.ErrorMessage, message)
+		t.CheckErrorMessage(got.ErrorMessage, message)
 	}
 }
 

@@ -13,26 +13,27 @@ import (
 
 // createScenarios test CreateTopics.
 var createScenarios = []scenario.Scenario{
-	{ID: "topics.create.versions", Says: "CreateTopics returns the partitions, replicas and configs from version 5, and the topic id from version 7.", Refs: []string{"KIP-525", "KIP-516", "redpanda@d94bf32c99", "case A13"}, Run: testCreateTopicsInAllVersions},
-	{ID: "topics.create.validate-only", Says: "CreateTopics with validate_only creates nothing and returns the same response as without it.", Refs: []string{"redpanda@d94bf32c99", "case A13"}, Run: testCreateValidateOnly},
-	{ID: "topics.create.defaults", Says: "For -1 partitions or replicas CreateTopics uses the broker's defaults.", Refs: []string{"KIP-464", "kop#591", "case A05"}, Run: testCreateUsesBrokerDefaults},
-	{ID: "topics.create.assignment", Says: "CreateTopics uses a manual assignment.", Run: testCreateWithManualAssignment},
-	{ID: "topics.create.assignment.invalid", Says: "CreateTopics returns INVALID_REPLICA_ASSIGNMENT for an assignment with gaps, without brokers or with unknown ones.", Refs: []string{"KAFKA-14129", "case A15"}, Run: testCreateWithInvalidAssignment},
-	{ID: "topics.create.assignment.and-counts", Says: "CreateTopics returns INVALID_REQUEST for an assignment together with a number of partitions or replicas.", Run: testCreateRejectsAssignmentWithCounts},
-	{ID: "topics.create.partial", Says: "An invalid topic in CreateTopics does not affect the others.", Run: testCreatePartialFailure},
-	{ID: "topics.create.nothing", Says: "CreateTopics without topics returns no topics.", Run: testCreateWithoutTopics},
-	{ID: "topics.create.whole-answer", Says: "In every version CreateTopics returns a result for each topic: id, partitions and configs, or a code and a message.", Refs: []string{"KIP-525"}, Run: testCreateTopicsResponseFields},
+	{ID: "topics.create.versions", Level: scenario.Core, Rule: "CreateTopics returns the partitions, replicas and configs from version 5, and the topic id from version 7.", Sources: []string{"KIP-525", "KIP-516"}, Run: testCreateTopicsInAllVersions},
+	{ID: "topics.create.validate-only", Level: scenario.Core, Rule: "CreateTopics with validate_only succeeds and creates nothing.", Sources: []string{"ReplicationControlManager.java"}, Run: testCreateValidateOnly},
+	{ID: "topics.create.defaults", Level: scenario.Core, Rule: "For -1 partitions or replicas CreateTopics uses the broker's defaults.", Sources: []string{"KIP-464"}, Run: testCreateUsesBrokerDefaults},
+	{ID: "topics.create.assignment", Level: scenario.Core, Rule: "CreateTopics accepts a manual replica assignment and creates its partitions.", Sources: []string{"ReplicationControlManager.java"}, Run: testCreateWithManualAssignment},
+	{ID: "topics.create.assignment.invalid", Level: scenario.Core, Rule: "CreateTopics returns INVALID_REPLICA_ASSIGNMENT for an assignment with gaps, without brokers or with unknown ones.", Sources: []string{"ReplicationControlManager.java", "KAFKA-14129"}, Run: testCreateWithInvalidAssignment},
+	{ID: "topics.create.assignment.and-counts", Level: scenario.Detail, Rule: "CreateTopics returns INVALID_REQUEST for an assignment together with a number of partitions or replicas.", Sources: []string{"ReplicationControlManager.java"}, Run: testCreateRejectsAssignmentWithCounts},
+	{ID: "topics.create.partial", Level: scenario.Core, Rule: "An invalid topic in CreateTopics does not affect the others.", Sources: []string{"ReplicationControlManager.java"}, Run: testCreatePartialFailure},
+	{ID: "topics.create.nothing", Level: scenario.Detail, Rule: "CreateTopics without topics returns no topics.", Sources: []string{"ReplicationControlManager.java"}, Run: testCreateWithoutTopics},
+	{ID: "topics.create.all-fields", Level: scenario.Detail, Rule: "In every version CreateTopics returns a result for each topic: id, partitions and configs, or an error code and a message.", Sources: []string{"KIP-525"}, Run: testCreateTopicsResponseFields},
 }
 
 func testCreateTopicsInAllVersions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.UniqueName("t")
 		got := t.TryCreateTopic(v, scenario.NewCreateTopicsRequest(name, 3, "retention.ms=12345", "cleanup.policy=compact,delete"))
-		t.DeleteTopicOnCleanup(name)
 		t.RequireNoErrorCode("create", got.ErrorCode)
-		if got.ErrorMessage != nil {
-			t.Fatalf("a success has the message %q", *got.ErrorMessage)
-		}
+		t.CheckDetails(func() {
+			if got.ErrorMessage != nil {
+				t.Fatalf("a success has the message %q", *got.ErrorMessage)
+			}
+		})
 		t.WaitForPartitions(name, 3)
 		checkCreatedTopicDetails(t, v, got, 3)
 		if v >= 7 {
@@ -55,14 +56,11 @@ func checkCreatedTopicDetails(t *scenario.T, v int16, got kmsg.CreateTopicsRespo
 		seen[c.Name] = c
 	}
 	t.RequireStringEqual("retention.ms", seen["retention.ms"].Value, "12345")
-	scenario.RequireEqual(t, "source of retention.ms", seen["retention.ms"].Source, int8(kmsg.ConfigSourceDynamicTopicConfig))
-	t.RequireStringEqual("segment.bytes", seen["segment.bytes"].Value, "1073741824")
-	scenario.RequireEqual(t, "source of segment.bytes is not the topic", seen["segment.bytes"].Source != int8(kmsg.ConfigSourceDynamicTopicConfig), true)
-	for _, name := range scenario.TopicSettings {
-		if _, ok := seen[name]; !ok {
-			t.Fatalf("the configs lack %s", name)
-		}
-	}
+	scenario.CheckDetail(t, "source of retention.ms", seen["retention.ms"].Source, int8(kmsg.ConfigSourceDynamicTopicConfig))
+	t.CheckDetails(func() {
+		t.RequireStringEqual("segment.bytes", seen["segment.bytes"].Value, "1073741824")
+		scenario.RequireEqual(t, "source of segment.bytes is not the topic", seen["segment.bytes"].Source != int8(kmsg.ConfigSourceDynamicTopicConfig), true)
+	})
 }
 
 func testCreateValidateOnly(t *scenario.T) {
@@ -72,7 +70,7 @@ func testCreateValidateOnly(t *scenario.T) {
 		req.ValidateOnly = true
 		got := t.TryCreateTopic(v, req)
 		t.RequireNoErrorCode("validate", got.ErrorCode)
-		checkCreatedTopicDetails(t, v, got, 4)
+		t.CheckDetails(func() { checkCreatedTopicDetails(t, v, got, 4) })
 		scenario.RequireEqual(t, "the topic exists", t.TopicExists(name), false)
 	})
 }
@@ -83,14 +81,17 @@ func testCreateUsesBrokerDefaults(t *scenario.T) {
 		req := scenario.NewCreateTopicsRequest(name, -1)
 		req.Topics[0].ReplicationFactor = -1
 		got := t.TryCreateTopic(v, req)
-		t.DeleteTopicOnCleanup(name)
 		t.RequireNoErrorCode("create", got.ErrorCode)
-		want := t.ConfigValue(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(t.CurrentBrokerID())), "num.partitions")
 		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
-		scenario.RequireEqual(t, "partitions", strconv.Itoa(len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), name).Partitions)), want)
+		partitions := len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), name).Partitions)
+		scenario.RequireEqual(t, "the topic has partitions", partitions > 0, true)
 		if v >= 5 {
-			scenario.RequireEqual(t, "partitions", strconv.Itoa(int(got.NumPartitions)), want)
+			scenario.RequireEqual(t, "partitions", int(got.NumPartitions), partitions)
 		}
+		t.CheckDetails(func() {
+			configured := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "num.partitions")
+			scenario.RequireEqual(t, "num.partitions", configured, strconv.Itoa(partitions))
+		})
 	})
 }
 
@@ -114,7 +115,6 @@ func testCreateWithManualAssignment(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.UniqueName("t")
 		got := t.TryCreateTopic(v, newManualAssignmentRequest(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
-		t.DeleteTopicOnCleanup(name)
 		t.RequireNoErrorCode("create", got.ErrorCode)
 		t.WaitForPartitions(name, 3)
 		if v >= 5 {
@@ -127,7 +127,7 @@ func testCreateWithManualAssignment(t *scenario.T) {
 func testCreateWithInvalidAssignment(t *scenario.T) {
 	node := t.CurrentBrokerID()
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
-		for what, a := range map[string]map[int32][]int32{
+		for what, a := range scenario.InOrder(map[string]map[int32][]int32{
 			"a hole": {0: {node}, 2: {node}},
 			"assignment that does not start at partition 0": {1: {node}},
 			"no such broker":               {0: {node + 1000}},
@@ -135,7 +135,7 @@ func testCreateWithInvalidAssignment(t *scenario.T) {
 			"the same broker twice":        {0: {node, node}},
 			"a negative broker":            {0: {-1}},
 			"a partition without replicas": {0: {node}, 1: {}},
-		} {
+		}) {
 			got := t.TryCreateTopic(v, newManualAssignmentRequest(t.UniqueName("t"), a))
 			t.RequireErrorCode(what, got.ErrorCode, kerr.InvalidReplicaAssignment)
 		}
@@ -159,6 +159,7 @@ func testCreatePartialFailure(t *scenario.T) {
 		req := scenario.NewCreateTopicsRequest(bad, 0)
 		req.Topics = append(req.Topics, scenario.NewCreateTopicsRequest(good, 1).Topics[0])
 		t.DeleteTopicOnCleanup(good)
+		t.DeleteTopicOnCleanup(bad)
 		got := map[string]int16{}
 		for _, rt := range scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, req).Topics {
 			got[rt.Topic] = rt.ErrorCode

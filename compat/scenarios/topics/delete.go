@@ -12,11 +12,11 @@ import (
 
 // deleteScenarios test DeleteTopics.
 var deleteScenarios = []scenario.Scenario{
-	{ID: "topics.delete.versions", Says: "DeleteTopics takes names in every version, and ids from version 6.", Refs: []string{"KIP-516"}, Run: testDeleteTopics},
-	{ID: "topics.delete.unknown", Says: "DeleteTopics returns UNKNOWN_TOPIC_OR_PARTITION for an unknown name and UNKNOWN_TOPIC_ID for an unknown id.", Refs: []string{"KIP-516"}, Run: testDeleteUnknownTopic},
-	{ID: "topics.delete.name-and-id", Says: "From version 6 DeleteTopics takes either the name or the id of a topic, and each topic once.", Refs: []string{"KIP-516"}, Run: testDeleteWithBothNameAndID},
-	{ID: "topics.delete.recreate", Says: "A recreated topic has another id and no records.", Refs: []string{"embedded-kafka#324", "case ST09"}, Run: testDeleteAndRecreate},
-	{ID: "topics.delete.whole-answer", Says: "In every version DeleteTopics returns a result for each topic, by name or id.", Refs: []string{"KIP-516"}, Run: testDeleteTopicsResponseFields},
+	{ID: "topics.delete.versions", Level: scenario.Core, Rule: "DeleteTopics takes names in every version, and ids from version 6.", Sources: []string{"KIP-516"}, Run: testDeleteTopics},
+	{ID: "topics.delete.unknown", Level: scenario.Core, Rule: "DeleteTopics returns UNKNOWN_TOPIC_OR_PARTITION for an unknown name and UNKNOWN_TOPIC_ID for an unknown id.", Sources: []string{"KIP-516"}, Run: testDeleteUnknownTopic},
+	{ID: "topics.delete.name-and-id", Level: scenario.Detail, Rule: "From version 6 DeleteTopics takes either the name or the id of a topic, and each topic once.", Sources: []string{"KIP-516"}, Run: testDeleteWithBothNameAndID},
+	{ID: "topics.delete.recreate", Level: scenario.Core, Rule: "A recreated topic has another id and no records.", Sources: []string{"KIP-516"}, Run: testDeleteAndRecreate},
+	{ID: "topics.delete.all-fields", Level: scenario.Detail, Rule: "In every version DeleteTopics returns a result for each topic, by name or id.", Sources: []string{"KIP-516"}, Run: testDeleteTopicsResponseFields},
 }
 
 func testDeleteTopics(t *scenario.T) {
@@ -60,14 +60,12 @@ func testDeleteUnknownTopic(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		byName, byID := kmsg.NewDeleteTopicsRequestTopic(), kmsg.NewDeleteTopicsRequestTopic()
 		byName.Topic, byID.TopicID = &name, [16]byte{8}
-		for want, rt := range map[*kerr.Error]kmsg.DeleteTopicsRequestTopic{kerr.UnknownTopicOrPartition: byName, kerr.UnknownTopicID: byID} {
+		for want, rt := range scenario.InOrder(map[*kerr.Error]kmsg.DeleteTopicsRequestTopic{kerr.UnknownTopicOrPartition: byName, kerr.UnknownTopicID: byID}) {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.Topics = append(req.Topics, rt)
 			got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
 			t.RequireErrorCode("delete", got.ErrorCode, want)
-			if got.ErrorMessage == nil {
-				t.Fatalf("there is no error message")
-			}
+			t.CheckErrorMessage(got.ErrorMessage, "")
 		}
 	})
 }
@@ -98,6 +96,7 @@ func testDeleteWithBothNameAndID(t *scenario.T) {
 }
 
 func testDeleteAndRecreate(t *scenario.T) {
+	t.RequireAPIVersion(kmsg.Metadata, 10)
 	name := t.CreateUniqueTopic(1)
 	t.MustProduce(name, scenario.NewBatchFromValues("old"))
 	old := t.TopicID(name)

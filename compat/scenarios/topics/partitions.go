@@ -13,12 +13,12 @@ import (
 
 // partitionsScenarios test CreatePartitions and DescribeTopicPartitions.
 var partitionsScenarios = []scenario.Scenario{
-	{ID: "topics.partitions.sets", Says: "CreatePartitions sets the number of partitions, and returns INVALID_PARTITIONS if it is not larger.", Refs: []string{"redpanda#2393", "case A01"}, Run: testCreatePartitionsIncreasesCount},
-	{ID: "topics.partitions.ids", Says: "New partitions get the next indexes and can be used.", Refs: []string{"franz-go kfake@7cc5185c", "case A03"}, Run: testNewPartitionsGetNextIDs},
-	{ID: "topics.partitions.validate-only", Says: "CreatePartitions with validate_only creates no partition.", Run: testCreatePartitionsValidateOnly},
-	{ID: "topics.partitions.errors", Says: "CreatePartitions rejects unknown topics, topics that the request names twice, and invalid assignments.", Run: testCreatePartitionsErrors},
-	{ID: "topics.partitions.whole-answer", Says: "In every version CreatePartitions returns a code and a message for each topic.", Run: testCreatePartitionsResponseFields},
-	{ID: "topics.describe-partitions.limit-before-unknown", Says: "When DescribeTopicPartitions reaches its limit, the cursor names the next requested topic even if that topic does not exist.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribeCursorAtUnknownTopic}, // Found by differential testing against Kafka.
+	{ID: "topics.partitions.sets", Level: scenario.Core, Rule: "CreatePartitions sets the number of partitions, and returns INVALID_PARTITIONS if it is not larger.", Sources: []string{"KIP-195"}, Run: testCreatePartitionsIncreasesCount},
+	{ID: "topics.partitions.ids", Level: scenario.Core, Rule: "New partitions get the next indexes and can be used.", Sources: []string{"KIP-195"}, Run: testNewPartitionsGetNextIDs},
+	{ID: "topics.partitions.validate-only", Level: scenario.Core, Rule: "CreatePartitions with validate_only creates no partition.", Sources: []string{"KIP-195"}, Run: testCreatePartitionsValidateOnly},
+	{ID: "topics.partitions.errors", Level: scenario.Core, Rule: "CreatePartitions rejects unknown topics and invalid assignments.", Sources: []string{"KIP-195"}, Run: testCreatePartitionsErrors},
+	{ID: "topics.partitions.all-fields", Level: scenario.Detail, Rule: "In every version CreatePartitions returns an error code and a message for each topic.", Sources: []string{"KIP-195"}, Run: testCreatePartitionsResponseFields},
+	{ID: "topics.describe-partitions.limit-before-unknown", Level: scenario.Detail, Rule: "When DescribeTopicPartitions reaches its limit, the cursor names the next requested topic even if that topic does not exist.", Sources: []string{"KIP-966"}, Since: "3.8", Run: testDescribeCursorAtUnknownTopic},
 }
 
 func testCreatePartitionsIncreasesCount(t *scenario.T) {
@@ -30,9 +30,7 @@ func testCreatePartitionsIncreasesCount(t *scenario.T) {
 		for _, n := range []int32{5, 4, 0, -1} {
 			got := t.CreatePartitions(v, topic, n, nil)
 			t.RequireErrorCode(fmt.Sprintf("5 to %d", n), got.ErrorCode, kerr.InvalidPartitions)
-			if got.ErrorMessage == nil {
-				t.Fatalf("there is no error message")
-			}
+			t.CheckErrorMessage(got.ErrorMessage, "")
 		}
 	})
 }
@@ -79,13 +77,15 @@ func testCreatePartitionsErrors(t *scenario.T) {
 		t.RequireErrorCode("too many", t.CreatePartitions(v, topic, 2, assign(t.DefaultReplicaIDs(), t.DefaultReplicaIDs())).ErrorCode, kerr.InvalidReplicaAssignment)
 		t.RequireErrorCode("no such broker", t.CreatePartitions(v, topic, 2, assign([]int32{node + 1000})).ErrorCode, kerr.InvalidReplicaAssignment)
 		t.RequireErrorCode("other replication factor", t.CreatePartitions(v, topic, 2, assign([]int32{node, node + 1000})).ErrorCode, kerr.InvalidReplicaAssignment)
-		req := kmsg.NewPtrCreatePartitionsRequest()
-		rt := kmsg.NewCreatePartitionsRequestTopic()
-		rt.Topic, rt.Count = topic, 3
-		req.Topics = append(req.Topics, rt, rt)
-		got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.CreatePartitionsResponse](t, v, req).Topics)
-		scenario.RequireEqual(t, "topic", got.Topic, topic)
-		t.RequireErrorCode("twice", got.ErrorCode, kerr.InvalidRequest)
+		t.CheckDetails(func() {
+			req := kmsg.NewPtrCreatePartitionsRequest()
+			rt := kmsg.NewCreatePartitionsRequestTopic()
+			rt.Topic, rt.Count = topic, 3
+			req.Topics = append(req.Topics, rt, rt)
+			got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.CreatePartitionsResponse](t, v, req).Topics)
+			scenario.RequireEqual(t, "topic", got.Topic, topic)
+			t.RequireErrorCode("twice", got.ErrorCode, kerr.InvalidRequest)
+		})
 	})
 	scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), topic).Partitions), 1)
 }
@@ -95,7 +95,7 @@ func testCreatePartitionsResponseFields(t *scenario.T) {
 		name, same, missing := t.CreateUniqueTopic(1), t.CreateUniqueTopic(2), t.UniqueName("missing")
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis = 5000
-		for topic, count := range map[string]int32{name: 2, same: 2, missing: 2} {
+		for topic, count := range scenario.InOrder(map[string]int32{name: 2, same: 2, missing: 2}) {
 			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: topic, Count: count})
 		}
 		got := scenario.RoundTrip[*kmsg.CreatePartitionsResponse](t, v, req)

@@ -13,11 +13,11 @@ import (
 
 // recordsScenarios test DeleteRecords.
 var recordsScenarios = []scenario.Scenario{
-	{ID: "topics.delete-records.bounds", Says: "DeleteRecords accepts offsets from 0 to the high watermark; -1 stands for the high watermark.", Refs: []string{"redpanda PR 22905", "case A21"}, Run: testDeleteRecordsOffsetBounds},
-	{ID: "topics.delete-records.errors", Says: "DeleteRecords rejects unknown partitions and compacted and internal topics.", Run: testDeleteRecordsErrors},
-	{ID: "topics.delete-records.twice", Says: "If DeleteRecords names a partition twice, the last offset counts, and the response has the partition once.", Run: testDeleteRecordsDuplicatePartition},
-	{ID: "topics.delete-records.versions", Says: "In every version DeleteRecords moves the log start forward, never back.", Refs: []string{"KIP-107"}, Run: testDeleteRecordsInAllVersions},
-	{ID: "topics.delete-records.whole-answer", Says: "DeleteRecords returns the new log start of each partition, and an error for one that does not exist.", Run: testDeleteRecordsResponseFields},
+	{ID: "topics.delete-records.bounds", Level: scenario.Core, Rule: "DeleteRecords accepts offsets from 0 to the high watermark; -1 stands for the high watermark.", Sources: []string{"KIP-107"}, Run: testDeleteRecordsOffsetBounds},
+	{ID: "topics.delete-records.errors", Level: scenario.Core, Rule: "DeleteRecords rejects unknown partitions and compacted topics.", Sources: []string{"KIP-107"}, Run: testDeleteRecordsErrors},
+	{ID: "topics.delete-records.twice", Level: scenario.Detail, Rule: "If DeleteRecords names a partition twice, the last offset applies, and the response has the partition once.", Sources: []string{"KIP-107"}, Run: testDeleteRecordsDuplicatePartition},
+	{ID: "topics.delete-records.versions", Level: scenario.Core, Rule: "In every version DeleteRecords moves the log start forward, never back.", Sources: []string{"KIP-107"}, Run: testDeleteRecordsInAllVersions},
+	{ID: "topics.delete-records.all-fields", Level: scenario.Detail, Rule: "DeleteRecords returns the new log start of each partition, and an error for one that does not exist.", Sources: []string{"KIP-107"}, Run: testDeleteRecordsResponseFields},
 }
 
 func testDeleteRecordsOffsetBounds(t *scenario.T) {
@@ -29,7 +29,7 @@ func testDeleteRecordsOffsetBounds(t *scenario.T) {
 		for _, offset := range []int64{11, -2, 1 << 40} {
 			p := t.DeletePartitionRecords(v, topic, 0, offset)
 			t.RequireErrorCode(fmt.Sprintf("offset %d", offset), p.ErrorCode, kerr.OffsetOutOfRange)
-			scenario.RequireEqual(t, "low watermark", p.LowWatermark, -1)
+			scenario.CheckDetail(t, "low watermark", p.LowWatermark, -1)
 		}
 		for _, offset := range []int64{10, -1} {
 			p := t.DeletePartitionRecords(v, topic, 0, offset)
@@ -48,7 +48,9 @@ func testDeleteRecordsErrors(t *scenario.T) {
 		t.RequireErrorCode("unknown topic", t.DeletePartitionRecords(v, t.UniqueName("missing"), 0, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 		t.RequireErrorCode("compacted", t.DeletePartitionRecords(v, compacted, 0, 0).ErrorCode, kerr.PolicyViolation)
 		t.RequireNoErrorCode("compacted and deleted", t.DeletePartitionRecords(v, both, 0, 1).ErrorCode)
-		t.RequireErrorCode("internal", t.DeletePartitionRecords(v, "__consumer_offsets", 0, 0).ErrorCode, kerr.InvalidTopicException)
+		t.CheckDetails(func() {
+			t.RequireErrorCode("internal", t.DeletePartitionRecords(v, "__consumer_offsets", 0, 0).ErrorCode, kerr.InvalidTopicException)
+		})
 	})
 }
 

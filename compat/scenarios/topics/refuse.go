@@ -12,21 +12,21 @@ import (
 
 // refuseScenarios test topics that CreateTopics rejects.
 var refuseScenarios = []scenario.Scenario{
-	{ID: "topics.create.exists", Says: "CreateTopics returns TOPIC_ALREADY_EXISTS for an existing topic.", Run: testCreateExistingTopic},
-	{ID: "topics.create.names", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: testCreateWithInvalidNames},
-	{ID: "topics.create.collision", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for a name that differs from an existing one only in dots and underscores.", Run: testCreateWithCollidingName},
-	{ID: "topics.create.partitions", Says: "CreateTopics returns INVALID_PARTITIONS for an invalid number of partitions.", Refs: []string{"case A05"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.NumPartitions = []int32{0, -2, -100}[i] }, 3, kerr.InvalidPartitions)},
-	{ID: "topics.create.replication", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for an invalid replication factor.", Refs: []string{"case A05"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.ReplicationFactor = []int16{0, -2, 3000, 32767}[i] }, 4, kerr.InvalidReplicationFactor)},
-	{ID: "topics.create.too-many-partitions", Says: "CreateTopics rejects a huge number of partitions, and the broker keeps running.", Refs: []string{"redpanda PR 24135", "KAFKA-14996", "case A19"}, Run: testCreateWithTooManyPartitions},
-	{ID: "topics.create.config.null", Says: "CreateTopics returns INVALID_CONFIG for a config without a value.", Refs: []string{"KAFKA-9695", "case A07"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) {
+	{ID: "topics.create.exists", Level: scenario.Core, Rule: "CreateTopics returns TOPIC_ALREADY_EXISTS for an existing topic.", Sources: []string{"ReplicationControlManager.java"}, Run: testCreateExistingTopic},
+	{ID: "topics.create.names", Level: scenario.Core, Rule: "CreateTopics returns INVALID_TOPIC_EXCEPTION for an invalid name.", Sources: []string{"ReplicationControlManager.java"}, Run: testCreateWithInvalidNames},
+	{ID: "topics.create.collision", Level: scenario.Detail, Rule: "CreateTopics returns INVALID_TOPIC_EXCEPTION for a name that differs from an existing one only in dots and underscores.", Sources: []string{"ReplicationControlManager.java"}, Run: testCreateWithCollidingName},
+	{ID: "topics.create.partitions", Level: scenario.Core, Rule: "CreateTopics returns INVALID_PARTITIONS for an invalid number of partitions.", Sources: []string{"ReplicationControlManager.java"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.NumPartitions = []int32{0, -2, -100}[i] }, 3, kerr.InvalidPartitions)},
+	{ID: "topics.create.replication", Level: scenario.Core, Rule: "CreateTopics returns INVALID_REPLICATION_FACTOR for an invalid replication factor.", Sources: []string{"ReplicationControlManager.java"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.ReplicationFactor = []int16{0, -2, 3000, 32767}[i] }, 4, kerr.InvalidReplicationFactor)},
+	{ID: "topics.create.too-many-partitions", Level: scenario.Detail, Rule: "CreateTopics rejects a huge number of partitions, and the broker keeps running.", Sources: []string{"ReplicationControlManager.java", "KAFKA-14996"}, Exhausting: true, Run: testCreateWithTooManyPartitions},
+	{ID: "topics.create.config.null", Level: scenario.Detail, Rule: "CreateTopics returns INVALID_CONFIG for a config without a value.", Sources: []string{"ReplicationControlManager.java", "KAFKA-9695"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) {
 		r.Configs = parseTopicConfigs("retention.ms")
 		r.Configs[0].Value = nil
 	}, 1, kerr.InvalidConfig)},
-	{ID: "topics.create.config.unknown", Says: "CreateTopics returns INVALID_CONFIG for an unknown config.", Refs: []string{"redpanda#135", "case A25"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = parseTopicConfigs("foo.bar.baz=1") }, 1, kerr.InvalidConfig)},
-	{ID: "topics.create.config.values", Says: "CreateTopics returns INVALID_CONFIG for a value that is out of range.", Run: testCreateWithInvalidConfigs},
-	{ID: "topics.create.duplicate", Says: "CreateTopics returns INVALID_REQUEST for a topic that the request names twice, and does not create it.", Run: testCreateRejectsDuplicateNames},
-	{ID: "topics.create.metadata-topic", Says: "CreateTopics cannot create __cluster_metadata.", Run: testCannotCreateMetadataTopic},
-	{ID: "topics.create.refused-has-no-configs", Says: "From version 5 a topic that CreateTopics did not create has an empty list of configs, not null.", Refs: []string{"KIP-525"}, Run: testRejectedTopicHasEmptyConfigs}, // Found by differential testing against Kafka.
+	{ID: "topics.create.config.unknown", Level: scenario.Core, Rule: "CreateTopics returns INVALID_CONFIG for an unknown config.", Sources: []string{"ControllerConfigurationValidator.scala"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = parseTopicConfigs("foo.bar.baz=1") }, 1, kerr.InvalidConfig)},
+	{ID: "topics.create.config.values", Level: scenario.Core, Rule: "CreateTopics returns INVALID_CONFIG for a value that is out of range.", Sources: []string{"ControllerConfigurationValidator.scala"}, Run: testCreateWithInvalidConfigs},
+	{ID: "topics.create.duplicate", Level: scenario.Detail, Rule: "CreateTopics returns INVALID_REQUEST for a topic that the request names twice, and does not create it.", Sources: []string{"ControllerApis.scala"}, Run: testCreateRejectsDuplicateNames},
+	{ID: "topics.create.metadata-topic", Level: scenario.Detail, Rule: "CreateTopics cannot create __cluster_metadata.", Sources: []string{"ControllerApis.scala"}, Run: testCannotCreateMetadataTopic},
+	{ID: "topics.create.rejected-has-no-configs", Level: scenario.Detail, Rule: "From version 5 a topic that CreateTopics did not create has an empty list of configs, not null.", Sources: []string{"KIP-525"}, Run: testRejectedTopicHasEmptyConfigs},
 }
 
 // badSettings are topic configs with invalid values.
@@ -52,16 +52,13 @@ func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n
 				req := scenario.NewCreateTopicsRequest(name, 1)
 				spoil(&req.Topics[0], i)
 				got := t.TryCreateTopic(v, req)
-				if got.ErrorCode == 0 {
-					t.DeleteTopicOnCleanup(name)
-				}
 				t.RequireErrorCode("create "+scenario.FormatValue(req.Topics[0]), got.ErrorCode, want)
-				if v >= 1 && (got.ErrorMessage == nil || *got.ErrorMessage == "") {
-					t.Fatalf("there is no error message")
+				if v >= 1 {
+					t.CheckErrorMessage(got.ErrorMessage, "")
 				}
 				if v >= 5 {
-					scenario.RequireEqual(t, "partitions", got.NumPartitions, -1)
-					scenario.RequireEqual(t, "replication factor", got.ReplicationFactor, -1)
+					scenario.CheckDetail(t, "partitions", got.NumPartitions, -1)
+					scenario.CheckDetail(t, "replication factor", got.ReplicationFactor, -1)
 				}
 				scenario.RequireEqual(t, "the topic exists", t.TopicExists(name), false)
 			}
@@ -86,7 +83,7 @@ func testCreateExistingTopic(t *scenario.T) {
 		got := t.TryCreateTopic(v, scenario.NewCreateTopicsRequest(topic, 1))
 		t.RequireErrorCode("create", got.ErrorCode, kerr.TopicAlreadyExists)
 		if v >= 1 {
-			t.RequireStringContains("message", got.ErrorMessage, topic)
+			t.CheckErrorMessage(got.ErrorMessage, topic)
 		}
 		req := scenario.NewCreateTopicsRequest(topic, 1)
 		req.ValidateOnly = v >= 1
@@ -132,6 +129,7 @@ func testCreateRejectsDuplicateNames(t *scenario.T) {
 		req := scenario.NewCreateTopicsRequest(name, 1)
 		req.Topics = append(req.Topics, scenario.NewCreateTopicsRequest(name, 1).Topics[0], scenario.NewCreateTopicsRequest(other, 1).Topics[0])
 		t.DeleteTopicOnCleanup(other)
+		t.DeleteTopicOnCleanup(name)
 		got := map[string]int16{}
 		for _, rt := range scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, req).Topics {
 			got[rt.Topic] = rt.ErrorCode
@@ -151,8 +149,7 @@ func testCannotCreateMetadataTopic(t *scenario.T) {
 
 func testRejectedTopicHasEmptyConfigs(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 5, 7, func(v int16) {
-		resp := scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, scenario.NewCreateTopicsRequest("not/a/name", 1))
-		got := scenario.RequireOneElement(t, "topics", resp.Topics)
+		got := t.TryCreateTopic(v, scenario.NewCreateTopicsRequest("not/a/name", 1))
 		t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidTopicException)
 		if got.Configs == nil {
 			t.Fatalf("the configs are null")

@@ -11,9 +11,9 @@ import (
 
 // describeScenarios test listing and describing transactions.
 var describeScenarios = []scenario.Scenario{
-	{ID: "transactions.listed", Says: "An open transaction has the state Ongoing, and DescribeProducers returns its first offset in each partition.", Refs: []string{"KIP-664", "redpanda#11947", "redpanda#15247", "case T15"}, Run: scenario.ForEachTxnProtocol(testListAndDescribeTransactions)},
-	{ID: "transactions.describe.whole-answer", Says: "DescribeTransactions, ListTransactions and DescribeProducers return every field of an open transaction.", Refs: []string{"KIP-664", "KIP-994", "KIP-1152"}, Run: testDescribeTransactionsResponseFields},
-	{ID: "transactions.list.unknown-state-once", Says: "ListTransactions returns an unknown state filter once, even if the request has it several times.", Refs: []string{"KIP-664"}, Since: "3.0", Run: testUnknownStateFilterReportedOnce}, // Found by differential testing against Kafka.
+	{ID: "transactions.listed", Level: scenario.Core, Rule: "An open transaction has the state Ongoing, and DescribeProducers returns its first offset in each partition.", Sources: []string{"KIP-664"}, Run: scenario.ForEachTxnProtocol(testListAndDescribeTransactions)},
+	{ID: "transactions.describe.all-fields", Level: scenario.Detail, Rule: "DescribeTransactions, ListTransactions and DescribeProducers return every field of an open transaction.", Sources: []string{"KIP-664", "KIP-994", "KIP-1152"}, Run: testDescribeTransactionsResponseFields},
+	{ID: "transactions.list.unknown-state-once", Level: scenario.Detail, Rule: "ListTransactions returns an unknown state filter once, even if the request has it several times.", Sources: []string{"KIP-664"}, Since: "3.0", Run: testUnknownStateFilterReportedOnce},
 }
 
 func testListAndDescribeTransactions(p *scenario.TxnProducer) {

@@ -15,17 +15,18 @@ import (
 
 // endScenarios test how transactions end.
 var endScenarios = []scenario.Scenario{
-	{ID: "transactions.control-record", Says: "A transaction ends with a batch of one control record: its key has version and type, its value version and coordinator epoch.", Refs: []string{"KIP-98", "redpanda#179", "quix-streams#1017", "case T13", "case C07"}, Run: scenario.ForEachTxnProtocol(testEndTxnWritesControlRecord)},
-	{ID: "transactions.end.whole-answer", Says: "EndTxn can be repeated with the same outcome but not with the other one, and rejects fenced producers.", Refs: []string{"KIP-98", "KIP-890"}, Run: testEndTxnResponseFields},
-	{ID: "transactions.markers.whole-answer", Says: "WriteTxnMarkers ends a producer's transaction in each partition that exists.", Refs: []string{"KIP-98", "KIP-664", "KIP-1228"}, Run: testWriteTxnMarkersResponseFields},
-	{ID: "transactions.log-append-time", Says: "The marker of a transaction has the timestamp type of its topic.", Refs: []string{"KIP-32", "KIP-98"}, Run: scenario.ForEachTxnProtocol(testMarkerUsesTopicTimestampType)}, // Found by differential testing against Kafka.
+	{ID: "transactions.control-record", Level: scenario.Core, Rule: "A transaction ends with a batch of one control record: its key has version and type, its value version and coordinator epoch.", Sources: []string{"KIP-98"}, Run: scenario.ForEachTxnProtocol(testEndTxnWritesControlRecord)},
+	{ID: "transactions.end.all-fields", Level: scenario.Detail, Rule: "EndTxn can be repeated with the same outcome but not with the other one, and rejects fenced producers.", Sources: []string{"KIP-98", "KIP-890"}, Run: testEndTxnResponseFields},
+	{ID: "transactions.markers.all-fields", Level: scenario.Detail, Rule: "WriteTxnMarkers ends a producer's transaction in each partition that exists.", Sources: []string{"KIP-98", "KIP-664", "KIP-1228"}, Run: testWriteTxnMarkersResponseFields},
+	{ID: "transactions.log-append-time", Level: scenario.Detail, Rule: "The marker of a transaction has the timestamp type of its topic.", Sources: []string{"KIP-32", "KIP-98"}, Run: scenario.ForEachTxnProtocol(testMarkerUsesTopicTimestampType)},
 }
 
 func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 	t := p.T
-	for commit, kind := range map[bool]int16{false: 0, true: 1} {
+	for commit, kind := range scenario.InOrder(map[bool]int16{false: 0, true: 1}) {
 		topic := t.CreateUniqueTopic(1)
 		before := time.Now().Add(-time.Hour).UnixMilli()
+		clear(p.Next) // Each topic has its own sequence numbers.
 		p.Produce(topic, 2, 0)
 		id, epoch := p.ID, p.Epoch
 		p.EndTransaction(commit, topic)
@@ -44,22 +45,24 @@ func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 		scenario.RequireEqual(t, "attributes: control and transactional", marker.Attrs, int16(scenario.AttrControl|scenario.AttrTransactional))
 		scenario.RequireEqual(t, "producer id", marker.Producer, id)
 		if p.Modern {
-			scenario.RequireEqual(t, "epoch of the marker", marker.Epoch, epoch+1)
+			scenario.CheckDetail(t, "epoch of the marker", marker.Epoch, epoch+1)
 		} else {
-			scenario.RequireEqual(t, "epoch", marker.Epoch, epoch)
+			scenario.CheckDetail(t, "epoch", marker.Epoch, epoch)
 		}
-		scenario.RequireEqual(t, "sequence", marker.Sequence, -1)
+		scenario.CheckDetail(t, "sequence", marker.Sequence, -1)
 		r := scenario.RequireOneElement(t, "records", marker.Records)
-		scenario.RequireEqual(t, "headers", len(r.Headers), 0)
+		scenario.CheckDetail(t, "headers", len(r.Headers), 0)
 		scenario.RequireEqual(t, "the timestamp is current", r.At > before, true)
 		scenario.RequireEqual(t, "length of the key", len(r.Key), 4)
 		scenario.RequireEqual(t, "version of the key", binary.BigEndian.Uint16(r.Key), 0)
 		scenario.RequireEqual(t, "type", int16(binary.BigEndian.Uint16(r.Key[2:])), kind)
-		scenario.RequireEqual(t, "length of the value", len(r.Value), 6)
-		scenario.RequireEqual(t, "version of the value", binary.BigEndian.Uint16(r.Value), 0)
-		if e := int32(binary.BigEndian.Uint32(r.Value[2:])); e < 0 {
-			t.Fatalf("the coordinator epoch is %d", e)
-		}
+		t.CheckDetails(func() {
+			scenario.RequireEqual(t, "length of the value", len(r.Value), 6)
+			scenario.RequireEqual(t, "version of the value", binary.BigEndian.Uint16(r.Value), 0)
+			if e := int32(binary.BigEndian.Uint32(r.Value[2:])); e < 0 {
+				t.Fatalf("the coordinator epoch is %d", e)
+			}
+		})
 	}
 }
 
@@ -197,9 +200,10 @@ func describeActiveProducers(t *scenario.T, topic string) []kmsg.DescribeProduce
 
 func testMarkerUsesTopicTimestampType(p *scenario.TxnProducer) {
 	t := p.T
-	for settings, stamped := range map[string]int16{"CreateTime": 0, "LogAppendTime": scenario.AttrLogAppendTime} {
+	for settings, stamped := range scenario.InOrder(map[string]int16{"CreateTime": 0, "LogAppendTime": scenario.AttrLogAppendTime}) {
 		topic := t.CreateUniqueTopic(1, "message.timestamp.type="+settings)
 		before := time.Now().Add(-time.Hour).UnixMilli()
+		clear(p.Next) // Each topic has its own sequence numbers.
 		p.Produce(topic, 1, 0)
 		p.EndTransaction(true, topic)
 		bs := t.DecodeBatches(t.Fetch(11, topic, 0).RecordBatches)

@@ -9,22 +9,20 @@ import (
 
 // initScenarios test InitProducerId and the use of uninitialized transactional ids.
 var initScenarios = []scenario.Scenario{
-	{ID: "transactions.timeout", Says: "InitProducerId returns INVALID_TRANSACTION_TIMEOUT for a timeout of 0 or less, or above transaction.max.timeout.ms.", Refs: []string{"redpanda PR 21504", "case T03"}, Run: testInvalidTransactionTimeout},
-	{ID: "transactions.unknown-id", Says: "Requests with a transactional id that was never initialized return INVALID_PRODUCER_ID_MAPPING.", Refs: []string{"redpanda PR 22912", "case T05"}, Run: testUnknownTransactionalID},
-	{ID: "transactions.init.whole-answer", Says: "InitProducerId returns a producer id and an epoch, and fences a producer with a wrong id or epoch.", Refs: []string{"KIP-98", "KIP-360", "KIP-588"}, Run: testInitProducerIDResponseFields},
+	{ID: "transactions.timeout", Level: scenario.Core, Rule: "InitProducerId returns INVALID_TRANSACTION_TIMEOUT for a timeout of 0 or less, or above transaction.max.timeout.ms.", Sources: []string{"KIP-98"}, Run: testInvalidTransactionTimeout},
+	{ID: "transactions.unknown-id", Level: scenario.Core, Rule: "Requests with a transactional id that was never initialized return INVALID_PRODUCER_ID_MAPPING.", Sources: []string{"KIP-98"}, Run: testUnknownTransactionalID},
+	{ID: "transactions.init.all-fields", Level: scenario.Detail, Rule: "InitProducerId returns a producer id and an epoch, and fences a producer with a wrong id or epoch.", Sources: []string{"KIP-98", "KIP-360", "KIP-588"}, Run: testInitProducerIDResponseFields},
 }
 
 func testInvalidTransactionTimeout(t *scenario.T) {
 	limit := int64(900000)
-	if s := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "transaction.max.timeout.ms"); s != "900000" {
-		t.SkipNotApplicable("transaction.max.timeout.ms is %s", s)
-	}
+	t.RequireBrokerConfig("transaction.max.timeout.ms", "900000")
 	txnID := t.NewTransactionalID()
 	t.ForEachAPIVersion(kmsg.InitProducerID, 0, 4, func(v int16) {
 		for _, ms := range []int32{3600000, int32(limit) + 1, 0, -1} {
 			resp := t.InitTransactions(v, txnID, ms)
 			t.RequireErrorCode("a timeout of "+scenario.FormatValue(ms), resp.ErrorCode, kerr.InvalidTransactionTimeout)
-			scenario.RequireEqual(t, "producer id", resp.ProducerID, -1)
+			scenario.CheckDetail(t, "producer id", resp.ProducerID, -1)
 		}
 		t.RequireNoErrorCode("the longest timeout", t.InitTransactions(v, txnID, int32(limit)).ErrorCode)
 	})

@@ -15,14 +15,14 @@ import (
 
 // offsetsScenarios test offsets that are committed with a transaction.
 var offsetsScenarios = []scenario.Scenario{
-	{ID: "transactions.metadata-too-large", Says: "An offset with too much metadata fails alone, and the other offsets of the group are stable after the transaction.", Refs: []string{"KAFKA-16371", "case T11"}, Run: scenario.ForEachTxnProtocol(testTxnOffsetMetadataTooLarge)},
-	{ID: "transactions.add-offsets.whole-answer", Says: "In every version AddOffsetsToTxn adds a group to the transaction, and rejects unknown and fenced producers.", Refs: []string{"KIP-98"}, Run: testAddOffsetsResponseFields},
-	{ID: "transactions.commit-offsets.whole-answer", Says: "In every version TxnOffsetCommit commits offsets with every field; a partition that does not exist fails alone.", Refs: []string{"KIP-98", "KIP-447"}, Run: testTxnOffsetCommitResponseFields},
-	{ID: "transactions.commit-offsets.refused", Says: "TxnOffsetCommit rejects empty group ids, unknown and fenced producers, and unknown members.", Refs: []string{"KIP-447"}, Run: testTxnOffsetCommitErrors},
+	{ID: "transactions.metadata-too-large", Level: scenario.Core, Rule: "In TxnOffsetCommit, an offset with too much metadata fails alone, and the other offsets are stable after the transaction.", Sources: []string{"KIP-98", "KAFKA-16371"}, Run: scenario.ForEachTxnProtocol(testTxnOffsetMetadataTooLarge)},
+	{ID: "transactions.add-offsets.all-fields", Level: scenario.Detail, Rule: "In every version AddOffsetsToTxn adds a group to the transaction, and rejects unknown and fenced producers.", Sources: []string{"KIP-98"}, Run: testAddOffsetsResponseFields},
+	{ID: "transactions.commit-offsets.all-fields", Level: scenario.Detail, Rule: "In every version TxnOffsetCommit commits offsets with every field; a partition that does not exist fails alone.", Sources: []string{"KIP-98", "KIP-447"}, Run: testTxnOffsetCommitResponseFields},
+	{ID: "transactions.commit-offsets.rejected", Level: scenario.Detail, Rule: "TxnOffsetCommit rejects empty group ids, unknown and fenced producers, and unknown members.", Sources: []string{"KIP-447"}, Since: "4.0", Run: testTxnOffsetCommitErrors},
 	// This scenario must not run in parallel with others, because Kafka answers all concurrent
 	// requests with the result of the first request.
-	{ID: "transactions.commit-offsets.not-added", Says: "TxnOffsetCommit returns INVALID_TXN_STATE for a group that the transaction does not have, and TRANSACTION_ABORTABLE in version 4.", Refs: []string{"KIP-890"}, Alone: true, Run: testTxnOffsetCommitRequiresAddOffsets},
-	{ID: "transactions.commit-offsets.topic-ids", Says: "TxnOffsetCommit 6 takes topic ids, and returns UNKNOWN_TOPIC_ID, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.", Refs: []string{"KIP-1319"}, Since: "4.4", Run: testTxnOffsetCommitByTopicID},
+	{ID: "transactions.commit-offsets.not-added", Level: scenario.Core, Rule: "TxnOffsetCommit returns INVALID_TXN_STATE for a group that the transaction does not have, and TRANSACTION_ABORTABLE in version 4.", Sources: []string{"KIP-890"}, Alone: true, Run: testTxnOffsetCommitRequiresAddOffsets},
+	{ID: "transactions.commit-offsets.topic-ids", Level: scenario.Core, Rule: "TxnOffsetCommit 6 takes topic ids, and returns UNKNOWN_TOPIC_ID, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.", Sources: []string{"KIP-1319"}, Since: "4.4", Run: testTxnOffsetCommitByTopicID},
 }
 
 func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {

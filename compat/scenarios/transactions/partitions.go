@@ -12,12 +12,12 @@ import (
 
 // partitionsScenarios test adding partitions to transactions and producing to them.
 var partitionsScenarios = []scenario.Scenario{
-	{ID: "transactions.topic-deleted", Says: "A transaction can end although a topic that it wrote to was deleted.", Refs: []string{"redpanda#3544", "kop#1386", "case T07"}, Run: scenario.ForEachTxnProtocol(testTopicDeletedInTransaction)},
-	{ID: "transactions.sequence-restarts", Says: "After InitProducerId for the same transactional id the sequences start at 0 in every partition.", Refs: []string{"redpanda#4261", "case T09"}, Run: scenario.ForEachTxnProtocol(testInitProducerIDResetsSequences)},
-	{ID: "transactions.plain-batch-within", Says: "A non-transactional batch of a producer with an open transaction returns INVALID_TXN_STATE.", Refs: []string{"franz-go kfake@60b88eaa", "case T17"}, Run: scenario.ForEachTxnProtocol(testNonTxnBatchDuringTransaction)},
-	{ID: "transactions.add-partitions.whole-answer", Says: "AddPartitionsToTxn adds all partitions or none: a missing partition returns its error, the others OPERATION_NOT_ATTEMPTED.", Refs: []string{"KIP-98"}, Run: testAddPartitionsResponseFields},
-	{ID: "transactions.add-partitions.batched", Says: "From version 4 AddPartitionsToTxn takes several transactions, and can check partitions without adding them.", Refs: []string{"KIP-890"}, Run: testAddPartitionsForMultipleTxns},
-	{ID: "transactions.verification-off", Says: "With transaction.partition.verification.enable=false a producer can write to partitions that the transaction does not have.", Refs: []string{"KIP-890"}, Alone: true, Run: testPartitionVerificationDisabled},
+	{ID: "transactions.topic-deleted", Level: scenario.Core, Rule: "A transaction can end although a topic that it wrote to was deleted.", Sources: []string{"KIP-98"}, Run: scenario.ForEachTxnProtocol(testTopicDeletedInTransaction)},
+	{ID: "transactions.sequence-restarts", Level: scenario.Core, Rule: "After InitProducerId for the same transactional id the sequences start at 0 in every partition.", Sources: []string{"KIP-98"}, Run: scenario.ForEachTxnProtocol(testInitProducerIDResetsSequences)},
+	{ID: "transactions.plain-batch-within", Level: scenario.Detail, Rule: "A non-transactional batch of a producer with an open transaction returns INVALID_TXN_STATE.", Sources: []string{"KIP-98"}, Run: scenario.ForEachTxnProtocol(testNonTxnBatchDuringTransaction)},
+	{ID: "transactions.add-partitions.all-fields", Level: scenario.Detail, Rule: "AddPartitionsToTxn adds all partitions or none: a missing partition returns its error, the others OPERATION_NOT_ATTEMPTED.", Sources: []string{"KIP-98"}, Run: testAddPartitionsResponseFields},
+	{ID: "transactions.add-partitions.batched", Level: scenario.Detail, Rule: "From version 4 AddPartitionsToTxn takes several transactions, and can check partitions without adding them.", Sources: []string{"KIP-890"}, Run: testAddPartitionsForMultipleTxns},
+	{ID: "transactions.verification-off", Level: scenario.Detail, Rule: "With transaction.partition.verification.enable=false a producer can write to partitions that the transaction does not have.", Sources: []string{"KIP-890"}, Alone: true, Run: testPartitionVerificationDisabled},
 }
 
 func testTopicDeletedInTransaction(p *scenario.TxnProducer) {
@@ -207,6 +207,7 @@ func testAddPartitionsForMultipleTxns(t *scenario.T) {
 }
 
 func testPartitionVerificationDisabled(t *scenario.T) {
+	t.RequireAPIs(kmsg.AddPartitionsToTxn)
 	const key = "transaction.partition.verification.enable"
 	set := func(c *scenario.Conn, op kmsg.IncrementalAlterConfigOp) {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()

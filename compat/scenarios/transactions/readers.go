@@ -8,8 +8,8 @@ import (
 
 // readersScenarios test fetches with read_committed.
 var readersScenarios = []scenario.Scenario{
-	{ID: "transactions.committed-readers", Says: "A fetch with read_committed ends before the first open transaction, and lists aborted ones.", Refs: []string{"KIP-98", "redpanda@498031126c", "kop PR 1856", "case T01", "case F05"}, Run: scenario.ForEachTxnProtocol(testFetchWithReadCommitted)},
-	{ID: "transactions.aborted-without-records", Says: "A fetch with read_committed returns aborted transactions even if its limit leaves no room for records.", Refs: []string{"KIP-98"}, Run: scenario.ForEachTxnProtocol(testAbortedTxnWithoutRecords)}, // Found by differential testing against Kafka.
+	{ID: "transactions.committed-readers", Level: scenario.Core, Rule: "A fetch with read_committed ends before the first open transaction, and lists aborted ones.", Sources: []string{"KIP-98"}, Run: scenario.ForEachTxnProtocol(testFetchWithReadCommitted)},
+	{ID: "transactions.aborted-without-records", Level: scenario.Detail, Rule: "A fetch with read_committed returns aborted transactions even if its limit leaves no room for records.", Sources: []string{"KIP-98"}, Run: scenario.ForEachTxnProtocol(testAbortedTxnWithoutRecords)},
 }
 
 func testFetchWithReadCommitted(p *scenario.TxnProducer) {
@@ -22,10 +22,12 @@ func testFetchWithReadCommitted(p *scenario.TxnProducer) {
 	scenario.RequireEqual(t, "high watermark", got.HighWatermark, 6)
 	scenario.RequireEqual(t, "aborted transactions", len(got.AbortedTransactions), 0)
 	scenario.RequireEqual(t, "uncommitted records", len(t.ReadRecords(topic, 0)), 6)
-	debugging := t.NewFetchRequest(12, topic, scenario.PartitionToFetch{})
-	debugging.ReplicaID, debugging.IsolationLevel = -2, 1
-	got = scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, 12, debugging).Topics).Partitions)
-	scenario.RequireEqual(t, "committed bytes for the replica id -2", len(got.RecordBatches), 0)
+	t.CheckDetails(func() {
+		debugging := t.NewFetchRequest(12, topic, scenario.PartitionToFetch{})
+		debugging.ReplicaID, debugging.IsolationLevel = -2, 1
+		got = scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, 12, debugging).Topics).Partitions)
+		scenario.RequireEqual(t, "committed bytes for the replica id -2", len(got.RecordBatches), 0)
+	})
 	req := scenario.NewListOffsetsRequest(topic, 0, -1, -1)
 	req.IsolationLevel = 1
 	listed := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestAPIVersion(kmsg.ListOffsets, 8), req).Topics).Partitions)
@@ -51,9 +53,11 @@ func testFetchWithReadCommitted(p *scenario.TxnProducer) {
 		}
 	}
 	scenario.RequireEqualLists(t, "visible offsets", visible, []int64{5})
-	if uncommitted := t.Fetch(11, topic, 0); uncommitted.AbortedTransactions != nil {
-		t.Fatalf("a fetch with read_uncommitted returned aborted transactions: %v", scenario.FormatValue(uncommitted.AbortedTransactions))
-	}
+	t.CheckDetails(func() {
+		if uncommitted := t.Fetch(11, topic, 0); uncommitted.AbortedTransactions != nil {
+			t.Fatalf("a fetch with read_uncommitted returned aborted transactions: %v", scenario.FormatValue(uncommitted.AbortedTransactions))
+		}
+	})
 }
 
 func testAbortedTxnWithoutRecords(p *scenario.TxnProducer) {

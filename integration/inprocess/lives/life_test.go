@@ -47,14 +47,14 @@ const lifetime = 1000 * time.Hour
 // responses.
 func requirePassed(t *testing.T, end scenario.Result) {
 	t.Helper()
-	if end.Why == "" {
-		return
+	if end.Failure != nil {
+		for _, e := range end.Failure.Exchanges {
+			t.Logf("> %s\n< %s", e.Request, e.Response)
+		}
 	}
-	for _, e := range end.Exchanges {
-		request, response := e.FormatMessages()
-		t.Logf("> %s\n< %s", request, response)
+	if err := end.Err(); err != nil {
+		t.Error(err)
 	}
-	t.Error(end.Why)
 }
 
 // restart calls end to stop, kill or crash the broker, and then starts the broker again.

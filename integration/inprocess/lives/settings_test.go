@@ -102,7 +102,7 @@ func TestAutoCreationDisabled(t *testing.T) {
 
 func TestAutoCreationAsKafka(t *testing.T) {
 	runWithConfig(t, func(t *scenario.T) {
-		findScenario(t, "metadata.auto-create")(t) // Here even a known deviation from Kafka fails the test.
+		findScenario(t, "metadata.auto-create")(t) // A difference in a detail also fails the test.
 	}, "moldau.auto.create.topics.wait=false")
 }
 

@@ -2,7 +2,6 @@ package suite_test
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -18,18 +17,13 @@ func TestReplication(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Config("offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2"))
-				scenarios := slices.DeleteFunc(compat.Scenarios(), func(s scenario.Scenario) bool { return s.FeatureArea() != "replication" })
-				report, err := compat.Runner{
+				passed, all := runScenarios(t, compat.Runner{
 					Bootstrap: mb.Addrs()[0], Dial: mb.Dial,
 					Stop:    func(context.Context) error { end(mb, 1); return nil },
 					Restart: func(context.Context) error { mb.Restart(1); return nil },
-				}.Run(t.Context(), scenarios)
-				if err != nil {
-					t.Fatal(err)
-				}
-				checkNoFailures(t, report)
-				if _, all := report.CountsByCategory(); all.Passed != len(scenarios) {
-					t.Errorf("%d of %d scenarios passed", all.Passed, len(scenarios))
+				}, func(s scenario.Scenario) bool { return s.FeatureArea() == "replication" })
+				if passed != all {
+					t.Errorf("%d of %d scenarios passed", passed, all)
 				}
 			})
 		})

@@ -1,4 +1,4 @@
 // Package suite contains only tests. They run the Kafka compatibility suite (package compat) against
-// in-process brokers, and check its reports. They do the same with the random requests of package
+// in-process brokers. They do the same with the random requests of package
 // compat/differential.
 package suite
