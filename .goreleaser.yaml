@@ -7,8 +7,19 @@ snapshot:
   version_template: "{{ .Env.VERSION }}-snapshot"
 
 builds:
-  - main: ./cmd/moldau
+  - id: moldau
+    main: ./cmd/moldau
     # Static and stripped, with the flags of deploy/image/build.
+    env: [CGO_ENABLED=0]
+    flags: [-trimpath]
+    ldflags: ["-s -w -X main.version={{ .Version }}"]
+    goos: [linux, darwin, windows]
+    goarch: [amd64, arm64]
+    mod_timestamp: "{{ .CommitTimestamp }}"
+  - id: compat
+    dir: compat
+    main: ./cmd/moldau-compat
+    binary: moldau-compat
     env: [CGO_ENABLED=0]
     flags: [-trimpath]
     ldflags: ["-s -w -X main.version={{ .Version }}"]
@@ -17,7 +28,9 @@ builds:
     mod_timestamp: "{{ .CommitTimestamp }}"
 
 archives:
-  - wrap_in_directory: true
+  - id: moldau
+    ids: [moldau]
+    wrap_in_directory: true
     format_overrides:
       - {goos: windows, formats: [zip]}
     files:
@@ -25,9 +38,19 @@ archives:
       - README.md
       - CHANGELOG.md
       - {src: bin/release/THIRD-PARTY-LICENSES, strip_parent: true}
+  - id: compat
+    ids: [compat]
+    name_template: "moldau-compat_{{ .Version }}_{{ .Os }}_{{ .Arch }}"
+    wrap_in_directory: true
+    format_overrides:
+      - {goos: windows, formats: [zip]}
+    files:
+      - {src: compat/README.md, strip_parent: true}
+      - {src: bin/release/compat/*, strip_parent: true}
 
 nfpms:
-  - formats: [deb, rpm]
+  - ids: [moldau]
+    formats: [deb, rpm]
     description: Kafka broker in one binary
     homepage: https://github.com/moldau-broker/moldau
     maintainer: The Moldau authors
@@ -62,15 +85,23 @@ checksum:
 
 dockers:
   - id: full
+    ids: [moldau]
     image_templates: ["{{ .Env.REGISTRY }}/moldau:{{ .Version }}"]
     dockerfile: deploy/image/Dockerfile
     extra_files: [bin/image]
     build_flag_templates: [--build-arg=FILES=bin/image, --network=none]
   - id: scratch
+    ids: [moldau]
     image_templates: ["{{ .Env.REGISTRY }}/moldau:{{ .Version }}-scratch"]
     dockerfile: deploy/image/Dockerfile
     extra_files: [bin/image]
     build_flag_templates: [--build-arg=FILES=bin/image, --network=none, --target=bare]
+  - id: compat
+    ids: [compat]
+    image_templates: ["{{ .Env.REGISTRY }}/moldau-compat:{{ .Version }}"]
+    dockerfile: deploy/image/compat.Dockerfile
+    extra_files: [bin/release/compat]
+    build_flag_templates: [--build-arg=FILES=bin/release/compat, --network=none]
 
 release:
   # A maintainer reads the page of the release before it becomes public.
