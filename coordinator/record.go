@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kbin"
 
-	"github.com/moldau-broker/moldau/protocol/wire"
+	"github.com/moldau-broker/moldau/internal/wire"
 )
 
 // Record is one record of a shard's log. A nil Value is a tombstone: it deletes the key,

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/wire"
+	"github.com/moldau-broker/moldau/internal/wire"
 )
 
 // MinRequestBytes is the size of the smallest valid request: API key, version,

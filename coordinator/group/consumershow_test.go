@@ -13,7 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/protocol/wire"
+	"github.com/moldau-broker/moldau/internal/wire"
 )
 
 // fakeCluster implements ClusterMetadata for tests. Most tests use the topic's name, padded with zeros, as

@@ -39,8 +39,9 @@ var allowedImports = map[string][]string{
 	// Shared code.
 	"internal/apischema":    {},
 	"internal/auth":         {"protocol"},
-	"internal/client":       {"internal/auth", "internal/schema", "protocol"},
+	"internal/client":       {"internal/auth", "internal/grouprecord", "internal/schema", "protocol"},
 	"internal/conventions":  {},
+	"internal/grouprecord":  {"internal/testkit/formattest"},
 	"internal/host":         {"coordinator/controller", "internal/httpserver", "internal/objectstore", "logstore/vfs", "protocol"},
 	"internal/httpserver":   {"internal/slots", "protocol"},
 	"internal/lineage":      {"protocol"},
@@ -59,6 +60,7 @@ var allowedImports = map[string][]string{
 	"internal/tagged":       {"protocol"},
 	"internal/testkit":      {"coordinator", "protocol"},
 	"internal/units":        {},
+	"internal/wire":         {},
 
 	// The other modules.
 	"compat":                {},
@@ -78,7 +80,7 @@ var (
 	// pluginImports are the folders that plug-ins may use.
 	pluginImports = []string{
 		"broker", "coordinator/controller", "logstore/vfs", "protocol",
-		"internal/auth", "internal/client", "internal/host", "internal/httpserver", "internal/objectstore",
+		"internal/auth", "internal/client", "internal/grouprecord", "internal/host", "internal/httpserver", "internal/objectstore",
 		"internal/operator", "internal/schema", "internal/slots", "internal/table",
 	}
 )
@@ -86,7 +88,7 @@ var (
 // basicPackages are small helpers. Every folder that has no empty entry in allowedImports may import them.
 var basicPackages = []string{
 	"internal/lineage", "internal/listen", "internal/pattern", "internal/retry", "internal/roots", "internal/runbook",
-	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/units",
+	"internal/schemaid", "internal/tagged", "internal/testkit", "internal/units", "internal/wire",
 }
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are

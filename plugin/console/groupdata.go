@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/grouprecord"
+	"github.com/moldau-broker/moldau/internal/grouprecord"
 )
 
 // group holds the console's data about a classic, consumer, share or streams group.

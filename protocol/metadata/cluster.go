@@ -1,6 +1,6 @@
 package metadata
 
-import "github.com/moldau-broker/moldau/protocol/wire"
+import "github.com/moldau-broker/moldau/internal/wire"
 
 // ConfigRecord sets or deletes one configuration of a resource.
 type ConfigRecord struct {

@@ -3,7 +3,7 @@ package metadata
 import (
 	"fmt"
 
-	"github.com/moldau-broker/moldau/protocol/wire"
+	"github.com/moldau-broker/moldau/internal/wire"
 )
 
 // Types of the control records that the KRaft quorum writes. The type is stored in the

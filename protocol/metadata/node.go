@@ -1,6 +1,6 @@
 package metadata
 
-import "github.com/moldau-broker/moldau/protocol/wire"
+import "github.com/moldau-broker/moldau/internal/wire"
 
 // Endpoint is the address of one listener of a node.
 type Endpoint struct {

@@ -6,7 +6,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/moldau-broker/moldau/protocol/wire"
+	"github.com/moldau-broker/moldau/internal/wire"
 )
 
 // frameVersion is the version of the prefix (record type and version) that precedes each

@@ -1,6 +1,6 @@
 package metadata
 
-import "github.com/moldau-broker/moldau/protocol/wire"
+import "github.com/moldau-broker/moldau/internal/wire"
 
 // AccessControlEntryRecord adds an ACL. Its numeric fields use the same codes as CreateAcls
 // requests.

@@ -2,7 +2,7 @@ package metadata
 
 import (
 	"github.com/moldau-broker/moldau/internal/tagged"
-	"github.com/moldau-broker/moldau/protocol/wire"
+	"github.com/moldau-broker/moldau/internal/wire"
 )
 
 // TopicRecord creates a topic. It is followed by one PartitionRecord per partition.

@@ -1,6 +1,6 @@
 package assign
 
-import "github.com/moldau-broker/moldau/protocol/wire"
+import "github.com/moldau-broker/moldau/internal/wire"
 
 // Fields reads or writes the set as an array of topic ids, each with its partitions. If tags is not
 // nil, it handles the tagged fields of each topic, and gets the partitions in the record's order.

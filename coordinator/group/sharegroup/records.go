@@ -8,7 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/protocol/wire"
+	"github.com/moldau-broker/moldau/internal/wire"
 )
 
 // The record types of share groups in __consumer_offsets; see docs/internals/format/share-records.md.

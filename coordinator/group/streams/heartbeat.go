@@ -13,7 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
-	"github.com/moldau-broker/moldau/protocol/wire"
+	"github.com/moldau-broker/moldau/internal/wire"
 )
 
 // Status codes of a heartbeat response. The codes 1 to 3 concern topics and are defined in package

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/internal/grouprecord"
 	"github.com/moldau-broker/moldau/internal/schema"
 	"github.com/moldau-broker/moldau/internal/schemaid"
-	"github.com/moldau-broker/moldau/protocol/grouprecord"
 )
 
 const (
