@@ -17,24 +17,27 @@ RELEASE_GO ?= $(shell cat .ci/release-go)
 release_env   = CGO_ENABLED=0 GOTOOLCHAIN=$(RELEASE_GO)
 release_flags = -trimpath -ldflags '-s -w -X main.version=$(VERSION)'
 
-.PHONY: help build install run cluster image packages test lint check nightly control bench benchstat
+.PHONY: help broker build install run cluster image packages test lint check nightly control bench benchstat
 
 help:
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-build: ## build bin/moldau, bin/moldau-bench and bin/moldau-compat
-	$(release_env) go build $(release_flags) -o bin/ ./cmd/...
+broker: ## build bin/moldau
+	$(release_env) go build $(release_flags) -o bin/ ./cmd/moldau
+
+build: broker ## also build bin/moldau-bench and bin/moldau-compat
+	$(release_env) go build $(release_flags) -o bin/ ./cmd/moldau-bench
 	$(release_env) go build -C compat $(release_flags) -o ../bin/ ./cmd/...
 
 install: ## install moldau into Go's folder of programs, ~/go/bin (GOBIN)
 	$(release_env) go install $(release_flags) ./cmd/moldau
 
-run: build ## serve on localhost:9092 with the console on port 9464, the schema registry on 8081 and the catalog of tables on 8181, data in ./moldau-data (LISTEN, ADMIN, SCHEMAS, CATALOG, DATA, TABLES)
+run: broker ## serve on localhost:9092 with the console on port 9464, the schema registry on 8081 and the catalog of tables on 8181, data in ./moldau-data (LISTEN, ADMIN, SCHEMAS, CATALOG, DATA, TABLES)
 	@mkdir -p $(TABLES)
 	bin/moldau serve --listen $(LISTEN) --data-dir $(DATA) --set moldau.admin.listener=$(ADMIN) --set moldau.registry.listener=$(SCHEMAS) \
 		--set "moldau.tables.url=file://$$(cd $(TABLES) && pwd | sed 's/%/%25/g; s/ /%20/g; s/#/%23/g')" --set moldau.tables.listener=$(CATALOG)
 
-cluster: build ## serve three nodes on 127.0.0.1:9092 to 9094, each with the console and the schema registry, data in ./cluster-data (FIRST_PORT)
+cluster: broker ## serve three nodes on 127.0.0.1:9092 to 9094, each with the console and the schema registry, data in ./cluster-data (FIRST_PORT)
 	@scripts/local-cluster cluster-data $(FIRST_PORT)
 
 image: ## build the container images moldau:dev and moldau:dev-scratch; needs an engine
@@ -47,10 +50,10 @@ test: ## run the unit tests; needs nothing but Go
 	@scripts/each-module go test ./...
 
 lint: ## run go vet and golangci-lint, which is built from source the first time
-	@scripts/check vet
+	@scripts/check lint/vet
 	@scripts/check lint
 
-check: $(if $(WHAT),build) ## run the checks that WHAT names, such as WHAT=suite; without WHAT, list them
+check: $(if $(filter-out %/,$(WHAT)),build) ## run the checks that WHAT names, such as WHAT=suite; without WHAT, list them
 	@scripts/check $(WHAT)
 
 nightly: build ## run the long checks: simulation, faults, fuzzing, clients' suites; allow two hours on two cores

@@ -104,7 +104,7 @@ func (r ClientTestReport) Markdown() string {
 	for _, broker := range r.Brokers {
 		names = append(names, strings.TrimSpace(broker.Name+" "+broker.Version))
 	}
-	fmt.Fprintf(&b, "# Results of the clients\n\n`make check WHAT=clients` writes this page; `compat/clients/README.md` describes the scripts. Each cell has the results\nwith %s.\nA dash means that the client does not support what the script needs.\n", strings.Join(names, " / "))
+	fmt.Fprintf(&b, "# Results of the clients\n\n`make check WHAT=clients/matrix` writes this page; `compat/clients/README.md` describes the scripts. Each cell has the results\nwith %s.\nA dash means that the client does not support what the script needs.\n", strings.Join(names, " / "))
 	if r.Corrupt {
 		b.WriteString("\n**This was a corrupt run: every script compared with wrong values, so none may pass.**\n")
 	}

@@ -202,7 +202,7 @@ def main():
     for (reader, verdict), count in sorted(verdicts.items()):
         print(f"{reader}: {verdict} for {count} schemas")
     if any(verdict == "differs" for _, verdict in verdicts):
-        sys.exit(f"repeat it with: make check WHAT=rows SEED={SEED} SCHEMAS={SCHEMAS}")
+        sys.exit(f"repeat it with: make check WHAT=tables/rows SEED={SEED} SCHEMAS={SCHEMAS}")
 
 
 main()

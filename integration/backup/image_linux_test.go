@@ -48,7 +48,7 @@ exec docker run --rm --label %s --network host --no-healthcheck --user %d -v '%[
 
 func skipWithoutImage(t *testing.T) {
 	if *image == "" {
-		t.Skip("it needs an image; run make check WHAT=backup-image")
+		t.Skip("it needs an image; run make check WHAT=backup/image")
 	}
 }
 

@@ -20,7 +20,7 @@ var javaShare = flag.Bool("java-share", false, "run the slow test of Java's shar
 // An accepted or rejected record must not be delivered again.
 func TestShareConsumerOfJava(t *testing.T) {
 	if !*javaShare {
-		t.Skip("make check WHAT=java-share runs this test")
+		t.Skip("make check WHAT=clients/java-share runs this test")
 	}
 	const topic = "jobs"
 	integration.RequireJava(t)

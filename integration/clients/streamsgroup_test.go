@@ -26,7 +26,7 @@ const streamsGroupID = "word-count"
 // processes. It also inspects the group with Apache Kafka's kafka-streams-groups.
 func TestStreamsGroupAcrossKill(t *testing.T) {
 	if !*runStreamsGroups {
-		t.Skip("make check WHAT=streams-groups runs this test")
+		t.Skip("make check WHAT=clients/streams-groups runs this test")
 	}
 	integration.RequireJava(t)
 	b := newBrokerWithSettings(t, "group.streams.num.standby.replicas=1",

@@ -21,7 +21,7 @@ var manyNodes = flag.Int("many-nodes", 0, "the number of nodes in TestManyNodes;
 func TestManyNodes(t *testing.T) {
 	integration.SkipUnlessMoldau(t)
 	if *manyNodes == 0 {
-		t.Skip("make check WHAT=many-nodes runs it")
+		t.Skip("make check WHAT=processes/many-nodes runs it")
 	}
 	addrs, controllers := make([]string, *manyNodes), make([]string, *manyNodes)
 	for i := range addrs {

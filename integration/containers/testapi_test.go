@@ -103,7 +103,7 @@ func TestExampleXUnitReplay(t *testing.T) {
 // and starts a JVM, with the same jars. Neither measurement includes the start of a container.
 func TestResetsAreFasterThanOneStartOfApache(t *testing.T) {
 	if !*compareWithApache {
-		t.Skip("it needs a quiet machine: make check WHAT=bench-containers")
+		t.Skip("it needs a quiet machine: make check WHAT=speed/containers")
 	}
 	suite, err := time.ParseDuration(matchOutput(t, junitCommand(t, "ResetSuite"), `(?s)the tests took (\d+ms).* 200 tests successful`)[1])
 	if err != nil {

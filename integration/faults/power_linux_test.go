@@ -40,7 +40,7 @@ const (
 // the clients must see no anomaly. Without it, the cluster may lose only what the ledger finds on no disk.
 func TestPowerFaults(t *testing.T) {
 	if *powerTime == 0 {
-		t.Skip("real power cuts: they take minutes; run make check WHAT=power-faults")
+		t.Skip("real power cuts: they take minutes; run make check WHAT=faults/power")
 	}
 	testbed.SkipWithoutLoopDisks(t)
 	if !testbed.EnsureRootNamespaces(t, "-binary", integration.BinaryPath(t)) {

@@ -21,7 +21,7 @@ var (
 // show no anomaly.
 func TestQueueFaults(t *testing.T) {
 	if *queueFaultsTime == 0 {
-		t.Skip("faults of queues: they take minutes; run make check WHAT=queue-faults")
+		t.Skip("faults of queues: they take minutes; run make check WHAT=faults/queues")
 	}
 	c := startShareGroupCluster(t, *queueNodes)
 	load := startShareGroupLoad(t, c)

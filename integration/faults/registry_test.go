@@ -40,7 +40,7 @@ var registryFaultKinds = []string{"kill", "kill-two", "kill-all", "pause", "isol
 // may accept two versions that exclude each other. After each fault, every node must take writes again.
 func TestRegistryFaults(t *testing.T) {
 	if *registryFaultsTime == 0 {
-		t.Skip("faults of the schema registry: they take minutes; run make check WHAT=registry-faults")
+		t.Skip("faults of the schema registry: they take minutes; run make check WHAT=faults/registry")
 	}
 	if !testbed.EnsureLinuxNamespaces(t, "-binary", integration.BinaryPath(t)) {
 		return

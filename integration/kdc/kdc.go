@@ -32,7 +32,7 @@ func Start(t *testing.T, addr string) *KDC {
 	t.Helper()
 	for _, name := range []string{"krb5kdc", "kadmin.local", "kinit"} {
 		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("SKIP Kerberos: %s is not in PATH; make check WHAT=kerberos installs it", name)
+			t.Skipf("SKIP Kerberos: %s is not in PATH; make check WHAT=security/kerberos installs it", name)
 		}
 	}
 	dir := t.TempDir()

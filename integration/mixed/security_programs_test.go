@@ -38,7 +38,7 @@ func installPythonProgram(t *testing.T, library string) clientProgram {
 }
 
 func installKafkaJSProgram(t *testing.T) clientProgram {
-	dir := t.TempDir() // "make check WHAT=clients" may be using its own installation at the same time.
+	dir := t.TempDir() // "make check WHAT=clients/matrix" may be using its own installation at the same time.
 	for _, name := range []string{"package.json", "package-lock.json"} {
 		text, err := os.ReadFile(filepath.Join(pinnedClients, "node", name))
 		must(t, err)

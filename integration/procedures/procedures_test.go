@@ -160,7 +160,7 @@ var notPlayedHere = map[string]string{
 	"mirrors.md: The way back":            "the play of A second site",
 
 	"operations.md: Docker Compose":   "TestCompose and TestComposeCluster in integration/containers",
-	"security.md: Testing any broker": "make check WHAT=suite-security",
+	"security.md: Testing any broker": "make check WHAT=suite/security",
 }
 
 // TestProcedures does what the docs tell an operator to do, with the commands and settings that it reads

@@ -1,5 +1,5 @@
 // Package soak checks that nothing grows for ever in a node of any role: files, descriptors, goroutines and heap.
-// Run it with "make check WHAT=soak".
+// Run it with "make check WHAT=processes/soak".
 package soak
 
 import (
@@ -59,7 +59,7 @@ func (l level) exceeds(first level) bool {
 // node must come back to the level that it had after the first. The test waits for that, so the speed of the machine does not matter.
 func TestSoak(t *testing.T) {
 	if *waves == 0 || runtime.GOOS != "linux" {
-		t.Skip("the soak takes minutes, and needs Linux; run make check WHAT=soak")
+		t.Skip("the soak takes minutes, and needs Linux; run make check WHAT=processes/soak")
 	}
 	free := func() string { return integration.FindFreeAddr(t) }
 	roles := []string{"broker and controller", "broker", "controller"}

@@ -14,7 +14,7 @@ var shareTools = flag.Bool("java-share", false, "run the slow test of Apache's t
 // same output for Moldau as for Apache Kafka.
 func TestShareTools(t *testing.T) {
 	if !*shareTools {
-		t.Skip("make check WHAT=java-share runs this test")
+		t.Skip("make check WHAT=clients/java-share runs this test")
 	}
 	const file = "testdata/share.session"
 	java := newJavaTools(t)

@@ -38,7 +38,7 @@ type server struct {
 
 func startServer(t *testing.T) *server {
 	if !*enabled {
-		t.Skip("it needs Java and ZooKeeper; run make check WHAT=zookeeper")
+		t.Skip("it needs Java and ZooKeeper; run make check WHAT=processes/zookeeper")
 	}
 	if _, err := os.Stat(jar); err != nil {
 		t.Skipf("SKIP ZooKeeper: %v", err)

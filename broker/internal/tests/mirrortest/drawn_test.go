@@ -37,7 +37,7 @@ type drawing struct {
 
 func TestDrawnDamage(t *testing.T) {
 	if *drawnSeeds == 0 {
-		t.Skip("run it with: make check WHAT=drawn-mirrors")
+		t.Skip("run it with: make check WHAT=mirrors/drawn")
 	}
 	for seed := *firstSeed; seed < *firstSeed+*drawnSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

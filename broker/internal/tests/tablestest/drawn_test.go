@@ -46,7 +46,7 @@ type drawing struct {
 
 func TestDrawnFaults(t *testing.T) {
 	if *drawnSeeds == 0 {
-		t.Skip("run it with: make check WHAT=drawn-tables")
+		t.Skip("run it with: make check WHAT=tables/drawn")
 	}
 	for seed := *firstSeed; seed < *firstSeed+*drawnSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestDrawnFaults(t *testing.T) {
 				d.cluster = c
 				defer func() {
 					if t.Failed() {
-						t.Logf("the steps were:\n%s\nrepeat it with: make check WHAT=drawn-tables SEED=%d SEEDS=1", strings.Join(d.steps, "\n"), seed)
+						t.Logf("the steps were:\n%s\nrepeat it with: make check WHAT=tables/drawn SEED=%d SEEDS=1", strings.Join(d.steps, "\n"), seed)
 					}
 				}()
 				d.play()

@@ -363,7 +363,7 @@ func TestSeeds(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		seen, v := runSeed(seed)
 		if v != nil {
-			t.Fatalf("seed %d violates %s: %s\nrepeat it with: make check WHAT=sim-tables SEED=%[1]d SEEDS=1", seed, v.rule, v.text)
+			t.Fatalf("seed %d violates %s: %s\nrepeat it with: make check WHAT=tables/sim SEED=%[1]d SEEDS=1", seed, v.rule, v.text)
 		}
 		for what, n := range seen {
 			all[what] += n

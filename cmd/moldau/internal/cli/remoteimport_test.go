@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/internal/objectstore"
 )
 
-// TestRemoteImport takes Moldau's own tiered topic for one of Apache Kafka. The check "import" plays the real thing.
+// TestRemoteImport takes Moldau's own tiered topic for one of Apache Kafka. The check "migration/import" plays the real thing.
 func TestRemoteImport(t *testing.T) {
 	inCluster(t, 2, []int32{1, 2}, func(c testCluster) {
 		var changes []kadm.AlterConfig
